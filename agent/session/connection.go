@@ -60,6 +60,9 @@ type Connection struct {
 	// PermitGoodbye lets the last message of the proxy through to the client, on the socket fd. The gate in the kernel sets it, or it
 	// is nil.
 	PermitGoodbye func(fd int) error
+	// HoldUpstream keeps the sweep from destroying the upstream socket fd for CancelTimeout. No data passes meanwhile.
+	// The gate in the kernel sets it, or it is nil.
+	HoldUpstream func(fd int) error
 
 	Activity Activity
 

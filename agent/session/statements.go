@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import "time"
+
+// CancelTimeout is the longest time for which a cancel delays the destruction of an upstream socket.
+const CancelTimeout = time.Second
+
+// Statements counts the database statements that were running when their connections were ended.
+type Statements struct {
+	Cancelled int // the database has accepted the request to stop them
+	MayRun    int // nothing shows that they have stopped
+}
+
+// Canceller is a Relay that can stop the running statements of its connection. A database goes on with a statement when
+// its client is gone, and commits it.
+type Canceller interface {
+	// Cancel begins to stop the running statements, and returns their number. No further statement is relayed. It does
+	// not block. Call it before Goodbye or Abort.
+	//
+	// If the number is not zero, the relay resets the upstream socket itself, and then calls done on another goroutine,
+	// after CancelTimeout at the latest. Leave that socket alone until then: a connection pooler ignores the cancel
+	// request of a client that has gone.
+	Cancel(done func(Statements)) (running int)
+}
