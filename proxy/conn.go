@@ -39,7 +39,7 @@ type conn struct {
 	tunnel   bool           // the client is "curfew connect"
 	greeting *mysqlGreeting // of the upstream; nil until it was read
 	// login is called before the relay begins, with both sockets registered. Nil: the relay has all payload.
-	login    func(client, upstream leg) error
+	login    func(client leg, upstream *leg) error
 	slot     *quota.Slot[*conn] // nil once the session is found
 	counted  bool               // in service.active
 	decision string
@@ -116,7 +116,7 @@ func (c *conn) serve(b *binding) {
 	}
 	c.proxy.cfg.Observer.Relayed(Relayed{Connection: c.record, Session: *c.session, Plain: c.plain, Decision: c.decision})
 	if c.login != nil {
-		if err := c.login(client, upstream); err != nil {
+		if err := c.login(client, &upstream); err != nil {
 			c.close()
 			release(session.ReasonRelayError, err)
 			c.leave()

@@ -17,10 +17,9 @@ const ProtocolMySQL = "mysql"
 
 func init() {
 	protocols[ProtocolMySQL] = &protocol{
-		beforeTLS:  beforeMySQLTLS,
-		requestTLS: requestMySQLTLS,
-		refusal:    func(r Refused) []byte { return mysqlError(3, mysqlCode(r.Reason), explain(r)) },
-		words:      func() words { return &mysqlWords{} },
+		beforeTLS: beforeMySQLTLS,
+		refusal:   func(r Refused) []byte { return mysqlError(3, mysqlCode(r.Reason), explain(r)) },
+		words:     func() words { return &mysqlWords{} },
 	}
 }
 
@@ -127,7 +126,7 @@ func beforeMySQLTLS(c *conn, in *recordConn) (leg, error) {
 		return nil, session.Refuse(session.ReasonHandshake, errors.New("bytes behind SSLRequest"))
 	}
 	in.advance(sslRequest)
-	c.login = func(client, upstream leg) error { return c.mysqlLogin(client, upstream, true) }
+	c.login = func(client leg, upstream *leg) error { return c.mysqlLogin(client, upstream, true) }
 	return nil, nil
 }
 
@@ -170,44 +169,6 @@ type mysqlPlainLeg struct{ *plainLeg }
 func (l mysqlPlainLeg) write(c *chunk) error {
 	c.mem[c.spans[0].off+3] = 2
 	return l.plainLeg.write(c)
-}
-
-// requestMySQLTLS implements protocol.requestTLS.
-func requestMySQLTLS(c *conn, in *recordConn) error {
-	p, err := peekMySQLPacket(in)
-	if err != nil {
-		return fmt.Errorf("greeting: %w", err)
-	}
-	g, err := parseMySQLGreeting(p)
-	if err != nil {
-		return err
-	}
-	if g.capabilities&mysqlSSL == 0 {
-		return errors.New("the upstream does not speak TLS")
-	}
-	in.advance(4 + len(p))
-	c.greeting = g
-	if c.login == nil { // the client waits for the greeting, too
-		c.login = func(client, upstream leg) error { return c.mysqlLogin(client, upstream, false) }
-	}
-	request := binary.LittleEndian.AppendUint32(nil, g.capabilities&^mysqlWithoutRelay)
-	request = append(binary.LittleEndian.AppendUint32(request, 1<<24), g.charset)
-	return in.sock.send(mysqlPacket(1, append(request, make([]byte, 23)...)))
-}
-
-func peekMySQLPacket(in *recordConn) ([]byte, error) {
-	b, err := in.peek(4)
-	if err != nil {
-		return nil, err
-	}
-	n := mysqlLength(b)
-	if n > maxMySQLLogin {
-		return nil, errors.New("not the MySQL protocol")
-	}
-	if b, err = in.peek(4 + n); err != nil {
-		return nil, err
-	}
-	return b[4 : 4+n], nil
 }
 
 func mysqlLength(header []byte) int {

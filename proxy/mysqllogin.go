@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/sha1"
@@ -75,34 +76,41 @@ func (p *packets) write(body []byte) error {
 
 // mysqlLogin logs the client in at the upstream. Both sockets belong to the session already. Greeted says that the proxy has greeted the
 // client.
-func (c *conn) mysqlLogin(clientLeg, upstreamLeg leg, greeted bool) error {
+func (c *conn) mysqlLogin(clientLeg leg, upstreamLeg *leg, greeted bool) error {
 	until := time.Now().Add(c.service.Upstream.Timeout)
 	c.setDeadline(until)
 	c.setUpstreamDeadline(until)
 	defer c.setUpstreamDeadline(time.Time{})
 	defer c.setDeadline(time.Time{})
-	client, upstream := &packets{leg: clientLeg}, &packets{leg: upstreamLeg}
-	if c.greeting == nil {
-		p, err := upstream.read()
-		if err != nil {
-			return fmt.Errorf("greeting of the upstream: %w", err)
-		}
-		if c.greeting, err = parseMySQLGreeting(p); err != nil {
-			return err
-		}
-	} else {
-		upstream.sequence = 2 // after SSLRequest
+	client, upstream := &packets{leg: clientLeg}, &packets{leg: *upstreamLeg}
+	p, err := upstream.read()
+	if err != nil {
+		return fmt.Errorf("greeting of the upstream: %w", err)
+	}
+	if c.greeting, err = parseMySQLGreeting(p); err != nil {
+		return err
 	}
 	c.service.mysql.Store(c.greeting)
 	if err := c.checkMySQLPlugin(c.greeting.plugin); err != nil {
 		return err
 	}
-	response, err := c.mysqlResponse(client, greeted)
-	if err != nil {
-		_ = upstream.write(c.failedMySQLResponse()) // see there; the login fails either way
-		return err
+	response, failed := c.mysqlResponse(client, greeted)
+	if failed != nil {
+		response = c.failedMySQLResponse()
 	}
-	if err := upstream.write(response); err != nil {
+	if c.service.Upstream.TLS != nil {
+		if err := upstream.write(response[:32]); err != nil { // SSLRequest
+			return err
+		}
+		ctx, cancel := context.WithDeadline(context.Background(), until)
+		defer cancel()
+		if upstream.leg, err = c.dialTLS(ctx, socketOf(upstream.leg)); err != nil {
+			return err
+		}
+		*upstreamLeg = upstream.leg
+		c.setUpstreamDeadline(until)
+	}
+	if err := errors.Join(failed, upstream.write(response)); err != nil {
 		return err
 	}
 	if err := c.mysqlAuthenticate(client, upstream); err != nil {

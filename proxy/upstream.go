@@ -30,6 +30,12 @@ func (c *conn) dial() (leg, error) {
 	if to.TLS == nil {
 		return &plainLeg{sock: sock}, nil
 	}
+	if c.service.Protocol == ProtocolMySQL { // the request for TLS needs the client's capabilities: see mysqlLogin
+		if c.login == nil {
+			c.login = func(client leg, upstream *leg) error { return c.mysqlLogin(client, upstream, false) }
+		}
+		return &plainLeg{sock: sock}, nil
+	}
 	l, err := c.dialTLS(ctx, sock)
 	if err != nil {
 		return nil, upstreamRefusal(session.ReasonUpstreamTLS, err)
