@@ -262,7 +262,7 @@ func (c *conn) cancelQuery(request []byte) {
 		return
 	}
 	defer func() { <-c.proxy.cancels }()
-	extra := &conn{proxy: c.proxy, source: c.source, client: c.client, service: c.service}
+	extra := &conn{proxy: c.proxy, id: c.id, session: c.session, source: c.source, client: c.client, service: c.service}
 	l, err := extra.dial()
 	if err == nil {
 		defer extra.upstream.Close()
