@@ -86,7 +86,8 @@ func TestSuspendedNodeEndsNoSessionInUse(t *testing.T) {
 		if _, _, err := c.tables[2].Attach(conn); err != nil {
 			t.Fatal(err)
 		}
-		conn.Activity.NoteClient(1) // a request that takes hours: active all the time
+		conn.Activity.Follow(true)
+		conn.Activity.SetPending(true) // a request that takes hours: active all the time
 		old := map[ID]Session{}
 		for _, id := range []ID{used.ID, idle.ID} {
 			old[id], _ = c.tables[1].store.get(id)

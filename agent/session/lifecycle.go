@@ -39,6 +39,7 @@ func (t *Table) Attach(c *Connection) (number uint64, ends Instant, err error) {
 	t.rescheduleLocked(e, t.nextCheckLocked(e, now))
 	c.Activity.Wake = func() { t.Touch(c.Session(), t.cfg.Clock.Boot()) }
 	c.Activity.Now = t.cfg.Clock.Coarse
+	c.Activity.patience = e.idle
 	return e.number, e.endsAt(t.grace), nil
 }
 

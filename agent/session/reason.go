@@ -42,6 +42,7 @@ const (
 	ReasonUpstreamRefused Reason = "upstream-refused"  // dial error
 	ReasonUpstreamTimeout Reason = "upstream-timeout"  // dial timeout
 	ReasonUpstreamTLS     Reason = "upstream-tls"      // TLS, or the preamble before it, towards the upstream
+	ReasonUpstreamLogin   Reason = "upstream-login"    // the login at a MySQL server has failed
 	ReasonRegister        Reason = "register-failed"   // the kernel did not take the sockets
 	ReasonNotTCP          Reason = "not-plain-tcp"     // for example MPTCP, which the gate does not see
 	ReasonBoundAddress    Reason = "address-not-bound" // plain listener: no session is bound to this source

@@ -185,11 +185,27 @@ func TestIdle(t *testing.T) {
 			c.Activity.NoteClient(1)
 			c.Activity.NoteUpstream(1)
 		}, 50 * time.Second},
-		{"request without an answer is not idle", false, func(c *Connection, h *harness) {
-			c.Activity.NoteClient(1)
+		{"a running statement is not idle", false, func(c *Connection, h *harness) {
+			c.Activity.Follow(true)
+			c.Activity.SetPending(true)
 			time.Sleep(5 * time.Minute)
-			c.Activity.NoteUpstream(1)
+			c.Activity.NoteUse()
+			c.Activity.SetPending(false)
 		}, 5*time.Minute + idle},
+		{"followed payload is no activity by itself", true, func(c *Connection, h *harness) {
+			c.Activity.Follow(true)
+			time.Sleep(idle - 1)
+			c.Activity.NoteClient(1)
+			c.Activity.NoteUpstream(1)
+		}, idle},
+		{"an unknown request counts for one timeout", false, func(c *Connection, h *harness) {
+			c.Activity.NoteClient(1)
+		}, 2 * idle},
+		{"and its late answer renews", false, func(c *Connection, h *harness) {
+			c.Activity.NoteClient(1)
+			time.Sleep(2*idle - 1)
+			c.Activity.NoteUpstream(1)
+		}, 3*idle - 1},
 		{"upstream chatter does not count by default", false, func(c *Connection, h *harness) {
 			for range 100 {
 				time.Sleep(time.Second)

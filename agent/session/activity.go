@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// Activity tells the table when a connection was last used.
+//
+// By default, all payload from the client is activity, and so is the first payload from the upstream after it. The wait
+// between them counts for one idle timeout at most, because some requests have no answer. A relay that can read the
+// protocol knows better: see Follow.
+type Activity struct {
+	// The following fields are set before the first payload, and do not change.
+
+	// LastPayload returns when payload was last received from a leg (tcp_info), or zero if that is unknown.
+	LastPayload func(Leg) Instant
+	Now         func() Instant
+	Wake        func()        // extends the idle timeout of the session
+	Both        bool          // payload from the upstream counts as activity, too
+	patience    time.Duration // how long a request without an answer counts
+
+	followed atomic.Bool
+	pending  atomic.Bool  // the client waits for an answer
+	used     atomic.Int64 // the Instant of the last activity
+	renew    atomic.Bool  // the next activity must call Wake, because the session ends soon
+
+	// BytesFromClient and BytesFromUpstream count payload relayed.
+	BytesFromClient, BytesFromUpstream atomic.Uint64
+}
+
+// NoteClient records that n bytes of payload were read from the client.
+func (a *Activity) NoteClient(n int) {
+	a.BytesFromClient.Add(uint64(n))
+	if !a.followed.Load() {
+		a.NoteUse()
+		a.SetPending(true)
+	}
+}
+
+// NoteUpstream records that n bytes of payload were read from the upstream.
+func (a *Activity) NoteUpstream(n int) {
+	a.BytesFromUpstream.Add(uint64(n))
+	if !a.followed.Load() && (a.Both || a.pending.Load()) {
+		a.NoteUse()
+		a.SetPending(false)
+	}
+}
+
+// Follow says whether the relay reads the protocol. If it does, payload is only counted. The relay reports activity
+// with NoteUse and SetPending, and a pending request counts for as long as it takes.
+func (a *Activity) Follow(on bool) { a.followed.Store(on) }
+
+// NoteUse records activity.
+func (a *Activity) NoteUse() {
+	if a.Now != nil {
+		a.used.Store(int64(a.Now()))
+	}
+	if a.renew.Load() && a.renew.CompareAndSwap(true, false) && a.Wake != nil {
+		a.Wake()
+	}
+}
+
+// SetPending records whether the client waits for an answer.
+func (a *Activity) SetPending(pending bool) {
+	if a.pending.Load() != pending {
+		a.pending.Store(pending)
+	}
+}
+
+// Pending reports whether the client sent a request that has no answer yet.
+func (a *Activity) Pending() bool { return a.pending.Load() }
+
+// last returns the latest activity of the connection.
+func (a *Activity) last(now Instant) Instant {
+	pending, followed := a.pending.Load(), a.followed.Load()
+	last := Instant(a.used.Load())
+	switch {
+	case pending && followed:
+		return now
+	case pending:
+		last = last.Add(a.patience)
+	}
+	if a.LastPayload != nil && !followed {
+		last = max(last, a.LastPayload(ClientLeg))
+		if a.Both {
+			last = max(last, a.LastPayload(UpstreamLeg))
+		}
+	}
+	return min(last, now)
+}
