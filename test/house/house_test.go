@@ -67,9 +67,19 @@ var ours = map[string][]string{
 	"agent/identity/registry":       {"agent/session", "agent/api"},
 	"agent/identity/tokenstore":     {"agent/session", "agent/jose", "agent/identity/openid"}, // refreshes and revokes tokens
 
-	"bpf":       {"agent/session"},
-	"proxy":     {"agent/session", "agent/quota", "proxy/web"},
+	"bpf": {"agent/session"},
+	"proxy": {
+		"agent/session", "agent/quota", "proxy/web",
+		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
+	},
 	"proxy/web": {"agent/session"},
+
+	"proxy/internal/wire":     {},
+	"proxy/internal/wiretest": {"proxy/internal/wire"},
+	"proxy/internal/postgres": {"proxy/internal/wire"},
+	"proxy/internal/mysql":    {"proxy/internal/wire"},
+	"proxy/internal/redis":    {"proxy/internal/wire"},
+	"proxy/internal/ssh":      {"proxy/internal/wire"},
 
 	"gossip":      {"gossip/mesh"},
 	"gossip/mesh": {},
@@ -107,6 +117,9 @@ var libraries = map[string][]string{
 	"github.com/beevik/etree":           {"agent/identity/saml"},
 	"github.com/zitadel/oidc":           {},
 	"golang.org/x/oauth2":               {"agent/identity/openid", "agent/revocation/signals"},
+	"github.com/jackc/":                 {"proxy/internal/postgres"},
+	"github.com/xdg-go/":                {"proxy/internal/postgres"},
+	"github.com/go-sql-driver/":         {"proxy/internal/mysql"},
 	"cel.dev/":                          {"agent/authz"},
 	"github.com/goccy/go-yaml":          {"agent/config"},
 	"github.com/prometheus/":            {"agent/metrics"},

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mysql
+
+// Commands.
+const (
+	comQuit             = 0x01
+	comQuery            = 0x03
+	comFieldList        = 0x04
+	comProcessInfo      = 0x0a
+	comProcessKill      = 0x0c
+	comPing             = 0x0e
+	comChangeUser       = 0x11
+	comBinlogDump       = 0x12
+	comStmtPrepare      = 0x16
+	comStmtExecute      = 0x17
+	comStmtSendLongData = 0x18
+	comStmtClose        = 0x19
+	comStmtReset        = 0x1a
+	comStmtFetch        = 0x1c
+	comBinlogDumpGTID   = 0x1e
+	comResetConnection  = 0x1f
+	comClone            = 0x20
+	comStmtBulkExecute  = 0xfa // MariaDB
+)
+
+// expectation is what a server sends next.
+type expectation uint8
+
+const (
+	nothing     expectation = iota
+	onePacket               // of any kind
+	resultStart             // OK, a request for a file, or the number of columns
+	columns                 // definitions, up to an EOF packet
+	rows                    // up to an EOF packet
+	prepareOK
+	definitions // of the parameters and columns of a prepared statement
+	events      // of the binary log, up to an EOF packet
+)
+
+// responseTo returns how the response to a command begins.
+func responseTo(command byte) expectation {
+	switch command {
+	case comQuit, comStmtSendLongData, comStmtClose:
+		return nothing
+	case comQuery, comProcessInfo, comStmtExecute, comStmtBulkExecute:
+		return resultStart
+	case comFieldList, comStmtFetch:
+		return rows
+	case comStmtPrepare:
+		return prepareOK
+	case comBinlogDump, comBinlogDumpGTID:
+		return events
+	}
+	return onePacket
+}
+
+// Status flags of OK and EOF packets.
+const (
+	moreResultsExist = 0x08
+	cursorExists     = 0x40
+)
+
+const (
+	// responseAhead is how much of a packet response needs: an OK packet up to its status.
+	responseAhead = 1 + 9 + 9 + 2
+	// progressReport is the number of an ERR packet with which MariaDB reports progress.
+	progressReport = 0xffff
+)
+
+// response follows the response to one command.
+type response struct {
+	capabilities capabilities
+	expects      expectation
+	upload       bool   // the client sends a file
+	left         uint64 // packets of definitions to come
+	statement    uint32 // the ID of the last prepared statement
+}
+
+// packet takes the start of the next packet, whose body has size bytes.
+func (r *response) packet(start []byte, size int) {
+	f := fields{rest: start}
+	first := f.fixed(1)
+	switch {
+	case first == errPacket:
+		if f.fixed(2) != progressReport {
+			r.expects, r.upload = nothing, false
+		}
+	case r.expects == onePacket:
+		r.expects = nothing
+	case r.expects == prepareOK:
+		r.prepared(&f)
+	case r.expects == definitions:
+		if r.left--; r.left == 0 {
+			r.expects = nothing
+		}
+	case first == eofPacket && size < maxBody, first == okPacket && r.expects == resultStart: // a row with 0xfe is longer
+		r.end(&f, first == okPacket || r.capabilities.has(clientDeprecateEOF))
+	case r.expects != resultStart:
+	case first == localInfile:
+		r.upload = true
+	case r.capabilities.has(clientDeprecateEOF):
+		r.expects = rows // nothing marks the end of the columns
+	default:
+		r.expects = columns
+	}
+}
+
+// end takes an OK or EOF packet behind its first byte.
+func (r *response) end(f *fields, formOfOK bool) {
+	if formOfOK {
+		_, _ = f.length(), f.length() // affected rows, last insert ID
+	} else {
+		f.fixed(2) // warnings
+	}
+	switch status := f.fixed(2); {
+	case r.expects == columns && status&cursorExists == 0:
+		r.expects = rows
+	case status&moreResultsExist != 0:
+		r.expects = resultStart
+	default:
+		r.expects = nothing
+	}
+}
+
+// prepared takes a COM_STMT_PREPARE_OK behind its first byte.
+func (r *response) prepared(f *fields) {
+	r.statement, r.left = uint32(f.fixed(4)), 0
+	counts := [2]uint64{f.fixed(2), f.fixed(2)}
+	f.fixed(1 + 2) // a filler, warnings
+	metadata := !r.capabilities.has(clientOptionalMetadata) || f.fixed(1) != 0
+	for _, n := range counts {
+		if metadata {
+			r.left += n
+		}
+		if n > 0 && !r.capabilities.has(clientDeprecateEOF) {
+			r.left++
+		}
+	}
+	if r.expects = definitions; r.left == 0 {
+		r.expects = nothing
+	}
+}

@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mysql
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// server is a connection to the server, from its greeting to the end of the login.
+type server struct {
+	wire.Conn
+	greeting greeting
+	sequence sequence
+	auth     auth
+	phase    phase
+}
+
+type phase uint8
+
+const (
+	greeted phase = iota
+	authenticating
+	loggedIn
+	over // refused, or broken
+)
+
+// readGreeting waits for the greeting on a new connection. After an error, it has closed the connection.
+func readGreeting(conn wire.Conn, timeout time.Duration) (*server, error) {
+	s := &server{Conn: conn}
+	_ = conn.SetDeadline(time.Now().Add(timeout)) // fails on a closed socket only, as all deadlines in this package
+	body, err := s.sequence.read(conn)
+	if err == nil {
+		s.greeting, err = parseGreeting(body)
+	}
+	if err != nil {
+		conn.Close()
+		return nil, fmt.Errorf("%w: %w", wire.ErrServer, err)
+	}
+	s.auth.salt = s.greeting.salt
+	return s, nil
+}
+
+// respond starts TLS if withTLS is set, and sends the credentials.
+func (s *server) respond(c credentials, withTLS bool) error {
+	if withTLS && !s.greeting.capabilities.has(clientSSL) {
+		return fmt.Errorf("%w: it does not speak TLS", wire.ErrServerTLS)
+	}
+	s.phase = over
+	s.auth.serverTLS, s.auth.multiFactor = withTLS, c.capabilities.has(clientMultiFactor)
+	s.auth.begin(&c)
+	c.capabilities = c.capabilities&^clientSSL | clientPluginAuth
+	if withTLS {
+		c.capabilities |= clientSSL
+		if err := s.sequence.write(s, c.response()[:sslRequestSize]); err != nil {
+			return fmt.Errorf("%w: %w", wire.ErrServer, err)
+		}
+		if _, err := s.StartTLS(); err != nil {
+			return err
+		}
+	}
+	s.phase = authenticating
+	return s.sequence.write(s, c.response())
+}
+
+// receive reads the server's next packet of the login, and returns what the client gets for it, or nil.
+func (s *server) receive() ([]byte, error) {
+	body, err := s.sequence.read(s)
+	if err != nil {
+		s.phase = over
+		return nil, fmt.Errorf("%w: %w", wire.ErrServer, err)
+	}
+	toClient, done, err := s.auth.fromServer(body)
+	switch {
+	case done && body[0] == errPacket:
+		s.phase = over
+		return nil, parseError(body)
+	case done:
+		s.phase = loggedIn
+	}
+	return toClient, err
+}
+
+const (
+	// abandonedUser is in the server's log for a client that has gone before it has named a user.
+	abandonedUser  = "curfew-no-client"
+	abandonTimeout = 5 * time.Second
+)
+
+// abandon takes a login to its end without the client, and closes the connection.
+//
+// A server counts interrupted and malformed logins by host, and after max_connect_errors it refuses the gateway and so
+// all users. It does not count a wrong password.
+func (s *server) abandon(withTLS bool) {
+	defer s.Close()
+	_ = s.SetDeadline(time.Now().Add(abandonTimeout))
+	if s.phase == greeted {
+		nobody := credentials{
+			capabilities: clientMySQL | clientProtocol41 | clientSecureConnection,
+			collation:    utf8mb4, user: abandonedUser, plugin: s.greeting.plugin,
+		}
+		_ = s.respond(nobody, withTLS && s.greeting.capabilities.has(clientSSL)) // errors show in s.phase, here and below
+	}
+	for steps := 0; s.phase == authenticating && steps < maxAuthSteps; steps++ {
+		if s.auth.steps = 0; s.auth.asked {
+			_ = s.sequence.write(s, s.auth.wrongProof())
+		}
+		_, _ = s.receive()
+	}
+	if s.phase == loggedIn {
+		_ = new(sequence).write(s, []byte{comQuit})
+	}
+}
+
+// identityQuery returns a value that differs between servers, also behind one address. MariaDB has no server_uuid, and
+// skips the comment.
+const identityQuery = "SELECT CAST(CONCAT_WS(' ', @@hostname, @@port, @@server_id, @@datadir " +
+	"/*!50700 , @@server_uuid */) AS BINARY) LIMIT 1"
+
+// identify runs identityQuery after a login. It returns "" if the server refuses, as it does for an expired password.
+func (s *server) identify(agreed capabilities) (identity string, err error) {
+	command := []byte{comQuery}
+	if agreed.has(clientQueryAttributes) {
+		command = append(command, noAttributes...)
+	}
+	if err := new(sequence).write(s, append(command, identityQuery...)); err != nil {
+		return "", err
+	}
+	r := response{capabilities: agreed, expects: resultStart}
+	for range maxAuthSteps {
+		body, err := s.sequence.read(s)
+		if err != nil {
+			return "", err
+		}
+		if r.packet(body, len(body)); r.expects == nothing {
+			if len(body) > 0 && body[0] == errPacket {
+				return "", nil
+			}
+			return identity, nil
+		}
+		f := fields{rest: body}
+		identity = string(f.bytes(f.length())) // the last packet before the end is the row
+	}
+	return "", errors.New("too many packets for one row")
+}

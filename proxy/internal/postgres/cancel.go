@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package postgres
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// CancelRequest is a client's request to stop the statement of another connection. It has no identity but its key.
+// libpq before version 17 and JDBC send it without TLS, also if the other connection has TLS.
+type CancelRequest struct {
+	Key string // the body of BackendKeyData
+}
+
+func (*CancelRequest) Error() string { return "a CancelRequest" }
+
+// readCancelRequest returns a *CancelRequest, or the error of the stream.
+func readCancelRequest(client wire.Stream, size int) error {
+	b, err := take(client, size)
+	if err != nil {
+		return err
+	}
+	return &CancelRequest{Key: string(b[requestSize:])}
+}
+
+// Send sends the request on a new connection, and waits until the server has handled it.
+func (r *CancelRequest) Send(ctx context.Context, dial func(context.Context) (wire.Conn, error), withTLS bool) error {
+	server, err := dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer server.Close()
+	if withTLS {
+		if _, err := requireTLS(server); err != nil {
+			return err
+		}
+	}
+	key := []byte(r.Key)
+	err = send(server, &pgproto3.CancelRequest{ProcessID: binary.BigEndian.Uint32(key), SecretKey: key[4:]})
+	if err != nil {
+		return err
+	}
+	reply, err := server.Peek(1)
+	switch {
+	case err == nil:
+		return fmt.Errorf("the upstream refuses the CancelRequest: %.200q", reply)
+	case err == io.EOF, withTLS && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)):
+		return nil // the server never answers
+	}
+	return err
+}
+
+// maxCancelRounds is how often a batch is cancelled. The server ignores a request between two statements.
+const maxCancelRounds = 3
+
+// Running implements wire.Tracker.
+func (t *tracker) Running() (int, wire.Cancel) {
+	n := t.executes
+	if t.barrier == 'Q' || t.barrier == 'F' || t.barrier == 'S' && n == 0 { // a Sync commits, and runs triggers
+		n++
+	}
+	if n == 0 || t.copy == copyBoth {
+		return 0, nil
+	}
+	if len(t.key) < minKey {
+		return n, wire.CannotCancel(errors.New("the upstream has sent no cancel key"))
+	}
+	request := &CancelRequest{Key: string(t.key)}
+	return n, func(ctx context.Context, s wire.Server) (int, error) {
+		for range min(n, maxCancelRounds) {
+			if err := request.Send(ctx, s.Dial, t.serverTLS); err != nil {
+				return 0, err
+			}
+		}
+		if !s.Disconnect() {
+			return 0, errors.New("the connection ended before the cancel request; a connection pooler then ignores it")
+		}
+		return n, nil
+	}
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redis
+
+// kind is what a command means for the state of its connection.
+type kind uint8
+
+const (
+	unnamed   kind = iota // its name has not been read
+	keepAlive             // all kinds below are work
+	ordinary
+	blocking
+	script
+	subscription // it has no reply of its own
+	multi
+	endOfMulti
+	streamRead // blocking with the argument BLOCK
+	client     // clientReply with the argument REPLY
+	clientReply
+	replication
+)
+
+// needsWords reports whether the next word of a command can change its kind.
+func (k kind) needsWords() bool { return k == unnamed || k == streamRead || k == client }
+
+// with returns the kind of a command after its next word.
+func (k kind) with(word []byte) kind {
+	var buffer [maxWord + 1]byte
+	lower := buffer[:copy(buffer[:], word)]
+	for i, c := range lower {
+		if 'A' <= c && c <= 'Z' {
+			lower[i] = c + 'a' - 'A'
+		}
+	}
+	switch {
+	case k == unnamed:
+		return kindOf(lower)
+	case k == streamRead && string(lower) == "block":
+		return blocking
+	case k == client && string(lower) == "reply":
+		return clientReply
+	case k == client, k == streamRead && string(lower) == "streams":
+		return ordinary
+	}
+	return k
+}
+
+func kindOf(name []byte) kind {
+	switch string(name) {
+	case "ping":
+		return keepAlive
+	case "blpop", "brpop", "brpoplpush", "blmove", "blmpop", "bzpopmin", "bzpopmax", "bzmpop", "wait", "waitaof":
+		return blocking
+	case "eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro":
+		return script
+	case "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe", "monitor":
+		return subscription
+	case "multi":
+		return multi
+	case "exec", "discard", "reset":
+		return endOfMulti
+	case "xread", "xreadgroup":
+		return streamRead
+	case "client":
+		return client
+	case "sync", "psync":
+		return replication
+	}
+	return ordinary
+}
