@@ -44,6 +44,10 @@ func (r *runtimeConfig) proxyServices() ([]proxy.Service, error) {
 			ALPN: s.ALPN, AllowCancel: s.AllowCancel, TLS12: s.TLSMin == tls.VersionTLS12, MaxConnections: s.MaxConnections, MaxDuration: s.AbsoluteTimeout,
 			Application: web.Application{Host: s.Host, Token: s.IdentityToken, TrustedOrigins: s.TrustedOrigins},
 			Upstream:    proxy.Upstream{Address: s.Upstream, TLS: upstreamTLS, ProxyProtocol: s.ProxyProtocol, Timeout: s.DialTimeout},
+			Passthrough: s.Passthrough, CountKeepAlives: s.CountKeepAlives,
+		}
+		if a := s.CancelAs; a != nil {
+			list[i].CancelUser, list[i].CancelPassword = a.User, config.PasswordIn(r.FileContents[a.PasswordFile])
 		}
 	}
 	return list, nil

@@ -131,7 +131,7 @@ var refusals = []refusal{
 	{"upstream hangs before accept", "full", shake(nothing), session.ReasonUpstreamTimeout},
 	{"upstream hangs in TLS", "mute", shake(nothing), session.ReasonUpstreamTimeout},
 	{"upstream resets in TLS", "rude", shake(nothing), session.ReasonUpstreamTLS},
-	{"upstream without PostgreSQL TLS", "pgmute", shake(func(_ *testing.T, _ *rig, c *tls.Config) { c.NextProtos = []string{alpnPostgres} }), session.ReasonUpstreamTLS},
+	{"upstream without PostgreSQL TLS", "pgmute", shake(func(_ *testing.T, _ *rig, c *tls.Config) { c.NextProtos = []string{"postgresql"} }), session.ReasonUpstreamTLS},
 	{"unknown server name", "gateway", shake(func(_ *testing.T, _ *rig, c *tls.Config) {
 		c.ServerName, c.NextProtos = "nope.test", []string{alpnCurfew}
 	}), session.ReasonUnknownService},

@@ -128,7 +128,7 @@ func (b *browser) Dial(open context.Context, relay session.Relay) (_ net.Conn, e
 
 // Explain implements web.Gateway.
 func (b *browser) Explain(why error) string {
-	return explain(b.refusal(why)).message
+	return explain(b.refusal(why)).Message
 }
 
 // SendGoodbye implements web.Gateway.

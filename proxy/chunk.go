@@ -71,13 +71,6 @@ func (c *chunk) payload() int {
 	return n
 }
 
-// follow shows the payload to w.
-func (c *chunk) follow(w words) {
-	for _, s := range c.spans {
-		w.follow(c.mem[s.off : s.off+s.n])
-	}
-}
-
 // scatter returns the memory for a read of plain payload, one buffer for each span.
 func (c *chunk) scatter() [][]byte {
 	c.bufs = c.bufs[:0]

@@ -135,7 +135,7 @@ func TestPostgres(t *testing.T) {
 		}
 		add(Service{Name: "pg"})
 		add(Service{Name: "pgtls", Upstream: Upstream{TLS: r.tlsConfig(r.client)}})
-		add(Service{Name: "pgcancel", AllowCancel: true, Upstream: Upstream{TLS: r.tlsConfig(r.client)}})
+		add(Service{Name: "pgcancel", Upstream: Upstream{TLS: r.tlsConfig(r.client)}})
 		add(Service{Name: "pg12", TLS12: true})
 		c.Gateway = []string{r.addr("gateway")}
 	})
@@ -209,7 +209,6 @@ func testPostgresCancel(t *testing.T, r *rig, p psql) {
 	eventually(t, "the query runs", func() bool {
 		return p.run("pg", "select count(*) from pg_stat_activity where application_name = 'sleeper' and state = 'active'", "sslmode=require") == "1"
 	})
-	_, before, _ := r.events()
 	if err := cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
@@ -222,10 +221,6 @@ func testPostgresCancel(t *testing.T, r *rig, p psql) {
 	}
 	if !strings.Contains(out.String(), "canceling statement due to user request") {
 		t.Errorf("psql says %q", out.String())
-	}
-	_, after, _ := r.events()
-	if len(after) != len(before)+1 || !after[len(after)-1].Plain || after[len(after)-1].Session.ID != r.sess.ID {
-		t.Errorf("the cancel was not accounted to the session: %+v", after[len(before):])
 	}
 }
 
@@ -265,56 +260,18 @@ func TestRedis(t *testing.T) {
 // TestDirectTLS connects as libpq 17 does with sslnegotiation=direct: the first message is a
 // ClientHello.
 func TestDirectTLS(t *testing.T) {
-	r := echoRig(t, func(_ *rig, c *Config) { c.Services[0].Protocol = ProtocolPostgres })
+	r, _ := pgRig(t, func(*Service) {})
 	config := r.tlsConfig(r.client)
-	config.NextProtos = []string{alpnPostgres}
+	config.NextProtos = []string{"postgresql"}
 	c, err := tls.Dial("tcp", r.addrs["db"], config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	roundTrip(t, c)
-	if p := c.ConnectionState().NegotiatedProtocol; p != alpnPostgres {
+	pgLogIn(t, c)
+	if p := c.ConnectionState().NegotiatedProtocol; p != "postgresql" {
 		t.Errorf("protocol %q", p)
 	}
-}
-
-// FuzzPreamble checks that the proxy recognises a message only if it is complete and valid.
-func FuzzPreamble(f *testing.F) {
-	for _, s := range []string{
-		"", "\x16\x03\x01", "\x00\x00\x00\x08\x04\xd2\x16\x2f", "\x00\x00\x00\x08\x04\xd2\x16\x30",
-		"\x00\x00\x00\x10\x04\xd2\x16\x2e\x00\x00\x00\x01\x00\x00\x00\x02", "\x00\x00\x00\x29\x00\x03\x00\x00user\x00",
-		"\x00\x00\x00\x07\x04\xd2\x16\x2f", "\xff\xff\xff\xff\x04\xd2\x16\x2f", "GET / HTTP/1.1\r\n",
-	} {
-		f.Add([]byte(s))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		p, size := parsePreamble(b)
-		switch p {
-		case preambleBad:
-			if size != 0 {
-				t.Error("a bad preamble has a size")
-			}
-		case preambleTLS:
-			if b[0] != tlsHandshakeByte {
-				t.Error("not TLS")
-			}
-		case preambleShort:
-			if len(b) >= size {
-				t.Errorf("%d bytes are not enough for %d", len(b), size)
-			}
-		default:
-			if size < 8 || size > maxPostgresPreamble || b[0] != 0 {
-				t.Errorf("size %d", size)
-			}
-		}
-		if len(b) > 8 {
-			// Only the first 8 bytes matter.
-			if q, s := parsePreamble(b[:8]); q != p || s != size {
-				t.Errorf("%d/%d with, %d/%d without the rest", p, size, q, s)
-			}
-		}
-	})
 }
 
 // FuzzServerName checks that a server name selects a service only if its first label is the

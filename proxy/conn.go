@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // conn is an accepted connection in one of these states:
@@ -34,12 +35,9 @@ type conn struct {
 	// The goroutine that serves the connection sets each of these once. For a browser, each request can set them.
 	service  *service
 	session  *session.Session
-	plain    bool           // the session was found by the source address, without a key
-	protocol *protocol      // of the client; nil until it is known
-	tunnel   bool           // the client is "curfew connect"
-	greeting *mysqlGreeting // of the upstream; nil until it was read
-	// login is called before the relay begins, with both sockets registered. Nil: the relay has all payload.
-	login    func(client leg, upstream *leg) error
+	plain    bool               // the session was found by the source address, without a key
+	handler  wire.Handler       // of the client's protocol; nil if that has none, or is not known yet
+	tunnel   bool               // the client is "curfew connect"
 	slot     *quota.Slot[*conn] // nil once the session is found
 	counted  bool               // in service.active
 	decision string
@@ -47,7 +45,8 @@ type conn struct {
 	record   *session.Connection
 	relay    session.Relay // ends the connection; nil: conn itself
 
-	relaying atomic.Pointer[session.Session] // session, after the connection was registered with a key
+	name       atomic.Value // its key in Proxy.names
+	forwarding atomic.Bool  // a client's cancel request for it is being forwarded
 
 	mu       sync.Mutex
 	upstream *net.TCPConn // nil until dialled
@@ -55,6 +54,7 @@ type conn struct {
 	pumps    *relay       // relays with two goroutines; or nil
 	cancel   func()       // cancels the present dial, or nil
 	cause    *cause       // why it was aborted, or nil
+	started  *relay       // nil until the relay begins
 	browser  bool         // package web relays it
 }
 
@@ -80,7 +80,7 @@ func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 	p.live.add(c)
 	slot, evicted := p.slots.Acquire(c.source.Addr(), c)
 	if slot == nil {
-		c.refuse(nil, session.Refuse(causeNoPlace.reason, causeNoPlace.err))
+		(&startup{conn: c}).fail(session.Refuse(causeNoPlace.reason, causeNoPlace.err))
 		return
 	}
 	if c.slot = slot; evicted != nil {
@@ -88,42 +88,6 @@ func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 	}
 	// This goroutine ends when the relay begins. That frees its stack, which the handshake has made larger.
 	go c.serve(b)
-}
-
-// serve authenticates and authorises a connection, and starts the relay.
-func (c *conn) serve(b *binding) {
-	client, err := c.authenticate(b)
-	if client == nil && err == nil {
-		return // the connection belongs to the API
-	}
-	if err == nil {
-		err = c.authorize()
-	}
-	var upstream leg
-	if err == nil {
-		upstream, err = c.dial()
-	}
-	var release func(session.Reason, error)
-	if err == nil {
-		release, err = c.admit()
-	}
-	if err != nil {
-		c.refuse(client, err)
-		return
-	}
-	if !c.plain {
-		c.relaying.Store(c.session)
-	}
-	c.proxy.cfg.Observer.Relayed(Relayed{Connection: c.record, Session: *c.session, Plain: c.plain, Decision: c.decision})
-	if c.login != nil {
-		if err := c.login(client, &upstream); err != nil {
-			c.close()
-			release(session.ReasonRelayError, err)
-			c.leave()
-			return
-		}
-	}
-	startRelay(c, client, upstream, release)
 }
 
 // authenticate makes the client's leg and finds the session. If it returns a leg and an error, the error can be sent
@@ -146,6 +110,7 @@ func (c *conn) authenticate(b *binding) (client leg, err error) {
 		return nil, err
 	}
 	c.session, c.plain = &s, true
+	c.handler = c.service.handlerFor(c)
 	return &plainLeg{sock: c.sock}, nil
 }
 
@@ -240,64 +205,6 @@ func (c *conn) handOver(conn *tls.Conn) {
 	c.proxy.cfg.API(conn)
 }
 
-// lingerTimeout limits how long a refused client may take to read the reason.
-const lingerTimeout = time.Second
-
-// refuse ends a connection that is not relayed. It calls the observer, sends the reason to the client if the protocol allows that, and
-// closes the connection.
-func (c *conn) refuse(client leg, err error) {
-	c.mu.Lock()
-	if c.cause != nil {
-		err = session.Refuse(c.cause.reason, c.cause.err)
-	}
-	c.mu.Unlock()
-	r := c.refused(err)
-	if client != nil {
-		c.setDeadline(time.Now().Add(lingerTimeout))
-		if c.tell(client, r) == nil {
-			linger(c.sock)
-		}
-	}
-	c.close()
-	c.leave()
-}
-
-// refused reports a refusal to the observer.
-func (c *conn) refused(err error) Refused {
-	r := Refused{Source: c.source, Session: c.session, Reason: session.ReasonOf(err), Err: err, Decision: c.decision}
-	if c.service != nil {
-		r.Service = c.service.Name
-	}
-	c.proxy.cfg.Observer.Refused(r)
-	return r
-}
-
-// tell sends the reason to the client: as a message of its protocol, or as a TLS alert.
-func (c *conn) tell(client leg, r Refused) error {
-	if c.protocol != nil && c.protocol.refusal != nil && !c.plain {
-		if err := writeBytes(client, c.protocol.refusal(r)); err != nil {
-			return err
-		}
-		return client.closeWrite()
-	}
-	if a, ok := client.(alerter); ok {
-		return a.alert(alertFor(r.Reason, r.Err))
-	}
-	return client.closeWrite()
-}
-
-// linger reads until the peer closes or the deadline passes. Closing a socket with unread input sends a reset, which
-// could overtake the last message.
-func linger(s *socket) {
-	for {
-		c, _, err := s.receive(nil)
-		if err != nil {
-			return
-		}
-		c.free()
-	}
-}
-
 // setDeadline sets the deadline of the client's socket, unless the connection was aborted.
 func (c *conn) setDeadline(t time.Time) {
 	c.mu.Lock()
@@ -313,6 +220,7 @@ func (c *conn) Abort() { c.abort(causeAborted) }
 // abort resets both sockets, and wakes the goroutines that wait for them. It does not block, and may be called at any
 // time.
 func (c *conn) abort(why *cause) {
+	cancelling := c.cancelAtEnd()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cause != nil {
@@ -323,7 +231,7 @@ func (c *conn) abort(why *cause) {
 		c.cancel()
 	}
 	if c.flow != nil {
-		c.flow.interrupt()
+		c.flow.interrupt(cancelling)
 		return
 	}
 	if c.browser { // the HTTP server sets deadlines of its own
@@ -385,5 +293,9 @@ func (c *conn) leave() {
 		c.counted = false
 		c.service.give()
 	}
+	if c.handler != nil {
+		c.handler.Close()
+	}
+	c.unpublish()
 	c.proxy.live.remove(c)
 }

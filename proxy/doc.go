@@ -5,19 +5,21 @@
 // It parses data from strangers, and has no privileges. It must not import libraries for BPF, gossip or OpenID. It uses the kernel, the
 // session table and policy through the interfaces in proxy.go. Linux only.
 //
-// Read conn.go first: it has the steps of a connection. The other files:
+// Read conn.go and startup.go first: they have the steps of a connection. The other files:
 //
 //	listener.go, limits.go, registry.go   listeners, and limits of connections
 //	handshake.go, keys.go                 TLS with any client key
-//	protocol.go, postgres.go, redis.go    the protocols of services, with one file for each
-//	mysql.go, mysqllogin.go               and its login, in which the server speaks first
+//	protocol.go, postgres.go, mysql.go    connect the packages below internal, which speak the protocols
+//	link.go                               a leg as a stream, for their start-up
+//	conversation.go                       shows them the payload, and reports activity
+//	cancel.go                             stops running statements when a connection ends
 //	browser.go                            gives browsers to package web
-//	goodbye.go, explain.go                tell clients why their connection ends or is refused
-//	upstream.go, proxyproto.go            connections to upstreams
+//	goodbye.go, refuse.go, explain.go     tell clients why their connection ends or is refused
+//	upstream.go, dial.go, proxyproto.go   connections to upstreams
 //	relay.go                              starts one of three relays:
 //	  flow.go, loop.go                    an event loop, if one leg has TLS 1.3 and the other has it or none
 //	  splice.go                           in the kernel, if both legs are plain
-//	  leg.go, socket.go                   two goroutines, for all other legs
-//	tls13.go, stdtls.go                   legs with TLS: our own record layer, or crypto/tls
+//	  leg.go, pumps.go, socket.go         two goroutines, for all other legs
+//	tls13.go, stdtls.go, nestedtls.go     legs with TLS: our own record layer, or crypto/tls
 //	chunk.go                              buffers
 package proxy

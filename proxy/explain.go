@@ -8,18 +8,30 @@ import (
 	"unicode"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
-// notice tells a user why a connection is refused or ended, and what to do. Both texts are one line of at most maxNotice bytes. The
-// hint may be empty.
-type notice struct{ message, hint string }
-
+// maxNotice is the maximum length of the message and of the hint of a notice, in bytes.
 const maxNotice = 160
 
 const signInAgain = `Sign in again with "curfew login".`
 
 // explain returns the notice for a refusal, or for the end of a connection.
-func explain(r Refused) notice {
+func explain(r Refused) wire.Notice {
+	n := describe(r)
+	n.Kind = noticeKinds[r.Reason]
+	return n
+}
+
+var noticeKinds = map[session.Reason]wire.Kind{
+	session.ReasonNoCertificate:   wire.NoCertificate,
+	session.ReasonTooMany:         wire.TooMany,
+	session.ReasonUpstreamRefused: wire.Unreachable,
+	session.ReasonUpstreamTimeout: wire.Unreachable,
+	session.ReasonUpstreamTLS:     wire.Unreachable,
+}
+
+func describe(r Refused) wire.Notice {
 	var ended *session.EndedError
 	if errors.As(r.Err, &ended) {
 		return newNotice("your session has ended: "+ended.End.Explain(), signInAgain)
@@ -45,8 +57,8 @@ func explain(r Refused) notice {
 	return newNotice(string(r.Reason), "")
 }
 
-func newNotice(message, hint string) notice {
-	return notice{oneLine("curfew: " + message), oneLine(hint)}
+func newNotice(message, hint string) wire.Notice {
+	return wire.Notice{Message: oneLine("curfew: " + message), Hint: oneLine(hint)}
 }
 
 // oneLine makes a text safe for every protocol: it replaces control characters, and cuts the text at maxNotice bytes.
@@ -61,11 +73,4 @@ func oneLine(text string) string {
 		return text
 	}
 	return strings.ToValidUTF8(text[:maxNotice-3], "") + "..."
-}
-
-func (n notice) String() string {
-	if n.hint == "" {
-		return n.message
-	}
-	return n.message + ". " + n.hint
 }

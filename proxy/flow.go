@@ -57,6 +57,7 @@ type flowWay struct {
 	bulk  bool     // the last read was large
 	ended bool     // src will send no more
 	cut   bool     // it ended without close_notify
+	late  bool     // src has ended, but the conversation still has bytes of it; ended follows
 	done  bool     // and dst was closed for writing
 }
 
@@ -79,16 +80,19 @@ func flows(client, upstream leg, follow bool) bool {
 // handle handles an event of end i.
 func (f *flow) handle(i int, events uint32) {
 	const trouble = unix.EPOLLERR | unix.EPOLLHUP
-	in, out := &f.ways[i], &f.ways[1-i]
+	out := &f.ways[1-i]
 	var err error
 	switch {
 	case len(out.rest) > 0 && events&(unix.EPOLLOUT|trouble) != 0:
 		err = f.flush(1 - i)
-	case events&trouble != 0 && (in.ended || len(in.rest) > 0):
+	case events&trouble != 0 && !f.reads(i):
 		err = f.socketError(i)
 	}
-	if err == nil && !in.ended && len(in.rest) == 0 && events&(unix.EPOLLIN|trouble) != 0 {
+	if err == nil && f.reads(i) && events&(unix.EPOLLIN|trouble) != 0 {
 		err = f.read(i)
+	}
+	if err == nil {
+		err = f.sendBacklog()
 	}
 	if err != nil {
 		// The error can follow from the end of the session. Then the goodbye was ordered before.
@@ -99,6 +103,12 @@ func (f *flow) handle(i int, events uint32) {
 	}
 	f.finishIfDone()
 	f.wait()
+}
+
+// reads reports whether the flow takes more bytes from end i now.
+func (f *flow) reads(i int) bool {
+	w := &f.ways[i]
+	return !w.ended && !w.late && len(w.rest) == 0 && !f.talk.holds(i)
 }
 
 // socketError returns the pending error of a socket that is neither read nor written.
@@ -179,13 +189,47 @@ func (f *flow) alert(i int) {
 
 // forward sends a chunk from end i, and then the end of the stream, if that was read.
 func (f *flow) forward(i int, c *chunk) error {
-	w, dst := &f.ways[i], &f.ends[1-i]
+	w := &f.ways[i]
 	if n := c.payload(); n > 0 {
 		w.note(n)
 	}
-	if i == upstreamEnd && f.words != nil {
-		c.follow(f.words)
+	if f.talk != nil {
+		if err := f.talk.filter(i, c); err != nil {
+			c.free()
+			return err
+		}
+		if w.ended && i == upstreamEnd {
+			f.talk.serverEnded()
+		}
+		if w.ended && f.talk.holds(i) {
+			w.ended, w.late = false, true
+		}
 	}
+	return f.send(i, c)
+}
+
+// sendBacklog sends the bytes that the conversation has released, as far as the sockets take them.
+func (f *flow) sendBacklog() error {
+	for i := range f.ways {
+		for w := &f.ways[i]; !w.ended && len(w.rest) == 0; {
+			c := f.talk.next(i)
+			if c == nil && w.late && !f.talk.holds(i) {
+				c, w.ended = getChunk(false), true
+			}
+			if c == nil {
+				break
+			}
+			if err := f.send(i, c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// send sends a chunk on way i, and then the end of the stream, if that way has ended.
+func (f *flow) send(i int, c *chunk) error {
+	w, dst := &f.ways[i], &f.ends[1-i]
 	switch {
 	case dst.tls == nil:
 		w.rest = c.gather()
@@ -252,7 +296,7 @@ func (f *flow) resetWhenDelivered(i int) {
 		done := f.closed || delivered(f.ends[i].fd)
 		f.mu.Unlock()
 		if done {
-			f.interrupt()
+			f.interrupt(f.cancelAtEnd())
 			return
 		}
 	}
@@ -261,7 +305,7 @@ func (f *flow) resetWhenDelivered(i int) {
 // wanted returns the events that epoll should report for end i. If there are none, epoll reports errors only once, because an error can
 // last as long as the other end does not read.
 func (f *flow) wanted(i int) (mask uint32) {
-	if w := &f.ways[i]; !w.ended && len(w.rest) == 0 {
+	if f.reads(i) {
 		mask |= unix.EPOLLIN
 	}
 	if len(f.ways[1-i].rest) > 0 {
@@ -303,11 +347,15 @@ func (f *flow) fail(err error) {
 
 // shut closes both sockets, and ends the relay.
 func (f *flow) shut(reset bool) {
+	shared := f.cancelAtEnd() || f.afterGoodbye != nil
 	f.mu.Lock()
 	f.closed = true
 	for i := range f.ends {
 		if reset || i == upstreamEnd && f.afterGoodbye != nil { // what the client has sent may be incomplete, and must not look complete
 			_ = unix.SetsockoptLinger(f.ends[i].fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+		}
+		if shared { // epoll reports a socket until its last descriptor is closed
+			_ = f.loop.control(unix.EPOLL_CTL_DEL, f, i) // fails if the flow has not begun
 		}
 		unix.Close(f.ends[i].fd)
 		if w := &f.ways[i]; w.held != nil {
@@ -321,12 +369,13 @@ func (f *flow) shut(reset bool) {
 }
 
 // interrupt resets both sockets. The loop then ends the flow. It does not block, and any goroutine may call it.
-func (f *flow) interrupt() {
+// While statements are being cancelled, it leaves the upstream's socket to the cancel.
+func (f *flow) interrupt(cancelling bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.closed {
-		for i := range f.ends {
-			disconnect(f.ends[i].fd)
+		if disconnect(f.ends[clientEnd].fd); !cancelling {
+			disconnect(f.ends[upstreamEnd].fd)
 		}
 	}
 }

@@ -46,8 +46,7 @@ func (c *conn) detach(f *flow) error {
 
 // dup returns another descriptor of l's socket.
 func dup(l leg) (fd int, err error) {
-	s := socketOf(l)
-	cerr := s.raw.Control(func(old uintptr) {
+	cerr := socketOf(l).raw.Control(func(old uintptr) {
 		fd, err = unix.FcntlInt(old, unix.F_DUPFD_CLOEXEC, 0)
 	})
 	if cerr != nil {
@@ -76,6 +75,10 @@ func (f *flow) begin() {
 			return
 		}
 	}
+	if err := f.sendBacklog(); err != nil {
+		f.fail(err)
+		return
+	}
 	if f.finishIfDone(); f.closed {
 		return
 	}
@@ -96,11 +99,6 @@ func (f *flow) readAhead(i int) error {
 	if e.tls != nil && len(e.tls.carry) > 0 {
 		c := getChunk(false)
 		return f.decrypt(i, c, copy(c.mem, e.tls.carry))
-	}
-	if p, ok := e.leg.(*plainLeg); ok && len(p.head) > 0 {
-		c, _ := chunkOf(p.head) // it fits: see maxPostgresCancel
-		p.head = nil
-		return f.forward(i, c)
 	}
 	return nil
 }

@@ -3,11 +3,8 @@
 package proxy
 
 import (
-	"cmp"
 	"errors"
-	"io"
 	"net"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,29 +16,6 @@ import (
 // otherwise with a TLS alert. A stream that is cut short never ends like a complete one. After the end of a session, the gate in
 // the kernel lets only the goodbye pass: see bpf/gate.h.
 
-// words follows the messages of one upstream, so that the proxy can add a message of its own.
-type words interface {
-	// follow is called with all payload from the upstream, in any pieces.
-	follow(p []byte)
-	// goodbye returns the message that ends the connection. It returns nil while a message of the upstream is incomplete. Waiting says that
-	// the client has sent something since the last message.
-	goodbye(r Refused, waiting bool) []byte
-}
-
-// words returns the words for the upstream of c, or nil if its protocol has none.
-func (c *conn) words() words {
-	if p := cmp.Or(c.protocol, c.service.protocol); p.words != nil {
-		return p.words()
-	}
-	return nil
-}
-
-// canceller is implemented by words that can stop a running query of the connection.
-type canceller interface {
-	// cancel returns what to send to the upstream on a new connection, or nil.
-	cancel() []byte
-}
-
 const (
 	// maxGoodbye is the number of bytes that the gate lets pass, with all TLS records.
 	maxGoodbye = 512
@@ -51,16 +25,16 @@ const (
 
 var errNoGoodbye = errors.New("the client cannot be told now")
 
-// afterGoodbye has what the proxy does after it has sent a goodbye: wait until the client has received it, and cancel the query.
+// afterGoodbye has what the proxy does after it has sent a goodbye: wait until the client has received it.
 type afterGoodbye struct {
-	client int    // the client's socket, or -1
-	cancel []byte // the request that cancels the upstream's query, or nil
+	client int // the client's socket, or -1
 	done   func(told bool)
 	why    error // what the client is told when both pumps have stopped; nil: it was told
 }
 
 // Goodbye implements session.Relay.
 func (c *conn) Goodbye(why error, done func(told bool)) bool {
+	defer c.cancelAtEnd()
 	c.mu.Lock()
 	f, pumps := c.flow, c.pumps
 	c.mu.Unlock()
@@ -70,14 +44,14 @@ func (c *conn) Goodbye(why error, done func(told bool)) bool {
 	return pumps != nil && pumps.stop(why, done)
 }
 
-// stop stops the pumps, if the client's protocol has words. The last pump then tells the client.
+// stop stops the pumps, if the payload is followed. The last pump then tells the client.
 func (r *relay) stop(why error, done func(told bool)) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.words == nil || r.pumps == nil || r.cause != nil || r.afterGoodbye != nil {
+	if r.talk == nil || r.pumps == nil || r.cause != nil || r.afterGoodbye != nil {
 		return false
 	}
-	r.afterGoodbye = &afterGoodbye{client: -1, cancel: r.cancelRequest(), done: done, why: why}
+	r.afterGoodbye = &afterGoodbye{client: -1, done: done, why: why}
 	r.setCause(causeAborted)
 	for _, tcp := range []*net.TCPConn{r.client, r.upstream} {
 		_ = tcp.SetReadDeadline(time.Unix(1, 0)) // fails on a closed socket only
@@ -91,22 +65,17 @@ func (r *relay) stopped() bool {
 	return r.afterGoodbye != nil
 }
 
-// cancelRequest returns the request that cancels a running query, or nil.
-func (r *relay) cancelRequest() []byte {
-	if w, ok := r.words.(canceller); ok && r.record.Activity.Pending() {
-		return w.cancel()
-	}
-	return nil
-}
-
 // tellStopped tells the client why its connection ends, after both pumps have stopped.
 func (r *relay) tellStopped(why error) (told bool) {
-	text := r.words.goodbye(r.refusal(why), r.record.Activity.Pending())
+	text := r.talk.goodbye(r.refusal(why))
 	if !r.clientEnded.Load() && text != nil {
 		r.setDeadline(time.Now().Add(goodbyeTimeout))
 		told = r.sendLast(func() error {
 			if err := writeBytes(r.clientLeg, text); err != nil {
 				return err
+			}
+			if a, ok := outermost(r.clientLeg).(alerter); ok && r.tunnel { // as in lastMessage
+				return a.alert(alertFor(session.ReasonOf(why), why))
 			}
 			return r.clientLeg.closeWrite()
 		})
@@ -116,11 +85,6 @@ func (r *relay) tellStopped(why error) (told bool) {
 		_ = r.client.SetLinger(0)
 	}
 	return told
-}
-
-// refusal describes the end of the connection for its client.
-func (c *conn) refusal(why error) Refused {
-	return Refused{Service: c.service.Name, Source: c.source, Session: c.session, Reason: session.ReasonOf(why), Err: why}
 }
 
 // sendLast calls send, which writes the last message and ends the stream. It lets that through the gate, and waits until the client has received
@@ -152,7 +116,7 @@ func (f *flow) leave(why error, done func(told bool)) {
 		return
 	}
 	f.setCause(causeAborted)
-	f.afterGoodbye = &afterGoodbye{client: -1, cancel: f.cancelRequest(), done: done}
+	f.afterGoodbye = &afterGoodbye{client: -1, done: done}
 	err := f.sendGoodbye(f.refusal(why))
 	if err == nil {
 		f.afterGoodbye.client, err = unix.FcntlInt(uintptr(f.ends[clientEnd].fd), unix.F_DUPFD_CLOEXEC, 0)
@@ -190,10 +154,7 @@ func allSent(fd int) bool {
 
 // lastMessage returns what to send to the client, or nil.
 func (f *flow) lastMessage(r Refused) []byte {
-	var text []byte
-	if f.words != nil {
-		text = f.words.goodbye(r, f.record.Activity.Pending())
-	}
+	text := f.talk.goodbye(r)
 	tls := f.ends[clientEnd].tls
 	switch {
 	case tls == nil:
@@ -248,30 +209,4 @@ func waitAcknowledged(fd int) bool {
 func acknowledged(fd int) bool {
 	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 	return err != nil || info.State != unix.BPF_TCP_FIN_WAIT1 && info.State != unix.BPF_TCP_CLOSING && info.State != unix.BPF_TCP_LAST_ACK
-}
-
-// maxCancels limits the connections that cancel queries at the same time.
-const maxCancels = 16
-
-// cancelQuery stops a query that still runs, with a request on a new connection. Otherwise a database goes on until it sends the result.
-func (c *conn) cancelQuery(request []byte) {
-	select {
-	case c.proxy.cancels <- struct{}{}:
-	case <-time.After(c.service.Upstream.Timeout): // the upstream does not answer the others
-		c.proxy.log.Warn("query not cancelled", "service", c.service.Name, "error", "too many at once")
-		return
-	}
-	defer func() { <-c.proxy.cancels }()
-	extra := &conn{proxy: c.proxy, id: c.id, session: c.session, source: c.source, client: c.client, service: c.service}
-	l, err := extra.dial()
-	if err == nil {
-		defer extra.upstream.Close()
-		extra.setUpstreamDeadline(time.Now().Add(c.service.Upstream.Timeout))
-		if err = writeBytes(l, request); err == nil {
-			_, err = l.read() // the upstream closes the connection when it has read the request
-		}
-	}
-	if err != io.EOF && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
-		c.proxy.log.Warn("query not cancelled", "service", c.service.Name, "error", err)
-	}
 }

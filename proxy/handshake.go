@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // Protocols that clients may negotiate (RFC 7301).
@@ -37,14 +38,8 @@ func (c *conn) handshake(b *binding) (leg, error) {
 	c.setDeadline(time.Now().Add(c.proxy.cfg.Limits.Handshake))
 	in := newRecordConn(c.sock)
 	h := &handshake{conn: c, service: b.service}
-	first := protocols[ProtocolPostgres] // on the shared port: only PostgreSQL clients start in clear text
-	if b.kind != shared {
-		first = b.service.protocol
-	}
-	if first.beforeTLS != nil {
-		if l, err := first.beforeTLS(c, in); l != nil || err != nil {
-			return l, err
-		}
+	if l, err := c.beforeTLS(in, b); err != nil {
+		return l, err
 	}
 	config := h.serverConfig()
 	if h.service != nil && h.service.protocol.browsers {
@@ -70,8 +65,8 @@ func (c *conn) handshake(b *binding) (leg, error) {
 		c.serveBrowser(conn)
 		return nil, nil
 	}
-	if c.protocol == nil {
-		c.protocol = h.service.protocol
+	if b.kind == shared && (c.handler == nil || !c.service.takesPostgres()) {
+		c.handler = c.service.handlerFor(c)
 	}
 	client, err := h.secrets.takeOver(conn, in, false)
 	if err != nil {
@@ -82,6 +77,28 @@ func (c *conn) handshake(b *binding) (leg, error) {
 		err = h.lookUp(conn.ConnectionState())
 	}
 	return client, err
+}
+
+// beforeTLS serves what a client sends before its TLS handshake. With a leg and an error, the error can be sent to the
+// client in clear text.
+func (c *conn) beforeTLS(in *recordConn, b *binding) (leg, error) {
+	if b.kind != shared {
+		c.handler = b.service.handlerFor(c)
+	} else if first, err := in.Peek(1); err != nil {
+		return nil, in.refusal(err)
+	} else if first[0] != typeHandshake { // on the shared port, only PostgreSQL clients start in clear text
+		c.handler = newPostgres(c)
+	}
+	if c.handler == nil {
+		return nil, nil
+	}
+	switch err := c.handler.BeforeTLS(in); {
+	case errors.Is(err, wire.ErrNoTLS):
+		return &plainLeg{sock: c.sock}, session.Refuse(session.ReasonNoCertificate, err)
+	case err != nil:
+		return nil, in.refusal(err)
+	}
+	return nil, nil
 }
 
 // serverConfig returns the configuration for this handshake only.
@@ -112,7 +129,7 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		}
 		return h.serverConfig(), nil
 	}
-	if !routes.api || h.conn.protocol != nil || slices.Contains(hello.SupportedProtos, alpnCurfew) {
+	if !routes.api || h.conn.handler != nil || slices.Contains(hello.SupportedProtos, alpnCurfew) {
 		h.refusal = session.Refuse(session.ReasonUnknownService, errors.New("server name "+hello.ServerName))
 		return &tls.Config{}, nil // no certificate: crypto/tls sends unrecognized_name
 	}
@@ -123,7 +140,7 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 }
 
 func (h *handshake) verifyTLS12(state tls.ConnectionState) error {
-	if state.Version >= tls.VersionTLS13 || h.service.protocol.refusal != nil {
+	if state.Version >= tls.VersionTLS13 || h.service.newHandler != nil {
 		return nil // looked up after the handshake: see the type, or the protocol has a message for refusals
 	}
 	h.refusal = h.lookUp(state)

@@ -34,17 +34,9 @@ type alerter interface {
 // plainLeg is a leg without TLS.
 type plainLeg struct {
 	sock *socket
-	head []byte // bytes that were read before the relay began
 }
 
-func (l *plainLeg) read() (*chunk, error) {
-	if len(l.head) > 0 {
-		c, rest := chunkOf(l.head)
-		l.head = rest
-		return c, nil
-	}
-	return l.sock.scatter()
-}
+func (l *plainLeg) read() (*chunk, error) { return l.sock.scatter() }
 
 func (l *plainLeg) write(c *chunk) error { return l.sock.send(c.gather()...) }
 
@@ -96,8 +88,7 @@ func writeBytes(l leg, p []byte) error {
 }
 
 // pump copies payload from src to dst until src ends, and then returns io.EOF. It calls note with the number of bytes before it sends them.
-// Words follow the payload, if they are not nil.
-func pump(dst, src leg, note func(int), w words) error {
+func pump(dst, src leg, note func(int)) error {
 	for {
 		c, err := src.read()
 		if err == io.EOF {
@@ -107,9 +98,6 @@ func pump(dst, src leg, note func(int), w words) error {
 			return &legError{src, err}
 		}
 		note(c.payload())
-		if w != nil {
-			c.follow(w)
-		}
 		err = dst.write(c)
 		c.free()
 		if err != nil {

@@ -2,31 +2,52 @@
 
 package proxy
 
-// protocol is what the proxy knows about the payload of a service: how a connection changes from
-// clear text to TLS, and how a refused client is told the reason. Each protocol has a file of its
-// own, whose init function adds it to protocols. A nil function means that the protocol has no such step.
+import (
+	"github.com/curfew-proxy/curfew/proxy/internal/postgres"
+	"github.com/curfew-proxy/curfew/proxy/internal/redis"
+	"github.com/curfew-proxy/curfew/proxy/internal/ssh"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// Protocols of services.
+const (
+	ProtocolTCP      = "tcp" // any; the proxy knows nothing about the payload
+	ProtocolSSH      = "ssh"
+	ProtocolPostgres = "postgres"
+	ProtocolMySQL    = "mysql" // also MariaDB
+	ProtocolRedis    = "redis" // also Valkey, and others with RESP
+)
+
+// protocol is what the proxy knows about the payload of a service. The packages below internal speak the protocols.
 type protocol struct {
 	// alpn are names that clients may negotiate in the TLS handshake (RFC 7301).
 	alpn []string
-	// beforeTLS reads what a client sends before its TLS handshake. It returns neither a leg nor an error if the handshake follows. With
-	// an error, the leg is without TLS, and the refusal can be sent through it.
-	beforeTLS func(*conn, *recordConn) (leg, error)
-	// requestTLS asks an upstream to begin a TLS handshake.
-	requestTLS func(*conn, *recordConn) error
-	// refusal returns the message that tells a client why its connection is refused.
-	refusal func(Refused) []byte
+	// handlers returns the function that makes the handler for each connection to a service. It may be nil.
+	handlers func(*service) func(*conn) wire.Handler
+	// keepAlives returns a tracker that only tells keep-alives from work, for a protocol without handlers. It may be nil.
+	keepAlives func() wire.Tracker
 	// browsers means that package web relays the connections.
 	browsers bool
-	// words returns what follows the messages of one upstream: see goodbye.go.
-	words func() words
 }
-
-// Protocols of services whose payload the proxy knows nothing about. Clients of ProtocolSSH know what to do with them.
-const (
-	ProtocolTCP = "tcp"
-	ProtocolSSH = "ssh"
-)
 
 // protocols maps the name of a protocol in the configuration to what the proxy knows about it.
 // Only the init functions of this package write it.
-var protocols = map[string]*protocol{ProtocolTCP: {}, ProtocolSSH: {}}
+var protocols = map[string]*protocol{
+	ProtocolTCP:      {},
+	ProtocolSSH:      {keepAlives: func() wire.Tracker { return &ssh.Tracker{} }},
+	ProtocolPostgres: {alpn: []string{postgres.ALPN}, handlers: forAnyService(newPostgres)},
+	ProtocolMySQL:    {handlers: mysqlHandlers},
+	ProtocolRedis:    {handlers: forAnyService(func(*conn) wire.Handler { return redis.Handler{} })},
+}
+
+func forAnyService(newHandler func(*conn) wire.Handler) func(*service) func(*conn) wire.Handler {
+	return func(*service) func(*conn) wire.Handler { return newHandler }
+}
+
+// handlerFor returns the handler for a new connection, or nil if the protocol has none.
+func (s *service) handlerFor(c *conn) wire.Handler {
+	if s.newHandler == nil {
+		return nil
+	}
+	return s.newHandler(c)
+}

@@ -97,14 +97,17 @@ type Config struct {
 //
 //	New (listeners open) -> Run (serving) -> Drain (listeners closed, relays go on) -> Run returns
 type Proxy struct {
-	cfg     Config
-	log     *slog.Logger
-	slots   *quota.Slots[*conn] // for unauthenticated connections
-	live    registry
-	loops   []*loop
-	web     *web.Server
-	cancels chan struct{} // has an element for each connection that cancels a query
-	lastID  atomic.Uint64
+	cfg    Config
+	log    *slog.Logger
+	slots  *quota.Slots[*conn] // for unauthenticated connections
+	live   registry
+	loops  []*loop
+	web    *web.Server
+	lastID atomic.Uint64
+
+	names     sync.Map           // by which clients cancel statements of live connections: see conn.publish
+	wrongKeys quota.FailureLimit // in cancel requests
+	starting  startCounts
 
 	routes atomic.Pointer[routes]
 
@@ -126,7 +129,6 @@ func New(c Config) (*Proxy, error) {
 		slots:     c.Limits.slots(),
 		listeners: make(map[string]*listener),
 		counts:    make(map[string]*atomic.Int64),
-		cancels:   make(chan struct{}, maxCancels),
 	}
 	p.web = web.New(web.Config{Sessions: c.Sessions.ByKey, Pages: c.Pages, Log: c.Logger})
 	err := p.openLoops()

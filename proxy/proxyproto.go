@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
+
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // The PROXY protocol, version 2 (https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt,
@@ -27,15 +29,18 @@ const (
 	maxTLV = 1024 // because upstreams may read the header with one read
 )
 
-// proxyHeader returns the header for a connection.
-func proxyHeader(c *conn) []byte {
+// proxyHeader returns the header for a connection. Without a session, it has only the addresses.
+func proxyHeader(c *conn, s *session.Session) []byte {
 	local := c.client.LocalAddr().(*net.TCPAddr).AddrPort()
-	id := c.session.ID.String()
+	if s == nil {
+		return appendProxyHeader(nil, c.source, local)
+	}
+	id := s.ID.String()
 	return appendProxyHeader(nil, c.source, local,
 		tlv{tlvUniqueID, id + "." + strconv.FormatUint(c.id, 10)},
 		tlv{tlvSession, id},
-		tlv{tlvIssuer, c.session.Identity.Issuer},
-		tlv{tlvSubject, c.session.Identity.Subject})
+		tlv{tlvIssuer, s.Identity.Issuer},
+		tlv{tlvSubject, s.Identity.Subject})
 }
 
 type tlv struct {

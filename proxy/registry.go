@@ -7,8 +7,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-
-	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // registry has all connections of the proxy.
@@ -75,17 +73,4 @@ func (r *registry) waitEmpty(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-// sibling returns the session of a relayed connection from c's address to c's service, or nil.
-func (r *registry) sibling(c *conn) *session.Session {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for other := range r.conns {
-		if s := other.relaying.Load(); s != nil && other.service.Name == c.service.Name &&
-			other.source.Addr() == c.source.Addr() {
-			return s
-		}
-	}
-	return nil
 }

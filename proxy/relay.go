@@ -19,43 +19,49 @@ type relay struct {
 	release                func(session.Reason, error)
 	running                atomic.Int32
 	end                    atomic.Pointer[cause] // why the relay ends; see setCause
-	words                  words                 // of the upstream, or nil
-	afterGoodbye           *afterGoodbye         // the client is told why the connection ends; or nil
-	clientEnded            atomic.Bool           // the client's stream has ended or is broken; used by pumps only
+	talk                   *conversation         // nil if the payload is not followed
+	cancellation           cancellation
+	afterGoodbye           *afterGoodbye // the client is told why the connection ends; or nil
+	clientEnded            atomic.Bool   // the client's stream has ended or is broken; used by pumps only
 }
 
 // startRelay starts a relay, which then owns the connection. It does not wait.
-func startRelay(c *conn, client, upstream leg, release func(session.Reason, error)) {
-	r := &relay{conn: c, clientLeg: client, upstreamLeg: upstream, release: release, words: c.words()}
-	if flows(client, upstream, r.words != nil) && startFlow(c.proxy.loops[c.id%uint64(len(c.proxy.loops))], r) == nil {
+func startRelay(c *conn, client, upstream leg, talk *conversation, release func(session.Reason, error)) {
+	r := &relay{conn: c, clientLeg: client, upstreamLeg: upstream, release: release, talk: talk}
+	c.mu.Lock()
+	c.started = r
+	c.mu.Unlock()
+	if flows(client, upstream, talk != nil) && startFlow(c.proxy.loops[c.id%uint64(len(c.proxy.loops))], r) == nil {
 		return
 	}
 	r.running.Store(2)
 	c.mu.Lock()
 	c.pumps = r
 	c.mu.Unlock()
-	go r.up()
-	go r.down()
+	up, down := r.pumpFuncs()
+	go func() { r.ended(client, upstream, up()) }()
+	go func() { r.ended(upstream, client, down()) }()
 }
 
-func (r *relay) up() {
-	err := move(r.upstreamLeg, r.clientLeg, r.record.Activity.NoteClient, nil)
-	r.ended(r.clientLeg, r.upstreamLeg, err)
-}
-
-func (r *relay) down() {
-	err := move(r.clientLeg, r.upstreamLeg, r.record.Activity.NoteUpstream, r.words)
-	r.ended(r.upstreamLeg, r.clientLeg, err)
+// pumpFuncs returns the functions that relay each direction until its end.
+func (r *relay) pumpFuncs() (up, down func() error) {
+	if r.talk != nil {
+		p := &trackedPumps{relay: r}
+		return p.up, p.down
+	}
+	a := &r.record.Activity
+	return func() error { return move(r.upstreamLeg, r.clientLeg, a.NoteClient) },
+		func() error { return move(r.clientLeg, r.upstreamLeg, a.NoteUpstream) }
 }
 
 // move relays one direction until its end. Between two plain legs, the payload stays in the kernel.
-func move(dst, src leg, note func(int), w words) error {
+func move(dst, src leg, note func(int)) error {
 	from, ok := src.(*plainLeg)
 	to, both := dst.(*plainLeg)
 	if ok && both {
 		return splice(to, from, note)
 	}
-	return pump(dst, src, note, w)
+	return pump(dst, src, note)
 }
 
 // ended handles the end of one direction. The other side sees whether the stream was complete or cut short. Any other error resets both
@@ -97,6 +103,8 @@ func (r *relay) closedBy(l leg) session.Reason {
 func (r *relay) causeOf(err error) *cause {
 	var at *legError
 	switch {
+	case errors.Is(err, errPanic):
+		return &cause{session.ReasonInternal, err}
 	case errors.Is(err, syscall.ECONNABORTED):
 		// The socket was destroyed in the kernel.
 		return &cause{session.ReasonDestroyed, err}
@@ -133,10 +141,10 @@ func (r *relay) finish() {
 	case w != nil:
 		w.deliver()
 	}
+	r.cancelAtEnd()
 	r.close()
+	r.cancellation.wait()
 	r.release(end.reason, end.err)
-	if r.afterGoodbye != nil && r.afterGoodbye.cancel != nil {
-		r.cancelQuery(r.afterGoodbye.cancel)
-	}
+	r.cancellation.work.Wait()
 	r.leave()
 }

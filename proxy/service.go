@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
@@ -23,10 +24,14 @@ type Service struct {
 	Application    web.Application // for ProtocolHTTP
 	TLS12          bool            // also accept TLS 1.2
 	ALPN           []string        // more protocols that clients may negotiate
-	AllowCancel    bool            // forward CancelRequest messages of PostgreSQL in clear text: see postgres.go
+	AllowCancel    bool            // has no effect: cancel requests for live connections are always forwarded
 	Upstream       Upstream
 	MaxConnections int           // live connections; 0: no limit
 	MaxDuration    time.Duration // of each connection; 0: no limit
+
+	CancelUser, CancelPassword string // the account with which statements on MySQL are cancelled; may be empty
+	Passthrough                bool   // a database client's own TLS goes to the upstream unread; not with Upstream.TLS
+	CountKeepAlives            bool   // keep-alives are activity in people's sessions, too
 }
 
 // Upstream says how to reach a service.
@@ -43,9 +48,9 @@ type service struct {
 	protocol   *protocol
 	minTLS     uint16
 	protos     []string
-	active     *atomic.Int64                 // relayed connections; shared by all versions of the service
-	mysqlAsked atomic.Bool                   // an upstream was asked for its greeting
-	mysql      atomic.Pointer[mysqlGreeting] // of the upstream; nil until it is known
+	active     *atomic.Int64            // relayed connections; shared by all versions of the service
+	newHandler func(*conn) wire.Handler // nil if the protocol has none
+	cancels    chan struct{}            // has an element for each cancel under way
 }
 
 func newService(s Service, active *atomic.Int64) *service {
@@ -58,6 +63,10 @@ func newService(s Service, active *atomic.Int64) *service {
 		s.Upstream.TLS = t
 	}
 	svc := &service{Service: s, protocol: protocols[cmp.Or(s.Protocol, ProtocolTCP)], active: active, minTLS: tls.VersionTLS13}
+	svc.cancels = make(chan struct{}, maxCancels)
+	if svc.protocol.handlers != nil {
+		svc.newHandler = svc.protocol.handlers(svc)
+	}
 	if s.TLS12 {
 		svc.minTLS = tls.VersionTLS12
 	}

@@ -49,14 +49,6 @@ type splicer struct {
 
 // splice is pump for two plain legs. It returns io.EOF at the end of src.
 func splice(dst, src *plainLeg, note func(int)) error {
-	for len(src.head) > 0 {
-		head := src.head
-		src.head = nil
-		note(len(head))
-		if err := dst.sock.send(head); err != nil {
-			return &legError{dst, err}
-		}
-	}
 	s := &splicer{dst: dst.sock, src: src.sock}
 	for {
 		if err := s.fill(); err != nil {

@@ -75,8 +75,11 @@ func (c *recordConn) advance(n int) {
 	}
 }
 
-// peek waits for at least n bytes, and returns all bytes that have arrived. Read still returns them.
-func (c *recordConn) peek(n int) ([]byte, error) {
+// Discard implements wire.Stream.
+func (c *recordConn) Discard(n int) { c.advance(n) }
+
+// Peek waits for at least n bytes, and returns all bytes that have arrived. Read still returns them.
+func (c *recordConn) Peek(n int) ([]byte, error) {
 	for c.w-c.r < n {
 		var held []byte
 		if c.r < c.w {
@@ -122,7 +125,9 @@ func (l *stdLeg) read() (*chunk, error) {
 	if err == io.EOF && l.in.err == io.EOF { // crypto/tls returns io.EOF also without close_notify
 		err = errTruncated
 	}
-	l.err = err
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		l.err = err
+	}
 	if n == 0 {
 		c.free()
 		return nil, err

@@ -4,41 +4,40 @@ package proxy
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"os"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
-// dial connects to the upstream of the service, within the timeout of the upstream, and returns its leg.
-func (c *conn) dial() (leg, error) {
-	to := &c.service.Upstream
-	ctx, cancel := c.dialing(context.Background(), to.Timeout)
+// dial connects to the upstream of the service, within the timeout of the upstream. It does not start TLS.
+func (c *conn) dial() (*link, error) {
+	ctx, cancel := c.dialing(context.Background(), c.service.Upstream.Timeout)
 	defer cancel()
 	tcp, err := c.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	sock, err := newSocket(tcp)
+	return newUpstreamLink(ctx, tcp, &c.service.Upstream, c)
+}
+
+// dialAside opens a connection of the proxy's own for c, which the end of c does not touch. It has the deadline of ctx.
+// S is the session for the PROXY header, or nil.
+func (c *conn) dialAside(ctx context.Context, to *Upstream, address string, s *session.Session) (wire.Conn, error) {
+	tcp, err := dialTCP(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	if to.TLS == nil {
-		return &plainLeg{sock: sock}, nil
+	l, err := newUpstreamLink(ctx, tcp, to, nil)
+	if err == nil && to.ProxyProtocol {
+		_, err = tcp.Write(proxyHeader(c, s))
 	}
-	if c.service.Protocol == ProtocolMySQL { // the request for TLS needs the client's capabilities: see mysqlLogin
-		if c.login == nil {
-			c.login = func(client leg, upstream *leg) error { return c.mysqlLogin(client, upstream, false) }
-		}
-		return &plainLeg{sock: sock}, nil
-	}
-	l, err := c.dialTLS(ctx, sock)
 	if err != nil {
-		return nil, upstreamRefusal(session.ReasonUpstreamTLS, err)
+		tcp.Close()
+		return nil, err
 	}
 	return l, nil
 }
@@ -52,7 +51,7 @@ func (c *conn) connect(ctx context.Context) (*net.TCPConn, error) {
 	}
 	c.dialled(tcp)
 	if to.ProxyProtocol {
-		if _, err := tcp.Write(proxyHeader(c)); err != nil {
+		if _, err := tcp.Write(proxyHeader(c, c.session)); err != nil {
 			tcp.Close()
 			return nil, upstreamRefusal(session.ReasonUpstreamRefused, fmt.Errorf("PROXY header: %w", err))
 		}
@@ -70,36 +69,6 @@ func dialTCP(ctx context.Context, address string) (*net.TCPConn, error) {
 		return nil, err
 	}
 	return conn.(*net.TCPConn), nil
-}
-
-// dialTLS makes a TLS handshake with the upstream, until the deadline of ctx.
-func (c *conn) dialTLS(ctx context.Context, sock *socket) (leg, error) {
-	until, _ := ctx.Deadline()
-	c.setUpstreamDeadline(until)
-	in := newRecordConn(sock)
-	if request := c.service.protocol.requestTLS; request != nil {
-		if err := request(c, in); err != nil {
-			return nil, err
-		}
-	}
-	var s secrets
-	config := c.service.Upstream.TLS.Clone()
-	config.KeyLogWriter = &s
-	config.DynamicRecordSizingDisabled = true
-	conn := tls.Client(in, config)
-	if err := conn.Handshake(); err != nil {
-		return nil, err
-	}
-	c.setUpstreamDeadline(time.Time{})
-	return s.takeOver(conn, in, true)
-}
-
-func (c *conn) setUpstreamDeadline(t time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.cause == nil {
-		_ = c.upstream.SetDeadline(t) // fails on a closed socket only
-	}
 }
 
 // upstreamRefusal adds a reason to err, which is ReasonUpstreamTimeout after a timeout.

@@ -202,8 +202,13 @@ type Service struct {
 	ALPN            []string      `yaml:"alpn"` // more protocols that clients may negotiate
 	// Partition says what happens while this node does not reach a majority of the cluster.
 	Partition string `yaml:"partition" oneof:"available|strict"`
-	// AllowCancel forwards PostgreSQL's cancel requests, which old clients send without TLS.
-	AllowCancel bool `yaml:"allow_cancel"`
+	// AllowCancel has no effect: cancel requests for live connections are always forwarded.
+	AllowCancel bool      `yaml:"allow_cancel"`
+	CancelAs    *CancelAs `yaml:"cancel_as"` // nil: statements on MySQL cannot be cancelled
+	// Passthrough lets the TLS of a database client on a local port go to the database unread.
+	Passthrough bool `yaml:"passthrough"`
+	// CountKeepAlives makes keep-alives activity in people's sessions, too.
+	CountKeepAlives bool `yaml:"count_keepalives"`
 }
 
 // Require says how users of a service must have been authenticated. Other users are told to sign in again.

@@ -86,6 +86,8 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 		if len(bytes.TrimSpace(b)) == 0 {
 			d.wrong(key, path+" is empty", "put the client secret into it")
 		}
+	case "password":
+		d.checkPassword(key, path, b)
 	case "tokens":
 		d.checkTokens(key, path, bytes.Fields(b), minBearerToken)
 	case "token":

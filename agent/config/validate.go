@@ -218,9 +218,7 @@ func (d *document) checkService(key string, s *Service, c *Config, hooks Hooks) 
 	if u := s.UpstreamTLS; u != nil && (u.Certificate == "") != (u.Key == "") {
 		d.wrongKey(key+".upstream_tls", "a certificate needs its key, and a key its certificate", "give both or none")
 	}
-	if s.AllowCancel && s.Protocol != ProtocolPostgres {
-		d.wrongKey(key+".allow_cancel", "only PostgreSQL has cancel requests", "set protocol: postgres, or delete the line")
-	}
+	d.checkDatabase(key, s)
 	d.checkWebApplication(key, s)
 	if s.Allow != "" {
 		d.checkPolicy(key+".allow", hooks.Compile(s.Allow))

@@ -49,7 +49,7 @@ func TestWays(t *testing.T) {
 	}{
 		"postgres": {api.Service{Protocol: "postgres", Address: ":5432"}, up, `psql "host=127.0.0.1 port=23456 sslmode=disable"
 jdbc:postgresql://127.0.0.1:23456/?sslmode=disable
-psql "host=db.example.com port=5432 sslmode=verify-full sslcert='DIR/cert.pem' sslkey='DIR/key.pem' sslrootcert='DIR/ca.pem'"
+psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full sslcert='DIR/cert.pem' sslkey='DIR/key.pem' sslrootcert='DIR/ca.pem'"
 `},
 		"postgres by name": {api.Service{Protocol: "postgres"}, nil, `curfew connect x -- psql "host={host} port={port} sslmode=disable"`},
 		"up of another":    {api.Service{Protocol: "postgres"}, other, `curfew connect x -- psql "host={host} port={port} sslmode=disable"`},

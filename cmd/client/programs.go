@@ -53,7 +53,7 @@ func plainPostgres(host, port string) []Way {
 
 func directPostgres(host, port string, files keyPaths) []Way {
 	settings := [][2]string{{"sslmode", files.sslmode()}, {"sslcert", files.cert}, {"sslkey", files.key}, {"sslrootcert", files.ca}}
-	dsn := "host=" + host + " port=" + port
+	dsn := "host=" + host + " port=" + port + " channel_binding=disable" // with it, the agent would need the password
 	for _, s := range settings {
 		if s[1] != "" {
 			dsn += " " + s[0] + "=" + quoteConninfo(s[1])
@@ -70,6 +70,7 @@ func envPostgres(host, port string) []Variable {
 
 func directEnvPostgres(host, port string, files keyPaths) []Variable {
 	vars := []Variable{{"PGHOST", host}, {"PGPORT", port}, {"PGSSLMODE", files.sslmode()}, {"PGSSLCERT", files.cert}, {"PGSSLKEY", files.key}}
+	vars = append(vars, Variable{"PGCHANNELBINDING", "disable"})
 	if files.ca != "" {
 		vars = append(vars, Variable{"PGSSLROOTCERT", files.ca})
 	}
@@ -85,9 +86,10 @@ func (f keyPaths) sslmode() string {
 }
 
 func plainMySQL(host, port string) []Way {
+	// Without TLS, the first login to MySQL 8 needs a public key for the password.
 	return []Way{{"mariadb", "mariadb --host=" + host + " --port=" + port + " --skip-ssl"},
-		{"mysql", "mysql --host=" + host + " --port=" + port + " --ssl-mode=DISABLED"},
-		{"JDBC", "jdbc:mariadb://" + net.JoinHostPort(host, port) + "/"}}
+		{"mysql", "mysql --host=" + host + " --port=" + port + " --ssl-mode=DISABLED --get-server-public-key"},
+		{"JDBC", "jdbc:mariadb://" + net.JoinHostPort(host, port) + "/?allowPublicKeyRetrieval=true"}}
 }
 
 func directMySQL(host, port string, files keyPaths) []Way {

@@ -1,0 +1,275 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"bytes"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// conversation shows the payload of a relay to the tracker of its protocol, does what that says, and reports activity.
+// It is safe for concurrent use. Its arrays are indexed by the end that the bytes come from.
+//
+// Nearly all bytes go on in their chunk. Only those that must wait, and those behind them, are copied:
+//
+//	chunk --filter--> the other end
+//	  '--> held --the tracker takes them--> due --next--> the other end
+type conversation struct {
+	conn       *conn
+	keepAlives bool           // are activity
+	backlog    [2]atomic.Bool // see holds
+
+	mu       sync.Mutex
+	released sync.Cond // waiting has ended, or bytes are due
+	tracker  wire.Tracker
+	held     [2]queue
+	due      [2]queue
+	waiting  bool // the client's bytes wait for the server
+	hungUp   bool // no further byte of the client goes on
+	finished bool // the server has ended its stream, so no statement runs
+	opaque   bool // the tracker cannot read the payload
+}
+
+// newConversation begins with the bytes that the start-up has left unread.
+func newConversation(c *conn, t wire.Tracker, fromClient, fromUpstream []byte) (*conversation, error) {
+	v := &conversation{conn: c, tracker: t, keepAlives: c.countsKeepAlives()}
+	v.released.L = &v.mu
+	a := &c.record.Activity
+	a.Follow(true)
+	a.NoteClient(len(fromClient))
+	a.NoteUpstream(len(fromUpstream))
+	v.held[clientEnd].add(fromClient)
+	v.held[upstreamEnd].add(fromUpstream)
+	var use wire.Use
+	err := errors.Join(v.offerHeldLocked(upstreamEnd, &use), v.offerHeldLocked(clientEnd, &use))
+	v.updateLocked()
+	return v, err
+}
+
+// countsKeepAlives reports whether all data of the client is activity. Only a person can have gone.
+func (c *conn) countsKeepAlives() bool {
+	method := c.session.Method
+	return c.service.CountKeepAlives || method == session.MethodToken || method == session.MethodControl
+}
+
+// filter takes a chunk from end i. It leaves in it the payload that goes on now, before all that is due.
+func (v *conversation) filter(i int, c *chunk) error {
+	use, err := v.offerChunk(i, c)
+	a := &v.conn.record.Activity
+	counts := i == clientEnd || a.Both
+	if use == wire.Work || counts && (use == wire.Push || v.keepAlives) {
+		a.NoteUse()
+	}
+	return err
+}
+
+func (v *conversation) offerChunk(i int, c *chunk) (use wire.Use, err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	defer v.conn.recoverTo(&err)
+	spans := c.spans
+	if c.spans = spans[:0]; i == clientEnd && v.hungUp {
+		return use, nil
+	}
+	for _, s := range spans {
+		p := c.mem[s.off : s.off+s.n]
+		if len(v.held[i].bytes()) > 0 {
+			v.held[i].add(p)
+			s.n, err = 0, v.offerHeldLocked(i, &use)
+		} else {
+			s.n, p, err = v.offerLocked(i, p, len(v.due[i].bytes()) == 0, &use)
+			v.held[i].add(p)
+		}
+		if err != nil {
+			return use, err
+		}
+		if s.n > 0 {
+			c.spans = append(c.spans, s)
+		}
+	}
+	if i == upstreamEnd && v.waiting {
+		err = v.offerHeldLocked(clientEnd, &use)
+		v.released.Signal()
+	}
+	v.updateLocked()
+	return use, err
+}
+
+func (v *conversation) offerHeldLocked(i int, use *wire.Use) error {
+	p := v.held[i].bytes()
+	_, rest, err := v.offerLocked(i, p, false, use)
+	v.held[i].remove(len(p) - len(rest))
+	return err
+}
+
+// offerLocked shows p to the tracker, and returns the rest that it has not taken. With inPlace, the caller sends the
+// first n bytes of p itself. All other bytes that go on become due.
+func (v *conversation) offerLocked(i int, p []byte, inPlace bool, use *wire.Use) (n int, rest []byte, err error) {
+	for len(p) > 0 {
+		var s wire.Step
+		if i == clientEnd {
+			s = v.tracker.FromClient(p)
+			v.waiting = s.Wait
+		} else {
+			s = v.tracker.FromServer(p)
+		}
+		if s.Err != nil {
+			return 0, nil, s.Err
+		}
+		if inPlace {
+			n += s.Pass
+		} else {
+			v.due[i].add(p[:s.Pass])
+		}
+		v.due[i].add(s.Send)
+		v.due[1-i].add(s.Reply)
+		inPlace = inPlace && s.Drop == 0 && len(s.Send) == 0
+		p, *use = p[s.Pass+s.Drop:], max(*use, s.Use)
+		if s.Wait {
+			break
+		}
+		if s.Pass+s.Drop == 0 {
+			if len(p) > wire.MaxLookahead {
+				return 0, nil, errors.New("a message is too long")
+			}
+			break
+		}
+	}
+	return n, p, nil
+}
+
+// updateLocked publishes the state of the tracker and of the queues.
+func (v *conversation) updateLocked() {
+	a := &v.conn.record.Activity
+	if state := v.tracker.State(); state != wire.Unknown {
+		a.SetPending(state == wire.Busy)
+	} else if !v.opaque {
+		v.opaque = true
+		a.Follow(false)
+	}
+	v.updateBacklogLocked()
+}
+
+func (v *conversation) updateBacklogLocked() {
+	for i := range v.backlog {
+		if now := len(v.due[i].bytes()) > 0 || i == clientEnd && v.waiting; now != v.backlog[i].Load() {
+			v.backlog[i].Store(now)
+		}
+	}
+}
+
+// holds reports whether bytes from end i are due, or wait for the server. The relay then reads no more from that end,
+// which limits the queues. V may be nil.
+func (v *conversation) holds(i int) bool { return v != nil && v.backlog[i].Load() }
+
+// next returns bytes from end i that are due, or nil. V may be nil.
+func (v *conversation) next(i int) *chunk {
+	if !v.holds(i) {
+		return nil
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	p := v.due[i].bytes()
+	if len(p) == 0 {
+		return nil
+	}
+	c, n := getChunk(len(p) > maxPayload), 0
+	for _, buffer := range c.scatter() {
+		n += copy(buffer, p[n:])
+	}
+	c.scattered(n)
+	v.due[i].remove(n)
+	v.updateBacklogLocked()
+	return c
+}
+
+// awaitRelease blocks while all bytes of the client wait for the server.
+func (v *conversation) awaitRelease() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for v.waiting && len(v.due[clientEnd].bytes()) == 0 {
+		v.released.Wait()
+	}
+}
+
+// hangUp drops all bytes of the client that have not gone on, now and later.
+func (v *conversation) hangUp() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.hungUp, v.waiting, v.held[clientEnd], v.due[clientEnd] = true, false, queue{}, queue{}
+	v.updateBacklogLocked()
+	v.released.Signal()
+}
+
+// serverEnded notes the end of the server's stream.
+func (v *conversation) serverEnded() {
+	v.mu.Lock()
+	v.finished = true
+	v.conn.record.Activity.SetPending(false)
+	v.mu.Unlock()
+	if v.conn.handler != nil { // a database reads nothing after it has ended its stream
+		v.hangUp()
+	}
+}
+
+// running returns the statements that run, and how to stop them. No further one follows.
+func (v *conversation) running() (n int, cancel wire.Cancel) {
+	v.hangUp()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.finished {
+		return 0, nil
+	}
+	n, cancel = 1, wire.CannotCancel(errPanic) // the results after a panic
+	defer v.conn.recoverTo(new(error))
+	return v.tracker.Running()
+}
+
+// goodbye returns the message that ends the connection, or nil if none fits in now. V may be nil.
+func (v *conversation) goodbye(r Refused) []byte {
+	if v == nil || v.holds(upstreamEnd) {
+		return nil
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	defer v.conn.recoverTo(new(error))
+	return v.tracker.Goodbye(explain(r))
+}
+
+// queue is a queue of bytes that holds no memory while it is empty.
+type queue struct{ buffer *bytes.Buffer }
+
+var queueBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+func (q *queue) bytes() []byte {
+	if q.buffer == nil {
+		return nil
+	}
+	return q.buffer.Bytes()
+}
+
+func (q *queue) add(p []byte) {
+	if len(p) == 0 {
+		return
+	}
+	if q.buffer == nil {
+		q.buffer = queueBuffers.Get().(*bytes.Buffer)
+	}
+	q.buffer.Write(p)
+}
+
+func (q *queue) remove(n int) {
+	if n == 0 {
+		return
+	}
+	if q.buffer.Next(n); q.buffer.Len() == 0 {
+		q.buffer.Reset()
+		queueBuffers.Put(q.buffer)
+		q.buffer = nil
+	}
+}

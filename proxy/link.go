@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// link implements wire.Conn: it is a leg as a stream of bytes, for the time before the relay begins.
+type link struct {
+	net.Conn // the TCP connection, for addresses and Close
+	leg      leg
+	unread   []byte
+	owner    *conn     // whose abort makes I/O fail; nil for a connection of the proxy's own
+	upstream *Upstream // nil for a link to a client
+}
+
+// newUpstreamLink returns a link without TLS, with the deadline of ctx.
+func newUpstreamLink(ctx context.Context, tcp *net.TCPConn, to *Upstream, owner *conn) (*link, error) {
+	sock, err := newSocket(tcp)
+	if err != nil {
+		return nil, err
+	}
+	l := &link{Conn: tcp, leg: &plainLeg{sock: sock}, owner: owner, upstream: to}
+	until, _ := ctx.Deadline()
+	return l, l.SetDeadline(until)
+}
+
+// Peek implements wire.Stream.
+func (l *link) Peek(n int) ([]byte, error) {
+	for len(l.unread) < n {
+		c, err := l.leg.read()
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range c.spans {
+			l.unread = append(l.unread, c.mem[s.off:s.off+s.n]...)
+		}
+		c.free()
+	}
+	return l.unread, nil
+}
+
+// Discard implements wire.Stream.
+func (l *link) Discard(n int) {
+	if n == len(l.unread) {
+		l.unread = l.unread[:0]
+	} else {
+		l.unread = l.unread[n:]
+	}
+}
+
+func (l *link) Read(p []byte) (int, error) {
+	b, err := l.Peek(1)
+	n := copy(p, b)
+	l.Discard(n)
+	return n, err
+}
+
+func (l *link) Write(p []byte) (int, error) {
+	if err := writeBytes(l.leg, p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// SetDeadline does nothing after the owner was aborted.
+func (l *link) SetDeadline(t time.Time) error {
+	if c := l.owner; c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.cause != nil {
+			return nil
+		}
+	}
+	return l.Conn.SetDeadline(t)
+}
+
+// StartTLS implements wire.Conn.
+func (l *link) StartTLS() (tls.ConnectionState, error) {
+	if l.upstream == nil {
+		return l.acceptTLS()
+	}
+	state, err := l.dialTLS()
+	if err != nil {
+		err = fmt.Errorf("%w: %w", wire.ErrServerTLS, err)
+	}
+	return state, err
+}
+
+// dialTLS makes a handshake with the upstream. Without Upstream.TLS, the client has asked for it, and the operator has
+// named no authority. It then encrypts without checking the certificate, as database clients do by default.
+func (l *link) dialTLS() (state tls.ConnectionState, err error) {
+	if len(l.unread) > 0 { // CVE-2021-23222: an attacker can have inserted them
+		return state, errors.New("bytes before the handshake")
+	}
+	config := l.upstream.TLS.Clone()
+	if config == nil {
+		host, _, _ := net.SplitHostPort(l.upstream.Address) // config has checked it
+		config = &tls.Config{ServerName: host, InsecureSkipVerify: true}
+	}
+	var s secrets
+	config.KeyLogWriter, config.DynamicRecordSizingDisabled = &s, true
+	in := newRecordConn(socketOf(l.leg))
+	conn := tls.Client(in, config)
+	if err := conn.Handshake(); err != nil {
+		return state, err
+	}
+	secured, err := s.takeOver(conn, in, true)
+	if err == nil {
+		l.leg = secured
+	}
+	return conn.ConnectionState(), err
+}
+
+// acceptTLS makes a handshake with a database client inside its tunnel.
+func (l *link) acceptTLS() (tls.ConnectionState, error) {
+	under := &legConn{Conn: l.Conn, leg: l.leg, head: l.unread}
+	conn := tls.Server(under, &tls.Config{
+		GetCertificate: l.owner.proxy.cfg.Certificate, NextProtos: l.owner.service.protocol.alpn,
+		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
+	})
+	l.leg, l.unread = &nestedLeg{stdLeg{conn: conn}, under}, nil
+	err := conn.Handshake()
+	if err != nil && err != io.EOF {
+		err = fmt.Errorf("TLS in the tunnel (a client that checks the database's certificate needs passthrough): %w", err)
+	}
+	return conn.ConnectionState(), err
+}

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"errors"
+	"io"
+	"sync"
+)
+
+// trackedPumps relays a conversation with two goroutines. Each returns io.EOF at the end of its source.
+//
+// Only up writes to the upstream. If down did, it could wait for a server that waits for down to read.
+type trackedPumps struct {
+	*relay
+	toClient sync.Mutex // held during writes to the client, because up sends the tracker's replies
+}
+
+func (p *trackedPumps) up() error {
+	for {
+		for p.talk.holds(clientEnd) {
+			p.talk.awaitRelease()
+			if err := p.send(clientEnd, nil); err != nil {
+				return err
+			}
+		}
+		if p.talk.holds(upstreamEnd) {
+			if err := p.send(upstreamEnd, nil); err != nil {
+				return err
+			}
+		}
+		if err := p.relayChunk(clientEnd, p.clientLeg, p.record.Activity.NoteClient); err != nil {
+			return err
+		}
+	}
+}
+
+func (p *trackedPumps) down() error {
+	err := p.send(upstreamEnd, nil)
+	for err == nil {
+		err = p.relayChunk(upstreamEnd, p.upstreamLeg, p.record.Activity.NoteUpstream)
+	}
+	if err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF) {
+		p.talk.serverEnded()
+	}
+	return err
+}
+
+func (p *trackedPumps) relayChunk(i int, src leg, note func(int)) error {
+	c, err := src.read()
+	if err == io.EOF {
+		return err
+	}
+	if err != nil {
+		return &legError{src, err}
+	}
+	note(c.payload())
+	return p.send(i, c)
+}
+
+// send relays and frees a chunk from end i, unless that is nil. Then it sends the bytes from that end that are due.
+func (p *trackedPumps) send(i int, c *chunk) error {
+	dst := p.upstreamLeg
+	if i == upstreamEnd {
+		dst = p.clientLeg
+		p.toClient.Lock()
+		defer p.toClient.Unlock()
+	}
+	if c == nil {
+		c = p.talk.next(i)
+	} else if err := p.talk.filter(i, c); err != nil {
+		c.free()
+		return err
+	}
+	for ; c != nil; c = p.talk.next(i) {
+		err := dst.write(c)
+		if c.free(); err != nil {
+			return &legError{dst, err}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+const (
+	// tellTimeout limits how long a refused client may take to get to where it reads the reason.
+	tellTimeout = 3 * time.Second
+	// lingerTimeout limits how long it may then take to read the reason.
+	lingerTimeout = time.Second
+)
+
+// fail ends a connection whose relay does not begin. It reports that, sends the reason to the client if the protocol
+// allows that, and closes the connection.
+func (s *startup) fail(err error) {
+	admitted := s.release != nil
+	err = s.serveCancelRequest(err, admitted)
+	s.mu.Lock()
+	if s.cause != nil {
+		err = session.Refuse(s.cause.reason, s.cause.err)
+	}
+	s.mu.Unlock()
+	if err != nil && !admitted {
+		s.refused(err)
+	}
+	if s.upstream != nil {
+		s.upstream.Close()
+	}
+	if s.toClient != nil && s.tell(err) == nil {
+		s.setDeadline(time.Now().Add(lingerTimeout))
+		linger(s.sock)
+	}
+	s.client.Close()
+	if admitted && err == nil {
+		s.release(session.ReasonClientClosed, nil)
+	} else if admitted {
+		s.release(session.ReasonOf(err), err)
+	}
+	s.leave()
+}
+
+// refusal describes the refusal or the end of the connection.
+func (c *conn) refusal(why error) Refused {
+	r := Refused{Source: c.source, Session: c.session, Reason: session.ReasonOf(why), Err: why}
+	if c.service != nil {
+		r.Service = c.service.Name
+	}
+	return r
+}
+
+// refused reports a refusal to the observer.
+func (c *conn) refused(err error) {
+	r := c.refusal(err)
+	r.Decision = c.decision
+	c.proxy.cfg.Observer.Refused(r)
+}
+
+// tell ends the client's stream, with the reason unless that is nil: as a message of its protocol, or as a TLS alert.
+func (s *startup) tell(why error) (err error) {
+	defer s.recoverTo(&err)
+	s.setDeadline(time.Now().Add(tellTimeout))
+	a, alerts := s.toClient.leg.(alerter)
+	switch {
+	case why == nil:
+	case s.handler != nil: // Ctrl-C must also work when the service is full
+		if err := s.serveCancelRequest(s.handler.Refuse(s.toClient, explain(s.refusal(why))), false); err != nil {
+			return err
+		}
+	case alerts:
+		return a.alert(alertFor(session.ReasonOf(why), why))
+	}
+	return s.toClient.leg.closeWrite()
+}
+
+// linger reads until the peer closes or the deadline passes. Closing a socket with unread input sends a reset, which
+// could overtake the last message.
+func linger(s *socket) {
+	for {
+		c, _, err := s.receive(nil)
+		if err != nil {
+			return
+		}
+		c.free()
+	}
+}
