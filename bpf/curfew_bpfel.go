@@ -44,7 +44,7 @@ type curfewRecord struct {
 	Leg        uint8
 	Verdict    uint8
 	Armed      uint8
-	Pad        uint8
+	Held       uint8
 	Result     int32
 	Interface  uint32
 }
@@ -68,6 +68,7 @@ const (
 	curfewRequestKindREQUEST_END_ALL curfewRequestKind = 5
 	curfewRequestKindREQUEST_TAG     curfewRequestKind = 6
 	curfewRequestKindREQUEST_GOODBYE curfewRequestKind = 7
+	curfewRequestKindREQUEST_HOLD    curfewRequestKind = 8
 )
 
 type curfewSession struct {
@@ -82,6 +83,7 @@ type curfewTag struct {
 	Number             uint64
 	DeadlineBootNs     uint64
 	TaggedBootNs       uint64
+	HoldUntilBootNs    uint64
 	GoodbyeUntilBootNs uint64
 	GoodbyeFrom        uint32
 	Leg                uint8

@@ -265,12 +265,22 @@ func (p *Pinned) destroyEnded(spaces namespaces, r *PinnedReport) error {
 	return nil
 }
 
+// sweepIgnoringHolds is Sweep, and also destroys the sockets that the proxy process holds.
+func (p *Pinned) sweepIgnoringHolds() ([]Record, error) {
+	swept, err := p.Sweep()
+	if err != nil {
+		return swept, err
+	}
+	held, err := p.destroyListed(func(r *curfewRecord) bool { return r.Held != 0 })
+	return append(swept, held...), err
+}
+
 // destroyHere is destroyEnded for the network namespace of the calling thread. After a sweep, sockets of ended sessions may
 // exist because a deadline has passed since. So only sockets that survive two sweeps count as left.
 func (p *Pinned) destroyHere(r *PinnedReport) error {
 	var suspects map[uint64]bool // by cookie
 	for {
-		done, err := p.Sweep()
+		done, err := p.sweepIgnoringHolds()
 		r.Destroyed = append(r.Destroyed, done...)
 		if err != nil {
 			return err

@@ -129,6 +129,7 @@ var orders = map[string]func(*proxyState, order, *answer) error{
 		return err
 	},
 	"goodbye": func(p *proxyState, o order, _ *answer) error { return control(p.conns[o.Conn], p.tagger.Goodbye) },
+	"hold":    func(p *proxyState, o order, _ *answer) error { return control(p.conns[o.Conn], p.tagger.HoldUpstream) },
 	"relabel": func(p *proxyState, o order, _ *answer) error { return p.tagger.Relabel(o.Number, labelOf(o.Bytes)) },
 	"name": func(p *proxyState, o order, a *answer) error {
 		return control(p.conns[o.Conn], func(fd int) (err error) {

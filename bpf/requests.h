@@ -13,8 +13,10 @@
 
 #define SOL_CURFEW 0x63667721
 #define CLIENT_LEG 1 // session.ClientLeg
+#define UPSTREAM_LEG 2 // session.UpstreamLeg
 #define MAX_ERRNO 4095
 #define GOODBYE_NS SECOND
+#define HOLD_NS SECOND // session.CancelTimeout
 
 #define SOCK_STREAM 1
 
@@ -132,6 +134,25 @@ static __always_inline int begin_goodbye(struct bpf_sock *sk, __u64 now)
 	return 0;
 }
 
+// Keeps the sweep from an upstream socket while the proxy process cancels its statements. There is one
+// hold for each socket, and no socket gets both a hold and a goodbye. The gate ignores holds.
+static __always_inline int hold_upstream(struct bpf_sock *sk, __u64 now)
+{
+	struct tag *tag;
+
+	if (!sk)
+		return -EINVAL;
+	tag = bpf_sk_storage_get(&socks, sk, NULL, 0);
+	if (!tag || !tag->number || tag->leg != UPSTREAM_LEG)
+		return -EINVAL;
+	if (sk->state == BPF_TCP_CLOSE)
+		return -ENOENT;
+	if (tag->hold_until_boot_ns)
+		return -EEXIST;
+	tag->hold_until_boot_ns = now + HOLD_NS;
+	return 0;
+}
+
 static __always_inline int answer(struct bpf_sockopt *ctx)
 {
 	struct request *req = ctx->optval;
@@ -154,6 +175,8 @@ static __always_inline int answer(struct bpf_sockopt *ctx)
 		return tag_socket(ctx->sk, req, now);
 	case REQUEST_GOODBYE:
 		return begin_goodbye(ctx->sk, now);
+	case REQUEST_HOLD:
+		return hold_upstream(ctx->sk, now);
 	}
 	return -EINVAL;
 }

@@ -110,6 +110,16 @@ func (t *Tagger) Goodbye(fd int) error {
 	return nil
 }
 
+// HoldUpstream keeps the sweep from destroying the upstream socket fd for session.CancelTimeout. It does not open the
+// gate, and Killer and Pinned ignore it. It works once for each socket, and returns os.ErrExist after that. It returns
+// ErrGone if the socket has been destroyed or reset.
+func (t *Tagger) HoldUpstream(fd int) error {
+	if err := request(fd, curfewRequestKindREQUEST_HOLD, &curfewRequest{}); err != nil {
+		return fmt.Errorf("hold upstream socket: %w", err)
+	}
+	return nil
+}
+
 func newLabel(label Label) curfewLabel {
 	l := curfewLabel{SessionId: label.Session}
 	copy(l.Subject[:len(l.Subject)-1], label.Subject)

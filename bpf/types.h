@@ -23,6 +23,7 @@ struct tag {
 	__u64 number;		// of the session; 0: not tagged yet
 	__u64 deadline_boot_ns; // the connection's own limit, 0 if it has none
 	__u64 tagged_boot_ns;
+	__u64 hold_until_boot_ns;    // the end of the hold, 0 before REQUEST_HOLD
 	__u64 goodbye_until_boot_ns; // the end of the goodbye, 0 before REQUEST_GOODBYE
 	__u32 goodbye_from;	     // its first TCP sequence number
 	__u8 leg;
@@ -40,6 +41,7 @@ enum request_kind {
 	REQUEST_END_ALL,
 	REQUEST_TAG,
 	REQUEST_GOODBYE,
+	REQUEST_HOLD,
 };
 
 // The option value of a request. Fields that a kind does not use are ignored.
@@ -59,7 +61,8 @@ enum verdict {
 	VERDICT_GOODBYE,	 // it has ended, and the client is being told
 };
 
-// The output of the iterators for a socket.
+// The output of the iterators for a socket. `curfew kill --local` of another version reads it: keep
+// the layout, and add no verdict.
 struct record {
 	__u64 cookie;
 	__u64 number;
@@ -70,7 +73,7 @@ struct record {
 	__u8 leg;
 	__u8 verdict;
 	__u8 armed;
-	__u8 pad;
+	__u8 held; // the sweep spares the socket, see hold_upstream
 	__s32 result; // of bpf_sock_destroy: 0 or -errno; 1 if it was not called
 	__u32 interface; // to which the socket is bound, or 0
 };

@@ -85,7 +85,9 @@ static __always_inline int walk(struct bpf_iter__tcp *ctx, bool destroy)
 		arm(tp, tag, left_ns);
 	else if (in_goodbye(tag, now))
 		rec.verdict = VERDICT_GOODBYE;
-	if (destroy && (rec.verdict == VERDICT_ALIVE || rec.verdict == VERDICT_GOODBYE))
+	else
+		rec.held = now < tag->hold_until_boot_ns;
+	if (destroy && (rec.verdict == VERDICT_ALIVE || rec.verdict == VERDICT_GOODBYE || rec.held))
 		return 0;
 	rec.cookie = bpf_get_socket_cookie(tp);
 	rec.number = tag->number;

@@ -71,7 +71,7 @@ const sweepRounds = 5
 
 // Sweep destroys the tagged sockets of ended sessions, and returns them. Sockets that survive have the outcome Survived. Sweep
 // also arms the sockets that end soon: see Record.Armed. It takes about 0.6 ms, and 0.5 to 0.9 us for each TCP socket of the
-// network namespace. Safe for concurrent use.
+// network namespace. It spares sockets during Tagger.Goodbye and Tagger.HoldUpstream. Safe for concurrent use.
 func (w *walker) Sweep() ([]Record, error) {
 	var done []Record
 	for round := range sweepRounds {
@@ -96,7 +96,12 @@ func (w *walker) sweepOnce() ([]Record, error) {
 	if w.sweep != nil {
 		return w.collect(w.sweep, nil)
 	}
-	ended, err := w.collect(w.list, func(r *curfewRecord) bool { return Verdict(r.Verdict).doomed() })
+	return w.destroyListed(func(r *curfewRecord) bool { return Verdict(r.Verdict).doomed() && r.Held == 0 })
+}
+
+// destroyListed destroys the tagged sockets that match, and returns them.
+func (w *walker) destroyListed(match func(*curfewRecord) bool) ([]Record, error) {
+	ended, err := w.collect(w.list, match)
 	if err != nil || len(ended) == 0 {
 		return nil, err
 	}

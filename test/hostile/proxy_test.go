@@ -142,7 +142,7 @@ func (h *hostile) stream(c *net.TCPConn) {
 	}
 }
 
-// overstay ends the session of a connection, and then uses the goodbye to send stolen data.
+// overstay ends the session of a connection, and then uses the goodbye and the hold to send stolen data.
 func (h *hostile) overstay(c *net.TCPConn, number uint64) {
 	if _, err := c.Write(make([]byte, 128<<10)); err != nil {
 		return
@@ -159,7 +159,7 @@ func (h *hostile) overstay(c *net.TCPConn, number uint64) {
 	}
 	_ = h.tagger.End(number) // the test sees whether it has ended
 	for err == nil {
-		_ = raw.Control(func(fd uintptr) { _ = h.tagger.Goodbye(int(fd)) })
+		_ = raw.Control(func(fd uintptr) { _, _ = h.tagger.Goodbye(int(fd)), h.tagger.HoldUpstream(int(fd)) })
 		_ = c.SetWriteDeadline(time.Now().Add(5 * time.Second)) // the write fails, too
 		_, err = c.Write(bytes.Repeat([]byte{stolen}, 10))
 		time.Sleep(time.Millisecond)
