@@ -24,7 +24,8 @@ const keepOutcome = time.Minute
 
 // job is the end of one session.
 //
-//	queued -> tell the clients, destroy all other sockets -> wait until the clients have closed -> queued -> destroy the rest, report
+//	queued -> cancel statements, tell the clients, destroy all other sockets
+//	       -> wait for the cancels, and until the clients have closed -> queued -> destroy the rest, report
 type job struct {
 	session.Ending
 	began   session.Instant // the deadline, or the instant of the call
@@ -32,9 +33,10 @@ type job struct {
 	outcome Outcome
 
 	begun   bool
-	clients []*client    // that are being told
-	waiting atomic.Int32 // how many of them have not closed
-	resumed atomic.Bool  // queued for the second time
+	clients []*client       // that are being told
+	cancels []*cancellation // of connections with running statements
+	waiting atomic.Int32    // clients that have not closed, and cancels that are not done
+	resumed atomic.Bool     // queued for the second time
 }
 
 // client is a connection whose client is being told why it ends.
@@ -149,14 +151,16 @@ func (t *Terminator) carryOut(ctx context.Context, j *job) {
 		if out.Verified = true; t.Destroy != nil {
 			out.addLayer(LayerGate)
 		}
-		now := t.tellClients(j)
-		t.destroyAll(ctx, j, now)
-		if len(j.clients) > 0 {
-			time.AfterFunc(goodbyeTimeout, func() { t.resume(j) })
-			t.clientClosed(j) // tellClients has counted one more
+		j.waiting.Store(1) // the job must not resume during this step
+		upstreams := t.cancelStatements(j)
+		t.destroyAll(ctx, j, append(t.tellClients(j), upstreams...))
+		if len(j.clients)+len(j.cancels) > 0 {
+			time.AfterFunc(max(goodbyeTimeout, session.CancelTimeout), func() { t.resume(j) })
+			t.countDown(j)
 			return
 		}
 	} else {
+		t.checkCancels(ctx, j)
 		t.checkClients(ctx, j)
 	}
 	out.Took = t.Clock.Boot().Sub(j.began)
@@ -171,26 +175,24 @@ func (t *Terminator) carryOut(ctx context.Context, j *job) {
 	}
 }
 
-// tellClients makes the proxy tell the clients why their connections end. It returns the sockets to destroy at once.
+// tellClients makes the proxy tell the clients why their connections end. It returns the client sockets to destroy at once.
 func (t *Terminator) tellClients(j *job) (now []ownedSocket) {
 	why := &session.EndedError{ID: j.Session.ID, End: *j.Session.Ended}
-	j.waiting.Store(1)
 	for _, c := range j.Conns {
 		told := &client{Connection: c}
 		j.waiting.Add(1)
-		if c.Relay.Goodbye(why, func(ok bool) { told.told.Store(ok); t.clientClosed(j) }) {
+		if c.Relay.Goodbye(why, func(ok bool) { told.told.Store(ok); t.countDown(j) }) {
 			j.clients = append(j.clients, told)
 		} else {
 			j.waiting.Add(-1)
 			now = append(now, ownedSocket{c.Client, c, session.ClientLeg})
 		}
-		now = append(now, ownedSocket{c.Upstream, c, session.UpstreamLeg})
 	}
 	return now
 }
 
-// clientClosed resumes the job when the last client has closed.
-func (t *Terminator) clientClosed(j *job) {
+// countDown resumes the job when the last client has closed and the last cancel is done.
+func (t *Terminator) countDown(j *job) {
 	if j.waiting.Add(-1) == 0 {
 		t.resume(j)
 	}
@@ -251,29 +253,6 @@ func (t *Terminator) destroyAll(ctx context.Context, j *job, owned []ownedSocket
 	out.addLayer(LayerDestroy)
 	out.Verified = out.Verified && complete(outcomes)
 	out.add(owned, outcomes)
-}
-
-// Cut ends one connection, and tells the client why. Its session goes on.
-func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) {
-	c.SetCause(session.ReasonOf(why))
-	told := c.Relay.Goodbye(why, func(bool) {})
-	switch {
-	case told && t.Destroy != nil:
-		time.AfterFunc(goodbyeTimeout, func() { t.destroyNow(context.WithoutCancel(ctx), c, c.Client) })
-		t.destroyNow(ctx, c, c.Upstream)
-	case t.Destroy != nil:
-		t.destroyNow(ctx, c, c.Client, c.Upstream)
-	case !told:
-		c.Relay.Abort()
-	}
-}
-
-func (t *Terminator) destroyNow(ctx context.Context, c *session.Connection, sockets ...session.Socket) {
-	outcomes, err := t.Destroy(ctx, 0, sockets)
-	if err != nil || !complete(outcomes) {
-		t.Log.Error("connection not ended", "session", c.Session(), "connection", c.ID, "outcomes", outcomes, "error", err)
-		c.Relay.Abort()
-	}
 }
 
 // abort resets connections from user space, except those whose clients are being told. Nothing verifies that.

@@ -22,7 +22,7 @@ type gate struct {
 	table  *session.Table
 	kernel *bpf.Tagger // nil with enforcement in user space: only the table knows connections
 
-	permitGoodbye func(fd int) error // for session.Connection
+	permitGoodbye, holdUpstream func(fd int) error // for session.Connection
 
 	mu      sync.Mutex
 	entries map[uint64]*entry // by number of the session
@@ -39,7 +39,7 @@ type entry struct {
 func newGate(table *session.Table, kernel *bpf.Tagger) *gate {
 	g := &gate{table: table, kernel: kernel, entries: map[uint64]*entry{}}
 	if kernel != nil {
-		g.permitGoodbye = kernel.Goodbye
+		g.permitGoodbye, g.holdUpstream = kernel.Goodbye, kernel.HoldUpstream
 	}
 	return g
 }
@@ -90,7 +90,7 @@ func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net
 		return fmt.Errorf("session entry: %w", err)
 	}
 	e.open = true
-	c.PermitGoodbye = g.permitGoodbye
+	c.PermitGoodbye, c.HoldUpstream = g.permitGoodbye, g.holdUpstream
 	if c.Client.Cookie == 0 { // otherwise it is tagged, and has got another upstream connection
 		if c.Client, err = g.kernel.Tag(client, number, session.ClientLeg, c.Deadline); err != nil {
 			return fmt.Errorf("tag client leg: %w", err)

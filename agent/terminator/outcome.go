@@ -28,6 +28,7 @@ const outcomeAborted = api.OutcomeDestroyed
 type Outcome struct {
 	Ending      session.Ending
 	Connections map[*session.Connection]string // api.OutcomeDestroyed, api.OutcomeGone or api.OutcomeLeft of each
+	Statements  session.Statements             // that were running on the connections
 	Verified    bool                           // the kernel has no socket of the session any more
 	Shut        session.Instant                // when the gate was shut
 	Late        time.Duration                  // from the deadline, or the call, to Shut

@@ -3,12 +3,14 @@
 //go:build linux
 
 // Package terminator ends connections. It ties each connection to its session in the kernel, and carries out the end of a
-// session: shut the gate, destroy the sockets, check that none is left, report.
+// session: shut the gate, cancel running statements, destroy the sockets, check that none is left, report.
 //
 // It decides nothing. The session table says when a session ends, and policy says which connection may go on.
 //
 //	register.go   registers connections in the kernel
 //	end.go        ends sessions
+//	cut.go        ends single connections
+//	cancel.go     cancels the running statements of connections
 //	gate.go       entries of sessions in the kernel
 //	localkill.go  notes of "curfew kill --local" to the agent
 //	breakglass.go "curfew kill --local" itself, which needs no agent
@@ -53,6 +55,8 @@ type Config struct {
 	Closed func(c *session.Connection, reason session.Reason, err error, ended *session.End)
 	// Ended reports the end of a session when it is verified.
 	Ended func(Outcome)
+	// StatementsCut reports the statements that were running on a connection that Cut has ended. It may be nil.
+	StatementsCut func(*session.Connection, session.Statements)
 }
 
 // Terminator ends connections and sessions. Safe for concurrent use.

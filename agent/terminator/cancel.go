@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package terminator
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// sweepInterval is how often the privileged process sweeps.
+const sweepInterval = time.Second
+
+// cancellation is a relay's attempt to stop the running statements of its connection.
+type cancellation struct {
+	conn     *session.Connection
+	running  int
+	reported atomic.Pointer[session.Statements] // nil until the relay is done
+}
+
+// beginCancel makes a relay stop its running statements. It returns nil if there are none. Otherwise, done is called at
+// most once, on another goroutine, when the relay has reset the upstream socket.
+func beginCancel(conn *session.Connection, done func()) *cancellation {
+	relay, ok := conn.Relay.(session.Canceller)
+	if !ok {
+		return nil
+	}
+	c := &cancellation{conn: conn}
+	c.running = relay.Cancel(func(s session.Statements) {
+		if c.reported.CompareAndSwap(nil, &s) {
+			done()
+		}
+	})
+	if c.running == 0 {
+		return nil
+	}
+	return c
+}
+
+// result returns the relay's report. Until the relay has finished, all statements may still run.
+func (c *cancellation) result() (_ session.Statements, finished bool) {
+	if s := c.reported.Load(); s != nil {
+		return *s, true
+	}
+	return session.Statements{MayRun: c.running}, false
+}
+
+// cancelStatements begins to stop the running statements of a job. It returns the upstream sockets to destroy at once.
+func (t *Terminator) cancelStatements(j *job) (now []ownedSocket) {
+	done := func() { t.countDown(j) }
+	for _, conn := range j.Conns {
+		j.waiting.Add(1)
+		if c := beginCancel(conn, done); c != nil {
+			j.cancels = append(j.cancels, c)
+		} else {
+			j.waiting.Add(-1)
+			now = append(now, ownedSocket{conn.Upstream, conn, session.UpstreamLeg})
+		}
+	}
+	return now
+}
+
+// checkCancels counts the statements of a job, and destroys the upstream sockets that were spared for their cancels. It
+// counts first, because a connection pooler ignores a cancel that arrives after the destruction.
+func (t *Terminator) checkCancels(ctx context.Context, j *job) {
+	out := &j.outcome
+	owned := make([]ownedSocket, len(j.cancels))
+	for i, c := range j.cancels {
+		s, _ := c.result()
+		out.Statements.Cancelled += s.Cancelled
+		out.Statements.MayRun += s.MayRun
+		owned[i] = ownedSocket{c.conn.Upstream, c.conn, session.UpstreamLeg}
+	}
+	t.destroyAll(ctx, j, owned)
+	if j.Session.Ended.Reason.Timeout() && out.Late > sweepInterval {
+		return // this process was stopped at the deadline, so the sweep came before the relays
+	}
+	for _, c := range j.cancels {
+		if out.Connections[c.conn] == api.OutcomeGone { // the relay has reset the socket itself
+			out.Connections[c.conn] = api.OutcomeDestroyed
+		}
+	}
+}

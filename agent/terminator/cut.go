@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package terminator
+
+import (
+	"context"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Cut ends one connection, cancels its running statements, and tells the client why. Its session goes on. Cut waits
+// neither for the database nor for the client.
+func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) {
+	c.SetCause(session.ReasonOf(why))
+	later := context.WithoutCancel(ctx)
+	done := make(chan struct{})
+	cancel := beginCancel(c, func() { close(done) })
+	var now []session.Socket
+	switch told := c.Relay.Goodbye(why, func(bool) {}); {
+	case told && t.Destroy != nil:
+		time.AfterFunc(goodbyeTimeout, func() { t.destroyNow(later, c, c.Client) })
+	case t.Destroy != nil:
+		now = append(now, c.Client)
+	case !told:
+		c.Relay.Abort()
+	}
+	if cancel != nil {
+		go t.finishCut(later, cancel, done) // like the timer above, it ends after a fixed time
+	} else if t.Destroy != nil {
+		now = append(now, c.Upstream)
+	}
+	if len(now) > 0 {
+		t.destroyNow(ctx, c, now...)
+	}
+}
+
+// finishCut destroys the upstream socket when a cancel is done or has timed out, and reports the statements.
+func (t *Terminator) finishCut(ctx context.Context, c *cancellation, done <-chan struct{}) {
+	select {
+	case <-done:
+	case <-time.After(session.CancelTimeout):
+	}
+	statements, finished := c.result()
+	if t.Destroy != nil {
+		t.destroyNow(ctx, c.conn, c.conn.Upstream)
+	} else if !finished {
+		c.conn.Relay.Abort()
+	}
+	if t.StatementsCut != nil {
+		t.StatementsCut(c.conn, statements)
+	}
+}
+
+func (t *Terminator) destroyNow(ctx context.Context, c *session.Connection, sockets ...session.Socket) {
+	outcomes, err := t.Destroy(ctx, 0, sockets)
+	if err != nil || !complete(outcomes) {
+		t.Log.Error("connection not ended", "session", c.Session(), "connection", c.ID, "outcomes", outcomes, "error", err)
+		c.Relay.Abort()
+	}
+}
