@@ -76,6 +76,8 @@ func (p *proxyProcess) outcome(ctx context.Context, endings []replication.EndedS
 		out.Verified = out.Verified && o.Verified
 		destroyed, gone, left := o.Count()
 		out.Destroyed, out.Gone, out.Left = out.Destroyed+destroyed, out.Gone+gone, out.Left+left
+		out.Statements.Cancelled += o.Statements.Cancelled
+		out.Statements.MayRun += o.Statements.MayRun
 	}
 	return out, errors.Join(errs...)
 }

@@ -108,7 +108,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Admit:  func(service string) error { return p.cluster.Admit(service) },
 		Limits: func(service string) (time.Duration, bool) { return p.config.Load().connectionLimits(service) },
 		Stale:  func(c *session.Connection) bool { return p.authorizer.Stale(c) },
-		Closed: p.audit.ConnectionClosed, Ended: p.audit.SessionEnded,
+		Closed: p.audit.ConnectionClosed, Ended: p.audit.SessionEnded, StatementsCut: p.audit.StatementsCut,
 	}
 	if p.kernel != nil {
 		c.Destroy = func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error) {

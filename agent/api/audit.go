@@ -45,6 +45,9 @@ type AuditRecord struct {
 	Decision string `json:"decision_id,omitempty"`
 	// Kill is the result of a kill. It is nil for other actions.
 	Kill *AuditedKill `json:"kill,omitempty"`
+	// StatementsCancelled and StatementsMayRun count the database statements that were running at the end of a session.
+	StatementsCancelled int `json:"statements_cancelled,omitempty"`
+	StatementsMayRun    int `json:"statements_may_run,omitempty"`
 }
 
 // MaxAuditRecords is the maximum number of records in an answer.
@@ -100,6 +103,11 @@ type AuditedKill struct {
 	Left        int                `json:"left"`
 	Verified    bool               `json:"verified"`
 	Nodes       []KilledNode       `json:"nodes,omitempty"`
+
+	// The statements at the node of the record, as in KillResult.
+	StatementsCancelled int  `json:"statements_cancelled"`
+	StatementsMayRun    int  `json:"statements_may_run"`
+	StatementsChecked   bool `json:"statements_checked"`
 }
 
 // AuditedSession names a session and its user.

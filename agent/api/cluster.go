@@ -103,4 +103,9 @@ type KilledNode struct {
 	Took         Seconds `json:"took_seconds,omitzero"` // how long the kill took there, with its check
 	Verified     bool    `json:"verified"`
 	Error        string  `json:"error,omitempty"`
+
+	// The statements at this node, as in KillResult.
+	StatementsCancelled int  `json:"statements_cancelled"`
+	StatementsMayRun    int  `json:"statements_may_run"`
+	StatementsChecked   bool `json:"statements_checked"`
 }

@@ -168,6 +168,11 @@ type KillResult struct {
 	Destroyed int `json:"destroyed"`
 	Gone      int `json:"gone"`
 	Left      int `json:"left"`
+	// StatementsCancelled and StatementsMayRun count the database statements that were running: see session.Statements.
+	// Without StatementsChecked, more may run: kill --local and agents of older versions do not count statements.
+	StatementsCancelled int  `json:"statements_cancelled"`
+	StatementsMayRun    int  `json:"statements_may_run"`
+	StatementsChecked   bool `json:"statements_checked"`
 	// Took is the time from the request to the end of the check.
 	Took Seconds `json:"took_seconds"`
 	// Shut is when the gate was shut for the last of Sessions: CLOCK_BOOTTIME of this host in nanoseconds. Since then, none of their

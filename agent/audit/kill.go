@@ -19,14 +19,15 @@ const trailTimeout = 2 * time.Second
 
 // maxPerRecord limits the sessions and the connections in one record of a kill, so that the record is shorter than trail.MaxRecord. A larger
 // kill has several records.
-const maxPerRecord = 30
+const maxPerRecord = 25
 
 // maxKillError is the maximum length of the error in a record, in bytes.
 const maxKillError = 2048
 
 // Killed records an administrator's kill. It returns when the record is on the disk, with an error if it is not.
 func (r *Recorder) Killed(req api.KillRequest, res api.KillResult, by api.Caller, err error) error {
-	attrs := []any{"by", by.Name, "request", req, "sessions", len(res.Sessions), "destroyed", res.Destroyed, "gone", res.Gone, "left", res.Left, "verified", res.Verified, "took", res.Took}
+	attrs := []any{"by", by.Name, "request", req, "sessions", len(res.Sessions), "destroyed", res.Destroyed, "gone", res.Gone, "left", res.Left, "verified", res.Verified, "took", res.Took,
+		"statements_cancelled", res.StatementsCancelled, "statements_may_run", res.StatementsMayRun}
 	level := slog.LevelWarn
 	if err != nil {
 		level = slog.LevelError
@@ -34,7 +35,8 @@ func (r *Recorder) Killed(req api.KillRequest, res api.KillResult, by api.Caller
 	}
 	r.Log.Log(context.Background(), level, "kill", attrs...)
 	unrecorded := r.addNow(r.killRecords(req, res, by, err))
-	r.Publish(api.Event{Type: api.EventKill, By: by.Name, Source: by.Source, Detail: fmt.Sprintf("sessions: %d, connections destroyed: %d, left: %d", len(res.Sessions), res.Destroyed, res.Left)})
+	detail := fmt.Sprintf("sessions: %d, connections destroyed: %d, left: %d", len(res.Sessions), res.Destroyed, res.Left)
+	r.Publish(api.Event{Type: api.EventKill, By: by.Name, Source: by.Source, Detail: withStatements(detail, res.Statements())})
 	return unrecorded
 }
 
@@ -55,7 +57,8 @@ func (r *Recorder) addNow(records []api.AuditRecord) error {
 func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, by api.Caller, killErr error) (records []api.AuditRecord) {
 	sessions, conns := res.Sessions, res.Connections
 	for part := 1; ; part++ {
-		k := &api.AuditedKill{Selected: req.Selectors(), Part: part, Destroyed: res.Destroyed, Left: res.Left, Verified: res.Verified, Nodes: res.Nodes}
+		k := &api.AuditedKill{Selected: req.Selectors(), Part: part, Destroyed: res.Destroyed, Left: res.Left, Verified: res.Verified, Nodes: res.Nodes,
+			StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun, StatementsChecked: res.StatementsChecked}
 		for _, id := range sessions[:min(maxPerRecord, len(sessions))] {
 			k.Sessions = append(k.Sessions, api.AuditedSession{ID: id, Subject: r.SubjectOf(id)})
 		}

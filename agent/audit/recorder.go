@@ -184,14 +184,16 @@ func (r *Recorder) ConnectionClosed(c *session.Connection, reason session.Reason
 func (r *Recorder) SessionEnded(out terminator.Outcome) {
 	s := out.Ending.Session
 	attrs := []any{"session", s.ID, "subject", s.Identity.Subject, "reason", s.Ended.Reason, "by", s.Ended.By, "connections", len(out.Ending.Conns),
-		"verified", out.Verified, "took", out.Took, "late", out.Late, "layers", out.Layers}
-	level := slog.LevelInfo
+		"verified", out.Verified, "took", out.Took, "late", out.Late, "layers", out.Layers,
+		"statements_cancelled", out.Statements.Cancelled, "statements_may_run", out.Statements.MayRun}
+	level := statementsLevel(out.Statements)
 	if out.Err != nil {
 		level = slog.LevelError
 		attrs = append(attrs, "error", out.Err)
 	}
 	r.Log.Log(context.Background(), level, "session ended", attrs...)
 	r.Metrics.SessionEnded(s.Ended.Reason)
+	r.Metrics.Statements(out.Statements)
 	if s.Ended.Reason.Timeout() && !out.Swept {
 		r.Metrics.DeadlineLate(out.Late)
 	}
@@ -206,7 +208,8 @@ func (r *Recorder) SessionEnded(out terminator.Outcome) {
 		r.kills.add(api.KillTime{Time: time.Now(), Took: api.Seconds(out.Took), Verified: out.Verified})
 	}
 	detail := endDetail(&out)
-	r.add(api.AuditRecord{Action: api.AuditEnd, By: s.Ended.By, Subject: s.Identity.Subject, Session: s.ID, Reason: string(s.Ended.Reason), Message: detail})
+	r.add(api.AuditRecord{Action: api.AuditEnd, By: s.Ended.By, Subject: s.Identity.Subject, Session: s.ID, Reason: string(s.Ended.Reason), Message: detail,
+		StatementsCancelled: out.Statements.Cancelled, StatementsMayRun: out.Statements.MayRun})
 	r.Publish(api.Event{Type: api.EventSessionEnded, Session: s.ID, Subject: s.Identity.Subject, Reason: s.Ended.Reason, By: s.Ended.By, Detail: detail})
 }
 
@@ -220,7 +223,7 @@ func endDetail(out *terminator.Outcome) string {
 	if message := out.Ending.Session.Ended.Message; message != "" {
 		detail = message + "; " + detail
 	}
-	return detail
+	return withStatements(detail, api.StatementSummary{Cancelled: out.Statements.Cancelled, MayRun: out.Statements.MayRun})
 }
 
 // StoreFailed records that the session file could not be written. The store tries again.

@@ -109,7 +109,8 @@ func (n *Node) killed(ctx context.Context, req api.KillRequest, ids []session.ID
 	var list []api.KilledNode
 	for _, k := range n.engine.Kill(ctx, ids) {
 		node := api.KilledNode{Name: n.nameOf(k.Node), State: api.KillAcknowledged, Acknowledged: api.Seconds(k.AckedAfter), Destroyed: k.Destroyed,
-			Gone: k.Gone, Left: k.Left, Took: api.Seconds(k.Took), Verified: k.Verified, Error: k.Err}
+			Gone: k.Gone, Left: k.Left, Took: api.Seconds(k.Took), Verified: k.Verified, Error: k.Err,
+			StatementsCancelled: k.Statements.Cancelled, StatementsMayRun: k.Statements.MayRun, StatementsChecked: k.StatementsChecked}
 		switch {
 		case k.Acked < k.Sessions || k.State != replication.Alive && k.Silent || slices.Contains(silent, k.Node):
 			node.State = api.KillSilent
@@ -147,7 +148,8 @@ func (n *Node) silentNodes(silent []string) (list []api.KilledNode) {
 // killedHere returns the outcome of a kill at this node.
 func (n *Node) killedHere(res api.KillResult, began session.Instant) api.KilledNode {
 	node := api.KilledNode{Name: n.cfg.Name, State: api.KillAcknowledged, Destroyed: res.Destroyed, Gone: res.Gone, Left: res.Left,
-		Took: res.Took, Verified: res.Verified}
+		Took: res.Took, Verified: res.Verified, StatementsChecked: res.StatementsChecked,
+		StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun}
 	if res.Shut != 0 {
 		node.Acknowledged = api.Seconds(max(res.Shut.Sub(began), 0))
 	}

@@ -27,6 +27,7 @@ type Metrics struct {
 	sessionsEnded    *prometheus.CounterVec
 	sockets          *prometheus.CounterVec
 	socketsLeft      prometheus.Counter
+	statements       *prometheus.CounterVec
 	killSeconds      prometheus.Histogram
 	lateness         prometheus.Histogram
 	logins           *prometheus.CounterVec
@@ -64,6 +65,9 @@ func New(version string, src Sources) *Metrics {
 	m.sessionsEnded = counterVec(m, "sessions_ended_total", "Sessions that have ended.", "reason")
 	m.sockets = counterVec(m, "sockets_destroyed_total", "Destroyed sockets of ended sessions, by layer.", "layer")
 	m.socketsLeft = counter(m, "sockets_left_total", "Sockets that still existed after a kill. The value should be 0. The sweep tries again.")
+	m.statements = counterVec(m, "statements_total",
+		"Database statements that were running when the agent ended their connections, by outcome: cancelled or may-run.", "outcome")
+	m.Statements(session.Statements{}) // an alert sees the first increase only if the series exists before
 	m.killSeconds = histogram(m, "kill_seconds", "Time from the request of a kill to the end of its check.")
 	m.lateness = histogram(m, "deadline_lateness_seconds", "Time from a session's deadline to the end of its kill.")
 	m.logins = counterVec(m, "logins_total", "Steps of signing in and out, by result.", "result")
@@ -164,6 +168,12 @@ func (m *Metrics) SessionEnded(reason session.Reason) {
 func (m *Metrics) Killed(took time.Duration, left int) {
 	m.killSeconds.Observe(took.Seconds())
 	m.socketsLeft.Add(float64(left))
+}
+
+// Statements counts the database statements that were running when their connections were ended.
+func (m *Metrics) Statements(s session.Statements) {
+	m.statements.WithLabelValues("cancelled").Add(float64(s.Cancelled))
+	m.statements.WithLabelValues("may-run").Add(float64(s.MayRun))
 }
 
 // DeadlineLate records how long after its deadline a session ended.

@@ -39,6 +39,7 @@ func touch(m *Metrics) {
 	m.ConnectionClosed("db", session.ReasonKilled, 10, 20)
 	m.Refused("", session.ReasonUnknownKey)
 	m.SessionEnded(session.ReasonIdle)
+	m.Statements(session.Statements{Cancelled: 2, MayRun: 1})
 	m.Killed(300*time.Microsecond, 1)
 	m.DeadlineLate(time.Millisecond)
 	m.Destroyed("destroy", 2)
@@ -66,6 +67,8 @@ func TestCounts(t *testing.T) {
 		`curfew_bytes_total{from="client",service="db"} 10`,
 		`curfew_bytes_total{from="upstream",service="db"} 20`,
 		`curfew_sessions_ended_total{reason="idle-timeout"} 1`,
+		`curfew_statements_total{outcome="cancelled"} 2`,
+		`curfew_statements_total{outcome="may-run"} 1`,
 		`curfew_kill_seconds_bucket{le="0.0005"} 1`,
 		`curfew_kill_seconds_bucket{le="0.00025"} 0`,
 		`curfew_deadline_lateness_seconds_count 1`,

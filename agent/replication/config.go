@@ -59,6 +59,8 @@ type Outcome struct {
 	Gone      int  // connections that had ended before
 	Left      int  // connections that still exist
 	Verified  bool // the kernel has no sockets of the sessions any more
+
+	Statements session.Statements // that were running on the connections
 }
 
 // Config configures an Engine. Only Peers and Alone are optional. The engine calls the functions without locks. They must not

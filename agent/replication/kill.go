@@ -30,6 +30,9 @@ type NodeKill struct {
 	Took                  time.Duration // at the node, from the order to the report
 	Err                   string        // an error at the node
 
+	Statements        session.Statements // see Outcome
+	StatementsChecked bool               // Statements is complete; never for a node of an older version
+
 	// Silent is set if the node did not answer for all sessions in time. The orders are still sent until it acknowledges
 	// them.
 	Silent bool
@@ -97,7 +100,7 @@ func (e *Engine) newKill(ids []session.ID) *killTask {
 	for _, p := range e.allPeers() {
 		if state := p.currentState(); state != Left {
 			t.nodes[p.name] = &killNode{peer: p, parts: map[uint64]bool{}, lost: !state.reachable(),
-				NodeKill: NodeKill{Node: p.name, Sessions: len(t.items), Verified: true}}
+				NodeKill: NodeKill{Node: p.name, Sessions: len(t.items), Verified: true, StatementsChecked: true}}
 		}
 	}
 	return t
@@ -147,6 +150,9 @@ func (t *killTask) reported(node string, r *wire.Report) {
 	n.Reported = min(n.Reported+int(r.Covered), n.Sessions)
 	n.Destroyed, n.Gone, n.Left = n.Destroyed+int(r.Destroyed), n.Gone+int(r.Gone), n.Left+int(r.Left)
 	n.Verified = n.Verified && !r.Unverified
+	n.Statements.Cancelled += int(r.StatementsCancelled)
+	n.Statements.MayRun += int(r.StatementsMayRun)
+	n.StatementsChecked = n.StatementsChecked && r.StatementsChecked
 	n.Took = max(n.Took, time.Duration(r.Took))
 	n.Err = cmp.Or(n.Err, r.Error)
 	wake(t.changed)
@@ -173,6 +179,7 @@ func (t *killTask) results() []NodeKill {
 	for _, n := range t.nodes {
 		n.State, n.Silent = n.peer.currentState(), !n.answered()
 		n.Verified = n.Verified && !n.Silent
+		n.StatementsChecked = n.StatementsChecked && !n.Silent
 		list = append(list, n.NodeKill)
 	}
 	slices.SortFunc(list, func(a, b NodeKill) int { return cmp.Compare(a.Node, b.Node) })

@@ -241,12 +241,14 @@ const endingTimeout = 100 * time.Millisecond
 func (r *reporter) report(ctx context.Context, t task) {
 	e := r.engine
 	endings, all := r.endings(ctx, t.ids)
+	t.report.StatementsChecked = all
 	if len(endings) > 0 {
 		o, err := e.cfg.Outcome(ctx, endings)
 		t.report.Destroyed, t.report.Gone, t.report.Left = uint32(o.Destroyed), uint32(o.Gone), uint32(o.Left)
+		t.report.StatementsCancelled, t.report.StatementsMayRun = uint32(o.Statements.Cancelled), uint32(o.Statements.MayRun)
 		t.report.Unverified = !o.Verified
 		if err != nil {
-			t.report.Error = err.Error()
+			t.report.Error, t.report.StatementsChecked = err.Error(), false
 		}
 	}
 	t.report.Unverified = t.report.Unverified || !all

@@ -195,7 +195,7 @@ func (k *Killer) verify(ctx context.Context, endings []session.Ending) (result a
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	var errs []error
-	result.Verified = true
+	result.Verified, result.StatementsChecked = true, true
 	for _, e := range endings {
 		result.Sessions = append(result.Sessions, e.Session.ID)
 		if len(e.Conns) == 0 {
@@ -204,7 +204,7 @@ func (k *Killer) verify(ctx context.Context, endings []session.Ending) (result a
 		out, err := k.Terminator.Wait(ctx, e.Number)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("session %s: %w", e.Session.ID.Short(), err))
-			result.Verified = false
+			result.Verified, result.StatementsChecked = false, false
 			continue
 		}
 		errs = append(errs, out.Err)
@@ -227,6 +227,8 @@ func (k *Killer) add(result *api.KillResult, out *terminator.Outcome) {
 	}
 	destroyed, gone, left := out.Count()
 	result.Destroyed, result.Gone, result.Left = result.Destroyed+destroyed, result.Gone+gone, result.Left+left
+	result.StatementsCancelled += out.Statements.Cancelled
+	result.StatementsMayRun += out.Statements.MayRun
 	for c, outcome := range out.Connections {
 		result.Connections = append(result.Connections, api.KilledConnection{ConnectionInfo: k.Describe(out.Ending.Session, c), Outcome: outcome})
 	}

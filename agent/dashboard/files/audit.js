@@ -2,6 +2,7 @@
 
 import { get } from "./api.js";
 import { byID, element, notify, plural, words } from "./dom.js";
+import { statements } from "./statements.js";
 
 const limit = 200;
 const day = 24 * 3600 * 1000; // ms
@@ -49,7 +50,7 @@ function what(r) {
   if (!r.kill) return [words(r.action), words(r.reason), r.message].filter(Boolean).join(": ");
   const { sessions, destroyed, left, verified } = r.kill;
   const proof = verified && !left ? "verified" : `NOT VERIFIED, ${left} left`;
-  return `${r.reason ? `“${r.reason}”: ` : ""}${plural(sessions?.length ?? 0, "session")} ended, ${plural(destroyed, "connection")} destroyed, ${proof}`;
+  return `${r.reason ? `“${r.reason}”: ` : ""}${plural(sessions?.length ?? 0, "session")} ended, ${plural(destroyed, "connection")} destroyed, ${proof}${statements(r.kill).suffix}`;
 }
 
 byID("audit-person").addEventListener("input", () => {

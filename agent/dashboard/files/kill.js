@@ -2,6 +2,7 @@
 
 import { post } from "./api.js";
 import { byID, notify, plural, took } from "./dom.js";
+import { statements } from "./statements.js";
 
 let selected; // the session of the dialog
 
@@ -29,9 +30,11 @@ export function outcome(result) {
   const unproven = nodes.filter((n) => n.state !== "acknowledged" || !n.verified || n.left > 0).map((n) => n.name);
   const destroyed = nodes.reduce((sum, n) => sum + n.destroyed, 0);
   const ended = `${plural((result.sessions || []).length, "session")} ended: ${plural(destroyed, "connection")} destroyed in ${took(result.took_seconds)}`;
-  if (unproven.length) return { text: `${ended}, but some may be left on ${unproven.join(", ")}. Run curfew connections there.`, bad: true };
-  if (result.unrecorded) return { text: `${ended}, but the audit trail has no record of it: ${result.unrecorded}`, bad: true };
-  return { text: `${ended}, and none is left.`, bad: false };
+  const { suffix, mayRun } = statements(result);
+  if (unproven.length) return { text: `${ended}, but some may be left on ${unproven.join(", ")}${suffix}. Run curfew connections there.`, bad: true };
+  if (result.unrecorded) return { text: `${ended}, but the audit trail has no record of it: ${result.unrecorded}${suffix}`, bad: true };
+  if (mayRun) return { text: `${ended}${suffix}. Look at the database.`, bad: true };
+  return { text: `${ended}, and none is left${suffix}.`, bad: false };
 }
 
 async function end() {

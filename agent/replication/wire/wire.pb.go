@@ -853,18 +853,21 @@ func (x *Kill) GetRecord() *Record {
 
 // Report is the outcome of a Kill: what happened to the connections of the sessions.
 type Report struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kill          uint64                 `protobuf:"fixed64,1,opt,name=kill,proto3" json:"kill,omitempty"`
-	Part          uint64                 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`           // an order of many sessions is answered in several parts
-	Covered       uint32                 `protobuf:"varint,3,opt,name=covered,proto3" json:"covered,omitempty"`     // sessions
-	Destroyed     uint32                 `protobuf:"varint,4,opt,name=destroyed,proto3" json:"destroyed,omitempty"` // connections
-	Gone          uint32                 `protobuf:"varint,5,opt,name=gone,proto3" json:"gone,omitempty"`           // connections
-	Left          uint32                 `protobuf:"varint,6,opt,name=left,proto3" json:"left,omitempty"`           // connections
-	Unverified    bool                   `protobuf:"varint,7,opt,name=unverified,proto3" json:"unverified,omitempty"`
-	Took          uint64                 `protobuf:"varint,8,opt,name=took,proto3" json:"took,omitempty"` // nanoseconds since the order arrived
-	Error         string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Kill                uint64                 `protobuf:"fixed64,1,opt,name=kill,proto3" json:"kill,omitempty"`
+	Part                uint64                 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`           // an order of many sessions is answered in several parts
+	Covered             uint32                 `protobuf:"varint,3,opt,name=covered,proto3" json:"covered,omitempty"`     // sessions
+	Destroyed           uint32                 `protobuf:"varint,4,opt,name=destroyed,proto3" json:"destroyed,omitempty"` // connections
+	Gone                uint32                 `protobuf:"varint,5,opt,name=gone,proto3" json:"gone,omitempty"`           // connections
+	Left                uint32                 `protobuf:"varint,6,opt,name=left,proto3" json:"left,omitempty"`           // connections
+	Unverified          bool                   `protobuf:"varint,7,opt,name=unverified,proto3" json:"unverified,omitempty"`
+	Took                uint64                 `protobuf:"varint,8,opt,name=took,proto3" json:"took,omitempty"` // nanoseconds since the order arrived
+	Error               string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`
+	StatementsCancelled uint32                 `protobuf:"varint,10,opt,name=statements_cancelled,json=statementsCancelled,proto3" json:"statements_cancelled,omitempty"`
+	StatementsMayRun    uint32                 `protobuf:"varint,11,opt,name=statements_may_run,json=statementsMayRun,proto3" json:"statements_may_run,omitempty"`
+	StatementsChecked   bool                   `protobuf:"varint,12,opt,name=statements_checked,json=statementsChecked,proto3" json:"statements_checked,omitempty"` // the two counts are complete; nodes of older versions send none of the three
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Report) Reset() {
@@ -958,6 +961,27 @@ func (x *Report) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *Report) GetStatementsCancelled() uint32 {
+	if x != nil {
+		return x.StatementsCancelled
+	}
+	return 0
+}
+
+func (x *Report) GetStatementsMayRun() uint32 {
+	if x != nil {
+		return x.StatementsMayRun
+	}
+	return 0
+}
+
+func (x *Report) GetStatementsChecked() bool {
+	if x != nil {
+		return x.StatementsChecked
+	}
+	return false
 }
 
 // Document has data of other packages.
@@ -1910,7 +1934,7 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\x05fresh\x18\a \x01(\x04R\x05fresh\"G\n" +
 	"\x04Kill\x12\x12\n" +
 	"\x04kill\x18\x01 \x01(\x06R\x04kill\x12+\n" +
-	"\x06record\x18\x02 \x01(\v2\x13.curfew.wire.RecordR\x06record\"\xda\x01\n" +
+	"\x06record\x18\x02 \x01(\v2\x13.curfew.wire.RecordR\x06record\"\xea\x02\n" +
 	"\x06Report\x12\x12\n" +
 	"\x04kill\x18\x01 \x01(\x06R\x04kill\x12\x12\n" +
 	"\x04part\x18\x02 \x01(\x04R\x04part\x12\x18\n" +
@@ -1922,7 +1946,11 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"unverified\x18\a \x01(\bR\n" +
 	"unverified\x12\x12\n" +
 	"\x04took\x18\b \x01(\x04R\x04took\x12\x14\n" +
-	"\x05error\x18\t \x01(\tR\x05error\"2\n" +
+	"\x05error\x18\t \x01(\tR\x05error\x121\n" +
+	"\x14statements_cancelled\x18\n" +
+	" \x01(\rR\x13statementsCancelled\x12,\n" +
+	"\x12statements_may_run\x18\v \x01(\rR\x10statementsMayRun\x12-\n" +
+	"\x12statements_checked\x18\f \x01(\bR\x11statementsChecked\"2\n" +
 	"\bDocument\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"5\n" +

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"fmt"
+	"strings"
+)
+
+// StatementSummary adds up the database statements of a kill over nodes.
+type StatementSummary struct {
+	Cancelled, MayRun int
+	Unchecked         []string // nodes that had connections and did not count their statements
+}
+
+// thisNode is the name of a node without a cluster in a StatementSummary.
+const thisNode = "this node"
+
+// Statements returns the statements of all nodes.
+func (r KillResult) Statements() StatementSummary {
+	if len(r.Nodes) > 0 {
+		return sumStatements(r.Nodes...)
+	}
+	return sumStatements(KilledNode{Name: thisNode, Destroyed: r.Destroyed, Gone: r.Gone, Left: r.Left,
+		StatementsCancelled: r.StatementsCancelled, StatementsMayRun: r.StatementsMayRun, StatementsChecked: r.StatementsChecked})
+}
+
+// Statements returns the statements of all nodes.
+func (k AuditedKill) Statements() StatementSummary {
+	return KillResult{Nodes: k.Nodes, Destroyed: k.Destroyed, Left: k.Left, StatementsChecked: k.StatementsChecked,
+		StatementsCancelled: k.StatementsCancelled, StatementsMayRun: k.StatementsMayRun}.Statements()
+}
+
+func sumStatements(nodes ...KilledNode) (s StatementSummary) {
+	for _, n := range nodes {
+		s.Cancelled += n.StatementsCancelled
+		s.MayRun += n.StatementsMayRun
+		if !n.StatementsChecked && n.Destroyed+n.Gone+n.Left > 0 {
+			s.Unchecked = append(s.Unchecked, n.Name)
+		}
+	}
+	return s
+}
+
+// String describes the statements for people. It is empty if none was running.
+func (s StatementSummary) String() string {
+	var parts []string
+	if s.Cancelled+s.MayRun > 0 {
+		parts = append(parts, fmt.Sprintf("%d cancelled, %d may still run", s.Cancelled, s.MayRun))
+	}
+	if len(s.Unchecked) > 0 {
+		parts = append(parts, "not checked on "+strings.Join(s.Unchecked, ", "))
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return "statements: " + strings.Join(parts, "; ")
+}
