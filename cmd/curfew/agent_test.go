@@ -222,6 +222,7 @@ func (a *scriptAgent) Kill(_ context.Context, req api.KillRequest, _ api.Caller)
 	res.Destroyed = 1 - a.left
 	res.Left = a.left
 	res.Verified = !a.unproven && a.left == 0
+	res.StatementsChecked = true
 	if a.silent && !req.DryRun {
 		res.Nodes = a.killedNodes(req)
 	}
@@ -244,8 +245,8 @@ func (a *scriptAgent) killedNodes(req api.KillRequest) []api.KilledNode {
 		other = api.KillSent
 	}
 	return []api.KilledNode{
-		{Name: "node1", State: api.KillAcknowledged, Destroyed: 1, Took: api.Seconds(912345), Verified: true},
-		{Name: "node2", State: api.KillAcknowledged, Acknowledged: api.Seconds(2 * time.Millisecond), Destroyed: 3, Took: api.Seconds(time.Millisecond), Verified: true},
+		{Name: "node1", State: api.KillAcknowledged, Destroyed: 1, Took: api.Seconds(912345), Verified: true, StatementsChecked: true},
+		{Name: "node2", State: api.KillAcknowledged, Acknowledged: api.Seconds(2 * time.Millisecond), Destroyed: 3, Took: api.Seconds(time.Millisecond), Verified: true, StatementsChecked: true},
 		{Name: "node3", State: other},
 	}
 }

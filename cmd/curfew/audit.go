@@ -124,6 +124,9 @@ func auditedWhat(r *api.AuditRecord) string {
 			proof = fmt.Sprintf("NOT VERIFIED, %d left", k.Left)
 		}
 		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(len(k.Sessions), "session"), text.Count(k.Destroyed, "connection"), proof))
+		if statements := k.Statements().String(); statements != "" {
+			parts[len(parts)-1] += "; " + statements
+		}
 	}
 	return strings.Join(nonEmpty(parts), ": ")
 }

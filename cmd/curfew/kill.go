@@ -29,6 +29,9 @@ func (a *app) newKillCmd() *cobra.Command {
 list the sockets to prove it. SESSION is an ID or the beginning of one. With several
 selectors, only sessions that match all of them end. --all ends every session.
 
+Running database statements are cancelled. The output says how many were, and how many
+may still run.
+
 In a cluster, the sessions end on every node, and each node reports what it destroyed.
 The output names nodes that do not answer. These end the sessions when they come back.
 
@@ -36,12 +39,12 @@ The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
   1  no live session matches
   3  something may be left: a connection could not be ended, the check was not possible,
-     or a node did not answer
+     a database statement may still run, or a node did not answer
 With --no-wait, the exit code is about this node alone.
 
 With --local, root ends sessions on this host without the agent, for when the agent hangs.
 --local --all also kills the agent's process that talks to the network, in case an
-attacker controls it; the agent starts a new one.`,
+attacker controls it; the agent starts a new one. --local does not check statements.`,
 		Example: `  curfew kill 4n6q2x
   curfew kill --subject alice --reason "laptop stolen"
   curfew kill --service db --where 'connections.exists(c, now - c.opened > duration("8h"))'
@@ -108,7 +111,7 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 		if err := a.printJSON(res); err != nil {
 			return err
 		}
-	} else if err := a.printKill(ctx, res); err != nil {
+	} else if err := a.printKill(ctx, res, local); err != nil {
 		return err
 	}
 	return verdict(req, res)

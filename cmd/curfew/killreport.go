@@ -19,7 +19,7 @@ import (
 const maxListed = 20
 
 // printKill prints the result of a kill, or of a dry run, for people.
-func (a *app) printKill(ctx context.Context, res api.KillResult) error {
+func (a *app) printKill(ctx context.Context, res api.KillResult, local bool) error {
 	if res.Noted {
 		fmt.Fprintln(a.out, "a note is left for the agent: sessions that match and have no connection here end when it runs again")
 	}
@@ -38,10 +38,27 @@ func (a *app) printKill(ctx context.Context, res api.KillResult) error {
 		layers = " (by " + strings.Join(res.Layers, ", ") + ")"
 	}
 	fmt.Fprintf(a.out, "check: %s%s\n", check(res), layers)
+	a.printStatements(res, local)
 	if res.Unrecorded != "" {
 		fmt.Fprintf(a.err, "warning: the audit trail does not have this kill: %s\n", text.Clean(res.Unrecorded))
 	}
 	return a.printKilledNodes(res.Nodes)
+}
+
+// printStatements prints the database statements of all nodes, and then those of each node that had some.
+func (a *app) printStatements(res api.KillResult, local bool) {
+	if local {
+		fmt.Fprintln(a.out, "statements: not checked; a live proxy process still tries to cancel them, but look at the databases")
+		return
+	}
+	if summary := res.Statements().String(); summary != "" {
+		fmt.Fprintln(a.out, text.Clean(summary))
+	}
+	for _, n := range res.Nodes {
+		if n.StatementsCancelled+n.StatementsMayRun > 0 {
+			fmt.Fprintf(a.out, "  on %s: %d cancelled, %d may still run\n", text.Clean(n.Name), n.StatementsCancelled, n.StatementsMayRun)
+		}
+	}
 }
 
 // printMatched lists the sessions that a dry run found, with or without connections.

@@ -35,6 +35,14 @@ type killed struct {
 }
 
 func (k killed) String() string {
+	if statements := k.result.Statements().String(); statements != "" {
+		return k.verdict() + "; " + statements
+	}
+	return k.verdict()
+}
+
+// verdict says whether access is over, or else names the worst problem.
+func (k killed) verdict() string {
 	r := k.result
 	destroyed, unconfirmed := r.Destroyed, []string(nil)
 	if len(r.Nodes) > 0 {
@@ -53,6 +61,8 @@ func (k killed) String() string {
 		return fmt.Sprintf("%s: ended, but %s may be left; see: curfew connections", k.who, text.Count(r.Left, "connection"))
 	case len(unconfirmed) > 0:
 		return fmt.Sprintf("%s: ended here, but NOT CONFIRMED by %s", k.who, strings.Join(unconfirmed, ", "))
+	case r.Statements().MayRun > 0:
+		return k.who + ": ended, but LOOK AT THE DATABASE"
 	case r.Unrecorded != "":
 		return fmt.Sprintf("%s: ended, but the audit trail has no record of it: %s", k.who, r.Unrecorded)
 	default:

@@ -72,7 +72,7 @@ func (a *agent) Kill(_ context.Context, req api.KillRequest) (api.KillResult, er
 	if !req.DryRun {
 		a.killed = append(a.killed, req)
 	}
-	return api.KillResult{Sessions: []session.ID{a.sessions[0].ID}, Connections: make([]api.KilledConnection, 4), Destroyed: 4, Verified: true, Nodes: a.nodes}, a.err
+	return api.KillResult{Sessions: []session.ID{a.sessions[0].ID}, Connections: make([]api.KilledConnection, 4), Destroyed: 4, Verified: true, StatementsChecked: true, Nodes: a.nodes}, a.err
 }
 
 func (a *agent) Events(ctx context.Context, _ uint64, _ bool, _ func(api.Event) error) error {
@@ -218,4 +218,11 @@ func TestTypingDoesNotMultiplyRequests(t *testing.T) {
 		t.Errorf("%d requests; another one follows: %t", a.asked, next != nil)
 	}
 	s.check(t, "the filter", `1 match "bob"`)
+}
+
+func TestKillWarnsOfStatementsThatMayRun(t *testing.T) {
+	k := killed{who: "alice", result: api.KillResult{Verified: true, StatementsMayRun: 1, StatementsChecked: true}}
+	if got, want := k.String(), "alice: ended, but LOOK AT THE DATABASE; statements: 0 cancelled, 1 may still run"; got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
 }
