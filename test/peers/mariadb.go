@@ -3,11 +3,8 @@
 package peers
 
 import (
-	"os"
-	"os/exec"
-	"path/filepath"
+	"fmt"
 	"strconv"
-	"syscall"
 	"testing"
 )
 
@@ -19,31 +16,48 @@ const usersSQL = "CREATE USER alice@'%' IDENTIFIED BY '" + MariaDBPassword + "';
 // MariaDB starts an empty MariaDB server with the user "alice", who may do everything. It returns the server's address.
 func MariaDB(t testing.TB) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "curfew-maria-")
-	if err != nil {
-		t.Fatal(err)
+	return startMariaDB(t, newServerDir(t, "mysql"), usersSQL)
+}
+
+// SecureMariaDB starts MariaDB as a Database. Connections may begin with a PROXY protocol header.
+func SecureMariaDB(t testing.TB) Database {
+	t.Helper()
+	dir := newServerDir(t, "mysql")
+	cert, key, ca := dir.certificate(t)
+	addr := startMariaDB(t, dir, accountsSQL("CONNECTION ADMIN"), "--ssl-cert="+cert, "--ssl-key="+key,
+		"--proxy-protocol-networks=127.0.0.1/32")
+	return Database{addr, addr, ca}
+}
+
+// accountsSQL creates the schemas and accounts of a Database. MariaDB and MySQL spell the privilege for KILL differently.
+func accountsSQL(killPrivilege string) string {
+	sql := "CREATE DATABASE shop;\nCREATE DATABASE scratch;\n"
+	for _, a := range []Account{Alice, Bob, Admin, Canceller} {
+		sql += fmt.Sprintf("CREATE USER %s IDENTIFIED BY '%s';\n", a.User, a.Password)
 	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	cred := credential(t, "mysql")
-	users := filepath.Join(dir, "users.sql")
-	err = os.WriteFile(users, []byte(usersSQL), 0o644)
-	if err == nil {
-		err = os.Chown(dir, int(cred.Uid), int(cred.Gid))
+	for _, schema := range []string{"shop", "scratch"} {
+		sql += fmt.Sprintf("GRANT ALL ON %s.* TO %s, %s;\n", schema, Alice.User, Bob.User)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	data := filepath.Join(dir, "data")
-	install := exec.Command(Find(t, "mariadb-install-db"), "--no-defaults", "--skip-test-db", "--auth-root-authentication-method=normal", "--datadir="+data)
-	install.Dir, install.SysProcAttr = dir, &syscall.SysProcAttr{Credential: cred}
-	if out, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("mariadb-install-db: %v\n%s", err, out)
-	}
+	return sql + fmt.Sprintf("GRANT ALL ON *.* TO %s WITH GRANT OPTION;\nGRANT %s ON *.* TO %s;\n",
+		Admin.User, killPrivilege, Canceller.User)
+}
+
+func startMariaDB(t testing.TB, dir serverDir, initSQL string, args ...string) string {
+	t.Helper()
+	dir.run(t, Find(t, "mariadb-install-db"), "--no-defaults", "--skip-test-db", "--auth-root-authentication-method=normal",
+		"--datadir="+dir.file("data"), "--tmpdir="+dir.path)
+	return startMysqld(t, dir, Find(t, "mariadbd", "/usr/sbin/mariadbd"), initSQL, args)
+}
+
+// startMysqld starts MariaDB or MySQL on an initialized directory. Each server has its own directory for temporary
+// tables, because it empties that when it starts.
+func startMysqld(t testing.TB, dir serverDir, program, initSQL string, args []string) string {
+	t.Helper()
 	port := FreePort(t)
-	server := exec.Command(Find(t, "mariadbd", "/usr/sbin/mariadbd"), "--no-defaults", "--datadir="+data, "--socket="+filepath.Join(dir, "s"), "--port="+strconv.Itoa(port),
-		"--bind-address=127.0.0.1", "--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=8M", "--init-file="+users, "--skip-name-resolve")
-	server.Dir, server.SysProcAttr = dir, &syscall.SysProcAttr{Credential: cred}
-	p := Start(t, server)
+	p := Start(t, dir.command(program, append([]string{"--no-defaults", "--datadir=" + dir.file("data"),
+		"--tmpdir=" + dir.path, "--socket=" + dir.file("s"), "--port=" + strconv.Itoa(port), "--bind-address=127.0.0.1",
+		"--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=8M", "--skip-name-resolve",
+		"--init-file=" + dir.write(t, "users.sql", initSQL)}, args...)...))
 	p.WaitDial(t, loopback(port)) // it listens when it is ready
 	return loopback(port)
 }

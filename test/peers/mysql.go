@@ -4,10 +4,7 @@ package peers
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
-	"syscall"
 	"testing"
 )
 
@@ -18,6 +15,23 @@ const MySQLPrograms = "/opt/curfew-test-mysql/bin"
 // In CI, that fails the test.
 func MySQL(t testing.TB) string {
 	t.Helper()
+	return startMySQL(t, newServerDir(t, "mysql"), usersSQL)
+}
+
+// SecureMySQL starts MySQL as a Database. If MySQL is not installed, it skips the test, or fails it in CI.
+func SecureMySQL(t testing.TB) Database {
+	t.Helper()
+	dir := newServerDir(t, "mysql")
+	cert, key, ca := dir.certificate(t)
+	addr := startMySQL(t, dir, accountsSQL("CONNECTION_ADMIN"), "--ssl-cert="+cert, "--ssl-key="+key, "--sync-binlog=0")
+	if addr == "" {
+		t.Skip("MySQL is not installed: see test/scripts/setup.sh")
+	}
+	return Database{addr, addr, ca}
+}
+
+func startMySQL(t testing.TB, dir serverDir, initSQL string, args ...string) string {
+	t.Helper()
 	mysqld := filepath.Join(MySQLPrograms, "mysqld")
 	if _, err := os.Stat(mysqld); err != nil {
 		if os.Getenv("CI") != "" {
@@ -25,32 +39,7 @@ func MySQL(t testing.TB) string {
 		}
 		return ""
 	}
-	dir, err := os.MkdirTemp("", "curfew-mysql-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	cred := credential(t, "mysql")
-	users := filepath.Join(dir, "users.sql")
-	err = os.WriteFile(users, []byte(usersSQL), 0o644)
-	if err == nil {
-		err = os.Chown(dir, int(cred.Uid), int(cred.Gid))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	data := filepath.Join(dir, "data")
-	run := func(args ...string) *exec.Cmd {
-		cmd := exec.Command(mysqld, append([]string{"--no-defaults", "--datadir=" + data, "--innodb-buffer-pool-size=8M"}, args...)...)
-		cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Credential: cred}
-		return cmd
-	}
-	if out, err := run("--initialize-insecure").CombinedOutput(); err != nil {
-		t.Fatalf("mysqld --initialize-insecure: %v\n%s", err, out)
-	}
-	port := FreePort(t)
-	p := Start(t, run("--socket="+filepath.Join(dir, "s"), "--port="+strconv.Itoa(port), "--bind-address=127.0.0.1", "--mysqlx=OFF",
-		"--innodb-flush-log-at-trx-commit=0", "--init-file="+users, "--skip-name-resolve"))
-	p.WaitDial(t, loopback(port))
-	return loopback(port)
+	dir.run(t, mysqld, "--no-defaults", "--datadir="+dir.file("data"), "--tmpdir="+dir.path, "--innodb-buffer-pool-size=8M",
+		"--initialize-insecure")
+	return startMysqld(t, dir, mysqld, initSQL, append(args, "--mysqlx=OFF"))
 }

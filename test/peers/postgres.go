@@ -4,7 +4,7 @@ package peers
 
 import (
 	"fmt"
-	"os"
+	"net"
 	"os/exec"
 	"os/user"
 	"path/filepath"
@@ -23,32 +23,37 @@ func Postgres(t testing.TB) string {
 // PostgresAt is Postgres on an IPv4 address of a test network. The server trusts all hosts of that network.
 func PostgresAt(t testing.TB, ip string) string {
 	t.Helper()
+	return startPostgres(t, newServerDir(t, "postgres"), ip, "trust")
+}
+
+// SecurePostgres starts PostgreSQL as a Database, with SCRAM.
+func SecurePostgres(t testing.TB) Database {
+	t.Helper()
+	dir := newServerDir(t, "postgres")
+	cert, key, ca := dir.certificate(t)
+	addr := startPostgres(t, dir, "127.0.0.1", "scram-sha-256", "--ssl=on", "--ssl_cert_file="+cert, "--ssl_key_file="+key)
+	sql := ""
+	for _, a := range []Account{Alice, Bob, Admin} {
+		sql += fmt.Sprintf("CREATE USER %s PASSWORD '%s';\n", a.User, a.Password)
+	}
+	sql += fmt.Sprintf(`ALTER USER %s SUPERUSER; CREATE DATABASE shop OWNER %s;
+\connect shop
+CREATE SCHEMA scratch AUTHORIZATION %[2]s;`, Admin.User, Alice.User)
+	_, port, _ := net.SplitHostPort(addr) // startPostgres has joined it
+	dir.run(t, Find(t, "psql"), "-X", "-v", "ON_ERROR_STOP=1", "-h", dir.path, "-p", port, "-f", dir.write(t, "users.sql", sql))
+	return Database{addr, addr, ca}
+}
+
+// startPostgres starts a server that authenticates TCP clients with a method of pg_hba.conf.
+func startPostgres(t testing.TB, dir serverDir, ip, method string, args ...string) string {
+	t.Helper()
 	bin := filepath.Dir(Find(t, "/usr/lib/postgresql/*/bin/postgres"))
-	dir, err := os.MkdirTemp("", "curfew-pg-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	cred := credential(t, "postgres")
-	if err := os.Chown(dir, int(cred.Uid), int(cred.Gid)); err != nil {
-		t.Fatal(err)
-	}
-	data := filepath.Join(dir, "data")
-	initdb := exec.Command(filepath.Join(bin, "initdb"), "--no-sync", "-A", "trust", "-U", "postgres", "-D", data)
-	initdb.Dir = dir
-	initdb.SysProcAttr = &syscall.SysProcAttr{Credential: cred}
-	if out, err := initdb.CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v\n%s", err, out)
-	}
-	if err := os.WriteFile(filepath.Join(data, "pg_hba.conf"), []byte("local all all trust\nhost all,replication all samenet trust\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	dir.run(t, filepath.Join(bin, "initdb"), "--no-sync", "-A", "trust", "-U", "postgres", "-D", dir.file("data"))
+	dir.write(t, "data/pg_hba.conf", "local all all trust\nhost all,replication all samenet "+method+"\n")
 	port := FreePort(t)
 	addr := fmt.Sprintf("%s:%d", ip, port)
-	server := exec.Command(filepath.Join(bin, "postgres"), "-D", data, "-F", "-k", dir, "-p", strconv.Itoa(port),
-		"-c", "listen_addresses="+ip, "-c", "max_connections=300")
-	server.Dir = dir
-	server.SysProcAttr = &syscall.SysProcAttr{Credential: cred}
+	server := dir.command(filepath.Join(bin, "postgres"), append([]string{"-D", dir.file("data"), "-F", "-k", dir.path,
+		"-p", strconv.Itoa(port), "-c", "listen_addresses=" + ip, "-c", "max_connections=300"}, args...)...)
 	p := Start(t, server)
 	p.WaitDial(t, addr)
 	// The server listens before it can answer.

@@ -15,6 +15,7 @@ cd "$(dirname "$0")/../.."
 # command or file -> Debian package
 declare -A packages=(
 	[psql]=postgresql-client [/usr/lib/postgresql/*/bin/postgres]=postgresql
+	[/usr/sbin/pgbouncer]=pgbouncer
 	[redis-server]=redis-server [redis-cli]=redis-tools
 	[mariadb]=mariadb-client [/usr/sbin/mariadbd]=mariadb-server
 	[ssh]=openssh-client [/usr/sbin/sshd]=openssh-server
