@@ -45,17 +45,18 @@ func newDesk(t *testing.T) *desk {
 	keys := httptest.NewServer(jwt.Serve(key))
 	t.Cleanup(keys.Close)
 	d.postgres = peers.Postgres(t)
+	cancelAs := fmt.Sprintf("cancel_as: {user: %s, password_file: %q}", peers.Alice.User, peers.Alice.PasswordFile(t))
 	store := ""
 	if server := peers.MySQL(t); server != "" {
 		d.store = at()
-		store = fmt.Sprintf("  - {name: store, listen: [%q], protocol: mysql, upstream: %q, allow: 'true'}\n", d.store, server)
+		store = fmt.Sprintf("  - {name: store, listen: [%q], protocol: mysql, upstream: %q, allow: 'true', %s}\n", d.store, server, cancelAs)
 	}
 	d.Agent = harness.Start(t, harness.Config{Services: store + fmt.Sprintf(`  - {name: db, listen: [%q], protocol: postgres, upstream: %q, allow: 'true'}
-  - {name: shop, listen: [%q], protocol: mysql, upstream: %q, allow: 'true'}
+  - {name: shop, listen: [%q], protocol: mysql, upstream: %q, allow: 'true', %s}
   - {name: cache, listen: [%q], protocol: redis, upstream: %q, allow: 'true'}
   - {name: live, listen: [%q], protocol: http, host: live.curfew.test, upstream: %q, allow: 'true'}
   - {name: shell, protocol: ssh, upstream: %q, allow: 'true'}
-`, d.db, d.postgres, d.shop, peers.MariaDB(t), d.cache, peers.Redis(t), d.web, startWebsocket(t), d.ssh.Addr),
+`, d.db, d.postgres, d.shop, peers.MariaDB(t), cancelAs, d.cache, peers.Redis(t), d.web, startWebsocket(t), d.ssh.Addr),
 		Extra: fmt.Sprintf("machines: [{name: ci, issuer: 'https://idp.example', audience: gateway, subjects: ['*'], jwks_uri: '%s'}]\n", keys.URL)})
 	return d
 }
