@@ -46,7 +46,7 @@ func (*Applications) Owns(path string) bool { return strings.HasPrefix(path, pat
 // SignIn answers a request without a live session. Why says how the last session of the browser has ended, or is nil.
 func (a *Applications) SignIn(w http.ResponseWriter, r *http.Request, why error) {
 	var ended *session.EndedError
-	to := SignInPath(r.URL.RequestURI())
+	to := SignInPath(pageOf(r.URL))
 	w.Header().Set("WWW-Authenticate", `Curfew sign_in="`+to+`"`)
 	switch {
 	case !isNavigation(r):
@@ -72,7 +72,7 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 	switch session.ReasonOf(why) {
 	case session.ReasonStepUp:
 		if isNavigation(r) {
-			page.WriteLinks(w, status, "Sign in again", "this application asks for a stronger or newer sign-in", []page.Link{{Text: "Sign in again", URL: SignInPath(r.URL.RequestURI())}})
+			page.WriteLinks(w, status, "Sign in again", "this application asks for a stronger or newer sign-in", []page.Link{{Text: "Sign in again", URL: SignInPath(pageOf(r.URL))}})
 			return
 		}
 		message, hint = "this application asks for a stronger or newer sign-in", ""

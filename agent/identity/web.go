@@ -3,6 +3,7 @@
 package identity
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"net/http"
 	"net/url"
@@ -145,9 +146,26 @@ const maxReturnPath = 2048
 // pagePath begins with one slash: //example.com and /\example.com are other hosts for browsers.
 var pagePath = regexp.MustCompile(`^/([A-Za-z0-9_.~%!$&'()*+,;=:@?-][!-~]*)?$`)
 
+// pageOf returns a link with which a browser requests the same path and query again. RequestURI would encode them anew.
+func pageOf(u *url.URL) string {
+	link := cmp.Or(u.RawPath, u.EscapedPath())
+	if strings.ContainsFunc(link, func(c rune) bool { return c > '~' || c == '\\' || c == '#' }) {
+		link = u.EscapedPath() // a link cannot have these, and browsers do not send them
+	}
+	if !pagePath.MatchString(link) {
+		link = "/." + link // browsers remove this, and then take //x for a path
+	}
+	if u.RawQuery != "" || u.ForceQuery {
+		link += "?" + u.RawQuery
+	}
+	return link
+}
+
 // returnPath returns a path of this host, with its query. Anything else becomes the first page.
 func returnPath(path string) string {
-	if len(path) > maxReturnPath || !pagePath.MatchString(path) || strings.ContainsAny(path, `\#`) {
+	beforeQuery, _, _ := strings.Cut(path, "?")
+	if len(path) > maxReturnPath || !pagePath.MatchString(path) ||
+		strings.Contains(beforeQuery, `\`) || strings.Contains(path, "#") {
 		return "/"
 	}
 	return path

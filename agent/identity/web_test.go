@@ -106,3 +106,21 @@ func TestOtherSitesKeepTheCookie(t *testing.T) {
 		}
 	}
 }
+
+func TestSignInReturnsToTheSameTarget(t *testing.T) {
+	for target, want := range map[string]string{
+		"/a%2Fb|c?x=1;2": "/a%2Fb|c?x=1;2",
+		"/a?":            "/a?",
+		`/find?q=a\b`:    `/find?q=a\b`,
+		"/[id]":          "/./[id]",
+		"//other.test/":  "/.//other.test/",
+		`/\other.test/`:  "/%5Cother.test/",
+	} {
+		w, req := httptest.NewRecorder(), httptest.NewRequest("GET", target, nil)
+		req.Header.Set("Sec-Fetch-Mode", "navigate")
+		new(Applications).SignIn(w, req, nil)
+		if got := returnPath(queryOf(t, w.Header().Get("Location")).Get("to")); got != want {
+			t.Errorf("%s returns to %s, want %s", target, got, want)
+		}
+	}
+}

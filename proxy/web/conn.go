@@ -59,7 +59,11 @@ func (c *conn) dial(ctx context.Context) (net.Conn, error) {
 	select {
 	case c.dialing <- struct{}{}:
 		defer func() { <-c.dialing }()
-		return c.gateway.Dial(ctx, c)
+		upstream, err := c.gateway.Dial(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		return &trimmingConn{Conn: upstream}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -40,6 +40,7 @@ const headerPrefix = "X-Curfew-"
 
 // rewrite prepares a request for the application.
 func rewrite(r *httputil.ProxyRequest) {
+	keepTarget(r)
 	out := r.Out
 	out.URL.Scheme, out.URL.Host = "http", "application" // the transport knows one address only
 	out.Host = r.In.Host

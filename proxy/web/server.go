@@ -194,7 +194,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if id, known := c.gateway.Session(); known && id != user.ID {
 		// The browser has signed in again, and must not use the connection of the old session. It repeats the request on a new one.
 		w.Header().Set("Connection", "close")
-		http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusTemporaryRedirect) // a path can look like another host: //example.com
+		w.Header().Set("Location", "https://"+r.Host+rawTarget(r.URL)) // a path can look like a host: //example.com
+		w.WriteHeader(http.StatusTemporaryRedirect)
 		return
 	}
 	if err := c.gateway.Authorize(user); err != nil {
