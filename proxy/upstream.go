@@ -54,18 +54,6 @@ func (c *conn) connect(ctx context.Context) (*net.TCPConn, error) {
 	return tcp, nil
 }
 
-// dialTCP tries all addresses of a host name, IPv6 and IPv4 in parallel (RFC 8305). It sets no local address, because then ports could run
-// out. The Gate sets the keepalive.
-func dialTCP(ctx context.Context, address string) (*net.TCPConn, error) {
-	d := net.Dialer{KeepAlive: -1}
-	d.SetMultipathTCP(false)
-	conn, err := d.DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, err
-	}
-	return conn.(*net.TCPConn), nil
-}
-
 // dialTLS makes a TLS handshake with the upstream, until the deadline of ctx.
 func (c *conn) dialTLS(ctx context.Context, sock *socket) (leg, error) {
 	until, _ := ctx.Deadline()
