@@ -54,6 +54,7 @@ type Agent struct {
 	http  *http.Client
 	log   io.Writer
 
+	direct           bool // requests ignore HTTPS_PROXY; set before the first one
 	knowsAuthorities bool // CAFile is up to date, or the log has the reason why not
 }
 
@@ -141,7 +142,11 @@ func newAgent(addr Address, trust Trust, store *Store, roots *x509.CertPool, cer
 		Timeout: answerTimeout,
 		Transport: &http.Transport{
 			DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-				conn, err := dialTLS(ctx, address, trust.tlsConfig(addr, roots, cert), nil)
+				dial := dialTLS
+				if a.direct {
+					dial = dialDirect
+				}
+				conn, err := dial(ctx, address, trust.tlsConfig(addr, roots, cert), nil)
 				if err != nil {
 					return nil, err // and not a nil *tls.Conn
 				}

@@ -15,9 +15,45 @@ import (
 // nextAddress is how long an address may take before the next one is tried, too.
 const nextAddress = 300 * time.Millisecond
 
-// dialTLS connects to a host:port, and completes the TLS handshake. If the host has several addresses, it tries all of them, and returns
-// the first connection that works: one of them can be that of a lost node. Wrap may be nil.
+// dialTLS connects to a host:port, through the proxy of the environment if there is one, and completes the TLS
+// handshake. Wrap may be nil.
 func dialTLS(ctx context.Context, address string, cfg *tls.Config, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
+	via, err := proxyFor(address)
+	if err != nil {
+		return nil, err
+	}
+	if via == nil {
+		return dialDirect(ctx, address, cfg, wrap)
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	raw, err := dialProxy(ctx, via, address)
+	if err != nil {
+		return nil, proxyFailed(via, address, err)
+	}
+	conn, err := handshake(ctx, raw, cfg, wrap)
+	if err != nil {
+		return nil, proxyFailed(via, address, err)
+	}
+	return conn, nil
+}
+
+// handshake starts TLS on raw. It closes raw if that fails.
+func handshake(ctx context.Context, raw net.Conn, cfg *tls.Config, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
+	if wrap != nil {
+		raw = wrap(raw)
+	}
+	conn := tls.Client(raw, cfg)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = raw.Close() // the error of the handshake matters
+		return nil, err
+	}
+	return conn, nil
+}
+
+// dialDirect is dialTLS without a proxy. If the host has several addresses, it tries all of them, and returns the first
+// connection that works: one of them can be that of a lost node.
+func dialDirect(ctx context.Context, address string, cfg *tls.Config, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	host, port, err := net.SplitHostPort(address)
@@ -36,12 +72,8 @@ func dialTLS(ctx context.Context, address string, cfg *tls.Config, wrap func(net
 		if err != nil {
 			return nil, err
 		}
-		if wrap != nil {
-			raw = wrap(raw)
-		}
-		conn := tls.Client(raw, cfg)
-		if err := conn.HandshakeContext(ctx); err != nil {
-			_ = raw.Close() // the error of the handshake matters
+		conn, err := handshake(ctx, raw, cfg, wrap)
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", address, err)
 		}
 		return conn, nil

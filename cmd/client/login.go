@@ -36,6 +36,7 @@ func Login(ctx context.Context, cfg LoginConfig) (api.Session, error) {
 		return api.Session{}, err
 	}
 	agent := cfg.Agent.withCert(key.Certificate())
+	agent.direct = cfg.BindAddress // otherwise the agent would admit all users of the proxy
 	lb, err := listenLoopback()
 	if err != nil {
 		return api.Session{}, err

@@ -27,6 +27,7 @@ func LoginDevice(ctx context.Context, cfg LoginConfig) (api.Session, error) {
 		return api.Session{}, err
 	}
 	agent := cfg.Agent.withCert(key.Certificate())
+	agent.direct = cfg.BindAddress // otherwise the agent would admit all users of the proxy
 	var started api.DeviceStarted
 	req := api.DeviceRequest{Provider: cfg.Provider, BindAddress: cfg.BindAddress}
 	if err := agent.do(ctx, http.MethodPost, api.PathLoginDevice, req, &started); err != nil {

@@ -10,7 +10,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -114,17 +113,12 @@ func (t Trust) tlsConfig(addr Address, roots *x509.CertPool, cert *tls.Certifica
 
 // probe returns the certificate chain of an agent without checking it. It sends no request.
 func probe(ctx context.Context, addr Address) ([]*x509.Certificate, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", addr.String())
+	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: addr.Host(), InsecureSkipVerify: true}
+	conn, err := dialTLS(ctx, addr.String(), cfg, nil)
 	if err != nil {
 		return nil, unreachable(addr, err)
 	}
-	defer raw.Close()
-	conn := tls.Client(raw, &tls.Config{MinVersion: tls.VersionTLS13, ServerName: addr.Host(), InsecureSkipVerify: true})
-	if err := conn.HandshakeContext(ctx); err != nil {
-		return nil, unreachable(addr, err)
-	}
+	defer conn.NetConn().Close()
 	return conn.ConnectionState().PeerCertificates, nil
 }
 

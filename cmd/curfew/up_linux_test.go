@@ -103,6 +103,7 @@ func TestUpAtLogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	t.Setenv("https_proxy", "http://alice:s%40cret@127.0.0.1:1")
 	out, _ := curfew(t, 0, "up", "--at-login", "-o", "json")
 	var written struct{ Unit string }
 	if err := json.Unmarshal([]byte(out), &written); err != nil {
@@ -111,6 +112,14 @@ func TestUpAtLogin(t *testing.T) {
 	unit, err := os.ReadFile(written.Unit)
 	if err != nil || !strings.Contains(string(unit), `/curfew" up --foreground --agent `+host+"\n") {
 		t.Errorf("the unit: %v\n%s", err, unit)
+	}
+	env := filepath.Join(filepath.Dir(written.Unit), upEnvironment)
+	if got, _ := os.ReadFile(env); !bytes.Contains(got, []byte(`https_proxy="http://alice:s%40cret@127.0.0.1:1"`)) ||
+		!bytes.Contains(unit, []byte(upEnvironment)) {
+		t.Errorf("the unit does not get the proxy:\n%s%s", unit, got)
+	}
+	if info, err := os.Stat(env); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("others can read the password of the proxy: %v, %v", info, err)
 	}
 	if got, _ := os.ReadFile(calls); string(got) != "--user daemon-reload\n--user enable curfew-up.service\n--user restart curfew-up.service\n" {
 		t.Errorf("systemctl was called with:\n%s", got)

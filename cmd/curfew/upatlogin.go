@@ -18,6 +18,9 @@ import (
 // upUnit is the systemd unit of `curfew up` for the user.
 const upUnit = "curfew-up.service"
 
+// upEnvironment is a file beside the unit with the proxy variables, because systemd does not know those of the shell.
+const upEnvironment = "curfew-up.env"
+
 // upAtLogin installs and starts the unit. It replaces a `curfew up` that runs.
 func (a *app) upAtLogin(ctx context.Context, host string) error {
 	if runtime.GOOS != "linux" {
@@ -67,20 +70,37 @@ func writeUpUnit(agent client.Address) (path string, err error) {
 		return "", fmt.Errorf("make directory: %w", err)
 	}
 	path = filepath.Join(dir, upUnit)
+	if err := writeUpEnvironment(filepath.Join(dir, upEnvironment)); err != nil {
+		return "", err
+	}
 	quoted := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%").Replace(program)
 	unit := fmt.Sprintf(`[Unit]
 Description=Local ports of services behind Curfew
 
 [Service]
 ExecStart="%s" up --foreground --agent %s
+EnvironmentFile=-%%E/systemd/user/%s
 Restart=on-failure
 RestartSec=10
 
 [Install]
 WantedBy=default.target
-`, quoted, agent)
+`, quoted, agent, upEnvironment)
 	if err := os.WriteFile(path, []byte(unit), 0o644); err != nil {
 		return "", fmt.Errorf("write unit: %w", err)
 	}
 	return path, nil
+}
+
+// writeUpEnvironment writes the proxy variables of this process. Only the user can read them: they can have a password.
+func writeUpEnvironment(path string) error {
+	quote := strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+	var lines []byte
+	for _, name := range []string{"HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"} {
+		lines = fmt.Appendf(lines, "%s=\"%s\"\n", name, quote.Replace(os.Getenv(name)))
+	}
+	if err := os.WriteFile(path, lines, 0o600); err != nil {
+		return fmt.Errorf("write the environment of the unit: %w", err)
+	}
+	return nil
 }
