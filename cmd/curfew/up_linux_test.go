@@ -40,8 +40,8 @@ func TestUpAndDown(t *testing.T) {
 		t.Errorf("up before the first sign-in: %s", e)
 	}
 	curfew(t, 0, "login", host, "--accept-new", "--token-file", file)
-	out, _ := curfew(t, 0, "up", "-o", "json")
 	t.Cleanup(func() { _ = exec.Command("curfew", "down").Run() })
+	out, _ := curfew(t, 0, "up", "-o", "json")
 	var up client.Up
 	if err := json.Unmarshal([]byte(out), &up); err != nil || len(up.Services) != 3 {
 		t.Fatalf("up: %v\n%s", err, out)

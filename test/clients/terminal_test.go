@@ -7,8 +7,10 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/harness"
@@ -24,7 +26,9 @@ type terminal struct {
 // openTerminal runs a shell command on a terminal.
 func openTerminal(t *testing.T, command string, env ...string) *terminal {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), peers.Find(t, "script"), "-qefc", command, "/dev/null")
+	// The end of script hangs up the terminal, which ends the command. Under nohup, the command would ignore that.
+	cmd := exec.CommandContext(t.Context(), "env", "--default-signal=HUP", peers.Find(t, "script"), "-qefc", command, "/dev/null")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a test that times out runs no cleanup
 	cmd.Env = append(os.Environ(), append([]string{"TERM=dumb", "PAGER=cat", "PSQL_PAGER=", "HISTFILE=/dev/null", "PASSWORD=" + peers.MariaDBPassword}, env...)...)
 	keys, err := cmd.StdinPipe()
 	if err != nil {
@@ -81,3 +85,19 @@ var escapes = regexp.MustCompile(`\x1b\[[0-9;?]*[a-zA-Z]|\r`)
 
 // since returns what the terminal shows after its first n bytes.
 func (y *terminal) since(n int) string { return escapes.ReplaceAllString(y.Output()[n:], "") }
+
+// Programs such as curfew up do not read the terminal, and must still end with their test, also under nohup.
+func TestProgramsEndWithTheirTerminal(t *testing.T) {
+	signal.Ignore(syscall.SIGHUP)
+	defer signal.Reset(syscall.SIGHUP)
+	var pid string
+	t.Run("terminal", func(t *testing.T) {
+		pid = openTerminal(t, "echo $$; exec sleep 300").match(t, 0, regexp.MustCompile(`\d+\n`))
+	})
+	harness.Eventually(t, "the program to end", func() error {
+		if _, err := os.Readlink("/proc/" + pid + "/exe"); err == nil {
+			return fmt.Errorf("process %s runs", pid)
+		}
+		return nil
+	})
+}
