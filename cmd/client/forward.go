@@ -33,12 +33,14 @@ type forwarder struct {
 	log    func(string) // safe for concurrent use
 	refuse func(string) // tells the user why a connection was refused; safe for concurrent use
 
+	allowOthers bool // all ports serve all users of this computer
+
 	open    map[string]net.Listener // by service; only run and its callees use it
 	said    map[string]string       // the last message about each service; only run and its callees use it
 	working sync.WaitGroup          // listeners and connections
 
-	updates chan chan<- struct{}              // requests to run for a refresh; run closes each when its refresh is done
-	current atomic.Pointer[map[string]string] // the address of each open port
+	updates chan chan<- struct{} // requests to run for a refresh; run closes each when its refresh is done
+	current atomic.Pointer[Up]   // the open ports
 
 	mu     sync.Mutex           // guards recent
 	recent map[string]time.Time // the messages of the last minute
@@ -48,7 +50,7 @@ type forwarder struct {
 func (f *forwarder) start(ctx context.Context) {
 	f.open, f.said, f.recent = map[string]net.Listener{}, map[string]string{}, map[string]time.Time{}
 	f.updates = make(chan chan<- struct{})
-	f.current.Store(&map[string]string{})
+	f.current.Store(&Up{Agent: f.agent.Address, Services: map[string]string{}})
 	var last []api.Service
 	if err := f.agent.Store.readJSON(servicesFile, &last); err == nil {
 		f.apply(ctx, last)
@@ -131,7 +133,8 @@ func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 		}
 		f.open[s.Name] = l
 		f.say(s.Name, s.Name+" is at "+l.Addr().String())
-		f.working.Go(func() { f.accept(ctx, s, l) })
+		private := f.private(s.Name)
+		f.working.Go(func() { f.accept(ctx, s, l, private) })
 	}
 	for name, l := range f.open {
 		if !wanted[name] {
@@ -140,11 +143,20 @@ func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 			f.say(name, "you may no longer use "+name+": its port is closed")
 		}
 	}
-	now := map[string]string{}
+	now := Up{Agent: f.agent.Address, Services: map[string]string{}}
 	for name, l := range f.open {
-		now[name] = l.Addr().String()
+		now.Services[name] = l.Addr().String()
+		if f.private(name) {
+			now.Private = append(now.Private, name)
+		}
 	}
+	slices.Sort(now.Private)
 	f.current.Store(&now)
+}
+
+// private reports whether the port of a service serves only this user.
+func (f *forwarder) private(service string) bool {
+	return ChecksOwner && !f.allowOthers && f.ports.private[f.ports.key(service)]
 }
 
 // say logs a message about a service, unless it is the last one about it.
@@ -155,7 +167,7 @@ func (f *forwarder) say(service, message string) {
 	}
 }
 
-func (f *forwarder) accept(ctx context.Context, service api.Service, l net.Listener) {
+func (f *forwarder) accept(ctx context.Context, service api.Service, l net.Listener, private bool) {
 	for {
 		local, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -167,6 +179,16 @@ func (f *forwarder) accept(ctx context.Context, service api.Service, l net.Liste
 			continue
 		}
 		f.working.Go(func() {
+			if private {
+				if err := checkOwner(local); err != nil {
+					resetLocal(local)
+					if errors.Is(err, errNoSocket) { // such as a test whether the port is open: only for the log
+						err = errors.New(describe(err))
+					}
+					f.report(service.Name, err)
+					return
+				}
+			}
 			if err := f.connect(ctx, service, local); err != nil && ctx.Err() == nil {
 				f.report(service.Name, err)
 			}
@@ -231,5 +253,9 @@ func describe(err error) string {
 	return e.Message + "; " + e.Hint
 }
 
-// addresses returns the local address of each service.
-func (f *forwarder) addresses() map[string]string { return maps.Clone(*f.current.Load()) }
+// describe returns the open ports.
+func (f *forwarder) describe() Up {
+	up := *f.current.Load()
+	up.Services, up.Private = maps.Clone(up.Services), slices.Clone(up.Private)
+	return up
+}

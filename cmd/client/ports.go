@@ -25,29 +25,46 @@ const (
 // portsFile has the port of each service that ever had one, also of other agents.
 const portsFile = "ports.json"
 
+// privateFile says which entries of portsFile serve only their user. The others are from a version without that check,
+// and stay open to all, because a container may depend on them. Such versions could not read this in portsFile.
+const privateFile = "private-ports.json"
+
 // portTable maps AGENT/SERVICE to a local port. Entries stay, because programs are configured with the port.
 type portTable struct {
-	home  string
-	agent Address
-	ports map[string]int
+	home    string
+	agent   Address
+	ports   map[string]int
+	private map[string]bool
 }
 
 func loadPorts(home string, agent Address) (*portTable, error) {
-	t := &portTable{home: home, agent: agent, ports: map[string]int{}}
-	b, err := os.ReadFile(filepath.Join(home, portsFile))
-	if err == nil {
-		err = json.Unmarshal(b, &t.ports)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read %s: %w", filepath.Join(home, portsFile), err)
+	t := &portTable{home: home, agent: agent, ports: map[string]int{}, private: map[string]bool{}}
+	for name, into := range map[string]any{portsFile: &t.ports, privateFile: &t.private} {
+		b, err := os.ReadFile(filepath.Join(home, name))
+		if err == nil {
+			err = json.Unmarshal(b, into)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("read %s: %w", filepath.Join(home, name), err)
+		}
 	}
 	return t, nil
+}
+
+func (t *portTable) key(service string) string { return t.agent.String() + "/" + service }
+
+// makePrivate closes all ports to other users, also for later runs.
+func (t *portTable) makePrivate() error {
+	for key := range t.ports {
+		t.private[key] = true
+	}
+	return t.write(privateFile, t.private)
 }
 
 // listen opens the port of a service on 127.0.0.1. A service without a port gets one that depends on its name, so that it is nearly always
 // the same for all users.
 func (t *portTable) listen(service string) (net.Listener, error) {
-	key := t.agent.String() + "/" + service
+	key := t.key(service)
 	if port, ok := t.ports[key]; ok {
 		l, err := listenLocal(port)
 		if err != nil {
@@ -68,7 +85,7 @@ func (t *portTable) listen(service string) (net.Listener, error) {
 			continue
 		}
 		if l, err := listenLocal(port); err == nil {
-			t.ports[key] = port
+			t.ports[key], t.private[key] = port, true
 			if err := t.save(); err != nil {
 				_ = l.Close() // the port could change
 				return nil, err
@@ -83,10 +100,18 @@ func listenLocal(port int) (net.Listener, error) {
 	return net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 }
 
+// save writes privateFile first, so that a crash leaves no new port open to others.
 func (t *portTable) save() error {
-	b, err := json.MarshalIndent(t.ports, "", "  ")
-	if err != nil {
-		return fmt.Errorf("encode %s: %w", portsFile, err)
+	if err := t.write(privateFile, t.private); err != nil {
+		return err
 	}
-	return writeFile(filepath.Join(t.home, portsFile), append(b, '\n'))
+	return t.write(portsFile, t.ports)
+}
+
+func (t *portTable) write(name string, content any) error {
+	b, err := json.MarshalIndent(content, "", "  ")
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", name, err)
+	}
+	return writeFile(filepath.Join(t.home, name), append(b, '\n'))
 }

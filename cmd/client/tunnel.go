@@ -21,6 +21,9 @@ const ALPN = "curfew"
 
 // Tunnel connects to one service. It is safe for concurrent use.
 type Tunnel struct {
+	// AllowOtherUsers opens the port of Serve and Run to all users of this computer. Set it before calling them.
+	AllowOtherUsers bool
+
 	agent    *Agent // with the client key
 	service  string
 	protocol string // of the service
@@ -95,7 +98,7 @@ func (s stdio) CloseWrite() error {
 }
 
 // Serve connects each connection from l with the service. It returns nil when ctx is done, and an *EndedError when the session has ended.
-// It closes l, and waits for the connections.
+// It closes l, and waits for the connections. On loopback, it serves only this user: see ChecksOwner and AllowOtherUsers.
 func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -118,6 +121,13 @@ func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 			return fmt.Errorf("accept: %w", err)
 		}
 		open.Go(func() {
+			if !t.AllowOtherUsers && !OnNetwork(l) {
+				if err := checkOwner(local); err != nil {
+					t.say(errors.New(describe(err)))
+					resetLocal(local)
+					return
+				}
+			}
 			err := t.serveOne(ctx, local)
 			ended := new(EndedError)
 			switch {
@@ -146,6 +156,14 @@ func (t *Tunnel) serveOne(ctx context.Context, local net.Conn) error {
 		_ = tcp.SetLinger(0) // fails on a closed socket only
 	}
 	return err
+}
+
+// resetLocal closes a local connection so that its program sees an error, and not the end of a stream.
+func resetLocal(local net.Conn) {
+	if tcp, ok := local.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // fails on a closed socket only
+	}
+	_ = local.Close()
 }
 
 // explain returns why a connection broke or was refused: the session has ended, policy no longer allows the service, or the

@@ -29,6 +29,10 @@ type UpConfig struct {
 	Log, Notify func(string)
 	// Ready is called once, when the ports are open.
 	Ready func(Up) error
+	// AllowOtherUsers opens the ports to all users of this computer, for this run.
+	AllowOtherUsers bool
+	// OnlyMe closes the ports from a version without ChecksOwner to other users, also for later runs.
+	OnlyMe bool
 }
 
 // RunUp keeps a local port open for each service that the user may use, and warns the user before the session ends. It returns when ctx
@@ -50,6 +54,9 @@ func RunUp(ctx context.Context, cfg UpConfig) error {
 	}
 	defer unlock()
 	ports, err := loadPorts(cfg.Home, cfg.Agent.Address)
+	if err == nil && cfg.OnlyMe {
+		err = ports.makePrivate()
+	}
 	if err != nil {
 		return err
 	}
@@ -58,18 +65,17 @@ func RunUp(ctx context.Context, cfg UpConfig) error {
 		return err
 	}
 	defer l.Close()
-	f := &forwarder{agent: cfg.Agent, ports: ports, log: cfg.Log, refuse: cfg.Notify}
+	f := &forwarder{agent: cfg.Agent, ports: ports, log: cfg.Log, refuse: cfg.Notify, allowOthers: cfg.AllowOtherUsers}
 	f.start(ctx)
-	describe := func() Up { return Up{Agent: cfg.Agent.Address, Services: f.addresses()} }
 	describeNow := func() Up {
 		ctx, cancel := context.WithTimeout(ctx, updateTimeout)
 		defer cancel()
 		f.update(ctx)
-		return describe()
+		return f.describe()
 	}
 	working.Go(func() { answerUp(l, describeNow, stop, stopped) })
 	working.Go(func() { Watch(ctx, cfg.Agent, func(w Warning) { cfg.Notify(w.String()) }) })
-	if err = cfg.Ready(describe()); err != nil {
+	if err = cfg.Ready(f.describe()); err != nil {
 		stop()
 	}
 	f.run(ctx)

@@ -27,6 +27,11 @@ type runningUp struct {
 
 func startUp(t *testing.T, agent *Agent) *runningUp {
 	t.Helper()
+	return startUpFor(t, agent, false, false)
+}
+
+func startUpFor(t *testing.T, agent *Agent, others, onlyMe bool) *runningUp {
+	t.Helper()
 	u := &runningUp{home: agent.Store.home, log: &lines{}, saw: &lines{}, result: make(chan error, 1)}
 	ready := make(chan Up, 1)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -34,6 +39,7 @@ func startUp(t *testing.T, agent *Agent) *runningUp {
 	go func() {
 		defer close(ended)
 		u.result <- RunUp(ctx, UpConfig{Home: u.home, Agent: agent, Ready: func(up Up) error { ready <- up; return nil },
+			AllowOtherUsers: others, OnlyMe: onlyMe,
 			Log:    func(text string) { fmt.Fprintln(u.log, text) },
 			Notify: func(text string) { fmt.Fprintln(u.saw, text) }})
 	}()
@@ -188,20 +194,20 @@ func TestPortsFollowTheServices(t *testing.T) {
 	f.start(ctx)
 	defer f.run(ctx)
 	defer cancel()
-	db := f.addresses()["db"]
+	db := f.describe().Services["db"]
 	for _, denied := range []bool{true, false} {
 		a.mu.Lock()
 		a.denied = denied
 		a.mu.Unlock()
 		f.refresh(ctx)
-		if at, open := f.addresses()["db"]; open == denied || open && at != db {
+		if at, open := f.describe().Services["db"]; open == denied || open && at != db {
 			t.Errorf("db is denied: %v; its port is %q, and was %q", denied, at, db)
 		}
 	}
 	stop()
 	f.refresh(ctx)
-	if len(f.addresses()) != 2 || !strings.Contains(log.String(), "does not answer") {
-		t.Errorf("after an outage: %v\n%s", f.addresses(), log)
+	if len(f.describe().Services) != 2 || !strings.Contains(log.String(), "does not answer") {
+		t.Errorf("after an outage: %v\n%s", f.describe().Services, log)
 	}
 }
 

@@ -33,6 +33,8 @@ const upTimeout = 5 * time.Second
 type Up struct {
 	Agent    Address           `json:"agent"`
 	Services map[string]string `json:"services"` // the local host:port of each service
+	// Private has the services whose ports serve only this user. All users of this computer can use the others.
+	Private []string `json:"private,omitempty"`
 }
 
 // listenUp opens the socket. The caller must have the lock, so that another socket is one that a killed process has left.

@@ -17,7 +17,7 @@ import (
 // connectFlags are the flags of connect.
 type connectFlags struct {
 	agent, listen string
-	stdio         bool
+	stdio, others bool
 	token         tokenFlags
 }
 
@@ -30,10 +30,13 @@ func (a *app) newConnectCmd() *cobra.Command {
 ProxyCommand), or for one command. In the arguments of the command, {host} and {port}
 stand for the local port. $CURFEW_HOST and $CURFEW_PORT have the same values.
 
-All users of this machine can use the local port while it is open. The connections end
-with your session. You are warned 10 minutes and 1 minute before. When the end cuts or
-refuses a connection, the reason is printed, and the exit code is 4. Otherwise, the exit
-code is that of the command.
+On Linux, a port on loopback serves only your own programs, unless you give
+--allow-other-users. On macOS and Windows, all users of the computer can use it. A port on
+another address serves everybody who reaches it.
+
+The connections end with your session. You are warned 10 minutes and 1 minute before. When
+the end cuts or refuses a connection, the reason is printed, and the exit code is 4.
+Otherwise, the exit code is that of the command.
 
 For a port that stays open when you sign out and in, see curfew up.
 
@@ -56,6 +59,7 @@ With --token-file, a machine signs in first, and again when the token is renewed
 	cmd.Flags().StringVar(&f.listen, "listen", "", "the local address; default: a free port on 127.0.0.1")
 	cmd.Flags().BoolVar(&f.stdio, "stdio", false, "use standard input and output for one connection")
 	agentFlag(cmd, &f.agent)
+	otherUsersFlag(cmd, &f.others)
 	f.token.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("listen", "stdio")
 	return cmd
@@ -101,10 +105,14 @@ func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags
 	if err != nil {
 		return withExitCode(err)
 	}
+	tunnel.AllowOtherUsers = f.others
 	switch {
 	case f.stdio:
 		return withExitCode(tunnel.Stdio(ctx, os.Stdin, a.out))
 	case len(command) > 0:
+		if !client.ChecksOwner && !f.others {
+			fmt.Fprintln(a.err, "note:", uncheckedNotice)
+		}
 		// The command gets the signals. This program ends with it.
 		return withExitCode(tunnel.Run(context.WithoutCancel(ctx), client.Command{Args: command, Stdin: os.Stdin, Out: a.out, Err: a.err}))
 	}
@@ -118,6 +126,9 @@ func (a *app) serveTunnel(ctx context.Context, tunnel *client.Tunnel, service, l
 	l, err := net.Listen("tcp", listen)
 	if err != nil {
 		return hint(err, "choose another address with --listen, such as 127.0.0.1:0")
+	}
+	if !tunnel.AllowOtherUsers {
+		a.noteSharedListener(l)
 	}
 	if a.json() {
 		err = a.printJSON(map[string]string{"service": service, "listen": l.Addr().String()})

@@ -27,6 +27,7 @@ const (
 
 func (a *app) newUpCmd() *cobra.Command {
 	var host string
+	var users upUsers
 	var foreground, atLogin bool
 	cmd := &cobra.Command{
 		Use:   "up",
@@ -39,7 +40,9 @@ The ports stay open when you sign out. Without a session, connections end at onc
 notification says why. After the next sign-in, they work again. You are also warned 10
 minutes and 1 minute before your session ends.
 
-All users of this machine can use the ports while you are signed in.
+On Linux, the ports serve only your own programs, unless you give --allow-other-users. Ports
+from a version without this check stay open to all users, with a note, until you give
+--only-me once. On macOS and Windows, all users of the computer can use the ports.
 
 The log is ` + client.UpLog + ` in curfew's configuration directory. With --at-login, systemd starts
 this now, and at each login. systemctl --user disable curfew-up undoes that.
@@ -52,15 +55,18 @@ If curfew up runs already, this shows its ports.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			switch {
+			case users.onlyMe && !client.ChecksOwner:
+				return usage("--only-me: %s", uncheckedNotice)
 			case atLogin:
-				return a.upAtLogin(c.Context(), host)
+				return a.upAtLogin(c.Context(), host, users)
 			case foreground:
-				return a.upForeground(c.Context(), host)
+				return a.upForeground(c.Context(), host, users)
 			}
-			return a.upBackground(c.Context(), host)
+			return a.upBackground(c.Context(), host, users)
 		},
 	}
 	agentFlag(cmd, &host)
+	users.add(cmd)
 	cmd.Flags().BoolVar(&foreground, "foreground", false, "stay in the terminal, and print the log there")
 	cmd.Flags().BoolVar(&atLogin, "at-login", false, "start now and at each login (Linux with systemd)")
 	cmd.MarkFlagsMutuallyExclusive("foreground", "at-login")
@@ -121,7 +127,7 @@ func runningUp(ctx context.Context) (*client.Up, error) {
 	return &up, err
 }
 
-func (a *app) upBackground(ctx context.Context, host string) error {
+func (a *app) upBackground(ctx context.Context, host string, users upUsers) error {
 	agent, err := a.userAgent(ctx, host)
 	if err != nil {
 		return err
@@ -129,7 +135,7 @@ func (a *app) upBackground(ctx context.Context, host string) error {
 	if up, err := runningUp(ctx); err != nil {
 		return err
 	} else if up != nil {
-		return a.showRunningUp(*up, agent.Address)
+		return a.showRunningUp(*up, agent.Address, users)
 	}
 	home, err := client.Home()
 	if err != nil {
@@ -137,23 +143,28 @@ func (a *app) upBackground(ctx context.Context, host string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, upStartTimeout)
 	defer cancel()
-	up, err := client.StartUp(ctx, home, "up", "--foreground", "--agent", agent.Address.String())
+	up, err := client.StartUp(ctx, home, users.arguments(agent.Address)...)
 	if err != nil {
 		return err
 	}
 	return a.printUp(up)
 }
 
-// showRunningUp prints the ports of a `curfew up` that runs already. It returns an error if that is for another agent.
-func (a *app) showRunningUp(up client.Up, want client.Address) error {
+// showRunningUp prints the ports of a `curfew up` that runs already. It returns an error if that is for another
+// agent, or for other users.
+func (a *app) showRunningUp(up client.Up, want client.Address, users upUsers) error {
 	if up.Agent != want {
 		return hint(fmt.Errorf("curfew up runs already, for the services of %s", up.Agent), "end it first: curfew down")
+	}
+	if !users.metBy(up) {
+		return hint(errors.New("curfew up runs already, and cannot change its users"), "end it first: curfew down")
 	}
 	fmt.Fprintln(a.err, "curfew up runs already")
 	return a.printUp(up)
 }
 
 func (a *app) printUp(up client.Up) error {
+	a.noteSharedPorts(up)
 	if a.json() {
 		return a.printJSON(up)
 	}
@@ -168,7 +179,7 @@ func (a *app) printUp(up client.Up) error {
 	return t.flush()
 }
 
-func (a *app) upForeground(ctx context.Context, host string) error {
+func (a *app) upForeground(ctx context.Context, host string, users upUsers) error {
 	agent, err := a.userAgent(ctx, host)
 	if err != nil {
 		return err
@@ -180,7 +191,7 @@ func (a *app) upForeground(ctx context.Context, host string) error {
 	logger := log.New(a.err, "", log.LstdFlags)
 	show := func(message string) { logger.Print(text.Clean(message)) }
 	err = client.RunUp(ctx, client.UpConfig{Home: home, Agent: agent, Ready: a.printUp,
-		Log: show,
+		AllowOtherUsers: users.others, OnlyMe: users.onlyMe, Log: show,
 		Notify: func(message string) {
 			show(message)
 			_ = client.Notify(message) // there may be no desktop

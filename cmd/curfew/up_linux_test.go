@@ -125,3 +125,19 @@ func TestUpAtLogin(t *testing.T) {
 		t.Errorf("systemctl was called with:\n%s", got)
 	}
 }
+
+func TestUpSaysWhoCanUseThePorts(t *testing.T) {
+	host, file := tokenHome(t, newSignInServer(t))
+	t.Setenv("DBUS_SESSION_BUS_ADDRESS", "unix:path=/none")
+	curfew(t, 0, "login", host, "--accept-new", "--token-file", file)
+	t.Cleanup(func() { _ = exec.Command("curfew", "down").Run() })
+	if _, e := curfew(t, 0, "up", "--allow-other-users"); !strings.Contains(e, "all users of this computer") {
+		t.Errorf("no note about open ports: %s", e)
+	}
+	curfew(t, 1, "up", "--only-me") // it must not seem to have worked
+	curfew(t, 0, "down")
+	if _, e := curfew(t, 0, "up", "--only-me"); e != "" {
+		t.Errorf("a note about closed ports: %s", e)
+	}
+	curfew(t, 1, "up", "--allow-other-users")
+}

@@ -22,7 +22,7 @@ const upUnit = "curfew-up.service"
 const upEnvironment = "curfew-up.env"
 
 // upAtLogin installs and starts the unit. It replaces a `curfew up` that runs.
-func (a *app) upAtLogin(ctx context.Context, host string) error {
+func (a *app) upAtLogin(ctx context.Context, host string, users upUsers) error {
 	if runtime.GOOS != "linux" {
 		return hint(errors.New("--at-login needs systemd"), "add `curfew up` to the programs that your system starts at login")
 	}
@@ -30,7 +30,7 @@ func (a *app) upAtLogin(ctx context.Context, host string) error {
 	if err != nil {
 		return err
 	}
-	path, err := writeUpUnit(agent.Address)
+	path, err := writeUpUnit(users.arguments(agent.Address))
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (a *app) upAtLogin(ctx context.Context, host string) error {
 }
 
 // writeUpUnit writes the unit, and returns its path.
-func writeUpUnit(agent client.Address) (path string, err error) {
+func writeUpUnit(args []string) (path string, err error) {
 	program, err := os.Executable()
 	if err != nil {
 		return "", fmt.Errorf("find this program: %w", err)
@@ -78,14 +78,14 @@ func writeUpUnit(agent client.Address) (path string, err error) {
 Description=Local ports of services behind Curfew
 
 [Service]
-ExecStart="%s" up --foreground --agent %s
+ExecStart="%s" %s
 EnvironmentFile=-%%E/systemd/user/%s
 Restart=on-failure
 RestartSec=10
 
 [Install]
 WantedBy=default.target
-`, quoted, agent, upEnvironment)
+`, quoted, strings.Join(args, " "), upEnvironment)
 	if err := os.WriteFile(path, []byte(unit), 0o644); err != nil {
 		return "", fmt.Errorf("write unit: %w", err)
 	}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// echoesForOthers is echoes with a socket of another user.
+func echoesForOthers(t *testing.T, addr string) bool {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("only root can act as another user")
+	}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	_ = unix.Setfsuid(12345) // owns the new sockets of this thread
+	c, err := net.Dial("tcp", addr)
+	_ = unix.Setfsuid(0)
+	if err != nil { // the reset can come that early
+		return false
+	}
+	defer c.Close()
+	_, _ = c.Write([]byte("x"))
+	_, err = c.Read(make([]byte, 1))
+	return err == nil
+}
+
+func TestTunnelServesOnlyItsUser(t *testing.T) {
+	a, _ := newFakeAgent(t, "127.0.0.1:0")
+	for _, allow := range []bool{false, true} {
+		tunnel, log := openTunnel(t, a)
+		tunnel.AllowOtherUsers = allow
+		addr, _, _ := serveTunnel(t, tunnel)
+		if others, own := echoesForOthers(t, addr), echoes(t, addr); others != allow || !own {
+			t.Errorf("others allowed: %t, served: %t; the user is served: %t", allow, others, own)
+		}
+		if strings.Contains(log.String(), "uid 12345") == allow {
+			t.Errorf("others allowed: %t; the log says %q", allow, log)
+		}
+	}
+}
+
+func TestUpServesOnlyItsUser(t *testing.T) {
+	a, _ := newFakeAgent(t, "127.0.0.1:0")
+	agent := signedIn(t, a)
+	for _, step := range []struct {
+		name                      string
+		old, others, onlyMe, open bool
+	}{
+		{name: "a new port"},
+		{name: "with the flag", others: true, open: true},
+		{name: "without the flag again"},
+		{name: "a port of an older version", old: true, open: true},
+		{name: "at its next start", open: true},
+		{name: "closed", onlyMe: true},
+		{name: "it stays closed"},
+	} {
+		if step.old {
+			_ = os.Remove(filepath.Join(agent.Store.home, privateFile))
+		}
+		u := startUpFor(t, agent, step.others, step.onlyMe)
+		others, own := echoesForOthers(t, u.Services["db"]), echoes(t, u.Services["db"])
+		if others != step.open || !own || (len(u.Private) == 0) != step.open {
+			t.Errorf("%s: serves others: %t, the user: %t; %+v", step.name, others, own, u.Up)
+		}
+		if err := StopUp(t.Context(), u.home); err != nil {
+			t.Fatal(err)
+		}
+		<-u.result
+	}
+}
+
+// The client has an IPv6 socket, also for an IPv4 address, as in Java.
+func TestOnlyOpenSocketsHaveAnOwner(t *testing.T) {
+	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
+		l, err := net.Listen("tcp", address)
+		if err != nil {
+			t.Skip(err)
+		}
+		defer l.Close()
+		to := l.Addr().(*net.TCPAddr).AddrPort()
+		fd, err := unix.Socket(unix.AF_INET6, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+		if err != nil {
+			t.Skip(err)
+		}
+		if err := unix.Connect(fd, &unix.SockaddrInet6{Addr: to.Addr().As16(), Port: int(to.Port())}); err != nil {
+			t.Fatal(err)
+		}
+		c, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		check := func(what string, from netip.AddrPort, found bool) {
+			for i, find := range []func(_, _ netip.AddrPort) (uint32, error){ownerByDiag, ownerByProc} {
+				if uid, err := find(from, to); (err == nil) != found || found && int(uid) != os.Geteuid() {
+					t.Errorf("%s at %s, method %d: uid %d, %v", what, from, i, uid, err)
+				}
+			}
+		}
+		from := c.RemoteAddr().(*net.TCPAddr).AddrPort()
+		check("an open socket", from, true)
+		check("a plain socket", dial(t, to.String()).LocalAddr().(*net.TCPAddr).AddrPort(), true)
+		_ = unix.Close(fd)
+		check("a closed socket", from, false)
+		check("a listener", to, false)
+	}
+}
