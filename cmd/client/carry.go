@@ -16,6 +16,12 @@ import (
 // explainTimeout limits the request that asks the agent why a connection broke.
 const explainTimeout = 5 * time.Second
 
+// Limits on waiting for a local program after its connection broke.
+const (
+	deliverTimeout = 5 * time.Second        // until it has read the last bytes
+	writePause     = 250 * time.Millisecond // of silence, after which it has written its request
+)
+
 // closeWriter is a stream that can be closed in one direction. *net.TCPConn, *net.UnixConn and
 // *tls.Conn are.
 type closeWriter interface {
@@ -41,6 +47,9 @@ func (c requireCloseNotify) Read(p []byte) (int, error) {
 // copied has the errors of one direction. Both are nil after a complete stream.
 type copied struct{ local, remote error }
 
+// broken reports whether the agent's side has failed. A passed deadline only means that the context is done.
+func (c copied) broken() bool { return c.remote != nil && !errors.Is(c.remote, os.ErrDeadlineExceeded) }
+
 // carry copies in both directions until both sides have closed, or one fails. It closes conn. If the user's stream was cut short, it
 // sends no close_notify, so that the service does not take the stream for complete. The caller must close local, which also stops
 // reads from it. Carry returns errors of the agent's side, with the reason if the session has ended, but none of the local side.
@@ -49,18 +58,28 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 	defer conn.NetConn().Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // fails on a closed connection only
 	defer stop()
-	results := make(chan copied, 2)
+	sent, received := make(chan copied, 1), make(chan copied, 1)
 	go func() {
 		read, write := pump(conn, local)
-		results <- copied{local: read, remote: write}
+		sent <- copied{local: read, remote: write}
 	}()
 	go func() {
 		read, write := pump(local, conn)
-		results <- copied{local: write, remote: read}
+		received <- copied{local: write, remote: read}
 	}()
-	for range 2 {
-		switch r := <-results; {
-		case r.remote != nil && !errors.Is(r.remote, os.ErrDeadlineExceeded): // otherwise ctx is done
+	for done := range 2 {
+		var r copied
+		select {
+		case r = <-received:
+		case r = <-sent:
+			if r.broken() && done == 0 {
+				if rest := receiveRest(received, local); rest.broken() && !errors.Is(rest.remote, errCut) {
+					r = rest // a TLS alert says more than a failed write
+				}
+			}
+		}
+		switch {
+		case r.broken():
 			explainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
 			defer cancel()
 			return t.explain(explainCtx, fmt.Errorf("the connection broke: %w", r.remote))
@@ -71,6 +90,41 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		}
 	}
 	return nil
+}
+
+// receiveRest waits until the program has got what the agent sent before a write failed. That is often the reason.
+func receiveRest(received <-chan copied, local io.Reader) copied {
+	// The program may read only after its write is done. This ends when local is closed.
+	go func() { _, _ = io.Copy(io.Discard, local) }()
+	select {
+	case r := <-received:
+		return r
+	case <-time.After(deliverTimeout):
+		return copied{}
+	}
+}
+
+// closeBroken closes a local connection whose tunnel has failed, without losing the last bytes for the program.
+//
+// A reset keeps the program from taking the stream for complete. Clients of a framed protocol need none. It would make
+// their write fail, and they would never read why the connection has ended. Unread input causes a reset, too.
+func closeBroken(local *net.TCPConn, framed bool) {
+	until := time.Now().Add(deliverTimeout)
+	if !framed {
+		for unsent(local) && time.Now().Before(until) {
+			time.Sleep(10 * time.Millisecond) // there is no event for this
+		}
+		resetLocal(local)
+		return
+	}
+	defer local.Close()
+	_ = local.CloseWrite() // the program may be gone
+	for buf := make([]byte, 32<<10); time.Now().Before(until); {
+		_ = local.SetReadDeadline(time.Now().Add(writePause))
+		if _, err := local.Read(buf); err != nil {
+			return
+		}
+	}
 }
 
 // pump copies from src to dst until src ends. Then it closes dst for writing.

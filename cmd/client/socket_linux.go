@@ -5,6 +5,7 @@ package client
 import (
 	"encoding/binary"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -119,4 +120,15 @@ func procAddress(a netip.AddrPort, ipv6 bool) (text string) {
 		text += fmt.Sprintf("%08X", binary.NativeEndian.Uint32(word))
 	}
 	return fmt.Sprintf("%s:%04X", text, a.Port())
+}
+
+// unsent reports whether a live connection has data that a reset would drop.
+func unsent(tcp *net.TCPConn) (waiting bool) {
+	if raw, err := tcp.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // fails on a closed socket only
+			info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+			waiting = err == nil && info.State != unix.BPF_TCP_CLOSE && info.Notsent_bytes > 0
+		})
+	}
+	return waiting
 }

@@ -6,6 +6,7 @@ package client
 
 import (
 	"errors"
+	"net"
 	"net/netip"
 )
 
@@ -13,3 +14,6 @@ import (
 const ChecksOwner = false
 
 func socketOwner(_, _ netip.AddrPort) (uint32, error) { return 0, errors.ErrUnsupported }
+
+// unsent is known only on Linux.
+func unsent(*net.TCPConn) bool { return false }

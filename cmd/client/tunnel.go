@@ -134,7 +134,7 @@ func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 			case errors.As(err, &ended):
 				over.CompareAndSwap(nil, ended)
 				cancel(ended)
-			case err != nil && ctx.Err() == nil:
+			case err != nil && !errors.Is(err, ctx.Err()): // a command can end before the reason is known
 				t.say(err)
 			}
 		})
@@ -150,10 +150,12 @@ func (t *Tunnel) serveOne(ctx context.Context, local net.Conn) error {
 		return t.explain(explainCtx, err)
 	}
 	err = t.carry(ctx, conn, local.(closeWriter))
-	// A reset keeps the program from taking the stream for complete. Database clients need none. It would make their next write fail,
-	// and they would never read why the connection has ended.
-	if tcp, ok := local.(*net.TCPConn); ok && err != nil && !programsFor(t.protocol).framed {
-		_ = tcp.SetLinger(0) // fails on a closed socket only
+	switch tcp, ok := local.(*net.TCPConn); {
+	case err == nil || !ok:
+	case ctx.Err() == nil:
+		closeBroken(tcp, programsFor(t.protocol).framed)
+	case !programsFor(t.protocol).framed:
+		resetLocal(tcp)
 	}
 	return err
 }
