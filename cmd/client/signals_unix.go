@@ -7,6 +7,8 @@ package client
 import (
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 const terminate = syscall.SIGTERM
@@ -24,3 +26,15 @@ func exitCode(s *os.ProcessState) int {
 
 // detached makes a new process go on without the terminal of this one.
 func detached() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
+
+// inForeground reports whether this process gets the signals of a terminal.
+func inForeground() bool {
+	tty, err := os.Open("/dev/tty")
+	if err != nil {
+		return false
+	}
+	defer tty.Close()
+	foreground, err := unix.IoctlGetInt(int(tty.Fd()), unix.TIOCGPGRP)
+	own, _ := unix.Getpgid(0) // never fails for this process
+	return err == nil && foreground == own
+}

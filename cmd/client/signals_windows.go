@@ -19,3 +19,6 @@ func exitCode(s *os.ProcessState) int { return s.ExitCode() }
 func detached() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: windows.DETACHED_PROCESS | windows.CREATE_NEW_PROCESS_GROUP}
 }
+
+// inForeground reports whether this process gets the signals of a console. All of its processes do.
+func inForeground() bool { return true }

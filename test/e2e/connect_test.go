@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/peers"
+)
+
+// signedInMachine starts an agent with services and more settings, and signs a machine in.
+func signedInMachine(t *testing.T, services, more string) *machine {
+	t.Helper()
+	key := jwt.NewKey(t, "k")
+	keys := httptest.NewServer(jwt.Serve(key))
+	t.Cleanup(keys.Close)
+	more += "\nmachines: [{name: ci, issuer: 'https://idp.example', audience: gateway, subjects: ['*'], jwks_uri: '" +
+		keys.URL + "'}]\n"
+	agent := harness.Start(t, harness.Config{Services: services, Extra: more})
+	m := newMachine(t, &rig{Agent: agent}, key, "job", time.Hour)
+	m.login(t)
+	return m
+}
+
+func unusedAddress(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t)) }
+
+func waitForOutput(t *testing.T, p *peers.Process, want string) {
+	t.Helper()
+	harness.Eventually(t, want, func() error {
+		if !strings.Contains(p.Output(), want) {
+			return fmt.Errorf("the output is %q", p.Output())
+		}
+		return nil
+	})
+}
+
+// After Ctrl-C, psql opens a second connection to cancel its statement.
+func TestInterruptLeavesThePortOpen(t *testing.T) {
+	t.Parallel()
+	m := signedInMachine(t, service("echo", unusedAddress(t), startEcho(t).addr, ""), "")
+	const script = `trap 'trap "" INT; exec 3<>/dev/tcp/{host}/{port}; echo cancelled >&3; head -1 <&3; exit' INT
+		echo ready; while kill -0 $PPID; do sleep 0.1; done`
+	for _, sign := range []int{1, -1} { // curfew alone, and its process group
+		cmd := m.command(t, "connect", "echo", "--", "bash", "-c", script)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+		p := peers.Start(t, cmd)
+		waitForOutput(t, p, "ready")
+		harness.Signal(t, sign*p.Process.Pid, syscall.SIGINT)
+		waitForOutput(t, p, "cancelled")
+	}
+}
