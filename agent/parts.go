@@ -189,7 +189,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	}
 	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.cert.Authorities, NodeTag: p.cluster.NodeTag(),
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens, FreshSince: p.table.FreshSince,
-		Clock: p.clock, Log: p.log, Count: p.metrics.Login, Refused: p.audit.SignInRefused})
+		Clock: p.clock, Log: p.log, Count: p.metrics.Login, Refused: p.audit.SignInRefused, LastRefusal: p.audit.LastRefusal})
 	return nil
 }
 

@@ -131,7 +131,17 @@ type Service struct {
 	// signed in with LoginRequest.Service, the agent refuses connections.
 	Require *Require `json:"require,omitempty"`
 	Missing string   `json:"missing,omitempty"`
+	// Refusal says why this node has just refused a connection of the session to the service. A TLS alert cannot say
+	// that. Later connections may have worked. Clients must expect other values than the constants below.
+	Refusal string `json:"refusal,omitempty"`
 }
+
+// Values of Service.Refusal.
+const (
+	RefusalUpstream    = "upstream-unreachable"
+	RefusalServiceFull = "service-full" // the service is at its limit of connections
+	RefusalSessionFull = "session-full" // the session is at its limit of connections
+)
 
 // Require is a session.Requirement in JSON.
 type Require struct {

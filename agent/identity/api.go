@@ -207,7 +207,13 @@ func (h *Handler) servicesOf(r *http.Request, key session.Key) (session.Identity
 		ended := &session.EndedError{ID: s.ID, End: *s.Ended}
 		return session.Identity{}, nil, &api.Error{Code: api.CodeSessionEnded, Message: ended.Error(), Hint: "run `curfew login` again"}
 	}
-	return s.Identity, h.cfg.Services.ServicesFor(s, sourceOf(r)), nil
+	services := slices.Clone(h.cfg.Services.ServicesFor(s, sourceOf(r)))
+	if h.cfg.LastRefusal != nil {
+		for i := range services {
+			services[i].Refusal = h.cfg.LastRefusal(s.ID, services[i].Name)
+		}
+	}
+	return s.Identity, services, nil
 }
 
 // sourceOf returns the client's address. All invalid addresses count as one source.

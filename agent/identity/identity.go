@@ -76,6 +76,8 @@ type Config struct {
 	Count      func(event string)
 	// Refused records a refused sign-in in the audit trail. Subject is empty if the user is not known. It must not block.
 	Refused func(subject string, source netip.Addr, event, message string)
+	// LastRefusal returns the value of api.Service.Refusal for a session. It may be nil.
+	LastRefusal func(id session.ID, service string) string
 }
 
 // Handler serves the sign-in API and its pages. It must be served over TLS 1.3 that asks for client certificates, but neither requires nor

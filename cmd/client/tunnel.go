@@ -168,8 +168,8 @@ func resetLocal(local net.Conn) {
 	_ = local.Close()
 }
 
-// explain returns why a connection broke or was refused: the session has ended, policy no longer allows the service, or the
-// service asks for another sign-in. Otherwise it returns cause.
+// explain returns why a connection broke or was refused: the session has ended, policy no longer allows the service, the
+// service asks for another sign-in, or it is down or full. Otherwise it returns cause.
 func (t *Tunnel) explain(ctx context.Context, cause error) error {
 	err := t.agent.explain(ctx, cause)
 	if err != cause {
@@ -185,7 +185,7 @@ func (t *Tunnel) explain(ctx context.Context, cause error) error {
 			return errors.Join(cause, asks)
 		}
 	}
-	return cause
+	return explainRefusal(t.service, svc.Refusal, cause)
 }
 
 func (t *Tunnel) say(err error) {

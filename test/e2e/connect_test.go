@@ -56,3 +56,32 @@ func TestInterruptLeavesThePortOpen(t *testing.T) {
 		waitForOutput(t, p, "cancelled")
 	}
 }
+
+func TestUserReadsThatAServiceIsDownOrFull(t *testing.T) {
+	t.Parallel()
+	echo, dead, small, large := startEcho(t).addr, unusedAddress(t), unusedAddress(t), unusedAddress(t)
+	m := signedInMachine(t, service("down", unusedAddress(t), dead, ", protocol: ssh")+
+		service("small", small, echo, ", max_connections: 1")+service("large", large, echo, ""),
+		"sessions: {connections: 2}")
+	cmd := m.command(t, "up", "--foreground")
+	cmd.Env = append(cmd.Env, "DBUS_SESSION_BUS_ADDRESS=unix:path=/none") // no notifications
+	up := peers.Start(t, cmd)
+	waitForOutput(t, up, "ADDRESS")
+	check := func(name, want string) {
+		t.Helper()
+		for _, way := range [][]string{{"--stdio"}, {"--", "bash", "-c", "cat </dev/tcp/{host}/{port}"}} {
+			out, err := m.command(t, append([]string{"connect", name}, way...)...).CombinedOutput()
+			if err == nil || !strings.Contains(string(out), want) || strings.Contains(string(out), dead) {
+				t.Errorf("connect %s %s: %v, %s; want %s", name, way[0], err, out, want)
+			}
+		}
+		_, rest, _ := strings.Cut(up.Output(), name+" is at ")
+		sendText("x")(t, strings.Fields(rest)[0])
+		waitForOutput(t, up, want)
+	}
+	check("down", "the upstream of down cannot be reached")
+	mustConnect(t, small, m.credentials(t))
+	check("small", "small has too many connections")
+	mustConnect(t, large, m.credentials(t))
+	check("large", "your session has too many connections")
+}

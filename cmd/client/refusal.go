@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"errors"
+	"net"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// explainRefusal replaces the TLS alert "internal error", which the agent sends if a service is down or full. Refusal is
+// api.Service.Refusal. It returns other errors as they are.
+func explainRefusal(service, refusal string, cause error) error {
+	// crypto/tls does not export the type of an alert that it has received.
+	op, ok := errors.AsType[*net.OpError](cause)
+	if !ok || op.Op != "remote error" || op.Err.Error() != "tls: internal error" {
+		return cause
+	}
+	e := &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "try again later, or tell the operator"}
+	switch refusal {
+	case api.RefusalUpstream:
+		e.Message = "the upstream of " + service + " cannot be reached"
+	case api.RefusalServiceFull:
+		e.Code, e.Message = api.CodeTooMany, service+" has too many connections"
+	case api.RefusalSessionFull:
+		e.Code, e.Message, e.Hint = api.CodeTooMany, "your session has too many connections", "close some of them"
+	default: // an older agent, or another node of the cluster
+		e.Message = "the agent cannot serve " + service + " now: the upstream may be down, or a limit may be reached"
+		e.Hint = "try again later; the agent's log has the reason"
+	}
+	return e
+}
