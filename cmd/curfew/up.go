@@ -40,9 +40,9 @@ The ports stay open when you sign out. Without a session, connections end at onc
 notification says why. After the next sign-in, they work again. You are also warned 10
 minutes and 1 minute before your session ends.
 
-On Linux, the ports serve only your own programs, unless you give --allow-other-users. Ports
-from a version without this check stay open to all users, with a note, until you give
---only-me once. On macOS and Windows, all users of the computer can use the ports.
+On Linux, the ports serve only your own programs, unless you give --allow-other-users.
+Ports from a version without this check stay open to all users, with a note, until you
+give --only-me once. On macOS and Windows, all users of the computer can use the ports.
 
 The log is ` + client.UpLog + ` in curfew's configuration directory. With --at-login, systemd starts
 this now, and at each login. systemctl --user disable curfew-up undoes that.
