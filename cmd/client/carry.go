@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 )
 
@@ -94,8 +95,15 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 
 // receiveRest waits until the program has got what the agent sent before a write failed. That is often the reason.
 func receiveRest(received <-chan copied, local io.Reader) copied {
-	// The program may read only after its write is done. This ends when local is closed.
-	go func() { _, _ = io.Copy(io.Discard, local) }()
+	var over atomic.Bool
+	defer over.Store(true)
+	go func() { // the program may read only after its write is done
+		for buf := make([]byte, 32<<10); !over.Load(); {
+			if _, err := local.Read(buf); err != nil {
+				return
+			}
+		}
+	}()
 	select {
 	case r := <-received:
 		return r
