@@ -21,6 +21,9 @@ const ALPN = "curfew"
 
 // Tunnel connects to one service. It is safe for concurrent use.
 type Tunnel struct {
+	// AllowOtherUsers opens the port of Serve and Run to all users of this computer. Set it before calling them.
+	AllowOtherUsers bool
+
 	agent    *Agent // with the client key
 	service  string
 	protocol string // of the service
@@ -95,7 +98,7 @@ func (s stdio) CloseWrite() error {
 }
 
 // Serve connects each connection from l with the service. It returns nil when ctx is done, and an *EndedError when the session has ended.
-// It closes l, and waits for the connections.
+// It closes l, and waits for the connections. On loopback, it serves only this user: see ChecksOwner and AllowOtherUsers.
 func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -118,13 +121,20 @@ func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 			return fmt.Errorf("accept: %w", err)
 		}
 		open.Go(func() {
+			if !t.AllowOtherUsers && !OnNetwork(l) {
+				if err := checkOwner(local); err != nil {
+					t.say(errors.New(describe(err)))
+					resetLocal(local)
+					return
+				}
+			}
 			err := t.serveOne(ctx, local)
 			ended := new(EndedError)
 			switch {
 			case errors.As(err, &ended):
 				over.CompareAndSwap(nil, ended)
 				cancel(ended)
-			case err != nil && ctx.Err() == nil:
+			case err != nil && !errors.Is(err, ctx.Err()): // a command can end before the reason is known
 				t.say(err)
 			}
 		})
@@ -140,16 +150,26 @@ func (t *Tunnel) serveOne(ctx context.Context, local net.Conn) error {
 		return t.explain(explainCtx, err)
 	}
 	err = t.carry(ctx, conn, local.(closeWriter))
-	// A reset keeps the program from taking the stream for complete. Database clients need none. It would make their next write fail,
-	// and they would never read why the connection has ended.
-	if tcp, ok := local.(*net.TCPConn); ok && err != nil && !programsFor(t.protocol).framed {
-		_ = tcp.SetLinger(0) // fails on a closed socket only
+	switch tcp, ok := local.(*net.TCPConn); {
+	case err == nil || !ok:
+	case ctx.Err() == nil:
+		closeBroken(tcp, programsFor(t.protocol).framed)
+	case !programsFor(t.protocol).framed:
+		resetLocal(tcp)
 	}
 	return err
 }
 
-// explain returns why a connection broke or was refused: the session has ended, policy no longer allows the service, or the
-// service asks for another sign-in. Otherwise it returns cause.
+// resetLocal closes a local connection so that its program sees an error, and not the end of a stream.
+func resetLocal(local net.Conn) {
+	if tcp, ok := local.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // fails on a closed socket only
+	}
+	_ = local.Close()
+}
+
+// explain returns why a connection broke or was refused: the session has ended, policy no longer allows the service, the
+// service asks for another sign-in, or it is down or full. Otherwise it returns cause.
 func (t *Tunnel) explain(ctx context.Context, cause error) error {
 	err := t.agent.explain(ctx, cause)
 	if err != cause {
@@ -165,7 +185,7 @@ func (t *Tunnel) explain(ctx context.Context, cause error) error {
 			return errors.Join(cause, asks)
 		}
 	}
-	return cause
+	return explainRefusal(t.service, svc.Refusal, cause)
 }
 
 func (t *Tunnel) say(err error) {

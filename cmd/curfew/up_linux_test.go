@@ -40,8 +40,8 @@ func TestUpAndDown(t *testing.T) {
 		t.Errorf("up before the first sign-in: %s", e)
 	}
 	curfew(t, 0, "login", host, "--accept-new", "--token-file", file)
-	out, _ := curfew(t, 0, "up", "-o", "json")
 	t.Cleanup(func() { _ = exec.Command("curfew", "down").Run() })
+	out, _ := curfew(t, 0, "up", "-o", "json")
 	var up client.Up
 	if err := json.Unmarshal([]byte(out), &up); err != nil || len(up.Services) != 3 {
 		t.Fatalf("up: %v\n%s", err, out)
@@ -103,6 +103,7 @@ func TestUpAtLogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	t.Setenv("https_proxy", "http://alice:s%40cret@127.0.0.1:1")
 	out, _ := curfew(t, 0, "up", "--at-login", "-o", "json")
 	var written struct{ Unit string }
 	if err := json.Unmarshal([]byte(out), &written); err != nil {
@@ -112,7 +113,31 @@ func TestUpAtLogin(t *testing.T) {
 	if err != nil || !strings.Contains(string(unit), `/curfew" up --foreground --agent `+host+"\n") {
 		t.Errorf("the unit: %v\n%s", err, unit)
 	}
+	env := filepath.Join(filepath.Dir(written.Unit), upEnvironment)
+	if got, _ := os.ReadFile(env); !bytes.Contains(got, []byte(`https_proxy="http://alice:s%40cret@127.0.0.1:1"`)) ||
+		!bytes.Contains(unit, []byte(upEnvironment)) {
+		t.Errorf("the unit does not get the proxy:\n%s%s", unit, got)
+	}
+	if info, err := os.Stat(env); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("others can read the password of the proxy: %v, %v", info, err)
+	}
 	if got, _ := os.ReadFile(calls); string(got) != "--user daemon-reload\n--user enable curfew-up.service\n--user restart curfew-up.service\n" {
 		t.Errorf("systemctl was called with:\n%s", got)
 	}
+}
+
+func TestUpSaysWhoCanUseThePorts(t *testing.T) {
+	host, file := tokenHome(t, newSignInServer(t))
+	t.Setenv("DBUS_SESSION_BUS_ADDRESS", "unix:path=/none")
+	curfew(t, 0, "login", host, "--accept-new", "--token-file", file)
+	t.Cleanup(func() { _ = exec.Command("curfew", "down").Run() })
+	if _, e := curfew(t, 0, "up", "--allow-other-users"); !strings.Contains(e, "all users of this computer") {
+		t.Errorf("no note about open ports: %s", e)
+	}
+	curfew(t, 1, "up", "--only-me") // it must not seem to have worked
+	curfew(t, 0, "down")
+	if _, e := curfew(t, 0, "up", "--only-me"); e != "" {
+		t.Errorf("a note about closed ports: %s", e)
+	}
+	curfew(t, 1, "up", "--allow-other-users")
 }
