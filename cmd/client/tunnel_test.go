@@ -126,12 +126,16 @@ func TestTunnelPassesOnWhatWasCutShort(t *testing.T) {
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	heard := make(chan error, 1)
 	a.serve = func(c *tls.Conn) {
+		_, _ = c.Write([]byte("x"))
 		_, err := io.ReadAll(c)
 		heard <- err
 	}
 	tunnel, _ := openTunnel(t, a)
 	addr, _, _ := serveTunnel(t, tunnel)
 	c := dial(t, addr)
+	if _, err := c.Read(make([]byte, 1)); err != nil { // a closed socket has no owner, and would be refused
+		t.Fatal(err)
+	}
 	_, _ = c.Write([]byte("half"))
 	_ = c.SetLinger(0)
 	_ = c.Close()
