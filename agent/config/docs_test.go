@@ -143,6 +143,9 @@ func compareShown(t *testing.T, d *document, key string, shown, def reflect.Valu
 		if child == "providers[0].metadata_file" || child == "machines[0].jwks_file" || child == "signals[0].access_token_file" { // exclude others; they are in the comments there
 			continue
 		}
+		if child == "services[0].cancel_as" { // only the service with MySQL can have it
+			child, s = "services[2].cancel_as", reflect.ValueOf(&CancelAs{})
+		}
 		if d.keys[child] == nil && d.keys[strings.Replace(child, "[0]", "[1]", 1)] == nil { // some services have other keys
 			t.Errorf("docs/reference/configuration.md does not have %s", child)
 			continue
