@@ -147,7 +147,7 @@ func (v *conversation) offerLocked(i int, p []byte, inPlace bool, use *wire.Use)
 func (v *conversation) updateLocked() {
 	a := &v.conn.record.Activity
 	if state := v.tracker.State(); state != wire.Unknown {
-		a.SetPending(state == wire.Busy)
+		a.SetPending(state == wire.Busy && !v.finished)
 	} else if !v.opaque {
 		v.opaque = true
 		a.Follow(false)
@@ -206,15 +206,18 @@ func (v *conversation) hangUp() {
 	v.released.Signal()
 }
 
-// serverEnded notes the end of the server's stream.
-func (v *conversation) serverEnded() {
-	v.mu.Lock()
-	v.finished = true
-	v.conn.record.Activity.SetPending(false)
-	v.mu.Unlock()
-	if v.conn.handler != nil { // a database reads nothing after it has ended its stream
-		v.hangUp()
+// serverEnded notes the end of the server's stream, and reports whether that is complete without close_notify. MySQL
+// sends none, and clients of databases notice a message that is cut short.
+func (v *conversation) serverEnded() (complete bool) {
+	if v.conn.handler == nil {
+		return false
 	}
+	v.hangUp() // a database reads nothing after it has ended its stream
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.finished = true
+	v.updateLocked()
+	return true
 }
 
 // running returns the statements that run, and how to stop them. No further one follows.

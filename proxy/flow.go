@@ -198,8 +198,8 @@ func (f *flow) forward(i int, c *chunk) error {
 			c.free()
 			return err
 		}
-		if w.ended && i == upstreamEnd {
-			f.talk.serverEnded()
+		if w.ended && i == upstreamEnd && f.talk.serverEnded() {
+			w.cut = false
 		}
 		if w.ended && f.talk.holds(i) {
 			w.ended, w.late = false, true

@@ -40,8 +40,8 @@ func (p *trackedPumps) down() error {
 	for err == nil {
 		err = p.relayChunk(upstreamEnd, p.upstreamLeg, p.record.Activity.NoteUpstream)
 	}
-	if err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF) {
-		p.talk.serverEnded()
+	if (err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF)) && p.talk.serverEnded() {
+		return io.EOF
 	}
 	return err
 }

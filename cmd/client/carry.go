@@ -83,7 +83,11 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		case r.broken():
 			explainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
 			defer cancel()
-			return t.explain(explainCtx, fmt.Errorf("the connection broke: %w", r.remote))
+			cause := fmt.Errorf("the connection broke: %w", r.remote)
+			if err := t.explain(explainCtx, cause); err != cause || done == 0 || !programsFor(t.protocol).framed {
+				return err
+			}
+			return nil // one side has ended in order, and databases do not wait for the other
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case r.local != nil:
