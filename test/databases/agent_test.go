@@ -3,6 +3,7 @@
 package databases
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -55,6 +56,7 @@ func (f *fixture) serviceYAML(t *testing.T, s service, listen string) string {
 		upstream = f.db.TLSAddr
 		more += fmt.Sprintf(", upstream_tls: {ca: %q}", f.db.CA)
 	}
+	upstream = cmp.Or(s.upstream, upstream)
 	if f.protocol == "mysql" && !s.noCancelAs {
 		more += fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Canceller.User, peers.Canceller.PasswordFile(t))
 	}
@@ -70,6 +72,12 @@ func (a *agent) newClient(t *testing.T, at cell) *client {
 	login.Env = append(login.Env, "TOKEN="+a.sign(fmt.Sprintf(
 		`{"iss": "https://idp.example", "aud": "gateway", "sub": %q, "iat": %d, "exp": %d}`,
 		rand.Text(), now.Unix(), now.Add(time.Hour).Unix())))
+	return a.signIn(t, at, home, login)
+}
+
+// signIn runs "curfew login", and returns a client with its session.
+func (a *agent) signIn(t *testing.T, at cell, home string, login *exec.Cmd) *client {
+	t.Helper()
 	var stderr strings.Builder
 	login.Stderr = &stderr
 	out, err := login.Output()
@@ -83,7 +91,7 @@ func (a *agent) newClient(t *testing.T, at cell) *client {
 // clientOf returns a client for a user who has run "curfew login" with a home directory.
 func (a *agent) clientOf(t *testing.T, at cell, home, sessionID string) *client {
 	t.Helper()
-	c := &client{fixture: a.fixture, cell: at, agent: a, account: peers.Alice, session: sessionID}
+	c := &client{fixture: a.fixture, cell: at, agent: a, account: peers.Alice, session: sessionID, home: home}
 	if at.way == localPort {
 		c.setAddr(a.up(t, home, at.service))
 		return c

@@ -29,6 +29,7 @@ type client struct {
 	keys       string // directory with the session's key files; empty if the program needs none
 	agent      *agent // nil for a direct client
 	session    string
+	home       string // of the user
 }
 
 func (c *client) setAddr(addr string) { c.host, c.port, _ = net.SplitHostPort(addr) } // the fixture has joined it

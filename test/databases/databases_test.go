@@ -40,6 +40,13 @@ var checks = []struct {
 	{"KillWithoutCancelAs", "mysql", testKillWithoutCancelAs},
 	{"KillInUserSpace", "", testKillInUserSpace},
 	{"KillFromAnotherNode", "mysql", testKillFromAnotherNode},
+	{"KillInPipeline", "postgres", testKillInPipeline},
+	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},
+	{"ChangeUser", "mysql", inEachCell(testChangeUser)},
+	{"OwnTLS", "postgres mysql", testOwnTLS},
+	{"PrintedCommands", "", testPrintedCommands},
+	{"DownOrFull", "", testDownOrFull},
+	{"Idle", "", testIdle},
 }
 
 func TestDatabases(t *testing.T) {

@@ -56,6 +56,7 @@ const (
 type service struct {
 	name                           string
 	tls, proxyProtocol, noCancelAs bool
+	upstream                       string // in place of the server
 	extra                          string // more YAML; begins with a comma
 }
 
