@@ -104,7 +104,9 @@ func (a *auth) fromClient(body []byte) (toServer, toClient []byte, err error) {
 	switch a.steps++; {
 	case a.steps > maxAuthSteps, !a.wellFormed(body):
 		err = errBadHandshake
-	case !a.password, a.clientTLS == a.serverTLS, len(body) <= 1 && !asksForKey: // or an empty password
+	case a.password && len(body) == 0: // a broken handshake for MySQL
+		toServer = a.wrongProof()
+	case !a.password, a.clientTLS == a.serverTLS, len(body) == 1 && !asksForKey: // or an empty password
 		toServer = body
 	case a.clientTLS && a.serverKey == nil:
 		toServer, a.fetching = keyRequests[a.plugin], true

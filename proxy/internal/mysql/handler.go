@@ -177,6 +177,7 @@ func (h *Handler) logIn(s *wire.Setup, srv *server, c credentials, withTLS bool)
 		ownKey() // the first call is too slow for the relay
 	}
 	_ = srv.SetDeadline(time.Now().Add(s.Timeout))
+	database := c.takeUnusualDatabase()
 	if err := srv.respond(c, withTLS); err != nil {
 		return err
 	}
@@ -185,6 +186,11 @@ func (h *Handler) logIn(s *wire.Setup, srv *server, c credentials, withTLS bool)
 		return err
 	}
 	h.Service.loginSucceeded()
+	if database != "" {
+		if ok, err = srv.use(database); err != nil {
+			return err
+		}
+	}
 	h.tracker = newTracker(h.Service, h.Aliases, srv, c)
 	if h.Service.cfg.KillUser != "" {
 		if h.tracker.victim.server, err = srv.identify(c.capabilities); err != nil {

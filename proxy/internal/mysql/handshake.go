@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"slices"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -154,12 +155,19 @@ func (c *credentials) parseEnd(f *fields) error {
 	case f.short, !c.capabilities.has(clientProtocol41), !c.capabilities.has(clientSecureConnection),
 		utf8.RuneCountInString(c.user) > maxUser, len(c.attributes) > maxAttributes:
 		return errBadHandshake
-	case utf8.RuneCountInString(c.database) > maxDatabase:
-		return &reported{errorCode{1102, "42000"}, "Incorrect database name"}
 	case slices.ContainsFunc(wideCollations, func(r [2]uint16) bool { return r[0] <= c.collation && c.collation <= r[1] }):
 		return deny("ucs2, utf16 and utf32 cannot be the character set of a client: use utf8mb4")
 	}
 	return nil
+}
+
+// takeUnusualDatabase removes and returns the name of the database, unless it is valid in all character sets. MariaDB
+// takes an invalid one for a broken handshake.
+func (c *credentials) takeUnusualDatabase() (name string) {
+	if len(c.database) > maxDatabase || strings.ContainsFunc(c.database, func(r rune) bool { return r > '~' }) {
+		name, c.database = c.database, ""
+	}
+	return name
 }
 
 // wideCollations has the ranges of the collations that a client may not use: those of ucs2, utf16, utf32 and filename.

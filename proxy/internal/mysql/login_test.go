@@ -23,8 +23,9 @@ const (
 
 var (
 	serverGreeting = greeting{
-		version: "5.5.5-10.11.6-MariaDB", id: 77, capabilities: basic&^clientMySQL | clientSSL | noSchema | 0x1d<<32,
-		collation: utf8mb4, status: 2, salt: []byte(salt), plugin: nativePassword,
+		version: "5.5.5-10.11.6-MariaDB", id: 77,
+		capabilities: basic&^clientMySQL | clientSSL | clientConnectWithDB | noSchema | 0x1d<<32,
+		collation:    utf8mb4, status: 2, salt: []byte(salt), plugin: nativePassword,
 	}
 	hello = packets(0, string(serverGreeting.body()))
 )
@@ -95,6 +96,7 @@ func TestPasswordIsEncryptedWithTheNewSalt(t *testing.T) {
 
 func TestLoginIsNeverInterrupted(t *testing.T) {
 	response, again := packets(1, responseWith(basic, "other", "")), packets(2, switchTo(nativePassword, salt))
+	unusual := credentials{capabilities: basic | clientConnectWithDB, database: "\xff"}
 	wrong, ended := packets(3, string(make([]byte, 20))), errors.New("ended")
 	for name, tc := range map[string]struct {
 		client, server, want string
@@ -104,7 +106,11 @@ func TestLoginIsNeverInterrupted(t *testing.T) {
 		"garbage":     {packets(1, strings.Repeat("\x00", 40)), "", abandonedUser, nil},
 		"gone later":  {response, again, wrong, nil},
 		"short proof": {response + packets(3, "a"), again, wrong, nil},
-		"killed":      {response, "", abandonedUser, func(s *wire.Setup) { s.Alive = func() error { return ended } }},
+		"empty password": {
+			packets(1, responseWith(basic, cachingSHA2, ""), ""), packets(2, string(fullAuth)), packets(3, "\x00"), nil,
+		},
+		"invalid database": {packets(1, string(unusual.response())), packets(2, ok, denied), packets(0, "\x02\xff"), nil},
+		"killed":           {response, "", abandonedUser, func(s *wire.Setup) { s.Alive = func() error { return ended } }},
 		"not admitted": {response, packets(2, ok), packets(0, "\x01"), func(s *wire.Setup) {
 			s.Admit = func(wire.Conn) error { return ended }
 		}},

@@ -5,6 +5,7 @@ package mysql
 // Commands.
 const (
 	comQuit             = 0x01
+	comInitDB           = 0x02
 	comQuery            = 0x03
 	comFieldList        = 0x04
 	comProcessInfo      = 0x0a

@@ -115,6 +115,18 @@ func (s *server) abandon(withTLS bool) {
 	}
 }
 
+// use selects a database after a login, and returns the server's OK.
+func (s *server) use(database string) ([]byte, error) {
+	if err := new(sequence).write(s, append([]byte{comInitDB}, database...)); err != nil {
+		return nil, err
+	}
+	body, err := s.sequence.read(s)
+	if len(body) > 0 && body[0] == errPacket {
+		return nil, parseError(body)
+	}
+	return body, err
+}
+
 // identityQuery returns a value that differs between servers, also behind one address. MariaDB has no server_uuid, and
 // skips the comment.
 const identityQuery = "SELECT CAST(CONCAT_WS(' ', @@hostname, @@port, @@server_id, @@datadir " +
