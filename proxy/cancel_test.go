@@ -270,3 +270,16 @@ func TestPanicEndsOneConnection(t *testing.T) {
 		})
 	}
 }
+
+func TestOldConnectionsGetTheNewPassword(t *testing.T) {
+	s := Service{Name: "db", Protocol: ProtocolMySQL, CancelUser: "curfew", CancelPassword: "old"}
+	r := newRig(t, func(_ *rig, c *Config) { c.Services = []Service{s} })
+	old := r.proxy.routes.Load().services["db"]
+	s.CancelPassword = "new"
+	if err := r.proxy.Update([]Service{s}); err != nil {
+		t.Fatal(err)
+	}
+	if _, password := old.killAccount(); password != "new" {
+		t.Errorf("password %q", password)
+	}
+}

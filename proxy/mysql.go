@@ -12,13 +12,24 @@ import (
 // mysqlHandlers implements protocol.handlers.
 func mysqlHandlers(s *service) func(*conn) wire.Handler {
 	to := &s.Upstream
-	shared := mysql.NewService(mysql.Config{
-		TLS: to.TLS, NamesUser: to.ProxyProtocol, KillUser: s.CancelUser, KillPassword: s.CancelPassword,
-	})
+	config := mysql.Config{TLS: to.TLS, NamesUser: to.ProxyProtocol}
+	if s.CancelUser != "" {
+		config.KillAccount = s.killAccount
+	}
+	shared := mysql.NewService(config)
 	return func(c *conn) wire.Handler {
 		dial := func(ctx context.Context) (wire.Conn, error) { return c.dialAside(ctx, to, to.Address, nil) }
 		return &mysql.Handler{Service: shared, Aliases: mysqlAliases{c}, DialSpare: dial}
 	}
+}
+
+// killAccount returns the account of the last reload, because a connection can be older than the password.
+func (s *service) killAccount() (user, password string) {
+	if now := s.routes.Load().services[s.Name]; now != nil && now.CancelUser != "" &&
+		now.Upstream.Address == s.Upstream.Address {
+		s = now
+	}
+	return s.CancelUser, s.CancelPassword
 }
 
 // mysqlAliases implements mysql.Aliases for the user of a connection.

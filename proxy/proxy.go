@@ -268,7 +268,7 @@ func (p *Proxy) serviceLocked(s Service) *service {
 		active = new(atomic.Int64)
 		p.counts[s.Name] = active
 	}
-	return newService(s, active)
+	return newService(s, active, &p.routes)
 }
 
 // openLocked opens the missing listeners for bindings: all or none.

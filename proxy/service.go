@@ -49,11 +49,12 @@ type service struct {
 	minTLS     uint16
 	protos     []string
 	active     *atomic.Int64            // relayed connections; shared by all versions of the service
+	routes     *atomic.Pointer[routes]  // of the proxy
 	newHandler func(*conn) wire.Handler // nil if the protocol has none
 	cancels    chan struct{}            // has an element for each cancel under way
 }
 
-func newService(s Service, active *atomic.Int64) *service {
+func newService(s Service, active *atomic.Int64, routes *atomic.Pointer[routes]) *service {
 	if s.Upstream.Timeout == 0 {
 		s.Upstream.Timeout = 10 * time.Second
 	}
@@ -63,7 +64,7 @@ func newService(s Service, active *atomic.Int64) *service {
 		s.Upstream.TLS = t
 	}
 	svc := &service{Service: s, protocol: protocols[cmp.Or(s.Protocol, ProtocolTCP)], active: active, minTLS: tls.VersionTLS13}
-	svc.cancels = make(chan struct{}, maxCancels)
+	svc.routes, svc.cancels = routes, make(chan struct{}, maxCancels)
 	if svc.protocol.handlers != nil {
 		svc.newHandler = svc.protocol.handlers(svc)
 	}

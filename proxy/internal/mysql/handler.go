@@ -192,7 +192,7 @@ func (h *Handler) logIn(s *wire.Setup, srv *server, c credentials, withTLS bool)
 		}
 	}
 	h.tracker = newTracker(h.Service, h.Aliases, srv, c)
-	if h.Service.cfg.KillUser != "" {
+	if h.Service.cfg.KillAccount != nil {
 		if h.tracker.victim.server, err = srv.identify(c.capabilities); err != nil {
 			return fmt.Errorf("identify the server: %w", err)
 		}

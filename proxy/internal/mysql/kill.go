@@ -55,7 +55,7 @@ func (t *tracker) Running() (int, wire.Cancel) {
 	switch {
 	case n == 0:
 		return 0, nil
-	case t.service.cfg.KillUser == "":
+	case t.service.cfg.KillAccount == nil:
 		return n, wire.CannotCancel(errNoAccount)
 	case t.victim.server == "":
 		return n, wire.CannotCancel(errUnknown)
@@ -72,7 +72,8 @@ func (t *tracker) Running() (int, wire.Cancel) {
 // kill ends a connection on its own server. On another one, its ID would name somebody else's connection.
 func (s *Service) kill(ctx context.Context, at wire.Server, v victim) error {
 	c := driver.NewConfig()
-	c.User, c.Passwd, c.TLS, c.Logger = s.cfg.KillUser, s.cfg.KillPassword, s.cfg.TLS, &driver.NopLogger{}
+	c.User, c.Passwd = s.cfg.KillAccount()
+	c.TLS, c.Logger = s.cfg.TLS, &driver.NopLogger{}
 	if c.TLS == nil && v.withTLS { // the server may insist on TLS; only upstream_tls says how to check it
 		c.TLS = &tls.Config{InsecureSkipVerify: true}
 	}

@@ -35,8 +35,8 @@ type Config struct {
 	TLS *tls.Config
 	// NamesUser says that each connection begins with a header that names its user. So no client can use a spare.
 	NamesUser bool
-	// KillUser and KillPassword are the account for KILL. Without a user, statements cannot be cancelled.
-	KillUser, KillPassword string
+	// KillAccount returns the present account for KILL. If it is nil, statements cannot be cancelled.
+	KillAccount func() (user, password string)
 }
 
 // Service has what the connections to one server share. It is safe for concurrent use.
