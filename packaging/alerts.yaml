@@ -61,3 +61,9 @@ groups:
         annotations:
           summary: The first layer of enforcement on {{ $labels.instance }} missed connections
           description: The sweep has destroyed them. If this happens again, look at the agent's log.
+      - alert: CurfewStatementsMayRun
+        expr: increase(curfew_statements_total{outcome="may-run"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A database statement may have outlived its session on {{ $labels.instance }}
+          description: The agent's log has the service and the reason. MySQL needs cancel_as.

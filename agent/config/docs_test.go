@@ -76,6 +76,19 @@ func TestIdentityExamplesLoad(t *testing.T) {
 	}
 }
 
+func TestDatabaseExamplesLoad(t *testing.T) {
+	list := blocks(t, "guides/databases.md")
+	if len(list) != 3 {
+		t.Errorf("%d examples found", len(list))
+	}
+	hooks := Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}
+	for _, text := range list {
+		if _, err := parse("docs/guides/databases.md", "/", []byte(text), hooks); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 // The examples in docs/guides/signals.md load.
 func TestSignalExamplesLoad(t *testing.T) {
 	const provider = "providers: [{name: corp, issuer: 'https://idp.example.com', client_id: curfew}]"
