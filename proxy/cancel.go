@@ -5,11 +5,8 @@ package proxy
 import (
 	"context"
 	"errors"
-	"net"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
@@ -19,6 +16,9 @@ import (
 // ends while statements run, the proxy cancels them:
 //
 //	stop the client's bytes, keep the upstream's socket -> order the goodbye -> cancel -> reset the upstream's socket
+//
+// If the client has broken the connection and the cancel fails, the connection stays with its session until the server
+// has finished. A kill then still reports the statements.
 
 // maxCancels limits the cancels of one service at the same time.
 const maxCancels = 32
@@ -28,6 +28,7 @@ type cancellation struct {
 	once    sync.Once
 	running int
 	proceed func()        // lets the cancel begin: the server's reaction can no longer come before the goodbye
+	hurry   func()        // the agent ends the connection, so nothing waits for the server to finish
 	done    chan struct{} // closed when the upstream's socket is reset, and result is set
 	result  session.Statements
 	work    sync.WaitGroup // a slow cancel goes on after done
@@ -48,6 +49,7 @@ func (c *conn) Cancel(done func(session.Statements)) int {
 	if x == nil {
 		return 0
 	}
+	x.hurry()
 	go func() {
 		x.wait()
 		done(x.result)
@@ -63,6 +65,14 @@ func (c *conn) cancelAtEnd() bool {
 		x.proceed()
 	}
 	return x != nil
+}
+
+// cancelNow is cancelAtEnd for a connection that the agent ends.
+func (c *conn) cancelNow() {
+	if x := c.prepareCancel(); x != nil {
+		x.hurry()
+		x.proceed()
+	}
 }
 
 // prepareCancel returns nil if no statement runs.
@@ -89,10 +99,14 @@ func (c *conn) prepareCancel() *cancellation {
 func (r *relay) startCancel(cancel wire.Cancel) {
 	x, server := &r.cancellation, r.holdUpstream()
 	ordered, proceed := context.WithTimeout(context.Background(), session.CancelTimeout)
-	x.proceed, x.done = proceed, make(chan struct{})
+	patient, hurry := context.WithCancel(context.Background())
+	x.proceed, x.hurry, x.done = proceed, hurry, make(chan struct{})
 	var once sync.Once
 	report := func(result session.Statements) {
 		once.Do(func() {
+			if result.MayRun > 0 && server.awaitEnd(patient) {
+				result.MayRun = 0
+			}
 			server.Disconnect()
 			x.result = result
 			close(x.done)
@@ -129,50 +143,6 @@ func (r *relay) runCancel(cancel wire.Cancel, server wire.Server) (cancelled int
 	ctx, stop := context.WithTimeout(context.Background(), timeout)
 	defer stop()
 	return cancel(ctx, server)
-}
-
-// heldUpstream implements wire.Server.
-type heldUpstream struct {
-	conn       *conn
-	disconnect func() bool
-}
-
-func (h heldUpstream) Dial(ctx context.Context) (wire.Conn, error) { return h.conn.dialSameServer(ctx) }
-func (h heldUpstream) Disconnect() bool                            { return h.disconnect() }
-
-// holdUpstream keeps the upstream's socket open until Disconnect, also when the relay closes its own descriptor.
-func (r *relay) holdUpstream() heldUpstream {
-	fd, err := r.dupUpstream()
-	if hold := r.record.HoldUpstream; err == nil && hold != nil {
-		_ = hold(fd) // Disconnect notices if a sweep was faster
-	}
-	var once sync.Once
-	return heldUpstream{r.conn, func() (wasOpen bool) {
-		once.Do(func() {
-			if err == nil {
-				info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-				wasOpen = err == nil && info.State != unix.BPF_TCP_CLOSE
-				disconnect(fd)
-				unix.Close(fd)
-			}
-		})
-		return wasOpen
-	}}
-}
-
-func (r *relay) dupUpstream() (int, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f := r.flow
-	if f == nil {
-		return dup(r.upstreamLeg)
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.closed {
-		return 0, net.ErrClosed
-	}
-	return unix.FcntlInt(uintptr(f.ends[upstreamEnd].fd), unix.F_DUPFD_CLOEXEC, 0)
 }
 
 // dialSameServer opens another connection to the address of c's upstream. Its name could lead to another server.

@@ -31,8 +31,9 @@ var (
 
 // pgServer answers each query with its text. For one that begins with "slow", it only sends a notice.
 type pgServer struct {
-	events chan string // slow queries, "cancel" with the key, and "end"
-	deaf   atomic.Bool // it does not finish cancel requests
+	events chan string                 // slow queries, "cancel" with the key, and "end"
+	deaf   atomic.Bool                 // it does not finish cancel requests
+	busy   atomic.Pointer[net.TCPConn] // has the slow query
 }
 
 func (s *pgServer) serve(c *net.TCPConn) {
@@ -49,6 +50,8 @@ func (s *pgServer) serve(c *net.TCPConn) {
 	if key, cancel := strings.CutPrefix(first, pgCancel[4:]); cancel {
 		if s.events <- "cancel " + key; s.deaf.Load() {
 			_, _ = io.Copy(io.Discard, c)
+		} else {
+			_, _ = io.WriteString(s.busy.Load(), pgMessage('E', ""))
 		}
 		return
 	} else if !ok {
@@ -57,6 +60,7 @@ func (s *pgServer) serve(c *net.TCPConn) {
 	_, _ = io.WriteString(c, pgWelcome)
 	for query, ok := read(5); ok; query, ok = read(5) {
 		if strings.HasPrefix(query, "slow") {
+			s.busy.Store(c)
 			_, _ = io.WriteString(c, pgMessage('N', ""))
 			s.events <- query
 		} else {
@@ -281,5 +285,23 @@ func TestOldConnectionsGetTheNewPassword(t *testing.T) {
 	}
 	if _, password := old.killAccount(); password != "new" {
 		t.Errorf("password %q", password)
+	}
+}
+
+func TestUnreadAnswerIsIdle(t *testing.T) {
+	for name, version := range tlsVersions {
+		t.Run(name, func(t *testing.T) {
+			r, server := pgRig(t, func(*Service) {})
+			c := r.dialVersion("db", version)
+			slowPipeline(t, c, server)
+			_, relayed, _ := r.events()
+			activity, row := &relayed[0].Connection.Activity, pgMessage('D', strings.Repeat("x", 32<<20))
+			go func() { _, _ = io.WriteString(server.busy.Load(), row) }()
+			eventually(t, "the answer stalls", func() bool { return !activity.Pending() })
+			if _, err := io.CopyN(io.Discard, c, int64(len(row))); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, "the statement counts again", activity.Pending)
+		})
 	}
 }

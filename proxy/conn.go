@@ -220,6 +220,9 @@ func (c *conn) Abort() { c.abort(causeAborted) }
 // abort resets both sockets, and wakes the goroutines that wait for them. It does not block, and may be called at any
 // time.
 func (c *conn) abort(why *cause) {
+	if why == causeAborted || why == causeDrain {
+		c.cancelNow()
+	}
 	cancelling := c.cancelAtEnd()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -3,7 +3,6 @@
 package proxy
 
 import (
-	"bytes"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -23,6 +22,8 @@ type conversation struct {
 	conn       *conn
 	keepAlives bool           // are activity
 	backlog    [2]atomic.Bool // see holds
+	stalled    atomic.Bool    // the answer waits for the client to read
+	crossed    atomic.Bool    // a request or an answer was on its way at hangUp, so the server may owe no further one
 
 	mu       sync.Mutex
 	released sync.Cond // waiting has ended, or bytes are due
@@ -75,6 +76,9 @@ func (v *conversation) offerChunk(i int, c *chunk) (use wire.Use, err error) {
 	spans := c.spans
 	if c.spans = spans[:0]; i == clientEnd && v.hungUp {
 		return use, nil
+	}
+	if v.hungUp && len(spans) > 0 {
+		v.crossed.Store(true)
 	}
 	for _, s := range spans {
 		p := c.mem[s.off : s.off+s.n]
@@ -147,7 +151,7 @@ func (v *conversation) offerLocked(i int, p []byte, inPlace bool, use *wire.Use)
 func (v *conversation) updateLocked() {
 	a := &v.conn.record.Activity
 	if state := v.tracker.State(); state != wire.Unknown {
-		a.SetPending(state == wire.Busy && !v.finished)
+		a.SetPending(state == wire.Busy && !v.finished && !v.stalled.Load())
 	} else if !v.opaque {
 		v.opaque = true
 		a.Follow(false)
@@ -201,6 +205,9 @@ func (v *conversation) awaitRelease() {
 func (v *conversation) hangUp() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if len(v.due[clientEnd].bytes()) > 0 {
+		v.crossed.Store(true)
+	}
 	v.hungUp, v.waiting, v.held[clientEnd], v.due[clientEnd] = true, false, queue{}, queue{}
 	v.updateBacklogLocked()
 	v.released.Signal()
@@ -218,6 +225,30 @@ func (v *conversation) serverEnded() (complete bool) {
 	v.finished = true
 	v.updateLocked()
 	return true
+}
+
+// setStalled notes whether the relay waits for the client to read. An answer in a forgotten pager does not flow, so it
+// is idle. V may be nil.
+func (v *conversation) setStalled(stalled bool) {
+	if v == nil || v.stalled.Load() == stalled {
+		return
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.stalled.Store(stalled)
+	v.updateLocked()
+}
+
+// hasStatements reports whether statements are known to run. V may be nil.
+func (v *conversation) hasStatements() bool {
+	if v == nil {
+		return false
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	defer v.conn.recoverTo(new(error))
+	n, _ := v.tracker.Running()
+	return n > 0 && !v.finished && !v.opaque
 }
 
 // running returns the statements that run, and how to stop them. No further one follows.
@@ -242,37 +273,4 @@ func (v *conversation) goodbye(r Refused) []byte {
 	defer v.mu.Unlock()
 	defer v.conn.recoverTo(new(error))
 	return v.tracker.Goodbye(explain(r))
-}
-
-// queue is a queue of bytes that holds no memory while it is empty.
-type queue struct{ buffer *bytes.Buffer }
-
-var queueBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
-
-func (q *queue) bytes() []byte {
-	if q.buffer == nil {
-		return nil
-	}
-	return q.buffer.Bytes()
-}
-
-func (q *queue) add(p []byte) {
-	if len(p) == 0 {
-		return
-	}
-	if q.buffer == nil {
-		q.buffer = queueBuffers.Get().(*bytes.Buffer)
-	}
-	q.buffer.Write(p)
-}
-
-func (q *queue) remove(n int) {
-	if n == 0 {
-		return
-	}
-	if q.buffer.Next(n); q.buffer.Len() == 0 {
-		q.buffer.Reset()
-		queueBuffers.Put(q.buffer)
-		q.buffer = nil
-	}
 }

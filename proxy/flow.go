@@ -105,10 +105,11 @@ func (f *flow) handle(i int, events uint32) {
 	f.wait()
 }
 
-// reads reports whether the flow takes more bytes from end i now.
+// reads reports whether the flow takes more bytes from end i now. A client's bytes can cause replies of the tracker, so
+// it must have read those first.
 func (f *flow) reads(i int) bool {
 	w := &f.ways[i]
-	return !w.ended && !w.late && len(w.rest) == 0 && !f.talk.holds(i)
+	return !w.ended && !w.late && len(w.rest) == 0 && !f.talk.holds(i) && !f.talk.holds(upstreamEnd)
 }
 
 // socketError returns the pending error of a socket that is neither read nor written.
@@ -278,7 +279,7 @@ func (f *flow) end(i int) error {
 		c.err = errTruncated
 	}
 	f.setCause(c)
-	if w.cut && dst.tls == nil {
+	if w.cut && (dst.tls == nil || f.talk.hasStatements()) {
 		go f.resetWhenDelivered(1 - i) // this ends the flow
 		return nil
 	}
@@ -322,6 +323,7 @@ func (f *flow) wait() {
 	if f.closed {
 		return
 	}
+	f.talk.setStalled(len(f.ways[upstreamEnd].rest) > 0)
 	for i := range f.ends {
 		if mask := f.wanted(i); mask != f.ends[i].mask {
 			f.ends[i].mask = mask

@@ -72,6 +72,10 @@ func (p *trackedPumps) send(i int, c *chunk) error {
 		c.free()
 		return err
 	}
+	if i == upstreamEnd {
+		p.talk.setStalled(true)
+		defer p.talk.setStalled(false)
+	}
 	for ; c != nil; c = p.talk.next(i) {
 		err := dst.write(c)
 		if c.free(); err != nil {

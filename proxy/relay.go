@@ -79,7 +79,9 @@ func (r *relay) ended(src, dst leg, err error) {
 		err = dst.closeWrite()
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		r.setCause(&cause{r.closedBy(src), err})
-		err = dst.truncate()
+		if !r.talk.hasStatements() { // otherwise the reset below cancels them
+			err = dst.truncate()
+		}
 	}
 	if src == r.upstreamLeg && !r.stopped() {
 		r.clientEnded.Store(true)

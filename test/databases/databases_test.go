@@ -40,6 +40,8 @@ var checks = []struct {
 	{"KillWithoutCancelAs", "mysql", testKillWithoutCancelAs},
 	{"KillInUserSpace", "", testKillInUserSpace},
 	{"KillFromAnotherNode", "mysql", testKillFromAnotherNode},
+	{"KillAfterACrash", "postgres mysql", testKillAfterACrash},
+	{"KillOfAStubbornStatement", "postgres", testKillOfAStubbornStatement},
 	{"KillInPipeline", "postgres", testKillInPipeline},
 	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},
 	{"ChangeUser", "mysql", inEachCell(testChangeUser)},

@@ -110,3 +110,42 @@ func testKillFromAnotherNode(t *testing.T, f *fixture) {
 		})
 	}
 }
+
+// testKillAfterACrash has a client that dies during a write. That is cancelled, or else a later kill reports it.
+func testKillAfterACrash(t *testing.T, f *fixture) {
+	services := f.services[:2:2]
+	if f.protocol == "mysql" {
+		services = append(services, noCancelAsService)
+	}
+	a := f.startAgent(t, harness.Config{}, services...)
+	for _, s := range services {
+		c, release := a.newClient(t, cell{ownPort, s}), f.blockWrites(t)
+		harness.Signal(t, c.beginWrite(t).Process.Process.Pid, syscall.SIGKILL)
+		if !s.noCancelAs {
+			f.waitNoWriter(t)
+			release(0)
+			continue
+		}
+		harness.Eventually(t, "the cancel to fail", func() error {
+			if !strings.Contains(a.Log(), "add cancel_as") {
+				return errors.New("not in the log")
+			}
+			return nil
+		})
+		if kill, res := a.KillJSON(t, c.session); res.Code != exitLeft || kill.StatementsMayRun != 1 {
+			t.Errorf("kill: %+v", res)
+		}
+		release(1)
+	}
+}
+
+// testKillOfAStubbornStatement has a cancel request without effect, as for a statement in the queue of a pooler.
+func testKillOfAStubbornStatement(t *testing.T, f *fixture) {
+	c, release := f.newClient(t, cell{ownPort, plainService}), f.blockWrites(t)
+	c.open(t, "DO $$ BEGIN LOOP BEGIN "+sqlWrite+"; EXIT; EXCEPTION WHEN query_canceled THEN END; END LOOP; END $$")
+	f.admin().waitAnswer(t, f.writers+" AND wait_event_type = 'Lock' AND now() - query_start > '0.3s'", "blocked_clients:1")
+	if kill, res := c.agent.KillJSON(t, c.session); res.Code != exitLeft || kill.StatementsMayRun != 1 {
+		t.Errorf("kill: %+v", res)
+	}
+	release(1)
+}

@@ -34,11 +34,12 @@ func (t *tracker) beginChange(p []byte) wire.Step {
 		return s
 	}
 	c, err := parseChangeUser(body, t.response.capabilities, t.collation)
-	if err != nil {
-		return wire.Step{Err: err}
+	if err == nil && !t.service.beginChange() {
+		err = deny("too many changes of user are under way or were interrupted. Connect again.")
 	}
-	if !t.service.beginChange() {
-		return wire.Step{Err: errors.New("too many COM_CHANGE_USER are under way or have failed")}
+	if refusal, ok := errors.AsType[*reported](err); ok {
+		s.Reply = new(sequence(1)).frame(refusal.body(refusal.text))
+		return s
 	}
 	t.changing, t.toClient, t.toServer, t.keepAlive = true, 1, 0, 0
 	t.auth.begin(&c)
@@ -86,7 +87,7 @@ func (t *tracker) proofFromServer(p []byte) wire.Step {
 			toClient = t.failure.body(t.failure.text)
 		}
 		t.changing, t.failure = false, nil
-		t.service.endChange(body[0] == okPacket)
+		t.service.endChange(body[0] == okPacket || parseError(body).number == accessDenied.number)
 	}
 	s.Send = t.toClient.frame(toClient)
 	return s

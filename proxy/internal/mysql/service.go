@@ -48,7 +48,7 @@ type Service struct {
 	spares   int       // all, also those that are being opened or abandoned
 	unused   []*spare  // those whose clients have gone
 	changing int       // COM_CHANGE_USER exchanges under way
-	broken   int       // those that have failed since the last login
+	broken   int       // those that were interrupted or malformed, since the last login
 }
 
 // NewService returns a Service. It opens no connection.

@@ -13,6 +13,9 @@ import (
 // maxPipeline limits the commands without a complete response. Further ones wait in the proxy.
 const maxPipeline = 64
 
+// replicaAck begins the packets with which a semi-synchronous replica acknowledges events.
+const replicaAck = 0xef
+
 // noAttributes begins a COM_QUERY without query attributes, if the connection can have them.
 var noAttributes = []byte{0, 1}
 
@@ -73,8 +76,6 @@ func (t *tracker) FromClient(p []byte) wire.Step {
 		}
 		t.response.upload = t.response.upload && (t.clientGoesOn || bodySize(p) > 0)
 		t.beginPacket(p, wire.Work)
-	case t.response.expects == events: // acknowledgements of a replica
-		t.beginPacket(p, wire.KeepAlive)
 	default:
 		return t.beginCommand(p)
 	}
@@ -100,6 +101,9 @@ func (t *tracker) beginCommand(p []byte) wire.Step {
 	}
 	body := p[headerSize:][:ahead]
 	switch {
+	case size > 0 && body[0] == replicaAck && t.response.expects == events:
+		t.beginPacket(p, wire.KeepAlive)
+		return t.passClient(p)
 	case size == 0, p[3] != 0, body[0] == comClone:
 		t.lost = true
 		return wire.Step{Pass: len(p)}

@@ -66,6 +66,7 @@ var cases = map[string]wiretest.Case{
 	"upload":              {Turns: turns(query, answer("\xfbf"), ">"+packets(255, "a", changeUser)), Running: 1, Use: work},
 	"uploaded":            {Turns: turns(query, answer("\xfbf"), ">"+packets(2, "a", "")), State: busy, Running: 1, Use: work},
 	"binary log":          {Turns: turns(ask("\x12"), answer(ok, ok)), Use: wire.Push},
+	"behind a dump":       {Turns: turns(ask("\x12"), query, answer(denied)), State: busy, Running: 1, Use: wire.Push},
 	"ping":                {Turns: turns(ask("\x0e"))},
 	"keep-alive":          {Turns: turns(ask("\x03/* ping */ SELECT 1"), answer("\x01", column, eof, "\x011", eof))},
 	"prepared keep-alive": {Turns: turns(ask("\x16select 1"), answer(prepared7, column, eof), execute7), Running: 1},
@@ -134,15 +135,15 @@ func TestKillGetsTheServersID(t *testing.T) {
 
 func TestInterruptedChangesOfUserAreLimited(t *testing.T) {
 	service := NewService(Config{})
-	interrupt := func() error {
+	interrupt := func() []byte {
 		h := &Handler{Service: service, tracker: trackerWith(0)}
 		h.tracker.service = service
 		defer h.Close()
-		return h.tracker.FromClient([]byte(packets(0, changeUser))).Err
+		return h.tracker.FromClient([]byte(packets(0, changeUser))).Reply
 	}
 	for i := range maxChanges + 1 {
-		if err := interrupt(); (err != nil) != (i == maxChanges) {
-			t.Fatalf("change %d: %v", i, err)
+		if refusal := interrupt(); (refusal != nil) != (i == maxChanges) {
+			t.Fatalf("change %d: %q", i, refusal)
 		}
 	}
 	if service.loginSucceeded(); interrupt() != nil {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"syscall"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
@@ -59,8 +60,12 @@ func (r *CancelRequest) Send(ctx context.Context, dial func(context.Context) (wi
 	return err
 }
 
-// maxCancelRounds is how often a batch is cancelled. The server ignores a request between two statements.
-const maxCancelRounds = 3
+const (
+	// maxCancelRounds is how often a request is sent. The server ignores one that comes between two statements.
+	maxCancelRounds = 3
+	// reactionTimeout is how long the server may take to report a cancelled statement, in each round.
+	reactionTimeout = 300 * time.Millisecond
+)
 
 // Running implements wire.Tracker.
 func (t *tracker) Running() (int, wire.Cancel) {
@@ -75,15 +80,21 @@ func (t *tracker) Running() (int, wire.Cancel) {
 		return n, wire.CannotCancel(errors.New("the upstream has sent no cancel key"))
 	}
 	request := &CancelRequest{Key: string(t.key)}
+	owesAnswer := t.barrier != 0 && t.copy == noCopy && t.clientLeft == 0
 	return n, func(ctx context.Context, s wire.Server) (int, error) {
-		for range min(n, maxCancelRounds) {
+		silent := true
+		for round := 0; round < maxCancelRounds && (silent || round < n); round++ {
 			if err := request.Send(ctx, s.Dial, t.serverTLS); err != nil {
 				return 0, err
 			}
+			silent = owesAnswer && s.Silent(reactionTimeout)
 		}
-		if !s.Disconnect() {
+		switch {
+		case silent:
+			return 0, errors.New("no reaction to the cancel request was seen; the statement may wait in a connection pooler")
+		case !s.Disconnect():
 			return 0, errors.New("the connection ended before the cancel request; a connection pooler then ignores it")
 		}
-		return n, nil
+		return 1, nil // in a batch, the statements before it have finished, and the server skips the others
 	}
 }

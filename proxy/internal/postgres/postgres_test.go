@@ -60,6 +60,10 @@ var cases = map[string]wiretest.Case{
 	"Sync behind a copy": {
 		Turns: turns(">"+extended+empty("dcS")+simple, server("12G")), State: busy, Running: 1, Use: work, Held: simple,
 	},
+	"batch with a copy": {
+		Turns: turns(">"+extended+empty("dc")+extended+sync+simple, server("12GC12CZ")), State: busy, Running: 1, Use: work,
+	},
+	"prepare waits":       {Turns: turns(">" + parse("", "table a") + empty("DH")), State: busy, Use: work},
 	"failed copy":         {Turns: turns(">"+extended+sync, server("12GE"), ">"+empty("dcS"), server("Z")), Use: work},
 	"replication":         {Turns: turns(">"+query("START_REPLICATION"), server("Wd"), ">"+empty("d"))},
 	"Terminate":           {Turns: turns(">"+simple, ">"+empty("X")), State: busy, Running: 1},

@@ -33,7 +33,8 @@ type tracker struct {
 	skipping  bool // after an error in the extended protocol, the server ignores all messages before Sync
 	work      bool // the unanswered messages are more than keep-alives
 	copy      copyMode
-	copyEnded bool // the client has ended a COPY before the server has asked for its data
+	earlyEnds int  // of COPYs whose data the server has not asked for yet
+	flushed   bool // the client has asked for the answers with Flush
 
 	keepAlives [4]uint64 // hashes of the names of the last prepared keep-alives
 	boundUse   wire.Use  // of the statement of the last Bind
@@ -140,15 +141,20 @@ func (t *tracker) request(typ byte) {
 			t.barrier = typ
 		}
 	case 'Q', 'F':
-		t.barrier, t.copyEnded = typ, false
+		t.barrier = typ
+	case 'H':
+		t.flushed = true
 	case 'E':
 		t.extended++
 		t.executes++
-		t.copyEnded = false
 	case 'P', 'B', 'D', 'C': // also Describe and Close
+		t.flushed = t.flushed && t.extended > 0
 		t.extended++
 	case 'c', 'f': // CopyDone, CopyFail
-		t.copyEnded, t.copy = t.copy == noCopy, noCopy
+		if t.copy == noCopy && t.executes > 0 {
+			t.earlyEnds++
+		}
+		t.copy = noCopy
 	}
 }
 
@@ -188,6 +194,7 @@ func (t *tracker) response(typ byte) {
 			t.onKey(string(t.key))
 		}
 		t.barrier, t.extended, t.executes, t.skipping, t.work, t.copy = 0, 0, 0, false, false, noCopy
+		t.earlyEnds = 0
 	case 'C', 'I', 's': // CommandComplete, EmptyQueryResponse, PortalSuspended
 		t.extended, t.executes = max(t.extended-1, 0), max(t.executes-1, 0)
 	case '1', '2', '3', 'T', 'n': // ParseComplete, BindComplete, CloseComplete, RowDescription, NoData
@@ -198,12 +205,11 @@ func (t *tracker) response(typ byte) {
 		}
 		t.extended, t.executes, t.copy = 0, 0, noCopy
 	case 'G': // CopyInResponse
-		if !t.copyEnded {
-			if t.copy = copyIn; t.barrier == 'S' {
-				t.barrier = 0
-			}
+		if t.earlyEnds > 0 {
+			t.earlyEnds--
+		} else if t.copy = copyIn; t.barrier == 'S' {
+			t.barrier = 0
 		}
-		t.copyEnded = false
 	case 'W': // CopyBothResponse
 		t.copy = copyBoth
 	}
@@ -211,7 +217,7 @@ func (t *tracker) response(typ byte) {
 
 // State implements wire.Tracker. In a COPY from the client, the server waits, so only the client's data is activity.
 func (t *tracker) State() wire.State {
-	if t.work && t.copy == noCopy && (t.barrier != 0 || t.executes > 0) {
+	if t.work && t.copy == noCopy && (t.barrier != 0 || t.executes > 0 || t.extended > 0 && t.flushed) {
 		return wire.Busy
 	}
 	return wire.Idle

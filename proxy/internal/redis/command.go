@@ -14,14 +14,17 @@ const (
 	subscription // it has no reply of its own
 	multi
 	endOfMulti
-	streamRead // blocking with the argument BLOCK
-	client     // clientReply with the argument REPLY
-	clientReply
+	streamRead  // blocking with the argument BLOCK
+	client      // clientReply with the argument REPLY
+	clientReply // mute without the argument ON
+	mute
 	replication
 )
 
 // needsWords reports whether the next word of a command can change its kind.
-func (k kind) needsWords() bool { return k == unnamed || k == streamRead || k == client }
+func (k kind) needsWords() bool {
+	return k == unnamed || k == streamRead || k == client || k == clientReply
+}
 
 // with returns the kind of a command after its next word.
 func (k kind) with(word []byte) kind {
@@ -39,6 +42,8 @@ func (k kind) with(word []byte) kind {
 		return blocking
 	case k == client && string(lower) == "reply":
 		return clientReply
+	case k == clientReply && string(lower) != "on":
+		return mute
 	case k == client, k == streamRead && string(lower) == "streams":
 		return ordinary
 	}

@@ -54,10 +54,8 @@ func errorReply(n wire.Notice) []byte { return []byte("-ERR " + n.String() + "\r
 // lets it answer meanwhile.
 func (t *tracker) Running() (int, wire.Cancel) {
 	switch {
-	case t.opaque && t.clientSpokeLast:
-		return 1, wire.CannotCancel(errors.New("the commands of this connection cannot be read"))
 	case t.opaque:
-		return 0, nil
+		return 1, wire.CannotCancel(errors.New("the commands of this connection cannot be read"))
 	case t.lastScript > t.answered, t.lastScript > 0 && t.muted:
 		return max(t.sent-t.answered, 1), wire.CannotCancel(errors.New("a Redis script cannot be cancelled"))
 	case t.lastWork <= t.answered:

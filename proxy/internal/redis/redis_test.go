@@ -41,7 +41,8 @@ var cases = map[string]wiretest.Case{
 	"subscriber":       {Turns: turns(commands("SUBSCRIBE a b"), "<*1\r\n:1\r\n*1\r\n:2\r\n"), Use: wire.Push},
 	"push":             {Turns: turns(commands("KEYS *"), "<>1\r\n+a\r\n"), State: busy, Running: 1, Use: work},
 	"no replies":       {Turns: turns(commands("CLIENT REPLY OFF", "INCR a")), Running: 2, Use: work},
-	"TLS":              {Turns: turns(">\x16\x03\x01"), State: wire.Unknown, Running: 1},
+	"replies on":       {Turns: turns(commands("CLIENT REPLY ON", "KEYS *")), State: busy, Running: 2, Use: work},
+	"TLS":              {Turns: turns(">\x16\x03\x01", "<\x16"), State: wire.Unknown, Running: 1},
 }
 
 func TestTracker(t *testing.T) { wiretest.Run(t, newTracker, cases) }

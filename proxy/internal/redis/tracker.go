@@ -27,15 +27,13 @@ type tracker struct {
 	sent, answered                     int
 	lastWork, lastBlocking, lastScript int  // the numbers of the last such commands
 	inMulti, scriptQueued              bool // between MULTI and EXEC
-	muted                              bool // after CLIENT REPLY, commands may have no reply
+	muted                              bool // after CLIENT REPLY OFF or SKIP, commands may have no reply
 
-	opaque          bool // TLS, replication, or bytes that are not RESP
-	clientSpokeLast bool
+	opaque bool // TLS, replication, or bytes that are not RESP
 }
 
 // FromClient implements wire.Tracker.
 func (t *tracker) FromClient(p []byte) (s wire.Step) {
-	t.clientSpokeLast = true
 	for s.Pass < len(p) && !t.opaque {
 		n := min(len(p)-s.Pass, t.skip)
 		if t.skip -= n; n == 0 {
@@ -110,7 +108,7 @@ func (t *tracker) complete() {
 			t.lastScript = t.sent
 		}
 		t.inMulti, t.scriptQueued = false, false
-	case clientReply:
+	case mute:
 		t.muted = true
 	case replication:
 		t.opaque = true
@@ -119,7 +117,6 @@ func (t *tracker) complete() {
 
 // FromServer implements wire.Tracker.
 func (t *tracker) FromServer(p []byte) wire.Step {
-	t.clientSpokeLast = false
 	s := wire.Step{Pass: len(p)}
 	if t.opaque {
 		return s

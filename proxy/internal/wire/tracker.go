@@ -2,7 +2,10 @@
 
 package wire
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Tracker follows the payload of one connection, and knows its state. Its methods do not block, and the relay calls
 // them one at a time.
@@ -60,6 +63,9 @@ type Cancel func(ctx context.Context, s Server) (cancelled int, err error)
 type Server interface {
 	// Dial opens another connection to the same address, without TLS. It has the deadline of ctx.
 	Dial(ctx context.Context) (Conn, error)
+	// Silent reports whether the server has got all requests, and sends nothing on the connection of the statements
+	// from the start of the cancel until a timeout. What it sends cannot be read.
+	Silent(timeout time.Duration) bool
 	// Disconnect resets the connection of the statements. It reports whether that was still open.
 	Disconnect() (wasOpen bool)
 }
