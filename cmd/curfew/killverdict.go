@@ -23,7 +23,8 @@ func verdict(req api.KillRequest, res api.KillResult) error {
 			hint: "the sessions are over and pass no data; repeat the kill, or run: curfew kill --local --all"}
 	case res.Statements().MayRun > 0:
 		return &hinted{err: fmt.Errorf("%s may still run", text.Count(res.Statements().MayRun, "statement")), code: exitLeft,
-			hint: "look at the database, and stop what still runs; a MySQL service needs cancel_as: see docs/guides/databases.md"}
+			hint: "look at the database, and stop what still runs; the agent's log has the reason, " +
+				"such as MySQL without cancel_as: see docs/guides/databases.md"}
 	case !res.Verified:
 		return &hinted{err: errors.New("the kill could not be verified"), code: exitLeft,
 			hint: "see `curfew doctor` for what this host can prove"}

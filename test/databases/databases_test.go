@@ -44,6 +44,7 @@ var checks = []struct {
 	{"KillOfAStubbornStatement", "postgres", testKillOfAStubbornStatement},
 	{"KillInPipeline", "postgres", testKillInPipeline},
 	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},
+	{"KillOnAFullServer", "mysql", testKillOnAFullServer},
 	{"ChangeUser", "mysql", inEachCell(testChangeUser)},
 	{"OwnTLS", "postgres mysql", testOwnTLS},
 	{"PrintedCommands", "", testPrintedCommands},

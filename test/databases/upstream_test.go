@@ -3,6 +3,7 @@
 package databases
 
 import (
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -48,6 +49,25 @@ func testKillOnTheSameServer(t *testing.T, f *fixture) {
 	if killDuringWrite(t, a.newClient(t, cell{localPort, s}), a); turn.Load() < 3 {
 		t.Errorf("%d connections: the other server was not met", turn.Load())
 	}
+}
+
+func testKillOnAFullServer(t *testing.T, f *fixture) {
+	const writers = 10
+	c, release := f.newClient(t, cell{localPort, plainService}), f.blockWrites(t)
+	for range writers {
+		c.open(t, c.write)
+	}
+	f.admin().waitAnswer(t, f.writers, fmt.Sprint("blocked_clients:", writers))
+	admin := f.admin().open(t)
+	admin.send(t, "SET @n = (SELECT count(*) FROM information_schema.processlist WHERE command <> 'Daemon');"+
+		"SET GLOBAL max_connections = @n; SELECT 'full';")
+	admin.waitFor(t, "full")
+	if kill, res := c.agent.KillJSON(t, c.session); kill.StatementsCancelled != writers {
+		t.Errorf("kill: %+v", res)
+	}
+	admin.send(t, "SET GLOBAL max_connections = DEFAULT;")
+	admin.finish(t)
+	release(0)
 }
 
 // fullAnswers has what servers send when they have too many clients.

@@ -23,13 +23,6 @@ const (
 	turnPoll = 20 * time.Millisecond
 )
 
-// Aliases has the connection IDs that clients of one user were told instead of the server's.
-type Aliases interface {
-	// Add adds the alias of this connection until it ends.
-	Add(alias, id uint32)
-	Resolve(alias uint32) (id uint32, ok bool)
-}
-
 // Handler implements wire.Handler.
 type Handler struct {
 	Service *Service

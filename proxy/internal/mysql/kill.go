@@ -3,17 +3,13 @@
 package mysql
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"database/sql"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
-	"slices"
-	"strconv"
+	"sync"
 	"time"
 
 	driver "github.com/go-sql-driver/mysql"
@@ -32,7 +28,11 @@ type victim struct {
 const (
 	// maxKillAttempts is how many connections may reach other servers behind the same address.
 	maxKillAttempts = 12
-	noSuchThread    = 1094
+	// fullPause is the pause before another login at a full server.
+	fullPause = 50 * time.Millisecond
+
+	tooManyConnections = 1040
+	noSuchThread       = 1094
 )
 
 var (
@@ -62,81 +62,132 @@ func (t *tracker) Running() (int, wire.Cancel) {
 	}
 	return n, func(ctx context.Context, s wire.Server) (int, error) {
 		err := t.service.kill(ctx, s, t.victim)
-		if e, ok := errors.AsType[*driver.MySQLError](err); ok && e.Number == noSuchThread {
+		if errorNumber(err) == noSuchThread {
 			return 0, nil
 		}
 		return n, err
 	}
 }
 
+// errorNumber returns the number of a server's error, and 0 for all others.
+func errorNumber(err error) uint16 {
+	if e, ok := errors.AsType[*driver.MySQLError](err); ok {
+		return e.Number
+	}
+	return 0
+}
+
+// killer is the login that all cancels at one server share while they are under way. A full server has only one place
+// for an administrator.
+type killer struct {
+	users int // guarded by Service.mu
+
+	turn    sync.Mutex // held during a cancel, which has a deadline
+	db      *sql.DB    // nil without a login
+	conn    *sql.Conn
+	started time.Time // the server has run since then at least
+}
+
 // kill ends a connection on its own server. On another one, its ID would name somebody else's connection.
 func (s *Service) kill(ctx context.Context, at wire.Server, v victim) error {
+	k := s.useKiller(v.server)
+	defer s.releaseKiller(v.server, k)
+	k.turn.Lock()
+	defer k.turn.Unlock()
+	for k.db == nil {
+		if err := k.logIn(ctx, s.killConfig(at, v), v.server); err != nil {
+			if k.close(); errorNumber(err) != tooManyConnections {
+				return err
+			}
+			select {
+			case <-ctx.Done():
+				return err
+			case <-time.After(fullPause):
+			}
+		}
+	}
+	if slack := time.Second + time.Since(v.since)/1000; k.started.Sub(v.since) > slack { // whole seconds, and drift
+		return errors.New("the server has restarted, and counts its IDs anew")
+	}
+	_, err := k.conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.id))
+	if err != nil && errorNumber(err) == 0 {
+		k.close()
+	}
+	return err
+}
+
+func (s *Service) useKiller(server string) *killer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.killers[server] == nil {
+		s.killers[server] = &killer{}
+	}
+	s.killers[server].users++
+	return s.killers[server]
+}
+
+func (s *Service) releaseKiller(server string, k *killer) {
+	s.mu.Lock()
+	k.users--
+	last := k.users == 0
+	if last {
+		delete(s.killers, server)
+	}
+	s.mu.Unlock()
+	if last {
+		k.close()
+	}
+}
+
+func (s *Service) killConfig(at wire.Server, v victim) *driver.Config {
 	c := driver.NewConfig()
 	c.User, c.Passwd = s.cfg.KillAccount()
 	c.TLS, c.Logger = s.cfg.TLS, &driver.NopLogger{}
 	if c.TLS == nil && v.withTLS { // the server may insist on TLS; only upstream_tls says how to check it
 		c.TLS = &tls.Config{InsecureSkipVerify: true}
 	}
-	c.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) { return at.Dial(ctx) }
+	c.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		conn, err := at.Dial(ctx)
+		if err == nil {
+			_ = conn.SetDeadline(time.Time{}) // the driver watches the context of each call
+		}
+		return conn, err
+	}
+	return c
+}
+
+// logIn connects until it meets the server with an identity. After an error, the caller must call close.
+func (k *killer) logIn(ctx context.Context, c *driver.Config, server string) error {
 	connector, err := driver.NewConnector(c)
 	if err != nil {
 		return err
 	}
-	db := sql.OpenDB(connector)
-	defer db.Close()
+	k.db = sql.OpenDB(connector)
 	for range maxKillAttempts {
-		conn, err := db.Conn(ctx)
-		if err != nil {
+		if k.conn, err = k.db.Conn(ctx); err != nil {
 			return fmt.Errorf("log in as %s: %w", c.User, err)
 		}
-		defer conn.Close() // not sooner: a balancer that counts connections then chooses another server
 		var identity string
-		if err := conn.QueryRowContext(ctx, identityQuery).Scan(&identity); err != nil {
+		if err := k.conn.QueryRowContext(ctx, identityQuery).Scan(&identity); err != nil {
 			return fmt.Errorf("identify the server: %w", err)
 		}
-		if identity == v.server {
-			return killOn(ctx, conn, v)
+		if identity == server {
+			now, seconds := time.Now(), 0
+			err := k.conn.QueryRowContext(ctx, "SHOW GLOBAL STATUS LIKE 'Uptime'").Scan(new(string), &seconds)
+			k.started = now.Add(-time.Duration(seconds) * time.Second)
+			return err
 		}
+		defer k.conn.Close() // not sooner: a balancer that counts connections then chooses another server
 	}
 	return errOtherServer
 }
 
-// killOn ends a connection, unless the server has started again since, and counts its IDs anew.
-func killOn(ctx context.Context, conn *sql.Conn, v victim) error {
-	age := time.Since(v.since).Seconds()
-	var uptime float64
-	if err := conn.QueryRowContext(ctx, "SHOW GLOBAL STATUS LIKE 'Uptime'").Scan(new(string), &uptime); err != nil {
-		return fmt.Errorf("read the server's uptime: %w", err)
+func (k *killer) close() {
+	if k.conn != nil {
+		k.conn.Close()
 	}
-	if uptime+1 < age*0.999 { // it has whole seconds, and clocks drift
-		return errors.New("the server has restarted")
+	if k.db != nil {
+		k.db.Close()
 	}
-	_, err := conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.id))
-	return err
-}
-
-// killStatement matches what clients send for Ctrl-C and for a query timeout.
-var killStatement = regexp.MustCompile(`(?i)^kill\s+(?:(?:query|connection|/\*!\d+ query \*/)\s+)?(\d{1,10})[\s;]*$`)
-
-// translateKill returns a client's KILL with the server's ID in place of an alias. For other commands it returns nil.
-func (t *tracker) translateKill(body []byte) []byte {
-	if body[0] == comProcessKill && len(body) == 5 {
-		if id, ok := t.aliases.Resolve(binary.LittleEndian.Uint32(body[1:])); ok {
-			return binary.LittleEndian.AppendUint32([]byte{comProcessKill}, id)
-		}
-	}
-	text := t.queryText(body)
-	if body[0] != comQuery || len(text) < 4 || !bytes.EqualFold(text[:4], []byte("kill")) {
-		return nil
-	}
-	match := killStatement.FindSubmatchIndex(text)
-	if match == nil {
-		return nil
-	}
-	alias, err := strconv.ParseUint(string(text[match[2]:match[3]]), 10, 32)
-	id, ok := t.aliases.Resolve(uint32(alias))
-	if err != nil || !ok {
-		return nil
-	}
-	return strconv.AppendUint(slices.Clone(body[:len(body)-len(text)+match[2]]), uint64(id), 10)
+	k.db, k.conn = nil, nil
 }

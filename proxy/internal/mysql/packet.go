@@ -6,9 +6,9 @@
 //	packet.go, handshake.go   packets, and the messages of a login
 //	service.go                what the connections of a service share; greetings for strangers
 //	handler.go, server.go     the login: the client's side, and the server's
-//	auth.go                   the exchange of proofs, for a login and for COM_CHANGE_USER
+//	auth.go, changeuser.go    the exchange of proofs, for a login and for COM_CHANGE_USER
 //	tracker.go, response.go   commands, and their responses
-//	kill.go                   the cancel
+//	kill.go, alias.go         the proxy's cancel, and a client's
 package mysql
 
 import (
@@ -144,7 +144,7 @@ var (
 	accessDenied     = errorCode{1045, "28000"}
 	refusalCodes     = map[wire.Kind]errorCode{
 		wire.Denied: accessDenied, wire.NoCertificate: accessDenied,
-		wire.TooMany: {1040, "08004"}, wire.Unreachable: {1429, "08S01"},
+		wire.TooMany: {tooManyConnections, "08004"}, wire.Unreachable: {1429, "08S01"},
 	}
 )
 

@@ -44,15 +44,16 @@ type Service struct {
 	cfg Config
 
 	mu       sync.Mutex
-	last     *greeting // nil until the server has answered
-	spares   int       // all, also those that are being opened or abandoned
-	unused   []*spare  // those whose clients have gone
-	changing int       // COM_CHANGE_USER exchanges under way
-	broken   int       // those that were interrupted or malformed, since the last login
+	last     *greeting          // nil until the server has answered
+	spares   int                // all, also those that are being opened or abandoned
+	unused   []*spare           // those whose clients have gone
+	changing int                // COM_CHANGE_USER exchanges under way
+	broken   int                // those that were interrupted or malformed, since the last login
+	killers  map[string]*killer // by the identity of the server
 }
 
 // NewService returns a Service. It opens no connection.
-func NewService(c Config) *Service { return &Service{cfg: c} }
+func NewService(c Config) *Service { return &Service{cfg: c, killers: map[string]*killer{}} }
 
 type spare struct {
 	*server
