@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
@@ -80,6 +81,7 @@ func (s *Store) SaveLogin(k *Key, sess api.Session) error {
 	if err != nil {
 		return err
 	}
+	defer s.lockKey()()
 	for _, f := range files {
 		if err := s.write(f.Name, f.Data); err != nil {
 			return err
@@ -90,6 +92,23 @@ func (s *Store) SaveLogin(k *Key, sess api.Session) error {
 		return err
 	}
 	return writeFile(filepath.Join(s.home, currentFile), []byte(filepath.Base(s.dir)+"\n"))
+}
+
+// keyLockTimeout limits the wait for another process that changes the key. It can have been stopped.
+const keyLockTimeout = 10 * time.Second
+
+// lockKey keeps the end of an old session from wiping the key of a sign-in at the same moment. If it gets no lock, the
+// caller goes on without one.
+func (s *Store) lockKey() (unlock func()) {
+	for until := time.Now().Add(keyLockTimeout); ; time.Sleep(5 * time.Millisecond) {
+		unlock, err := lockFile(filepath.Join(s.home, "keys.lock"))
+		if err == nil {
+			return unlock
+		}
+		if !errors.Is(err, ErrUp) || time.Now().After(until) {
+			return func() {}
+		}
+	}
 }
 
 // LoadKey returns the client's key. It returns an *api.Error with a hint if there is none.
@@ -116,6 +135,7 @@ func (s *Store) notSignedIn() error {
 // SaveSession stores the state of the session of a key, and wipes the key if the session has ended. It does nothing if the store has
 // another key by now: the tunnel of an old session can end after a new sign-in.
 func (s *Store) SaveSession(of tls.Certificate, sess api.Session) error {
+	defer s.lockKey()()
 	if now, err := s.LoadKey(); err != nil || !bytes.Equal(now.Certificate[0], of.Certificate[0]) {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,8 +44,8 @@ func TestStoreIsPrivate(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil || files != 8 {
-		t.Errorf("%d files, %v; want cert, three of the key, ca, agent, session, current and nothing left over", files, err)
+	if err != nil || files != 9 {
+		t.Errorf("%d files, %v; want cert, three of the key, ca, agent, session, current, lock and nothing left over", files, err)
 	}
 }
 
@@ -130,5 +131,33 @@ func TestLogoutWipesWithoutTheAgent(t *testing.T) {
 	}
 	if _, err := os.Stat(agent.Store.Path(KeyFile)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("key: %v", err)
+	}
+}
+
+// Many tunnels learn of a session's end while the user signs in again.
+func TestEndOfTheOldSessionSparesTheNewKey(t *testing.T) {
+	home := t.TempDir()
+	store := &Store{home: home, dir: filepath.Join(home, "agent")}
+	signIn := func() {
+		key, err := NewKey()
+		if err == nil {
+			err = store.SaveLogin(key, api.Session{})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	signIn()
+	for round := range 10 {
+		old, err := store.LoadKey()
+		if err != nil {
+			t.Fatalf("round %d: %v", round, err)
+		}
+		var tunnels sync.WaitGroup
+		for range 50 {
+			tunnels.Go(func() { _ = store.SaveSession(old, api.Session{Ended: &session.End{}}) })
+		}
+		signIn()
+		tunnels.Wait()
 	}
 }
