@@ -30,6 +30,12 @@ go mod tidy -diff
 (cd test/opa/server && go mod tidy -diff)
 (cd packaging/nfpm && go mod tidy -diff)
 
+step "programs of the database tests"
+pyflakes3 test/databases/programs/*.py
+classes=$(mktemp -d)
+trap 'rm -rf "$classes"' EXIT
+javac -Xlint:all -Werror -d "$classes" test/databases/programs/*.java
+
 step "alert rules"
 promtool check rules --lint-fatal packaging/alerts.yaml
 

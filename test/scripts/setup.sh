@@ -5,7 +5,7 @@
 # server. The tests themselves install the npm packages of test/oidc.
 #
 #	setup.sh            for make test
-#	setup.sh generate   also promtool, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
+#	setup.sh generate   also linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
 #	setup.sh bench      also HAProxy and nginx, for comparison
 #	setup.sh packages   also tools that check packages for other systems
 #	setup.sh vm         also tools for virtual machines and the container image
@@ -31,7 +31,8 @@ declare -A packages=(
 # Ubuntu has Chromium only as a snap. Google's build works, too.
 command -v google-chrome >/dev/null || packages+=([chromium]=chromium)
 case "${1:-}" in
-generate) packages+=([clang]=clang [llvm-strip]=llvm [/usr/include/bpf/bpf_helpers.h]=libbpf-dev [protoc]=protobuf-compiler [promtool]=prometheus) ;;
+generate) packages+=([clang]=clang [llvm-strip]=llvm [/usr/include/bpf/bpf_helpers.h]=libbpf-dev [protoc]=protobuf-compiler [promtool]=prometheus
+	[pyflakes3]=pyflakes3) ;;
 bench) packages+=([/usr/sbin/haproxy]=haproxy [/usr/sbin/nginx]=nginx [/usr/lib/nginx/modules/ngx_stream_module.so]=libnginx-mod-stream) ;;
 packages) packages+=([qemu-aarch64-static]=qemu-user-static [rpm]=rpm) ;;
 vm) packages+=([qemu-system-x86_64]=qemu-system-x86 [debootstrap]=debootstrap [busybox]=busybox-static [cpio]=cpio [depmod]=kmod [mke2fs]=e2fsprogs [xz]=xz-utils [podman]=podman) ;;
