@@ -36,6 +36,12 @@ classes=$(mktemp -d)
 trap 'rm -rf "$classes"' EXIT
 javac -Xlint:all -Werror -d "$classes" test/databases/programs/*.java
 
+step JavaScript
+typed=(agent/dashboard/files/statements.js) # add each new file
+npm ci --prefix test/lint --silent --no-audit --no-fund
+test/lint/node_modules/.bin/oxlint --deny-warnings "${typed[@]}"
+test/lint/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 "${typed[@]}"
+
 step "alert rules"
 promtool check rules --lint-fatal packaging/alerts.yaml
 
