@@ -79,6 +79,7 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 		if old := a.engines.Swap(engines); old != nil {
 			old.CloseIdle()
 		}
+		a.changes.note(a.Clock.Boot()) // connections that are being set up must not get in by the old policy
 	}, nil
 }
 
@@ -108,8 +109,10 @@ func (a *Authorizer) Stale(c *session.Connection) bool { return a.changes.since(
 // CloseIdle closes unused connections to policy engines.
 func (a *Authorizer) CloseIdle() { a.engines.Load().CloseIdle() }
 
-// ReviewSoon makes Run review the connections of a session. It does not block.
+// ReviewSoon makes Run review the connections of a session. Those that are being set up are Stale at once. It does not
+// block.
 func (a *Authorizer) ReviewSoon(id session.ID) {
+	a.changes.note(a.Clock.Boot(), id)
 	a.mu.Lock()
 	a.due[id] = true
 	a.mu.Unlock()

@@ -11,15 +11,15 @@ import (
 // maxChanges limits the sessions whose changes are remembered. It is more than can change while a connection is being set up.
 const maxChanges = 4096
 
-// changes remembers the instant of the last review of live connections. A connection that was allowed before, and is registered
-// after it, was not reviewed. The zero value is ready; safe for concurrent use.
+// changes remembers when policy or a session last changed, or was reviewed. A connection that was allowed before, and
+// is registered after it, needs a new decision. The zero value is ready; safe for concurrent use.
 type changes struct {
 	mu        sync.Mutex
-	all       session.Instant // of the last review of all sessions
+	all       session.Instant // of the last change for all sessions
 	bySession map[session.ID]session.Instant
 }
 
-// note records a review of some sessions, or of all if there are no ids. Call it before the connections are listed.
+// note records a change of some sessions, or of all if there are no ids. Call it before the connections are listed.
 func (c *changes) note(now session.Instant, ids ...session.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -36,7 +36,7 @@ func (c *changes) note(now session.Instant, ids ...session.ID) {
 	}
 }
 
-// since reports whether there was a review of a session at an instant or later.
+// since reports whether there was a change of a session at an instant or later.
 func (c *changes) since(id session.ID, at session.Instant) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
