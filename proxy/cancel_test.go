@@ -61,8 +61,8 @@ func (s *pgServer) serve(c *net.TCPConn) {
 	for query, ok := read(5); ok; query, ok = read(5) {
 		if strings.HasPrefix(query, "slow") {
 			s.busy.Store(c)
+			s.events <- query // first, because the client's reaction to the notice is the next event
 			_, _ = io.WriteString(c, pgMessage('N', ""))
-			s.events <- query
 		} else {
 			_, _ = io.WriteString(c, pgMessage('C', query)+pgReady)
 		}
