@@ -67,11 +67,14 @@ except OSError as e:
 	openssl.Stdin = silence
 	client := peers.Start(t, openssl)
 	harness.Eventually(t, "the connection", func() error {
-		if !strings.Contains(upstream.Output(), "accepted") {
+		if !strings.Contains(upstream.Output(), "accepted") || !strings.Contains(a.Log(), "connection opened") {
 			return fmt.Errorf("upstream: %s, client: %s", upstream.Output(), client.Output())
 		}
 		return nil
 	})
+	// The kill must find the sockets itself. The enforcer's sweep could destroy them before they are counted.
+	harness.Signal(t, a.EnforcerPID(), syscall.SIGSTOP)
+	defer harness.Signal(t, a.EnforcerPID(), syscall.SIGCONT)
 	if k, res := a.KillJSON(t, "--local", "--all", "--run", filepath.Join(a.Dir, "run")); res.Code != 0 || !k.Verified || k.Destroyed+k.Gone != 1 {
 		t.Fatalf("kill --local from another namespace: %+v %+v", k, res)
 	}
