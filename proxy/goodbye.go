@@ -67,6 +67,9 @@ func (r *relay) stopped() bool {
 
 // tellStopped tells the client why its connection ends, after both pumps have stopped.
 func (r *relay) tellStopped(why error) (told bool) {
+	if raw, err := r.client.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { noteInterruption(r.record, int(fd)) }) // an error means closed
+	}
 	text := r.talk.goodbye(r.refusal(why))
 	if !r.clientEnded.Load() && text != nil {
 		r.setDeadline(time.Now().Add(goodbyeTimeout))
@@ -100,8 +103,9 @@ func (c *conn) sendLast(send func() error) (told bool) {
 	}
 	defer unix.Close(fd)
 	c.mu.Lock()
-	permit := c.record.PermitGoodbye
+	record, permit := c.record, c.record.PermitGoodbye
 	c.mu.Unlock()
+	noteInterruption(record, fd)
 	if !allSent(fd) || permit != nil && permit(fd) != nil {
 		return false
 	}
@@ -117,6 +121,7 @@ func (f *flow) leave(why error, done func(told bool)) {
 	}
 	f.setCause(causeAborted)
 	f.afterGoodbye = &afterGoodbye{client: -1, done: done}
+	noteInterruption(f.record, f.ends[clientEnd].fd)
 	err := f.sendGoodbye(f.refusal(why))
 	if err == nil {
 		f.afterGoodbye.client, err = unix.FcntlInt(uintptr(f.ends[clientEnd].fd), unix.F_DUPFD_CLOEXEC, 0)
@@ -144,6 +149,13 @@ func (f *flow) sendGoodbye(r Refused) error {
 		return err
 	}
 	return unix.Shutdown(client.fd, unix.SHUT_WR)
+}
+
+// noteInterruption records that a goodbye ends a connection, unless the client's socket is reset or destroyed already.
+func noteInterruption(c *session.Connection, client int) {
+	if _, err := unix.Getpeername(client); err == nil {
+		c.SetInterrupted()
+	}
 }
 
 // allSent reports whether the kernel has sent all data of a socket. The gate drops the rest, so the client's stream has a gap.

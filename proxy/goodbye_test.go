@@ -103,9 +103,7 @@ func TestNoGoodbyeInAGap(t *testing.T) {
 	})
 	c := r.dial("db")
 	stall(t, r)
-	if r.told() {
-		t.Error("told")
-	}
+	r.wantInterrupted()
 	if _, err := io.Copy(io.Discard, c); err == nil {
 		t.Error("the client's stream looks complete")
 	}
@@ -151,4 +149,28 @@ func FuzzGoodbyeSize(f *testing.F) {
 			}
 		}
 	})
+}
+
+// The relay resets a client in the middle of a message. A kill must not report that connection as gone already.
+func TestClientThatCannotBeToldIsInterrupted(t *testing.T) {
+	noLeaks(t)
+	r, server := pgRig(t, func(*Service) {})
+	c := r.dialVersion("db", tls.VersionTLS12)
+	pgLogIn(t, c)
+	exchange(t, c, pgMessage('Q', "slow"), pgMessage('N', ""))
+	part := pgReady + pgMessage('N', "a notice")[:7]
+	_, _ = io.WriteString(server.busy.Load(), part) // the read fails, too
+	exchange(t, c, "", part)
+	r.wantInterrupted()
+}
+
+// wantInterrupted ends the only relayed connection of r, whose client is connected and cannot be told.
+func (r *rig) wantInterrupted() {
+	r.t.Helper()
+	if r.told() {
+		r.t.Error("told")
+	}
+	if _, relayed, _ := r.events(); !relayed[0].Connection.Interrupted() {
+		r.t.Error("the connection counts as gone already")
+	}
 }

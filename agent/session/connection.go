@@ -66,8 +66,9 @@ type Connection struct {
 
 	Activity Activity
 
-	session atomic.Pointer[ID]
-	cause   atomic.Pointer[Reason]
+	session     atomic.Pointer[ID]
+	cause       atomic.Pointer[Reason]
+	interrupted atomic.Bool
 }
 
 // Relay ends a connection from user space. Its methods do not block, and may be called from any goroutine and more than once.
@@ -93,6 +94,12 @@ func (c *Connection) Session() ID {
 	}
 	return ID{}
 }
+
+// SetInterrupted records that the client was still connected when Relay.Goodbye ended the connection.
+func (c *Connection) SetInterrupted() { c.interrupted.Store(true) }
+
+// Interrupted reports whether SetInterrupted was called.
+func (c *Connection) Interrupted() bool { return c.interrupted.Load() }
 
 // SetCause records why the agent is about to end the connection while its session goes on.
 func (c *Connection) SetCause(cause Reason) { c.cause.Store(&cause) }

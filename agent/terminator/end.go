@@ -206,7 +206,7 @@ func (t *Terminator) checkClients(ctx context.Context, j *job) {
 	}
 	t.destroyAll(ctx, j, owned)
 	for _, c := range j.clients {
-		if c.told.Load() && j.outcome.Connections[c.Connection] == api.OutcomeGone {
+		if (c.told.Load() || c.Interrupted()) && j.outcome.Connections[c.Connection] == api.OutcomeGone {
 			j.outcome.Connections[c.Connection] = api.OutcomeDestroyed
 		}
 	}

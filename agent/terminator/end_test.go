@@ -7,8 +7,10 @@ package terminator
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
@@ -47,5 +49,24 @@ func TestEndWhileStoppedIsNotReportedAsLate(t *testing.T) {
 		if err := <-stopped; err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+// resetting is a relay that closes both sockets itself, and fails to tell its client why.
+type resetting struct{ silent }
+
+func (resetting) Goodbye(_ error, done func(bool)) bool { go done(false); return true }
+
+func TestResetByTheRelayIsNotReportedAsGone(t *testing.T) {
+	for interrupted, want := range map[bool]string{true: api.OutcomeDestroyed, false: api.OutcomeGone} {
+		synctest.Test(t, func(t *testing.T) {
+			term, conn := new(databaseRelay).start(t, false)
+			if conn.Relay = (resetting{}); interrupted {
+				conn.SetInterrupted()
+			}
+			if out := expire(t, term, time.Second, conn); out.Connections[conn] != want || out.Swept == interrupted {
+				t.Errorf("the connection is %s, want %s; swept: %v", out.Connections[conn], want, out.Swept)
+			}
+		})
 	}
 }

@@ -205,7 +205,8 @@ func (d *desk) newUser(t *testing.T) *user {
 // kill ends the session, which must have a connection.
 func (u *user) kill() {
 	u.t.Helper()
-	if k, res := u.desk.KillJSON(u.t, u.session.ID.String(), "--reason", reason); res.Code != 0 || k.Destroyed == 0 || !k.Verified {
+	k, res := u.desk.KillJSON(u.t, u.session.ID.String(), "--reason", reason)
+	if res.Code != 0 || k.Destroyed+k.Gone == 0 || !k.Verified { // the sweep can destroy a connection first
 		u.t.Errorf("kill: %+v\n%s", res, u.desk.Log())
 	}
 }
