@@ -60,12 +60,13 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // fails on a closed connection only
 	defer stop()
 	sent, received := make(chan copied, 1), make(chan copied, 1)
+	var closed atomic.Bool // one side has ended its stream in order
 	go func() {
-		read, write := pump(conn, local)
+		read, write := pump(conn, local, &closed)
 		sent <- copied{local: read, remote: write}
 	}()
 	go func() {
-		read, write := pump(local, conn)
+		read, write := pump(local, conn, &closed)
 		received <- copied{local: write, remote: read}
 	}()
 	for done := range 2 {
@@ -81,10 +82,11 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		}
 		switch {
 		case r.broken():
+			harmless := closed.Load() && programsFor(t.protocol).framed
 			explainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
 			defer cancel()
 			cause := fmt.Errorf("the connection broke: %w", r.remote)
-			if err := t.explain(explainCtx, cause); err != cause || done == 0 || !programsFor(t.protocol).framed {
+			if err := t.explain(explainCtx, cause); err != cause || !harmless {
 				return err
 			}
 			return nil // one side has ended in order, and databases do not wait for the other
@@ -139,8 +141,8 @@ func closeBroken(local *net.TCPConn, framed bool) {
 	}
 }
 
-// pump copies from src to dst until src ends. Then it closes dst for writing.
-func pump(dst, src closeWriter) (readErr, writeErr error) {
+// pump copies from src to dst until src ends. Then it sets closed, and closes dst for writing.
+func pump(dst, src closeWriter, closed *atomic.Bool) (readErr, writeErr error) {
 	buf := make([]byte, 32<<10)
 	for {
 		n, err := src.Read(buf)
@@ -150,6 +152,7 @@ func pump(dst, src closeWriter) (readErr, writeErr error) {
 			}
 		}
 		if errors.Is(err, io.EOF) {
+			closed.Store(true) // first, because the other direction can fail as a result
 			return nil, dst.CloseWrite()
 		}
 		if err != nil {

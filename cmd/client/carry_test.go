@@ -5,6 +5,7 @@ package client
 import (
 	"crypto/tls"
 	"io"
+	"net"
 	"strings"
 	"testing"
 )
@@ -49,5 +50,47 @@ func TestDatabaseClientCanFinishItsRequest(t *testing.T) {
 	}
 	if got, err := io.ReadAll(c); string(got) != lastLine {
 		t.Errorf("the program reads %q, %v", got, err)
+	}
+}
+
+// slowWriter is a connection whose writes return only after release is closed, if that is set.
+type slowWriter struct {
+	net.Conn
+	release chan struct{}
+}
+
+func (c *slowWriter) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	if c.release != nil {
+		<-c.release
+	}
+	return n, err
+}
+
+// A database can answer its client's close with a reset, which can arrive before the write of close_notify returns.
+func TestResetAfterTheProgramHasClosed(t *testing.T) {
+	for protocol, wantError := range map[string]bool{"mysql": false, "tcp": true} {
+		t.Run(protocol, func(t *testing.T) {
+			a, _ := newFakeAgent(t, "127.0.0.1:0")
+			a.serve = func(c *tls.Conn) {
+				_, _ = io.Copy(io.Discard, c)
+				a.reset()
+			}
+			tunnel, _ := openTunnel(t, a)
+			tunnel.protocol = protocol
+			agent := tunnel.agent
+			cfg := agent.Trust.tlsConfig(agent.Address, agent.roots, agent.cert)
+			cfg.ServerName, cfg.NextProtos = tunnel.service, []string{ALPN}
+			raw := &slowWriter{Conn: dial(t, agent.Address.String())}
+			conn := tls.Client(raw, cfg)
+			if err := conn.Handshake(); err != nil {
+				t.Fatal(err)
+			}
+			raw.release = make(chan struct{})
+			defer close(raw.release)
+			if err := tunnel.carry(t.Context(), conn, stdio{strings.NewReader(""), io.Discard}); (err != nil) != wantError {
+				t.Errorf("the tunnel reports %v", err)
+			}
+		})
 	}
 }
