@@ -20,7 +20,7 @@ type load struct {
 	bulkMiB, requests, opened, idle int
 }
 
-var defaultLoad = load{bulkMiB: 1024, requests: 80_000, opened: 1500, idle: 1000}
+var defaultLoad = load{bulkMiB: 1024, requests: 80_000, opened: 1500, idle: 7000}
 
 const (
 	requestSize = 64

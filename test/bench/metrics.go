@@ -133,6 +133,7 @@ func perUnit(d time.Duration, n int) float64 {
 }
 
 // idleMemory returns the memory per idle connection. Each connection has had one request. The first tenth does not count.
+// It needs thousands of connections, because the garbage of the agent's heap varies by megabytes.
 func idleMemory(l load, t *target, c *client) (float64, error) {
 	first, err := c.hold(l.idle / 10)
 	defer closeAll(first)

@@ -161,7 +161,7 @@ func startHAProxy(ctx context.Context, s setup) (*target, error) {
 	config := fmt.Sprintf(`
 global
 	nbthread 2
-	maxconn 5000
+	maxconn 8000
 defaults
 	mode tcp
 	timeout connect 5s
@@ -192,7 +192,7 @@ daemon off;
 worker_processes 2;
 error_log stderr error;
 pid %s/nginx.pid;
-events { worker_connections 10000; }
+events { worker_connections 16000; }
 stream {
 	server {
 		listen %s ssl backlog=4096;
