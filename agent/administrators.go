@@ -30,7 +30,14 @@ func (p *proxyProcess) adminHandler() http.Handler {
 		}
 		page.ServeHTTP(w, r)
 	})
-	return http.StripPrefix(strings.TrimSuffix(api.PathAdmin, "/"), mux)
+	versioned := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if api.CheckVersion(r.URL.Path) != nil {
+			p.signIn.ServeHTTP(w, r) // it answers with that error
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
+	return http.StripPrefix(strings.TrimSuffix(api.PathAdmin, "/"), versioned)
 }
 
 // identifyAdmin returns the user who makes a request, with the roles of this moment.

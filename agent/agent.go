@@ -24,10 +24,12 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/internal/legacy"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/rundir"
@@ -73,7 +75,15 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
+	if filepath.Clean(c.State) == config.Default().State {
+		if err := legacy.MoveState(config.Default().State, int(uid), int(gid), o.Log); err != nil {
+			return err
+		}
+	}
 	if err := prepareDirs(c, uid, gid); err != nil {
+		return err
+	}
+	if _, err := rundir.Read(c.Run); errors.Is(err, atomicfile.ErrNewer) { // before the socket is made there
 		return err
 	}
 	socket, err := rundir.ListenControl(c.ControlSocket)
@@ -138,7 +148,7 @@ func loadSettings(o Options, initial *config.Config) (enforcer.Settings, error) 
 	if err != nil {
 		return enforcer.Settings{}, err
 	}
-	r.Join, r.Fixed = o.Join, fixed
+	r.Version, r.Join, r.Fixed = settingsVersion, o.Join, fixed
 	if r.TokenKey, err = rundir.TokenKey(c.Run, tokenstore.KeySize); err != nil {
 		return enforcer.Settings{}, err
 	}

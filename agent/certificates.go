@@ -5,12 +5,15 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/internal/legacy"
 	"github.com/curfew-proxy/curfew/agent/servercert"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
@@ -27,21 +30,37 @@ func (p *proxyProcess) openIdentity(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Once the root has issued a certificate, clients know the agent by the root.
+	if p.usesIssued() && !p.initial.Cluster.Enabled() && p.identity.Gateway() == nil {
+		if p.keptCert, err = legacy.GatewayCertificate(p.initial.State); err != nil {
+			return err
+		}
+	}
 	if p.initial.Join != "" {
 		if err := cluster.JoinByToken(ctx, p.identity, dir, p.initial.Join, p.log); err != nil {
 			return err
 		}
 	}
 	if p.identity.Cluster() == "" {
+		if err := legacy.CheckNewCluster(p.initial.State); err != nil && p.initial.Cluster.Enabled() {
+			return err
+		}
 		p.log.Info("new root certificate made", "name", p.initial.Name)
 		return p.identity.NewRoot()
 	}
-	return nil
+	if !p.usesIssued() || p.identity.Gateway() != nil {
+		return nil
+	}
+	// The gateway had another certificate until now. It cannot start without one, and no link to an authority is up yet.
+	return p.identity.Renew(ctx, func(context.Context, []byte) ([]byte, error) {
+		return nil, fmt.Errorf("this node joined with a certificate in tls, so the cluster has issued none for its gateway: "+
+			"configure tls again, or move %s away and join with a new token", dir)
+	})
 }
 
 // usesIssued reports whether the gateway shows a certificate that the cluster's root has issued, not one of the operator.
 func (p *proxyProcess) usesIssued() bool {
-	return p.initial.TLS.Certificate == "" && p.config.Load().TLS.Certificate == ""
+	return p.keptCert == nil && p.initial.TLS.Certificate == "" && p.config.Load().TLS.Certificate == ""
 }
 
 // issuedHosts returns the names for the gateway's certificate; none if the operator has configured one.
@@ -58,7 +77,7 @@ func (p *proxyProcess) openCertificate() (*servercert.Source, error) {
 	if p.initial.TLS.Certificate != "" {
 		return cert, cert.Set(p.initial.FileContents[p.initial.TLS.Certificate], p.initial.FileContents[p.initial.TLS.Key])
 	}
-	cert.Use(p.identity.Gateway())
+	cert.Use(cmp.Or(p.keptCert, p.identity.Gateway()))
 	return cert, nil
 }
 

@@ -6,6 +6,7 @@ package agent
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"net"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
@@ -51,6 +53,10 @@ import (
 // wallOffsetEnv sets the wall clock of an agent wrong, for tests: a duration. No deadline may depend on it.
 const wallOffsetEnv = "CURFEW_TEST_WALL_OFFSET"
 
+// stateFormat covers the journal of ends, and the notes of kill --local. The session file and the cluster's directory
+// have versions of their own.
+var stateFormat = atomicfile.Format{Name: "state", Version: 1}
+
 // proxyProcess holds the parts of the unprivileged process. The steps of RunProxy set the fields in this order. They do not change
 // while the process runs. No part knows this struct.
 type proxyProcess struct {
@@ -67,7 +73,8 @@ type proxyProcess struct {
 	initial       *runtimeConfig                // at the start
 	config        atomic.Pointer[runtimeConfig] // now
 
-	identity *pki.Identity // the key and the certificates of this node
+	identity *pki.Identity    // the key and the certificates of this node
+	keptCert *tls.Certificate // the gateway's certificate from the first release, or nil
 
 	// Sessions: what the agent knows, and how it ends.
 	events     *control.Events
@@ -115,6 +122,7 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"harden process", sandbox.Harden},
 		{"take over from the privileged process", p.inherit},
 		{"enter the sandbox", func() error { return sandbox.Enter(p.initial.State, p.initial.Audit.Dir) }},
+		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
 		{"open identity", func() error { return p.openIdentity(ctx) }},
 		{"open sessions", p.openSessions},
 		{"set up policy", p.setUpPolicy},

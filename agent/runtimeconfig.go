@@ -27,7 +27,11 @@ type runtimeConfig struct {
 	Fixed []string `json:"fixed"`
 	// TokenKey encrypts providers' tokens on the disk.
 	TokenKey []byte `json:"token_key"`
+	Version  int    `json:"version"`
 }
+
+// settingsVersion is the version of runtimeConfig in JSON.
+const settingsVersion = 1
 
 // newRuntimeConfig reads the files that c names.
 func newRuntimeConfig(c *config.Config) (*runtimeConfig, error) {
@@ -44,7 +48,11 @@ func newRuntimeConfig(c *config.Config) (*runtimeConfig, error) {
 // readRuntimeConfig reads what the privileged process wrote.
 func readRuntimeConfig(f *os.File) (*runtimeConfig, error) {
 	r := &runtimeConfig{}
-	if err := json.NewDecoder(f).Decode(r); err != nil {
+	err := json.NewDecoder(f).Decode(r)
+	if r.Version > settingsVersion {
+		return nil, fmt.Errorf("read configuration: it has version %d, from a newer Curfew: restart the agent", r.Version)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}
 	if r.Config == nil {

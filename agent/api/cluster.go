@@ -69,6 +69,8 @@ type NodeInfo struct {
 type TokenRequest struct {
 	TTL  Seconds `json:"ttl_seconds"` // zero: an hour
 	Uses int     `json:"uses"`        // how many nodes may join with it; zero: one
+	// Replace has no effect: every token lets a node take a name that another key had.
+	Replace bool `json:"replace,omitempty"`
 }
 
 // TokenResult is the answer to a TokenRequest. The token is a secret.
@@ -82,6 +84,8 @@ type ClusterChange struct {
 	Remove  string `json:"remove,omitempty"`  // the name or ID of a node
 	Promote string `json:"promote,omitempty"` // the node that becomes an authority
 	Reset   bool   `json:"reset,omitempty"`   // make a new root key: all other nodes have to join again
+	// Rotate is refused, with advice. The first release sent a new root key to all nodes with it.
+	Rotate bool `json:"rotate,omitempty"`
 }
 
 // States of a node in the result of a kill.

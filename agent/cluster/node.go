@@ -252,9 +252,10 @@ func (n *Node) count(part string) func(string) {
 // Origin returns the clock of this node.
 func (n *Node) Origin() session.Origin { return n.cfg.Timebase.Self() }
 
-// Mine reports whether a session began at this node. It is always true for a nil Node.
+// Mine reports whether a session began at this node. It is always true for a nil Node. Sessions of the first
+// release have the name of their node in place of its ID.
 func (n *Node) Mine(s *session.Session) bool {
-	return n == nil || s.Origin.Node == n.self() || n.cfg.Identity.Was(s.Origin.Node)
+	return n == nil || s.Origin.Node == n.self() || s.Origin.Node == n.cfg.Name || n.cfg.Identity.Was(s.Origin.Node)
 }
 
 // Changed is session.TableConfig.OnChange. Changes before Join reach the other nodes when all sessions are compared.

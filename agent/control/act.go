@@ -3,6 +3,7 @@
 package control
 
 import (
+	"cmp"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -16,10 +17,15 @@ import (
 const maxReason = 1024
 
 func (s *Server) kill(r *http.Request) (any, error) {
-	var req api.KillRequest
-	if err := readJSON(r, &req); err != nil {
+	var body struct {
+		api.KillRequest
+		Patience api.Seconds `json:"patience_seconds"` // Timeout in the first release
+	}
+	if err := readJSON(r, &body); err != nil {
 		return nil, err
 	}
+	req := body.KillRequest
+	req.Timeout = cmp.Or(req.Timeout, body.Patience)
 	switch {
 	case len(req.Reason) > maxReason:
 		return nil, badRequest("the reason is too long", "shorten it to a few lines")

@@ -37,6 +37,10 @@ func (s *Server) routes() *http.ServeMux {
 		mux.HandleFunc(pattern, s.needs(route.role, route.serve))
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if err := api.CheckVersion(r.URL.Path); err != nil {
+			writeError(w, err)
+			return
+		}
 		writeError(w, &api.Error{
 			Code:    api.CodeNotFound,
 			Message: fmt.Sprintf("there is no %s %s", r.Method, r.URL.Path),

@@ -296,7 +296,8 @@ func TestMetricsAndUnknownPaths(t *testing.T) {
 	if err := c.roundTrip(t.Context(), http.MethodGet, "/metrics", nil, &st); err != nil || st.Node != "metrics" {
 		t.Errorf("/metrics: %+v, %v", st, err)
 	}
-	if err := c.roundTrip(t.Context(), http.MethodGet, "/v2/status", nil, &st); codeOf(err) != api.CodeNotFound {
+	if err := c.roundTrip(t.Context(), http.MethodGet, "/v2/status", nil, &st); codeOf(err) != api.CodeNotFound ||
+		!strings.Contains(err.Error(), "version 2 of the API") {
 		t.Errorf("/v2/status: %v", err)
 	}
 	if err := c.roundTrip(t.Context(), http.MethodDelete, "/v1/status", nil, &st); codeOf(err) != api.CodeNotFound {

@@ -3,7 +3,7 @@
 // Package enforcer is the privileged process. It loads the BPF programs, and starts the proxy process in the gated cgroup. It
 // destroys the sockets of ended sessions, on request and by itself. It restarts the proxy process when that dies or hangs.
 //
-// It reads only fixed-size messages of the proxy process (message.go), and does not trust them: it destroys only sockets of the
+// It reads messages of a fixed layout from the proxy process (message.go), and does not trust them: it destroys only sockets of the
 // gated cgroup. It must not use the network. Of Curfew's packages it may import only bpf and agent/session. Client is for the proxy
 // process. Linux only.
 package enforcer

@@ -108,3 +108,10 @@ func TestPrintable(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestNewerMessageIsRefused(t *testing.T) {
+	err := new(message).decode([]byte{protocolVersion + 1})
+	if err == nil || !strings.Contains(err.Error(), "newer Curfew") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -38,7 +38,11 @@ func (h *Handler) addPages() {
 	h.mux.HandleFunc("GET "+pathSignedIn, h.redirects(h.signedIn))
 	h.mux.HandleFunc("GET "+pathSignedInApp, h.redirects(h.signedIn))
 	h.mux.HandleFunc("GET "+pathSignedOut+"{provider}", h.signedOut)
-	h.mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+	h.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if err := api.CheckVersion(r.URL.Path); err != nil {
+			writeError(w, err)
+			return
+		}
 		page.Write(w, http.StatusNotFound, "Page not found", "people sign in here to use services", "run `curfew login` with this host name in a terminal, then `curfew up`")
 	})
 }

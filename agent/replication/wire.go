@@ -48,7 +48,7 @@ const (
 var (
 	errMalformed = errors.New("malformed")
 	errTooLong   = errors.New("too long")
-	errVersion   = errors.New("unknown version")
+	errVersion   = errors.New("unknown version: the other node runs a newer Curfew, so upgrade this one")
 )
 
 // encode returns a whole message.

@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 )
 
 // Info tells root's commands how to reach an agent without its control socket.
@@ -24,11 +26,18 @@ type Info struct {
 	PID      int    `json:"pid"`      // of the privileged process
 }
 
+// format covers the files of the run directory, and all that kill --local finds through it: the pinned BPF objects, and
+// the notes in the state directory.
+var format = atomicfile.Format{Name: "run", Version: 1, Mode: 0o644}
+
 func infoPath(run string) string { return filepath.Join(run, "agent.json") }
 
 // Claim writes info and locks the run directory for this process. Close the returned file to release the lock. The kernel
 // releases it when the process ends.
 func Claim(run string, info Info) (*os.File, error) {
+	if err := format.Claim(run); err != nil {
+		return nil, fmt.Errorf("run directory: %w", err)
+	}
 	path := infoPath(run)
 	body, err := json.Marshal(info)
 	if err != nil {
@@ -60,6 +69,9 @@ func Remove(run string) { _ = os.Remove(infoPath(run)) } // the next agent repla
 // Read returns the Info of the agent that runs, or ran last, with this run directory.
 func Read(run string) (Info, error) {
 	var info Info
+	if err := format.Check(run); err != nil {
+		return info, fmt.Errorf("run directory: %w", err)
+	}
 	body, err := os.ReadFile(infoPath(run))
 	if err == nil {
 		err = json.Unmarshal(body, &info)

@@ -20,11 +20,17 @@ import (
 // backup. After a reboot the key is gone, and the agent cannot ask providers about older sessions any more.
 const tokenKeyName = "token.key"
 
+// firstTokenKeyName is the name of that file in the first release.
+const firstTokenKeyName = "vault.key"
+
 // TokenKey returns the key of length n that encrypts providers' tokens. It makes the key if there is none. Only root can read
 // the file; the proxy process gets a copy.
 func TokenKey(run string, n int) ([]byte, error) {
 	path := filepath.Join(run, tokenKeyName)
 	key, err := readTokenKey(path, n)
+	if errors.Is(err, fs.ErrNotExist) {
+		key, err = readTokenKey(filepath.Join(run, firstTokenKeyName), n)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		key, err = newTokenKey(path, n)
 	}

@@ -56,15 +56,29 @@ func cutoffKey(w *session.Cutoff) []byte {
 	return key
 }
 
+// cutoffBuckets returns the buckets with cutoffs. Those of the first release stay in its bucket until they expire.
+func cutoffBuckets(tx *bbolt.Tx) []*bbolt.Bucket {
+	if first := tx.Bucket([]byte("watermarks")); first != nil {
+		return []*bbolt.Bucket{first, tx.Bucket(bucketCutoffs)}
+	}
+	return []*bbolt.Bucket{tx.Bucket(bucketCutoffs)}
+}
+
 // LoadCutoffs returns every cutoff in the file.
 func (s *Store) LoadCutoffs() (list []session.Cutoff, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
-		return tx.Bucket(bucketCutoffs).ForEach(func(_, b []byte) error {
-			var m storedCutoff
-			err := decodeEntry(b, &m)
-			list = append(list, m.restore(s.cfg.BootID, s.cfg.Clock))
-			return err
-		})
+		for _, bucket := range cutoffBuckets(tx) {
+			err := bucket.ForEach(func(_, b []byte) error {
+				var m storedCutoff
+				err := decodeEntry(b, &m)
+				list = append(list, m.restore(s.cfg.BootID, s.cfg.Clock))
+				return err
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	if err != nil {
 		return nil, damaged(s.db.Path(), err)

@@ -22,15 +22,16 @@ func (d *deletions) add(more deletions) {
 
 // apply deletes the entries. It keeps a cutoff that is newer than the deletion.
 func (d *deletions) apply(tx *bbolt.Tx) error {
-	b := tx.Bucket(bucketCutoffs)
-	for i := range d.cutoffs {
-		key := cutoffKey(&d.cutoffs[i])
-		var m storedCutoff
-		if err := decodeEntry(b.Get(key), &m); err != nil || m.Before > d.cutoffs[i].Before {
-			continue // it does not exist, or is newer
-		}
-		if err := b.Delete(key); err != nil {
-			return err
+	for _, b := range cutoffBuckets(tx) {
+		for i := range d.cutoffs {
+			key := cutoffKey(&d.cutoffs[i])
+			var m storedCutoff
+			if err := decodeEntry(b.Get(key), &m); err != nil || m.Before > d.cutoffs[i].Before {
+				continue // it does not exist, or is newer
+			}
+			if err := b.Delete(key); err != nil {
+				return err
+			}
 		}
 	}
 	for _, id := range d.tokens {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
@@ -44,6 +45,9 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	}
 	began := time.Now()
 	info, infoErr := rundir.Read(b.Run)
+	if errors.Is(infoErr, atomicfile.ErrNewer) { // this program would misread the pinned objects
+		return api.KillResult{}, infoErr
+	}
 	instance, err := b.instance(info)
 	if err != nil {
 		return api.KillResult{}, err

@@ -33,13 +33,18 @@ const (
 	currentFile = "current"      // in the home directory: the agent of the last sign-in
 )
 
-// Home returns the directory with the stores of all agents: curfew, in the user's configuration directory.
+// homeFormat covers all files below Home.
+var homeFormat = atomicfile.Format{Name: "client", Version: 1}
+
+// Home returns the directory with the stores of all agents: curfew, in the user's configuration directory. It
+// returns an error if a newer release has changed the format of the files there.
 func Home() (string, error) {
 	dir, err := os.UserConfigDir()
 	if err != nil {
 		return "", fmt.Errorf("find the configuration directory: %w", err)
 	}
-	return filepath.Join(dir, "curfew"), nil
+	home := filepath.Join(dir, "curfew")
+	return home, homeFormat.Check(home)
 }
 
 // Store is a directory with the user's files for one agent. Only the user can read it. Files are replaced atomically, so several
@@ -71,12 +76,18 @@ type known struct {
 
 func (s *Store) loadAgent() (known, error) {
 	var k known
+	if err := homeFormat.Check(s.home); err != nil {
+		return k, err
+	}
 	err := s.readJSON(agentFile, &k)
 	return k, err
 }
 
 // SaveLogin replaces the key and the session, and makes this agent the current one.
 func (s *Store) SaveLogin(k *Key, sess api.Session) error {
+	if err := homeFormat.Claim(s.home); err != nil {
+		return err
+	}
 	files, err := k.Files()
 	if err != nil {
 		return err
@@ -209,7 +220,13 @@ func (s *Store) writeJSON(file string, v any) error {
 	return s.write(file, append(b, '\n'))
 }
 
-func (s *Store) write(file string, data []byte) error { return writeFile(s.Path(file), data) }
+// write checks the format each time, because `curfew up` can run on after an upgrade.
+func (s *Store) write(file string, data []byte) error {
+	if err := homeFormat.Check(s.home); err != nil {
+		return err
+	}
+	return writeFile(s.Path(file), data)
+}
 
 // writeFile replaces a file, and creates its directory if that is missing. Only the user can read them.
 func writeFile(path string, data []byte) error {

@@ -44,8 +44,8 @@ func TestStoreIsPrivate(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil || files != 9 {
-		t.Errorf("%d files, %v; want cert, three of the key, ca, agent, session, current, lock and nothing left over", files, err)
+	if err != nil || files != 10 {
+		t.Errorf("%d files, %v; want cert, three of the key, ca, agent, session, current, lock, version and nothing left over", files, err)
 	}
 }
 

@@ -109,6 +109,9 @@ func (t *portTable) save() error {
 }
 
 func (t *portTable) write(name string, content any) error {
+	if err := homeFormat.Check(t.home); err != nil {
+		return err
+	}
 	b, err := json.MarshalIndent(content, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", name, err)

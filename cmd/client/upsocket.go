@@ -26,6 +26,17 @@ const (
 	upStop     = "stop"     // the connection is closed when all has ended
 )
 
+// upVersion is the version of the requests and answers. An answer without one has version 1. Later versions must name
+// their requests differently, except upStop.
+const upVersion = 1
+
+// upAnswer is an answer on upSocket.
+type upAnswer struct {
+	*Up
+	Version int    `json:"version"`
+	Error   string `json:"error,omitempty"`
+}
+
 // upTimeout limits a request on upSocket.
 const upTimeout = 5 * time.Second
 
@@ -64,10 +75,13 @@ func answerUp(l net.Listener, describe func() Up, stop func(), stopped <-chan st
 			_ = conn.SetDeadline(time.Now().Add(upTimeout))
 			switch request, _ := bufio.NewReader(conn).ReadString('\n'); request {
 			case upDescribe + "\n":
-				_ = json.NewEncoder(conn).Encode(describe()) // the other process may be gone
+				_ = json.NewEncoder(conn).Encode(upAnswer{Up: new(describe()), Version: upVersion}) // the other process may be gone
 			case upStop + "\n":
 				stop()
 				<-stopped
+			default:
+				_ = json.NewEncoder(conn).Encode(upAnswer{Version: upVersion,
+					Error: "the running `curfew up` does not know this request of a newer Curfew: run curfew down, then curfew up"})
 			}
 		})
 	}
@@ -95,8 +109,13 @@ func askUp(ctx context.Context, home, request string) ([]byte, error) {
 func RunningUp(ctx context.Context, home string) (Up, error) {
 	var up Up
 	answer, err := askUp(ctx, home, upDescribe)
+	decoded := upAnswer{Up: &up}
 	if err == nil {
-		err = json.Unmarshal(answer, &up)
+		err = json.Unmarshal(answer, &decoded)
+	}
+	if decoded.Version > upVersion {
+		return Up{}, fmt.Errorf("the running `curfew up` is of a newer Curfew (messages of version %d): "+
+			"use that one, or run curfew down", decoded.Version)
 	}
 	return up, err
 }

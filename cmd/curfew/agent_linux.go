@@ -23,7 +23,9 @@ const proxyVerb = "agent-proxy"
 
 // platformCmds returns the commands that only Linux has.
 func (a *app) platformCmds() []*cobra.Command {
-	return []*cobra.Command{a.newSetupCmd(), a.newAgentCmd(), a.newProxyCmd(), a.newReloadCmd(), a.newNoteCmd(), a.newDoctorCmd()}
+	return []*cobra.Command{
+		a.newSetupCmd(), a.newAgentCmd(), a.newProxyCmd(), a.newReloadCmd(), a.newNoteCmd(), a.newDoctorCmd(), a.newDemoCmd(),
+	}
 }
 
 func (a *app) newAgentCmd() *cobra.Command {

@@ -29,11 +29,18 @@ can let nodes in and remove them. The first node is one.`,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	cmd.AddCommand(a.newClusterTokenCmd(), a.newClusterRemoveCmd(), a.newClusterPromoteCmd(), a.newClusterResetCmd())
+	cmd.AddCommand(&cobra.Command{
+		Use: "rotate", Short: "Only for agents of the first release; see curfew cluster reset", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return a.changeCluster(c, api.ClusterChange{Rotate: true}, "new keys are on their way to all nodes")
+		},
+	})
 	return cmd
 }
 
 func (a *app) newClusterTokenCmd() *cobra.Command {
 	var req api.TokenRequest
+	var replace bool
 	ttl := time.Hour
 	cmd := &cobra.Command{
 		Use:   "token",
@@ -52,6 +59,9 @@ this one. The token is a secret: it lets anybody join until it is used up or has
 			if err != nil {
 				return err
 			}
+			if replace {
+				fmt.Fprintln(a.err, "note: the node gets a new ID; if curfew nodes lists its old one, run: curfew cluster remove ID")
+			}
 			if a.json() {
 				return a.printJSON(res)
 			}
@@ -63,6 +73,8 @@ this one. The token is a secret: it lets anybody join until it is used up or has
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttl, "how long the token is valid")
 	cmd.Flags().IntVar(&req.Uses, "uses", 1, "how many nodes may join with it")
+	cmd.Flags().BoolVar(&replace, "replace", false, "let a node take a known name, as every token does")
+	cmd.Flags().Lookup("replace").Hidden = true
 	return cmd
 }
 

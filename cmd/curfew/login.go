@@ -26,7 +26,7 @@ type loginFlags struct {
 	provider, fingerprint        string
 	service                      string
 	noBrowser, acceptNew, forget bool
-	bind, watch, device          bool
+	bind, watch, device, extend  bool
 	token                        tokenFlags
 }
 
@@ -80,10 +80,12 @@ func (f *loginFlags) add(cmd *cobra.Command) {
 	flags.BoolVar(&f.forget, "forget", false, "forget the agent's old key, after the operator has confirmed the new one")
 	flags.StringVar(&f.service, "service", "", "sign in as this service requires it")
 	flags.BoolVar(&f.watch, "watch", false, "keep running, and sign in again when the token's file changes")
+	flags.BoolVar(&f.extend, "extend", false, "the same as curfew extend")
+	flags.Lookup("extend").Hidden = true
 	f.addForPeople(cmd)
 	f.token.add(cmd)
 	for _, token := range []string{"token-file", "token-env"} {
-		for _, person := range []string{"provider", "no-browser", "device", "service", "bind-address"} {
+		for _, person := range []string{"provider", "no-browser", "device", "service", "extend", "bind-address"} {
 			cmd.MarkFlagsMutuallyExclusive(token, person)
 		}
 	}
@@ -140,6 +142,8 @@ func (a *app) login(ctx context.Context, host string, f loginFlags) error {
 func (a *app) loginInBrowser(ctx context.Context, agent *client.Agent, f loginFlags) (api.Session, error) {
 	how := a.loginConfig(agent, f)
 	switch {
+	case f.extend && f.service == "": // a sign-in for a service keeps the connections anyway
+		return client.Extend(ctx, how, f.device)
 	case f.device:
 		return client.LoginDevice(ctx, how)
 	case f.service != "":

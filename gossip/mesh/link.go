@@ -145,6 +145,9 @@ func (m *Mesh) establish(ctx context.Context, l *link, want string) (err error) 
 		return fmt.Errorf("%q answered where %q was expected", l.name, want)
 	}
 	if l.boot, err = l.exchangeHellos(ctx); err != nil {
+		if errors.Is(err, errVersion) { // only a member of the cluster gets this far
+			m.log.Warn("link refused", "peer", l.name, "error", err)
+		}
 		return err
 	}
 	p, err := m.peer(l.name)
@@ -201,6 +204,8 @@ func (m *Mesh) lost(l *link) {
 // that has dialled twice.
 const helloVersion = 1
 
+var errVersion = errors.New("one of the nodes runs a newer Curfew: upgrade the other one")
+
 func (m *Mesh) hello() []byte { return binary.BigEndian.AppendUint64([]byte{helloVersion}, m.boot) }
 
 func readHello(r io.Reader) (boot uint64, err error) {
@@ -209,7 +214,7 @@ func readHello(r io.Reader) (boot uint64, err error) {
 		return 0, fmt.Errorf("hello: %w", err)
 	}
 	if b[0] != helloVersion {
-		return 0, fmt.Errorf("hello of version %d, want %d", b[0], helloVersion)
+		return 0, fmt.Errorf("hello of version %d, want %d: %w", b[0], helloVersion, errVersion)
 	}
 	return binary.BigEndian.Uint64(b[1:]), nil
 }

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -45,9 +46,15 @@ func (t Token) Text() string {
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(body)
 }
 
+// anyToken finds the version of a token.
+var anyToken = regexp.MustCompile(`^curfew-join-([1-9][0-9]{0,8})\.`)
+
 // ParseToken decodes the result of Text.
 func ParseToken(text string) (t Token, err error) {
 	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
+	if m := anyToken.FindStringSubmatch(encoded); !ok && m != nil {
+		return Token{}, fmt.Errorf("the token has version %s, from a newer Curfew: upgrade this node", m[1])
+	}
 	body, err := base64.RawURLEncoding.DecodeString(encoded)
 	if !ok || err != nil || json.Unmarshal(body, &t) != nil || len(t.Addrs) == 0 || t.Root == "" || t.ID == "" || len(t.Secret) == 0 {
 		return Token{}, errors.New("this is not a token, or a part of it is missing")

@@ -82,6 +82,9 @@ func (i *Identity) read() error {
 	if !info.IsDir() || info.Mode().Perm()&0o077 != 0 {
 		return fmt.Errorf("%s must be a directory with mode 0700, because it holds keys", i.cfg.Dir)
 	}
+	if err := format.Claim(i.cfg.Dir); err != nil {
+		return err
+	}
 	if i.now, err = readState(i.cfg.Dir); err != nil {
 		return err
 	}

@@ -19,6 +19,9 @@ import (
 
 const stateFile = "identity.json"
 
+// format covers all files in Config.Dir, also the list of members that agent/cluster keeps there.
+var format = atomicfile.Format{Name: "cluster", Version: 1}
+
 // state is the content of identity.json.
 type state struct {
 	Key        privateKey  `json:"key"`

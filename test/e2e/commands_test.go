@@ -83,7 +83,8 @@ func TestDoctor(t *testing.T) {
 func TestDemo(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
-	out, err := exec.Command(harness.Demo(t), "-o", "json", "--streams", "10", "--session", "3s").Output()
+	// The alias runs curfew-demo.
+	out, err := exec.Command(harness.Binary(t), "demo", "-o", "json", "--streams", "10", "--session", "3s").Output()
 	var rounds []demo.Result
 	if err := errors.Join(err, json.Unmarshal(out, &rounds)); err != nil || len(rounds) != 3 {
 		t.Fatalf("%v: %s", err, out)

@@ -36,7 +36,7 @@ var ours = map[string][]string{
 		"agent/hostclock", "agent/identity", "agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/providerlogout", "agent/identity/registry", "agent/identity/saml",
 		"agent/identity/tokenstore", "agent/jose", "agent/memory", "agent/metrics", "agent/replication", "agent/revocation",
 		"agent/revocation/signals", "agent/rundir", "agent/sandbox", "agent/servercert", "agent/session", "agent/store", "agent/terminator",
-		"bpf", "gossip/pki", "proxy", "proxy/web",
+		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
 	},
 
 	"agent/audit":              {"agent/session", "agent/api", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
@@ -46,13 +46,14 @@ var ours = map[string][]string{
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf"},
 	"agent/gateway":            {"agent/quota"},
+	"agent/internal/legacy":    {},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
 	"agent/revocation":         {"agent/session", "agent/api", "agent/authz", "agent/terminator"}, // kills choose by expressions, and wait for the proof
 	"agent/revocation/signals": {"agent/session", "agent/api", "agent/jose", "agent/quota"},
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
-	"agent/terminator":         {"agent/session", "agent/api", "agent/rundir", "bpf"}, // kill --local finds the agent by its run directory
+	"agent/terminator":         {"agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf"}, // kill --local finds the agent by its run directory
 
 	"agent/identity": { // it uses all that it takes to create a session, and to end it
 		"agent/session", "agent/api", "agent/jose", "agent/page", "agent/quota",
@@ -89,7 +90,7 @@ var ours = map[string][]string{
 	"agent/atomicfile":    {},
 	"agent/config":        {},
 	"agent/audit/forward": {"agent/api", "agent/jose"}, // the limits of its HTTP client
-	"agent/audit/trail":   {"agent/api"},
+	"agent/audit/trail":   {"agent/api", "agent/atomicfile"},
 	"agent/dashboard":     {},
 	"agent/hostclock":     {"agent/session"},
 	"agent/indexheap":     {},

@@ -121,8 +121,9 @@ func (c *Client) message(r api.AuditRecord, done chan error) (id uint64, m []byt
 	}
 	m = make([]byte, headerSize, headerSize+len(text))
 	binary.NativeEndian.PutUint64(m, id)
+	m[versionAt] = messageVersion
 	if done != nil {
-		m[idSize] = 1
+		m[urgentAt] = 1
 	}
 	return id, append(m, text...)
 }

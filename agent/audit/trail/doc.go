@@ -16,6 +16,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 )
 
 const (
@@ -26,6 +28,9 @@ const (
 	// MaxRecord is the maximum length of a record in bytes.
 	MaxRecord = 120 << 10
 )
+
+// format covers the lines, their records and the head.
+var format = atomicfile.Format{Name: "audit", Version: 1, Mode: 0o644} // the proxy process reads it, too
 
 // digest is the SHA-256 of a line without its newline.
 type digest [sha256.Size]byte

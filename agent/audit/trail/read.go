@@ -90,6 +90,9 @@ func eachLine(dir string, visit func(file string, number int, text []byte) error
 
 // existingSegments is like segments, but returns an error if there are none.
 func existingSegments(dir string) ([]string, error) {
+	if err := format.Check(dir); err != nil {
+		return nil, fmt.Errorf("audit trail: %w", err)
+	}
 	names, err := segments(dir)
 	if err == nil && len(names) == 0 {
 		err = os.ErrNotExist

@@ -17,12 +17,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A message of the proxy process is an ID of 8 bytes, a byte that is 1 if the record is urgent, and the record. The answer is the ID, and an
-// error if the record is not on the disk.
+// A message of the proxy process is an ID of 8 bytes, the version, a byte that is 1 if the record is urgent, and the
+// record. The answer is the ID, and an error if the record is not on the disk.
 const (
 	idSize     = 8
-	headerSize = idSize + 1
+	versionAt  = idSize
+	urgentAt   = idSize + 1
+	headerSize = idSize + 2
+
+	messageVersion = 1
 )
+
+var errNewerMessage = errors.New("the record is from a newer Curfew than the privileged process: restart the agent")
 
 const (
 	maxBatch      = 256         // records that are written at once
@@ -56,7 +62,10 @@ func Serve(ctx context.Context, end *os.File, w *Writer, log *slog.Logger) error
 			if err != nil {
 				return
 			}
-			if n > headerSize {
+			if n > versionAt && m[versionAt] > messageVersion {
+				_ = conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
+				_, _ = conn.Write(answerTo(m, errNewerMessage))
+			} else if n > headerSize {
 				messages <- bytes.Clone(m[:n])
 			}
 		}
@@ -97,7 +106,7 @@ func waiting(messages <-chan []byte) (batch [][]byte) {
 	return batch
 }
 
-func urgent(m []byte) bool { return m[idSize] == 1 }
+func urgent(m []byte) bool { return m[urgentAt] == 1 }
 
 // appendMessages adds the records of messages. If there is no room for all, it adds the urgent ones.
 func (w *Writer) appendMessages(batch [][]byte) (err, urgentErr error) {

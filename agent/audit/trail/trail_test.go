@@ -268,6 +268,9 @@ func TestClientAndServer(t *testing.T) {
 	for _, nonsense := range []string{"}\n{", `{"n":1}` + "\n", "\xff\x00", string(bytes.Repeat([]byte("["), 50000))} {
 		c.queue <- append(make([]byte, headerSize), nonsense...)
 	}
+	newer := append(make([]byte, headerSize), "{}"...)
+	newer[versionAt] = messageVersion + 1
+	c.queue <- newer // it does not become a line
 	if err := c.AddNow(t.Context(), api.AuditRecord{Action: api.AuditKill, By: "carol", Time: time.Now()}); err != nil {
 		t.Fatal(err)
 	}

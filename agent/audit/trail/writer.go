@@ -49,7 +49,10 @@ var ErrFull = errors.New("the audit trail is full")
 
 // Open continues the trail in a directory, or begins one.
 func Open(c Config) (*Writer, error) {
-	if err := errors.Join(os.MkdirAll(c.Dir, 0o750), os.Chown(c.Dir, 0, c.GID), os.Chmod(c.Dir, 0o750)); err != nil {
+	if err := errors.Join(os.MkdirAll(c.Dir, 0o750), format.Claim(c.Dir)); err != nil {
+		return nil, fmt.Errorf("audit trail: %w", err)
+	}
+	if err := errors.Join(os.Chown(c.Dir, 0, c.GID), os.Chmod(c.Dir, 0o750)); err != nil {
 		return nil, fmt.Errorf("audit trail: %w", err)
 	}
 	w := &Writer{Config: c, last: readHead(c.Dir)}

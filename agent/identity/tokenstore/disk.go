@@ -3,6 +3,7 @@
 package tokenstore
 
 import (
+	"cmp"
 	"crypto/aes"
 	"crypto/cipher"
 	"encoding/json"
@@ -52,7 +53,13 @@ func (s *Store) decrypt(id session.ID, encrypted []byte) (g storedGrant, err err
 		return g, fmt.Errorf("encrypted with another key: %w", err)
 	}
 	defer clear(plain)
-	return g, json.Unmarshal(plain, &g)
+	var stored struct {
+		storedGrant
+		Asked time.Time `json:"asked"` // Confirmed in the first release
+	}
+	err = json.Unmarshal(plain, &stored)
+	stored.Confirmed = cmp.Or(stored.Confirmed, stored.Asked)
+	return stored.storedGrant, err
 }
 
 // save writes the grant of a live session to the disk. If that fails, the session goes on, but cannot be revalidated after a restart.

@@ -154,7 +154,7 @@ func (s *Signals) addProvisioner(p Provisioner) {
 
 // routeScim serves all paths of SCIM: RFC 7644, section 3.2.
 func (s *Signals) routeScim() {
-	base := api.PathSCIM + "{name}/"
+	const base = api.PathSCIM + "{name}/"
 	for pattern, serve := range map[string]scimHandler{
 		"GET " + base + "ServiceProviderConfig": (*provisioner).serviceProvider,
 		"GET " + base + "ResourceTypes":         (*provisioner).resourceTypes,

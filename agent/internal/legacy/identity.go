@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package legacy
+
+import (
+	"crypto/tls"
+	"fmt"
+	"path/filepath"
+)
+
+// wasInCluster reports whether a state directory has the first release's cluster identity.
+func wasInCluster(state string) bool { return exists(filepath.Join(state, clusterDir, "trust.json")) }
+
+// GatewayCertificate returns the certificate that a single agent of the first release made for itself, or nil. It never
+// returns that of a cluster: all nodes had its key, also the removed ones.
+func GatewayCertificate(state string) (*tls.Certificate, error) {
+	key := filepath.Join(state, keyFile)
+	if !exists(key) || wasInCluster(state) {
+		return nil, nil
+	}
+	cert, err := tls.LoadX509KeyPair(filepath.Join(state, certFile), key)
+	if err != nil {
+		return nil, fmt.Errorf("the gateway's certificate: %w; restore %s and %s, or delete both: "+
+			"users must then confirm a new fingerprint", err, certFile, key)
+	}
+	return &cert, nil
+}
+
+// CheckNewCluster returns an error if the node was in a cluster of the first release. Without an operator's choice,
+// each node of that cluster would begin one of its own, and report kills as complete that reach no other node.
+func CheckNewCluster(state string) error {
+	if !wasInCluster(state) {
+		return nil
+	}
+	return fmt.Errorf("this node was in a cluster of release 8f2ba74, whose keys all nodes shared. Stop all nodes. "+
+		"On the one that stopped last, run: mv %[1]s %[1]s.old, and start it. Start the others with --join and a token "+
+		"of that one. Sessions stay; see docs/guides/upgrade.md", filepath.Join(state, clusterDir))
+}
