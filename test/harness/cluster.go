@@ -48,6 +48,7 @@ type ClusterConfig struct {
 	Services string                            // YAML for more services of every agent; see Config
 	Args     []string                          // additional arguments of every agent
 	Wrapper  func(node int) (wrapper []string) // returns the wrapper of an agent; see Config
+	Programs []string                          // path of curfew for each node; nil: Binary
 }
 
 // StartCluster starts a cluster and waits until every node sees all others. The end of the test stops it.
@@ -92,6 +93,9 @@ func (r *Cluster) start(t testing.TB, i int, c ClusterConfig, args []string) *No
 		Extra: fmt.Sprintf("cluster: {listen: \"%s:%d\"%s}\n%s", addr, gossipPort, c.Cluster, c.Extra),
 		Services: fmt.Sprintf("  - {name: echo, listen: [\"%s:%d\"], upstream: \"%s:%d\", allow: '%s'%s}\n",
 			addr, ServicePort, addr, upstreamPort, cmp.Or(c.Allow, "true"), c.Service) + c.Services,
+	}
+	if c.Programs != nil {
+		agent.Program = c.Programs[i]
 	}
 	if c.Wrapper != nil {
 		agent.Wrapper = c.Wrapper(i)

@@ -50,6 +50,10 @@ type Config struct {
 	Args []string
 	// Wrapper is a command that runs the agent with exec, such as env or ip netns exec.
 	Wrapper []string
+	// Program is the path of curfew; empty: Binary.
+	Program string
+	// DefaultState leaves the state directory out of the configuration. Wrapper must then hide the host's /var/lib.
+	DefaultState bool
 }
 
 // Agent is a running agent.
@@ -59,6 +63,7 @@ type Agent struct {
 	Gateway string // host:port
 	Socket  string // path of the control socket
 	Control *control.Client
+	Program string // path of curfew for the next Run, Launch or Curfew
 
 	wrapper []string
 	// Args are additional arguments. The next Run or Launch uses them.
@@ -86,6 +91,7 @@ func Start(t testing.TB, c Config) *Agent {
 		a.Gateway = fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	}
 	a.host, a.wrapper, a.Args = c.Host, c.Wrapper, c.Args
+	a.Program = cmp.Or(c.Program, Binary(t))
 	a.Control = control.NewClient(a.Socket)
 	t.Cleanup(func() { a.removeLeftovers(t) })
 	a.Configure(t, c)
@@ -98,6 +104,9 @@ func (a *Agent) Configure(t testing.TB, c Config) {
 	t.Helper()
 	body := fmt.Sprintf("name: %s\nlisten: [%s]\nurl: %s\nstate: %s/state\nrun: %s/run\nuser: nobody\n%s\nservices:\n%s",
 		a.Name, a.Gateway, cmp.Or(c.URL, "https://"+a.Gateway), a.Dir, a.Dir, c.Extra, c.Services)
+	if c.DefaultState {
+		body = strings.Replace(body, "state: "+a.State()+"\n", "", 1)
+	}
 	if err := os.WriteFile(a.ConfigPath(), []byte(body), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +128,7 @@ func (a *Agent) Run(t testing.TB) {
 // Launch starts the agent like Run, but does not wait.
 func (a *Agent) Launch(t testing.TB) {
 	t.Helper()
-	args := append(append([]string{}, a.wrapper...), Binary(t), "agent", "--config", a.ConfigPath(), "--log-format", "text", "--log-level", "debug")
+	args := append(append([]string{}, a.wrapper...), a.Program, "agent", "--config", a.ConfigPath(), "--log-format", "text", "--log-level", "debug")
 	args = append(args, a.Args...)
 	cmd := exec.Command(args[0], args[1:]...)
 	a.proc = a.start(t, cmd)
@@ -280,7 +289,7 @@ type Result struct {
 // Curfew runs a curfew command for this agent.
 func (a *Agent) Curfew(t testing.TB, args ...string) Result {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), Binary(t), args...)
+	cmd := exec.CommandContext(t.Context(), a.Program, args...)
 	cmd.Env = append(os.Environ(), "CURFEW_SOCKET="+a.Socket)
 	var out, errOut bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errOut

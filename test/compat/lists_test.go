@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/harness"
+)
+
+// lists has what programs can rely on, by the name of its file in testdata.
+type lists map[string][]string
+
+func (l lists) add(name string, words ...string) { l[name] = append(l[name], strings.Join(words, " ")) }
+
+func listPath(name string) string { return filepath.Join("testdata", name+".txt") }
+
+func stored(t *testing.T, name string) []string {
+	return strings.FieldsFunc(string(must(os.ReadFile(listPath(name)))(t)), func(r rune) bool { return r == '\n' })
+}
+
+// without returns the entries of a that b lacks. An entry that a has twice must be in b twice.
+func without(a, b []string) (rest []string) {
+	count := map[string]int{}
+	for _, entry := range b {
+		count[entry]++
+	}
+	for _, entry := range a {
+		if count[entry]--; count[entry] < 0 {
+			rest = append(rest, entry)
+		}
+	}
+	return rest
+}
+
+var listNames = []string{"commands", "exit-codes", "fields", "go-names", "keys", "metrics", "routes"}
+
+func listsOf(t *testing.T, source, program string) lists {
+	l := lists{"commands": commandsOf(t, program, stored(t, "commands"))}
+	l.addSource(t, source)
+	l.addMetrics(t, source)
+	return l
+}
+
+// addMetrics reads the reference page. A test of agent/metrics holds that page against the code.
+func (l lists) addMetrics(t *testing.T, source string) {
+	page, err := os.ReadFile(filepath.Join(source, "docs/reference/metrics.md"))
+	if err != nil {
+		page = must(os.ReadFile(filepath.Join(source, "docs/metrics.md")))(t) // in the first release
+	}
+	for line := range strings.Lines(strings.NewReplacer("`", "", " ", "").Replace(string(page))) {
+		if cells := strings.Split(line, "|"); strings.HasPrefix(line, "|curfew_") {
+			l.add("metrics", cells[1], cells[2])
+			for label := range strings.FieldsSeq(strings.ReplaceAll(cells[3], ",", " ")) {
+				l.add("metrics", cells[1], "label", label)
+			}
+		}
+	}
+}
+
+// Main counts as released, so the lists have all that any commit had. This test needs no git history.
+func TestListsOnlyGrow(t *testing.T) {
+	t.Parallel()
+	watchTree(t)
+	now := listsOf(t, tree, harness.Binary(t))
+	for _, name := range listNames {
+		released := stored(t, name)
+		for _, entry := range without(released, now[name]) {
+			t.Errorf("%s: %q is released, and is gone: bring it back", name, entry)
+		}
+		added := without(now[name], released)
+		if *update {
+			all := slices.Sorted(slices.Values(append(released, added...)))
+			check(t, os.WriteFile(listPath(name), []byte(strings.Join(all, "\n")+"\n"), 0o644))
+		} else if len(added) > 0 {
+			t.Errorf("%s: %q will stay for good; if that is meant, run: go test ./test/compat -run Lists -update", name, added)
+		}
+	}
+	for _, name := range without(now["packages"], stored(t, "packages")) {
+		t.Errorf("package %s is new: put it under an internal/ folder", name)
+	}
+}
+
+// Deleting a line from a list does not hide a break.
+func TestListsHaveAllOfEachRelease(t *testing.T) {
+	each(t, releases, func(t *testing.T, r release) {
+		old := listsOf(t, r.source(t), r.program(t))
+		for _, name := range listNames {
+			if r == first && (name == "fields" || name == "go-names" || name == "exit-codes") {
+				continue // these lists have Go names, which have changed
+			}
+			missing := slices.DeleteFunc(without(old[name], stored(t, name)), func(route string) bool {
+				// The first release's table of sign-in routes has no methods in its keys.
+				return r == first && slices.ContainsFunc(stored(t, name), func(s string) bool { return strings.HasSuffix(s, " "+route) })
+			})
+			if len(missing) > 0 || len(old[name]) == 0 {
+				t.Errorf("%s lacks %q, of %d entries", listPath(name), missing, len(old[name]))
+			}
+		}
+	})
+}
+
+func TestAPIDiff(t *testing.T) {
+	each(t, sinceSecond, func(t *testing.T, r release) {
+		source, exported := r.source(t), filepath.Join(t.TempDir(), "api")
+		apidiff := strings.TrimSpace(must(tool(tree, "go", "tool", "-n", "apidiff"))(t))
+		must(tool(source, apidiff, "-m", "-w", exported, module))(t)
+		for change := range strings.Lines(must(tool(tree, apidiff, "-m", "-incompatible", exported, module))(t)) {
+			if !strings.HasPrefix(change, "- ./test/") && !strings.HasPrefix(change, "- package "+module+"/test/") {
+				t.Error(change)
+			}
+		}
+	})
+}

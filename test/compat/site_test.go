@@ -1,0 +1,228 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package compat
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/peers"
+)
+
+// The user, as the provider knows her.
+const (
+	subject = "00u1qz7Xk|ü"
+	email   = "Zoë.O'Neill@corp.test"
+)
+
+// site is an agent with a provider and an echo service.
+type site struct {
+	*harness.Agent
+	provider *fakeprovider.Provider
+}
+
+func startSite(t *testing.T, c harness.Config) *site {
+	t.Helper()
+	p := fakeprovider.Start(t)
+	var issued atomic.Int64
+	p.Token = func(w http.ResponseWriter, r *http.Request) { // the code is the nonce: see browse
+		n := int(issued.Add(1))
+		fakeprovider.WriteTokens(w, n, p.IDToken(t, r.FormValue("code"), func(c fakeprovider.Object) {
+			c["sub"], c["name"], c["email"], c["email_verified"] = subject, "Zoë O'Neill", email, true
+			c["groups"], c["acr"], c["amr"] = []string{"DB admins"}, "gold", []string{"pwd", "otp"}
+			c["auth_time"], c["sid"] = time.Now().Unix(), "sid-1"
+		}))
+	}
+	c.Extra += fmt.Sprintf("bind_address: {enabled: true}\nproviders: [{name: corp, issuer: %q, client_id: %s}]",
+		p.URL, fakeprovider.ClientID)
+	c.Services = fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))
+	s := &site{harness.Start(t, c), p}
+	harness.Eventually(t, "the provider", func() error {
+		_, body := s.Do(t, harness.Request{Method: "GET", Path: "/v1/info"})
+		return contains(body, `"ready":true`)
+	})
+	return s
+}
+
+func contains(text, part string) error {
+	if !strings.Contains(text, part) {
+		return fmt.Errorf("%q is missing in: %s", part, text)
+	}
+	return nil
+}
+
+// restart replaces an agent by another program.
+func restart(t *testing.T, a *harness.Agent, program string) {
+	t.Helper()
+	a.Stop(t)
+	a.Program = program
+	a.Run(t)
+}
+
+// logOutAtProvider sends a back-channel logout, which leaves a cutoff.
+func (s *site) logOutAtProvider(t *testing.T, user string) {
+	t.Helper()
+	claims := s.provider.Claims()
+	claims["sub"], claims["jti"] = user, user
+	claims["events"] = fakeprovider.Object{"http://schemas.openid.net/event/backchannel-logout": fakeprovider.Object{}}
+	status, body := s.Do(t, harness.Request{Method: "POST", Path: "/backchannel-logout/corp",
+		ContentType: "application/x-www-form-urlencoded", Body: "logout_token=" + s.provider.Sign(t, claims)})
+	if status != http.StatusOK {
+		t.Fatalf("logout: %d %s", status, body)
+	}
+}
+
+// connect opens a connection as psql would, with the files of a session.
+func (s *site) connect(t *testing.T, files harness.Credentials) (net.Conn, error) {
+	t.Helper()
+	return handshake(t, must(net.Dial("tcp", s.Gateway))(t), files.TLS(t, "echo"))
+}
+
+func handshake(t *testing.T, tcp net.Conn, config *tls.Config) (net.Conn, error) {
+	t.Cleanup(func() { tcp.Close() })
+	conn := tls.Client(tcp, config)
+	return conn, echo(conn)
+}
+
+func echo(conn net.Conn) error {
+	_ = conn.SetDeadline(time.Now().Add(harness.Timeout))
+	if _, err := io.WriteString(conn, "ping"); err != nil {
+		return err
+	}
+	answer := make([]byte, 4)
+	_, err := io.ReadFull(conn, answer)
+	return errors.Join(err, contains(string(answer), "ping"))
+}
+
+func mustBeCut(t *testing.T, conn net.Conn) {
+	t.Helper()
+	if err := echo(conn); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("the connection is not cut: %v", err)
+	}
+}
+
+// desk is a computer with the curfew program.
+type desk struct {
+	program string
+	config  string // the user's configuration directory
+	site    *site
+}
+
+func newDesk(t *testing.T, program string, s *site) *desk {
+	config := must(os.MkdirTemp("", "desk"))(t) // t.TempDir is too long for the path of a socket
+	t.Cleanup(func() { os.RemoveAll(config) })
+	return &desk{program, config, s}
+}
+
+func (d *desk) home() string { return filepath.Join(d.config, "curfew") }
+
+func (d *desk) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, d.program, args...)
+	cmd.Env = []string{"XDG_CONFIG_HOME=" + d.config, "CURFEW_SOCKET=" + d.site.Socket}
+	return cmd
+}
+
+// run runs a command that must exit with a status.
+func (d *desk) run(t *testing.T, status int, args ...string) harness.Result {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
+	defer cancel()
+	var out, problems bytes.Buffer
+	cmd := d.command(ctx, args...)
+	cmd.Stdout, cmd.Stderr = &out, &problems
+	if err := cmd.Run(); cmd.ProcessState.ExitCode() != status {
+		t.Fatalf("%s: %v, want status %d\n%s%s", cmd, err, status, &out, &problems)
+	}
+	return harness.Result{Stdout: out.String(), Stderr: problems.String()}
+}
+
+// start runs a command until it prints a match of pattern, and returns the pattern's group.
+func (d *desk) start(t *testing.T, pattern string, args ...string) (p *peers.Process, found string) {
+	t.Helper()
+	p = peers.Start(t, d.command(t.Context(), args...))
+	harness.Eventually(t, fmt.Sprint(args), func() error {
+		m := regexp.MustCompile(pattern).FindStringSubmatch(p.Output())
+		if m == nil {
+			return errors.New(p.Output())
+		}
+		found = m[1]
+		return nil
+	})
+	return p, found
+}
+
+// signIn runs login or extend, and plays the browser.
+func (d *desk) signIn(t *testing.T, args ...string) {
+	t.Helper()
+	p, page := d.start(t, `(https://\S+)\n`, append(args, "--no-browser")...)
+	browse(t, page)
+	select {
+	case <-p.Exited():
+	case <-time.After(harness.Timeout):
+	}
+	check(t, contains(p.Output(), "signed in as"))
+}
+
+func (d *desk) login(t *testing.T) {
+	t.Helper()
+	d.signIn(t, "login", d.site.Gateway, "--accept-new", "--bind-address")
+}
+
+// browse follows the redirects of a sign-in, and answers in place of the provider's page.
+func browse(t *testing.T, page string) {
+	t.Helper()
+	browser := http.Client{
+		Jar: must(cookiejar.New(nil))(t), Timeout: harness.Timeout,
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true},
+		CheckRedirect: func(r *http.Request, _ []*http.Request) (err error) {
+			if q := r.URL.Query(); r.URL.Path == "/auth" {
+				r.URL, err = url.Parse(q.Get("redirect_uri") + "?" + url.Values{"state": q["state"], "code": q["nonce"]}.Encode())
+			}
+			return err
+		},
+	}
+	must(browser.Get(page))(t).Body.Close()
+}
+
+// localPort runs connect or up, and connects to the port of the echo service.
+func (d *desk) localPort(t *testing.T, args ...string) net.Conn {
+	t.Helper()
+	_, addr := d.start(t, `echo\D*(127\.0\.0\.1:\d+)\D`, args...)
+	conn := must(net.Dial("tcp", addr))(t)
+	t.Cleanup(func() { conn.Close() })
+	check(t, echo(conn))
+	return conn
+}
+
+// files returns the files that the desk has for psql and others.
+func (d *desk) files(t *testing.T) harness.Credentials {
+	dir := filepath.Join(d.home(), strings.TrimSpace(string(must(os.ReadFile(filepath.Join(d.home(), "current")))(t))))
+	return harness.Credentials{Cert: dir + "/cert.pem", Key: dir + "/key.pem", CA: dir + "/ca.pem"}
+}
+
+func decode(t *testing.T, text []byte) (value any) {
+	t.Helper()
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	check(t, d.Decode(&value))
+	return value
+}

@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package compat
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/hex"
+	"encoding/json"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/store"
+	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/test/fakeprovider"
+)
+
+// lateClock reads a time after all that the samples have.
+type lateClock struct{}
+
+func (lateClock) Boot() session.Instant   { return 1 << 60 }
+func (lateClock) Coarse() session.Instant { return 1 << 60 }
+func (lateClock) Wall() time.Time         { return time.Now() }
+
+func openStore(t *testing.T, dir, bootID string) *store.Store {
+	t.Helper()
+	check(t, os.Chmod(dir, 0o700))
+	return must(store.Open(store.Config{Dir: dir, BootID: bootID, Clock: lateClock{}}))(t)
+}
+
+// entries reads the sessions and cutoffs of a session file without package store.
+func entries(t *testing.T, dir string) (byKey map[string]any, bootID string) {
+	t.Helper()
+	db := must(bbolt.Open(filepath.Join(dir, store.FileName), 0, &bbolt.Options{ReadOnly: true}))(t)
+	defer db.Close()
+	byKey = map[string]any{}
+	check(t, db.View(func(tx *bbolt.Tx) error {
+		return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
+			if string(name) == "meta" || string(name) == "tokens" {
+				return nil
+			}
+			return b.ForEach(func(key, value []byte) error {
+				entry := decode(t, value[4:]).(map[string]any) // after the checksum
+				byKey[hex.EncodeToString(key)], bootID = entry, entry["boot_id"].(string)
+				return nil
+			})
+		})
+	}))
+	return byKey, bootID
+}
+
+// checkSessionFile loads a session file, and saves its content to a new one, which must then have every stored value.
+func checkSessionFile(t *testing.T, dir string) {
+	t.Helper()
+	before, bootID := entries(t, dir)
+	again := t.TempDir()
+	from, to := openStore(t, dir, bootID), openStore(t, again, bootID)
+	sessions, cutoffs := must(from.Load())(t), must(from.LoadCutoffs())(t)
+	if len(sessions) < 3 || len(cutoffs) == 0 {
+		t.Errorf("only %d sessions and %d cutoffs", len(sessions), len(cutoffs))
+	}
+	check(t, to.Save(sessions...))
+	for _, c := range cutoffs {
+		check(t, to.SaveCutoff(c))
+		from.DeleteCutoffSoon(c)
+	}
+	check(t, from.Close())
+	check(t, to.Close())
+	after, _ := entries(t, again)
+	keeps(t, store.FileName, before, after, "last_active", "learned") // these are computed from the clock
+	if left, _ := entries(t, dir); len(left) != len(sessions) {
+		t.Errorf("%d cutoffs cannot be deleted", len(left)-len(sessions))
+	}
+}
+
+func TestStoredSessionsEndsAndCutoffs(t *testing.T) {
+	each(t, releases, func(t *testing.T, r release) {
+		sample := r.sample(t)
+		for _, name := range []string{"single", "authority", "member"} {
+			checkSessionFile(t, filepath.Join(sample, name))
+		}
+	})
+}
+
+// allLive is a session table in which no session has ended.
+type allLive struct{ tokenstore.Sessions }
+
+func (allLive) Identity(session.ID) (session.Identity, bool) { return session.Identity{}, true }
+
+func TestStoredTokens(t *testing.T) {
+	each(t, releases, func(t *testing.T, r release) {
+		sample := r.sample(t)
+		disk := openStore(t, filepath.Join(sample, "authority"), "a later boot")
+		defer disk.Close()
+		provider := &openid.Provider{}
+		tokens := must(tokenstore.New(tokenstore.Config{
+			Disk: disk, Key: must(rundir.TokenKey(filepath.Join(sample, "run"), tokenstore.KeySize))(t), Sessions: allLive{},
+			Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Count: func(event string) { t.Error(event) },
+			Find: func(r openid.Registration) tokenstore.Provider {
+				if r.Provider != "corp" || r.ClientID != fakeprovider.ClientID || r.Issuer == "" {
+					t.Errorf("registration: %+v", r)
+				}
+				return provider
+			},
+		}))(t)
+		must(tokens.Load())(t)
+		ids := tokens.SessionsOf(provider)
+		if len(ids) == 0 {
+			t.Fatal("no tokens")
+		}
+		grant, _ := tokens.Take(ids[0])
+		check(t, contains(string(grant.Tokens.Refresh), "refresh-token-"))
+		check(t, contains(string(grant.Tokens.Access), "access-token-"))
+		check(t, contains(string(grant.Tokens.IDToken), "eyJ"))
+	})
+}
+
+func readJSON(t *testing.T, path ...string) any {
+	t.Helper()
+	return decode(t, must(os.ReadFile(filepath.Join(path...)))(t))
+}
+
+func asJSON(t *testing.T, value any) any { return decode(t, must(json.Marshal(value))(t)) }
+
+func TestStoredClusterIdentity(t *testing.T) {
+	each(t, sinceSecond, func(t *testing.T, r release) {
+		sample := r.sample(t)
+		recorded := must(trail.Verify(filepath.Join(sample, "audit")))(t).Until
+		open := func(name string) *pki.Identity {
+			return must(pki.Open(pki.Config{Dir: filepath.Join(sample, name, "cluster"),
+				Hosts: func() []string { return nil }, Now: func() time.Time { return recorded }}))(t)
+		}
+		authority, member := open("authority"), open("member")
+		if id := must(authority.Verify([]*x509.Certificate{must(member.Certificate())(t).Leaf}))(t); id != member.ID() {
+			t.Errorf("the member is %s, want %s", id, member.ID())
+		}
+		for name, identity := range map[string]*pki.Identity{"authority": authority, "member": member} {
+			before := readJSON(t, sample, name, "cluster", "identity.json")
+			check(t, os.Remove(filepath.Join(sample, name, "cluster", "identity.json")))
+			check(t, identity.TakeRootKey(must(authority.RootKey())(t))) // writes the file with a new certificate
+			keeps(t, name, before, readJSON(t, sample, name, "cluster", "identity.json"), "certificate")
+			stored := readJSON(t, sample, name, "cluster", "removed.json").([]any)[0].(map[string]any)
+			removal, _ := identity.Removal(stored["node"].(string))
+			keeps(t, "removal", stored, asJSON(t, removal))
+		}
+	})
+}
+
+func TestStoredAuditTrail(t *testing.T) {
+	each(t, sinceSecond, func(t *testing.T, r release) {
+		dir := filepath.Join(r.sample(t), "audit")
+		var stored []any
+		for line := range bytes.Lines(must(os.ReadFile(filepath.Join(dir, "audit-000000000001.jsonl")))(t)) {
+			stored = append(stored, decode(t, line).(map[string]any)["record"])
+		}
+		records, _, err := trail.Search(t.Context(), dir, api.AuditQuery{Limit: api.MaxAuditRecords})
+		check(t, err)
+		keeps(t, "records", stored, asJSON(t, records))
+
+		w := must(trail.Open(trail.Config{Dir: dir, Keep: time.Hour, MaxSize: 1 << 30}))(t)
+		check(t, w.Append(false, []byte(`{"action":"policy"}`)))
+		check(t, w.Close())
+		if report := must(trail.Verify(dir))(t); len(stored) < 5 || int(report.Last) != len(stored)+1 {
+			t.Errorf("%+v after %d stored records", report, len(stored))
+		}
+	})
+}
+
+func TestStoredClientDirectory(t *testing.T) {
+	each(t, releases, func(t *testing.T, r release) {
+		home := filepath.Join(r.sample(t), "client")
+		agent := must(client.Connect(t.Context(), client.Config{Home: home, Agent: must(client.CurrentAgent(home))(t)}))(t)
+		must(agent.Store.LoadKey())(t)
+		keeps(t, "agent", readJSON(t, agent.Store.Path("agent.json")),
+			asJSON(t, map[string]any{"address": agent.Address, "trust": agent.Trust}))
+		keeps(t, "session", readJSON(t, agent.Store.Path("session.json")), asJSON(t, must(agent.Store.LoadSession())(t)))
+	})
+}
