@@ -25,11 +25,15 @@ var ours = map[string][]string{
 	"cmd/curfew": {
 		"agent", "cmd/client", "cmd/top", "agent/audit/trail", "agent/terminator", "agent/rundir", // what the commands call
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
+		"cmd/internal/timeflag",
 	},
-	"cmd/curfew-demo": {"test/demo"},
+	"cmd/curfew-demo": {"test/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
 	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text"},
-	"cmd/client":      {"agent/session", "agent/api", "agent/atomicfile", "agent/page"},
+	"cmd/client":      {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config"}, // config decodes text files
+
+	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
+	"agent/internal/textfile": {},
 
 	"agent": { // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
@@ -62,8 +66,8 @@ var ours = map[string][]string{
 	"agent/identity/machine":        {"agent/session", "agent/api", "agent/jose", "agent/quota", "agent/identity/openid", "agent/identity/registry"}, // claims to identities; new sessions
 	"agent/identity/openid":         {"agent/session", "agent/jose", "agent/identity/providerlist"},
 	"agent/identity/providerlist":   {},
-	"agent/identity/providerlogout": {"agent/session", "agent/jose", "agent/page", "agent/quota", "agent/identity/openid", "agent/identity/saml"}, // the keys of the providers
-	"agent/identity/saml":           {"agent/session", "agent/jose", "agent/identity/openid", "agent/identity/providerlist"},                      // a sign-in has the same result
+	"agent/identity/providerlogout": {"agent/session", "agent/jose", "agent/page", "agent/quota", "agent/identity/openid", "agent/identity/saml"},       // the keys of the providers
+	"agent/identity/saml":           {"agent/session", "agent/jose", "agent/identity/openid", "agent/identity/providerlist", "agent/internal/textfile"}, // a sign-in has the same result
 	"agent/identity/registry":       {"agent/session", "agent/api"},
 	"agent/identity/tokenstore":     {"agent/session", "agent/jose", "agent/identity/openid"}, // refreshes and revokes tokens
 
@@ -87,7 +91,7 @@ var ours = map[string][]string{
 
 	"agent/api":           {"agent/session"},
 	"agent/atomicfile":    {},
-	"agent/config":        {},
+	"agent/config":        {"agent/internal/textfile"},
 	"agent/audit/forward": {"agent/api", "agent/jose"}, // the limits of its HTTP client
 	"agent/audit/trail":   {"agent/api"},
 	"agent/dashboard":     {},
@@ -123,7 +127,7 @@ var libraries = map[string][]string{
 	"cel.dev/":                          {"agent/authz"},
 	"github.com/goccy/go-yaml":          {"agent/config"},
 	"github.com/prometheus/":            {"agent/metrics"},
-	"github.com/spf13/":                 {"cmd/curfew", "cmd/curfew-demo"},
+	"github.com/spf13/":                 {"cmd/curfew", "cmd/curfew-demo", "cmd/internal/timeflag"},
 	"go.etcd.io/bbolt":                  {"agent/store"},
 	"github.com/elastic/go-seccomp-bpf": {"agent/sandbox"},
 	"github.com/godbus/":                {"cmd/client"},

@@ -11,9 +11,12 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/crewjam/saml"
+	"golang.org/x/text/encoding/charmap"
 
+	"github.com/curfew-proxy/curfew/agent/internal/textfile"
 	"github.com/curfew-proxy/curfew/agent/jose"
 )
 
@@ -22,6 +25,7 @@ const maxMetadata = 1 << 20
 
 // parseMetadata returns the description of an issuer. Its endpoints and keys are the only parts that are used.
 func parseMetadata(document []byte, issuer string) (*saml.EntityDescriptor, error) {
+	document = textfile.Decode(document)
 	if len(document) > maxMetadata {
 		return nil, fmt.Errorf("more than %d bytes", maxMetadata)
 	}
@@ -30,9 +34,9 @@ func parseMetadata(document []byte, issuer string) (*saml.EntityDescriptor, erro
 	}
 	var list saml.EntitiesDescriptor
 	var entity saml.EntityDescriptor
-	if err := xml.Unmarshal(document, &entity); err == nil {
+	if err := unmarshalMetadata(document, &entity); err == nil {
 		list.EntityDescriptors = []saml.EntityDescriptor{entity}
-	} else if xml.Unmarshal(document, &list) != nil {
+	} else if unmarshalMetadata(document, &list) != nil {
 		return nil, err
 	}
 	i := slices.IndexFunc(list.EntityDescriptors, func(e saml.EntityDescriptor) bool { return e.EntityID == issuer })
@@ -41,6 +45,26 @@ func parseMetadata(document []byte, issuer string) (*saml.EntityDescriptor, erro
 	}
 	found := &saml.EntityDescriptor{EntityID: issuer, ValidUntil: list.EntityDescriptors[i].ValidUntil, IDPSSODescriptors: list.EntityDescriptors[i].IDPSSODescriptors}
 	return found, checkMetadata(found)
+}
+
+// unmarshalMetadata is xml.Unmarshal for a result of textfile.Decode, whose declaration still names the old encoding.
+func unmarshalMetadata(document []byte, into any) error {
+	d := xml.NewDecoder(bytes.NewReader(document))
+	declared := false
+	d.CharsetReader = func(name string, text io.Reader) (io.Reader, error) {
+		if declared { // each further decoder would double the text
+			return nil, errors.New("there is a second XML declaration")
+		}
+		declared = true
+		switch strings.ToLower(name) {
+		case "utf8", "us-ascii", "utf-16", "utf-16le", "utf-16be", "utf-32":
+			return text, nil
+		case "iso-8859-1", "windows-1252":
+			return charmap.Windows1252.NewDecoder().Reader(text), nil
+		}
+		return nil, errors.New("this encoding is not supported; save the metadata as UTF-8")
+	}
+	return d.Decode(into)
 }
 
 func checkMetadata(e *saml.EntityDescriptor) error {
