@@ -33,10 +33,10 @@ type runtimeConfig struct {
 func newRuntimeConfig(c *config.Config) (*runtimeConfig, error) {
 	r := &runtimeConfig{Config: c, FileContents: map[string][]byte{}}
 	var errs []error
-	for _, path := range c.Files() {
+	for _, path := range slices.Compact(c.Files()) {
 		content, err := os.ReadFile(path)
 		errs = append(errs, err)
-		r.FileContents[path] = content
+		r.FileContents[path] = config.DecodeText(content)
 	}
 	return r, errors.Join(errs...)
 }

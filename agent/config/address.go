@@ -135,20 +135,49 @@ func listeners(c *Config) []listener {
 
 // checkListeners reports addresses that are configured twice.
 func (d *document) checkListeners(c *Config) {
-	byPort := map[uint16][]listener{}
+	taken := listenerSet{}
 	for _, l := range listeners(c) {
 		if !l.addr.IsValid() || l.addr.Port() == 0 { // reported already, or chosen by the kernel
 			continue
 		}
-		for _, other := range byPort[l.addr.Port()] {
-			if overlap(l.addr.Addr().Unmap(), other.addr.Addr().Unmap()) {
-				d.wrong(l.key, fmt.Sprintf("%s listens on %s, and so does %s", l.owner, l.addr, other.owner),
-					d.takenHint(l, other))
-				break
-			}
+		if other, found := taken.overlapping(l.addr); found {
+			d.wrong(l.key, fmt.Sprintf("%s listens on %s, and so does %s", l.owner, l.addr, other.owner),
+				d.takenHint(l, other))
 		}
-		byPort[l.addr.Port()] = append(byPort[l.addr.Port()], l)
+		taken.add(l)
 	}
+}
+
+// listenerSet finds overlapping listeners in constant time, also if thousands share a port. It has the first listener
+// on each address, and the first one on each port with each version of IP.
+type listenerSet map[listenerSlot]listener
+
+type listenerSlot struct {
+	port uint16
+	addr netip.Addr // the zero value: any address of the version in is4
+	is4  bool
+}
+
+func (s listenerSet) add(l listener) {
+	port, addr := l.addr.Port(), l.addr.Addr().Unmap()
+	for _, slot := range []listenerSlot{{port: port, addr: addr}, {port: port, is4: addr.Is4()}} {
+		if _, taken := s[slot]; !taken {
+			s[slot] = l
+		}
+	}
+}
+
+func (s listenerSet) overlapping(a netip.AddrPort) (listener, bool) {
+	addr := a.Addr().Unmap()
+	for _, slot := range []listenerSlot{
+		{addr: addr}, {addr: netip.IPv4Unspecified()}, {addr: netip.IPv6Unspecified()}, {is4: true}, {is4: false},
+	} {
+		slot.port = a.Port()
+		if l, found := s[slot]; found && overlap(addr, l.addr.Addr().Unmap()) {
+			return l, true
+		}
+	}
+	return listener{}, false
 }
 
 func (d *document) takenHint(l, other listener) string {

@@ -14,7 +14,7 @@ type CancelAs struct {
 
 // PasswordIn returns the password in the contents of a password file, without what editors add around it.
 func PasswordIn(file []byte) string {
-	return strings.TrimSpace(strings.TrimPrefix(string(file), "\ufeff"))
+	return strings.TrimSpace(strings.TrimPrefix(string(DecodeText(file)), "\ufeff"))
 }
 
 func (d *document) checkPassword(key, path string, file []byte) {

@@ -25,11 +25,15 @@ func (d *document) decode(key string, n ast.Node, v reflect.Value) {
 	if key != "" {
 		d.values[key] = n
 	}
-	if refuseIndirect(d, key, n) {
+	if d.full() || d.refuseTag(key, n) {
+		return
+	}
+	if n.Type() == ast.NullType {
+		d.decodeEmpty(key, v)
 		return
 	}
 	switch t := v.Type(); {
-	case t == durationType, reflect.PointerTo(t).Implements(textType), isScalarKind(t.Kind()):
+	case isScalarType(t):
 		d.decodeScalar(key, n, v)
 	case t.Kind() == reflect.Pointer:
 		v.Set(reflect.New(t.Elem()))
@@ -46,29 +50,37 @@ func (d *document) decode(key string, n ast.Node, v reflect.Value) {
 	}
 }
 
-func isScalarKind(k reflect.Kind) bool {
-	return k == reflect.String || k == reflect.Bool || k == reflect.Int
+func isScalarType(t reflect.Type) bool {
+	k := t.Kind()
+	return k == reflect.String || k == reflect.Bool || k == reflect.Int ||
+		t == durationType || reflect.PointerTo(t).Implements(textType)
 }
 
-// refuseIndirect reports anchors, aliases, tags and null. Policies should be readable in their own place.
-func refuseIndirect(d *document, key string, n ast.Node) bool {
-	switch n.(type) {
-	case *ast.AnchorNode, *ast.AliasNode:
-		d.wrong(key, "anchors and aliases are not supported", "write the value out")
-	case *ast.TagNode:
-		hint := "leave it out"
-		if line, _ := d.whereValue(key); strings.HasSuffix(key, ".allow") { // an expression that begins with !
-			if _, quoted := d.unquoted(line); quoted != "" {
-				hint = quoted
-			}
-		}
-		d.wrong(key, "tags are not supported", hint)
-	case *ast.NullNode:
-		d.wrong(key, "there is no value", "give one or delete the line")
-	default:
+// refuseTag reports a value with a tag.
+func (d *document) refuseTag(key string, n ast.Node) bool {
+	if n.Type() != ast.TagType {
 		return false
 	}
+	hint := "leave it out"
+	if line, _ := d.whereValue(key); strings.HasSuffix(key, ".allow") { // an expression that begins with !
+		if _, quoted := d.unquoted(line); quoted != "" {
+			hint = quoted
+		}
+	}
+	d.wrong(key, "tags are not supported", hint)
 	return true
+}
+
+// decodeEmpty takes an empty section or list for one that is left out, unless {} or [] would mean something else.
+func (d *document) decodeEmpty(key string, v reflect.Value) {
+	switch {
+	case key == "" || strings.HasSuffix(key, "]") || isScalarType(v.Type()):
+		d.wrong(key, "there is no value", "give one or delete the line")
+	case v.Type() == reflect.TypeFor[*UpstreamTLS]():
+		d.wrong(key, "an empty section could mean TLS or no TLS", "write {} for TLS with the defaults, or delete the line")
+	case v.Kind() == reflect.Slice && v.Len() > 0:
+		d.wrong(key, "an empty list could mean none or the default", fmt.Sprintf("give a list, or delete the line for %v", v))
+	}
 }
 
 func (d *document) decodeMap(key string, n ast.Node, v reflect.Value) {
@@ -78,12 +90,13 @@ func (d *document) decodeMap(key string, n ast.Node, v reflect.Value) {
 		return
 	}
 	fields := fieldsOf(v.Type())
-	for it := m.MapRange(); it.Next(); {
+	for it := m.MapRange(); it.Next() && !d.full(); {
 		name := it.Key().GetToken().Value
 		child := join(key, name)
 		field, known := fields[name]
 		_, plain := it.Key().(*ast.StringNode)
 		switch {
+		case key == "" && strings.HasPrefix(name, templatePrefix):
 		case !plain || !known:
 			d.unknownKey(child, it.Key(), name, v.Type())
 		case d.keys[child] != nil:
@@ -94,6 +107,9 @@ func (d *document) decodeMap(key string, n ast.Node, v reflect.Value) {
 		default:
 			d.keys[child] = it.Key().GetToken()
 			d.decode(child, it.Value(), v.Field(field))
+			if choices := v.Type().Field(field).Tag.Get("oneof"); choices != "" {
+				respell(v.Field(field), strings.Split(choices, "|"))
+			}
 		}
 	}
 }
@@ -107,22 +123,26 @@ func (d *document) unknownKey(key string, n ast.Node, name string, t reflect.Typ
 		d.misspelt[join(parent(key), s)] = true
 	} else {
 		p.Hint = "valid keys are " + strings.Join(names, ", ")
+		if key == name {
+			p.Hint += "; a key that only holds anchors must begin with " + templatePrefix
+		}
 	}
+	d.blameIndentation(p, line)
 	d.note(p)
 }
 
 func (d *document) decodeList(key string, n ast.Node, v reflect.Value) {
-	seq, ok := n.(*ast.SequenceNode)
-	if !ok {
-		hint := "write each item on a line of its own after a dash"
-		if isScalarNode(n) {
-			hint = fmt.Sprintf("write [%s]", n.GetToken().Value)
-		}
-		d.wrong(key, "want a list, have "+describe(n), hint)
+	if text, ok := scalarText(n); ok && (text == "" || strings.ContainsAny(text, ", \n")) {
+		d.wrong(key, fmt.Sprintf("want a list, have %q, which may not be one value", text),
+			"write the values in [ ], with commas between them")
 		return
 	}
-	list := reflect.MakeSlice(v.Type(), len(seq.Values), len(seq.Values))
-	for i, item := range seq.Values {
+	items := itemsOf(n)
+	list := reflect.MakeSlice(v.Type(), len(items), len(items))
+	for i, item := range items {
+		if d.full() {
+			return
+		}
 		child := fmt.Sprintf("%s[%d]", key, i)
 		if item == nil {
 			d.wrong(key, "an item of the list is empty", "delete its line")

@@ -3,12 +3,10 @@
 package config
 
 import (
-	"errors"
+	"fmt"
 	"strings"
 
-	"github.com/goccy/go-yaml"
 	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/parser"
 	"github.com/goccy/go-yaml/token"
 )
 
@@ -21,6 +19,9 @@ type document struct {
 	bad      map[string]bool // keys with a problem: each mistake is reported once
 	misspelt map[string]bool // keys that are not missing, but misspelt
 	problems Problems
+
+	unchecked map[string]bool // keys whose files only the service can read
+	warn      func(*Problem)
 }
 
 // lineBreaks replaces all line breaks of YAML by the same one, so that lines can be counted.
@@ -34,32 +35,22 @@ func newDocument(file string, text string) *document {
 		values: map[string]ast.Node{},
 		bad:    map[string]bool{},
 
-		misspelt: map[string]bool{},
+		misspelt:  map[string]bool{},
+		unchecked: map[string]bool{},
+		warn:      func(*Problem) {},
 	}
 }
 
 // parse returns the top of the one YAML document in the file, or nil with a problem noted.
 func (d *document) parse() ast.Node {
-	f, err := parser.ParseBytes([]byte(strings.Join(d.lines, "\n")), 0, parser.AllowDuplicateMapKey()) // decode reports all duplicates
-	if err != nil {
-		var syntax yaml.Error
-		p := &Problem{Message: err.Error()}
-		if errors.As(err, &syntax) {
-			p.Message = syntax.GetMessage()
-			p.Line, p.Column = position(syntax.GetToken())
-		}
-		if p.Line > 0 && p.Line <= len(d.lines) && strings.Contains(d.lines[p.Line-1], "[::") {
-			p.Hint = `an IPv6 address needs quotes: "[::]:8443"`
-		}
-		if column, hint := d.unquoted(p.Line); hint != "" {
-			p.Column, p.Message, p.Hint = column, "this expression is not valid YAML", hint
-		}
+	f, p := d.parseYAML()
+	if p != nil {
 		d.note(p)
 		return nil
 	}
 	var docs []*ast.DocumentNode
 	for _, doc := range f.Docs {
-		if doc.Body != nil && doc.Body.Type() != ast.CommentType {
+		if doc.Body != nil && doc.Body.Type() != ast.CommentType && doc.Body.Type() != ast.DirectiveType {
 			docs = append(docs, doc)
 		}
 	}
@@ -72,21 +63,42 @@ func (d *document) parse() ast.Node {
 		d.note(&Problem{Line: line, Column: column, Message: "a second YAML document begins here", Hint: "put everything into one, without ---"})
 		return nil
 	}
-	return docs[0].Body
+	top, p := expandAliases(docs[0].Body)
+	if p != nil {
+		d.note(p)
+		return nil
+	}
+	return top
 }
 
 func position(t *token.Token) (line, column int) {
 	if t == nil || t.Position == nil {
 		return 0, 0
 	}
-	return t.Position.Line, t.Position.Column
+	return t.Position.Line, max(t.Position.Column, 1)
 }
 
 // note adds a problem, with its position if that is known.
 func (d *document) note(p *Problem) {
+	if d.full() {
+		return
+	}
+	if len(d.problems) == maxProblems {
+		p = &Problem{Message: fmt.Sprintf("there are more than %d problems", maxProblems), Hint: "correct these first"}
+	}
 	p.File = d.file
+	p.Message, p.Hint = shorten(p.Message), shorten(p.Hint)
 	p.Excerpt = excerpt(d.lines, p.Line, p.Column)
 	d.problems = append(d.problems, p)
+}
+
+// full reports whether further problems would be dropped.
+func (d *document) full() bool { return len(d.problems) > maxProblems }
+
+// warnOf reports a doubt about a value that does not keep the configuration from loading.
+func (d *document) warnOf(key, message, hint string) {
+	line, column := d.whereValue(key)
+	d.warn(&Problem{File: d.file, Line: line, Column: column, Key: key, Message: message, Hint: hint})
 }
 
 // wrong reports a wrong value, unless a problem with it, or with a key above it, was reported before.
@@ -102,6 +114,9 @@ func (d *document) wrongKey(key, message, hint string) {
 }
 
 func (d *document) wrongAt(line, column int, key, message, hint string) {
+	if d.full() {
+		return
+	}
 	for k := key; k != ""; k = parent(k) {
 		if d.bad[k] {
 			return

@@ -14,6 +14,8 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/internal/textfile"
 )
 
 // hasModes is false on systems without permission bits.
@@ -39,9 +41,11 @@ func (c *Config) eachFile(visit func(key, content string, path reflect.Value)) {
 }
 
 // resolve makes relative names of files absolute. They are relative to dir.
-func (c *Config) resolve(dir string) {
-	c.eachFile(func(_, _ string, path reflect.Value) {
-		if !filepath.IsAbs(path.String()) {
+func (d *document) resolve(c *Config, dir string, hooks Hooks) {
+	c.eachFile(func(key, _ string, path reflect.Value) {
+		if name, ok := credentialName(dir, path.String()); ok {
+			path.SetString(d.credential(key, name, hooks))
+		} else if !filepath.IsAbs(path.String()) {
 			path.SetString(filepath.Join(dir, path.String()))
 		}
 	})
@@ -49,7 +53,13 @@ func (c *Config) resolve(dir string) {
 
 // checkFiles reports files that cannot be used, and secrets that others can read.
 func (d *document) checkFiles(c *Config, hooks Hooks) {
-	c.eachFile(func(key, content string, path reflect.Value) { d.checkFile(key, content, path.String(), hooks) })
+	good := map[[2]string]bool{} // thousands of services may name one large file of authorities
+	c.eachFile(func(key, content string, path reflect.Value) {
+		if file := [2]string{content, path.String()}; !good[file] {
+			d.checkFile(key, content, path.String(), hooks)
+			good[file] = !d.bad[key]
+		}
+	})
 	d.checkPair("tls", c.TLS.Certificate, c.TLS.Key)
 	for i, p := range c.Providers {
 		d.checkPair(fmt.Sprintf("providers[%d]", i), p.Certificate, p.Key)
@@ -85,6 +95,8 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 	case "secret":
 		if len(bytes.TrimSpace(b)) == 0 {
 			d.wrong(key, path+" is empty", "put the client secret into it")
+		} else if textfile.LooksWide(b) {
+			d.warnOf(key, path+" is binary or damaged UTF-16, and is used byte for byte", "if it is text, "+encodingHint)
 		}
 	case "password":
 		d.checkPassword(key, path, b)
@@ -109,14 +121,14 @@ func (d *document) checkPair(key, certificate, private string) {
 	}
 }
 
-// readFile returns the contents of a file. It returns nil if path is empty, or after it has reported a problem.
+// readFile returns the decoded contents of a file. It returns nil if path is empty, or after it has reported a problem.
 func (d *document) readFile(key, path string, secret bool) []byte {
-	if path == "" {
+	if path == "" || d.unchecked[key] || d.full() {
 		return nil
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		d.wrong(key, fmt.Sprintf("%s: %v", path, reason(err)), "relative names start at the directory of the configuration")
+		d.wrong(key, fmt.Sprintf("%s: %v", path, reason(err)), missingFileHint(path))
 		return nil
 	}
 	defer f.Close()
@@ -132,10 +144,10 @@ func (d *document) readFile(key, path string, secret bool) []byte {
 		d.wrong(key, fmt.Sprintf("%s is a secret, but its mode is %04o", path, fi.Mode().Perm()), "run chmod 0600 "+path)
 		return nil
 	}
-	b, err := io.ReadAll(io.LimitReader(f, maxFile))
+	b, err := io.ReadAll(io.LimitReader(f, maxEncoded))
 	if err != nil {
 		d.wrong(key, fmt.Sprintf("%s: %v", path, reason(err)), "")
 		return nil
 	}
-	return b
+	return textfile.Decode(b)
 }

@@ -12,6 +12,9 @@ func FuzzParse(f *testing.F) {
 	for _, m := range mistakes {
 		f.Add([]byte(m.text))
 	}
+	for _, form := range forms {
+		f.Add([]byte(form.text))
+	}
 	f.Add([]byte(minimal))
 	f.Add([]byte("a: &a [*a, *a]\n"))
 	f.Add([]byte("? {a: b}\n: [c]\n"))

@@ -6,10 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"os/user"
-	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 )
 
@@ -50,25 +49,30 @@ func (d *document) checkHost(c *Config, hooks Hooks) {
 	if c.Cluster.Enabled() {
 		all = append(all, listener{key: "cluster.listen", addr: c.Cluster.Listen, udp: true})
 	}
+	held := sync.OnceValues(func() (listenerSet, bool) {
+		addresses, known := hooks.Held(c.ControlSocket)
+		set := listenerSet{}
+		for _, a := range addresses {
+			set.add(listener{addr: a})
+		}
+		return set, known
+	})
 	for _, l := range all {
 		if l.addr.IsValid() && l.addr.Port() != 0 {
-			d.checkFree(c, l, hooks)
+			d.checkFree(l, held)
 		}
 	}
 }
 
 // checkFree reports an address that this host does not have, or on which a program other than the agent listens.
-func (d *document) checkFree(c *Config, l listener, hooks Hooks) {
+func (d *document) checkFree(l listener, held func() (set listenerSet, known bool)) {
 	err := l.try()
 	switch {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		d.wrong(l.key, fmt.Sprintf("this host does not have the address %s", l.addr.Addr()), "see: ip address")
 	case errors.Is(err, syscall.EADDRINUSE):
-		held, known := hooks.Held(c.ControlSocket)
-		own := slices.ContainsFunc(held, func(h netip.AddrPort) bool {
-			return h.Port() == l.addr.Port() && overlap(h.Addr().Unmap(), l.addr.Addr().Unmap())
-		})
-		if known && !own {
+		set, known := held()
+		if _, own := set.overlapping(l.addr); known && !own {
 			d.wrong(l.key, fmt.Sprintf("another program listens on %s", l.addr), fmt.Sprintf("choose another port, or stop that program: ss -lnp 'sport = :%d'", l.addr.Port()))
 		}
 	}

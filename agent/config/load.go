@@ -13,10 +13,9 @@ import (
 	"reflect"
 
 	"github.com/goccy/go-yaml/ast"
-)
 
-// maxFile is the maximum length of a file in bytes.
-const maxFile = 1 << 20
+	"github.com/curfew-proxy/curfew/agent/internal/textfile"
+)
 
 // Hooks has the checks that need other packages.
 type Hooks struct {
@@ -33,6 +32,11 @@ type Hooks struct {
 	Held func(controlSocket string) (addresses []netip.AddrPort, known bool)
 	// SkipFiles leaves out the files that the configuration names, to check the configuration of another host.
 	SkipFiles bool
+	// Credentials stands for ${CREDENTIALS_DIRECTORY} if that is not set, for a check from outside of the service. A file
+	// that is missing there gives a warning. Empty: the variable must be set if the configuration uses it.
+	Credentials string
+	// Warn gets doubts that do not keep the configuration from loading. It may be nil.
+	Warn func(*Problem)
 }
 
 // Positioned is an error with its position in the expression, from 1.
@@ -53,7 +57,11 @@ func Load(path string, hooks Hooks) (*Config, error) {
 	if err != nil {
 		return nil, Problems{{File: path, Message: err.Error()}}
 	}
-	return parse(path, dir, text, hooks)
+	c, err := parse(path, dir, text, hooks)
+	if err != nil && textfile.LooksWide(text) {
+		return nil, Problems{{File: path, Message: "is not text, or only a part of it is UTF-16", Hint: encodingHint}}
+	}
+	return c, err
 }
 
 func readConfig(path string) ([]byte, error) {
@@ -71,9 +79,9 @@ func readConfig(path string) ([]byte, error) {
 	case hasModes && fi.Mode().Perm()&0o002 != 0:
 		return nil, fmt.Errorf("all users of this host can write to it (mode %04o) and change the policies; run chmod o-w %s", fi.Mode().Perm(), path)
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err == nil && len(text) > maxFile {
-		err = fmt.Errorf("is larger than %d bytes", maxFile)
+	text, err := io.ReadAll(io.LimitReader(f, maxEncoded+1))
+	if text = textfile.Decode(text); err == nil && len(text) > maxFile {
+		err = fmt.Errorf("is larger than %d bytes; %s", maxFile, limitHint)
 	}
 	return text, reason(err)
 }
@@ -90,17 +98,21 @@ func reason(err error) error {
 // parse is Load for the text of a file.
 func parse(path, dir string, text []byte, hooks Hooks) (*Config, error) {
 	d := newDocument(path, string(text))
+	if hooks.Warn != nil {
+		d.warn = hooks.Warn
+	}
+	d.warnOfEncoding()
 	c := Default()
 	top := d.parse()
 	if top == nil {
 		return nil, d.problems.sorted()
 	}
 	d.decode("", top, reflect.ValueOf(c).Elem())
-	if _, ok := top.(ast.MapNode); !ok {
+	if _, ok := top.(ast.MapNode); !ok || d.full() {
 		return nil, d.problems.sorted()
 	}
 	c.complete()
-	c.resolve(dir)
+	d.resolve(c, dir, hooks)
 	d.validate(c, hooks)
 	if err := d.problems.sorted(); err != nil {
 		return nil, err

@@ -27,7 +27,8 @@ func (d *document) locate(key string, line, column int) (int, int) {
 			return startLine - 1, 1
 		}
 	}
-	w := &walker{src: []rune(strings.Join(d.lines[startLine-1:], "\n")), pos: startColumn - 1}
+	endLine := min(startLine+len(value), len(d.lines)) // each line adds to the value
+	w := &walker{src: []rune(strings.Join(d.lines[startLine-1:endLine], "\n")), pos: startColumn - 1}
 	if c := w.at(0); n.Type() != ast.LiteralType && (c == '"' || c == '\'') {
 		w.quote = c
 		w.pos++

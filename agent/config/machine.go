@@ -40,10 +40,14 @@ const maxTokenAge = 24 * time.Hour
 var signature = regexp.MustCompile(`^(RS|PS|ES)(256|384|512)$|^EdDSA$`)
 
 func (d *document) checkMachines(c *Config, hooks Hooks) {
+	providers := map[[2]string]string{} // names by issuer and client ID
+	for _, p := range c.Providers {
+		providers[[2]string{p.Issuer, p.ClientID}] = p.Name
+	}
 	for i := range c.Machines {
 		key, m := fmt.Sprintf("machines[%d]", i), &c.Machines[i]
 		d.checkProviderName(key+".name", m.Name)
-		d.checkMachineIssuer(key, m, c.Providers)
+		d.checkMachineIssuer(key, m, providers)
 		d.checkMachineRules(key, m)
 		if m.Allow != "" {
 			d.checkPolicy(key+".allow", hooks.CompileClaims(m.Allow))
@@ -53,7 +57,7 @@ func (d *document) checkMachines(c *Config, hooks Hooks) {
 }
 
 // checkMachineIssuer checks the issuer and the source of its keys.
-func (d *document) checkMachineIssuer(key string, m *Machine, providers []Provider) {
+func (d *document) checkMachineIssuer(key string, m *Machine, providers map[[2]string]string) {
 	if m.JWKSURI == "" && m.JWKSFile == "" { // otherwise it is only compared
 		d.checkIssuer(key+".issuer", m.Issuer)
 	}
@@ -64,11 +68,9 @@ func (d *document) checkMachineIssuer(key string, m *Machine, providers []Provid
 	if m.CAFile != "" && m.JWKSFile != "" {
 		d.wrongKey(key+".ca_file", "it is not used: the keys are in jwks_file", "delete the line")
 	}
-	for _, p := range providers {
-		if m.Issuer != "" && p.Issuer == m.Issuer && p.ClientID == m.Audience {
-			d.wrong(key+".audience", fmt.Sprintf("with this audience, ID tokens of users at provider %q could sign in as machines", p.Name),
-				"make the issuer issue tokens for another audience")
-		}
+	if name, found := providers[[2]string{m.Issuer, m.Audience}]; found && m.Issuer != "" {
+		d.wrong(key+".audience", fmt.Sprintf("with this audience, ID tokens of users at provider %q could sign in as machines", name),
+			"make the issuer issue tokens for another audience")
 	}
 }
 

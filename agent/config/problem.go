@@ -79,9 +79,20 @@ func (ps Problems) sorted() error {
 	return ps
 }
 
+// maxShown is the length of the longest message or line that is shown whole, in bytes.
+const maxShown = 1000
+
+// shorten cuts text to about maxShown bytes.
+func shorten(text string) string {
+	if len(text) <= maxShown {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxShown], "") + "..."
+}
+
 // excerpt shows the line and the one before it, with a caret below the column.
 func excerpt(lines []string, line, column int) string {
-	if line < 1 || line > len(lines) {
+	if line < 1 || line > len(lines) || len(lines[line-1]) > maxShown {
 		return ""
 	}
 	var b strings.Builder
@@ -89,7 +100,7 @@ func excerpt(lines []string, line, column int) string {
 		if n < line && strings.TrimSpace(lines[n-1]) == "" {
 			continue
 		}
-		fmt.Fprintf(&b, "%5d | %s\n", n, printable(lines[n-1]))
+		fmt.Fprintf(&b, "%5d | %s\n", n, printable(shorten(lines[n-1])))
 	}
 	b.WriteString("      | ")
 	for i, r := range []rune(lines[line-1]) {

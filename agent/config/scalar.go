@@ -3,12 +3,14 @@
 package config
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding"
 	"errors"
 	"fmt"
 	"net/netip"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -59,28 +61,44 @@ func (d *document) decodeScalar(key string, n ast.Node, v reflect.Value) {
 	switch p := v.Addr().Interface().(type) {
 	case *time.Duration:
 		hint, ok = decodeDuration(text, p)
+	case *netip.AddrPort:
+		if ok = p.UnmarshalText([]byte(withAddress(text))) == nil; !ok {
+			hint = addressHint(withAddress(text))
+		}
 	case encoding.TextUnmarshaler:
 		ok = p.UnmarshalText([]byte(text)) == nil
-		if _, isAddr := p.(*netip.AddrPort); isAddr && !ok {
-			hint = addressHint(text)
-		}
 	case *string:
-		*p = text
-		if ok = n.Type() == ast.StringType || n.Type() == ast.LiteralType; !ok {
-			hint = fmt.Sprintf("write it in quotes: %q", text)
+		if *p = text; n.Type() == ast.BoolType && strings.HasSuffix(key, ".allow") {
+			*p = strings.ToLower(text) // CEL does not know True
 		}
 	case *bool:
-		var b *ast.BoolNode
-		if b, ok = n.(*ast.BoolNode); ok {
-			*p = b.Value
-		}
+		*p, ok = truthValues[strings.ToLower(text)]
 	case *int:
 		var err error
 		*p, err = strconv.Atoi(text)
-		ok = err == nil && n.Type() == ast.IntegerType
+		ok = err == nil
 	}
 	if !ok {
 		d.wrong(key, fmt.Sprintf("want %s, have %q", wants[v.Type()], text), hint)
+	}
+}
+
+var truthValues = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
+
+// synonyms has other names of the values in oneof tags.
+var synonyms = map[string]string{"postgresql": ProtocolPostgres, "mariadb": ProtocolMySQL, "oidc": ProviderOpenID}
+
+// respell replaces capitals and synonyms in a string, or in a list of them, if that gives one of the choices.
+func respell(v reflect.Value, choices []string) {
+	if v.Kind() == reflect.Slice {
+		for i := range v.Len() {
+			respell(v.Index(i), choices)
+		}
+		return
+	}
+	lower := strings.ToLower(v.String())
+	if name := cmp.Or(synonyms[lower], lower); slices.Contains(choices, name) {
+		v.SetString(name)
 	}
 }
 
@@ -96,29 +114,36 @@ func scalarText(n ast.Node) (string, bool) {
 }
 
 func decodeDuration(text string, into *time.Duration) (hint string, ok bool) {
-	v, err := time.ParseDuration(text)
-	if err == nil {
-		*into = v
-		if v < 0 {
-			return "it cannot be negative", false
-		}
-		return "", true
+	v, err := ParseDuration(text)
+	if err != nil {
+		return err.Error(), false
 	}
-	if _, err := strconv.ParseFloat(text, 64); err == nil {
-		return fmt.Sprintf("it needs a unit: %ss or %sm?", text, text), false
+	if *into = v; v < 0 {
+		return "it cannot be negative", false
 	}
-	if days, found := strings.CutSuffix(text, "d"); found {
-		if n, err := strconv.Atoi(days); err == nil && n >= 0 && n < 100_000 {
-			return fmt.Sprintf("in hours: %dh", n*24), false
-		}
+	return "", true
+}
+
+// withAddress writes :PORT and localhost:PORT with an IP address.
+func withAddress(text string) string {
+	switch host, port, found := strings.Cut(text, ":"); {
+	case !found || strings.Contains(port, ":"):
+	case host == "":
+		return "0.0.0.0:" + port
+	case strings.EqualFold(host, "localhost"):
+		return "127.0.0.1:" + port
 	}
-	return "", false
+	return text
 }
 
 // addressHint returns a hint for an invalid address.
 func addressHint(text string) string {
-	if port, found := strings.CutPrefix(text, ":"); found {
-		return fmt.Sprintf("for every IPv4 address write 0.0.0.0:%s, for IPv6 too \"[::]:%s\"", port, port)
+	const choice = "write localhost:%[1]s for this host alone, or 0.0.0.0:%[1]s for all networks"
+	if _, err := strconv.ParseUint(text, 10, 16); err == nil {
+		return fmt.Sprintf(choice, text)
+	}
+	if strings.EqualFold(text, "localhost") {
+		return `the port is missing: "localhost:8443"?`
 	}
 	if a, err := netip.ParseAddr(text); err == nil {
 		return fmt.Sprintf("the port is missing: %q?", netip.AddrPortFrom(a, 8443))
@@ -128,7 +153,7 @@ func addressHint(text string) string {
 			return "the highest port is 65535"
 		}
 		if _, err := netip.ParseAddr(text[:i]); err != nil {
-			return "it must be an address of this host, not a name: 0.0.0.0" + text[i:]
+			return "it must be an address of this host, not a name; or " + fmt.Sprintf(choice, text[i+1:])
 		}
 	}
 	return "for example 0.0.0.0:8443"

@@ -67,15 +67,22 @@ const (
 var bearerToken = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
 
 func (d *document) checkSignals(c *Config) {
+	known := map[string]bool{}
+	for _, p := range c.Providers {
+		known[p.Issuer] = true
+	}
+	for _, m := range c.Machines {
+		known[m.Issuer] = true
+	}
 	for i := range c.Signals {
 		key, s := fmt.Sprintf("signals[%d]", i), &c.Signals[i]
 		d.checkSignal(key, s)
-		d.checkSignalIssuers(key, s, c)
+		d.checkSignalIssuers(key, s, known)
 	}
 	for i := range c.SCIM {
 		key, s := fmt.Sprintf("scim[%d]", i), &c.SCIM[i]
 		d.checkProviderName(key+".name", s.Name)
-		d.checkKnownIssuer(key+".issuer", s.Issuer, c)
+		d.checkKnownIssuer(key+".issuer", s.Issuer, known)
 		if s.UserName == "ignore" && s.ExternalID == "ignore" {
 			d.wrongKey(key, "with user_name and external_id ignored, no user can be found", "set one of them to email or subject")
 		}
@@ -83,7 +90,7 @@ func (d *document) checkSignals(c *Config) {
 	for i := range c.Webhooks {
 		key := fmt.Sprintf("webhooks[%d]", i)
 		d.checkProviderName(key+".name", c.Webhooks[i].Name)
-		d.checkKnownIssuer(key+".issuer", c.Webhooks[i].Issuer, c)
+		d.checkKnownIssuer(key+".issuer", c.Webhooks[i].Issuer, known)
 	}
 	d.checkUnique("signals", "transmitter", len(c.Signals), func(i int) string { return c.Signals[i].Name })
 	d.checkUnique("scim", "client", len(c.SCIM), func(i int) string { return c.SCIM[i].Name })
@@ -91,25 +98,18 @@ func (d *document) checkSignals(c *Config) {
 }
 
 // checkSignalIssuers checks the issuers whose users' sessions a transmitter may end.
-func (d *document) checkSignalIssuers(key string, s *Signal, c *Config) {
+func (d *document) checkSignalIssuers(key string, s *Signal, known map[string]bool) {
 	if len(s.Issuers) == 0 {
-		d.checkKnownIssuer(key+".issuer", s.Issuer, c)
+		d.checkKnownIssuer(key+".issuer", s.Issuer, known)
 	}
 	for i, iss := range s.Issuers {
-		d.checkKnownIssuer(fmt.Sprintf("%s.issuers[%d]", key, i), iss, c)
+		d.checkKnownIssuer(fmt.Sprintf("%s.issuers[%d]", key, i), iss, known)
 	}
 }
 
 // checkKnownIssuer reports an issuer of no provider and no machine. Events about its users would have no effect.
-func (d *document) checkKnownIssuer(key, issuer string, c *Config) {
-	known := issuer == ""
-	for _, p := range c.Providers {
-		known = known || p.Issuer == issuer
-	}
-	for _, m := range c.Machines {
-		known = known || m.Issuer == issuer
-	}
-	if !known {
+func (d *document) checkKnownIssuer(key, issuer string, known map[string]bool) {
+	if issuer != "" && !known[issuer] {
 		d.wrong(key, fmt.Sprintf("no users sign in with %q", issuer), "want the issuer of a provider or machine")
 	}
 }

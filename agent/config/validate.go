@@ -23,7 +23,11 @@ const maxProviderName = 32
 
 // validate reports everything that is wrong with c, except for the types.
 func (d *document) validate(c *Config, hooks Hooks) {
+	hooks.Compile, hooks.CompileClaims = d.oncePerText(hooks.Compile), d.oncePerText(hooks.CompileClaims)
 	eachField("", reflect.ValueOf(c).Elem(), d.checkField)
+	if d.full() {
+		return
+	}
 	d.checkNode(c)
 	d.checkCluster(c)
 	d.checkProviders(c.Providers)
@@ -44,6 +48,17 @@ func (d *document) validate(c *Config, hooks Hooks) {
 	d.checkHost(c, hooks)
 	if !hooks.SkipFiles {
 		d.checkFiles(c, hooks)
+	}
+}
+
+// oncePerText returns a compiler that remembers its results, because many services share a policy.
+func (d *document) oncePerText(compile func(string) error) func(string) error {
+	results := map[string]error{}
+	return func(expr string) error {
+		if _, known := results[expr]; !known && !d.full() {
+			results[expr] = compile(expr)
+		}
+		return results[expr]
 	}
 }
 
@@ -245,7 +260,7 @@ func (d *document) checkRequire(key string, r Require) {
 
 // checkPolicy reports the errors of a compiler, each at its place in the file.
 func (d *document) checkPolicy(key string, err error) {
-	if err == nil || d.bad[key] {
+	if err == nil || d.bad[key] || d.full() {
 		return
 	}
 	for _, e := range positioned(err) {

@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"strings"
+	"unicode/utf8"
+
+	"github.com/curfew-proxy/curfew/agent/internal/textfile"
+)
+
+// DecodeText returns the contents of a file that a person has saved as UTF-8 without a byte order mark. It reads
+// UTF-8, UTF-16 and UTF-32, and returns anything else unchanged, such as a binary secret.
+func DecodeText(file []byte) []byte { return textfile.Decode(file) }
+
+const encodingHint = "save it as UTF-8"
+
+// warnOfEncoding warns of the first line that is not UTF-8, unless it is a comment. A name in such a line matches
+// nothing.
+func (d *document) warnOfEncoding() {
+	for i, line := range d.lines {
+		if !utf8.ValidString(line) && !strings.HasPrefix(strings.TrimSpace(line), "#") {
+			before, _, _ := strings.Cut(strings.ToValidUTF8(line, "\n"), "\n")
+			d.warn(&Problem{File: d.file, Line: i + 1, Column: utf8.RuneCountInString(before) + 1,
+				Message: "the file is not UTF-8, so this character is lost", Hint: encodingHint})
+			return
+		}
+	}
+}
