@@ -114,7 +114,8 @@ func claimRunDir(c *config.Config, configPath string) (lock *os.File, err error)
 	if configPath, err = filepath.Abs(configPath); err != nil {
 		return nil, err
 	}
-	return rundir.Claim(c.Run, rundir.Info{Instance: instance(c), Config: configPath, State: c.State, PID: os.Getpid()})
+	return rundir.Claim(c.Run, rundir.Info{Instance: instance(c), Config: configPath, State: c.State, PID: os.Getpid(),
+		Socket: c.ControlSocket, Audit: c.Audit.Dir})
 }
 
 func recordReload(run string, r enforcer.ReloadResult, log *slog.Logger) {

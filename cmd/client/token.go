@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
 )
 
 // maxToken is the maximum length of a token at the agent, in bytes.
@@ -29,11 +30,11 @@ func TokenFile(path string) TokenSource {
 			return "", badToken(path, reasonOf(err))
 		}
 		defer f.Close()
-		b, err := io.ReadAll(io.LimitReader(f, maxToken+1))
+		b, err := io.ReadAll(io.LimitReader(f, 4*(maxToken+2))) // too long even in UTF-32 with a mark
 		if err != nil {
 			return "", badToken(path, reasonOf(err))
 		}
-		return checkToken(path, string(b))
+		return checkToken(path, string(config.DecodeText(b)))
 	}
 }
 

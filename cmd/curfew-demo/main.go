@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 	"github.com/curfew-proxy/curfew/test/demo"
 )
 
@@ -69,6 +70,7 @@ everything at the end. It fails if a promise is broken.`,
 	cmd.Flags().BoolVar(&c.Keep, "keep", false, "leave everything running afterwards, to try things by hand")
 	cmd.Flags().StringVar(&c.Program, "curfew", "", "the curfew program (default: the one beside this program, or in PATH)")
 	cmd.Flags().StringVarP(&output, "output", "o", "text", "how to print: text or json")
+	timeflag.ExtendDurations(cmd)
 	return cmd
 }
 

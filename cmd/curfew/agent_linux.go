@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent"
+	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 )
 
@@ -78,7 +79,7 @@ func joinToken(token, file string) (string, error) {
 	if err != nil {
 		return "", hint(fmt.Errorf("--join-file: %w", err), "write the output of `curfew cluster token` there")
 	}
-	return strings.TrimSpace(string(content)), nil
+	return strings.TrimSpace(string(config.DecodeText(content))), nil
 }
 
 func (a *app) newProxyCmd() *cobra.Command {

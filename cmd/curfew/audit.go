@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -27,14 +28,14 @@ func (a *app) newAuditCmd() *cobra.Command {
 		Long: `Search the audit trail of all nodes, oldest record first. It has every sign-in,
 connection, refusal, end of a session, kill, and change of configuration or cluster.
 
---since takes a duration such as 90m or 7d, or a date such as 2026-03-01.
+` + timeflag.SinceHelp + `
 --action is one of: ` + strings.Join(api.AuditActions(), ", ") + ".",
 		Example: `  curfew audit --since 7d --action kill
   curfew audit --since 2026-03-01 --subject alice
   curfew audit --by carol -o json | jq -r '.records[].kill.sessions[].subject'`,
 		Args: noSubcommand,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if q.Since, err = parseSince(since, time.Now()); err != nil {
+			if q.Since, err = a.parseSince(since); err != nil {
 				return err
 			}
 			res, err := a.client().Audit(c.Context(), q)
@@ -62,24 +63,6 @@ connection, refusal, end of a session, kill, and change of configuration or clus
 	flags.IntVar(&q.Limit, "limit", 1000, "the maximum number of records; older ones are left out")
 	cmd.AddCommand(a.newAuditVerifyCmd())
 	return cmd
-}
-
-// parseSince returns the time of a duration before now, or of a date in local time.
-func parseSince(text string, now time.Time) (time.Time, error) {
-	days, isDays := strings.CutSuffix(text, "d")
-	var n int
-	if _, err := fmt.Sscanf(days, "%d", &n); isDays && err == nil && fmt.Sprint(n) == days {
-		return now.AddDate(0, 0, -n), nil
-	}
-	if d, err := time.ParseDuration(text); err == nil {
-		return now.Add(-d), nil
-	}
-	for _, layout := range []string{time.DateOnly, time.DateTime, time.RFC3339} {
-		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
-			return t, nil
-		}
-	}
-	return time.Time{}, usage("--since %q: want a duration such as 90m or 7d, or a date such as 2026-03-01", text)
 }
 
 func (a *app) printAudit(res api.AuditResult) error {

@@ -19,6 +19,9 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
+// serviceCredentials is ${CREDENTIALS_DIRECTORY} of the packaged service while it runs.
+const serviceCredentials = "/run/credentials/curfew.service"
+
 func (a *app) newConfigCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
@@ -41,6 +44,9 @@ func (a *app) newConfigCheckCmd() *cobra.Command {
 column, and a hint. This compiles the policies, reads the files that the configuration
 names, and checks its user and addresses on this host. The ports of the running agent
 count as free if root runs this.
+
+If ${CREDENTIALS_DIRECTORY} is not set, this reads the credentials of the running service.
+A warning names each one that it cannot check.
 
 The exit code is 0 if an agent would start with it.`,
 		Example: `  curfew config check /etc/curfew/curfew.yaml
@@ -77,6 +83,8 @@ func heldBy(ctx context.Context, socket string) (held []netip.AddrPort, known bo
 }
 
 func (a *app) checkConfig(path string, hooks config.Hooks) error {
+	hooks.Credentials = serviceCredentials
+	hooks.Warn = func(p *config.Problem) { a.warnf("%v", p) }
 	c, err := config.Load(path, hooks)
 	var problems config.Problems
 	if err != nil && !errors.As(err, &problems) {

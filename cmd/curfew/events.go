@@ -6,38 +6,54 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
 func (a *app) newEventsCmd() *cobra.Command {
 	var follow bool
-	var since uint64
+	var since eventsSince
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Print events: sign-ins, connections, ends, kills",
 		Long: `Print recent events, and with --follow also new ones: sign-ins, connections, the reasons
 why these were refused or ended, and kills. The agent keeps the last events in memory. If
 this command is too slow, it prints how many events it has missed. With -o json, each
-event is one line.`,
+event is one line.
+
+` + timeflag.SinceHelp + `
+A plain number is the sequence number of an event.`,
 		Example: `  curfew events --follow
   curfew events --follow -o json | jq 'select(.type == "connection-refused")'`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
+		RunE: func(c *cobra.Command, _ []string) (err error) {
+			var from time.Time
+			if since.time != "" {
+				if from, err = a.parseSince(since.time); err != nil {
+					return err
+				}
+			}
 			print := a.printEvent
 			if a.json() {
 				enc := json.NewEncoder(a.out)
 				enc.SetEscapeHTML(false)
 				print = func(ev api.Event) error { return enc.Encode(ev) }
 			}
-			return a.client().Events(c.Context(), since, follow, print)
+			return a.client().Events(c.Context(), since.seq, follow, func(ev api.Event) error {
+				if ev.Time.Before(from) {
+					return nil
+				}
+				return print(ev)
+			})
 		},
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on until interrupted")
-	cmd.Flags().Uint64Var(&since, "since", 0, "only events after this sequence number")
+	cmd.Flags().Var(&since, "since", "only events after this `time` or sequence number")
 	return cmd
 }
 

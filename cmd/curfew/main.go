@@ -13,6 +13,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -23,6 +25,8 @@ func run(args []string, out, errOut io.Writer) int {
 	defer stop()
 	a := &app{out: out, err: errOut}
 	root := a.newRootCmd()
+	root.PersistentPreRunE = a.checkTarget
+	timeflag.ExtendDurations(root)
 	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(errOut)

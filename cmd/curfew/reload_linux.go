@@ -27,7 +27,9 @@ This waits until the new configuration is in use, and lists the changed keys tha
 restart.
 
 If anything in the new configuration is wrong, the old one stays in use, the errors are
-printed and the exit code is 1. This needs root.`,
+printed and the exit code is 1. This needs root.
+
+If this host has several agents, choose one with --socket or --run.`,
 		Example: `  curfew config check /etc/curfew/curfew.yaml && curfew reload
   systemctl reload curfew      # the same, for the service`,
 		Args: cobra.NoArgs,

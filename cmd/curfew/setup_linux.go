@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/config"
 )
 
 // setup is what the command setup needs to know: from flags, or by asking.
@@ -102,7 +104,7 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 		if err != nil {
 			return fmt.Errorf("--client-secret-file: %w", err)
 		}
-		if s.secret = string(bytes.TrimSpace(secret)); s.secret == "" {
+		if s.secret = string(bytes.TrimSpace(config.DecodeText(secret))); s.secret == "" {
 			return fmt.Errorf("--client-secret-file: %s is empty", s.secretFile)
 		}
 	}

@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"path/filepath"
+
+	"github.com/curfew-proxy/curfew/agent/rundir"
+)
+
+// directoriesOf returns the run directory and the audit trail of the agent with a control socket. Each is empty if it
+// is unknown. It does not connect, because the agent may hang.
+func directoriesOf(socket string) (run, trail string) {
+	if target, err := filepath.EvalSymlinks(socket); err == nil {
+		socket = target
+	}
+	for _, run := range []string{filepath.Dir(socket), defaultRun} {
+		info, err := rundir.Read(run)
+		if info.Socket == "" { // an older agent
+			info.Socket = filepath.Join(run, filepath.Base(socket))
+		}
+		if err == nil && (info.Socket == socket || sameFile(info.Socket, socket)) {
+			return run, info.Audit
+		}
+	}
+	return "", ""
+}
