@@ -43,7 +43,7 @@ func listenUp(home string) (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove old socket: %w", err)
 	}
-	l, err := net.Listen("unix", path)
+	l, err := listenPrivate(home)
 	if err != nil {
 		return nil, fmt.Errorf("open socket: %w", err)
 	}
@@ -75,7 +75,7 @@ func answerUp(l net.Listener, describe func() Up, stop func(), stopped <-chan st
 
 // askUp sends a request to a running `curfew up`, and returns the answer. The error is fs.ErrNotExist if none runs.
 func askUp(ctx context.Context, home, request string) ([]byte, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(home, upSocket))
+	conn, err := dialPrivate(ctx, home)
 	if err != nil {
 		return nil, fs.ErrNotExist // or a killed process has left the socket
 	}
