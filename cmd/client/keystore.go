@@ -167,7 +167,7 @@ func (s *Store) WipeKey() error {
 			}
 			_ = f.Close()
 		}
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := retryInUse(func() error { return os.Remove(path) }); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("wipe client key: %w", err)
 		}
 	}
@@ -216,7 +216,7 @@ func writeFile(path string, data []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return fmt.Errorf("make directory: %w", err)
 	}
-	if err := atomicfile.Write(path, data); err != nil {
+	if err := retryInUse(func() error { return atomicfile.Write(path, data) }); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil
