@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"runtime"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -87,6 +88,9 @@ const localAgentTimeout = 5 * time.Second
 
 // localAgent returns the status of the agent of this host, or nil if there is none or the user is not allowed to see it.
 func (a *app) localAgent(ctx context.Context) (*api.Status, error) {
+	if runtime.GOOS == "windows" && a.socket == defaultSocket {
+		return nil, nil // no agent runs there, and a missing socket gives no fs.ErrNotExist
+	}
 	ctx, cancel := context.WithTimeout(ctx, localAgentTimeout)
 	defer cancel()
 	st, err := a.client().Status(ctx)

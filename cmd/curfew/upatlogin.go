@@ -23,6 +23,10 @@ const upEnvironment = "curfew-up.env"
 
 // upAtLogin installs and starts the unit. It replaces a `curfew up` that runs.
 func (a *app) upAtLogin(ctx context.Context, host string, users upUsers) error {
+	if runtime.GOOS == "windows" {
+		return hint(errors.New("--at-login needs systemd"),
+			"press Win+R, open shell:startup, and add a shortcut there that runs: cmd /c curfew up")
+	}
 	if runtime.GOOS != "linux" {
 		return hint(errors.New("--at-login needs systemd"), "add `curfew up` to the programs that your system starts at login")
 	}
