@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/peers"
 )
 
 // daemon runs a server until the test ends and waits until port answers.
@@ -58,6 +59,7 @@ func freePort(t *testing.T) string {
 // postgresServer runs a real PostgreSQL with TLS on and returns its port.
 func postgresServer(t *testing.T) string {
 	t.Helper()
+	bin := filepath.Dir(peers.Find(t, "/usr/lib/postgresql/*/bin/postgres"))
 	who, err := user.Lookup("postgres")
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +78,6 @@ func postgresServer(t *testing.T) string {
 		}
 	}
 	as := &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
-	bin := postgresBin(t)
 	data := filepath.Join(dir, "data")
 	initdb := exec.Command(filepath.Join(bin, "initdb"), "-D", data, "-A", "trust", "-U", "alice", "-N")
 	initdb.SysProcAttr, initdb.Dir = as, dir
@@ -89,14 +90,6 @@ func postgresServer(t *testing.T) string {
 	server.SysProcAttr, server.Dir = &syscall.SysProcAttr{Credential: as.Credential}, dir
 	daemon(t, port, server)
 	return port
-}
-
-func postgresBin(t *testing.T) string {
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
-	if len(found) == 0 {
-		t.Fatal("PostgreSQL is not installed")
-	}
-	return found[len(found)-1]
 }
 
 // psql runs one through the proxy.
@@ -227,7 +220,7 @@ func testPostgresCancel(t *testing.T, r *rig, p psql) {
 // TestRedis runs redis-cli --tls and a real server through the proxy.
 func TestRedis(t *testing.T) {
 	port := freePort(t)
-	daemon(t, port, exec.Command("redis-server", "--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()))
+	daemon(t, port, exec.Command(peers.Find(t, "redis-server"), "--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()))
 	r := newRig(t, func(r *rig, c *Config) {
 		c.Services = []Service{{Name: "redis", Listen: []string{r.addr("redis")}, Upstream: Upstream{Address: "127.0.0.1:" + port}}}
 		c.Gateway = []string{r.addr("gateway")}
@@ -237,7 +230,7 @@ func TestRedis(t *testing.T) {
 	cli := func(addr string, cert tls.Certificate, args ...string) string {
 		host, port, _ := net.SplitHostPort(r.addrs[addr])
 		crt, key := writeCert(t, dir, "client", cert)
-		cmd := exec.Command("redis-cli", append([]string{"-h", host, "-p", port, "--tls", "--cacert", ca, "--cert", crt, "--key", key}, args...)...)
+		cmd := exec.Command(peers.Find(t, "redis-cli"), append([]string{"-h", host, "-p", port, "--tls", "--cacert", ca, "--cert", crt, "--key", key}, args...)...)
 		out, _ := cmd.CombinedOutput()
 		return strings.TrimSpace(string(out))
 	}

@@ -14,6 +14,8 @@ import (
 	"os/exec"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/peers"
 )
 
 // legPair is tls13Leg on one side of a socket and trafficKeys of ours on the other.
@@ -292,7 +294,7 @@ func TestOpenSSL(t *testing.T) {
 	for _, suite := range []string{"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"} {
 		t.Run(suite, func(t *testing.T) {
 			crt, key := writeCert(t, t.TempDir(), "client", r.client)
-			cmd := exec.Command("openssl", "s_client", "-connect", r.addrs["db"], "-cert", crt, "-key", key,
+			cmd := exec.Command(peers.Find(t, "openssl"), "s_client", "-connect", r.addrs["db"], "-cert", crt, "-key", key,
 				"-ciphersuites", suite, "-brief")
 			in, err := cmd.StdinPipe()
 			if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/peers"
 )
 
 // These are the ways in which a stream can end for its reader.
@@ -137,7 +138,7 @@ func TestOpenSSLEndsCompletely(t *testing.T) {
 		})}}}
 	})
 	crt, key := writeCert(t, t.TempDir(), "client", r.client)
-	cmd := exec.CommandContext(t.Context(), "openssl", "s_client", "-connect", r.addrs["db"], "-cert", crt, "-key", key, "-brief")
+	cmd := exec.CommandContext(t.Context(), peers.Find(t, "openssl"), "s_client", "-connect", r.addrs["db"], "-cert", crt, "-key", key, "-brief")
 	cmd.Stdin = strings.NewReader("hello\nQ\n")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/godbus/dbus/v5"
+
+	"github.com/curfew-proxy/curfew/test/peers"
 )
 
 // desktop is the notification service of a desktop.
@@ -27,7 +29,7 @@ func TestNotify(t *testing.T) {
 		t.Error("a notification was shown without a desktop")
 	}
 
-	bus := exec.Command("dbus-daemon", "--session", "--nofork", "--nopidfile", "--print-address", "--address=unix:dir="+t.TempDir())
+	bus := exec.Command(peers.Find(t, "dbus-daemon"), "--session", "--nofork", "--nopidfile", "--print-address", "--address=unix:dir="+t.TempDir())
 	out, err := bus.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

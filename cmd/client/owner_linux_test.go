@@ -12,13 +12,15 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/test/peers"
 )
 
 // echoesForOthers is echoes with a socket of another user.
 func echoesForOthers(t *testing.T, addr string) bool {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		skipOutsideCI(t, "only root can act as another user")
+		peers.Unavailable(t, "only root can act as another user")
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -84,13 +86,13 @@ func TestOnlyOpenSocketsHaveAnOwner(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
 		l, err := net.Listen("tcp", address)
 		if err != nil {
-			skipOutsideCI(t, err)
+			peers.Unavailable(t, err)
 		}
 		defer l.Close()
 		to := l.Addr().(*net.TCPAddr).AddrPort()
 		fd, err := unix.Socket(unix.AF_INET6, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
-			skipOutsideCI(t, err)
+			peers.Unavailable(t, err)
 		}
 		if err := unix.Connect(fd, &unix.SockaddrInet6{Addr: to.Addr().As16(), Port: int(to.Port())}); err != nil {
 			t.Fatal(err)
@@ -114,13 +116,4 @@ func TestOnlyOpenSocketsHaveAnOwner(t *testing.T) {
 		check("a closed socket", from, false)
 		check("a listener", to, false)
 	}
-}
-
-// skipOutsideCI skips a test that this host cannot run. In CI, that fails the test.
-func skipOutsideCI(t *testing.T, why any) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatal(why)
-	}
-	t.Skip(why)
 }

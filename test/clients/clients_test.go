@@ -49,7 +49,7 @@ func terminalClients(d *desk) []client {
 		{name: "psql", connect: "sslcert, sslkey, sslrootcert", command: d.psql, first: "select 'rea'||'dy';", ready: "ready", then: "select 1;", shows: `FATAL: .*`},
 		{name: "psql, in a query", connect: "the same", command: d.psql, first: "select 'rea'||'dy'; select pg_sleep(600);", ready: "ready", shows: `FATAL: .*`},
 		{name: "pgbench", connect: "PGSSLCERT, PGSSLKEY, PGSSLROOTCERT", command: d.pgbench, ready: "progress", shows: `.*FATAL: .*`},
-		{name: "psycopg2, in `conn.info.error_message`", connect: "sslcert, sslkey, sslrootcert", command: func(u *user) string { return "/usr/bin/python3 programs/client.py psycopg2 " + u.arguments(d.db) },
+		{name: "psycopg2, in `conn.info.error_message`", connect: "sslcert, sslkey, sslrootcert", command: d.psycopg2,
 			ready: "ready", then: "ask", shows: `error: .*`},
 		{name: "pg for Node.js", connect: "ssl: {cert, key, ca}", command: node("pg", d.db), ready: "ready", shows: `pool: .*`, then: "ask", recover: "answer: 42"},
 		{name: "JDBC for PostgreSQL, with HikariCP", connect: "sslcert, sslkey (key.pk8), sslrootcert", command: d.jdbcPostgres, ready: "ready", then: "ask",
@@ -80,16 +80,14 @@ func TestClientsShowWhy(t *testing.T) {
 	for _, c := range all {
 		t.Run(c.name, func(t *testing.T) {
 			ran++
-			if c.name == "mysql" && d.store == "" {
-				table.WriteString(rowInDocument(t, c.name))
-				t.Skip(withoutMySQL)
-			}
+			defer keepRowIfSkipped(t, &table, c.name)
 			shown := c.run(t, d)
 			fmt.Fprintf(&table, "| %s | %s | `%s` |\n", c.name, c.connect, shown)
 		})
 	}
 	t.Run("Chromium", func(t *testing.T) {
 		ran++
+		defer keepRowIfSkipped(t, &table, "Chromium")
 		fmt.Fprintf(&table, "| Chromium | none | `%s` |\n", d.browse(t))
 	})
 	if !t.Failed() && ran == len(all)+1 { // -run can choose some
@@ -176,14 +174,17 @@ func checkTable(t *testing.T, table string) {
 	}
 }
 
-// rowInDocument returns the row of a client that cannot run here.
-func rowInDocument(t *testing.T, name string) string {
+// keepRowIfSkipped copies the row of a client that cannot run here from the document.
+func keepRowIfSkipped(t *testing.T, table *strings.Builder, name string) {
 	t.Helper()
+	if !t.Skipped() {
+		return
+	}
 	text, err := os.ReadFile(document)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(name) + ` \|.*\n`).FindString(string(text))
+	table.WriteString(regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(name) + ` \|.*\n`).FindString(string(text)))
 }
 
 // user is a session with its files.

@@ -90,6 +90,11 @@ func (d *desk) psql(u *user) string {
 	return fmt.Sprintf("psql -X 'host=%s port=%s user=postgres sslmode=verify-ca sslcert=%s sslkey=%s sslrootcert=%s'", host, port, u.files.Cert, u.files.Key, u.files.CA)
 }
 
+func (d *desk) psycopg2(u *user) string {
+	peers.Need(u.t, "/usr/lib/python3/dist-packages/psycopg2")
+	return "/usr/bin/python3 programs/client.py psycopg2 " + u.arguments(d.db)
+}
+
 func (d *desk) pgbench(u *user) string {
 	host, port, _ := net.SplitHostPort(d.db)
 	return fmt.Sprintf("echo 'select 1;' >/tmp/%[1]s.sql; PGSSLMODE=verify-ca PGSSLCERT=%[2]s PGSSLKEY=%[3]s PGSSLROOTCERT=%[4]s %[5]s -n -P 1 -T 600 -R 100 -f /tmp/%[1]s.sql -h %[6]s -p %[7]s -U postgres postgres; rm /tmp/%[1]s.sql",
@@ -105,6 +110,7 @@ func (d *desk) mariadbAt(u *user, addr string) string {
 
 // mysql runs MySQL's own client.
 func (d *desk) mysql(u *user) string {
+	peers.NeedMySQL(u.t)
 	host, port, _ := net.SplitHostPort(d.store)
 	return fmt.Sprintf("%s/mysql --no-defaults -h %s -P %s -u alice -p%s --ssl-mode=VERIFY_CA --ssl-cert=%s --ssl-key=%s --ssl-ca=%s shop",
 		peers.MySQLPrograms, host, port, peers.MariaDBPassword, u.files.Cert, u.files.Key, u.files.CA)
@@ -169,10 +175,12 @@ func (d *desk) sshOptions() string {
 const java = "java -cp /usr/share/java/postgresql.jar:/usr/share/java/mariadb-java-client.jar:/usr/share/java/HikariCP.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar programs/Client.java "
 
 func (d *desk) jdbcPostgres(u *user) string {
+	peers.Need(u.t, "java", "/usr/share/java/HikariCP.jar", "/usr/share/java/postgresql.jar")
 	return java + fmt.Sprintf("'jdbc:postgresql://%s/postgres?user=postgres&sslmode=verify-ca&sslcert=%s&sslkey=%s&sslrootcert=%s'", d.db, u.files.Cert, u.file("key.pk8"), u.files.CA)
 }
 
 func (d *desk) jdbcMariaDB(u *user) string {
+	peers.Need(u.t, "java", "/usr/share/java/HikariCP.jar", "/usr/share/java/mariadb-java-client.jar")
 	return java + fmt.Sprintf("'jdbc:mariadb://%s/shop?user=alice&password=%s&useSsl=true&serverSslCert=%s&keyStore=%s&keyStorePassword=changeit&keyStoreType=pkcs12'",
 		d.shop, peers.MariaDBPassword, u.files.CA, u.file("client.p12"))
 }

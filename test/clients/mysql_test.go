@@ -2,17 +2,17 @@
 
 package clients
 
-import "testing"
+import (
+	"testing"
 
-const withoutMySQL = "MySQL is not installed: see test/scripts/setup.sh"
+	"github.com/curfew-proxy/curfew/test/peers"
+)
 
 // MySQL's server wants the password itself at a user's first login, and then only a proof of it, until its privileges are flushed.
 // MariaDB's server has no such method.
 func TestMySQLAsksForThePassword(t *testing.T) {
+	peers.NeedMySQL(t)
 	d := newDesk(t)
-	if d.store == "" {
-		t.Skip(withoutMySQL)
-	}
 	u := d.newUser(t)
 	const query = ` -e "select concat('rea', 'dy')"`
 	for _, command := range []string{d.mysql(u) + query, d.mariadbAt(u, d.store) + query, "node programs/client.mjs mysql2 " + u.arguments(d.store)} {

@@ -40,6 +40,7 @@ func testJDBCQueryTimeout(t *testing.T, f *fixture) {
 	}
 	f.directClient().mustRun(t, f.written) // without TLS, the driver signs in to MySQL only if the password is cached
 	release := f.blockWrites(t)
+	peers.Need(t, "/usr/share/java/postgresql.jar", "/usr/share/java/mariadb-java-client.jar")
 	java := start(t, command(peers.Find(t, "java"), args))
 	want := java.waitFor(t, `(?m)^direct: (stopped with (57014|70100) .*, then 42)\n`)[1]
 	for _, at := range f.cells() {

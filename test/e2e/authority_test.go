@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/peers"
 	"github.com/curfew-proxy/curfew/test/selfsigned"
 )
 
@@ -69,6 +70,7 @@ func TestOtherClientsAcceptAnIssuedCertificate(t *testing.T) {
 // acceptedByAll connects with other programs and the user's files. Each program verifies the agent's certificate and its name.
 func (d *desk) acceptedByAll(t *testing.T, u *user) {
 	t.Helper()
+	peers.Need(t, "/usr/lib/python3/dist-packages/psycopg2")
 	host, port, _ := net.SplitHostPort(d.ports["db"])
 	dsn := fmt.Sprintf("host=%s port=%s user=postgres sslmode=verify-full sslcert=%s sslkey=%s sslrootcert=%s", host, port, u.file("cert.pem"), u.file("key.pem"), u.file("ca.pem"))
 	_, cache, _ := net.SplitHostPort(d.ports["cache"])

@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/peers"
 )
 
 const source = "sessions.pml"
@@ -167,6 +169,7 @@ func (r run) wantWhole(t *testing.T, out string) {
 // command runs a program and returns its output and peak memory in bytes. It ignores the exit code of pan.
 func command(t *testing.T, dir, name string, args ...string) (out string, peak int64) {
 	t.Helper()
+	peers.Need(t, "spin", "gcc")
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
@@ -174,7 +177,7 @@ func command(t *testing.T, dir, name string, args ...string) (out string, peak i
 	var b bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &b, &b
 	if err := cmd.Run(); err != nil {
-		t.Fatalf("%s %s: %v (test/scripts/setup.sh installs spin and gcc)\n%s", name, strings.Join(args, " "), err, &b)
+		t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, &b)
 	}
 	if usage, ok := cmd.ProcessState.SysUsage().(*syscall.Rusage); ok {
 		peak = usage.Maxrss << 10

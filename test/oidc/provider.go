@@ -80,7 +80,7 @@ type Provider struct {
 	stdout *bufio.Reader
 }
 
-// Start runs a provider until the test ends. The test fails if node or npm is missing.
+// Start runs a provider until the test ends. It needs node and npm: see peers.Unavailable.
 func Start(t testing.TB, o Options) *Provider {
 	t.Helper()
 	_, file, _, _ := runtime.Caller(0)

@@ -20,6 +20,7 @@ const installTime = 2 * time.Minute
 // InstallNPM runs npm ci in a directory if its lockfile has changed since the last time.
 func InstallNPM(t testing.TB, dir string) {
 	t.Helper()
+	Need(t, "node", "npm")
 	lock, err := os.OpenFile(filepath.Join(dir, "package-lock.json"), os.O_RDONLY, 0)
 	if err != nil {
 		t.Fatalf("find the lockfile: %v", err)

@@ -75,7 +75,7 @@ func credential(t testing.TB, name string) *syscall.Credential {
 	t.Helper()
 	u, err := user.Lookup(name)
 	if err != nil {
-		t.Fatal(err)
+		Unavailable(t, fmt.Errorf("%w: make setup installs its server if this system has a package", err))
 	}
 	uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
 	gid, err2 := strconv.ParseUint(u.Gid, 10, 32)

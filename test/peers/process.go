@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package peers starts real servers for tests on free ports of loopback: PostgreSQL, Redis, OpenSSH and a websocket. Each ends with its
-// test. If a server is not installed, the test fails; test/scripts/setup.sh installs them.
+// test. If a server is not installed, the test ends with Unavailable; test/scripts/setup.sh installs them.
 package peers
 
 import (
@@ -11,6 +11,7 @@ import (
 	"net"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,17 +22,18 @@ import (
 const timeout = 60 * time.Second
 
 // Find returns the path of a program. It tries the patterns in order and also finds programs outside PATH.
+// If there is none, it ends the test with Unavailable.
 func Find(t testing.TB, patterns ...string) string {
 	t.Helper()
 	for _, p := range patterns {
-		if path, err := exec.LookPath(p); err == nil {
+		if path, err := exec.LookPath(p); err == nil && !strings.HasPrefix(path, "/snap/") { // a snap has its own /tmp
 			return path
 		}
 		if found, _ := filepath.Glob(p); len(found) > 0 { // fails only for a bad pattern
 			return found[len(found)-1]
 		}
 	}
-	t.Fatalf("none of %q is installed: run test/scripts/setup.sh", patterns)
+	Unavailable(t, strings.Join(patterns, " or ")+" is missing: make setup installs it if this system has a package")
 	return ""
 }
 

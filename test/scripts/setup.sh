@@ -2,13 +2,16 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Installs the servers and tools for tests and measurements, as root on Debian or Ubuntu. If none is missing, it contacts no package
-# server. The tests themselves install the npm packages of test/oidc.
+# server. The tests themselves install the npm packages of test/oidc. A package that the system lacks is left out, and
+# its tests are skipped: see peers.Unavailable.
 #
 #	setup.sh            for make test
 #	setup.sh generate   also linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
 #	setup.sh bench      also HAProxy and nginx, for comparison
 #	setup.sh packages   also tools that check packages for other systems
 #	setup.sh vm         also tools for virtual machines and the container image
+#	setup.sh wine       also Wine, for the Windows program
+#	setup.sh missing    installs nothing, and prints what make test lacks
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -20,7 +23,7 @@ declare -A packages=(
 	[mariadb]=mariadb-client [/usr/sbin/mariadbd]=mariadb-server
 	[ssh]=openssh-client [/usr/sbin/sshd]=openssh-server
 	[/usr/sbin/ip]=iproute2 [/usr/sbin/nft]=nftables [ss]=iproute2 [setpriv]=util-linux
-	[fsfreeze]=util-linux [mkfs.ext4]=e2fsprogs
+	[fsfreeze]=util-linux [mkfs.ext4]=e2fsprogs [git]=git
 	[dbus-daemon]=dbus [openssl]=openssl [python3]=python3-minimal [npm]=npm [node]=nodejs
 	[/usr/lib/python3/dist-packages/psycopg2/__init__.py]=python3-psycopg2
 	[javac]=default-jdk-headless [/usr/share/java/postgresql.jar]=libpostgresql-jdbc-java
@@ -32,18 +35,36 @@ declare -A packages=(
 command -v google-chrome >/dev/null || packages+=([chromium]=chromium)
 case "${1:-}" in
 generate) packages+=([clang]=clang [llvm-strip]=llvm [/usr/include/bpf/bpf_helpers.h]=libbpf-dev [protoc]=protobuf-compiler [promtool]=prometheus
-	[pyflakes3]=pyflakes3) ;;
+	[pyflakes3]=pyflakes3 [shellcheck]=shellcheck) ;;
 bench) packages+=([/usr/sbin/haproxy]=haproxy [/usr/sbin/nginx]=nginx [/usr/lib/nginx/modules/ngx_stream_module.so]=libnginx-mod-stream) ;;
-packages) packages+=([qemu-aarch64-static]=qemu-user-static [rpm]=rpm) ;;
+packages) packages+=([qemu-aarch64-static]=qemu-user-static) ;;
+wine) packages+=([wine]=wine [/usr/lib/wine/wine64]=wine64 [x86_64-w64-mingw32-ld]=binutils-mingw-w64-x86-64) ;;
 vm) packages+=([qemu-system-x86_64]=qemu-system-x86 [debootstrap]=debootstrap [busybox]=busybox-static [cpio]=cpio [depmod]=kmod [mke2fs]=e2fsprogs [xz]=xz-utils [podman]=podman) ;;
+esac
+case "${1:-}" in
+packages | vm) packages+=([rpm]=rpm [jq]=jq [bsdtar]=libarchive-tools) ;; # for versions.sh
 esac
 missing=()
 for tool in "${!packages[@]}"; do
 	command -v "$tool" >/dev/null 2>&1 || compgen -G "$tool" >/dev/null || missing+=("${packages[$tool]}")
 done
+mysql=/opt/curfew-test-mysql
+if [ "${1:-}" = missing ]; then
+	[ -x "$mysql/bin/mysqld" ] || missing+=(mysql)
+	echo "${missing[*]}"
+	exit
+fi
+if [ ${#missing[@]} -gt 0 ]; then
+	command -v apt-get >/dev/null || { echo "setup: missing ${missing[*]}: not a Debian or Ubuntu machine, install them by hand" >&2; exit 1; }
+	[ "$(id -u)" != 0 ] || apt-get update -qq || echo "setup: going on with the old package lists" >&2
+	# Without lists, apt knows no package, and all would be left out.
+	[ -n "$(apt-get indextargets 'Created-By: Packages')" ] ||
+		{ echo "setup: missing ${missing[*]}, and apt has no package lists: run apt-get update as root" >&2; exit 1; }
+	installable=$(test/scripts/installable.sh "${missing[@]}")
+	read -ra missing <<<"${installable//$'\n'/ }"
+fi
 if [ ${#missing[@]} -gt 0 ]; then
 	[ "$(id -u)" = 0 ] || { echo "setup: missing ${missing[*]}: run as root, or install them" >&2; exit 1; }
-	command -v apt-get >/dev/null || { echo "setup: missing ${missing[*]}: not a Debian or Ubuntu machine, install them by hand" >&2; exit 1; }
 	echo "setup: installing ${missing[*]}"
 	export DEBIAN_FRONTEND=noninteractive
 	# The tests start servers themselves, so the packages must not.
@@ -53,12 +74,10 @@ if [ ${#missing[@]} -gt 0 ]; then
 		chmod 755 "$policy"
 		trap 'rm -f "$policy"' EXIT
 	fi
-	apt-get update -qq
 	apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
 fi
 
 # Debian has only MariaDB. conda-forge has MySQL, for machines with micromamba. Elsewhere, the tests with MySQL are skipped, or fail in CI.
-mysql=/opt/curfew-test-mysql
 if command -v micromamba >/dev/null && [ ! -x "$mysql/bin/mysqld" ] && [ "$(id -u)" = 0 ]; then
 	echo "setup: installing MySQL"
 	micromamba create -y -q -p "$mysql" -c conda-forge --override-channels mysql-server=8.4 mysql-client=8.4 >/dev/null ||

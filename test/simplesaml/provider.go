@@ -73,6 +73,7 @@ type Provider struct {
 // Start runs a provider until the test ends.
 func Start(t testing.TB, o Options) *Provider {
 	t.Helper()
+	pages := filepath.Dir(peers.Find(t, "/usr/share/simplesamlphp/www/index.php"))
 	p := &Provider{URL: fmt.Sprintf("http://127.0.0.1:%d", peers.FreePort(t)), dir: t.TempDir()}
 	p.Issuer = p.URL + "/saml2/idp/metadata.php"
 	if err := os.Mkdir(filepath.Join(p.dir, "tmp"), 0o700); err != nil {
@@ -85,7 +86,7 @@ func Start(t testing.TB, o Options) *Provider {
 	}
 	_, file, _, _ := runtime.Caller(0)
 	address := strings.TrimPrefix(p.URL, "http://")
-	cmd := exec.Command(peers.Find(t, "php"), "-d", "session.save_path="+p.dir, "-S", address, "-t", "/usr/share/simplesamlphp/www")
+	cmd := exec.Command(peers.Find(t, "php"), "-d", "session.save_path="+p.dir, "-S", address, "-t", pages)
 	cmd.Env = append(os.Environ(), "SIMPLESAMLPHP_CONFIG_DIR="+filepath.Join(filepath.Dir(file), "config"), "SIMPLESAML_TEST="+string(settings))
 	start := func() error { peers.Start(t, cmd).WaitDial(t, address); return nil }
 	if o.On != nil {
