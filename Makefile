@@ -2,20 +2,21 @@
 #
 # make demo         the main job on this machine, in under a minute
 # make test         everything the project can show, with its set-up (root, Debian or Ubuntu)
-# make packages     packages for Debian and Red Hat, in dist/ (VERSION=1.2.3 sets the version)
+# make packages     packages for Debian and Red Hat, and archives for users, in dist/ (VERSION=1.2.3 sets the version)
 # make image        the packages, and a container image as an OCI archive, in dist/ (needs podman)
 # make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes (an hour)
 # make mutants      removes one promise at a time from the code: a test must notice (ten minutes)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12 (minutes)
+# make wine         the Windows program under Wine, against a real agent (minutes)
 # make bench        speed beside HAProxy, nginx and ss -K, as ratios in one run
 # make bench-cluster  five agents with 100,000 sessions (minutes)
 
 GO ?= go
-VERSION ?= $(shell git describe --always --dirty 2>/dev/null || echo unknown)
+VERSION ?= $(shell packaging/version.sh)
 BIN ?= bin
 LDFLAGS := -X main.version=$(VERSION)
 
-.PHONY: all build packages image demo setup test test-race soak pictures mutants vm bench bench-cluster check generate clean
+.PHONY: all build packages image demo setup test test-race soak pictures mutants vm wine bench bench-cluster check generate clean
 
 all: build
 
@@ -36,10 +37,10 @@ setup:
 
 # Packages run side by side: each has a network namespace of its own, and mostly waits.
 test: setup build
-	$(GO) test -p 4 -timeout 20m ./...
+	test/scripts/test.sh -p 4 -timeout 20m ./...
 
 test-race: setup
-	$(GO) test -race -p 2 -timeout 20m $(RACE_PACKAGES)
+	test/scripts/test.sh -race -p 2 -timeout 20m $(RACE_PACKAGES)
 
 # What needs no kernel of its own runs under the race detector.
 RACE_PACKAGES = ./agent/... ./cmd/... ./proxy/...
@@ -63,6 +64,10 @@ bench: build
 KERNELS ?= 6.1 6.12
 vm:
 	test/vm/vm.sh $(KERNELS)
+
+wine:
+	test/scripts/setup.sh wine
+	$(GO) test -tags wine ./test/internal/wine -v -count=1 -timeout 20m
 
 clean:
 	rm -rf bin dist

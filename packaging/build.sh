@@ -1,34 +1,42 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Builds the packages for Debian and Red Hat, and SHA256SUMS, in dist/. The same commit and the same Go release make the same files.
+# Builds the packages for Debian and Red Hat, the archives for users, and SHA256SUMS, in dist/.
+# The same commit and the same Go release make the same files.
 #
 #	[VERSION=1.2.3] build.sh [--image] [ARCH...]     default: the version from git, for amd64 and arm64
 #
 # With --image it also builds a container image for all these architectures, as an OCI archive. It needs podman, but no daemon and no registry.
+# CLIENTS lists the systems that get an archive; default: "linux darwin windows".
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
 export CGO_ENABLED=0 VERSION ARCH SOURCE_DATE_EPOCH
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 
-# version prints 1.2.3 for the tag v1.2.3, 1.2.3+4.gabcdef0 four commits later, and a version below all others without a tag.
-version() {
-	local tag
-	if tag=$(git describe --tags --match 'v[0-9]*' 2>/dev/null); then
-		echo "$tag" | sed -E 's/^v//; s/-([0-9]+)-(g[0-9a-f]+)$/+\1.\2/; s/-/~/g'
-	else
-		echo "0~$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S).$(git rev-parse --short=7 HEAD)"
-	fi
-}
-
-# licences prints the licences of the libraries in the programs.
+# licences prints the licences of the libraries in the given programs.
 licences() {
-	$go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' ./cmd/curfew ./cmd/curfew-demo | sort -u |
+	$go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' "$@" | sort -u |
 		while read -r path release folder; do
 			printf '\n======== %s %s\n\n' "$path" "$release"
 			find "$folder" -maxdepth 1 -type f \( -iname 'licen[sc]e*' -o -iname 'copying*' -o -iname 'notice*' \) | LC_ALL=C sort | xargs -d '\n' cat
 		done
+}
+
+# build_archive packs the curfew program for a system and $ARCH with its licences. git writes both formats, with the
+# time of the commit.
+build_archive() { # GOOS
+	local folder=dist/clients/$1-$ARCH format=tar.gz program=curfew
+	[ "$1" != windows ] || format=zip program=curfew.exe
+	mkdir -p "$folder"
+	if [ "$1" = linux ]; then
+		ln "dist/$ARCH/curfew" "$folder/"
+	else
+		GOOS=$1 GOARCH=$ARCH $go build -trimpath -ldflags "-s -X main.version=$VERSION" -o "$folder/" ./cmd/curfew
+	fi
+	GOOS=$1 GOARCH=$ARCH licences ./cmd/curfew >"$folder/libraries.txt"
+	TZ=UTC git -c tar.umask=022 archive --output "dist/curfew-$VERSION-${1/darwin/macos}-$ARCH.$format" \
+		--prefix=LICENSES/ --add-file="$folder/libraries.txt" --prefix= --add-file="$folder/$program" HEAD LICENSES
 }
 
 # build_image writes the container image of the given architectures to an archive. Podman's own files go to a temporary directory.
@@ -39,7 +47,7 @@ build_image() {
 	cp /etc/ssl/certs/ca-certificates.crt dist/
 	for arch; do
 		pod build --quiet --layers=false --platform "linux/$arch" --timestamp "$SOURCE_DATE_EPOCH" --manifest curfew \
-			--file packaging/container/Containerfile . >/dev/null
+			--label "org.opencontainers.image.version=$VERSION" --file packaging/container/Containerfile . >/dev/null
 	done
 	pod manifest push --quiet --all curfew "oci:$layout"
 	tar -C "$layout" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -cf "dist/curfew-$VERSION.oci.tar" .
@@ -51,12 +59,12 @@ if [ "${1:-}" = --image ]; then
 	image=yes
 	shift
 fi
-VERSION=${VERSION:-$(version)}
+VERSION=${VERSION:-$(packaging/version.sh)}
 rm -rf dist
 mkdir -p dist/manuals
 $go run -tags manuals ./cmd/curfew dist/manuals
 gzip -9n dist/manuals/man/*
-licences >dist/manuals/libraries.txt
+licences ./cmd/curfew ./cmd/curfew-demo >dist/manuals/libraries.txt
 $go build -C packaging/nfpm -o ../../dist/nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm
 [ $# -gt 0 ] || set -- amd64 arm64
 for ARCH; do
@@ -65,6 +73,9 @@ for ARCH; do
 	for packager in deb rpm; do
 		dist/nfpm package --config packaging/nfpm.yaml --packager "$packager" --target dist/
 	done
+	for system in ${CLIENTS-linux darwin windows}; do
+		build_archive "$system"
+	done
 done
 [ -z "$image" ] || build_image "$@"
-(cd dist && sha256sum -- *.deb *.rpm ${image:+*.oci.tar} >SHA256SUMS)
+(cd dist && sha256sum -- curfew[-_]* >SHA256SUMS)

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/mod/module"
 )
 
 // version is set by the linker: see LDFLAGS in the Makefile.
@@ -30,7 +32,7 @@ func buildVersion() build {
 	if !ok {
 		return b
 	}
-	b.Version = cmp.Or(version, info.Main.Version, b.Version) // the module's version after go install
+	b.Version = cmp.Or(version, packageVersion(info.Main.Version), b.Version)
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
@@ -42,6 +44,25 @@ func buildVersion() build {
 		}
 	}
 	return b
+}
+
+// packageVersion turns the module version that go build records into the string that packaging/version.sh prints for
+// the same commit. Go's own form does not suit packages: rpm forbids "-", and dpkg needs a digit first.
+func packageVersion(moduleVersion string) string {
+	v, dirty := strings.CutSuffix(moduleVersion, "+dirty")
+	if base, err := module.PseudoVersionBase(v); err == nil {
+		committed, _ := module.PseudoVersionTime(v) // v is a pseudo-version
+		hash, _ := module.PseudoVersionRev(v)
+		prefix := "0~"
+		if base != "" {
+			prefix = base + "+"
+		}
+		v = fmt.Sprintf("%s%s.%.7s", prefix, committed.Format(module.PseudoVersionTimestampFormat), hash)
+	}
+	if dirty {
+		v += "+dirty"
+	}
+	return strings.ReplaceAll(strings.TrimPrefix(v, "v"), "-", "~")
 }
 
 func (a *app) newVersionCmd() *cobra.Command {

@@ -6,6 +6,8 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 test/scripts/setup.sh packages
 packaging/build.sh
+test/scripts/versions.sh
+ls dist/curfew-*-{linux,macos}-{amd64,arm64}.tar.gz dist/curfew-*-windows-{amd64,arm64}.zip >/dev/null
 for program in curfew curfew-demo; do
 	qemu-aarch64-static "dist/arm64/$program" --help >/dev/null
 done

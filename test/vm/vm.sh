@@ -89,7 +89,8 @@ build_image() { # PACKAGE FOLDER
 files() { # ARCHIVE
 	local root=$work/files
 	mkdir -p "$root/root"
-	packaging/build.sh --image amd64
+	CLIENTS='' packaging/build.sh --image amd64
+	test/scripts/versions.sh
 	cp dist/*.deb dist/*.oci.tar packaging/kubernetes/curfew.yaml docs/guides/first-kill.md "$root/root/"
 	CGO_ENABLED=0 "${GO:-go}" test -c -ldflags=-s -o "$root/root/vm.test" ./test/vm
 	tar -C "$root" -cf "$1" root
