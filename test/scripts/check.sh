@@ -14,9 +14,10 @@ unformatted=$(gofmt -l $(git ls-files '*.go'))
 step vet
 go vet ./...
 go vet -tags manuals ./cmd/curfew
+go vet -tags wine ./test/internal/wine
 
 step staticcheck
-go tool staticcheck ./...
+go tool staticcheck -tags wine ./...
 
 step "generated files are up to date"
 test/scripts/setup.sh generate
@@ -29,6 +30,7 @@ step "module files are tidy"
 go mod tidy -diff
 (cd test/opa/server && go mod tidy -diff)
 (cd packaging/nfpm && go mod tidy -diff)
+(cd test/internal/tools && go mod tidy -diff)
 
 step "programs of the database tests"
 pyflakes3 test/databases/programs/*.py
@@ -36,19 +38,20 @@ classes=$(mktemp -d)
 trap 'rm -rf "$classes"' EXIT
 javac -Xlint:all -Werror -d "$classes" test/databases/programs/*.java
 
-step JavaScript
-typed=(agent/dashboard/files/statements.js) # add each new file
-npm ci --prefix test/lint --silent --no-audit --no-fund
-test/lint/node_modules/.bin/oxlint --deny-warnings "${typed[@]}"
-test/lint/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 "${typed[@]}"
+step "shell scripts and JavaScript"
+test/lint/lint.sh
+
+step "lockfiles name no registry"
+! git grep -l '"resolved":' -- '*package-lock.json' ||
+	{ echo "run there: npm install --omit-lockfile-registry-resolved" >&2; exit 1; }
 
 step "alert rules"
 promtool check rules --lint-fatal packaging/alerts.yaml
 
 step "the client builds for darwin and windows"
-for os in darwin windows; do
-	GOOS=$os CGO_ENABLED=0 go vet ./cmd/... ./agent/api/...
-	GOOS=$os CGO_ENABLED=0 go build -o /dev/null ./cmd/curfew
+for os in darwin windows; do # with -trimpath, make packages can use what this compiles
+	GOOS=$os CGO_ENABLED=0 go vet -trimpath ./cmd/... ./agent/api/...
+	GOOS=$os CGO_ENABLED=0 go build -trimpath -o /dev/null ./cmd/curfew
 done
 
 step "every source file names its licence"

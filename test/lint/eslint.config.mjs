@@ -1,0 +1,11 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Paths are relative to the top of the repository, where lint.sh runs ESLint.
+import js from "@eslint/js";
+import globals from "globals";
+
+export default [
+  js.configs.recommended,
+  { files: ["agent/**"], languageOptions: { globals: globals.browser } },
+  { ignores: ["agent/**"], languageOptions: { globals: globals.node } },
+];
