@@ -15,6 +15,11 @@ func mysqlDialect(program string) *dialect {
 	return &dialect{
 		protocol: "mysql", jdbcURL: mariadbURL,
 		command: func(c *client, statements ...string) *exec.Cmd {
+			// From 11.4 on, MariaDB's client verifies the server by default. With MYSQL_PWD, it only prints a warning.
+			// MySQL's client warns of a password among its arguments instead.
+			if strings.HasSuffix(program, "mariadb") {
+				return command(program, append(mysqlArgs(c, statements), "--password="+c.account.Password))
+			}
 			return command(program, mysqlArgs(c, statements), "MYSQL_PWD="+c.account.Password)
 		},
 		schema: sqlSchema, forgetLogin: "FLUSH PRIVILEGES", denied: `ERROR 1045 .*`,
