@@ -40,7 +40,7 @@ func newDesktop(t *testing.T) *desktop {
 	if err := d.command(t.Context(), "wineserver", "--persistent=600").Run(); err != nil {
 		t.Fatalf("start wineserver: %v", err)
 	}
-	t.Cleanup(func() { _ = d.command(context.Background(), "wineserver", "--kill").Run() }) // only this prefix
+	t.Cleanup(d.stop)
 	d.expect(t, 0, "", "wineboot", "--init")
 	d.addProcessPrng(t)
 	d.install(t)
@@ -50,6 +50,16 @@ func newDesktop(t *testing.T) *desktop {
 	}
 	d.expect(t, 0, "", "reg", "add", `HKCU\Software\Wine\WineBrowser`, "/v", "Browsers", "/d", browser)
 	return d
+}
+
+// stop ends the processes of this prefix. It also removes the directory that Debian's wineserver leaves in /tmp.
+// TMPDIR cannot move that: with it, the wineserver of Debian 13 crashes.
+func (d *desktop) stop() {
+	_ = d.command(context.Background(), "wineserver", "--kill").Run() // it may have ended
+	content, _ := os.ReadFile(filepath.Join(d.dir, "wineserver"))     // other builds have no such file
+	if name := filepath.Base(strings.Trim(string(content), "\x00\n")); strings.HasPrefix(name, "wine-") {
+		os.RemoveAll(filepath.Join("/tmp", name))
+	}
 }
 
 // path returns the place of a file of drive C: on this host.
@@ -84,7 +94,7 @@ func (d *desktop) install(t *testing.T) {
 func (d *desktop) command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir = d.dir
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + d.dir, "TMPDIR=" + d.dir, "USER=" + account, "LANG=C.UTF-8",
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + d.dir, "USER=" + account, "LANG=C.UTF-8",
 		"WINEPREFIX=" + d.dir, "WINEDEBUG=-all", "WINEDLLOVERRIDES=mscoree,mshtml="} // no downloads of Mono and Gecko
 	return cmd
 }
