@@ -165,3 +165,18 @@ func TestOutcomeOf(t *testing.T) {
 		}
 	}
 }
+
+func TestSweepIfOverdueSparesEachEndOnce(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	for name, w := range map[string]*walker{"this kernel": &r.objects.walker, "before 6.5": {list: r.objects.list}} {
+		for range 2 {
+			r.endedUpstream()
+			for _, want := range []int{0, 1} {
+				if done, err := w.SweepIfOverdue(); err != nil || len(done) != want {
+					t.Fatalf("%s: swept %v, %v; want %d", name, done, err, want)
+				}
+			}
+		}
+	}
+}

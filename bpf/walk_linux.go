@@ -63,6 +63,8 @@ type walker struct {
 
 	mu  sync.Mutex // held while an iterator runs
 	buf []byte
+
+	noticed map[uint64]bool // cookies of the sockets that had ended at the last SweepIfOverdue
 }
 
 // sweepRounds is the largest number of passes in one Sweep. Before kernel 6.17 a pass can miss sockets, so Sweep goes on
@@ -92,11 +94,30 @@ func (w *walker) Sweep() ([]Record, error) {
 	return done, nil
 }
 
+// SweepIfOverdue is Sweep, but destroys nothing unless a socket is left that had ended at the last call already. So the
+// proxy process has the time between two calls to ask for goodbyes and holds. Not safe for concurrent use.
+func (w *walker) SweepIfOverdue() ([]Record, error) {
+	ended, overdue := map[uint64]bool{}, false
+	err := w.pass(w.list, func(r *curfewRecord) {
+		if Verdict(r.Verdict) != Alive {
+			ended[r.Cookie] = true
+			overdue = overdue || w.noticed[r.Cookie] && r.sweepable()
+		}
+	})
+	w.noticed = ended
+	if err == nil && !overdue {
+		return nil, nil
+	}
+	return w.Sweep()
+}
+
+func (r *curfewRecord) sweepable() bool { return Verdict(r.Verdict).doomed() && r.Held == 0 }
+
 func (w *walker) sweepOnce() ([]Record, error) {
 	if w.sweep != nil {
 		return w.collect(w.sweep, nil)
 	}
-	return w.destroyListed(func(r *curfewRecord) bool { return Verdict(r.Verdict).doomed() && r.Held == 0 })
+	return w.destroyListed((*curfewRecord).sweepable)
 }
 
 // destroyListed destroys the tagged sockets that match, and returns them.

@@ -44,7 +44,6 @@ func (s *server) kill(m *message, socks []session.Socket) error {
 	start := time.Now()
 	outcomes, err := s.destroy(socks)
 	took := time.Since(start)
-	s.killed.Store(true)
 	if err != nil {
 		s.log.Error("kill failed", "number", m.number, "sockets", len(socks), "error", err)
 	}

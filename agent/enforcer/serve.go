@@ -29,7 +29,6 @@ type server struct {
 	started time.Time
 	beat    atomic.Int64 // the time of the last message, in ns since started; stands still in suspend
 	busy    atomic.Bool  // in a kill, so that heartbeats wait
-	killed  *atomic.Bool // set after each kill
 	events  chan<- event
 	stopped <-chan struct{} // closed when events has no receiver any more
 

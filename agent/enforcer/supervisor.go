@@ -36,7 +36,6 @@ type Supervisor struct {
 
 	counters counters
 	silent   atomic.Bool   // heartbeats are missing: sweep more often
-	killed   atomic.Bool   // a kill was carried out since the last sweep
 	sweepNow chan struct{} // has room for one: sweep now
 	reload   chan struct{} // has room for one: reload
 	offers   chan *offer   // new settings

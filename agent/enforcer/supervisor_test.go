@@ -330,3 +330,19 @@ func gone(pid int) bool {
 	_, after, _ := strings.Cut(string(stat), ") ")
 	return err != nil || strings.HasPrefix(after, "Z")
 }
+
+// A sweep just after an end would take the sockets that the proxy process needs for goodbyes and cancels. But one that
+// sends heartbeats and never asks for a kill must not keep them.
+func TestSweepGivesARunningProxyTime(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	c := r.connect(1)[0]
+	counters := &r.super.counters
+	before := counters.sweeps.Load()
+	r.ask(order{Do: "move", Deadline: bpf.Now()})
+	cut(t, c)
+	eventually(t, "the sweep is counted", func() bool { return counters.swept.Load() > 0 })
+	if sweeps := counters.sweeps.Load() - before; sweeps < 2 && counters.missed.Load() == 0 {
+		t.Error("the first sweep after the end has destroyed the socket")
+	}
+}

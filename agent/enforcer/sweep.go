@@ -21,7 +21,6 @@ const (
 func (s *Supervisor) sweepLoop(ctx context.Context) error {
 	ticker := time.NewTicker(sweepTick)
 	defer ticker.Stop()
-	postponed := false
 	for tick := 1; ; tick++ {
 		select {
 		case <-ctx.Done():
@@ -29,11 +28,6 @@ func (s *Supervisor) sweepLoop(ctx context.Context) error {
 		case <-s.sweepNow:
 		case <-ticker.C:
 			if tick%sweepEvery != 0 && !s.silent.Load() {
-				continue
-			}
-			// The proxy process may be telling thousands of clients why they are cut, and a sweep would reset them. It cannot postpone
-			// two sweeps in a row.
-			if postponed = s.killed.Swap(false) && !postponed && !s.silent.Load(); postponed {
 				continue
 			}
 		}
@@ -46,7 +40,12 @@ func (s *Supervisor) sweep() {
 	if s.cfg.Userspace {
 		return
 	}
-	done, err := s.objects.Sweep()
+	// A running proxy process tells clients why they are cut, and cancels their statements. That needs the sockets.
+	sweep := s.objects.SweepIfOverdue
+	if s.silent.Load() {
+		sweep = s.objects.Sweep
+	}
+	done, err := sweep()
 	if err != nil {
 		s.log.Error("sweep", "error", err)
 	}

@@ -61,7 +61,7 @@ func (s *Supervisor) runProxy(ctx context.Context) error {
 		offered: map[uint32]*offer{},
 		events:  make(chan event), exited: make(chan error, 1), served: make(chan error, 1),
 	}
-	w.server = &server{fd: c.fd, started: w.started, killer: s.killer, killed: &s.killed, log: s.log, events: w.events, stopped: stopped}
+	w.server = &server{fd: c.fd, started: w.started, killer: s.killer, log: s.log, events: w.events, stopped: stopped}
 	go func() { w.exited <- c.cmd.Wait() }()
 	go func() { w.served <- w.server.serve() }()
 	err = w.watch(ctx)

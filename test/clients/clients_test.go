@@ -207,7 +207,7 @@ func (d *desk) newUser(t *testing.T) *user {
 func (u *user) kill() {
 	u.t.Helper()
 	k, res := u.desk.KillJSON(u.t, u.session.ID.String(), "--reason", reason)
-	if res.Code != 0 || k.Destroyed+k.Gone == 0 || !k.Verified { // the sweep can destroy a connection first
+	if res.Code != 0 || k.Destroyed == 0 || !k.Verified {
 		u.t.Errorf("kill: %+v\n%s", res, u.desk.Log())
 	}
 }
