@@ -71,13 +71,15 @@ func (d *document) refuseTag(key string, n ast.Node) bool {
 	return true
 }
 
+const upstreamTLSHint = "write {} for TLS with the defaults, or delete the line"
+
 // decodeEmpty takes an empty section or list for one that is left out, unless {} or [] would mean something else.
 func (d *document) decodeEmpty(key string, v reflect.Value) {
 	switch {
 	case key == "" || strings.HasSuffix(key, "]") || isScalarType(v.Type()):
 		d.wrong(key, "there is no value", "give one or delete the line")
 	case v.Type() == reflect.TypeFor[*UpstreamTLS]():
-		d.wrong(key, "an empty section could mean TLS or no TLS", "write {} for TLS with the defaults, or delete the line")
+		d.wrong(key, "an empty section could mean TLS or no TLS", upstreamTLSHint)
 	case v.Kind() == reflect.Slice && v.Len() > 0:
 		d.wrong(key, "an empty list could mean none or the default", fmt.Sprintf("give a list, or delete the line for %v", v))
 	}
@@ -86,7 +88,11 @@ func (d *document) decodeEmpty(key string, v reflect.Value) {
 func (d *document) decodeMap(key string, n ast.Node, v reflect.Value) {
 	m, ok := n.(ast.MapNode)
 	if !ok {
-		d.wrong(key, "want keys and values, have "+describe(n), "for example: "+exampleKey(v.Type())+": ...")
+		hint := "for example: " + exampleKey(v.Type()) + ": ..."
+		if v.Type() == reflect.TypeFor[UpstreamTLS]() {
+			hint = upstreamTLSHint
+		}
+		d.wrong(key, "want keys and values, have "+describe(n), hint)
 		return
 	}
 	fields := fieldsOf(v.Type())

@@ -42,3 +42,6 @@ func quote(expr string) string {
 	}
 	return "'" + strings.ReplaceAll(expr, "'", "''") + "'"
 }
+
+// policyWords are what people write for the expressions true and false.
+var policyWords = []string{"yes", "no", "on", "off", "all", "any", "none", "everyone", "*"}

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"errors"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -105,6 +106,7 @@ func TestAmbiguousFormsNameTheCause(t *testing.T) {
 		{minimal + "    upstream_tls:\n", "could mean TLS or no TLS"},
 		{withProvider("client_id: x, scopes: "), "could mean none or the default"},
 		{withProvider("client_id: x, scopes: profile email"), "may not be one value"},
+		{minimal + "    upstream_tls: true\n", "write {} for TLS"},
 		{minimal + "listen: 8443", "localhost:8443 for this host alone"},
 		{minimal + "listen: gateway:8443", "not a name"},
 		{minimal + "audit: {keep: 6M}", "the units ms, s, m, h, d or w"},
@@ -170,5 +172,13 @@ func TestWarnings(t *testing.T) {
 		if err != nil || !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: %v, warning %q, want %q", keys, err, got, want)
 		}
+	}
+}
+
+func TestWordForAPolicyGetsAHint(t *testing.T) {
+	hooks := Hooks{SkipFiles: true, Compile: func(string) error { return errors.New("undeclared reference") }}
+	_, err := parse("f.yaml", "/", []byte("services: [{name: db, upstream: 10.0.0.5:5432, allow: Yes}]"), hooks)
+	if err == nil || !strings.Contains(err.Error(), "true allows everybody") {
+		t.Error(err)
 	}
 }

@@ -263,6 +263,10 @@ func (d *document) checkPolicy(key string, err error) {
 	if err == nil || d.bad[key] || d.full() {
 		return
 	}
+	hint := ""
+	if n := d.values[key]; n != nil && slices.Contains(policyWords, strings.ToLower(n.GetToken().Value)) {
+		hint = "this is an expression: true allows everybody who has signed in, and false nobody"
+	}
 	for _, e := range positioned(err) {
 		line, column := d.locate(key, 1, 1)
 		message := e.Error()
@@ -272,7 +276,7 @@ func (d *document) checkPolicy(key string, err error) {
 			line, column = d.locate(key, line, column)
 			message = p.Description()
 		}
-		d.note(&Problem{Line: line, Column: column, Key: key, Message: message})
+		d.note(&Problem{Line: line, Column: column, Key: key, Message: message, Hint: hint})
 	}
 }
 
