@@ -7,6 +7,7 @@ package agent
 import (
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -76,6 +77,12 @@ func (p *proxyProcess) certificateProblems() (list []api.Problem) {
 	if end, near := p.cert.Expires(p.clock.Wall()); near && !p.usesIssued() {
 		list = append(list, api.Problem{About: about, Text: "the file in tls.certificate is valid only until " + end.Local().Format(time.DateTime),
 			Hint: "renew the certificate, and run: curfew reload"})
+	}
+	host, _, _ := net.SplitHostPort(p.config.Load().gateway()) // empty without a gateway
+	if p.keptCert != nil && host != "" && p.cert.Chain()[0].Equal(p.keptCert.Leaf) &&
+		p.keptCert.Leaf.VerifyHostname(host) != nil {
+		list = append(list, api.Problem{About: about, Text: "the certificate that the agent has kept is not valid for " + host,
+			Hint: "delete agent-key.pem in the state directory, and restart; users must then confirm a new fingerprint"})
 	}
 	s := p.identity.Status()
 	if s.Overdue {

@@ -123,7 +123,7 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"take over from the privileged process", p.inherit},
 		{"enter the sandbox", func() error { return sandbox.Enter(p.initial.State, p.initial.Audit.Dir) }},
 		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
-		{"open identity", func() error { return p.openIdentity(ctx) }},
+		{"set up certificates", func() error { return p.openIdentity(ctx) }},
 		{"open sessions", p.openSessions},
 		{"set up policy", p.setUpPolicy},
 		{"set up sign-in", p.setUpSignIn},

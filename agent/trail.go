@@ -7,11 +7,13 @@ package agent
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
@@ -24,7 +26,11 @@ import (
 // sends them. The caller must call stop at the end.
 func startTrail(ctx context.Context, c config.Audit, gid int, log *slog.Logger) (records *os.File, stop func(), err error) {
 	w, err := trail.Open(trail.Config{Dir: c.Dir, GID: gid, Keep: c.Keep, MaxSize: int64(c.MaxSize) << 20})
-	if err != nil {
+	if errors.Is(err, syscall.EROFS) {
+		return nil, nil, fmt.Errorf("%w; the service may write only in /var/lib/curfew: "+
+			"if the configuration says state: /var/lib/curfew, delete that line; "+
+			"otherwise make the directory, and add it to ReadWritePaths= with: systemctl edit curfew", err)
+	} else if err != nil {
 		return nil, nil, err
 	}
 	server, records, err := trail.Pair()

@@ -3,6 +3,7 @@
 package compat
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -49,7 +50,7 @@ func TestFirstCertificateDoesNotComeBack(t *testing.T) {
 // The stored sample needs no git history.
 func TestFirstCertificateStaysUntilItIsDeleted(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, harness.Config{})
+	s := startSite(t, harness.Config{URL: "https://renamed.localhost:8443"})
 	s.Stop(t)
 	check(t, os.RemoveAll(s.State()))
 	check(t, os.Rename(filepath.Join(first.sample(t), "single"), s.State()))
@@ -58,6 +59,7 @@ func TestFirstCertificateStaysUntilItIsDeleted(t *testing.T) {
 	_, files := s.CreateSession(t, subject, time.Hour)
 	files.CA = filepath.Join(s.State(), "agent-cert.pem")
 	must(s.connect(t, files))(t)
+	check(t, contains(fmt.Sprint(must(s.Control.Status(t.Context()))(t).Problems), "not valid for renamed.localhost"))
 
 	check(t, os.Remove(filepath.Join(s.State(), "agent-key.pem")))
 	restart(t, s.Agent, s.Program)

@@ -7,17 +7,17 @@ package legacy
 import (
 	"crypto/tls"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 )
-
-// wasInCluster reports whether a state directory has the first release's cluster identity.
-func wasInCluster(state string) bool { return exists(filepath.Join(state, clusterDir, "trust.json")) }
 
 // GatewayCertificate returns the certificate that a single agent of the first release made for itself, or nil. It never
 // returns that of a cluster: all nodes had its key, also the removed ones.
 func GatewayCertificate(state string) (*tls.Certificate, error) {
 	key := filepath.Join(state, keyFile)
-	if !exists(key) || wasInCluster(state) {
+	clusters, _ := fs.Glob(os.DirFS(state), clusterDir+"*/trust.json") // also renamed ones; the pattern is valid
+	if !exists(key) || len(clusters) > 0 {
 		return nil, nil
 	}
 	cert, err := tls.LoadX509KeyPair(filepath.Join(state, certFile), key)
@@ -31,10 +31,12 @@ func GatewayCertificate(state string) (*tls.Certificate, error) {
 // CheckNewCluster returns an error if the node was in a cluster of the first release. Without an operator's choice,
 // each node of that cluster would begin one of its own, and report kills as complete that reach no other node.
 func CheckNewCluster(state string) error {
-	if !wasInCluster(state) {
+	if !exists(filepath.Join(state, clusterDir, "trust.json")) {
 		return nil
 	}
-	return fmt.Errorf("this node was in a cluster of release 8f2ba74, whose keys all nodes shared. Stop all nodes. "+
+	return fmt.Errorf("this node was in a cluster of release 8f2ba74, whose keys all nodes shared. "+
+		"Stop all nodes, and delete %[2]s on each. "+
 		"On the one that stopped last, run: mv %[1]s %[1]s.old, and start it. Start the others with --join and a token "+
-		"of that one. Sessions stay; see docs/guides/upgrade.md", filepath.Join(state, clusterDir))
+		"of that one. Sessions stay; see docs/guides/upgrade.md", filepath.Join(state, clusterDir),
+		filepath.Join(state, keyFile))
 }

@@ -39,7 +39,7 @@ func MoveState(state string, uid, gid int, log *slog.Logger) error {
 	if exists(filepath.Join(state, sessionFile)) { // the old file knows nothing of later kills
 		log.Warn("a session file at the old place is not used, because the state directory has one: delete the old one",
 			"old", filepath.Join(old, sessionFile), "state", state)
-		return letThrough(old)
+		return giveToRoot(old)
 	}
 	if err := move(old, state, uid, gid); err != nil {
 		return fmt.Errorf("move the state from %s to %s: %w", old, state, err)
@@ -57,6 +57,9 @@ func letThrough(dir string) error {
 	return os.Chmod(dir, 0o711)
 }
 
+// giveToRoot takes dir from the proxy's user, who could otherwise replace the audit trail in it.
+func giveToRoot(dir string) error { return errors.Join(os.Chown(dir, 0, 0), os.Chmod(dir, 0o711)) }
+
 func move(old, state string, uid, gid int) error {
 	sessions, err := os.OpenFile(filepath.Join(old, sessionFile), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -66,7 +69,7 @@ func move(old, state string, uid, gid int) error {
 	if err := syscall.Flock(int(sessions.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return fmt.Errorf("an agent still uses it: stop that one first: %w", err)
 	}
-	if err := errors.Join(os.Chown(old, 0, 0), os.Chmod(old, 0o711)); err != nil {
+	if err := giveToRoot(old); err != nil {
 		return err
 	}
 	root, err := os.OpenRoot(old)

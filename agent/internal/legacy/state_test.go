@@ -50,12 +50,12 @@ func TestMoveState(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			old := oldState(t)
-			shell(t, old, c.before)
+			shell(t, old, "chown 65534 .; "+c.before)
 			if err := moveState(old); !strings.Contains(fmt.Sprint(err), c.problem) {
 				t.Errorf("got %v, want %s", err, c.problem)
 			}
 			shell(t, old, c.after)
-			shell(t, old, `test -z "$(find ../outside ! -uid 0)"`)
+			shell(t, old, `test -z "$(find ../outside ! -uid 0)"; test $(stat -c %u:%a .) = 0:711`)
 		})
 	}
 }
@@ -74,4 +74,14 @@ func TestStateOfARunningAgentStays(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	shell(t, old, "test ! -e state")
+}
+
+func TestSharedKeyIsNeverRead(t *testing.T) {
+	for _, script := range []string{"true", "mv cluster cluster.old"} {
+		old := oldState(t)
+		shell(t, old, "touch agent-key.pem; "+script)
+		if cert, err := GatewayCertificate(old); cert != nil || err != nil {
+			t.Errorf("after %s: %v, %v", script, cert, err)
+		}
+	}
 }
