@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -58,7 +59,7 @@ func administers(c *cobra.Command) bool {
 // followSocket sets the flag "run" or "dir" to the run directory or the audit trail of the agent that --socket or
 // CURFEW_SOCKET names. A flag that the user has set wins.
 func (a *app) followSocket(c *cobra.Command, flag string) error {
-	if a.socket == defaultSocket {
+	if resolve(a.socket) == resolve(defaultSocket) {
 		return nil
 	}
 	flags := c.Flags()
@@ -80,10 +81,21 @@ func (a *app) followSocket(c *cobra.Command, flag string) error {
 	case flags.Changed("socket"):
 		a.started = true // the command line is valid
 		return hint(fmt.Errorf("cannot find the directory of an agent with the socket %s", a.socket),
-			"check that it runs, or name the directory with --%s", flag)
+			"name it with --%s: the socket leads there only while the agent runs, and must be in its run directory", flag)
 	}
 	a.warnf("CURFEW_SOCKET has no effect: no agent was found for %s; using --%s %s", a.socket, flag, c.Flag(flag).Value)
 	return nil
+}
+
+// resolve follows the symbolic links in the part of a path that exists. A stopped agent has no socket.
+func resolve(path string) string {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		return target
+	}
+	if dir := filepath.Dir(path); dir != path {
+		return filepath.Join(resolve(dir), filepath.Base(path))
+	}
+	return path
 }
 
 // sameFile reports whether two paths name one file that exists.

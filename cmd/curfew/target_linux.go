@@ -11,9 +11,7 @@ import (
 // directoriesOf returns the run directory and the audit trail of the agent with a control socket. Each is empty if it
 // is unknown. It does not connect, because the agent may hang.
 func directoriesOf(socket string) (run, trail string) {
-	if target, err := filepath.EvalSymlinks(socket); err == nil {
-		socket = target
-	}
+	socket = resolve(socket)
 	for _, run := range []string{filepath.Dir(socket), defaultRun} {
 		info, err := rundir.Read(run)
 		if info.Socket == "" { // an older agent
