@@ -63,6 +63,7 @@ type batch struct {
 	rounds   []*round
 	entering session.Instant // just before the signals that stop or kill the agent
 	at       session.Instant // the agent is in its state from then on
+	leaving  session.Instant // just before the signals that let the agent continue
 	proxy    int             // ID of the proxy process
 	early    bool            // the proxy process continues while the enforcer still removes ended sessions
 	probes   sync.WaitGroup
@@ -262,6 +263,7 @@ func (b *batch) leave() {
 			defer b.probe(r)
 		}
 	}
+	b.leaving = now()
 	switch b.state {
 	case stopped:
 		harness.Signal(b.t, b.proxy, syscall.SIGCONT)

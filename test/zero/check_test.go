@@ -86,13 +86,15 @@ func (r *round) settle(b *batch) {
 		r.since = r.deadline
 	}
 	r.counts = b.state == running || r.deadline > b.at
+	if b.state == running || !r.counts {
+		r.goodbye = r.deadline
+	} else if b.early { // the proxy process can find the socket before the sweep does
+		r.goodbye = max(r.deadline, b.leaving)
+	}
 	if b.state == killed && r.deadline > b.entering {
 		r.since = b.entering // the process may be gone before the sender of the signal runs again
 	}
 }
-
-// ranAtEnd reports whether the agent was running when the session ended, so that it could tell the client.
-func (r *round) ranAtEnd() bool { return r.state == running || !r.counts }
 
 func (r *round) judge(c *capture) (result, error) {
 	res := result{class: r.class, newest: nothing}
@@ -108,7 +110,11 @@ func (r *round) judge(c *capture) (result, error) {
 	}
 	inFlight := map[string]bool{}
 	for name, f := range map[string]flow{"client": r.flows[0], "upstream": r.flows[1]} {
-		newest := res.packets(c.take(f), r.deadline, name == "client" && r.ranAtEnd())
+		var goodbye session.Instant
+		if name == "client" {
+			goodbye = r.goodbye
+		}
+		newest := res.packets(c.take(f), r.deadline, goodbye)
 		inFlight[name] = newest > -delayedAck || r.ends()[name].stallTo != 0
 	}
 	if res.leaked > 0 {
@@ -162,14 +168,14 @@ const delayedAck = 300 * time.Millisecond
 
 // packets adds the packets of a flow to the result, which may have a goodbye. It returns the time from the deadline to the last outgoing
 // payload that is not part of the goodbye.
-func (res *result) packets(list []packet, deadline session.Instant, goodbye bool) (newest time.Duration) {
+func (res *result) packets(list []packet, deadline, goodbye session.Instant) (newest time.Duration) {
 	newest = nothing
 	for _, p := range list {
 		after := p.at.Sub(deadline)
 		switch {
 		case !p.out && p.payload > 0 && after > 0:
 			res.attempts++
-		case p.out && goodbye && after > 0 && after < goodbyeTimeout+slack && p.payload <= maxGoodbye:
+		case p.out && goodbye != 0 && p.at > goodbye && p.at.Sub(goodbye) < goodbyeTimeout+slack && p.payload <= maxGoodbye:
 			res.goodbye += p.payload
 		case p.out && p.payload > 0:
 			newest = max(newest, after)

@@ -75,6 +75,7 @@ type round struct {
 
 	since    session.Instant // start of the measured delay
 	deadline session.Instant // no payload may pass after this time
+	goodbye  session.Instant // from then on, the proxy process can tell the client; 0: never
 	counts   bool            // the agent was in the planned state at the end
 }
 

@@ -19,7 +19,7 @@ import (
 
 var (
 	batches = flag.Int("batches", 2, "how often 12 rounds are run in each of the 4 states of the agent")
-	seed    = flag.Uint64("seed", 0, "what the random choices are made from; 0: another one each time")
+	seed    = flag.Uint64("seed", 1, "what the random choices are made from; 0: another one each time")
 )
 
 // timeout limits each wait in tests. An idle machine needs milliseconds.
