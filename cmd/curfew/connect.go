@@ -131,7 +131,10 @@ func (a *app) serveTunnel(ctx context.Context, tunnel *client.Tunnel, service, l
 		a.noteSharedListener(l)
 	}
 	if a.json() {
-		err = a.printJSON(map[string]string{"service": service, "listen": l.Addr().String()})
+		err = a.printJSON(struct {
+			Listen  string `json:"listen"`
+			Service string `json:"service"`
+		}{l.Addr().String(), service})
 	} else {
 		_, err = fmt.Fprintf(a.out, "%s is at %s; Ctrl-C ends it\n", service, l.Addr())
 	}

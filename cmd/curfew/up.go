@@ -91,7 +91,9 @@ this does nothing.`,
 			case err != nil:
 				return err
 			case a.json():
-				return a.printJSON(map[string]bool{"stopped": stopped})
+				return a.printJSON(struct {
+					Stopped bool `json:"stopped"`
+				}{stopped})
 			case !stopped:
 				_, err = fmt.Fprintln(a.out, "curfew up does not run")
 			default:

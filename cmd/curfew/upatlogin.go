@@ -53,7 +53,9 @@ func (a *app) upAtLogin(ctx context.Context, host string, users upUsers) error {
 		}
 	}
 	if a.json() {
-		return a.printJSON(map[string]string{"unit": path})
+		return a.printJSON(struct {
+			Unit string `json:"unit"`
+		}{path})
 	}
 	_, err = fmt.Fprintf(a.out, "wrote %s\ncurfew up runs now, and starts at each login; its log: journalctl --user -u %s\n", path, upUnit)
 	return err

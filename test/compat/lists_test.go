@@ -37,7 +37,7 @@ func without(a, b []string) (rest []string) {
 	return rest
 }
 
-var listNames = []string{"commands", "exit-codes", "fields", "go-names", "keys", "metrics", "routes"}
+var listNames = []string{"commands", "exit-codes", "fields", "go-names", "keys", "literals", "metrics", "routes"}
 
 func listsOf(t *testing.T, source, program string) lists {
 	l := lists{"commands": commandsOf(t, program, stored(t, "commands"))}
@@ -90,8 +90,8 @@ func TestListsHaveAllOfEachRelease(t *testing.T) {
 	each(t, releases, func(t *testing.T, r release) {
 		old := listsOf(t, r.source(t), r.program(t))
 		for _, name := range listNames {
-			if r == first && (name == "fields" || name == "go-names" || name == "exit-codes") {
-				continue // these lists have Go names, which have changed
+			if r == first && slices.Contains([]string{"fields", "go-names", "exit-codes", "literals"}, name) {
+				continue // these lists have names from within the program, which have changed
 			}
 			missing := slices.DeleteFunc(without(old[name], stored(t, name)), func(route string) bool {
 				// The first release's table of sign-in routes has no methods in its keys.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,6 +42,7 @@ func (l lists) addSource(t *testing.T, dir string) {
 				if name != "agent/demoidp" { // the demo's provider, in the first release
 					l.addRoutes(p.TypesInfo, n)
 				}
+				l.addLiterals(name, p.TypesInfo, n)
 				return true
 			})
 		}
@@ -85,6 +87,9 @@ func (l lists) addKeys(prefix string, typ types.Type) {
 		for i := range typ.NumFields() {
 			if key := reflect.StructTag(typ.Tag(i)).Get("yaml"); key != "" && key != "-" {
 				l.add("keys", prefix+key)
+				for choice := range strings.FieldsSeq(strings.ReplaceAll(reflect.StructTag(typ.Tag(i)).Get("oneof"), "|", " ")) {
+					l.add("keys", prefix+key, choice)
+				}
 				l.addKeys(prefix+key+".", typ.Field(i).Type())
 			}
 		}
@@ -149,6 +154,26 @@ func (l lists) addRoutes(info *types.Info, n ast.Node) {
 		}
 		if len(l["routes"]) == routes { // not a table of methods
 			add(textOf(info, n.Key))
+		}
+	}
+}
+
+var (
+	variableName = regexp.MustCompile(`^CURFEW_[A-Z]+$`)
+	fileName     = regexp.MustCompile(`^[a-z][\w.-]*\.(json|jsonl|journal|db|key|pem|pk8|p12|sock)$`)
+)
+
+// addLiterals adds the query parameters of the operators' API, environment variables, and the names of stored files.
+func (l lists) addLiterals(pkg string, info *types.Info, n ast.Node) {
+	switch n := n.(type) {
+	case *ast.CallExpr:
+		if f, ok := n.Fun.(*ast.SelectorExpr); ok && f.Sel.Name == "FormValue" && pkg == "agent/control" {
+			l.add("literals", "query", textOf(info, n.Args[0]))
+		}
+	case *ast.BasicLit:
+		text := textOf(info, n)
+		if (variableName.MatchString(text) || fileName.MatchString(text)) && !slices.Contains(l["literals"], text) {
+			l.add("literals", text)
 		}
 	}
 }

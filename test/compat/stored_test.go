@@ -5,11 +5,14 @@ package compat
 import (
 	"bytes"
 	"crypto/x509"
+	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
+	"hash/crc32"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -90,6 +93,27 @@ func TestStoredSessionsEndsAndCutoffs(t *testing.T) {
 		sample := r.sample(t)
 		for _, name := range []string{"single", "authority", "member"} {
 			checkSessionFile(t, filepath.Join(sample, name))
+		}
+	})
+}
+
+// The samples' journals are empty, because only a full disk fills them. Both releases write an ID and its CRC-32C.
+func TestStoredJournal(t *testing.T) {
+	each(t, releases, func(t *testing.T, r release) {
+		dir, ids := filepath.Join(r.sample(t), "single"), []session.ID{{1, 2, 3}, {4, 5, 6}}
+		var slots []byte
+		for _, id := range ids {
+			sum := crc32.Checksum(id[:], crc32.MakeTable(crc32.Castagnoli))
+			slots = binary.BigEndian.AppendUint32(append(slots, id[:]...), sum)
+		}
+		check(t, os.WriteFile(filepath.Join(dir, "ended.journal"), slots, 0o600))
+		disk := openStore(t, dir, "a later boot")
+		defer disk.Close()
+		sessions := must(disk.Load())(t)
+		for _, id := range ids {
+			if !slices.ContainsFunc(sessions, func(s session.Session) bool { return s.ID == id && s.Ended != nil }) {
+				t.Errorf("the end of %v is lost", id)
+			}
 		}
 	})
 }
