@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -253,6 +254,8 @@ func (c *Client) explain(err error) error {
 	switch {
 	case c.remote && !errors.Is(err, context.Canceled):
 		return c.unreachable(fmt.Sprintf("no answer from %s: %v", c.socket, err), "check that the agent runs and that this host reaches it", err)
+	case runtime.GOOS != "linux" && !errors.Is(err, context.Canceled):
+		return c.unreachable("no agent answers on "+c.socket, "agents run only on Linux: name one with --agent HOST", err)
 	case errors.Is(err, fs.ErrNotExist):
 		return c.unreachable("there is no control socket at "+c.socket, "is the agent running? Start it with: curfew agent", err)
 	case errors.Is(err, fs.ErrPermission):

@@ -32,7 +32,7 @@ connection, refusal, end of a session, kill, and change of configuration or clus
 --action is one of: ` + strings.Join(api.AuditActions(), ", ") + ".",
 		Example: `  curfew audit --since 7d --action kill
   curfew audit --since 2026-03-01 --subject alice
-  curfew audit --by carol -o json | jq -r '.records[].kill.sessions[].subject'`,
+  curfew audit --by carol -o json | jq -r '.records[].kill.sessions[]?.subject'`,
 		Args: noSubcommand,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if q.Since, err = a.parseSince(since); err != nil {

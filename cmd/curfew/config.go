@@ -48,7 +48,7 @@ count as free if root runs this.
 If ${CREDENTIALS_DIRECTORY} is not set, this reads the credentials of the running service.
 A warning names each one that it cannot check.
 
-The exit code is 0 if an agent would start with it.`,
+The exit code is 0 if an agent accepts the file. What an agent has stored is not checked.`,
 		Example: `  curfew config check /etc/curfew/curfew.yaml
   curfew config check --no-files curfew.yaml   # for another host`,
 		Args: cobra.ExactArgs(1),
