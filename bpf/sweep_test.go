@@ -7,6 +7,7 @@ package bpf
 import (
 	"errors"
 	"io"
+	"slices"
 	"testing"
 	"time"
 
@@ -170,13 +171,22 @@ func TestSweepIfOverdueSparesEachEndOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	for name, w := range map[string]*walker{"this kernel": &r.objects.walker, "before 6.5": {list: r.objects.list}} {
-		for range 2 {
-			r.endedUpstream()
-			for _, want := range []int{0, 1} {
-				if done, err := w.SweepIfOverdue(); err != nil || len(done) != want {
-					t.Fatalf("%s: swept %v, %v; want %d", name, done, err, want)
-				}
+		sweep := func(want ...pair) {
+			t.Helper()
+			done, err := w.SweepIfOverdue()
+			same := func(r Record, p pair) bool { return r.Socket.Cookie == p.sock.Cookie && r.Outcome == Destroyed }
+			if err != nil || !slices.EqualFunc(done, want, same) {
+				t.Fatalf("%s: swept %v, %v; want %v", name, done, err, want)
 			}
 		}
+		first := r.endedUpstream()
+		sweep()
+		second := r.endedUpstream()
+		sweep(first)
+		sweep(second)
+
+		stubborn := r.endedUpstream()
+		w.noticed[stubborn.sock.Cookie] = true // as if SOCK_DESTROY had failed
+		sweep(stubborn, r.endedUpstream())
 	}
 }

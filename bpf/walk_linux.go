@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"slices"
 	"sync"
 	"unsafe"
 
@@ -64,7 +65,8 @@ type walker struct {
 	mu  sync.Mutex // held while an iterator runs
 	buf []byte
 
-	noticed map[uint64]bool // cookies of the sockets that had ended at the last SweepIfOverdue
+	// noticed has the cookies of the sockets that had ended at the last SweepIfOverdue: true if it tried to destroy one.
+	noticed map[uint64]bool
 }
 
 // sweepRounds is the largest number of passes in one Sweep. Before kernel 6.17 a pass can miss sockets, so Sweep goes on
@@ -94,21 +96,27 @@ func (w *walker) Sweep() ([]Record, error) {
 	return done, nil
 }
 
-// SweepIfOverdue is Sweep, but destroys nothing unless a socket is left that had ended at the last call already. So the
-// proxy process has the time between two calls to ask for goodbyes and holds. Not safe for concurrent use.
+// SweepIfOverdue destroys only the sockets that had ended at the last call already. So the proxy process has the time
+// between two calls to ask for goodbyes and holds. If that fails, or a socket outlasts it, a whole Sweep follows. Not
+// safe for concurrent use.
 func (w *walker) SweepIfOverdue() ([]Record, error) {
-	ended, overdue := map[uint64]bool{}, false
-	err := w.pass(w.list, func(r *curfewRecord) {
-		if Verdict(r.Verdict) != Alive {
-			ended[r.Cookie] = true
-			overdue = overdue || w.noticed[r.Cookie] && r.sweepable()
+	ended, outlasted := map[uint64]bool{}, false
+	done, err := w.destroyListed(func(r *curfewRecord) bool {
+		if Verdict(r.Verdict) == Alive {
+			return false
 		}
+		tried, noticed := w.noticed[r.Cookie]
+		outlasted = outlasted || tried
+		ended[r.Cookie] = noticed && r.sweepable()
+		return ended[r.Cookie]
 	})
 	w.noticed = ended
-	if err == nil && !overdue {
-		return nil, nil
+	if err == nil && !outlasted {
+		return done, nil
 	}
-	return w.Sweep()
+	done = slices.DeleteFunc(done, func(r Record) bool { return r.Outcome != Destroyed })
+	more, err := w.Sweep()
+	return append(done, more...), err
 }
 
 func (r *curfewRecord) sweepable() bool { return Verdict(r.Verdict).doomed() && r.Held == 0 }
