@@ -119,6 +119,7 @@ func (r *runtimeConfig) samlProviders(url string) (list []saml.Config) {
 // machines translates the configured issuers of machine tokens for package machine.
 func (r *runtimeConfig) machines() ([]machine.Issuer, error) {
 	list := make([]machine.Issuer, len(r.Machines))
+	rules := map[string]*authz.Claims{} // by their text, which many machines can share
 	for i, m := range r.Machines {
 		list[i] = machine.Issuer{
 			Name: m.Name, Issuer: m.Issuer, Audience: m.Audience, TrustedAudiences: m.TrustedAudiences, Subjects: m.Subjects, MaxAge: m.MaxAge,
@@ -128,11 +129,13 @@ func (r *runtimeConfig) machines() ([]machine.Issuer, error) {
 		if m.Allow == "" {
 			continue
 		}
-		rule, err := authz.CompileClaims(m.Allow)
-		if err != nil {
-			return nil, fmt.Errorf("machine %s: allow: %w", m.Name, err)
+		if rules[m.Allow] == nil {
+			var err error
+			if rules[m.Allow], err = authz.CompileClaims(m.Allow); err != nil {
+				return nil, fmt.Errorf("machine %s: allow: %w", m.Name, err)
+			}
 		}
-		list[i].Allow = rule.Allow
+		list[i].Allow = rules[m.Allow].Allow
 	}
 	return list, nil
 }

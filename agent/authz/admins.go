@@ -26,8 +26,9 @@ type adminRule struct {
 func compileAdmins(rules []AdminRule) ([]adminRule, error) {
 	list := make([]adminRule, len(rules))
 	var errs []error
+	compiled := programs{}
 	for i, r := range rules {
-		p, err := Compile(r.Allow)
+		p, err := compiled.compile(r.Allow)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("policy of administrators %d: %w", i+1, err))
 		}

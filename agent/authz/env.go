@@ -102,8 +102,14 @@ func compile(env func() (*cel.Env, error), expr string, cost uint64) (cel.Progra
 	if err != nil {
 		return nil, err
 	}
-	ast, issues := e.Compile(expr)
+	ast, issues := e.Parse(expr)
 	if issues.Err() != nil {
+		return nil, fromIssues(issues)
+	}
+	if err := checkTypeSizes(ast.NativeRep()); err != nil {
+		return nil, err
+	}
+	if ast, issues = e.Check(ast); issues.Err() != nil {
 		return nil, fromIssues(issues)
 	}
 	if t := ast.OutputType(); !t.IsExactType(cel.BoolType) {

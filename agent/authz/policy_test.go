@@ -97,6 +97,8 @@ func TestCompileErrors(t *testing.T) {
 		"bad regex":        {`identity.email.matches("(")`, 1, 24, "matches"},
 		"dynamic":          {`dyn(identity.groups)`, 1, 1, "want a bool"},
 		"too deep":         {strings.Repeat("(", 500) + "true" + strings.Repeat(")", 500), 1, 1, "recursion"},
+		"doubling type":    {"[1]" + strings.Repeat(".map(x,{x:x})", 30) + ".size() > 0", 1, 50, "nested too deep"},
+		"deep lists":       {strings.Repeat("[", 90) + strings.Repeat("]", 90) + " == []", 1, 75, "nested too deep"},
 		"too long":         {`"` + strings.Repeat("x", 1<<15) + `" == ""`, 1, 1, "size"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -359,4 +361,22 @@ func TestSetRequires(t *testing.T) {
 
 func refusedFor(err error, want session.Reason) bool {
 	return (err == nil) == (want == "") && (err == nil || session.ReasonOf(err) == want)
+}
+
+func TestSharedPolicyIsCompiledOnce(t *testing.T) {
+	set, err := NewSet(map[string]Rule{"a": {Allow: "true"}, "b": {Allow: "true"}, "c": {Allow: "false"}}, time.Now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r := set.rules; r["a"].program != r["b"].program || r["a"].program == r["c"].program {
+		t.Errorf("%v", r)
+	}
+}
+
+func TestTablesInAPolicyAreWithinTheLimit(t *testing.T) {
+	const expr = `identity.groups.map(g, {"dba": {"db": ["read", "write"]}}[g]).filter(m, service.name in m)` +
+		`.map(m, m[service.name]).exists(rights, rights.exists(r, r == "write"))`
+	if _, err := Compile(expr); err != nil {
+		t.Error(err)
+	}
 }

@@ -53,3 +53,13 @@ func (p *Program) Allow(in Input) (bool, error) {
 // addressText formats an address for expressions: without a zone, and IPv4 addresses without an IPv6 prefix. So comparisons and cidr()
 // work.
 func addressText(a netip.Addr) string { return a.Unmap().WithZone("").String() }
+
+// programs holds compiled policies by their text. With YAML aliases, thousands of rules can share one long policy.
+type programs map[string]*Program
+
+func (ps programs) compile(expr string) (p *Program, err error) {
+	if ps[expr] == nil {
+		ps[expr], err = Compile(expr)
+	}
+	return ps[expr], err
+}

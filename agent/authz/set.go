@@ -37,8 +37,9 @@ type Set struct {
 func NewSet(rules map[string]Rule, now func() time.Time) (*Set, error) {
 	s := &Set{rules: make(map[string]rule, len(rules)), now: now}
 	var errs []error
+	compiled := programs{}
 	for service, r := range rules {
-		p, err := Compile(r.Allow)
+		p, err := compiled.compile(r.Allow)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("policy of service %q: %w", service, err))
 			continue
