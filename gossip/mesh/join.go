@@ -86,7 +86,7 @@ func DialJoin(ctx context.Context, addr string, verify func(chain []*x509.Certif
 	conf := newTLS(protocolJoin, func(state tls.ConnectionState) error { return verify(state.PeerCertificates) })
 	conn, err := quic.Dial(ctx, socket, at, conf, &quic.Config{HandshakeIdleTimeout: handshakeTimeout, MaxIdleTimeout: idleTimeout})
 	if err != nil {
-		return nil, fmt.Errorf("dial: %w", err)
+		return nil, dialError(err)
 	}
 	stream, err := conn.OpenStreamSync(ctx)
 	if err != nil {

@@ -100,7 +100,10 @@ func (m *Mesh) dial(ctx context.Context, addr, want string) (*link, error) {
 	}
 	conn, err := m.transport.Dial(ctx, at, m.clientTLS(own), m.quicConfig())
 	if err != nil {
-		return nil, fmt.Errorf("dial: %w", err)
+		if err = dialError(err); errors.Is(err, errVersion) {
+			m.log.Warn("link refused", "addr", addr, "error", err)
+		}
+		return nil, err
 	}
 	l := m.newLink(conn, true, own)
 	if err := m.establish(ctx, l, want); err != nil {

@@ -154,6 +154,17 @@ func newTLS(protocol string, verify func(tls.ConnectionState) error) *tls.Config
 	}
 }
 
+// codeNoProtocol is the TLS alert no_application_protocol as a code of QUIC (RFC 9001, sections 4.8 and 8.1).
+const codeNoProtocol quic.TransportErrorCode = 0x178
+
+// dialError wraps the error of a dial. It adds errVersion if the other node does not speak this version of the protocol.
+func dialError(err error) error {
+	if cause, ok := errors.AsType[*quic.TransportError](err); ok && cause.ErrorCode == codeNoProtocol {
+		return fmt.Errorf("dial: %w: %w", err, errVersion)
+	}
+	return fmt.Errorf("dial: %w", err)
+}
+
 // verifyConnection checks the peer's certificate during the handshake. Both ends call it.
 func (m *Mesh) verifyConnection(state tls.ConnectionState) error {
 	_, err := m.verify(state.PeerCertificates)
