@@ -26,35 +26,58 @@ const (
 
 // entries is in the order of the move. The session file comes last, so the next start finishes an interrupted move.
 var entries = []string{
+	"state.version", // of a later release that has used the old place
 	certFile, keyFile, clusterDir, "ended.journal", "killed-local.jsonl", "killed-local.jsonl.old", sessionFile,
 }
 
 // MoveState moves the first release's state from the directory above state into state, and gives it to the proxy's
-// user. The directory above then belongs to root. MoveState needs root. It moves nothing if there is no such state.
+// user. It moves nothing if there is no such state. The directory above belongs to root afterwards, and has no link of
+// the proxy's user that root would follow. MoveState needs root.
 func MoveState(state string, uid, gid int, log *slog.Logger) error {
 	old := filepath.Dir(state)
-	if !exists(filepath.Join(old, sessionFile)) {
-		return letThrough(old)
+	hasOld := exists(filepath.Join(old, sessionFile))
+	if hasOld && !exists(filepath.Join(state, sessionFile)) {
+		if err := move(old, state, uid, gid); err != nil {
+			return fmt.Errorf("move the state from %s to %s: %w", old, state, err)
+		}
+		log.Info("state moved to its new place", "from", old, "to", state)
+		return nil
 	}
-	if exists(filepath.Join(state, sessionFile)) { // the old file knows nothing of later kills
+	if hasOld { // the old file knows nothing of later kills
 		log.Warn("a session file at the old place is not used, because the state directory has one: delete the old one",
 			"old", filepath.Join(old, sessionFile), "state", state)
-		return giveToRoot(old)
 	}
-	if err := move(old, state, uid, gid); err != nil {
-		return fmt.Errorf("move the state from %s to %s: %w", old, state, err)
+	info, err := os.Stat(old)
+	if err != nil {
+		return nil // a missing directory is made later
 	}
-	log.Info("state moved to its new place", "from", old, "to", state)
+	// The first release gave it to the proxy's user, and its systemd unit closes it at each start.
+	if !isOurs(info) || info.Mode().Perm() == 0o700 && os.Geteuid() == 0 {
+		if err := giveToRoot(old); err != nil {
+			return err
+		}
+	}
+	return refuseForeignLinks(old, hasOld)
+}
+
+// refuseForeignLinks checks the entries of dir that root goes on to use. An operator may link them to another disk. But
+// beside the first release's files, the owner of a link proves nothing, because systemd gives all files to root.
+func refuseForeignLinks(dir string, hasOld bool) error {
+	for _, name := range []string{"state", "audit"} {
+		path := filepath.Join(dir, name)
+		info, err := os.Lstat(path)
+		if err == nil && info.Mode()&fs.ModeSymlink != 0 && (hasOld || !isOurs(info)) {
+			return fmt.Errorf("%s is a link that the proxy's user may have made: remove it, "+
+				"and name other directories in the configuration, with state and audit.dir", path)
+		}
+	}
 	return nil
 }
 
-// letThrough lets the proxy's user pass through dir. The first release's systemd unit closes it at each start.
-func letThrough(dir string) error {
-	info, err := os.Stat(dir)
-	if err != nil || info.Mode().Perm() != 0o700 || info.Sys().(*syscall.Stat_t).Uid != 0 {
-		return nil // a missing directory is made later
-	}
-	return os.Chmod(dir, 0o711)
+// isOurs reports whether a file belongs to root, or to the user of this process.
+func isOurs(info fs.FileInfo) bool {
+	owner := int(info.Sys().(*syscall.Stat_t).Uid)
+	return owner == 0 || owner == os.Geteuid()
 }
 
 // giveToRoot takes dir from the proxy's user, who could otherwise replace the audit trail in it.

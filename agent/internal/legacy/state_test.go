@@ -47,12 +47,19 @@ func TestMoveState(t *testing.T) {
 		"link as state": {"ln -s ../outside state", "state is a link", stays},
 		"link as audit": {"ln -s ../outside audit", "audit is a link", stays},
 		"hard link":     {"ln ../outside/file cluster/x", "cluster/x is a link", stays},
+		"version":       {"echo 2 >state.version", "<nil>", moved + "grep 2 state/state.version"},
+
+		"link without sessions":   {"rm sessions.db; ln -s ../outside state; chown -h 65534 state", "state is a link", ""},
+		"link with both places":   {"mkdir state; touch state/sessions.db; ln -s ../outside audit", "audit is a link", stays},
+		"link of the host's root": {"rm sessions.db; ln -s ../outside audit", "<nil>", "test -L audit"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			old := oldState(t)
 			shell(t, old, "chown 65534 .; "+c.before)
-			if err := moveState(old); !strings.Contains(fmt.Sprint(err), c.problem) {
-				t.Errorf("got %v, want %s", err, c.problem)
+			for range 2 { // systemd starts a failed agent again
+				if err := moveState(old); !strings.Contains(fmt.Sprint(err), c.problem) {
+					t.Errorf("got %v, want %s", err, c.problem)
+				}
 			}
 			shell(t, old, c.after)
 			shell(t, old, `test -z "$(find ../outside ! -uid 0)"; test $(stat -c %u:%a .) = 0:711`)
