@@ -6,6 +6,7 @@ import (
 	"encoding"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,6 +74,9 @@ func (d *document) refuseTag(key string, n ast.Node) bool {
 
 const upstreamTLSHint = "write {} for TLS with the defaults, or delete the line"
 
+// allowLists are the keys of lists that name what is accepted, and accept more if they are left out.
+var allowLists = []string{"acr", "algorithms", "issuers", "subjects"}
+
 // decodeEmpty takes an empty section or list for one that is left out, unless {} or [] would mean something else.
 func (d *document) decodeEmpty(key string, v reflect.Value) {
 	switch {
@@ -80,6 +84,8 @@ func (d *document) decodeEmpty(key string, v reflect.Value) {
 		d.wrong(key, "there is no value", "give one or delete the line")
 	case v.Type() == reflect.TypeFor[*UpstreamTLS]():
 		d.wrong(key, "an empty section could mean TLS or no TLS", upstreamTLSHint)
+	case slices.Contains(allowLists, key[strings.LastIndexByte(key, '.')+1:]):
+		d.wrong(key, "an empty list could mean none or any", "give a list, or delete the line")
 	case v.Kind() == reflect.Slice && v.Len() > 0:
 		d.wrong(key, "an empty list could mean none or the default", fmt.Sprintf("give a list, or delete the line for %v", v))
 	}

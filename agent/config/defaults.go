@@ -80,7 +80,7 @@ func (c *Config) complete() {
 		c.URL = "https://" + net.JoinHostPort(c.Name, strconv.Itoa(int(c.Listen[0].Port())))
 	}
 	if c.Audit.Dir == "" && filepath.IsAbs(c.State) { // otherwise state is reported
-		c.Audit.Dir = filepath.Join(filepath.Dir(c.State), "audit")
+		c.Audit.Dir = filepath.Join(filepath.Dir(filepath.Clean(c.State)), "audit")
 	}
 	if c.ControlSocket == "" {
 		c.ControlSocket = filepath.Join(c.Run, "control.sock")

@@ -15,6 +15,7 @@ import (
 // savedAs has the ways in which editors and shells save a text.
 var savedAs = map[string]func(string) string{
 	"byte order mark":     func(s string) string { return "\ufeff" + s },
+	"mark in each line":   func(s string) string { return "\ufeff\ufeff" + strings.ReplaceAll(s, "\n", "\n\ufeff") },
 	"CRLF":                crlf,
 	"UTF-16 and CRLF":     func(s string) string { return inUTF16(unicode.LittleEndian, "\ufeff"+crlf(s)) },
 	"UTF-16, big-endian":  func(s string) string { return inUTF16(unicode.BigEndian, "\ufeff"+s) },
@@ -57,6 +58,7 @@ var forms = map[string]struct{ text, clean string }{
 	"empty lists":         {"providers:" + minimal + "    listen:\nadmins:\n", minimal},
 	"empty in braces":     {inBraces("require: , alpn: "), inBraces("")},
 	"list without indent": {strings.ReplaceAll(minimal, "\n  ", "\n"), minimal},
+	"slash after state":   {minimal + "state: /var/lib/x/", minimal + "state: /var/lib/x/\naudit: {dir: /var/lib/audit}"},
 	"days":                {minimal + "audit: {keep: 7d}", minimal + "audit: {keep: 168h}"},
 	"weeks and words":     {minimal + "audit: {keep: 1w 1.5 days}", minimal + "audit: {keep: 204h}"},
 	"port alone":          {minimal + "listen: :8443", minimal + "listen: [0.0.0.0:8443]"},
@@ -107,6 +109,9 @@ func TestAmbiguousFormsNameTheCause(t *testing.T) {
 		{withProvider("client_id: x, scopes: "), "could mean none or the default"},
 		{withProvider("client_id: x, scopes: profile email"), "may not be one value"},
 		{minimal + "    upstream_tls: true\n", "write {} for TLS"},
+		{minimal + "machines:\n- allow: true\n  subjects:\n  # - ci\n", "could mean none or any"},
+		{minimal + "    require: {acr: }\n", "could mean none or any"},
+		{strings.Replace(minimal, "'true'", "identity.subject != 'j\xf6rg'", 1), "has lost a character"},
 		{minimal + "listen: 8443", "localhost:8443 for this host alone"},
 		{minimal + "listen: gateway:8443", "not a name"},
 		{minimal + "audit: {keep: 6M}", "the units ms, s, m, h, d or w"},

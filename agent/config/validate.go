@@ -23,7 +23,8 @@ const maxProviderName = 32
 
 // validate reports everything that is wrong with c, except for the types.
 func (d *document) validate(c *Config, hooks Hooks) {
-	hooks.Compile, hooks.CompileClaims = d.oncePerText(hooks.Compile), d.oncePerText(hooks.CompileClaims)
+	hooks.Compile = d.oncePerText(d.refuseLostCharacters(hooks.Compile))
+	hooks.CompileClaims = d.oncePerText(d.refuseLostCharacters(hooks.CompileClaims))
 	eachField("", reflect.ValueOf(c).Elem(), d.checkField)
 	if d.full() {
 		return
@@ -182,7 +183,7 @@ func (d *document) checkNode(c *Config) {
 	for _, key := range []struct{ name, path string }{{"run", c.Run}, {"control_socket", c.ControlSocket}, {"audit.dir", c.Audit.Dir}} {
 		if key.path != "" && within(c.State, key.path) {
 			d.wrong(key.name, fmt.Sprintf("%q is in the state directory, which belongs to the proxy's user and is copied by backups", key.path),
-				"choose another directory, for example in /run")
+				"choose a directory outside of it")
 			break // the socket is in run
 		}
 	}

@@ -5,6 +5,7 @@ package textfile
 
 import (
 	"bytes"
+	"regexp"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
@@ -14,6 +15,10 @@ import (
 
 // mark is the byte order mark.
 const mark = "\ufeff"
+
+// strayMarks matches the marks at the start of a line or of a PEM block. A file that was joined from several has one
+// before each part, and a file that was converted can begin with two.
+var strayMarks = regexp.MustCompile("(?m)^" + mark + "+|" + mark + "+(-----BEGIN )")
 
 // wide lists the encodings other than UTF-8. They decode a mark like any other character.
 var wide = []encoding.Encoding{
@@ -37,12 +42,10 @@ func Decode(content []byte) []byte {
 	if !utf8.Valid(content) {
 		return content
 	}
-	// A chain that was joined from several files has a mark before each block, and encoding/pem skips such blocks.
-	const block = "-----BEGIN "
-	if bytes.Contains(content, []byte(mark+block)) {
-		content = bytes.ReplaceAll(content, []byte(mark+block), []byte(block))
+	if bytes.Contains(content, []byte(mark)) {
+		content = strayMarks.ReplaceAll(content, []byte("$1"))
 	}
-	return bytes.TrimPrefix(content, []byte(mark))
+	return content
 }
 
 // LooksWide reports whether content has a zero byte or the mark of UTF-16. If that is true of a result of Decode, the
