@@ -14,7 +14,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -28,7 +27,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
-	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
 	"github.com/curfew-proxy/curfew/agent/internal/legacy"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/memory"
@@ -50,8 +48,11 @@ type Options struct {
 }
 
 // LoadConfig reads and checks a configuration file; its error lists every mistake with its place.
-func LoadConfig(path string) (*config.Config, error) {
+func LoadConfig(path string) (*config.Config, error) { return loadConfig(path, nil) }
+
+func loadConfig(path string, warn func(*config.Problem)) (*config.Config, error) {
 	return config.Load(path, config.Hooks{
+		Warn:          warn,
 		Compile:       func(expr string) error { _, err := authz.Compile(expr); return err },
 		CompileClaims: func(expr string) error { _, err := authz.CompileClaims(expr); return err },
 		CheckKeys:     func(jwks []byte) error { _, err := jose.NewFixedKeySet(jwks); return err },
@@ -102,11 +103,12 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	defer stopTrail()
+	loader := &settingsLoader{options: o, initial: c}
 	supervisor, err := enforcer.New(enforcer.Config{
 		BPF:  bpf.Config{Instance: instance(c)},
 		Args: o.ProxyArgs, UID: uid, GID: gid,
-		Load:         func() (enforcer.Settings, error) { return loadSettings(o, c) },
-		OnReload:     func(r enforcer.ReloadResult) { recordReload(c.Run, r, o.Log) },
+		Load:         loader.load,
+		OnReload:     loader.recordReload,
 		Control:      socket.Listener,
 		Records:      records,
 		DrainTimeout: c.Limits.DrainTimeout + drainMargin,
@@ -126,35 +128,6 @@ func claimRunDir(c *config.Config, configPath string) (lock *os.File, err error)
 	}
 	return rundir.Claim(c.Run, rundir.Info{Instance: instance(c), Config: configPath, State: c.State, PID: os.Getpid(),
 		Socket: c.ControlSocket, Audit: c.Audit.Dir})
-}
-
-func recordReload(run string, r enforcer.ReloadResult, log *slog.Logger) {
-	record := rundir.ReloadRecord{Began: r.Began, Note: r.Note}
-	if r.Err != nil {
-		record.Error = r.Err.Error()
-	}
-	if err := record.Write(run); err != nil {
-		log.Error("outcome of the reload not written: curfew reload will not learn of it", "error", err)
-	}
-}
-
-// loadSettings reads the configuration again. The agent started with initial, and some keys keep those values.
-func loadSettings(o Options, initial *config.Config) (enforcer.Settings, error) {
-	c, err := LoadConfig(o.ConfigPath)
-	if err != nil {
-		return enforcer.Settings{}, err
-	}
-	fixed := keepFixed(c, initial)
-	r, err := newRuntimeConfig(c)
-	if err != nil {
-		return enforcer.Settings{}, err
-	}
-	r.Version, r.Join, r.Fixed = settingsVersion, o.Join, fixed
-	if r.TokenKey, err = rundir.TokenKey(c.Run, tokenstore.KeySize); err != nil {
-		return enforcer.Settings{}, err
-	}
-	content, err := json.Marshal(r)
-	return enforcer.Settings{Content: content, Env: proxyEnv(r.hasTokens())}, err
 }
 
 // proxyEnv returns the environment of the proxy process: the variables that the Go runtime and the resolver read.

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -45,6 +46,8 @@ type ReloadRecord struct {
 	Began session.Instant `json:"began"` // when the agent began to read the configuration
 	Note  string          `json:"note"`  // a ReloadNote, from the proxy process
 	Error string          `json:"error"` // why the old configuration stays in use; empty: it does not
+
+	Warnings string `json:"warnings,omitempty"` // see ReloadResult; one a line, because the type must stay comparable
 }
 
 func reloadPath(run string) string { return filepath.Join(run, "reload.json") }
@@ -64,6 +67,8 @@ type ReloadResult struct {
 	ReloadNote
 	// Error says why the old configuration stays in use. It is empty if the new one is in use.
 	Error string `json:"error,omitempty"`
+	// Warnings are doubts about the files that did not keep them from loading, as curfew config check prints them.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // RequestReload makes the agent of a run directory read its configuration again. It returns when the new configuration is in
@@ -130,6 +135,9 @@ func readReloadRecord(run string) (record ReloadRecord, err error) {
 
 func (r ReloadRecord) result(config string) (ReloadResult, error) {
 	result := ReloadResult{Config: config, Error: r.Error}
+	if r.Warnings != "" {
+		result.Warnings = strings.Split(r.Warnings, "\n")
+	}
 	if r.Error != "" {
 		return result, nil
 	}

@@ -46,6 +46,9 @@ func (a *app) reload(ctx context.Context, run string) error {
 	if err != nil {
 		return err
 	}
+	for _, warning := range result.Warnings {
+		a.warnf("%s", warning)
+	}
 	if a.json() {
 		err = a.printJSON(result)
 	} else if result.Error == "" {

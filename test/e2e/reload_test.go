@@ -254,3 +254,17 @@ func TestReloadDuringConnect(t *testing.T) {
 		return nil
 	})
 }
+
+func TestReloadWarnsOfALostCharacter(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "")
+	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ", alpn: [b\xfcro]")})
+	const want = "this character is lost"
+	if got := r.MustCurfew(t, "reload", "--run", r.Dir+"/run"); !strings.Contains(got.Stderr, want) {
+		t.Errorf("%+v", got)
+	}
+	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, "")})
+	if got := r.MustCurfew(t, "reload", "--run", r.Dir+"/run"); got.Stderr != "" {
+		t.Errorf("after the correction: %+v", got)
+	}
+}
