@@ -81,7 +81,8 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	}
 	result.Noted = infoErr == nil
 	if err == nil && infoErr != nil {
-		err = fmt.Errorf("the connections are ended, but the agent has no note of it and may admit these users again: %w", infoErr)
+		err = fmt.Errorf("instance %s: the connections are ended, but the agent has no note of it "+
+			"and may admit these users again: %w", instance, infoErr)
 	}
 	return result, err
 }

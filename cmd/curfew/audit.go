@@ -149,10 +149,11 @@ something is wrong.`,
 			if a.json() {
 				return a.printJSON(r)
 			}
-			_, err = fmt.Fprintf(a.out, "records %d to %d are as they were written, %s to %s\nhash of the last one: %s\n", r.First, r.Last, when(r.Since), when(r.Until), r.Hash)
+			_, err = fmt.Fprintf(a.out, "records %d to %d in %s are as they were written, %s to %s\nhash of the last one: %s\n",
+				r.First, r.Last, dir, when(r.Since), when(r.Until), r.Hash)
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultTrail, "the directory of the audit trail")
+	cmd.Flags().StringVar(&dir, "dir", defaultTrail, "the directory of the audit trail; without this flag, a running agent names its own")
 	return cmd
 }

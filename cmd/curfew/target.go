@@ -59,13 +59,13 @@ func administers(c *cobra.Command) bool {
 // followSocket sets the flag "run" or "dir" to the run directory or the audit trail of the agent that --socket or
 // CURFEW_SOCKET names. A flag that the user has set wins.
 func (a *app) followSocket(c *cobra.Command, flag string) error {
-	if resolve(a.socket) == resolve(defaultSocket) {
-		return nil
-	}
 	flags := c.Flags()
 	dir, trail := directoriesOf(a.socket)
 	if flag == "dir" {
 		dir = trail
+	}
+	if dir == "" && resolve(a.socket) == resolve(defaultSocket) {
+		return nil // the default agent is stopped or older, and the flag's default fits it
 	}
 	for _, own := range []string{flag, "instance"} {
 		if flags.Changed(own) {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -214,4 +215,20 @@ func (r *rig) prints(t *testing.T, text string, args ...string) error {
 		return fmt.Errorf("no %q in:\n%s", text, out)
 	}
 	return nil
+}
+
+// An agent with the default run directory can have its trail anywhere.
+func TestVerifyChecksTheTrailOfTheDefaultAgent(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "")
+	r.MustCurfew(t, "reload", "--run", r.Dir+"/run") // makes a record
+	const script = `mount -t tmpfs none /run && mkdir /run/curfew && echo "$1" >/run/curfew/agent.json && "$0" audit verify`
+	info := fmt.Sprintf(`{"socket": "/run/curfew/control.sock", "audit": %q}`, r.auditDir())
+	harness.Eventually(t, "the record to be verified", func() error {
+		out, err := exec.Command("unshare", "--mount", "sh", "-c", script, harness.Binary(t), info).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), r.auditDir()) {
+			return fmt.Errorf("%v: %s", err, out)
+		}
+		return nil
+	})
 }
