@@ -8,6 +8,7 @@
 # make mutants      removes one promise at a time from the code: a test must notice (ten minutes)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12 (minutes)
 # make wine         the Windows program under Wine, against a real agent (minutes)
+# make pictures     the pictures in the documents
 # make bench        speed beside HAProxy, nginx and ss -K, as ratios in one run
 # make bench-cluster  five agents with 100,000 sessions (minutes)
 
@@ -75,7 +76,7 @@ clean:
 soak: setup build
 	$(GO) test ./test/cluster -run TestPartition -cut 5m -v -count=1
 	$(GO) test ./test/model -large -v -count=1 -timeout 30m
-	$(GO) test ./test/zero -batches 50 -v -count=1 -timeout 60m
+	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m
 	$(GO) test ./test/sim -run TestMany -nodes 200 -v -count=1 -timeout 20m
 	$(GO) test ./test/sim -run TestMany -nodes 1000 -v -count=1 -timeout 60m
 

@@ -66,6 +66,7 @@ var building sync.Mutex
 func (r release) source(t *testing.T) string {
 	t.Helper()
 	if _, err := tool(tree, "git", "cat-file", "-e", string(r)); err != nil {
+		_, _ = os.Stat(filepath.Join(tree, ".git", "shallow")) // the cache of go test forgets the skip when this changes
 		t.Skipf("this checkout lacks the commit of release %s; get it with: git fetch --unshallow", r)
 	}
 	building.Lock()
