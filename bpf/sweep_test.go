@@ -5,11 +5,13 @@
 package bpf
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"slices"
 	"testing"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -188,5 +190,17 @@ func TestSweepIfOverdueSparesEachEndOnce(t *testing.T) {
 		stubborn := r.endedUpstream()
 		w.noticed[stubborn.sock.Cookie] = true // as if SOCK_DESTROY had failed
 		sweep(stubborn, r.endedUpstream())
+	}
+}
+
+func TestRecordsMakeNoGarbage(t *testing.T) {
+	records := bytes.Repeat(unsafe.Slice((*byte)(unsafe.Pointer(&curfewRecord{Number: 1})), recordSize), 100)
+	allocations := testing.AllocsPerRun(10, func() {
+		if err := decodeRecords(records, func(*curfewRecord) {}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if allocations > 10 {
+		t.Errorf("%v allocations for 100 records", allocations)
 	}
 }

@@ -203,8 +203,8 @@ func decodeRecords(b []byte, fn func(*curfewRecord)) error {
 	if len(b)%recordSize != 0 {
 		return fmt.Errorf("decode records: %d bytes are no multiple of %d", len(b), recordSize)
 	}
+	var r curfewRecord // one for all, because it escapes, and each sweep decodes every live socket
 	for ; len(b) > 0; b = b[recordSize:] {
-		var r curfewRecord
 		copy(unsafe.Slice((*byte)(unsafe.Pointer(&r)), recordSize), b)
 		if r.Number == 0 || Verdict(r.Verdict) > Goodbye {
 			return fmt.Errorf("decode records: number %d, verdict %d", r.Number, r.Verdict)
