@@ -43,6 +43,17 @@ func TestExamplesLoad(t *testing.T) {
 	}
 }
 
+// Browsers do not trust the certificate that an agent makes itself, so the README's web application needs tls.
+func TestREADMEExampleLoads(t *testing.T) {
+	c, err := parseText(strings.Join(blocks(t, "../README.md"), ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c.TLS.Certificate == "" {
+		t.Error("the example has no certificate")
+	}
+}
+
 // The examples in docs/guides/machines.md load. The test skips those for Kubernetes and CI systems.
 func TestMachineExamplesLoad(t *testing.T) {
 	n := 0
