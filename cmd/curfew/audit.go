@@ -154,6 +154,7 @@ something is wrong.`,
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultTrail, "the directory of the audit trail; without this flag, a running agent names its own")
+	cmd.Flags().StringVar(&dir, "dir", defaultTrail,
+		"the directory of the audit trail; without this flag, a running agent names its own")
 	return cmd
 }
