@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/audit"
-	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
@@ -52,10 +50,9 @@ func (p *proxyProcess) openSessions() error {
 	}
 	p.events = control.NewEvents(eventsKept)
 	p.metrics = metrics.New(p.version, metrics.Sources{Sessions: func() int { return p.table.Count() }, State: p.state, Gate: p.gateCounters, Enforcer: p.enforcerCounters})
-	if p.forward, err = forward.New(p.initial.auditReceivers(p.log)); err != nil {
+	if err := p.setUpAudit(); err != nil {
 		return err
 	}
-	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Forward: p.forward.Add, Log: p.log, Metrics: p.metrics, Publish: p.events.Publish, SubjectOf: p.subjectOf})
 	p.store, err = store.Open(store.Config{Dir: p.initial.State, BootID: bootID, Clock: p.clock, OnError: p.audit.StoreFailed})
 	if err != nil {
 		return err

@@ -16,6 +16,8 @@ import (
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit"
+	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/replication"
@@ -49,6 +51,16 @@ func startTrail(ctx context.Context, c config.Audit, gid int, log *slog.Logger) 
 		running.Wait()
 		_ = records.Close() // nobody reads it
 	}, nil
+}
+
+// setUpAudit makes the parts of the proxy process that record what happens.
+func (p *proxyProcess) setUpAudit() (err error) {
+	if p.forward, err = forward.New(p.initial.auditReceivers(p.log)); err != nil {
+		return err
+	}
+	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Forward: p.forward.Add, Log: p.log,
+		Metrics: p.metrics, Publish: p.events.Publish, SubjectOf: p.subjectOf})
+	return nil
 }
 
 // subjectOf returns the user of a session that has ended a moment ago.

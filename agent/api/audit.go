@@ -21,12 +21,15 @@ const (
 	AuditKill       = "kill"       // an administrator ended sessions
 	AuditPolicy     = "policy"     // the configuration changed
 	AuditCluster    = "cluster"    // the members of the cluster changed
+	AuditLock       = "lock"       // an administrator locked a user or a group out
+	AuditUnlock     = "unlock"     // an administrator lifted locks
 	AuditGap        = "gap"        // earlier records could not be written
 )
 
 // AuditActions lists all actions.
 func AuditActions() []string {
-	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy, AuditCluster, AuditGap}
+	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy, AuditCluster, AuditGap,
+		AuditLock, AuditUnlock}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why.

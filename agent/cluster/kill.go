@@ -81,15 +81,6 @@ func killTimeout(req api.KillRequest, sessions int) time.Duration {
 	return cmp.Or(req.Timeout.Duration(), replication.KillTimeout+time.Duration(sessions)*time.Millisecond)
 }
 
-// RaiseKill implements revocation.KillCluster: it also ends the sessions that unreachable nodes may have created. It works only for
-// kills of a subject and of all sessions.
-func (n *Node) RaiseKill(req api.KillRequest, end session.End) ([]session.Ending, error) {
-	if n == nil || req.DryRun || req.Selectors() != (api.KillRequest{All: req.All, Subject: req.Subject}) {
-		return nil, nil
-	}
-	return n.engine.Raise(session.Cutoff{Subject: req.Subject, Origin: n.Origin(), Before: session.OriginTime(n.cfg.Clock.Boot()), End: end})
-}
-
 // KilledNodes implements revocation.KillCluster: it returns the outcome of a kill at each node, this one first. If no session matched,
 // it returns only the nodes that did not answer, because they may have sessions that match.
 func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.KillResult, began session.Instant, silent []string) []api.KilledNode {

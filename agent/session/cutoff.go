@@ -17,7 +17,7 @@ type cutoffScope struct{ issuer, subject, sid, email string }
 
 func (w *Cutoff) scope() cutoffScope {
 	if email, ok := strings.CutPrefix(w.Subject, emailSubject); ok {
-		return cutoffScope{issuer: w.Issuer, email: email}
+		return cutoffScope{issuer: w.Issuer, email: foldName(email)}
 	}
 	return cutoffScope{issuer: w.Issuer, subject: w.Subject, sid: w.SID}
 }
@@ -41,7 +41,7 @@ type storedCutoff struct {
 
 // scopesOf returns the scopes of all cutoffs that can apply to a session. Only the first n are valid.
 func scopesOf(i *Identity, sid string) (list [5]cutoffScope, n int) {
-	list = [5]cutoffScope{{}, {subject: i.Subject}, {issuer: i.Issuer, subject: i.Subject}, {issuer: i.Issuer, sid: sid}, {issuer: i.Issuer, email: strings.ToLower(i.Email)}}
+	list = [5]cutoffScope{{}, {subject: i.Subject}, {issuer: i.Issuer, subject: i.Subject}, {issuer: i.Issuer, sid: sid}, {issuer: i.Issuer, email: foldName(i.Email)}}
 	if sid == "" {
 		list[3] = cutoffScope{issuer: i.Issuer, subject: i.Subject, sid: UnnamedSID}
 	}

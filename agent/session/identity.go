@@ -18,6 +18,10 @@ type Identity struct {
 	ACR      string    `json:"acr,omitempty"`
 	AMR      []string  `json:"amr,omitempty"`
 	AuthTime time.Time `json:"auth_time,omitzero"`
+	// UserName is the name with which the user signs in at the provider: the claim preferred_username, or else upn.
+	UserName string `json:"user_name,omitempty"`
+	// UPN is the claim upn, if it differs from UserName.
+	UPN string `json:"upn,omitempty"`
 }
 
 // Display returns the name of the user for people.
@@ -39,5 +43,6 @@ func (i Identity) HasGroup(g string) bool {
 // equalIdentity reports whether all fields are equal.
 func equalIdentity(a, b Identity) bool {
 	return a.Issuer == b.Issuer && a.Subject == b.Subject && a.Name == b.Name && a.Email == b.Email &&
+		a.UserName == b.UserName && a.UPN == b.UPN &&
 		a.ACR == b.ACR && slices.Equal(a.Groups, b.Groups) && slices.Equal(a.AMR, b.AMR) && a.AuthTime.Equal(b.AuthTime)
 }

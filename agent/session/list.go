@@ -13,7 +13,7 @@ import (
 type List struct {
 	Ended   bool   // also sessions that ended recently
 	InUse   bool   // only those with connections
-	Subject string // only those of a user
+	Subject string // only those of a user: see Identity.HasName
 	Text    string // only those with this text in lower case in their user, groups, services or addresses
 	Soonest bool   // those that end soonest first
 	Limit   int    // at most so many; 0: all
@@ -83,11 +83,12 @@ func (l List) selects(e *entry) bool {
 	if e.identity != nil { // not a tombstone
 		user = e.identity.Identity
 	}
-	if e.ended != nil && !l.Ended || l.InUse && len(e.conns) == 0 || l.Subject != "" && user.Subject != l.Subject {
+	if e.ended != nil && !l.Ended || l.InUse && len(e.conns) == 0 || l.Subject != "" && !user.HasName(l.Subject) {
 		return false
 	}
 	has := func(shown string) bool { return strings.Contains(strings.ToLower(shown), l.Text) }
-	if l.Text == "" || has(user.Subject) || has(user.Name) || has(user.Email) || slices.ContainsFunc(user.Groups, has) || has(e.id.String()) {
+	if l.Text == "" || has(user.Subject) || has(user.Name) || has(user.Email) || has(user.UserName) || has(user.UPN) ||
+		slices.ContainsFunc(user.Groups, has) || has(e.id.String()) {
 		return true
 	}
 	for c := range e.conns {

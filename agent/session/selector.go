@@ -6,7 +6,7 @@ package session
 type Selector struct {
 	All     bool   // every session
 	ID      string // the ID as text, or its beginning
-	Subject string // the subject or the email address of the user
+	Subject string // a name of the user: see Identity.HasName
 	Group   string // a group of the user
 	Service string // a service to which the session has a live connection
 	// Where is a further condition, or nil. It must not call back into the table.
@@ -24,7 +24,7 @@ func (s Selector) matches(e *entry) bool {
 	if e.identity != nil { // not a tombstone
 		user = e.identity.Identity
 	}
-	return (s.Subject == "" || user.Subject == s.Subject || user.Email == s.Subject) &&
+	return (s.Subject == "" || user.HasName(s.Subject)) &&
 		(s.Group == "" || user.HasGroup(s.Group)) &&
 		(s.Service == "" || e.hasConnection(s.Service))
 }

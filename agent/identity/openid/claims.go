@@ -3,8 +3,10 @@
 package openid
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -29,12 +31,25 @@ func IdentityOf(c jose.Claims, issuer, groupsClaim string) (id session.Identity,
 	if id.Email != jose.Printable(id.Email) { // without the hidden characters, it would be the address of somebody else
 		id.Email = ""
 	}
+	upn := userName(c, "upn")
+	if id.UserName = cmp.Or(userName(c, "preferred_username"), upn); !strings.EqualFold(upn, id.UserName) {
+		id.UPN = upn
+	}
 	for _, s := range append([]string{id.ACR}, id.AMR...) {
 		if !jose.IsPrintable(s) || len(s) > jose.MaxText {
 			return session.Identity{}, errors.New("claim acr or amr is too long or not printable")
 		}
 	}
 	return id, nil
+}
+
+// userName returns the name in a claim, or nothing if the claim is not a printable text.
+func userName(c jose.Claims, claim string) string {
+	name, err := c.Text(claim)
+	if err != nil || name != jose.Printable(name) {
+		return ""
+	}
+	return name
 }
 
 func displayName(c jose.Claims) (string, error) {

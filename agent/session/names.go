@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"cmp"
+	"strings"
+	"unicode"
+)
+
+// HasName reports whether name is the user's subject or, in any letter case, the user name or the email address.
+//
+// People can change some of these names themselves. So use HasName to select whom to end, never whom to let in.
+func (i Identity) HasName(name string) bool {
+	return name != "" && (name == i.Subject ||
+		strings.EqualFold(name, i.UserName) || strings.EqualFold(name, i.UPN) || strings.EqualFold(name, i.Email))
+}
+
+// Label returns the name that lists show to operators. HasName accepts it.
+func (i Identity) Label() string { return cmp.Or(i.UserName, i.Email, i.Subject) }
+
+// foldName returns the same text for all names that differ only in letter case, as strings.EqualFold defines it.
+func foldName(name string) string {
+	return strings.Map(func(r rune) rune {
+		least := r
+		for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
+			least = min(least, other)
+		}
+		if least >= 'A' && least <= 'Z' { // most names are in lower case, and then need no copy
+			return unicode.ToLower(least)
+		}
+		return least
+	}, name)
+}
