@@ -32,6 +32,8 @@ type ClusterInfo struct {
 	Suspended []string `json:"suspended_services,omitempty"`
 	// Removed says when this node was removed from the cluster, and by which node. It is empty if this node is a member.
 	Removed string `json:"removed,omitempty"`
+	// Duplicate says that other nodes refuse this one because another one has the same key, and what to do. It is usually empty.
+	Duplicate string `json:"duplicate,omitempty"`
 	// Warnings are sentences for people.
 	Warnings []string   `json:"warnings,omitempty"`
 	Nodes    []NodeInfo `json:"nodes"`
@@ -107,6 +109,7 @@ type KilledNode struct {
 	Took         Seconds `json:"took_seconds,omitzero"` // how long the kill took there, with its check
 	Verified     bool    `json:"verified"`
 	Error        string  `json:"error,omitempty"`
+	Stopped      bool    `json:"stopped,omitempty"` // it has not answered because it was stopped in order
 
 	// The statements at this node, as in KillResult.
 	StatementsCancelled int  `json:"statements_cancelled"`

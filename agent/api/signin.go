@@ -114,6 +114,8 @@ type LoggedOut struct {
 	// tries again. Irrevocable means that the provider cannot revoke them, and that the agent has wiped them.
 	Revoked     bool `json:"revoked"`
 	Irrevocable bool `json:"irrevocable,omitempty"`
+	// Unconfirmed means that a node of the cluster has not stored the end yet, and may accept the session until it does.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 	// Provider is a page that signs the user's browser out at the provider, if the client requested that. It works once, and only for
 	// some minutes. It is empty if the provider has no such page.
 	Provider string `json:"provider,omitempty"`
