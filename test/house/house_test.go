@@ -49,7 +49,7 @@ var ours = map[string][]string{
 	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf"},
-	"agent/gateway":            {"agent/quota"},
+	"agent/gateway":            {"agent/quota", "internal/descriptors"},
 	"agent/internal/legacy":    {},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
@@ -74,7 +74,7 @@ var ours = map[string][]string{
 
 	"bpf": {"agent/session"},
 	"proxy": {
-		"agent/session", "agent/quota", "proxy/web",
+		"agent/session", "agent/quota", "proxy/web", "internal/descriptors",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
 	"proxy/web": {"agent/session"},
@@ -85,6 +85,8 @@ var ours = map[string][]string{
 	"proxy/internal/mysql":    {"proxy/internal/wire"},
 	"proxy/internal/redis":    {"proxy/internal/wire"},
 	"proxy/internal/ssh":      {"proxy/internal/wire"},
+
+	"internal/descriptors": {},
 
 	"gossip":      {"gossip/mesh"},
 	"gossip/mesh": {},
