@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/descriptors"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -78,6 +79,14 @@ func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 	c.source = tcp.RemoteAddr().(*net.TCPAddr).AddrPort()
 	c.source = netip.AddrPortFrom(c.source.Addr().Unmap(), c.source.Port())
 	p.live.add(c)
+	use := descriptors.Service
+	if b.kind == shared {
+		use = descriptors.Gateway // until the handshake has named a service
+	}
+	if err := c.checkDescriptor(use); err != nil {
+		(&startup{conn: c}).fail(err)
+		return
+	}
 	slot, evicted := p.slots.Acquire(c.source.Addr(), c)
 	if slot == nil {
 		(&startup{conn: c}).fail(session.Refuse(causeNoPlace.reason, causeNoPlace.err))
@@ -88,6 +97,14 @@ func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 	}
 	// This goroutine ends when the relay begins. That frees its stack, which the handshake has made larger.
 	go c.serve(b)
+}
+
+// checkDescriptor refuses a client whose socket has a descriptor of the reserve.
+func (c *conn) checkDescriptor(use descriptors.Use) error {
+	if err := descriptors.CheckConn(c.client, use); err != nil {
+		return session.Refuse(session.ReasonTooMany, err)
+	}
+	return nil
 }
 
 // authenticate makes the client's leg and finds the session. If it returns a leg and an error, the error can be sent

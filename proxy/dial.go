@@ -9,7 +9,10 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/descriptors"
 )
 
 // attemptDelay is how long an address may take before the next one is tried, too (RFC 8305, section 5). It is far above
@@ -17,26 +20,35 @@ import (
 // that is closed before its login against the gateway.
 const attemptDelay = 250 * time.Millisecond
 
-// dialTCP connects to a host:port. If the host has several addresses, each silent one costs attemptDelay.
-func dialTCP(ctx context.Context, address string) (*net.TCPConn, error) {
+type dialControl func(network, address string, socket syscall.RawConn) error
+
+// leaveReserve is a dialControl that refuses a socket with a descriptor of the reserve.
+func leaveReserve(_, _ string, socket syscall.RawConn) error {
+	return descriptors.CheckRaw(socket, descriptors.Service)
+}
+
+// dialTCP connects to a host:port. If the host has several addresses, each silent one costs attemptDelay. Control is
+// that of net.Dialer, or nil.
+func dialTCP(ctx context.Context, address string, control dialControl) (*net.TCPConn, error) {
+	dial := func(ctx context.Context, to string) (*net.TCPConn, error) { return dialAddress(ctx, to, control) }
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := netip.ParseAddr(host); err == nil || host == "" {
-		return dialAddress(ctx, address)
+		return dial(ctx, address)
 	}
 	ips, err := net.DefaultResolver.LookupIPAddr(ctx, host)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
-	return dialStaggered(ctx, attemptOrder(ips, port), dialAddress)
+	return dialStaggered(ctx, attemptOrder(ips, port), dial)
 }
 
 // dialAddress connects to an IP address with a port. It sets no local address, because then ports could run out. The
 // Gate sets the keepalive.
-func dialAddress(ctx context.Context, address string) (*net.TCPConn, error) {
-	d := net.Dialer{KeepAlive: -1}
+func dialAddress(ctx context.Context, address string, control dialControl) (*net.TCPConn, error) {
+	d := net.Dialer{KeepAlive: -1, Control: control}
 	d.SetMultipathTCP(false)
 	conn, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {

@@ -4,6 +4,8 @@ package proxy
 
 import (
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/descriptors"
 )
 
 // startFlow starts a flow for r in a loop. After an error, r still owns its sockets.
@@ -31,7 +33,7 @@ func (c *conn) detach(f *flow) error {
 		e.leg = l
 		e.tls, _ = l.(*tls13Leg)
 		var err error
-		if e.fd, err = dup(l); err != nil {
+		if e.fd, err = dupToKeep(l); err != nil {
 			if i > 0 {
 				unix.Close(f.ends[0].fd)
 			}
@@ -42,6 +44,19 @@ func (c *conn) detach(f *flow) error {
 	c.upstream.Close()
 	c.flow = f
 	return nil
+}
+
+// dupToKeep is dup for a descriptor that stays open as long as the connection. It leaves the reserve.
+func dupToKeep(l leg) (int, error) {
+	fd, err := dup(l)
+	if err != nil {
+		return 0, err
+	}
+	if err := descriptors.Check(uintptr(fd), descriptors.Service); err != nil {
+		unix.Close(fd)
+		return 0, err
+	}
+	return fd, nil
 }
 
 // dup returns another descriptor of l's socket.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/descriptors"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -61,6 +62,11 @@ func (c *conn) handshake(b *binding) (leg, error) {
 		return nil, nil
 	}
 	c.service = h.service
+	if b.kind == shared {
+		if err := c.checkDescriptor(descriptors.Service); err != nil {
+			return nil, err
+		}
+	}
 	if c.service.protocol.browsers {
 		c.serveBrowser(conn)
 		return nil, nil

@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/descriptors"
 )
 
 // pipe is the buffer of a splice. Pipes in the pool are empty.
@@ -27,9 +29,13 @@ func getPipe() (*pipe, error) {
 	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC|unix.O_NONBLOCK); err != nil {
 		return nil, fmt.Errorf("pipe: %w", err)
 	}
-	_, _ = unix.FcntlInt(uintptr(fds[0]), unix.F_SETPIPE_SZ, pipeSize) // the default size works, too
 	p := &pipe{fds[0], fds[1]}
-	runtime.SetFinalizer(p, (*pipe).close) // the pool can drop pipes
+	if err := descriptors.Check(uintptr(max(p.r, p.w)), descriptors.Service); err != nil {
+		p.close()
+		return nil, fmt.Errorf("pipe: %w", err)
+	}
+	_, _ = unix.FcntlInt(uintptr(p.r), unix.F_SETPIPE_SZ, pipeSize) // the default size works, too
+	runtime.SetFinalizer(p, (*pipe).close)                          // the pool can drop pipes
 	return p, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"os"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/descriptors"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -27,7 +28,7 @@ func (c *conn) dial() (*link, error) {
 // dialAside opens a connection of the proxy's own for c, which the end of c does not touch. It has the deadline of ctx.
 // S is the session for the PROXY header, or nil.
 func (c *conn) dialAside(ctx context.Context, to *Upstream, address string, s *session.Session) (wire.Conn, error) {
-	tcp, err := dialTCP(ctx, address)
+	tcp, err := dialTCP(ctx, address, nil) // a cancel is part of a kill, and may use the reserve
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +46,10 @@ func (c *conn) dialAside(ctx context.Context, to *Upstream, address string, s *s
 // connect opens the TCP connection to the upstream, and sends the PROXY header.
 func (c *conn) connect(ctx context.Context) (*net.TCPConn, error) {
 	to := &c.service.Upstream
-	tcp, err := dialTCP(ctx, to.Address)
+	tcp, err := dialTCP(ctx, to.Address, leaveReserve)
+	if errors.Is(err, descriptors.ErrReserved) {
+		return nil, session.Refuse(session.ReasonTooMany, descriptors.ErrReserved)
+	}
 	if err != nil {
 		return nil, upstreamRefusal(session.ReasonUpstreamRefused, err)
 	}

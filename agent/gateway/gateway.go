@@ -16,6 +16,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/descriptors"
 )
 
 const (
@@ -72,10 +74,29 @@ func Serve(ctx context.Context, l net.Listener, server *http.Server, log *slog.L
 			_ = server.Close() // their time is over
 		}
 	}()
+	if tcp, ok := l.(*net.TCPListener); ok { // the proxy has checked the connections that it hands over
+		l = reserveListener{tcp}
+	}
 	err := server.Serve(l)
 	if !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve %s: %w", l.Addr(), err)
 	}
 	<-stopped
 	return nil
+}
+
+// reserveListener closes new connections whose descriptors belong to the reserve.
+type reserveListener struct{ *net.TCPListener }
+
+func (l reserveListener) Accept() (net.Conn, error) {
+	for {
+		c, err := l.AcceptTCP()
+		if err != nil {
+			return nil, err
+		}
+		if descriptors.CheckConn(c, descriptors.Service) == nil {
+			return c, nil
+		}
+		_ = c.Close() // nothing was sent
+	}
 }
