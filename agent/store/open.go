@@ -5,6 +5,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"runtime/debug"
 	"time"
@@ -28,6 +29,8 @@ func openDB(path string) (db *bbolt.DB, err error) {
 	switch {
 	case errors.Is(err, berrors.ErrTimeout):
 		return nil, inUse(path)
+	case errors.Is(err, fs.ErrPermission): // the file may be good
+		return nil, err
 	case err != nil && existed:
 		return nil, damaged(path, err)
 	case err != nil:

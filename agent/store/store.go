@@ -58,14 +58,19 @@ type Config struct {
 	Clock  session.Clock
 	// OnError gets errors of writes for SaveSoon and DeleteSoon. They are tried again. Optional.
 	OnError func(error)
+	// Mark is a file outside Dir, open for reading and writing, by which the store notices a restored backup. It is empty
+	// at first. Optional. The caller closes it.
+	Mark *os.File
 }
 
 // Store implements session.Store and session.CutoffStore. It is safe for concurrent use. Without Run, SaveSoon and DeleteSoon
 // write only when the store is closed.
 type Store struct {
-	cfg     Config
-	db      *bbolt.DB
-	journal *journal
+	cfg      Config
+	db       *bbolt.DB
+	journal  *journal
+	mark     mark
+	restored bool
 
 	mu      sync.Mutex
 	pending map[session.ID]*session.Session // nil: delete
@@ -78,13 +83,17 @@ func Open(cfg Config) (*Store, error) {
 		return nil, err
 	}
 	path := filepath.Join(cfg.Dir, FileName)
+	isNew := !fileExists(path)
 	db, err := openDB(path)
 	if err != nil {
 		return nil, err
 	}
 	db.MaxBatchDelay = batchDelay
 	s := &Store{cfg: cfg, db: db, pending: map[session.ID]*session.Session{}}
-	if err := s.prepare(); err != nil {
+	if err = s.prepare(); err == nil {
+		err = s.checkMark(isNew)
+	}
+	if err != nil {
 		_ = db.Close() // err is more important
 		return nil, err
 	}
@@ -148,10 +157,12 @@ func (s *Store) prepare() error {
 
 // Save implements session.Store. On a full disk it writes ends to the journal.
 func (s *Store) Save(list ...session.Session) error {
+	ends := false
 	for _, v := range list {
 		s.forgetPending(v)
+		ends = ends || v.Ended != nil
 	}
-	err := s.batch(func(tx *bbolt.Tx) error {
+	err := s.write(s.batch, ends, func(tx *bbolt.Tx) error {
 		for _, v := range list {
 			if err := s.put(tx, v); err != nil {
 				return err
@@ -226,7 +237,11 @@ func (s *Store) flush() error {
 	if len(batch) == 0 && gone.empty() {
 		return nil
 	}
-	err := s.db.Update(func(tx *bbolt.Tx) error {
+	ends := false
+	for _, v := range batch {
+		ends = ends || v != nil && v.Ended != nil
+	}
+	err := s.write(s.db.Update, ends, func(tx *bbolt.Tx) error {
 		for id, v := range batch {
 			if v == nil {
 				if err := tx.Bucket(bucketSessions).Delete(id[:]); err != nil {

@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+
+	"go.etcd.io/bbolt"
+)
+
+// A session file from a backup has sessions that were killed since. To notice that, the file counts its writes of ends
+// and cutoffs, and the mark, a file outside the state directory, has the highest count. A session file with a lower count
+// has lost an end. The store then deletes all live sessions, because it cannot know which ones have ended. A node of a
+// cluster gets the good ones back from the other nodes.
+
+// RestoredName is a file that an operator puts into a restored state directory. Open then deletes all live sessions, also
+// without a mark, and the file.
+const RestoredName = "restored"
+
+var keyEnds = []byte("ends") // the count
+
+// mark is the open Config.Mark. It has the count in 8 bytes, or is empty.
+type mark struct {
+	mu    sync.Mutex
+	count uint64 // in the file
+}
+
+func endsIn(tx *bbolt.Tx) uint64 {
+	if b := tx.Bucket(bucketMeta).Get(keyEnds); len(b) == 8 {
+		return binary.BigEndian.Uint64(b)
+	}
+	return 0
+}
+
+func putEnds(tx *bbolt.Tx, count uint64) error {
+	return tx.Bucket(bucketMeta).Put(keyEnds, binary.BigEndian.AppendUint64(nil, count))
+}
+
+// write runs f in a transaction. If f stores ends or cutoffs, write counts that, and raises the mark.
+func (s *Store) write(transact func(func(*bbolt.Tx) error) error, ends bool, f func(*bbolt.Tx) error) error {
+	if !ends {
+		return transact(f)
+	}
+	var count uint64
+	err := transact(func(tx *bbolt.Tx) error {
+		count = endsIn(tx) + 1
+		return errors.Join(f(tx), putEnds(tx, count))
+	})
+	if err == nil {
+		s.raiseMark(count)
+	}
+	return err
+}
+
+// raiseMark returns when the mark on the disk has at least this count. A failure undoes no end, so it is only reported.
+func (s *Store) raiseMark(count uint64) {
+	s.mark.mu.Lock()
+	defer s.mark.mu.Unlock()
+	if s.cfg.Mark == nil || count <= s.mark.count {
+		return
+	}
+	_ = s.db.View(func(tx *bbolt.Tx) error { // so that a batch shares one write; after an error, count is enough
+		count = max(count, endsIn(tx))
+		return nil
+	})
+	_, err := s.cfg.Mark.WriteAt(binary.BigEndian.AppendUint64(nil, count), 0)
+	if err == nil {
+		err = syscall.Fdatasync(int(s.cfg.Mark.Fd()))
+	}
+	if err == nil {
+		s.mark.count = count
+	} else if s.cfg.OnError != nil {
+		s.cfg.OnError(fmt.Errorf("a restored backup may not be noticed: write %s: %w", s.cfg.Mark.Name(), err))
+	}
+}
+
+// checkMark deletes the live sessions if the session file is from a backup. A new file goes on counting from the mark, so
+// that a backup of the old one is still noticed.
+func (s *Store) checkMark(isNew bool) error {
+	if s.cfg.Mark != nil {
+		var b [8]byte
+		if n, _ := s.cfg.Mark.ReadAt(b[:], 0); n == len(b) { // otherwise it is new
+			s.mark.count = binary.BigEndian.Uint64(b[:])
+		}
+	}
+	note := filepath.Join(s.cfg.Dir, RestoredName)
+	_, err := os.Lstat(note)
+	noted := !errors.Is(err, fs.ErrNotExist)
+	var count uint64
+	if err := s.db.View(func(tx *bbolt.Tx) error { count = endsIn(tx); return nil }); err != nil {
+		return err
+	}
+	if !noted && count >= s.mark.count {
+		s.raiseMark(count)
+		return nil
+	}
+	s.restored = !isNew
+	count = max(count, s.mark.count)
+	if err := s.db.Update(func(tx *bbolt.Tx) error { return errors.Join(deleteLive(tx), putEnds(tx, count)) }); err != nil {
+		return fmt.Errorf("delete the sessions of a backup from %s: %w", s.db.Path(), err)
+	}
+	s.raiseMark(count)
+	if noted {
+		return os.Remove(note)
+	}
+	return nil
+}
+
+// deleteLive deletes the sessions that have not ended. It leaves damaged records for Load to report.
+func deleteLive(tx *bbolt.Tx) error {
+	sessions := tx.Bucket(bucketSessions)
+	var live [][]byte
+	_ = sessions.ForEach(func(_, b []byte) error { // the function returns no error
+		if r, err := decode(b); err == nil && r.Ended == nil {
+			live = append(live, r.ID[:])
+		}
+		return nil
+	})
+	for _, id := range live {
+		if err := sessions.Delete(id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Restored reports whether Open has found a session file from a backup, and deleted its live sessions.
+func (s *Store) Restored() bool { return s.restored }
