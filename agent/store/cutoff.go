@@ -26,7 +26,7 @@ func (s *Store) SaveCutoff(w session.Cutoff) error {
 		m.BootID, m.Learned = s.cfg.BootID, w.Learned
 		m.LearnedWall = s.cfg.Clock.Wall().Add(-s.cfg.Clock.Boot().Sub(w.Learned))
 	}
-	return s.batch(func(tx *bbolt.Tx) error { return tx.Bucket(bucketCutoffs).Put(cutoffKey(&w), encodeEntry(m)) })
+	return s.write(s.batch, true, func(tx *bbolt.Tx) error { return tx.Bucket(bucketCutoffs).Put(cutoffKey(&w), encodeEntry(m)) })
 }
 
 // batch runs f in a transaction that concurrent calls share.
