@@ -74,9 +74,11 @@ func New(cfg Config) (*Cluster, error) {
 	}
 	c.wire = newTransport(c)
 	c.cast = newBroadcasts(c)
-	for _, p := range cfg.Remembered {
-		if p.Name != cfg.Name && !cfg.Removed(p.Name) {
-			c.known[p.Name] = known{addr: p.Addr, state: Dead, since: c.started}
+	for state, list := range map[State][]mesh.Peer{Dead: cfg.Remembered, Left: cfg.Stopped} {
+		for _, p := range list {
+			if p.Name != cfg.Name && !cfg.Removed(p.Name) {
+				c.known[p.Name] = known{addr: p.Addr, state: state, since: c.started}
+			}
 		}
 	}
 	var err error
@@ -158,14 +160,16 @@ const reportSpacing = 20 * time.Millisecond
 
 // reportChanges calls Config.Changed and Config.Remember without locks.
 func (c *Cluster) reportChanges(ctx context.Context) {
-	var last []mesh.Peer
+	last, lastLeft := c.cfg.Remembered, c.cfg.Stopped
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.changed:
-			if list := c.peers(func(k known) bool { return k.state != Left }); !slices.Equal(list, last) {
-				last = list
+			list := c.peers(func(k known) bool { return k.state != Left })
+			left := c.peers(func(k known) bool { return k.state == Left })
+			if !slices.Equal(list, last) || !slices.Equal(left, lastLeft) {
+				last, lastLeft = list, left
 				c.cfg.Remember(slices.Clone(list))
 			}
 			c.cfg.Changed()

@@ -51,7 +51,7 @@ type Handler interface {
 	Gossiped(data []byte) (news bool)
 }
 
-// Config configures a Cluster. Only Seeds, Resolver and Remembered are optional.
+// Config configures a Cluster. Only Seeds, Resolver, Remembered and Stopped are optional.
 type Config struct {
 	Name      string // of this node; must survive restarts
 	Advertise netip.AddrPort
@@ -64,8 +64,10 @@ type Config struct {
 
 	Seeds    []string // "host:port", where a name stands for all its addresses, or "srv:_service._proto.name"
 	Resolver Resolver
-	// Remembered are the members before the restart of this node. Remember is called with the members when they change.
+	// Remembered are the members before the restart of this node, and Stopped are those that had left. Remember is
+	// called when either list changes, with the first one. Members has both.
 	Remembered []mesh.Peer
+	Stopped    []mesh.Peer
 	Remember   func([]mesh.Peer)
 	// Removed reports whether a node was removed from the cluster. It is called under locks, so it must not block, nor call
 	// the Cluster.

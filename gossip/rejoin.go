@@ -20,10 +20,12 @@ const (
 	seedMemory     = time.Minute      // until a seed is joined again whose address belongs to no member
 )
 
-// rejoin joins dead members, until ctx is done.
+// rejoin joins dead members, until ctx is done. It also tries those that had left before this node started: two nodes
+// that stop together each see the other one leave.
 func (c *Cluster) rejoin(ctx context.Context) {
 	c.repeat(ctx, func() time.Duration {
 		some := pick(c.peers(func(k known) bool { return k.state == Dead }), rejoinParallel)
+		some = append(some, pick(c.peers(func(k known) bool { return k.state == Left && k.since.Equal(c.started) }), 1)...)
 		if time.Since(c.started) < settling {
 			some = append(some, pick(c.peers(func(k known) bool { return k.state == Alive }), 1)...)
 		}

@@ -14,6 +14,7 @@ const (
 	EventPeerRefused     = "peer_refused"       // Trust refused a certificate
 	EventNameRefused     = "name_refused"       // another node answered than the one that was dialled
 	EventHelloRefused    = "hello_refused"      // an invalid hello
+	EventDuplicate       = "duplicate_refused"  // a second process with the name of a peer
 	EventConnRefused     = "connection_refused" // too many incoming connections without a hello
 
 	EventPacketQueueFull = "packet_queue_full" // the oldest packet was dropped

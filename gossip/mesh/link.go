@@ -157,6 +157,10 @@ func (m *Mesh) establish(ctx context.Context, l *link, want string) (err error) 
 	if err != nil {
 		return err
 	}
+	if !p.meet(l.boot) {
+		m.count(EventDuplicate)
+		return errDuplicate
+	}
 	l.peer = p
 	leaf := l.chain[0]
 	l.expiry = time.AfterFunc(time.Until(leaf.NotAfter), func() {
@@ -184,11 +188,15 @@ func (m *Mesh) register(l *link) error {
 		delete(m.links, l)
 		m.mu.Unlock()
 		cause, ok := errors.AsType[*quic.ApplicationError](context.Cause(l.conn.Context()))
-		if !ok || !cause.Remote || cause.ErrorCode != codeRemoved {
+		if !ok || !cause.Remote || cause.ErrorCode != codeRemoved && cause.ErrorCode != codeDuplicate {
 			return
 		}
-		if _, err := m.verify(l.chain); err == nil { // ignore removed nodes
+		switch name, err := m.verify(l.chain); {
+		case err != nil: // ignore removed nodes
+		case cause.ErrorCode == codeRemoved:
 			m.refused(cause.ErrorMessage)
+		case m.duplicate != nil:
+			m.duplicate(name)
 		}
 	})
 	return nil
@@ -269,6 +277,10 @@ func (l *link) close(code quic.ApplicationErrorCode, text string) {
 func (l *link) refuseFor(err error) {
 	if r, ok := errors.AsType[Refusal](err); ok {
 		l.close(codeRemoved, r.CloseReason())
+		return
+	}
+	if errors.Is(err, errDuplicate) {
+		l.close(codeDuplicate, err.Error())
 		return
 	}
 	l.close(codeRefused, "refused")

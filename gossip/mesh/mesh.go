@@ -57,7 +57,7 @@ type Refusal interface {
 	CloseReason() string // at most 500 bytes
 }
 
-// Config configures a Mesh. Only Join is optional. The functions are called from many goroutines.
+// Config configures a Mesh. Only Join and Duplicate are optional. The functions are called from many goroutines.
 type Config struct {
 	Name   string // of this node, as in its certificate
 	Listen netip.AddrPort
@@ -70,8 +70,11 @@ type Config struct {
 	Join func(ctx context.Context, conn *JoinConn)
 	// Refused is called with the reason if another node refuses this one. The reason is not verified.
 	Refused func(reason string)
-	Log     *slog.Logger
-	Count   func(event string)
+	// Duplicate is called with the name of a node that refuses this one because another running process has this one's
+	// name. The claim is not verified.
+	Duplicate func(by string)
+	Log       *slog.Logger
+	Count     func(event string)
 }
 
 // Mesh connects this node to others. All methods are safe for concurrent use.
@@ -90,7 +93,8 @@ type Mesh struct {
 	count func(string)
 	join  func(context.Context, *JoinConn)
 
-	refused func(reason string)
+	refused   func(reason string)
+	duplicate func(by string) // or nil
 
 	socket    *net.UDPConn
 	transport *quic.Transport
@@ -133,7 +137,7 @@ func New(cfg Config) (*Mesh, error) {
 	_, _ = rand.Read(boot[:]) // never fails
 	m := &Mesh{
 		name: cfg.Name, boot: binary.BigEndian.Uint64(boot[:]), trust: cfg.Trust,
-		log: cfg.Log, count: cfg.Count, join: cfg.Join, refused: cfg.Refused,
+		log: cfg.Log, count: cfg.Count, join: cfg.Join, refused: cfg.Refused, duplicate: cfg.Duplicate,
 		socket:   socket,
 		joinRate: rate.NewLimiter(joinRate, joinBurst),
 		packets:  make(chan Packet, packetBacklog), streams: make(chan Stream, streamBacklog),

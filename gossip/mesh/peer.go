@@ -43,6 +43,7 @@ type peer struct {
 	bytes   int // in queue
 	sending bool
 	used    time.Time
+	boots   boots
 }
 
 // outgoing is a packet that waits for a link.

@@ -38,7 +38,8 @@ const (
 	codeClosing quic.ApplicationErrorCode = iota
 	codeRefused
 	codeReplaced
-	codeRemoved // the text is the reason of a Refusal
+	codeRemoved   // the text is the reason of a Refusal
+	codeDuplicate // another process has the same name
 )
 
 var errTooMany = errors.New("too many connections")

@@ -190,6 +190,17 @@ func (i *Identity) Join(ctx context.Context, t Token, dial Dial, remember func(a
 	}
 }
 
+// JoinAsCopy is Join for a node whose files are a copy of another node's. The earlier IDs belong to that one: see Was.
+func (i *Identity) JoinAsCopy(ctx context.Context, t Token, dial Dial, remember func(authority, addr string) error) error {
+	if err := i.Join(ctx, t, dial, remember); err != nil {
+		return err
+	}
+	return i.change(func(s *state) (*removals, error) {
+		s.Former = nil
+		return nil, nil
+	})
+}
+
 // joinAt tries to join at one address. If answered is false, the caller can try again.
 func (i *Identity) joinAt(ctx context.Context, t Token, addr string, next *state, dial Dial, remember func(authority, addr string) error) (answered bool, err error) {
 	var authority string

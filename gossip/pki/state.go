@@ -111,10 +111,11 @@ func readState(dir string) (*state, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	s := &state{}
-	if err == nil {
-		err = json.Unmarshal(data, s)
+	if err != nil {
+		return nil, err // the file may be good, so nobody should delete it
 	}
+	s := &state{}
+	err = json.Unmarshal(data, s)
 	if err == nil && (s.Key.PrivateKey == nil || len(s.ResetKey) != 32 || s.Own.Certificate != nil && s.Root.Certificate == nil) {
 		err = errors.New("it is incomplete")
 	}
