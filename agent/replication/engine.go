@@ -165,6 +165,7 @@ func (e *Engine) readMembers() {
 	e.live = live
 	e.mu.Unlock()
 	for _, p := range appeared {
+		p.toldFrom(e.cfg.Clock.Boot())
 		e.deliveries.add(p, now)
 		e.exchanges.add(p, now)
 	}
@@ -179,13 +180,13 @@ func (e *Engine) setState(p *peer, state MemberState) (appeared bool) {
 	appeared = state.reachable() && !before.reachable()
 	if appeared {
 		p.appearLocked()
-		p.burst = newPeerBurst
+		p.burst, p.toldSince = newPeerBurst, 0
 	}
 	p.mu.Unlock()
 	if state.reachable() != before.reachable() {
 		p.outbox.setOpen(state.reachable())
 	}
-	if state == Left && before == Absent || state == Absent && before == Left {
+	if state == Absent && before == Left {
 		e.mu.Lock()
 		delete(e.peers, p.name)
 		e.mu.Unlock()
@@ -203,6 +204,7 @@ func (e *Engine) Forget(node string) {
 	}
 	e.mu.Unlock()
 	e.MembersChanged()
+	e.becomeReady() // fewer comparisons may be enough now
 }
 
 // Ready reports whether this node may accept clients. After a start it must first compare its sessions with half of the other
@@ -257,7 +259,7 @@ func (e *Engine) deliver(p *peer, now session.Instant) session.Instant {
 	if p.outbox.overflowed() {
 		e.cfg.Count(CountOverflow, 1)
 		p.mu.Lock()
-		p.appeared = true
+		p.appeared, p.toldSince = true, e.cfg.Clock.Boot()
 		p.mu.Unlock()
 		wake(e.syncWake)
 	}

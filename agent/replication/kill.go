@@ -39,8 +39,8 @@ type NodeKill struct {
 }
 
 // Kill makes all nodes end sessions that have ended on this one, and returns the results by name. It waits until all nodes have
-// answered or ctx is done; without a deadline it waits for KillTimeout. It does not wait for nodes that are dead at the beginning or
-// leave.
+// answered or ctx is done; without a deadline it waits for KillTimeout. It does not wait for nodes that are dead or
+// stopped at the beginning, or leave. They are in the results as silent.
 func (e *Engine) Kill(ctx context.Context, ids []session.ID) []NodeKill {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -98,10 +98,8 @@ func (e *Engine) newKill(ids []session.ID) *killTask {
 		t.items, t.ids = append(t.items, encodeKill(t.number, &r)), append(t.ids, r.ID)
 	}
 	for _, p := range e.allPeers() {
-		if state := p.currentState(); state != Left {
-			t.nodes[p.name] = &killNode{peer: p, parts: map[uint64]bool{}, lost: !state.reachable(),
-				NodeKill: NodeKill{Node: p.name, Sessions: len(t.items), Verified: true, StatementsChecked: true}}
-		}
+		t.nodes[p.name] = &killNode{peer: p, parts: map[uint64]bool{}, lost: !p.currentState().reachable(),
+			NodeKill: NodeKill{Node: p.name, Sessions: len(t.items), Verified: true, StatementsChecked: true}}
 	}
 	return t
 }
@@ -119,8 +117,8 @@ func (t *killTask) feed(p *peer) {
 	t.mu.Unlock()
 	now := t.engine.cfg.Clock.Boot()
 	for i := from; i < to; i++ {
-		p.outbox.drop(sessionKey(t.ids[i])) // the order replaces it
 		t.engine.put(p, outboxKey{kind: wire.Item_KILL, id: t.ids[i], n: t.number}, t.items[i], now, t, nil)
+		p.outbox.drop(sessionKey(t.ids[i])) // the order replaces it; Confirm must always find one of them
 	}
 }
 

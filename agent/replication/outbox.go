@@ -282,6 +282,14 @@ func (o *outbox) length() int {
 	return len(o.byKey)
 }
 
+// endsAcknowledged reports whether the outbox is open, and the peer has acknowledged all its items that end sessions.
+func (o *outbox) endsAcknowledged() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	c := &o.classes[classUrgent]
+	return o.open && !o.overflow && len(c.fresh)+len(c.sent) == 0
+}
+
 // overflowed reports whether items were dropped since the last call.
 func (o *outbox) overflowed() bool {
 	o.mu.Lock()
