@@ -21,12 +21,16 @@ const (
 	askRemove  byte = 5 // store removals of other nodes
 	askAudit   byte = 6 // return audit records
 	askAppKey  byte = 7 // return the key for tokens to web applications
+	askMembers byte = 8 // return the members, unless the asking node knows the same
 )
 
 const (
 	askTimeout   = 3 * time.Second
 	auditTimeout = 10 * time.Second // a node may have to read its whole audit trail
 )
+
+// errUnknownRequest is the answer of all releases to a later kind of request. Its text must stay.
+var errUnknownRequest = errors.New("request of an unknown kind")
 
 func (n *Node) ask(ctx context.Context, id string, what byte, body []byte) ([]byte, error) {
 	return n.engine.Ask(ctx, id, append([]byte{what}, body...))
@@ -55,10 +59,12 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 		return n.cfg.Audit(ctx, body)
 	case askAppKey:
 		return n.cfg.AppKey()
+	case askMembers:
+		return n.answerMembers(body)
 	case askRemove:
 		return nil, n.learnRemovals(body)
 	}
-	return nil, errors.New("request of an unknown kind")
+	return nil, errUnknownRequest
 }
 
 // Audit sends a query for audit records to all other nodes that answer. It returns their results, and the names of the nodes without one.

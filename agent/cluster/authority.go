@@ -11,11 +11,13 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/gossip/pki"
@@ -27,28 +29,49 @@ const joinTimeout = 20 * time.Second
 // JoinByToken makes this node a member, if it is not one already. Dir is Config.Dir. Call it before NewTimebase, because the node gets
 // a new ID.
 func JoinByToken(ctx context.Context, identity *pki.Identity, dir, text string, log *slog.Logger) error {
-	token, err := pki.ParseToken(text)
+	token, err := parseToken(text)
 	if err != nil {
-		return &api.Error{Code: api.CodeBadRequest, Message: "--join: " + err.Error(), Hint: "give the whole output of: curfew cluster token"}
+		return err
 	}
 	if !identity.Needs(token) {
 		log.Info("member already: the token is not used", "cluster", identity.Cluster())
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
-	defer cancel()
-	err = identity.Join(ctx, token, dialJoin, func(authority, addr string) error {
-		return writePeers(dir, []peer{{ID: authority, Addr: addr}}) // through it the node finds the others
-	})
-	if err != nil {
-		advice := "check that the address in the token is reached from here by UDP, and make a fresh token: curfew cluster token"
-		if errors.Is(err, pki.ErrToken) {
-			advice = "make another one, with: curfew cluster token"
-		}
-		return &api.Error{Code: api.CodeUnavailable, Message: "join the cluster: " + err.Error(), Hint: advice, Cause: err}
+	if err := join(ctx, identity.Join, token, dir); err != nil {
+		return err
 	}
 	log.Info("joined", "cluster", identity.Cluster(), "id", identity.ID())
 	return nil
+}
+
+func parseToken(text string) (pki.Token, error) {
+	token, err := pki.ParseToken(text)
+	if err != nil {
+		return token, &api.Error{Code: api.CodeBadRequest, Message: "--join: " + err.Error(), Hint: "give the whole output of: curfew cluster token"}
+	}
+	return token, nil
+}
+
+// joinFunc is pki.Identity.Join or JoinAsCopy.
+type joinFunc func(context.Context, pki.Token, pki.Dial, func(authority, addr string) error) error
+
+func join(ctx context.Context, with joinFunc, token pki.Token, dir string) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	err := with(ctx, token, dialJoin, func(authority, addr string) error {
+		if err := atomicfile.Write(filepath.Join(dir, joinedFile), nil); err != nil {
+			return err
+		}
+		return writePeers(dir, []peer{{ID: authority, Addr: addr}}) // through it the node finds the others
+	})
+	if err == nil {
+		return nil
+	}
+	advice := "check that the address in the token is reached from here by UDP, and make a fresh token: curfew cluster token"
+	if errors.Is(err, pki.ErrToken) {
+		advice = "make another one, with: curfew cluster token"
+	}
+	return &api.Error{Code: api.CodeUnavailable, Message: "join the cluster: " + err.Error(), Hint: advice, Cause: err}
 }
 
 func dialJoin(ctx context.Context, addr string, verify func([]*x509.Certificate) error) (io.ReadWriteCloser, error) {
@@ -86,6 +109,9 @@ func (n *Node) Token(_ context.Context, req api.TokenRequest, by api.Caller) (ap
 	return api.TokenResult{Token: token.Text(), Expires: expires}, nil
 }
 
+const noAuthorityHint = "start one; if all are lost for good, run `curfew cluster reset` on one node, " +
+	"and restart each other node with --join and a token from there"
+
 // explain adds the names of authorities to an error if only an authority can do what an operator wants.
 func (n *Node) explain(err error) error {
 	if !errors.Is(err, pki.ErrNotAuthority) {
@@ -95,7 +121,7 @@ func (n *Node) explain(err error) error {
 	for _, m := range n.authorities() {
 		names = append(names, n.nameOf(m.Name))
 	}
-	advice := "no authority answers; see: curfew nodes"
+	advice := "no authority answers: " + noAuthorityHint
 	if len(names) > 0 {
 		advice = "run this on an authority: " + strings.Join(names, ", ")
 	}
@@ -133,9 +159,12 @@ func (n *Node) Change(ctx context.Context, req api.ClusterChange, by api.Caller)
 func (n *Node) find(text string) (string, error) {
 	var ids []string
 	for _, m := range n.members.Members() {
-		if n.nameOf(m.Name) == text || len(text) >= shortID && strings.HasPrefix(m.Name, text) {
+		if isCalled(m.Name, n.nameOf(m.Name), text) {
 			ids = append(ids, m.Name)
 		}
+	}
+	if len(ids) == 0 && !pki.IsID(text) {
+		ids = n.findElsewhere(text)
 	}
 	switch {
 	case len(ids) == 0 && pki.IsID(text):
@@ -148,6 +177,23 @@ func (n *Node) find(text string) (string, error) {
 		return "", &api.Error{Code: api.CodeBadRequest, Message: "this is the node itself", Hint: "run this on another authority; to leave for a while, stop the agent"}
 	}
 	return ids[0], nil
+}
+
+func isCalled(id, name, text string) bool {
+	return name == text || len(text) >= shortID && strings.HasPrefix(id, text)
+}
+
+// findElsewhere is find for members that only other nodes know. A kill names those, too.
+func (n *Node) findElsewhere(text string) (ids []string) {
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	unknown, _ := n.unknownMembers(ctx, n.engine.Nodes())
+	for _, p := range unknown {
+		if isCalled(p.ID, p.Name, text) {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
 }
 
 // remove removes a node. When it returns, all nodes that answer refuse the removed one. The others learn of the removal by anti-entropy.

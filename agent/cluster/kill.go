@@ -83,54 +83,79 @@ func killTimeout(req api.KillRequest, sessions int) time.Duration {
 
 // KilledNodes implements revocation.KillCluster: it returns the outcome of a kill at each node, this one first. If no session matched,
 // it returns only the nodes that did not answer, because they may have sessions that match.
+//
+// A member that has not stored the kill is always in the result, also a stopped one: it may start later, and meet only
+// nodes that have missed the kill, too.
 func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.KillResult, began session.Instant, silent []string) []api.KilledNode {
-	if n == nil || len(res.Sessions) == 0 {
-		return n.silentNodes(silent)
+	if n == nil {
+		return nil
 	}
-	return append([]api.KilledNode{n.killedHere(res, began)}, n.killed(ctx, req, res.Sessions, silent)...)
-}
-
-// killed ends the sessions on all other nodes and returns the outcomes. It waits for them unless the request says otherwise.
-func (n *Node) killed(ctx context.Context, req api.KillRequest, ids []session.ID, silent []string) []api.KilledNode {
-	if req.NoWait {
-		return n.killSent()
-	}
-	ctx, cancel := context.WithTimeout(ctx, killTimeout(req, len(ids)))
+	ctx, cancel := context.WithTimeout(ctx, killTimeout(req, len(res.Sessions)))
 	defer cancel()
+	if req.NoWait && len(res.Sessions) > 0 {
+		return append([]api.KilledNode{n.killedHere(res, began)}, n.killSent()...)
+	}
+	var outcomes []replication.NodeKill
+	if len(res.Sessions) > 0 {
+		outcomes = n.engine.Kill(ctx, res.Sessions)
+	}
+	missing := n.silentNodes(silent, outcomes)
+	if len(missing) == 0 && !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
+		missing = n.unconfirmed(ctx, began)
+	}
 	var list []api.KilledNode
-	for _, k := range n.engine.Kill(ctx, ids) {
-		node := api.KilledNode{Name: n.nameOf(k.Node), State: api.KillAcknowledged, Acknowledged: api.Seconds(k.AckedAfter), Destroyed: k.Destroyed,
-			Gone: k.Gone, Left: k.Left, Took: api.Seconds(k.Took), Verified: k.Verified, Error: k.Err,
-			StatementsCancelled: k.Statements.Cancelled, StatementsMayRun: k.Statements.MayRun, StatementsChecked: k.StatementsChecked}
-		switch {
-		case k.Acked < k.Sessions || k.State != replication.Alive && k.Silent || slices.Contains(silent, k.Node):
-			node.State = api.KillSilent
-		case k.Silent || k.Reported < k.Sessions:
-			node.State = api.KillUnconfirmed
+	if len(res.Sessions) > 0 {
+		list = append(list, n.killedHere(res, began))
+	}
+	for _, k := range outcomes {
+		node := n.killedAt(k)
+		if i := slices.IndexFunc(missing, func(p peer) bool { return p.ID == k.Node }); i >= 0 {
+			node.State, node.Stopped = api.KillSilent, missing[i].Stopped
+			missing = slices.Delete(missing, i, i+1)
 		}
 		list = append(list, node)
 	}
+	for _, p := range missing {
+		list = append(list, api.KilledNode{Name: p.Name, State: api.KillSilent, Stopped: p.Stopped})
+	}
 	return list
+}
+
+func isUnreported(k replication.NodeKill) bool { return k.Silent }
+
+// killedAt describes the outcome of a kill at a node that has stored it.
+func (n *Node) killedAt(k replication.NodeKill) api.KilledNode {
+	node := api.KilledNode{Name: n.nameOf(k.Node), State: api.KillAcknowledged, Acknowledged: api.Seconds(k.AckedAfter), Destroyed: k.Destroyed,
+		Gone: k.Gone, Left: k.Left, Took: api.Seconds(k.Took), Verified: k.Verified, Error: k.Err,
+		StatementsCancelled: k.Statements.Cancelled, StatementsMayRun: k.Statements.MayRun, StatementsChecked: k.StatementsChecked}
+	if k.Silent || k.Reported < k.Sessions {
+		node.State = api.KillUnconfirmed
+	}
+	return node
 }
 
 // killSent returns the other nodes for a kill that does not wait for them.
 func (n *Node) killSent() (list []api.KilledNode) {
 	for _, x := range n.engine.Nodes() {
-		if x.State != replication.Left {
-			list = append(list, api.KilledNode{Name: n.nameOf(x.Name), State: api.KillSent})
-		}
+		list = append(list, api.KilledNode{Name: n.nameOf(x.Name), State: api.KillSent, Stopped: x.State == replication.Left})
 	}
 	return list
 }
 
-// silentNodes returns the nodes that may have sessions which this node does not know: those that are not alive, and those in silent.
-func (n *Node) silentNodes(silent []string) (list []api.KilledNode) {
-	if n == nil {
-		return nil
+// silentNodes returns the nodes that have not done their part of a kill, and those in silent. Without outcomes, these are
+// the nodes that are not alive.
+func (n *Node) silentNodes(silent []string, outcomes []replication.NodeKill) (list []peer) {
+	add := func(id string, state replication.MemberState, missing bool) {
+		if missing || slices.Contains(silent, id) {
+			list = append(list, peer{ID: id, Name: n.nameOf(id), Stopped: state == replication.Left})
+		}
 	}
-	for _, x := range n.engine.Nodes() {
-		if x.State != replication.Left && (x.State != replication.Alive || slices.Contains(silent, x.Name)) {
-			list = append(list, api.KilledNode{Name: n.nameOf(x.Name), State: api.KillSilent})
+	for _, k := range outcomes {
+		add(k.Node, k.State, k.Acked < k.Sessions || k.State != replication.Alive && k.Silent)
+	}
+	if len(outcomes) == 0 {
+		for _, x := range n.engine.Nodes() {
+			add(x.Name, x.State, x.State != replication.Alive)
 		}
 	}
 	return list

@@ -16,17 +16,29 @@ func (n *Node) Find(key session.Key) bool {
 
 var errNotReady = errors.New("this node has not compared its sessions with another's yet")
 
-// Ready returns an error while this node must not create sessions: after a start, and after its removal from the cluster. A nil Node
-// is always ready.
+// admission returns an error while this node may not know of all kills, so that no session must count here. It is the
+// one check for connections, sign-ins and administrators.
+func (n *Node) admission() (reason session.Reason, hint string, err error) {
+	if err := n.duplicate(); err != nil {
+		return session.ReasonRemoved, n.duplicateHint(), err
+	}
+	if err := n.refusesAll(); err != nil {
+		return session.ReasonRemoved, "sign in at another node; to let this one join again: " + rejoinHint, err
+	}
+	if !n.engine.Ready() {
+		return session.ReasonNotReady, "sign in at another node, or wait; see: curfew nodes", errNotReady
+	}
+	return "", "", nil
+}
+
+// Ready returns an error while this node must not create sessions or obey administrators: after a start, and after its
+// removal from the cluster. A nil Node is always ready.
 func (n *Node) Ready() error {
 	if n == nil {
 		return nil
 	}
-	if err := n.refusesAll(); err != nil {
-		return &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Hint: "sign in at another node; to let this one join again: " + rejoinHint}
-	}
-	if !n.engine.Ready() {
-		return &api.Error{Code: api.CodeUnavailable, Message: errNotReady.Error(), Hint: "sign in at another node, or wait; see: curfew nodes"}
+	if _, hint, err := n.admission(); err != nil {
+		return &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Hint: hint}
 	}
 	return nil
 }
@@ -36,11 +48,8 @@ func (n *Node) Admit(service string) error {
 	if n == nil {
 		return nil
 	}
-	if err := n.refusesAll(); err != nil {
-		return session.Refuse(session.ReasonRemoved, err)
-	}
-	if !n.engine.Ready() {
-		return session.Refuse(session.ReasonNotReady, errNotReady)
+	if reason, _, err := n.admission(); err != nil {
+		return session.Refuse(reason, err)
 	}
 	return n.strict.admit(service)
 }

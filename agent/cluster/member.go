@@ -102,11 +102,9 @@ func (n *Node) membersChanged() {
 	n.engine.MembersChanged()
 }
 
-// How long this node remembers absent members. A dead node cannot come back after its certificate has expired.
-const (
-	leftMemory = 24 * time.Hour
-	deadMemory = 90 * 24 * time.Hour
-)
+// absentMemory is how long this node remembers a dead or stopped member. After that time all sessions that the
+// member knows have expired.
+const absentMemory = session.MaxLifetime
 
 // tidy calls forgetGone every hour, until ctx is done.
 func (n *Node) tidy(ctx context.Context) error {
@@ -129,8 +127,7 @@ func (n *Node) forgetGone(now time.Time) {
 	}
 	members := n.members.Members()
 	for _, m := range members {
-		away := now.Sub(m.Since)
-		if m.Name != n.self() && (m.State == gossip.Left && away > leftMemory || m.State == gossip.Dead && away > deadMemory) {
+		if m.Name != n.self() && (m.State == gossip.Left || m.State == gossip.Dead) && now.Sub(m.Since) > absentMemory {
 			n.forget(m.Name)
 		}
 	}

@@ -9,6 +9,8 @@
 //	member.go     names and metadata of members
 //	view.go       the list of nodes for operators
 //	kill.go       kills on all nodes
+//	confirm.go    whether all members have stored an end
+//	copy.go       nodes that were copied from another one
 //	forward.go    sign-ins that began at another node
 //	strict.go     services that need a majority
 //	ask.go        requests from node to node
@@ -101,6 +103,9 @@ type Node struct {
 	cfg    Config
 	strict *strict
 
+	duplicateBy atomic.Pointer[string] // the member that has refused this node as a duplicate, or nil
+	refusing    chan struct{}          // has room for one: duplicateBy has changed
+
 	// Set by Join.
 	carrier    Carrier
 	members    *gossip.Cluster
@@ -123,7 +128,7 @@ func NewTimebase(id, bootID string, clock session.Clock) *replication.Timebase {
 
 // New returns a Node. Call Join to use the network.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, names: map[string]string{}}
+	n := &Node{cfg: cfg, names: map[string]string{}, refusing: make(chan struct{}, 1)}
 	n.strict = newStrict(strictConfig{
 		after: cfg.StrictAfter, services: cfg.StrictServices, changed: n.suspended,
 		cut: func(ctx context.Context, services []string, reason session.Reason) {
@@ -146,14 +151,14 @@ func (n *Node) Join(ctx context.Context) error {
 			return err
 		}
 	}
-	remembered, err := n.remembered()
+	remembered, stopped, err := n.remembered()
 	if err != nil {
 		return err
 	}
 	n.members, err = gossip.New(gossip.Config{
 		Name: n.self(), Advertise: n.advertised, Carrier: n.carrier, Handler: handler{n}, Seeds: n.cfg.Seeds,
 		Meta: n.meta, Changed: n.membersChanged,
-		Remembered: remembered, Remember: n.remember, Removed: n.IsRemoved, Log: n.cfg.Log, Count: n.count("gossip"),
+		Remembered: remembered, Stopped: stopped, Remember: n.remember, Removed: n.IsRemoved, Log: n.cfg.Log, Count: n.count("gossip"),
 	})
 	if err != nil {
 		return err
@@ -166,18 +171,21 @@ func (n *Node) Join(ctx context.Context) error {
 	}
 	n.engine, err = replication.New(replication.Config{
 		Clock: n.cfg.Clock, Timebase: n.cfg.Timebase, Table: n.cfg.Table, Network: n.members, Membership: membership{n.members},
-		Peers: others, Alone: n.cfg.StartAlone || len(others) == 0 || n.Removal() != nil && n.cfg.ServeRemoved,
+		Peers: others, Alone: n.cfg.StartAlone && !n.isNewMember() || len(others) == 0 || n.Removal() != nil && n.cfg.ServeRemoved,
 		Outcome: n.cfg.Outcome, Resolve: n.resolve, Answer: n.answer, Documents: n.documents, Document: n.document,
-		OnSkew: n.skewed, OnMajority: n.majority, OnReady: func() { n.cfg.Log.Info("sessions compared with another node: serving") },
+		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady,
 		Count: func(name string, by int) { n.cfg.Count("engine", name, by) }, Log: n.cfg.Log,
 	})
+	if err == nil {
+		n.engine.MembersChanged() // a kill may come before Run, and must name the stopped members
+	}
 	return err
 }
 
 func (n *Node) newMesh() (Carrier, error) {
 	m, err := mesh.New(mesh.Config{
 		Name: n.self(), Listen: n.cfg.Listen, Trust: n.cfg.Identity, ResetKey: n.cfg.Identity.ResetKey(), Join: n.admit,
-		Refused: n.refused, Log: n.cfg.Log, Count: n.count("mesh"),
+		Refused: n.refused, Duplicate: n.noteDuplicate, Log: n.cfg.Log, Count: n.count("mesh"),
 	})
 	if err != nil {
 		return nil, err // not a nil *Mesh

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
 
@@ -21,40 +23,50 @@ type peer struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
 	Addr string `json:"addr"`
+	// Stopped is set for a member that was stopped in order. It still has its sessions, so kills must name it.
+	Stopped bool `json:"stopped,omitempty"`
 }
 
-// remembered returns the members in the file.
-func (n *Node) remembered() ([]mesh.Peer, error) {
+// remembered returns the members in the file: those that were stopped, and all others.
+func (n *Node) remembered() (others, stopped []mesh.Peer, err error) {
 	path := filepath.Join(n.cfg.Dir, peersFile)
 	body, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
+		return nil, nil, nil
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var stored []peer
 	if err := json.Unmarshal(body, &stored); err != nil {
-		return nil, fmt.Errorf("%s: %w; if the cluster's other nodes are seeds, the file may be deleted", path, err)
+		return nil, nil, fmt.Errorf("%s: %w; if the cluster's other nodes are seeds, the file may be deleted", path, err)
 	}
-	var list []mesh.Peer
 	for _, p := range stored {
-		list = append(list, mesh.Peer{Name: p.ID, Addr: p.Addr})
+		list := &others
+		if p.Stopped {
+			list = &stopped
+		}
+		*list = append(*list, mesh.Peer{Name: p.ID, Addr: p.Addr})
 		n.setName(p.ID, p.Name)
 	}
-	return list, nil
+	return others, stopped, nil
 }
 
 // remember is gossip.Config.Remember.
-func (n *Node) remember(list []mesh.Peer) {
+func (n *Node) remember([]mesh.Peer) {
 	n.learnNames()
-	stored := make([]peer, len(list))
-	for i, p := range list {
-		stored[i] = peer{ID: p.Name, Name: n.nameOf(p.Name), Addr: p.Addr}
-	}
-	if err := writePeers(n.cfg.Dir, stored); err != nil {
+	others := slices.DeleteFunc(n.roster(), func(p peer) bool { return p.ID == n.self() })
+	if err := writePeers(n.cfg.Dir, others); err != nil {
 		n.cfg.Log.Error("members not stored: after a restart this node may not find them", "error", err)
 	}
+}
+
+// roster returns all members in any state, this node included, by ID.
+func (n *Node) roster() (list []peer) {
+	for _, m := range n.members.Members() {
+		list = append(list, peer{ID: m.Name, Name: n.nameOf(m.Name), Addr: m.Addr, Stopped: m.State == gossip.Left})
+	}
+	return list
 }
 
 func writePeers(dir string, list []peer) error {

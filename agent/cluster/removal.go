@@ -104,6 +104,7 @@ func (n *Node) learnRemovals(data []byte) error {
 }
 
 // watchRemoval waits for the removal of this node until ctx is done. Then it reports the removal, and ends the connections of clients.
+// It ends them, too, if this node is a duplicate.
 func (n *Node) watchRemoval(ctx context.Context) error {
 	reported := false
 	for {
@@ -115,7 +116,7 @@ func (n *Node) watchRemoval(ctx context.Context) error {
 			n.cfg.Changed(api.Caller{}, "this node: "+removal.Error())
 		}
 		reported = removal != nil
-		if n.refusesAll() != nil {
+		if n.refusesAll() != nil || n.duplicate() != nil {
 			n.cfg.Cut(ctx, func(string) bool { return true }, session.ReasonRemoved)
 			again = time.After(time.Second) // for connections that were just being admitted
 		}
@@ -123,6 +124,7 @@ func (n *Node) watchRemoval(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-n.refusing:
 		case <-again:
 		}
 	}

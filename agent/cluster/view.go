@@ -65,6 +65,9 @@ func (n *Node) Nodes() api.ClusterInfo {
 	if err := n.Removal(); err != nil {
 		info.Removed = err.Error()
 	}
+	if err := n.duplicate(); err != nil {
+		info.Ready, info.Duplicate = false, err.Error()+"; "+n.duplicateHint()
+	}
 	statuses, engine := n.statuses(), map[string]replication.Node{}
 	members := n.members.Members()
 	for _, x := range n.engine.Nodes() {
@@ -144,6 +147,10 @@ func warnings(info api.ClusterInfo) (list []string) {
 		if x.Role == api.RoleAuthority && x.State == api.NodeAlive {
 			authorities++
 		}
+		if x.State == api.NodeLeft {
+			list = append(list, fmt.Sprintf("%s is stopped, and kills exit with 3 until it runs again; "+
+				"if it is gone for good: curfew cluster remove %s", x.Name, shorten(x.ID)))
+		}
 		if len(x.Disagrees) > 0 {
 			list = append(list, fmt.Sprintf("%s and this node disagree about: %s", x.Name, strings.Join(x.Disagrees, ", ")))
 		}
@@ -158,7 +165,7 @@ func warnings(info api.ClusterInfo) (list []string) {
 	}
 	switch {
 	case authorities == 0:
-		list = append(list, "no authority answers: no node can join, and certificates are not renewed")
+		list = append(list, "no authority answers: no node can join, and certificates are not renewed; "+noAuthorityHint)
 	case authorities == 1 && len(byName) > 1:
 		list = append(list, "there is only one authority: if it is lost, no node can join; make another one with: curfew cluster promote NODE")
 	}

@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/curfew-proxy/curfew/agent/replication"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/gossip/pki"
+)
+
+// An end is final when every member has stored it. A majority is not enough: stopped nodes do not count for one, and
+// start_alone needs none.
+//
+// This node may not know every member. It has never seen one that was stopped before this node joined. So it asks all
+// members which members they know, after they have stored the end. A node that joins later learns of the end before it
+// serves.
+
+// maxUnknown limits the members that one node can report, because a compromised node can invent them.
+const maxUnknown = 64
+
+// Confirming returns a function that waits until all members have stored the ends and cutoffs that this node makes from
+// now on. Its error names those that have not. It takes at most replication.KillTimeout, and returns nil for a nil Node.
+func (n *Node) Confirming() (wait func(context.Context) error) {
+	if n == nil {
+		return func(context.Context) error { return nil }
+	}
+	since := n.cfg.Clock.Boot()
+	return func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, replication.KillTimeout)
+		defer cancel()
+		var names []string
+		for _, p := range n.unconfirmed(ctx, since) {
+			names = append(names, p.Name)
+		}
+		if len(names) > 0 {
+			return fmt.Errorf("not confirmed by %s", strings.Join(names, ", "))
+		}
+		return nil
+	}
+}
+
+// unconfirmed returns the members that may not have stored the ends since an instant. Zero means that nothing has ended.
+func (n *Node) unconfirmed(ctx context.Context, since session.Instant) (list []peer) {
+	var ids []string
+	nodes := n.engine.Nodes() // first, so that a node which appears meanwhile is unconfirmed or unknown
+	if since != 0 {
+		ids = n.engine.Confirm(ctx, since)
+	}
+	if len(ids) == 0 {
+		list, ids = n.unknownMembers(ctx, nodes)
+	}
+	for _, id := range ids {
+		list = append(list, peer{ID: id, Name: n.nameOf(id)})
+	}
+	return list
+}
+
+// unknownMembers returns the members that other nodes know and that are not among nodes, and the IDs of the live
+// members that did not answer.
+func (n *Node) unknownMembers(ctx context.Context, nodes []replication.Node) (unknown []peer, silent []string) {
+	known := map[string]bool{n.self(): true}
+	for _, x := range nodes {
+		known[x.Name] = true
+	}
+	digest, found := digestOf(slices.Sorted(maps.Keys(known))), map[string]peer{}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, x := range nodes {
+		if x.State != replication.Alive && x.State != replication.Suspect {
+			continue
+		}
+		asking.Go(func() {
+			theirs, err := n.membersAt(ctx, x.Name, digest)
+			theirs = slices.DeleteFunc(theirs, func(p peer) bool { return known[p.ID] || !pki.IsID(p.ID) || n.IsRemoved(p.ID) })
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				silent = append(silent, x.Name)
+			}
+			for _, p := range theirs[:min(len(theirs), maxUnknown)] {
+				found[p.ID] = peer{ID: p.ID, Name: fmt.Sprintf("%.64s", cmp.Or(p.Name, shorten(p.ID))), Stopped: p.Stopped}
+			}
+		})
+	}
+	asking.Wait()
+	for _, id := range slices.Sorted(maps.Keys(found)) {
+		unknown = append(unknown, found[id])
+	}
+	return unknown, silent
+}
+
+// membersAt returns the members that another node knows, or none if they have this digest.
+func (n *Node) membersAt(ctx context.Context, id string, digest []byte) (list []peer, err error) {
+	reply, err := n.ask(ctx, id, askMembers, digest)
+	if refused, ok := errors.AsType[*gossip.RefusedError](err); ok && refused.Text == errUnknownRequest.Error() {
+		return nil, nil // a node of an earlier release cannot say
+	}
+	if err != nil || len(reply) == 0 {
+		return nil, err
+	}
+	err = json.Unmarshal(reply, &list)
+	return list, err
+}
+
+// answerMembers answers askMembers.
+func (n *Node) answerMembers(digest []byte) ([]byte, error) {
+	list := n.roster()
+	ids := make([]string, len(list))
+	for i, p := range list {
+		ids[i] = p.ID
+	}
+	if bytes.Equal(digest, digestOf(ids)) {
+		return nil, nil
+	}
+	return json.Marshal(list)
+}
+
+func digestOf(sortedIDs []string) []byte {
+	sum := sha256.Sum256([]byte(strings.Join(sortedIDs, " ")))
+	return sum[:]
+}

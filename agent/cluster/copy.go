@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/gossip/pki"
+)
+
+// A node is its key. If two hosts have the same key, one acknowledges a kill while the other goes on serving. There are
+// two defences. A node notes where its key is, and does not start with a copy. And if two processes with one key do run,
+// the other nodes refuse the one that they met later: see mesh.Config.Duplicate.
+
+// Files in Config.Dir.
+const (
+	homeFile   = "home.json" // where the key belongs
+	joinedFile = "joined"    // exists from a join until the first comparison of sessions
+)
+
+// Host identifies a computer. A field is empty if it is unknown.
+type Host struct {
+	Hardware string `json:"hardware,omitempty"` // of the board or the virtual machine
+	System   string `json:"system,omitempty"`   // of the installation; a disk image may have it
+}
+
+// home is the content of homeFile.
+type home struct {
+	Host
+	Inode   uint64 `json:"inode"`   // of Config.Dir; a copy of the files has another one
+	Address string `json:"address"` // Config.Advertise
+}
+
+// whyCopy returns why a key that was at home is a copy now, or "". The same files may move to another address, and a
+// backup may replace them at the same address.
+func (was home) whyCopy(now home) string {
+	before, after := was.System, now.System
+	if was.Hardware != "" && now.Hardware != "" { // some systems make a new ID at each boot
+		before, after = was.Hardware, now.Hardware
+	}
+	switch {
+	case before != "" && after != "" && before != after:
+		return "from another host"
+	case was.Inode != now.Inode && was.Address != now.Address:
+		return "from the node at " + was.Address
+	}
+	return ""
+}
+
+// Enrolment is what Enrol needs.
+type Enrolment struct {
+	Identity       *pki.Identity
+	Dir, Advertise string // as in Config
+	Host           Host
+	Token          string // may be empty
+	Log            *slog.Logger
+}
+
+// Enrol makes sure that the key of this node is its own, and joins a cluster by the token if necessary. A copy of another
+// node joins with a new key, or gets an error. Call Enrol before NewTimebase, because the ID of the node can change.
+func Enrol(ctx context.Context, e Enrolment) error {
+	info, err := os.Stat(e.Dir)
+	if err != nil {
+		return err
+	}
+	now := home{Host: e.Host, Inode: info.Sys().(*syscall.Stat_t).Ino, Address: e.Advertise}
+	path := filepath.Join(e.Dir, homeFile)
+	was, err := readHome(path)
+	if err != nil {
+		return err
+	}
+	if why := was.whyCopy(now); was != (home{}) && why != "" && e.Identity.Cluster() != "" {
+		err = e.replaceCopiedKey(ctx, why, path)
+	} else if e.Token != "" {
+		err = JoinByToken(ctx, e.Identity, e.Dir, e.Token, e.Log)
+	}
+	if err != nil || was == now {
+		return err
+	}
+	body, _ := json.Marshal(now)                         // strings and numbers: never fails
+	if err := atomicfile.Write(path, body); err != nil { // the agent must start on a full disk
+		e.Log.Warn("the host of this node is not noted: a copy of the node may start", "error", err)
+	}
+	return nil
+}
+
+// readHome returns the zero home if there is no file.
+func readHome(path string) (h home, err error) {
+	body, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return h, nil
+	}
+	if err != nil {
+		return h, err
+	}
+	if err := json.Unmarshal(body, &h); err != nil {
+		return h, fmt.Errorf("%s: %w; delete the file, unless this node is a copy of another one", path, err)
+	}
+	return h, nil
+}
+
+// replaceCopiedKey joins with a new key. The error says what an operator can do.
+func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) error {
+	refusal := &api.Error{Code: api.CodeForbidden,
+		Message: fmt.Sprintf("the key of node %s was copied %s, and two nodes must not share a key", shorten(e.Identity.ID()), why),
+		Hint: "to add this host as a node of its own, run `curfew cluster token` on an authority and start this agent with " +
+			"--join TOKEN; if the node has moved here, and will never run at its old place again: rm " + homePath}
+	if e.Token == "" {
+		return refusal
+	}
+	token, err := parseToken(e.Token)
+	if err == nil {
+		err = join(ctx, e.Identity.JoinAsCopy, token, e.Dir)
+	}
+	if err != nil {
+		refusal.Message, refusal.Cause = refusal.Message+"; "+err.Error(), err
+		return refusal
+	}
+	e.Log.Warn("this node was a copy of another one, and has joined with a key of its own", "id", e.Identity.ID())
+	return nil
+}
+
+// isNewMember reports whether this node has compared its sessions with no other node since it joined. Kills have not
+// waited for it until then, so start_alone must not count.
+func (n *Node) isNewMember() bool {
+	_, err := os.Stat(filepath.Join(n.cfg.Dir, joinedFile))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// becameReady is replication.Config.OnReady.
+func (n *Node) becameReady() {
+	n.cfg.Log.Info("sessions compared with another node: serving")
+	if err := os.Remove(filepath.Join(n.cfg.Dir, joinedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		n.cfg.Log.Error("start_alone will have no effect at the next start", "error", err)
+	}
+}
+
+// noteDuplicate is mesh.Config.Duplicate.
+func (n *Node) noteDuplicate(by string) {
+	if n.duplicate() != nil {
+		return
+	}
+	n.duplicateBy.Store(&by)
+	n.cfg.Log.Error("another node has the key of this one, so this one serves nobody", "by", n.nameOf(by), "hint", n.duplicateHint())
+	select {
+	case n.refusing <- struct{}{}:
+	default:
+	}
+}
+
+// duplicate returns an error if a member has refused this node because another one has the same key. That lasts until a
+// restart, or until the member is removed: a stolen node could lie.
+func (n *Node) duplicate() error {
+	by := n.duplicateBy.Load()
+	if by == nil || n.IsRemoved(*by) {
+		return nil
+	}
+	return fmt.Errorf("%s knows another running node with the key of this one: one is a copy of the other", n.nameOf(*by))
+}
+
+func (n *Node) duplicateHint() string {
+	return "on the copy, stop the agent, delete " + n.cfg.Dir + ", and start it with --join and a new token; " +
+		"if this node is the original, restart it afterwards"
+}
