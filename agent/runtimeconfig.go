@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
 )
 
@@ -28,6 +29,8 @@ type runtimeConfig struct {
 	// TokenKey encrypts providers' tokens on the disk.
 	TokenKey []byte `json:"token_key"`
 	Version  int    `json:"version"`
+
+	Host cluster.Host `json:"host"`
 }
 
 // settingsVersion is the version of runtimeConfig in JSON.
