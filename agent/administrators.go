@@ -40,8 +40,12 @@ func (p *proxyProcess) adminHandler() http.Handler {
 	return http.StripPrefix(strings.TrimSuffix(api.PathAdmin, "/"), versioned)
 }
 
-// identifyAdmin returns the user who makes a request, with the roles of this moment.
+// identifyAdmin returns the user who makes a request, with the roles of this moment. A node that admits no
+// connections and no sign-ins obeys no administrator either: it may not know that the session was killed.
 func (p *proxyProcess) identifyAdmin(r *http.Request) (api.Caller, error) {
+	if err := p.registry.Ready(); err != nil {
+		return api.Caller{}, err
+	}
 	s, err := p.sessionOfRequest(r)
 	if err != nil {
 		return api.Caller{}, err

@@ -36,8 +36,10 @@ func (p *proxyProcess) openIdentity(ctx context.Context) error {
 			return err
 		}
 	}
-	if p.initial.Join != "" {
-		if err := cluster.JoinByToken(ctx, p.identity, dir, p.initial.Join, p.log); err != nil {
+	if c := p.initial; c.Cluster.Enabled() {
+		err := cluster.Enrol(ctx, cluster.Enrolment{Identity: p.identity, Dir: dir, Advertise: c.Cluster.Advertise, Host: c.Host,
+			Token: c.Join, Log: p.log})
+		if err != nil {
 			return err
 		}
 	}

@@ -73,6 +73,7 @@ type proxyProcess struct {
 	initial       *runtimeConfig                // at the start
 	config        atomic.Pointer[runtimeConfig] // now
 
+	mark     *os.File         // for store.Config; nil: there is none
 	identity *pki.Identity    // the key and the certificates of this node
 	keptCert *tls.Certificate // the gateway's certificate from the first release, or nil
 
@@ -121,10 +122,12 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 	}{
 		{"harden process", sandbox.Harden},
 		{"take over from the privileged process", p.inherit},
+		{"open the mark", p.openMark},
 		{"enter the sandbox", func() error { return sandbox.Enter(p.initial.State, p.initial.Audit.Dir) }},
 		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
 		{"set up certificates", func() error { return p.openIdentity(ctx) }},
 		{"open sessions", p.openSessions},
+		{"report a restore", p.reportRestore},
 		{"set up policy", p.setUpPolicy},
 		{"set up sign-in", p.setUpSignIn},
 		{"set up revocation", p.setUpRevocation},
@@ -133,7 +136,7 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"open listeners", p.setUpProxy},
 	} {
 		if err := step.do(); err != nil {
-			return fmt.Errorf("%s: %w", step.name, err)
+			return fmt.Errorf("%s: %w", step.name, p.explainOwner(err))
 		}
 	}
 	return p.run(ctx)
@@ -190,6 +193,9 @@ func (p *proxyProcess) close() {
 		if err := p.store.Close(); err != nil {
 			p.log.Error("session file not closed", "error", err)
 		}
+	}
+	if p.mark != nil {
+		_ = p.mark.Close() // each write was synchronised
 	}
 	if p.kernel != nil {
 		_ = p.kernel.Close() // the gate stays
