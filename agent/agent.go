@@ -84,6 +84,7 @@ func Run(ctx context.Context, o Options) error {
 	if err := prepareDirs(c, uid, gid); err != nil {
 		return err
 	}
+	prepareMark(c.State, uid, gid, o.Log)
 	if _, err := rundir.Read(c.Run); errors.Is(err, atomicfile.ErrNewer) { // before the socket is made there
 		return err
 	}

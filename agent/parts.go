@@ -53,7 +53,7 @@ func (p *proxyProcess) openSessions() error {
 	if err := p.setUpAudit(); err != nil {
 		return err
 	}
-	p.store, err = store.Open(store.Config{Dir: p.initial.State, BootID: bootID, Clock: p.clock, OnError: p.audit.StoreFailed})
+	p.store, err = store.Open(store.Config{Dir: p.initial.State, BootID: bootID, Clock: p.clock, OnError: p.audit.StoreFailed, Mark: p.mark})
 	if err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	if p.appTokens, err = apptoken.New(p.initial.URL, p.clock.Wall); err != nil {
 		return err
 	}
-	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.cert.Authorities, NodeTag: p.cluster.NodeTag(),
+	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.cert.Authorities, NodeTag: p.cluster.NodeTag(), Confirming: p.cluster.Confirming,
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens, FreshSince: p.table.FreshSince,
 		Clock: p.clock, Log: p.log, Count: p.metrics.Login, Refused: p.audit.SignInRefused, LastRefusal: p.audit.LastRefusal})
 	return nil

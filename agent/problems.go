@@ -69,7 +69,7 @@ func hintOf(err error) string {
 
 // certificateProblems reports certificates that clients or other nodes will refuse.
 func (p *proxyProcess) certificateProblems() (list []api.Problem) {
-	const about, hint = "certificate", "start an authority, or make another one: curfew nodes shows them"
+	const about, hint = "certificate", "start an authority; if all are lost for good, see: curfew nodes"
 	if p.cert.Authorities() == nil {
 		list = append(list, api.Problem{About: about, Text: "the root authority of the gateway's certificate is not known, so psql and others cannot check it",
 			Hint: "append the root to the file in tls.certificate"})

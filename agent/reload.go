@@ -138,5 +138,6 @@ func (p *proxyProcess) preparePolicy(c *runtimeConfig) (use func(), err error) {
 func (p *proxyProcess) prepareSignals(c *runtimeConfig) (use func(), err error) {
 	s := c.signals()
 	s.Sessions, s.Log, s.Count = p.revoker, p.log, p.metrics.Login
+	s.Confirming = p.cluster.Confirming
 	return p.signals.Prepare(s)
 }

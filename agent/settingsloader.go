@@ -37,7 +37,7 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 	if err != nil {
 		return enforcer.Settings{}, err
 	}
-	r.Version, r.Join, r.Fixed = settingsVersion, l.options.Join, fixed
+	r.Version, r.Join, r.Fixed, r.Host = settingsVersion, l.options.Join, fixed, readHost()
 	if r.TokenKey, err = rundir.TokenKey(c.Run, tokenstore.KeySize); err != nil {
 		return enforcer.Settings{}, err
 	}

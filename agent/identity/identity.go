@@ -76,6 +76,8 @@ type Config struct {
 	Count      func(event string)
 	// Refused records a refused sign-in in the audit trail. Subject is empty if the user is not known. It must not block.
 	Refused func(subject string, source netip.Addr, event, message string)
+	// Confirming is called before a sign-out. Its result waits until all nodes have stored the end. It may be nil.
+	Confirming func() (wait func(context.Context) error)
 	// LastRefusal returns the value of api.Service.Refusal for a session. It may be nil.
 	LastRefusal func(id session.ID, service string) string
 }

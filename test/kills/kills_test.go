@@ -201,7 +201,7 @@ func (r *rig) seed(n int, ending bool) {
 	file := filepath.Join(r.agent.State(), store.FileName)
 	info, err := os.Stat(file)
 	if err == nil {
-		err = os.Remove(file)
+		err = errors.Join(os.Remove(file), os.Remove(r.agent.State()+".mark")) // or the agent takes the new file for a backup
 	}
 	if err != nil {
 		r.Fatal(err)

@@ -134,8 +134,11 @@ func (p *provisioner) apply(r *http.Request, o order, targets []session.Match, c
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), actTimeout) // the client may hang up
 	defer cancel()
-	now := p.Now()
+	now, confirmed := p.Now(), p.Confirming()
 	n, err := execute(ctx, p.Sessions, o, targets, session.End{Reason: session.ReasonProvider, By: "scim/" + p.cfg.Name, Message: change, At: now}, now)
+	if err == nil && o != reconsider {
+		err = confirmed(ctx)
+	}
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", change, errNotDone, err)
 	}

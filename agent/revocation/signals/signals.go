@@ -23,6 +23,8 @@ type Config struct {
 	Log      *slog.Logger
 	Count    func(event string) // may be nil; the events are in outcomes.go
 	Now      func() time.Time   // the wall clock; default: time.Now
+	// Confirming is called before an end. Its result waits until all nodes have stored the end. It may be nil.
+	Confirming func() (wait func(context.Context) error)
 	// Before is the Signals that this one replaces, or nil. Events that it has received are not received again.
 	Before *Signals
 }
@@ -45,6 +47,9 @@ func Paths() []string { return []string{api.PathSignals, api.PathKill, api.PathS
 func New(c Config) (*Signals, error) {
 	if c.Count == nil {
 		c.Count = func(string) {}
+	}
+	if c.Confirming == nil {
+		c.Confirming = func() func(context.Context) error { return func(context.Context) error { return nil } }
 	}
 	if c.Now == nil {
 		c.Now = time.Now

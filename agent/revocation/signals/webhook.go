@@ -70,7 +70,11 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), actTimeout) // the client may hang up
 	defer cancel()
+	confirmed := s.cfg.Confirming()
 	n, err := s.cfg.Sessions.End(ctx, who, session.End{Reason: session.ReasonKilled, By: "webhook/" + h.cfg.Name, Message: reason, At: s.cfg.Now()})
+	if err == nil {
+		err = confirmed(ctx)
+	}
 	log = log.With("issuer", who.Issuer, "subject", describe([]session.Match{who}), "sessions", n)
 	if !who.ID.IsZero() {
 		log = log.With("session", who.ID)
