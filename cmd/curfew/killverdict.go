@@ -3,9 +3,13 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
@@ -32,22 +36,58 @@ func verdict(req api.KillRequest, res api.KillResult) error {
 	return nodesVerdict(res.Nodes)
 }
 
+// guardKill makes all errors of the command kill pass killFailed, also those of finding the agent.
+func (a *app) guardKill(root *cobra.Command) {
+	kill, _, _ := root.Find([]string{"kill"}) // it exists
+	run := kill.RunE
+	kill.RunE = func(c *cobra.Command, args []string) error {
+		err := run(c, args)
+		if !a.started { // the command line is not valid
+			return err
+		}
+		return killFailed(err)
+	}
+}
+
+// killFailed gives an exit code to an error of kill that has none. Code 1 must mean only that no session matches: after
+// any other failure, sessions may be left.
+func killFailed(err error) error {
+	if err == nil {
+		return nil
+	}
+	failed := &hinted{err: err, code: exitLeft}
+	if h, ok := errors.AsType[*hinted](err); ok {
+		failed.hint, failed.code = h.hint, cmp.Or(h.code, exitLeft)
+	}
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
+		failed.code = exitError
+	} else if ok && e.Code == api.CodeBadRequest {
+		failed.code = exitUsage
+	}
+	return failed
+}
+
 // nothingMatched returns the error for a kill that found no session. A node that did not answer may have one.
 func nothingMatched(req api.KillRequest, res api.KillResult) error {
-	const list = "list them with: curfew sessions list"
 	silent := nodesIn(res.Nodes, api.KillSilent)
-	byPerson := req.Group == "" && req.Service == "" && req.Where == "" // silent nodes carry out such a kill later
-	switch {
-	case silent == "" || req.Session != "":
-		return hint(errors.New("no live session matches"), list)
-	case byPerson && req.NoWait:
-		return hint(fmt.Errorf("no live session matches on this node; %s cannot be reached", silent), list)
+	if silent == "" {
+		return &hinted{err: errors.New("no live session matches"), code: exitError, hint: "list them with: curfew sessions list"}
 	}
 	advice := "repeat the kill when they answer; see: curfew nodes"
-	if byPerson && !req.DryRun {
-		advice = "such sessions end as soon as those nodes answer; to end them now, run on the node itself: curfew kill --local"
+	if req.Group == "" && req.Service == "" && req.Where == "" && !req.DryRun { // silent nodes carry out such a kill later
+		advice = silentAdvice(res.Nodes)
 	}
 	return &hinted{err: fmt.Errorf("no live session matches on the nodes that answered; there may be some on %s", silent), code: exitLeft, hint: advice}
+}
+
+// silentAdvice says what to do about the nodes that have not stored a kill.
+func silentAdvice(nodes []api.KilledNode) string {
+	if slices.ContainsFunc(nodes, func(n api.KilledNode) bool { return n.State == api.KillSilent && !n.Stopped }) {
+		return "a node ends the sessions as soon as it answers, and at their deadlines in any case; " +
+			"to end them now, run on that node: curfew kill --local"
+	}
+	return "a stopped node serves nobody, but has not stored this kill: start it while this node runs, and repeat the kill; " +
+		"if it is gone for good: curfew cluster remove NODE"
 }
 
 // notAsked returns an error if a dry run could not ask every node.
@@ -59,15 +99,18 @@ func notAsked(res api.KillResult) error {
 	return &hinted{err: fmt.Errorf("no answer from %s: more sessions may match there", silent), code: exitLeft, hint: "see: curfew nodes"}
 }
 
-// nodesVerdict returns an error if a node has not proved its part, unless the request did not wait for it.
+// nodesVerdict returns an error if a node has not proved its part.
 func nodesVerdict(nodes []api.KilledNode) error {
 	if silent := nodesIn(nodes, api.KillSilent); silent != "" {
-		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft,
-			hint: "it ends the sessions as soon as it answers, and at their deadlines in any case; to end them now, run on that node: curfew kill --local"}
+		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft, hint: silentAdvice(nodes)}
+	}
+	if sent := nodesIn(nodes, api.KillSent); sent != "" {
+		return &hinted{err: fmt.Errorf("the sessions have ended here; %s did not have to confirm that", sent), code: exitLeft,
+			hint: "leave out --no-wait to wait for all nodes"}
 	}
 	var unproven []string
 	for _, n := range nodes {
-		if n.State != api.KillSent && (n.State != api.KillAcknowledged || n.Left > 0 || !n.Verified) {
+		if n.State != api.KillAcknowledged || n.Left > 0 || !n.Verified {
 			unproven = append(unproven, n.Name)
 		}
 	}
@@ -82,9 +125,21 @@ func nodesVerdict(nodes []api.KilledNode) error {
 func nodesIn(nodes []api.KilledNode, state string) string {
 	var names []string
 	for _, n := range nodes {
-		if n.State == state {
+		switch {
+		case n.State == state && n.Stopped:
+			names = append(names, n.Name+" (stopped)")
+		case n.State == state:
 			names = append(names, n.Name)
 		}
 	}
 	return strings.Join(names, ", ")
+}
+
+// logoutVerdict returns an error if a node may still accept a session after a sign-out.
+func logoutVerdict(out api.LoggedOut) error {
+	if !out.Unconfirmed {
+		return nil
+	}
+	return &hinted{err: errors.New("a node of the cluster has not confirmed the end of the session"), code: exitLeft,
+		hint: "your key is wiped, and the node ends the session when it is back; if somebody has a copy of the key, tell an operator"}
 }

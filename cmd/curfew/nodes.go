@@ -27,7 +27,7 @@ func (a *app) newNodesCmd() *cobra.Command {
              another node since its start, or it was removed
   suspect    it has stopped answering
   dead       it has not answered for some time
-  left       it was stopped in order
+  left       it was stopped in order; kills exit with 3 until it runs again or is removed
   removed    by an operator, within the last day
 
 CERTIFICATE is the day on which the certificate of the node expires. It is renewed every
@@ -177,9 +177,12 @@ func clusterVerdict(info api.ClusterInfo) error {
 	switch {
 	case info.Removed != "":
 		return hint(errors.New(info.Removed), "to let it join again, run `curfew cluster token` on an authority and start this agent with --join TOKEN")
+	case info.Duplicate != "":
+		return errors.New(info.Duplicate)
 	case !info.Ready:
 		return hint(fmt.Errorf("this node has not reached another one yet, and refuses all users until then"),
-			"check that the other nodes run and reach it; to let it start without them, set cluster: {start_alone: true}")
+			"check that the other nodes run and reach it; remove those that are lost for good with: curfew cluster remove NODE; "+
+				"to serve without them meanwhile, set cluster: {start_alone: true} and restart the agent")
 	case len(absent) > 0:
 		return hint(fmt.Errorf("no answer from %s", strings.Join(absent, ", ")),
 			"they get the missed changes when they come back; to remove one for good: curfew cluster remove %s", absent[0])

@@ -24,8 +24,10 @@ func (a *app) warnf(format string, args ...any) {
 func (a *app) checkTarget(c *cobra.Command, args []string) error {
 	_, name, _ := strings.Cut(c.CommandPath(), " ")
 	switch {
-	case name == "reload", name == "kill" && c.Flag("local").Value.String() == "true":
+	case name == "reload":
 		return a.followSocket(c, "run")
+	case name == "kill" && c.Flag("local").Value.String() == "true":
+		return killFailed(a.followSocket(c, "run"))
 	case name == "audit verify":
 		if a.agent != "" {
 			a.warnf("--agent has no effect: this checks the trail of this host, not that of %s", a.agent)
