@@ -33,14 +33,16 @@ Running database statements are cancelled. The output says how many were, and ho
 may still run.
 
 In a cluster, the sessions end on every node, and each node reports what it destroyed.
-The output names nodes that do not answer. These end the sessions when they come back.
+The output names nodes that do not answer or are stopped. These end the sessions when they
+come back and meet a node that knows of the kill.
 
 The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
   1  no live session matches
   3  something may be left: a connection could not be ended, the check was not possible,
-     a database statement may still run, or a node did not answer
-With --no-wait, the exit code is about this node alone.
+     a database statement may still run, a node did not answer or is stopped, or the
+     agent was not reached or has refused the kill
+With --no-wait in a cluster, the exit code is 3, because no other node has answered yet.
 
 With --local, root ends sessions on this host without the agent, for when the agent hangs.
 --local --all also kills the agent's process that talks to the network, in case an

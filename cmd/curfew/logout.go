@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -18,7 +19,9 @@ func (a *app) newLogoutCmd() *cobra.Command {
 		Short: "End your session, and all its connections",
 		Long: `End your session, and all its connections. The agent revokes the tokens from the identity
 provider, and your key is wiped from this machine. With --provider, your browser also
-signs out at the identity provider, and perhaps of other applications.`,
+signs out at the identity provider, and perhaps of other applications.
+
+The exit code is 3 if a node of a cluster has not confirmed the end.`,
 		Example: `  curfew logout
   curfew logout --agent db.example.com
   curfew logout --provider`,
@@ -33,7 +36,7 @@ signs out at the identity provider, and perhaps of other applications.`,
 				return withExitCode(err)
 			}
 			if a.json() {
-				return a.printJSON(out)
+				return cmp.Or(a.printJSON(out), logoutVerdict(out))
 			}
 			fmt.Fprintf(a.out, "signed out of %s\n", agent.Address)
 			switch {
@@ -43,9 +46,9 @@ signs out at the identity provider, and perhaps of other applications.`,
 				fmt.Fprintln(a.out, "the identity provider has not revoked its tokens yet; the agent tries again")
 			}
 			if provider {
-				return a.signOutAtProvider(agent, out.Provider, !noBrowser)
+				err = a.signOutAtProvider(agent, out.Provider, !noBrowser)
 			}
-			return nil
+			return cmp.Or(err, logoutVerdict(out))
 		},
 	}
 	agentFlag(cmd, &host)

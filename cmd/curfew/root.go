@@ -62,6 +62,7 @@ verified, 4 the session has ended.`,
 	flags.StringVar(&a.socket, "socket", cmp.Or(os.Getenv("CURFEW_SOCKET"), defaultSocket), "the agent's control socket")
 	a.addCommands(root)
 	a.guard(root)
+	a.guardKill(root)
 	return root
 }
 
