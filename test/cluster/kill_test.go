@@ -128,7 +128,7 @@ func TestNodesFailDuringAKill(t *testing.T) {
 }
 
 // A disconnected node can have sessions that the others do not know. A kill that finds no session therefore names silent nodes and exits
-// with 3. A kill of a session that is known to have ended exits with 1.
+// with 3. So does a repeated kill of a session: the first one may not have reached the node.
 func TestKillThatFindsNothingNamesSilentNodes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
@@ -148,8 +148,8 @@ func TestKillThatFindsNothingNamesSilentNodes(t *testing.T) {
 			t.Errorf("kill %v: status %d, want 3 and the name of the disconnected node:\n%s%+v", args, res.Code, res.Stderr, k.Nodes)
 		}
 	}
-	if res := r.nodes[0].Curfew(t, "kill", over.ID.String()); res.Code != 1 {
-		t.Errorf("a session that has ended: status %d, want 1:\n%s", res.Code, res.Stderr)
+	if res := r.nodes[0].Curfew(t, "kill", over.ID.String(), "--wait", "1s"); res.Code != 3 {
+		t.Errorf("a session that has ended: status %d, want 3:\n%s", res.Code, res.Stderr)
 	}
 	if err := r.Net.Mend(2); err != nil {
 		t.Fatal(err)

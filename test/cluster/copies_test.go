@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package cluster
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/harness"
+)
+
+// cloneOnto removes the last node from the cluster, and gives it the state of another one.
+func (r *rig) cloneOnto(t *testing.T, original *node) (clone *node) {
+	t.Helper()
+	clone = r.nodes[len(r.nodes)-1]
+	r.nodes[0].MustCurfew(t, "cluster", "remove", clone.Name)
+	clone.Stop(t)
+	shell(t, fmt.Sprintf("rm -r %[1]s && cp -a %[2]s %[1]s", clone.State(), original.State()))
+	clone.Args = nil
+	return clone
+}
+
+// A copy of a node does not start, also while the original is down. With a token it becomes a node of its own.
+func TestCopyOfANode(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 3})
+	first, original := r.nodes[0], r.nodes[1]
+	_, creds := first.CreateSession(t, "alice", time.Hour)
+	original.stop(t, first)
+	clone := r.cloneOnto(t, original)
+	for _, clone.Args = range [][]string{nil, original.Args} { // the token in the image is used up
+		clone.Launch(t)
+		clone.WaitExit(t)
+		hinted(t, clone.Log(), "run `(curfew cluster token)` on an authority and start this agent with --join")
+	}
+	clone.Args = []string{"--join", r.Token(t)}
+	clone.Run(t)
+	original.Run(t)
+	r.waitJoined(t)
+	clone.Stop(t)
+	clone.Run(t) // it is no copy any more
+	r.waitJoined(t)
+	r.openAll(t, creds, 0)
+	first.kills(t, "alice", r.nodes...)
+}
+
+// A node that has moved to another host keeps its ID if the operator follows the hint. If the original does run again,
+// the other nodes refuse it, and kills reach the one that serves.
+func TestTwoRunningNodesWithOneKey(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 3})
+	first, original := r.nodes[0], r.nodes[1]
+	_, creds := first.CreateSession(t, "alice", time.Hour)
+	id := original.sees(t, original.Name).ID
+	original.stop(t, first)
+	moved := r.cloneOnto(t, original)
+	moved.Launch(t)
+	moved.WaitExit(t)
+	shell(t, hinted(t, moved.Log(), `will never run at its old place again: (rm .*)`))
+	moved.Run(t)
+	r.waitJoined(t, first, moved)
+	if now := first.sees(t, moved.Name).ID; now != id {
+		t.Errorf("the moved node has the ID %s, and had %s", now, id)
+	}
+
+	original.Launch(t)
+	harness.Eventually(t, "the later node to be refused", func() error {
+		if res := original.Curfew(t, "nodes"); res.Code != 1 || !strings.Contains(res.Stderr, "one is a copy of the other") {
+			return fmt.Errorf("%+v", res)
+		}
+		return nil
+	})
+	if _, err := original.open(t, creds, 0); err == nil {
+		t.Error("the refused node serves")
+	}
+	_ = moved.mustOpen(t, creds, 0).conn.Close()
+
+	dir := hinted(t, original.Curfew(t, "sessions", "create", "--subject", "x", "--out", t.TempDir()+"/x").Stderr, `delete (\S+), and start`)
+	original.Stop(t)
+	shell(t, "rm -r "+dir)
+	original.Args = []string{"--join", r.Token(t)}
+	original.Run(t)
+	r.waitJoined(t)
+	r.openAll(t, creds, 0)
+	first.kills(t, "alice", r.nodes...)
+}
+
+// backUp and restore are the commands of docs/guides/backup.md.
+func (n *node) backUp(t *testing.T) (archive string) {
+	t.Helper()
+	archive = filepath.Join(t.TempDir(), "curfew-state.tar")
+	shell(t, fmt.Sprintf("tar -C %s -cf %s state", n.Dir, archive))
+	return archive
+}
+
+func (n *node) restore(t *testing.T, archive string) {
+	t.Helper()
+	shell(t, fmt.Sprintf("rm -rf %[1]s/state && tar -C %[1]s -xpf %[2]s", n.Dir, archive))
+}
+
+// A restored node forgets the sessions of its backup, and gets the good ones from the other nodes. Without its mark, the
+// file "restored" has the same effect.
+func TestRestoreRevivesNoSession(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 2, Cluster: ", start_alone: true"})
+	first, second := r.nodes[0], r.nodes[1]
+	_, killed := first.CreateSession(t, "alice", time.Hour)
+	_, good := first.CreateSession(t, "bob", time.Hour)
+	for _, creds := range []harness.Credentials{killed, good} {
+		_ = second.mustOpen(t, creds, 0).conn.Close()
+	}
+	second.Stop(t)
+	archive := second.backUp(t)
+	second.Run(t)
+	r.waitJoined(t)
+	first.kills(t, "alice", r.nodes...)
+	second.Kill(t)
+	first.Stop(t)
+
+	for _, more := range []string{"true", "rm %[1]s.mark && touch %[1]s/restored"} {
+		second.restore(t, archive)
+		shell(t, fmt.Sprintf(more+" # %[1]s", second.State()))
+		second.Run(t)
+		if _, err := second.open(t, killed, 0); err == nil || !strings.Contains(second.Log(), "is from a backup") {
+			t.Errorf("with %q, the killed session is back, or the log has no warning:\n%s", more, second.Log())
+		}
+		second.Stop(t)
+	}
+	first.Run(t)
+	second.Run(t)
+	r.waitJoined(t)
+	r.refused(t, killed)
+	r.openAll(t, good, 0)
+}

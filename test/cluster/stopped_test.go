@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/harness"
+)
+
+// stop stops a node in order, and waits until the others have seen that.
+func (n *node) stop(t *testing.T, others ...*node) {
+	t.Helper()
+	n.Stop(t)
+	for _, other := range others {
+		harness.Eventually(t, n.Name+" to have left", func() error {
+			if s := other.sees(t, n.Name).State; s != api.NodeLeft {
+				return fmt.Errorf("it is %s", s)
+			}
+			return nil
+		})
+	}
+}
+
+// killNames checks that a kill exits with 3, and names a stopped node.
+func (n *node) killNames(t *testing.T, stopped *node, args ...string) harness.Result {
+	t.Helper()
+	k, res := n.KillJSON(t, args...)
+	named := slices.ContainsFunc(k.Nodes, func(x api.KilledNode) bool { return x.Name == stopped.Name && x.Stopped })
+	if res.Code != 3 || !named || !strings.Contains(res.Stderr, stopped.Name+" (stopped)") {
+		t.Errorf("kill %v: status %d, want 3 and the name of the stopped node:\n%s%+v", args, res.Code, res.Stderr, k.Nodes)
+	}
+	return res
+}
+
+// A stopped node has not stored a kill, and may later meet only nodes that have missed it, too. So no kill exits with 0 or
+// 1 until that node is back: not after a restart of the killing node, and not at a node that has never seen it.
+func TestKillNamesStoppedNodes(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 3})
+	first, newcomer, stopped := r.nodes[0], r.nodes[1], r.nodes[2]
+	var all []harness.Credentials
+	for _, user := range []string{"alice", "bob", "carol", "dave"} {
+		_, creds := first.CreateSession(t, user, time.Hour)
+		_ = stopped.mustOpen(t, creds, 0).conn.Close()
+		all = append(all, creds)
+	}
+	first.MustCurfew(t, "cluster", "remove", newcomer.Name)
+	newcomer.saysRemoved(t)
+	newcomer.Stop(t)
+	stopped.stop(t, first)
+
+	first.killNames(t, stopped, "--subject", "alice")
+	first.killNames(t, stopped, "--subject", "bob", "--no-wait")
+	first.killNames(t, stopped, "--subject", "nobody")
+	first.killNames(t, stopped, "--group", "ops", "--dry-run")
+	if res := first.Curfew(t, "nodes"); res.Code != 0 || !strings.Contains(res.Stdout, stopped.Name+" is stopped, and kills exit with 3") {
+		t.Errorf("curfew nodes: %+v", res)
+	}
+	first.Stop(t)
+	first.Run(t) // it does not wait for the stopped node
+	first.killNames(t, stopped, "--subject", "carol")
+	r.joinAgain(t, newcomer)
+	r.waitJoined(t, first, newcomer)
+	res := newcomer.killNames(t, stopped, "--subject", "dave")
+
+	if !strings.Contains(res.Stderr, "start it while this node runs, and repeat the kill") {
+		t.Fatalf("another hint: %s", res.Stderr)
+	}
+	stopped.Run(t)
+	r.waitJoined(t)
+	harness.Eventually(t, "the repeated kill to reach all nodes", func() error {
+		if res := newcomer.Curfew(t, "kill", "--subject", "dave"); res.Code > 1 {
+			return fmt.Errorf("%+v", res)
+		}
+		return nil
+	})
+	for _, creds := range all {
+		r.refused(t, creds)
+	}
+}
+
+// With start_alone, a node serves at once what it has stored. But kills have not waited for a node that joins, so that
+// one must first compare its sessions.
+func TestStartAloneDoesNotCountForANewMember(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 2, Cluster: ", start_alone: true"})
+	first, second := r.nodes[0], r.nodes[1]
+	_, creds := first.CreateSession(t, "alice", time.Hour)
+	_ = second.mustOpen(t, creds, 0).conn.Close()
+	first.MustCurfew(t, "cluster", "remove", second.Name)
+	second.saysRemoved(t)
+	second.Stop(t)
+	first.MustCurfew(t, "kill", "--subject", "alice")
+
+	// The node joins, but cannot open its port, so it compares nothing.
+	release := second.occupyClusterPort(t)
+	second.Args = []string{"--join", r.Token(t)}
+	second.Launch(t)
+	second.WaitExit(t)
+	release()
+	first.Stop(t)
+	second.Launch(t)
+	second.waitNotReady(t)
+	if _, err := second.open(t, creds, 0); err == nil {
+		t.Error("a killed session is back")
+	}
+	first.Run(t)
+	r.waitJoined(t)
+	r.refused(t, creds)
+}
