@@ -27,6 +27,7 @@ const (
 	cameBack    = "promised[k]!=0"   // 1, and 5
 	outlived    = "now<promised[k]"  // 2
 	acceptsSoon = "owes["            // 3
+	afterExit   = "exited_zero"      // 6
 	notReached  = "acceptance cycle" // 4
 )
 
@@ -58,6 +59,7 @@ var holds = []run{
 	{name: "a cutoff and an earlier deadline", size: twoNodes, more: []string{"CUTOFF", "SHORTEN"}},
 	{name: "a session that supersedes another", size: twoSessions},
 	{name: "a kill reaches the superseded session", size: twoSessions, more: []string{"KILL_REACHES_SUPERSEDED", "TOMBSTONE_NAMES_SUPERSEDED"}},
+	{name: "stops, starts alone and restores", size: twoNodes, more: []string{"STOPS"}},
 	{name: "a revocation reaches connected nodes", size: connected, claim: "reaches"},
 	{name: "a restarted node accepts sessions again", size: connected, claim: "returns"},
 }
@@ -75,6 +77,8 @@ var mutants = []run{
 	{name: "acknowledge a duplicate before the first message is saved", size: twoNodes, more: []string{"DUPLICATE_ACKNOWLEDGED_AT_ONCE"}, broke: cameBack},
 	{name: "accept sessions at once after a restart", size: twoNodes, more: []string{"RESTART_WITHOUT_ANTI_ENTROPY"}, broke: acceptsSoon},
 	{name: "a tombstone does not name the superseded session", size: twoSessions, more: []string{"KILL_REACHES_SUPERSEDED"}, broke: cameBack},
+	{name: "a kill does not wait for stopped nodes", size: twoNodes, more: []string{"STOPS", "KILL_SKIPS_STOPPED"}, broke: afterExit},
+	{name: "a restored backup is not noticed", size: twoNodes, more: []string{"STOPS", "RESTORE_UNNOTICED"}, broke: afterExit},
 	{name: "messages only", size: connected, more: []string{"NO_ANTI_ENTROPY"}, claim: "reaches", broke: notReached},
 	{name: "recover only from nodes that accept sessions", size: connected, more: []string{"ONLY_SYNCED_ANSWER"}, claim: "returns", broke: notReached},
 }

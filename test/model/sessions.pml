@@ -13,6 +13,8 @@
 //	forget               Table.lookAtEndedLocked: the end of the retention
 //	persist              store.Save, and then the ACK of agent/replication or the answer to a kill
 //	crash, restart       store.Load; the agent refuses all users until "synced"
+//	stop, exit_zero      Node.Leave; Node.KilledNodes and the verdict of curfew kill
+//	back_up, restore     a copy of the state directory; store.checkMark
 //	sent, RECEIVE        STATE messages of agent/replication, with retransmissions and gossip
 //	Link                 anti-entropy: exchange between two running nodes, recover after a restart
 //
@@ -38,6 +40,9 @@
 //	5  with KILL_REACHES_SUPERSEDED: after a node has acknowledged the end of a session, the superseded session is not alive
 //	   there either. This needs TOMBSTONE_NAMES_SUPERSEDED: a tombstone without Record.Supersedes cannot end the old
 //	   session where the new one is still unknown.
+//	6  with STOPS: after a kill has exited with 0, the session is never alive on any node. Nodes stop in order, start with
+//	   or without start_alone, and are restored from backups. A restore voids the promises of its node, and takes longer
+//	   than a message or a kill is under way.
 
 #ifndef NODES
 #define NODES 3
@@ -113,6 +118,18 @@
 #define answers(node) true
 #endif
 
+#ifdef KILL_SKIPS_STOPPED
+#define done_at(node) (promised[at(node, 0)] == 0 || has_left[node])
+#else
+#define done_at(node) (promised[at(node, 0)] == 0)
+#endif
+
+#ifdef RESTORE_UNNOTICED
+#define noticed(node) false
+#else
+#define noticed(node) marked[node]
+#endif
+
 // ---- State.
 
 byte now;
@@ -126,6 +143,16 @@ bit stored_cutoff[NODES];
 
 bit up[NODES] = true, synced[NODES] = true;
 bit cut[LINKS];
+
+#ifdef STOPS
+bit created, exited_zero;
+bit has_left[NODES];                              // stopped in order: the other nodes know that it serves nobody
+byte backup_state[NODES], backup_deadline[NODES]; // of session 0
+bit marked[NODES];                                // the mark is higher than the count of ends in the backup
+#define unborn (!created)
+#else
+#define unborn (!sent[0])
+#endif
 
 // Only the properties use these variables.
 byte promised[NODES * SESSIONS] = INFINITY; // by a node's acknowledgement: the session is not alive from this time on; 0: never alive
@@ -145,6 +172,11 @@ inline check() {
 		assert(!alive(k / SESSIONS, k % SESSIONS) || now < LONGEST);         // 2, without an acknowledgement
 		assert(!(up[k / SESSIONS] && synced[k / SESSIONS] && owes[k / SESSIONS])) // 3
 	}
+#ifdef STOPS
+	for (k : 0 .. NODES - 1) {
+		assert(!exited_zero || !alive(k, 0)) // 6
+	}
+#endif
 	skip // a d_step cannot end with a loop
 }
 
@@ -181,6 +213,9 @@ inline write(n) {
 #ifdef NOT_DURABLE
 	skip
 #else
+#ifdef STOPS
+	marked[n] = marked[n] || dead(state[at(n, 0)]) && !dead(stored_state[at(n, 0)]);
+#endif
 	for (k : at(n, 0) .. at(n, SESSIONS - 1)) {
 		stored_state[k] = (state[k] == ENDED -> LIVE : state[k]); // the next start finds the expired deadline
 		stored_deadline[k] = deadline[k]
@@ -292,6 +327,9 @@ inline receive_cutoff(n) {
 }
 
 inline create(n, s, d) {
+#ifdef STOPS
+	created = true;
+#endif
 	state[at(n, s)] = LIVE;
 	deadline[at(n, s)] = d;
 	settle(n);
@@ -337,11 +375,47 @@ inline restart(n) {
 	cutoff[n] = stored_cutoff[n];
 	up[n] = true;
 	owes[n] = true;
+#ifdef STOPS
+	has_left[n] = false;
+#endif
 #ifdef RESTART_WITHOUT_ANTI_ENTROPY
 	synced[n] = true;
 #endif
 	check()
 }
+
+#ifdef STOPS
+inline stop(n) {
+	crash(n);
+	has_left[n] = true
+}
+
+inline start_alone(n) {
+	restart(n);
+	synced[n] = true;
+	owes[n] = false;
+	check()
+}
+
+inline exit_zero() {
+	exited_zero = true;
+	check()
+}
+
+inline back_up(n) {
+	backup_state[n] = stored_state[at(n, 0)];
+	backup_deadline[n] = stored_deadline[at(n, 0)];
+	marked[n] = false
+}
+
+// restore replaces the state on the disk of a node that is down. It includes what the next start does about that.
+inline restore(n) {
+	stored_state[at(n, 0)] = (noticed(n) -> NONE : backup_state[n]);
+	stored_deadline[at(n, 0)] = (noticed(n) -> 0 : backup_deadline[n]);
+	promised[at(n, 0)] = INFINITY;
+	sent[0] = 0
+}
+#endif
 
 // recover is the first round of anti-entropy of node n after a restart. It merges and saves the state of peer. The node then
 // accepts sessions again.
@@ -398,7 +472,7 @@ inline tick() {
 active [NODES] proctype Node() {
 	byte me = _pid;
 	do
-	:: d_step { me == 0 && up[0] && synced[0] && !sent[0] && now < LONGEST -> create(0, 0, LONGEST) }
+	:: d_step { me == 0 && up[0] && synced[0] && unborn && now < LONGEST -> create(0, 0, LONGEST) }
 	OF_SESSION(0)
 #if SESSIONS == 2
 	:: d_step { up[me] && synced[me] && state[at(me, 0)] == LIVE && !sent[1] && now < 1 -> create(me, 1, 1) }
@@ -412,6 +486,13 @@ active [NODES] proctype Node() {
 	:: d_step { up[me] && sent[0] && !cutoff_sent -> cutoff_sent = true; receive_cutoff(me) }
 	:: d_step { up[me] && cutoff_sent && !cutoff[me] -> receive_cutoff(me) }
 	:: d_step { up[me] && cutoff[me] != stored_cutoff[me] -> persist(me) }
+#endif
+#ifdef STOPS
+	:: d_step { up[me] -> stop(me) }
+	:: d_step { !up[me] -> start_alone(me) }
+	:: d_step { up[me] && !exited_zero && promised[at(me, 0)] == 0 && done_at(0) && done_at(1) && done_at(NODES - 1) -> exit_zero() }
+	:: d_step { backup_state[me] == NONE && stored_state[at(me, 0)] == LIVE -> back_up(me) }
+	:: d_step { !up[me] && backup_state[me] != NONE -> restore(me) }
 #endif
 	:: d_step { up[me] -> crash(me) }
 	:: d_step { !up[me] -> restart(me) }

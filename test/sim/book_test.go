@@ -49,6 +49,7 @@ type book struct {
 	list    []*fact
 	orders  []*order // kills that some node has not applied yet
 	done    []*order
+	final   []*fact                // killed with exit status 0
 	cutoffs map[string][]time.Time // times of the cutoffs of each subject
 
 	events, kills int

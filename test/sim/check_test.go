@@ -20,6 +20,7 @@ import (
 //	(6) a restarted node is not ready before it has the changes that it missed
 //	(7) no session ends without a reason
 //	(8) a node that acknowledges a kill has ended the session
+//	(9) after a kill that would exit with 0, no node that is ready has the session alive
 const (
 	lateness = time.Second
 	// healing has time for two failed searches for missing members and the start of a third.
@@ -36,6 +37,7 @@ func (w *world) bound() time.Duration {
 func (w *world) check() {
 	w.checkOrders()
 	w.checkConnections()
+	w.checkFinal()
 	for _, n := range w.nodes {
 		if l := n.running(); l != nil {
 			w.checkNode(n, l)

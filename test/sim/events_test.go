@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/replication"
@@ -161,8 +162,14 @@ func (w *world) kill(rng *rand.Rand) {
 	})
 }
 
-// killed checks that each node that acknowledged a kill has ended the session (8).
+// killed checks that each node that acknowledged a kill has ended the session (8). It notes a kill that all nodes have
+// answered (9).
 func (w *world) killed(f *fact, nodes []replication.NodeKill) {
+	if !slices.ContainsFunc(nodes, func(k replication.NodeKill) bool { return k.Silent || k.Sessions == 0 }) {
+		w.book.mu.Lock()
+		w.book.final = append(w.book.final, f)
+		w.book.mu.Unlock()
+	}
 	for _, k := range nodes {
 		if k.Sessions == 0 || k.Acked < k.Sessions {
 			continue

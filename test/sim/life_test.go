@@ -12,7 +12,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
-	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
 
 // These values are those of the agent, except the retention: nodes must forget ended sessions within a run.
@@ -45,7 +44,7 @@ func (n *node) start() {
 	n.lives++
 	first := n.lives == 1
 	n.mu.Unlock()
-	if l.engine.Ready() && !(first && n.index == 0) && l.answers.Load() == 0 {
+	if l.engine.Ready() && !(first && n.index == 0) && !n.alone && l.answers.Load() == 0 {
 		n.world.fail("(6) %s is ready as it starts", n.name)
 	}
 }
@@ -65,7 +64,7 @@ func (n *node) build(l *life) (err error) {
 		}
 	}
 	n.mu.Lock()
-	first, peers := n.lives == 0, n.peers
+	first, peers, left := n.lives == 0, n.peers, n.left
 	n.mu.Unlock()
 	if first && n.index > 0 {
 		seeds = []string{w.nodes[(n.index-1)/8].addr.String()}
@@ -73,14 +72,14 @@ func (n *node) build(l *life) (err error) {
 	l.members, err = gossip.New(gossip.Config{
 		Name: n.name, Advertise: n.addr, Carrier: l.carrier, Handler: l, Seeds: seeds, Log: slog.New(slog.DiscardHandler),
 		Changed: func() { l.engine.MembersChanged() }, Meta: func() []byte { return nil }, Removed: func(string) bool { return false }, Count: func(string) {},
-		Remembered: peers, Remember: func(p []mesh.Peer) { n.mu.Lock(); defer n.mu.Unlock(); n.peers = p },
+		Remembered: peers, Stopped: left, Remember: l.remember,
 	})
 	if err != nil {
 		return err
 	}
 	l.engine, err = replication.New(replication.Config{
 		Clock: n.clock, Timebase: l.base, Table: l.table, Network: l, Membership: l,
-		Peers: others, Alone: first && n.index == 0, OnReady: l.isReady, Count: w.count,
+		Peers: others, Alone: first && n.index == 0 || n.alone, OnReady: l.isReady, Count: w.count,
 		Outcome: func(context.Context, []replication.EndedSession) (replication.Outcome, error) {
 			return replication.Outcome{Verified: true}, nil
 		},

@@ -27,10 +27,12 @@ type node struct {
 	clock *clock
 	store *store
 	away  atomic.Bool // it is restarting
+	alone bool        // it has start_alone
 
 	mu    sync.Mutex
 	life  *life                        // current process; nil: none
 	peers []mesh.Peer                  // peers from before the last stop
+	left  []mesh.Peer                  // those that were stopped then
 	ended map[session.ID]time.Time     // ended sessions, which must never live again
 	sent  memnet.Traffic               // traffic of earlier processes
 	lives int                          // number of processes so far
@@ -132,6 +134,19 @@ func (l *life) Members() []replication.Member {
 		list = append(list, replication.Member{Name: m.Name, State: replication.MemberState(m.State)})
 	}
 	return list
+}
+
+// remember implements gossip.Config.Remember.
+func (l *life) remember(peers []mesh.Peer) {
+	var left []mesh.Peer
+	for _, m := range l.members.Members() {
+		if m.State == gossip.Left {
+			left = append(left, mesh.Peer{Name: m.Name, Addr: m.Addr})
+		}
+	}
+	l.node.mu.Lock()
+	defer l.node.mu.Unlock()
+	l.node.peers, l.node.left = peers, left
 }
 
 // sees returns the number of members that the node considers alive, including itself.

@@ -18,6 +18,7 @@ type store struct {
 	sessions map[session.ID]session.Session
 	cutoffs  map[[3]string]session.Cutoff
 	soon     map[session.ID]*session.Session // changes to flush; nil: delete the session
+	ends     int                             // writes of ends and cutoffs; a restore leaves it, like the mark
 }
 
 const (
@@ -54,6 +55,27 @@ func (s *store) putLocked(v session.Session) {
 	if old, ok := s.sessions[v.ID]; !ok || old.Ended == nil || v.Ended != nil {
 		s.sessions[v.ID] = v
 	}
+	if v.Ended != nil {
+		s.ends++
+	}
+}
+
+// backUp returns a copy of what is on the disk.
+func (s *store) backUp() *store {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return &store{sessions: maps.Clone(s.sessions), cutoffs: maps.Clone(s.cutoffs), ends: s.ends}
+}
+
+// restore replaces the state of a stopped node by a backup. Like package store, it deletes the live sessions of a backup
+// that has missed an end.
+func (s *store) restore(backup *store) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sessions, s.cutoffs = maps.Clone(backup.sessions), maps.Clone(backup.cutoffs)
+	if backup.ends < s.ends {
+		maps.DeleteFunc(s.sessions, func(_ session.ID, v session.Session) bool { return v.Ended == nil })
+	}
 }
 
 // SaveSoon and DeleteSoon implement session.Store.
@@ -81,6 +103,7 @@ func (s *store) SaveCutoff(w session.Cutoff) error {
 	if w.Before > s.cutoffs[key].Before {
 		s.cutoffs[key] = w
 	}
+	s.ends++
 	return nil
 }
 

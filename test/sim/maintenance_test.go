@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// checkFinal checks that no node would admit a session whose kill has exited with 0 (9).
+func (w *world) checkFinal() {
+	w.book.mu.Lock()
+	final := w.book.final // only appended to
+	w.book.mu.Unlock()
+	for _, n := range w.nodes {
+		l := n.running()
+		if l == nil || !l.engine.Ready() {
+			continue
+		}
+		for _, f := range final {
+			if _, err := l.table.ByID(f.id); err == nil {
+				w.fail("(9) %s admits session %s, whose kill has exited with 0", n.name, f.id.Short())
+			}
+		}
+	}
+}
+
+// Operators stop any number of nodes, start them with and without start_alone, and restore backups, while the network
+// fails. Only (8) and (9) hold then: a restored node has forgotten what it knew.
+func TestStopsAndRestores(t *testing.T) {
+	for s := range uint64(4) {
+		t.Run(fmt.Sprint("seed ", *seed+s), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, run{nodes: 3, seed: *seed + s, tick: 50 * time.Millisecond})
+				defer w.stop()
+				w.startAll()
+				m := &maintenance{world: w, rng: rand.New(rand.NewPCG(*seed+s, 5)), backups: map[*node]*store{}}
+				for step := 0; step < 400 && !t.Failed(); step++ {
+					m.step(w.nodes[m.rng.IntN(len(w.nodes))])
+					w.checkFinal()
+					time.Sleep(draw(m.rng, 0, time.Second))
+					w.checkFinal()
+				}
+				t.Logf("%d kills, %d with exit status 0, %d restores", m.kills, len(w.book.final), m.restores)
+				if final := len(w.book.final); final == 0 || final == m.kills || m.restores == 0 {
+					t.Error("the run proves too little")
+				}
+			})
+		})
+	}
+}
+
+// maintenance is the state of TestStopsAndRestores.
+type maintenance struct {
+	*world
+	rng             *rand.Rand
+	backups         map[*node]*store
+	apart           [][2]int // the blocked directions
+	kills, restores int
+}
+
+// step does one random thing to a node.
+func (m *maintenance) step(n *node) {
+	l, x := n.running(), m.rng.IntN(100)
+	switch {
+	case l == nil:
+		m.startAgain(n)
+	case x < 12:
+		m.note("%s: stops, crash %v", n.name, x < 3)
+		n.stop(x < 3)
+	case x < 22:
+		m.backups[n] = n.store.backUp()
+	case x < 25 && m.apart == nil:
+		m.note("%s: isolated", n.name)
+		m.apart = m.between(func(i int) bool { return i == n.index }, true)
+		m.block(true)
+	case x < 40 && m.apart != nil:
+		m.note("healed")
+		m.block(false)
+		m.apart = nil
+	case !l.engine.Ready():
+	case x < 70:
+		s := session.Session{ID: session.NewID(), Identity: session.Identity{Issuer: "https://idp", Subject: "user"}}
+		binary.BigEndian.PutUint64(s.Key[:], m.rng.Uint64())
+		m.make(n, l, s, time.Hour, 0)
+	default:
+		m.killOne(n, l)
+	}
+}
+
+func (m *maintenance) block(blocked bool) {
+	for _, way := range m.apart {
+		m.cut(way[0], way[1], blocked)
+	}
+}
+
+func (m *maintenance) startAgain(n *node) {
+	if backup := m.backups[n]; backup != nil && m.rng.IntN(3) == 0 {
+		m.note("%s: restored", n.name)
+		m.restores++
+		n.store.restore(backup)
+		n.mu.Lock()
+		clear(n.ended)
+		n.mu.Unlock()
+	}
+	n.alone = m.rng.IntN(2) == 0
+	m.note("%s: starts, alone %v", n.name, n.alone)
+	n.start()
+}
+
+func (m *maintenance) killOne(n *node, l *life) {
+	f := m.anyFact(m.rng, l)
+	if f == nil {
+		return
+	}
+	m.note("%s: kill %s", n.name, f.id.Short())
+	m.book.mu.Lock()
+	f.killed = true
+	m.book.mu.Unlock()
+	if _, err := l.table.End(f.id, session.End{Reason: session.ReasonKilled, By: "root@" + n.name}); err == nil {
+		m.kills++
+		m.killed(f, l.engine.Kill(context.Background(), []session.ID{f.id}))
+	}
+}
