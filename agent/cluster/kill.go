@@ -63,7 +63,7 @@ func (n *Node) Reconsider(ctx context.Context, match session.Match) (silent []st
 // the IDs of the nodes that did not answer. It asks only if this node may not know all of them: no other node knows which services a
 // session is connected to, and the groups of a new session may not have arrived yet. It also asks if this node found none.
 func (n *Node) FindSessions(ctx context.Context, req api.KillRequest, end session.End, foundHere int) (ids []session.ID, silent []string) {
-	if n == nil || req.Plain() && (req.Session != "" || req.NoWait || foundHere > 0 && !req.DryRun) {
+	if n == nil || req.Plain() && (req.NoWait || foundHere > 0 && (req.Session != "" || !req.DryRun)) {
 		return nil, nil
 	}
 	body, err := json.Marshal(question{KillRequest: req, End: end})
@@ -92,8 +92,12 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	}
 	ctx, cancel := context.WithTimeout(ctx, killTimeout(req, len(res.Sessions)))
 	defer cancel()
-	if req.NoWait && len(res.Sessions) > 0 {
-		return append([]api.KilledNode{n.killedHere(res, began)}, n.killSent()...)
+	var list []api.KilledNode
+	if len(res.Sessions) > 0 {
+		list = append(list, n.killedHere(res, began))
+	}
+	if req.NoWait && !req.DryRun {
+		return append(list, n.killSent()...)
 	}
 	var outcomes []replication.NodeKill
 	if len(res.Sessions) > 0 {
@@ -102,10 +106,6 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	missing := n.silentNodes(silent, outcomes)
 	if len(missing) == 0 && !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
 		missing = n.unconfirmed(ctx, began)
-	}
-	var list []api.KilledNode
-	if len(res.Sessions) > 0 {
-		list = append(list, n.killedHere(res, began))
 	}
 	for _, k := range outcomes {
 		node := n.killedAt(k)

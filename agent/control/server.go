@@ -91,3 +91,18 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	}
 	return nil
 }
+
+// unlessElsewhere returns err. But if err says that a session is unknown, and a member that does not answer may have it,
+// it returns an error that says so.
+func (s *Server) unlessElsewhere(err error) error {
+	if e, ok := errors.AsType[*api.Error](err); !ok || e.Code != api.CodeNotFound || s.cfg.Cluster == nil {
+		return err
+	}
+	for _, n := range s.cfg.Cluster.Nodes().Nodes {
+		if n.State != api.NodeAlive && n.State != api.NodeRemoved {
+			return &api.Error{Code: api.CodeUnavailable, Message: fmt.Sprintf("%v on this node; %s does not answer, and may have it", err, n.Name),
+				Hint: "kill by --subject, which also reaches that node when it is back; see: curfew nodes"}
+		}
+	}
+	return err
+}

@@ -69,6 +69,9 @@ func killFailed(err error) error {
 
 // nothingMatched returns the error for a kill that found no session. A node that did not answer may have one.
 func nothingMatched(req api.KillRequest, res api.KillResult) error {
+	if sent := nodesIn(res.Nodes, api.KillSent); sent != "" {
+		return &hinted{err: fmt.Errorf("no live session matches on this node; there may be some on %s", sent), code: exitLeft, hint: waitAdvice}
+	}
 	silent := nodesIn(res.Nodes, api.KillSilent)
 	if silent == "" {
 		return &hinted{err: errors.New("no live session matches"), code: exitError, hint: "list them with: curfew sessions list"}
@@ -79,6 +82,8 @@ func nothingMatched(req api.KillRequest, res api.KillResult) error {
 	}
 	return &hinted{err: fmt.Errorf("no live session matches on the nodes that answered; there may be some on %s", silent), code: exitLeft, hint: advice}
 }
+
+const waitAdvice = "leave out --no-wait to wait for all nodes"
 
 // silentAdvice says what to do about the nodes that have not stored a kill.
 func silentAdvice(nodes []api.KilledNode) string {
@@ -105,8 +110,7 @@ func nodesVerdict(nodes []api.KilledNode) error {
 		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft, hint: silentAdvice(nodes)}
 	}
 	if sent := nodesIn(nodes, api.KillSent); sent != "" {
-		return &hinted{err: fmt.Errorf("the sessions have ended here; %s did not have to confirm that", sent), code: exitLeft,
-			hint: "leave out --no-wait to wait for all nodes"}
+		return &hinted{err: fmt.Errorf("the sessions have ended here, but may not have on %s", sent), code: exitLeft, hint: waitAdvice}
 	}
 	var unproven []string
 	for _, n := range nodes {
