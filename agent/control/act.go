@@ -36,7 +36,7 @@ func (s *Server) kill(r *http.Request) (any, error) {
 	case req.Session != "":
 		found, err := s.find(req.Session)
 		if err != nil {
-			return nil, err
+			return nil, s.unlessElsewhere(err)
 		}
 		req.Session = found.ID.String()
 	}

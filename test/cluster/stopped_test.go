@@ -60,6 +60,10 @@ func TestKillNamesStoppedNodes(t *testing.T) {
 	first.killNames(t, stopped, "--subject", "alice")
 	first.killNames(t, stopped, "--subject", "bob", "--no-wait")
 	first.killNames(t, stopped, "--subject", "nobody")
+	first.killNames(t, stopped, "--subject", "nobody", "--no-wait")
+	if res := first.Curfew(t, "kill", "aaaaaaaa"); res.Code != 3 || !strings.Contains(res.Stderr, stopped.Name) {
+		t.Errorf("kill of an unknown ID: %+v", res)
+	}
 	first.killNames(t, stopped, "--group", "ops", "--dry-run")
 	if res := first.Curfew(t, "nodes"); res.Code != 0 || !strings.Contains(res.Stdout, stopped.Name+" is stopped, and kills exit with 3") {
 		t.Errorf("curfew nodes: %+v", res)

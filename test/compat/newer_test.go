@@ -38,7 +38,11 @@ func (d *desk) refuses(t *testing.T, path, message string, commands ...[]string)
 	t.Helper()
 	before := snapshot(t, path)
 	for _, args := range commands {
-		check(t, contains(d.run(t, 1, args...).Stderr, message))
+		code := 1
+		if args[0] == "kill" {
+			code = 3 // something may be left
+		}
+		check(t, contains(d.run(t, code, args...).Stderr, message))
 		if after := snapshot(t, path); !maps.Equal(before, after) {
 			t.Fatalf("%v has changed files from\n%v to\n%v", args, before, after)
 		}
