@@ -42,7 +42,7 @@ func (n *Node) Confirming() (wait func(context.Context) error) {
 		ctx, cancel := context.WithTimeout(ctx, replication.KillTimeout)
 		defer cancel()
 		var names []string
-		for _, p := range n.unconfirmed(ctx, since) {
+		for _, p := range n.unconfirmed(ctx, since, n.engine.Confirm) {
 			names = append(names, p.Name)
 		}
 		if len(names) > 0 {
@@ -53,11 +53,13 @@ func (n *Node) Confirming() (wait func(context.Context) error) {
 }
 
 // unconfirmed returns the members that may not have stored the ends since an instant. Zero means that nothing has ended.
-func (n *Node) unconfirmed(ctx context.Context, since session.Instant) (list []peer) {
+// Confirm is a method of the engine.
+func (n *Node) unconfirmed(ctx context.Context, since session.Instant,
+	confirm func(context.Context, session.Instant) []string) (list []peer) {
 	var ids []string
 	nodes := n.engine.Nodes() // first, so that a node which appears meanwhile is unconfirmed or unknown
 	if since != 0 {
-		ids = n.engine.Confirm(ctx, since)
+		ids = confirm(ctx, since)
 	}
 	if len(ids) == 0 {
 		list, ids = n.unknownMembers(ctx, nodes)

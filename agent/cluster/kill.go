@@ -105,7 +105,7 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	}
 	missing := n.silentNodes(silent, outcomes)
 	if len(missing) == 0 && !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
-		missing = n.unconfirmed(ctx, began)
+		missing = n.unconfirmed(ctx, began, n.engine.ConfirmCutoffs)
 	}
 	for _, k := range outcomes {
 		node := n.killedAt(k)

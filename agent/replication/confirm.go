@@ -17,15 +17,24 @@ const confirmEvery = time.Millisecond
 // is done. It returns the nodes for which that is not certain, by name. It does not wait for nodes that were dead or
 // stopped at any time since then: they learn of the ends by a comparison, which nobody acknowledges.
 func (e *Engine) Confirm(ctx context.Context, since session.Instant) (unconfirmed []string) {
+	return e.confirm(ctx, since, true)
+}
+
+// ConfirmCutoffs is Confirm after Kill. The ends of a large kill may not fit into an outbox, but Kill has delivered them.
+func (e *Engine) ConfirmCutoffs(ctx context.Context, since session.Instant) (unconfirmed []string) {
+	return e.confirm(ctx, since, false)
+}
+
+func (e *Engine) confirm(ctx context.Context, since session.Instant, ends bool) (unconfirmed []string) {
 	waiting := e.allPeers()
 	for {
 		waiting = slices.DeleteFunc(waiting, func(p *peer) bool {
-			stored := p.outbox.endsAcknowledged() // first, because an outbox that loses items is empty, too
-			if !p.wasToldSince(since) {
+			busy, dropped := p.outbox.urgentState(ends) // first, because an outbox that is closed is empty, too
+			if dropped >= since || !p.wasToldSince(since) {
 				unconfirmed = append(unconfirmed, p.name)
 				return true
 			}
-			return stored
+			return !busy
 		})
 		if len(waiting) == 0 || !sleepUntil(ctx, e.cfg.Clock, e.cfg.Clock.Boot().Add(confirmEvery), nil) {
 			break
@@ -45,7 +54,7 @@ func (p *peer) toldFrom(at session.Instant) {
 	p.toldSince = at
 }
 
-// wasToldSince reports whether the outbox has got, and kept, every change since an instant.
+// wasToldSince reports whether the outbox has got every change since an instant.
 func (p *peer) wasToldSince(at session.Instant) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

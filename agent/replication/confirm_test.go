@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -55,5 +56,24 @@ func TestConfirm(t *testing.T) {
 		confirm(since, "n2")
 		s.parts(map[string]int{})
 		confirm(since, "n2")
+	})
+}
+
+// An end that did not fit into an outbox is not confirmed. That does not fail a kill, which delivers its ends itself.
+func TestConfirmAfterAnOverflow(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSim(t, 2, nil)
+		s.ready(t)
+		e := s.nodes["n0"].engine
+		since, o := e.cfg.Clock.Boot(), e.peer("n1").outbox
+		for range limits[classUrgent] + 1 { // due later, so that none is sent
+			o.put(sessionKey(session.NewID()), item{kind: wire.Item_REVOKE}, since.Add(time.Hour), nil, nil)
+		}
+		if got := e.Confirm(t.Context(), since); len(got) != 1 {
+			t.Errorf("unconfirmed ends: %v", got)
+		}
+		if got := e.ConfirmCutoffs(t.Context(), since); len(got) != 0 {
+			t.Errorf("unconfirmed cutoffs: %v", got)
+		}
 	})
 }

@@ -259,7 +259,7 @@ func (e *Engine) deliver(p *peer, now session.Instant) session.Instant {
 	if p.outbox.overflowed() {
 		e.cfg.Count(CountOverflow, 1)
 		p.mu.Lock()
-		p.appeared, p.toldSince = true, e.cfg.Clock.Boot()
+		p.appeared = true
 		p.mu.Unlock()
 		wake(e.syncWake)
 	}

@@ -26,6 +26,8 @@ type outbox struct {
 	byNumber map[uint64]*outgoing
 	classes  [classCount]class
 	overflow bool // items were dropped
+	// The latest instants at which a dropped REVOKE and a dropped CUTOFF were due.
+	droppedEnd, droppedCutoff session.Instant
 }
 
 // outboxKey identifies the subject of an item.
@@ -151,8 +153,15 @@ func (o *outbox) put(key outboxKey, it item, due session.Instant, task *killTask
 // dropLocked removes the waiting items of a class, except those that a kill waits for.
 func (o *outbox) dropLocked(c int) {
 	for _, g := range slices.Clone(o.classes[c].fresh) {
-		if g.task == nil {
-			o.removeLocked(g)
+		if g.task != nil {
+			continue
+		}
+		o.removeLocked(g)
+		switch g.it.kind {
+		case wire.Item_REVOKE:
+			o.droppedEnd = max(o.droppedEnd, g.due)
+		case wire.Item_CUTOFF:
+			o.droppedCutoff = max(o.droppedCutoff, g.due)
 		}
 	}
 	o.overflow = true
@@ -282,12 +291,16 @@ func (o *outbox) length() int {
 	return len(o.byKey)
 }
 
-// endsAcknowledged reports whether the outbox is open, and the peer has acknowledged all its items that end sessions.
-func (o *outbox) endsAcknowledged() bool {
+// urgentState reports whether items that end sessions still wait for their acknowledgement. Dropped is when the last
+// dropped cutoff was due, or with ends also the last dropped end.
+func (o *outbox) urgentState(ends bool) (waiting bool, dropped session.Instant) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c := &o.classes[classUrgent]
-	return o.open && !o.overflow && len(c.fresh)+len(c.sent) == 0
+	if dropped = o.droppedCutoff; ends {
+		dropped = max(dropped, o.droppedEnd)
+	}
+	return len(c.fresh)+len(c.sent) > 0, dropped
 }
 
 // overflowed reports whether items were dropped since the last call.

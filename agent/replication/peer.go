@@ -16,7 +16,7 @@ type peer struct {
 
 	mu    sync.Mutex
 	state MemberState
-	// toldSince is the instant from which the outbox has got, and kept, every change. Zero: it does not get them yet.
+	// toldSince is the instant from which the outbox has got every change. Zero: it does not get them yet.
 	toldSince session.Instant
 
 	// Reported by the peer.
