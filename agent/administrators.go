@@ -47,7 +47,8 @@ func (p *proxyProcess) identifyAdmin(r *http.Request) (api.Caller, error) {
 		return api.Caller{}, err
 	}
 	source, _ := netip.ParseAddrPort(r.RemoteAddr) // invalid: policy sees no address
-	return api.Caller{Name: auditName(s.Identity), Roles: p.authorizer.Roles(s, source), Source: source}, nil
+	user := s.Identity.Names()
+	return api.Caller{Name: auditName(user), Roles: p.authorizer.Roles(s, source), Source: source, User: &user}, nil
 }
 
 // sessionOfRequest returns the live session of the client key or the cookie of a request.

@@ -186,7 +186,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	}
 	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.cert.Authorities, NodeTag: p.cluster.NodeTag(),
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens, FreshSince: p.table.FreshSince,
-		Clock: p.clock, Log: p.log, Count: p.metrics.Login, Refused: p.audit.SignInRefused, LastRefusal: p.audit.LastRefusal})
+		Ends: p.registry, Clock: p.clock, Log: p.log, Count: p.metrics.Login, Refused: p.audit.SignInRefused, LastRefusal: p.audit.LastRefusal})
 	return nil
 }
 
@@ -197,6 +197,18 @@ func (p *proxyProcess) providers() (list []identity.Provider) {
 	}
 	for _, provider := range p.saml.All() {
 		list = append(list, provider)
+	}
+	return list
+}
+
+// uncheckedProviders reports the providers that have never said when they authenticate users.
+func (p *proxyProcess) uncheckedProviders() (list []api.Problem) {
+	for _, provider := range p.providers() {
+		if unchecked, _ := p.table.Unchecked(provider.Issuer(), nil); unchecked {
+			list = append(list, api.Problem{About: "provider " + provider.Name(),
+				Text: "it has not said when it authenticates users (auth_time), so they can come back without a password",
+				Hint: "have it add the claim auth_time to ID tokens, if it can; else keep users out with: curfew lock"})
+		}
 	}
 	return list
 }
@@ -266,13 +278,19 @@ func (p *proxyProcess) createSession(req api.CreateSessionRequest, by api.Caller
 	return api.CreateSessionResult{Session: p.view.Session(s, nil), CA: string(p.cert.Authorities()), Gateway: p.config.Load().gateway()}, nil
 }
 
+// reauthenticate returns the kinds of ends after which people must authenticate again.
+func (p *proxyProcess) reauthenticate() []string {
+	return p.config.Load().Sessions.ReauthenticateAfter()
+}
+
 func (p *proxyProcess) setUpControl() error {
 	p.view = &control.TableView{Table: p.table, Clock: p.clock, ConfiguredServices: func() []api.ServiceInfo { return p.config.Load().serviceInfos() }, AgentStatus: p.status}
 	p.killer = revocation.NewKiller(revocation.KillerConfig{Table: p.table, Clock: p.clock, Terminator: p.terminator, Cluster: p.cluster,
-		Describe: p.view.Connection, Record: p.audit.Killed})
+		Describe: p.view.Connection, Record: p.audit.Killed,
+		Revoker: p.revoker, RecordLock: p.audit.LockChanged, AllNodes: p.cluster.AllNodes, Reauthenticate: p.reauthenticate})
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
 	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.createSession}, Audit: p.searchTrail, Cluster: p.clusterControl(), Streams: streams,
-		Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log})
+		Locks: p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log})
 	return nil
 }
 
@@ -315,7 +333,8 @@ func revokes(r *http.Request) bool {
 			return true
 		}
 	}
-	return r.URL.Path == api.PathSession && r.Method == http.MethodDelete || r.URL.Path == api.PathAdmin+"v1/kill"
+	return r.URL.Path == api.PathSession && r.Method == http.MethodDelete || r.URL.Path == api.PathAdmin+"v1/kill" ||
+		r.URL.Path == api.PathAdmin+"v1/locks" && r.Method == http.MethodPost
 }
 
 // serveMetrics serves Prometheus metrics on a TCP listener, if one is configured.

@@ -5,6 +5,8 @@ package api
 import (
 	"net/netip"
 	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // PathAdmin is where the gateway serves the operators' API to administrators, and the dashboard.
@@ -13,8 +15,8 @@ const PathAdmin = "/admin/"
 // What administrators may do. Root may do everything.
 const (
 	AdminView     = "view"     // see sessions, connections, nodes and events
-	AdminKill     = "kill"     // end sessions by ID, subject, group or service
-	AdminKillAll  = "kill-all" // end all sessions, and those that an expression selects
+	AdminKill     = "kill"     // end sessions by ID, subject, group or service; make and lift locks
+	AdminKillAll  = "kill-all" // also end all sessions, and those that an expression selects
 	AdminSessions = "sessions" // create sessions without a sign-in
 	AdminCluster  = "cluster"  // change the members of the cluster
 )
@@ -29,7 +31,11 @@ type Caller struct {
 	Name   string         `json:"name"` // in the audit trail
 	Roles  []string       `json:"roles"`
 	Source netip.AddrPort `json:"source,omitzero"` // zero on the control socket
+	// User has the names of a person who has signed in. It is nil on the control socket.
+	User *session.Identity `json:"user,omitempty"`
 }
 
-// May reports whether the caller has a role.
-func (c Caller) May(role string) bool { return slices.Contains(c.Roles, role) }
+// May reports whether the caller has a role. AdminKillAll includes AdminKill.
+func (c Caller) May(role string) bool {
+	return slices.Contains(c.Roles, role) || role == AdminKill && slices.Contains(c.Roles, AdminKillAll)
+}

@@ -108,6 +108,10 @@ type KilledNode struct {
 	Verified     bool    `json:"verified"`
 	Error        string  `json:"error,omitempty"`
 
+	// Outdated means that the node's release is too old for locks, and for the authentication after a kill: users can
+	// sign in there as if there were none.
+	Outdated bool `json:"outdated,omitempty"`
+
 	// The statements at this node, as in KillResult.
 	StatementsCancelled int  `json:"statements_cancelled"`
 	StatementsMayRun    int  `json:"statements_may_run"`

@@ -54,6 +54,8 @@ type SessionInfo struct {
 	BytesFromUpstream uint64         `json:"bytes_from_upstream"`
 	State             string         `json:"state"`
 	Ended             *session.End   `json:"ended,omitempty"`
+	// Creator is the administrator who created the session. It is nil for root, and for sign-ins.
+	Creator *session.Identity `json:"creator,omitempty"`
 }
 
 // EndsIn returns the time until the session ends if it is not used.
@@ -77,6 +79,8 @@ type ConnectionInfo struct {
 	BytesFromUpstream uint64         `json:"bytes_from_upstream"`
 	Opened            time.Time      `json:"opened"`
 	LastActive        time.Time      `json:"last_active"`
+	// User is the name that lists show for Subject: the user name, the email address or the subject.
+	User string `json:"user,omitempty"`
 }
 
 // Types of events.
@@ -87,6 +91,8 @@ const (
 	EventConnectionClosed  = "connection-closed"  // Reason says why
 	EventConnectionRefused = "connection-refused" // Reason says why
 	EventKill              = "kill"               // an operator's kill has finished
+	EventLock              = "lock"               // an operator has made a lock
+	EventUnlock            = "unlock"             // an operator has lifted a lock
 	EventReload            = "configuration-reloaded"
 	EventNode              = "node"       // a node of the cluster has joined, left or changed: see Detail
 	EventPartition         = "partition"  // this node has lost the majority of the cluster, or reaches it again
@@ -128,11 +134,15 @@ type KillRequest struct {
 	// for each session.
 	NoWait  bool    `json:"no_wait,omitempty"`
 	Timeout Seconds `json:"timeout_seconds,omitzero"`
+	// Lock also locks out the subject, the group or the user of the session: see Lock. No other selector may be set.
+	Lock    bool    `json:"lock,omitempty"`
+	LockFor Seconds `json:"lock_for_seconds,omitzero"` // zero: until it is lifted
 }
 
 // Selectors returns r with its selectors only.
 func (r KillRequest) Selectors() KillRequest {
 	r.Reason, r.DryRun, r.NoWait, r.Timeout = "", false, false, 0
+	r.Lock, r.LockFor = false, 0
 	return r
 }
 
@@ -191,6 +201,15 @@ type KillResult struct {
 	// Nodes has the result at each node of the cluster, this one first. The other fields are about this node only. After a dry run,
 	// or if no session matched, Nodes has only the nodes that did not answer, because these may have matching sessions.
 	Nodes []KilledNode `json:"nodes,omitempty"`
+
+	// Lock is the lock that the kill has made. Nodes then has all nodes, also if no session matched.
+	Lock *Lock `json:"lock,omitempty"`
+	// ComeBack has the first users of Sessions who can get a new session without a password.
+	ComeBack []ComeBack `json:"come_back,omitempty"`
+	// Created has the sessions that the users have created as administrators. They go on.
+	Created []CreatedSession `json:"created_sessions,omitempty"`
+	// Near has names that resemble the subject of the request, if no known user has that name.
+	Near []string `json:"near,omitempty"`
 }
 
 // CreateSessionRequest creates a session without a sign-in: for machines and emergencies. The client keeps its key, and sends only the
@@ -230,6 +249,7 @@ type Status struct {
 	Layers      []string         `json:"layers"`      // the layers that work on this host
 	Ready       bool             `json:"ready"`
 	Problems    []Problem        `json:"problems,omitempty"`
+	Limitations []Problem        `json:"limitations,omitempty"` // an operator should know them, but may be unable to correct them
 	Sessions    int              `json:"sessions"`
 	Connections int              `json:"connections"`
 	// Kills has the last ends of sessions that had connections, the newest last. It leaves out timeouts, and everything from before

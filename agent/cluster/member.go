@@ -35,13 +35,16 @@ const recalledBound = 10 * time.Millisecond
 
 // meta describes a node to all others, in at most gossip.MaxMeta bytes.
 type meta struct {
+	Locks bool `json:"locks,omitempty"` // it knows locks, and the authentication after an end
+
 	Name      string `json:"n"`
 	Version   string `json:"v"`
 	Authority bool   `json:"a,omitempty"`
 }
 
 func (n *Node) meta() []byte {
-	body, _ := json.Marshal(meta{Name: n.cfg.Name, Version: n.cfg.Version[:min(len(n.cfg.Version), 100)], Authority: n.cfg.Identity.Status().Authority}) // never fails
+	body, _ := json.Marshal(meta{Locks: true, Name: n.cfg.Name,
+		Version: n.cfg.Version[:min(len(n.cfg.Version), 100)], Authority: n.cfg.Identity.Status().Authority}) // never fails
 	return body
 }
 

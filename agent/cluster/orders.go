@@ -3,6 +3,8 @@
 package cluster
 
 import (
+	"slices"
+
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -14,4 +16,25 @@ func (n *Node) RaiseKill(req api.KillRequest, end session.End) ([]session.Ending
 		return nil, nil
 	}
 	return n.engine.Raise(session.Cutoff{Subject: req.Subject, Origin: n.Origin(), Before: session.OriginTime(n.cfg.Clock.Boot()), End: end})
+}
+
+// AllNodes completes the result of KilledNodes: the members that it leaves out have stored the order, and had no
+// session to end. It marks the nodes of releases that know neither locks nor the authentication after a kill.
+func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
+	if n == nil {
+		return list
+	}
+	for _, m := range n.members.Members() {
+		name := n.nameOf(m.Name)
+		i := slices.IndexFunc(list, func(k api.KilledNode) bool { return k.Name == name })
+		if i < 0 {
+			stored := api.KilledNode{Name: name, State: api.KillAcknowledged, Verified: true, StatementsChecked: true}
+			if i = len(list); m.Name == n.self() {
+				i = 0
+			}
+			list = slices.Insert(list, i, stored)
+		}
+		list[i].Outdated = list[i].Outdated || list[i].State != api.KillSilent && !metaOf(m).Locks
+	}
+	return list
 }

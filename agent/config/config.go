@@ -81,6 +81,16 @@ type Sessions struct {
 	IdleCounts      string        `yaml:"idle_counts" oneof:"client|both"` // which side's bytes are activity
 	Max             int           `yaml:"max" min:"1"`                     // live sessions on this node
 	Connections     int           `yaml:"connections" min:"1"`             // live connections of one session
+	// Reauthenticate has the kinds of ends after which people must authenticate again. nil: all.
+	Reauthenticate *[]string `yaml:"reauthenticate" oneof:"kill|timeout|sign-out"`
+}
+
+// ReauthenticateAfter returns the kinds of ends after which people must authenticate again.
+func (s *Sessions) ReauthenticateAfter() []string {
+	if s.Reauthenticate == nil {
+		return []string{"kill", "timeout", "sign-out"}
+	}
+	return *s.Reauthenticate
 }
 
 // Values of IdleCounts.

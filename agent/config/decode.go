@@ -84,6 +84,8 @@ func (d *document) decodeEmpty(key string, v reflect.Value) {
 		d.wrong(key, "there is no value", "give one or delete the line")
 	case v.Type() == reflect.TypeFor[*UpstreamTLS]():
 		d.wrong(key, "an empty section could mean TLS or no TLS", upstreamTLSHint)
+	case v.Type() == reflect.TypeFor[*[]string]():
+		d.wrong(key, "an empty list could mean none or the default", "give a list, write [] for none, or delete the line")
 	case slices.Contains(allowLists, key[strings.LastIndexByte(key, '.')+1:]):
 		d.wrong(key, "an empty list could mean none or any", "give a list, or delete the line")
 	case v.Kind() == reflect.Slice && v.Len() > 0:

@@ -90,7 +90,7 @@ var synonyms = map[string]string{"postgresql": ProtocolPostgres, "mariadb": Prot
 
 // respell replaces capitals and synonyms in a string, or in a list of them, if that gives one of the choices.
 func respell(v reflect.Value, choices []string) {
-	if v.Kind() == reflect.Slice {
+	if v = reflect.Indirect(v); v.Kind() == reflect.Slice {
 		for i := range v.Len() {
 			respell(v.Index(i), choices)
 		}

@@ -100,7 +100,7 @@ func (d *document) checkField(key string, tag reflect.StructTag, v reflect.Value
 	if tag.Get("required") != "" {
 		d.checkPresent(key, v.IsZero() || v.Kind() == reflect.Slice && v.Len() == 0)
 	}
-	if tag.Get("oneof") != "" {
+	if v := reflect.Indirect(v); tag.Get("oneof") != "" && v.IsValid() {
 		choices := strings.Split(tag.Get("oneof"), "|")
 		if list, ok := v.Interface().([]string); ok {
 			for i, have := range list {

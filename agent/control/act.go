@@ -26,9 +26,19 @@ func (s *Server) kill(r *http.Request) (any, error) {
 	}
 	req := body.KillRequest
 	req.Timeout = cmp.Or(req.Timeout, body.Patience)
+	return s.carryOut(r, req)
+}
+
+var errLongReason = badRequest("the reason is too long", "shorten it to a few lines")
+
+// carryOut checks a kill and the roles for it, and carries it out.
+func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
+	if err := cmp.Or(checkName(req.Subject), checkName(req.Group), checkLock(req)); err != nil {
+		return nil, err
+	}
 	switch {
 	case len(req.Reason) > maxReason:
-		return nil, badRequest("the reason is too long", "shorten it to a few lines")
+		return nil, errLongReason
 	case req.Empty():
 		return nil, badRequest("nothing is selected", "name a session, --subject, --group, --service or --where; --all kills everything")
 	case req.All && req.Selectors() != api.KillRequest{All: true}:

@@ -55,9 +55,17 @@ func (s *Server) connections(r *http.Request) (any, error) {
 		}
 	}
 	service, subject, text := r.FormValue("service"), r.FormValue("subject"), strings.ToLower(r.FormValue("filter"))
+	theirs := map[session.ID]bool{}
+	if subject != "" {
+		sessions, _ := s.cfg.View.List(session.List{Ended: true, InUse: true, Subject: subject})
+		for _, info := range sessions {
+			theirs[info.ID] = true
+		}
+	}
 	list := slices.DeleteFunc(s.cfg.View.Connections(), func(c api.ConnectionInfo) bool {
-		return !of.ID.IsZero() && c.Session != of.ID || service != "" && c.Service != service || subject != "" && c.Subject != subject ||
-			text != "" && !strings.Contains(strings.ToLower(fmt.Sprintln(c.Subject, c.Session, c.Service, c.Source)), text)
+		return !of.ID.IsZero() && c.Session != of.ID || service != "" && c.Service != service ||
+			subject != "" && c.Subject != subject && !theirs[c.Session] ||
+			text != "" && !strings.Contains(strings.ToLower(fmt.Sprintln(c.Subject, c.User, c.Session, c.Service, c.Source)), text)
 	})
 	order := oldestFirst
 	if r.FormValue("sort") == SortByTraffic {

@@ -12,12 +12,15 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-func (s *Server) routes() *http.ServeMux {
-	mux := http.NewServeMux()
-	for pattern, route := range map[string]struct {
-		role  string
-		serve http.HandlerFunc
-	}{
+// route is a handler, and the role that it needs. An empty role lets all callers pass.
+type route struct {
+	role  string
+	serve http.HandlerFunc
+}
+
+// routeTable returns all routes, by their patterns.
+func (s *Server) routeTable() map[string]route {
+	return map[string]route{
 		"GET /v1/me":             {"", answer(s.me)},
 		"GET /v1/status":         {api.AdminView, answer(s.status)},
 		"GET /v1/services":       {api.AdminView, answer(s.services)},
@@ -28,12 +31,21 @@ func (s *Server) routes() *http.ServeMux {
 		"GET /v1/events":         {api.AdminView, s.events},
 		"GET /v1/audit":          {api.AdminView, answer(s.audit)},
 		"POST /v1/kill":          {api.AdminKill, answer(s.kill)},
+		"GET /v1/locks":          {api.AdminView, answer(s.locks)},
+		"POST /v1/locks":         {api.AdminKill, answer(s.lock)},
+		"POST /v1/unlock":        {api.AdminKill, answer(s.unlock)},
+		"GET /v1/names":          {api.AdminView, answer(s.names)},
 		"GET /v1/cluster":        {api.AdminView, answer(s.inCluster(s.nodes))},
 		"POST /v1/cluster":       {api.AdminCluster, answer(s.inCluster(s.changeCluster))},
 		"POST /v1/cluster/token": {api.AdminCluster, answer(s.inCluster(s.token))},
 		"POST /v1/streams":       {roleRoot, answer(s.streams)},
 		"GET /metrics":           {roleRoot, s.cfg.Metrics.ServeHTTP},
-	} {
+	}
+}
+
+func (s *Server) routes() *http.ServeMux {
+	mux := http.NewServeMux()
+	for pattern, route := range s.routeTable() {
 		mux.HandleFunc(pattern, s.needs(route.role, route.serve))
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {

@@ -29,6 +29,7 @@ const (
 type Config struct {
 	View     View
 	Actor    Actor
+	Locks    Locks
 	Events   *Events
 	Audit    func(context.Context, api.AuditQuery) (api.AuditResult, error)
 	Recorder Recorder

@@ -54,6 +54,7 @@ func (v *TableView) Session(s session.Session, conns []*session.Connection) api.
 	info := api.SessionInfo{
 		ID: s.ID, Identity: s.Identity, Key: s.Key, Method: s.Method, Created: s.Created, Deadline: s.Deadline,
 		IdleTimeout: api.Seconds(s.IdleTimeout), BindAddrs: s.BindAddrs, Connections: len(conns), State: api.StateLive, Ended: s.Ended,
+		Creator: s.Creator,
 	}
 	if len(conns) > 0 {
 		info.Services = map[string]int{}
@@ -96,15 +97,15 @@ func (v *TableView) Connection(s session.Session, c *session.Connection) api.Con
 		ID: c.ID, Session: c.Session(), Subject: s.Identity.Subject, Service: c.Service, Source: c.Source,
 		Client: c.Client, Upstream: c.Upstream,
 		BytesFromClient: c.Activity.BytesFromClient.Load(), BytesFromUpstream: c.Activity.BytesFromUpstream.Load(),
-		Opened: c.Opened, LastActive: v.lastActive(c),
+		Opened: c.Opened, LastActive: v.lastActive(c), User: s.Identity.Label(),
 	}
 }
 
 func (v *TableView) lastActive(c *session.Connection) time.Time {
-	if c.Activity.LastPayload == nil {
-		return c.Opened
+	last := c.Activity.LastUse() // the sockets of a killed connection are gone
+	if c.Activity.LastPayload != nil {
+		last = max(last, c.Activity.LastPayload(session.ClientLeg), c.Activity.LastPayload(session.UpstreamLeg))
 	}
-	last := max(c.Activity.LastPayload(session.ClientLeg), c.Activity.LastPayload(session.UpstreamLeg))
 	if last == 0 {
 		return c.Opened
 	}

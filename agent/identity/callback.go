@@ -3,6 +3,7 @@
 package identity
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -49,10 +50,18 @@ func (l *logins) callback(ctx context.Context, cb callbackRequest) (string, erro
 		return refuse(s, EventTokenRefused, refusedToken, err.Error())
 	}
 	log = log.With("subject", s.Identity.Subject)
-	if reason := l.notFresh(&s, lg.requirement.fresh); reason != "" {
+	if err := l.cfg.Ends.CheckLocks(s.Identity); err != nil {
+		log.Warn("sign-in of a user who is locked out")
+		return refuse(s, EventLocked, refusedLocked, err.Error())
+	}
+	old, since := l.tooOld(lg, &s, session.MethodBrowser)
+	changed := l.notFresh(&s, lg.requirement.fresh)
+	if reason := cmp.Or(changed, old); reason != "" {
 		if !lg.requirement.fresh {
 			log.Info("sign-in is not fresh: the provider must authenticate the user again", "reason", reason)
-			return l.authenticateAgain(ctx, lg, s)
+			l.dropFirstTokens(ctx, lg, s, changed != "")
+			l.waitUntil(ctx, since)
+			return l.authenticateAgain(lg)
 		}
 		log.Warn("sign-in is not fresh", "reason", reason)
 		return refuse(s, EventFreshRefused, refusedNotFresh, mustAuthenticateAgain+reason)
@@ -102,15 +111,24 @@ func (l *logins) claim(cb callbackRequest) (*login, error) {
 	return lg, nil
 }
 
-// authenticateAgain sends the browser back to the provider with a new request. The old state, nonce and code are no longer valid;
-// everything else stays the same.
-func (l *logins) authenticateAgain(ctx context.Context, lg *login, s openid.SignIn) (string, error) {
-	// The tokens must be revoked first. Otherwise many providers also revoke the tokens of the next sign-in in the same browser.
+// dropFirstTokens wipes the tokens of a sign-in that must be repeated. Many providers revoke all tokens of a browser
+// together, also those of other live sessions. So it revokes them only after a changed credential, which has ended
+// all sessions, and before the next sign-in gets its tokens.
+func (l *logins) dropFirstTokens(ctx context.Context, lg *login, s openid.SignIn, revoke bool) {
+	if !revoke {
+		s.Tokens.Wipe()
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), againTimeout)
 	defer cancel()
 	_ = l.cfg.Tokens.Revoke(ctx, tokenstore.Grant{Provider: lg.provider, Tokens: s.Tokens}) // the store logs errors, and tries again
-	next := &login{key: lg.key, source: lg.source, bindAddrs: lg.bindAddrs, provider: lg.provider, requirement: lg.requirement.withFresh(), redirect: lg.redirect,
-		start: lg.start, stage: atProvider, expires: lg.expires, since: l.now(), browser: lg.browser}
+}
+
+// authenticateAgain sends the browser back to the provider with a new request. The old state, nonce and code are no longer valid;
+// everything else stays the same.
+func (l *logins) authenticateAgain(lg *login) (string, error) {
+	next := &login{key: lg.key, source: lg.source, bindAddrs: lg.bindAddrs, provider: lg.provider, requirement: lg.requirement.withPrompt(l.now()),
+		redirect: lg.redirect, start: lg.start, stage: atProvider, expires: lg.expires, since: l.now(), browser: lg.browser}
 	next.request = l.authRequest(next.requirement)
 	to, err := next.provider.AuthURL(next.request)
 	if err != nil {
@@ -175,6 +193,7 @@ func (l *logins) createSession(ctx context.Context, lg *login, method string) (s
 	}
 	s, err := l.cfg.Sessions.Create(ctx, registry.NewSession{Identity: lg.signIn.Identity, Key: lg.key, Source: lg.source, Method: method, SID: lg.signIn.SID,
 		Revalidated:   len(lg.signIn.Tokens.Refresh) > 0 && lg.provider.Revalidation().Every > 0,
+		AuthTime:      authenticatedAt(&lg.signIn),
 		Authenticated: lg.signIn.RequestedAt, Begun: lg.since, NotAfter: lg.signIn.NotAfter, BindAddrs: lg.bindAddrs})
 	if err != nil {
 		l.revoke(lg, lg.signIn)
@@ -200,7 +219,12 @@ func (l *logins) checkAgain(lg *login, method string) error {
 	if err := lg.checkProvider(); err != nil {
 		return err
 	}
-	reason := l.notFresh(&lg.signIn, lg.requirement.fresh)
+	if err := l.cfg.Ends.CheckLocks(lg.signIn.Identity); err != nil {
+		l.refused(lg, lg.signIn.Identity.Subject, EventLocked, err.Error())
+		return err
+	}
+	old, _ := l.tooOld(lg, &lg.signIn, method)
+	reason := cmp.Or(l.notFresh(&lg.signIn, lg.requirement.fresh), old)
 	if reason == "" {
 		return nil
 	}

@@ -86,6 +86,7 @@ const (
 	refusedByProvider = "provider_refused"
 	refusedToken      = "token_refused"
 	refusedNotFresh   = "not_fresh"
+	refusedLocked     = "locked"
 	refusedStepUp     = "step_up_refused"
 )
 
@@ -94,7 +95,11 @@ func describeRefusal(code string) string {
 	switch code {
 	case refusedByProvider:
 		return "the provider did not sign you in"
-	case refusedNotFresh, refusedStepUp:
+	case refusedLocked:
+		return "an operator has locked you out"
+	case refusedNotFresh:
+		return "the provider must authenticate you again, and did not"
+	case refusedStepUp:
 		return "the provider did not authenticate you as strongly as this needs"
 	}
 	return "the answer of the provider is not valid"

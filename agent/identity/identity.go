@@ -30,8 +30,9 @@ const (
 	EventProviderRefused  = "provider-refused"  // the provider has refused the user, or the user has declined
 	EventTokenRefused     = "token-refused"     // the provider's answer is not valid
 	EventStepUpRefused    = "step-up-refused"   // the provider did not authenticate the user as the service requires
-	EventFreshRequested   = "fresh-asked"       // a user whose credential has changed was sent back to the provider
+	EventFreshRequested   = "fresh-asked"       // a user who must authenticate again was sent back to the provider
 	EventFreshRefused     = "fresh-refused"     // the provider did not authenticate such a user again
+	EventLocked           = "locked"            // a lock applies to the user
 	EventBrowserRefused   = "browser-refused"   // a sign-in went on in another browser
 	EventCallbackUnknown  = "callback-unknown"  // a callback belongs to no sign-in
 	EventCodeUnknown      = "code-unknown"      // a one-time code is wrong, used or expired
@@ -71,6 +72,7 @@ type Config struct {
 	Tokens    *tokenstore.Store
 	// FreshSince returns when a credential of the user has changed: the provider must have authenticated the user since then. Zero: never.
 	FreshSince func(user session.Identity, sid string) time.Time
+	Ends       Ends // optional: without it, no end makes a user authenticate again
 	Clock      session.Clock
 	Log        *slog.Logger
 	Count      func(event string)
@@ -91,6 +93,9 @@ type Handler struct {
 
 // New returns a Handler. Run must be running while it serves.
 func New(cfg Config) *Handler {
+	if cfg.Ends == nil {
+		cfg.Ends = noEnds{}
+	}
 	h := &Handler{cfg: &cfg, mux: http.NewServeMux(), logins: newLogins(&cfg)}
 	h.addAPI()
 	h.addPages()

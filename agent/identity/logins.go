@@ -70,13 +70,14 @@ func (l *logins) begin(key session.Key, source netip.Addr, req api.LoginRequest,
 	if err != nil {
 		return started, err
 	}
+	r.extends = l.extends(key, r)
 	return l.beginAt(p, key, source, req.BindAddress, to, r)
 }
 
 // beginAt starts a sign-in at a provider, whose result goes to an address.
 func (l *logins) beginAt(p Provider, key session.Key, source netip.Addr, bind bool, to redirect, r requirement) (started api.LoginStarted, err error) {
 	p.WaitReady()
-	lg := newLogin(key, source, p, bind, l.now())
+	lg, r := newLogin(key, source, p, bind, l.now()), l.firstRequest(p, r)
 	lg.requirement, lg.redirect, lg.request, lg.expires = r, to, l.authRequest(r), l.now().Add(openid.SignInTimeout)
 	if !p.Ready() || p.Removed() {
 		return started, unavailable(p)

@@ -18,6 +18,10 @@ type requirement struct {
 	service string // that requires it
 	prompt  bool   // the provider must authenticate the user again, instead of using its single sign-on
 	fresh   bool   // and its answer must say that it did: see notFresh
+
+	timed   bool      // the provider shall say when it authenticated the user, however long ago
+	extends bool      // the sign-in renews a live session
+	asked   time.Time // when the provider was asked to authenticate the user; zero: it was not
 }
 
 // requirementOf returns what the next sign-in of a user needs for a service. The services are those that the user's session may use.
@@ -42,15 +46,15 @@ func newRequirement(service string, r session.Requirement, user session.Identity
 	return requirement{Requirement: r, service: service, prompt: needsPrompt}
 }
 
-// withFresh returns a requirement that the provider also authenticates the user in this sign-in.
-func (r requirement) withFresh() requirement {
-	r.prompt, r.fresh = true, true
+// withPrompt returns a requirement that the provider also authenticates the user in this sign-in.
+func (r requirement) withPrompt(now time.Time) requirement {
+	r.prompt, r.fresh, r.asked = true, true, now
 	return r
 }
 
 // wanted returns what to ask the provider for.
 func (r requirement) wanted() openid.Wanted {
-	return openid.Wanted{ACR: r.ACR, MaxAge: r.MaxAge, Prompt: r.prompt, Fresh: r.fresh}
+	return openid.Wanted{ACR: r.ACR, MaxAge: r.MaxAge, Prompt: r.prompt, Fresh: r.fresh, Timed: r.timed}
 }
 
 // check returns an error if a user was not authenticated as required. Providers may ignore acr_values, and some handle max_age wrongly.

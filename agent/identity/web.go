@@ -124,7 +124,11 @@ func sameHost(page, host string) bool {
 func (h *Handler) signedIn(_ http.ResponseWriter, r *http.Request) (string, error) {
 	q := r.URL.Query()
 	if code := q.Get("error"); code != "" {
-		return "", &api.Error{Code: api.CodeProviderFailed, Message: describeRefusal(code), Hint: "open the page again to sign in; the agent's log says more"}
+		hint := "open the page again to sign in; the agent's log says more"
+		if code == refusedLocked {
+			hint = "ask an operator to lift the lock"
+		}
+		return "", &api.Error{Code: api.CodeProviderFailed, Message: describeRefusal(code), Hint: hint}
 	}
 	secret := sessionSecretOf(r)
 	if secret == "" {

@@ -188,7 +188,7 @@ func (e *Engine) applyCutoff(a *arrival) bool {
 	if err != nil {
 		return false // checked when it was received
 	}
-	if _, _, ok := e.cfg.Timebase.Offset(w.Origin); !ok && (w.Fresh == 0 || !a.clockless) {
+	if _, _, ok := e.cfg.Timebase.Offset(w.Origin); !ok && w.NeedsClock() && (w.Fresh == 0 || !a.clockless) {
 		e.cfg.Count(CountNoClock, 1)
 		e.askClock(a.peer)
 		return false

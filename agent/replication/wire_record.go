@@ -25,7 +25,7 @@ func recordMessage(r *session.Record) *wire.Record {
 	}
 	i := &r.Identity
 	m.Identity = &wire.Identity{Issuer: i.Issuer, Subject: i.Subject, Name: i.Name, Email: i.Email,
-		Groups: i.Groups, Acr: i.ACR, Amr: i.AMR, AuthTime: unixNano(i.AuthTime)}
+		Groups: i.Groups, Acr: i.ACR, Amr: i.AMR, AuthTime: unixNano(i.AuthTime), UserName: i.UserName, Upn: i.UPN}
 	m.Facts, _ = json.Marshal(&r.Facts) // never fails
 	if r.Revoked != nil {
 		m.Revoked = endMessage(r.Revoked)
@@ -60,6 +60,7 @@ func checkRecord(m *wire.Record, size int) error {
 		return fmt.Errorf("record: %w", errMalformed)
 	}
 	return cmp.Or(within(maxName, i.GetIssuer(), i.GetSubject(), i.GetName(), i.GetEmail(), i.GetAcr()),
+		within(maxName, i.GetUserName(), i.GetUpn()),
 		within(maxName, i.GetGroups()...), within(maxName, i.GetAmr()...), checkEnd(m.Revoked))
 }
 
@@ -81,7 +82,7 @@ func recordOf(m *wire.Record, size int) (session.Record, error) {
 	}
 	if i := m.Identity; i != nil {
 		r.Identity = session.Identity{Issuer: i.Issuer, Subject: i.Subject, Name: i.Name, Email: i.Email,
-			Groups: i.Groups, ACR: i.Acr, AMR: i.Amr, AuthTime: timeOf(i.AuthTime)}
+			Groups: i.Groups, ACR: i.Acr, AMR: i.Amr, AuthTime: timeOf(i.AuthTime), UserName: i.UserName, UPN: i.Upn}
 	}
 	if m.Revoked != nil {
 		end := endOf(m.Revoked)

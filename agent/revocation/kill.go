@@ -43,6 +43,15 @@ type KillerConfig struct {
 	Describe func(session.Session, *session.Connection) api.ConnectionInfo
 	// Record records a kill in the audit trail. After an error, the trail does not have the record.
 	Record func(req api.KillRequest, result api.KillResult, by api.Caller, err error) error
+
+	// Revoker raises cutoffs. Without it there are no locks, and a node without a cluster raises no cutoff for a kill.
+	Revoker *Revoker
+	// RecordLock records api.AuditLock or api.AuditUnlock, as Record does. It is needed with Revoker.
+	RecordLock func(action string, l api.Lock, nodes []api.KilledNode, by api.Caller, reason string) error
+	// AllNodes adds the nodes that KilledNodes leaves out, and marks outdated ones. Optional.
+	AllNodes func([]api.KilledNode) []api.KilledNode
+	// Reauthenticate returns the kinds of ends after which people must authenticate again. Optional.
+	Reauthenticate func() []string
 }
 
 // Killer carries out kills of operators. Safe for concurrent use.
@@ -59,7 +68,15 @@ func (k *Killer) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (
 	}
 	began := k.Clock.Boot()
 	end := session.End{Reason: session.ReasonKilled, By: by.Name, Message: req.Reason, At: k.Clock.Wall()}
-	endings, storeErr, err := k.end(req, end)
+	var lock *session.Lock
+	if req.Lock {
+		var err error
+		end.Reason = session.ReasonLocked
+		if lock, err = k.newLock(req, end); err != nil {
+			return api.KillResult{}, err
+		}
+	}
+	endings, storeErr, err := k.end(req, end, lock)
 	if err != nil {
 		return api.KillResult{}, err
 	}
@@ -75,17 +92,48 @@ func (k *Killer) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (
 	if err == nil {
 		result.Nodes = k.Cluster.KilledNodes(ctx, req, result, began, silent)
 	}
-	if auditErr := k.Record(req, result, by, err); auditErr != nil {
-		result.Unrecorded = auditErr.Error()
+	if err == nil && (lock != nil || len(result.Sessions) > 0) {
+		result.Nodes = k.allNodes(result.Nodes)
 	}
+	k.addAftermath(&result, req, endings)
+	k.record(req, &result, lock, by, err)
 	if err != nil {
 		return result, &api.Error{Code: api.CodeInternal, Message: err.Error(), Hint: "look for what is left with: curfew connections; the sweep goes on trying every second"}
 	}
 	return result, nil
 }
 
+// record adds a kill to the audit trail. It adds the lock of the kill, which may be nil, to the trail and the result.
+func (k *Killer) record(req api.KillRequest, result *api.KillResult, lock *session.Lock, by api.Caller, killErr error) {
+	var err error
+	if lock != nil {
+		described := describeLock(lock)
+		result.Lock = &described
+		err = k.RecordLock(api.AuditLock, described, result.Nodes, by, req.Reason)
+	}
+	if err = cmp.Or(k.Record(req, *result, by, killErr), err); err != nil {
+		result.Unrecorded = err.Error()
+	}
+}
+
+// raise raises the lock of a kill, which may be nil, and the cutoff of a kill of a subject or of all sessions. That
+// cutoff also ends sessions that this node does not know yet, and makes users without a session authenticate again.
+func (k *Killer) raise(req api.KillRequest, end session.End, lock *session.Lock) (endings []session.Ending, all error) {
+	if lock != nil {
+		endings, all = k.raiseLock(lock)
+	}
+	more, err := k.Cluster.RaiseKill(req, end)
+	if alone := k.Revoker != nil && k.Revoker.Cluster == nil; alone && req.Plain() && req.Session == "" {
+		more, err = k.Revoker.raise(session.Cutoff{Subject: req.Subject, Before: session.OriginTime(k.Clock.Boot()), End: end})
+	}
+	return append(endings, more...), errors.Join(all, err)
+}
+
 // preview returns what a kill would end: sessions on all nodes, connections on this one.
 func (k *Killer) preview(ctx context.Context, req api.KillRequest) (api.KillResult, error) {
+	if s, _, err := k.Table.Get(req.Session); err == nil && req.Lock { // the lock ends all sessions of the user
+		req.Session, req.Subject = "", s.Identity.Subject
+	}
 	ids, err := k.Match(req)
 	if err != nil {
 		return api.KillResult{}, err
@@ -103,12 +151,15 @@ func (k *Killer) preview(ctx context.Context, req api.KillRequest) (api.KillResu
 		}
 	}
 	result.Nodes = k.Cluster.KilledNodes(ctx, req, api.KillResult{}, 0, silent)
+	if req.Subject != "" && len(result.Sessions) == 0 {
+		result.Near = k.Near(req.Subject)
+	}
 	return result, nil
 }
 
 // end ends the matching sessions that this node knows, those with live connections first. StoreErr says that a restart may bring
 // them back. After any other error, no session was ended.
-func (k *Killer) end(req api.KillRequest, end session.End) (endings []session.Ending, storeErr, err error) {
+func (k *Killer) end(req api.KillRequest, end session.End, lock *session.Lock) (endings []session.Ending, storeErr, err error) {
 	sel, _, err := k.selector(req)
 	if err != nil {
 		return nil, nil, err
@@ -118,7 +169,7 @@ func (k *Killer) end(req api.KillRequest, end session.End) (endings []session.En
 		defer done()
 		storeErr = err
 	}
-	raised, err := k.Cluster.RaiseKill(req, end)
+	raised, err := k.raise(req, end, lock)
 	storeErr = errors.Join(storeErr, err)
 	if sel.Where == nil { // an expression has to be evaluated for all sessions first: if it fails for one, none is ended
 		endings = k.Table.EndInUse(sel, end)

@@ -64,7 +64,11 @@ func (r *Revoker) Known(issuer, sid string) bool { return r.Table.HasSID(issuer,
 // End ends all sessions that match, on every node, and refuses sessions of sign-ins that began before. It returns how many ended on
 // this node. Without an error the order is durable.
 func (r *Revoker) End(_ context.Context, who session.Match, end session.End) (int, error) {
-	return r.end(who, end, max(r.Retention(), minRetention))
+	remember := max(r.Retention(), minRetention)
+	if end.Reason == session.ReasonKilled {
+		remember = max(remember, session.ReauthenticateFor)
+	}
+	return r.end(who, end, remember)
 }
 
 // EndFor is End, but remembers the order for a shorter time.
@@ -105,11 +109,7 @@ func (r *Revoker) EndUntilFresh(_ context.Context, who session.Match, end sessio
 	if who.Issuer == "" || !who.ID.IsZero() || who.Unnamed {
 		return 0, errors.New("a fresh sign-in can be asked of a user, or of a session, of a provider")
 	}
-	list := r.cutoffs(who)
-	if who.Email != "" { // also for users who are not signed in
-		list = append(list, session.Cutoff{Issuer: who.Issuer, Subject: session.EmailSubject(who.Email)})
-	}
-	return r.raiseAll(list, session.Cutoff{Keep: session.MaxLifetime, End: end, Fresh: session.FreshFrom(since)})
+	return r.raiseAll(r.cutoffs(who), session.Cutoff{Keep: session.MaxLifetime, End: end, Fresh: session.FreshFrom(since)})
 }
 
 // raiseAll raises a cutoff for each user or session in list, with the other fields of as. It returns how many sessions ended here.
@@ -132,8 +132,8 @@ func (r *Revoker) raise(w session.Cutoff) (list []session.Ending, err error) {
 	return list, err
 }
 
-// cutoffs returns the users and sessions of a provider that match. An e-mail address stands for the users who are signed in with it:
-// other users with the address are unknown.
+// cutoffs returns the users and sessions of a provider that match. A name or an e-mail address stands for itself, and for the
+// users who are signed in with it: they can change it, and older nodes know users only by their subjects.
 func (r *Revoker) cutoffs(who session.Match) []session.Cutoff {
 	switch {
 	case !who.ID.IsZero():
@@ -142,7 +142,7 @@ func (r *Revoker) cutoffs(who session.Match) []session.Cutoff {
 		return []session.Cutoff{{Issuer: who.Issuer, Subject: who.Subject, SID: session.UnnamedSID}}
 	case who.SID != "":
 		return []session.Cutoff{{Issuer: who.Issuer, SID: who.SID}}
-	case who.Email == "":
+	case who.Email == "" && who.Name == "":
 		return []session.Cutoff{{Issuer: who.Issuer, Subject: who.Subject}}
 	}
 	type user struct{ issuer, subject string }
@@ -155,7 +155,13 @@ func (r *Revoker) cutoffs(who session.Match) []session.Cutoff {
 			list = append(list, session.Cutoff{Issuer: u.issuer, Subject: u.subject})
 		}
 	}
-	return list
+	switch {
+	case who.Subject != "" || who.Email != "" && who.Name != "": // no cutoff has two conditions
+		return list
+	case who.Email != "":
+		return append(list, session.Cutoff{Issuer: who.Issuer, Subject: session.EmailSubject(who.Email)})
+	}
+	return append(list, session.Cutoff{Issuer: who.Issuer, Subject: session.NameSubject(who.Name)})
 }
 
 // matching returns the live sessions that match.

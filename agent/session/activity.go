@@ -63,6 +63,9 @@ func (a *Activity) NoteUse() {
 	}
 }
 
+// LastUse returns the time of the last NoteUse, or zero. Unlike LastPayload, it is still known after the connection's end.
+func (a *Activity) LastUse() Instant { return Instant(a.used.Load()) }
+
 // SetPending records whether the client waits for an answer.
 func (a *Activity) SetPending(pending bool) {
 	if a.pending.Load() != pending {

@@ -6,26 +6,15 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
-	"strings"
 	"time"
 )
 
-// cutoffScope says which sessions a cutoff applies to. Empty fields match everything.
-type cutoffScope struct{ issuer, subject, sid, email string }
-
-func (w *Cutoff) scope() cutoffScope {
-	if email, ok := strings.CutPrefix(w.Subject, emailSubject); ok {
-		return cutoffScope{issuer: w.Issuer, email: foldName(email)}
-	}
-	return cutoffScope{issuer: w.Issuer, subject: w.Subject, sid: w.SID}
-}
-
-// cutoffs holds at most two cutoffs for each scope and origin: one that requires a fresh sign-in, and one that does
+// cutoffs holds at most two cutoffs for each target and origin: one that requires a fresh sign-in, and one that does
 // not. Guarded by Table.mu.
 type cutoffs struct {
 	byScope map[cutoffScope][]*storedCutoff
+	locks   map[*storedCutoff]bool // also those that have ended
 	count   int
 	sweep   Instant // when to delete old cutoffs next
 	// version changes with what Table.Cutoffs returns.
@@ -39,41 +28,12 @@ type storedCutoff struct {
 	unsaved bool // it may not be on the disk yet
 }
 
-// scopesOf returns the scopes of all cutoffs that can apply to a session. Only the first n are valid.
-func scopesOf(i *Identity, sid string) (list [5]cutoffScope, n int) {
-	list = [5]cutoffScope{{}, {subject: i.Subject}, {issuer: i.Issuer, subject: i.Subject}, {issuer: i.Issuer, sid: sid}, {issuer: i.Issuer, email: foldName(i.Email)}}
-	if sid == "" {
-		list[3] = cutoffScope{issuer: i.Issuer, subject: i.Subject, sid: UnnamedSID}
-	}
-	switch {
-	case i.Issuer == "":
-		return list, 2
-	case i.Email == "":
-		return list, 4
-	}
-	return list, 5
-}
-
-// of yields the cutoffs that apply to a session.
-func (c *cutoffs) of(i *Identity, sid string) iter.Seq[*storedCutoff] {
-	list, n := scopesOf(i, sid)
-	return func(yield func(*storedCutoff) bool) {
-		for _, name := range list[:n] {
-			for _, w := range c.byScope[name] {
-				if !yield(w) {
-					return
-				}
-			}
-		}
-	}
-}
-
 // put adds a cutoff, or merges it with the stored one. It returns the stored cutoff, and whether that is new or
 // changed.
 func (c *cutoffs) put(w Cutoff) (now *storedCutoff, news bool) {
 	list := c.byScope[w.scope()]
 	for _, old := range list {
-		if old.Origin != w.Origin || (old.Fresh != 0) != (w.Fresh != 0) {
+		if !old.mergesWith(&w) {
 			continue
 		}
 		merged := mergeCutoffs(old.Cutoff, w)
@@ -86,9 +46,34 @@ func (c *cutoffs) put(w Cutoff) (now *storedCutoff, news bool) {
 	}
 	now = &storedCutoff{w, true}
 	c.byScope[w.scope()] = append(list, now)
+	if w.kind() == kindLock {
+		c.locks[now] = true
+	}
 	c.count++
 	c.version++
 	return now, true
+}
+
+func (w *Cutoff) mergesWith(o *Cutoff) bool {
+	return w.Issuer == o.Issuer && w.Subject == o.Subject && w.SID == o.SID && w.Origin == o.Origin &&
+		(w.Fresh != 0) == (o.Fresh != 0)
+}
+
+// putCutoffLocked is put for a cutoff that may be too old: the node that sent it has not deleted it yet. It returns
+// nil for that.
+func (t *Table) putCutoffLocked(w Cutoff, now Instant) (stored *storedCutoff, news bool) {
+	forget := t.forgetCutoffAtLocked(&w)
+	if forget <= now {
+		return nil, false
+	}
+	switch w.kind() {
+	case kindMark:
+		t.noteIssuerLocked(w.mark())
+	case kindUnlock:
+		forget = now // its lock is deleted earlier now
+	}
+	t.cutoffs.sweep = min(t.cutoffs.sweep, max(forget, now.Add(cutoffSweep)))
+	return t.cutoffs.put(w)
 }
 
 // mergeCutoffs merges two cutoffs of one scope and origin. It is commutative, associative and idempotent. Messages
@@ -96,7 +81,7 @@ func (c *cutoffs) put(w Cutoff) (now *storedCutoff, news bool) {
 // until both would have been forgotten.
 func mergeCutoffs(a, b Cutoff) Cutoff {
 	out := a
-	if b.Before > a.Before {
+	if b.Before > a.Before || b.Before == a.Before && a.kind() == kindMark && compareEnds(&a.End, &b.End) < 0 {
 		out = b
 	}
 	out.Fresh = max(a.Fresh, b.Fresh)
@@ -113,6 +98,7 @@ func (w *Cutoff) keptUntil() OriginTime { return w.Before + OriginTime(cmp.Or(w.
 // check returns an error if a cutoff is invalid.
 func (w *Cutoff) check() error {
 	if w.Before <= 0 || w.End.Reason == "" || w.Keep < 0 || w.Keep > MaxLifetime || w.Fresh < 0 || w.Fresh != 0 && (w.Issuer == "" || w.SID == UnnamedSID) ||
+		w.kind() != kindEnd && w.End.At.IsZero() ||
 		w.Issuer != "" && w.Subject == "" && w.SID == "" || w.SID != "" && (w.Issuer == "" || (w.Subject != "") != (w.SID == UnnamedSID)) {
 		return fmt.Errorf("cutoff of %q (session %q at %q) before %d: invalid", w.Subject, w.SID, w.Issuer, w.Before)
 	}
@@ -137,19 +123,26 @@ func (t *Table) RaiseAndTell(w Cutoff, tell func()) (news bool, endings []Ending
 	now := t.cfg.Clock.Boot()
 	w.Learned = now
 	t.forgetCutoffsLocked(now)
-	if t.forgetCutoffAtLocked(&w) <= now { // too old: the node that sent it has not deleted it yet
+	if w.kind() == kindMark { // there can be many, and the node that made one can make it again
+		news = t.keepLocked(w)
+		t.mu.Unlock()
+		return news, nil, nil
+	}
+	m, news := t.putCutoffLocked(w, now)
+	if m == nil {
 		t.mu.Unlock()
 		return false, nil, nil
 	}
-	m, news := t.cutoffs.put(w)
-	t.cutoffs.sweep = min(t.cutoffs.sweep, max(t.forgetCutoffAtLocked(&w), now.Add(cutoffSweep)))
 	w, unsaved := m.Cutoff, m.unsaved
 	t.mu.Unlock()
 	if news {
+		to := w.target()
 		inUse := t.endInUse(w.End, func(e *entry) bool {
+			if e.identity == nil || !to.includes(&e.identity.Identity, e.SID) {
+				return false
+			}
 			s := t.sessionLocked(e)
-			about, n := scopesOf(&s.Identity, s.SID)
-			return e.identity != nil && slices.Contains(about[:n], w.scope()) && t.endsLocked(&w, &s)
+			return t.endsLocked(&w, &s)
 		})
 		tell()
 		endings, err = t.EndAll(t.endedBy(&w), w.End)
@@ -208,6 +201,9 @@ func (t *Table) RestoreCutoff(w Cutoff) {
 	if w.Learned == 0 {
 		w.Learned = t.cfg.Clock.Boot()
 	}
+	if w.kind() == kindMark {
+		t.noteIssuerLocked(w.mark())
+	}
 	m, _ := t.cutoffs.put(w)
 	m.unsaved, t.cutoffs.sweep = false, 0
 }
@@ -224,7 +220,13 @@ func (t *Table) cutoffForLocked(s *Session) (Cutoff, bool) {
 
 // endsLocked reports whether a cutoff ends a session that it applies to.
 func (t *Table) endsLocked(w *Cutoff, s *Session) bool {
-	return s.stale(w) || t.bornBeforeLocked(s.Origin, s.Born, w)
+	switch w.kind() {
+	case kindLock:
+		return t.inForceLocked(w) || s.evades(w) || t.bornBeforeLocked(s.Origin, s.Born, w)
+	case kindMark:
+		return s.evades(w)
+	}
+	return s.stale(w) || s.evades(w) || t.bornBeforeLocked(s.Origin, s.Born, w)
 }
 
 // bornBeforeLocked reports whether a session that began at born is older than the cutoff. If the clock of the cutoff
@@ -269,6 +271,7 @@ func (t *Table) forgetCutoffsLocked(now Instant) {
 			if t.cfg.Cutoffs != nil {
 				t.cfg.Cutoffs.DeleteCutoffSoon(m.Cutoff)
 			}
+			delete(t.cutoffs.locks, m)
 			t.cutoffs.count--
 			t.cutoffs.version++
 			return true
@@ -283,11 +286,26 @@ func (t *Table) forgetCutoffsLocked(now Instant) {
 // all nodes delete it at about the same time, and none learns it again from another.
 func (t *Table) forgetCutoffAtLocked(w *Cutoff) Instant {
 	keep := cmp.Or(w.Keep, MaxLifetime)
+	switch w.kind() {
+	case kindLock: // it still makes its users authenticate again
+		end, _ := t.lockEndLocked(w)
+		if end.IsZero() {
+			return t.cfg.Clock.Boot().Add(MaxLifetime) // look again then
+		}
+		return t.instantLocked(end.Add(ReauthenticateFor))
+	case kindMark, kindUnlock: // many at once, because a sweep looks at all cutoffs
+		return t.instantLocked(w.End.At.Add(keep + time.Hour).Truncate(time.Hour))
+	}
 	if at, known := t.cfg.Timebase.Local(w.Origin, w.Before); known && w.Origin != (Origin{}) {
 		return at.Add(keep)
 	}
 	if w.End.At.IsZero() {
 		return w.Learned.Add(keep)
 	}
-	return max(t.cfg.Clock.Boot().Add(w.End.At.Add(keep).Sub(t.cfg.Clock.Wall())), 1)
+	return t.instantLocked(w.End.At.Add(keep))
+}
+
+// instantLocked returns when the wall clock will show a time, or two MaxLifetimes from now if that is earlier.
+func (t *Table) instantLocked(wall time.Time) Instant {
+	return max(t.cfg.Clock.Boot().Add(min(wall.Sub(t.cfg.Clock.Wall()), 2*MaxLifetime)), 1)
 }

@@ -54,27 +54,40 @@ func (p *pass) run(t *Table) {
 	for i, w := range p.cutoffs {
 		byScope[w.scope()] = append(byScope[w.scope()], i)
 	}
+	t.eachLive(func(e *entry) { p.visitLocked(t, e, byScope) })
+}
+
+func (p *pass) visitLocked(t *Table, e *entry, byScope map[cutoffScope][]int) {
+	user := &e.identity.Identity
+	for scope := range scopesOf(user, e.SID) {
+		for _, i := range byScope[scope] {
+			s := t.sessionLocked(e)
+			if to := p.cutoffs[i].target(); to.includes(user, e.SID) && t.endsLocked(p.cutoffs[i], &s) {
+				p.ended[i] = append(p.ended[i], e.id)
+			}
+		}
+	}
+}
+
+// each calls visit for every entry, with the lock held. It releases the lock in between, so that deadlines need not
+// wait.
+func (t *Table) each(visit func(*entry)) {
 	for i := 0; i < len(t.leaves); i += leavesAtOnce {
 		t.mu.Lock()
 		for _, e := range t.leaves[i : i+leavesAtOnce] {
 			for ; e != nil; e = e.next {
-				if e.ended == nil && e.identity != nil {
-					p.visitLocked(t, e, byScope)
-				}
+				visit(e)
 			}
 		}
 		t.mu.Unlock()
 	}
 }
 
-func (p *pass) visitLocked(t *Table, e *entry, byScope map[cutoffScope][]int) {
-	list, n := scopesOf(&e.identity.Identity, e.SID)
-	for _, scope := range list[:n] {
-		for _, i := range byScope[scope] {
-			s := Session{Identity: e.identity.Identity, Facts: *e.Facts, Origin: e.origin(), Born: e.born}
-			if t.endsLocked(p.cutoffs[i], &s) {
-				p.ended[i] = append(p.ended[i], e.id)
-			}
+// eachLive is each for the live sessions.
+func (t *Table) eachLive(visit func(*entry)) {
+	t.each(func(e *entry) {
+		if e.ended == nil && e.identity != nil {
+			visit(e)
 		}
-	}
+	})
 }

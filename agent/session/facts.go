@@ -22,6 +22,11 @@ type Facts struct {
 	Supersedes ID `json:"supersedes,omitzero"`
 	// Generation is the number of takeovers that led to this session.
 	Generation uint32 `json:"generation,omitzero"`
+	// Authenticated is when the provider authenticated the user, in seconds since 1970 by the clock of the node. It is
+	// zero if that is unknown, or if a kill needs no new authentication.
+	Authenticated int64 `json:"authenticated,omitzero"`
+	// Creator is the administrator who created the session, with names only. It is nil for root, and for sign-ins.
+	Creator *Identity `json:"creator,omitempty"`
 }
 
 // commonFacts are facts without anything but the method. Sessions share them to save memory.

@@ -12,10 +12,6 @@ func FreshFrom(t time.Time) int64 {
 	return t.Add(time.Second - 1).Unix()
 }
 
-// emailSubject is the prefix of Cutoff.Subject for an email address instead of a subject. It is not printable, so no
-// provider uses it.
-const emailSubject = "\x01email:"
-
 // EmailSubject returns a value for Cutoff.Subject that applies to everybody with an email address, also to users who
 // are not signed in.
 func EmailSubject(email string) string { return emailSubject + strings.ToLower(email) }
@@ -43,7 +39,9 @@ func (t *Table) FreshSince(user Identity, sid string) time.Time {
 	t.forgetCutoffsLocked(t.cfg.Clock.Boot())
 	var latest int64
 	for w := range t.cutoffs.of(&user, sid) {
-		latest = max(latest, w.Fresh)
+		if w.kind() == kindEnd {
+			latest = max(latest, w.Fresh)
+		}
 	}
 	if latest == 0 {
 		return time.Time{}

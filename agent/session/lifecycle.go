@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -188,6 +189,11 @@ func (t *Table) saveAll(endings []Ending) error {
 
 // Run ends sessions at their deadlines until ctx is done. It then returns nil.
 func (t *Table) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var rechecking sync.WaitGroup
+	rechecking.Go(func() { t.recheckSessions(ctx) })
+	defer rechecking.Wait()
+	defer cancel()
 	for {
 		t.fire()
 		if err := t.cfg.Alarm.Wait(ctx); err != nil {
@@ -296,8 +302,17 @@ func (t *Table) endLocked(e *entry, end End) Ending {
 	t.changeLocked(e, func() { e.ended = &end })
 	t.live--
 	t.sids.add(e, -1)
+	t.noteEndLocked(e)
 	t.rescheduleLocked(e, t.endedCheckLocked(e))
 	return Ending{Session: t.sessionLocked(e), Number: e.number, Conns: e.connections()}
+}
+
+// noteEndLocked makes the end of a session count for the next sign-in of its user.
+func (t *Table) noteEndLocked(e *entry) {
+	t.markLocked(e, e.ended)
+	if e.identity != nil && e.ended.Reason == ReasonLocked {
+		t.pinLocked(&e.identity.Identity)
+	}
 }
 
 // endedCheckLocked returns when to check an ended entry next: at its deadline, or soon if this node does not know

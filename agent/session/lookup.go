@@ -69,7 +69,9 @@ func (t *Table) aliveLocked(e *entry) (Session, error) {
 		return t.sessionLocked(e), &EndedError{ID: e.id, End: *e.ended}
 	}
 	if now := t.cfg.Clock.Boot(); now >= e.endsAt(0) {
-		return t.sessionLocked(e), &EndedError{ID: e.id, End: t.timeoutEndLocked(e, now)}
+		end := t.timeoutEndLocked(e, now)
+		t.markLocked(e, &end) // the user can sign in again before the table ends the session
+		return t.sessionLocked(e), &EndedError{ID: e.id, End: end}
 	}
 	return t.sessionLocked(e), nil
 }
@@ -178,4 +180,16 @@ func (t *Table) Count() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.live
+}
+
+// CreatedBy returns the live sessions that administrators have created for which is returns true. It calls is with
+// the lock held.
+func (t *Table) CreatedBy(is func(creator *Identity) bool) (list []Session) {
+	t.eachLive(func(e *entry) {
+		if e.Creator != nil && is(e.Creator) {
+			list = append(list, t.sessionLocked(e))
+		}
+	})
+	slices.SortFunc(list, func(a, b Session) int { return a.Created.Compare(b.Created) })
+	return list
 }

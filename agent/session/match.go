@@ -14,6 +14,7 @@ type Match struct {
 	Subject string
 	SID     string // a session at the provider; needs Issuer
 	Email   string // case does not matter
+	Name    string // see Identity.HasName
 	ID      ID
 	// Unnamed selects only sessions without a SID. It needs Issuer and Subject.
 	Unnamed bool
@@ -21,7 +22,7 @@ type Match struct {
 
 // Check returns an error if fields are missing.
 func (m Match) Check() error {
-	if m.Subject == "" && m.SID == "" && m.Email == "" && m.ID.IsZero() {
+	if m.Subject == "" && m.SID == "" && m.Email == "" && m.Name == "" && m.ID.IsZero() {
 		return errors.New("there is neither a subject nor a session")
 	}
 	if m.SID != "" && m.Issuer == "" {
@@ -37,5 +38,5 @@ func (m Match) Check() error {
 func (m Match) Matches(s *Session) bool {
 	return m.Check() == nil && (m.Issuer == "" || s.Identity.Issuer == m.Issuer) && (m.Subject == "" || s.Identity.Subject == m.Subject) &&
 		(m.SID == "" || s.SID == m.SID) && (m.Email == "" || strings.EqualFold(s.Identity.Email, m.Email)) && (m.ID.IsZero() || s.ID == m.ID) &&
-		(!m.Unnamed || s.SID == "")
+		(!m.Unnamed || s.SID == "") && (m.Name == "" || s.Identity.HasName(m.Name))
 }

@@ -57,13 +57,18 @@ func mergeImmutable(a, b Record) (out Record, conflict bool) {
 	}
 	d := cmp.Or(cmp.Compare(a.Validated, b.Validated), bytes.Compare(a.description(), b.description()))
 	conflict = c != 0 || d != 0 && a.Validated == b.Validated
-	if d < 0 {
+	if d < 0 || d == 0 && a.userNames() < b.userNames() {
 		user := a.Identity
 		a.Identity, a.Validated = b.Identity, b.Validated
 		a.Identity.Issuer, a.Identity.Subject = user.Issuer, user.Subject
 	}
+	a.Authenticated, a.Creator = max(a.Authenticated, b.Authenticated), cmp.Or(a.Creator, b.Creator)
 	return a, conflict
 }
+
+// userNames returns the claims that older nodes drop. They are not part of the description and of the hash, so that
+// all nodes agree on those.
+func (r *Record) userNames() string { return r.Identity.UserName + "\x00" + r.Identity.UPN }
 
 // description returns a canonical encoding of the claims, which can change.
 func (r *Record) description() []byte {

@@ -12,6 +12,7 @@ const (
 	ReasonAbsolute    Reason = "absolute-timeout"    // the absolute deadline passed
 	ReasonIdle        Reason = "idle-timeout"        // no activity for the idle timeout
 	ReasonKilled      Reason = "killed"              // an operator's kill
+	ReasonLocked      Reason = "locked"              // an operator's lock
 	ReasonLogout      Reason = "logout"              // the user signed out
 	ReasonProvider    Reason = "provider-revoked"    // the identity provider ended it
 	ReasonPolicy      Reason = "policy-denied"       // policy no longer allows it
@@ -59,6 +60,7 @@ var explanations = map[Reason]string{
 	ReasonAbsolute:    "its time was up",
 	ReasonIdle:        "it was idle for too long",
 	ReasonKilled:      "an operator ended it",
+	ReasonLocked:      "an operator has locked you out",
 	ReasonLogout:      "you signed out",
 	ReasonProvider:    "the identity provider ended it",
 	ReasonPolicy:      "policy no longer allows it",

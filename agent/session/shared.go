@@ -75,7 +75,7 @@ func (t *Table) mergeLocked(r Record, m *MergeResult) (changed bool, after defer
 		t.removeLocked(e)
 		return t.mergeNewLocked(merged, m)
 	}
-	if before.hash() == merged.hash() {
+	if before.hash() == merged.hash() && before.userNames() == merged.userNames() {
 		return false, after
 	}
 	t.changeLocked(e, func() {
@@ -91,12 +91,19 @@ func (t *Table) mergeLocked(r Record, m *MergeResult) (changed bool, after defer
 	if e.ended != nil {
 		if merged.Revoked != nil {
 			t.changeLocked(e, func() { e.ended = merged.Revoked }) // another reason: the session stays ended
+			t.noteEndLocked(e)
 		}
 		return true, after
 	}
 	if merged.Revoked != nil {
 		after.ended = append(after.ended, t.endLocked(e, *merged.Revoked))
 		return true, after
+	}
+	if after.identity != nil {
+		if w, locked := t.lockForLocked(&merged.Identity); locked { // a new name or group
+			after.ended, after.identity = append(after.ended, t.endLocked(e, w.End)), nil
+			return true, after
+		}
 	}
 	if at, ok := t.cfg.Timebase.Local(e.origin(), e.published); ok && e.published != 0 {
 		e.touchRemote(min(at, t.cfg.Clock.Boot()))
@@ -147,7 +154,7 @@ func (t *Table) endBeforeItBeganLocked(s *Session) {
 		end := next.supersedingEnd()
 		s.Ended = &end
 	} else if w, below := t.cutoffForLocked(s); below {
-		end := w.End
+		end := w.sessionEnd()
 		s.Ended = &end
 	}
 }

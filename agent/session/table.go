@@ -49,7 +49,8 @@ type TableConfig struct {
 	Retention time.Duration
 }
 
-// CutoffStore keeps cutoffs across restarts.
+// CutoffStore keeps cutoffs across restarts. To keep marks of ends too, it must also have a method
+// SaveCutoffSoon(Cutoff), which is called like DeleteCutoffSoon.
 type CutoffStore interface {
 	SaveCutoff(Cutoff) error // returns when the cutoff is on the disk
 	// DeleteCutoffSoon does not block, and is called under the table's lock; a crash may lose it.
@@ -104,6 +105,8 @@ type Table struct {
 	supersededBy map[ID]*entry
 	cutoffs      cutoffs
 	passes       passes
+	issuers      map[string]issuerFacts
+	recheck      chan struct{} // has room for one: see recheckSessions
 	byCredential map[Credential]*entry
 }
 
@@ -137,7 +140,9 @@ func NewTable(cfg TableConfig) (*Table, error) {
 		number:       FirstNumber(cfg.Clock.Boot()),
 		self:         cfg.Timebase.Self(),
 		supersededBy: map[ID]*entry{},
-		cutoffs:      cutoffs{byScope: map[cutoffScope][]*storedCutoff{}},
+		cutoffs:      cutoffs{byScope: map[cutoffScope][]*storedCutoff{}, locks: map[*storedCutoff]bool{}},
+		issuers:      map[string]issuerFacts{},
+		recheck:      make(chan struct{}, 1),
 		byCredential: map[Credential]*entry{},
 	}, nil
 }
@@ -154,7 +159,7 @@ func FirstNumber(now Instant) uint64 { return uint64(now) / uint64(time.Microsec
 // whose connections the new one takes over.
 //
 // Create returns ErrTooMany if the table is full, ErrKeyInUse if the key has another live session, ErrCutoff if a
-// cutoff has ended all such sessions, or the error of the store. The session was not added then.
+// cutoff has ended all such sessions, a *LockedError, or the error of the store. The session was not added then.
 func (t *Table) Create(s Session, absolute time.Duration) (Session, error) {
 	if s.Key.IsZero() || s.Identity.Subject == "" || absolute <= 0 {
 		return Session{}, fmt.Errorf("create session: key, subject and a positive absolute timeout are required")
@@ -225,12 +230,15 @@ func (t *Table) add(s *Session) (*deferredWork, error) {
 	if t.live >= t.cfg.MaxSessions && s.Supersedes.IsZero() { // otherwise it replaces another session
 		return nil, fmt.Errorf("%w sessions: the limit is %d", ErrTooMany, t.cfg.MaxSessions)
 	}
+	if err := t.checkLocksLocked(&s.Identity); err != nil {
+		return nil, err
+	}
 	if t.credentialUsedLocked(s) {
 		return nil, ErrCredentialUsed
 	}
 	if w, ok := t.cutoffForLocked(s); ok {
 		err := ErrCutoff
-		if s.stale(&w) {
+		if w.kind() == kindEnd && s.stale(&w) {
 			err = ErrNotFresh
 		}
 		return nil, fmt.Errorf("%w: %s", err, w.End.Reason)
@@ -275,7 +283,11 @@ func (t *Table) insertLocked(s Session) *entry {
 	if e.until > now {
 		t.toggleLocked(e)
 	}
+	if e.Method == MethodBrowser && e.identity != nil {
+		t.noteIssuerLocked(mark{timed: !s.Identity.AuthTime.IsZero(), issuer: s.Identity.Issuer})
+	}
 	if e.ended != nil {
+		t.noteEndLocked(e)
 		e.check = t.endedCheckLocked(e)
 	} else {
 		t.live++

@@ -2,7 +2,10 @@
 
 package session
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // Validate records that the provider has just confirmed a session, with the current claims of its user. When it
 // returns without an error, this is on the disk and on its way to other nodes. It returns an EndedError or
@@ -32,7 +35,12 @@ func (t *Table) Validate(id ID, identity Identity) error {
 	var changed bool
 	t.changeLocked(e, func() { changed = t.describeLocked(e, &r) })
 	s := t.sessionLocked(e)
+	lock, locked := t.lockForLocked(&identity)
 	t.mu.Unlock()
+	if locked { // a new name or group
+		_, err := t.EndAll([]ID{id}, lock.End)
+		return errors.Join(&EndedError{ID: id, End: lock.End}, err)
+	}
 	if changed && t.cfg.OnIdentity != nil {
 		t.cfg.OnIdentity(s)
 	}

@@ -21,12 +21,29 @@ type storedCutoff struct {
 
 // SaveCutoff implements session.CutoffStore.
 func (s *Store) SaveCutoff(w session.Cutoff) error {
+	m := s.stored(w)
+	return s.batch(m.put)
+}
+
+// SaveCutoffSoon is SaveCutoff, but does not block. A crash may lose the cutoff.
+func (s *Store) SaveCutoffSoon(w session.Cutoff) {
+	m := s.stored(w)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.gone.add(deletions{replaced: map[string]storedCutoff{string(cutoffKey(&w)): m}})
+}
+
+func (m storedCutoff) put(tx *bbolt.Tx) error {
+	return tx.Bucket(bucketCutoffs).Put(cutoffKey(&m.Cutoff), encodeEntry(m))
+}
+
+func (s *Store) stored(w session.Cutoff) storedCutoff {
 	m := storedCutoff{Cutoff: w}
 	if w.Learned != 0 {
 		m.BootID, m.Learned = s.cfg.BootID, w.Learned
 		m.LearnedWall = s.cfg.Clock.Wall().Add(-s.cfg.Clock.Boot().Sub(w.Learned))
 	}
-	return s.batch(func(tx *bbolt.Tx) error { return tx.Bucket(bucketCutoffs).Put(cutoffKey(&w), encodeEntry(m)) })
+	return m
 }
 
 // batch runs f in a transaction that concurrent calls share.

@@ -8,20 +8,36 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// deletions are entries, other than sessions, to delete at the next write.
+// deletions are entries, other than sessions, to delete or replace at the next write.
 type deletions struct {
-	cutoffs []session.Cutoff
-	tokens  []session.ID
+	cutoffs  []session.Cutoff
+	tokens   []session.ID
+	replaced map[string]storedCutoff // by key
 }
 
-func (d *deletions) empty() bool { return len(d.cutoffs) == 0 && len(d.tokens) == 0 }
+func (d *deletions) empty() bool {
+	return len(d.cutoffs) == 0 && len(d.tokens) == 0 && len(d.replaced) == 0
+}
 
 func (d *deletions) add(more deletions) {
 	d.cutoffs, d.tokens = append(d.cutoffs, more.cutoffs...), append(d.tokens, more.tokens...)
+	for key, m := range more.replaced {
+		if d.replaced == nil {
+			d.replaced = map[string]storedCutoff{}
+		}
+		if m.Before >= d.replaced[key].Before {
+			d.replaced[key] = m
+		}
+	}
 }
 
 // apply deletes the entries. It keeps a cutoff that is newer than the deletion.
 func (d *deletions) apply(tx *bbolt.Tx) error {
+	for _, m := range d.replaced {
+		if err := m.put(tx); err != nil {
+			return err
+		}
+	}
 	for _, b := range cutoffBuckets(tx) {
 		for i := range d.cutoffs {
 			key := cutoffKey(&d.cutoffs[i])

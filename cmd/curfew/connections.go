@@ -3,6 +3,8 @@
 package main
 
 import (
+	"cmp"
+
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -34,14 +36,14 @@ cookies of both sides.`,
 	}
 	cmd.Flags().StringVar(&f.Session, "session", "", "only those of this session (its ID or the beginning of it)")
 	cmd.Flags().StringVar(&f.Service, "service", "", "only those to this service")
-	cmd.Flags().StringVar(&f.Subject, "subject", "", "only those of this subject")
+	cmd.Flags().StringVar(&f.Subject, "subject", "", "only those of this user: "+subjectHelp)
 	return cmd
 }
 
 func (a *app) printConnections(list []api.ConnectionInfo) error {
 	t := newTable(a.out, "SESSION", "WHO", "SERVICE", "FROM", "TO", "OPENED", "ACTIVE", "SENT", "RECEIVED")
 	for _, c := range list {
-		t.row(c.Session.Short(), c.Subject, c.Service, c.Source.String(), c.Upstream.Tuple.Remote.String(),
+		t.row(c.Session.Short(), cmp.Or(c.User, c.Subject), c.Service, c.Source.String(), c.Upstream.Tuple.Remote.String(),
 			text.Ago(c.Opened), text.Ago(c.LastActive), text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream))
 	}
 	return t.flush()

@@ -83,6 +83,9 @@ func (a *app) examineAgent(ctx context.Context) (list []agent.Finding) {
 			list = append(list, agent.Finding{Name: p.About, Detail: p.Text, Hint: p.Hint})
 		}
 	}
+	for _, p := range status.Limitations {
+		list = append(list, agent.Finding{Name: p.About, Detail: p.Text, Hint: p.Hint})
+	}
 	services, err := a.client().Services(ctx)
 	if err != nil {
 		return append(list, agent.Finding{Name: "agent", Detail: err.Error(), Hint: "see the agent's log: journalctl -u curfew"})

@@ -14,10 +14,11 @@ import (
 
 // killFlags are the flags of kill.
 type killFlags struct {
-	req   api.KillRequest
-	wait  time.Duration // zero: the agent's default
-	local bool
-	agent localTarget // with local
+	req     api.KillRequest
+	wait    time.Duration // zero: the agent's default
+	lockFor time.Duration
+	local   bool
+	agent   localTarget // with local
 }
 
 func (a *app) newKillCmd() *cobra.Command {
@@ -28,6 +29,10 @@ func (a *app) newKillCmd() *cobra.Command {
 		Long: `End sessions now: refuse new connections, destroy both sockets of every live one, then
 list the sockets to prove it. SESSION is an ID or the beginning of one. With several
 selectors, only sessions that match all of them end. --all ends every session.
+
+People must then authenticate again at their provider. The output warns if that cannot be
+checked, and of machines, which need only a new token. --lock also refuses every new
+session of the user or the group, as curfew lock does.
 
 Running database statements are cancelled. The output says how many were, and how many
 may still run.
@@ -47,6 +52,7 @@ With --local, root ends sessions on this host without the agent, for when the ag
 attacker controls it; the agent starts a new one. --local does not check statements.`,
 		Example: `  curfew kill 4n6q2x
   curfew kill --subject alice --reason "laptop stolen"
+  curfew kill 4n6q2x --lock --reason "password leaked"
   curfew kill --service db --where 'connections.exists(c, now - c.opened > duration("8h"))'
   curfew kill --group contractors --dry-run
   curfew kill --all --wait 30s      # other nodes have 30 s to answer
@@ -60,7 +66,13 @@ attacker controls it; the agent starts a new one. --local does not check stateme
 			if f.wait <= 0 && c.Flags().Changed("wait") {
 				return usage("--wait must be above zero; to wait for no node: --no-wait")
 			}
-			f.req.Timeout = api.Seconds(f.wait)
+			if err := checkPositive(c, map[string]time.Duration{"for": f.lockFor}); err != nil {
+				return err
+			}
+			if f.lockFor > 0 && !f.req.Lock {
+				return usage("--for needs --lock")
+			}
+			f.req.Timeout, f.req.LockFor = api.Seconds(f.wait), api.Seconds(f.lockFor)
 			return a.kill(c.Context(), f.req, f.local, f.agent)
 		},
 	}
@@ -70,7 +82,7 @@ attacker controls it; the agent starts a new one. --local does not check stateme
 
 func (f *killFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.req.Subject, "subject", "", "sessions of this subject")
+	flags.StringVar(&f.req.Subject, "subject", "", "sessions of this user: "+subjectHelp)
 	flags.StringVar(&f.req.Group, "group", "", "sessions of members of this group")
 	flags.StringVar(&f.req.Service, "service", "", "sessions with a live connection to this service")
 	flags.StringVar(&f.req.Where, "where", "", "sessions for which this CEL expression is true")
@@ -80,7 +92,10 @@ func (f *killFlags) add(cmd *cobra.Command) {
 	flags.DurationVar(&f.wait, "wait", 0, "how long other nodes of the cluster may take to answer (default 5s and 1ms a session)")
 	flags.BoolVar(&f.req.NoWait, "no-wait", false, "do not wait for other nodes of the cluster")
 	cmd.MarkFlagsMutuallyExclusive("wait", "no-wait")
+	flags.BoolVar(&f.req.Lock, "lock", false, "also lock out the subject, the group or the user of the session")
+	flags.DurationVar(&f.lockFor, "for", 0, "with --lock: how long it lasts, up to 365d (default: until it is lifted)")
 	flags.BoolVar(&f.local, "local", false, "end sessions on this host without the agent")
+	cmd.MarkFlagsMutuallyExclusive("lock", "local")
 	flags.StringVar(&f.agent.run, "run", defaultRun, "with --local: the agent's run directory")
 	flags.StringVar(&f.agent.instance, "instance", "", "with --local: the agent's name, if this host has several")
 }
@@ -114,5 +129,9 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	} else if err := a.printKill(ctx, res, local); err != nil {
 		return err
 	}
-	return verdict(req, res)
+	a.printCaveats(res)
+	if res.Lock != nil {
+		return lockVerdict(req, res)
+	}
+	return withNear(verdict(req, res), res.Near)
 }

@@ -23,7 +23,14 @@ func (a *app) printKill(ctx context.Context, res api.KillResult, local bool) err
 	if res.Noted {
 		fmt.Fprintln(a.out, "a note is left for the agent: sessions that match and have no connection here end when it runs again")
 	}
+	if res.Lock != nil {
+		a.printLock(res.Lock)
+	}
 	switch {
+	case len(res.Sessions) == 0 && res.Lock != nil:
+		fmt.Fprintln(a.out, "no live session matches")
+		a.printUnrecorded(res)
+		return a.printKilledNodes(res.Nodes)
 	case len(res.Sessions) == 0:
 		return nil // the error says so
 	case res.DryRun:
@@ -39,10 +46,14 @@ func (a *app) printKill(ctx context.Context, res api.KillResult, local bool) err
 	}
 	fmt.Fprintf(a.out, "check: %s%s\n", check(res), layers)
 	a.printStatements(res, local)
+	a.printUnrecorded(res)
+	return a.printKilledNodes(res.Nodes)
+}
+
+func (a *app) printUnrecorded(res api.KillResult) {
 	if res.Unrecorded != "" {
 		fmt.Fprintf(a.err, "warning: the audit trail does not have this kill: %s\n", text.Clean(res.Unrecorded))
 	}
-	return a.printKilledNodes(res.Nodes)
 }
 
 // printStatements prints the database statements of all nodes, and then those of each node that had some.
@@ -66,7 +77,7 @@ func (a *app) printMatched(ctx context.Context, res api.KillResult) error {
 	conns, subjects := map[session.ID]int{}, map[session.ID]string{}
 	for _, c := range res.Connections {
 		conns[c.Session]++
-		subjects[c.Session] = c.Subject
+		subjects[c.Session] = cmp.Or(c.User, c.Subject)
 	}
 	t := newTable(a.out, "SESSION", "WHO", "CONNECTIONS")
 	for _, id := range res.Sessions[:min(len(res.Sessions), maxListed)] {
@@ -97,7 +108,7 @@ func (a *app) printKilledConnections(list []api.KilledConnection) error {
 		if c.Error != "" {
 			outcome += ": " + c.Error
 		}
-		t.row(c.Session.Short(), c.Subject, c.Service, address(c.Source), address(c.Upstream.Tuple.Remote), outcome)
+		t.row(c.Session.Short(), cmp.Or(c.User, c.Subject), c.Service, address(c.Source), address(c.Upstream.Tuple.Remote), outcome)
 	}
 	if err := t.flush(); err != nil {
 		return err

@@ -39,7 +39,7 @@ type listFlags struct {
 
 func (f *listFlags) register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.all, "all", false, "also sessions that ended recently")
-	cmd.Flags().StringVar(&f.subject, "subject", "", "only those of this subject")
+	cmd.Flags().StringVar(&f.subject, "subject", "", "only those of this user: "+subjectHelp)
 }
 
 func (a *app) newSessionsListCmd() *cobra.Command {
@@ -63,6 +63,9 @@ func (a *app) listSessions(c *cobra.Command, f listFlags) error {
 	if err != nil {
 		return err
 	}
+	if len(list) == 0 {
+		defer a.suggestNames(c.Context(), f.subject)
+	}
 	if a.json() {
 		return a.printJSON(list)
 	}
@@ -81,9 +84,9 @@ func (a *app) listSessions(c *cobra.Command, f listFlags) error {
 	return t.flush()
 }
 
-// who returns the name of the user with the subject, because users can choose their names.
+// who returns the name of the user with the subject, because users can choose their names. --subject takes both.
 func who(s api.SessionInfo) string {
-	if d := s.Identity.Display(); d != s.Identity.Subject {
+	if d := s.Identity.Label(); d != s.Identity.Subject {
 		return fmt.Sprintf("%s (%s)", d, s.Identity.Subject)
 	}
 	return s.Identity.Subject
@@ -133,6 +136,8 @@ func (a *app) printSession(s api.SessionInfo) {
 		{"subject", i.Subject},
 		{"issuer", i.Issuer},
 		{"name", i.Name},
+		{"user name", i.UserName},
+		{"upn", i.UPN},
 		{"email", i.Email},
 		{"groups", strings.Join(i.Groups, ", ")},
 		{"method", s.Method},
@@ -141,6 +146,9 @@ func (a *app) printSession(s api.SessionInfo) {
 		{"created", when(s.Created)},
 		{"deadline", when(s.Deadline)},
 		{"state", stateText(s)},
+	}
+	if s.Creator != nil {
+		lines = append(lines, [2]string{"creator", s.Creator.Label()})
 	}
 	if s.State == api.StateLive {
 		lines = append(lines, [2]string{"ends", text.In(s.Left.Duration())})

@@ -21,9 +21,11 @@ func (a *app) newTopCmd() *cobra.Command {
 		Use:   "top",
 		Short: "Watch sessions, connections, nodes and events, and end sessions",
 		Long: `Watch the agent in a live view: sessions with the time that is left, connections with
-their rates, nodes and events. Tab goes to the next page, / filters, and ? shows all keys.
+their rates, nodes, events and locks. Tab goes to the next page, / filters, and ? shows
+all keys.
 
-k ends the selected session. It first shows what would end, and asks.
+k ends the selected session, and can lock its user out. It first shows what would end,
+and asks. u lifts the selected lock.
 
 With --once, it prints one screen and ends.`,
 		Example: `  curfew top

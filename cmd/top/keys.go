@@ -7,13 +7,14 @@ import tea "charm.land/bubbletea/v2"
 const helpText = `
  Keys
 
-   tab, 1 to 4    show sessions, connections, nodes or events
+   tab, 1 to 5    show sessions, connections, nodes, events or locks
    up, down       select a row; pgup and pgdown move by a screen
    /              filter by name, group, service or address
    enter          show the connections of the selected session
    esc            go back to all sessions
    s              sort sessions: soonest end first, or newest first
-   k              end the selected session: shows first what would end, and asks
+   k              end the selected session, or lock its user out: asks first
+   u              lift the selected lock: asks first
    q, ctrl+c      quit
 
  TIME LEFT is the time until the session ends if it is not used.
@@ -33,6 +34,8 @@ func (m *model) press(key tea.KeyPressMsg) (cmd tea.Cmd) {
 		m.help = false
 	case m.dialog != nil:
 		cmd = m.pressInDialog(key)
+	case m.unlocking != nil:
+		cmd = m.pressInUnlock(key)
 	case m.filtering:
 		m.pressInFilter(key)
 	default:
@@ -51,6 +54,8 @@ func (m *model) pressInTable(key string) tea.Cmd {
 		return tea.Quit
 	case "k":
 		return m.openDialog()
+	case "u":
+		m.askToUnlock()
 	case "/":
 		m.filtering = true
 	case "?":
@@ -59,7 +64,7 @@ func (m *model) pressInTable(key string) tea.Cmd {
 		m.newest = !m.newest
 	case "tab":
 		m.page, m.filter = (m.page+1)%page(len(pages)), ""
-	case "1", "2", "3", "4":
+	case "1", "2", "3", "4", "5":
 		m.page, m.filter = page(key[0]-'1'), ""
 	case "esc":
 		m.page, m.filter = pageSessions, ""

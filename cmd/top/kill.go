@@ -63,8 +63,17 @@ func (k killed) verdict() string {
 		return fmt.Sprintf("%s: ended here, but NOT CONFIRMED by %s", k.who, strings.Join(unconfirmed, ", "))
 	case r.Statements().MayRun > 0:
 		return k.who + ": ended, but LOOK AT THE DATABASE"
+	case len(r.Outdated()) > 0:
+		return fmt.Sprintf("%s: ended, but CAN SIGN IN at older nodes: %s", k.who, strings.Join(r.Outdated(), ", "))
+	case len(r.Created) > 0:
+		return fmt.Sprintf("%s: ended, but has created %s; first: curfew kill %s", k.who,
+			text.Count(len(r.Created), "live session"), r.Created[0].ID.Short())
+	case len(r.ComeBack) > 0:
+		return fmt.Sprintf("%s: ended, but CAN COME BACK without a password; see: curfew lock", k.who)
 	case r.Unrecorded != "":
 		return fmt.Sprintf("%s: ended, but the audit trail has no record of it: %s", k.who, r.Unrecorded)
+	case r.Lock != nil:
+		return fmt.Sprintf("%s: locked out, %s destroyed, none is left", k.who, text.Count(destroyed, "connection"))
 	default:
 		return fmt.Sprintf("%s: ended, %s destroyed in %s, none is left", k.who, text.Count(destroyed, "connection"), text.Precise(r.Took.Duration()))
 	}
@@ -90,14 +99,15 @@ func (m *model) pressInDialog(key tea.KeyPressMsg) tea.Cmd {
 	switch key.String() {
 	case "esc", "enter":
 		m.dialog = nil
-	case "ctrl+k":
+	case "ctrl+k", "ctrl+l":
 		if d.found == nil || d.err != nil {
 			return nil
 		}
 		m.dialog = nil
 		return func() tea.Msg {
-			r, err := m.Agent.Kill(m.ctx, api.KillRequest{Session: d.session.ID.String(), Reason: d.reason})
-			return killed{d.session.Identity.Display(), r, err}
+			req := api.KillRequest{Session: d.session.ID.String(), Reason: d.reason, Lock: key.String() == "ctrl+l"}
+			r, err := m.Agent.Kill(m.ctx, req)
+			return killed{d.session.Identity.Label(), r, err}
 		}
 	default:
 		d.reason = edit(d.reason, key)
@@ -112,11 +122,12 @@ func (d *dialog) view(width int) string {
 	case d.err != nil:
 		found = text.Clean(d.err.Error())
 	case d.found != nil:
-		found = fmt.Sprintf("This destroys %s on this node, and all on other nodes. The user can sign in again.", text.Count(len(d.found.Connections), "connection"))
+		found = fmt.Sprintf("This destroys %s on this node, and all on other nodes. The user can authenticate again.", text.Count(len(d.found.Connections), "connection"))
 	}
 	return question.Width(width).Render(strings.Join([]string{
-		bold.Render("End the session of " + text.Clean(d.session.Identity.Display()) + "?"), "", found, "",
+		bold.Render("End the session of " + text.Clean(d.session.Identity.Label()) + "?"), "", found, "",
 		"Reason: " + text.Clean(d.reason) + "█", "",
 		bad.Render("ctrl+k") + " ends the session    enter or esc: do nothing",
+		bad.Render("ctrl+l") + " ends all sessions of the user, and refuses new ones",
 	}, "\n"))
 }

@@ -32,6 +32,7 @@ type snapshot struct {
 	status      api.Status
 	sessions    []api.SessionInfo
 	connections []api.ConnectionInfo // only on their page
+	locks       []api.Lock           // likewise
 	total       int                  // sessions or connections that match the filter
 	at          time.Time
 	err         error
@@ -54,8 +55,9 @@ type model struct {
 	cursor    int  // the selected row
 	filtering bool // the user types the filter
 	help      bool
-	dialog    *dialog // nil: none is open
-	notice    string  // the result of the last kill, until the next key
+	dialog    *dialog   // nil: none is open
+	unlocking *api.Lock // the user is asked whether to lift it; nil: no
+	notice    string    // the result of the last kill, until the next key
 }
 
 func newModel(ctx context.Context, c Config) *model { return &model{ctx: ctx, Config: c} }
@@ -85,6 +87,9 @@ func (m *model) fetch() tea.Cmd {
 		if s.sessions, s.total, s.err = m.Agent.FindSessions(m.ctx, f); s.err == nil && q.page == pageConnections {
 			f.Sort = control.SortByTraffic
 			s.connections, s.total, s.err = m.Agent.FindConnections(m.ctx, f)
+		}
+		if agent, ok := m.Agent.(locker); ok && s.err == nil && q.page == pageLocks {
+			s.locks, s.err = agent.Locks(m.ctx)
 		}
 		return s
 	}
@@ -117,6 +122,9 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		msg.dialog.found, msg.dialog.err = &msg.result, msg.err
 	case killed:
 		m.notice = msg.String()
+		return m, m.fetch()
+	case unlocked:
+		m.notice = string(msg)
 		return m, m.fetch()
 	case tea.KeyPressMsg:
 		return m, m.press(msg)

@@ -23,6 +23,7 @@ const (
 	pageConnections
 	pageNodes
 	pageEvents
+	pageLocks
 )
 
 var pages = [...]struct {
@@ -33,6 +34,7 @@ var pages = [...]struct {
 	pageConnections: {"connections", (*model).connectionTable},
 	pageNodes:       {"nodes", func(m *model) *table { return m.nodeTable().matching(m.filter) }},
 	pageEvents:      {"events", func(m *model) *table { return m.eventTable().matching(m.filter) }},
+	pageLocks:       {"locks", (*model).lockTable},
 }
 
 // table returns the table of the present page.
@@ -53,7 +55,7 @@ func (m *model) sessionTable() *table {
 		if s.EndsIn().Duration() < session.WarnBefore {
 			style = warning
 		}
-		t.add(style, s.Identity.Display(), cmp.Or(strings.Join(services, ", "), "-"), timeLeft(&s),
+		t.add(style, s.Identity.Label(), cmp.Or(strings.Join(services, ", "), "-"), timeLeft(&s),
 			rate(r.in+r.out), strings.Join(s.Identity.Groups, ", "), strings.Join(sources, ", "))
 	}
 	return t
@@ -85,7 +87,7 @@ func (m *model) connectionTable() *table {
 		columns: []column{{"WHO", 20}, {"SERVICE", 16}, {"IN", 11}, {"OUT", 11}, {"TOTAL", 10}, {"OPENED", 8}, {"ACTIVE", 8}, {"FROM", 0}}}
 	for _, c := range m.connections {
 		r := m.connectionRates.perSecond[c.ID]
-		t.add(plain, c.Subject, c.Service, rate(r.in), rate(r.out), text.Bytes(c.BytesFromClient+c.BytesFromUpstream),
+		t.add(plain, cmp.Or(c.User, c.Subject), c.Service, rate(r.in), rate(r.out), text.Bytes(c.BytesFromClient+c.BytesFromUpstream),
 			text.Ago(c.Opened), text.Ago(c.LastActive), c.Source.String())
 	}
 	return t
@@ -127,7 +129,7 @@ func (m *model) eventTable() *table {
 			style, name = plain, "reloaded"
 		case api.EventConnectionRefused:
 			name = "refused"
-		case api.EventKill:
+		case api.EventKill, api.EventLock:
 			style = bad
 		}
 		if e.By != "" && e.Type != api.EventSessionCreated {

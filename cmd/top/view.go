@@ -38,6 +38,8 @@ func (m *model) View() tea.View {
 		lines = strings.Split(helpText, "\n")
 	case m.dialog != nil:
 		lines = strings.Split(m.dialog.view(min(m.width, 76)), "\n")
+	case m.unlocking != nil:
+		lines = strings.Split(unlockView(m.unlocking, min(m.width, 76)), "\n")
 	default:
 		lines = slices.Concat(m.header(), m.body(), m.footer())
 	}
@@ -148,6 +150,9 @@ func (m *model) statusLine() string {
 		if !m.ReadOnly {
 			keys += "   k end session"
 		}
+	}
+	if m.page == pageLocks && !m.ReadOnly {
+		keys += "   u unlock"
 	}
 	line := " / filter   " + keys + "   ? help   q quit"
 	if m.ReadOnly {

@@ -18,7 +18,7 @@ const secondsSince = (time) => (Date.now() - new Date(time)) / 1000;
 function row(c) {
   const quiet = secondsSince(c.last_active);
   return element("tr", {},
-    element("td", {}, c.subject, element("small", {}, c.source)),
+    element("td", {}, c.user || c.subject, element("small", {}, c.source)),
     element("td", {}, element("span", { className: "chip" }, c.service)),
     element("td", {}, duration(secondsSince(c.opened))),
     element("td", {}, quiet < 2 ? "now" : `${duration(quiet)} ago`),

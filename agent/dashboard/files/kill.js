@@ -1,12 +1,16 @@
 // The dialog that ends sessions. It first shows what would end.
 
 import { post } from "./api.js";
+import { caveats } from "./caveats.js";
 import { byID, notify, plural, took } from "./dom.js";
 import { statements } from "./statements.js";
 
 let selected; // the session of the dialog
 
-const request = () => (byID("kill-subject").checked ? { subject: selected.identity.subject } : { session: selected.id });
+function request() {
+  if (byID("kill-lock").checked) return { session: selected.id, lock: true };
+  return byID("kill-subject").checked ? { subject: selected.identity.subject } : { session: selected.id };
+}
 
 async function preview() {
   const text = byID("kill-preview");
@@ -17,7 +21,8 @@ async function preview() {
     const found = await post("kill", { ...request(), dry_run: true });
     const services = [...new Set((found.connections || []).map((c) => c.service))].join(", ");
     const to = services ? ` to ${services}` : "";
-    text.textContent = `This ends ${plural((found.sessions || []).length, "session")} and destroys ${plural((found.connections || []).length, "connection")}${to} on this node, and all on other nodes. The user can sign in again.`;
+    const then = byID("kill-lock").checked ? "The user is locked out." : "The user can authenticate again.";
+    text.textContent = `This ends ${plural((found.sessions || []).length, "session")} and destroys ${plural((found.connections || []).length, "connection")}${to} on this node, and all on other nodes. ${then}`;
     confirm.disabled = false;
   } catch (error) {
     text.textContent = error.message;
@@ -26,6 +31,12 @@ async function preview() {
 
 // outcome describes the result of a kill on all nodes. Bad says that the administrator has more to do.
 export function outcome(result) {
+  const { text, bad } = endOf(result);
+  const more = caveats(result);
+  return { text: [result.lock && "The lock is made.", text, ...more].filter(Boolean).join(" "), bad: bad || more.length > 0 };
+}
+
+function endOf(result) {
   const nodes = result.nodes?.length ? result.nodes : [{ ...result, name: "this node", state: "acknowledged" }];
   const unproven = nodes.filter((n) => n.state !== "acknowledged" || !n.verified || n.left > 0).map((n) => n.name);
   const destroyed = nodes.reduce((sum, n) => sum + n.destroyed, 0);
@@ -50,10 +61,11 @@ async function end() {
 export function openKill(session, done) {
   selected = session;
   const dialog = byID("kill");
-  const name = session.identity.email || session.identity.subject;
+  const name = session.identity.user_name || session.identity.email || session.identity.subject;
   byID("kill-title").textContent = `End the session of ${name}?`;
   byID("kill-every").lastElementChild.textContent = `All sessions of ${name}`;
   byID("kill-subject").checked = false;
+  byID("kill-lock").checked = false;
   byID("kill-reason").value = "";
   dialog.returnValue = "cancel";
   dialog.onclose = async () => {
@@ -66,3 +78,4 @@ export function openKill(session, done) {
 }
 
 byID("kill-subject").addEventListener("change", preview);
+byID("kill-lock").addEventListener("change", preview);

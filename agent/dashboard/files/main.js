@@ -6,6 +6,7 @@ import { loadConnections } from "./connections.js";
 import { byID, count, element, notify } from "./dom.js";
 import { followEvents } from "./events.js";
 import { loadFigures, showEnforcing } from "./figures.js";
+import { loadLocks } from "./locks.js";
 import { loadNodes } from "./nodes.js";
 import { countDown, loadSessions } from "./sessions.js";
 
@@ -23,8 +24,11 @@ let timer; // for the next update, at the time due
 let due = 0;
 let failed = false; // the notice is about the last update
 
+const mayKill = () => roles.includes("kill") || roles.includes("kill-all");
+
 const views = {
-  sessions: () => loadSessions(roles.includes("kill")),
+  sessions: () => loadSessions(mayKill()),
+  locks: () => loadLocks(mayKill()),
   connections: loadConnections,
   services: async () => {
     const rows = (await get("services")).map((s) => element("tr", {},
@@ -61,7 +65,7 @@ async function update() {
   stop();
   last = performance.now();
   try {
-    if (!document.hidden && !byID("kill").open) { // the focus returns to a button of the list
+    if (!document.hidden && !document.querySelector("dialog[open]")) { // the focus returns to a button of the list
       await Promise.all([loadFigures(), updateNodes(), views[view]()]);
       if (members.length > 1) showEnforcing(members);
       if (failed) notify("");
@@ -85,7 +89,7 @@ function signedOut(error) {
 // changed updates soon, but not after each event if there are many.
 function changed(event) {
   if (event.type === "node") nodesLast = -nodesInterval;
-  if (event.type === "kill" && view === "audit") loadAudit();
+  if (["kill", "lock", "unlock"].includes(event.type) && view === "audit") loadAudit();
   schedule(Math.max(minimum - (performance.now() - last), soon));
 }
 

@@ -28,7 +28,7 @@ function empty() {
 }
 
 function row(s, mayKill) {
-  const name = s.identity.email || s.identity.name || s.identity.subject;
+  const name = s.identity.user_name || s.identity.email || s.identity.subject;
   const about = [(s.identity.groups || []).join(", "), s.method, (s.sources || []).join(", ")].filter(Boolean).join(" · ");
   const services = Object.entries(s.services || {}).map(([service, n]) => element("span", { className: "chip" }, `${service} ${n}`));
   const end = element("button", { type: "button", className: "end", ariaLabel: `End the session of ${name}`, onclick: () => openKill(s, () => loadSessions(mayKill)) }, "End");

@@ -199,7 +199,10 @@ func explain(err error) (event string, answer error) {
 		return event, &api.Error{Code: code, Message: message, Hint: hint}
 	}
 	var unknown *api.Error
+	var locked *session.LockedError
 	switch {
+	case errors.As(err, &locked):
+		return refuse(EventDenied, api.CodeForbidden, locked.Error(), "ask an operator to lift the lock")
 	case errors.Is(err, jose.ErrNoKeys): // the details are about the agent's network
 		return refuse(EventNoKeys, api.CodeUnavailable, "the keys of the token's issuer are not available", "try again in a few seconds; the agent's log says why")
 	case errors.Is(err, errDenied): // only the operator may know the rules
@@ -211,7 +214,8 @@ func explain(err error) (event string, answer error) {
 	case errors.Is(err, session.ErrCutoff):
 		return refuse(EventReplayed, api.CodeTokenUsed, "all sessions of its subject were ended after the token was issued", "get a new token")
 	case errors.Is(err, session.ErrNotFresh):
-		return refuse(EventReplayed, api.CodeTokenUsed, "the user's credential has changed, and the token does not say that the user has signed in since",
+		return refuse(EventReplayed, api.CodeTokenUsed,
+			"the user must authenticate again, and the token does not say that the user has",
 			"sign in again at the issuer, and get a new token that has auth_time")
 	case errors.Is(err, errNoSession):
 		return EventFailed, err

@@ -70,6 +70,7 @@ func (p *Provider) AuthorizeDevice(ctx context.Context) (DeviceAuthorization, er
 	}
 	var a deviceAnswer
 	form := url.Values{"client_id": {s.cfg.ClientID}, "scope": {strings.Join(s.cfg.Scopes, " ")}}
+	form.Set("max_age", anyAge) // not part of RFC 8628, but providers that know it report auth_time only then
 	status, err := s.postForJSON(ctx, s.document.DeviceAuthorization, form, &a)
 	if err != nil {
 		return DeviceAuthorization{}, err

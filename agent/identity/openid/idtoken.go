@@ -85,8 +85,9 @@ func checkNonce(c jose.Claims, want string) error {
 	return nil
 }
 
-// verifyRenewedIDToken checks the ID token of a refresh (OpenID Connect Core 1.0, section 12.2). If it has a nonce or an auth_time, these
-// must be the same as in the first ID token.
+// verifyRenewedIDToken checks the ID token of a refresh (OpenID Connect Core 1.0, section 12.2). If it has a nonce, that
+// must be the same as in the first ID token. Its auth_time may be later: Keycloak and others report the user's latest
+// authentication, which moves with each new one for another session.
 func (s *state) verifyRenewedIDToken(ctx context.Context, raw, accessToken string, first []byte) (jose.Claims, error) {
 	claims, err := s.verifyIDToken(ctx, raw, accessToken)
 	if err != nil {
@@ -96,12 +97,12 @@ func (s *state) verifyRenewedIDToken(ctx context.Context, raw, accessToken strin
 	if err != nil {
 		return nil, fmt.Errorf("ID token of the sign-in: %w", err)
 	}
-	for _, name := range []string{"nonce", "auth_time"} {
-		now, has := claims[name]
-		then, had := before[name]
-		if has && (had || name == "nonce") && !slices.Equal(now, then) {
-			return nil, fmt.Errorf("renewed ID token: claim %s is not that of the sign-in", name)
-		}
+	if nonce, has := claims["nonce"]; has && !slices.Equal(nonce, before["nonce"]) {
+		return nil, errors.New("renewed ID token: claim nonce is not that of the sign-in")
+	}
+	now, err := claims.Instant("auth_time")
+	if then, _ := before.Instant("auth_time"); err != nil || !now.IsZero() && now.Before(then) {
+		return nil, errors.New("renewed ID token: claim auth_time is not that of the sign-in, nor later")
 	}
 	return claims, nil
 }

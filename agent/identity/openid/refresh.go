@@ -68,7 +68,7 @@ func (s *state) updateIdentity(user session.Identity, c jose.Claims) (session.Id
 	if now.Subject != user.Subject {
 		return user, fmt.Errorf("claim sub is %q, the session is of %q", jose.Printable(now.Subject), user.Subject)
 	}
-	if now.AuthTime.IsZero() {
+	if !user.AuthTime.IsZero() || now.AuthTime.IsZero() { // a later authentication was for another session
 		now.AuthTime = user.AuthTime
 	}
 	if now.ACR == "" {

@@ -14,6 +14,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
+	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -31,7 +32,11 @@ type Wanted struct {
 	MaxAge time.Duration // since the user was authenticated; zero: any
 	Prompt bool          // authenticate the user again, instead of using single sign-on
 	Fresh  bool          // and say when the user was authenticated
+	Timed  bool          // say when the user was authenticated, however long ago
 }
+
+// anyAge is a value of max_age that makes a provider report auth_time, and seldom more than that: a year.
+const anyAge = "31536000"
 
 // params returns the parameters of the authorization request (OpenID Connect Core 1.0, section 3.1.2.1).
 func (w *Wanted) params() map[string]string {
@@ -43,6 +48,8 @@ func (w *Wanted) params() map[string]string {
 		params["max_age"] = "0" // with max_age, the answer must have auth_time
 	} else if w.MaxAge > 0 {
 		params["max_age"] = strconv.FormatInt(int64(w.MaxAge/time.Second), 10)
+	} else if w.Timed {
+		params["max_age"] = anyAge
 	}
 	if w.Prompt {
 		params["prompt"] = "login"
@@ -55,6 +62,8 @@ type SignIn struct {
 	Identity    session.Identity
 	SID         string    // the ID of the provider's own session; may be empty
 	RequestedAt time.Time // when the agent requested the tokens: the claims were true then
+	ReceivedAt  time.Time // when the agent had the answer
+	IssuedAt    time.Time // when the provider made the answer, by its own clock; zero: unknown
 	NotAfter    time.Time // the provider wants the session to end by then; zero: does not say
 	Tokens      Tokens
 }
@@ -97,11 +106,14 @@ func (s *state) signIn(ctx context.Context, tokens Tokens, requested time.Time, 
 	if len(tokens.IDToken) == 0 {
 		return SignIn{Tokens: tokens}, errors.New("the provider sent no ID token")
 	}
+	received := time.Now()
 	id, sid, err := s.identify(ctx, string(tokens.IDToken), string(tokens.Access), nonce)
 	if err != nil {
 		return SignIn{Tokens: tokens}, fmt.Errorf("ID token: %w", err)
 	}
-	return SignIn{Identity: id, SID: sid, RequestedAt: requested, Tokens: tokens}, nil
+	claims, _ := jose.Unverified(string(tokens.IDToken)) // identify has verified it
+	issued, _ := claims.Instant("iat")
+	return SignIn{Identity: id, SID: sid, RequestedAt: requested, ReceivedAt: received, IssuedAt: issued, Tokens: tokens}, nil
 }
 
 // identify returns the user and the provider's session that an ID token names.

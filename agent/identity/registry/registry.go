@@ -5,6 +5,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,8 @@ type Settings struct {
 	Services []api.Service
 	// Issuers of the providers where people sign in.
 	Issuers []string
+	// Reauthenticate has the kinds of ends after which people must authenticate again: see session.AfterKill.
+	Reauthenticate []string
 }
 
 // NewSession describes the session of a user who has signed in.
@@ -36,6 +39,9 @@ type NewSession struct {
 	Source   netip.Addr // where the sign-in began
 	Method   string     // see session.Session
 	SID      string     // the ID of the provider's own session; may be empty
+	// AuthTime is when the provider authenticated a person, by the clock of this host. Zero: unknown.
+	AuthTime time.Time
+
 	// Authenticated is when the claims of the user were true. The lifetime of the session runs from then. Zero: now.
 	Authenticated time.Time
 	// Begun is when the sign-in began. If all sessions of the user were ended since then, this one is refused, because the provider may
@@ -81,7 +87,10 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 	if err := r.Ready(); err != nil {
 		return session.Session{}, err
 	}
-	if err := r.checkFresh(n, settings.Issuers); err != nil {
+	if err := r.CheckLocks(n.Identity); err != nil {
+		return session.Session{}, err
+	}
+	if err := cmp.Or(r.checkFresh(n, settings.Issuers), r.checkKilled(n, settings.Issuers)); err != nil {
 		return session.Session{}, err
 	}
 	authenticated := ago(n.Authenticated)
@@ -91,6 +100,9 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 		return session.Session{}, err
 	}
 	s := session.Session{Identity: n.Identity, Key: n.Key, Facts: session.Facts{Method: n.Method, BindAddrs: n.BindAddrs, SID: n.SID, Credential: n.Credential}, IdleTimeout: settings.IdleTimeout, Born: session.OriginTime(r.Clock.Boot().Add(-begun))}
+	if !n.AuthTime.IsZero() && slices.Contains(settings.Reauthenticate, session.AfterKill) {
+		s.Authenticated = n.AuthTime.Unix()
+	}
 	if n.Revalidated {
 		s.Validated = session.OriginTime(r.Clock.Boot().Add(-authenticated))
 	}
@@ -108,6 +120,9 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 
 // explain returns an *api.Error for errors that say the same to all users, and other errors as they are.
 func explain(err error) error {
+	if locked, ok := explainLock(err); ok {
+		return locked
+	}
 	switch {
 	case errors.Is(err, session.ErrTooMany):
 		return &api.Error{Code: api.CodeTooMany, Message: err.Error(), Cause: err, Hint: "wait until some have ended, or ask the operator"}
@@ -131,9 +146,14 @@ func (r *Registry) CreateByOperator(req api.CreateSessionRequest, by api.Caller)
 		return session.Session{}, err
 	}
 	s, err := r.Table.Create(session.Session{
-		Key: req.Key, Facts: session.Facts{Method: session.MethodControl, BindAddrs: req.BindAddrs}, IdleTimeout: req.Idle.Duration(),
-		Identity: session.Identity{Issuer: session.MethodControl, Subject: req.Subject, Name: req.Name, Groups: req.Groups, AuthTime: r.Clock.Wall()},
+		Key: req.Key, Facts: session.Facts{Method: session.MethodControl, BindAddrs: req.BindAddrs, Creator: by.User},
+		IdleTimeout: req.Idle.Duration(),
+		Identity:    session.Identity{Issuer: session.MethodControl, Subject: req.Subject, Name: req.Name, Groups: req.Groups, AuthTime: r.Clock.Wall()},
 	}, req.TTL.Duration())
+	if locked, ok := explainLock(err); ok {
+		locked.Message, locked.Hint = "a lock applies to this subject or one of these groups", "see: curfew locks"
+		return s, locked
+	}
 	if err == nil {
 		r.Created(s, by.Name, by.Source.Addr())
 	}

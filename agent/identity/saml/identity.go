@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/crewjam/saml"
 
@@ -24,8 +25,10 @@ const (
 
 // These are the usual names of attributes at Entra ID, AD FS, Okta and Keycloak, and in the LDAP profile that others use.
 var (
-	usualNames  = []string{microsoft + "identity/claims/displayname", "displayName", "urn:oid:2.16.840.1.113730.3.1.241", "name", "cn", "urn:oid:2.5.4.3", soapClaims + "name"}
-	usualEmails = []string{soapClaims + "emailaddress", "email", "mail", "urn:oid:0.9.2342.19200300.100.1.3"}
+	usualNames     = []string{microsoft + "identity/claims/displayname", "displayName", "urn:oid:2.16.840.1.113730.3.1.241", "name", "cn", "urn:oid:2.5.4.3", soapClaims + "name"}
+	usualEmails    = []string{soapClaims + "emailaddress", "email", "mail", "urn:oid:0.9.2342.19200300.100.1.3"}
+	usualUserNames = []string{"urn:oid:1.3.6.1.4.1.5923.1.1.1.6", "eduPersonPrincipalName", "username", "uid",
+		"urn:oid:0.9.2342.19200300.100.1.1", soapClaims + "upn"}
 	usualGroups = []string{microsoft + "ws/2008/06/identity/claims/groups", "http://schemas.xmlsoap.org/claims/Group", "groups"}
 	usualAMR    = []string{microsoft + "claims/authnmethodsreferences"}
 )
@@ -61,6 +64,11 @@ func (s *state) identify(a *saml.Assertion) (session.Identity, error) {
 	claims := map[string]any{
 		"sub": subject, "name": one(have.first(names.Name, usualNames)), "email": email,
 		"groups": have.first(names.Groups, usualGroups), "amr": have.first(names.AMR, usualAMR), "auth_time": a.AuthnStatements[0].AuthnInstant.Unix(),
+	}
+	// The attribute name of Entra ID has the user principal name.
+	claims["preferred_username"], claims["upn"] = one(have.first("", usualUserNames)), one(have[soapClaims+"upn"])
+	if name := one(have[soapClaims+"name"]); claims["upn"] == "" && strings.Contains(name, "@") {
+		claims["upn"] = name
 	}
 	if class := a.AuthnStatements[0].AuthnContext.AuthnContextClassRef; class != nil {
 		claims["acr"] = class.Value

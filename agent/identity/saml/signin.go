@@ -141,6 +141,7 @@ func (s *state) verify(document []byte, request string) (openid.SignIn, error) {
 		return openid.SignIn{}, err
 	}
 	signIn := openid.SignIn{Identity: user, SID: sessionID(a.Subject.NameID.Value, authn.SessionIndex), RequestedAt: time.Now(), Tokens: openid.Tokens{IDToken: hint}}
+	signIn.ReceivedAt, signIn.IssuedAt = signIn.RequestedAt, a.IssueInstant.Truncate(time.Second)
 	if authn.SessionNotOnOrAfter != nil {
 		signIn.NotAfter = *authn.SessionNotOnOrAfter
 	}

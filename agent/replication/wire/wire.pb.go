@@ -546,6 +546,8 @@ type Identity struct {
 	Acr           string                 `protobuf:"bytes,6,opt,name=acr,proto3" json:"acr,omitempty"`
 	Amr           []string               `protobuf:"bytes,7,rep,name=amr,proto3" json:"amr,omitempty"`
 	AuthTime      int64                  `protobuf:"zigzag64,8,opt,name=auth_time,json=authTime,proto3" json:"auth_time,omitempty"` // time
+	UserName      string                 `protobuf:"bytes,9,opt,name=user_name,json=userName,proto3" json:"user_name,omitempty"`
+	Upn           string                 `protobuf:"bytes,10,opt,name=upn,proto3" json:"upn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -636,6 +638,20 @@ func (x *Identity) GetAuthTime() int64 {
 	return 0
 }
 
+func (x *Identity) GetUserName() string {
+	if x != nil {
+		return x.UserName
+	}
+	return ""
+}
+
+func (x *Identity) GetUpn() string {
+	if x != nil {
+		return x.Upn
+	}
+	return ""
+}
+
 // End says why a session has ended.
 type End struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -705,7 +721,8 @@ func (x *End) GetAt() int64 {
 	return 0
 }
 
-// Cutoff ends all sessions of a subject that were created before an instant.
+// Cutoff ends all sessions of a subject that were created before an instant. Prefixes of issuer and subject make it a
+// lock, an unlock or the mark of an end: see agent/session/scope.go.
 type Cutoff struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Issuer        string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
@@ -1909,7 +1926,7 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\x06active\x18\t \x01(\x12R\x06active\x12*\n" +
 	"\arevoked\x18\n" +
 	" \x01(\v2\x10.curfew.wire.EndR\arevoked\x12\x1c\n" +
-	"\tvalidated\x18\v \x01(\x12R\tvalidated\"\xbf\x01\n" +
+	"\tvalidated\x18\v \x01(\x12R\tvalidated\"\xee\x01\n" +
 	"\bIdentity\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
@@ -1918,7 +1935,10 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\x06groups\x18\x05 \x03(\tR\x06groups\x12\x10\n" +
 	"\x03acr\x18\x06 \x01(\tR\x03acr\x12\x10\n" +
 	"\x03amr\x18\a \x03(\tR\x03amr\x12\x1b\n" +
-	"\tauth_time\x18\b \x01(\x12R\bauthTime\"W\n" +
+	"\tauth_time\x18\b \x01(\x12R\bauthTime\x12\x1b\n" +
+	"\tuser_name\x18\t \x01(\tR\buserName\x12\x10\n" +
+	"\x03upn\x18\n" +
+	" \x01(\tR\x03upn\"W\n" +
 	"\x03End\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x18\n" +

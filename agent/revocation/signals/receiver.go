@@ -3,6 +3,7 @@
 package signals
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -187,7 +188,7 @@ func describe(targets []session.Match) string {
 		case m.Subject != "":
 			names = append(names, m.Subject)
 		default:
-			names = append(names, m.Email)
+			names = append(names, cmp.Or(m.Name, m.Email))
 		}
 	}
 	slices.Sort(names)

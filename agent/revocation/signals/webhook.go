@@ -118,7 +118,7 @@ func (h *hook) parse(body []byte) (who session.Match, reason string, err error) 
 	if err := json.Unmarshal(body, &k); err != nil {
 		return who, "", err // the session is not an ID
 	}
-	who = session.Match{Issuer: k.Issuer, Subject: k.Subject, Email: k.Email, SID: k.SID, ID: k.Session}
+	who = session.Match{Issuer: k.Issuer, Name: k.Subject, Email: k.Email, SID: k.SID, ID: k.Session}
 	if h.cfg.Issuer != "" {
 		if who.Issuer != "" && who.Issuer != h.cfg.Issuer {
 			return who, "", errors.New("this webhook may not end sessions of that issuer")

@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Lock keeps a user or a group out: it ends their sessions, and refuses new ones.
+type Lock struct {
+	ID      string `json:"id"`
+	Subject string `json:"subject,omitempty"` // the name that the administrator gave
+	Group   string `json:"group,omitempty"`
+	// Users are locked out under any name. They have had the name Subject, or one of their sessions was selected.
+	Users   []LockedUser `json:"users,omitempty"`
+	By      string       `json:"by"`
+	Reason  string       `json:"reason,omitempty"`
+	Created time.Time    `json:"created"`
+	Expires time.Time    `json:"expires,omitzero"` // zero: when it is lifted
+}
+
+// LockedUser is a user whom a lock keeps out. UserName and Email are the last ones that the agent has seen.
+type LockedUser struct {
+	Issuer   string `json:"issuer"`
+	Subject  string `json:"subject"`
+	UserName string `json:"user_name,omitempty"`
+	Email    string `json:"email,omitempty"`
+}
+
+// Target says for people whom a lock keeps out.
+func (l *Lock) Target() string {
+	switch {
+	case l.Group != "":
+		return "group " + l.Group
+	case l.Subject != "":
+		return l.Subject
+	case len(l.Users) > 0:
+		return l.Users[0].Label()
+	}
+	return "nobody yet" // the rest of the lock has not reached this node
+}
+
+// Label returns the name that lists show for the user.
+func (u LockedUser) Label() string { return cmp.Or(u.UserName, u.Email, u.Subject) }
+
+// LockRequest makes a lock. Exactly one of Subject and Group is set. The answer is a KillResult with Lock.
+type LockRequest struct {
+	Subject string  `json:"subject,omitempty"` // a name of the user: see session.Identity.HasName
+	Group   string  `json:"group,omitempty"`
+	For     Seconds `json:"for_seconds,omitzero"` // zero: until it is lifted
+	Reason  string  `json:"reason"`
+	Timeout Seconds `json:"timeout_seconds,omitzero"` // as in KillRequest
+}
+
+// Kill returns the kill that makes the lock.
+func (r LockRequest) Kill() KillRequest {
+	return KillRequest{Subject: r.Subject, Group: r.Group, Reason: r.Reason, Timeout: r.Timeout, Lock: true, LockFor: r.For}
+}
+
+// UnlockRequest lifts the matching locks that the node knows. Exactly one of ID, Subject and Group is set.
+type UnlockRequest struct {
+	ID      string  `json:"id,omitempty"`
+	Subject string  `json:"subject,omitempty"`
+	Group   string  `json:"group,omitempty"`
+	Reason  string  `json:"reason,omitempty"`
+	Timeout Seconds `json:"timeout_seconds,omitzero"` // as in KillRequest
+}
+
+// UnlockResult is the answer to an UnlockRequest.
+type UnlockResult struct {
+	Lifted []Lock `json:"lifted"`
+	// Remaining are the locks that may still keep one of the users out: those on the same users, and those on groups.
+	Remaining []Lock `json:"remaining,omitempty"`
+	// Nodes says which nodes of the cluster have stored this. The others keep the locks until they learn of it.
+	Nodes      []KilledNode `json:"nodes,omitempty"`
+	Unrecorded string       `json:"unrecorded,omitempty"` // as in KillResult
+}
+
+// Values of ComeBack.Why.
+const (
+	ComeBackUnchecked   = "no-auth-time" // the provider does not report when it authenticates the user
+	ComeBackNotRequired = "not-required" // sessions.reauthenticate does not have kill
+	ComeBackMachine     = "machine"      // a new token is enough
+)
+
+// MaxListed limits KillResult.ComeBack.
+const MaxListed = 100
+
+// ComeBack names a user of a killed session who can get a new one without a password. A lock prevents that.
+type ComeBack struct {
+	Name    string `json:"name"` // as lists show it
+	Subject string `json:"subject"`
+	Why     string `json:"why"`
+}
+
+func (c ComeBack) String() string {
+	switch c.Why {
+	case ComeBackUnchecked:
+		return c.Name + " can come back without a password: the provider does not say when it authenticates users"
+	case ComeBackNotRequired:
+		return c.Name + " can come back without a password: sessions.reauthenticate does not have kill"
+	case ComeBackMachine:
+		return c.Name + " can come back with a new token"
+	}
+	return c.Name + " can come back"
+}
+
+// CreatedSession is a live session that an administrator has created.
+type CreatedSession struct {
+	ID      session.ID `json:"id"`
+	Subject string     `json:"subject"`
+	Creator string     `json:"creator"` // as lists show the name
+}
+
+// Outdated returns the names of the nodes that are too old for locks, and for the authentication after a kill.
+func (r *KillResult) Outdated() (names []string) {
+	for _, n := range r.Nodes {
+		if n.Outdated {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,35 @@
+// The ways in which the users of a kill may still have access.
+
+/**
+ * @typedef {object} KillResult
+ * @property {{name: string, why: string}[]} [come_back]
+ * @property {{id: string, subject: string, creator: string}[]} [created_sessions]
+ * @property {{name: string, outdated?: boolean}[]} [nodes]
+ * @property {{subject?: string, users?: unknown[]}} [lock]
+ * @property {string[]} [near]
+ */
+
+/** @type {Record<string, string>} */
+const waysBack = {
+  "no-auth-time": "without a password, because the provider does not say when it authenticates users",
+  "not-required": "without a password, because of sessions.reauthenticate",
+  machine: "with a new token",
+};
+
+/**
+ * caveats returns a sentence for each way.
+ * @param {KillResult} result
+ * @returns {string[]}
+ */
+export function caveats(result) {
+  const list = (result.come_back ?? []).map((c) => `${c.name} can come back ${waysBack[c.why] ?? ""}: a lock prevents that.`);
+  const old = (result.nodes ?? []).filter((n) => n.outdated).map((n) => n.name).join(", ");
+  if (old) list.push(`Too old for locks and a new authentication: ${old}. Users can still sign in there.`);
+  for (const s of result.created_sessions ?? []) {
+    list.push(`${s.creator} has created a session for ${s.subject}, which goes on; to end it: curfew kill ${s.id.slice(0, 8)}`);
+  }
+  if (result.lock?.subject && !result.lock.users?.length) {
+    list.push(`No known user has this name.${result.near?.length ? ` Did you mean: ${result.near.join(", ")}?` : ""}`);
+  }
+  return list;
+}

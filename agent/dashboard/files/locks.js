@@ -1,0 +1,110 @@
+// The locks in force: the list, and the dialogs that make and lift one.
+
+import { get, post } from "./api.js";
+import { duration, element, notify } from "./dom.js";
+import { outcome } from "./kill.js";
+
+/**
+ * @typedef {object} Lock
+ * @property {string} id
+ * @property {string} [subject]
+ * @property {string} [group]
+ * @property {{subject: string, user_name?: string, email?: string}[]} [users]
+ * @property {string} by
+ * @property {string} [reason]
+ * @property {string} created
+ * @property {string} [expires]
+ */
+
+/** @param {string} id */
+const input = (id) => /** @type {HTMLInputElement} */ (document.getElementById(id));
+
+/** @param {string} id */
+const dialog = (id) => /** @type {HTMLDialogElement} */ (document.getElementById(id));
+
+/**
+ * target says whom a lock keeps out.
+ * @param {Lock} lock
+ * @returns {string}
+ */
+export function target(lock) {
+  if (lock.group) return `group ${lock.group}`;
+  const user = lock.users?.[0];
+  return lock.subject || user?.user_name || user?.email || user?.subject || "nobody yet";
+}
+
+/**
+ * loadLocks fetches and shows the locks.
+ * @param {boolean} mayKill adds the buttons that make and lift locks
+ */
+export async function loadLocks(mayKill) {
+  /** @type {Lock[]} */
+  const locks = await get("locks");
+  const none = element("tr", {}, element("td", { className: "empty", colSpan: 4 }, "Nobody is locked out."));
+  const focused = /** @type {HTMLElement | null} */ (document.activeElement)?.dataset?.lock;
+  const rows = input("locks");
+  rows.replaceChildren(...(locks.length ? locks.map((lock) => row(lock, mayKill)) : [none]));
+  input("lock-open").hidden = !mayKill;
+  if (focused) ([...rows.querySelectorAll("button")].find((b) => b.dataset.lock === focused) ?? input("lock-open")).focus();
+}
+
+/**
+ * @param {Lock} lock
+ * @param {boolean} mayKill
+ * @returns {HTMLElement}
+ */
+function row(lock, mayKill) {
+  const name = target(lock);
+  const subjects = (lock.users ?? []).map((u) => u.subject).filter((subject) => subject !== name).join(", ");
+  const ends = lock.expires ? `in ${duration((Date.parse(lock.expires) - Date.now()) / 1000)}` : "when lifted";
+  const made = `${lock.by} · ${new Date(lock.created).toLocaleString("en-GB")}`;
+  const lift = element("button", { type: "button", ariaLabel: `Unlock ${name}`, onclick: () => askToLift(lock) }, "Unlock");
+  lift.dataset.lock = lock.id;
+  return element("tr", {},
+    element("td", {}, name, element("small", {}, subjects)),
+    element("td", {}, lock.reason ?? "", element("small", {}, made)),
+    element("td", {}, ends),
+    element("td", { className: "number" }, mayKill ? lift : ""));
+}
+
+/**
+ * ask shows a dialog. After a yes it calls act, shows what that returns, and fetches the locks again.
+ * @param {string} id of the dialog
+ * @param {string} failed begins the message after an error
+ * @param {() => Promise<{text: string, bad: boolean}>} act
+ */
+function ask(id, failed, act) {
+  const box = dialog(id);
+  box.querySelector("form")?.reset();
+  box.returnValue = "cancel";
+  box.onclose = async () => {
+    if (box.returnValue !== "yes") return;
+    try {
+      const { text, bad } = await act();
+      notify(text, bad);
+    } catch (error) {
+      notify(`${failed}: ${/** @type {Error} */ (error).message}`, true);
+    }
+    await loadLocks(true).catch(() => {}); // the next update says why
+  };
+  box.showModal();
+}
+
+/** @param {Lock} lock */
+function askToLift(lock) {
+  input("unlock-title").textContent = `Lift the lock on ${target(lock)}?`;
+  ask("unlock", "Not unlocked", async () => {
+    /** @type {{nodes?: {name: string, state: string}[]}} */
+    const result = await post("unlock", { id: lock.id, reason: input("unlock-reason").value });
+    const silent = (result.nodes ?? []).filter((n) => n.state !== "acknowledged").map((n) => n.name);
+    const lifted = `The lock on ${target(lock)} is lifted`;
+    return { text: silent.length ? `${lifted}, but not yet on ${silent.join(", ")}.` : `${lifted}.`, bad: silent.length > 0 };
+  });
+}
+
+input("lock-open").addEventListener("click", () => ask("lock", "Not locked", async () => outcome(await post("locks", {
+  [input("lock-kind").value]: input("lock-name").value.trim(),
+  for_seconds: Number(input("lock-for").value),
+  reason: input("lock-reason").value,
+}))));
+input("lock-cancel").addEventListener("click", () => dialog("lock").close("cancel"));

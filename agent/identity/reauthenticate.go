@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package identity
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// After the end of a session, the provider must authenticate its user again. The agent learns who signs in only from
+// the provider's answer. So the first request lets the provider use its single sign-on, and a second one follows only
+// if the authentication in the answer is too old. Either way, the user enters the password once.
+
+// Ends is what sign-ins need to know about sessions that have ended. It is implemented by registry.Registry.
+type Ends interface {
+	// CheckLocks returns an *api.Error if a lock applies to a user.
+	CheckLocks(user session.Identity) error
+	// Reauthentication returns what a sign-in of a user needs, by a value of session.Facts.Method.
+	Reauthentication(user session.Identity, sid, method string) session.Reauthentication
+	// Request returns how to begin a sign-in at an issuer, as long as the user is not known: whether to ask for the
+	// time of the authentication, and whether to ask for an authentication.
+	Request(issuer string) (timed, prompt bool)
+}
+
+// noEnds is the Ends of a Handler whose Config has none.
+type noEnds struct{}
+
+func (noEnds) CheckLocks(session.Identity) error   { return nil }
+func (noEnds) Request(string) (timed, prompt bool) { return false, false }
+func (noEnds) Reauthentication(session.Identity, string, string) session.Reauthentication {
+	return session.Reauthentication{}
+}
+
+// rounding is the largest error of a time of authentication that comes from whole seconds in a provider's answer.
+const rounding = 2 * time.Second
+
+// authenticatedAt returns when the provider authenticated the user, by the clock of this host. Zero: it does not say.
+//
+// The time of issue shows how far the provider's clock is off. A larger difference than clocks may have is not
+// corrected, because some providers date their tokens back on purpose.
+func authenticatedAt(s *openid.SignIn) time.Time {
+	at := s.Identity.AuthTime
+	if at.IsZero() || s.IssuedAt.IsZero() {
+		return at
+	}
+	switch behind := s.ReceivedAt.Sub(s.IssuedAt); {
+	case behind >= 0 && s.RequestedAt.Sub(s.IssuedAt) < time.Second: // the clocks agree
+		return at
+	case behind.Abs() > session.AuthLeeway+rounding:
+		return at
+	default:
+		return at.Add(behind + time.Second) // rather late than early, or a user who was quick is refused
+	}
+}
+
+// tooOld returns "" if the authentication in an answer is as recent as the last end of the user's sessions requires.
+// Otherwise it returns a reason for the user, and the time from which an authentication is good.
+func (l *logins) tooOld(lg *login, s *openid.SignIn, method string) (reason string, since time.Time) {
+	need := l.cfg.Ends.Reauthentication(s.Identity, s.SID, method)
+	since, event := need.Since, "your last session ended"
+	asked := lg.requirement.asked
+	if !asked.IsZero() && since.After(l.now().Add(rounding)) { // the clock of another node is ahead
+		since = asked.Add(-rounding)
+	}
+	if lg.requirement.extends && since.Before(asked.Add(-rounding)) {
+		since, event = asked.Add(-rounding), "you asked to extend your session"
+	}
+	switch at := authenticatedAt(s); {
+	case since.IsZero():
+	case at.IsZero() && (need.Timed || asked.IsZero() && method == session.MethodBrowser):
+		reason = "the provider did not say when it authenticated you (auth_time)"
+	case at.IsZero(): // it never does: there is nothing to check
+	case at.After(l.now().Add(session.AuthLeeway + rounding)):
+		reason = "the provider authenticated you in the future (auth_time): are the clocks right?"
+	case at.Before(since):
+		reason = fmt.Sprintf("the provider authenticated you at %s, before %s", at.UTC().Format(time.DateTime+" MST"), event)
+	}
+	return reason, since
+}
+
+// waitUntil waits for the second from which an authentication is good. A provider that needs no password, for example
+// with Kerberos, would otherwise authenticate the user within the second of the end.
+func (l *logins) waitUntil(ctx context.Context, since time.Time) {
+	wait := since.Sub(l.now())
+	if wait <= 0 || wait > rounding {
+		return
+	}
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// firstRequest returns a requirement with what all sign-ins at a provider ask for.
+func (l *logins) firstRequest(p Provider, r requirement) requirement {
+	timed, prompt := l.cfg.Ends.Request(p.Issuer())
+	r.timed, r.extends = timed, r.extends && timed // not if no end needs a new authentication
+	if prompt || r.extends {
+		return r.withPrompt(l.now())
+	}
+	return r
+}
+
+// extends reports whether a sign-in of the command line only renews the live session of its key.
+func (l *logins) extends(key session.Key, r requirement) bool {
+	s, err := l.cfg.Sessions.Newest(key)
+	return err == nil && s.Ended == nil && r.Missing(s.Identity, l.now()) == ""
+}

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package registry
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// CheckLocks returns an *api.Error if a lock applies to a user.
+func (r *Registry) CheckLocks(user session.Identity) error { return explain(r.Table.CheckLocks(user)) }
+
+func explainLock(err error) (*api.Error, bool) {
+	locked, ok := errors.AsType[*session.LockedError](err)
+	if !ok {
+		return nil, false
+	}
+	return &api.Error{Code: api.CodeForbidden, Message: locked.Error(), Cause: locked,
+		Hint: "ask an operator to lift the lock"}, true
+}
+
+// Reauthentication returns what a sign-in of a user needs, by a value of session.Facts.Method. Only a browser can ask
+// the provider for an authentication, so other sign-ins need a recent one only after a kill.
+func (r *Registry) Reauthentication(user session.Identity, sid, method string) session.Reauthentication {
+	after := r.Settings().Reauthenticate
+	if method != session.MethodBrowser {
+		after = slices.DeleteFunc(slices.Clone(after), func(kind string) bool { return kind != session.AfterKill })
+	}
+	return r.Table.Reauthentication(user, sid, after)
+}
+
+// Request returns how to begin a sign-in at an issuer, as long as the user is not known. timed asks for the time of
+// the authentication, and prompt for an authentication. A provider that never reports the time gets that prompt at
+// once: its first answer would not show whether the user has just entered the password.
+func (r *Registry) Request(issuer string) (timed, prompt bool) {
+	after := r.Settings().Reauthenticate
+	unchecked, ended := r.Table.Unchecked(issuer, after)
+	return len(after) > 0, unchecked && ended
+}
+
+// checkKilled refuses a person's token with an authentication from before a kill. Tokens without such a time belong
+// to machines, unless the provider has reported one for the user before.
+func (r *Registry) checkKilled(n NewSession, issuers []string) error {
+	if n.Method != session.MethodToken || !slices.Contains(issuers, n.Identity.Issuer) {
+		return nil
+	}
+	need, at := r.Reauthentication(n.Identity, n.SID, n.Method), n.Identity.AuthTime
+	if !need.Since.IsZero() && at.Before(need.Since) && (!at.IsZero() || need.Known && need.Timed) {
+		return fmt.Errorf("create session: %w", session.ErrNotFresh)
+	}
+	return nil
+}

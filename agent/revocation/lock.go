@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package revocation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// newLock returns the lock that a kill asks for, without the users who have its name.
+func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, error) {
+	if k.Revoker == nil {
+		return nil, &api.Error{Code: api.CodeUnavailable, Message: "this agent has no locks"}
+	}
+	if len(k.Table.Locks()) >= session.MaxLocks {
+		return nil, &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("there are %d locks already", session.MaxLocks),
+			Hint: "lift those of people who are disabled at the provider: curfew unlock"}
+	}
+	l := &session.Lock{ID: session.NewID().String()[:lockIDLength], Name: req.Subject, Group: req.Group, End: end,
+		For: req.LockFor.Duration()}
+	if req.Session != "" {
+		s, _, err := k.Table.Get(req.Session)
+		if err != nil || s.Identity.Subject == "" {
+			return nil, &api.Error{Code: api.CodeNotFound, Message: "this node does not know the user of that session",
+				Hint: "name the user: curfew lock --subject NAME"}
+		}
+		l.Users = []session.Identity{s.Identity}
+	}
+	return l, nil
+}
+
+// lockIDLength is the length of the ID of a lock: 60 random bits.
+const lockIDLength = 12
+
+// raiseLock puts a lock in force, and returns the sessions that it has ended here. It then adds the users who have
+// had the name: looking for them takes time, which live connections must not get.
+func (k *Killer) raiseLock(l *session.Lock) (endings []session.Ending, all error) {
+	origin, now := k.Table.Origin(), k.Clock.Boot()
+	raise := func(l *session.Lock) {
+		for _, w := range l.Cutoffs(origin, now) {
+			ended, err := k.Revoker.raise(w)
+			endings, all = append(endings, ended...), errors.Join(all, err)
+		}
+	}
+	raise(l)
+	if l.Name != "" {
+		l.Users = slices.DeleteFunc(k.Table.People(), func(i session.Identity) bool { return !i.HasName(l.Name) })
+		raise(&session.Lock{ID: l.ID, Users: l.Users, End: l.End, For: l.For})
+	}
+	return endings, all
+}
+
+// Locks returns the locks in force, oldest first.
+func (k *Killer) Locks() []api.Lock {
+	locks := k.Table.Locks()
+	if len(locks) == 0 {
+		return nil
+	}
+	known := map[[2]string]session.Identity{}
+	for _, i := range k.Table.People() {
+		known[[2]string{i.Issuer, i.Subject}] = i
+	}
+	list := make([]api.Lock, len(locks))
+	for n, l := range locks {
+		for j, i := range l.Users {
+			if named, ok := known[[2]string{i.Issuer, i.Subject}]; ok {
+				l.Users[j] = named
+			}
+		}
+		list[n] = describeLock(&l)
+	}
+	return list
+}
+
+func describeLock(l *session.Lock) api.Lock {
+	d := api.Lock{ID: l.ID, Subject: l.Name, Group: l.Group, By: l.End.By, Reason: l.End.Message, Created: l.End.At}
+	if l.For != 0 {
+		d.Expires = l.End.At.Add(l.For)
+	}
+	for _, i := range l.Users {
+		d.Users = append(d.Users, api.LockedUser{Issuer: i.Issuer, Subject: i.Subject, UserName: i.UserName, Email: i.Email})
+	}
+	return d
+}
+
+// Unlock lifts the matching locks that this node knows, and waits until the other nodes have stored that. It needs no
+// other node to take effect here.
+func (k *Killer) Unlock(ctx context.Context, req api.UnlockRequest, by api.Caller) (res api.UnlockResult, err error) {
+	locks := k.Locks()
+	if res.Lifted = selectLocks(locks, req); len(res.Lifted) == 0 {
+		return res, noLock(locks, req)
+	}
+	began, end := k.Clock.Boot(), session.End{Reason: unlocked, By: by.Name, Message: req.Reason, At: k.Clock.Wall()}
+	for _, l := range res.Lifted {
+		_, raiseErr := k.Revoker.raise((&session.Lock{ID: l.ID}).Unlock(k.Table.Origin(), began, end))
+		err = errors.Join(err, raiseErr)
+	}
+	if err == nil {
+		res.Nodes = k.allNodes(k.Cluster.KilledNodes(ctx, api.KillRequest{Timeout: req.Timeout}, api.KillResult{}, began, nil))
+	}
+	res.Remaining = slices.DeleteFunc(k.Locks(), func(l api.Lock) bool { return !overlaps(&l, res.Lifted) })
+	for _, l := range res.Lifted {
+		if auditErr := k.RecordLock(api.AuditUnlock, l, res.Nodes, by, req.Reason); auditErr != nil {
+			res.Unrecorded = auditErr.Error()
+		}
+	}
+	if err != nil {
+		return res, fmt.Errorf("the locks are lifted, but may come back after a restart: %w", err)
+	}
+	return res, nil
+}
+
+// unlocked is the reason in the cutoff of an unlock. No session ends with it.
+const unlocked session.Reason = "unlocked"
+
+// selectLocks returns the locks that a request lifts. People can give themselves the name of another user. So the user
+// names and addresses of locked users count only if no lock has that name, and if they lead to one user.
+func selectLocks(locks []api.Lock, req api.UnlockRequest) []api.Lock {
+	filter := func(keep func(l api.Lock) bool) []api.Lock {
+		return slices.DeleteFunc(slices.Clone(locks), func(l api.Lock) bool { return !keep(l) })
+	}
+	if req.Subject == "" {
+		return filter(func(l api.Lock) bool { return l.ID == strings.ToLower(req.ID) || l.Group != "" && l.Group == req.Group })
+	}
+	direct := filter(func(l api.Lock) bool {
+		return strings.EqualFold(l.Subject, req.Subject) ||
+			slices.ContainsFunc(l.Users, func(u api.LockedUser) bool { return u.Subject == req.Subject })
+	})
+	named := map[api.LockedUser]bool{}
+	for _, l := range locks {
+		for _, u := range l.Users {
+			if (session.Identity{UserName: u.UserName, Email: u.Email}).HasName(req.Subject) {
+				named[u] = true
+			}
+		}
+	}
+	if len(direct) > 0 || len(named) != 1 {
+		return direct
+	}
+	return filter(func(l api.Lock) bool {
+		return slices.ContainsFunc(l.Users, func(u api.LockedUser) bool { return named[u] })
+	})
+}
+
+// overlaps reports whether a lock may apply to somebody whom one of the others has kept out.
+func overlaps(l *api.Lock, others []api.Lock) bool {
+	return slices.ContainsFunc(others, func(o api.Lock) bool {
+		return l.Group != "" && o.Group == "" ||
+			slices.ContainsFunc(o.Users, func(u api.LockedUser) bool { return slices.Contains(l.Users, u) })
+	})
+}
+
+func noLock(locks []api.Lock, req api.UnlockRequest) error {
+	e := &api.Error{Code: api.CodeNotFound, Message: "this node knows no such lock", Hint: "list them with: curfew locks"}
+	var names []candidate
+	for _, l := range locks {
+		if req.Group != "" && l.Group != "" {
+			names = append(names, candidate{l.Group, l.Group})
+		} else if req.Subject != "" && l.Group == "" {
+			names = append(names, candidate{l.Target(), l.Target()})
+		}
+	}
+	if near := nearest(req.Subject+req.Group, names); len(near) > 0 {
+		e.Hint = "did you mean: " + strings.Join(near, ", ")
+	}
+	return e
+}

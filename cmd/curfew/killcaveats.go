@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/text"
+)
+
+// printCaveats warns of the ways in which the users of a kill may still have access, each with the command against it.
+func (a *app) printCaveats(res api.KillResult) {
+	for _, c := range res.ComeBack[:min(len(res.ComeBack), maxListed)] {
+		a.warnf("%s; to prevent that: curfew lock --subject %s --reason TEXT", c, shellWord(c.Subject))
+	}
+	if len(res.ComeBack) > maxListed {
+		a.warnf("more users can come back; -o json lists up to %d", api.MaxListed)
+	}
+	if old := res.Outdated(); len(old) > 0 && res.Lock == nil {
+		a.warnf("too old to ask for a new authentication: %s; people can sign in there without a password",
+			strings.Join(old, ", "))
+	}
+	for _, s := range res.Created {
+		a.warnf("%s has created a session for %s, which goes on; to end it: curfew kill %s", s.Creator, s.Subject, s.ID.Short())
+	}
+	if l := res.Lock; l != nil && l.Subject != "" && len(l.Users) == 0 {
+		advice := "it holds for whoever comes with it, but not after a rename before that"
+		if len(res.Near) > 0 {
+			advice += "; did you mean: " + strings.Join(res.Near, ", ")
+		}
+		a.warnf("no known user has the name of this lock: %s", advice)
+	}
+}
+
+// shellWord returns a text as one word for a POSIX shell.
+func shellWord(s string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789@%+=:,./_-"
+	if s != "" && strings.Trim(s, plain) == "" {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// withNear adds names that may be meant to the error of a kill that has matched nothing.
+func withNear(err error, near []string) error {
+	h, ok := errors.AsType[*hinted](err)
+	if !ok || len(near) == 0 {
+		return err
+	}
+	return &hinted{err: h.err, code: h.code, hint: "did you mean: " + strings.Join(near, ", ") + "? Or " + h.hint}
+}
+
+// suggestNames prints names that may be meant, after a list for a name was empty.
+func (a *app) suggestNames(ctx context.Context, name string) {
+	if name == "" {
+		return
+	}
+	if near, _ := a.client().Near(ctx, name); len(near) > 0 { // older agents have no suggestions
+		fmt.Fprintf(a.err, "hint: did you mean: %s\n", text.Clean(strings.Join(near, ", ")))
+	}
+}

@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/text"
+)
+
+const (
+	subjectHelp = "a subject, user name or email address"
+	waitHelp    = "how long other nodes of the cluster may take to answer (default 5s)"
+)
+
+func (a *app) newLockCmd() *cobra.Command {
+	var req api.LockRequest
+	var length, wait time.Duration
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use:   "lock (--subject NAME | --group NAME) --reason TEXT",
+		Short: "End the sessions of a user or a group, and refuse new ones",
+		Long: `End the sessions of a user or a group as kill does, and refuse every new one until
+curfew unlock: also with the right password, with a machine's token, and from
+curfew sessions create. The user need not be signed in. A user whom the agent has seen
+under the name stays locked out under any other name.
+
+The exit code is one of:
+  0  every node has stored the lock, and nothing is left
+  3  the lock holds here, but something may be left, or a node did not answer or is too
+     old to know locks`,
+		Example: `  curfew lock --subject alice@example.com --reason "laptop stolen"
+  curfew lock --group contractors --for 7d --reason "contract ended"`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			switch {
+			case (req.Subject == "") == (req.Group == ""):
+				return usage("name either --subject or --group")
+			case strings.TrimSpace(req.Reason) == "":
+				return usage("a lock needs --reason, for the user and for whoever lifts it")
+			}
+			if err := checkPositive(c, map[string]time.Duration{"for": length, "wait": wait}); err != nil {
+				return err
+			}
+			req.For, req.Timeout = api.Seconds(length), api.Seconds(wait)
+			kill := req.Kill()
+			kill.DryRun = dryRun
+			return a.kill(c.Context(), kill, false, localTarget{})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&req.Subject, "subject", "", "the user: "+subjectHelp)
+	flags.StringVar(&req.Group, "group", "", "all members of this group")
+	flags.DurationVar(&length, "for", 0, "how long the lock lasts, up to 365d (default: until it is lifted)")
+	flags.StringVar(&req.Reason, "reason", "", "the reason, for users and the audit log")
+	flags.BoolVar(&dryRun, "dry-run", false, "only show what would end")
+	flags.DurationVar(&wait, "wait", 0, waitHelp)
+	return cmd
+}
+
+// checkPositive refuses durations that are set, but not above zero. It takes them by the names of their flags.
+func checkPositive(c *cobra.Command, durations map[string]time.Duration) error {
+	for flag, d := range durations {
+		if d <= 0 && c.Flags().Changed(flag) {
+			return usage("--%s must be above zero", flag)
+		}
+	}
+	return nil
+}
+
+func (a *app) newUnlockCmd() *cobra.Command {
+	var req api.UnlockRequest
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use:   "unlock (LOCK | --subject NAME | --group NAME)",
+		Short: "Lift locks",
+		Long: `Lift a lock by its ID, or all locks on a user or a group that this node knows. Sessions
+do not come back, and people must authenticate again. Root can do this on any node, also
+while it reaches no other.
+
+The exit code is one of:
+  0  every node has lifted the locks
+  1  there is no such lock
+  3  a node did not answer: it keeps the locks until it does`,
+		Example: `  curfew unlock --subject alice@example.com --reason "new laptop"
+  curfew unlock 7kq2m4xw9c3d`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				req.ID = args[0]
+			}
+			if all := req.ID + req.Subject + req.Group; all == "" || all != req.ID && all != req.Subject && all != req.Group {
+				return usage("name one of: the ID of a lock, --subject, --group")
+			}
+			if err := checkPositive(c, map[string]time.Duration{"wait": wait}); err != nil {
+				return err
+			}
+			req.Timeout = api.Seconds(wait)
+			res, err := a.client().Unlock(c.Context(), req)
+			if err != nil {
+				return err
+			}
+			return errors.Join(a.printUnlock(res), unlockVerdict(res))
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&req.Subject, "subject", "", "the locks on this user: "+subjectHelp)
+	flags.StringVar(&req.Group, "group", "", "the locks on this group")
+	flags.StringVar(&req.Reason, "reason", "", "the reason, for the audit log")
+	flags.DurationVar(&wait, "wait", 0, waitHelp)
+	return cmd
+}
+
+func (a *app) printUnlock(res api.UnlockResult) error {
+	if a.json() {
+		return a.printJSON(res)
+	}
+	for _, l := range res.Lifted {
+		fmt.Fprintf(a.out, "lifted lock %s on %s\n", text.Clean(l.ID), text.Clean(l.Target()))
+	}
+	for _, l := range res.Remaining[:min(len(res.Remaining), maxListed)] {
+		fmt.Fprintf(a.out, "lock %s on %s stays\n", text.Clean(l.ID), text.Clean(l.Target()))
+	}
+	if res.Unrecorded != "" {
+		a.warnf("the audit trail does not have this unlock: %s", res.Unrecorded)
+	}
+	return nil
+}
+
+func unlockVerdict(res api.UnlockResult) error {
+	if silent := nodesIn(res.Nodes, api.KillSilent); silent != "" {
+		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft,
+			hint: "a node lifts the locks as soon as it answers; to lift them now, run curfew unlock on that node"}
+	}
+	return nil
+}
+
+func (a *app) newLocksCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "locks",
+		Short: "List the locks in force, oldest first",
+		Long: `List the locks in force, oldest first. SUBJECTS are the users who stay locked out under
+any name. A lock without them holds for its name or group.`,
+		Example: `  curfew locks
+  curfew locks -o json`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			list, err := a.client().Locks(c.Context())
+			if err != nil {
+				return err
+			}
+			if a.json() {
+				return a.printJSON(list)
+			}
+			t := newTable(a.out, "ID", "WHO", "SUBJECTS", "CREATED", "ENDS", "BY", "REASON")
+			for _, l := range list {
+				ends := "when lifted"
+				if !l.Expires.IsZero() {
+					ends = text.In(time.Until(l.Expires))
+				}
+				t.row(l.ID, l.Target(), lockedSubjects(&l), text.Ago(l.Created), ends, l.By, l.Reason)
+			}
+			return t.flush()
+		},
+	}
+}
+
+func lockedSubjects(l *api.Lock) string {
+	subjects := make([]string, len(l.Users))
+	for i, u := range l.Users {
+		subjects[i] = u.Subject
+	}
+	return strings.Join(subjects, ", ")
+}
+
+// printLock prints the lock that a kill has made.
+func (a *app) printLock(l *api.Lock) {
+	until := "until: curfew unlock " + l.ID
+	if !l.Expires.IsZero() {
+		until = "until " + when(l.Expires) + ", or: curfew unlock " + l.ID
+	}
+	who := l.Target()
+	if subjects := lockedSubjects(l); subjects != "" && subjects != who {
+		who += " (" + subjects + ")"
+	}
+	fmt.Fprintln(a.out, text.Clean("locked "+who+" "+until))
+}
+
+// lockVerdict returns nil only if a lock holds on every node, and nothing is left of its sessions.
+func lockVerdict(req api.KillRequest, res api.KillResult) error {
+	if old := res.Outdated(); len(old) > 0 {
+		return &hinted{err: fmt.Errorf("too old to know locks: %s", strings.Join(old, ", ")), code: exitLeft,
+			hint: "users can still sign in there: upgrade or stop those nodes; they keep the lock, and obey it after the upgrade"}
+	}
+	if len(res.Sessions) == 0 {
+		return nodesVerdict(res.Nodes)
+	}
+	return verdict(req, res)
+}

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package top
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	tea "charm.land/bubbletea/v2"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/text"
+)
+
+// locker is an Agent that has locks, as control.Client does.
+type locker interface {
+	Locks(ctx context.Context) ([]api.Lock, error)
+	Unlock(ctx context.Context, req api.UnlockRequest) (api.UnlockResult, error)
+}
+
+func (m *model) lockTable() *table {
+	t := &table{width: m.width, empty: "nobody is locked out",
+		columns: []column{{"WHO", 28}, {"SINCE", 10}, {"ENDS", 14}, {"BY", 24}, {"REASON", 0}}}
+	for _, l := range m.shownLocks() {
+		ends := "when lifted"
+		if !l.Expires.IsZero() {
+			ends = text.In(time.Until(l.Expires))
+		}
+		t.add(plain, l.Target(), text.Ago(l.Created), ends, l.By, l.Reason)
+	}
+	t.total = len(t.rows)
+	return t
+}
+
+// shownLocks returns the locks that match the filter.
+func (m *model) shownLocks() (list []api.Lock) {
+	for _, l := range m.locks {
+		if strings.Contains(strings.ToLower(fmt.Sprintln(l.Target(), l.Users, l.By, l.Reason)), strings.ToLower(m.filter)) {
+			list = append(list, l)
+		}
+	}
+	return list
+}
+
+// askToUnlock asks whether to lift the lock under the cursor.
+func (m *model) askToUnlock() {
+	if list := m.shownLocks(); !m.ReadOnly && m.page == pageLocks && m.cursor < len(list) {
+		m.unlocking = &list[m.cursor]
+	}
+}
+
+// unlocked says what an unlock has done.
+type unlocked string
+
+// pressInUnlock lifts the lock after ctrl+u. Each other key means no.
+func (m *model) pressInUnlock(key tea.KeyPressMsg) tea.Cmd {
+	l := m.unlocking
+	m.unlocking = nil
+	agent, ok := m.Agent.(locker)
+	if !ok || key.String() != "ctrl+u" {
+		return nil
+	}
+	return func() tea.Msg {
+		res, err := agent.Unlock(m.ctx, api.UnlockRequest{ID: l.ID})
+		if err != nil {
+			return unlocked(fmt.Sprintf("%s: not unlocked: %v", l.Target(), err))
+		}
+		for _, n := range res.Nodes {
+			if n.State != api.KillAcknowledged {
+				return unlocked(fmt.Sprintf("%s: lock lifted here, but NOT CONFIRMED by %s", l.Target(), n.Name))
+			}
+		}
+		return unlocked(l.Target() + ": lock lifted")
+	}
+}
+
+func unlockView(l *api.Lock, width int) string {
+	return question.Width(width).Render(strings.Join([]string{
+		bold.Render("Lift the lock on " + text.Clean(l.Target()) + "?"), "",
+		text.Clean(fmt.Sprintf("Made by %s %s: %s", l.By, text.Ago(l.Created), l.Reason)), "",
+		bad.Render("ctrl+u") + " lifts the lock    any other key: do nothing",
+	}, "\n"))
+}
