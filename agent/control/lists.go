@@ -59,7 +59,7 @@ func (s *Server) connections(r *http.Request) (any, error) {
 	if subject != "" {
 		sessions, _ := s.cfg.View.List(session.List{Ended: true, InUse: true, Subject: subject})
 		for _, info := range sessions {
-			theirs[info.ID] = true
+			theirs[info.ID] = info.Identity.HasName(subject)
 		}
 	}
 	list := slices.DeleteFunc(s.cfg.View.Connections(), func(c api.ConnectionInfo) bool {

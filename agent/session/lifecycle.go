@@ -288,6 +288,9 @@ func (t *Table) checkEndedLocked(e *entry, now Instant) func() {
 		t.rescheduleLocked(e, t.endedCheckLocked(e))
 		return func() {}
 	}
+	if e.ended.Reason == ReasonSuperseded && t.supersededBy[e.id] == nil { // a new key needs no new authentication
+		t.markLocked(e, &End{Reason: ReasonAbsolute, At: time.Unix(0, e.deadline)})
+	}
 	if now < t.forgetAtLocked(e) && e.summed {
 		t.toggleLocked(e)
 		t.rescheduleLocked(e, t.forgetAtLocked(e))

@@ -150,3 +150,27 @@ func TestJournalKeepsTheEndOfAnUnknownSession(t *testing.T) {
 	}
 	closeStore(t, s)
 }
+
+// The mark of an end outlives its session, so it needs an entry of its own.
+func TestTheMarkOfAnEndIsKept(t *testing.T) {
+	dir, clock := stateDir(t), newClock()
+	s := open(t, dir, "boot", clock)
+	table, err := session.NewTable(session.TableConfig{Clock: clock, Cutoffs: s})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for key := range byte(2) {
+		made, err := table.Create(session.Session{Key: session.Key{key + 1}, Facts: session.Facts{Method: session.MethodBrowser},
+			Identity: session.Identity{Issuer: "https://idp", Subject: "alice"}}, time.Hour)
+		clock.pass(time.Minute)
+		if _, endErr := table.End(made.ID, session.End{Reason: session.ReasonLogout}); err != nil || endErr != nil {
+			t.Fatal(err, endErr)
+		}
+	}
+	closeStore(t, s)
+	s = open(t, dir, "boot", clock)
+	defer closeStore(t, s)
+	if list, err := s.LoadCutoffs(); err != nil || len(list) != 1 || !list[0].End.At.Equal(clock.Wall()) {
+		t.Errorf("%+v, %v", list, err)
+	}
+}

@@ -9,13 +9,14 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
 // printCaveats warns of the ways in which the users of a kill may still have access, each with the command against it.
 func (a *app) printCaveats(res api.KillResult) {
 	for _, c := range res.ComeBack[:min(len(res.ComeBack), maxListed)] {
-		a.warnf("%s; to prevent that: curfew lock --subject %s --reason TEXT", c, shellWord(c.Subject))
+		a.warnf("%s; to prevent that: curfew lock --subject %s --reason TEXT", c, client.Quote(c.Subject))
 	}
 	if len(res.ComeBack) > maxListed {
 		a.warnf("more users can come back; -o json lists up to %d", api.MaxListed)
@@ -34,15 +35,6 @@ func (a *app) printCaveats(res api.KillResult) {
 		}
 		a.warnf("no known user has the name of this lock: %s", advice)
 	}
-}
-
-// shellWord returns a text as one word for a POSIX shell.
-func shellWord(s string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789@%+=:,./_-"
-	if s != "" && strings.Trim(s, plain) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // withNear adds names that may be meant to the error of a kill that has matched nothing.

@@ -99,8 +99,8 @@ func (s screen) press(keys ...string) {
 				key = tea.Key{Code: code}
 			}
 		}
-		if k == "ctrl+k" {
-			key = tea.Key{Code: 'k', Mod: tea.ModCtrl}
+		if letter, ok := strings.CutPrefix(k, "ctrl+"); ok {
+			key = tea.Key{Code: rune(letter[0]), Mod: tea.ModCtrl}
 		}
 		for _, cmd := s.Update(tea.KeyPressMsg(key)); cmd != nil; {
 			_, cmd = s.Update(cmd())

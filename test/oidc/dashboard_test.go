@@ -143,6 +143,7 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 	b.do(t, chromedp.Click(chromedp.CSS("a[href='#nodes']")), chromedp.WaitVisible(chromedp.CSS("#nodes td.good")))
 	b.checkScreenReader(t, "table")
 	b.screenshot(t, "dashboard-nodes", "light")
+	b.testLocksView(t, agent)
 	b.checkNoFault(t, agent)
 	b.do(t, chromedp.Click(chromedp.CSS("#sign-out")), chromedp.WaitVisible(chromedp.CSS("#notice a")))
 	b.terminalPicture(t, agent, conns)

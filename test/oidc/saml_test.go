@@ -122,7 +122,7 @@ func TestSAMLSingleSignOn(t *testing.T) {
 	container.visit = laptop.visit
 	container.mustLogin(t)
 	running := []*running{laptop.psql(t), container.psql(t)}
-	if r := laptop.signIn(t, "extend", "--no-browser"); r.Code != 0 || browser.Passwords != 1 {
+	if r := laptop.signIn(t, "extend", "--no-browser"); r.Code != 0 || browser.Passwords != 2 {
 		t.Errorf("extend: %+v; %d passwords entered", r, browser.Passwords)
 	}
 	for _, r := range running {

@@ -24,7 +24,7 @@ import (
 func TestStepUp(t *testing.T) {
 	t.Parallel()
 	d := deploy(t, fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n  - {name: vault, upstream: %[1]q, allow: 'true', require: {max_age: 15m}}\n", peers.StartEcho(t)),
-		", device: true", "")
+		", device: true", "sessions: {reauthenticate: []}\n") // the provider is then not asked for auth_time
 	cfg, agent := d.config, d.agent
 	u := &user{agent: agent, home: t.TempDir(), name: "alice"}
 	u.mustLogin(t)

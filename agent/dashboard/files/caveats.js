@@ -26,7 +26,7 @@ export function caveats(result) {
   const old = (result.nodes ?? []).filter((n) => n.outdated).map((n) => n.name).join(", ");
   if (old) list.push(`Too old for locks and a new authentication: ${old}. Users can still sign in there.`);
   for (const s of result.created_sessions ?? []) {
-    list.push(`${s.creator} has created a session for ${s.subject}, which goes on; to end it: curfew kill ${s.id.slice(0, 8)}`);
+    list.push(`${s.creator} has created a session for ${s.subject}, which goes on; to end it: curfew kill ${s.id.slice(0, 10)}`);
   }
   if (result.lock?.subject && !result.lock.users?.length) {
     list.push(`No known user has this name.${result.near?.length ? ` Did you mean: ${result.near.join(", ")}?` : ""}`);

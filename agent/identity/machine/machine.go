@@ -215,7 +215,7 @@ func explain(err error) (event string, answer error) {
 		return refuse(EventReplayed, api.CodeTokenUsed, "all sessions of its subject were ended after the token was issued", "get a new token")
 	case errors.Is(err, session.ErrNotFresh):
 		return refuse(EventReplayed, api.CodeTokenUsed,
-			"the user must authenticate again, and the token does not say that the user has",
+			"the user must authenticate again, and the token does not say that the user has signed in since",
 			"sign in again at the issuer, and get a new token that has auth_time")
 	case errors.Is(err, errNoSession):
 		return EventFailed, err

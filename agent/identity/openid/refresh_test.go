@@ -163,3 +163,23 @@ func TestTokensAreSecret(t *testing.T) {
 		t.Errorf("the text of tokens is %q", text)
 	}
 }
+
+// Some providers report the user's latest authentication, which may have been for another session.
+func TestAuthTimeInARenewedToken(t *testing.T) {
+	f := fakeprovider.Start(t)
+	at := func(seconds int) func(object) {
+		return func(c object) {
+			c["auth_time"], c["preferred_username"], c["upn"] = seconds, "aexample", "a@corp.example"
+		}
+	}
+	for renewed, good := range map[int]bool{999: false, 1000: true, 2000: true} {
+		f.Token = func(w http.ResponseWriter, _ *http.Request) {
+			fakeprovider.WriteTokens(w, 1, f.IDToken(t, "the nonce", at(renewed)))
+		}
+		first := openid.Tokens{Refresh: []byte("refresh"), IDToken: []byte(f.IDToken(t, "the nonce", at(1000)))}
+		_, user, err := f.Connect(t).Refresh(t.Context(), first, alice(f))
+		if (err == nil) != good || user.AuthTime.Unix() != 1000 || good != (user.HasName("AExample") && user.HasName("a@corp.example")) {
+			t.Errorf("%d: %+v, %v", renewed, user, err)
+		}
+	}
+}

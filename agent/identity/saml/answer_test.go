@@ -258,3 +258,22 @@ func TestHostileEncryptedAssertions(t *testing.T) {
 		}
 	}
 }
+
+func TestUserNames(t *testing.T) {
+	idp := fakesaml.New(t)
+	p := idp.Connect(t).ByName("fake")
+	const claims = "http://schemas.xmlsoap.org/ws/2005/05/identity/claims/"
+	for _, tc := range []struct{ attribute, value, want string }{
+		{"uid", "aexample", "aexample"}, {claims + "upn", "a@corp.example", "a@corp.example"},
+		{claims + "name", "a@corp.example", "a@corp.example"}, {claims + "name", "Alice A.", ""},
+	} {
+		answer := fakesaml.NewAnswer("id-nonce")
+		answer.Attributes = `<saml:Attribute Name="` + tc.attribute + `"><saml:AttributeValue>` + tc.value +
+			"</saml:AttributeValue></saml:Attribute>"
+		d := answer.Document(t)
+		idp.SignAssertion(t, d)
+		if s, e := signIn(t, p, fakesaml.Form(t, d)); e != "" || s.Identity.UserName != tc.want || s.IssuedAt.IsZero() {
+			t.Errorf("%+v: %q, %+v", tc, e, s)
+		}
+	}
+}

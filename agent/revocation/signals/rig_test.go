@@ -75,7 +75,7 @@ func (s *sessions) note(what string, m session.Match) (int, error) {
 // text formats a match for comparisons.
 func text(m session.Match) string {
 	var parts []string
-	for _, p := range []struct{ name, value string }{{"sub", m.Subject}, {"sid", m.SID}, {"email", m.Email}} {
+	for _, p := range []struct{ name, value string }{{"sub", m.Subject}, {"name", m.Name}, {"sid", m.SID}, {"email", m.Email}} {
 		if p.value != "" {
 			parts = append(parts, p.name+" "+p.value)
 		}

@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+const rootOnly = "nobody but root"
+
+// allowed has, for each route, the roles of which one lets a person use it.
+var allowed = map[string][]string{
+	"GET /v1/me":             append(api.AdminRoles(), ""),
+	"GET /v1/status":         {api.AdminView},
+	"GET /v1/services":       {api.AdminView},
+	"GET /v1/sessions":       {api.AdminView},
+	"GET /v1/sessions/{id}":  {api.AdminView},
+	"GET /v1/connections":    {api.AdminView},
+	"GET /v1/events":         {api.AdminView},
+	"GET /v1/audit":          {api.AdminView},
+	"GET /v1/cluster":        {api.AdminView},
+	"GET /v1/locks":          {api.AdminView},
+	"GET /v1/names":          {api.AdminView},
+	"POST /v1/sessions":      {api.AdminSessions},
+	"POST /v1/kill":          {api.AdminKill, api.AdminKillAll},
+	"POST /v1/locks":         {api.AdminKill, api.AdminKillAll},
+	"POST /v1/unlock":        {api.AdminKill, api.AdminKillAll},
+	"POST /v1/cluster":       {api.AdminCluster},
+	"POST /v1/cluster/token": {api.AdminCluster},
+	"POST /v1/streams":       {rootOnly},
+	"GET /metrics":           {rootOnly},
+}
+
+// refusals is a Recorder, and Locks without any.
+type refusals struct{ roles []string }
+
+func (r *refusals) RoleMissing(_ api.Caller, role, _ string) { r.roles = append(r.roles, role) }
+func (r *refusals) ConfigurationChanged(api.Caller, string)  {}
+func (r *refusals) Locks() []api.Lock                        { return nil }
+func (r *refusals) Near(string) []string                     { return nil }
+func (r *refusals) Unlock(context.Context, api.UnlockRequest, api.Caller) (api.UnlockResult, error) {
+	return api.UnlockResult{}, nil
+}
+
+// requestAs sends a request as a person with one role, or with none. It reports whether a missing role refuses it.
+func requestAs(t *testing.T, f *fake, role, pattern, body string) (refused bool, status int) {
+	t.Helper()
+	recorded := &refusals{}
+	s := New(Config{View: f, Actor: f, Locks: recorded, Recorder: recorded, Events: NewEvents(1), Log: discard(),
+		Audit: func(context.Context, api.AuditQuery) (api.AuditResult, error) { return api.AuditResult{}, nil }})
+	method, path, _ := strings.Cut(strings.Replace(pattern, "{id}", idA.String(), 1), " ")
+	answer := httptest.NewRecorder()
+	s.Remote(func(*http.Request) (api.Caller, error) {
+		return api.Caller{Name: "carol", Roles: strings.Fields(role)}, nil
+	}).ServeHTTP(answer, httptest.NewRequest(method, path, strings.NewReader(body)))
+	if refused = answer.Code == http.StatusForbidden; refused != (len(recorded.roles) == 1) {
+		t.Errorf("%s as %q: status %d, and the audit trail has %v", pattern, role, answer.Code, recorded.roles)
+	}
+	return refused, answer.Code
+}
+
+func TestEveryRouteWithEveryRole(t *testing.T) {
+	routes := slices.Sorted(maps.Keys(New(Config{}).routeTable()))
+	if listed := slices.Sorted(maps.Keys(allowed)); !slices.Equal(routes, listed) {
+		t.Fatalf("the routes are %q, and this test knows %q", routes, listed)
+	}
+	for _, pattern := range routes {
+		for _, role := range append(api.AdminRoles(), "") {
+			if refused, status := requestAs(t, &fake{}, role, pattern, ""); refused == slices.Contains(allowed[pattern], role) {
+				t.Errorf("%s as %q: status %d", pattern, role, status)
+			}
+		}
+	}
+}
+
+func TestRolesOfKills(t *testing.T) {
+	for body, needsAll := range map[string]bool{
+		`{"subject": "bob"}`: false, `{"group": "dba", "lock": true}`: false, `{"subject": "bob", "dry_run": true}`: false,
+		`{"all": true}`: true, `{"where": "true"}`: true, `{"all": true, "dry_run": true}`: true,
+	} {
+		for _, role := range []string{api.AdminKill, api.AdminKillAll} {
+			f := &fake{}
+			refused, status := requestAs(t, f, role, "POST /v1/kill", body)
+			if want := needsAll && role == api.AdminKill; refused != want || len(f.killed) == 1 == want {
+				t.Errorf("%s as %s: status %d, %d kills", body, role, status, len(f.killed))
+			}
+		}
+	}
+}
+
+func TestLocksThatCannotBeMade(t *testing.T) {
+	for pattern, bodies := range map[string][]string{
+		"POST /v1/locks": {`{"reason": "r"}`, `{"subject": "a", "group": "g", "reason": "r"}`, `{"subject": "a", "reason": " "}`,
+			`{"subject": "a", "reason": "r", "for_seconds": -1}`, `{"subject": "a", "reason": "r", "for_seconds": 4e7}`,
+			`{"subject": "\u0001group:dba", "reason": "r"}`, `{"group": "` + strings.Repeat("g", 2000) + `", "reason": "r"}`},
+		"POST /v1/kill": {`{"all": true, "lock": true}`, `{"service": "db", "lock": true}`, `{"subject": "a", "lock_for_seconds": 1}`,
+			`{"subject": "a", "where": "true", "lock": true}`, `{"subject": "\u0001name:"}`},
+		"POST /v1/unlock": {`{}`, `{"id": "a", "subject": "b"}`},
+	} {
+		for _, body := range bodies {
+			f := &fake{}
+			if _, status := requestAs(t, f, api.AdminKillAll, pattern, body); status != http.StatusBadRequest || len(f.killed) > 0 {
+				t.Errorf("%s %.60s: status %d", pattern, body, status)
+			}
+		}
+	}
+}

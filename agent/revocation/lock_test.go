@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package revocation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// alone is the KillCluster of a node without a cluster.
+type alone struct{}
+
+func (alone) FindSessions(context.Context, api.KillRequest, session.End, int) ([]session.ID, []string) {
+	return nil, nil
+}
+func (alone) RaiseKill(api.KillRequest, session.End) ([]session.Ending, error) { return nil, nil }
+func (alone) KilledNodes(context.Context, api.KillRequest, api.KillResult, session.Instant, []string) []api.KilledNode {
+	return nil
+}
+
+func newKiller(t *testing.T, after ...string) *Killer {
+	t.Helper()
+	r, _ := newRevoker(t)
+	return NewKiller(KillerConfig{Table: r.Table, Clock: r.Clock, Cluster: alone{}, Revoker: r,
+		Reauthenticate: func() []string { return after },
+		Record:         func(api.KillRequest, api.KillResult, api.Caller, error) error { return nil },
+		RecordLock:     func(string, api.Lock, []api.KilledNode, api.Caller, string) error { return nil }})
+}
+
+var frank = session.Identity{Issuer: "https://idp", Subject: "00uF", Name: "Frank Fox", UserName: "ffox", Email: "Frank@example.org"}
+
+func (k *Killer) signIn(user session.Identity) (session.Session, error) {
+	var key session.Key
+	id := session.NewID()
+	copy(key[:], id[:])
+	return k.Table.Create(session.Session{Key: key, Identity: user, Facts: session.Facts{Method: session.MethodBrowser}}, time.Hour)
+}
+
+func (k *Killer) mustKill(t *testing.T, req api.KillRequest, signedIn ...session.Identity) api.KillResult {
+	t.Helper()
+	for _, user := range signedIn {
+		if _, err := k.signIn(user); err != nil {
+			t.Fatal(err)
+		}
+	}
+	res, err := k.Kill(t.Context(), req, api.Caller{Name: "carol"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return res
+}
+
+func TestAKillSaysWhoCanComeBack(t *testing.T) {
+	timed := frank
+	timed.AuthTime = time.Now()
+	for _, tc := range []struct {
+		user  session.Identity
+		after string
+		lock  bool
+		want  string
+	}{
+		{timed, session.AfterKill, false, "[]"},
+		{frank, session.AfterKill, true, "[]"},
+		{frank, session.AfterKill, false, fmt.Sprint([]api.ComeBack{{Name: "ffox", Why: api.ComeBackUnchecked}})},
+		{timed, session.AfterTimeout, false, fmt.Sprint([]api.ComeBack{{Name: "ffox", Why: api.ComeBackNotRequired}})},
+	} {
+		res := newKiller(t, tc.after).mustKill(t, api.KillRequest{Subject: "FFOX", Lock: tc.lock}, tc.user, tc.user)
+		if got := fmt.Sprint(res.ComeBack); got != tc.want || len(res.Sessions) != 2 {
+			t.Errorf("%+v: %s, %d sessions", tc, got, len(res.Sessions))
+		}
+	}
+}
+
+func TestAKillCountsForAUserWithoutASession(t *testing.T) {
+	k := newKiller(t)
+	k.mustKill(t, api.KillRequest{Subject: "frank@example.org"})
+	if k.Table.Reauthentication(frank, "", []string{session.AfterKill}).Since.IsZero() {
+		t.Error("an old cookie is enough")
+	}
+}
+
+func TestAWebhookKnowsEveryName(t *testing.T) {
+	for _, who := range []session.Match{{Name: "FFOX"}, {Name: "frank@example.org", Issuer: frank.Issuer}, {Email: "FRANK@example.org"}} {
+		k := newKiller(t)
+		if _, err := k.Revoker.End(t.Context(), who, session.End{Reason: session.ReasonKilled}); err != nil {
+			t.Fatal(err)
+		}
+		begun := session.Session{Key: session.Key{99}, Identity: frank, Born: 1} // this node did not know it yet
+		if _, err := k.Table.Create(begun, session.MaxLifetime); !errors.Is(err, session.ErrCutoff) {
+			t.Errorf("%+v: %v", who, err)
+		}
+	}
+}
+
+func TestAMissSuggestsNames(t *testing.T) {
+	k := newKiller(t)
+	k.mustKill(t, api.KillRequest{Group: "nobody"}, frank)
+	for typed, want := range map[string][]string{
+		"fofx": {"ffox"}, "Frank Fox": {"ffox"}, "frank@exmaple.org": {"Frank@example.org", "ffox"}, "00uf": {"00uF"},
+		"zachary": nil, "ffox": nil,
+	} {
+		if got := k.Near(typed); !slices.Equal(got, want) {
+			t.Errorf("%q: %q", typed, got)
+		}
+	}
+}
+
+func TestALockFindsAUserWhoHasSignedOut(t *testing.T) {
+	k := newKiller(t)
+	k.mustKill(t, api.KillRequest{Subject: frank.Subject}, frank)
+	res := k.mustKill(t, api.KillRequest{Subject: "ffox", Lock: true})
+	if _, err := k.signIn(session.Identity{Issuer: frank.Issuer, Subject: frank.Subject, UserName: "other"}); err == nil || len(res.Lock.Users) != 1 {
+		t.Errorf("after a rename: %v, %+v", err, res.Lock)
+	}
+}
+
+func TestALockOnASessionEndsAllOfItsUser(t *testing.T) {
+	k := newKiller(t)
+	s, err := k.signIn(frank)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if res := k.mustKill(t, api.KillRequest{Session: s.ID.String(), Lock: true}, frank); len(res.Sessions) != 2 || res.Lock.Target() != "ffox" {
+		t.Errorf("%+v", res)
+	}
+}
+
+// A locked user has given himself the name of another one. Her unlock does not let him in.
+func TestUnlockLiftsOnlyTheLocksOfItsUser(t *testing.T) {
+	k := newKiller(t)
+	mallory := session.Identity{Issuer: frank.Issuer, Subject: "00uM", UserName: "mallory", Email: frank.Email}
+	k.mustKill(t, api.KillRequest{Subject: "ffox", Lock: true}, frank)
+	k.mustKill(t, api.KillRequest{Subject: "mallory", Lock: true}, mallory)
+	k.mustKill(t, api.KillRequest{Group: "dba", Lock: true})
+	if _, err := k.Unlock(t.Context(), api.UnlockRequest{Subject: "frank@example.org"}, api.Caller{}); err == nil {
+		t.Error("an address of two locked users lifts a lock")
+	}
+	res, err := k.Unlock(t.Context(), api.UnlockRequest{Subject: "FFox"}, api.Caller{})
+	if err != nil || len(res.Lifted) != 1 || len(res.Remaining) != 1 || res.Remaining[0].Group != "dba" {
+		t.Errorf("%+v, %v", res, err)
+	}
+	if k.Table.CheckLocks(frank) != nil || k.Table.CheckLocks(mallory) == nil {
+		t.Errorf("locks: %+v", k.Locks())
+	}
+}

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package oidc_test
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/curfew-proxy/curfew/test/harness"
+)
+
+// testLocksView locks a group out and lifts the lock, and locks out the user of a session. It leaves that lock.
+func (b *tab) testLocksView(t *testing.T, agent *harness.Agent) {
+	t.Helper()
+	click := func(selector string) chromedp.Action[chromedp.Void] { return chromedp.Click(chromedp.CSS(selector)) }
+	b.do(t, click("a[href='#sessions']"), click("button[aria-label='End the session of bob']"), click("#kill-lock"),
+		chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")), click("#kill-confirm"),
+		click("a[href='#locks']"), chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock bob']")))
+	b.shows(t, "#notice", "The lock is made", "1 session ended")
+
+	b.do(t, click("#lock-open"), chromedp.SetValue(chromedp.CSS("#lock-kind"), "group"),
+		chromedp.SendKeys(chromedp.CSS("#lock-name"), "contractors"), chromedp.SetValue(chromedp.CSS("#lock-for"), "604800"),
+		chromedp.SendKeys(chromedp.CSS("#lock-reason"), "Contract <b>ended</b>"+kb.Enter)) // Enter alone locks nobody
+	b.screenshot(t, "dashboard-lock", "light")
+	b.do(t, click("#lock-confirm"), chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock group contractors']")))
+	b.shows(t, "#locks", "Contract <b>ended</b>", "in 6 d 23 h", "carol@example.com")
+	b.checkScreenReader(t, "table")
+	b.screenshot(t, "dashboard-locks", "light")
+	b.size(t, 390, 900)
+	b.screenshot(t, "dashboard-locks-phone", "light")
+	b.size(t, 1320, 760)
+
+	b.do(t, click("button[aria-label='Unlock group contractors']"), click("#unlock-confirm"),
+		chromedp.WaitVisible(chromedp.CSS("#locks tr:only-child")))
+	if locks, err := agent.Control.Locks(t.Context()); err != nil || len(locks) != 1 || locks[0].Target() != "bob" {
+		t.Errorf("%+v, %v", locks, err)
+	}
+}
+
+// A session that an administrator has created outlives the administrator's own. Her kill says how to end it.
+func TestKillNamesCreatedSessions(t *testing.T) {
+	t.Parallel()
+	agent := deploy(t, "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n", "",
+		"admins: [{allow: 'true', roles: [sessions]}]\n").agent
+	carol := &user{agent: agent, home: t.TempDir(), name: "carol"}
+	carol.mustLogin(t)
+	if r := carol.curfew(t, "sessions", "create", "--agent", agent.Gateway, "--subject", "backup",
+		"--out", filepath.Join(carol.home, "backup")); r.Code != 0 {
+		t.Fatalf("%+v", r)
+	}
+	agent.Stop(t)
+	agent.Run(t)
+	if r := agent.Curfew(t, "kill", "--subject", "Carol C."); r.Code != 1 || !strings.Contains(r.Stderr, "did you mean: carol@example.com") {
+		t.Errorf("kill by the full name: %+v", r)
+	}
+	r := agent.MustCurfew(t, "kill", "--subject", "CAROL@example.com")
+	command := regexp.MustCompile(`created a session for backup, which goes on; to end it: curfew (kill \w+)`).FindStringSubmatch(r.Stderr)
+	if command == nil {
+		t.Fatalf("%+v", r)
+	}
+	agent.MustCurfew(t, strings.Fields(command[1])...)
+	if list, err := agent.Control.Sessions(t.Context(), "", false); err != nil || len(list) != 0 {
+		t.Errorf("%+v, %v", list, err)
+	}
+}
