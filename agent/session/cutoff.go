@@ -262,8 +262,16 @@ func (t *Table) forgetCutoffsLocked(now Instant) {
 		return
 	}
 	t.cutoffs.sweep = now.Add(MaxLifetime)
+	t.forgetSomeLocked(now, func(kind cutoffKind) bool { return kind != kindUnlock })
+	t.forgetSomeLocked(now, func(kind cutoffKind) bool { return kind == kindUnlock }) // last, or its lock would be in force
+}
+
+func (t *Table) forgetSomeLocked(now Instant, which func(cutoffKind) bool) {
 	for name, list := range t.cutoffs.byScope {
 		kept := slices.DeleteFunc(list, func(m *storedCutoff) bool {
+			if !which(m.kind()) {
+				return false
+			}
 			if end := t.forgetCutoffAtLocked(&m.Cutoff); end > now {
 				t.cutoffs.sweep = min(t.cutoffs.sweep, max(end, now.Add(cutoffSweep)))
 				return false
