@@ -40,6 +40,7 @@ export function target(lock) {
 export async function loadLocks(mayKill) {
   /** @type {Lock[]} */
   const locks = await get("locks");
+  if (dialog("unlock").open) return; // opened meanwhile: the focus will return to its button
   const none = element("tr", {}, element("td", { className: "empty", colSpan: 4 }, "Nobody is locked out."));
   const focused = /** @type {HTMLElement | null} */ (document.activeElement)?.dataset?.lock;
   const rows = input("locks");

@@ -14,6 +14,7 @@ let fetched = 0;
 export async function loadSessions(mayKill) {
   const query = new URLSearchParams({ filter: byID("filter").value, limit: pageSize, sort: byID("ending-soon").checked ? "left" : "created" });
   const page = await list(`sessions?${query}`);
+  if (byID("kill").open) return; // opened meanwhile: the focus will return to its button
   shown = page.items;
   fetched = performance.now();
   const focused = document.activeElement?.dataset?.session;
