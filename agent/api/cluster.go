@@ -111,6 +111,10 @@ type KilledNode struct {
 	Error        string  `json:"error,omitempty"`
 	Stopped      bool    `json:"stopped,omitempty"` // it has not answered because it was stopped in order
 
+	// Outdated means that the node's release is too old for locks, and for the authentication after a kill: users can
+	// sign in there as if there were none.
+	Outdated bool `json:"outdated,omitempty"`
+
 	// The statements at this node, as in KillResult.
 	StatementsCancelled int  `json:"statements_cancelled"`
 	StatementsMayRun    int  `json:"statements_may_run"`

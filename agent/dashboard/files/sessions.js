@@ -14,6 +14,7 @@ let fetched = 0;
 export async function loadSessions(mayKill) {
   const query = new URLSearchParams({ filter: byID("filter").value, limit: pageSize, sort: byID("ending-soon").checked ? "left" : "created" });
   const page = await list(`sessions?${query}`);
+  if (byID("kill").open) return; // opened meanwhile: the focus will return to its button
   shown = page.items;
   fetched = performance.now();
   const focused = document.activeElement?.dataset?.session;
@@ -28,7 +29,7 @@ function empty() {
 }
 
 function row(s, mayKill) {
-  const name = s.identity.email || s.identity.name || s.identity.subject;
+  const name = s.identity.user_name || s.identity.email || s.identity.subject;
   const about = [(s.identity.groups || []).join(", "), s.method, (s.sources || []).join(", ")].filter(Boolean).join(" · ");
   const services = Object.entries(s.services || {}).map(([service, n]) => element("span", { className: "chip" }, `${service} ${n}`));
   const end = element("button", { type: "button", className: "end", ariaLabel: `End the session of ${name}`, onclick: () => openKill(s, () => loadSessions(mayKill)) }, "End");
