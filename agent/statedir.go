@@ -55,13 +55,17 @@ func (p *proxyProcess) openMark() error {
 	return nil
 }
 
-// reportRestore tells operators if the store has deleted the sessions of a backup.
+// reportRestore tells operators and the cluster if the store has deleted the sessions of a backup.
 func (p *proxyProcess) reportRestore() error {
-	if p.store.Restored() {
-		p.log.Warn("the state directory is from a backup: its sessions are deleted, because some may have been killed since",
-			"state", p.initial.State, "hint", "see docs/guides/backup.md")
+	if !p.store.Restored() {
+		return nil
 	}
-	return nil
+	p.log.Warn("the state directory is from a backup: its sessions are deleted, and later locks are missing",
+		"state", p.initial.State, "hint", "see docs/guides/backup.md")
+	if p.cluster == nil {
+		return nil
+	}
+	return cluster.NoteBehind(filepath.Join(p.initial.State, clusterDir))
 }
 
 // explainOwner returns an error that says what to do if err is about a file in the state directory that the proxy's user

@@ -11,13 +11,11 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/gossip/pki"
@@ -59,7 +57,7 @@ func join(ctx context.Context, with joinFunc, token pki.Token, dir string) error
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	err := with(ctx, token, dialJoin, func(authority, addr string) error {
-		if err := atomicfile.Write(filepath.Join(dir, joinedFile), nil); err != nil {
+		if err := NoteBehind(dir); err != nil {
 			return err
 		}
 		return writePeers(dir, []peer{{ID: authority, Addr: addr}}) // through it the node finds the others

@@ -25,7 +25,7 @@ import (
 // Files in Config.Dir.
 const (
 	homeFile   = "home.json" // where the key belongs
-	joinedFile = "joined"    // exists from a join until the first comparison of sessions
+	behindFile = "behind"    // see NoteBehind
 )
 
 // Host identifies a computer. A field is empty if it is unknown.
@@ -130,17 +130,34 @@ func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) e
 	return nil
 }
 
-// isNewMember reports whether this node has compared its sessions with no other node since it joined. Kills have not
-// waited for it until then, so start_alone must not count.
-func (n *Node) isNewMember() bool {
-	_, err := os.Stat(filepath.Join(n.cfg.Dir, joinedFile))
+// NoteBehind notes in Config.Dir that this node may lack ends and locks whose commands have exited with 0, because it joins
+// or was restored from a backup. It then serves nobody before it has compared its sessions, also with start_alone.
+func NoteBehind(dir string) error { return atomicfile.Write(filepath.Join(dir, behindFile), nil) }
+
+// isBehind reports whether there was no comparison since NoteBehind.
+func (n *Node) isBehind() bool {
+	_, err := os.Stat(filepath.Join(n.cfg.Dir, behindFile))
 	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// startsAlone reports whether this node serves without a comparison. Running is the number of other members that were
+// not stopped when it last ran.
+func (n *Node) startsAlone(running int) bool {
+	if len(n.members.Members()) == 1 {
+		n.caughtUp() // there is nobody to ask
+	}
+	return (n.cfg.StartAlone || running == 0) && !n.isBehind()
 }
 
 // becameReady is replication.Config.OnReady.
 func (n *Node) becameReady() {
 	n.cfg.Log.Info("sessions compared with another node: serving")
-	if err := os.Remove(filepath.Join(n.cfg.Dir, joinedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	n.caughtUp()
+}
+
+// caughtUp undoes NoteBehind.
+func (n *Node) caughtUp() {
+	if err := os.Remove(filepath.Join(n.cfg.Dir, behindFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		n.cfg.Log.Error("start_alone will have no effect at the next start", "error", err)
 	}
 }

@@ -171,7 +171,7 @@ func (n *Node) Join(ctx context.Context) error {
 	}
 	n.engine, err = replication.New(replication.Config{
 		Clock: n.cfg.Clock, Timebase: n.cfg.Timebase, Table: n.cfg.Table, Network: n.members, Membership: membership{n.members},
-		Peers: others, Alone: n.cfg.StartAlone && !n.isNewMember() || len(others) == 0 || n.Removal() != nil && n.cfg.ServeRemoved,
+		Peers: others, Alone: n.startsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved,
 		Outcome: n.cfg.Outcome, Resolve: n.resolve, Answer: n.answer, Documents: n.documents, Document: n.document,
 		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady,
 		Count: func(name string, by int) { n.cfg.Count("engine", name, by) }, Log: n.cfg.Log,

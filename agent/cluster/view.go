@@ -88,6 +88,10 @@ func (n *Node) Nodes() api.ClusterInfo {
 	if info.Removed == "" {
 		info.Warnings = warnings(info)
 	}
+	if !n.engine.Ready() && n.isBehind() {
+		info.Warnings = append(info.Warnings, "this node has just joined or was restored, so start_alone has no effect: "+
+			"start another node, or remove all that are lost")
+	}
 	return info
 }
 

@@ -103,37 +103,55 @@ func (n *node) restore(t *testing.T, archive string) {
 	shell(t, fmt.Sprintf("rm -rf %[1]s/state && tar -C %[1]s -xpf %[2]s", n.Dir, archive))
 }
 
-// A restored node forgets the sessions of its backup, and gets the good ones from the other nodes. Without its mark, the
-// file "restored" has the same effect.
+// A restored agent forgets the sessions of its backup. Without its mark, the file "restored" has the same effect.
 func TestRestoreRevivesNoSession(t *testing.T) {
+	t.Parallel()
+	n := newRig(t, harness.ClusterConfig{Nodes: 1}).nodes[0]
+	_, killed := n.CreateSession(t, "alice", time.Hour)
+	n.Stop(t)
+	archive := n.backUp(t)
+	n.Run(t)
+	n.MustCurfew(t, "kill", "--subject", "alice")
+	n.Kill(t)
+	for _, more := range []string{"true %[1]s", "rm %[1]s.mark && touch %[1]s/restored"} {
+		n.restore(t, archive)
+		shell(t, fmt.Sprintf(more, n.State()))
+		n.Run(t)
+		if _, err := n.open(t, killed, 0); err == nil || !strings.Contains(n.Log(), "is from a backup") {
+			t.Errorf("with %q, the killed session is back, or the log has no warning:\n%s", more, n.Log())
+		}
+		n.Stop(t)
+	}
+}
+
+// A restored node waits for the others, in spite of start_alone, and gets the good sessions and the locks from them.
+func TestRestoredNodeCatchesUp(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 2, Cluster: ", start_alone: true"})
 	first, second := r.nodes[0], r.nodes[1]
-	_, killed := first.CreateSession(t, "alice", time.Hour)
+	_, locked := first.CreateSession(t, "alice", time.Hour)
 	_, good := first.CreateSession(t, "bob", time.Hour)
-	for _, creds := range []harness.Credentials{killed, good} {
-		_ = second.mustOpen(t, creds, 0).conn.Close()
-	}
-	second.Stop(t)
+	_ = second.mustOpen(t, locked, 0).conn.Close()
+	second.stop(t, first)
 	archive := second.backUp(t)
 	second.Run(t)
 	r.waitJoined(t)
-	first.kills(t, "alice", r.nodes...)
-	second.Kill(t)
-	first.Stop(t)
-
-	for _, more := range []string{"true", "rm %[1]s.mark && touch %[1]s/restored"} {
-		second.restore(t, archive)
-		shell(t, fmt.Sprintf(more+" # %[1]s", second.State()))
-		second.Run(t)
-		if _, err := second.open(t, killed, 0); err == nil || !strings.Contains(second.Log(), "is from a backup") {
-			t.Errorf("with %q, the killed session is back, or the log has no warning:\n%s", more, second.Log())
+	harness.Eventually(t, "a lock on both nodes", func() error {
+		if res := first.Curfew(t, "lock", "--subject", "alice", "--reason", "laptop stolen"); res.Code != 0 {
+			return fmt.Errorf("%+v", res)
 		}
-		second.Stop(t)
-	}
+		return nil
+	})
+	second.Stop(t)
+	first.Stop(t)
+	second.restore(t, archive)
+	second.Launch(t)
+	second.waitNotReady(t)
 	first.Run(t)
-	second.Run(t)
 	r.waitJoined(t)
-	r.refused(t, killed)
+	r.refused(t, locked)
 	r.openAll(t, good, 0)
+	if list := second.MustCurfew(t, "locks").Stdout; !strings.Contains(list, "alice") {
+		t.Errorf("the restored node has no lock:\n%s", list)
+	}
 }
