@@ -28,6 +28,7 @@ const (
 	outlived    = "now<promised[k]"  // 2
 	acceptsSoon = "owes["            // 3
 	afterExit   = "exited_zero"      // 6
+	afterLock   = "lock_confirmed"   // 7
 	notReached  = "acceptance cycle" // 4
 )
 
@@ -59,7 +60,7 @@ var holds = []run{
 	{name: "a cutoff and an earlier deadline", size: twoNodes, more: []string{"CUTOFF", "SHORTEN"}},
 	{name: "a session that supersedes another", size: twoSessions},
 	{name: "a kill reaches the superseded session", size: twoSessions, more: []string{"KILL_REACHES_SUPERSEDED", "TOMBSTONE_NAMES_SUPERSEDED"}},
-	{name: "stops, starts alone and restores", size: twoNodes, more: []string{"STOPS"}},
+	{name: "stops, starts alone, restores and a lock", size: twoNodes, more: []string{"STOPS", "CUTOFF"}},
 	{name: "a revocation reaches connected nodes", size: connected, claim: "reaches"},
 	{name: "a restarted node accepts sessions again", size: connected, claim: "returns"},
 }
@@ -79,6 +80,7 @@ var mutants = []run{
 	{name: "a tombstone does not name the superseded session", size: twoSessions, more: []string{"KILL_REACHES_SUPERSEDED"}, broke: cameBack},
 	{name: "a kill does not wait for stopped nodes", size: twoNodes, more: []string{"STOPS", "KILL_SKIPS_STOPPED"}, broke: afterExit},
 	{name: "a restored backup is not noticed", size: twoNodes, more: []string{"STOPS", "RESTORE_UNNOTICED"}, broke: afterExit},
+	{name: "a restored node starts alone", size: twoNodes, more: []string{"STOPS", "CUTOFF", "RESTORED_STARTS_ALONE"}, broke: afterLock},
 	{name: "messages only", size: connected, more: []string{"NO_ANTI_ENTROPY"}, claim: "reaches", broke: notReached},
 	{name: "recover only from nodes that accept sessions", size: connected, more: []string{"ONLY_SYNCED_ANSWER"}, claim: "returns", broke: notReached},
 }

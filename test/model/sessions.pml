@@ -43,6 +43,8 @@
 //	6  with STOPS: after a kill has exited with 0, the session is never alive on any node. Nodes stop in order, start with
 //	   or without start_alone, and are restored from backups. A restore voids the promises of its node, and takes longer
 //	   than a message or a kill is under way.
+//	7  with STOPS and CUTOFF: the cutoff stands for a lock. After it has exited with 0, every node that accepts sessions has
+//	   it. This needs restores of one node at a time. An unlock is another cutoff, and is left out.
 
 #ifndef NODES
 #define NODES 3
@@ -130,6 +132,12 @@
 #define noticed(node) marked[node]
 #endif
 
+#ifdef RESTORED_STARTS_ALONE
+#define may_start_alone(node) true
+#else
+#define may_start_alone(node) (!behind[node])
+#endif
+
 // ---- State.
 
 byte now;
@@ -149,6 +157,8 @@ bit created, exited_zero;
 bit has_left[NODES];                              // stopped in order: the other nodes know that it serves nobody
 byte backup_state[NODES], backup_deadline[NODES]; // of session 0
 bit marked[NODES];                                // the mark is higher than the count of ends in the backup
+bit backup_cutoff[NODES], lock_confirmed;
+bit behind[NODES];                                // restored, without a round of anti-entropy since: cluster.NoteBehind
 #define unborn (!created)
 #else
 #define unborn (!sent[0])
@@ -174,7 +184,8 @@ inline check() {
 	}
 #ifdef STOPS
 	for (k : 0 .. NODES - 1) {
-		assert(!exited_zero || !alive(k, 0)) // 6
+		assert(!exited_zero || !alive(k, 0));                       // 6
+		assert(!lock_confirmed || !(up[k] && synced[k]) || cutoff[k]) // 7
 	}
 #endif
 	skip // a d_step cannot end with a loop
@@ -214,7 +225,7 @@ inline write(n) {
 	skip
 #else
 #ifdef STOPS
-	marked[n] = marked[n] || dead(state[at(n, 0)]) && !dead(stored_state[at(n, 0)]);
+	marked[n] = marked[n] || dead(state[at(n, 0)]) && !dead(stored_state[at(n, 0)]) || cutoff[n] != stored_cutoff[n];
 #endif
 	for (k : at(n, 0) .. at(n, SESSIONS - 1)) {
 		stored_state[k] = (state[k] == ENDED -> LIVE : state[k]); // the next start finds the expired deadline
@@ -405,6 +416,7 @@ inline exit_zero() {
 inline back_up(n) {
 	backup_state[n] = stored_state[at(n, 0)];
 	backup_deadline[n] = stored_deadline[at(n, 0)];
+	backup_cutoff[n] = stored_cutoff[n];
 	marked[n] = false
 }
 
@@ -412,6 +424,8 @@ inline back_up(n) {
 inline restore(n) {
 	stored_state[at(n, 0)] = (noticed(n) -> NONE : backup_state[n]);
 	stored_deadline[at(n, 0)] = (noticed(n) -> 0 : backup_deadline[n]);
+	stored_cutoff[n] = backup_cutoff[n];
+	behind[n] = noticed(n);
 	promised[at(n, 0)] = INFINITY;
 	sent[0] = 0
 }
@@ -432,6 +446,9 @@ inline recover(n, peer) {
 	}
 	synced[n] = true;
 	owes[n] = false;
+#ifdef STOPS
+	behind[n] = false;
+#endif
 	check()
 }
 
@@ -489,10 +506,13 @@ active [NODES] proctype Node() {
 #endif
 #ifdef STOPS
 	:: d_step { up[me] -> stop(me) }
-	:: d_step { !up[me] -> start_alone(me) }
+	:: d_step { !up[me] && may_start_alone(me) -> start_alone(me) }
 	:: d_step { up[me] && !exited_zero && promised[at(me, 0)] == 0 && done_at(0) && done_at(1) && done_at(NODES - 1) -> exit_zero() }
 	:: d_step { backup_state[me] == NONE && stored_state[at(me, 0)] == LIVE -> back_up(me) }
-	:: d_step { !up[me] && backup_state[me] != NONE -> restore(me) }
+	:: d_step { !up[me] && backup_state[me] != NONE && !behind[0] && !behind[1] && !behind[NODES - 1] -> restore(me) }
+#ifdef CUTOFF
+	:: d_step { !lock_confirmed && stored_cutoff[0] && stored_cutoff[1] && stored_cutoff[NODES - 1] -> lock_confirmed = true; check() }
+#endif
 #endif
 	:: d_step { up[me] -> crash(me) }
 	:: d_step { !up[me] -> restart(me) }

@@ -21,6 +21,7 @@ import (
 //	(7) no session ends without a reason
 //	(8) a node that acknowledges a kill has ended the session
 //	(9) after a kill that would exit with 0, no node that is ready has the session alive
+//	(10) after a lock that would exit with 0, no node that is ready lets its user in, until that lock is lifted
 const (
 	lateness = time.Second
 	// healing has time for two failed searches for missing members and the start of a third.

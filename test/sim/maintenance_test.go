@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -33,7 +34,7 @@ func (w *world) checkFinal() {
 }
 
 // Operators stop any number of nodes, start them with and without start_alone, and restore backups, while the network
-// fails. Only (8) and (9) hold then: a restored node has forgotten what it knew.
+// fails. Only (8) to (10) hold then: a restored node has forgotten what it knew.
 func TestStopsAndRestores(t *testing.T) {
 	for s := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", *seed+s), func(t *testing.T) {
@@ -41,15 +42,16 @@ func TestStopsAndRestores(t *testing.T) {
 				w := newWorld(t, run{nodes: 3, seed: *seed + s, tick: 50 * time.Millisecond})
 				defer w.stop()
 				w.startAll()
-				m := &maintenance{world: w, rng: rand.New(rand.NewPCG(*seed+s, 5)), backups: map[*node]*store{}}
+				m := &maintenance{world: w, rng: rand.New(rand.NewPCG(*seed+s, 5)), backups: map[*node]*store{},
+					locks: map[string]session.Lock{}}
 				for step := 0; step < 400 && !t.Failed(); step++ {
 					m.step(w.nodes[m.rng.IntN(len(w.nodes))])
-					w.checkFinal()
+					m.check()
 					time.Sleep(draw(m.rng, 0, time.Second))
-					w.checkFinal()
+					m.check()
 				}
-				t.Logf("%d kills, %d with exit status 0, %d restores", m.kills, len(w.book.final), m.restores)
-				if final := len(w.book.final); final == 0 || final == m.kills || m.restores == 0 {
+				t.Logf("%d kills, %d with exit status 0, %d restores, %d locks", m.kills, len(w.book.final), m.restores, m.locked)
+				if final := len(w.book.final); final == 0 || final == m.kills || m.restores == 0 || m.locked == 0 {
 					t.Error("the run proves too little")
 				}
 			})
@@ -60,10 +62,55 @@ func TestStopsAndRestores(t *testing.T) {
 // maintenance is the state of TestStopsAndRestores.
 type maintenance struct {
 	*world
-	rng             *rand.Rand
-	backups         map[*node]*store
-	apart           [][2]int // the blocked directions
-	kills, restores int
+	rng                     *rand.Rand
+	backups                 map[*node]*store
+	apart                   [][2]int                // the blocked directions
+	behind                  *node                   // restored, and not ready since; or nil
+	locks                   map[string]session.Lock // in force, with exit status 0, by name
+	kills, restores, locked int
+}
+
+// check checks (9) and (10).
+func (m *maintenance) check() {
+	m.checkFinal()
+	for _, n := range m.nodes {
+		l := n.running()
+		if l == nil || !l.engine.Ready() {
+			continue
+		}
+		if m.behind == n {
+			m.behind = nil
+		}
+		for name := range m.locks {
+			if l.table.CheckLocks(session.Identity{Issuer: "https://idp", Subject: name}) == nil {
+				m.fail("(10) %s lets %s in, whose lock has exited with 0", n.name, name)
+			}
+		}
+	}
+}
+
+// toggleLock lifts the lock on a random name, or makes a new one.
+func (m *maintenance) toggleLock(n *node, l *life) {
+	name, now := fmt.Sprint("locked", m.rng.IntN(4)), n.clock.Boot()
+	end := session.End{Reason: session.ReasonKilled, By: "root@" + n.name, At: n.clock.Wall()}
+	lock, lift := m.locks[name]
+	m.note("%s: lock of %s, lift %v", n.name, name, lift)
+	cutoffs := []session.Cutoff{lock.Unlock(n.origin(), now, end)}
+	if delete(m.locks, name); !lift {
+		lock = session.Lock{ID: fmt.Sprintf("%x", m.rng.Uint32()), Name: name, End: end}
+		cutoffs = lock.Cutoffs(n.origin(), now)
+	}
+	for _, w := range cutoffs {
+		if _, err := l.engine.Raise(w); err != nil {
+			m.fail("%s: raise: %v", n.name, err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), replication.KillTimeout)
+	defer cancel()
+	if !lift && len(l.engine.ConfirmCutoffs(ctx, now)) == 0 {
+		m.locks[name] = lock
+		m.locked++
+	}
 }
 
 // step does one random thing to a node.
@@ -86,7 +133,9 @@ func (m *maintenance) step(n *node) {
 		m.block(false)
 		m.apart = nil
 	case !l.engine.Ready():
-	case x < 70:
+	case x < 50:
+		m.toggleLock(n, l)
+	case x < 75:
 		s := session.Session{ID: session.NewID(), Identity: session.Identity{Issuer: "https://idp", Subject: "user"}}
 		binary.BigEndian.PutUint64(s.Key[:], m.rng.Uint64())
 		m.make(n, l, s, time.Hour, 0)
@@ -102,15 +151,17 @@ func (m *maintenance) block(blocked bool) {
 }
 
 func (m *maintenance) startAgain(n *node) {
-	if backup := m.backups[n]; backup != nil && m.rng.IntN(3) == 0 {
+	if backup := m.backups[n]; backup != nil && m.behind == nil && m.rng.IntN(3) == 0 { // one at a time, as the guide says
 		m.note("%s: restored", n.name)
 		m.restores++
-		n.store.restore(backup)
+		if n.store.restore(backup) {
+			m.behind = n
+		}
 		n.mu.Lock()
 		clear(n.ended)
 		n.mu.Unlock()
 	}
-	n.alone = m.rng.IntN(2) == 0
+	n.alone = m.rng.IntN(2) == 0 && m.behind != n
 	m.note("%s: starts, alone %v", n.name, n.alone)
 	n.start()
 }

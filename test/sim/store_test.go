@@ -68,14 +68,15 @@ func (s *store) backUp() *store {
 }
 
 // restore replaces the state of a stopped node by a backup. Like package store, it deletes the live sessions of a backup
-// that has missed an end.
-func (s *store) restore(backup *store) {
+// that has missed an end, and reports that.
+func (s *store) restore(backup *store) (noticed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sessions, s.cutoffs = maps.Clone(backup.sessions), maps.Clone(backup.cutoffs)
 	if backup.ends < s.ends {
 		maps.DeleteFunc(s.sessions, func(_ session.ID, v session.Session) bool { return v.Ended == nil })
 	}
+	return backup.ends < s.ends
 }
 
 // SaveSoon and DeleteSoon implement session.Store.
