@@ -112,6 +112,10 @@ type Event struct {
 	Decision string `json:"decision_id,omitempty"`
 	Detail   string `json:"detail,omitempty"` // for people
 	Lost     uint64 `json:"lost,omitempty"`   // with EventLost only
+	// Issuer, UserName and Email belong to Subject.
+	Issuer   string `json:"issuer,omitempty"`
+	UserName string `json:"user_name,omitempty"`
+	Email    string `json:"email,omitempty"`
 }
 
 // KillRequest selects sessions that must end: those that match all selectors that are set. A request without a selector is refused.
