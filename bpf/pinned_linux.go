@@ -177,10 +177,10 @@ func (p *Pinned) sessions(spaces namespaces) ([]PinnedSession, error) {
 	)
 	it := p.maps.Sessions.Iterate()
 	for it.Next(&number, &s) {
-		subject, _, _ := bytes.Cut(s.Label.Subject[:], []byte{0})
+		subject, names, _ := bytes.Cut(s.Label.Subject[:], []byte{0})
 		out = append(out, PinnedSession{
 			Number:   number,
-			Label:    Label{Session: s.Label.SessionId, Subject: string(subject)},
+			Label:    Label{Session: s.Label.SessionId, Subject: string(subject), Names: string(bytes.TrimRight(names, "\x00"))},
 			Deadline: session.Instant(s.DeadlineBootNs),
 			Sockets:  sockets[number],
 		})

@@ -26,6 +26,8 @@ type Tagger struct {
 type Label struct {
 	Session session.ID
 	Subject string // cut at 127 bytes
+	// Names stands for the user's other names. It has no zero byte, and is left out if it and Subject exceed 126 bytes.
+	Names string
 }
 
 // solCurfew is SOL_CURFEW in requests.h.
@@ -123,6 +125,9 @@ func (t *Tagger) HoldUpstream(fd int) error {
 func newLabel(label Label) curfewLabel {
 	l := curfewLabel{SessionId: label.Session}
 	copy(l.Subject[:len(l.Subject)-1], label.Subject)
+	if at := len(label.Subject) + 1; at+len(label.Names) < len(l.Subject) { // older programs read up to the zero byte
+		copy(l.Subject[at:], label.Names)
+	}
 	return l
 }
 
