@@ -25,7 +25,7 @@ var ours = map[string][]string{
 	"cmd/curfew": {
 		"agent", "cmd/client", "cmd/top", "agent/audit/trail", "agent/terminator", "agent/rundir", // what the commands call
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
-		"cmd/internal/timeflag",
+		"cmd/internal/timeflag", "cmd/internal/logbuffer",
 	},
 	"cmd/curfew-demo": {"test/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
@@ -33,6 +33,7 @@ var ours = map[string][]string{
 	"cmd/client":      {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config"}, // config decodes text files
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
+	"cmd/internal/logbuffer":  {},
 	"agent/internal/textfile": {},
 
 	"agent": { // the only package that knows all parts
@@ -93,7 +94,7 @@ var ours = map[string][]string{
 	"agent/api":           {"agent/session"},
 	"agent/atomicfile":    {},
 	"agent/config":        {"agent/internal/textfile"},
-	"agent/audit/forward": {"agent/api", "agent/jose"}, // the limits of its HTTP client
+	"agent/audit/forward": {"agent/api", "agent/atomicfile", "agent/jose", "agent/audit/trail"}, // the limits of its HTTP client; it reads the trail
 	"agent/audit/trail":   {"agent/api", "agent/atomicfile"},
 	"agent/dashboard":     {},
 	"agent/hostclock":     {"agent/session"},
