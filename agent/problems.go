@@ -41,10 +41,15 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 		add("enforcement", "in user space only: a hung proxy enforces nothing", "run `curfew doctor`, correct what it shows, and set enforcement: kernel")
 	}
 	if err := p.trail.Health(); err != nil {
-		add("audit trail", err.Error(), "make room on the disk of audit.dir, or raise audit.max_size_mb")
+		add("audit trail", err.Error(), "make room on the disk of audit.dir, or raise audit.max_size_mb and run: curfew reload")
 	}
 	if err := p.forward.Health(); err != nil {
 		add("audit receivers", err.Error(), "check the receivers in audit.syslog and audit.webhook, and the way to them")
+	}
+	if log, ok := p.log.Handler().(interface{ Health() error }); ok {
+		if err := log.Health(); err != nil {
+			add("log", err.Error(), "check the program that reads the agent's standard error, such as journald; if it is gone, restart the agent")
+		}
 	}
 	list = append(list, p.certificateProblems()...)
 	for _, s := range c.Services {

@@ -5,15 +5,19 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/terminator"
+	"github.com/curfew-proxy/curfew/cmd/internal/logbuffer"
 )
 
 // defaultConfig is the default path of the agent's configuration.
@@ -48,18 +52,16 @@ With --join, the agent joins a cluster. Once it is a member, it ignores the toke
   curfew agent --join-file /run/secrets/curfew-token`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			log, err := newLogger(level, format)
-			if err != nil {
-				return err
-			}
-			token, err := joinToken(join, joinFile)
-			if err != nil {
-				return err
-			}
-			// The agent handles signals itself: the first one drains.
-			return agent.Run(context.WithoutCancel(c.Context()), agent.Options{
-				ConfigPath: config, Join: token, Log: log.With("process", "enforcer"),
-				ProxyArgs: []string{proxyVerb, "--log-level", level, "--log-format", format},
+			return withLog(level, format, func(log *slog.Logger) error {
+				token, err := joinToken(join, joinFile)
+				if err != nil {
+					return err
+				}
+				// The agent handles signals itself: the first one drains.
+				return agent.Run(context.WithoutCancel(c.Context()), agent.Options{
+					ConfigPath: config, Join: token, Log: log.With("process", "enforcer"),
+					ProxyArgs: []string{proxyVerb, "--log-level", level, "--log-format", format},
+				})
 			})
 		},
 	}
@@ -94,13 +96,11 @@ func (a *app) newProxyCmd() *cobra.Command {
 		Hidden:  true,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			log, err := newLogger(level, format)
-			if err != nil {
-				return err
-			}
-			// A service manager sends signals to both processes. This one ignores them, because the privileged process tells
-			// it to drain.
-			return agent.RunProxy(context.WithoutCancel(c.Context()), buildVersion().Version, log.With("process", "proxy"))
+			return withLog(level, format, func(log *slog.Logger) error {
+				// A service manager sends signals to both processes. This one ignores them, because the privileged process
+				// tells it to drain.
+				return agent.RunProxy(context.WithoutCancel(c.Context()), buildVersion().Version, log.With("process", "proxy"))
+			})
 		},
 	}
 	logFlags(cmd, &level, &format)
@@ -127,18 +127,21 @@ func logFlags(cmd *cobra.Command, level, format *string) {
 	cmd.Flags().StringVar(format, "log-format", "json", "json or text")
 }
 
-// newLogger returns a logger to standard error.
-func newLogger(level, format string) (*slog.Logger, error) {
+// withLog calls f with a logger to standard error. The process does not depend on the reader of that.
+func withLog(level, format string, f func(*slog.Logger) error) error {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
-		return nil, usage("--log-level %q: want debug, info, warn or error", level)
+		return usage("--log-level %q: want debug, info, warn or error", level)
 	}
-	options := &slog.HandlerOptions{Level: l}
-	switch format {
-	case "json":
-		return slog.New(slog.NewJSONHandler(os.Stderr, options)), nil
-	case "text":
-		return slog.New(slog.NewTextHandler(os.Stderr, options)), nil
+	if format != "json" && format != "text" {
+		return usage("--log-format %q: want json or text", format)
 	}
-	return nil, usage("--log-format %q: want json or text", format)
+	signal.Ignore(syscall.SIGPIPE) // otherwise Go ends a program whose standard error has no reader
+	return logbuffer.Run(os.Stderr, func(w io.Writer) slog.Handler {
+		options := &slog.HandlerOptions{Level: l}
+		if format == "json" {
+			return slog.NewJSONHandler(w, options)
+		}
+		return slog.NewTextHandler(w, options)
+	}, f)
 }
