@@ -98,12 +98,16 @@ func Run(ctx context.Context, o Options) error {
 	}
 	defer claim.Close()
 	defer rundir.Remove(c.Run)
-	records, stopTrail, err := startTrail(ctx, c.Audit, int(gid), o.Log)
+	writer, err := openTrail(c.Audit, int(gid))
+	if err != nil {
+		return err
+	}
+	records, stopTrail, err := startTrail(ctx, writer, o.Log)
 	if err != nil {
 		return err
 	}
 	defer stopTrail()
-	loader := &settingsLoader{options: o, initial: c}
+	loader := &settingsLoader{options: o, initial: c, trail: writer}
 	supervisor, err := enforcer.New(enforcer.Config{
 		BPF:  bpf.Config{Instance: instance(c)},
 		Args: o.ProxyArgs, UID: uid, GID: gid,

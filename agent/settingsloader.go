@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
@@ -18,8 +19,10 @@ import (
 // settingsLoader reads the configuration for the proxy process, at the start and at each reload.
 type settingsLoader struct {
 	options  Options
-	initial  *config.Config           // the agent started with it, and some keys keep these values
-	warnings atomic.Pointer[[]string] // of the last load
+	initial  *config.Config               // the agent started with it, and some keys keep these values
+	warnings atomic.Pointer[[]string]     // of the last load
+	audit    atomic.Pointer[config.Audit] // of the last load
+	trail    *trail.Writer                // gets its limits from each configuration that is accepted
 }
 
 func (l *settingsLoader) load() (enforcer.Settings, error) {
@@ -32,6 +35,7 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 	if err != nil {
 		return enforcer.Settings{}, err
 	}
+	l.audit.Store(&c.Audit)
 	fixed := keepFixed(c, l.initial)
 	r, err := newRuntimeConfig(c)
 	if err != nil {
@@ -45,11 +49,15 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 	return enforcer.Settings{Content: content, Env: proxyEnv(r.hasTokens())}, err
 }
 
-// recordReload writes the outcome of a reload for curfew reload. The enforcer has called load before.
+// recordReload applies the limits of the audit trail, and writes the outcome of a reload for curfew reload.
+// The enforcer has called load before.
 func (l *settingsLoader) recordReload(r enforcer.ReloadResult) {
 	record := rundir.ReloadRecord{Began: r.Began, Note: r.Note, Warnings: strings.Join(*l.warnings.Load(), "\n")}
 	if r.Err != nil {
 		record.Error = r.Err.Error()
+	} else {
+		c := l.audit.Load()
+		l.trail.SetLimits(c.Keep, int64(c.MaxSize)<<20)
 	}
 	if err := record.Write(l.initial.Run); err != nil {
 		l.options.Log.Error("outcome of the reload not written: curfew reload will not learn of it", "error", err)

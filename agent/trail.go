@@ -24,20 +24,23 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// startTrail opens the audit trail, and writes the records that arrive from the proxy process. It returns the file with which that process
-// sends them. The caller must call stop at the end.
-func startTrail(ctx context.Context, c config.Audit, gid int, log *slog.Logger) (records *os.File, stop func(), err error) {
+// openTrail opens the audit trail, whose files the group gid can read.
+func openTrail(c config.Audit, gid int) (*trail.Writer, error) {
 	w, err := trail.Open(trail.Config{Dir: c.Dir, GID: gid, Keep: c.Keep, MaxSize: int64(c.MaxSize) << 20})
 	if errors.Is(err, syscall.EROFS) {
-		return nil, nil, fmt.Errorf("%w; the service may write only in /var/lib/curfew: "+
+		return nil, fmt.Errorf("%w; the service may write only in /var/lib/curfew: "+
 			"if the configuration says state: /var/lib/curfew, delete that line; "+
 			"otherwise make the directory, and add it to ReadWritePaths= with: systemctl edit curfew", err)
-	} else if err != nil {
-		return nil, nil, err
 	}
+	return w, err
+}
+
+// startTrail writes the records that arrive from the proxy process. It returns the file with which that process
+// sends them. The caller must call stop at the end.
+func startTrail(ctx context.Context, w *trail.Writer, log *slog.Logger) (records *os.File, stop func(), err error) {
 	server, records, err := trail.Pair()
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, errors.Join(err, w.Close())
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // the proxy process sends records until its end
 	var running sync.WaitGroup
@@ -58,20 +61,39 @@ func (p *proxyProcess) setUpAudit() (err error) {
 	if p.forward, err = forward.New(p.initial.auditReceivers(p.log)); err != nil {
 		return err
 	}
-	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Forward: p.forward.Add, Log: p.log,
-		Metrics: p.metrics, Publish: p.events.Publish, SubjectOf: p.subjectOf})
+	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Log: p.log,
+		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf})
+	p.trail.AtEnd(p.audit.Flush)
 	return nil
 }
 
-// subjectOf returns the user of a session that has ended a moment ago.
-func (p *proxyProcess) subjectOf(id session.ID) string {
+// userOf returns the user of a session that has ended a moment ago.
+func (p *proxyProcess) userOf(id session.ID) session.Identity {
 	s, _, _ := p.table.Get(id.String()) // the error says that it has ended
-	return s.Identity.Subject
+	return s.Identity
+}
+
+// searchHere searches the trail of this node, and the sums of repeated records that are not written yet.
+func (p *proxyProcess) searchHere(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
+	if res.Records, res.More, err = trail.Search(ctx, p.initial.Audit.Dir, q); err != nil {
+		return res, err
+	}
+	res.Records = append(res.Records, p.audit.Pending(&q)...)
+	return newest(res, q.Limit), nil
+}
+
+// newest sorts the records of a result by their time, and leaves out the oldest ones beyond a limit.
+func newest(res api.AuditResult, limit int) api.AuditResult {
+	slices.SortStableFunc(res.Records, func(a, b api.AuditRecord) int { return a.Time.Compare(b.Time) })
+	if extra := len(res.Records) - limit; extra > 0 {
+		res.Records, res.More = res.Records[extra:], true
+	}
+	return res
 }
 
 // searchTrail implements control.Config.Audit. It also asks the other nodes.
 func (p *proxyProcess) searchTrail(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
-	if res.Records, res.More, err = trail.Search(ctx, p.initial.Audit.Dir, q); err != nil {
+	if res, err = p.searchHere(ctx, q); err != nil {
 		return res, err
 	}
 	query, err := json.Marshal(q)
@@ -87,11 +109,7 @@ func (p *proxyProcess) searchTrail(ctx context.Context, q api.AuditQuery) (res a
 		}
 		res.Records, res.More = append(res.Records, other.Records...), res.More || other.More
 	}
-	slices.SortStableFunc(res.Records, func(a, b api.AuditRecord) int { return a.Time.Compare(b.Time) })
-	if extra := len(res.Records) - q.Limit; extra > 0 {
-		res.Records, res.More = res.Records[extra:], true
-	}
-	return res, nil
+	return newest(res, q.Limit), nil
 }
 
 // answerAudit answers the query of another node. It leaves out the oldest records if there are too many.
@@ -101,15 +119,15 @@ func (p *proxyProcess) answerAudit(ctx context.Context, query []byte) ([]byte, e
 		return nil, fmt.Errorf("query for audit records: %w", err)
 	}
 	q.Limit = min(max(q.Limit, 1), api.MaxAuditRecords)
-	records, more, err := trail.Search(ctx, p.initial.Audit.Dir, q)
+	res, err := p.searchHere(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	for {
-		answer, err := json.Marshal(api.AuditResult{Records: records, More: more})
+		answer, err := json.Marshal(res)
 		if err != nil || len(answer) <= replication.MaxAnswer {
 			return answer, err
 		}
-		records, more = records[len(records)/4+1:], true
+		res.Records, res.More = res.Records[len(res.Records)/4+1:], true
 	}
 }

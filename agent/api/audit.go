@@ -4,7 +4,6 @@ package api
 
 import (
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -51,6 +50,25 @@ type AuditRecord struct {
 	// StatementsCancelled and StatementsMayRun count the database statements that were running at the end of a session.
 	StatementsCancelled int `json:"statements_cancelled,omitempty"`
 	StatementsMayRun    int `json:"statements_may_run,omitempty"`
+
+	// The other names of Subject: see User.
+	Issuer   string `json:"issuer,omitempty"`
+	UserName string `json:"user_name,omitempty"`
+	UPN      string `json:"upn,omitempty"`
+	Email    string `json:"email,omitempty"`
+	// Repeats is set if the record sums up several connections or refusals.
+	Repeats AuditedRepeats `json:"repeats,omitzero"`
+}
+
+// AuditedRepeats sums up connections or refusals that have no record of their own. The other fields of the record
+// describe the last of them.
+type AuditedRepeats struct {
+	Since time.Time `json:"since"` // when the first of them happened
+	Count int       `json:"count"` // how often the record's action happened
+	// Closed counts the connections that were closed meanwhile. The bytes are their payload.
+	Closed            int    `json:"closed,omitempty"`
+	BytesFromClient   uint64 `json:"bytes_from_client,omitempty"`
+	BytesFromUpstream uint64 `json:"bytes_from_upstream,omitempty"`
 }
 
 // MaxAuditRecords is the maximum number of records in an answer.
@@ -59,7 +77,7 @@ const MaxAuditRecords = 10_000
 // AuditQuery selects records. Empty fields match all.
 type AuditQuery struct {
 	Since   time.Time `json:"since,omitzero"`
-	Subject string    `json:"subject,omitempty"` // also the users whose sessions a kill has ended
+	Subject string    `json:"subject,omitempty"` // a name of the user, also in a kill: see session.Identity.HasName
 	By      string    `json:"by,omitempty"`      // part of the name
 	Person  string    `json:"person,omitempty"`  // part of the name of the administrator or of a user, in lower case
 	Action  string    `json:"action,omitempty"`
@@ -73,20 +91,10 @@ func (q *AuditQuery) Matches(r *AuditRecord) bool {
 	switch {
 	case r.Time.Before(q.Since), q.Action != "" && r.Action != q.Action, q.Service != "" && r.Service != q.Service, !strings.Contains(r.By, q.By):
 		return false
-	case q.Person != "" && !q.hasPerson(r.By) && !r.concerns(func(s AuditedSession) bool { return q.hasPerson(s.Subject) }):
+	case q.Person != "" && !q.inName(r.By) && !r.hasUser(q.isPerson):
 		return false
 	}
-	return (q.Subject == "" || r.concerns(func(s AuditedSession) bool { return s.Subject == q.Subject })) &&
-		(q.Session == "" || r.concerns(func(s AuditedSession) bool { return strings.HasPrefix(s.ID.String(), q.Session) }))
-}
-
-func (q *AuditQuery) hasPerson(name string) bool {
-	return strings.Contains(strings.ToLower(name), q.Person)
-}
-
-// concerns reports whether a record is about a session for which match is true.
-func (r *AuditRecord) concerns(match func(AuditedSession) bool) bool {
-	return match(AuditedSession{r.Session, r.Subject}) || r.Kill != nil && slices.ContainsFunc(r.Kill.Sessions, match)
+	return (q.Subject == "" || r.hasUser(q.isSubject)) && (q.Session == "" || r.hasSession(q.Session))
 }
 
 // AuditResult has the selected records of all nodes, oldest first.
@@ -96,7 +104,8 @@ type AuditResult struct {
 	Silent  []string      `json:"silent_nodes,omitempty"` // they did not answer, so their records are missing
 }
 
-// AuditedKill says which sessions and connections a kill ended, and what was verified.
+// AuditedKill says which sessions and connections a kill ended, and what was verified. Destroyed, Gone, Left and
+// Verified are about all nodes: see Totals.
 type AuditedKill struct {
 	Part        int                `json:"part"` // counts from 1: a kill of many sessions has several records
 	Selected    KillRequest        `json:"selected"`
@@ -106,6 +115,9 @@ type AuditedKill struct {
 	Left        int                `json:"left"`
 	Verified    bool               `json:"verified"`
 	Nodes       []KilledNode       `json:"nodes,omitempty"`
+	Gone        int                `json:"gone,omitempty"`
+	Silent      []string           `json:"silent_nodes,omitempty"`
+	Ended       int                `json:"ended,omitempty"` // the number of sessions in all parts
 
 	// The statements at the node of the record, as in KillResult.
 	StatementsCancelled int  `json:"statements_cancelled"`
@@ -117,4 +129,10 @@ type AuditedKill struct {
 type AuditedSession struct {
 	ID      session.ID `json:"id"`
 	Subject string     `json:"subject"`
+
+	// The other names of Subject: see User.
+	Issuer   string `json:"issuer,omitempty"`
+	UserName string `json:"user_name,omitempty"`
+	UPN      string `json:"upn,omitempty"`
+	Email    string `json:"email,omitempty"`
 }

@@ -8,7 +8,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -17,33 +16,60 @@ import (
 // trailTimeout limits how long a kill waits for its record in the audit trail. The sessions have already ended.
 const trailTimeout = 2 * time.Second
 
-// maxPerRecord limits the sessions and the connections in one record of a kill, so that the record is shorter than trail.MaxRecord. A larger
-// kill has several records.
-const maxPerRecord = 25
+// A kill has several records if it has more than maxPerRecord sessions or connections, or if their names have more
+// than maxNamesPerRecord bytes. So a record is shorter than trail.MaxRecord, although a byte can take six in JSON.
+const (
+	maxPerRecord      = 25
+	maxNamesPerRecord = 4 << 10
+)
 
 // maxKillError is the maximum length of the error in a record, in bytes.
 const maxKillError = 2048
 
 // Killed records an administrator's kill. It returns when the record is on the disk, with an error if it is not.
 func (r *Recorder) Killed(req api.KillRequest, res api.KillResult, by api.Caller, err error) error {
-	attrs := []any{"by", by.Name, "request", req, "sessions", len(res.Sessions), "destroyed", res.Destroyed, "gone", res.Gone, "left", res.Left, "verified", res.Verified, "took", res.Took,
-		"statements_cancelled", res.StatementsCancelled, "statements_may_run", res.StatementsMayRun}
+	totals := res.Totals()
+	totals.Verified = totals.Verified && err == nil
+	unrecorded := r.addNow(r.killRecords(req, res, totals, by, err))
+	r.announceKill(req, res, totals, by, err)
+	return unrecorded
+}
+
+// KilledLocally records "curfew kill --local", which ran at the given time. It does not wait for the disk.
+func (r *Recorder) KilledLocally(req api.KillRequest, res api.KillResult, by api.Caller, at time.Time) {
+	totals := res.Totals()
+	for _, record := range r.killRecords(req, res, totals, by, nil) {
+		record.Message = "on this host only, at " + at.UTC().Format(time.RFC3339)
+		r.write(record)
+	}
+	r.announceKill(req, res, totals, by, nil)
+}
+
+// announceKill logs and publishes a kill.
+func (r *Recorder) announceKill(req api.KillRequest, res api.KillResult, t api.KillTotals, by api.Caller, err error) {
+	statements := res.Statements()
+	attrs := []any{"by", by.Name, "request", req, "sessions", len(res.Sessions), "destroyed", t.Destroyed, "gone", t.Gone,
+		"left", t.Left, "verified", t.Verified, "took", res.Took,
+		"statements_cancelled", statements.Cancelled, "statements_may_run", statements.MayRun}
+	if len(t.Silent)+len(t.Unproven) > 0 {
+		attrs = append(attrs, "silent_nodes", t.Silent, "unproven_nodes", t.Unproven)
+	}
 	level := slog.LevelWarn
 	if err != nil {
 		level = slog.LevelError
 		attrs = append(attrs, "error", err)
 	}
 	r.Log.Log(context.Background(), level, "kill", attrs...)
-	unrecorded := r.addNow(r.killRecords(req, res, by, err))
-	detail := fmt.Sprintf("sessions: %d, connections destroyed: %d, left: %d", len(res.Sessions), res.Destroyed, res.Left)
-	r.Publish(api.Event{Type: api.EventKill, By: by.Name, Source: by.Source, Detail: withStatements(detail, res.Statements())})
-	return unrecorded
+	detail := fmt.Sprintf("sessions: %d, connections destroyed: %d, %s", len(res.Sessions), t.Destroyed, t.Proof())
+	r.Publish(api.Event{Type: api.EventKill, By: by.Name, Source: by.Source, Detail: withStatements(detail, statements)})
 }
 
-// addNow returns when the records of a kill are on the disk.
+// addNow returns when the records of an administrator's action are on the disk. They must have their time and node.
 func (r *Recorder) addNow(records []api.AuditRecord) error {
-	for _, record := range records {
-		r.Forward(record)
+	if r.Forward != nil {
+		for _, record := range records {
+			r.Forward(record)
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), trailTimeout)
 	defer cancel()
@@ -54,20 +80,24 @@ func (r *Recorder) addNow(records []api.AuditRecord) error {
 }
 
 // killRecords returns at least one record.
-func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, by api.Caller, killErr error) (records []api.AuditRecord) {
+func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.KillTotals, by api.Caller, killErr error) (records []api.AuditRecord) {
 	sessions, conns := res.Sessions, res.Connections
 	for part := 1; ; part++ {
-		k := &api.AuditedKill{Selected: req.Selectors(), Part: part, Destroyed: res.Destroyed, Left: res.Left, Verified: res.Verified, Nodes: res.Nodes,
+		k := &api.AuditedKill{Selected: req.Selectors(), Part: part, Ended: len(res.Sessions), Nodes: res.Nodes,
+			Destroyed: t.Destroyed, Gone: t.Gone, Left: t.Left, Verified: t.Verified, Silent: t.Silent,
 			StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun, StatementsChecked: res.StatementsChecked}
-		for _, id := range sessions[:min(maxPerRecord, len(sessions))] {
-			k.Sessions = append(k.Sessions, api.AuditedSession{ID: id, Subject: r.SubjectOf(id)})
+		for size := 0; len(sessions) > 0 && len(k.Sessions) < maxPerRecord && size < maxNamesPerRecord; sessions = sessions[1:] {
+			user := r.userOf(sessions[0])
+			k.Sessions, size = append(k.Sessions, user.session(sessions[0])), size+user.size()
 		}
-		k.Connections = conns[:min(maxPerRecord, len(conns))]
-		sessions, conns = sessions[len(k.Sessions):], conns[len(k.Connections):]
-		record := api.AuditRecord{Time: time.Now(), Node: r.Node, Action: api.AuditKill, By: by.Name, Source: by.Source, Reason: req.Reason, Kill: k}
+		for size := 0; len(conns) > 0 && len(k.Connections) < maxPerRecord && size < maxNamesPerRecord; conns = conns[1:] {
+			c := conns[0]
+			c.Subject = cut(c.Subject, maxName)
+			k.Connections, size = append(k.Connections, c), size+len(c.Subject)
+		}
+		record := r.dated(api.AuditRecord{Action: api.AuditKill, By: by.Name, Source: by.Source, Reason: req.Reason, Kill: k})
 		if killErr != nil {
-			message := killErr.Error()
-			record.Message = strings.ToValidUTF8(message[:min(len(message), maxKillError)], "")
+			record.Message = cut(killErr.Error(), maxKillError)
 		}
 		if records = append(records, record); len(sessions)+len(conns) == 0 {
 			return records

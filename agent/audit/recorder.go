@@ -28,13 +28,16 @@ type Trail interface {
 
 // Config of a Recorder.
 type Config struct {
-	Node    string // the name of this node
-	Trail   Trail
-	Forward func(api.AuditRecord) // sends a record to other systems; must not block
+	Node  string // the name of this node
+	Trail Trail
+	// Forward gets each record, too. It must not block, and may be nil.
+	Forward func(api.AuditRecord)
 	Log     *slog.Logger
 	Metrics *metrics.Metrics
 	Publish func(api.Event) // to followers of "curfew events"; must not block
-	// SubjectOf returns the user of a session that has just ended.
+	// UserOf returns the user of a session that has just ended.
+	UserOf func(session.ID) session.Identity
+	// SubjectOf is used if UserOf is nil.
 	SubjectOf func(session.ID) string
 }
 
@@ -44,11 +47,17 @@ type Recorder struct {
 	Config
 	refusals sampler
 	kills    killTimes
+	repeats  repeats
+	users    connectionUsers
 	upstreams
 }
 
 // New returns a Recorder.
-func New(c Config) *Recorder { return &Recorder{Config: c} }
+func New(c Config) *Recorder {
+	r := &Recorder{Config: c}
+	r.repeats.write = r.write
+	return r
+}
 
 // Publish dates an event and publishes it.
 func (r *Recorder) Publish(e api.Event) {
@@ -57,11 +66,28 @@ func (r *Recorder) Publish(e api.Event) {
 }
 
 // add adds a record to the audit trail.
-func (r *Recorder) add(a api.AuditRecord) {
+func (r *Recorder) add(a api.AuditRecord) { r.write(r.dated(a)) }
+
+// addRepeated adds a record that can happen any number of times. See repeats.add.
+func (r *Recorder) addRepeated(a api.AuditRecord, o occurrence) { r.repeats.add(r.dated(a), o) }
+
+func (r *Recorder) dated(a api.AuditRecord) api.AuditRecord {
 	a.Time, a.Node = time.Now(), r.Node
-	r.Trail.Add(a)
-	r.Forward(a)
+	return a
 }
+
+func (r *Recorder) write(a api.AuditRecord) {
+	r.Trail.Add(a)
+	if r.Forward != nil {
+		r.Forward(a)
+	}
+}
+
+// Flush adds the sums of repeated records to the trail now. Call it before the process ends.
+func (r *Recorder) Flush() { r.repeats.flush() }
+
+// Pending returns the sums of repeated records that q selects and that are not in the trail yet.
+func (r *Recorder) Pending(q *api.AuditQuery) []api.AuditRecord { return r.repeats.pending(q) }
 
 // Kills returns the last ends of sessions that had connections, the newest last. It leaves out timeouts.
 func (r *Recorder) Kills() []api.KillTime { return r.kills.list() }
@@ -82,15 +108,20 @@ func (r *Recorder) ClusterChanged(by api.Caller, change string) {
 func (r *Recorder) SessionCreated(s session.Session, by string, source netip.Addr) {
 	r.Log.Info("session created", "session", s.ID, "subject", s.Identity.Subject, "issuer", s.Identity.Issuer,
 		"method", s.Method, "deadline", s.Deadline, "idle_timeout", s.IdleTimeout, "by", by)
-	r.add(api.AuditRecord{Action: api.AuditSignIn, By: by, Subject: s.Identity.Subject, Session: s.ID, Source: netip.AddrPortFrom(source, 0), Reason: s.Method})
-	r.Publish(api.Event{Type: api.EventSessionCreated, Session: s.ID, Subject: s.Identity.Subject, By: by, Detail: s.Method})
+	user := namesOf(&s.Identity)
+	r.add(user.record(api.AuditRecord{Action: api.AuditSignIn, By: by, Session: s.ID, Source: netip.AddrPortFrom(source, 0), Reason: s.Method}))
+	r.Publish(user.event(api.Event{Type: api.EventSessionCreated, Session: s.ID, By: by, Detail: s.Method}))
 }
 
-// SignInRefused records a sign-in that made no session. Subject is empty if the user is not known. Reason must be one of a few constants.
+// SignInRefused is UserRefused for a user of whom at most the subject is known.
 func (r *Recorder) SignInRefused(subject string, source netip.Addr, reason, message string) {
-	if r.sampled(refusalKind{session.Reason(reason), subject == ""}) {
-		r.add(api.AuditRecord{Action: api.AuditRefusal, Subject: subject, Source: netip.AddrPortFrom(source, 0), Reason: reason, Message: "sign-in: " + message})
-	}
+	r.UserRefused(session.Identity{Subject: subject}, source, reason, message)
+}
+
+// UserRefused records a sign-in that made no session. User is empty if it is not known. Reason must be one of a few constants.
+func (r *Recorder) UserRefused(user session.Identity, source netip.Addr, reason, message string) {
+	r.addRepeated(namesOf(&user).record(api.AuditRecord{Action: api.AuditRefusal, Source: netip.AddrPortFrom(source, 0), Reason: reason,
+		Message: "sign-in: " + cut(message, maxMessage)}), occurrence{})
 }
 
 // reasonMissingRole is the reason in the records of RoleMissing.
@@ -98,43 +129,51 @@ const reasonMissingRole = "missing-role"
 
 // RoleMissing records that a person lacks the role for a request to the operators' API.
 func (r *Recorder) RoleMissing(by api.Caller, role, request string) {
+	request = cut(request, maxMessage)
+	r.addRepeated(api.AuditRecord{Action: api.AuditRefusal, By: by.Name, Source: by.Source, Reason: reasonMissingRole,
+		Message: request + " needs the role " + role}, occurrence{variant: role})
 	if r.sampled(refusalKind{reasonMissingRole, len(by.Roles) == 0}) {
 		r.Log.Warn("request of an administrator refused", "by", by.Name, "role", role, "request", request)
-		r.add(api.AuditRecord{Action: api.AuditRefusal, By: by.Name, Source: by.Source, Reason: reasonMissingRole, Message: request + " needs the role " + role})
 	}
 }
 
-// sampled reports whether to record a refusal. If there are many, a later record has the number of those that were left out.
+// sampled reports whether to log a refusal. If there are many, a later line has the number of those that were left out.
 func (r *Recorder) sampled(kind refusalKind) bool {
 	return r.refusals.take(kind, func(n int) { r.refusalsLeftOut(kind.reason, n) })
 }
 
-// Refused implements proxy.Observer. It counts all refusals, and logs and publishes a sample if there are many.
+// Refused implements proxy.Observer. It counts and records all refusals, and logs and publishes a sample if there are many.
 func (r *Recorder) Refused(c proxy.Refused) {
 	r.Metrics.Refused(c.Service, c.Reason)
 	r.upstreams.note(c)
+	e := api.Event{Type: api.EventConnectionRefused, Service: c.Service, Source: c.Source, Reason: c.Reason, Decision: c.Decision}
+	var user names
+	if c.Session != nil {
+		e.Session, user = c.Session.ID, namesOf(&c.Session.Identity)
+	}
+	why := ""
+	if c.Err != nil {
+		why = cut(c.Err.Error(), maxMessage) // it can quote what a stranger has sent
+		e.Detail = strings.TrimPrefix(why, string(c.Reason)+": ")
+	}
+	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditRefusal, Session: e.Session, Service: e.Service, Source: e.Source,
+		Reason: string(e.Reason), Message: e.Detail, Decision: e.Decision}), occurrence{})
 	if !r.sampled(refusalKind{c.Reason, c.Session == nil}) {
 		return
 	}
-	e := api.Event{Type: api.EventConnectionRefused, Service: c.Service, Source: c.Source, Reason: c.Reason, Decision: c.Decision}
 	attrs := WithDecision([]any{"service", c.Service, "source", c.Source, "reason", c.Reason}, c.Decision)
 	if c.Session != nil {
-		e.Session, e.Subject = c.Session.ID, c.Session.Identity.Subject
 		attrs = append(attrs, "session", c.Session.ID, "subject", c.Session.Identity.Subject)
 	}
 	if c.Err != nil {
-		e.Detail = strings.TrimPrefix(c.Err.Error(), string(c.Reason)+": ")
-		attrs = append(attrs, "error", c.Err)
+		attrs = append(attrs, "error", why)
 	}
 	r.Log.Warn("connection refused", attrs...)
-	r.add(api.AuditRecord{Action: api.AuditRefusal, Subject: e.Subject, Session: e.Session, Service: e.Service, Source: e.Source, Reason: string(e.Reason),
-		Message: e.Detail, Decision: e.Decision})
-	r.Publish(e)
+	r.Publish(user.event(e))
 }
 
 func (r *Recorder) refusalsLeftOut(reason session.Reason, n int) {
 	r.Log.Warn("more refusals", "reason", reason, "count", n)
-	r.add(api.AuditRecord{Action: api.AuditRefusal, Reason: string(reason), Message: fmt.Sprintf("%d more are not listed", n)})
 	r.Publish(api.Event{Type: api.EventConnectionRefused, Reason: reason, Detail: fmt.Sprintf("%d more are not listed", n)})
 }
 
@@ -149,8 +188,12 @@ func (r *Recorder) Relayed(opened proxy.Relayed) {
 	r.Log.Info("connection opened", attrs...)
 	r.Metrics.ConnectionOpened(c.Service)
 	r.upstreams.failed.Delete(c.Service)
-	r.add(api.AuditRecord{Action: api.AuditConnection, Subject: subject, Session: c.Session(), Service: c.Service, Source: c.Source, Decision: opened.Decision})
-	r.Publish(api.Event{Type: api.EventConnectionOpened, Session: c.Session(), Subject: subject, Service: c.Service, Source: c.Source, Decision: opened.Decision})
+	user := namesOf(&opened.Session.Identity)
+	r.users.remember(c, user)
+	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditConnection, Session: c.Session(), Service: c.Service, Source: c.Source,
+		Decision: opened.Decision}), occurrence{})
+	r.Publish(user.event(api.Event{Type: api.EventConnectionOpened, Session: c.Session(), Service: c.Service, Source: c.Source,
+		Decision: opened.Decision}))
 }
 
 // WithDecision adds the ID of a decision to the attributes of a log line, unless it is empty. The log of the policy engine has the same
@@ -175,9 +218,13 @@ func (r *Recorder) ConnectionClosed(c *session.Connection, reason session.Reason
 	}
 	r.Log.Info("connection closed", attrs...)
 	r.Metrics.ConnectionClosed(c.Service, reason, up, down)
-	r.add(api.AuditRecord{Action: api.AuditClose, Session: c.Session(), Service: c.Service, Source: c.Source, Reason: string(reason),
-		Message: fmt.Sprintf("%d bytes from the client, %d from the upstream", up, down)})
-	r.Publish(api.Event{Type: api.EventConnectionClosed, Session: c.Session(), Service: c.Service, Source: c.Source, Reason: reason})
+	user, known := r.users.take(c)
+	if !known { // it was closed before it was relayed
+		user = r.userOf(c.Session())
+	}
+	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditClose, Session: c.Session(), Service: c.Service, Source: c.Source,
+		Reason: string(reason)}), occurrence{fromClient: up, fromUpstream: down})
+	r.Publish(user.event(api.Event{Type: api.EventConnectionClosed, Session: c.Session(), Service: c.Service, Source: c.Source, Reason: reason}))
 }
 
 // SessionEnded records the verified end of a session.
@@ -207,10 +254,11 @@ func (r *Recorder) SessionEnded(out terminator.Outcome) {
 	if !s.Ended.Reason.Timeout() && len(out.Ending.Conns) > 0 {
 		r.kills.add(api.KillTime{Time: time.Now(), Took: api.Seconds(out.Took), Verified: out.Verified})
 	}
-	detail := endDetail(&out)
-	r.add(api.AuditRecord{Action: api.AuditEnd, By: s.Ended.By, Subject: s.Identity.Subject, Session: s.ID, Reason: string(s.Ended.Reason), Message: detail,
-		StatementsCancelled: out.Statements.Cancelled, StatementsMayRun: out.Statements.MayRun})
-	r.Publish(api.Event{Type: api.EventSessionEnded, Session: s.ID, Subject: s.Identity.Subject, Reason: s.Ended.Reason, By: s.Ended.By, Detail: detail})
+	detail, user := endDetail(&out), namesOf(&s.Identity)
+	r.repeats.endSession(s.ID)
+	r.add(user.record(api.AuditRecord{Action: api.AuditEnd, By: s.Ended.By, Session: s.ID, Reason: string(s.Ended.Reason), Message: detail,
+		StatementsCancelled: out.Statements.Cancelled, StatementsMayRun: out.Statements.MayRun}))
+	r.Publish(user.event(api.Event{Type: api.EventSessionEnded, Session: s.ID, Reason: s.Ended.Reason, By: s.Ended.By, Detail: detail}))
 }
 
 // endDetail describes the end of a session for people.

@@ -55,8 +55,10 @@ type Audit struct {
 	Keep    time.Duration `yaml:"keep" min:"24h"`
 	MaxSize int           `yaml:"max_size_mb" min:"32"`
 	// Syslog and Webhook also get all records.
-	Syslog  string       `yaml:"syslog"` // tcp://, udp:// or unix://
+	Syslog  string       `yaml:"syslog"` // tls://, tcp://, udp:// or unix://
 	Webhook AuditWebhook `yaml:"webhook"`
+	// SyslogCAFile has the authorities of a server with tls://. Default: those of the system.
+	SyslogCAFile string `yaml:"syslog_ca_file" file:"ca"`
 }
 
 // AuditWebhook is an HTTP endpoint for audit records.

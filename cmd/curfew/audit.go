@@ -27,6 +27,7 @@ func (a *app) newAuditCmd() *cobra.Command {
 		Short: "Search the audit trail: who did what, when and why",
 		Long: `Search the audit trail of all nodes, oldest record first. It has every sign-in,
 connection, refusal, end of a session, kill, and change of configuration or cluster.
+Repeated connections and refusals are summed up.
 
 ` + timeflag.SinceHelp + `
 --action is one of: ` + strings.Join(api.AuditActions(), ", ") + ".",
@@ -55,7 +56,7 @@ connection, refusal, end of a session, kill, and change of configuration or clus
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&since, "since", "24h", "only records after this time")
-	flags.StringVar(&q.Subject, "subject", "", "only about this user")
+	flags.StringVar(&q.Subject, "subject", "", "only about this user: subject, user name or email address")
 	flags.StringVar(&q.By, "by", "", "only records of this administrator (a part of the name)")
 	flags.StringVar(&q.Action, "action", "", "only this action")
 	flags.StringVar(&q.Service, "service", "", "only about this service")
@@ -83,15 +84,18 @@ func (a *app) printAudit(res api.AuditResult) error {
 // auditedWho returns the names of the users in a record.
 func auditedWho(r *api.AuditRecord) string {
 	if r.Kill == nil {
-		return r.Subject
+		return r.User().Label()
 	}
 	seen := map[string]bool{}
 	var names []string
 	for _, s := range r.Kill.Sessions {
-		if !seen[s.Subject] {
-			seen[s.Subject] = true
-			names = append(names, s.Subject)
+		if name := s.User().Label(); !seen[name] {
+			seen[name] = true
+			names = append(names, name)
 		}
+	}
+	if len(names) == 0 {
+		return r.Kill.Selected.Subject
 	}
 	if len(names) > 3 {
 		names = append(names[:3], fmt.Sprintf("%d more", len(names)-3))
@@ -102,11 +106,12 @@ func auditedWho(r *api.AuditRecord) string {
 func auditedWhat(r *api.AuditRecord) string {
 	parts := []string{r.Reason, r.Message}
 	if k := r.Kill; k != nil {
-		proof := "verified"
-		if !k.Verified || k.Left > 0 {
-			proof = fmt.Sprintf("NOT VERIFIED, %d left", k.Left)
+		t := k.Totals()
+		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(max(k.Ended, len(k.Sessions)), "session"),
+			text.Count(t.Destroyed, "connection"), t.Proof()))
+		if k.Part > 1 {
+			parts[len(parts)-1] += fmt.Sprintf(" (part %d of the same kill)", k.Part)
 		}
-		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(len(k.Sessions), "session"), text.Count(k.Destroyed, "connection"), proof))
 		if statements := k.Statements().String(); statements != "" {
 			parts[len(parts)-1] += "; " + statements
 		}
@@ -148,6 +153,10 @@ something is wrong.`,
 			}
 			if a.json() {
 				return a.printJSON(r)
+			}
+			if r.Last == 0 {
+				_, err = fmt.Fprintf(a.out, "%s has no records, and none is missing\n", dir)
+				return err
 			}
 			_, err = fmt.Fprintf(a.out, "records %d to %d in %s are as they were written, %s to %s\nhash of the last one: %s\n",
 				r.First, r.Last, dir, when(r.Since), when(r.Until), r.Hash)

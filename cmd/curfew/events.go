@@ -69,7 +69,7 @@ func (a *app) printEvent(ev api.Event) error {
 	if !ev.Session.IsZero() {
 		fact("session", ev.Session.Short())
 	}
-	fact("who", ev.Subject)
+	fact("who", ev.User().Label())
 	fact("service", ev.Service)
 	if ev.Source.IsValid() {
 		fact("from", ev.Source.String())

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package forward sends audit records on to other systems: syslog servers and HTTP endpoints. The files of package trail stay the
-// authoritative copy. A receiver that is slow or down delays nothing.
+// Package forward sends audit records on to other systems: syslog servers and HTTP endpoints. It reads them from the files
+// of package trail, and stores how far each receiver has got. So a receiver that is slow or down delays nothing and
+// misses nothing. After a failure, a receiver can get a record twice.
 package forward
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,11 +20,12 @@ import (
 )
 
 const (
-	maxQueue    = 8192 // records that wait for a receiver
-	maxBatch    = 100
-	sendTimeout = 10 * time.Second
-	firstRetry  = time.Second
-	maxRetry    = time.Minute
+	maxQueue     = 8192 // records of Add that wait for a receiver
+	maxBatch     = 100
+	sendTimeout  = 10 * time.Second
+	firstRetry   = time.Second
+	pollInterval = 100 * time.Millisecond
+	maxRetry     = time.Minute
 )
 
 // receiver is a system that gets records.
@@ -30,13 +33,20 @@ type receiver interface {
 	// send returns when the receiver has the records. After an error, they are sent again.
 	send(ctx context.Context, records []api.AuditRecord) error
 	String() string
+	// close closes the connection, if there is one.
+	close()
 }
 
 // Config names the receivers. An empty address means none.
 type Config struct {
-	Syslog  string // such as tcp://log.example.com:601, udp://..., or unix:///dev/log
+	Syslog  string // such as tcp://log.example.com:601, tls://..., udp://..., or unix:///dev/log
 	Webhook Webhook
 	Log     *slog.Logger
+	// SyslogCA has the authorities for tls://, in PEM; nil: those of the system.
+	SyslogCA []byte
+	// Trail is the directory of the audit trail, and State one for the positions of the receivers. Without Trail, the
+	// receivers get only the records of Add.
+	Trail, State string
 }
 
 // Forwarder sends records to all receivers of a Config. It is safe for concurrent use.
@@ -49,26 +59,43 @@ type Forwarder struct {
 func New(c Config) (*Forwarder, error) {
 	f := &Forwarder{log: c.Log}
 	if c.Syslog != "" {
-		r, err := newSyslog(c.Syslog)
+		r, err := newSyslog(c.Syslog, c.SyslogCA)
+		if err == nil {
+			err = f.addQueue(&c, "syslog", r)
+		}
 		if err != nil {
 			return nil, err
 		}
-		f.queues = append(f.queues, newQueue(r))
 	}
 	if c.Webhook.URL != "" {
 		r, err := newWebhook(c.Webhook)
+		if err == nil {
+			err = f.addQueue(&c, "webhook", r)
+		}
 		if err != nil {
 			return nil, err
 		}
-		f.queues = append(f.queues, newQueue(r))
 	}
 	return f, nil
 }
 
-// Add sends a record later. It does not block.
+func (f *Forwarder) addQueue(c *Config, name string, to receiver) (err error) {
+	q := &queue{to: to}
+	if c.Trail == "" {
+		q.from = &memorySource{records: make(chan api.AuditRecord, maxQueue)}
+	} else if q.from, err = newFileSource(c, name); err != nil {
+		return err
+	}
+	f.queues = append(f.queues, q)
+	return nil
+}
+
+// Add sends a record later, unless the process ends before. It does not block. With Config.Trail it does nothing.
 func (f *Forwarder) Add(r api.AuditRecord) {
 	for _, q := range f.queues {
-		q.add(r)
+		if memory, ok := q.from.(*memorySource); ok {
+			memory.add(r)
+		}
 	}
 }
 
@@ -93,76 +120,73 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// queue has the records that wait for one receiver.
+// queue brings the records of a source to one receiver.
 type queue struct {
-	to      receiver
-	records chan api.AuditRecord
+	from source
+	to   receiver
 
-	mu      sync.Mutex
-	dropped int   // since the start
-	err     error // of the last attempt
-}
-
-func newQueue(to receiver) *queue {
-	return &queue{to: to, records: make(chan api.AuditRecord, maxQueue)}
-}
-
-func (q *queue) add(r api.AuditRecord) {
-	select {
-	case q.records <- r:
-	default:
-		q.mu.Lock()
-		q.dropped++
-		q.mu.Unlock()
-	}
+	mu  sync.Mutex
+	err error // of the last attempt
 }
 
 func (q *queue) health() error {
 	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.err == nil {
+	err := q.err
+	q.mu.Unlock()
+	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("audit records do not reach %s (%d wait, %d were dropped): %w", q.to, len(q.records), q.dropped, q.err)
+	return fmt.Errorf("audit records do not reach %s (%s): %w", q.to, q.from.backlog(), err)
 }
 
 func (q *queue) run(ctx context.Context, log *slog.Logger) {
+	defer q.to.close()
 	for {
-		select {
-		case <-ctx.Done():
+		batch, err := q.from.next()
+		if len(batch) > 0 && !q.deliver(ctx, batch, log) {
 			return
-		case first := <-q.records:
-			batch := []api.AuditRecord{first}
-			for len(q.records) > 0 && len(batch) < maxBatch {
-				batch = append(batch, <-q.records)
-			}
-			q.deliver(ctx, batch, log)
+		}
+		q.report(cmp.Or(err, q.from.delivered()), log)
+		if ctx.Err() != nil || len(batch) < maxBatch && !sleep(ctx, pollInterval) {
+			return
 		}
 	}
 }
 
-// deliver sends a batch, and tries again until the receiver has it or ctx is done.
-func (q *queue) deliver(ctx context.Context, batch []api.AuditRecord, log *slog.Logger) {
+// deliver sends a batch, and tries again until the receiver has it. It returns false if ctx is done before.
+func (q *queue) deliver(ctx context.Context, batch []api.AuditRecord, log *slog.Logger) bool {
 	for wait := firstRetry; ; wait = min(2*wait, maxRetry) {
 		attempt, cancel := context.WithTimeout(ctx, sendTimeout)
 		err := q.to.send(attempt, batch)
 		cancel()
-		q.mu.Lock()
-		changed := (q.err == nil) != (err == nil)
-		q.err = err
-		q.mu.Unlock()
-		if changed && err != nil {
-			log.Warn("audit records not delivered", "receiver", q.to.String(), "error", err)
-		} else if changed {
-			log.Info("audit records are delivered again", "receiver", q.to.String())
+		if err == nil || ctx.Err() != nil {
+			return err == nil
 		}
-		if err == nil {
-			return
+		if q.report(err, log); !sleep(ctx, wait) {
+			return false
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(wait):
-		}
+	}
+}
+
+// report notes the outcome of an attempt, and logs changes.
+func (q *queue) report(err error, log *slog.Logger) {
+	q.mu.Lock()
+	changed := (q.err == nil) != (err == nil)
+	q.err = err
+	q.mu.Unlock()
+	if changed && err != nil {
+		log.Warn("audit records not delivered", "receiver", q.to.String(), "error", err)
+	} else if changed {
+		log.Info("audit records are delivered again", "receiver", q.to.String())
+	}
+}
+
+// sleep returns false if ctx is done before the time has passed.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
 	}
 }

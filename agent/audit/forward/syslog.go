@@ -3,12 +3,18 @@
 package forward
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"os"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -22,13 +28,23 @@ const (
 // maxDatagram is where messages are cut without TCP (RFC 5424, section 6.1). The kernel refuses longer ones, which would hold up all others.
 const maxDatagram = 65_000
 
-// syslog sends records as messages of RFC 5424. Over TCP, each begins with its length (RFC 6587, section 3.4.1).
+const (
+	tlsPort = "6514" // RFC 5425, section 4.1
+	// settleTime is how long a server has to close the connection on a batch, before the batch counts as delivered.
+	settleTime = 50 * time.Millisecond
+)
+
+// syslog sends records as messages of RFC 5424. Over TCP and TLS, each begins with its length (RFC 6587, section 3.4.1;
+// RFC 5425, section 4.3).
 type syslog struct {
 	network, address string
-	conn             net.Conn // nil: not connected
+	tls              *tls.Config // nil: no TLS
+
+	socket net.Conn // nil: not connected
+	conn   net.Conn // socket, or TLS on it
 }
 
-func newSyslog(to string) (*syslog, error) {
+func newSyslog(to string, ca []byte) (*syslog, error) {
 	u, err := url.Parse(to)
 	if err != nil {
 		return nil, fmt.Errorf("syslog: %w", err)
@@ -36,42 +52,99 @@ func newSyslog(to string) (*syslog, error) {
 	s := &syslog{network: u.Scheme, address: u.Host}
 	switch u.Scheme {
 	case "tcp", "udp":
+	case "tls":
+		s.network, s.address = "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), tlsPort))
+		s.tls = &tls.Config{ServerName: u.Hostname(), MinVersion: tls.VersionTLS12}
+		if len(ca) > 0 {
+			s.tls.RootCAs = x509.NewCertPool()
+			if !s.tls.RootCAs.AppendCertsFromPEM(ca) {
+				return nil, errors.New("syslog: the file of authorities holds no certificate in PEM")
+			}
+		}
 	case "unix":
 		s.network, s.address = "unixgram", u.Path
 	default:
-		return nil, fmt.Errorf("syslog: %q: want tcp://, udp:// or unix://", to)
+		return nil, fmt.Errorf("syslog: %q: want tls://, tcp://, udp:// or unix://", to)
 	}
 	return s, nil
 }
 
 func (s *syslog) String() string { return "syslog at " + s.address }
 
+// send uses the last connection. If the server has closed that, send repeats the records on a new one.
 func (s *syslog) send(ctx context.Context, records []api.AuditRecord) error {
-	if s.conn == nil {
-		var d net.Dialer
-		conn, err := d.DialContext(ctx, s.network, s.address)
-		if err != nil {
-			return err
+	if s.socket != nil {
+		if open, err := s.write(ctx, records); open && err == nil {
+			return nil
 		}
-		s.conn = conn
+		s.close()
 	}
-	deadline, _ := ctx.Deadline()
-	err := s.conn.SetWriteDeadline(deadline)
-	for _, r := range records {
-		if err == nil {
-			_, err = s.conn.Write(s.message(&r))
-		}
+	open, err := false, s.connect(ctx)
+	if err == nil {
+		open, err = s.write(ctx, records)
 	}
-	if err != nil {
-		_ = s.conn.Close() // the next attempt connects again
-		s.conn = nil
+	if !open || err != nil {
+		s.close()
 	}
 	return err
 }
 
+func (s *syslog) connect(ctx context.Context) (err error) {
+	var d net.Dialer
+	if s.socket, err = d.DialContext(ctx, s.network, s.address); err != nil {
+		return err
+	}
+	if s.conn = s.socket; s.tls == nil {
+		return nil
+	}
+	conn := tls.Client(s.socket, s.tls)
+	s.conn = conn
+	return conn.HandshakeContext(ctx)
+}
+
+func (s *syslog) close() {
+	if s.socket != nil {
+		_ = s.conn.Close() // nothing depends on it: a batch was confirmed before, or is sent again
+		s.socket, s.conn = nil, nil
+	}
+}
+
+// write sends records, and reports whether the connection is still open afterwards.
+func (s *syslog) write(ctx context.Context, records []api.AuditRecord) (open bool, err error) {
+	socket := s.socket
+	defer context.AfterFunc(ctx, func() { _ = socket.Close() })() // ends a write or a read that waits
+	for _, r := range records {
+		if _, err := s.conn.Write(s.message(&r)); err != nil {
+			return false, cmp.Or(ctx.Err(), err)
+		}
+	}
+	if tcp, ok := socket.(*net.TCPConn); ok {
+		return s.confirm(ctx, tcp)
+	}
+	return true, nil
+}
+
+// confirm waits until the server's host has acknowledged all bytes. Syslog has no acknowledgements of its own, and a
+// write succeeds even if the server has closed the connection.
+func (s *syslog) confirm(ctx context.Context, tcp *net.TCPConn) (open bool, err error) {
+	for {
+		_ = s.conn.SetReadDeadline(time.Now().Add(settleTime)) // the read fails, too
+		_, err := io.Copy(io.Discard, s.conn)
+		if open = errors.Is(err, os.ErrDeadlineExceeded); !open && err != nil {
+			return false, cmp.Or(ctx.Err(), err)
+		}
+		if !open && !sleep(ctx, settleTime) { // a reset may follow the server's close
+			return false, ctx.Err()
+		}
+		if done, err := acknowledged(tcp); done || err != nil {
+			return open, err
+		}
+	}
+}
+
 func (s *syslog) message(r *api.AuditRecord) []byte {
 	priority := priorityInfo
-	if r.Action == api.AuditKill || r.Action == api.AuditRefusal {
+	if r.Action == api.AuditKill || r.Action == api.AuditLock || r.Action == api.AuditRefusal {
 		priority = priorityWarning
 	}
 	text, err := json.Marshal(r)

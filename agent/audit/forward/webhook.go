@@ -36,6 +36,8 @@ func newWebhook(c Webhook) (*webhook, error) {
 
 func (w *webhook) String() string { return w.URL }
 
+func (w *webhook) close() { w.client.CloseIdleConnections() }
+
 func (w *webhook) send(ctx context.Context, records []api.AuditRecord) error {
 	body, err := json.Marshal(records)
 	if err != nil {

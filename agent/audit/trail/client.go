@@ -13,6 +13,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -28,6 +29,8 @@ const (
 	longQueue = 4 * maxBatch
 	// flushTimeout limits how long the last records can delay the end of the process.
 	flushTimeout = 3 * time.Second
+	// gapInterval is the least time between two records about gaps. It is also how long Health reports a used-up budget.
+	gapInterval = time.Hour
 )
 
 var errTooLong = errors.New("the record is too long")
@@ -43,11 +46,26 @@ type Client struct {
 
 	mu      sync.Mutex
 	next    uint64
-	waiting map[uint64]chan error // by the ID of the record
-	lastErr error                 // of the last answer
-	missing uint64                // records that were not written
-	noted   uint64                // missing, at the time of the last record about a gap
-	node    string                // of the last record
+	waiting map[uint64]sent // by the ID of the record
+	lastErr error           // of the last answer, unless that was about a budget
+	over    [classes]overBudget
+	notedAt time.Time // of the last record about a gap
+	atEnd   func()
+	missing uint64 // records that were not written
+	noted   uint64 // missing, at the time of the last record about a gap
+	node    string // of the last record
+}
+
+// sent is a record without an answer.
+type sent struct {
+	class class
+	done  chan error // gets the result; may be nil
+}
+
+// overBudget is the last refusal of a class of records. It is zero if a later record had room.
+type overBudget struct {
+	err error
+	at  time.Time
 }
 
 // NewClient returns a Client for the client's end of a Pair. It closes end.
@@ -58,13 +76,25 @@ func NewClient(end *os.File) (*Client, error) {
 	}
 	// The first ID is random, because there may be answers for an earlier process.
 	return &Client{conn: conn, queue: make(chan []byte, maxQueue), overtaking: make(chan []byte, maxBatch),
-		next: rand.Uint64(), waiting: map[uint64]chan error{}}, nil
+		next: rand.Uint64(), waiting: map[uint64]sent{}}, nil
 }
 
-// Add adds a record later. It does not block: if too many records wait, it drops this one.
+// AtEnd makes Run call f when its context is done. Records that f adds are still sent.
+func (c *Client) AtEnd(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.atEnd = f
+}
+
+// Add adds a record later. It does not block: if too many records wait, it drops this one. Connections and
+// refusals can fill only half of the queue.
 func (c *Client) Add(r api.AuditRecord) {
 	id, m := c.message(r, nil)
 	if m == nil {
+		return
+	}
+	if !budgets[m[classAt]].essential && len(c.queue) >= cap(c.queue)/2 {
+		c.answered(id, errQueue)
 		return
 	}
 	select {
@@ -104,7 +134,7 @@ func (c *Client) AddNow(ctx context.Context, records ...api.AuditRecord) error {
 	return nil
 }
 
-// message returns the message for a record, or nil if the record is too long. If done is not nil, the record is urgent, and done gets the result.
+// message returns the message for a record, or nil if the record is too long. If done is not nil, it gets the result.
 func (c *Client) message(r api.AuditRecord, done chan error) (id uint64, m []byte) {
 	text, err := json.Marshal(r)
 	if err != nil {
@@ -113,7 +143,7 @@ func (c *Client) message(r api.AuditRecord, done chan error) (id uint64, m []byt
 	c.mu.Lock()
 	c.next++
 	id, c.node = c.next, r.Node
-	c.waiting[id] = done
+	c.waiting[id] = sent{classOf(&r), done}
 	c.mu.Unlock()
 	if len(text) > MaxRecord {
 		c.answered(id, errTooLong)
@@ -122,9 +152,7 @@ func (c *Client) message(r api.AuditRecord, done chan error) (id uint64, m []byt
 	m = make([]byte, headerSize, headerSize+len(text))
 	binary.NativeEndian.PutUint64(m, id)
 	m[versionAt] = messageVersion
-	if done != nil {
-		m[urgentAt] = 1
-	}
+	m[classAt] = byte(classOf(&r))
 	return id, append(m, text...)
 }
 
@@ -132,28 +160,45 @@ func (c *Client) message(r api.AuditRecord, done chan error) (id uint64, m []byt
 func (c *Client) answered(id uint64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	done, ok := c.waiting[id]
+	s, ok := c.waiting[id]
 	if !ok {
 		return
 	}
 	delete(c.waiting, id)
-	if err != nil || done == nil { // on a full disk, urgent records are still written
+	switch {
+	case err != nil && strings.Contains(err.Error(), errBudget.Error()): // the answer has only the text
+		c.over[s.class] = overBudget{err, time.Now()}
+	case err != nil:
 		c.lastErr = err
+	case s.class != classAdmin: // these are also written on a full disk
+		c.lastErr, c.over[s.class] = nil, overBudget{}
+	default:
+		c.over[s.class] = overBudget{}
 	}
 	if err != nil {
 		c.missing++
 	}
-	if done != nil {
-		done <- err
+	if s.done != nil {
+		s.done <- err
 	}
 }
 
 // noteGap adds a record about missing records, when records are written again and the queue is empty. So the trail itself says that it is incomplete.
 func (c *Client) noteGap() {
 	c.mu.Lock()
-	due, missing, node := c.missing > c.noted && c.lastErr == nil && len(c.queue) == 0, c.missing, c.node
+	due := c.lastErr == nil && len(c.queue) == 0 && time.Since(c.notedAt) >= gapInterval
+	c.mu.Unlock()
 	if due {
-		c.noted = missing
+		c.addGap()
+	}
+}
+
+// addGap adds a record about missing records, if more are missing than the last such record says.
+func (c *Client) addGap() {
+	c.mu.Lock()
+	due, missing, node := c.missing > c.noted, c.missing, c.node
+	if due {
+		c.noted, c.notedAt = missing, time.Now()
 	}
 	c.mu.Unlock()
 	if due {
@@ -165,10 +210,16 @@ func (c *Client) noteGap() {
 func (c *Client) Health() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.lastErr == nil {
+	err := c.lastErr
+	for _, over := range c.over {
+		if err == nil && time.Since(over.at) < gapInterval {
+			err = over.err
+		}
+	}
+	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%d records are missing in the audit trail: %w", c.missing, c.lastErr)
+	return fmt.Errorf("%d records are missing in the audit trail: %w", c.missing, err)
 }
 
 // Run sends the records and receives the answers, until ctx is done. Records that wait then are still sent.
@@ -176,6 +227,13 @@ func (c *Client) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		err := c.write(ctx)
+		c.mu.Lock()
+		atEnd := c.atEnd
+		c.mu.Unlock()
+		if atEnd != nil {
+			atEnd()
+		}
+		c.addGap()
 		for _, queue := range []chan []byte{c.overtaking, c.queue} {
 			for len(queue) > 0 {
 				_, _ = c.conn.Write(<-queue) // nothing else can be done with it

@@ -5,7 +5,8 @@
 //
 //	{"n":7,"prev":"<SHA-256 of line 6>","record":{...}}
 //
-// The file head has the number and the hash of the last line, so that missing last lines are found, too.
+// The file head has the number and the hash of the last line, and the number of the first. So missing lines at both ends
+// are found, too.
 package trail
 
 import (
@@ -13,9 +14,10 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 )
@@ -73,11 +75,9 @@ func segmentName(dir string, first uint64) string {
 	return filepath.Join(dir, fmt.Sprintf("%s%012d%s", segmentPrefix, first, segmentSuffix))
 }
 
-// readHead returns the position in the head file. It returns the zero position if there is no valid one.
-func readHead(dir string) (p position) {
-	b, err := os.ReadFile(filepath.Join(dir, headFile))
-	if err != nil || json.Unmarshal(b, &p) != nil {
-		return position{}
-	}
-	return p
+// firstIn returns the number of the first line of a segment, which is in its name.
+func firstIn(name string) uint64 {
+	digits := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(name), segmentPrefix), segmentSuffix)
+	n, _ := strconv.ParseUint(digits, 10, 64) // zero for a file that no agent has written
+	return n
 }

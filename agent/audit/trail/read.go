@@ -38,7 +38,7 @@ func (f *Fault) Error() string { return fmt.Sprintf("%s:%d: %s", f.File, f.Line,
 func Verify(dir string) (Report, error) {
 	var r Report
 	var last position
-	head := readHead(dir)
+	head, hasHead := readHead(dir)
 	place := Fault{File: filepath.Join(dir, headFile), Line: 1}
 	err := eachLine(dir, func(file string, number int, text []byte) error {
 		place = Fault{File: file, Line: number}
@@ -69,12 +69,37 @@ func Verify(dir string) (Report, error) {
 		}
 		return nil
 	})
-	if err == nil && last.N < head.N {
-		place.Problem = fmt.Sprintf("records %d to %d are missing after this line", last.N+1, head.N)
-		err = &place
-	}
 	r.Last, r.Hash = last.N, last.Hash.String()
-	return r, err
+	if err != nil {
+		return r, err
+	}
+	return r, verifyEnds(dir, &r, head, hasHead, place)
+}
+
+// verifyEnds checks that no line is missing at the beginning or the end. Before is the head from before the lines were
+// read, and end is the place of the last line.
+func verifyEnds(dir string, r *Report, before head, hadHead bool, end Fault) error {
+	now, _ := readHead(dir) // files may have expired meanwhile
+	fault := func(problem string) error { return &Fault{filepath.Join(dir, headFile), 1, problem} }
+	if !hadHead {
+		// Older releases leave the file empty until the first record.
+		if info, err := os.Stat(filepath.Join(dir, headFile)); err == nil && info.Size() == 0 && r.Last == 0 {
+			return nil
+		}
+		return fault("this file is missing or damaged, so records may be missing at both ends of the trail")
+	}
+	switch next := max(r.Last+1, now.First); {
+	case now.First != 0 && r.First > now.First:
+		return &Fault{segmentName(dir, r.First), 1,
+			fmt.Sprintf("records %d to %d are missing before this file, and have not expired", now.First, r.First-1)}
+	case next <= before.N:
+		end.Problem = fmt.Sprintf("records %d to %d are missing after this line", next, before.N)
+		return &end
+	case now.Lost != 0 && now.Lost >= now.First:
+		return fault(fmt.Sprintf("this file was missing when the agent started after record %d, so records may be missing "+
+			"before record %d and after record %d", now.Lost, now.First, now.Lost))
+	}
+	return nil
 }
 
 // eachLine calls visit for each whole line, without its newline. The text is valid until visit returns.

@@ -6,23 +6,26 @@ package trail
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
 )
 
-// A message of the proxy process is an ID of 8 bytes, the version, a byte that is 1 if the record is urgent, and the
+// A message of the proxy process is an ID of 8 bytes, the version, the class of the record, and the
 // record. The answer is the ID, and an error if the record is not on the disk.
 const (
 	idSize     = 8
 	versionAt  = idSize
-	urgentAt   = idSize + 1
+	classAt    = idSize + 1
 	headerSize = idSize + 2
 
 	messageVersion = 1
@@ -33,6 +36,9 @@ var errNewerMessage = errors.New("the record is from a newer Curfew than the pri
 const (
 	maxBatch      = 256         // records that are written at once
 	answerTimeout = time.Second // a proxy process that does not read answers gets none
+	tidyInterval  = time.Minute
+	logInterval   = 10 * time.Minute // between lines about records that are lost
+	eofPause      = 10 * time.Millisecond
 )
 
 // Pair returns both ends of a connection for records. The privileged process keeps both, because it passes the client's end to each proxy
@@ -45,49 +51,76 @@ func Pair() (server, client *os.File, err error) {
 	return os.NewFile(uintptr(fds[0]), "audit-server"), os.NewFile(uintptr(fds[1]), "audit-client"), nil
 }
 
-// Serve writes the records that arrive at the server's end of a Pair, until ctx is done. It then closes the end and the writer.
+// Serve writes the records that arrive at the server's end of a Pair, and deletes those that expire, until ctx is done.
+// It then writes the records that have arrived, and closes the end and the writer.
 func Serve(ctx context.Context, end *os.File, w *Writer, log *slog.Logger) error {
-	conn, err := net.FileConn(end)
-	if err := errors.Join(err, end.Close()); err != nil {
-		return errors.Join(fmt.Errorf("audit trail: %w", err), w.Close())
+	file, err := net.FileConn(end)
+	conn, ok := file.(*net.UnixConn)
+	if err := errors.Join(err, end.Close()); err != nil || !ok {
+		return errors.Join(fmt.Errorf("audit trail: %w", cmp.Or(err, error(unix.ENOTSOCK))), w.Close())
 	}
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // ends the reader
+	defer conn.Close()
+	stop := context.AfterFunc(ctx, func() { _ = conn.CloseRead() }) // ends the reader after the last message
 	defer stop()
 	messages := make(chan []byte, maxBatch)
-	go func() {
-		defer close(messages)
-		m := make([]byte, headerSize+MaxRecord+1) // longer messages arrive cut, and are then no records
-		for {
-			n, err := conn.Read(m)
-			if err != nil {
-				return
-			}
-			if n > versionAt && m[versionAt] > messageVersion {
-				_ = conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
-				_, _ = conn.Write(answerTo(m, errNewerMessage))
-			} else if n > headerSize {
-				messages <- bytes.Clone(m[:n])
-			}
+	go receive(ctx, conn, messages)
+	ticker := time.NewTicker(tidyInterval)
+	defer ticker.Stop()
+	lost, untidy := rate.Sometimes{Interval: logInterval}, rate.Sometimes{Interval: logInterval}
+	tidy := func() {
+		if err := w.tidy(); err != nil {
+			untidy.Do(func() { log.Warn("old audit records may not be deleted", "error", err) })
 		}
-	}()
-	failed := false
-	for first := range messages {
-		batch := append([][]byte{first}, waiting(messages)...)
-		err, urgentErr := w.appendMessages(batch)
-		if failed != (err != nil) {
-			failed = err != nil
-			log.Warn("audit trail", "complete", !failed, "error", err)
-		}
-		for _, m := range batch {
-			_ = conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
-			if urgent(m) {
-				_, _ = conn.Write(answerTo(m, urgentErr))
-			} else {
-				_, _ = conn.Write(answerTo(m, err))
+	}
+	for tidy(); ; {
+		select {
+		case <-ticker.C:
+			tidy()
+		case first, ok := <-messages:
+			if !ok {
+				return w.Close()
+			}
+			if err := w.serveBatch(ctx, conn, append([][]byte{first}, waiting(messages)...)); err != nil {
+				lost.Do(func() { log.Warn("audit trail", "complete", false, "error", err) })
 			}
 		}
 	}
-	return w.Close()
+}
+
+// receive passes on the messages of the proxy process. It closes messages at the end.
+func receive(ctx context.Context, conn net.Conn, messages chan<- []byte) {
+	defer close(messages)
+	m := make([]byte, headerSize+MaxRecord+1) // longer messages arrive cut, and are then no records
+	for {
+		n, err := conn.Read(m)
+		switch {
+		case errors.Is(err, io.EOF) && ctx.Err() == nil: // an empty message, which must not end the trail
+			time.Sleep(eofPause)
+		case err != nil:
+			return
+		case n > versionAt && m[versionAt] > messageVersion, n > classAt && class(m[classAt]) >= classes:
+			_ = conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
+			_, _ = conn.Write(answerTo(m, errNewerMessage))
+		case n > headerSize:
+			messages <- bytes.Clone(m[:n])
+		}
+	}
+}
+
+// serveBatch adds the records of messages, and answers them. It returns the error of the first one that is lost.
+func (w *Writer) serveBatch(ctx context.Context, conn net.Conn, batch [][]byte) (err error) {
+	entries := make([]entry, len(batch))
+	for i, m := range batch {
+		entries[i] = entry{class: class(m[classAt]), record: m[headerSize:]}
+	}
+	w.append(entries)
+	_ = conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
+	for i, m := range batch {
+		if err = cmp.Or(err, entries[i].err); ctx.Err() == nil {
+			_, _ = conn.Write(answerTo(m, entries[i].err))
+		}
+	}
+	return err
 }
 
 // waiting returns the messages that have arrived.
@@ -104,23 +137,6 @@ func waiting(messages <-chan []byte) (batch [][]byte) {
 		}
 	}
 	return batch
-}
-
-func urgent(m []byte) bool { return m[urgentAt] == 1 }
-
-// appendMessages adds the records of messages. If there is no room for all, it adds the urgent ones.
-func (w *Writer) appendMessages(batch [][]byte) (err, urgentErr error) {
-	var all, first [][]byte
-	for _, m := range batch {
-		all = append(all, m[headerSize:])
-		if urgent(m) {
-			first = append(first, m[headerSize:])
-		}
-	}
-	if err = w.Append(false, all...); !errors.Is(err, ErrFull) || len(first) == 0 {
-		return err, err
-	}
-	return err, w.Append(true, first...)
 }
 
 func answerTo(m []byte, err error) []byte {

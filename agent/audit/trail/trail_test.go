@@ -289,7 +289,7 @@ func TestClientAndServer(t *testing.T) {
 // The ends of the sessions of a large kill fill the queue. The records of the kill itself are not dropped, and do not wait for them.
 func TestKillOvertakesAFullQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &Client{queue: make(chan []byte, longQueue), overtaking: make(chan []byte), waiting: map[uint64]chan error{}}
+		c := &Client{queue: make(chan []byte, longQueue), overtaking: make(chan []byte), waiting: map[uint64]sent{}}
 		for range longQueue + 1 {
 			c.Add(api.AuditRecord{Action: api.AuditEnd})
 		}
@@ -311,7 +311,7 @@ func TestKillOvertakesAFullQueue(t *testing.T) {
 // A kill counts as recorded only when the privileged process has written all its records.
 func TestKillWaitsForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &Client{queue: make(chan []byte, 2), waiting: map[uint64]chan error{}}
+		c := &Client{queue: make(chan []byte, 2), waiting: map[uint64]sent{}}
 		time.AfterFunc(time.Second, func() {
 			c.answered(binary.NativeEndian.Uint64(<-c.queue), nil)
 			c.answered(binary.NativeEndian.Uint64(<-c.queue), ErrFull)

@@ -6,12 +6,14 @@ package trail
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,7 +21,7 @@ import (
 
 const (
 	segmentSize = 16 << 20 // bytes
-	// reserve is allocated ahead of the last line, so that kills are recorded when the disk is full.
+	// reserve is allocated ahead of the last line, so that actions of administrators are recorded when the disk is full.
 	reserve = 1 << 20
 )
 
@@ -30,18 +32,20 @@ type Config struct {
 	// Keep is how long files are kept. No file is deleted earlier. Otherwise an attacker who controls the proxy process could remove old
 	// records by writing many new ones.
 	Keep time.Duration
-	// MaxSize is the maximum size of all files in bytes. Only kills are recorded beyond it.
+	// MaxSize is the size of all files in bytes beyond which only sign-ins, ends and actions of administrators are
+	// recorded. These can add half as much again.
 	MaxSize int64
 }
 
 // Writer appends records. It is not safe for concurrent use.
 type Writer struct {
 	Config
-	last  position
-	file  *os.File // the last segment
-	size  int64    // of file
-	older int64    // the size of all other segments
-	head  *os.File
+	limits atomic.Pointer[limits] // in place of those of Config
+	state  head
+	file   *os.File // the last segment
+	size   int64    // of file
+	older  int64    // the size of all other segments
+	head   *os.File
 }
 
 // ErrFull means that a record was refused because the disk or the trail is full.
@@ -55,12 +59,14 @@ func Open(c Config) (*Writer, error) {
 	if err := errors.Join(os.Chown(c.Dir, 0, c.GID), os.Chmod(c.Dir, 0o750)); err != nil {
 		return nil, fmt.Errorf("audit trail: %w", err)
 	}
-	w := &Writer{Config: c, last: readHead(c.Dir)}
+	state, hasHead := readHead(c.Dir)
+	w := &Writer{Config: c, state: state}
+	w.SetLimits(c.Keep, c.MaxSize)
 	var err error
 	if w.head, err = w.open(filepath.Join(c.Dir, headFile)); err != nil {
 		return nil, err
 	}
-	if err := w.resume(); err != nil {
+	if err := w.resume(hasHead); err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
 	return w, nil
@@ -79,10 +85,19 @@ func (w *Writer) open(path string) (*os.File, error) {
 
 // resume opens the last segment. If a crash has left an incomplete line at its end, resume removes it. The record of that line was never
 // acknowledged.
-func (w *Writer) resume() error {
+func (w *Writer) resume(hasHead bool) error {
 	names, err := segments(w.Dir)
-	if err != nil || len(names) == 0 {
-		return errors.Join(err, w.begin())
+	if err != nil {
+		return fmt.Errorf("audit trail: %w", err)
+	}
+	if len(names) == 0 {
+		w.state.First = max(w.state.First, 1)
+		_ = w.writeHead() // as below
+		return w.begin()
+	}
+	w.state.First = cmp.Or(w.state.First, firstIn(names[0]))
+	if !hasHead {
+		w.state.N = max(firstIn(names[len(names)-1]), 1) - 1 // for a segment without lines
 	}
 	content, err := os.ReadFile(names[len(names)-1])
 	if err != nil {
@@ -93,53 +108,22 @@ func (w *Writer) resume() error {
 		text := lines[bytes.LastIndexByte(lines, '\n')+1:]
 		var l line
 		// Only a crash leaves lines after the head. Otherwise the trail goes on from the head, so that a restart hides no change from Verify.
-		if json.Unmarshal(text, &l) == nil && l.N > w.last.N {
-			w.last = position{l.N, sha256.Sum256(text)}
+		if json.Unmarshal(text, &l) == nil && l.N > w.state.N {
+			w.state.position = position{l.N, sha256.Sum256(text)}
 		}
+	}
+	if !hasHead {
+		w.state.Lost = w.state.N // so that the new head hides nothing from Verify
 	}
 	if w.file, err = w.open(names[len(names)-1]); err != nil {
 		return err
 	}
 	w.size = int64(len(whole))
 	if len(whole) < len(content) { // otherwise Truncate would only free the reserve
-		err = w.file.Truncate(w.size)
+		err = w.truncate()
 	}
+	_ = w.writeHead() // the agent must start on a full disk; each record tries again
 	return errors.Join(err, w.measure())
-}
-
-// begin starts a new segment. It fails on a full disk. The last segment then stays in use, because it has the reserve.
-func (w *Writer) begin() error {
-	f, err := w.open(segmentName(w.Dir, w.last.N+1))
-	if err != nil {
-		return err
-	}
-	if w.file != nil {
-		if err := allocate(f, 0, reserve); err != nil {
-			return errors.Join(err, f.Close(), os.Remove(f.Name()), w.measure())
-		}
-		err = errors.Join(w.file.Truncate(w.size), w.file.Close()) // frees the reserve
-	}
-	w.file, w.size = f, 0
-	return errors.Join(err, w.head.Sync(), w.measure()) // while the segment is empty, only the head has the last line
-}
-
-// measure deletes old segments, and adds up the others.
-func (w *Writer) measure() error {
-	names, err := segments(w.Dir)
-	w.older = 0
-	for _, name := range names {
-		info, statErr := os.Stat(name)
-		switch {
-		case statErr != nil:
-			err = errors.Join(err, statErr)
-		case name == w.file.Name():
-		case time.Since(info.ModTime()) > w.Keep:
-			err = errors.Join(err, os.Remove(name))
-		default:
-			w.older += info.Size()
-		}
-	}
-	return err
 }
 
 // Close closes the files.
@@ -151,56 +135,114 @@ func (w *Writer) Close() error {
 	return err
 }
 
-// Append adds records, and returns when they are on the disk. With an error, none of them is in the trail. Urgent records may use the
-// space that is reserved for them.
+// Append adds records, and returns when they are on the disk. It returns an error if one of them is not in the trail.
+// Urgent records count as actions of administrators, and others as sign-ins.
 func (w *Writer) Append(urgent bool, records ...[]byte) error {
+	entries := make([]entry, len(records))
+	for i, r := range records {
+		if entries[i].record = r; urgent {
+			entries[i].class = classAdmin
+		}
+	}
+	w.append(entries)
+	for _, e := range entries {
+		if e.err != nil {
+			return e.err
+		}
+	}
+	return nil
+}
+
+// entry is a record on its way to the disk.
+type entry struct {
+	class  class
+	record []byte
+	err    error // why it is not in the trail
+}
+
+// append adds the entries that have room, and sets the error of the others. On a full disk, only actions of
+// administrators have room: in the reserve.
+func (w *Writer) append(entries []entry) {
+	var diskErr error
 	if w.size >= segmentSize {
-		if err := w.begin(); err != nil && !urgent {
-			return fmt.Errorf("%w: %w", ErrFull, err)
+		diskErr = w.begin()
+	} else if w.older+w.size >= w.limits.Load().maxSize {
+		_ = w.measure() // tidy reports the error
+	}
+	text, next := w.lines(entries)
+	if len(text) > 0 && diskErr == nil {
+		diskErr = allocate(w.file, w.size, int64(len(text))+reserve)
+	}
+	if diskErr != nil {
+		for i := range entries {
+			if entries[i].class != classAdmin {
+				entries[i].err = fmt.Errorf("%w: only actions of administrators are recorded until there is room: %w", ErrFull, diskErr)
+			}
+		}
+		text, next = w.lines(entries)
+	}
+	if err := w.write(text, next); err != nil {
+		for i := range entries {
+			entries[i].err = cmp.Or(entries[i].err, err)
 		}
 	}
+}
+
+// lines returns the lines of the entries without an error, and the head after them. It sets the error of entries that
+// are over their budget.
+func (w *Writer) lines(entries []entry) ([]byte, head) {
 	var text bytes.Buffer
-	last := w.last
-	for _, r := range records {
-		start := text.Len()
-		fmt.Fprintf(&text, `{"n":%d,"prev":"%s","record":`, last.N+1, last.Hash)
-		if len(r) > MaxRecord || json.Compact(&text, r) != nil { // only a compromised proxy process sends such records
-			text.Truncate(start)
-			fmt.Fprintf(&text, `{"n":%d,"prev":"%s","record":%q`, last.N+1, last.Hash, "refused: not a record")
+	next, l := w.state, *w.limits.Load()
+	next.Used.leak(time.Now(), l)
+	for i := range entries {
+		e, start := &entries[i], text.Len()
+		if e.err != nil {
+			continue
 		}
-		text.WriteString("}")
-		last = position{last.N + 1, sha256.Sum256(text.Bytes()[start:])}
-		text.WriteString("\n")
+		fmt.Fprintf(&text, `{"n":%d,"prev":"%s","record":`, next.N+1, next.Hash)
+		if len(e.record) > MaxRecord || json.Compact(&text, e.record) != nil { // only a compromised proxy process sends such records
+			text.WriteString(`"refused: not a record"`) // after an error, Compact has written nothing
+		}
+		text.WriteString("}\n")
+		if e.err = next.Used.take(e.class, int64(text.Len()-start), w.older+w.size+int64(start), l); e.err != nil {
+			text.Truncate(start)
+			continue
+		}
+		next.position = position{next.N + 1, sha256.Sum256(text.Bytes()[start : text.Len()-1])}
 	}
-	if !w.makeRoom(int64(text.Len())) && !urgent {
-		return fmt.Errorf("%w: only kills are recorded until there is room", ErrFull)
+	return text.Bytes(), next
+}
+
+// write appends lines to the last segment, and makes next the head.
+func (w *Writer) write(text []byte, next head) error {
+	if len(text) == 0 {
+		return nil
 	}
-	if _, err := w.file.WriteAt(text.Bytes(), w.size); err != nil {
+	if _, err := w.file.WriteAt(text, w.size); err != nil {
 		return errors.Join(fmt.Errorf("%w: %w", ErrFull, err), w.file.Truncate(w.size))
 	}
 	if err := unix.Fdatasync(int(w.file.Fd())); err != nil {
-		return fmt.Errorf("audit trail: %w", err)
+		return errors.Join(fmt.Errorf("audit trail: %w", err), w.file.Truncate(w.size))
 	}
-	w.size += int64(text.Len())
-	w.last = last
+	if w.size == 0 {
+		next.Begun = time.Now()
+	}
+	w.size, w.state = w.size+int64(len(text)), next
 	return w.writeHead()
-}
-
-// makeRoom reports whether there is room for n more bytes and the reserve. A full trail begins no new segment, so old ones are deleted here, too.
-func (w *Writer) makeRoom(n int64) bool {
-	fits := func() bool { return allocate(w.file, w.size, n+reserve) == nil && w.older+w.size <= w.MaxSize }
-	return fits() || w.measure() == nil && fits()
 }
 
 // writeHead may leave an older head after a crash, but never a newer one.
 func (w *Writer) writeHead() error {
-	b, err := json.Marshal(w.last)
+	b, err := json.Marshal(w.state)
 	if err != nil {
 		return err
 	}
-	_, err = w.head.WriteAt(fmt.Appendf(nil, "%-120s\n", b), 0) // always the same length
+	_, err = w.head.WriteAt(fmt.Appendf(nil, "%-*s\n", headSize-1, b), 0)
 	return err
 }
+
+// syncHead is writeHead, and returns when the head is on the disk.
+func (w *Writer) syncHead() error { return errors.Join(w.writeHead(), w.head.Sync()) }
 
 // allocate reserves length bytes behind the end of a file.
 func allocate(f *os.File, end, length int64) error {

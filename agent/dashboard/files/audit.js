@@ -2,6 +2,7 @@
 
 import { get } from "./api.js";
 import { byID, element, notify, plural, words } from "./dom.js";
+import { label } from "./label.js";
 import { statements } from "./statements.js";
 
 const limit = 200;
@@ -41,16 +42,36 @@ function row(r) {
 
 // subjects names the users whom a record is about.
 function subjects(r) {
-  if (!r.kill) return r.subject;
-  const names = [...new Set((r.kill.sessions || []).map((s) => s.subject))];
+  if (!r.kill) return label(r);
+  const names = [...new Set((r.kill.sessions || []).map(label))];
+  if (!names.length) return r.kill.selected?.subject;
   return names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${names.length - 3} more` : "");
 }
 
 function what(r) {
   if (!r.kill) return [words(r.action), words(r.reason), r.message].filter(Boolean).join(": ");
-  const { sessions, destroyed, left, verified } = r.kill;
-  const proof = verified && !left ? "verified" : `NOT VERIFIED, ${left} left`;
-  return `${r.reason ? `“${r.reason}”: ` : ""}${plural(sessions?.length ?? 0, "session")} ended, ${plural(destroyed, "connection")} destroyed, ${proof}${statements(r.kill).suffix}`;
+  const { destroyed, proof } = totals(r.kill);
+  const ended = r.kill.ended ?? r.kill.sessions?.length ?? 0;
+  const part = r.kill.part > 1 ? ` (part ${r.kill.part} of the same kill)` : "";
+  return `${r.reason ? `“${r.reason}”: ` : ""}${plural(ended, "session")} ended, ${plural(destroyed, "connection")} destroyed, ${proof}${statements(r.kill).suffix}${part}`;
+}
+
+/**
+ * totals adds up a kill over all nodes, as api.KillTotals does. The numbers of older agents are about one node.
+ * @param {{destroyed: number, left: number, verified: boolean, nodes?: object[]}} kill the kill of an audit record
+ * @returns {{destroyed: number, proof: string}}
+ */
+function totals(kill) {
+  const nodes = kill.nodes ?? [];
+  const answered = nodes.filter((n) => n.state !== "silent");
+  const sum = (field) => (answered.length ? nodes : [kill]).reduce((total, n) => total + n[field], 0);
+  const silent = nodes.filter((n) => n.state === "silent").map((n) => n.name);
+  const unproven = answered.filter((n) => n.state !== "acknowledged" || !n.verified || n.left).map((n) => n.name);
+  const doubts = [`NOT VERIFIED, ${sum("left")} left`];
+  if (silent.length) doubts.push(`no answer from ${silent.join(", ")}`);
+  if (unproven.length) doubts.push(`not proven on ${unproven.join(", ")}`);
+  const verified = kill.verified && !sum("left") && doubts.length === 1 && !statements(kill).mayRun;
+  return { destroyed: sum("destroyed"), proof: verified ? "verified" : doubts.join("; ") };
 }
 
 byID("audit-person").addEventListener("input", () => {

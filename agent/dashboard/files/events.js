@@ -2,6 +2,7 @@
 
 import { follow } from "./api.js";
 import { byID, clock, count, element, words } from "./dom.js";
+import { label } from "./label.js";
 
 const keptRecent = 8;
 const keptAll = 500;
@@ -10,7 +11,7 @@ const retryDelay = 3000; // ms
 // quiet events are too frequent for the short list.
 const quiet = new Set(["connection-opened", "connection-closed", "kill"]); // each session of a kill has an event of its own
 
-const who = (event) => event.subject || (event.session ? `session ${event.session.slice(0, 8)}` : "");
+const who = (event) => label(event) || (event.session ? `session ${event.session.slice(0, 8)}` : "");
 
 const describe = {
   "session-created": (e) => ["", `${who(e)} signed in`],

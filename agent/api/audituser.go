@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// User returns the names of the user whom the record is about. Records of older agents have only the subject.
+func (r *AuditRecord) User() session.Identity {
+	return session.Identity{Issuer: r.Issuer, Subject: r.Subject, UserName: r.UserName, UPN: r.UPN, Email: r.Email}
+}
+
+// User returns the names of the session's user. Records of older agents have only the subject.
+func (s AuditedSession) User() session.Identity {
+	return session.Identity{Issuer: s.Issuer, Subject: s.Subject, UserName: s.UserName, UPN: s.UPN, Email: s.Email}
+}
+
+// User returns the names of the user whom the event is about. Events of older agents have only the subject.
+func (e *Event) User() session.Identity {
+	return session.Identity{Issuer: e.Issuer, Subject: e.Subject, UserName: e.UserName, Email: e.Email}
+}
+
+// hasUser reports whether a record is about a user for whom match is true.
+func (r *AuditRecord) hasUser(match func(session.Identity) bool) bool {
+	if match(r.User()) {
+		return true
+	}
+	// The name that an administrator has typed can be of any kind, so its letter case does not count.
+	return r.Kill != nil && (match(session.Identity{UserName: r.Kill.Selected.Subject}) ||
+		slices.ContainsFunc(r.Kill.Sessions, func(s AuditedSession) bool { return match(s.User()) }))
+}
+
+// hasSession reports whether a record is about a session whose ID begins with prefix.
+func (r *AuditRecord) hasSession(prefix string) bool {
+	match := func(s AuditedSession) bool { return strings.HasPrefix(s.ID.String(), prefix) }
+	return match(AuditedSession{ID: r.Session}) || r.Kill != nil && slices.ContainsFunc(r.Kill.Sessions, match)
+}
+
+func (q *AuditQuery) isSubject(user session.Identity) bool { return user.HasName(q.Subject) }
+
+func (q *AuditQuery) isPerson(user session.Identity) bool {
+	return user.HasName(q.Person) ||
+		slices.ContainsFunc([]string{user.Subject, user.UserName, user.UPN, user.Email}, q.inName)
+}
+
+func (q *AuditQuery) inName(name string) bool {
+	return strings.Contains(strings.ToLower(name), q.Person)
+}

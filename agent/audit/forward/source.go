@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package forward
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
+)
+
+// source has the records for one receiver.
+type source interface {
+	// next returns up to maxBatch records without waiting for new ones. They are valid also with an error.
+	next() ([]api.AuditRecord, error)
+	// delivered notes that the receiver has all records that next has returned.
+	delivered() error
+	// backlog describes what the receiver lacks. It is safe for concurrent use.
+	backlog() string
+}
+
+// fileSource reads the audit trail. A file has the number of the last record that was delivered.
+type fileSource struct {
+	dir, positionFile string
+	follower          *trail.Follower
+	position          atomic.Uint64 // of the last delivered record
+	stored            bool          // the file has position
+}
+
+// newFileSource goes on from the stored position. A receiver without one gets the records from now on. If the position
+// cannot be read, the receiver gets all records again.
+func newFileSource(c *Config, receiver string) (*fileSource, error) {
+	s := &fileSource{dir: c.Trail, positionFile: filepath.Join(c.State, "audit-"+receiver+".position")}
+	text, err := os.ReadFile(s.positionFile)
+	var position uint64
+	if errors.Is(err, os.ErrNotExist) {
+		if position, err = trail.Last(c.Trail); err != nil {
+			return nil, err
+		}
+	} else if position, err = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err != nil {
+		c.Log.Warn("position in the audit trail not readable: all records are sent again", "file", s.positionFile)
+		position = 0
+	}
+	s.follower = trail.Follow(c.Trail, position)
+	_ = s.delivered() // the agent must start on a full disk; the next call tries again, and reports the error
+	return s, nil
+}
+
+func (s *fileSource) next() ([]api.AuditRecord, error) { return s.follower.Next(maxBatch) }
+
+func (s *fileSource) delivered() error {
+	position := s.follower.Position()
+	if s.position.Swap(position) == position && s.stored {
+		return nil
+	}
+	err := atomicfile.Write(s.positionFile, fmt.Appendln(nil, position))
+	if s.stored = err == nil; err != nil {
+		return fmt.Errorf("store the position, without which a restart sends records twice: %w", err)
+	}
+	return nil
+}
+
+func (s *fileSource) backlog() string {
+	last, _ := trail.Last(s.dir) // next reports the error
+	return fmt.Sprintf("%d wait in the trail", last-min(last, s.position.Load()))
+}
+
+// memorySource has the records of Forwarder.Add.
+type memorySource struct {
+	records chan api.AuditRecord
+	dropped atomic.Uint64
+}
+
+func (s *memorySource) add(r api.AuditRecord) {
+	select {
+	case s.records <- r:
+	default:
+		s.dropped.Add(1)
+	}
+}
+
+func (s *memorySource) next() (batch []api.AuditRecord, _ error) {
+	for len(s.records) > 0 && len(batch) < maxBatch {
+		batch = append(batch, <-s.records)
+	}
+	return batch, nil
+}
+
+func (s *memorySource) delivered() error { return nil }
+
+func (s *memorySource) backlog() string {
+	return fmt.Sprintf("%d wait, %d were dropped", len(s.records), s.dropped.Load())
+}

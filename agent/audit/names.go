@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package audit
+
+import (
+	"strings"
+	"sync"
+	"unique"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Limits of texts that others choose, in bytes.
+const (
+	maxName    = 512
+	maxMessage = 256 // of a refusal
+)
+
+// cut returns at most limit bytes of a text, and a mark if there were more.
+func cut(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit], "") + "..." // a copy, which lets go of the long text
+}
+
+// names is what records and events say about a user.
+type names struct{ issuer, subject, userName, upn, email string }
+
+func namesOf(i *session.Identity) names {
+	return names{cut(i.Issuer, maxName), cut(i.Subject, maxName), cut(i.UserName, maxName), cut(i.UPN, maxName), cut(i.Email, maxName)}
+}
+
+func (n names) size() int {
+	return len(n.issuer) + len(n.subject) + len(n.userName) + len(n.upn) + len(n.email)
+}
+
+// record returns r with the names.
+func (n names) record(r api.AuditRecord) api.AuditRecord {
+	r.Issuer, r.Subject, r.UserName, r.UPN, r.Email = n.issuer, n.subject, n.userName, n.upn, n.email
+	return r
+}
+
+// event returns e with the names.
+func (n names) event(e api.Event) api.Event {
+	e.Issuer, e.Subject, e.UserName, e.Email = n.issuer, n.subject, n.userName, n.email
+	return e
+}
+
+func (n names) session(id session.ID) api.AuditedSession {
+	return api.AuditedSession{ID: id, Issuer: n.issuer, Subject: n.subject, UserName: n.userName, UPN: n.upn, Email: n.email}
+}
+
+// userOf returns the user of a session that has just ended.
+func (r *Recorder) userOf(id session.ID) names {
+	var user session.Identity
+	if r.UserOf != nil {
+		user = r.UserOf(id)
+	} else if r.SubjectOf != nil {
+		user.Subject = r.SubjectOf(id)
+	}
+	return namesOf(&user)
+}
+
+// connectionUsers has the user of each relayed connection, so that a close does not have to lock the session table.
+// The zero value is ready. It is safe for concurrent use.
+type connectionUsers struct {
+	mu    sync.Mutex
+	users map[*session.Connection]unique.Handle[names]
+}
+
+func (u *connectionUsers) remember(c *session.Connection, user names) {
+	shared := unique.Make(user)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.users == nil {
+		u.users = map[*session.Connection]unique.Handle[names]{}
+	}
+	u.users[c] = shared
+}
+
+// take returns the user of a connection, and forgets the connection.
+func (u *connectionUsers) take(c *session.Connection) (user names, known bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	shared, known := u.users[c]
+	if !known {
+		return names{}, false
+	}
+	delete(u.users, c)
+	return shared.Value(), true
+}
