@@ -61,6 +61,7 @@ attacker controls it; the agent starts a new one. --local does not check stateme
 				return usage("--wait must be above zero; to wait for no node: --no-wait")
 			}
 			f.req.Timeout = api.Seconds(f.wait)
+			f.agent.named = c.Flags().Changed("run")
 			return a.kill(c.Context(), f.req, f.local, f.agent)
 		},
 	}

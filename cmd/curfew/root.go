@@ -35,7 +35,10 @@ type app struct {
 var killLocal func(localTarget, api.KillRequest) (api.KillResult, error)
 
 // localTarget selects an agent of this host for kill --local.
-type localTarget struct{ run, instance string }
+type localTarget struct {
+	run, instance string
+	named         bool // run is not the default of the flag
+}
 
 func (a *app) newRootCmd() *cobra.Command {
 	root := &cobra.Command{
