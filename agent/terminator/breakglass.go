@@ -30,6 +30,8 @@ type BreakGlass struct {
 	Instance string // its name on the host; if empty, the run directory has it, or there must be only one agent
 	// NoteArgs make this program call NoteLocalKill.
 	NoteArgs []string
+	// RunNamed says that the operator has named Run. Without Instance, no other agent is then meant.
+	RunNamed bool
 }
 
 // noteTimeout is how long KillLocal waits until its note for the agent is on the disk. The connections are destroyed before that.
@@ -48,16 +50,9 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	if errors.Is(infoErr, atomicfile.ErrNewer) { // this program would misread the pinned objects
 		return api.KillResult{}, infoErr
 	}
-	instance, err := b.instance(info)
+	pinned, instance, err := b.open(info)
 	if err != nil {
 		return api.KillResult{}, err
-	}
-	pinned, err := bpf.OpenPinned(instance)
-	if errors.Is(err, os.ErrNotExist) && info.PID != 0 {
-		pinned, err = bpf.OpenPinned(instance, info.PID)
-	}
-	if err != nil {
-		return api.KillResult{}, fmt.Errorf("instance %s: %w", instance, err)
 	}
 	defer pinned.Close()
 	if req.DryRun {
@@ -65,24 +60,49 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	}
 	// The proxy process is stopped until the note is written. So it knows the reason when it notices the end of its connections.
 	defer pinned.Freeze()()
-	var report bpf.PinnedReport
-	if req.All {
-		report, err = pinned.EndAll()
-	} else {
-		report, err = pinned.End(matchLocal(req))
-	}
-	result := localResult(report, time.Since(began))
-	result.Verified = err == nil
-	if errors.Is(err, bpf.ErrLeft) {
-		err = nil // the result names them
-	}
+	matcher := newLocalMatcher(req)
+	result, err := endInKernel(pinned, req.All, matcher, began)
 	if infoErr == nil {
-		infoErr = b.note(info.State, localKill{At: began, All: req.All, Session: strings.ToLower(req.Session), Subject: req.Subject, Reason: req.Reason})
+		infoErr = b.note(info.State, newLocalKill(began, req, &result))
 	}
 	result.Noted = infoErr == nil
 	if err == nil && infoErr != nil {
 		err = fmt.Errorf("instance %s: the connections are ended, but the agent has no note of it "+
 			"and may admit these users again: %w", instance, infoErr)
+	}
+	if err == nil && matcher.unsure() {
+		err = errUnsure(req, matcher, fmt.Sprintf("sessions ended: %d; the agent ends the rest as soon as it runs", len(result.Sessions)))
+	}
+	return result, err
+}
+
+// open opens the pinned objects of the agent.
+func (b BreakGlass) open(info rundir.Info) (_ *bpf.Pinned, instance string, err error) {
+	if instance, err = b.instance(info); err != nil {
+		return nil, "", err
+	}
+	pinned, err := bpf.OpenPinned(instance)
+	if errors.Is(err, os.ErrNotExist) && info.PID != 0 {
+		pinned, err = bpf.OpenPinned(instance, info.PID)
+	}
+	if err != nil {
+		return nil, "", fmt.Errorf("instance %s: %w", instance, err)
+	}
+	return pinned, instance, nil
+}
+
+// endInKernel ends all sessions, or those that match. The result is valid also with an error.
+func endInKernel(pinned *bpf.Pinned, all bool, matcher *localMatcher, began time.Time) (_ api.KillResult, err error) {
+	var report bpf.PinnedReport
+	if all {
+		report, err = pinned.EndAll()
+	} else {
+		report, err = pinned.End(matcher.match)
+	}
+	result := localResult(report, time.Since(began))
+	result.Verified = err == nil && !matcher.unsure()
+	if errors.Is(err, bpf.ErrLeft) {
+		err = nil // the result names them
 	}
 	return result, err
 }
@@ -123,28 +143,25 @@ func NoteLocalKill(state string, r io.Reader) error {
 	return k.write(state)
 }
 
-// matchLocal returns the condition of a request. A request without a session and a subject matches nothing.
-func matchLocal(req api.KillRequest) func(bpf.PinnedSession) bool {
-	prefix := strings.ToLower(req.Session)
-	return func(s bpf.PinnedSession) bool {
-		return (prefix != "" || req.Subject != "") &&
-			strings.HasPrefix(s.Label.Session.String(), prefix) && (req.Subject == "" || sameSubject(s.Label.Subject, req.Subject))
-	}
-}
-
-// sameSubject compares a subject with a label in the kernel. Labels are cut at 127 bytes.
-func sameSubject(label, subject string) bool {
-	return label == subject || len(label) == 127 && strings.HasPrefix(subject, label)
+// errUnsure says that a kill by name may have missed connections.
+func errUnsure(req api.KillRequest, m *localMatcher, done string) error {
+	return &api.Error{Code: api.CodeBadRequest,
+		Message: fmt.Sprintf("%q may have more connections: of %d other sessions the kernel knows only the subject, "+
+			"because that is long or the agent is older; %s", req.Subject, m.unnamed, done),
+		Hint: "name the user by the subject, or end all sessions on this host: curfew kill --local --all"}
 }
 
 func previewLocal(pinned *bpf.Pinned, req api.KillRequest) (api.KillResult, error) {
 	sessions, err := pinned.Sessions()
 	result := api.KillResult{DryRun: true}
-	match := matchLocal(req)
+	matcher := newLocalMatcher(req)
 	for _, s := range sessions {
-		if req.All || match(s) {
+		if req.All || matcher.match(s) {
 			result.Sessions = append(result.Sessions, s.Label.Session)
 		}
+	}
+	if err == nil && matcher.unsure() {
+		err = errUnsure(req, matcher, fmt.Sprintf("sessions that match: %d", len(result.Sessions)))
 	}
 	return result, err
 }
@@ -188,6 +205,10 @@ func (b BreakGlass) instance(info rundir.Info) (string, error) {
 	}
 	if info.Instance != "" {
 		return info.Instance, nil
+	}
+	if b.RunNamed {
+		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s is not the run directory of an agent: nothing was ended", b.Run),
+			Hint: "correct --run (it is run in the agent's configuration), or name the agent with --instance"}
 	}
 	names, err := bpf.Instances()
 	switch {

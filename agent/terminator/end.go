@@ -56,7 +56,7 @@ type ownedSocket struct {
 func (t *Terminator) End(e session.Ending) {
 	j := &job{Ending: e, began: t.Clock.Boot(), done: make(chan struct{})}
 	if e.Session.Ended.Reason.Timeout() {
-		j.began = e.Session.EndsAt()
+		j.began = min(j.began, e.Session.EndsAt()) // the kernel may have had an earlier deadline than the table
 	}
 	err := t.gate.shut(e.Number)
 	shut := t.Clock.Boot()

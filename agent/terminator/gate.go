@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
@@ -34,6 +35,11 @@ type entry struct {
 	mu    sync.Mutex
 	open  bool // the kernel has the entry
 	ended bool // final
+	// deadline is the one in the kernel, and timeout is the reason of an end at that time.
+	deadline session.Instant
+	timeout  session.Reason
+
+	session atomic.Pointer[session.ID] // in the label; needs no lock
 }
 
 func newGate(table *session.Table, kernel *bpf.Tagger) *gate {
@@ -84,12 +90,14 @@ func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net
 	if e.open {
 		err = g.kernel.Move(number, s.EndsAt())
 	} else {
+		e.session.Store(new(s.ID))
 		err = g.kernel.Open(number, s.EndsAt(), labelOf(&s))
 	}
 	if err != nil {
 		return fmt.Errorf("session entry: %w", err)
 	}
 	e.open = true
+	e.setDeadline(&s)
 	c.PermitGoodbye, c.HoldUpstream = g.permitGoodbye, g.holdUpstream
 	if c.Client.Cookie == 0 { // otherwise it is tagged, and has got another upstream connection
 		if c.Client, err = g.kernel.Tag(client, number, session.ClientLeg, c.Deadline); err != nil {
@@ -102,12 +110,40 @@ func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net
 	return nil
 }
 
-func labelOf(s *session.Session) bpf.Label {
-	return bpf.Label{Session: s.ID, Subject: s.Identity.Subject}
+// setDeadline notes the deadline that the kernel has accepted. The entry's lock is held.
+func (e *entry) setDeadline(s *session.Session) {
+	if e.deadline, e.timeout = s.EndsAt(), session.ReasonIdle; e.deadline == s.Until {
+		e.timeout = session.ReasonAbsolute
+	}
+}
+
+// timedOut reports whether the deadline that the kernel has for a session is over, and which timeout that is.
+func (g *gate) timedOut(number uint64, now session.Instant) (session.Reason, bool) {
+	g.mu.Lock()
+	e := g.entries[number]
+	g.mu.Unlock()
+	if e == nil {
+		return "", false
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.timeout, e.open && now >= e.deadline
+}
+
+// numberOf returns the number of a session that has an entry in the kernel. It looks at all entries.
+func (g *gate) numberOf(id session.ID) (uint64, bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for number, e := range g.entries {
+		if labelled := e.session.Load(); labelled != nil && *labelled == id {
+			return number, true
+		}
+	}
+	return 0, false
 }
 
 // move sets the deadline of the session's entry to that of the table. bpf.ErrGone means that "curfew kill --local" has removed
-// the entry.
+// the entry, or that its old deadline has passed.
 func (g *gate) move(id session.ID, number uint64) error {
 	e := g.entry(number)
 	e.mu.Lock()
@@ -116,7 +152,10 @@ func (g *gate) move(id session.ID, number uint64) error {
 	if err != nil || e.ended || !e.open || g.kernel == nil {
 		return nil // after the end, shut removes the entry
 	}
-	return g.kernel.Move(number, s.EndsAt())
+	if err = g.kernel.Move(number, s.EndsAt()); err == nil {
+		e.setDeadline(&s)
+	}
+	return err
 }
 
 // rename gives an entry to the session that takes over, and moves its deadline. Errors are those of move.
@@ -134,6 +173,7 @@ func (g *gate) relabel(number uint64, s *session.Session) error {
 	if e.ended || !e.open || g.kernel == nil {
 		return nil
 	}
+	e.session.Store(new(s.ID))
 	return g.kernel.Relabel(number, labelOf(s))
 }
 

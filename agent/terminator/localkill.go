@@ -7,19 +7,21 @@ package terminator
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -31,32 +33,41 @@ const localKillsFile = "killed-local.jsonl"
 const localKillsInterval = 250 * time.Millisecond
 
 // localKill is one line of the file. It ends every matching session that the agent knows when it reads the line.
+// The agent then removes the file, so that a restart does not end later sessions.
 type localKill struct {
-	At      time.Time `json:"at"` // for people
+	At      time.Time `json:"at"` // for people, and to recognize a note that was written twice
 	All     bool      `json:"all,omitempty"`
 	Session string    `json:"session,omitempty"` // an ID, or the beginning of one
 	Subject string    `json:"subject,omitempty"`
 	Reason  string    `json:"reason,omitempty"`
+	// Result is what the command has reported, without the list of connections. Older commands leave it out.
+	Result *api.KillResult `json:"result,omitempty"`
+}
+
+func newLocalKill(at time.Time, req api.KillRequest, result *api.KillResult) localKill {
+	short := *result
+	short.Connections = nil
+	return localKill{At: at, All: req.All, Session: strings.ToLower(req.Session), Subject: req.Subject, Reason: req.Reason, Result: &short}
 }
 
 func (k localKill) selector() session.Selector {
 	return session.Selector{All: k.All, ID: k.Session, Subject: k.Subject}
 }
 
-// write appends the note to the file and returns when it is on the disk. An agent that starts at the same time takes the file
-// away, perhaps unread: then the note is written again.
+// write appends the note to the file and returns when it is on the disk. The agent may take the file away
+// at the same time, perhaps unread: then the note is written again.
 func (k localKill) write(state string) error {
 	line, err := json.Marshal(k)
 	if err != nil {
 		return err
 	}
-	const attempts = 5 // the file is taken away once a start
+	const attempts = 20 // the file is taken away only when it has a note
 	for range attempts {
 		var kept bool
 		if kept, err = appendLine(filepath.Join(state, localKillsFile), append(line, '\n')); err != nil || kept {
 			break
 		}
-		err = errors.New("the agent restarts again and again")
+		err = errors.New("the file is taken away again and again")
 	}
 	if err != nil {
 		return fmt.Errorf("write a note for the agent: %w", err)
@@ -95,12 +106,16 @@ func appendLine(path string, line []byte) (kept bool, err error) {
 	return err == nil && os.SameFile(wrote, now), err
 }
 
-// localKills reads notes as the file grows. Safe for concurrent use.
+// recentNotes is how many notes localKills remembers, to skip those that localKill.write has written twice.
+const recentNotes = 64
+
+// localKills applies each note once, and then removes it. Safe for concurrent use.
 type localKills struct {
 	path string
 
-	mu   sync.Mutex
-	read int64 // bytes read so far
+	mu     sync.Mutex
+	read   int64       // bytes of the file that were applied
+	recent []time.Time // localKill.At of the last notes
 }
 
 func newLocalKills(state string) localKills {
@@ -108,37 +123,80 @@ func newLocalKills(state string) localKills {
 }
 
 // apply calls end with the notes since the last call. Without new notes it makes one system call. A concurrent call waits until all
-// notes are applied, so that no connection is admitted meanwhile.
+// notes are applied, so that no connection is admitted meanwhile. After an error of end, the notes stay for the next start.
 func (l *localKills) apply(end func(localKill) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n, err := applyLines(l.path, l.read, end)
-	l.read += n
+	n, err := applyLines(l.path, l.read, l.onceLocked(end))
+	if l.read += n; n > 0 && err == nil {
+		err = l.removeLocked(end)
+	}
 	if err != nil {
 		return fmt.Errorf("apply %s: %w", localKillsFile, err)
 	}
 	return nil
 }
 
-// applyAndRemove is apply for the start of the agent: end has made the notes durable, so the file can go. It is moved away before
-// it is read, so that no note is lost: see localKill.write.
+// applyAndRemove is apply for the start of the agent. It also finds the file of an agent that was killed in removeLocked.
 func (l *localKills) applyAndRemove(end func(localKill) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	old := l.path + ".old"
-	for range 2 { // the first round is for a file that an agent left when it was killed here
-		if _, err := applyLines(old, 0, end); err != nil {
-			return fmt.Errorf("apply %s: %w", localKillsFile, err)
-		}
-		if err := os.Remove(old); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		if err := os.Rename(l.path, old); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
+	_, err := applyLines(l.path+".old", 0, l.onceLocked(end))
+	if err == nil {
+		err = removeFile(l.path + ".old")
+	}
+	if err == nil {
+		err = l.removeLocked(end)
+	}
+	if err != nil {
+		return fmt.Errorf("apply %s: %w", localKillsFile, err)
+	}
+	return nil
+}
+
+// removeLocked applies the rest of the file and removes it: end has made the notes durable. The file is moved away before
+// it is read, so that no note is lost: see localKill.write.
+func (l *localKills) removeLocked(end func(localKill) error) error {
+	old, from := l.path+".old", l.read
+	if err := os.Rename(l.path, old); errors.Is(err, os.ErrNotExist) {
+		l.read = 0
+		return nil
+	} else if err != nil {
+		return err
 	}
 	l.read = 0
-	return nil
+	if _, err := applyLines(old, from, l.onceLocked(end)); err != nil {
+		return err
+	}
+	return removeFile(old)
+}
+
+// removeFile removes a file, if it exists, so that it does not come back after a loss of power.
+func removeFile(path string) error {
+	if err := os.Remove(path); errors.Is(err, os.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// onceLocked returns a function that calls end, except for a recent note.
+func (l *localKills) onceLocked(end func(localKill) error) func(localKill) error {
+	return func(k localKill) error {
+		if !k.At.IsZero() && slices.ContainsFunc(l.recent, k.At.Equal) {
+			return nil
+		}
+		err := end(k)
+		if err == nil {
+			l.recent = append(l.recent[max(0, len(l.recent)-recentNotes+1):], k.At)
+		}
+		return err
+	}
 }
 
 // applyLines calls end with each note of a file from an offset on, also after an error. It returns the length of those lines.
@@ -168,56 +226,5 @@ func applyLines(path string, from int64, end func(localKill) error) (n int64, er
 		}
 		errs = append(errs, end(k))
 		n += int64(len(line))
-	}
-}
-
-// ApplyLocalKills ends the sessions that "curfew kill --local" has ended. Call it before a session or a connection is admitted.
-func (t *Terminator) ApplyLocalKills() error { return t.localKills.apply(t.endLocally) }
-
-// ApplyEarlierLocalKills is ApplyLocalKills for kills from before the agent started. Call it once, before Run.
-func (t *Terminator) ApplyEarlierLocalKills() error { return t.localKills.applyAndRemove(t.endLocally) }
-
-func (t *Terminator) endLocally(k localKill) error {
-	var ids []session.ID
-	for _, e := range t.Table.Select(k.selector(), false) {
-		ids = append(ids, e.Session.ID)
-	}
-	_, err := t.Table.EndAll(ids, session.End{Reason: session.ReasonKilled, By: byLocalKill, Message: k.Reason})
-	return err
-}
-
-// byLocalKill is End.By of sessions that the command has ended.
-const byLocalKill = "kill --local"
-
-// endedInKernel ends a session whose entry in the kernel was removed by "curfew kill --local".
-func (t *Terminator) endedInKernel(id session.ID) {
-	if err := t.ApplyLocalKills(); err != nil { // the note has the operator's reason
-		t.Log.Error("local kills not applied: their sessions may go on", "error", err)
-	}
-	_, err := t.Table.End(id, session.End{Reason: session.ReasonKilled, By: byLocalKill})
-	var ended *session.EndedError
-	if err != nil && !errors.As(err, &ended) {
-		t.Log.Error("session not ended after a local kill", "session", id, "error", err)
-	}
-}
-
-// watchLocalKills applies notes as they come, until ctx is done.
-func (t *Terminator) watchLocalKills(ctx context.Context) error {
-	ticker := time.NewTicker(localKillsInterval)
-	defer ticker.Stop()
-	for last := ""; ; {
-		now := ""
-		if err := t.ApplyLocalKills(); err != nil {
-			now = err.Error()
-		}
-		if now != last && now != "" { // log each error once
-			t.Log.Error("local kills not applied: their sessions may go on", "error", now)
-		}
-		last = now
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
 	}
 }

@@ -41,7 +41,7 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 	if err != nil {
 		t.Table.Detach(c)
 		if errors.Is(err, bpf.ErrGone) {
-			t.endedInKernel(c.Session())
+			t.endedInKernel(c.Session(), number)
 		}
 		return nil, refusal(err)
 	}
@@ -95,7 +95,7 @@ func (t *Terminator) findLocalKill(id session.ID, number uint64) *session.End {
 	if err := t.gate.move(id, number); !errors.Is(err, bpf.ErrGone) {
 		return nil
 	}
-	t.endedInKernel(id)
+	t.endedInKernel(id, number)
 	var ended *session.EndedError
 	if _, err := t.Table.ByID(id); errors.As(err, &ended) {
 		return &ended.End
@@ -107,9 +107,18 @@ func (t *Terminator) findLocalKill(id session.ID, number uint64) *session.End {
 func (t *Terminator) Moved(id session.ID, number uint64) {
 	err := t.gate.move(id, number)
 	if errors.Is(err, bpf.ErrGone) {
-		t.endedInKernel(id)
+		t.endedInKernel(id, number)
 	} else if err != nil {
 		t.Log.Error("deadline not changed in the kernel: the session ends at the old one", "session", id, "error", err)
+	}
+}
+
+// Renamed is for session.TableConfig.OnIdentity: it lets "curfew kill --local" find a session by its user's new names.
+func (t *Terminator) Renamed(s session.Session) {
+	if number, ok := t.gate.numberOf(s.ID); ok {
+		if err := t.gate.relabel(number, &s); err != nil && !errors.Is(err, bpf.ErrGone) {
+			t.Log.Error("names not changed in the kernel: kill --local knows the old ones", "session", s.ID, "error", err)
+		}
 	}
 }
 
@@ -118,7 +127,7 @@ func (t *Terminator) Moved(id session.ID, number uint64) {
 func (t *Terminator) TakenOver(o session.Takeover) {
 	err := t.gate.rename(o)
 	if errors.Is(err, bpf.ErrGone) {
-		t.endedInKernel(o.New.ID)
+		t.endedInKernel(o.New.ID, o.Number)
 	} else if err != nil {
 		t.Log.Error("session not replaced in the kernel: its connections end at the old deadline", "session", o.New.ID, "error", err)
 	}

@@ -13,6 +13,8 @@
 //	cancel.go     cancels the running statements of connections
 //	gate.go       entries of sessions in the kernel
 //	localkill.go  notes of "curfew kill --local" to the agent
+//	localend.go   applies these notes
+//	label.go      names of users in the kernel, for that command
 //	breakglass.go "curfew kill --local" itself, which needs no agent
 package terminator
 
@@ -26,6 +28,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
 )
@@ -57,6 +60,8 @@ type Config struct {
 	Ended func(Outcome)
 	// StatementsCut reports the statements that were running on a connection that Cut has ended. It may be nil.
 	StatementsCut func(*session.Connection, session.Statements)
+	// KilledLocally reports "curfew kill --local" when its note is applied. It must not block, and may be nil.
+	KilledLocally func(req api.KillRequest, res api.KillResult, by api.Caller, at time.Time)
 }
 
 // Terminator ends connections and sessions. Safe for concurrent use.

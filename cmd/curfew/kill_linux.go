@@ -9,6 +9,7 @@ import (
 
 func init() {
 	killLocal = func(target localTarget, req api.KillRequest) (api.KillResult, error) {
-		return terminator.KillLocal(terminator.BreakGlass{Run: target.run, Instance: target.instance, NoteArgs: []string{noteVerb}}, req)
+		return terminator.KillLocal(terminator.BreakGlass{Run: target.run, RunNamed: target.named, Instance: target.instance,
+			NoteArgs: []string{noteVerb}}, req)
 	}
 }
