@@ -64,7 +64,7 @@ func (p *proxyProcess) openSessions() error {
 		Clock: p.clock, Alarm: p.alarm, Store: p.store, Cutoffs: p.store, MaxSessions: p.initial.Sessions.Max, MaxConns: p.initial.Sessions.Connections,
 		OnEnd: p.sessionEnded, OnSupersede: p.sessionTakenOver,
 		OnMove:     func(id session.ID, number uint64) { p.terminator.Moved(id, number) },
-		OnIdentity: func(s session.Session) { p.authorizer.ReviewSoon(s.ID) },
+		OnIdentity: func(s session.Session) { p.terminator.Renamed(s); p.authorizer.ReviewSoon(s.ID) },
 	}
 	var timebase *replication.Timebase
 	if p.initial.Cluster.Enabled() {
@@ -106,6 +106,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Limits: func(service string) (time.Duration, bool) { return p.config.Load().connectionLimits(service) },
 		Stale:  func(c *session.Connection) bool { return p.authorizer.Stale(c) },
 		Closed: p.audit.ConnectionClosed, Ended: p.audit.SessionEnded, StatementsCut: p.audit.StatementsCut,
+		KilledLocally: p.audit.KilledLocally,
 	}
 	if p.kernel != nil {
 		c.Destroy = func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error) {
@@ -186,7 +187,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	}
 	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.cert.Authorities, NodeTag: p.cluster.NodeTag(),
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens, FreshSince: p.table.FreshSince,
-		Clock: p.clock, Log: p.log, Count: p.metrics.Login, Refused: p.audit.SignInRefused, LastRefusal: p.audit.LastRefusal})
+		Clock: p.clock, Log: p.log, Count: p.metrics.Login, UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal})
 	return nil
 }
 

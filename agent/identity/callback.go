@@ -35,7 +35,7 @@ func (l *logins) callback(ctx context.Context, cb callbackRequest) (string, erro
 	refuse := func(s openid.SignIn, event, code, message string) (string, error) {
 		l.drop(lg)
 		l.revoke(lg, s)
-		l.refused(lg, s.Identity.Subject, event, message)
+		l.refused(lg, s.Identity, event, message)
 		return lg.redirect.withError(code, jose.Printable(message)), nil
 	}
 	if cb.err != "" || cb.code == "" {
@@ -64,10 +64,14 @@ func (l *logins) callback(ctx context.Context, cb callbackRequest) (string, erro
 	return l.issueCode(lg, s)
 }
 
-// refused counts and records a sign-in that makes no session. Subject is empty if the user is not known.
-func (l *logins) refused(lg *login, subject, event, message string) {
+// refused counts and records a sign-in that makes no session. User is empty if it is not known.
+func (l *logins) refused(lg *login, user session.Identity, event, message string) {
 	l.cfg.Count(event)
-	l.cfg.Refused(subject, lg.source, event, jose.Printable(message))
+	if l.cfg.UserRefused != nil {
+		l.cfg.UserRefused(user, lg.source, event, jose.Printable(message))
+		return
+	}
+	l.cfg.Refused(user.Subject, lg.source, event, jose.Printable(message))
 }
 
 // maxAnswers is how many answers can be posted for a sign-in. A browser posts one again if its user goes back.
@@ -158,7 +162,7 @@ func (l *logins) complete(ctx context.Context, key session.Key, code string) (se
 	case l.now().After(lg.expires):
 		l.cfg.Count(EventLoginExpired)
 	case lg.key != key:
-		l.refused(lg, lg.signIn.Identity.Subject, EventCodeWrongKey, "the one-time code was presented with another key")
+		l.refused(lg, lg.signIn.Identity, EventCodeWrongKey, "the one-time code was presented with another key")
 		l.cfg.Log.Warn("one-time code presented with another key", "client_key_sha256", key, "want", lg.key)
 	default:
 		return l.createSession(ctx, lg, session.MethodBrowser)
@@ -178,7 +182,7 @@ func (l *logins) createSession(ctx context.Context, lg *login, method string) (s
 		Authenticated: lg.signIn.RequestedAt, Begun: lg.since, NotAfter: lg.signIn.NotAfter, BindAddrs: lg.bindAddrs})
 	if err != nil {
 		l.revoke(lg, lg.signIn)
-		l.refused(lg, lg.signIn.Identity.Subject, EventSessionRefused, err.Error())
+		l.refused(lg, lg.signIn.Identity, EventSessionRefused, err.Error())
 		return session.Session{}, notCreated(method, err)
 	}
 	l.cfg.Tokens.Put(tokenstore.Grant{Session: s.ID, Provider: lg.provider, Tokens: lg.signIn.Tokens})
@@ -204,7 +208,7 @@ func (l *logins) checkAgain(lg *login, method string) error {
 	if reason == "" {
 		return nil
 	}
-	l.refused(lg, lg.signIn.Identity.Subject, EventFreshRefused, reason)
+	l.refused(lg, lg.signIn.Identity, EventFreshRefused, reason)
 	l.cfg.Log.Warn("sign-in is not fresh", "provider", lg.provider.Name(), "client_key_sha256", lg.key, "subject", lg.signIn.Identity.Subject, "reason", reason)
 	return errNotFresh(method, reason, session.ErrNotFresh)
 }

@@ -176,12 +176,12 @@ func (l *logins) pollFailed(lg *login, log *slog.Logger, err error) error {
 		l.cfg.Count(EventLoginExpired)
 		return errCodeNotEntered
 	case errors.Is(err, openid.ErrDenied):
-		l.refused(lg, "", EventProviderRefused, err.Error())
+		l.refused(lg, session.Identity{}, EventProviderRefused, err.Error())
 		log.Info("provider refused a sign-in", "error", err)
 		return &api.Error{Code: api.CodeProviderFailed, Message: "the sign-in was declined at the provider",
 			Hint: "if that was not you, somebody has seen your code; else run `curfew login --device` again"}
 	}
-	l.refused(lg, "", EventTokenRefused, err.Error())
+	l.refused(lg, session.Identity{}, EventTokenRefused, err.Error())
 	log.Warn("provider's answer refused", "error", err)
 	return &api.Error{Code: api.CodeProviderFailed, Message: "the provider's answer was refused: " + jose.Printable(err.Error()),
 		Hint: "run `curfew login --device` again; if that does not help, ask the operator"}

@@ -76,6 +76,8 @@ type Config struct {
 	Count      func(event string)
 	// Refused records a refused sign-in in the audit trail. Subject is empty if the user is not known. It must not block.
 	Refused func(subject string, source netip.Addr, event, message string)
+	// UserRefused takes the place of Refused if it is set. It gets all names of the user.
+	UserRefused func(user session.Identity, source netip.Addr, event, message string)
 	// LastRefusal returns the value of api.Service.Refusal for a session. It may be nil.
 	LastRefusal func(id session.ID, service string) string
 }
