@@ -29,6 +29,7 @@ declare -A packages=(
 	[javac]=default-jdk-headless [/usr/share/java/postgresql.jar]=libpostgresql-jdbc-java
 	[/usr/share/java/mariadb-java-client.jar]=libmariadb-java [/usr/share/java/HikariCP.jar]=libhikaricp-java
 	[php]=php-cli [/usr/lib/php/*/dom.so]=php-xml [/usr/share/simplesamlphp/www/index.php]=simplesamlphp
+	[/usr/sbin/rsyslogd]=rsyslog [/usr/lib/*/rsyslog/lmnsd_ossl.so]=rsyslog-openssl
 	[spin]=spin [gcc]=gcc [/usr/include/stdio.h]=libc6-dev # Spin's verifiers are C programs
 )
 # Ubuntu has Chromium only as a snap. Google's build works, too.
