@@ -62,7 +62,7 @@ func (p *proxyProcess) setUpAudit() (err error) {
 		return err
 	}
 	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Log: p.log,
-		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf})
+		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed})
 	p.trail.AtEnd(p.audit.Flush)
 	return nil
 }
@@ -71,6 +71,17 @@ func (p *proxyProcess) setUpAudit() (err error) {
 func (p *proxyProcess) userOf(id session.ID) session.Identity {
 	s, _, _ := p.table.Get(id.String()) // the error says that it has ended
 	return s.Identity
+}
+
+// userNamed returns the user with a name, if the live and ended sessions with that name all belong to one user.
+func (p *proxyProcess) userNamed(name string) (user session.Identity) {
+	for i, e := range p.table.Select(session.Selector{Subject: name}, true) {
+		if i > 0 && (e.Session.Identity.Issuer != user.Issuer || e.Session.Identity.Subject != user.Subject) {
+			return session.Identity{}
+		}
+		user = e.Session.Identity
+	}
+	return user
 }
 
 // searchHere searches the trail of this node, and the sums of repeated records that are not written yet.

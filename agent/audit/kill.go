@@ -96,6 +96,9 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 			k.Connections, size = append(k.Connections, c), size+len(c.Subject)
 		}
 		record := r.dated(api.AuditRecord{Action: api.AuditKill, By: by.Name, Source: by.Source, Reason: req.Reason, Kill: k})
+		if len(res.Sessions) == 0 && req.Subject != "" && r.UserNamed != nil { // so that the user's other names find it
+			record = namesOf(new(r.UserNamed(req.Subject))).record(record)
+		}
 		if killErr != nil {
 			record.Message = cut(killErr.Error(), maxKillError)
 		}

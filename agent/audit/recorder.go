@@ -7,6 +7,7 @@ package audit
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -37,6 +38,8 @@ type Config struct {
 	Publish func(api.Event) // to followers of "curfew events"; must not block
 	// UserOf returns the user of a session that has just ended.
 	UserOf func(session.ID) session.Identity
+	// UserNamed returns the one user with a name that this node remembers, or nobody. It may be nil.
+	UserNamed func(name string) session.Identity
 	// SubjectOf is used if UserOf is nil.
 	SubjectOf func(session.ID) string
 }
@@ -150,6 +153,8 @@ func (r *Recorder) Refused(c proxy.Refused) {
 	var user names
 	if c.Session != nil {
 		e.Session, user = c.Session.ID, namesOf(&c.Session.Identity)
+	} else if ended, ok := errors.AsType[*session.EndedError](c.Err); ok { // such as a stolen laptop after the kill
+		e.Session, user = ended.ID, r.userOf(ended.ID)
 	}
 	why := ""
 	if c.Err != nil {
@@ -162,8 +167,8 @@ func (r *Recorder) Refused(c proxy.Refused) {
 		return
 	}
 	attrs := WithDecision([]any{"service", c.Service, "source", c.Source, "reason", c.Reason}, c.Decision)
-	if c.Session != nil {
-		attrs = append(attrs, "session", c.Session.ID, "subject", c.Session.Identity.Subject)
+	if c.Session != nil || !e.Session.IsZero() {
+		attrs = append(attrs, "session", e.Session, "subject", user.subject)
 	}
 	if c.Err != nil {
 		attrs = append(attrs, "error", why)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -30,7 +31,8 @@ connection, refusal, end of a session, kill, and change of configuration or clus
 Repeated connections and refusals are summed up.
 
 ` + timeflag.SinceHelp + `
---action is one of: ` + strings.Join(api.AuditActions(), ", ") + ".",
+--action is one of:
+  ` + strings.Join(api.AuditActions(), ", ") + ".",
 		Example: `  curfew audit --since 7d --action kill
   curfew audit --since 2026-03-01 --subject alice
   curfew audit --by carol -o json | jq -r '.records[].kill.sessions[]?.subject'`,
@@ -95,7 +97,7 @@ func auditedWho(r *api.AuditRecord) string {
 		}
 	}
 	if len(names) == 0 {
-		return r.Kill.Selected.Subject
+		return cmp.Or(r.User().Label(), r.Kill.Selected.Subject)
 	}
 	if len(names) > 3 {
 		names = append(names[:3], fmt.Sprintf("%d more", len(names)-3))

@@ -60,34 +60,19 @@ func New(c Config) (*Forwarder, error) {
 	f := &Forwarder{log: c.Log}
 	if c.Syslog != "" {
 		r, err := newSyslog(c.Syslog, c.SyslogCA)
-		if err == nil {
-			err = f.addQueue(&c, "syslog", r)
-		}
 		if err != nil {
 			return nil, err
 		}
+		f.queues = append(f.queues, newQueue(&c, "syslog", r))
 	}
 	if c.Webhook.URL != "" {
 		r, err := newWebhook(c.Webhook)
-		if err == nil {
-			err = f.addQueue(&c, "webhook", r)
-		}
 		if err != nil {
 			return nil, err
 		}
+		f.queues = append(f.queues, newQueue(&c, "webhook", r))
 	}
 	return f, nil
-}
-
-func (f *Forwarder) addQueue(c *Config, name string, to receiver) (err error) {
-	q := &queue{to: to}
-	if c.Trail == "" {
-		q.from = &memorySource{records: make(chan api.AuditRecord, maxQueue)}
-	} else if q.from, err = newFileSource(c, name); err != nil {
-		return err
-	}
-	f.queues = append(f.queues, q)
-	return nil
 }
 
 // Add sends a record later, unless the process ends before. It does not block. With Config.Trail it does nothing.
@@ -127,6 +112,13 @@ type queue struct {
 
 	mu  sync.Mutex
 	err error // of the last attempt
+}
+
+func newQueue(c *Config, name string, to receiver) *queue {
+	if c.Trail == "" {
+		return &queue{to: to, from: &memorySource{records: make(chan api.AuditRecord, maxQueue)}}
+	}
+	return &queue{to: to, from: newFileSource(c, name)}
 }
 
 func (q *queue) health() error {

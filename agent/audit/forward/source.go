@@ -36,21 +36,19 @@ type fileSource struct {
 
 // newFileSource goes on from the stored position. A receiver without one gets the records from now on. If the position
 // cannot be read, the receiver gets all records again.
-func newFileSource(c *Config, receiver string) (*fileSource, error) {
+func newFileSource(c *Config, receiver string) *fileSource {
 	s := &fileSource{dir: c.Trail, positionFile: filepath.Join(c.State, "audit-"+receiver+".position")}
 	text, err := os.ReadFile(s.positionFile)
 	var position uint64
 	if errors.Is(err, os.ErrNotExist) {
-		if position, err = trail.Last(c.Trail); err != nil {
-			return nil, err
-		}
+		position, _ = trail.Last(c.Trail) // zero after an error, which next reports
 	} else if position, err = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err != nil {
 		c.Log.Warn("position in the audit trail not readable: all records are sent again", "file", s.positionFile)
 		position = 0
 	}
 	s.follower = trail.Follow(c.Trail, position)
 	_ = s.delivered() // the agent must start on a full disk; the next call tries again, and reports the error
-	return s, nil
+	return s
 }
 
 func (s *fileSource) next() ([]api.AuditRecord, error) { return s.follower.Next(maxBatch) }

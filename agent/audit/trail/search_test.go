@@ -22,7 +22,8 @@ func TestSearchSeveralFiles(t *testing.T) {
 	w := open(t, config(dir))
 	defer w.Close()
 	for i := range 12 {
-		record, err := json.Marshal(api.AuditRecord{Time: time.Now(), Subject: []string{name, "bob"}[i%2], Message: fmt.Sprint(i)})
+		record, err := json.Marshal(api.AuditRecord{Time: time.Now(), Subject: []string{name, "bob"}[i%2],
+			Email: []string{"JÖRG", "Bob@Mail.test"}[i%2], Message: fmt.Sprint(i)})
 		if err == nil {
 			err = w.Append(false, record)
 		}
@@ -42,6 +43,8 @@ func TestSearchSeveralFiles(t *testing.T) {
 		{api.AuditQuery{Limit: 4}, "8 9 10 11", true},
 		{api.AuditQuery{Subject: name, Limit: 6}, "0 2 4 6 8 10", false},
 		{api.AuditQuery{Person: strings.ToLower(name), Limit: 3}, "6 8 10", true},
+		{api.AuditQuery{Subject: "bOB@mail.test", Limit: 2}, "9 11", true},
+		{api.AuditQuery{Subject: "Jörg", Limit: 1}, "10", true},
 		{api.AuditQuery{Subject: "bo", Limit: 3}, "", false},
 	} {
 		records, more, err := Search(t.Context(), dir, tc.query)

@@ -44,7 +44,7 @@ function row(r) {
 function subjects(r) {
   if (!r.kill) return label(r);
   const names = [...new Set((r.kill.sessions || []).map(label))];
-  if (!names.length) return r.kill.selected?.subject;
+  if (!names.length) return label(r) || r.kill.selected?.subject;
   return names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${names.length - 3} more` : "");
 }
 

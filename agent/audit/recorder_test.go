@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package audit
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/metrics"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/terminator"
+	"github.com/curfew-proxy/curfew/proxy"
+)
+
+// rig is a Recorder with all that it has written.
+type rig struct {
+	*Recorder
+	log bytes.Buffer
+
+	mu      sync.Mutex
+	records []api.AuditRecord
+	events  []api.Event
+}
+
+var erin = session.Session{ID: session.ID{1}, Identity: session.Identity{Issuer: "https://sso.test", Subject: "00u1a2b3",
+	UserName: "erin", UPN: "e.smith@corp.test", Email: "Erin@mail.test"}}
+
+func newRig() *rig {
+	r := &rig{}
+	r.Recorder = New(Config{Trail: r, Log: slog.New(slog.NewTextHandler(&r.log, nil)), Metrics: metrics.New("test", metrics.Sources{}),
+		UserOf: func(session.ID) session.Identity { return erin.Identity },
+		Publish: func(e api.Event) {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.events = append(r.events, e)
+		}})
+	return r
+}
+
+func (r *rig) Add(record api.AuditRecord) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.records = append(r.records, record)
+}
+
+func (r *rig) AddNow(_ context.Context, records ...api.AuditRecord) error {
+	for _, record := range records {
+		r.Add(record)
+	}
+	return nil
+}
+
+// written returns the actions of the records since the last call, each with its count.
+func (r *rig) written() (list []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, record := range r.records {
+		if n := record.Repeats; n != (api.AuditedRepeats{}) {
+			record.Action += fmt.Sprintf("*%d/%d/%d", n.Count, n.Closed, n.BytesFromClient)
+		}
+		list = append(list, record.Action)
+	}
+	r.records = nil
+	return list
+}
+
+func (r *rig) mustHaveWritten(t *testing.T, want string) {
+	t.Helper()
+	if got := strings.Join(r.written(), " "); got != want {
+		t.Errorf("records: %q, want %q", got, want)
+	}
+}
+
+func (r *rig) connect(times int, service, source string, end session.Reason) {
+	for range times {
+		c := session.NewConnection(erin.ID)
+		c.Service, c.Source = service, netip.MustParseAddrPort(source)
+		c.Activity.BytesFromClient.Store(10)
+		r.Relayed(proxy.Relayed{Connection: c, Session: erin})
+		r.ConnectionClosed(c, end, nil, nil)
+	}
+}
+
+func (r *rig) end() {
+	s := erin
+	s.Ended = &session.End{Reason: session.ReasonKilled}
+	r.SessionEnded(terminator.Outcome{Ending: session.Ending{Session: s}})
+}
+
+func TestRepeatedConnectionsAreSummedUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig()
+		r.connect(100, "db", "10.0.0.1:1", session.ReasonClientClosed)
+		r.mustHaveWritten(t, "connection close")
+		if sums := r.Pending(&api.AuditQuery{Subject: "erin"}); len(sums) != 1 || sums[0].Repeats.Count != 99 {
+			t.Errorf("a search finds %+v", sums)
+		}
+		r.connect(1, "wiki", "10.0.0.1:2", session.ReasonClientClosed)
+		r.connect(1, "db", "10.6.6.6:1", session.ReasonClientClosed) // a thief elsewhere is no repeat
+		r.connect(1, "db", "10.0.0.1:3", session.ReasonDrain)
+		r.mustHaveWritten(t, "connection close connection close close")
+		time.Sleep(connectionInterval + checkInterval)
+		r.mustHaveWritten(t, "connection*100/99/990")
+		r.connect(2, "db", "10.0.0.1:4", session.ReasonClientClosed)
+		r.Flush()
+		r.connect(3, "db", "10.0.0.1:4", session.ReasonClientClosed)
+		r.end()
+		r.mustHaveWritten(t, "connection*2/2/20 connection*3/3/30 end")
+		time.Sleep(2 * checkInterval)
+		synctest.Wait()
+		if len(r.repeats.series)+len(r.repeats.bySession)+len(r.users.users) > 0 || r.repeats.timer != nil {
+			t.Error("the recorder keeps state of an ended session")
+		}
+	})
+}
+
+func TestStrangersCauseFewAndShortRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig()
+		for i := range 1000 {
+			r.Refused(proxy.Refused{Reason: session.ReasonPolicy, Err: errors.New(strings.Repeat("ä", 8000)),
+				Source: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), 1)})
+		}
+		if n := max(len(r.records[0].Message), len(r.events[0].Detail), r.log.Len()/refusalsBurst); n > 2*maxMessage {
+			t.Errorf("a stranger's text of %d bytes is kept", n)
+		}
+		r.Refused(proxy.Refused{Reason: session.ReasonPolicy, Session: &erin})
+		time.Sleep(refusalInterval + checkInterval)
+		r.mustHaveWritten(t, "refusal refusal refusal refusal refusal*997/0/0")
+		time.Sleep(refusalInterval + checkInterval) // the flood is over
+		r.Refused(proxy.Refused{Reason: session.ReasonPolicy})
+		r.mustHaveWritten(t, "refusal")
+	})
+}
+
+func TestEveryNameFindsEveryRecordOfAUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig()
+		r.SessionCreated(erin, "", netip.Addr{})
+		r.connect(1, "db", "10.0.0.1:1", session.ReasonClientClosed)
+		r.Refused(proxy.Refused{Reason: session.ReasonPolicy, Session: &erin})
+		r.end()
+		r.Refused(proxy.Refused{Reason: session.ReasonKilled, Err: &session.EndedError{ID: erin.ID}})
+		for _, e := range r.events {
+			if e.User().Label() != "erin" {
+				t.Errorf("event %+v", e)
+			}
+		}
+		r.UserRefused(erin.Identity, netip.Addr{}, "session-refused", "")
+		_ = r.Killed(api.KillRequest{All: true}, api.KillResult{Sessions: []session.ID{erin.ID}}, api.Caller{}, nil) // rig does not fail
+		r.UserNamed = func(string) session.Identity { return erin.Identity }
+		_ = r.Killed(api.KillRequest{Subject: "erin"}, api.KillResult{}, api.Caller{}, nil)
+		for q, want := range map[api.AuditQuery]bool{
+			{Subject: "00u1a2b3"}: true, {Subject: "ERIN"}: true, {Subject: "erin@MAIL.test"}: true, {Subject: "E.Smith@corp.test"}: true,
+			{Person: "erin@mail"}: true, {Subject: "00U1A2B3"}: false, {Subject: "eri"}: false, {Person: "frank"}: false,
+		} {
+			for _, record := range r.records {
+				if q.Matches(&record) != want {
+					t.Errorf("%+v matches the record of %s: %t", q, record.Action, !want)
+				}
+			}
+		}
+		r.mustHaveWritten(t, "sign-in connection close refusal end refusal refusal kill kill")
+		_ = r.Killed(api.KillRequest{Subject: "Frank@mail.test"}, api.KillResult{}, api.Caller{}, nil)
+		if q := (api.AuditQuery{Subject: "frank@mail.test"}); !q.Matches(&r.records[0]) {
+			t.Error("a kill that matched nothing is not found by its name")
+		}
+	})
+}
+
+func TestKillIsRecordedAsTheCommandReportsIt(t *testing.T) {
+	here := api.KilledNode{Name: "a", State: api.KillAcknowledged, Verified: true, Destroyed: 1}
+	for want, nodes := range map[string][]api.KilledNode{
+		"1, verified": nil,
+		"3, verified": {here, {Name: "b", State: api.KillAcknowledged, Verified: true, Destroyed: 2}},
+		"1, NOT VERIFIED, 0 left; no answer from b": {here, {Name: "b", State: api.KillSilent}},
+		"1, NOT VERIFIED, 0 left; no answer from c": {{Name: "c", State: api.KillSilent}},
+		"1, NOT VERIFIED, 0 left; not proven on b":  {here, {Name: "b", State: api.KillSent}},
+		"1, NOT VERIFIED, 2 left; not proven on b":  {here, {Name: "b", State: api.KillAcknowledged, Verified: true, Left: 2}},
+		"1, NOT VERIFIED, 0 left":                   {here, {Name: "b", State: api.KillAcknowledged, Verified: true, StatementsMayRun: 1}},
+	} {
+		r, verified := newRig(), strings.HasSuffix(want, "verified")
+		res := api.KillResult{Sessions: []session.ID{erin.ID}, Destroyed: 1, Verified: true, Nodes: nodes}
+		if err := r.Killed(api.KillRequest{All: true}, res, api.Caller{}, nil); err != nil {
+			t.Fatal(err)
+		}
+		k := r.records[0].Kill
+		if got := fmt.Sprintf("%d, %s", k.Destroyed, k.Totals().Proof()); got != want || k.Verified != verified ||
+			len(k.Silent) != strings.Count(want, "no answer") {
+			t.Errorf("the record says %q, want %q: %+v", got, want, k)
+		}
+		if !strings.Contains(r.events[0].Detail, want) || !strings.Contains(r.log.String(), fmt.Sprint("verified=", verified)) {
+			t.Errorf("want %q in the event %q and in the log: %s", want, r.events[0].Detail, &r.log)
+		}
+	}
+	r := newRig()
+	_ = r.Killed(api.KillRequest{All: true}, api.KillResult{Verified: true}, api.Caller{}, errors.New("the disk is full"))
+	if r.records[0].Kill.Totals().Verified {
+		t.Error("a kill that failed is recorded as verified")
+	}
+}
