@@ -77,7 +77,7 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 		t.Errorf("the session after the kill: %+v, %v", s.Ended, err)
 	}
 	mustAudit(t, agent, "kill", `carol@example.com \(carol\) +mallory .*127.0.0.1 +laptop stolen: 1 session.* verified`)
-	mustAudit(t, agent, "sign-in", `carol .*127.0.0.1 +browser`)
+	mustAudit(t, agent, "sign-in", `carol@example.com .*127.0.0.1 +browser`)
 	for name, role := range map[string]string{"erin": "view", "dave": "kill", "carol": "kill-all"} {
 		mustAudit(t, agent, "refusal", name+`.*127.0.0.1 +missing-role: .* needs the role `+role+"\n")
 	}
