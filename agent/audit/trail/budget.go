@@ -44,6 +44,9 @@ var budgets = [classes]struct {
 // flood costs records only while it lasts.
 const burst = 0.1
 
+// ErrFull means that a record was refused because the disk or the trail is full.
+var ErrFull = errors.New("the audit trail is full")
+
 var errBudget = errors.New("used up their part of audit.max_size_mb")
 
 func classOf(r *api.AuditRecord) class {

@@ -48,9 +48,6 @@ type Writer struct {
 	head   *os.File
 }
 
-// ErrFull means that a record was refused because the disk or the trail is full.
-var ErrFull = errors.New("the audit trail is full")
-
 // Open continues the trail in a directory, or begins one.
 func Open(c Config) (*Writer, error) {
 	if err := errors.Join(os.MkdirAll(c.Dir, 0o750), format.Claim(c.Dir)); err != nil {
