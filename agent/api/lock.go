@@ -124,3 +124,10 @@ func (r *KillResult) Outdated() (names []string) {
 	}
 	return names
 }
+
+// AuditedLock is a lock in the audit trail, with its first users.
+type AuditedLock struct {
+	Lock
+	// Unconfirmed has the nodes that did not answer, or are too old to know locks.
+	Unconfirmed []string `json:"unconfirmed_nodes,omitempty"`
+}

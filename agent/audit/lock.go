@@ -5,13 +5,42 @@
 package audit
 
 import (
+	"cmp"
+	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // LockChanged records api.AuditLock or api.AuditUnlock. It returns when the record is on the disk, with an error if it
 // is not.
 func (r *Recorder) LockChanged(action string, l api.Lock, nodes []api.KilledNode, by api.Caller, reason string) error {
-	return r.addNow([]api.AuditRecord{{Time: time.Now(), Node: r.Node, Action: action, By: by.Name, Source: by.Source, Reason: reason, Subject: l.Subject}})
+	var user names
+	if len(l.Users) == 1 {
+		u := l.Users[0]
+		user = namesOf(&session.Identity{Issuer: u.Issuer, Subject: u.Subject, UserName: u.UserName, Email: u.Email})
+	}
+	l.Users = l.Users[:min(len(l.Users), maxPerRecord)]
+	changed := &api.AuditedLock{Lock: l}
+	for _, n := range nodes {
+		if n.State == api.KillSilent || n.State == api.KillSent || n.Outdated {
+			changed.Unconfirmed = append(changed.Unconfirmed, n.Name)
+		}
+	}
+	event, detail := api.EventUnlock, "lock "+l.ID+" on "+l.Target()
+	if action == api.AuditLock {
+		if event = api.EventLock; !l.Expires.IsZero() {
+			detail += " until " + l.Expires.UTC().Format(time.RFC3339)
+		}
+	}
+	if len(changed.Unconfirmed) > 0 {
+		detail += ", NOT CONFIRMED by " + strings.Join(changed.Unconfirmed, ", ")
+	}
+	err := r.addNow([]api.AuditRecord{r.dated(user.record(api.AuditRecord{
+		Action: action, By: by.Name, Source: by.Source, Reason: reason, Message: detail, Lock: changed}))})
+	r.Log.Warn(action, "by", by.Name, "lock", l.ID, "on", l.Target(), "reason", reason, "unconfirmed", changed.Unconfirmed)
+	user.subject = cmp.Or(user.subject, l.Subject)
+	r.Publish(user.event(api.Event{Type: event, By: by.Name, Source: by.Source, Detail: detail}))
+	return err
 }

@@ -152,3 +152,16 @@ func TestUnlockLiftsOnlyTheLocksOfItsUser(t *testing.T) {
 		t.Errorf("locks: %+v", k.Locks())
 	}
 }
+
+// The agent reads the note of kill --local late. The kill counts from the command, also for a user without a session.
+func TestALocalKillCountsFromTheCommand(t *testing.T) {
+	k, at := newKiller(t), time.Now()
+	later, err := k.signIn(frank)
+	k.Revoker.KilledLocally(api.KillRequest{Subject: "ffox"}, "kill --local", at.Add(-time.Second))
+	if _, endErr := k.Table.ByID(later.ID); err != nil || endErr != nil {
+		t.Errorf("a session from after the command: %v, %v", err, endErr)
+	}
+	if k.Table.Reauthentication(frank, "", []string{session.AfterKill}).Since.IsZero() {
+		t.Error("an old cookie is enough")
+	}
+}

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -89,6 +90,19 @@ func (r *Revoker) end(who session.Match, end session.End, remember time.Duration
 		err = errors.Join(err, unlessEnded(e))
 	}
 	return ended, err
+}
+
+// KilledLocally raises the cutoff of a "curfew kill --local" that ran at a time, so that it counts as other kills do.
+// It leaves out a kill from before this boot, whose instant no clock has.
+func (r *Revoker) KilledLocally(req api.KillRequest, by string, at time.Time) {
+	before := r.Clock.Boot().Add(-max(time.Since(at), 0))
+	if req.Session != "" || req.Empty() || at.IsZero() || before <= 0 {
+		return
+	}
+	end := session.End{Reason: session.ReasonKilled, By: by, Message: req.Reason, At: at}
+	if _, err := r.raise(session.Cutoff{Subject: req.Subject, Before: session.OriginTime(before), End: end}); err != nil {
+		r.Log.Error("cutoff of a local kill not stored", "error", err)
+	}
 }
 
 // unlessEnded returns err, but nil if it says that the session has ended already, or was unknown.

@@ -183,8 +183,8 @@ func TestEveryNameSelectsAUser(t *testing.T) {
 
 func TestNamesFoldAsTheyCompare(t *testing.T) {
 	for a, b := range map[string]string{"JÖRG": "jörg", "\u212Aim": "kim", "ΟΔΥΣΣΕΥΣ": "οδυσσευς"} {
-		if !(Identity{UserName: a}).HasName(b) || foldName(a) != foldName(b) {
-			t.Errorf("%q and %q: %q, %q", a, b, foldName(a), foldName(b))
+		if !(Identity{UserName: a}).HasName(b) || FoldName(a) != FoldName(b) {
+			t.Errorf("%q and %q: %q, %q", a, b, FoldName(a), FoldName(b))
 		}
 	}
 }

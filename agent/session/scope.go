@@ -93,7 +93,7 @@ type cutoffScope struct{ issuer, subject, sid, name string }
 func (w *Cutoff) scope() cutoffScope {
 	switch to := w.target(); {
 	case to.name != "" || to.email != "":
-		return cutoffScope{name: foldName(to.name + to.email)}
+		return cutoffScope{name: FoldName(to.name + to.email)}
 	case to.subject != "":
 		return cutoffScope{issuer: to.issuer, subject: to.subject}
 	default: // a session of a provider, an unlock, or with empty fields: everybody, and groups
@@ -109,7 +109,7 @@ func scopesOf(i *Identity, sid string) iter.Seq[cutoffScope] {
 			return
 		}
 		for _, name := range [...]string{i.Subject, i.UserName, i.UPN, i.Email} {
-			if name != "" && !yield(cutoffScope{name: foldName(name)}) {
+			if name != "" && !yield(cutoffScope{name: FoldName(name)}) {
 				return
 			}
 		}

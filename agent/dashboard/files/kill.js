@@ -3,6 +3,7 @@
 import { post } from "./api.js";
 import { caveats } from "./caveats.js";
 import { byID, notify, plural, took } from "./dom.js";
+import { label } from "./label.js";
 import { statements } from "./statements.js";
 
 let selected; // the session of the dialog
@@ -61,7 +62,7 @@ async function end() {
 export function openKill(session, done) {
   selected = session;
   const dialog = byID("kill");
-  const name = session.identity.user_name || session.identity.email || session.identity.subject;
+  const name = label(session.identity);
   byID("kill-title").textContent = `End the session of ${name}?`;
   byID("kill-every").lastElementChild.textContent = `All sessions of ${name}`;
   byID("kill-subject").checked = false;
