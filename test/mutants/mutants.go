@@ -2,6 +2,8 @@
 
 package main
 
+import "slices"
+
 // mutant removes a promise from the code. test must notice.
 type mutant struct {
 	name     string
@@ -24,7 +26,9 @@ var (
 	inProviderLogout = []string{"./agent/identity/providerlogout"}
 )
 
-var mutants = []mutant{
+var mutants = slices.Concat(basics, afterTheEnd, roleMutants())
+
+var basics = []mutant{
 	// The session table and the cluster protocol.
 	{"merge: an end is lost", "agent/session/merge.go",
 		"out.Revoked = firstEnd(a.Revoked, b.Revoked)", "out.Revoked = a.Revoked", inSimulation},
@@ -159,4 +163,22 @@ var mutants = []mutant{
 	// The audit trail.
 	{"a kill is acknowledged before its record is on the disk", "agent/audit/trail/client.go",
 		"for range records {", "for range 0 {", []string{"./agent/audit/trail", "-run", "TestKillWaitsForTheDisk"}},
+	{"connections use the room of other records", "agent/audit/trail/budget.go",
+		"case !b.essential && full, float64(u.Bytes[c]+n) > burst*b.share*float64(l.maxSize):", "case !b.essential && full:",
+		[]string{"./agent/audit/trail", "-run", "TestFloodOfOneClass|TestHostileProxy"}},
+	{"verify misses a deleted first file", "agent/audit/trail/read.go",
+		"case now.First != 0 && r.First > now.First:", "case now.First != 0 && r.First < now.First:",
+		[]string{"./agent/audit/trail", "-run", "TestVerifyFindsDeletedFiles"}},
+	{"a kill with a silent node is recorded as verified", "agent/api/killtotals.go",
+		"t.Left+len(t.Silent)+len(t.Unproven)", "t.Left+len(t.Unproven)",
+		[]string{"./agent/audit", "-run", "TestKillIsRecordedAs"}},
+	{"syslog takes a write for a delivery", "agent/audit/forward/syslog.go",
+		"if tcp, ok := socket.(*net.TCPConn); ok {", "if tcp, ok := socket.(*net.TCPConn); ok && tcp == nil {",
+		[]string{"./agent/audit/forward", "-run", "TestSyslogLosesNothing"}},
+	{"a restart applies old notes of kill --local", "agent/terminator/localkill.go",
+		"if l.read += n; n > 0 && err == nil {", "if l.read += n; n < 0 && err == nil {",
+		[]string{"./agent/terminator", "-run", "TestNoteIsAppliedOnce"}},
+	{"a closed log ends the agent", "cmd/curfew/agent_linux.go",
+		"signal.Ignore(syscall.SIGPIPE)", "signal.Reset(syscall.SIGPIPE)",
+		[]string{"./test/e2e", "-run", "TestReaderOfTheLogFails"}},
 }

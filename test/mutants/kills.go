@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+var (
+	inControl    = []string{"./agent/control", "-run", "Role"}
+	inRevocation = []string{"./agent/revocation"}
+	inNextSignIn = []string{"./agent/identity", "-run", "AfterAnEnd|Extend|Lock"}
+)
+
+// afterTheEnd has the promises that an end lasts.
+var afterTheEnd = []mutant{
+	{"an end leaves no mark", "agent/session/lifecycle.go", "t.markLocked(e, e.ended)", "", inTable},
+	{"the time of an authentication is not checked", "agent/identity/reauthenticate.go",
+		"case at.Before(since):", "case false:", inNextSignIn},
+	{"an answer without auth_time is always good", "agent/identity/reauthenticate.go",
+		"(need.Timed || asked.IsZero()", "(asked.IsZero()", inNextSignIn},
+	{"the provider's clock is not corrected", "agent/identity/reauthenticate.go",
+		"return at.Add(behind + time.Second)", "return at", inNextSignIn},
+	{"extend needs no authentication", "agent/identity/logins.go", "r.extends = l.extends(key, r)", "", inNextSignIn},
+	{"a session from a partition evades a kill", "agent/session/reauthenticate.go",
+		"return s.Authenticated != 0 &&", "return s.Authenticated < 0 &&", inTable},
+	{"an address must have the same letter case", "agent/session/names.go",
+		"strings.EqualFold(name, i.Email)", "name == i.Email", inTable},
+	{"a rename escapes a lock", "agent/session/lock.go", "t.keepLocked(pin)", "", inTable},
+	{"an unlock lifts all locks", "agent/session/lock.go",
+		"if unlocks := t.cutoffs.byScope[cutoffScope{issuer: unlockIssuer + w.lockID()}];",
+		`if unlocks := t.cutoffs.byScope[cutoffScope{issuer: unlockIssuer + "a"}];`, inTable},
+	{"a lock does not find a user who has signed out", "agent/revocation/lock.go",
+		"raise(&session.Lock{ID: l.ID, Users: l.Users, End: l.End, For: l.For})", "", inRevocation},
+	{"a kill does not say who can come back", "agent/revocation/aftermath.go",
+		"return api.ComeBackUnchecked", `return ""`, inRevocation},
+	{"the role kill may end all sessions", "agent/control/act.go",
+		`if (req.All || req.Where != "") &&`, "if req.All &&", inControl},
+}
+
+// roleMutants returns a mutant for each route that changes something, and for those that show people. It needs no role.
+func roleMutants() (list []mutant) {
+	for handler, role := range map[string]string{
+		"answer(s.create)}": "api.AdminSessions", "answer(s.kill)}": "api.AdminKill",
+		"answer(s.lock)}": "api.AdminKill", "answer(s.unlock)}": "api.AdminKill",
+		"answer(s.inCluster(s.changeCluster))}": "api.AdminCluster", "answer(s.inCluster(s.token))}": "api.AdminCluster",
+		"answer(s.streams)}": "roleRoot", "answer(s.audit)}": "api.AdminView", "answer(s.sessions)}": "api.AdminView",
+	} {
+		list = append(list, mutant{"no role for " + handler[:len(handler)-1], "agent/control/routes.go",
+			"{" + role + ", " + handler, `{"", ` + handler, inControl})
+	}
+	return list
+}
