@@ -175,7 +175,7 @@ func compareShown(t *testing.T, d *document, key string, shown, def reflect.Valu
 			continue
 		}
 		switch {
-		case s.Kind() == reflect.Pointer:
+		case s.Kind() == reflect.Pointer && s.Type().Elem().Kind() == reflect.Struct:
 			part := reflect.New(s.Type().Elem())
 			if def, ok := part.Interface().(defaulter); ok {
 				def.setDefaults()

@@ -35,6 +35,7 @@ var ours = map[string][]string{
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
 	"cmd/internal/logbuffer":  {},
 	"agent/internal/textfile": {},
+	"agent/internal/spelling": {},
 
 	"agent": { // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
@@ -54,7 +55,7 @@ var ours = map[string][]string{
 	"agent/internal/legacy":    {},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
-	"agent/revocation":         {"agent/session", "agent/api", "agent/authz", "agent/terminator"}, // kills choose by expressions, and wait for the proof
+	"agent/revocation":         {"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"}, // kills choose by expressions, and wait for the proof
 	"agent/revocation/signals": {"agent/session", "agent/api", "agent/jose", "agent/quota"},
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
@@ -93,7 +94,7 @@ var ours = map[string][]string{
 
 	"agent/api":           {"agent/session"},
 	"agent/atomicfile":    {},
-	"agent/config":        {"agent/internal/textfile"},
+	"agent/config":        {"agent/internal/textfile", "agent/internal/spelling"},
 	"agent/audit/forward": {"agent/api", "agent/atomicfile", "agent/jose", "agent/audit/trail"}, // the limits of its HTTP client; it reads the trail
 	"agent/audit/trail":   {"agent/api", "agent/atomicfile"},
 	"agent/dashboard":     {},
