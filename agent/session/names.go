@@ -25,8 +25,8 @@ func (i Identity) Names() Identity {
 	return Identity{Issuer: i.Issuer, Subject: i.Subject, Name: i.Name, Email: i.Email, UserName: i.UserName, UPN: i.UPN}
 }
 
-// foldName returns the same text for all names that differ only in letter case, as strings.EqualFold defines it.
-func foldName(name string) string {
+// FoldName returns the same text for all names that differ only in letter case, as strings.EqualFold defines it.
+func FoldName(name string) string {
 	return strings.Map(func(r rune) rune {
 		if r < utf8.RuneSelf {
 			return unicode.ToLower(r)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -26,10 +27,12 @@ func (a *app) newAuditCmd() *cobra.Command {
 		Use:   "audit",
 		Short: "Search the audit trail: who did what, when and why",
 		Long: `Search the audit trail of all nodes, oldest record first. It has every sign-in,
-connection, refusal, end of a session, kill, and change of configuration or cluster.
+connection, refusal, end of a session, kill, lock, and change of configuration or
+cluster. Repeated connections and refusals are summed up.
 
 ` + timeflag.SinceHelp + `
---action is one of: ` + strings.Join(api.AuditActions(), ", ") + ".",
+--action is one of:
+  ` + strings.Join(api.AuditActions(), ", ") + ".",
 		Example: `  curfew audit --since 7d --action kill
   curfew audit --since 2026-03-01 --subject alice
   curfew audit --by carol -o json | jq -r '.records[].kill.sessions[]?.subject'`,
@@ -47,6 +50,9 @@ connection, refusal, end of a session, kill, and change of configuration or clus
 			} else {
 				err = a.printAudit(res)
 			}
+			if len(res.Records) == 0 {
+				a.suggestNames(c.Context(), q.Subject)
+			}
 			if err == nil && len(res.Silent) > 0 {
 				err = hint(fmt.Errorf("no answer from %s: their records are missing", strings.Join(res.Silent, ", ")), "run `curfew nodes` to see why")
 			}
@@ -55,7 +61,7 @@ connection, refusal, end of a session, kill, and change of configuration or clus
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&since, "since", "24h", "only records after this time")
-	flags.StringVar(&q.Subject, "subject", "", "only about this user")
+	flags.StringVar(&q.Subject, "subject", "", "only about this user: subject, user name or email address")
 	flags.StringVar(&q.By, "by", "", "only records of this administrator (a part of the name)")
 	flags.StringVar(&q.Action, "action", "", "only this action")
 	flags.StringVar(&q.Service, "service", "", "only about this service")
@@ -82,16 +88,22 @@ func (a *app) printAudit(res api.AuditResult) error {
 
 // auditedWho returns the names of the users in a record.
 func auditedWho(r *api.AuditRecord) string {
+	if r.Lock != nil {
+		return r.Lock.Target()
+	}
 	if r.Kill == nil {
-		return r.Subject
+		return r.User().Label()
 	}
 	seen := map[string]bool{}
 	var names []string
 	for _, s := range r.Kill.Sessions {
-		if !seen[s.Subject] {
-			seen[s.Subject] = true
-			names = append(names, s.Subject)
+		if name := s.User().Label(); !seen[name] {
+			seen[name] = true
+			names = append(names, name)
 		}
+	}
+	if len(names) == 0 {
+		return cmp.Or(r.User().Label(), r.Kill.Selected.Subject)
 	}
 	if len(names) > 3 {
 		names = append(names[:3], fmt.Sprintf("%d more", len(names)-3))
@@ -102,11 +114,12 @@ func auditedWho(r *api.AuditRecord) string {
 func auditedWhat(r *api.AuditRecord) string {
 	parts := []string{r.Reason, r.Message}
 	if k := r.Kill; k != nil {
-		proof := "verified"
-		if !k.Verified || k.Left > 0 {
-			proof = fmt.Sprintf("NOT VERIFIED, %d left", k.Left)
+		t := k.Totals()
+		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(max(k.Ended, len(k.Sessions)), "session"),
+			text.Count(t.Destroyed, "connection"), t.Proof()))
+		if k.Part > 1 {
+			parts[len(parts)-1] += fmt.Sprintf(" (part %d of the same kill)", k.Part)
 		}
-		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(len(k.Sessions), "session"), text.Count(k.Destroyed, "connection"), proof))
 		if statements := k.Statements().String(); statements != "" {
 			parts[len(parts)-1] += "; " + statements
 		}
@@ -148,6 +161,10 @@ something is wrong.`,
 			}
 			if a.json() {
 				return a.printJSON(r)
+			}
+			if r.Last == 0 {
+				_, err = fmt.Fprintf(a.out, "%s has no records, and none is missing\n", dir)
+				return err
 			}
 			_, err = fmt.Fprintf(a.out, "records %d to %d in %s are as they were written, %s to %s\nhash of the last one: %s\n",
 				r.First, r.Last, dir, when(r.Since), when(r.Until), r.Hash)

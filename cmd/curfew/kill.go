@@ -75,6 +75,7 @@ attacker controls it; the agent starts a new one. --local does not check stateme
 				return usage("--for needs --lock")
 			}
 			f.req.Timeout, f.req.LockFor = api.Seconds(f.wait), api.Seconds(f.lockFor)
+			f.agent.named = c.Flags().Changed("run")
 			return a.kill(c.Context(), f.req, f.local, f.agent)
 		},
 	}

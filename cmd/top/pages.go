@@ -135,7 +135,7 @@ func (m *model) eventTable() *table {
 		if e.By != "" && e.Type != api.EventSessionCreated {
 			reason = strings.TrimSpace(reason + " by " + e.By)
 		}
-		who := e.Subject
+		who := e.User().Label()
 		if who == "" && e.By == "" && e.Source.IsValid() {
 			who = e.Source.Addr().String()
 		}

@@ -25,7 +25,7 @@ var ours = map[string][]string{
 	"cmd/curfew": {
 		"agent", "cmd/client", "cmd/top", "agent/audit/trail", "agent/terminator", "agent/rundir", // what the commands call
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
-		"cmd/internal/timeflag",
+		"cmd/internal/timeflag", "cmd/internal/logbuffer",
 	},
 	"cmd/curfew-demo": {"test/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
@@ -33,7 +33,9 @@ var ours = map[string][]string{
 	"cmd/client":      {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config"}, // config decodes text files
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
+	"cmd/internal/logbuffer":  {},
 	"agent/internal/textfile": {},
+	"agent/internal/spelling": {},
 
 	"agent": { // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
@@ -53,7 +55,7 @@ var ours = map[string][]string{
 	"agent/internal/legacy":    {},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
-	"agent/revocation":         {"agent/session", "agent/api", "agent/authz", "agent/terminator"}, // kills choose by expressions, and wait for the proof
+	"agent/revocation":         {"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"}, // kills choose by expressions, and wait for the proof
 	"agent/revocation/signals": {"agent/session", "agent/api", "agent/jose", "agent/quota"},
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
@@ -94,8 +96,8 @@ var ours = map[string][]string{
 
 	"agent/api":           {"agent/session"},
 	"agent/atomicfile":    {},
-	"agent/config":        {"agent/internal/textfile"},
-	"agent/audit/forward": {"agent/api", "agent/jose"}, // the limits of its HTTP client
+	"agent/config":        {"agent/internal/textfile", "agent/internal/spelling"},
+	"agent/audit/forward": {"agent/api", "agent/atomicfile", "agent/jose", "agent/audit/trail"}, // the limits of its HTTP client; it reads the trail
 	"agent/audit/trail":   {"agent/api", "agent/atomicfile"},
 	"agent/dashboard":     {},
 	"agent/hostclock":     {"agent/session"},

@@ -2,6 +2,7 @@
 
 import { follow } from "./api.js";
 import { byID, clock, count, element, words } from "./dom.js";
+import { label } from "./label.js";
 
 const keptRecent = 8;
 const keptAll = 500;
@@ -10,17 +11,19 @@ const retryDelay = 3000; // ms
 // quiet events are too frequent for the short list.
 const quiet = new Set(["connection-opened", "connection-closed", "kill"]); // each session of a kill has an event of its own
 
-const who = (event) => event.subject || (event.session ? `session ${event.session.slice(0, 8)}` : "");
+const who = (event) => label(event) || (event.session ? `session ${event.session.slice(0, 8)}` : "");
 
 const describe = {
   "session-created": (e) => ["", `${who(e)} signed in`],
-  "session-ended": (e) => (e.reason === "killed" && e.by
+  "session-ended": (e) => (["killed", "locked"].includes(e.reason) && e.by
     ? ["bad", `${e.by} ended the session of ${who(e)}`, e.detail]
     : ["", `The session of ${who(e)} ended: ${words(e.reason)}`]),
   "connection-opened": (e) => ["", `${who(e)} connected to ${e.service}`],
   "connection-closed": (e) => ["", `A connection to ${e.service} closed: ${words(e.reason)}`],
   "connection-refused": (e) => ["warn", `Refused: ${words(e.reason)}${who(e) ? `, ${who(e)}` : ""}${e.service ? ` to ${e.service}` : ""}`],
   "kill": (e) => ["bad", `Kill by ${e.by}. ${e.detail[0].toUpperCase()}${e.detail.slice(1)}`],
+  "lock": (e) => ["bad", `${e.by} made ${e.detail}`],
+  "unlock": (e) => ["warn", `${e.by} lifted ${e.detail}`],
   "lost": (e) => ["warn", `${count(e.lost)} events were too many for this page`],
 };
 

@@ -3,6 +3,7 @@
 import { get, post } from "./api.js";
 import { duration, element, notify } from "./dom.js";
 import { outcome } from "./kill.js";
+import { label } from "./label.js";
 
 /**
  * @typedef {object} Lock
@@ -29,8 +30,7 @@ const dialog = (id) => /** @type {HTMLDialogElement} */ (document.getElementById
  */
 export function target(lock) {
   if (lock.group) return `group ${lock.group}`;
-  const user = lock.users?.[0];
-  return lock.subject || user?.user_name || user?.email || user?.subject || "nobody yet";
+  return lock.subject || label(lock.users?.[0] ?? {}) || "nobody yet";
 }
 
 /**

@@ -3,6 +3,7 @@
 import { list } from "./api.js";
 import { byID, bytes, count, duration, element } from "./dom.js";
 import { openKill } from "./kill.js";
+import { label } from "./label.js";
 
 const pageSize = 100;
 const soon = 600; // seconds, as session.WarnBefore
@@ -29,7 +30,7 @@ function empty() {
 }
 
 function row(s, mayKill) {
-  const name = s.identity.user_name || s.identity.email || s.identity.subject;
+  const name = label(s.identity);
   const about = [(s.identity.groups || []).join(", "), s.method, (s.sources || []).join(", ")].filter(Boolean).join(" · ");
   const services = Object.entries(s.services || {}).map(([service, n]) => element("span", { className: "chip" }, `${service} ${n}`));
   const end = element("button", { type: "button", className: "end", ariaLabel: `End the session of ${name}`, onclick: () => openKill(s, () => loadSessions(mayKill)) }, "End");
