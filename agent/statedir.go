@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // This file has what the agent knows about where its state directory comes from: a backup, another host, another user.
@@ -62,8 +63,10 @@ func (p *proxyProcess) reportRestore() error {
 	}
 	p.log.Warn("the state directory is from a backup: its sessions are deleted, and later locks are missing",
 		"state", p.initial.State, "hint", "see docs/guides/backup.md")
-	if p.cluster == nil {
-		return nil
+	if p.cluster == nil { // nobody has the lost kills, so this counts as a kill of everybody
+		end := session.End{Reason: session.ReasonKilled, By: "restore", At: p.clock.Wall()}
+		_, _, err := p.table.Raise(session.Cutoff{Before: session.OriginTime(p.clock.Boot()), End: end})
+		return err
 	}
 	return cluster.NoteBehind(filepath.Join(p.initial.State, clusterDir))
 }

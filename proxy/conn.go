@@ -14,7 +14,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/descriptors"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -79,9 +78,9 @@ func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 	c.source = tcp.RemoteAddr().(*net.TCPAddr).AddrPort()
 	c.source = netip.AddrPortFrom(c.source.Addr().Unmap(), c.source.Port())
 	p.live.add(c)
-	use := descriptors.Service
+	use := quota.Service
 	if b.kind == shared {
-		use = descriptors.Gateway // until the handshake has named a service
+		use = quota.Gateway // until the handshake has named a service
 	}
 	if err := c.checkDescriptor(use); err != nil {
 		(&startup{conn: c}).fail(err)
@@ -100,8 +99,8 @@ func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 }
 
 // checkDescriptor refuses a client whose socket has a descriptor of the reserve.
-func (c *conn) checkDescriptor(use descriptors.Use) error {
-	if err := descriptors.CheckConn(c.client, use); err != nil {
+func (c *conn) checkDescriptor(use quota.Use) error {
+	if err := quota.CheckConn(c.client, use); err != nil {
 		return session.Refuse(session.ReasonTooMany, err)
 	}
 	return nil

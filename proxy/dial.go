@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/descriptors"
+	"github.com/curfew-proxy/curfew/agent/quota"
 )
 
 // attemptDelay is how long an address may take before the next one is tried, too (RFC 8305, section 5). It is far above
@@ -24,7 +24,7 @@ type dialControl func(network, address string, socket syscall.RawConn) error
 
 // leaveReserve is a dialControl that refuses a socket with a descriptor of the reserve.
 func leaveReserve(_, _ string, socket syscall.RawConn) error {
-	return descriptors.CheckRaw(socket, descriptors.Service)
+	return quota.CheckRaw(socket, quota.Service)
 }
 
 // dialTCP connects to a host:port. If the host has several addresses, each silent one costs attemptDelay. Control is

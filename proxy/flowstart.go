@@ -5,7 +5,7 @@ package proxy
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/internal/descriptors"
+	"github.com/curfew-proxy/curfew/agent/quota"
 )
 
 // startFlow starts a flow for r in a loop. After an error, r still owns its sockets.
@@ -52,7 +52,7 @@ func dupToKeep(l leg) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err := descriptors.Check(uintptr(fd), descriptors.Service); err != nil {
+	if err := quota.CheckDescriptor(uintptr(fd), quota.Service); err != nil {
 		unix.Close(fd)
 		return 0, err
 	}

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/descriptors"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -63,7 +63,7 @@ func (c *conn) handshake(b *binding) (leg, error) {
 	}
 	c.service = h.service
 	if b.kind == shared {
-		if err := c.checkDescriptor(descriptors.Service); err != nil {
+		if err := c.checkDescriptor(quota.Service); err != nil {
 			return nil, err
 		}
 	}

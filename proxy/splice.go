@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/internal/descriptors"
+	"github.com/curfew-proxy/curfew/agent/quota"
 )
 
 // pipe is the buffer of a splice. Pipes in the pool are empty.
@@ -30,7 +30,7 @@ func getPipe() (*pipe, error) {
 		return nil, fmt.Errorf("pipe: %w", err)
 	}
 	p := &pipe{fds[0], fds[1]}
-	if err := descriptors.Check(uintptr(max(p.r, p.w)), descriptors.Service); err != nil {
+	if err := quota.CheckDescriptor(uintptr(max(p.r, p.w)), quota.Service); err != nil {
 		p.close()
 		return nil, fmt.Errorf("pipe: %w", err)
 	}

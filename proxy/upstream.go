@@ -9,8 +9,8 @@ import (
 	"net"
 	"os"
 
+	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/descriptors"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -47,8 +47,8 @@ func (c *conn) dialAside(ctx context.Context, to *Upstream, address string, s *s
 func (c *conn) connect(ctx context.Context) (*net.TCPConn, error) {
 	to := &c.service.Upstream
 	tcp, err := dialTCP(ctx, to.Address, leaveReserve)
-	if errors.Is(err, descriptors.ErrReserved) {
-		return nil, session.Refuse(session.ReasonTooMany, descriptors.ErrReserved)
+	if errors.Is(err, quota.ErrReserved) {
+		return nil, session.Refuse(session.ReasonTooMany, quota.ErrReserved)
 	}
 	if err != nil {
 		return nil, upstreamRefusal(session.ReasonUpstreamRefused, err)

@@ -12,7 +12,7 @@ import (
 // sessions.
 func TestOnlyKnownSelectorsArePlain(t *testing.T) {
 	plain := []string{"Session", "Subject", "All"}
-	options := []string{"Reason", "DryRun", "NoWait", "Timeout"}
+	options := []string{"Reason", "DryRun", "NoWait", "Timeout", "Lock", "LockFor"}
 	fields := reflect.TypeFor[KillRequest]()
 	for i := range fields.NumField() {
 		var r KillRequest

@@ -7,6 +7,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/gossip"
 )
 
 // RaiseKill implements revocation.KillCluster: it also ends the sessions that unreachable nodes may have created. It works only for
@@ -34,7 +35,7 @@ func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
 			}
 			list = slices.Insert(list, i, stored)
 		}
-		list[i].Outdated = list[i].Outdated || list[i].State != api.KillSilent && !metaOf(m).Locks
+		list[i].Outdated = list[i].Outdated || (m.State == gossip.Alive || m.State == gossip.Suspect) && !metaOf(m).Locks
 	}
 	return list
 }

@@ -17,7 +17,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/descriptors"
+	"github.com/curfew-proxy/curfew/agent/quota"
 )
 
 const (
@@ -94,7 +94,7 @@ func (l reserveListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if descriptors.CheckConn(c, descriptors.Service) == nil {
+		if quota.CheckConn(c, quota.Service) == nil {
 			return c, nil
 		}
 		_ = c.Close() // nothing was sent

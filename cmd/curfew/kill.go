@@ -47,7 +47,7 @@ The exit code is one of:
   3  something may be left: a connection could not be ended, the check was not possible,
      a database statement may still run, a node did not answer or is stopped, or the
      agent was not reached or has refused the kill
-With --no-wait in a cluster, the exit code is 3, because no other node has answered yet.
+With --no-wait, the exit code is about this node alone.
 
 With --local, root ends sessions on this host without the agent, for when the agent hangs.
 --local --all also kills the agent's process that talks to the network, in case an
@@ -99,6 +99,7 @@ func (f *killFlags) add(cmd *cobra.Command) {
 	flags.DurationVar(&f.lockFor, "for", 0, "with --lock: how long it lasts, up to 365d (default: until it is lifted)")
 	flags.BoolVar(&f.local, "local", false, "end sessions on this host without the agent")
 	cmd.MarkFlagsMutuallyExclusive("lock", "local")
+	cmd.MarkFlagsMutuallyExclusive("lock", "no-wait")
 	flags.StringVar(&f.agent.run, "run", defaultRun, "with --local: the agent's run directory")
 	flags.StringVar(&f.agent.instance, "instance", "", "with --local: the agent's name, if this host has several")
 }

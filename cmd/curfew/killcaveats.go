@@ -25,6 +25,9 @@ func (a *app) printCaveats(res api.KillResult) {
 		a.warnf("too old to ask for a new authentication: %s; people can sign in there without a password",
 			strings.Join(old, ", "))
 	}
+	if sent := nodesIn(res.Nodes, api.KillSent); sent != "" && len(res.Sessions) > 0 {
+		a.warnf("the sessions have ended here, but may not have on %s; %s", sent, waitAdvice)
+	}
 	for _, s := range res.Created {
 		a.warnf("%s has created a session for %s, which goes on; to end it: curfew kill %s", s.Creator, s.Subject, s.ID.Short())
 	}

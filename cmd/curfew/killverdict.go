@@ -36,16 +36,18 @@ func verdict(req api.KillRequest, res api.KillResult) error {
 	return nodesVerdict(res.Nodes)
 }
 
-// guardKill makes all errors of the command kill pass killFailed, also those of finding the agent.
+// guardKill makes all errors of the commands kill and lock pass killFailed, also those of finding the agent.
 func (a *app) guardKill(root *cobra.Command) {
-	kill, _, _ := root.Find([]string{"kill"}) // it exists
-	run := kill.RunE
-	kill.RunE = func(c *cobra.Command, args []string) error {
-		err := run(c, args)
-		if !a.started { // the command line is not valid
-			return err
+	for _, name := range []string{"kill", "lock"} {
+		cmd, _, _ := root.Find([]string{name}) // it exists
+		run := cmd.RunE
+		cmd.RunE = func(c *cobra.Command, args []string) error {
+			err := run(c, args)
+			if !a.started { // the command line is not valid
+				return err
+			}
+			return killFailed(err)
 		}
-		return killFailed(err)
 	}
 }
 
@@ -70,7 +72,7 @@ func killFailed(err error) error {
 // nothingMatched returns the error for a kill that found no session. A node that did not answer may have one.
 func nothingMatched(req api.KillRequest, res api.KillResult) error {
 	if sent := nodesIn(res.Nodes, api.KillSent); sent != "" {
-		return &hinted{err: fmt.Errorf("no live session matches on this node; there may be some on %s", sent), code: exitLeft, hint: waitAdvice}
+		return &hinted{err: fmt.Errorf("no live session matches on this node; there may be some on %s", sent), code: exitError, hint: waitAdvice}
 	}
 	silent := nodesIn(res.Nodes, api.KillSilent)
 	if silent == "" {
@@ -104,17 +106,14 @@ func notAsked(res api.KillResult) error {
 	return &hinted{err: fmt.Errorf("no answer from %s: more sessions may match there", silent), code: exitLeft, hint: "see: curfew nodes"}
 }
 
-// nodesVerdict returns an error if a node has not proved its part.
+// nodesVerdict returns an error if a node has not proved its part, unless the request did not wait for it.
 func nodesVerdict(nodes []api.KilledNode) error {
 	if silent := nodesIn(nodes, api.KillSilent); silent != "" {
 		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft, hint: silentAdvice(nodes)}
 	}
-	if sent := nodesIn(nodes, api.KillSent); sent != "" {
-		return &hinted{err: fmt.Errorf("the sessions have ended here, but may not have on %s", sent), code: exitLeft, hint: waitAdvice}
-	}
 	var unproven []string
 	for _, n := range nodes {
-		if n.State != api.KillAcknowledged || n.Left > 0 || !n.Verified {
+		if n.State != api.KillSent && (n.State != api.KillAcknowledged || n.Left > 0 || !n.Verified) {
 			unproven = append(unproven, n.Name)
 		}
 	}

@@ -33,8 +33,8 @@ under the name stays locked out under any other name.
 
 The exit code is one of:
   0  every node has stored the lock, and nothing is left
-  3  the lock holds here, but something may be left, or a node did not answer or is too
-     old to know locks`,
+  3  something may be left; a node did not answer, is stopped or is too old to know locks;
+     or the agent was not reached or has refused the lock`,
 		Example: `  curfew lock --subject alice@example.com --reason "laptop stolen"
   curfew lock --group contractors --for 7d --reason "contract ended"`,
 		Args: cobra.NoArgs,
@@ -196,7 +196,7 @@ func (a *app) printLock(l *api.Lock) {
 func lockVerdict(req api.KillRequest, res api.KillResult) error {
 	if old := res.Outdated(); len(old) > 0 {
 		return &hinted{err: fmt.Errorf("too old to know locks: %s", strings.Join(old, ", ")), code: exitLeft,
-			hint: "users can still sign in there: upgrade or stop those nodes; they keep the lock, and obey it after the upgrade"}
+			hint: "users can still sign in there: upgrade those nodes; they keep the lock, and obey it after the upgrade"}
 	}
 	if len(res.Sessions) == 0 {
 		return nodesVerdict(res.Nodes)

@@ -58,9 +58,11 @@ func TestKillNamesStoppedNodes(t *testing.T) {
 	stopped.stop(t, first)
 
 	first.killNames(t, stopped, "--subject", "alice")
-	first.killNames(t, stopped, "--subject", "bob", "--no-wait")
+	if res := first.MustCurfew(t, "kill", "--subject", "bob", "--no-wait"); !strings.Contains(res.Stderr, stopped.Name+" (stopped)") {
+		t.Errorf("--no-wait does not warn: %+v", res)
+	}
+	first.killNames(t, stopped, "--subject", "mallory", "--lock")
 	first.killNames(t, stopped, "--subject", "nobody")
-	first.killNames(t, stopped, "--subject", "nobody", "--no-wait")
 	if res := first.Curfew(t, "kill", "aaaaaaaa"); res.Code != 3 || !strings.Contains(res.Stderr, stopped.Name) {
 		t.Errorf("kill of an unknown ID: %+v", res)
 	}

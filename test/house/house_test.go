@@ -51,7 +51,7 @@ var ours = map[string][]string{
 	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf"},
-	"agent/gateway":            {"agent/quota", "internal/descriptors"},
+	"agent/gateway":            {"agent/quota"},
 	"agent/internal/legacy":    {},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
@@ -76,7 +76,7 @@ var ours = map[string][]string{
 
 	"bpf": {"agent/session"},
 	"proxy": {
-		"agent/session", "agent/quota", "proxy/web", "internal/descriptors",
+		"agent/session", "agent/quota", "proxy/web",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
 	"proxy/web": {"agent/session"},
@@ -87,8 +87,6 @@ var ours = map[string][]string{
 	"proxy/internal/mysql":    {"proxy/internal/wire"},
 	"proxy/internal/redis":    {"proxy/internal/wire"},
 	"proxy/internal/ssh":      {"proxy/internal/wire"},
-
-	"internal/descriptors": {},
 
 	"gossip":      {"gossip/mesh"},
 	"gossip/mesh": {},

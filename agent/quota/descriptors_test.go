@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package descriptors
+//go:build unix
+
+package quota
 
 import "testing"
 

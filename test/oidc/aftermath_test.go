@@ -5,6 +5,7 @@
 package oidc_test
 
 import (
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -68,5 +69,22 @@ func TestKillNamesCreatedSessions(t *testing.T) {
 	agent.MustCurfew(t, strings.Fields(command[1])...)
 	if list, err := agent.Control.Sessions(t.Context(), "", false); err != nil || len(list) != 0 {
 		t.Errorf("%+v, %v", list, err)
+	}
+}
+
+// A backup from before a kill has lost that the user must authenticate again. So everybody must.
+func TestARestoreAsksForThePassword(t *testing.T) {
+	t.Parallel()
+	agent := deploy(t, "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n", "", "").agent
+	alice := &user{agent: agent, home: t.TempDir(), name: "alice"}
+	alice.mustLogin(t)
+	alice.keepBrowser()
+	agent.Stop(t)
+	if err := os.WriteFile(filepath.Join(agent.State(), "restored"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	agent.Run(t)
+	if alice.mustLogin(t); alice.browser.Passwords != 2 {
+		t.Errorf("%d passwords", alice.browser.Passwords)
 	}
 }

@@ -1,16 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package descriptors keeps a reserve of file descriptors that connections cannot take. With it an operator can still
-// kill sessions when connections have reached the limit of the process.
-//
-// It counts nothing. The kernel gives out the lowest free number, so the highest numbers are the reserve: the owner of
-// a new descriptor closes it if its number is too high.
-package descriptors
+//go:build unix
+
+package quota
 
 import (
 	"errors"
 	"syscall"
 )
+
+// This file keeps a reserve of file descriptors that connections cannot take. With it an operator can still
+// kill sessions when connections have reached the limit of the process.
+//
+// It counts nothing. The kernel gives out the lowest free number, so the highest numbers are the reserve: the owner of
+// a new descriptor closes it if its number is too high.
 
 // ErrReserved means that a descriptor belongs to the reserve.
 var ErrReserved = errors.New("the agent is nearly out of file descriptors: raise LimitNOFILE of its service")
@@ -42,8 +45,8 @@ func firstReserved(limit uint64, use Use) uint64 {
 	return limit - reserve
 }
 
-// Check returns ErrReserved if the caller must close a descriptor.
-func Check(fd uintptr, use Use) error {
+// CheckDescriptor returns ErrReserved if the caller must close a descriptor.
+func CheckDescriptor(fd uintptr, use Use) error {
 	var limit syscall.Rlimit // read each time, because prlimit can change it
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil && uint64(fd) >= firstReserved(limit.Cur, use) {
 		return ErrReserved
@@ -51,9 +54,9 @@ func Check(fd uintptr, use Use) error {
 	return nil
 }
 
-// CheckRaw is Check for the descriptor of a socket. It returns nil for a closed one.
+// CheckRaw is CheckDescriptor for the descriptor of a socket. It returns nil for a closed one.
 func CheckRaw(raw syscall.RawConn, use Use) (err error) {
-	_ = raw.Control(func(fd uintptr) { err = Check(fd, use) }) // fails only on a closed socket
+	_ = raw.Control(func(fd uintptr) { err = CheckDescriptor(fd, use) }) // fails only on a closed socket
 	return err
 }
 
