@@ -143,13 +143,13 @@ func modeCmd(ts *testscript.TestScript, _ bool, args []string) {
 var (
 	alice = api.SessionInfo{
 		ID: id("aaaa000000000000000000000m"), Method: "browser", State: api.StateLive, Connections: 1,
-		Identity: session.Identity{Issuer: "https://idp.example", Subject: "alice", Name: "Alice", Groups: []string{"dba", "dev"}},
+		Identity: session.Identity{Issuer: "https://idp.example", Subject: "alice", Name: "Alice", UserName: "Alice", Groups: []string{"dba", "dev"}},
 		Left:     api.Seconds(11*time.Hour + 30*time.Minute), IdleTimeout: api.Seconds(time.Hour), IdleLeft: api.Seconds(42*time.Minute + 30*time.Second),
 		BytesFromClient: 1536, BytesFromUpstream: 5 << 20,
 	}
 	mallory = api.SessionInfo{ // whose provider lets users choose their names
 		ID: id("bbbb000000000000000000000m"), Method: "device", State: api.StateLive,
-		Identity: session.Identity{Subject: "mallory", Name: "root\x1b[2J\u202e"}, Left: api.Seconds(90 * time.Second),
+		Identity: session.Identity{Subject: "mallory", UserName: "root\x1b[2J\u202e"}, Left: api.Seconds(90 * time.Second),
 	}
 	gone = api.SessionInfo{
 		ID: id("aaaa1c0000000000000000000m"), Method: "browser", State: api.StateEnded, Identity: session.Identity{Subject: "alice"},

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 )
 
 // usesCurfew matches a curfew command in a line of a shell, up to the end of the command.
@@ -71,6 +73,7 @@ func checkCommand(t *testing.T, line string) error {
 		t.Fatalf("%s: %v", line, err)
 	}
 	root := (&app{}).newRootCmd()
+	timeflag.ExtendDurations(root)
 	root.SetOut(io.Discard)
 	root.SetErr(io.Discard)
 	root.SetArgs(strings.Split(strings.TrimSuffix(string(words), "\n"), "\n"))

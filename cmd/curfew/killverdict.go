@@ -71,10 +71,11 @@ func killFailed(err error) error {
 
 // nothingMatched returns the error for a kill that found no session. A node that did not answer may have one.
 func nothingMatched(req api.KillRequest, res api.KillResult) error {
-	if sent := nodesIn(res.Nodes, api.KillSent); sent != "" {
-		return &hinted{err: fmt.Errorf("no live session matches on this node; there may be some on %s", sent), code: exitError, hint: waitAdvice}
-	}
 	silent := nodesIn(res.Nodes, api.KillSilent)
+	if others := cmp.Or(nodesIn(res.Nodes, api.KillSent), silent); others != "" && req.NoWait && req.Plain() {
+		return &hinted{err: fmt.Errorf("no live session matches on this node; there may be some on %s", others),
+			code: exitError, hint: waitAdvice}
+	}
 	if silent == "" {
 		return &hinted{err: errors.New("no live session matches"), code: exitError, hint: "list them with: curfew sessions list"}
 	}
