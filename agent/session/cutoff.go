@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -81,16 +80,29 @@ func (t *Table) putCutoffLocked(w Cutoff, now Instant) (stored *storedCutoff, ne
 // until both would have been forgotten.
 func mergeCutoffs(a, b Cutoff) Cutoff {
 	out := a
-	if b.Before > a.Before || b.Before == a.Before && a.kind() == kindMark && compareEnds(&a.End, &b.End) < 0 {
+	if compareCutoffs(&a, &b) < 0 {
 		out = b
 	}
 	out.Fresh = max(a.Fresh, b.Fresh)
-	if until := max(a.keptUntil(), b.keptUntil()); until > out.keptUntil() {
-		if out.Keep = time.Duration(until - out.Before); out.Keep == MaxLifetime {
-			out.Keep = 0 // which means the same
+	if until := max(a.keptUntil(), b.keptUntil()); out.kind() != kindMark && until > out.keptUntil() {
+		if out.Keep = time.Duration(until - out.Before); out.Keep >= MaxLifetime {
+			out.Keep = 0 // which means MaxLifetime
 		}
 	}
 	return out
+}
+
+// compareCutoffs orders two cutoffs of one scope and origin by their time. Before alone is not enough: the boots of a
+// node without a cluster share one origin, and its clock starts again at each.
+func compareCutoffs(a, b *Cutoff) int {
+	switch {
+	case a.kind() == kindMark:
+		return cmp.Or(a.End.At.Compare(b.End.At), cmp.Compare(a.Before, b.Before), compareEnds(&a.End, &b.End),
+			cmp.Compare(a.Keep, b.Keep))
+	case a.Origin == Origin{} && a.Learned != 0 && b.Learned != 0: // the store converts Learned to this boot
+		return cmp.Compare(min(Instant(a.Before), a.Learned), min(Instant(b.Before), b.Learned))
+	}
+	return cmp.Compare(a.Before, b.Before)
 }
 
 func (w *Cutoff) keptUntil() OriginTime { return w.Before + OriginTime(cmp.Or(w.Keep, MaxLifetime)) }
@@ -119,10 +131,10 @@ func (t *Table) RaiseAndTell(w Cutoff, tell func()) (news bool, endings []Ending
 	if err := w.check(); err != nil {
 		return false, nil, err
 	}
+	defer t.forgetCutoffs()
 	t.mu.Lock()
 	now := t.cfg.Clock.Boot()
 	w.Learned = now
-	t.forgetCutoffsLocked(now)
 	if w.kind() == kindMark { // there can be many, and the node that made one can make it again
 		news = t.keepLocked(w)
 		t.mu.Unlock()
@@ -170,27 +182,28 @@ func (t *Table) saveCutoff(w Cutoff) error {
 	return nil
 }
 
-// Cutoffs returns all cutoffs, in no order.
+// Cutoffs returns all cutoffs, in no order. Those that arrive during the call may be missing.
 func (t *Table) Cutoffs() []Cutoff {
+	t.forgetCutoffs()
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.forgetCutoffsLocked(t.cfg.Clock.Boot())
-	all := make([]Cutoff, 0, t.cutoffs.count)
-	for _, list := range t.cutoffs.byScope {
+	count := t.cutoffs.count
+	t.mu.Unlock()
+	all := make([]Cutoff, 0, count+scopesAtOnce)
+	t.eachScope(func(_ cutoffScope, list []*storedCutoff) {
 		for _, m := range list {
 			w := m.Cutoff
 			w.Learned = 0 // meaningless on other hosts
 			all = append(all, w)
 		}
-	}
+	})
 	return all
 }
 
 // CutoffsVersion returns a number that changes whenever the result of Cutoffs does. It is cheap.
 func (t *Table) CutoffsVersion() uint64 {
+	t.forgetCutoffs()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.forgetCutoffsLocked(t.cfg.Clock.Boot())
 	return t.cutoffs.version
 }
 
@@ -254,66 +267,4 @@ func (t *Table) bornBeforeLocked(o Origin, born OriginTime, w *Cutoff) bool {
 		at = w.Learned.Add(timingError)
 	}
 	return b < at
-}
-
-// forgetCutoffsLocked deletes cutoffs that no session can be older than any more.
-func (t *Table) forgetCutoffsLocked(now Instant) {
-	if now < t.cutoffs.sweep {
-		return
-	}
-	t.cutoffs.sweep = now.Add(MaxLifetime)
-	t.forgetSomeLocked(now, func(kind cutoffKind) bool { return kind != kindUnlock })
-	t.forgetSomeLocked(now, func(kind cutoffKind) bool { return kind == kindUnlock }) // last, or its lock would be in force
-}
-
-func (t *Table) forgetSomeLocked(now Instant, which func(cutoffKind) bool) {
-	for name, list := range t.cutoffs.byScope {
-		kept := slices.DeleteFunc(list, func(m *storedCutoff) bool {
-			if !which(m.kind()) {
-				return false
-			}
-			if end := t.forgetCutoffAtLocked(&m.Cutoff); end > now {
-				t.cutoffs.sweep = min(t.cutoffs.sweep, max(end, now.Add(cutoffSweep)))
-				return false
-			}
-			if t.cfg.Cutoffs != nil {
-				t.cfg.Cutoffs.DeleteCutoffSoon(m.Cutoff)
-			}
-			delete(t.cutoffs.locks, m)
-			t.cutoffs.count--
-			t.cutoffs.version++
-			return true
-		})
-		if t.cutoffs.byScope[name] = kept; len(kept) == 0 {
-			delete(t.cutoffs.byScope, name)
-		}
-	}
-}
-
-// forgetCutoffAtLocked returns when a cutoff is deleted. If its clock cannot be read, the wall clock decides: then
-// all nodes delete it at about the same time, and none learns it again from another.
-func (t *Table) forgetCutoffAtLocked(w *Cutoff) Instant {
-	keep := cmp.Or(w.Keep, MaxLifetime)
-	switch w.kind() {
-	case kindLock: // it still makes its users authenticate again
-		end, _ := t.lockEndLocked(w)
-		if end.IsZero() {
-			return t.cfg.Clock.Boot().Add(MaxLifetime) // look again then
-		}
-		return t.instantLocked(end.Add(ReauthenticateFor))
-	case kindMark, kindUnlock: // many at once, because a sweep looks at all cutoffs
-		return t.instantLocked(w.End.At.Add(keep + time.Hour).Truncate(time.Hour))
-	}
-	if at, known := t.cfg.Timebase.Local(w.Origin, w.Before); known && w.Origin != (Origin{}) {
-		return at.Add(keep)
-	}
-	if w.End.At.IsZero() {
-		return w.Learned.Add(keep)
-	}
-	return t.instantLocked(w.End.At.Add(keep))
-}
-
-// instantLocked returns when the wall clock will show a time, or two MaxLifetimes from now if that is earlier.
-func (t *Table) instantLocked(wall time.Time) Instant {
-	return max(t.cfg.Clock.Boot().Add(min(wall.Sub(t.cfg.Clock.Wall()), 2*MaxLifetime)), 1)
 }

@@ -34,9 +34,9 @@ func (s *Session) stale(w *Cutoff) bool {
 // FreshSince returns the time after which a user must have authenticated to sign in with the provider's session sid. Zero means that
 // any time is good.
 func (t *Table) FreshSince(user Identity, sid string) time.Time {
+	t.forgetCutoffs()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.forgetCutoffsLocked(t.cfg.Clock.Boot())
 	var latest int64
 	for w := range t.cutoffs.of(&user, sid) {
 		if w.kind() == kindEnd {

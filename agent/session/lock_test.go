@@ -132,3 +132,21 @@ func TestLocksInAnyOrder(t *testing.T) {
 		})
 	}
 }
+
+// The thief uses the leaked password at the provider while the lock is in force. That cookie is no good afterwards.
+func TestAnAuthenticationDuringALockDoesNotCount(t *testing.T) {
+	for _, length := range []time.Duration{0, 2 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t)
+			h.mustRaise(t, h.lock(Lock{ID: "a", Name: "eexample", For: length})...)
+			time.Sleep(time.Hour)
+			cookie := time.Now()
+			if time.Sleep(2 * time.Hour); length == 0 {
+				h.mustRaise(t, h.unlock("a"))
+			}
+			if since := h.Reauthentication(erin(), "", allEnds).Since; !since.After(cookie) {
+				t.Errorf("a lock for %v: since %v, so a cookie of %v is enough", length, since, cookie)
+			}
+		})
+	}
+}

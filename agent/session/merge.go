@@ -62,7 +62,8 @@ func mergeImmutable(a, b Record) (out Record, conflict bool) {
 		a.Identity, a.Validated = b.Identity, b.Validated
 		a.Identity.Issuer, a.Identity.Subject = user.Issuer, user.Subject
 	}
-	a.Authenticated, a.Creator = max(a.Authenticated, b.Authenticated), cmp.Or(a.Creator, b.Creator)
+	a.Authenticated = max(cmp.Or(a.Authenticated, b.Authenticated), cmp.Or(b.Authenticated, a.Authenticated))
+	a.Creator = cmp.Or(a.Creator, b.Creator)
 	return a, conflict
 }
 

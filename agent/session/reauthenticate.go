@@ -87,6 +87,11 @@ func (t *Table) Reauthentication(user Identity, sid string, after []string) (r R
 			r.Known, r.Timed = true, r.Timed || w.mark().timed
 		}
 		kind, since := w.End.Reason.after(), time.Unix(FreshFrom(w.End.At), 0)
+		if w.kind() == kindLock { // a thief may have used the password at the provider while it was in force
+			if end, ended := t.lockEndLocked(&w.Cutoff); ended && end.After(w.End.At) {
+				since = time.Unix(FreshFrom(end), 0)
+			}
+		}
 		// A lock is kept for ReauthenticateFor after its end.
 		if slices.Contains(after, kind) && since.After(r.Since) && (since.After(oldest) || w.kind() == kindLock) {
 			r.Since, r.After = since, kind
@@ -175,6 +180,9 @@ func (t *Table) keepLocked(w Cutoff) (news bool) {
 // evades reports whether a session began after a kill, with an authentication from before. That happens on a node that
 // has not learned of the kill yet.
 func (s *Session) evades(w *Cutoff) bool {
+	if s.Authenticated == AuthenticatedUnknown && (w.kind() != kindMark || !w.mark().timed) {
+		return false // the provider may never report the time
+	}
 	return s.Authenticated != 0 && w.End.Reason.after() == AfterKill && s.Authenticated < FreshFrom(w.End.At) &&
 		s.Created.After(w.End.At) && s.Created.Before(w.End.At.Add(ReauthenticateFor))
 }

@@ -18,7 +18,7 @@ func erin() Identity {
 }
 
 func (h *harness) signIn(key byte, user Identity) (Session, error) {
-	facts := Facts{Method: MethodBrowser}
+	facts := Facts{Method: MethodBrowser, Authenticated: AuthenticatedUnknown}
 	if !user.AuthTime.IsZero() {
 		facts.Authenticated = user.AuthTime.Unix()
 	}
@@ -218,6 +218,68 @@ func TestAReplacedSessionStillTimesOut(t *testing.T) {
 			time.Sleep(4 * time.Hour)
 			if need := h.Reauthentication(s.Identity, "", allEnds); err != nil || need.Since.Equal(s.Deadline) == extended {
 				t.Errorf("extended %v: %+v, %v", extended, need, err)
+			}
+		})
+	}
+}
+
+// The clock of a node without a cluster starts again at each boot. An end after a reboot still counts.
+func TestAnEndCountsAfterAReboot(t *testing.T) {
+	for name, end := range map[string]func(*testing.T, *harness){
+		"timeout": func(*testing.T, *harness) { time.Sleep(4 * time.Hour) },
+		"kill": func(t *testing.T, h *harness) {
+			t.Helper()
+			h.mustRaise(t, Cutoff{Subject: "eexample", Before: OriginTime(h.clock.Boot()),
+				End: End{Reason: ReasonKilled, At: time.Now()}})
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var stored []Cutoff
+			for _, uptime := range []time.Duration{20 * 24 * time.Hour, time.Hour} {
+				h, user := newHarness(t), erin()
+				for _, w := range stored {
+					w.Learned = 1
+					h.RestoreCutoff(w)
+				}
+				time.Sleep(uptime)
+				user.AuthTime = time.Now()
+				s := h.mustSignIn(t, 1, user)
+				time.Sleep(time.Minute)
+				end(t, h)
+				synctest.Wait()
+				if _, err := h.ByID(s.ID); err == nil {
+					t.Errorf("%s after %v: the session goes on", name, uptime)
+				}
+				if since := h.Reauthentication(user, "", allEnds).Since; !since.After(user.AuthTime) {
+					t.Errorf("%s after %v: since %v, so a cookie of %v is enough", name, uptime, since, user.AuthTime)
+				}
+				stored = h.Cutoffs()
+				for _, w := range stored {
+					if err := w.check(); err != nil {
+						t.Error(err)
+					}
+				}
+			}
+		})
+	}
+}
+
+// The thief removes the request for the time of the authentication, at a node that has not learned of the kill.
+func TestASessionWithoutATimeCannotEvadeAKill(t *testing.T) {
+	for _, reportsTimes := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			killer, cutOff, user, untimed := newHarness(t), newHarness(t), erin(), erin()
+			if untimed.AuthTime = (time.Time{}); !reportsTimes {
+				user = untimed
+			}
+			if _, err := killer.End(killer.mustSignIn(t, 1, user).ID, End{Reason: ReasonKilled}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			s := cutOff.mustSignIn(t, 2, untimed)
+			cutOff.mustRaise(t, killer.Cutoffs()...)
+			if _, err := cutOff.ByID(s.ID); (err != nil) != reportsTimes {
+				t.Errorf("the provider reports times: %v; the session: %v", reportsTimes, err)
 			}
 		})
 	}

@@ -25,7 +25,7 @@ func (d *deletions) add(more deletions) {
 		if d.replaced == nil {
 			d.replaced = map[string]storedCutoff{}
 		}
-		if m.Before >= d.replaced[key].Before {
+		if !m.End.At.Before(d.replaced[key].End.At) { // Before starts again at each boot
 			d.replaced[key] = m
 		}
 	}
@@ -42,7 +42,8 @@ func (d *deletions) apply(tx *bbolt.Tx) error {
 		for i := range d.cutoffs {
 			key := cutoffKey(&d.cutoffs[i])
 			var m storedCutoff
-			if err := decodeEntry(b.Get(key), &m); err != nil || m.Before > d.cutoffs[i].Before {
+			if err := decodeEntry(b.Get(key), &m); err != nil || m.Before > d.cutoffs[i].Before ||
+				m.End.At.After(d.cutoffs[i].End.At) {
 				continue // it does not exist, or is newer
 			}
 			if err := b.Delete(key); err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -53,4 +54,37 @@ func (r *Registry) checkKilled(n NewSession, issuers []string) error {
 		return fmt.Errorf("create session: %w", session.ErrNotFresh)
 	}
 	return nil
+}
+
+// authenticatedFact returns the value of session.Facts.Authenticated for a new session.
+func authenticatedFact(n NewSession, settings Settings) int64 {
+	at := n.AuthTime
+	if n.Method == session.MethodToken {
+		if !slices.Contains(settings.Issuers, n.Identity.Issuer) { // only machines sign in there
+			return 0
+		}
+		at = n.Identity.AuthTime
+	}
+	switch {
+	case !slices.Contains(settings.Reauthenticate, session.AfterKill):
+		return 0
+	case at.IsZero():
+		return session.AuthenticatedUnknown
+	}
+	return at.Unix()
+}
+
+// locksName reports whether a lock holds a name, at any issuer. The subject that an operator types for a new session
+// can be any name of a user.
+func (r *Registry) locksName(name string) bool {
+	return slices.ContainsFunc(r.Table.Locks(), func(l session.Lock) bool {
+		return l.Name != "" && strings.EqualFold(l.Name, name) ||
+			slices.ContainsFunc(l.Users, func(i session.Identity) bool { return i.Subject == name })
+	})
+}
+
+// errLockApplies is the error for an operator who creates a session.
+func errLockApplies(cause error) error {
+	return &api.Error{Code: api.CodeForbidden, Message: "a lock applies to this subject or one of these groups",
+		Hint: "see: curfew locks", Cause: cause}
 }

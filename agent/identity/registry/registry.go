@@ -100,9 +100,7 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 		return session.Session{}, err
 	}
 	s := session.Session{Identity: n.Identity, Key: n.Key, Facts: session.Facts{Method: n.Method, BindAddrs: n.BindAddrs, SID: n.SID, Credential: n.Credential}, IdleTimeout: settings.IdleTimeout, Born: session.OriginTime(r.Clock.Boot().Add(-begun))}
-	if !n.AuthTime.IsZero() && slices.Contains(settings.Reauthenticate, session.AfterKill) {
-		s.Authenticated = n.AuthTime.Unix()
-	}
+	s.Authenticated = authenticatedFact(n, settings)
 	if n.Revalidated {
 		s.Validated = session.OriginTime(r.Clock.Boot().Add(-authenticated))
 	}
@@ -145,14 +143,16 @@ func (r *Registry) CreateByOperator(req api.CreateSessionRequest, by api.Caller)
 	if err := settings.checkBindAddrs(req.BindAddrs); err != nil {
 		return session.Session{}, err
 	}
+	if r.locksName(req.Subject) {
+		return session.Session{}, errLockApplies(nil)
+	}
 	s, err := r.Table.Create(session.Session{
 		Key: req.Key, Facts: session.Facts{Method: session.MethodControl, BindAddrs: req.BindAddrs, Creator: by.User},
 		IdleTimeout: req.Idle.Duration(),
 		Identity:    session.Identity{Issuer: session.MethodControl, Subject: req.Subject, Name: req.Name, Groups: req.Groups, AuthTime: r.Clock.Wall()},
 	}, req.TTL.Duration())
 	if locked, ok := explainLock(err); ok {
-		locked.Message, locked.Hint = "a lock applies to this subject or one of these groups", "see: curfew locks"
-		return s, locked
+		return s, errLockApplies(locked.Cause)
 	}
 	if err == nil {
 		r.Created(s, by.Name, by.Source.Addr())
