@@ -61,14 +61,21 @@ func (p *proxyProcess) reportRestore() error {
 	if !p.store.Restored() {
 		return nil
 	}
-	p.log.Warn("the state directory is from a backup: its sessions are deleted, and later locks are missing",
-		"state", p.initial.State, "hint", "see docs/guides/backup.md")
+	const what = "the state directory is from a backup, or its session file was removed: " +
+		"its sessions are deleted, and later locks are missing"
+	p.log.Warn(what, "state", p.initial.State, "hint", "see docs/guides/backup.md")
+	p.audit.ConfigurationChanged(api.Caller{Name: "restore"}, what)
+	var err error
 	if p.cluster == nil { // nobody has the lost kills, so this counts as a kill of everybody
 		end := session.End{Reason: session.ReasonKilled, By: "restore", At: p.clock.Wall()}
-		_, _, err := p.table.Raise(session.Cutoff{Before: session.OriginTime(p.clock.Boot()), End: end})
+		_, _, err = p.table.Raise(session.Cutoff{Before: session.OriginTime(p.clock.Boot()), End: end})
+	} else {
+		err = cluster.NoteBehind(filepath.Join(p.initial.State, clusterDir))
+	}
+	if err != nil {
 		return err
 	}
-	return cluster.NoteBehind(filepath.Join(p.initial.State, clusterDir))
+	return p.store.FinishRestore()
 }
 
 // explainOwner returns an error that says what to do if err is about a file in the state directory that the proxy's user

@@ -20,8 +20,8 @@ import (
 // has lost an end. The store then deletes all live sessions, because it cannot know which ones have ended. A node of a
 // cluster gets the good ones back from the other nodes.
 
-// RestoredName is a file that an operator puts into a restored state directory. Open then deletes all live sessions, also
-// without a mark, and the file.
+// RestoredName is a file that an operator puts into a restored state directory. Open then deletes all live
+// sessions, also without a mark. If the mark shows a restore, Open makes the file. It stays until FinishRestore.
 const RestoredName = "restored"
 
 var keyEnds = []byte("ends") // the count
@@ -81,9 +81,9 @@ func (s *Store) raiseMark(count uint64) {
 	}
 }
 
-// checkMark deletes the live sessions if the session file is from a backup. A new file goes on counting from the mark, so
-// that a backup of the old one is still noticed.
-func (s *Store) checkMark(isNew bool) error {
+// checkMark deletes the live sessions if the session file is from a backup. A new file has lost the ends of the old one
+// in the same way. It goes on counting from the mark, so that a backup of the old one is still noticed.
+func (s *Store) checkMark() error {
 	if s.cfg.Mark != nil {
 		var b [8]byte
 		if n, _ := s.cfg.Mark.ReadAt(b[:], 0); n == len(b) { // otherwise it is new
@@ -101,17 +101,23 @@ func (s *Store) checkMark(isNew bool) error {
 		s.raiseMark(count)
 		return nil
 	}
-	s.restored = !isNew
+	s.restored = true
+	if !noted {
+		if err := os.WriteFile(note, nil, 0o600); err != nil {
+			return err
+		}
+	}
 	count = max(count, s.mark.count)
 	if err := s.db.Update(func(tx *bbolt.Tx) error { return errors.Join(deleteLive(tx), putEnds(tx, count)) }); err != nil {
 		return fmt.Errorf("delete the sessions of a backup from %s: %w", s.db.Path(), err)
 	}
 	s.raiseMark(count)
-	if noted {
-		return os.Remove(note)
-	}
 	return nil
 }
+
+// FinishRestore notes that the caller has made up for the ends that a restore has lost. Until then, each Open finds the
+// restore again.
+func (s *Store) FinishRestore() error { return os.Remove(filepath.Join(s.cfg.Dir, RestoredName)) }
 
 // deleteLive deletes the sessions that have not ended. It leaves damaged records for Load to report.
 func deleteLive(tx *bbolt.Tx) error {
@@ -131,5 +137,5 @@ func deleteLive(tx *bbolt.Tx) error {
 	return nil
 }
 
-// Restored reports whether Open has found a session file from a backup, and deleted its live sessions.
+// Restored reports whether Open has found a session file that has lost ends, and deleted its live sessions.
 func (s *Store) Restored() bool { return s.restored }

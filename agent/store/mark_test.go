@@ -62,7 +62,8 @@ func TestRestoredBackup(t *testing.T) {
 			run(func(s *Store) { must(tt.after(s, live)) })
 			if tt.newFile {
 				must(os.Remove(file))
-				run(want(false, 0))
+				run(want(true, 0))
+				run(func(s *Store) { must(s.FinishRestore()) })
 			}
 			must(os.WriteFile(file, backup, 0o600))
 			if tt.noted {
@@ -73,8 +74,32 @@ func TestRestoredBackup(t *testing.T) {
 				return
 			}
 			run(want(true, 1)) // the ended one
+			run(want(true, 1)) // the agent has crashed before it could act
+			run(func(s *Store) { must(s.FinishRestore()) })
 			run(func(s *Store) { must(s.Save(newSession(clock, time.Hour, 0))) })
 			run(want(false, 2)) // later sessions stay
 		})
+	}
+}
+
+// The clock in Before starts again at each boot, so a later mark can have a smaller one.
+func TestTheLaterMarkIsStored(t *testing.T) {
+	cfg := Config{Dir: stateDir(t), BootID: "boot", Clock: newClock()}
+	s, err := Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := session.Cutoff{Subject: "erin", Before: 1000, End: session.End{At: time.Unix(100, 0)}}
+	second := session.Cutoff{Subject: "erin", Before: 5, End: session.End{At: time.Unix(200, 0)}}
+	s.SaveCutoffSoon(first)
+	s.SaveCutoffSoon(second)
+	s.DeleteCutoffSoon(first)
+	closeStore(t, s)
+	if s, err = Open(cfg); err != nil {
+		t.Fatal(err)
+	}
+	defer closeStore(t, s)
+	if list, err := s.LoadCutoffs(); err != nil || len(list) != 1 || list[0].Before != second.Before {
+		t.Errorf("%+v, %v", list, err)
 	}
 }

@@ -167,7 +167,8 @@ func damaged(path string, err error) error {
 	if !errors.Is(err, ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	return fmt.Errorf("%s: %w. Move the file away and start again: then all users must sign in again", path, err)
+	return fmt.Errorf("%s: %w. Move the file away and start again: then all users must sign in again, "+
+		"and an agent without a cluster has lost its locks", path, err)
 }
 
 // get returns one session from the file.

@@ -83,7 +83,6 @@ func Open(cfg Config) (*Store, error) {
 		return nil, err
 	}
 	path := filepath.Join(cfg.Dir, FileName)
-	isNew := !fileExists(path)
 	db, err := openDB(path)
 	if err != nil {
 		return nil, err
@@ -91,7 +90,7 @@ func Open(cfg Config) (*Store, error) {
 	db.MaxBatchDelay = batchDelay
 	s := &Store{cfg: cfg, db: db, pending: map[session.ID]*session.Session{}}
 	if err = s.prepare(); err == nil {
-		err = s.checkMark(isNew)
+		err = s.checkMark()
 	}
 	if err != nil {
 		_ = db.Close() // err is more important
