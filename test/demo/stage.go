@@ -117,12 +117,18 @@ func (s *stage) signIn(ctx context.Context) (session.ID, *tls.Config, error) {
 	if err != nil {
 		return session.ID{}, nil, err
 	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	made, err := client.Login(ctx, client.LoginConfig{Agent: agent, Progress: discard{}, OpenBrowser: func(page string) error {
-		go func() { _ = s.idp.SignIn(ctx, browser, page, user) }() // Login reports a failed sign-in
+		go func() {
+			if err := s.idp.SignIn(ctx, browser, page, user); err != nil {
+				stop(err)
+			}
+		}()
 		return nil
 	}})
 	if err != nil {
-		return session.ID{}, nil, err
+		return session.ID{}, nil, errors.Join(err, context.Cause(ctx))
 	}
 	key, err := agent.Store.LoadKey()
 	return made.ID, &tls.Config{Certificates: []tls.Certificate{key}, RootCAs: roots, MinVersion: tls.VersionTLS13}, err

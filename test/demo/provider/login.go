@@ -67,22 +67,35 @@ func SignIn(ctx context.Context, client *http.Client, start, user string) error 
 	}
 	_ = resp.Body.Close() // only the URL matters
 	at := *resp.Request.URL
-	if at.Hostname() != "127.0.0.1" || at.Path != loginPath {
+	if !isLoginPage(&at) {
 		return fmt.Errorf("sign in: %s does not lead to a demo provider", start)
 	}
+	for range 2 { // an authentication within the second of an end does not count, and the agent asks for another
+		if at, err = submitLogin(ctx, client, at, user); err != nil || !isLoginPage(&at) {
+			return err
+		}
+	}
+	return errors.New("sign in: the provider keeps asking for the user")
+}
+
+func isLoginPage(at *url.URL) bool { return at.Hostname() == "127.0.0.1" && at.Path == loginPath }
+
+// submitLogin fills in the form of a login page, and returns where the browser ends up.
+func submitLogin(ctx context.Context, client *http.Client, at url.URL, user string) (url.URL, error) {
 	form := url.Values{"id": {at.Query().Get("id")}, "username": {user}}
 	at.RawQuery = ""
-	req, err = http.NewRequestWithContext(ctx, http.MethodPost, at.String(), strings.NewReader(form.Encode()))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, at.String(), strings.NewReader(form.Encode()))
 	if err != nil {
-		return fmt.Errorf("sign in: %w", err)
+		return at, fmt.Errorf("sign in: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if resp, err = client.Do(req); err != nil {
-		return fmt.Errorf("sign in: %w", err)
+	resp, err := client.Do(req)
+	if err != nil {
+		return at, fmt.Errorf("sign in: %w", err)
 	}
 	_ = resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("sign in: %s answered %s", resp.Request.URL.Host, resp.Status)
+		return at, fmt.Errorf("sign in: %s answered %s", resp.Request.URL.Host, resp.Status)
 	}
-	return nil
+	return *resp.Request.URL, nil
 }
