@@ -91,7 +91,9 @@ type AuditQuery struct {
 // Matches reports whether q selects a record.
 func (q *AuditQuery) Matches(r *AuditRecord) bool {
 	switch {
-	case r.Time.Before(q.Since), q.Action != "" && r.Action != q.Action, q.Service != "" && r.Service != q.Service, !strings.Contains(r.By, q.By):
+	case r.Time.Before(q.Since), q.Action != "" && r.Action != q.Action, q.Service != "" && r.Service != q.Service:
+		return false
+	case !strings.Contains(strings.ToLower(r.By), strings.ToLower(q.By)):
 		return false
 	case q.Person != "" && !q.inName(r.By) && !r.hasUser(q.isPerson):
 		return false

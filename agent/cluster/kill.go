@@ -106,6 +106,12 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	missing := n.silentNodes(silent, outcomes)
 	if len(missing) == 0 && !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
 		missing = n.unconfirmed(ctx, began, n.engine.ConfirmCutoffs)
+	} else if began != 0 && !req.NoWait { // the kill is incomplete, but the other nodes must not seem to have stored it
+		for _, id := range n.engine.ConfirmCutoffs(ctx, began) {
+			if !slices.ContainsFunc(missing, func(p peer) bool { return p.ID == id }) {
+				missing = append(missing, peer{ID: id, Name: n.nameOf(id)})
+			}
+		}
 	}
 	for _, k := range outcomes {
 		node := n.killedAt(k)

@@ -14,6 +14,9 @@ import (
 // addAftermath adds to the result of a kill how its users may still have access, and after a miss who may be meant.
 func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, endings []session.Ending) {
 	killed := map[[2]string]bool{}
+	if req.Subject != "" && req.Plain() && len(endings) == 0 {
+		endings = k.signedOut(req.Subject)
+	}
 	for i := range endings {
 		s := &endings[i].Session
 		key := [2]string{s.Identity.Issuer, s.Identity.Subject}
@@ -33,6 +36,17 @@ func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, endings 
 	if req.Subject != "" && len(res.Sessions) == 0 {
 		res.Near = k.Near(req.Subject)
 	}
+}
+
+// signedOut returns a stand-in for a session of each person with a name who has had one lately.
+func (k *Killer) signedOut(name string) (list []session.Ending) {
+	for _, i := range k.Table.People() {
+		if i.HasName(name) && k.Table.Reauthentication(i, "", nil).Known {
+			s := session.Session{Identity: i, Facts: session.Facts{Method: session.MethodBrowser}}
+			list = append(list, session.Ending{Session: s})
+		}
+	}
+	return list
 }
 
 // wayBack returns why the user of a killed session can get a new one without a password, or "".

@@ -53,6 +53,15 @@ func (k *Killer) raiseLock(l *session.Lock) (endings []session.Ending, all error
 	raise(l)
 	if l.Name != "" {
 		l.Users = slices.DeleteFunc(k.Table.People(), func(i session.Identity) bool { return !i.HasName(l.Name) })
+		for _, other := range k.Table.Locks() { // it may have met a user who never had a session
+			if other.ID != l.ID && other.Name == l.Name {
+				l.Users = append(l.Users, slices.DeleteFunc(other.Users, func(i session.Identity) bool {
+					return slices.ContainsFunc(l.Users, func(u session.Identity) bool {
+						return u.Issuer == i.Issuer && u.Subject == i.Subject
+					})
+				})...)
+			}
+		}
 		raise(&session.Lock{ID: l.ID, Users: l.Users, End: l.End, For: l.For})
 	}
 	return endings, all
@@ -131,8 +140,10 @@ func selectLocks(locks []api.Lock, req api.UnlockRequest) []api.Lock {
 		return filter(func(l api.Lock) bool { return l.ID == strings.ToLower(req.ID) || l.Group != "" && l.Group == req.Group })
 	}
 	direct := filter(func(l api.Lock) bool {
-		return strings.EqualFold(l.Subject, req.Subject) ||
-			slices.ContainsFunc(l.Users, func(u api.LockedUser) bool { return u.Subject == req.Subject })
+		holds := func(subject string) bool {
+			return slices.ContainsFunc(l.Users, func(u api.LockedUser) bool { return u.Subject == subject })
+		}
+		return holds(req.Subject) || strings.EqualFold(l.Subject, req.Subject) && !holds(l.Subject) // case counts in subjects
 	})
 	named := map[api.LockedUser]bool{}
 	for _, l := range locks {

@@ -165,3 +165,33 @@ func TestALocalKillCountsFromTheCommand(t *testing.T) {
 		t.Error("an old cookie is enough")
 	}
 }
+
+func TestAKillWarnsOfAUserWhoHasSignedOut(t *testing.T) {
+	k := newKiller(t, session.AfterKill)
+	k.mustKill(t, api.KillRequest{Subject: "ffox"}, frank)
+	if res := k.mustKill(t, api.KillRequest{Subject: "ffox"}); len(res.ComeBack) != 1 || len(res.Sessions) != 0 {
+		t.Errorf("%+v", res)
+	}
+}
+
+func TestUnlockKeepsSubjectsApartThatDifferInCase(t *testing.T) {
+	k := newKiller(t)
+	upper, lower := session.Identity{Issuer: frank.Issuer, Subject: "00uF"}, session.Identity{Issuer: frank.Issuer, Subject: "00uf"}
+	k.mustKill(t, api.KillRequest{Subject: upper.Subject, Lock: true}, upper)
+	k.mustKill(t, api.KillRequest{Subject: lower.Subject, Lock: true}, lower)
+	res, err := k.Unlock(t.Context(), api.UnlockRequest{Subject: lower.Subject}, api.Caller{})
+	if err != nil || k.Table.CheckLocks(upper) == nil || k.Table.CheckLocks(lower) != nil {
+		t.Errorf("%+v, %v", res, err)
+	}
+}
+
+func TestASecondLockHoldsTheUsersOfTheFirst(t *testing.T) {
+	k := newKiller(t)
+	k.mustKill(t, api.KillRequest{Subject: "ffox", Lock: true})
+	if _, err := k.signIn(frank); err == nil {
+		t.Fatal("a locked user has signed in")
+	}
+	if res := k.mustKill(t, api.KillRequest{Subject: "ffox", Lock: true}); len(res.Lock.Users) != 1 {
+		t.Errorf("%+v", res.Lock)
+	}
+}

@@ -145,7 +145,7 @@ func NoteLocalKill(state string, r io.Reader) error {
 
 // errUnsure says that a kill by name may have missed connections.
 func errUnsure(req api.KillRequest, m *localMatcher, done string) error {
-	return &api.Error{Code: api.CodeBadRequest,
+	return &api.Error{Code: api.CodeUnavailable,
 		Message: fmt.Sprintf("%q may have more connections: of %d other sessions the kernel knows only the subject, "+
 			"because that is long or the agent is older; %s", req.Subject, m.unnamed, done),
 		Hint: "name the user by the subject, or end all sessions on this host: curfew kill --local --all"}
@@ -199,6 +199,8 @@ func localResult(r bpf.PinnedReport, took time.Duration) api.KillResult {
 	return result
 }
 
+const stoppedHint = "an agent that was stopped has no connections, but its sessions go on at its next start: kill them then"
+
 func (b BreakGlass) instance(info rundir.Info) (string, error) {
 	if b.Instance != "" {
 		return b.Instance, nil
@@ -207,15 +209,17 @@ func (b BreakGlass) instance(info rundir.Info) (string, error) {
 		return info.Instance, nil
 	}
 	if b.RunNamed {
-		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s is not the run directory of an agent: nothing was ended", b.Run),
-			Hint: "correct --run (it is run in the agent's configuration), or name the agent with --instance"}
+		return "", &api.Error{Code: api.CodeUnavailable,
+			Message: fmt.Sprintf("%s is not the run directory of an agent that runs: nothing was ended", b.Run),
+			Hint:    "correct --run (it is run in the agent's configuration), or name the agent with --instance; " + stoppedHint}
 	}
 	names, err := bpf.Instances()
 	switch {
 	case err != nil:
 		return "", err
 	case len(names) == 0:
-		return "", &api.Error{Code: api.CodeNotFound, Message: "no agent has pinned anything on this host", Hint: "is this the right host, and are you root?"}
+		return "", &api.Error{Code: api.CodeUnavailable, Message: "no agent has pinned anything on this host: nothing was ended",
+			Hint: "is this the right host, and are you root? If so, " + stoppedHint}
 	case len(names) > 1:
 		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("several agents are on this host: %s", strings.Join(names, ", ")),
 			Hint: "choose one with --instance"}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/page"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 const (
@@ -121,7 +122,11 @@ func refusal(q url.Values) error {
 	if what == "" {
 		what = "the agent gave no reason"
 	}
-	return &api.Error{Code: api.CodeProviderFailed, Message: what, Hint: "run `curfew login` again; if that does not help, ask the operator"}
+	hint := "run `curfew login` again; if that does not help, ask the operator"
+	if q.Get("error") == string(session.ReasonLocked) {
+		hint = lockedHint
+	}
+	return &api.Error{Code: api.CodeProviderFailed, Message: what, Hint: hint}
 }
 
 // clean removes characters that could change the terminal, and limits the length.

@@ -77,9 +77,14 @@ func (e *EndedError) Unwrap() error { return e.cause }
 // Ended returns the error for a session that has ended.
 func Ended(sess api.Session) *EndedError {
 	msg := "your session has ended: " + sess.Ended.Explain()
-	return &EndedError{Reason: sess.Ended.Reason,
-		cause: &api.Error{Code: api.CodeSessionEnded, Message: msg, Hint: "run `curfew login` to sign in again"}}
+	hint := "run `curfew login` to sign in again"
+	if sess.Ended.Reason == session.ReasonLocked {
+		hint = lockedHint
+	}
+	return &EndedError{Reason: sess.Ended.Reason, cause: &api.Error{Code: api.CodeSessionEnded, Message: msg, Hint: hint}}
 }
+
+const lockedHint = "ask an operator to lift the lock, and then run `curfew login`"
 
 // explain asks the agent whether a connection broke because the session has ended. It returns an *EndedError if so, and otherwise cause.
 func (a *Agent) explain(ctx context.Context, cause error) error {

@@ -51,7 +51,9 @@ With --no-wait, the exit code is about this node alone.
 
 With --local, root ends sessions on this host without the agent, for when the agent hangs.
 --local --all also kills the agent's process that talks to the network, in case an
-attacker controls it; the agent starts a new one. --local does not check statements.`,
+attacker controls it; the agent starts a new one. --local does not check statements.
+It also exits with 0 if no connection matched: it leaves a note, from which the agent
+ends the sessions.`,
 		Example: `  curfew kill 4n6q2x
   curfew kill --subject alice --reason "laptop stolen"
   curfew kill 4n6q2x --lock --reason "password leaked"

@@ -38,6 +38,9 @@ func (a *app) printCaveats(res api.KillResult) {
 		}
 		a.warnf("no known user has the name of this lock: %s", advice)
 	}
+	if l := res.Lock; l != nil && l.Group != "" && len(res.Sessions) == 0 {
+		a.warnf("no live session has the group of this lock: check its spelling, in which letter case counts")
+	}
 }
 
 // withNear adds names that may be meant to the error of a kill that has matched nothing.

@@ -5,6 +5,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -122,7 +123,7 @@ func (a *app) printUnlock(res api.UnlockResult) error {
 		return a.printJSON(res)
 	}
 	for _, l := range res.Lifted {
-		fmt.Fprintf(a.out, "lifted lock %s on %s\n", text.Clean(l.ID), text.Clean(l.Target()))
+		fmt.Fprintf(a.out, "lifted lock %s on %s\n", text.Clean(l.ID), text.Clean(lockedWho(&l)))
 	}
 	for _, l := range res.Remaining[:min(len(res.Remaining), maxListed)] {
 		fmt.Fprintf(a.out, "lock %s on %s stays\n", text.Clean(l.ID), text.Clean(l.Target()))
@@ -176,20 +177,26 @@ func lockedSubjects(l *api.Lock) string {
 	for i, u := range l.Users {
 		subjects[i] = u.Subject
 	}
-	return strings.Join(subjects, ", ")
+	slices.Sort(subjects)
+	return strings.Join(slices.Compact(subjects), ", ") // two issuers can have the same subject
 }
 
 // printLock prints the lock that a kill has made.
 func (a *app) printLock(l *api.Lock) {
-	until := "until: curfew unlock " + l.ID
+	until := ""
 	if !l.Expires.IsZero() {
-		until = "until " + when(l.Expires) + ", or: curfew unlock " + l.ID
+		until = " until " + when(l.Expires)
 	}
+	fmt.Fprintln(a.out, text.Clean("locked "+lockedWho(l)+until+"; to lift the lock: curfew unlock "+l.ID))
+}
+
+// lockedWho returns the target of a lock, with its subjects if they differ from that.
+func lockedWho(l *api.Lock) string {
 	who := l.Target()
 	if subjects := lockedSubjects(l); subjects != "" && subjects != who {
 		who += " (" + subjects + ")"
 	}
-	fmt.Fprintln(a.out, text.Clean("locked "+who+" "+until))
+	return who
 }
 
 // lockVerdict returns nil only if a lock holds on every node, and nothing is left of its sessions.

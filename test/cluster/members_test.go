@@ -54,6 +54,14 @@ func TestSessionIsFoundElsewhere(t *testing.T) {
 	if err := r.Net.Lose(0); err != nil {
 		t.Fatal(err)
 	}
+	harness.Eventually(t, "the links to recover from the loss", func() error { // each try has a new session
+		_, creds := r.nodes[0].CreateSession(t, "alice", time.Hour)
+		s, err := r.nodes[1].open(t, creds, 0)
+		if err == nil {
+			_ = s.conn.Close()
+		}
+		return err
+	})
 	_, creds := r.nodes[0].CreateSession(t, "alice", time.Hour)
 	_ = r.nodes[1].mustOpen(t, creds, 0).conn.Close()
 }

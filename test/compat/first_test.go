@@ -32,8 +32,8 @@ func TestStateAtTheOldDefaultPlace(t *testing.T) {
 		}
 		s.Stop(t)
 	}
-	if left := must(os.ReadDir(old))(t); len(left) != 2 {
-		t.Errorf("%v, want only audit and state", left)
+	if left := must(os.ReadDir(old))(t); len(left) != 3 {
+		t.Errorf("%v, want only audit, state and state.mark", left)
 	}
 }
 

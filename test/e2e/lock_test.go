@@ -59,7 +59,11 @@ func TestLockOnAMachine(t *testing.T) {
 		says    string
 	}{
 		{"sessions|create|--subject|deploy job|--out|" + t.TempDir(), 1, "a lock applies"},
-		{"locks", 0, "in 6d"},
+		{"locks", 0, "token leaked"},
+		{"audit|--by|ROOT@|--action|lock", 0, "token leaked"},
+		{"audit|--subject|deploy job", 0, "locked you out"},
+		{"lock|--group|DBA|--reason|typing error", 0, "letter case counts"},
+		{"kill|--local|--run|" + t.TempDir() + "|--subject|x", 3, "nothing was ended"},
 		{"audit|--action|lock|--subject|deploy job", 0, "token leaked"},
 		{"lock|--subject|deploy jbo|--reason|typing error", 0, "did you mean: deploy job"},
 		{"lock|--subject|x", 2, "needs --reason"},

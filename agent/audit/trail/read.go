@@ -70,6 +70,9 @@ func Verify(dir string) (Report, error) {
 		return nil
 	})
 	r.Last, r.Hash = last.N, last.Hash.String()
+	if errors.Is(err, os.ErrNotExist) && hasHead && r.Last == 0 {
+		return r, &Fault{place.File, 1, fmt.Sprintf("all files of the trail are missing, up to record %d", head.N)}
+	}
 	if err != nil {
 		return r, err
 	}

@@ -60,9 +60,9 @@ func searchSegment(name string, q *api.AuditQuery) (records []api.AuditRecord, e
 
 // prefilter returns a function that reports whether a line can have all texts of a query. That is much faster than decoding the line.
 func prefilter(q *api.AuditQuery) func(line []byte) bool {
-	texts := [][]byte{escaped(q.Action), escaped(q.Service), escaped(q.Session), escaped(q.By)}
+	texts := [][]byte{escaped(q.Action), escaped(q.Service), escaped(q.Session)}
 	var names [][]byte // in lower case
-	for _, name := range []string{q.Subject, q.Person} {
+	for _, name := range []string{q.Subject, q.Person, q.By} {
 		if lower, ascii := appendLower(nil, escaped(name)); ascii && name != "" {
 			names = append(names, lower)
 		}

@@ -114,7 +114,7 @@ func (a *Authenticator) SignIn(ctx context.Context, key session.Key, source neti
 		event, answer := explain(err)
 		a.failures.Add(source, time.Now())
 		a.cfg.Count(event)
-		a.cfg.Refused("", source, event, jose.Printable(err.Error()))
+		a.cfg.Refused(s.Identity.Subject, source, event, jose.Printable(err.Error()))
 		a.cfg.Log.Warn("machine token refused", "reason", event, "machine", jose.Printable(name), "source", source,
 			"client_key_sha256", key, "error", jose.Printable(err.Error()))
 		return session.Session{}, answer
@@ -124,13 +124,15 @@ func (a *Authenticator) SignIn(ctx context.Context, key session.Key, source neti
 	return s, nil
 }
 
+// createSession returns the identity of a valid token also with an error.
 func (a *Authenticator) createSession(ctx context.Context, i *issuer, key session.Key, source netip.Addr, token string) (session.Session, error) {
 	t, err := i.verify(ctx, token)
 	if err != nil {
 		return session.Session{}, err
 	}
+	refused := session.Session{Identity: t.identity}
 	if err := a.checkEnded(key, t); err != nil {
-		return session.Session{}, err
+		return refused, err
 	}
 	n := registry.NewSession{Identity: t.identity, Key: key, Source: source, Method: session.MethodToken, Authenticated: t.issued, Credential: t.credential, NotAfter: t.expires}
 	if i.cfg.OutliveToken {
@@ -138,7 +140,7 @@ func (a *Authenticator) createSession(ctx context.Context, i *issuer, key sessio
 	}
 	s, err := a.cfg.Sessions.Create(ctx, n)
 	if err != nil {
-		return session.Session{}, fmt.Errorf("%w: %w", errNoSession, err)
+		return refused, fmt.Errorf("%w: %w", errNoSession, err)
 	}
 	return s, nil
 }
