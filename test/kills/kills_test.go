@@ -48,6 +48,10 @@ func BenchmarkLastByte(b *testing.B) {
 			b.Run(fmt.Sprintf("%s beside %d sessions", how.name, others), func(b *testing.B) {
 				r := newRig(b)
 				var last, closed []time.Duration
+				rounds := rounds
+				if how.name == "kill --subject" { // the other sessions stay, so a round is cheap
+					rounds = 21
+				}
 				for round := range rounds {
 					if others > 0 && (round == 0 || how.name != "kill --subject") { // the last round ended the other sessions
 						r.seed(others, how.args == nil)
