@@ -14,7 +14,7 @@ import (
 // addAftermath adds to the result of a kill how its users may still have access, and after a miss who may be meant.
 func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, endings []session.Ending) {
 	killed := map[[2]string]bool{}
-	if req.Subject != "" && req.Plain() && len(endings) == 0 {
+	if req.Subject != "" && req.Plain() && !req.Lock && len(endings) == 0 {
 		endings = k.signedOut(req.Subject)
 	}
 	for i := range endings {
