@@ -5,6 +5,8 @@
 package oidc_test
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -21,7 +23,9 @@ import (
 func (b *tab) testLocksView(t *testing.T, agent *harness.Agent) {
 	t.Helper()
 	click := func(selector string) chromedp.Action[chromedp.Void] { return chromedp.Click(chromedp.CSS(selector)) }
-	b.do(t, click("a[href='#sessions']"), click("button[aria-label='End the session of bob']"), click("#kill-lock"),
+	b.do(t, click("a[href='#sessions']"))
+	b.pressInRow(t, "End the session of bob")
+	b.do(t, click("#kill-lock"),
 		chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")), click("#kill-confirm"),
 		click("a[href='#locks']"), chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock bob']")))
 	b.shows(t, "#notice", "The lock is made", "1 session ended")
@@ -38,11 +42,25 @@ func (b *tab) testLocksView(t *testing.T, agent *harness.Agent) {
 	b.screenshot(t, "dashboard-locks-phone", "light")
 	b.size(t, 1320, 760)
 
-	b.do(t, click("button[aria-label='Unlock group contractors']"), click("#unlock-confirm"),
-		chromedp.WaitVisible(chromedp.CSS("#locks tr:only-child")))
+	b.pressInRow(t, "Unlock group contractors")
+	b.do(t, click("#unlock-confirm"), chromedp.WaitVisible(chromedp.CSS("#locks tr:only-child")))
 	if locks, err := agent.Control.Locks(t.Context()); err != nil || len(locks) != 1 || locks[0].Target() != "bob" {
 		t.Errorf("%+v, %v", locks, err)
 	}
+}
+
+// pressInRow finds and presses a button in one step, because an update of the page may replace its row.
+func (b *tab) pressInRow(t *testing.T, label string) {
+	t.Helper()
+	script := fmt.Sprintf(`(b => !!b?.checkVisibility() && (b.click(), true))(document.querySelector(%q))`,
+		"button[aria-label='"+label+"']")
+	harness.Eventually(t, "the button "+label, func() error {
+		pressed, err := run(b, chromedp.Evaluate[bool](script))
+		if err == nil && !pressed {
+			err = errors.New("it is not shown")
+		}
+		return err
+	})
 }
 
 // A session that an administrator has created outlives the administrator's own. Her kill says how to end it.

@@ -107,6 +107,13 @@ func openDashboard(t testing.TB, agent *harness.Agent) *tab {
 	}
 	b := launchChromium(t, u.spki(t))
 	u.curfew(t, "logout") // the browser has a session of its own
+	ended := time.Now().Unix()
+	harness.Eventually(t, "the second of the end to pass", func() error { // an authentication in it does not count
+		if time.Now().Unix() == ended {
+			return errors.New("not yet")
+		}
+		return nil
+	})
 	b.size(t, 1320, 760)
 	b.do(t, chromedp.Navigate("https://"+agent.Gateway+"/admin/"),
 		chromedp.SendKeys(chromedp.CSS("input[name=login]"), "carol"),

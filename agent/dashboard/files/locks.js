@@ -44,8 +44,11 @@ export async function loadLocks(mayKill) {
   const none = element("tr", {}, element("td", { className: "empty", colSpan: 4 }, "Nobody is locked out."));
   const focused = /** @type {HTMLElement | null} */ (document.activeElement)?.dataset?.lock;
   const rows = input("locks");
-  rows.replaceChildren(...(locks.length ? locks.map((lock) => row(lock, mayKill)) : [none]));
+  const now = locks.length ? locks.map((lock) => row(lock, mayKill)) : [none];
   input("lock-open").hidden = !mayKill;
+  // A button that is replaced while it is pressed loses the click.
+  if (now.length === rows.children.length && now.every((tr, i) => tr.isEqualNode(rows.children[i]))) return;
+  rows.replaceChildren(...now);
   if (focused) ([...rows.querySelectorAll("button")].find((b) => b.dataset.lock === focused) ?? input("lock-open")).focus();
 }
 
