@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/harness"
 	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/test/peers"
 )
 
 // release is a released commit.
@@ -65,6 +66,9 @@ var building sync.Mutex
 // source returns a directory with the release's files and its program. It skips the test without git history.
 func (r release) source(t *testing.T) string {
 	t.Helper()
+	if _, err := exec.LookPath("git"); err != nil {
+		peers.Unavailable(t, err)
+	}
 	if _, err := tool(tree, "git", "cat-file", "-e", string(r)); err != nil {
 		_, _ = os.Stat(filepath.Join(tree, ".git", "shallow")) // the cache of go test forgets the skip when this changes
 		t.Skipf("this checkout lacks the commit of release %s; get it with: git fetch --unshallow", r)
