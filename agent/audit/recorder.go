@@ -116,7 +116,7 @@ func (r *Recorder) SessionCreated(s session.Session, by string, source netip.Add
 	r.Publish(user.event(api.Event{Type: api.EventSessionCreated, Session: s.ID, By: by, Detail: s.Method}))
 }
 
-// SignInRefused is UserRefused for a user of whom at most the subject is known.
+// SignInRefused records a refused sign-in. Subject may be empty. Use UserRefused if the other names are known.
 func (r *Recorder) SignInRefused(subject string, source netip.Addr, reason, message string) {
 	r.UserRefused(session.Identity{Subject: subject}, source, reason, message)
 }

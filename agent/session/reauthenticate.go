@@ -70,8 +70,8 @@ type Reauthentication struct {
 	// Since is when the provider must have authenticated the user, or later: a whole second. Zero: any time is good.
 	Since time.Time
 	After string // the kind of the end at that time
-	// Timed means that the provider has reported times of authentication, for this user if there was a session. Then an
-	// answer without one must be refused, because whoever has the browser can remove the request for it.
+	// Timed means that the provider has reported times of authentication, for this user if there was a session. The
+	// agent then refuses an answer without a time, because a thief can remove the request for it from the link.
 	Timed bool
 	// Known means that the user has had a session.
 	Known bool

@@ -202,7 +202,8 @@ func TestUserNamesSurviveAnOlderNode(t *testing.T) {
 	}
 }
 
-// Whoever has the browser could otherwise sign in with a new key before each timeout, and never need the password.
+// A replaced session counts as timed out at its deadline. Otherwise a thief could replace it again and again without
+// the password.
 func TestAReplacedSessionStillTimesOut(t *testing.T) {
 	for _, extended := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 //	(6) a restarted node is not ready before it has the changes that it missed
 //	(7) no session ends without a reason
 //	(8) a node that acknowledges a kill has ended the session
-//	(9) after a kill that would exit with 0, no node that is ready has the session alive
-//	(10) after a lock that would exit with 0, no node that is ready lets its user in, until that lock is lifted
+//	(9) no ready node has a live session after its kill has exited with 0.
+//	(10) no ready node admits a user after a lock has exited with 0. This holds until the lock is lifted.
 const (
 	lateness = time.Second
 	// healing has time for two failed searches for missing members and the start of a third.
