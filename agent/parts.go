@@ -53,7 +53,8 @@ func (p *proxyProcess) openSessions() error {
 	if err := p.setUpAudit(); err != nil {
 		return err
 	}
-	p.store, err = store.Open(store.Config{Dir: p.initial.State, BootID: bootID, Clock: p.clock, OnError: p.audit.StoreFailed, Mark: p.mark})
+	p.store, err = store.Open(store.Config{Dir: p.initial.State, BootID: bootID, Clock: p.clock,
+		OnError: p.audit.StoreFailed, Mark: p.mark})
 	if err != nil {
 		return err
 	}
@@ -191,9 +192,11 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	if p.appTokens, err = apptoken.New(p.initial.URL, p.clock.Wall); err != nil {
 		return err
 	}
-	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.cert.Authorities, NodeTag: p.cluster.NodeTag(), Confirming: p.cluster.Confirming,
+	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.cert.Authorities,
+		NodeTag: p.cluster.NodeTag(), Confirming: p.cluster.Confirming,
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens, FreshSince: p.table.FreshSince,
-		Ends: p.registry, Clock: p.clock, Log: p.log, Count: p.metrics.Login, UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal})
+		Ends: p.registry, Clock: p.clock, Log: p.log, Count: p.metrics.Login, UserRefused: p.audit.UserRefused,
+		LastRefusal: p.audit.LastRefusal})
 	return nil
 }
 

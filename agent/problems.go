@@ -48,7 +48,8 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 	}
 	if log, ok := p.log.Handler().(interface{ Health() error }); ok {
 		if err := log.Health(); err != nil {
-			add("log", err.Error(), "check the program that reads the agent's standard error, such as journald; if it is gone, restart the agent")
+			add("log", err.Error(), "check the program that reads the agent's standard error, such as journald; "+
+				"if it is gone, restart the agent")
 		}
 	}
 	list = append(list, p.certificateProblems()...)

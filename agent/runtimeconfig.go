@@ -105,7 +105,8 @@ func needRestart(initial, now *runtimeConfig) []string {
 		old, now any
 	}{
 		{"listen", initial.Listen, now.Listen}, {"url", initial.URL, now.URL},
-		{"metrics", initial.Metrics, now.Metrics}, {"cluster", readAtStart(initial.Cluster), readAtStart(now.Cluster)}, {"limits", initial.Limits, now.Limits},
+		{"metrics", initial.Metrics, now.Metrics}, {"cluster", readAtStart(initial.Cluster), readAtStart(now.Cluster)},
+		{"limits", initial.Limits, now.Limits},
 		{"audit.syslog", initial.Audit.Syslog, now.Audit.Syslog}, {"audit.webhook", initial.Audit.Webhook, now.Audit.Webhook},
 		{"audit.syslog_ca_file", initial.Audit.SyslogCAFile, now.Audit.SyslogCAFile},
 		{"sessions.max", initial.Sessions.Max, now.Sessions.Max},

@@ -219,7 +219,8 @@ func (r *runtimeConfig) strictServices() (list []string) {
 // auditReceivers translates the systems that also get audit records for package forward.
 func (r *runtimeConfig) auditReceivers(log *slog.Logger) forward.Config {
 	w := r.Audit.Webhook
-	return forward.Config{Syslog: r.Audit.Syslog, Webhook: forward.Webhook{URL: w.URL, Token: r.firstWord(w.TokenFile), CA: r.FileContents[w.CAFile]}, Log: log,
+	return forward.Config{Syslog: r.Audit.Syslog,
+		Webhook: forward.Webhook{URL: w.URL, Token: r.firstWord(w.TokenFile), CA: r.FileContents[w.CAFile]}, Log: log,
 		SyslogCA: r.FileContents[r.Audit.SyslogCAFile], Trail: r.Audit.Dir, State: r.State}
 }
 

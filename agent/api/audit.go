@@ -27,8 +27,8 @@ const (
 
 // AuditActions lists all actions.
 func AuditActions() []string {
-	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy, AuditCluster, AuditGap,
-		AuditLock, AuditUnlock}
+	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy,
+		AuditCluster, AuditGap, AuditLock, AuditUnlock}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why.

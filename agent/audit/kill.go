@@ -80,7 +80,8 @@ func (r *Recorder) addNow(records []api.AuditRecord) error {
 }
 
 // killRecords returns at least one record.
-func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.KillTotals, by api.Caller, killErr error) (records []api.AuditRecord) {
+func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.KillTotals, by api.Caller,
+	killErr error) (records []api.AuditRecord) {
 	sessions, conns := res.Sessions, res.Connections
 	for part := 1; ; part++ {
 		k := &api.AuditedKill{Selected: req.Selectors(), Part: part, Ended: len(res.Sessions), Nodes: res.Nodes,

@@ -31,7 +31,8 @@ func cut(text string, limit int) string {
 type names struct{ issuer, subject, userName, upn, email string }
 
 func namesOf(i *session.Identity) names {
-	return names{cut(i.Issuer, maxName), cut(i.Subject, maxName), cut(i.UserName, maxName), cut(i.UPN, maxName), cut(i.Email, maxName)}
+	return names{cut(i.Issuer, maxName), cut(i.Subject, maxName), cut(i.UserName, maxName), cut(i.UPN, maxName),
+		cut(i.Email, maxName)}
 }
 
 func (n names) size() int {

@@ -112,7 +112,8 @@ func (r *Recorder) SessionCreated(s session.Session, by string, source netip.Add
 	r.Log.Info("session created", "session", s.ID, "subject", s.Identity.Subject, "issuer", s.Identity.Issuer,
 		"method", s.Method, "deadline", s.Deadline, "idle_timeout", s.IdleTimeout, "by", by)
 	user := namesOf(&s.Identity)
-	r.add(user.record(api.AuditRecord{Action: api.AuditSignIn, By: by, Session: s.ID, Source: netip.AddrPortFrom(source, 0), Reason: s.Method}))
+	r.add(user.record(api.AuditRecord{Action: api.AuditSignIn, By: by, Session: s.ID,
+		Source: netip.AddrPortFrom(source, 0), Reason: s.Method}))
 	r.Publish(user.event(api.Event{Type: api.EventSessionCreated, Session: s.ID, By: by, Detail: s.Method}))
 }
 
@@ -123,8 +124,8 @@ func (r *Recorder) SignInRefused(subject string, source netip.Addr, reason, mess
 
 // UserRefused records a sign-in that made no session. User is empty if it is not known. Reason must be one of a few constants.
 func (r *Recorder) UserRefused(user session.Identity, source netip.Addr, reason, message string) {
-	r.addRepeated(namesOf(&user).record(api.AuditRecord{Action: api.AuditRefusal, Source: netip.AddrPortFrom(source, 0), Reason: reason,
-		Message: "sign-in: " + cut(message, maxMessage)}), occurrence{})
+	r.addRepeated(namesOf(&user).record(api.AuditRecord{Action: api.AuditRefusal, Source: netip.AddrPortFrom(source, 0),
+		Reason: reason, Message: "sign-in: " + cut(message, maxMessage)}), occurrence{})
 }
 
 // reasonMissingRole is the reason in the records of RoleMissing.
@@ -195,8 +196,8 @@ func (r *Recorder) Relayed(opened proxy.Relayed) {
 	r.upstreams.failed.Delete(c.Service)
 	user := namesOf(&opened.Session.Identity)
 	r.users.remember(c, user)
-	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditConnection, Session: c.Session(), Service: c.Service, Source: c.Source,
-		Decision: opened.Decision}), occurrence{})
+	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditConnection, Session: c.Session(), Service: c.Service,
+		Source: c.Source, Decision: opened.Decision}), occurrence{})
 	r.Publish(user.event(api.Event{Type: api.EventConnectionOpened, Session: c.Session(), Service: c.Service, Source: c.Source,
 		Decision: opened.Decision}))
 }
@@ -229,7 +230,8 @@ func (r *Recorder) ConnectionClosed(c *session.Connection, reason session.Reason
 	}
 	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditClose, Session: c.Session(), Service: c.Service, Source: c.Source,
 		Reason: string(reason)}), occurrence{fromClient: up, fromUpstream: down})
-	r.Publish(user.event(api.Event{Type: api.EventConnectionClosed, Session: c.Session(), Service: c.Service, Source: c.Source, Reason: reason}))
+	r.Publish(user.event(api.Event{Type: api.EventConnectionClosed, Session: c.Session(), Service: c.Service,
+		Source: c.Source, Reason: reason}))
 }
 
 // SessionEnded records the verified end of a session.
@@ -261,9 +263,11 @@ func (r *Recorder) SessionEnded(out terminator.Outcome) {
 	}
 	detail, user := endDetail(&out), namesOf(&s.Identity)
 	r.repeats.endSession(s.ID)
-	r.add(user.record(api.AuditRecord{Action: api.AuditEnd, By: s.Ended.By, Session: s.ID, Reason: string(s.Ended.Reason), Message: detail,
+	r.add(user.record(api.AuditRecord{Action: api.AuditEnd, By: s.Ended.By, Session: s.ID,
+		Reason: string(s.Ended.Reason), Message: detail,
 		StatementsCancelled: out.Statements.Cancelled, StatementsMayRun: out.Statements.MayRun}))
-	r.Publish(user.event(api.Event{Type: api.EventSessionEnded, Session: s.ID, Reason: s.Ended.Reason, By: s.Ended.By, Detail: detail}))
+	r.Publish(user.event(api.Event{Type: api.EventSessionEnded, Session: s.ID, Reason: s.Ended.Reason, By: s.Ended.By,
+		Detail: detail}))
 }
 
 // endDetail describes the end of a session for people.

@@ -39,8 +39,9 @@ var erin = session.Session{ID: session.ID{1}, Identity: session.Identity{Issuer:
 
 func newRig() *rig {
 	r := &rig{}
-	r.Recorder = New(Config{Trail: r, Log: slog.New(slog.NewTextHandler(&r.log, nil)), Metrics: metrics.New("test", metrics.Sources{}),
-		UserOf: func(session.ID) session.Identity { return erin.Identity },
+	r.Recorder = New(Config{Trail: r, Log: slog.New(slog.NewTextHandler(&r.log, nil)),
+		Metrics: metrics.New("test", metrics.Sources{}),
+		UserOf:  func(session.ID) session.Identity { return erin.Identity },
 		Publish: func(e api.Event) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -159,12 +160,14 @@ func TestEveryNameFindsEveryRecordOfAUser(t *testing.T) {
 			}
 		}
 		r.UserRefused(erin.Identity, netip.Addr{}, "session-refused", "")
-		_ = r.Killed(api.KillRequest{All: true}, api.KillResult{Sessions: []session.ID{erin.ID}}, api.Caller{}, nil) // rig does not fail
+		// rig does not fail
+		_ = r.Killed(api.KillRequest{All: true}, api.KillResult{Sessions: []session.ID{erin.ID}}, api.Caller{}, nil)
 		r.UserNamed = func(string) session.Identity { return erin.Identity }
 		_ = r.Killed(api.KillRequest{Subject: "erin"}, api.KillResult{}, api.Caller{}, nil)
 		for q, want := range map[api.AuditQuery]bool{
-			{Subject: "00u1a2b3"}: true, {Subject: "ERIN"}: true, {Subject: "erin@MAIL.test"}: true, {Subject: "E.Smith@corp.test"}: true,
-			{Person: "erin@mail"}: true, {Subject: "00U1A2B3"}: false, {Subject: "eri"}: false, {Person: "frank"}: false,
+			{Subject: "00u1a2b3"}: true, {Subject: "ERIN"}: true, {Subject: "erin@MAIL.test"}: true,
+			{Subject: "E.Smith@corp.test"}: true, {Person: "erin@mail"}: true,
+			{Subject: "00U1A2B3"}: false, {Subject: "eri"}: false, {Person: "frank"}: false,
 		} {
 			for _, record := range r.records {
 				if q.Matches(&record) != want {
@@ -189,7 +192,8 @@ func TestKillIsRecordedAsTheCommandReportsIt(t *testing.T) {
 		"1, NOT VERIFIED, 0 left; no answer from c": {{Name: "c", State: api.KillSilent}},
 		"1, NOT VERIFIED, 0 left; not proven on b":  {here, {Name: "b", State: api.KillSent}},
 		"1, NOT VERIFIED, 2 left; not proven on b":  {here, {Name: "b", State: api.KillAcknowledged, Verified: true, Left: 2}},
-		"1, NOT VERIFIED, 0 left":                   {here, {Name: "b", State: api.KillAcknowledged, Verified: true, StatementsMayRun: 1}},
+		"1, NOT VERIFIED, 0 left": {here,
+			{Name: "b", State: api.KillAcknowledged, Verified: true, StatementsMayRun: 1}},
 	} {
 		r, verified := newRig(), strings.HasSuffix(want, "verified")
 		res := api.KillResult{Sessions: []session.ID{erin.ID}, Destroyed: 1, Verified: true, Nodes: nodes}

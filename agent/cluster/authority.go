@@ -45,7 +45,8 @@ func JoinByToken(ctx context.Context, identity *pki.Identity, dir, text string, 
 func parseToken(text string) (pki.Token, error) {
 	token, err := pki.ParseToken(text)
 	if err != nil {
-		return token, &api.Error{Code: api.CodeBadRequest, Message: "--join: " + err.Error(), Hint: "give the whole output of: curfew cluster token"}
+		return token, &api.Error{Code: api.CodeBadRequest, Message: "--join: " + err.Error(),
+			Hint: "give the whole output of: curfew cluster token"}
 	}
 	return token, nil
 }

@@ -112,7 +112,8 @@ func readHome(path string) (h home, err error) {
 // replaceCopiedKey joins with a new key. The error says what an operator can do.
 func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) error {
 	refusal := &api.Error{Code: api.CodeForbidden,
-		Message: fmt.Sprintf("the key of node %s was copied %s, and two nodes must not share a key", shorten(e.Identity.ID()), why),
+		Message: fmt.Sprintf("the key of node %s was copied %s, and two nodes must not share a key",
+			shorten(e.Identity.ID()), why),
 		Hint: "to add this host as a node of its own, run `curfew cluster token` on an authority and start this agent with " +
 			"--join TOKEN; if the node has moved here, and will never run at its old place again: rm " + homePath}
 	if e.Token == "" {
@@ -168,7 +169,8 @@ func (n *Node) noteDuplicate(by string) {
 		return
 	}
 	n.duplicateBy.Store(&by)
-	n.cfg.Log.Error("another node has the key of this one, so this one serves nobody", "by", n.nameOf(by), "hint", n.duplicateHint())
+	n.cfg.Log.Error("another node has the key of this one, so this one serves nobody", "by", n.nameOf(by), "hint",
+		n.duplicateHint())
 	select {
 	case n.refusing <- struct{}{}:
 	default:

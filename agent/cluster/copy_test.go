@@ -37,7 +37,8 @@ func TestRemovalUndoesAnAccusation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 3)
 		victim, stolen := r.nodes[1], r.nodes[2]
-		r.wait("all nodes to be ready", func() bool { return victim.Ready() == nil && r.nodes[0].engine.Majority().Reachable == 3 })
+		r.wait("all nodes to be ready",
+			func() bool { return victim.Ready() == nil && r.nodes[0].engine.Majority().Reachable == 3 })
 		victim.noteDuplicate(stolen.self())
 		if victim.Ready() == nil || victim.Admit("db") == nil {
 			t.Error("a duplicate serves")

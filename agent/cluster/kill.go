@@ -131,9 +131,10 @@ func isUnreported(k replication.NodeKill) bool { return k.Silent }
 
 // killedAt describes the outcome of a kill at a node that has stored it.
 func (n *Node) killedAt(k replication.NodeKill) api.KilledNode {
-	node := api.KilledNode{Name: n.nameOf(k.Node), State: api.KillAcknowledged, Acknowledged: api.Seconds(k.AckedAfter), Destroyed: k.Destroyed,
-		Gone: k.Gone, Left: k.Left, Took: api.Seconds(k.Took), Verified: k.Verified, Error: k.Err,
-		StatementsCancelled: k.Statements.Cancelled, StatementsMayRun: k.Statements.MayRun, StatementsChecked: k.StatementsChecked}
+	node := api.KilledNode{Name: n.nameOf(k.Node), State: api.KillAcknowledged, Acknowledged: api.Seconds(k.AckedAfter),
+		Destroyed: k.Destroyed, Gone: k.Gone, Left: k.Left, Took: api.Seconds(k.Took), Verified: k.Verified, Error: k.Err,
+		StatementsCancelled: k.Statements.Cancelled, StatementsMayRun: k.Statements.MayRun,
+		StatementsChecked: k.StatementsChecked}
 	if k.Silent || k.Reported < k.Sessions {
 		node.State = api.KillUnconfirmed
 	}

@@ -158,7 +158,8 @@ func (n *Node) Join(ctx context.Context) error {
 	n.members, err = gossip.New(gossip.Config{
 		Name: n.self(), Advertise: n.advertised, Carrier: n.carrier, Handler: handler{n}, Seeds: n.cfg.Seeds,
 		Meta: n.meta, Changed: n.membersChanged,
-		Remembered: remembered, Stopped: stopped, Remember: n.remember, Removed: n.IsRemoved, Log: n.cfg.Log, Count: n.count("gossip"),
+		Remembered: remembered, Stopped: stopped, Remember: n.remember, Removed: n.IsRemoved, Log: n.cfg.Log,
+		Count: n.count("gossip"),
 	})
 	if err != nil {
 		return err

@@ -10,13 +10,14 @@ import (
 	"github.com/curfew-proxy/curfew/gossip"
 )
 
-// RaiseKill implements revocation.KillCluster: it also ends the sessions that unreachable nodes may have created. It works only for
-// kills of a subject and of all sessions.
+// RaiseKill implements revocation.KillCluster: it also ends the sessions that unreachable nodes may have created. It
+// works only for kills of a subject and of all sessions.
 func (n *Node) RaiseKill(req api.KillRequest, end session.End) ([]session.Ending, error) {
 	if n == nil || req.DryRun || req.Selectors() != (api.KillRequest{All: req.All, Subject: req.Subject}) {
 		return nil, nil
 	}
-	return n.engine.Raise(session.Cutoff{Subject: req.Subject, Origin: n.Origin(), Before: session.OriginTime(n.cfg.Clock.Boot()), End: end})
+	return n.engine.Raise(session.Cutoff{Subject: req.Subject, Origin: n.Origin(),
+		Before: session.OriginTime(n.cfg.Clock.Boot()), End: end})
 }
 
 // AllNodes completes the result of KilledNodes: the members that it leaves out have stored the order, and had no

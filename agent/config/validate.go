@@ -172,10 +172,13 @@ func (d *document) checkNode(c *Config) {
 	if c.Audit.Webhook.URL != "" {
 		d.checkIssuer("audit.webhook.url", c.Audit.Webhook.URL)
 	}
-	if u, err := url.Parse(c.Audit.Syslog); c.Audit.Syslog != "" && (err != nil || u.Host+u.Path == "" || !slices.Contains([]string{"tls", "tcp", "udp", "unix"}, u.Scheme)) {
-		d.wrong("audit.syslog", fmt.Sprintf("%q is not the address of a syslog server", c.Audit.Syslog), "for example tls://log.example.com:6514, tcp://log.example.com:601, or unix:///dev/log")
+	if u, err := url.Parse(c.Audit.Syslog); c.Audit.Syslog != "" &&
+		(err != nil || u.Host+u.Path == "" || !slices.Contains([]string{"tls", "tcp", "udp", "unix"}, u.Scheme)) {
+		d.wrong("audit.syslog", fmt.Sprintf("%q is not the address of a syslog server", c.Audit.Syslog),
+			"for example tls://log.example.com:6514, tcp://log.example.com:601, or unix:///dev/log")
 	} else if c.Audit.SyslogCAFile != "" && u.Scheme != "tls" {
-		d.wrongKey("audit.syslog_ca_file", "it has no effect without TLS", "let audit.syslog begin with tls://, or remove this key")
+		d.wrongKey("audit.syslog_ca_file", "it has no effect without TLS",
+			"let audit.syslog begin with tls://, or remove this key")
 	}
 	for key, path := range map[string]string{"state": c.State, "run": c.Run, "control_socket": c.ControlSocket, "audit.dir": c.Audit.Dir} {
 		if path != "" && !strings.HasPrefix(path, "/") {

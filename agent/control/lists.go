@@ -65,7 +65,8 @@ func (s *Server) connections(r *http.Request) (any, error) {
 	list := slices.DeleteFunc(s.cfg.View.Connections(), func(c api.ConnectionInfo) bool {
 		return !of.ID.IsZero() && c.Session != of.ID || service != "" && c.Service != service ||
 			subject != "" && c.Subject != subject && !theirs[c.Session] ||
-			text != "" && !strings.Contains(strings.ToLower(fmt.Sprintln(c.Subject, c.User, c.Session, c.Service, c.Source)), text)
+			text != "" && !strings.Contains(
+				strings.ToLower(fmt.Sprintln(c.Subject, c.User, c.Session, c.Service, c.Source)), text)
 	})
 	order := oldestFirst
 	if r.FormValue("sort") == SortByTraffic {

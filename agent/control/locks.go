@@ -58,7 +58,8 @@ func (s *Server) unlock(r *http.Request) (any, error) {
 	}
 	switch {
 	case count(req.ID, req.Subject, req.Group) != 1:
-		return nil, badRequest("an unlock needs one of: the ID of a lock, a subject, a group", "list the locks with: curfew locks")
+		return nil, badRequest("an unlock needs one of: the ID of a lock, a subject, a group",
+			"list the locks with: curfew locks")
 	case len(req.Reason) > maxReason:
 		return nil, errLongReason
 	}

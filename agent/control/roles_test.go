@@ -101,13 +101,15 @@ func TestLocksThatCannotBeMade(t *testing.T) {
 		"POST /v1/locks": {`{"reason": "r"}`, `{"subject": "a", "group": "g", "reason": "r"}`, `{"subject": "a", "reason": " "}`,
 			`{"subject": "a", "reason": "r", "for_seconds": -1}`, `{"subject": "a", "reason": "r", "for_seconds": 4e7}`,
 			`{"subject": "\u0001group:dba", "reason": "r"}`, `{"group": "` + strings.Repeat("g", 2000) + `", "reason": "r"}`},
-		"POST /v1/kill": {`{"all": true, "lock": true}`, `{"service": "db", "lock": true}`, `{"subject": "a", "lock_for_seconds": 1}`,
+		"POST /v1/kill": {`{"all": true, "lock": true}`, `{"service": "db", "lock": true}`,
+			`{"subject": "a", "lock_for_seconds": 1}`,
 			`{"subject": "a", "where": "true", "lock": true}`, `{"subject": "\u0001name:"}`},
 		"POST /v1/unlock": {`{}`, `{"id": "a", "subject": "b"}`},
 	} {
 		for _, body := range bodies {
 			f := &fake{}
-			if _, status := requestAs(t, f, api.AdminKillAll, pattern, body); status != http.StatusBadRequest || len(f.killed) > 0 {
+			if _, status := requestAs(t, f, api.AdminKillAll, pattern, body); status != http.StatusBadRequest ||
+				len(f.killed) > 0 {
 				t.Errorf("%s %.60s: status %d", pattern, body, status)
 			}
 		}

@@ -131,8 +131,9 @@ func (l *logins) dropFirstTokens(ctx context.Context, lg *login, s openid.SignIn
 // authenticateAgain sends the browser back to the provider with a new request. The old state, nonce and code are no longer valid;
 // everything else stays the same.
 func (l *logins) authenticateAgain(lg *login) (string, error) {
-	next := &login{key: lg.key, source: lg.source, bindAddrs: lg.bindAddrs, provider: lg.provider, requirement: lg.requirement.withPrompt(l.now()),
-		redirect: lg.redirect, start: lg.start, stage: atProvider, expires: lg.expires, since: l.now(), browser: lg.browser}
+	next := &login{key: lg.key, source: lg.source, bindAddrs: lg.bindAddrs, provider: lg.provider,
+		requirement: lg.requirement.withPrompt(l.now()), redirect: lg.redirect, start: lg.start,
+		stage: atProvider, expires: lg.expires, since: l.now(), browser: lg.browser}
 	next.request = l.authRequest(next.requirement)
 	to, err := next.provider.AuthURL(next.request)
 	if err != nil {

@@ -46,7 +46,8 @@ func newEndedRig(t *testing.T, e pastEnd) endedRig {
 	if !e.untimed {
 		user.AuthTime = time.Now().Add(-time.Hour)
 	}
-	s, err := table.Create(session.Session{Key: session.Key{9}, Identity: user, Facts: session.Facts{Method: session.MethodBrowser}}, time.Hour)
+	s, err := table.Create(session.Session{Key: session.Key{9}, Identity: user,
+		Facts: session.Facts{Method: session.MethodBrowser}}, time.Hour)
 	if err == nil {
 		_, err = table.End(s.ID, session.End{Reason: e.reason, At: time.Now().Add(-e.ago)})
 	}
@@ -118,17 +119,21 @@ func TestSignInAfterAnEnd(t *testing.T) {
 		"cookie from after the kill":  {killed, visitor{cookie: 3 * time.Second}, 0, ""},
 		"end that is not listed": {pastEnd{reason: session.ReasonIdle, after: []string{session.AfterKill}},
 			visitor{cookie: old}, 0, ""},
-		"clock of the killing node is ahead": {pastEnd{reason: session.ReasonKilled, ago: -time.Hour}, visitor{cookie: old}, 1, ""},
+		"clock of the killing node is ahead": {pastEnd{reason: session.ReasonKilled, ago: -time.Hour},
+			visitor{cookie: old}, 1, ""},
 
-		"thief removes the request":     {killed, visitor{cookie: old, strips: true}, 0, "did not say when"},
-		"thief with a recent cookie":    {killed, visitor{cookie: 15 * time.Second, strips: true, always: true}, 0, stale},
-		"thief, provider is ahead":      {killed, visitor{cookie: 30 * time.Second, strips: true, always: true, offset: 55 * time.Second}, 0, stale},
-		"thief, provider dates back":    {killed, visitor{cookie: 30 * time.Second, strips: true, always: true, backdate: 5 * time.Minute}, 0, stale},
+		"thief removes the request":  {killed, visitor{cookie: old, strips: true}, 0, "did not say when"},
+		"thief with a recent cookie": {killed, visitor{cookie: 15 * time.Second, strips: true, always: true}, 0, stale},
+		"thief, provider is ahead": {killed,
+			visitor{cookie: 30 * time.Second, strips: true, always: true, offset: 55 * time.Second}, 0, stale},
+		"thief, provider dates back": {killed,
+			visitor{cookie: 30 * time.Second, strips: true, always: true, backdate: 5 * time.Minute}, 0, stale},
 		"provider is behind":            {killed, visitor{cookie: old, offset: -time.Minute}, 1, ""},
 		"provider is behind, no cookie": {killed, visitor{offset: -time.Minute}, 1, ""},
 		"provider is ahead":             {killed, visitor{cookie: old, offset: 55 * time.Second}, 1, ""},
 
-		"no auth_time":            {pastEnd{reason: session.ReasonKilled, untimed: true}, visitor{cookie: old, untimed: true}, 1, ""},
+		"no auth_time": {pastEnd{reason: session.ReasonKilled, untimed: true},
+			visitor{cookie: old, untimed: true}, 1, ""},
 		"no auth_time, no cookie": {pastEnd{reason: session.ReasonKilled, untimed: true}, visitor{untimed: true}, 1, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -147,7 +152,8 @@ func TestSignInAfterAnEnd(t *testing.T) {
 
 func TestExtendNeedsAnAuthentication(t *testing.T) {
 	r := newEndedRig(t, pastEnd{reason: session.ReasonSuperseded})
-	if passwords, refusal := r.signIn(t, visitor{cookie: time.Hour}, r.openPage(t, requirement{})); passwords != 0 || refusal != "" {
+	if passwords, refusal := r.signIn(t, visitor{cookie: time.Hour}, r.openPage(t, requirement{})); passwords != 0 ||
+		refusal != "" {
 		t.Fatalf("the first sign-in: %d passwords, %q", passwords, refusal)
 	}
 	thief := visitor{cookie: time.Minute, strips: true, always: true}
@@ -155,7 +161,8 @@ func TestExtendNeedsAnAuthentication(t *testing.T) {
 		t.Errorf("without the password: %q", refusal)
 	}
 	asked := r.openPage(t, requirement{})
-	if passwords, refusal := r.signIn(t, visitor{cookie: time.Minute}, asked); asked.Get("prompt") != "login" || passwords != 1 || refusal != "" {
+	if passwords, refusal := r.signIn(t, visitor{cookie: time.Minute}, asked); asked.Get("prompt") != "login" ||
+		passwords != 1 || refusal != "" {
 		t.Errorf("%v: %d passwords, %q", asked, passwords, refusal)
 	}
 }
@@ -187,7 +194,8 @@ func TestALockRefusesBeforeThePassword(t *testing.T) {
 	r := newEndedRig(t, pastEnd{reason: session.ReasonKilled})
 	var recorded string
 	r.logins.cfg.Refused = func(subject string, _ netip.Addr, event, _ string) { recorded = subject + " " + event }
-	lock := session.Lock{ID: "a", Name: "alice", End: session.End{Reason: session.ReasonLocked, Message: "stolen", At: time.Now()}}
+	lock := session.Lock{ID: "a", Name: "alice",
+		End: session.End{Reason: session.ReasonLocked, Message: "stolen", At: time.Now()}}
 	if _, _, err := r.table.Raise(lock.Cutoffs(session.Origin{}, clock{}.Boot())[0]); err != nil {
 		t.Fatal(err)
 	}

@@ -36,13 +36,15 @@ func newKiller(t *testing.T, after ...string) *Killer {
 		RecordLock:     func(string, api.Lock, []api.KilledNode, api.Caller, string) error { return nil }})
 }
 
-var frank = session.Identity{Issuer: "https://idp", Subject: "00uF", Name: "Frank Fox", UserName: "ffox", Email: "Frank@example.org"}
+var frank = session.Identity{Issuer: "https://idp", Subject: "00uF", Name: "Frank Fox", UserName: "ffox",
+	Email: "Frank@example.org"}
 
 func (k *Killer) signIn(user session.Identity) (session.Session, error) {
 	var key session.Key
 	id := session.NewID()
 	copy(key[:], id[:])
-	return k.Table.Create(session.Session{Key: key, Identity: user, Facts: session.Facts{Method: session.MethodBrowser}}, time.Hour)
+	return k.Table.Create(session.Session{Key: key, Identity: user,
+		Facts: session.Facts{Method: session.MethodBrowser}}, time.Hour)
 }
 
 func (k *Killer) mustKill(t *testing.T, req api.KillRequest, signedIn ...session.Identity) api.KillResult {
@@ -89,7 +91,8 @@ func TestAKillCountsForAUserWithoutASession(t *testing.T) {
 }
 
 func TestAWebhookKnowsEveryName(t *testing.T) {
-	for _, who := range []session.Match{{Name: "FFOX"}, {Name: "frank@example.org", Issuer: frank.Issuer}, {Email: "FRANK@example.org"}} {
+	for _, who := range []session.Match{{Name: "FFOX"}, {Name: "frank@example.org", Issuer: frank.Issuer},
+		{Email: "FRANK@example.org"}} {
 		k := newKiller(t)
 		if _, err := k.Revoker.End(t.Context(), who, session.End{Reason: session.ReasonKilled}); err != nil {
 			t.Fatal(err)
@@ -118,7 +121,8 @@ func TestALockFindsAUserWhoHasSignedOut(t *testing.T) {
 	k := newKiller(t)
 	k.mustKill(t, api.KillRequest{Subject: frank.Subject}, frank)
 	res := k.mustKill(t, api.KillRequest{Subject: "ffox", Lock: true})
-	if _, err := k.signIn(session.Identity{Issuer: frank.Issuer, Subject: frank.Subject, UserName: "other"}); err == nil || len(res.Lock.Users) != 1 {
+	renamed := session.Identity{Issuer: frank.Issuer, Subject: frank.Subject, UserName: "other"}
+	if _, err := k.signIn(renamed); err == nil || len(res.Lock.Users) != 1 {
 		t.Errorf("after a rename: %v, %+v", err, res.Lock)
 	}
 }
@@ -129,7 +133,8 @@ func TestALockOnASessionEndsAllOfItsUser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if res := k.mustKill(t, api.KillRequest{Session: s.ID.String(), Lock: true}, frank); len(res.Sessions) != 2 || res.Lock.Target() != "ffox" {
+	if res := k.mustKill(t, api.KillRequest{Session: s.ID.String(), Lock: true}, frank); len(res.Sessions) != 2 ||
+		res.Lock.Target() != "ffox" {
 		t.Errorf("%+v", res)
 	}
 }
@@ -176,7 +181,8 @@ func TestAKillWarnsOfAUserWhoHasSignedOut(t *testing.T) {
 
 func TestUnlockKeepsSubjectsApartThatDifferInCase(t *testing.T) {
 	k := newKiller(t)
-	upper, lower := session.Identity{Issuer: frank.Issuer, Subject: "00uF"}, session.Identity{Issuer: frank.Issuer, Subject: "00uf"}
+	upper := session.Identity{Issuer: frank.Issuer, Subject: "00uF"}
+	lower := session.Identity{Issuer: frank.Issuer, Subject: "00uf"}
 	k.mustKill(t, api.KillRequest{Subject: upper.Subject, Lock: true}, upper)
 	k.mustKill(t, api.KillRequest{Subject: lower.Subject, Lock: true}, lower)
 	res, err := k.Unlock(t.Context(), api.UnlockRequest{Subject: lower.Subject}, api.Caller{})

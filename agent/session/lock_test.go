@@ -43,7 +43,8 @@ func renamed(user Identity) Identity {
 }
 
 func TestALockEndsAndRefusesSessions(t *testing.T) {
-	for _, l := range []Lock{{Name: "ERIN.example@example.com"}, {Name: "00u1a2B3"}, {Group: "dba"}, {Users: []Identity{erin()}}} {
+	for _, l := range []Lock{{Name: "ERIN.example@example.com"}, {Name: "00u1a2B3"}, {Group: "dba"},
+		{Users: []Identity{erin()}}} {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHarness(t)
 			s, other := h.mustSignIn(t, 1, erin()), h.create(t, 2, time.Hour, 0)

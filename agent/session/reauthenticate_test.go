@@ -212,7 +212,8 @@ func TestAReplacedSessionStillTimesOut(t *testing.T) {
 			time.Sleep(time.Minute)
 			var err error
 			if extended {
-				_, err = h.Create(Session{Key: s.Key, Identity: s.Identity, Facts: Facts{Method: MethodBrowser, Supersedes: s.ID}}, 9*time.Hour)
+				_, err = h.Create(Session{Key: s.Key, Identity: s.Identity,
+					Facts: Facts{Method: MethodBrowser, Supersedes: s.ID}}, 9*time.Hour)
 			} else {
 				_, err = h.End(s.ID, End{Reason: ReasonSuperseded})
 			}

@@ -71,7 +71,8 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 			"and may admit these users again: %w", instance, infoErr)
 	}
 	if err == nil && matcher.unsure() {
-		err = errUnsure(req, matcher, fmt.Sprintf("sessions ended: %d; the agent ends the rest as soon as it runs", len(result.Sessions)))
+		err = errUnsure(req, matcher, fmt.Sprintf("sessions ended: %d; the agent ends the rest as soon as it runs",
+			len(result.Sessions)))
 	}
 	return result, err
 }

@@ -67,7 +67,8 @@ func TestLateRenewalIsATimeout(t *testing.T) {
 	} {
 		clock := hostclock.Clock{}
 		var got session.End
-		table, err := session.NewTable(session.TableConfig{Clock: clock, OnEnd: func(e session.Ending) { got = *e.Session.Ended }})
+		table, err := session.NewTable(session.TableConfig{Clock: clock,
+			OnEnd: func(e session.Ending) { got = *e.Session.Ended }})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -47,7 +47,8 @@ type localKill struct {
 func newLocalKill(at time.Time, req api.KillRequest, result *api.KillResult) localKill {
 	short := *result
 	short.Connections = nil
-	return localKill{At: at, All: req.All, Session: strings.ToLower(req.Session), Subject: req.Subject, Reason: req.Reason, Result: &short}
+	return localKill{At: at, All: req.All, Session: strings.ToLower(req.Session), Subject: req.Subject,
+		Reason: req.Reason, Result: &short}
 }
 
 func (k localKill) selector() session.Selector {

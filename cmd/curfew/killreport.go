@@ -108,7 +108,8 @@ func (a *app) printKilledConnections(list []api.KilledConnection) error {
 		if c.Error != "" {
 			outcome += ": " + c.Error
 		}
-		t.row(c.Session.Short(), cmp.Or(c.User, c.Subject), c.Service, address(c.Source), address(c.Upstream.Tuple.Remote), outcome)
+		t.row(c.Session.Short(), cmp.Or(c.User, c.Subject), c.Service, address(c.Source),
+			address(c.Upstream.Tuple.Remote), outcome)
 	}
 	if err := t.flush(); err != nil {
 		return err

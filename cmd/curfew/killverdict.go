@@ -145,5 +145,6 @@ func logoutVerdict(out api.LoggedOut) error {
 		return nil
 	}
 	return &hinted{err: errors.New("a node of the cluster has not confirmed the end of the session"), code: exitLeft,
-		hint: "your key is wiped, and the node ends the session when it is back; if somebody has a copy of the key, tell an operator"}
+		hint: "your key is wiped, and the node ends the session when it is back; " +
+			"if somebody has a copy of the key, tell an operator"}
 }

@@ -122,7 +122,8 @@ func (d *dialog) view(width int) string {
 	case d.err != nil:
 		found = text.Clean(d.err.Error())
 	case d.found != nil:
-		found = fmt.Sprintf("This destroys %s on this node, and all on other nodes. The user can authenticate again.", text.Count(len(d.found.Connections), "connection"))
+		found = fmt.Sprintf("This destroys %s on this node, and all on other nodes. The user can authenticate again.",
+			text.Count(len(d.found.Connections), "connection"))
 	}
 	return question.Width(width).Render(strings.Join([]string{
 		bold.Render("End the session of " + text.Clean(d.session.Identity.Label()) + "?"), "", found, "",

@@ -25,7 +25,8 @@ func (a *lockingAgent) Unlock(_ context.Context, req api.UnlockRequest) (api.Unl
 }
 
 func TestLocks(t *testing.T) {
-	a := &lockingAgent{newAgent(), []api.Lock{{ID: "a", Subject: "ffox", Reason: "stolen\x1b[2J", Created: time.Now()}, {ID: "b", Group: "dba"}}}
+	a := &lockingAgent{newAgent(), []api.Lock{{ID: "a", Subject: "ffox", Reason: "stolen\x1b[2J", Created: time.Now()},
+		{ID: "b", Group: "dba"}}}
 	s := newScreen(t, a.agent, false)
 	s.Agent = a
 	s.press("k", "ctrl+l")

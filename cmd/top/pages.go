@@ -87,7 +87,8 @@ func (m *model) connectionTable() *table {
 		columns: []column{{"WHO", 20}, {"SERVICE", 16}, {"IN", 11}, {"OUT", 11}, {"TOTAL", 10}, {"OPENED", 8}, {"ACTIVE", 8}, {"FROM", 0}}}
 	for _, c := range m.connections {
 		r := m.connectionRates.perSecond[c.ID]
-		t.add(plain, cmp.Or(c.User, c.Subject), c.Service, rate(r.in), rate(r.out), text.Bytes(c.BytesFromClient+c.BytesFromUpstream),
+		t.add(plain, cmp.Or(c.User, c.Subject), c.Service, rate(r.in), rate(r.out),
+			text.Bytes(c.BytesFromClient+c.BytesFromUpstream),
 			text.Ago(c.Opened), text.Ago(c.LastActive), c.Source.String())
 	}
 	return t

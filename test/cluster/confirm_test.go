@@ -52,7 +52,8 @@ scim: [{name: hr, issuer: '%[1]s', token_file: %[2]s/secret}]`, issuer, dir)
 func (o *office) signIn(t *testing.T, n *node, user string) func(args ...string) harness.Result {
 	t.Helper()
 	home, now := t.TempDir(), time.Now().Unix()
-	token := o.key.Sign(t, o.key.Header(), fmt.Sprintf(`{"iss":%q,"aud":"gateway","sub":%q,"iat":%d,"exp":%d}`, issuer, user, now, now+3600))
+	token := o.key.Sign(t, o.key.Header(),
+		fmt.Sprintf(`{"iss":%q,"aud":"gateway","sub":%q,"iat":%d,"exp":%d}`, issuer, user, now, now+3600))
 	run := func(args ...string) harness.Result {
 		var out, errOut bytes.Buffer
 		cmd := exec.CommandContext(t.Context(), n.Program, args...)
@@ -89,7 +90,8 @@ func TestKilledAdministratorCannotAct(t *testing.T) {
 	restarted.waitNotReady(t)
 	for n, admin := range map[*node]func(...string) harness.Result{restarted: eve, removed: mallory} {
 		for _, args := range [][]string{{"cluster", "token"}, {"sessions"}, {"kill", "--subject", "victim of " + n.Name}} {
-			if res := admin(args...); res.Code == 0 || res.Stdout != "" || !strings.Contains(res.Stderr, "sign in at another node") {
+			if res := admin(args...); res.Code == 0 || res.Stdout != "" ||
+				!strings.Contains(res.Stderr, "sign in at another node") {
 				t.Errorf("%s, curfew %v: %+v", o.place(n.Name), args, res)
 			}
 		}

@@ -80,7 +80,8 @@ func TestTwoRunningNodesWithOneKey(t *testing.T) {
 	}
 	_ = moved.mustOpen(t, creds, 0).conn.Close()
 
-	dir := hinted(t, original.Curfew(t, "sessions", "create", "--subject", "x", "--out", t.TempDir()+"/x").Stderr, `delete (\S+), and start`)
+	dir := hinted(t, original.Curfew(t, "sessions", "create", "--subject", "x", "--out", t.TempDir()+"/x").Stderr,
+		`delete (\S+), and start`)
 	original.Stop(t)
 	shell(t, "rm -r "+dir)
 	original.Args = []string{"--join", r.Token(t)}

@@ -131,7 +131,8 @@ func TestHintForStateOfTheWrongOwner(t *testing.T) {
 	id := n.sees(t, n.Name).ID
 	n.Stop(t)
 	for _, damage := range []string{
-		"chown -R root %s", "chown root %s/cluster/identity.json", "chown root %s/cluster/home.json", "chown root %s/ended.journal",
+		"chown -R root %s", "chown root %s/cluster/identity.json", "chown root %s/cluster/home.json",
+		"chown root %s/ended.journal",
 		"chown root %[1]s/sessions.db && chmod 644 %[1]s/sessions.db",
 	} {
 		shell(t, fmt.Sprintf(damage, n.State()))

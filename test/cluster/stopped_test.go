@@ -58,8 +58,9 @@ func TestKillNamesStoppedNodes(t *testing.T) {
 	stopped.stop(t, first)
 
 	first.killNames(t, stopped, "--subject", "alice")
-	if res := first.MustCurfew(t, "kill", "--subject", "bob", "--no-wait"); !strings.Contains(res.Stderr, stopped.Name+" (stopped)") {
-		t.Errorf("--no-wait does not warn: %+v", res)
+	hasty := first.MustCurfew(t, "kill", "--subject", "bob", "--no-wait")
+	if !strings.Contains(hasty.Stderr, stopped.Name+" (stopped)") {
+		t.Errorf("--no-wait does not warn: %+v", hasty)
 	}
 	first.killNames(t, stopped, "--subject", "mallory", "--lock")
 	first.killNames(t, stopped, "--subject", "nobody")
@@ -67,7 +68,8 @@ func TestKillNamesStoppedNodes(t *testing.T) {
 		t.Errorf("kill of an unknown ID: %+v", res)
 	}
 	first.killNames(t, stopped, "--group", "ops", "--dry-run")
-	if res := first.Curfew(t, "nodes"); res.Code != 0 || !strings.Contains(res.Stdout, stopped.Name+" is stopped, and kills exit with 3") {
+	if res := first.Curfew(t, "nodes"); res.Code != 0 ||
+		!strings.Contains(res.Stdout, stopped.Name+" is stopped, and kills exit with 3") {
 		t.Errorf("curfew nodes: %+v", res)
 	}
 	first.Stop(t)

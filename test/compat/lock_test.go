@@ -16,7 +16,8 @@ import (
 func TestLockBesideAnOldNode(t *testing.T) {
 	each(t, sinceSecond, func(t *testing.T, r release) {
 		now := harness.Binary(t)
-		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{now, r.program(t)}, Cluster: ", start_alone: true"})
+		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{now, r.program(t)},
+			Cluster: ", start_alone: true"})
 		at, old := c.Nodes[0], c.Nodes[1]
 		_, files := at.CreateSession(t, subject, time.Hour)
 		conn := must(connectAt(t, old, files))(t)
@@ -28,7 +29,8 @@ func TestLockBesideAnOldNode(t *testing.T) {
 		at.Stop(t)
 		old.Args = nil
 		restart(t, old.Agent, now)
-		if create := old.Curfew(t, "sessions", "create", "--subject", subject, "--out", t.TempDir()); !strings.Contains(create.Stderr, "a lock applies") {
+		create := old.Curfew(t, "sessions", "create", "--subject", subject, "--out", t.TempDir())
+		if !strings.Contains(create.Stderr, "a lock applies") {
 			t.Errorf("after the upgrade: %+v", create)
 		}
 	})

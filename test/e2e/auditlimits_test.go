@@ -20,18 +20,21 @@ func TestFullTrailAndReload(t *testing.T) {
 	r := newRig(t, "audit: {max_size_mb: 32}\n")
 	r.Stop(t)
 	filler, old := filepath.Join(r.auditDir(), "audit-000000000000.jsonl"), time.Now().Add(-48*time.Hour)
-	if err := errors.Join(os.WriteFile(filler, nil, 0o644), os.Truncate(filler, 32<<20), os.Chtimes(filler, old, old)); err != nil {
+	if err := errors.Join(os.WriteFile(filler, nil, 0o644), os.Truncate(filler, 32<<20),
+		os.Chtimes(filler, old, old)); err != nil {
 		t.Fatal(err)
 	}
 	r.Run(t)
 	_, alice := r.CreateSession(t, "alice", time.Hour)
 	mustConnect(t, r.addr, alice)
 	harness.Eventually(t, "the sign-in, and a problem", func() error {
-		return errors.Join(r.prints(t, "alice", "audit", "--action", api.AuditSignIn), r.prints(t, "connections have used up", "status"))
+		return errors.Join(r.prints(t, "alice", "audit", "--action", api.AuditSignIn),
+			r.prints(t, "connections have used up", "status"))
 	})
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ""), Extra: "audit: {max_size_mb: 64}\n"})
-	if res := r.MustCurfew(t, "reload", "--run", filepath.Join(r.Dir, "run")); strings.Contains(res.Stdout+res.Stderr, "restart") {
-		t.Errorf("reload: %+v", res)
+	reload := r.MustCurfew(t, "reload", "--run", filepath.Join(r.Dir, "run"))
+	if strings.Contains(reload.Stdout+reload.Stderr, "restart") {
+		t.Errorf("reload: %+v", reload)
 	}
 	_, bob := r.CreateSession(t, "bob", time.Hour)
 	mustConnect(t, r.addr, bob)

@@ -72,7 +72,8 @@ func TestLockOnAMachine(t *testing.T) {
 		{"unlock|--subject|deploy job|--reason|rotated", 0, "lifted lock"},
 		{"audit|--action|unlock", 0, "rotated"},
 	} {
-		if res := r.Curfew(t, strings.Split(step.command, "|")...); res.Code != step.code || !strings.Contains(res.Stdout+res.Stderr, step.says) {
+		if res := r.Curfew(t, strings.Split(step.command, "|")...); res.Code != step.code ||
+			!strings.Contains(res.Stdout+res.Stderr, step.says) {
 			t.Errorf("%s: %+v", step.command, res)
 		}
 	}

@@ -78,9 +78,11 @@ var mutants = []run{
 	{name: "acknowledge a duplicate before the first message is saved", size: twoNodes, more: []string{"DUPLICATE_ACKNOWLEDGED_AT_ONCE"}, broke: cameBack},
 	{name: "accept sessions at once after a restart", size: twoNodes, more: []string{"RESTART_WITHOUT_ANTI_ENTROPY"}, broke: acceptsSoon},
 	{name: "a tombstone does not name the superseded session", size: twoSessions, more: []string{"KILL_REACHES_SUPERSEDED"}, broke: cameBack},
-	{name: "a kill does not wait for stopped nodes", size: twoNodes, more: []string{"STOPS", "KILL_SKIPS_STOPPED"}, broke: afterExit},
+	{name: "a kill does not wait for stopped nodes", size: twoNodes, more: []string{"STOPS", "KILL_SKIPS_STOPPED"},
+		broke: afterExit},
 	{name: "a restored backup is not noticed", size: twoNodes, more: []string{"STOPS", "RESTORE_UNNOTICED"}, broke: afterExit},
-	{name: "a restored node starts alone", size: twoNodes, more: []string{"STOPS", "CUTOFF", "RESTORED_STARTS_ALONE"}, broke: afterLock},
+	{name: "a restored node starts alone", size: twoNodes, more: []string{"STOPS", "CUTOFF", "RESTORED_STARTS_ALONE"},
+		broke: afterLock},
 	{name: "messages only", size: connected, more: []string{"NO_ANTI_ENTROPY"}, claim: "reaches", broke: notReached},
 	{name: "recover only from nodes that accept sessions", size: connected, more: []string{"ONLY_SYNCED_ANSWER"}, claim: "returns", broke: notReached},
 }

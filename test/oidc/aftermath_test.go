@@ -76,7 +76,8 @@ func TestKillNamesCreatedSessions(t *testing.T) {
 	}
 	agent.Stop(t)
 	agent.Run(t)
-	if r := agent.Curfew(t, "kill", "--subject", "Carol C."); r.Code != 1 || !strings.Contains(r.Stderr, "did you mean: carol@example.com") {
+	if r := agent.Curfew(t, "kill", "--subject", "Carol C."); r.Code != 1 ||
+		!strings.Contains(r.Stderr, "did you mean: carol@example.com") {
 		t.Errorf("kill by the full name: %+v", r)
 	}
 	r := agent.MustCurfew(t, "kill", "--subject", "CAROL@example.com")

@@ -65,7 +65,8 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 		if who.refused == "" && r.Code != 0 || !strings.Contains(r.Stderr, who.refused) {
 			t.Errorf("%s ends a session: %+v", who.name, r)
 		}
-		if r := u.curfew(t, "kill", "--agent", agent.Gateway, "--all"); r.Code != 3 || !strings.Contains(r.Stderr, "hint: an operator gives roles") {
+		if r := u.curfew(t, "kill", "--agent", agent.Gateway, "--all"); r.Code != 3 ||
+			!strings.Contains(r.Stderr, "hint: an operator gives roles") {
 			t.Errorf("%s ends all sessions: %+v", who.name, r)
 		}
 		if r := u.curfew(t, "logout"); r.Code != 0 {

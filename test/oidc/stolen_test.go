@@ -44,9 +44,11 @@ func newOffice(t *testing.T) *office {
 		o.gossip = append(o.gossip, peers.FreePort(t))
 	}
 	o.provider = oidc.Start(t, oidc.Options{Clients: []oidc.Client{oidc.WebClient("curfew", "s3cret", callbacks...).WithDevice()},
-		Users: map[string]oidc.Claims{frankSubject: {"name": "Frank Fox", "preferred_username": "ffox", "email": "Frank.Fox@example.com"}}})
+		Users: map[string]oidc.Claims{frankSubject: {"name": "Frank Fox", "preferred_username": "ffox",
+			"email": "Frank.Fox@example.com"}}})
 	services := fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)) +
-		fmt.Sprintf("  - {name: notes, protocol: http, host: notes.curfew.test, upstream: %q, allow: 'true'}\n", startNotes(t).addr)
+		fmt.Sprintf("  - {name: notes, protocol: http, host: notes.curfew.test, upstream: %q, allow: 'true'}\n",
+			startNotes(t).addr)
 	for i, gateway := range gateways {
 		c := harness.Config{Gateway: gateway, Services: services, Extra: providerYAML(t, o.provider.Issuer, ", device: true",
 			fmt.Sprintf("cluster: {listen: '127.0.0.1:%d'}\nadmins: [{allow: 'true', roles: [view]}]\n", o.gossip[i]))}
@@ -204,7 +206,8 @@ func TestStolenLaptop(t *testing.T) {
 	first, last := o.Nodes[0], o.Nodes[2]
 	stolen := o.newLaptop(t)
 	stolen.ways(t, first)
-	if list := first.MustCurfew(t, "sessions").Stdout; strings.Count(list, "ffox ("+frankSubject+")") != 3 || stolen.passwords != 1 {
+	if list := first.MustCurfew(t, "sessions").Stdout; strings.Count(list, "ffox ("+frankSubject+")") != 3 ||
+		stolen.passwords != 1 {
 		t.Fatalf("%d passwords for:\n%s", stolen.passwords, list)
 	}
 
@@ -223,7 +226,8 @@ func TestStolenLaptop(t *testing.T) {
 
 	spare.knows = false // stolen too, while a node is cut off
 	heal := o.cutOff(t, 2)
-	if r := first.Curfew(t, "kill", "--subject", frankAddress, "--wait", "1s"); r.Code != 3 || !strings.Contains(r.Stderr, last.Name) {
+	if r := first.Curfew(t, "kill", "--subject", frankAddress, "--wait", "1s"); r.Code != 3 ||
+		!strings.Contains(r.Stderr, last.Name) {
 		t.Fatalf("kill during the partition: %+v", r)
 	}
 	thief, r := spare.login(t, last)
@@ -253,7 +257,8 @@ func TestStolenLaptop(t *testing.T) {
 		}
 		return nil
 	})
-	if err := o.provider.SetClaims(frankSubject, oidc.Claims{"preferred_username": "other", "email": "other@example.com"}); err != nil {
+	if err := o.provider.SetClaims(frankSubject,
+		oidc.Claims{"preferred_username": "other", "email": "other@example.com"}); err != nil {
 		t.Fatal(err)
 	}
 	o.restartAll(t)

@@ -203,7 +203,8 @@ func TestRsyslogOverTLS(t *testing.T) {
 			add(message)
 			eventually(t, "the message", func() bool {
 				text, _ := os.ReadFile(dir + "/messages") // empty until the first one
-				return strings.Contains(string(text), `13 gw-1 curfew end {"time":`) && strings.Contains(string(text), message+`"}`+"\n")
+				return strings.Contains(string(text), `13 gw-1 curfew end {"time":`) &&
+					strings.Contains(string(text), message+`"}`+"\n")
 			})
 			awaitPosition(t, c, "syslog", fmt.Sprint(i+1))
 		})

@@ -132,7 +132,8 @@ func TestOlderTrailWithExpiredFiles(t *testing.T) {
 	dir := threeFiles(t)
 	h, _ := readHead(dir)
 	old, err := json.Marshal(h.position)
-	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, headFile), old, 0o600), os.Remove(segmentName(dir, 1))); err != nil {
+	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, headFile), old, 0o600),
+		os.Remove(segmentName(dir, 1))); err != nil {
 		t.Fatal(err)
 	}
 	for last := uint64(6); last <= 7; last++ {

@@ -58,7 +58,8 @@ func searchSegment(name string, q *api.AuditQuery) (records []api.AuditRecord, e
 	return records, err
 }
 
-// prefilter returns a function that reports whether a line can have all texts of a query. That is much faster than decoding the line.
+// prefilter returns a function that reports whether a line can have all texts of a query. That is much faster than
+// decoding the line.
 func prefilter(q *api.AuditQuery) func(line []byte) bool {
 	texts := [][]byte{escaped(q.Action), escaped(q.Service), escaped(q.Session)}
 	var names [][]byte // in lower case

@@ -173,7 +173,8 @@ func (w *Writer) append(entries []entry) {
 	if diskErr != nil {
 		for i := range entries {
 			if entries[i].class != classAdmin {
-				entries[i].err = fmt.Errorf("%w: only actions of administrators are recorded until there is room: %w", ErrFull, diskErr)
+				entries[i].err = fmt.Errorf("%w: only actions of administrators are recorded until there is room: %w",
+					ErrFull, diskErr)
 			}
 		}
 		text, next = w.lines(entries)
@@ -197,7 +198,8 @@ func (w *Writer) lines(entries []entry) ([]byte, head) {
 			continue
 		}
 		fmt.Fprintf(&text, `{"n":%d,"prev":"%s","record":`, next.N+1, next.Hash)
-		if len(e.record) > MaxRecord || json.Compact(&text, e.record) != nil { // only a compromised proxy process sends such records
+		// only a compromised proxy process sends such records
+		if len(e.record) > MaxRecord || json.Compact(&text, e.record) != nil {
 			text.WriteString(`"refused: not a record"`) // after an error, Compact has written nothing
 		}
 		text.WriteString("}\n")

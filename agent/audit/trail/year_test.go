@@ -68,7 +68,8 @@ func (o *office) signIn(n int) (list []session.Session) {
 	for i := range n {
 		name := fmt.Sprintf("first.last%03d", i)
 		s := session.Session{ID: session.NewID(), Facts: session.Facts{Method: "browser"}, Identity: session.Identity{
-			Issuer: "https://example.okta.com", Subject: fmt.Sprintf("00u1a2b3c4d5e6f7g%03d", i), UserName: name, Email: name + "@example.com"}}
+			Issuer: "https://example.okta.com", Subject: fmt.Sprintf("00u1a2b3c4d5e6f7g%03d", i), UserName: name,
+			Email: name + "@example.com"}}
 		o.SessionCreated(s, s.Identity.Issuer, o.source().Addr())
 		list = append(list, s)
 	}
@@ -103,7 +104,8 @@ func (o *office) second() {
 		o.connect(&o.pool[0], "orders-db")
 	}
 	for range 10 {
-		o.Refused(proxy.Refused{Source: netip.AddrPortFrom(netip.AddrFrom4([4]byte{11, 200, byte(o.events >> 8), byte(o.events)}), o.source().Port()),
+		stranger := netip.AddrFrom4([4]byte{11, 200, byte(o.events >> 8), byte(o.events)})
+		o.Refused(proxy.Refused{Source: netip.AddrPortFrom(stranger, o.source().Port()),
 			Reason: strangerReasons[o.events%len(strangerReasons)], Err: errLongName})
 	}
 }

@@ -178,7 +178,8 @@ func TestAuthTimeInARenewedToken(t *testing.T) {
 		}
 		first := openid.Tokens{Refresh: []byte("refresh"), IDToken: []byte(f.IDToken(t, "the nonce", at(1000)))}
 		_, user, err := f.Connect(t).Refresh(t.Context(), first, alice(f))
-		if (err == nil) != good || user.AuthTime.Unix() != 1000 || good != (user.HasName("AExample") && user.HasName("a@corp.example")) {
+		if (err == nil) != good || user.AuthTime.Unix() != 1000 ||
+			good != (user.HasName("AExample") && user.HasName("a@corp.example")) {
 			t.Errorf("%d: %+v, %v", renewed, user, err)
 		}
 	}

@@ -149,7 +149,8 @@ func (r *Registry) CreateByOperator(req api.CreateSessionRequest, by api.Caller)
 	s, err := r.Table.Create(session.Session{
 		Key: req.Key, Facts: session.Facts{Method: session.MethodControl, BindAddrs: req.BindAddrs, Creator: by.User},
 		IdleTimeout: req.Idle.Duration(),
-		Identity:    session.Identity{Issuer: session.MethodControl, Subject: req.Subject, Name: req.Name, Groups: req.Groups, AuthTime: r.Clock.Wall()},
+		Identity: session.Identity{Issuer: session.MethodControl, Subject: req.Subject, Name: req.Name,
+			Groups: req.Groups, AuthTime: r.Clock.Wall()},
 	}, req.TTL.Duration())
 	if locked, ok := explainLock(err); ok {
 		return s, errLockApplies(locked.Cause)

@@ -25,7 +25,8 @@ const (
 
 // These are the usual names of attributes at Entra ID, AD FS, Okta and Keycloak, and in the LDAP profile that others use.
 var (
-	usualNames     = []string{microsoft + "identity/claims/displayname", "displayName", "urn:oid:2.16.840.1.113730.3.1.241", "name", "cn", "urn:oid:2.5.4.3", soapClaims + "name"}
+	usualNames = []string{microsoft + "identity/claims/displayname", "displayName",
+		"urn:oid:2.16.840.1.113730.3.1.241", "name", "cn", "urn:oid:2.5.4.3", soapClaims + "name"}
 	usualEmails    = []string{soapClaims + "emailaddress", "email", "mail", "urn:oid:0.9.2342.19200300.100.1.3"}
 	usualUserNames = []string{"urn:oid:1.3.6.1.4.1.5923.1.1.1.6", "eduPersonPrincipalName", "username", "uid",
 		"urn:oid:0.9.2342.19200300.100.1.1", soapClaims + "upn"}

@@ -34,11 +34,13 @@ func TestWebhook(t *testing.T) {
 		want              string // what is done, or "!" and what is wrong
 	}{
 		{"subject", anyToken, `{"subject":"alice"}`, "end name alice"},
-		{"subject at an issuer", anyToken, `{"issuer":"https://x.example","subject":"alice","reason":"left"}`, "end name alice at https://x.example"},
+		{"subject at an issuer", anyToken, `{"issuer":"https://x.example","subject":"alice","reason":"left"}`,
+			"end name alice at https://x.example"},
 		{"address", anyToken, `{"email":"a@x.example"}`, "end email a@x.example"},
 		{"session", anyToken, `{"session":"` + id.String() + `"}`, "end id " + id.String()},
 		{"provider's session", anyToken, `{"issuer":"https://x.example","sid":"s1"}`, "end sid s1 at https://x.example"},
-		{"bound, with the issuer", boundToken, `{"issuer":"` + provider + `","subject":"alice"}`, "end name alice at " + provider},
+		{"bound, with the issuer", boundToken, `{"issuer":"` + provider + `","subject":"alice"}`,
+			"end name alice at " + provider},
 		{"bound, without", boundToken, `{"subject":"alice"}`, "end name alice at " + provider},
 		{"bound, with the old token", "old" + boundToken, `{"sid":"s1"}`, "end sid s1 at " + provider},
 		{"bound, another issuer", boundToken, `{"issuer":"https://x.example","subject":"alice"}`, "!may not end sessions of that issuer"},
