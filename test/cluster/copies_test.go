@@ -114,13 +114,20 @@ func TestRestoreRevivesNoSession(t *testing.T) {
 	n.Run(t)
 	n.MustCurfew(t, "kill", "--subject", "alice")
 	n.Kill(t)
-	for _, more := range []string{"true %[1]s", "rm %[1]s.mark && touch %[1]s/restored"} {
+	for i, more := range []string{"true %[1]s", "rm %[1]s.mark && touch %[1]s/restored"} {
 		n.restore(t, archive)
 		shell(t, fmt.Sprintf(more, n.State()))
 		n.Run(t)
 		if _, err := n.open(t, killed, 0); err == nil || !strings.Contains(n.Log(), "is from a backup") {
 			t.Errorf("with %q, the killed session is back, or the log has no warning:\n%s", more, n.Log())
 		}
+		restores := i + 1
+		harness.Eventually(t, "a record of each restore", func() error {
+			if list := n.MustCurfew(t, "audit", "--by", "restore").Stdout; strings.Count(list, "from a backup") != restores {
+				return fmt.Errorf("want %d:\n%s", restores, list)
+			}
+			return nil
+		})
 		n.Stop(t)
 	}
 }
