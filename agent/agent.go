@@ -146,7 +146,7 @@ func proxyEnv(hasTokens bool) []string {
 	if debug != "" {
 		env = append(env, "GODEBUG="+debug)
 	}
-	for _, name := range []string{"GOGC", "GOMEMLIMIT", "GOMAXPROCS", "GOTRACEBACK", "TZ",
+	for _, name := range []string{"GOGC", "GOMEMLIMIT", "GOTRACEBACK", "TZ",
 		"SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy",
 		"NO_PROXY", "no_proxy", wallOffsetEnv} {
 		if v, ok := os.LookupEnv(name); ok {

@@ -28,7 +28,7 @@ type flow struct {
 	ends             [2]flowEnd
 	ways             [2]flowWay // by the end that is read
 
-	mu     sync.Mutex // guards the descriptors against interrupt
+	mu     sync.Mutex // guards the descriptors against interrupt, and their masks against watch
 	closed bool
 }
 
@@ -134,10 +134,9 @@ func (f *flow) read(i int) error {
 	var err error
 	if e.tls != nil {
 		held = copy(c.mem, e.tls.carry)
-		n, err = retry(func() (int, error) { return unix.Read(e.fd, c.mem[held:]) })
+		n, err = receiveInto(e.fd, c.mem[held:])
 	} else {
-		bufs := c.scatter()
-		n, err = retry(func() (int, error) { return unix.Readv(e.fd, bufs) })
+		n, err = receiveInto(e.fd, c.scatter()...)
 	}
 	switch {
 	case err == unix.EAGAIN:
@@ -155,15 +154,6 @@ func (f *flow) read(i int) error {
 	}
 	c.scattered(n)
 	return f.forward(i, c)
-}
-
-func retry(call func() (int, error)) (int, error) {
-	for {
-		n, err := call()
-		if err != unix.EINTR {
-			return n, err
-		}
-	}
 }
 
 // decrypt forwards the payload of n bytes of records.
@@ -247,12 +237,7 @@ func (f *flow) send(i int, c *chunk) error {
 func (f *flow) flush(i int) error {
 	w, dst := &f.ways[i], &f.ends[1-i]
 	for len(w.rest) > 0 {
-		n, err := retry(func() (int, error) {
-			if len(w.rest) == 1 {
-				return unix.Write(dst.fd, w.rest[0])
-			}
-			return unix.Writev(dst.fd, w.rest[:min(len(w.rest), maxIovecs)])
-		})
+		n, err := sendFrom(dst.fd, w.rest)
 		if err == unix.EAGAIN {
 			return nil
 		}
@@ -326,8 +311,10 @@ func (f *flow) wait() {
 	f.talk.setStalled(len(f.ways[upstreamEnd].rest) > 0)
 	for i := range f.ends {
 		if mask := f.wanted(i); mask != f.ends[i].mask {
+			f.mu.Lock()
 			f.ends[i].mask = mask
-			if err := f.loop.control(unix.EPOLL_CTL_MOD, f, i); err != nil {
+			err := f.loop.control(unix.EPOLL_CTL_MOD, f, i)
+			if f.mu.Unlock(); err != nil {
 				f.fail(err)
 				return
 			}

@@ -97,15 +97,30 @@ func (f *flow) begin() {
 	if f.finishIfDone(); f.closed {
 		return
 	}
+	if err := f.watch(); err != nil {
+		f.loop.call(f, func() { // if it has a call already, that ends it
+			if !f.closed {
+				f.fail(err)
+			}
+		})
+	}
+}
+
+// watch gives the flow to its loop. The loop must know it before its first event. Otherwise epoll would report that event
+// again and again, and the loop could keep this goroutine from the CPU.
+func (f *flow) watch() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	for i := range f.ends {
-		// Events are lost until the loop knows the flow, so epoll must report them again.
-		f.ends[i].mask = f.wanted(i) &^ edge
-		if err := f.loop.control(unix.EPOLL_CTL_ADD, f, i); err != nil {
-			f.fail(err)
-			return
-		}
+		f.ends[i].mask = f.wanted(i)
 	}
 	f.loop.publish(f)
+	for i := range f.ends {
+		if err := f.loop.control(unix.EPOLL_CTL_ADD, f, i); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // readAhead relays the bytes that were read before the flow began.

@@ -35,6 +35,7 @@ type trafficKeys struct {
 	secret []byte
 	aead   cipher.AEAD
 	iv     [12]byte
+	next   [12]byte // see nonce
 	seq    uint64
 }
 
@@ -81,20 +82,19 @@ func (k *trafficKeys) expand(label string, n int) []byte {
 	return out
 }
 
-// nonce returns the nonce of the next record and counts it.
-func (k *trafficKeys) nonce() (n [12]byte) {
-	n = k.iv
-	low := binary.BigEndian.Uint64(n[4:])
-	binary.BigEndian.PutUint64(n[4:], low^k.seq)
+// nonce returns the nonce of the next record and counts it. It is in k, because a variable would move to the heap.
+func (k *trafficKeys) nonce() []byte {
+	k.next = k.iv
+	low := binary.BigEndian.Uint64(k.iv[4:])
+	binary.BigEndian.PutUint64(k.next[4:], low^k.seq)
 	k.seq++
-	return n
+	return k.next[:]
 }
 
 // open decrypts a whole record in place and returns its inner plaintext.
 func (k *trafficKeys) open(record []byte) ([]byte, error) {
-	nonce := k.nonce()
 	body := record[recordHeader:]
-	return k.aead.Open(body[:0], nonce[:], body, record[:recordHeader])
+	return k.aead.Open(body[:0], k.nonce(), body, record[:recordHeader])
 }
 
 // seal encrypts a span in place. It writes the header of the record before the span, and the type and tag behind it.
@@ -104,8 +104,7 @@ func (k *trafficKeys) seal(mem []byte, s span, typ byte) {
 	record[0], record[1], record[2], record[3], record[4] = typeApplication, 3, 3, byte(n>>8), byte(n)
 	body := record[recordHeader:]
 	body[s.n] = typ
-	nonce := k.nonce()
-	k.aead.Seal(body[:0], nonce[:], body[:s.n+1], record[:recordHeader])
+	k.aead.Seal(body[:0], k.nonce(), body[:s.n+1], record[:recordHeader])
 }
 
 // secrets gets the traffic secrets of one handshake from the key log of crypto/tls, which has no other way to export them. It does not log

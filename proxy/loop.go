@@ -5,19 +5,16 @@ package proxy
 import (
 	"encoding/binary"
 	"fmt"
-	"os"
-	"runtime"
 	"sync"
-	"syscall"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
 
-// loop serves many flows with one epoll instance and one goroutine. The poller of Go waits for that instance, so that no thread is blocked.
+// loop serves many flows with one epoll instance and one goroutine.
 type loop struct {
-	epfd int
-	file *os.File // owns epfd
-	raw  syscall.RawConn
+	poller  *poller
+	stopped atomic.Bool
 
 	wake int // an eventfd: there are calls
 
@@ -34,24 +31,15 @@ type slot struct {
 	generation int32
 }
 
-func newLoop() (*loop, error) {
-	epfd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+// newLoop returns one of n loops. The caller must close it.
+func newLoop(n int) (*loop, error) {
+	poller, err := newPoller(n)
 	if err != nil {
-		return nil, fmt.Errorf("epoll: %w", err)
+		return nil, err
 	}
-	if err := unix.SetNonblock(epfd, true); err != nil { // otherwise os would not use its poller
-		unix.Close(epfd)
-		return nil, fmt.Errorf("epoll: %w", err)
-	}
-	file := os.NewFile(uintptr(epfd), "epoll")
-	raw, err := file.SyscallConn()
-	if err != nil {
-		file.Close()
-		return nil, fmt.Errorf("epoll: %w", err)
-	}
-	l := &loop{epfd: epfd, file: file, raw: raw, calls: map[*flow]func(){}}
+	l := &loop{poller: poller, calls: map[*flow]func(){}}
 	if err := l.openWake(); err != nil {
-		file.Close()
+		l.close()
 		return nil, fmt.Errorf("epoll: %w", err)
 	}
 	return l, nil
@@ -64,7 +52,7 @@ func (l *loop) openWake() (err error) {
 	if l.wake, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
 		return err
 	}
-	return unix.EpollCtl(l.epfd, unix.EPOLL_CTL_ADD, l.wake, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: wakeSlot})
+	return unix.EpollCtl(l.poller.fd, unix.EPOLL_CTL_ADD, l.wake, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: wakeSlot})
 }
 
 // call makes the goroutine of the loop call fn soon. It returns false if f has ended, or has a call already.
@@ -121,13 +109,8 @@ func (l *loop) runCall(f *flow) {
 
 // run serves the flows until stop.
 func (l *loop) run() {
-	events := make([]unix.EpollEvent, 128)
-	for {
-		n, err := l.wait(events)
-		if err != nil {
-			return
-		}
-		for _, e := range events[:n] {
+	for !l.stopped.Load() {
+		for _, e := range l.poller.wait() {
 			if e.Fd == wakeSlot {
 				_, _ = unix.Read(l.wake, make([]byte, 8)) // resets it
 				l.runCalls()
@@ -138,29 +121,19 @@ func (l *loop) run() {
 	}
 }
 
-// wait returns the next events. Before it sleeps, it lets other goroutines run, because their events then need no wakeup. That saves 5 % of
-// the CPU time of many small requests.
-func (l *loop) wait(events []unix.EpollEvent) (n int, err error) {
-	if n = pollNow(l.epfd, events); n > 0 {
-		return n, nil
-	}
-	runtime.Gosched()
-	err = l.raw.Read(func(fd uintptr) bool {
-		n = pollNow(int(fd), events)
-		return n > 0
-	})
-	return n, err
-}
-
-// pollNow returns the present events without waiting.
-func pollNow(epfd int, events []unix.EpollEvent) int {
-	n, _ := unix.EpollWait(epfd, events, 0) // fails with EINTR only
-	return max(n, 0)
-}
-
 // stop ends run. All flows must have ended.
 func (l *loop) stop() {
-	l.file.Close()
+	l.stopped.Store(true)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.wakeLocked()
+}
+
+// close frees the descriptors. Run must have returned, or never have begun.
+func (l *loop) close() {
+	l.mu.Lock() // stop may still be writing
+	defer l.mu.Unlock()
+	l.poller.close()
 	unix.Close(l.wake)
 }
 
@@ -208,7 +181,7 @@ func (l *loop) flow(index, generation int32) *flow {
 func (l *loop) control(op int, f *flow, end int) error {
 	e := &f.ends[end]
 	event := unix.EpollEvent{Events: e.mask, Fd: f.slot, Pad: f.generation<<1 | int32(end)}
-	if err := unix.EpollCtl(l.epfd, op, e.fd, &event); err != nil {
+	if err := unix.EpollCtl(l.poller.fd, op, e.fd, &event); err != nil {
 		return fmt.Errorf("epoll: %w", err)
 	}
 	return nil

@@ -154,10 +154,12 @@ func New(c Config) (*Proxy, error) {
 	return p, nil
 }
 
-// openLoops makes a loop for each processor that Go uses. With one less, a processor would be idle under many small requests.
+// openLoops makes a loop for every second processor of Go. Busy loops keep theirs, and the others are for handshakes,
+// kills and the collector. So GOMAXPROCS should be twice the number of CPUs.
 func (p *Proxy) openLoops() error {
-	for range runtime.GOMAXPROCS(0) {
-		l, err := newLoop()
+	n := (runtime.GOMAXPROCS(0) + 1) / 2
+	for range n {
+		l, err := newLoop(n)
 		if err != nil {
 			return err
 		}
@@ -168,7 +170,7 @@ func (p *Proxy) openLoops() error {
 
 func (p *Proxy) closeLoops() {
 	for _, l := range p.loops {
-		l.stop()
+		l.close()
 	}
 }
 
@@ -199,8 +201,11 @@ func (p *Proxy) Run(ctx context.Context) error {
 	err := group.Wait()
 	p.live.abortAll()
 	_ = p.live.waitEmpty(context.Background()) // cannot fail without a deadline
-	p.closeLoops()
+	for _, l := range p.loops {
+		l.stop()
+	}
 	loops.Wait()
+	p.closeLoops()
 	return err
 }
 

@@ -92,20 +92,14 @@ func (s *socket) tryReceive(fd uintptr) bool {
 	r := &s.reader
 	r.chunk = getChunk(r.bulk)
 	held := copy(r.chunk.mem, r.head)
-	r.n, r.err = retry(func() (int, error) { return unix.Read(int(fd), r.chunk.mem[held:]) })
+	r.n, r.err = receiveInto(int(fd), r.chunk.mem[held:])
 	return s.settled("read")
 }
 
 func (s *socket) tryScatter(fd uintptr) bool {
 	r := &s.reader
 	r.chunk = getChunk(r.bulk)
-	bufs := r.chunk.scatter()
-	r.n, r.err = retry(func() (int, error) {
-		if len(bufs) == 1 {
-			return unix.Read(int(fd), bufs[0])
-		}
-		return unix.Readv(int(fd), bufs)
-	})
+	r.n, r.err = receiveInto(int(fd), r.chunk.scatter()...)
 	return s.settled("readv")
 }
 
@@ -138,17 +132,9 @@ func (s *socket) send(bufs ...[]byte) error {
 func (s *socket) trySend(fd uintptr) bool {
 	w := &s.writer
 	for len(w.bufs) > 0 {
-		var n int
-		var err error
-		if len(w.bufs) == 1 {
-			n, err = unix.Write(int(fd), w.bufs[0])
-		} else {
-			n, err = unix.Writev(int(fd), w.bufs[:min(len(w.bufs), maxIovecs)])
-		}
-		switch err {
+		switch n, err := sendFrom(int(fd), w.bufs); err {
 		case nil:
 			w.bufs = consume(w.bufs, n)
-		case unix.EINTR:
 		case unix.EAGAIN:
 			return false
 		default:

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strconv"
 	"syscall"
 
@@ -64,7 +65,7 @@ func (s *Supervisor) start(pair *os.File) (*exec.Cmd, error) {
 
 func (s *Supervisor) command(pair, settings *os.File) *exec.Cmd {
 	cmd := exec.Command("/proc/self/exe", s.cfg.Args...)
-	cmd.Env = append([]string{}, s.settings.Env...) // nil would mean the environment of the enforcer
+	cmd.Env = append(slices.Clone(s.settings.Env), "GOMAXPROCS="+strconv.Itoa(maxProcs(s.cgroup)))
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.ExtraFiles = []*os.File{pair, settings, s.cfg.Control, s.cfg.Records} // see Inherit
 	cmd.SysProcAttr = &syscall.SysProcAttr{

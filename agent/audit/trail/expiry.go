@@ -18,6 +18,7 @@ func (w *Writer) SetLimits(keep time.Duration, maxSize int64) {
 // tidy closes the last segment when it is old, and deletes those that have expired. So records also expire on a node
 // that writes few of them.
 func (w *Writer) tidy() error {
+	w.sync()
 	if w.size > 0 && time.Since(w.state.Begun) > w.limits.Load().segmentAge() {
 		return w.begin()
 	}

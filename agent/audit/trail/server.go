@@ -64,27 +64,88 @@ func Serve(ctx context.Context, end *os.File, w *Writer, log *slog.Logger) error
 	defer stop()
 	messages := make(chan []byte, maxBatch)
 	go receive(ctx, conn, messages)
+	(&server{w: w, conn: conn, log: log}).run(ctx, messages)
+	return w.Close()
+}
+
+// server writes the records of the proxy process. It answers each when it is on the disk or lost.
+type server struct {
+	w    *Writer
+	conn net.Conn
+	log  *slog.Logger
+
+	unanswered []batch
+	records    int              // in unanswered
+	due        <-chan time.Time // the end of the window; nil if all is answered
+}
+
+// batch is messages that have arrived together, and their entries.
+type batch struct {
+	messages [][]byte
+	entries  []entry
+}
+
+func (s *server) run(ctx context.Context, messages <-chan []byte) {
 	ticker := time.NewTicker(tidyInterval)
 	defer ticker.Stop()
 	lost, untidy := rate.Sometimes{Interval: logInterval}, rate.Sometimes{Interval: logInterval}
 	tidy := func() {
-		if err := w.tidy(); err != nil {
-			untidy.Do(func() { log.Warn("old audit records may not be deleted", "error", err) })
+		if err := s.w.tidy(); err != nil {
+			untidy.Do(func() { s.log.Warn("old audit records may not be deleted", "error", err) })
 		}
 	}
+	answer := func() {
+		if err := s.answer(ctx); err != nil {
+			lost.Do(func() { s.log.Warn("audit trail", "complete", false, "error", err) })
+		}
+	}
+	defer answer()
 	for tidy(); ; {
 		select {
 		case <-ticker.C:
 			tidy()
+		case <-s.due:
+			answer()
 		case first, ok := <-messages:
 			if !ok {
-				return w.Close()
+				return
 			}
-			if err := w.serveBatch(ctx, conn, append([][]byte{first}, waiting(messages)...)); err != nil {
-				lost.Do(func() { log.Warn("audit trail", "complete", false, "error", err) })
+			if canWait := s.put(append([][]byte{first}, waiting(messages)...)); !canWait {
+				answer()
 			}
 		}
 	}
+}
+
+// put writes the records of messages. It reports whether their sync can wait for the end of the window.
+func (s *server) put(messages [][]byte) (canWait bool) {
+	s.records += len(messages)
+	canWait = s.records < maxBatch
+	entries := make([]entry, len(messages))
+	for i, m := range messages {
+		entries[i] = entry{class: class(m[classAt]), record: m[headerSize:]}
+		canWait = canWait && !budgets[entries[i].class].essential
+	}
+	s.w.put(entries)
+	if s.unanswered = append(s.unanswered, batch{messages, entries}); s.due == nil && canWait {
+		s.due = time.After(s.w.window)
+	}
+	return canWait
+}
+
+// answer syncs the records, and answers them. It returns the error of the first one that is lost.
+func (s *server) answer(ctx context.Context) (err error) {
+	s.w.sync()
+	_ = s.conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
+	for _, b := range s.unanswered {
+		for i, m := range b.messages {
+			if err = cmp.Or(err, b.entries[i].err); ctx.Err() == nil {
+				_, _ = s.conn.Write(answerTo(m, b.entries[i].err))
+			}
+		}
+	}
+	s.unanswered, s.records, s.due = nil, 0, nil
+	return err
 }
 
 // receive passes on the messages of the proxy process. It closes messages at the end.
@@ -105,22 +166,6 @@ func receive(ctx context.Context, conn net.Conn, messages chan<- []byte) {
 			messages <- bytes.Clone(m[:n])
 		}
 	}
-}
-
-// serveBatch adds the records of messages, and answers them. It returns the error of the first one that is lost.
-func (w *Writer) serveBatch(ctx context.Context, conn net.Conn, batch [][]byte) (err error) {
-	entries := make([]entry, len(batch))
-	for i, m := range batch {
-		entries[i] = entry{class: class(m[classAt]), record: m[headerSize:]}
-	}
-	w.append(entries)
-	_ = conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
-	for i, m := range batch {
-		if err = cmp.Or(err, entries[i].err); ctx.Err() == nil {
-			_, _ = conn.Write(answerTo(m, entries[i].err))
-		}
-	}
-	return err
 }
 
 // waiting returns the messages that have arrived.

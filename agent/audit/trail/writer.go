@@ -46,6 +46,9 @@ type Writer struct {
 	size   int64    // of file
 	older  int64    // the size of all other segments
 	head   *os.File
+
+	window   time.Duration // see syncWindow
+	unsynced group
 }
 
 // Open continues the trail in a directory, or begins one.
@@ -57,7 +60,7 @@ func Open(c Config) (*Writer, error) {
 		return nil, fmt.Errorf("audit trail: %w", err)
 	}
 	state, hasHead := readHead(c.Dir)
-	w := &Writer{Config: c, state: state}
+	w := &Writer{Config: c, state: state, window: syncWindow}
 	w.SetLimits(c.Keep, c.MaxSize)
 	var err error
 	if w.head, err = w.open(filepath.Join(c.Dir, headFile)); err != nil {
@@ -125,6 +128,7 @@ func (w *Writer) resume(hasHead bool) error {
 
 // Close closes the files.
 func (w *Writer) Close() error {
+	w.sync()
 	err := w.head.Close()
 	if w.file != nil {
 		err = errors.Join(err, w.file.Close())
@@ -157,13 +161,21 @@ type entry struct {
 	err    error // why it is not in the trail
 }
 
-// append adds the entries that have room, and sets the error of the others. On a full disk, only actions of
-// administrators have room: in the reserve.
+// append is put, and returns when the entries are on the disk.
 func (w *Writer) append(entries []entry) {
+	w.put(entries)
+	w.sync()
+}
+
+// put writes the entries that have room, and sets the error of the others. On a full disk, only actions of
+// administrators have room: in the reserve. The next sync can still set errors.
+func (w *Writer) put(entries []entry) {
 	var diskErr error
 	if w.size >= segmentSize {
+		w.sync()
 		diskErr = w.begin()
 	} else if w.older+w.size >= w.limits.Load().maxSize {
+		w.sync()
 		_ = w.measure() // tidy reports the error
 	}
 	text, next := w.lines(entries)
@@ -179,11 +191,7 @@ func (w *Writer) append(entries []entry) {
 		}
 		text, next = w.lines(entries)
 	}
-	if err := w.write(text, next); err != nil {
-		for i := range entries {
-			entries[i].err = cmp.Or(entries[i].err, err)
-		}
-	}
+	w.write(entries, text, next)
 }
 
 // lines returns the lines of the entries without an error, and the head after them. It sets the error of entries that
@@ -210,24 +218,6 @@ func (w *Writer) lines(entries []entry) ([]byte, head) {
 		next.position = position{next.N + 1, sha256.Sum256(text.Bytes()[start : text.Len()-1])}
 	}
 	return text.Bytes(), next
-}
-
-// write appends lines to the last segment, and makes next the head.
-func (w *Writer) write(text []byte, next head) error {
-	if len(text) == 0 {
-		return nil
-	}
-	if _, err := w.file.WriteAt(text, w.size); err != nil {
-		return errors.Join(fmt.Errorf("%w: %w", ErrFull, err), w.file.Truncate(w.size))
-	}
-	if err := unix.Fdatasync(int(w.file.Fd())); err != nil {
-		return errors.Join(fmt.Errorf("audit trail: %w", err), w.file.Truncate(w.size))
-	}
-	if w.size == 0 {
-		next.Begun = time.Now()
-	}
-	w.size, w.state = w.size+int64(len(text)), next
-	return w.writeHead()
 }
 
 // writeHead may leave an older head after a crash, but never a newer one.
