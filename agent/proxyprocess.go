@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -117,7 +116,7 @@ type proxyProcess struct {
 func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 	p := &proxyProcess{version: version, log: log, started: time.Now()}
 	defer p.close()
-	defer runtime.KeepAlive(memory.Tune())
+	memory.Tune()
 	for _, step := range []struct {
 		name string
 		do   func() error

@@ -34,7 +34,8 @@ type conn struct {
 
 	// The goroutine that serves the connection sets each of these once. For a browser, browser.state guards them.
 	service  *service
-	session  *session.Session
+	session  *session.Session   // nil after the start-up of a relay, because it is large
+	owner    owner              // of session; stays
 	plain    bool               // the session was found by the source address, without a key
 	handler  wire.Handler       // of the client's protocol; nil if that has none, or is not known yet
 	tunnel   bool               // the client is "curfew connect"
@@ -57,6 +58,14 @@ type conn struct {
 	started  *relay       // nil until the relay begins
 	browser  bool         // package web relays it
 }
+
+// owner names the session and the user of a connection.
+type owner struct {
+	session         session.ID
+	issuer, subject string
+}
+
+func ownerOf(s *session.Session) owner { return owner{s.ID, s.Identity.Issuer, s.Identity.Subject} }
 
 // cause is the reason why a connection ends.
 type cause struct {
@@ -143,6 +152,7 @@ func (c *conn) authorize() error {
 }
 
 func (c *conn) checkPolicy() (err error) {
+	c.owner = ownerOf(c.session)
 	if c.decision, err = c.proxy.cfg.Policy.Authorize(*c.session, c.service.Name, c.source); err != nil {
 		return orReason(session.ReasonDenied, err)
 	}

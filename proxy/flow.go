@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"io"
+	"net"
 	"sync"
 	"unsafe"
 
@@ -120,9 +121,14 @@ func (f *flow) socketError(i int) error {
 		err = unix.Errno(code)
 	}
 	if err != nil {
-		return &legError{e.leg, socketOf(e.leg).opError("wait", err)}
+		return f.endError(i, "wait", err)
 	}
 	return nil
+}
+
+// endError describes the error of a system call on end i.
+func (f *flow) endError(i int, op string, err error) error {
+	return &legError{f.ends[i].leg, opError([]*net.TCPConn{f.client, f.upstream}[i], op, err)}
 }
 
 // read moves one chunk from end i to the other.
@@ -144,7 +150,7 @@ func (f *flow) read(i int) error {
 		return nil
 	case err != nil:
 		c.free()
-		return &legError{e.leg, socketOf(e.leg).opError("read", err)}
+		return f.endError(i, "read", err)
 	}
 	w.bulk = n >= maxPayload
 	w.ended = n == 0
@@ -242,7 +248,7 @@ func (f *flow) flush(i int) error {
 			return nil
 		}
 		if err != nil {
-			return &legError{dst.leg, socketOf(dst.leg).opError("write", err)}
+			return f.endError(1-i, "write", err)
 		}
 		w.rest = consume(w.rest, n)
 	}
@@ -270,7 +276,7 @@ func (f *flow) end(i int) error {
 	}
 	w.done = true
 	if err := unix.Shutdown(dst.fd, unix.SHUT_WR); err != nil {
-		return &legError{dst.leg, socketOf(dst.leg).opError("shutdown", err)}
+		return f.endError(1-i, "shutdown", err)
 	}
 	return nil
 }

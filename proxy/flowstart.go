@@ -42,7 +42,14 @@ func (c *conn) detach(f *flow) error {
 	}
 	c.client.Close()
 	c.upstream.Close()
-	c.flow = f
+	c.flow, c.sock = f, nil
+	for _, e := range f.ends { // the legs no longer read or write by themselves
+		if e.tls != nil {
+			e.tls.sock = nil
+		} else {
+			e.leg.(*plainLeg).sock = nil
+		}
+	}
 	return nil
 }
 

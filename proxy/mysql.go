@@ -42,8 +42,7 @@ type mysqlAlias struct {
 }
 
 func (a mysqlAliases) name(alias uint32) mysqlAlias {
-	user := &a.conn.session.Identity
-	return mysqlAlias{a.conn.service.Name, user.Issuer, user.Subject, alias}
+	return mysqlAlias{a.conn.service.Name, a.conn.owner.issuer, a.conn.owner.subject, alias}
 }
 
 func (a mysqlAliases) Add(alias, id uint32) { a.conn.publish(a.name(alias), id) }

@@ -7,8 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
-
-	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // The PROXY protocol, version 2 (https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt,
@@ -29,18 +27,18 @@ const (
 	maxTLV = 1024 // because upstreams may read the header with one read
 )
 
-// proxyHeader returns the header for a connection. Without a session, it has only the addresses.
-func proxyHeader(c *conn, s *session.Session) []byte {
+// proxyHeader returns the header for a connection. Without an owner, it has only the addresses.
+func proxyHeader(c *conn, o *owner) []byte {
 	local := c.client.LocalAddr().(*net.TCPAddr).AddrPort()
-	if s == nil {
+	if o == nil {
 		return appendProxyHeader(nil, c.source, local)
 	}
-	id := s.ID.String()
+	id := o.session.String()
 	return appendProxyHeader(nil, c.source, local,
 		tlv{tlvUniqueID, id + "." + strconv.FormatUint(c.id, 10)},
 		tlv{tlvSession, id},
-		tlv{tlvIssuer, s.Identity.Issuer},
-		tlv{tlvSubject, s.Identity.Subject})
+		tlv{tlvIssuer, o.issuer},
+		tlv{tlvSubject, o.subject})
 }
 
 type tlv struct {

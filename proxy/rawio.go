@@ -8,8 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The sockets of a relay never block, so Go's scheduler need not know of their system calls. Each ordinary one would
+// The sockets of a flow never block, so Go's scheduler need not know of their system calls. Each ordinary one would
 // wake its monitor thread. Recvfrom and sendto also skip the kernel's checks for files.
+//
+// These functions are for loops only. Without the monitor, nothing interrupts a goroutine that always has data, so
+// poller.wait wakes it.
 
 // rawResult converts the results of a raw system call.
 func rawResult(n, _ uintptr, errno unix.Errno) (int, error) {

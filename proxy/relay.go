@@ -29,7 +29,7 @@ type relay struct {
 func startRelay(c *conn, client, upstream leg, talk *conversation, release func(session.Reason, error)) {
 	r := &relay{conn: c, clientLeg: client, upstreamLeg: upstream, release: release, talk: talk}
 	c.mu.Lock()
-	c.started = r
+	c.started, c.session = r, nil
 	c.mu.Unlock()
 	if flows(client, upstream, talk != nil) && startFlow(c.proxy.loops[c.id%uint64(len(c.proxy.loops))], r) == nil {
 		return
@@ -126,6 +126,7 @@ func (r *relay) setCause(c *cause) {
 
 // finish closes both sockets, and releases the connection.
 func (r *relay) finish() {
+	growStack()
 	end := r.end.Load()
 	r.mu.Lock()
 	r.pumps = nil // too late for a goodbye

@@ -92,14 +92,20 @@ func (s *socket) tryReceive(fd uintptr) bool {
 	r := &s.reader
 	r.chunk = getChunk(r.bulk)
 	held := copy(r.chunk.mem, r.head)
-	r.n, r.err = receiveInto(int(fd), r.chunk.mem[held:])
+	r.n, r.err = retry(func() (int, error) { return unix.Read(int(fd), r.chunk.mem[held:]) })
 	return s.settled("read")
 }
 
 func (s *socket) tryScatter(fd uintptr) bool {
 	r := &s.reader
 	r.chunk = getChunk(r.bulk)
-	r.n, r.err = receiveInto(int(fd), r.chunk.scatter()...)
+	bufs := r.chunk.scatter()
+	r.n, r.err = retry(func() (int, error) {
+		if len(bufs) == 1 {
+			return unix.Read(int(fd), bufs[0])
+		}
+		return unix.Readv(int(fd), bufs)
+	})
 	return s.settled("readv")
 }
 
@@ -112,7 +118,7 @@ func (s *socket) settled(op string) bool {
 		return false
 	}
 	if r.err != nil {
-		r.n, r.err = 0, s.opError(op, r.err)
+		r.n, r.err = 0, opError(s.tcp, op, r.err)
 	}
 	return true
 }
@@ -132,13 +138,21 @@ func (s *socket) send(bufs ...[]byte) error {
 func (s *socket) trySend(fd uintptr) bool {
 	w := &s.writer
 	for len(w.bufs) > 0 {
-		switch n, err := sendFrom(int(fd), w.bufs); err {
+		var n int
+		var err error
+		if len(w.bufs) == 1 {
+			n, err = unix.Write(int(fd), w.bufs[0])
+		} else {
+			n, err = unix.Writev(int(fd), w.bufs[:min(len(w.bufs), maxIovecs)])
+		}
+		switch err {
 		case nil:
 			w.bufs = consume(w.bufs, n)
+		case unix.EINTR:
 		case unix.EAGAIN:
 			return false
 		default:
-			w.err = s.opError("write", err)
+			w.err = opError(s.tcp, "write", err)
 			return true
 		}
 	}
@@ -157,6 +171,6 @@ func consume(bufs [][]byte, n int) [][]byte {
 	return bufs
 }
 
-func (s *socket) opError(op string, err error) error {
-	return &net.OpError{Op: op, Net: "tcp", Source: s.tcp.LocalAddr(), Addr: s.tcp.RemoteAddr(), Err: err}
+func opError(tcp *net.TCPConn, op string, err error) error {
+	return &net.OpError{Op: op, Net: "tcp", Source: tcp.LocalAddr(), Addr: tcp.RemoteAddr(), Err: err}
 }

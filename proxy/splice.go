@@ -92,7 +92,7 @@ func (s *splicer) fill() error {
 	case err != nil:
 		return err
 	case s.err != nil:
-		return s.src.opError("splice", s.err)
+		return opError(s.src.tcp, "splice", s.err)
 	case s.n == 0:
 		return io.EOF
 	}
@@ -118,7 +118,7 @@ func (s *splicer) drain() error {
 	case err != nil:
 		return err
 	case s.err != nil:
-		return s.dst.opError("splice", s.err)
+		return opError(s.dst.tcp, "splice", s.err)
 	}
 	return nil
 }

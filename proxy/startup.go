@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"syscall"
@@ -28,6 +29,7 @@ type startup struct {
 
 // serve authenticates and authorises a connection, and starts the relay.
 func (c *conn) serve(b *binding) {
+	growStack()
 	s := &startup{conn: c}
 	switch err := s.run(b); {
 	case err != nil:
@@ -35,6 +37,15 @@ func (c *conn) serve(b *binding) {
 	case s.toClient != nil: // otherwise the connection belongs to the API
 		startRelay(c, s.toClient.leg, s.toUpstream.leg, s.talk, s.release)
 	}
+}
+
+// growStack gives a new goroutine a stack of 16 KiB in one step, while there is nothing to copy. A handshake or a line of
+// the log would take several steps, deep in their calls.
+//
+//go:noinline
+func growStack() {
+	var frame [12 << 10]byte
+	runtime.KeepAlive(&frame)
 }
 
 func (s *startup) run(b *binding) (err error) {

@@ -26,15 +26,15 @@ func (c *conn) dial() (*link, error) {
 }
 
 // dialAside opens a connection of the proxy's own for c, which the end of c does not touch. It has the deadline of ctx.
-// S is the session for the PROXY header, or nil.
-func (c *conn) dialAside(ctx context.Context, to *Upstream, address string, s *session.Session) (wire.Conn, error) {
+// The owner is for the PROXY header, and may be nil.
+func (c *conn) dialAside(ctx context.Context, to *Upstream, address string, o *owner) (wire.Conn, error) {
 	tcp, err := dialTCP(ctx, address, nil) // a cancel is part of a kill, and may use the reserve
 	if err != nil {
 		return nil, err
 	}
 	l, err := newUpstreamLink(ctx, tcp, to, nil)
 	if err == nil && to.ProxyProtocol {
-		_, err = tcp.Write(proxyHeader(c, s))
+		_, err = tcp.Write(proxyHeader(c, o))
 	}
 	if err != nil {
 		tcp.Close()
@@ -55,7 +55,7 @@ func (c *conn) connect(ctx context.Context) (*net.TCPConn, error) {
 	}
 	c.dialled(tcp)
 	if to.ProxyProtocol {
-		if _, err := tcp.Write(proxyHeader(c, c.session)); err != nil {
+		if _, err := tcp.Write(proxyHeader(c, new(ownerOf(c.session)))); err != nil {
 			tcp.Close()
 			return nil, upstreamRefusal(session.ReasonUpstreamRefused, fmt.Errorf("PROXY header: %w", err))
 		}

@@ -5,22 +5,9 @@ package memory
 
 import (
 	"context"
-	"os"
 	"runtime"
-	"runtime/debug"
 	"time"
 )
-
-// Tune lets garbage grow to half of the live memory, but to no less than 16 MiB. Idle connections then cost little, and the 60 KiB
-// of garbage of a handshake do not cause a collection every few dozen handshakes. GOGC in the environment takes precedence. Keep
-// the returned ballast alive with runtime.KeepAlive: it is never touched, so it takes no memory, but the collector counts it as live.
-func Tune() (ballast []byte) {
-	if os.Getenv("GOGC") != "" {
-		return nil
-	}
-	debug.SetGCPercent(50)
-	return make([]byte, 32<<20)
-}
 
 // Settings are the settings of GODEBUG for a process that has tokens.
 //

@@ -20,6 +20,10 @@ const (
 	maxWaiting = 8 << 20
 	// flushTimeout limits how long the last lines can delay the end of the process.
 	flushTimeout = 2 * time.Second
+	// flushInterval is the least time between two flushes. So a busy process does not wake a thread for each line.
+	flushInterval = 10 * time.Millisecond
+	// maxWrite is what a pipe takes in one piece (PIPE_BUF). That matters, because two processes share the pipe.
+	maxWrite = 4096
 )
 
 var errStalled = errors.New("its reader is too slow")
@@ -74,29 +78,35 @@ func (b *buffer) Write(line []byte) (int, error) {
 }
 
 func (b *buffer) run(stop <-chan struct{}) {
-	for {
+	defer b.flush()
+	for next := time.Now(); ; next = time.Now().Add(flushInterval) {
 		select {
 		case <-b.wake:
-			b.flush()
 		case <-stop:
-			b.flush()
 			return
 		}
+		time.Sleep(time.Until(next))
+		b.flush()
 	}
 }
 
-// flush writes each line by itself, because two processes share the pipe.
+// flush writes the lines that wait. It never divides a line between two writes.
 func (b *buffer) flush() {
 	b.mu.Lock()
 	lines := b.lines
 	b.lines = nil
 	b.mu.Unlock()
-	for i, line := range lines {
-		_, err := b.out.Write(line)
-		lines[i] = nil
+	for len(lines) > 0 {
+		n, text := 1, lines[0]
+		for ; n < len(lines) && len(text)+len(lines[n]) <= maxWrite; n++ {
+			text = append(text, lines[n]...)
+		}
+		written, err := b.out.Write(text)
+		clear(lines[:n])
+		lines = lines[n:]
 		b.mu.Lock()
-		if b.size -= len(line); err != nil {
-			b.dropped, b.cause = b.dropped+1, err
+		if b.size -= len(text); err != nil {
+			b.dropped, b.cause = b.dropped+uint64(bytes.Count(text[written:], []byte("\n"))), err
 		}
 		b.mu.Unlock()
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 func text(w io.Writer) slog.Handler { return slog.NewTextHandler(w, nil) }
@@ -33,6 +34,7 @@ func TestStalledReader(t *testing.T) {
 				all, _ := io.ReadAll(r) // a pipe that is closed has no error
 				read <- string(all)
 			}()
+			time.Sleep(flushInterval)
 			synctest.Wait()
 			if err := health(log); err != nil {
 				t.Errorf("with the reader back: %v", err)
@@ -54,6 +56,36 @@ func TestStalledReaderDoesNotHoldUpTheEnd(t *testing.T) {
 		defer r.Close()
 		if err := Run(w, text, func(log *slog.Logger) error { log.Info("line"); return io.EOF }); err != io.EOF {
 			t.Errorf("got %v, want the error of the function", err)
+		}
+	})
+}
+
+type writes []string
+
+func (w *writes) Write(p []byte) (int, error) {
+	*w = append(*w, string(p))
+	return len(p), nil
+}
+
+func TestLinesShareWritesThatAPipeKeepsWhole(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lines = 1000
+		var out writes
+		_ = Run(&out, text, func(log *slog.Logger) error {
+			for i := range lines {
+				log.Info("line", "n", i)
+				time.Sleep(100 * time.Microsecond)
+			}
+			return nil
+		})
+		for _, w := range out {
+			if len(w) > maxWrite || !strings.HasSuffix(w, "\n") {
+				t.Fatalf("a write of %d bytes: %q", len(w), w)
+			}
+		}
+		all := strings.Split(strings.Join(out, ""), "\n")
+		if len(out) > lines/20 || len(all) != lines+1 || !strings.HasSuffix(all[lines-1], fmt.Sprint("n=", lines-1)) {
+			t.Errorf("%d writes for %d of %d lines", len(out), len(all)-1, lines)
 		}
 	})
 }
