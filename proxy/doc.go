@@ -20,6 +20,7 @@
 //	upstream.go, dial.go, proxyproto.go   connections to upstreams
 //	relay.go                              starts one of three relays:
 //	  flow.go, loop.go                    an event loop, if one leg has TLS 1.3 and the other has it or none
+//	  poller.go, rawio.go                 how that loop waits, reads and writes
 //	  splice.go                           in the kernel, if both legs are plain
 //	  leg.go, pumps.go, socket.go         two goroutines, for all other legs
 //	tls13.go, stdtls.go, nestedtls.go     legs with TLS: our own record layer, or crypto/tls
