@@ -9,7 +9,7 @@
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12 (minutes)
 # make wine         the Windows program under Wine, against a real agent (minutes)
 # make pictures     the pictures in the documents
-# make bench        speed beside HAProxy, nginx and ss -K, as ratios in one run
+# make bench        speed beside HAProxy, nginx, ssh -L and ss -K, as ratios in one run (half an hour)
 # make bench-cluster  five agents with 100,000 sessions (minutes)
 
 GO ?= go

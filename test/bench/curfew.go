@@ -3,116 +3,157 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"crypto/tls"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/demo/provider"
 )
 
-// startWith returns a function that starts the real agent. Each connection belongs to a session with an absolute and an idle timeout. An empty
-// program stands for that of this source tree.
-func startWith(enforcement, program string) func(context.Context, setup) (*target, error) {
-	return func(ctx context.Context, s setup) (*target, error) { return startCurfew(ctx, s, enforcement, program) }
+const (
+	user    = "bench"
+	service = "bench"
+	// auditDelay is longer than the agent keeps the records of connections before it writes and syncs them.
+	auditDelay = 1200 * time.Millisecond
+)
+
+// agent is a way to run the real agent. It has a provider, and the default audit trail and log.
+type agent struct {
+	enforcement string
+	program     string // empty: that of the setup
 }
 
-func startCurfew(ctx context.Context, s setup, enforcement, binary string) (*target, error) {
-	key, err := leafOf(s.pki.clientConfig().Certificates[0])
+// start starts the agent, and signs in. Each connection belongs to a session with an absolute and an idle timeout.
+func (a agent) start(ctx context.Context, s setup, t *target) error {
+	s.program = cmp.Or(a.program, s.program)
+	addrs, err := freeAddrs(3)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return startCurfewWith(ctx, s, enforcement, binary, "", key)
+	gateway := addrs[0]
+	t.addr, t.defers = addrs[1], auditDelay
+	issuer, err := startProvider(ctx, addrs[2], gateway, t)
+	if err != nil {
+		return err
+	}
+	file, err := a.configure(s, gateway, t.addr, issuer)
+	if err != nil {
+		return err
+	}
+	p, err := t.launch(ctx, s.dir, exec.Command(s.program, "agent", "--config", file))
+	if err != nil {
+		return err
+	}
+	operator := control.NewClient(filepath.Join(s.dir, "run", "control.sock"))
+	if err := p.waitFor(ctx, func() error { return checkReady(ctx, operator) }); err != nil {
+		return err
+	}
+	if err := checkWipesTokens(p.cmd.Process.Pid); err != nil {
+		return err
+	}
+	switch {
+	case s.tunnel:
+		return startUp(ctx, s, gateway, t)
+	case s.protocol == "http":
+		t.cookie, err = signInBrowser(ctx, t.addr)
+	default:
+		_, err = operator.CreateSession(ctx, api.CreateSessionRequest{Subject: user, Key: session.KeyOf(s.pki.client.Leaf),
+			TTL: api.Seconds(time.Hour), Idle: api.Seconds(30 * time.Minute)})
+	}
+	return err
 }
 
-// startCurfewWith starts the agent with more settings of the service, and a session for a key.
-func startCurfewWith(ctx context.Context, s setup, enforcement, binary, service string, key session.Key) (*target, error) {
-	addr, err := freeAddr()
-	if err != nil {
-		return nil, err
+// configure writes the configuration, and returns its path.
+func (a agent) configure(s setup, gateway, addr, issuer string) (string, error) {
+	more := ""
+	if s.protocol == "http" {
+		more = ", host: " + webHost
 	}
-	gateway, err := freeAddr()
-	if err != nil {
-		return nil, err
-	}
-	if binary == "" {
-		if binary, err = buildCurfew(ctx, s.dir); err != nil {
-			return nil, err
-		}
-	}
-	file := filepath.Join(s.dir, "curfew.yaml")
-	config := fmt.Sprintf(`name: curfew-bench
-listen: [%q]
-url: https://%s
-tls: {certificate: %s, key: %s}
-state: %s/state
-run: %s/run
+	config := fmt.Sprintf(`name: curfew-bench-%d
+listen: [%[2]q]
+url: https://%[2]s
+state: %[3]s/state
+run: %[3]s/run
 user: nobody
 enforcement: %s
 sessions: {connections: 16000}
-limits: {unauthenticated: 1024, unauthenticated_per_source: 1024, drain_timeout: 1s}
+limits: {unauthenticated: 1024, unauthenticated_per_source: 1024, drain_timeout: 100ms}
+providers:
+  - {name: bench, issuer: %q, client_id: curfew, client_secret_file: secret}
 services:
-  - {name: bench, %slisten: [%q], upstream: %q, allow: 'true'}
-`, gateway, gateway, s.pki.serverCert, s.pki.serverKey, s.dir, s.dir, enforcement, service, addr, s.upstream)
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		return nil, err
+  - {name: %s, protocol: %s, listen: [%q], upstream: %q, allow: 'true'%s}
+`, os.Getpid(), gateway, s.dir, a.enforcement, issuer, service, s.protocol, addr, s.upstream, more)
+	if !s.tunnel { // curfew up trusts the certificate that the agent makes
+		config += fmt.Sprintf("tls: {certificate: %s, key: %s}\n", s.pki.serverCert, s.pki.serverKey)
 	}
-	if err := os.RemoveAll(filepath.Join(s.dir, "state")); err != nil { // state of the last round
-		return nil, err
-	}
-	t, err := launch(addr, exec.CommandContext(ctx, binary, "agent", "--config", file, "--log-format", "text", "--log-level", "error"))
+	file := filepath.Join(s.dir, "curfew.yaml")
+	return file, errors.Join(os.WriteFile(file, []byte(config), 0o600),
+		os.WriteFile(filepath.Join(s.dir, "secret"), []byte(clientSecret), 0o600))
+}
+
+const clientSecret = "bench"
+
+// startProvider runs an OpenID provider at addr until the target stops, and returns its issuer.
+func startProvider(ctx context.Context, addr, gateway string, t *target) (string, error) {
+	idp, err := provider.Listen(provider.Config{
+		Listen: addr, ClientID: "curfew", ClientSecret: clientSecret, RedirectURL: "https://" + gateway + "/callback/bench",
+		Users: []provider.User{{Name: user, Full: "Bench Mark", Email: "bench@example.com", Groups: []string{"staff"}}},
+	})
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	if err := signIn(ctx, filepath.Join(s.dir, "run", "control.sock"), key); err != nil {
-		t.stop()
-		return nil, err
-	}
-	return t, nil
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { _ = idp.Run(ctx) }) // the agent reports a provider that does not answer
+	t.cleanups = append(t.cleanups, func() { cancel(); running.Wait() })
+	return idp.Issuer(), nil
 }
 
-// buildCurfew builds the program once per run.
-func buildCurfew(ctx context.Context, dir string) (string, error) {
-	path := filepath.Join(dir, "curfew")
-	if _, err := os.Stat(path); err == nil {
-		return path, nil
+// checkReady returns nil if the agent serves, and has reached its provider.
+func checkReady(ctx context.Context, operator *control.Client) error {
+	status, err := operator.Status(ctx)
+	// The agent sends only its own certificate, as the peers do, and reports that it lacks the root.
+	problems := slices.DeleteFunc(status.Problems, func(p api.Problem) bool { return p.About == "certificate" })
+	if err == nil && (!status.Ready || len(problems) > 0) {
+		err = fmt.Errorf("problems: %v", problems)
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", path, "github.com/curfew-proxy/curfew/cmd/curfew")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build: %w\n%s", err, out)
-	}
-	return path, nil
+	return err
 }
 
-// signIn creates the session of all clients.
-func signIn(ctx context.Context, socket string, key session.Key) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
-	c := control.NewClient(socket)
-	req := api.CreateSessionRequest{Subject: "bench", TTL: api.Seconds(time.Hour), Idle: api.Seconds(30 * time.Minute), Key: key}
-	for {
-		_, err := c.CreateSession(ctx, req)
-		if err == nil || !strings.Contains(err.Error(), socket) {
+// checkWipesTokens returns nil if the agent's proxy process has the runtime settings that wipe tokens. They cost CPU
+// time, and every agent with a provider has them.
+func checkWipesTokens(pid int) error {
+	for _, child := range family(pid)[1:] {
+		environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", child))
+		if err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("the agent does not answer: %w", err)
-		case <-time.After(20 * time.Millisecond):
+		for variable := range strings.SplitSeq(string(environ), "\x00") {
+			if strings.HasPrefix(variable, "GODEBUG=") && strings.Contains(variable, memory.Settings) {
+				return nil
+			}
 		}
 	}
+	return fmt.Errorf("the proxy process runs without GODEBUG=%s", memory.Settings)
 }
 
-func leafOf(pair tls.Certificate) (session.Key, error) {
-	if pair.Leaf == nil {
-		return session.Key{}, fmt.Errorf("the client's certificate is not parsed")
-	}
-	return session.KeyOf(pair.Leaf), nil
+// buildCurfew builds the program of this source tree.
+func buildCurfew(ctx context.Context, dir string) (string, error) {
+	path := filepath.Join(dir, "curfew")
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", path, "github.com/curfew-proxy/curfew/cmd/curfew")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOTMPDIR="+dir)
+	_, err := output(cmd)
+	return path, err
 }

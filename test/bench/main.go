@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command bench compares the proxy with HAProxy and nginx in one run. It measures CPU time, throughput, latency and the memory of idle
-// connections. All proxies use TLS 1.3 with client certificates and the same upstream over plain TCP, on loopback. They take turns in every
-// round, each in a new process, so other load on the machine affects all of them.
+// Command bench compares the proxy with HAProxy, nginx and ssh -L in one run, on loopback. The agent runs as it does for
+// users: with a provider, the audit trail and the log. Each load starts each subject anew. The subjects take turns in
+// every round, so other work on the machine affects all of them. It needs root.
 //
-//	go run ./test/bench [-rounds 3] [-only curfew,haproxy] [-beside PROGRAM] [-web] [-json]
+//	go run ./test/bench [-rounds 5] [-loads new,requests] [-only curfew,haproxy] [-beside PROGRAM] [-web] [-json]
+//
+// To profile the agent under one load:
+//
+//	go run ./test/bench -rounds 1 -loads new -only curfew -perf perf.data
 package main
 
 import (
@@ -16,111 +20,104 @@ import (
 	"os/signal"
 	"slices"
 	"strings"
-
-	"github.com/curfew-proxy/curfew/agent/config"
+	"syscall"
+	"time"
 )
 
-func main() {
-	var (
-		load   = defaultLoad
-		rounds = flag.Int("rounds", 3, "rounds to take the median of")
-		only   = flag.String("only", "", "subjects to run, separated by commas")
-		beside = flag.String("beside", "", "another build of curfew, to be measured beside this one")
-		asJSON = flag.Bool("json", false, "print every measurement as JSON instead of the table")
-	)
-	web := flag.Bool("web", false, "measure a web application beside nginx with auth_request")
-	flag.IntVar(&load.bulkMiB, "bulk", load.bulkMiB, "MiB in each direction")
-	flag.IntVar(&load.requests, "requests", load.requests, "64-byte requests over all connections")
-	flag.IntVar(&load.opened, "new", load.opened, "new connections")
-	flag.IntVar(&load.idle, "idle", load.idle, "idle connections")
-	flag.Parse()
-	if *web {
-		subjects, metrics = webSubjects, webMetrics()
-	}
-	if *beside != "" {
-		subjects = slices.Insert(subjects, 1, subject{name: "other build", start: startWith(config.EnforceKernel, *beside), ours: true})
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	results, err := run(ctx, load, *rounds, pick(*only))
-	exitOn(err)
-	if *asJSON {
-		exitOn(json.NewEncoder(os.Stdout).Encode(results))
-		return
-	}
-	printTable(os.Stdout, results)
+// sizes defines the amount of work of each load.
+type sizes struct {
+	bulkMiB, requests, opened, idle, growth int
+	rest, pgbench                           time.Duration
 }
 
-func exitOn(err error) {
+// options are the flags.
+type options struct {
+	sizes
+	rounds          int
+	loads, only     string
+	program, beside string
+	perf            string
+	web, json, pids bool
+}
+
+func parseFlags() (o options) {
+	flag.IntVar(&o.rounds, "rounds", 5, "rounds to take the median of")
+	flag.StringVar(&o.loads, "loads", "", "loads to run, separated by commas: "+strings.Join(namesOf(loads), ", ")+
+		"; default: all but web")
+	flag.StringVar(&o.only, "only", "", "subjects to run, separated by commas: curfew, no gate, haproxy, nginx, ssh"+
+		"; default: all but no gate")
+	flag.StringVar(&o.program, "program", "", "the build of curfew to measure; default: build this tree")
+	flag.StringVar(&o.beside, "beside", "", "another build of curfew, to be measured beside this one")
+	flag.BoolVar(&o.json, "json", false, "print every measurement as JSON instead of the table")
+	flag.BoolVar(&o.web, "web", false, "measure a web application beside nginx with auth_request: the same as -loads web")
+	flag.BoolVar(&o.pids, "pids", false, "print the process IDs of each subject before its load begins")
+	flag.StringVar(&o.perf, "perf", "", "run perf record -g on the subject curfew; the `file` gets its last load")
+	flag.IntVar(&o.bulkMiB, "bulk", 512, "MiB in each direction")
+	flag.IntVar(&o.requests, "requests", 60_000, "small requests over all connections")
+	flag.IntVar(&o.opened, "new", 1500, "new connections")
+	flag.IntVar(&o.idle, "idle", 4000, "idle connections")
+	flag.IntVar(&o.growth, "growth", 9000, "connections to compare with a tenth as many")
+	flag.DurationVar(&o.rest, "rest", 5*time.Second, "time to measure the agent at rest")
+	flag.DurationVar(&o.pgbench, "pgbench", 2*time.Second, "time of each run of pgbench, in whole seconds")
+	flag.Parse()
+	if o.web {
+		o.loads = "web"
+	}
+	return o
+}
+
+func main() {
+	// With SIGPIPE caught, a closed output also lets the subjects be stopped.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	err := bench(ctx, parseFlags())
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-// pick returns the named subjects, or all.
-func pick(only string) []subject {
-	if only == "" {
-		return subjects
-	}
-	names := strings.Split(only, ",")
-	return slices.DeleteFunc(slices.Clone(subjects), func(s subject) bool { return !slices.Contains(names, s.name) })
-}
-
-// run measures every subject once per round. It returns the values by subject and metric.
-func run(ctx context.Context, load load, rounds int, subjects []subject) (results, error) {
-	dir, err := os.MkdirTemp("", "curfew-bench-")
+func bench(ctx context.Context, o options) error {
+	loads, err := pick(loads, o.loads, "web")
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("-loads: %w", err)
 	}
-	defer os.RemoveAll(dir)
-	// nginx runs as another user and must read its files.
-	if err := os.Chmod(dir, 0o755); err != nil {
-		return nil, err
-	}
-	up, err := startUpstream()
+	subjects, err := pick(allSubjects(o.beside), o.only, noGate)
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("-only: %w", err)
 	}
-	defer up.close()
-	pki, err := newPKI(dir)
-	if err != nil {
-		return nil, err
-	}
-	all := make(results)
-	for round := range rounds {
-		for i := range subjects {
-			s := subjects[(i+round)%len(subjects)]
-			if err := measure(ctx, s, load, setup{dir: dir, upstream: up.addr(), pki: pki}, all); err != nil {
-				return nil, fmt.Errorf("%s: %w", s.name, err)
-			}
-		}
-		fmt.Fprintf(os.Stderr, "round %d of %d done\n", round+1, rounds)
-	}
-	return all, nil
-}
-
-// measure applies all loads to one subject.
-func measure(ctx context.Context, s subject, load load, with setup, into results) error {
-	target, err := s.start(ctx, with)
-	if err != nil {
-		return fmt.Errorf("start: %w", err)
-	}
-	defer target.stop()
-	client := &client{addr: target.addr, config: with.pki.clientConfig()}
-	once, take := client.once, takeAll
-	if s.take != nil {
-		once, take = client.getOnce, s.take
-	}
-	if err := target.ready(ctx, once); err != nil {
-		return err
-	}
-	values, err := take(load, target, client)
+	all, err := run(ctx, o, loads, subjects)
 	if err != nil {
 		return err
 	}
-	for name, v := range values {
-		into.add(s.name, name, v)
+	if o.json {
+		return json.NewEncoder(os.Stdout).Encode(all)
 	}
+	printTables(os.Stdout, loads, subjects, all)
 	return nil
+}
+
+// pick returns the elements that a list with commas names. An empty list stands for all but the optional one.
+func pick[T fmt.Stringer](all []T, list, optional string) ([]T, error) {
+	if list == "" {
+		return slices.DeleteFunc(slices.Clone(all), func(e T) bool { return e.String() == optional }), nil
+	}
+	names, known := strings.Split(list, ","), namesOf(all)
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("%q is none of: %s", name, strings.Join(known, ", "))
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(e T) bool { return !slices.Contains(names, e.String()) }), nil
+}
+
+func namesOf[T fmt.Stringer](all []T) (names []string) {
+	for _, e := range all {
+		names = append(names, e.String())
+	}
+	return names
 }

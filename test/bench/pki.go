@@ -21,6 +21,7 @@ import (
 type pki struct {
 	caFile, serverCert, serverKey string
 	serverBoth                    string // certificate and key in one file, for HAProxy
+	clientCert, clientKey         string
 	client                        tls.Certificate
 }
 
@@ -63,6 +64,8 @@ func newPKI(dir string) (*pki, error) {
 		&p.caFile:     encode("CERTIFICATE", caDER),
 		&p.serverCert: serverCert,
 		&p.serverKey:  serverKey,
+		&p.clientCert: clientCert,
+		&p.clientKey:  clientKey,
 		&p.serverBoth: append(serverCert, serverKey...),
 	})
 }

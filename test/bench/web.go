@@ -4,80 +4,45 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
-
-	"github.com/curfew-proxy/curfew/agent/session"
+	"net/http/httptest"
+	"strings"
 )
 
-// With -web, the subjects serve a web application to browsers that have signed in. Nginx asks another server about each request
-// (auth_request). That server does as little as possible, and its CPU time does not count.
+// In the load "web", the subjects serve a web application to browsers that have signed in. Nginx asks another server
+// about each request (auth_request). That server does as little as possible, and its CPU time does not count.
 
 const (
-	webHost   = "app.bench.test"
-	webSecret = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFG" // 43 characters, as the cookie of a real browser
-	webCookie = "__Host-curfew-session=" + webSecret
-	webAnswer = "hello from the application"
+	webHost       = "app.bench.test"
+	webAnswer     = "hello from the application"
+	sessionCookie = "__Host-curfew-session"
 )
 
-var webSubjects = []subject{
-	{name: "curfew", start: startCurfewWeb, ours: true, take: takeWeb},
-	{name: "nginx", start: startNginxWeb, take: takeWeb},
-}
+// nginxCookie is about as long as the agent's signed cookie.
+var nginxCookie = sessionCookie + "=" + strings.Repeat("0123456789", 15)
 
-// startWebUpstreams starts the application, and the server that nginx asks. Both run until the program ends.
-func startWebUpstreams() (app, auth string, err error) {
-	serve := func(h http.HandlerFunc) string {
-		l, listenErr := net.Listen("tcp", "127.0.0.1:0")
-		if listenErr != nil {
-			err = listenErr
-			return ""
-		}
-		go func() { _ = http.Serve(l, h) }() // until the program ends
-		return l.Addr().String()
-	}
-	app = serve(func(w http.ResponseWriter, r *http.Request) {
+// startWebUpstreams starts the application, and the server that nginx asks.
+func startWebUpstreams(_ context.Context, s *setup) (stop func(), err error) {
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if n, _ := io.Copy(io.Discard, r.Body); r.Method == http.MethodGet || n == int64(len(webBody)) {
 			_, _ = io.WriteString(w, webAnswer) // the client notices errors
 		}
-	})
-	auth = serve(func(w http.ResponseWriter, r *http.Request) {
-		c, err := r.Cookie("__Host-curfew-session")
-		if err != nil || c.Value != webSecret {
+	}))
+	auth := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Cookie") != nginxCookie {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
-		w.Header().Set("X-User", "bench")
-	})
-	return app, auth, err
+		w.Header().Set("X-User", user)
+	}))
+	s.upstream, s.auth = app.Listener.Addr().String(), auth.Listener.Addr().String()
+	return func() { app.Close(); auth.Close() }, nil
 }
 
-func startCurfewWeb(ctx context.Context, s setup) (*target, error) {
-	app, _, err := startWebUpstreams()
-	if err != nil {
-		return nil, err
-	}
-	s.upstream = app
-	return startCurfewWith(ctx, s, "kernel", "", "protocol: http, host: "+webHost+", ", session.Key(sha256.Sum256([]byte("curfew session cookie "+webHost+" "+webSecret))))
-}
-
-func startNginxWeb(ctx context.Context, s setup) (*target, error) {
-	app, auth, err := startWebUpstreams()
-	if err != nil {
-		return nil, err
-	}
-	addr, err := freeAddr()
-	if err != nil {
-		return nil, err
-	}
-	file := filepath.Join(s.dir, "nginx-web.conf")
-	config := fmt.Sprintf(`
+func nginxWebConfig(s setup, addr string) string {
+	return fmt.Sprintf(`
 daemon off;
 worker_processes 2;
 error_log stderr error;
@@ -110,9 +75,5 @@ http {
 		}
 	}
 }
-`, s.dir, addr, s.pki.serverCert, s.pki.serverKey, app, auth)
-	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
-		return nil, err
-	}
-	return launch(addr, exec.CommandContext(ctx, "nginx", "-p", s.dir, "-c", file))
+`, s.dir, addr, s.pki.serverCert, s.pki.serverKey, s.upstream, s.auth)
 }

@@ -52,39 +52,46 @@ func webMetrics() (list []metric) {
 
 // webConn is a browser's connection.
 type webConn struct {
-	conn *tls.Conn
-	in   *bufio.Reader    // for HTTP/1.1
-	h2   *http.ClientConn // for HTTP/2
+	conn         *tls.Conn
+	host, cookie string
+	requests     map[string]string // of HTTP/1.1, by method
+	in           *bufio.Reader     // for HTTP/1.1
+	h2           *http.ClientConn  // for HTTP/2
 }
 
-func (c *client) openWeb(protocol string) (*webConn, error) {
-	config := c.config.Clone()
+func (t *trial) openWeb(protocol string) (*webConn, error) {
+	config := t.pki.clientConfig()
 	config.ServerName, config.Certificates, config.NextProtos = webHost, nil, []string{protocol}
 	config.InsecureSkipVerify = true // the certificate is for another name
-	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 10 * time.Second}, "tcp", c.addr, config)
+	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 10 * time.Second}, "tcp", t.addr, config)
 	if err != nil {
 		return nil, err
 	}
-	w := &webConn{conn: conn, in: bufio.NewReader(conn)}
+	w := &webConn{conn: conn, in: bufio.NewReader(conn), host: webAuthority(t.addr), cookie: t.cookie}
+	w.requests = webRequests(w.host, w.cookie)
 	if err = conn.SetDeadline(time.Now().Add(time.Minute)); err == nil && protocol == "h2" {
-		t := &http.Transport{ForceAttemptHTTP2: true, DisableCompression: true,
+		transport := &http.Transport{ForceAttemptHTTP2: true, DisableCompression: true,
 			DialTLSContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}
-		w.h2, err = t.NewClientConn(context.Background(), "https", c.addr)
+		w.h2, err = transport.NewClientConn(context.Background(), "https", t.addr)
 	}
 	return w, err
 }
 
-const webHeader = " /page?a=1 HTTP/1.1\r\nHost: " + webHost + "\r\nCookie: " + webCookie + "\r\nAccept: text/html\r\n"
+// webAuthority returns the application's host, with the port of an address.
+func webAuthority(addr string) string { return webHost + ":" + portOf(addr) }
 
-// webRequests has the requests of HTTP/1.1, by method.
-var webRequests = map[string]string{
-	http.MethodGet:  "GET" + webHeader + "\r\n",
-	http.MethodPost: fmt.Sprintf("POST%sContent-Length: %d\r\n\r\n%s", webHeader, len(webBody), webBody),
+// webRequests returns the requests of HTTP/1.1, by method.
+func webRequests(host, cookie string) map[string]string {
+	header := " /page?a=1 HTTP/1.1\r\nHost: " + host + "\r\nCookie: " + cookie + "\r\nAccept: text/html\r\n"
+	return map[string]string{
+		http.MethodGet:  "GET" + header + "\r\n",
+		http.MethodPost: fmt.Sprintf("POST%sContent-Length: %d\r\n\r\n%s", header, len(webBody), webBody),
+	}
 }
 
 func (w *webConn) roundTrip(method string) (*http.Response, error) {
 	if w.h2 == nil {
-		if _, err := io.WriteString(w.conn, webRequests[method]); err != nil {
+		if _, err := io.WriteString(w.conn, w.requests[method]); err != nil {
 			return nil, err
 		}
 		return http.ReadResponse(w.in, nil)
@@ -93,11 +100,11 @@ func (w *webConn) roundTrip(method string) (*http.Response, error) {
 	if method == http.MethodPost {
 		body = strings.NewReader(webBody)
 	}
-	r, err := http.NewRequest(method, "https://"+webHost+"/page?a=1", body)
+	r, err := http.NewRequest(method, "https://"+w.host+"/page?a=1", body)
 	if err != nil {
 		return nil, err
 	}
-	r.Header = http.Header{"Cookie": {webCookie}, "Accept": {"text/html"}}
+	r.Header = http.Header{"Cookie": {w.cookie}, "Accept": {"text/html"}}
 	return w.h2.RoundTrip(r)
 }
 
@@ -115,35 +122,24 @@ func (w *webConn) ask(method string) error {
 	return err
 }
 
-// getOnce opens a connection for one request.
-func (c *client) getOnce() error {
-	w, err := c.openWeb("http/1.1")
-	if err != nil {
-		return err
-	}
-	defer w.conn.Close()
-	return w.ask(http.MethodGet)
-}
-
 // takeWeb measures all kinds of load.
-func takeWeb(l load, t *target, c *client) (map[string]float64, error) {
-	v := make(map[string]float64)
+func takeWeb(t *trial) error {
 	for _, kind := range webLoads() {
-		if err := kind.take(l.requests/4, t, c, v); err != nil {
-			return nil, fmt.Errorf("%s: %w", kind.name("requests"), err)
+		if err := kind.take(t, t.sizes.requests/6); err != nil {
+			return fmt.Errorf("%s: %w", kind.name("requests"), err)
 		}
 	}
-	return v, nil
+	return nil
 }
 
-func (l webLoad) take(requests int, t *target, c *client, into map[string]float64) (err error) {
+func (l webLoad) take(t *trial, requests int) (err error) {
 	conns := make([]*webConn, l.atOnce)
 	for i := range conns {
 		if i > 0 && l.protocol == "h2" {
 			conns[i] = conns[0]
 			continue
 		}
-		if conns[i], err = c.openWeb(l.protocol); err != nil {
+		if conns[i], err = t.openWeb(l.protocol); err != nil {
 			return err
 		}
 		defer conns[i].conn.Close()
@@ -152,7 +148,7 @@ func (l webLoad) take(requests int, t *target, c *client, into map[string]float6
 		return err
 	}
 	var all []time.Duration
-	took, err := costOf(t, func() (err error) {
+	took, err := t.costOf(func() (err error) {
 		all, err = askAll(conns, l.method, max(1, requests/l.atOnce))
 		return err
 	})
@@ -160,10 +156,10 @@ func (l webLoad) take(requests int, t *target, c *client, into map[string]float6
 		return err
 	}
 	slices.Sort(all)
-	into[l.name("requests/s")] = float64(len(all)) / took.wall.Seconds()
-	into[l.name("CPU us/request")] = perUnit(took.cpu, len(all))
-	into[l.name("median us/request")] = perUnit(all[len(all)/2], 1)
-	into[l.name("p99 us/request")] = perUnit(all[len(all)*99/100], 1)
+	t.values[l.name("requests/s")] = float64(len(all)) / took.wall.Seconds()
+	t.values[l.name("CPU us/request")] = perUnit(took.cpu, len(all))
+	t.values[l.name("median us/request")] = perUnit(all[len(all)/2], 1)
+	t.values[l.name("p99 us/request")] = perUnit(all[len(all)*99/100], 1)
 	return nil
 }
 
