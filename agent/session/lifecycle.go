@@ -166,6 +166,9 @@ func (t *Table) endEach(end End, n int, entry func(i int) *entry) []Ending {
 		e.unsaved = true
 		t.mu.Unlock()
 		t.ended(ending)
+		if endings == nil {
+			endings = make([]Ending, 0, n-i) // a list that grows would copy each large element several times
+		}
 		endings = append(endings, ending)
 	}
 	return endings

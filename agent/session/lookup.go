@@ -17,7 +17,7 @@ import (
 func (t *Table) ByKey(k Key) (Session, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e := t.byKey[k]
+	e := t.byKey.get(k)
 	if e == nil {
 		return Session{}, ErrUnknownKey
 	}
@@ -114,12 +114,25 @@ func (t *Table) withPrefixLocked(prefix string) iter.Seq[*entry] {
 		}
 	}
 	return func(yield func(*entry) bool) {
-		for id, e := range t.byID {
-			if strings.HasPrefix(id.String(), prefix) && !yield(e) {
-				return
+		first, last := leavesWithPrefix(prefix)
+		for leaf := first; leaf <= last; leaf++ {
+			for e := t.leaves[leaf]; e != nil; e = e.next {
+				if strings.HasPrefix(e.id.String(), prefix) && !yield(e) {
+					return
+				}
 			}
 		}
 	}
+}
+
+// leavesWithPrefix returns the range of the leaves that can have IDs with a prefix. Four characters name one leaf.
+func leavesWithPrefix(prefix string) (first, last int) {
+	lowest, err := idEncoding.DecodeString((prefix + "0000")[:4])
+	highest, _ := idEncoding.DecodeString((prefix + "zzzz")[:4]) // valid if the lowest is
+	if err != nil || len(lowest) < 2 {
+		return 0, -1
+	}
+	return int(LeafOf(ID{lowest[0], lowest[1]})), int(LeafOf(ID{highest[0], highest[1]}))
 }
 
 // Select returns the matching sessions, oldest first: only live ones, unless ended is set. It calls sel.Where without
@@ -129,18 +142,37 @@ func (t *Table) Select(sel Selector, ended bool) []Entry {
 		return nil
 	}
 	sel.ID = strings.ToLower(sel.ID)
-	var list, some []Entry
+	var found []byAge
+	var some []Entry
 	for next := 0; next < len(t.leaves); {
 		some, next = t.copyMatching(some[:0], sel, ended, next)
 		if sel.Where != nil { // outside the lock: it may be slow
 			some = slices.DeleteFunc(some, func(e Entry) bool { return !sel.Where(e.Session, e.Conns) })
 		}
-		list = append(list, some...)
+		kept := slices.Clone(some)
+		for i := range kept {
+			found = append(found, byAge{kept[i].Session.Created.UnixNano(), &kept[i]})
+		}
 	}
-	slices.SortFunc(list, func(a, b Entry) int {
-		return cmp.Or(a.Session.Created.Compare(b.Session.Created), bytes.Compare(a.Session.ID[:], b.Session.ID[:]))
-	})
+	slices.SortFunc(found, byAge.compare)
+	list := slices.Grow([]Entry(nil), len(found))
+	for _, e := range found {
+		list = append(list, *e.Entry)
+	}
 	return list
+}
+
+// byAge stands for an Entry in a list that grows and is sorted. An Entry is too large to be moved often.
+type byAge struct {
+	created int64
+	*Entry
+}
+
+func (a byAge) compare(b byAge) int {
+	if a.created != b.created {
+		return cmp.Compare(a.created, b.created)
+	}
+	return bytes.Compare(a.Session.ID[:], b.Session.ID[:])
 }
 
 // copyMatching appends the matching entries of some leaves, from the given one on, and returns the next leaf. It

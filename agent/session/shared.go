@@ -135,7 +135,7 @@ func (t *Table) mergeNewLocked(r Record, m *MergeResult) (added bool, after defe
 	if s.Ended == nil {
 		t.endBeforeItBeganLocked(&s)
 	}
-	rival := t.byKey[s.Key]
+	rival := t.byKey.get(s.Key)
 	replayed := t.byCredential[s.Credential]
 	e := t.insertLocked(s)
 	after.ended = append(t.settleLocked(e, rival, &after), t.endReplayedLocked(e, replayed)...)
@@ -187,7 +187,7 @@ func (t *Table) Records(ids []ID) []Record {
 func (t *Table) RecordOf(k Key) (Record, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e := t.byKey[k]
+	e := t.byKey.get(k)
 	if e == nil {
 		return Record{}, false
 	}

@@ -88,7 +88,7 @@ type Table struct {
 
 	mu       sync.Mutex
 	byID     map[ID]*entry
-	byKey    map[Key]*entry
+	byKey    keyIndex
 	byAddr   map[netip.Addr]map[*entry]bool
 	people   map[[2]string]*person // by issuer and subject
 	due      dueQueue
@@ -134,7 +134,7 @@ func NewTable(cfg TableConfig) (*Table, error) {
 	return &Table{
 		cfg:    cfg,
 		byID:   map[ID]*entry{},
-		byKey:  map[Key]*entry{},
+		byKey:  newKeyIndex(),
 		byAddr: map[netip.Addr]map[*entry]bool{},
 		people: map[[2]string]*person{},
 		sids:   newSIDs(), signedIn: newSIDs(),
@@ -213,7 +213,7 @@ func (t *Table) Restore(s Session) error {
 		s.Ended = &end
 		t.saveSoon(s)
 	}
-	rival := t.byKey[s.Key]
+	rival := t.byKey.get(s.Key)
 	for _, ending := range t.settleLocked(t.insertLocked(s), rival, &deferredWork{}) { // there are no connections yet
 		t.saveSoon(ending.Session)
 	}
@@ -244,7 +244,7 @@ func (t *Table) add(s *Session) (*deferredWork, error) {
 		}
 		return nil, fmt.Errorf("%w: %s", err, w.End.Reason)
 	}
-	if old := t.byKey[s.Key]; old != nil && old.ended == nil && old.id != s.Supersedes {
+	if old := t.byKey.get(s.Key); old != nil && old.ended == nil && old.id != s.Supersedes {
 		return nil, fmt.Errorf("client key: %w (session %s)", ErrKeyInUse, old.id.Short())
 	}
 	if old := t.byID[s.Supersedes]; !s.Supersedes.IsZero() {
@@ -272,8 +272,8 @@ func (t *Table) insertLocked(s Session) *entry {
 	e.next, *leaf = *leaf, e
 	if !e.key.IsZero() {
 		e.identity = t.internLocked(s.Identity)
-		if old := t.byKey[e.key]; old == nil || e.preferredTo(old) {
-			t.byKey[e.key] = e
+		if old := t.byKey.get(e.key); old == nil || e.preferredTo(old) {
+			t.byKey.put(e)
 		}
 	}
 	t.noteCredentialLocked(e)
@@ -369,9 +369,7 @@ func (t *Table) removeLocked(e *entry) {
 		at = &(*at).next
 	}
 	*at = e.next
-	if t.byKey[e.key] == e {
-		delete(t.byKey, e.key)
-	}
+	t.byKey.remove(e)
 	if t.byCredential[e.Credential] == e {
 		delete(t.byCredential, e.Credential)
 	}

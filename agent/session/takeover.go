@@ -27,7 +27,7 @@ func (a *deferredWork) finish(t *Table) (dirty []Session) {
 	if !a.followed.IsZero() {
 		t.mu.Lock()
 		if next := t.supersededBy[a.followed]; next != nil {
-			a.ended = append(a.ended, t.settleLocked(next, t.byKey[next.key], a)...)
+			a.ended = append(a.ended, t.settleLocked(next, t.byKey.get(next.key), a)...)
 		}
 		t.mu.Unlock()
 	}
@@ -57,7 +57,7 @@ func (t *Table) successorLocked(s *Session) *entry {
 	if s.Key.IsZero() {
 		return nil
 	}
-	if rival := t.byKey[s.Key]; rival != nil && rival.ended == nil && rival.id != s.Supersedes && rival.newerThan(s.Generation, unixNano(s.Created), s.ID) {
+	if rival := t.byKey.get(s.Key); rival != nil && rival.ended == nil && rival.id != s.Supersedes && rival.newerThan(s.Generation, unixNano(s.Created), s.ID) {
 		return rival
 	}
 	return nil
@@ -107,7 +107,7 @@ func (t *Table) takeOverLocked(old, next *entry, after *deferredWork) []Ending {
 		return nil
 	}
 	if next.ended == nil {
-		t.byKey[next.key] = next
+		t.byKey.put(next)
 	}
 	moves := next.ended == nil && len(next.conns) == 0 && old.sameUser(next)
 	if moves {
