@@ -7,6 +7,7 @@ package kills
 
 import (
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,9 +21,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/store"
+	"github.com/curfew-proxy/curfew/test/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/harness"
 	"github.com/curfew-proxy/curfew/test/peers"
 )
@@ -30,43 +33,54 @@ import (
 const (
 	streams = 20      // live connections, each of a session of its own
 	many    = 100_000 // other sessions, without connections
-	rounds  = 3
+	rounds  = 5
 )
 
 // BenchmarkLastByte measures the time until the last byte arrives on any connection, and until all clients have seen the end. It counts from
 // the start of the kill command or from the deadline. The other sessions end at the same time, except with --subject.
+// Under load, 128 connections of another user keep the relay busy. The agent has a provider.
 func BenchmarkLastByte(b *testing.B) {
 	for _, others := range []int{0, many} {
 		for _, how := range []struct {
 			name string
 			args []string // arguments of curfew kill; nil: the sessions end at their deadline
+			busy int      // other connections that send requests without a pause
 		}{
-			{"kill --subject", []string{"--subject", "victim"}},
-			{"kill --all", []string{"--all"}},
-			{"deadline", nil},
+			{"kill --subject", []string{"--subject", "victim"}, 0},
+			{"kill --subject under load", []string{"--subject", "victim"}, 128},
+			{"kill --all", []string{"--all"}, 0},
+			{"deadline", nil, 0},
 		} {
 			b.Run(fmt.Sprintf("%s beside %d sessions", how.name, others), func(b *testing.B) {
-				r := newRig(b)
-				var last, closed []time.Duration
-				rounds := rounds
-				if how.name == "kill --subject" { // the other sessions stay, so a round is cheap
-					rounds = 21
-				}
-				for round := range rounds {
-					if others > 0 && (round == 0 || how.name != "kill --subject") { // the last round ended the other sessions
-						r.seed(others, how.args == nil)
-					}
-					l, c := r.measure(how.args)
-					last, closed = append(last, l), append(closed, c)
-				}
-				slices.Sort(last)
-				slices.Sort(closed)
-				b.ReportMetric(0, "ns/op") // not useful
-				b.ReportMetric(ms(last[rounds/2]), "ms-last-byte")
-				b.ReportMetric(ms(last[rounds-1]), "ms-last-byte-worst")
-				b.ReportMetric(ms(closed[rounds/2]), "ms-all-closed")
+				newRig(b).report(how.args, others, how.busy)
 			})
 		}
+	}
+}
+
+// report measures several rounds, and reports their medians.
+func (r *rig) report(kill []string, others, busy int) {
+	rounds, othersStay := rounds, slices.Contains(kill, "--subject")
+	if othersStay { // so a round is cheap
+		rounds = 21
+	}
+	var last, closed, shut []time.Duration
+	for round := range rounds {
+		if others > 0 && (round == 0 || !othersStay) {
+			r.seed(others, kill == nil)
+		}
+		m := r.measure(kill, busy)
+		last, closed, shut = append(last, m.last), append(closed, m.closed), append(shut, m.shut)
+	}
+	slices.Sort(last)
+	slices.Sort(closed)
+	slices.Sort(shut)
+	r.ReportMetric(0, "ns/op") // not useful
+	r.ReportMetric(ms(last[rounds/2]), "ms-last-byte")
+	r.ReportMetric(ms(last[rounds-1]), "ms-last-byte-worst")
+	r.ReportMetric(ms(closed[rounds/2]), "ms-all-closed")
+	if kill != nil {
+		r.ReportMetric(ms(shut[rounds/2]), "ms-shut")
 	}
 }
 
@@ -77,6 +91,7 @@ type rig struct {
 	*testing.B
 	agent    *harness.Agent
 	service  string
+	echo     string    // a service for other connections
 	deadline time.Time // of the sessions that seed created last
 }
 
@@ -85,16 +100,28 @@ const untilDeadline = 40 * time.Second
 
 func newRig(b *testing.B) *rig {
 	b.Helper()
-	r := &rig{B: b, service: fmt.Sprintf("127.0.0.1:%d", peers.FreePort(b))}
+	r := &rig{B: b, service: freeAddr(b), echo: freeAddr(b)}
+	const service = "  - {name: %s, listen: [%q], upstream: %q, allow: 'true'}\n"
 	r.agent = harness.Start(b, harness.Config{
-		Services: fmt.Sprintf("  - {name: zeros, listen: [%q], upstream: %q, allow: 'true'}", r.service, startZeros(b)),
-		Extra:    "sessions: {max: 200000}\nlimits: {drain_timeout: 100ms}",
+		Services: fmt.Sprintf(service+service, "zeros", r.service, startZeros(b), "echo", r.echo, peers.StartEcho(b)),
+		Extra: "sessions: {max: 200000}\nlimits: {drain_timeout: 100ms}\n" +
+			fmt.Sprintf("providers: [{name: fake, issuer: %q, client_id: %s}]", fakeprovider.Start(b).URL, fakeprovider.ClientID),
+		Wrapper: []string{"setsid"}, // like a service, it has a scheduling group of its own
 	})
 	return r
 }
 
-// measure returns the time until the last byte arrived and until the last client saw the end.
-func (r *rig) measure(kill []string) (last, closed time.Duration) {
+func freeAddr(b *testing.B) string { return fmt.Sprintf("127.0.0.1:%d", peers.FreePort(b)) }
+
+// times count from the start of the command, or from the deadline.
+type times struct {
+	last   time.Duration // the last byte arrived
+	closed time.Duration // the last client saw the end
+	shut   time.Duration // a kill had shut the gate
+}
+
+// measure ends the sessions of some streams, while a number of other connections are busy.
+func (r *rig) measure(kill []string, busy int) (t times) {
 	r.Helper()
 	if time.Until(r.deadline) <= 0 {
 		r.deadline = time.Now().Add(3 * time.Second)
@@ -113,16 +140,28 @@ func (r *rig) measure(kill []string) (last, closed time.Duration) {
 	}
 	began := r.deadline
 	wait := watch(conns)
+	defer r.keepBusy(busy)()
 	if kill != nil {
-		cmd := exec.Command(harness.Binary(r), append([]string{"kill", "--socket", r.agent.Socket, "-o", "json"}, kill...)...)
-		cmd.Stderr = os.Stderr
-		began = time.Now()
-		if err := cmd.Run(); err != nil {
-			r.Fatal(err)
-		}
+		began, t.shut = r.kill(kill)
 	}
 	lastByte, end := wait()
-	return lastByte.Sub(began), end.Sub(began)
+	t.last, t.closed = lastByte.Sub(began), end.Sub(began)
+	return t
+}
+
+// kill runs curfew kill. It returns when the command began, and the time from then until the gate was shut.
+func (r *rig) kill(args []string) (began time.Time, shut time.Duration) {
+	r.Helper()
+	cmd := exec.Command(harness.Binary(r), append([]string{"kill", "--socket", r.agent.Socket, "-o", "json"}, args...)...)
+	// An operator's shell does not share a scheduling group with the clients.
+	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Setsid: true}
+	began, sinceBoot := time.Now(), hostclock.Clock{}.Boot()
+	out, err := cmd.Output()
+	var result api.KillResult
+	if err := errors.Join(err, json.Unmarshal(out, &result)); err != nil {
+		r.Fatal(err)
+	}
+	return began, result.Shut.Sub(sinceBoot)
 }
 
 // watch reads from all connections until they end.
