@@ -9,11 +9,14 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
 // durationPart matches one number with its unit.
-var durationPart = regexp.MustCompile(`^([0-9.]+) *(\pL+) *`)
+var durationPart = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([0-9.]+) *(\pL+) *`)
+})
 
 // units has the units of durations. M is not one: it could mean minutes or months.
 var units = func() map[string]time.Duration {
@@ -47,7 +50,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	rest, negative := strings.CutPrefix(text, "-")
 	var sum float64
 	for more := true; more; more = rest != "" {
-		part := durationPart.FindStringSubmatch(rest)
+		part := durationPart().FindStringSubmatch(rest)
 		if part == nil {
 			return 0, errForm
 		}

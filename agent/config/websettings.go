@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // HeaderEncodingPercent is the value of Service.HeaderEncoding that keeps identity headers in ASCII.
@@ -77,11 +78,16 @@ func (d *document) checkUpstreamHost(key, host string) {
 // headerContents are the values of Service.Headers.
 var headerContents = []string{"subject", "issuer", "email", "name", "groups", "session", "token", "remove", "keep"}
 
+// These are compiled at their first use, so that they do not delay the start of every command.
 var (
-	headerName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,99}$`)
+	headerName = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,99}$`)
+	})
 	// reservedHeader matches the headers that HTTP needs, or that Curfew sets itself.
-	reservedHeader = regexp.MustCompile(`^(host|connection|upgrade|te|trailer|transfer-encoding|keep-alive|expect|` +
-		`cookie|origin|forwarded|proxy-connection|x-forwarded-(for|host|proto)|(content|sec|x-curfew)-.*)$`)
+	reservedHeader = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^(host|connection|upgrade|te|trailer|transfer-encoding|keep-alive|expect|` +
+			`cookie|origin|forwarded|proxy-connection|x-forwarded-(for|host|proto)|(content|sec|x-curfew)-.*)$`)
+	})
 )
 
 func (d *document) checkHeaders(key string, s *Service) {
@@ -89,9 +95,9 @@ func (d *document) checkHeaders(key string, s *Service) {
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		child, plain := join(key, name), strings.ToLower(strings.ReplaceAll(name, "_", "-"))
 		switch {
-		case !headerName.MatchString(name):
+		case !headerName().MatchString(name):
 			d.wrongKey(child, fmt.Sprintf("%q is not the name of a header", name), "letters, digits, - and _")
-		case reservedHeader.MatchString(plain):
+		case reservedHeader().MatchString(plain):
 			d.wrongKey(child, "HTTP or Curfew itself needs this header", "choose another; upstream_host sets Host")
 		case first[plain] != "":
 			d.wrongKey(child, "applications take this for "+first[plain], "keep one of them")

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 	"regexp"
+	"sync"
 )
 
 // redirect is where the browser takes the result of a sign-in: the loopback address of the client, or a page of this agent.
@@ -20,14 +21,19 @@ var (
 	errRedirect    = errors.New("redirect: want http://127.0.0.1:PORT/PATH or http://[::1]:PORT/PATH (RFC 8252, section 7.3)")
 	errClientState = errors.New("state: want 8 to 128 characters of A-Z, a-z, 0-9, - and _")
 
-	redirectPath = regexp.MustCompile(`^/[A-Za-z0-9_-]{0,64}$`)
-	clientState  = regexp.MustCompile(`^[A-Za-z0-9_-]{8,128}$`)
+	// These are slow to compile, and would delay the start of every command.
+	redirectPath = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^/[A-Za-z0-9_-]{0,64}$`)
+	})
+	clientState = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^[A-Za-z0-9_-]{8,128}$`)
+	})
 )
 
 // parseRedirect accepts only loopback IP addresses. So the one-time code goes to the machine of the browser, and an attacker who sends a
 // sign-in link to somebody else does not get it. A name such as "localhost" could stand for another address (RFC 8252, section 8.3).
 func parseRedirect(raw, state string) (redirect, error) {
-	if !clientState.MatchString(state) {
+	if !clientState().MatchString(state) {
 		return redirect{}, errClientState
 	}
 	u, err := url.Parse(raw)
@@ -42,7 +48,7 @@ func parseRedirect(raw, state string) (redirect, error) {
 	if path == "" {
 		path = "/"
 	}
-	if !redirectPath.MatchString(path) {
+	if !redirectPath().MatchString(path) {
 		return redirect{}, errRedirect
 	}
 	return redirect{url: "http://" + addr.String() + path, state: state}, nil

@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"html/template"
 	"net/http"
+	"sync"
 )
 
 var (
@@ -14,7 +15,9 @@ var (
 	//go:embed home.css
 	homeRules string
 
-	home       = template.Must(template.New("home").Parse(homeText))
+	home = sync.OnceValue(func() *template.Template {
+		return template.Must(template.New("home").Parse(homeText))
+	})
 	homeStyle  = style + homeRules
 	homePolicy = "default-src 'none'; style-src " + hashSource(homeStyle) + "; script-src 'self'; " +
 		"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
@@ -44,7 +47,7 @@ func WriteHome(w http.ResponseWriter, h *Home) {
 	w.Header().Set("Content-Security-Policy", homePolicy)
 	w.Header().Set("Referrer-Policy", "same-origin")
 	writeHeader(w, http.StatusOK)
-	_ = home.Execute(w, struct { // the browser may be gone
+	_ = home().Execute(w, struct { // the browser may be gone
 		*Home
 		Style template.CSS
 	}{h, template.CSS(homeStyle)})

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"sync"
 )
 
 var (
@@ -21,7 +22,9 @@ var (
 	//go:embed page.html
 	text string
 
-	page       = template.Must(template.New("page").Parse(text))
+	page = sync.OnceValue(func() *template.Template {
+		return template.Must(template.New("page").Parse(text))
+	})
 	basePolicy = "default-src 'none'; style-src " + hashSource(style) + "; base-uri 'none'"
 	policy     = basePolicy + "; frame-ancestors 'none'; form-action 'none'"
 	command    = regexp.MustCompile("`([^`]*)`")
@@ -85,7 +88,7 @@ func writeHeader(w http.ResponseWriter, status int) {
 func render(w http.ResponseWriter, status int, content map[string]any) {
 	writeHeader(w, status)
 	content["Style"], content["Bad"] = template.CSS(style), status >= http.StatusBadRequest
-	_ = page.Execute(w, content) // the browser may be gone
+	_ = page().Execute(w, content) // the browser may be gone
 }
 
 // markCommands escapes a sentence, and puts its commands into code elements.

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
@@ -84,11 +85,13 @@ func (r Revalidation) Timeout() time.Duration {
 	return r.Every + r.Grace
 }
 
-var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,31}$`)
+var validName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,31}$`)
+})
 
 // CheckName returns an error if name cannot be the name of a provider or of an issuer of machine tokens.
 func CheckName(name string) error {
-	if !validName.MatchString(name) {
+	if !validName().MatchString(name) {
 		return fmt.Errorf("name %q: want a-z, 0-9 and -, at most 32 characters", name)
 	}
 	return nil
