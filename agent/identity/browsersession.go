@@ -72,9 +72,7 @@ func (h *Handler) createFor(r *http.Request, lg *login) (*cookie.Signer, error) 
 		lg.key = randomKey()
 	case lg.redirect.trip.step != stepRenewed:
 		// Only a renewal has asked the provider to authenticate the user.
-		if limit := &lg.signIn.NotAfter; limit.IsZero() || old.Deadline.Before(*limit) {
-			*limit = old.Deadline
-		}
+		lg.keepDeadline(&old)
 	}
 	signer := cookie.NewSigner(lg.key)
 	lg.id = signer.ID

@@ -196,6 +196,9 @@ func (l *logins) complete(ctx context.Context, key session.Key, code string) (se
 		return session.Session{}, err
 	}
 	defer l.creating.Delete(lg)
+	if old, err := l.cfg.Sessions.Newest(key); err == nil && old.Ended == nil && !l.mayExtend(lg) {
+		lg.keepDeadline(&old)
+	}
 	return l.createSession(ctx, lg, session.MethodBrowser)
 }
 

@@ -112,3 +112,21 @@ func (l *logins) extends(key session.Key, r requirement) bool {
 	s, err := l.cfg.Sessions.Newest(key)
 	return err == nil && s.Ended == nil && r.Missing(s.Identity, l.now()) == ""
 }
+
+// mayExtend reports whether a sign-in of the command line may move the deadline of a live session. An extension has
+// been checked by tooOld. The provider can grant a step-up without a password, so its answer must show that it has
+// authenticated the user in this sign-in.
+func (l *logins) mayExtend(lg *login) bool {
+	if lg.requirement.extends || !lg.requirement.timed { // without timed, no extension needs an authentication
+		return true
+	}
+	at := authenticatedAt(&lg.signIn)
+	return !at.Before(lg.since.Add(-rounding)) && !at.After(l.now().Add(session.AuthLeeway+rounding))
+}
+
+// keepDeadline makes the session of a sign-in end no later than the one that it replaces.
+func (lg *login) keepDeadline(old *session.Session) {
+	if limit := &lg.signIn.NotAfter; limit.IsZero() || old.Deadline.Before(*limit) {
+		*limit = old.Deadline
+	}
+}

@@ -167,6 +167,43 @@ func TestExtendNeedsAnAuthentication(t *testing.T) {
 	}
 }
 
+// The provider can grant a step-up without a password.
+func TestStepUpExtendsOnlyWithAnAuthentication(t *testing.T) {
+	for name, tc := range map[string]struct {
+		after    []string
+		authTime time.Time
+		extends  bool
+	}{
+		"single sign-on":          {nil, time.Now().Add(-time.Minute), false},
+		"no auth_time":            {nil, time.Time{}, false},
+		"password":                {nil, time.Now().Add(30 * time.Second), true},
+		"no end needs a password": {[]string{}, time.Now().Add(-time.Minute), true},
+	} {
+		r := newEndedRig(t, pastEnd{reason: session.ReasonSuperseded, after: tc.after})
+		r.signIn(t, visitor{cookie: time.Hour}, r.openPage(t, requirement{}))
+		old, err := r.logins.cfg.Sessions.Newest(alice)
+		if err != nil {
+			t.Fatal(err)
+		}
+		asked := r.openPage(t, requirement{Requirement: session.Requirement{ACR: []string{"mfa"}}, service: "vault"})
+		answerWith(t, r.provider, asked, func(c object) {
+			if c["acr"] = "mfa"; !tc.authTime.IsZero() {
+				c["auth_time"] = tc.authTime.Unix()
+			}
+		})
+		answer, err := r.comeBack(t, asked)
+		if err == nil {
+			_, err = r.logins.complete(t.Context(), alice, answer.Get("code"))
+		}
+		if err != nil {
+			t.Fatalf("%s: %v: %v", name, answer, err)
+		}
+		if limit := r.sessions.all()[1].NotAfter; limit.IsZero() != tc.extends || !tc.extends && !limit.Equal(old.Deadline) {
+			t.Errorf("%s: the new session is limited to %v; the old one ends at %v", name, limit, old.Deadline)
+		}
+	}
+}
+
 // The device flow cannot ask for an authentication. So only a kill refuses an old one.
 func TestDeviceAfterAnEnd(t *testing.T) {
 	for _, tc := range []struct {
