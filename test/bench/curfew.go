@@ -26,7 +26,7 @@ const (
 	user    = "bench"
 	service = "bench"
 	// auditDelay is longer than the agent keeps the records of connections before it writes and syncs them.
-	auditDelay = 1200 * time.Millisecond
+	auditDelay = 300 * time.Millisecond
 )
 
 // agent is a way to run the real agent. It has a provider, and the default audit trail and log.

@@ -106,7 +106,7 @@ func takeGrowth(t *trial) error {
 
 // takeRest measures a target without connections, once the work of its start is done.
 func takeRest(t *trial) error {
-	if err := pause(t.ctx, t.defers); err != nil {
+	if err := pause(t.ctx, time.Second); err != nil {
 		return err
 	}
 	before, err := t.quietCPU(t.ctx)
