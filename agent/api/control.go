@@ -143,6 +143,8 @@ type KillRequest struct {
 	// Lock also locks out the subject, the group or the user of the session: see Lock. No other selector may be set.
 	Lock    bool    `json:"lock,omitempty"`
 	LockFor Seconds `json:"lock_for_seconds,omitzero"` // zero: until it is lifted
+	// Issuer makes Subject name exactly one user: the one with this issuer and this subject. No other selector may be set.
+	Issuer string `json:"issuer,omitempty"`
 }
 
 // Selectors returns r with its selectors only.

@@ -33,7 +33,7 @@ var errLongReason = badRequest("the reason is too long", "shorten it to a few li
 
 // carryOut checks a kill and the roles for it, and carries it out.
 func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
-	if err := cmp.Or(checkName(req.Subject), checkName(req.Group), checkLock(req)); err != nil {
+	if err := cmp.Or(checkName(req.Subject), checkName(req.Group), checkLock(req), checkIssuer(req)); err != nil {
 		return nil, err
 	}
 	switch {
@@ -54,6 +54,15 @@ func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
 		return nil, s.refuse(r, api.AdminKillAll)
 	}
 	return s.cfg.Actor.Kill(r.Context(), req, callerOf(r).Caller)
+}
+
+// checkIssuer returns an error if a kill has an issuer, but does not name exactly one user.
+func checkIssuer(req api.KillRequest) error {
+	onlyUser := req.Subject != "" && req.Selectors() == api.KillRequest{Issuer: req.Issuer, Subject: req.Subject}
+	if req.Issuer != "" && (!onlyUser || req.Lock) {
+		return badRequest("an issuer needs a subject, and no other selector or lock", "to lock one user, name a session")
+	}
+	return checkName(req.Issuer)
 }
 
 func (s *Server) create(r *http.Request) (any, error) {

@@ -107,6 +107,8 @@ func TestLocksThatCannotBeMade(t *testing.T) {
 			`{"subject": "\u0001group:dba", "reason": "r"}`, `{"group": "` + strings.Repeat("g", 2000) + `", "reason": "r"}`},
 		"POST /v1/kill": {`{"all": true, "lock": true}`, `{"service": "db", "lock": true}`,
 			`{"subject": "a", "lock_for_seconds": 1}`,
+			`{"issuer": "i"}`, `{"issuer": "i", "subject": "a", "group": "g"}`, `{"issuer": "i", "subject": "a", "lock": true}`,
+			`{"issuer": "\u0001lock:a", "subject": "a"}`,
 			`{"subject": "a", "where": "true", "lock": true}`, `{"subject": "\u0001name:"}`},
 		"POST /v1/unlock": {`{}`, `{"id": "a", "subject": "b"}`},
 	} {

@@ -81,7 +81,7 @@ func (k *Killer) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (
 	if err != nil {
 		return api.KillResult{}, err
 	}
-	elsewhere, silent := k.Cluster.FindSessions(ctx, req, end, len(endings))
+	elsewhere, silent := k.findElsewhere(ctx, req, end, len(endings))
 	more, err := k.Table.EndAll(elsewhere, end)
 	endings, storeErr = append(endings, more...), errors.Join(storeErr, err)
 	result, err := k.verify(ctx, endings)
@@ -135,10 +135,26 @@ func (k *Killer) raise(req api.KillRequest, end session.End, lock *session.Lock)
 		endings, all = k.raiseLock(lock)
 	}
 	more, err := k.Cluster.RaiseKill(req, end)
-	if alone := k.Revoker != nil && k.Revoker.Cluster == nil; alone && req.Plain() && req.Session == "" {
-		more, err = k.Revoker.raise(session.Cutoff{Subject: req.Subject, Before: session.OriginTime(k.Clock.Boot()), End: end})
+	if k.Revoker != nil && (req.Issuer != "" || k.Revoker.Cluster == nil && req.Plain() && req.Session == "") {
+		more, err = k.Revoker.raise(session.Cutoff{Issuer: req.Issuer, Subject: req.Subject,
+			Before: session.OriginTime(k.Clock.Boot()), End: end})
 	}
 	return append(endings, more...), errors.Join(all, err)
+}
+
+// findElsewhere is KillCluster.FindSessions. Older nodes ignore an issuer, so it asks only for the subject, and keeps
+// the sessions that this node knows to be that user's. The cutoff ends the user's other sessions.
+func (k *Killer) findElsewhere(ctx context.Context, req api.KillRequest, end session.End, found int) ([]session.ID, []string) {
+	issuer := req.Issuer
+	req.Issuer = ""
+	ids, silent := k.Cluster.FindSessions(ctx, req, end, found)
+	if issuer == "" {
+		return ids, silent
+	}
+	return slices.DeleteFunc(ids, func(id session.ID) bool {
+		s, _, err := k.Table.Get(id.String())
+		return err != nil || s.Identity.Issuer != issuer || s.Identity.Subject != req.Subject
+	}), silent
 }
 
 // preview returns what a kill would end: sessions on all nodes, connections on this one.
@@ -150,7 +166,7 @@ func (k *Killer) preview(ctx context.Context, req api.KillRequest) (api.KillResu
 	if err != nil {
 		return api.KillResult{}, err
 	}
-	elsewhere, silent := k.Cluster.FindSessions(ctx, req, session.End{}, len(ids))
+	elsewhere, silent := k.findElsewhere(ctx, req, session.End{}, len(ids))
 	result := api.KillResult{DryRun: true}
 	for _, id := range union(ids, elsewhere) {
 		s, conns, err := k.Table.Get(id.String())
@@ -227,7 +243,8 @@ func union(a, b []session.ID) []session.ID {
 
 // selector translates a request. After Select, whereErr returns an error if the expression of the request failed for a session.
 func (k *Killer) selector(req api.KillRequest) (sel session.Selector, whereErr func() error, err error) {
-	sel = session.Selector{All: req.All, ID: req.Session, Subject: req.Subject, Group: req.Group, Service: req.Service}
+	sel = session.Selector{All: req.All, ID: req.Session, Subject: req.Subject, Group: req.Group, Service: req.Service,
+		Issuer: req.Issuer}
 	if req.Where == "" {
 		return sel, func() error { return nil }, nil
 	}

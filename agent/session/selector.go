@@ -9,6 +9,7 @@ type Selector struct {
 	All     bool   // every session
 	ID      string // the ID as text, or its beginning
 	Subject string // a name of the user: see Identity.HasName
+	Issuer  string // with Subject: only the user who has this issuer and exactly this subject
 	Group   string // a group of the user
 	Service string // a service to which the session has a live connection, or a web application that it has used
 	// Where is a further condition, or nil. It must not call back into the table.
@@ -26,9 +27,17 @@ func (s Selector) matches(e *entry) bool {
 	if e.identity != nil { // not a tombstone
 		user = e.identity.Identity
 	}
-	return (s.Subject == "" || user.HasName(s.Subject)) &&
+	return (s.Subject == "" || s.names(&user)) &&
 		(s.Group == "" || user.HasGroup(s.Group)) &&
 		(s.Service == "" || e.hasConnection(s.Service) || slices.Contains(e.Applications, s.Service))
+}
+
+// names reports whether Subject and Issuer name a user.
+func (s Selector) names(user *Identity) bool {
+	if s.Issuer != "" {
+		return user.Issuer == s.Issuer && user.Subject == s.Subject
+	}
+	return user.HasName(s.Subject)
 }
 
 func (e *entry) hasConnection(service string) bool {

@@ -91,9 +91,19 @@ func (m *model) openDialog() tea.Cmd {
 	return func() tea.Msg {
 		req := d.of.request()
 		req.DryRun = true
-		r, err := m.Agent.Kill(m.ctx, req)
+		r, err := m.kill(req)
 		return preview{d, r, err}
 	}
+}
+
+// kill sends a kill to the agent. An older agent refuses the field issuer, and can only end all users with the subject.
+func (m *model) kill(req api.KillRequest) (api.KillResult, error) {
+	r, err := m.Agent.Kill(m.ctx, req)
+	if err != nil && strings.Contains(err.Error(), `unknown field "issuer"`) {
+		req.Issuer = ""
+		return m.Agent.Kill(m.ctx, req)
+	}
+	return r, err
 }
 
 // pressInDialog takes the reason as text. The default answer is no, so only ctrl+k ends the session. Enter after a
@@ -116,7 +126,7 @@ func (m *model) pressInDialog(key tea.KeyPressMsg) tea.Cmd {
 				req = api.KillRequest{Session: d.of.ID.String(), Lock: true}
 			}
 			req.Reason = d.reason
-			r, err := m.Agent.Kill(m.ctx, req)
+			r, err := m.kill(req)
 			return killed{d.of.Identity.Label(), r, err}
 		}
 	default:

@@ -44,6 +44,29 @@ func TestSessionsAreBelowTheirPerson(t *testing.T) {
 	}
 }
 
+// olderAgent refuses the issuer of a kill.
+type olderAgent struct{ *agent }
+
+func (a olderAgent) Kill(ctx context.Context, req api.KillRequest) (api.KillResult, error) {
+	if req.Issuer != "" {
+		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Message: `read request: json: unknown field "issuer"`}
+	}
+	return a.agent.Kill(ctx, req)
+}
+
+func TestAPersonIsEndedWithTheIssuer(t *testing.T) {
+	a := newAgent()
+	a.sessions[0].Identity.Issuer = "https://idp"
+	a.sessions[2].Identity = a.sessions[0].Identity
+	s := newScreen(t, a, false)
+	s.press("k", "ctrl+k")
+	s.Agent = olderAgent{a}
+	s.press("k", "ctrl+k")
+	if want := []api.KillRequest{{Issuer: "https://idp", Subject: "alice"}, {Subject: "alice"}}; !slices.Equal(a.killed, want) {
+		t.Errorf("%+v", a.killed)
+	}
+}
+
 func TestEnterAfterAReasonKeepsTheQuestion(t *testing.T) {
 	a := newAgent()
 	s := newScreen(t, a, false)

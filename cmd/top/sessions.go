@@ -38,7 +38,7 @@ func (e entry) same(other entry) bool {
 // request returns the kill of what the row stands for.
 func (e entry) request() api.KillRequest {
 	if e.all != nil {
-		return api.KillRequest{Subject: e.Identity.Subject}
+		return api.KillRequest{Issuer: e.Identity.Issuer, Subject: e.Identity.Subject}
 	}
 	return api.KillRequest{Session: e.ID.String()}
 }

@@ -7,6 +7,7 @@ package oidc_test
 import (
 	"crypto/tls"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -88,6 +89,8 @@ func (b *tab) testPhone(t *testing.T) {
 	}
 }
 
+var selectsByIssuer = regexp.MustCompile(`"selected":\s*{[^}]*"issuer":\s*"control"`)
+
 // testEnter ends sessions and lifts a lock with Enter after the reason. Enter without a reason does nothing.
 func (b *tab) testEnter(t *testing.T, agent *harness.Agent) {
 	t.Helper()
@@ -101,6 +104,10 @@ func (b *tab) testEnter(t *testing.T, agent *harness.Agent) {
 	b.holds(t, `document.getElementById("notice").innerText.includes("2 sessions ended")`)
 	if live, err := agent.Control.Sessions(t.Context(), "bob", false); err != nil || len(live) > 0 {
 		t.Errorf("%d sessions are left, %v", len(live), err)
+	}
+	// Without the issuer, the kill would also end another provider's bob.
+	if trail := agent.MustCurfew(t, "audit", "-o", "json").Stdout; !selectsByIssuer.MatchString(trail) {
+		t.Errorf("no kill names an issuer:\n%s", trail)
 	}
 	b.do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")))
 	b.holds(t, `document.getElementById("audit").textContent.includes("“\u2068שלום\u2069”: 2 sessions")`)

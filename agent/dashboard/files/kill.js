@@ -12,7 +12,8 @@ let latest = 0; // the number of the last preview, because answers can overtake 
 
 function request() {
   if (byID("kill-lock").checked) return { session: selected.id, lock: true };
-  return byID("kill-subject").checked ? { subject: selected.identity.subject } : { session: selected.id };
+  const { issuer, subject } = selected.identity;
+  return byID("kill-subject").checked ? { issuer, subject } : { session: selected.id };
 }
 
 async function preview() {
