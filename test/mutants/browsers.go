@@ -17,7 +17,7 @@ var browserMutants = []mutant{
 	{"an application's code goes to any port", "agent/identity/trip.go",
 		`strconv.Itoa(int(p)) == cmp.Or(port, "443")`, `cmp.Or(port, "443") != ""`, inBrowser},
 	{"a late tab extends a session without a password", "agent/identity/browsersession.go",
-		"*limit = old.Deadline", "", inBrowser},
+		"lg.keepDeadline(&old)", "", inBrowser},
 	{"polling for the status is activity", "agent/identity/status.go",
 		` && r.URL.Query().Has("active")`, "", inBrowser},
 	{"a kill misses the users of a web application", "agent/session/selector.go",
