@@ -80,7 +80,8 @@ var growthFigures = []struct {
 
 func growthMetrics() (list []metric) {
 	for _, f := range growthFigures {
-		list = append(list, metric{name: f.name + ofFew}, metric{name: f.name + ofMany}, metric{name: f.name + manyToFew, most: 1})
+		list = append(list, metric{name: f.name + ofFew}, metric{name: f.name + ofMany},
+			metric{name: f.name + manyToFew, most: 1})
 	}
 	return list
 }

@@ -21,7 +21,9 @@ const (
 	redisP99Name    = "redis-benchmark: p99 us/request"
 )
 
-var redisMetrics = []metric{{name: redisRateName, more: true}, {name: redisCPUName}, {name: redisMedianName}, {name: redisP99Name}}
+var redisMetrics = []metric{
+	{name: redisRateName, more: true}, {name: redisCPUName}, {name: redisMedianName}, {name: redisP99Name},
+}
 
 // startRedis starts a Redis server without persistence.
 func startRedis(ctx context.Context, s *setup) (stop func(), err error) {

@@ -44,7 +44,8 @@ func TestTablesNeedNotHaveAllSubjects(t *testing.T) {
 		}
 		var out strings.Builder
 		printTables(&out, loads, allSubjects("other"), r)
-		if tables := strings.TrimPrefix(out.String(), method); !strings.Contains(tables, s.name) || strings.Contains(tables, "ratio") {
+		tables := strings.TrimPrefix(out.String(), method)
+		if !strings.Contains(tables, s.name) || strings.Contains(tables, "ratio") {
 			t.Errorf("only %s:\n%s", s.name, tables)
 		}
 	}
