@@ -6,8 +6,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"os"
 	"runtime"
-	"strings"
 	"testing"
 	"text/tabwriter"
 	"time"
@@ -24,23 +24,19 @@ func BenchmarkSessionMemory(b *testing.B) {
 }
 
 // BenchmarkGrowth compares tables of 100,000 and of a million sessions. A ratio of 1 means that a cost grows as fast as
-// the count. Each figure is the best of three tables.
+// the count. Each figure is the best of all iterations.
 func BenchmarkGrowth(b *testing.B) {
+	var few, many costs
 	for b.Loop() {
-		var few, many costs
-		for range 3 {
-			few.measure(b, 100_000)
-			many.measure(b, 1_000_000)
-		}
-		var text strings.Builder
-		w := tabwriter.NewWriter(&text, 0, 8, 2, ' ', 0)
-		fmt.Fprintln(w, "\n\t100,000\t1,000,000\tratio")
-		for _, name := range few.names {
-			fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.2f\n", name, few.best[name], many.best[name], many.best[name]/few.best[name])
-		}
-		w.Flush()
-		fmt.Print(text.String()) // the log of a benchmark is cut after ten lines
+		few.measure(b, 100_000)
+		many.measure(b, 1_000_000)
 	}
+	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0) // the log of a benchmark is cut after ten lines
+	fmt.Fprintln(w, "\n\t100,000\t1,000,000\tratio")
+	for _, name := range few.names {
+		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.2f\n", name, few.best[name], many.best[name], many.best[name]/few.best[name])
+	}
+	w.Flush()
 }
 
 // costs has the lowest value of each figure.
