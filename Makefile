@@ -9,7 +9,7 @@
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12 (minutes)
 # make wine         the Windows program under Wine, against a real agent (minutes)
 # make pictures     the pictures in the documents
-# make bench        speed beside HAProxy, nginx and ss -K, as ratios in one run
+# make bench        speed beside HAProxy, nginx, ssh -L and ss -K, as ratios in one run (half an hour)
 # make bench-cluster  five agents with 100,000 sessions (minutes)
 
 GO ?= go
@@ -56,7 +56,7 @@ check:
 bench: build
 	test/scripts/setup.sh bench
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
-	$(GO) test ./agent/session -run '^$$' -bench Memory -benchtime 1x
+	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 2x -timeout 20m
 	$(GO) test ./test/kills -run '^$$' -bench LastByte -benchtime 1x -timeout 20m
 	$(GO) test ./test/oidc -run '^$$' -bench Dashboard -benchtime 1x -timeout 20m
 	$(GO) run ./test/bench
