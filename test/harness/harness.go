@@ -91,7 +91,9 @@ func Start(t testing.TB, c Config) *Agent {
 		a.Gateway = fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	}
 	a.host, a.wrapper, a.Args = c.Host, c.Wrapper, c.Args
-	a.Program = cmp.Or(c.Program, Binary(t))
+	if a.Program = c.Program; a.Program == "" {
+		a.Program = Binary(t)
+	}
 	a.Control = control.NewClient(a.Socket)
 	t.Cleanup(func() { a.removeLeftovers(t) })
 	a.Configure(t, c)

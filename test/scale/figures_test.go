@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/curfew-proxy/curfew/test/harness"
 	"github.com/curfew-proxy/curfew/test/network"
 )
@@ -100,4 +102,33 @@ func (r *rig) loads() []load {
 		list = append(list, loadOf(r.b, n))
 	}
 	return list
+}
+
+// cpuTime is the CPU time of the two processes of an agent.
+type cpuTime struct{ enforcer, proxy time.Duration }
+
+func (c cpuTime) total() time.Duration { return c.enforcer + c.proxy }
+
+func (c cpuTime) since(before cpuTime) cpuTime {
+	return cpuTime{c.enforcer - before.enforcer, c.proxy - before.proxy}
+}
+
+// used returns the mean CPU time of the nodes.
+func (r *rig) used() (mean cpuTime) {
+	r.b.Helper()
+	for _, n := range r.Nodes {
+		mean.enforcer += exactCPUTime(r.b, n.EnforcerPID()) / time.Duration(len(r.Nodes))
+		mean.proxy += exactCPUTime(r.b, n.ProxyPID(r.b)) / time.Duration(len(r.Nodes))
+	}
+	return mean
+}
+
+// exactCPUTime reads the CPU clock of a process. The ticks of harness.CPUTime are too coarse for a process at rest.
+func exactCPUTime(b *testing.B, pid int) time.Duration {
+	b.Helper()
+	var ts unix.Timespec
+	if err := unix.ClockGettime(int32(^pid<<3|2), &ts); err != nil { // the ID that clock_getcpuclockid(3) returns
+		b.Fatal(err)
+	}
+	return time.Duration(ts.Nano())
 }

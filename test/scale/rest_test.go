@@ -71,11 +71,7 @@ func (r *rig) measureMemory(empty []memory) {
 func (r *rig) measureRest(when string, long time.Duration) {
 	r.b.Helper()
 	before := r.loads()
-	select {
-	case <-time.After(long): // the measurement needs a fixed time
-	case <-r.ctx.Done():
-		r.b.Fatalf("out of time %s", when)
-	}
+	r.pause(long)
 	var in, out, packets, cpu []float64
 	for i, l := range r.loads() {
 		seconds := l.at.Sub(before[i].at).Seconds()
@@ -95,16 +91,12 @@ func (r *rig) measureRest(when string, long time.Duration) {
 const quietRate = 20
 
 // settle waits until the nodes send no more changes. Gossip continues for a while after all nodes know everything.
-func (r *rig) settle() {
+func (r *rig) settle() time.Duration {
 	r.b.Helper()
 	began := time.Now()
 	before := r.loads()
 	for quiet := false; !quiet; {
-		select {
-		case <-time.After(time.Second): // the measurement needs a fixed time
-		case <-r.ctx.Done():
-			r.b.Fatal("out of time before the nodes were quiet")
-		}
+		r.pause(time.Second)
 		now := r.loads()
 		quiet = true
 		for i, l := range now {
@@ -113,5 +105,5 @@ func (r *rig) settle() {
 		}
 		before = now
 	}
-	r.out.add("then until gossip has nothing to tell any more", "%.0f s", time.Since(began).Seconds())
+	return time.Since(began)
 }

@@ -6,6 +6,10 @@
 // node to catch up, and the speed of kills. It prints its results and only checks that each step succeeds.
 //
 //	go test ./test/scale -run '^$' -bench Cluster -benchtime 1x -timeout 8m
+//
+// Two of these figures have shorter benchmarks, with several rounds:
+//
+//	go test ./test/scale -run '^$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 8m
 package scale
 
 import (
@@ -42,7 +46,7 @@ func BenchmarkCluster(b *testing.B) {
 	}
 	ctx, stop := context.WithTimeout(b.Context(), limit)
 	defer stop()
-	out := &table{began: time.Now()}
+	out := &table{title: fmt.Sprintf("%d sessions, %d nodes", *sessions, *nodes), began: time.Now()}
 	defer out.print(os.Stdout) // also after a failure
 	r := &rig{b: b, ctx: ctx, out: out}
 	r.Cluster = harness.StartCluster(b, harness.ClusterConfig{
@@ -54,7 +58,7 @@ func BenchmarkCluster(b *testing.B) {
 	empty := r.memories()
 	r.measureSpread()
 	r.measureRest("just after", *rest/4)
-	r.settle()
+	out.add("then until gossip has nothing to tell any more", "%.0f s", r.settle().Seconds())
 	r.measureRest("at rest", *rest)
 	r.measureMemory(empty)
 	r.measureActivity()

@@ -15,6 +15,7 @@ import (
 
 // table has the results in order.
 type table struct {
+	title string
 	began time.Time
 	rows  [][2]string
 }
@@ -32,7 +33,7 @@ func (t *table) step(format string, args ...any) {
 
 // print prints the table as Markdown.
 func (t *table) print(w io.Writer) {
-	fmt.Fprintf(w, "\n| %d sessions, %d nodes | |\n|---|---|\n", *sessions, *nodes)
+	fmt.Fprintf(w, "\n| %s | |\n|---|---|\n", t.title)
 	for _, row := range t.rows {
 		fmt.Fprintf(w, "| %s | %s |\n", row[0], row[1])
 	}
@@ -59,4 +60,12 @@ func quantilesOf(list []time.Duration) quantiles {
 func (q quantiles) String() string {
 	ms := func(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 	return fmt.Sprintf("%.1f / %.1f / %.1f ms", ms(q.p50), ms(q.p99), ms(q.max))
+}
+
+// median returns the median of a list, which must not be empty.
+func median(list []float64) float64 { return slices.Sorted(slices.Values(list))[len(list)/2] }
+
+// spread formats the median and the range of a list, which must not be empty.
+func spread(list []float64) string {
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(list), slices.Min(list), slices.Max(list))
 }
