@@ -110,6 +110,7 @@ const (
 	curfewMapGateStats         = "gate_stats"
 	curfewMapSessions          = "sessions"
 	curfewMapSocks             = "socks"
+	curfewMapSweepWanted       = "sweep_wanted"
 	curfewProgGateEgress       = "gate_egress"
 	curfewProgGateIngress      = "gate_ingress"
 	curfewProgList             = "list"
@@ -177,10 +178,11 @@ type curfewProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type curfewMapSpecs struct {
-	Cutoff    *ebpf.MapSpec `ebpf:"cutoff"`
-	GateStats *ebpf.MapSpec `ebpf:"gate_stats"`
-	Sessions  *ebpf.MapSpec `ebpf:"sessions"`
-	Socks     *ebpf.MapSpec `ebpf:"socks"`
+	Cutoff      *ebpf.MapSpec `ebpf:"cutoff"`
+	GateStats   *ebpf.MapSpec `ebpf:"gate_stats"`
+	Sessions    *ebpf.MapSpec `ebpf:"sessions"`
+	Socks       *ebpf.MapSpec `ebpf:"socks"`
+	SweepWanted *ebpf.MapSpec `ebpf:"sweep_wanted"`
 }
 
 // curfewVariableSpecs contains global variables before they are loaded into the kernel.
@@ -214,10 +216,11 @@ func (o *curfewObjects) Close() error {
 //
 // It can be passed to loadCurfewObjects or ebpf.CollectionSpec.LoadAndAssign.
 type curfewMaps struct {
-	Cutoff    *ebpf.Map `ebpf:"cutoff"`
-	GateStats *ebpf.Map `ebpf:"gate_stats"`
-	Sessions  *ebpf.Map `ebpf:"sessions"`
-	Socks     *ebpf.Map `ebpf:"socks"`
+	Cutoff      *ebpf.Map `ebpf:"cutoff"`
+	GateStats   *ebpf.Map `ebpf:"gate_stats"`
+	Sessions    *ebpf.Map `ebpf:"sessions"`
+	Socks       *ebpf.Map `ebpf:"socks"`
+	SweepWanted *ebpf.Map `ebpf:"sweep_wanted"`
 }
 
 func (m *curfewMaps) Close() error {
@@ -226,6 +229,7 @@ func (m *curfewMaps) Close() error {
 		m.GateStats,
 		m.Sessions,
 		m.Socks,
+		m.SweepWanted,
 	)
 }
 

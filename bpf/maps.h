@@ -30,6 +30,22 @@ struct {
 	__type(value, __u64);
 } cutoff SEC(".maps");
 
+// One value, not zero if the next sweep may have work. Only the enforcer process clears it.
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __u32);
+} sweep_wanted SEC(".maps");
+
+static __always_inline void want_sweep(void)
+{
+	__u32 zero = 0, *wanted = bpf_map_lookup_elem(&sweep_wanted, &zero);
+
+	if (wanted)
+		*wanted = 1;
+}
+
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
 	__uint(max_entries, GATE_STATS);

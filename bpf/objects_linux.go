@@ -11,6 +11,8 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 	"github.com/cilium/ebpf/rlimit"
+
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // Config configures Load. Only Instance is required.
@@ -44,6 +46,8 @@ type Objects struct {
 	pins  *pinDir // nil if unpinned
 
 	sweepErr error // why the sweep program did not load
+
+	lastWanted session.Instant // when SweepWanted last returned true
 }
 
 // Load loads and pins the maps and programs. It needs Capabilities.

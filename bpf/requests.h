@@ -191,6 +191,7 @@ int requests(struct bpf_sockopt *ctx)
 		return PASS;
 	}
 	err = answer(ctx);
+	want_sweep(); // afterwards, so that a pass which has begun is not the last
 	ctx->optlen = -1; // the kernel has nothing to do
 	if (err < -MAX_ERRNO || err > 0) // never true, but newer kernels refuse a program that could set such a value
 		err = -EINVAL;

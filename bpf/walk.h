@@ -13,6 +13,8 @@
 
 #define AF_INET6 10
 #define NOT_DESTROYED 1
+// More than ARM_BELOW_NS and longestRest (rest_linux.go) together, so that sockets are armed in time.
+#define WATCH_BELOW_NS (25 * SECOND)
 
 struct sock_common {
 	unsigned short skc_family;
@@ -81,6 +83,8 @@ static __always_inline int walk(struct bpf_iter__tcp *ctx, bool destroy)
 		return 0;
 	now = bpf_ktime_get_boot_ns();
 	rec.verdict = judge(tag, now, &left_ns);
+	if (rec.verdict != VERDICT_ALIVE || left_ns < WATCH_BELOW_NS)
+		want_sweep();
 	if (rec.verdict == VERDICT_ALIVE)
 		arm(tp, tag, left_ns);
 	else if (in_goodbye(tag, now))
