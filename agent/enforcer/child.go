@@ -5,6 +5,7 @@
 package enforcer
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,8 +18,10 @@ import (
 
 // child is a running proxy process.
 type child struct {
-	cmd *exec.Cmd
-	fd  int // the enforcer's end of the pair, blocking
+	cmd  *exec.Cmd
+	pair *os.File        // the enforcer's end
+	raw  syscall.RawConn // of pair
+	fd   int             // of pair; it does not block
 }
 
 // startChild starts the proxy process in the gated cgroup, as an unprivileged user. Its only capability is to bind low ports.
@@ -32,15 +35,21 @@ func (s *Supervisor) startChild() (*child, error) {
 	}
 	theirs := os.NewFile(uintptr(pair[1]), "pair")
 	defer theirs.Close() // the child has its own
-	cmd, err := s.start(theirs)
+	if err := unix.SetNonblock(pair[0], true); err != nil {
+		return nil, errors.Join(os.NewSyscallError("fcntl", err), unix.Close(pair[0]))
+	}
+	c := &child{pair: os.NewFile(uintptr(pair[0]), "pair"), fd: pair[0]}
+	if c.raw, err = c.pair.SyscallConn(); err == nil {
+		c.cmd, err = s.start(theirs)
+	}
 	if err != nil {
-		_ = unix.Close(pair[0]) // err is more important
+		_ = c.pair.Close() // err is more important
 		return nil, fmt.Errorf("start proxy: %w", err)
 	}
-	if err := setOOMScore(strconv.Itoa(cmd.Process.Pid), 0); err != nil { // it has inherited the enforcer's
+	if err := setOOMScore(strconv.Itoa(c.cmd.Process.Pid), 0); err != nil { // it has inherited the enforcer's
 		s.log.Warn("proxy keeps the enforcer's oom score", "error", err)
 	}
-	return &child{cmd: cmd, fd: pair[0]}, nil
+	return c, nil
 }
 
 // start starts the proxy process with its end of the pair.

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -31,6 +32,7 @@ var ErrEnforcerGone = errors.New("the enforcer is gone")
 // Client is the proxy's end of the message pair. Safe for concurrent use.
 type Client struct {
 	conn   *net.UnixConn
+	raw    syscall.RawConn // of conn
 	seq    atomic.Uint32
 	stats  atomic.Pointer[Stats]
 	drain  chan struct{} // closed when the agent shuts down
@@ -64,9 +66,13 @@ func NewClient(f *os.File) (*Client, error) {
 	if !ok {
 		return nil, errors.Join(fmt.Errorf("message pair: is a %T", conn), conn.Close())
 	}
+	raw, err := uc.SyscallConn()
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("message pair: %w", err), conn.Close())
+	}
 	_ = uc.SetWriteBuffer(1 << 20) // for large kills; the default works, too
 	return &Client{
-		conn: uc, drain: make(chan struct{}), reload: make(chan *Reload, 1),
+		conn: uc, raw: raw, drain: make(chan struct{}), reload: make(chan *Reload, 1),
 		gone: make(chan struct{}), calls: map[uint32]*call{},
 	}, nil
 }
@@ -132,17 +138,21 @@ func (c *Client) Run(ctx context.Context, probe func()) error {
 }
 
 func (c *Client) beat(ctx context.Context, probe func()) error {
-	ticker := time.NewTicker(HeartbeatInterval)
-	defer ticker.Stop()
+	ticker, err := newQuietTicker(HeartbeatInterval)
+	if err != nil {
+		return fmt.Errorf("heartbeats: %w", err)
+	}
+	defer ticker.stop()
+	defer context.AfterFunc(ctx, ticker.stop)()
 	for {
 		probe()
 		if err := c.send(&message{typ: typeHeartbeat}); err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if err := ticker.wait(); ctx.Err() != nil {
 			return nil
-		case <-ticker.C:
+		} else if err != nil {
+			return fmt.Errorf("heartbeats: %w", err)
 		}
 	}
 }
@@ -267,7 +277,7 @@ func (c *Client) Goodbye() error { return c.send(&message{typ: typeGoodbye}) }
 
 // send sends one message.
 func (c *Client) send(m *message) error {
-	if _, err := c.conn.Write(m.append(make([]byte, 0, headerLen+len(m.sockets)*socketLen))); err != nil {
+	if err := writeQuietly(c.raw, m.append(make([]byte, 0, headerLen+len(m.sockets)*socketLen))); err != nil {
 		return fmt.Errorf("%w: %w", ErrEnforcerGone, err)
 	}
 	return nil

@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"runtime"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,10 +19,9 @@ import (
 	"github.com/curfew-proxy/curfew/bpf"
 )
 
-// server receives the messages of one proxy process. It reads a blocking descriptor on a thread of its own, so that it does not
-// need any other thread.
+// server receives the messages of one proxy process.
 type server struct {
-	fd     int
+	pair   syscall.RawConn
 	killer *bpf.Killer // nil with Config.Userspace
 	log    *slog.Logger
 
@@ -47,19 +46,14 @@ type event struct {
 
 // serve returns nil when the proxy process closes its end, and an error for an invalid message.
 func (s *server) serve() error {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	s.in, s.parts = make([]byte, maxMessage+1), map[uint32][]session.Socket{}
 	for {
-		n, err := unix.Read(s.fd, s.in)
-		if errors.Is(err, unix.EINTR) {
-			continue
-		}
+		n, err := readQuietly(s.pair, s.in)
 		if n == 0 && err == nil || errors.Is(err, unix.ECONNRESET) {
 			return nil
 		}
 		if err != nil {
-			return os.NewSyscallError("read", err)
+			return err
 		}
 		if err := s.received.decode(s.in[:n]); err != nil {
 			return err
@@ -99,11 +93,11 @@ func (s *server) silence() time.Duration {
 
 func (s *server) send(m *message) error {
 	s.out = m.append(s.out[:0])
-	err := unix.Sendto(s.fd, s.out, unix.MSG_NOSIGNAL, nil)
+	err := writeQuietly(s.pair, s.out)
 	if errors.Is(err, unix.EPIPE) || errors.Is(err, unix.ECONNRESET) {
 		return nil // the proxy process has exited; the next read returns
 	}
-	return os.NewSyscallError("write", err)
+	return err
 }
 
 // send sends a message from any goroutine. It returns an error if the proxy process does not read.

@@ -11,7 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/bpf"
 )
 
-// Stats are counters since the start of the enforcer. The proxy process gets them once a second, for its metrics.
+// Stats are counters since the start of the enforcer. The proxy process gets them after each sweep, for its metrics.
 type Stats struct {
 	Sweeps uint64 // sweeps over all sockets
 	Swept  uint64 // sockets that sweeps have destroyed

@@ -34,9 +34,12 @@ type Supervisor struct {
 	settings  Settings // the last that a proxy process has accepted
 	everReady bool     // a proxy process has been ready
 
+	sweepFailed bool // the last one; only for the goroutine of sweepLoop
+
 	counters counters
 	silent   atomic.Bool   // heartbeats are missing: sweep more often
 	sweepNow chan struct{} // has room for one: sweep now
+	swept    chan struct{} // has room for one: a sweep is done, so send the counters
 	reload   chan struct{} // has room for one: reload
 	offers   chan *offer   // new settings
 	serving  chan struct{} // closed when the first proxy process is ready
@@ -51,7 +54,7 @@ func New(cfg Config) (*Supervisor, error) {
 	return &Supervisor{
 		cfg: cfg, log: cfg.Log,
 		sweepNow: make(chan struct{}, 1), reload: make(chan struct{}, 1), offers: make(chan *offer),
-		serving: make(chan struct{}), abort: make(chan struct{}),
+		swept: make(chan struct{}, 1), serving: make(chan struct{}), abort: make(chan struct{}),
 	}, nil
 }
 

@@ -12,26 +12,31 @@ import (
 )
 
 const (
-	// sweepTick is the interval of sweeps while heartbeats are missing. Otherwise a sweep runs every sweepEvery ticks.
-	sweepTick  = 250 * time.Millisecond
-	sweepEvery = 4
+	sweepInterval       = time.Second
+	silentSweepInterval = 250 * time.Millisecond // while heartbeats are missing
 )
 
 // sweepLoop destroys the sockets of ended sessions without a request of the proxy process, until ctx is done.
 func (s *Supervisor) sweepLoop(ctx context.Context) error {
-	ticker := time.NewTicker(sweepTick)
+	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()
-	for tick := 1; ; tick++ {
+	for often := false; ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-s.sweepNow:
 		case <-ticker.C:
-			if tick%sweepEvery != 0 && !s.silent.Load() {
-				continue
-			}
+		}
+		switch silent := s.silent.Load(); {
+		case silent && !often:
+			ticker.Reset(silentSweepInterval)
+			often = true
+		case often && !silent:
+			ticker.Reset(sweepInterval)
+			often = false
 		}
 		s.sweep()
+		wake(s.swept)
 	}
 }
 
@@ -44,11 +49,14 @@ func (s *Supervisor) sweep() {
 	sweep := s.objects.SweepIfOverdue
 	if s.silent.Load() {
 		sweep = s.objects.Sweep
+	} else if !s.objects.SweepWanted() && !s.sweepFailed {
+		return
 	}
 	done, err := sweep()
 	if err != nil {
 		s.log.Error("sweep", "error", err)
 	}
+	s.sweepFailed = err != nil
 	s.counters.sweeps.Add(1)
 	destroyed, left := 0, 0
 	for _, r := range done {

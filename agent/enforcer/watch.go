@@ -14,8 +14,7 @@ import (
 )
 
 const (
-	checkInterval = 50 * time.Millisecond // between checks of the heartbeats
-	statsInterval = time.Second           // between messages with the counters
+	checkInterval = 50 * time.Millisecond // between checks while the proxy process starts, or heartbeats are missing
 	silenceAfter  = 4 * HeartbeatInterval // without heartbeats, until sweeps run more often
 )
 
@@ -42,6 +41,7 @@ type watched struct {
 	served  chan error
 	started time.Time
 	checked time.Time // the last call of checkHeartbeats
+	overdue bool      // it found no recent heartbeat
 	ready   bool
 	drainBy <-chan time.Time // set while draining
 
@@ -61,7 +61,7 @@ func (s *Supervisor) runProxy(ctx context.Context) error {
 		offered: map[uint32]*offer{},
 		events:  make(chan event), exited: make(chan error, 1), served: make(chan error, 1),
 	}
-	w.server = &server{fd: c.fd, started: w.started, killer: s.killer, log: s.log, events: w.events, stopped: stopped}
+	w.server = &server{pair: c.raw, started: w.started, killer: s.killer, log: s.log, events: w.events, stopped: stopped}
 	go func() { w.exited <- c.cmd.Wait() }()
 	go func() { w.served <- w.server.serve() }()
 	err = w.watch(ctx)
@@ -82,15 +82,13 @@ func (w *watched) join() {
 		_ = unix.Shutdown(w.child.fd, unix.SHUT_RDWR) // ends serve
 		<-w.served
 	}
-	_ = unix.Close(w.child.fd)
+	_ = w.child.pair.Close()
 }
 
 // watch returns when the proxy process has exited, or must be killed.
 func (w *watched) watch(ctx context.Context) error {
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	report := time.NewTicker(statsInterval)
-	defer report.Stop()
+	check := time.NewTimer(checkInterval)
+	defer check.Stop()
 	stop := ctx.Done()
 	for {
 		select {
@@ -121,12 +119,13 @@ func (w *watched) watch(ctx context.Context) error {
 			return errDrainAbort
 		case o := <-w.newOffers():
 			w.sendOffer(o)
-		case <-report.C:
+		case <-w.swept:
 			w.report()
-		case <-tick.C:
+		case <-check.C:
 			if err := w.checkHeartbeats(); err != nil {
 				return err
 			}
+			check.Reset(w.nextCheck())
 		}
 	}
 }
@@ -169,6 +168,14 @@ func (w *watched) drain() error {
 	return nil
 }
 
+// nextCheck returns the time until heartbeats can be missing, but at least checkInterval.
+func (w *watched) nextCheck() time.Duration {
+	if !w.ready || w.silent.Load() {
+		return checkInterval
+	}
+	return max(silenceAfter-w.server.silence(), checkInterval)
+}
+
 // checkHeartbeats makes sweeps run more often while heartbeats are missing. It returns an error after HangTimeout.
 func (w *watched) checkHeartbeats() error {
 	late := time.Since(w.checked) > silenceAfter
@@ -179,10 +186,12 @@ func (w *watched) checkHeartbeats() error {
 		}
 		return nil
 	}
-	if late { // the enforcer itself was stopped: heartbeats may wait to be read
+	// The enforcer itself may have been stopped, so that heartbeats wait to be read. Only a second look counts.
+	silence, overdue := w.server.silence(), w.overdue
+	w.overdue = silence > silenceAfter
+	if w.overdue && (late || !overdue) {
 		return nil
 	}
-	silence := w.server.silence()
 	if silent := silence > silenceAfter; silent != w.silent.Load() {
 		w.log.Warn("proxy heartbeats", "missing", silent)
 		w.silent.Store(silent)

@@ -76,7 +76,7 @@ var basics = []mutant{
 		"return t.ask(\"end session\", curfewRequestKindREQUEST_END, &curfewRequest{Number: number})", "return nil",
 		[]string{"./bpf", "-run", "TestGateMissingEntryPassesNothing"}},
 	{"no sweeps while the proxy process hangs", "agent/enforcer/sweep.go",
-		"if tick%sweepEvery != 0 && !s.silent.Load() {", "if tick > 0 {", []string{"./test/e2e", "-run", "TestProxyStopped"}},
+		"case <-ticker.C:", "case <-ticker.C:\n\t\t\tcontinue", []string{"./test/e2e", "-run", "TestProxyStopped"}},
 	{"every user may use the control socket", "agent/control/peer.go",
 		"if p.err != nil || p.uid != 0 {", "if p.err != nil {", []string{"./agent/control"}},
 
