@@ -31,6 +31,7 @@ func (s *Store) SaveCutoffSoon(w session.Cutoff) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gone.add(deletions{replaced: map[string]storedCutoff{string(cutoffKey(&w)): m}})
+	s.flushSoon()
 }
 
 func (m storedCutoff) put(tx *bbolt.Tx) error {
@@ -59,6 +60,7 @@ func (s *Store) DeleteCutoffSoon(w session.Cutoff) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gone.cutoffs = append(s.gone.cutoffs, w)
+	s.flushSoon()
 }
 
 // cutoffKey returns the key of a cutoff in the file.

@@ -3,12 +3,14 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -47,24 +49,49 @@ func decodeEntry(b []byte, v any) error {
 	return nil
 }
 
-// put writes v, unless the session has ended in the file: an end is never overwritten.
-func (s *Store) put(tx *bbolt.Tx, v session.Session) error {
+// encoded is a session as the file has it.
+type encoded struct {
+	id    session.ID
+	ended bool
+	entry []byte
+}
+
+func (s *Store) encoded(v *session.Session) encoded {
+	return encoded{v.ID, v.Ended != nil, s.encode(*v)}
+}
+
+// put writes sessions, and sorts the list. It never replaces an ended session with a live one.
+func (s *Store) put(tx *bbolt.Tx, list []encoded) error {
+	if len(list) == 0 {
+		return nil
+	}
+	// In the order of the file, each page is in the CPU's cache for all its sessions.
+	slices.SortStableFunc(list, func(a, b encoded) int { return bytes.Compare(a.id[:], b.id[:]) })
 	b := tx.Bucket(bucketSessions)
-	if v.Ended == nil {
-		if old := b.Get(v.ID[:]); old != nil {
-			r, err := decode(old)
-			if err != nil {
+	for i := range list {
+		v := &list[i]
+		if !v.ended {
+			if ended, err := hasEnded(b, v.id); err != nil {
 				return err
-			}
-			if r.Ended != nil {
-				return nil
+			} else if ended {
+				continue
 			}
 		}
+		if err := b.Put(v.id[:], v.entry); err != nil {
+			return err
+		}
 	}
-	if err := s.putWall(tx); err != nil {
-		return err
+	return s.putWall(tx)
+}
+
+// hasEnded reports whether the file has the end of a session.
+func hasEnded(sessions *bbolt.Bucket, id session.ID) (bool, error) {
+	old := sessions.Get(id[:])
+	if old == nil {
+		return false, nil
 	}
-	return b.Put(v.ID[:], s.encode(v))
+	r, err := decode(old)
+	return r.Ended != nil, err
 }
 
 // putWall updates the latest wall time in the file. It never moves it back.

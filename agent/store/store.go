@@ -72,6 +72,7 @@ type Store struct {
 	journal  *journal
 	mark     mark
 	restored bool
+	queued   chan struct{} // has room for one: pending or gone has changes
 
 	mu      sync.Mutex
 	pending map[session.ID]*session.Session // nil: delete
@@ -89,7 +90,7 @@ func Open(cfg Config) (*Store, error) {
 		return nil, err
 	}
 	db.MaxBatchDelay = batchDelay
-	s := &Store{cfg: cfg, db: db, pending: map[session.ID]*session.Session{}}
+	s := &Store{cfg: cfg, db: db, queued: make(chan struct{}, 1), pending: map[session.ID]*session.Session{}}
 	if err = s.prepare(); err == nil {
 		err = s.checkMark()
 	}
@@ -157,19 +158,13 @@ func (s *Store) prepare() error {
 
 // Save implements session.Store. On a full disk it writes ends to the journal.
 func (s *Store) Save(list ...session.Session) error {
-	ends := false
-	for _, v := range list {
-		s.forgetPending(v)
-		ends = ends || v.Ended != nil
+	ends, entries := false, make([]encoded, len(list))
+	for i := range list {
+		s.forgetPending(list[i])
+		entries[i] = s.encoded(&list[i]) // outside the transaction, for which other writes wait
+		ends = ends || entries[i].ended
 	}
-	err := s.write(s.batch, ends, func(tx *bbolt.Tx) error {
-		for _, v := range list {
-			if err := s.put(tx, v); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	err := s.write(s.batch, ends, func(tx *bbolt.Tx) error { return s.put(tx, entries) })
 	if err == nil {
 		return nil
 	}
@@ -203,6 +198,7 @@ func (s *Store) SaveSoon(v session.Session) {
 		return // its end or its deletion is queued already
 	}
 	s.pending[v.ID] = &v
+	s.flushSoon()
 }
 
 // DeleteSoon implements session.Store.
@@ -210,17 +206,29 @@ func (s *Store) DeleteSoon(id session.ID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending[id] = nil
+	s.flushSoon()
 }
 
-// Run writes queued changes every second until ctx is done, and then once more.
+// flushSoon tells Run that a change is queued. It does not block.
+func (s *Store) flushSoon() {
+	select {
+	case s.queued <- struct{}{}:
+	default:
+	}
+}
+
+// Run writes queued changes within a second until ctx is done, and then once more.
 func (s *Store) Run(ctx context.Context) error {
-	tick := time.NewTicker(flushInterval)
-	defer tick.Stop()
+	queued := s.queued
+	var due <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return s.flush()
-		case <-tick.C:
+		case <-queued:
+			queued, due = nil, time.After(flushInterval)
+		case <-due:
+			queued, due = s.queued, nil
 			if err := s.flush(); err != nil && s.cfg.OnError != nil {
 				s.cfg.OnError(err)
 			}
@@ -238,26 +246,29 @@ func (s *Store) flush() error {
 		return nil
 	}
 	ends := false
+	var entries []encoded
 	for _, v := range batch {
-		ends = ends || v != nil && v.Ended != nil
+		if v != nil {
+			entries, ends = append(entries, s.encoded(v)), ends || v.Ended != nil
+		}
 	}
 	err := s.write(s.db.Update, ends, func(tx *bbolt.Tx) error {
 		for id, v := range batch {
-			if v == nil {
-				if err := tx.Bucket(bucketSessions).Delete(id[:]); err != nil {
-					return err
-				}
-			} else if err := s.put(tx, *v); err != nil {
+			if v != nil {
+				continue
+			}
+			if err := tx.Bucket(bucketSessions).Delete(id[:]); err != nil {
 				return err
 			}
 		}
-		return gone.apply(tx)
+		return errors.Join(s.put(tx, entries), gone.apply(tx))
 	})
 	if err == nil {
 		return s.journal.clearIfApplied(s)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.flushSoon()
 	s.gone.add(gone)
 	for id, v := range batch {
 		if newer, ok := s.pending[id]; !ok || (newer != nil && newer.Ended == nil && v != nil && v.Ended != nil) {

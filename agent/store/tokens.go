@@ -25,6 +25,7 @@ func (s *Store) DeleteTokensSoon(id session.ID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gone.tokens = append(s.gone.tokens, id)
+	s.flushSoon()
 }
 
 // LoadTokens implements tokenstore.Disk.
