@@ -47,6 +47,7 @@ func (c *Cluster) Broadcast(key string, data []byte) error {
 
 func (b *broadcasts) send(m broadcast) {
 	b.queue.QueueBroadcast(m)
+	b.cluster.rest.stir()
 	if b.queue.NumQueued() > maxBroadcasts {
 		b.queue.Prune(maxBroadcasts)
 		b.cluster.cfg.Count(EventBroadcastFull)
@@ -106,6 +107,10 @@ func (d delegate) NotifyMsg(data []byte) {
 }
 
 func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
+	// A node whose probes fail takes longer than restAfter for them.
+	if limit == gossipLimit && d.rest.calm() && d.cast.queue.NumQueued() == 0 && d.list.GetHealthScore() == 0 {
+		d.rest.wait(d.wire.ctx.Done())
+	}
 	return d.cast.queue.GetBroadcasts(overhead, limit)
 }
 

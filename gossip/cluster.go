@@ -43,6 +43,7 @@ type Cluster struct {
 	list    *memberlist.Memberlist
 	wire    *transport
 	cast    *broadcasts
+	rest    *rest
 	started time.Time
 
 	meta      atomic.Pointer[[]byte] // the last result of Config.Meta
@@ -72,6 +73,7 @@ func New(cfg Config) (*Cluster, error) {
 	if err := c.readMeta(); err != nil {
 		return nil, err
 	}
+	c.rest = newRest()
 	c.wire = newTransport(c)
 	c.cast = newBroadcasts(c)
 	for state, list := range map[State][]mesh.Peer{Dead: cfg.Remembered, Left: cfg.Stopped} {
@@ -85,6 +87,7 @@ func New(cfg Config) (*Cluster, error) {
 	if c.list, err = memberlist.Create(c.settings()); err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
+	c.rest.stir()
 	return c, nil
 }
 
@@ -166,6 +169,7 @@ func (c *Cluster) reportChanges(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.changed:
+			c.rest.stir()
 			list := c.peers(func(k known) bool { return k.state != Left })
 			left := c.peers(func(k known) bool { return k.state == Left })
 			if !slices.Equal(list, last) || !slices.Equal(left, lastLeft) {
@@ -193,6 +197,7 @@ func (c *Cluster) Update() error {
 	if err := c.readMeta(); err != nil {
 		return err
 	}
+	c.rest.stir()
 	if err := c.list.UpdateNode(streamTimeout); err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
@@ -216,6 +221,7 @@ func (c *Cluster) Leave(timeout time.Duration) error {
 		}
 		time.Sleep(goodbyePause)
 	}
+	c.rest.stir()
 	if err := c.list.Leave(max(time.Until(until), time.Millisecond)); err != nil { // zero would mean no timeout
 		return fmt.Errorf("leave the cluster: %w", err)
 	}

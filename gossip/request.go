@@ -112,6 +112,7 @@ func (c *Cluster) accept(ctx context.Context) {
 			case !ok:
 				return
 			case s.Kind == mesh.KindMembership:
+				c.rest.stir()
 				select {
 				case c.wire.streams <- s.Conn:
 				case <-ctx.Done():

@@ -101,6 +101,7 @@ func (t *transport) packet(p mesh.Packet) {
 	if len(data) == 0 {
 		return
 	}
+	t.cluster.rest.notePacket(data)
 	select {
 	case t.packets <- &memberlist.Packet{Buf: data, From: peerAddr(h.addr.String()), Timestamp: p.At}:
 	default:
@@ -120,6 +121,7 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 // WriteToAddress implements memberlist.NodeAwareTransport.
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	now := time.Now()
+	t.cluster.rest.notePacket(b)
 	switch {
 	case a.Name == "":
 		return now, fmt.Errorf("packet to %s: it has no name", a.Addr)
@@ -144,6 +146,7 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 }
 
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	t.cluster.rest.stir()
 	if t.cluster.isElsewhere(a) {
 		return nil, fmt.Errorf("%s is no longer at %s", a.Name, a.Addr)
 	}
