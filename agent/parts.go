@@ -102,7 +102,7 @@ func (p *proxyProcess) sessionTakenOver(o session.Takeover) {
 
 func (p *proxyProcess) setUpTerminator() {
 	c := terminator.Config{
-		Table: p.table, Clock: p.clock, Log: p.log, State: p.initial.State, Kernel: p.kernel,
+		Table: p.table, Clock: p.clock, Log: p.log, State: p.initial.State, StateEvents: p.stateEvents, Kernel: p.kernel,
 		Admit:  func(service string) error { return p.cluster.Admit(service) },
 		Limits: func(service string) (time.Duration, bool) { return p.config.Load().connectionLimits(service) },
 		Stale:  func(c *session.Connection) bool { return p.authorizer.Stale(c) },

@@ -74,6 +74,8 @@ type proxyProcess struct {
 	initial       *runtimeConfig                // at the start
 	config        atomic.Pointer[runtimeConfig] // now
 
+	stateEvents *os.File // for terminator.Config; nil: there are none
+
 	mark     *os.File         // for store.Config; nil: there is none
 	identity *pki.Identity    // the key and the certificates of this node
 	keptCert *tls.Certificate // the gateway's certificate from the first release, or nil
@@ -125,6 +127,7 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"harden process", sandbox.Harden},
 		{"take over from the privileged process", p.inherit},
 		{"open the mark", p.openMark},
+		{"watch the state directory", p.watchState},
 		{"enter the sandbox", func() error { return sandbox.Enter(p.initial.State, p.initial.Audit.Dir) }},
 		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
 		{"set up certificates", func() error { return p.openIdentity(ctx) }},
@@ -198,6 +201,9 @@ func (p *proxyProcess) close() {
 	}
 	if p.mark != nil {
 		_ = p.mark.Close() // each write was synchronised
+	}
+	if p.stateEvents != nil {
+		_ = p.stateEvents.Close() // read only
 	}
 	if p.kernel != nil {
 		_ = p.kernel.Close() // the gate stays

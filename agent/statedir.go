@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/terminator"
 )
 
 // This file has what the agent knows about where its state directory comes from: a backup, another host, another user.
@@ -53,6 +54,14 @@ func giveFile(path string, uid, gid uint32) error {
 // openMark opens the mark. The sandbox would not allow that later.
 func (p *proxyProcess) openMark() error {
 	p.mark, _ = os.OpenFile(markPath(p.initial.State), os.O_RDWR|syscall.O_NOFOLLOW, 0) // prepareMark has warned
+	return nil
+}
+
+// watchState lets the terminator wait for the notes of "curfew kill --local". After an error it polls for them.
+func (p *proxyProcess) watchState() (err error) {
+	if p.stateEvents, err = terminator.WatchState(p.initial.State); err != nil {
+		p.log.Info("the state directory is polled for local kills", "error", err)
+	}
 	return nil
 }
 

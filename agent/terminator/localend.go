@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -66,9 +65,8 @@ func (t *Terminator) endedInKernel(id session.ID, number uint64) {
 
 // watchLocalKills applies notes as they come, until ctx is done.
 func (t *Terminator) watchLocalKills(ctx context.Context) error {
-	ticker := time.NewTicker(localKillsInterval)
-	defer ticker.Stop()
-	for last := ""; ; {
+	last := ""
+	t.localKills.watch(ctx, t.StateEvents, func() {
 		now := ""
 		if err := t.ApplyLocalKills(); err != nil {
 			now = err.Error()
@@ -77,10 +75,6 @@ func (t *Terminator) watchLocalKills(ctx context.Context) error {
 			t.Log.Error("local kills not applied: their sessions may go on", "error", now)
 		}
 		last = now
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-	}
+	})
+	return nil
 }

@@ -29,9 +29,6 @@ import (
 // know which sessions were ended, because the command removes them from the kernel.
 const localKillsFile = "killed-local.jsonl"
 
-// localKillsInterval is how often the agent looks for notes.
-const localKillsInterval = 250 * time.Millisecond
-
 // localKill is one line of the file. It ends every matching session that the agent knows when it reads the line.
 // The agent then removes the file, so that a restart does not end later sessions.
 type localKill struct {

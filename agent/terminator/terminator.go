@@ -15,6 +15,7 @@
 //	gate.go       entries of sessions in the kernel
 //	localkill.go  notes of "curfew kill --local" to the agent
 //	localend.go   applies these notes
+//	notewatch.go  waits for these notes
 //	label.go      names of users in the kernel, for that command
 //	breakglass.go "curfew kill --local" itself, which needs no agent
 package terminator
@@ -23,6 +24,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,6 +42,8 @@ type Config struct {
 	Clock session.Clock
 	Log   *slog.Logger
 	State string // the agent's state directory: "curfew kill --local" leaves notes there
+	// StateEvents is the result of WatchState. If it is nil, Run looks for notes four times a second.
+	StateEvents *os.File
 
 	// Kernel is nil with enforcement in user space.
 	Kernel *bpf.Tagger
