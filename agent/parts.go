@@ -220,7 +220,7 @@ func (p *proxyProcess) reauthenticate() []string {
 func (p *proxyProcess) setUpControl() error {
 	p.view = &control.TableView{Table: p.table, Clock: p.clock, ConfiguredServices: func() []api.ServiceInfo { return p.config.Load().serviceInfos() }, AgentStatus: p.status}
 	p.killer = revocation.NewKiller(revocation.KillerConfig{Table: p.table, Clock: p.clock, Terminator: p.terminator, Cluster: p.cluster,
-		Describe: p.view.Connection, Record: p.audit.Killed,
+		Describe: p.view.Connection, Record: p.audit.Killed, Announce: p.cluster.Announce,
 		Revoker: p.revoker, RecordLock: p.audit.LockChanged, AllNodes: p.cluster.AllNodes, Reauthenticate: p.reauthenticate})
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
 	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.createSession}, Audit: p.searchTrail, Cluster: p.clusterControl(), Streams: streams,

@@ -75,8 +75,16 @@ func (n *Node) FindSessions(ctx context.Context, req api.KillRequest, end sessio
 	return n.engine.Resolve(ctx, body)
 }
 
+// Announce is revocation.KillerConfig.Announce: see replication.Engine.Announce. It does nothing for a nil Node.
+func (n *Node) Announce(endings []session.Ending) (done func()) {
+	if n == nil {
+		return func() {}
+	}
+	return n.engine.Announce(endings)
+}
+
 // killTimeout returns how long other nodes may take to end sessions. Unless the request sets it, it grows with the number of sessions,
-// because a node can verify about two thousand ends a second.
+// because a node that gets them one by one verifies about two thousand ends a second.
 func killTimeout(req api.KillRequest, sessions int) time.Duration {
 	return cmp.Or(req.Timeout.Duration(), replication.KillTimeout+time.Duration(sessions)*time.Millisecond)
 }

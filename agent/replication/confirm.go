@@ -29,12 +29,13 @@ func (e *Engine) confirm(ctx context.Context, since session.Instant, ends bool) 
 	waiting := e.allPeers()
 	for {
 		waiting = slices.DeleteFunc(waiting, func(p *peer) bool {
+			announcing := p.announcing.Load() > 0       // before the outbox, into which a failed announcement goes
 			busy, dropped := p.outbox.urgentState(ends) // first, because an outbox that is closed is empty, too
 			if dropped >= since || !p.wasToldSince(since) {
 				unconfirmed = append(unconfirmed, p.name)
 				return true
 			}
-			return !busy
+			return !busy && !announcing
 		})
 		if len(waiting) == 0 || !sleepUntil(ctx, e.cfg.Clock, e.cfg.Clock.Boot().Add(confirmEvery), nil) {
 			break

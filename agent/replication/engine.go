@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -36,14 +38,18 @@ type Engine struct {
 	raising     *raising
 	cutoffCache cutoffCache
 	serving     servingToken
+	gossips     [classCount]*rate.Limiter
 	taking      atomic.Pointer[peer] // while this node fetches many sessions from one peer: that peer; or nil
+	bulks       atomic.Int32         // being sent or served: a comparison would fetch the same ends one by one
 
 	lifetime context.Context // done when Run returns
 	end      context.CancelFunc
 
 	deliveries, exchanges *scheduler
+	announcements         chan announcement
 
-	syncWake, quorumWake chan struct{}
+	syncWake, retryWake, quorumWake, roundWake chan struct{}
+	roundBegan                                 atomic.Int64 // the session.Instant of the last round of clock exchanges
 
 	mu    sync.Mutex
 	peers map[string]*peer
@@ -65,10 +71,15 @@ func New(cfg Config) (*Engine, error) {
 		inbox: newInbox(), seen: newSeen(), recent: newRecentEndings(recentRoom), raising: &raising{ends: map[session.End]int{}},
 		finds:      newFinds(),
 		deliveries: newScheduler(), exchanges: newScheduler(),
-		syncWake: make(chan struct{}, 1), quorumWake: make(chan struct{}, 1),
+		announcements: make(chan announcement, maxAnnouncements),
+		syncWake:      make(chan struct{}, 1), quorumWake: make(chan struct{}, 1),
+		roundWake: make(chan struct{}, 1), retryWake: make(chan struct{}, 1),
 		peers: map[string]*peer{}, ready: cfg.Alone,
 	}
 	e.lifetime, e.end = context.WithCancel(context.Background())
+	for i := range e.gossips {
+		e.gossips[i] = rate.NewLimiter(gossipRate, gossipBurst)
+	}
 	e.kills = &kills{tasks: map[uint64]*killTask{}}
 	e.reports = newReporter(e)
 	e.quorum = newQuorum(e.self.Node, cfg.Peers, cfg.Clock.Boot())
@@ -92,6 +103,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	wg.Go(func() { e.deliveries.run(ctx, e.cfg.Clock, e.deliver) })
 	wg.Go(func() { e.exchanges.run(ctx, e.cfg.Clock, e.exchange) })
 	wg.Go(func() { e.exchangeInTurn(ctx) })
+	wg.Go(func() { e.announceLoop(ctx) })
 	wg.Go(func() { e.syncLoop(ctx) })
 	wg.Go(func() { e.retryLoop(ctx) })
 	wg.Go(func() { e.quorumLoop(ctx) })

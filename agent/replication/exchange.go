@@ -5,27 +5,68 @@ package replication
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// Nodes compare their clocks in exchanges of packets. A node begins ten a second, with one peer after the other, and several in a
-// row with a new peer.
+// Nodes compare their clocks in exchanges of packets. A node begins one with each peer every second, all at once, so that
+// it wakes once. With more than ten peers they take turns. An exchange without an answer is repeated, and a new peer gets
+// several in a row.
 const (
-	probeEvery   = 100 * time.Millisecond
+	roundEvery   = time.Second
+	probeEvery   = 100 * time.Millisecond       // the mean time between exchanges is at least this
+	maxRound     = int(roundEvery / probeEvery) // peers
 	burstEvery   = 10 * time.Millisecond
 	newPeerBurst = 8
 )
 
-// exchangeInTurn begins an exchange with one peer after the other, until ctx is done.
+// exchangeInTurn begins rounds of exchanges, until ctx is done.
 func (e *Engine) exchangeInTurn(ctx context.Context) {
-	for turn := 0; sleepUntil(ctx, e.cfg.Clock, e.cfg.Clock.Boot().Add(probeEvery), nil); turn++ {
-		if live := e.livePeers(); len(live) > 0 {
-			e.probe(live[turn%len(live)], e.cfg.Clock.Boot())
+	for turn := 0; ctx.Err() == nil; {
+		began, live := e.cfg.Clock.Boot(), e.livePeers()
+		e.roundBegan.Store(int64(began))
+		select {
+		case <-e.roundWake: // this round serves it
+		default:
+		}
+		round := make([]*peer, min(len(live), maxRound))
+		for i := range round {
+			round[i] = live[turn%len(live)]
+			turn++
+			e.probe(round[i], e.cfg.Clock.Boot())
+		}
+		wake(e.quorumWake) // in place of its timer
+		e.repeatUnanswered(ctx, round, began)
+		sleepUntil(ctx, e.cfg.Clock, began.Add(roundEvery), e.roundWake)
+	}
+}
+
+// joinRound begins the next round early, because a peer has begun its own. So the nodes of a small cluster fall into step,
+// and each wakes once for all exchanges.
+func (e *Engine) joinRound(now session.Instant) {
+	if now.Sub(session.Instant(e.roundBegan.Load())) >= roundEvery/2 && len(e.livePeers()) <= maxRound {
+		wake(e.roundWake)
+	}
+}
+
+// repeatUnanswered uses the rest of a round for the peers that have not answered, so that lost packets cost no majority.
+func (e *Engine) repeatUnanswered(ctx context.Context, round []*peer, began session.Instant) {
+	pause := time.Duration(len(round)) * probeEvery
+	for at := pause; len(round) > 0 && at < roundEvery && sleepUntil(ctx, e.cfg.Clock, began.Add(at), nil); at += pause {
+		round = slices.DeleteFunc(round, func(p *peer) bool { return p.answeredSince(began) })
+		for _, p := range round {
+			e.probe(p, e.cfg.Clock.Boot())
 		}
 	}
+}
+
+func (p *peer) answeredSince(at session.Instant) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.answeredAt >= at
 }
 
 // exchange begins an exchange with a peer that is new or whose clock is not known. It returns when the next one is due. Zero means
@@ -114,6 +155,7 @@ func (e *Engine) receiveClock(p *peer, body []byte, now session.Instant) error {
 		answer.Reply, answer.T1, answer.T2 = true, m.T1, int64(now)
 		answer.T3 = int64(e.cfg.Clock.Boot())
 		e.send(p.name, encode(wire.Kind_CLOCK, answer))
+		e.joinRound(now)
 		return nil
 	}
 	t1, t2, t3 := session.Instant(m.T1), session.Instant(m.T2), session.Instant(m.T3)

@@ -18,8 +18,8 @@ func TestClocksAreCompared(t *testing.T) {
 		time.Sleep(time.Second)
 		before := s.nodes["n0"].counted(CountSent)
 		time.Sleep(10 * time.Second)
-		// An idle node begins about ten exchanges a second, and answers as many.
-		if sent := s.nodes["n0"].counted(CountSent) - before; sent < 150 || sent > 250 {
+		// An idle node begins an exchange with each peer every second, and answers as many.
+		if sent := s.nodes["n0"].counted(CountSent) - before; sent < 72 || sent > 88 {
 			t.Errorf("%d packets in ten idle seconds", sent)
 		}
 		for _, n := range s.nodes {
@@ -118,6 +118,46 @@ func TestForeignClockRepliesAreIgnored(t *testing.T) {
 		e.Receive("n1", encode(wire.Kind_CLOCK, &wire.Clock{Reply: true, T1: 5, T2: 6, T3: 6, Boot: 9, Epoch: 9}))
 		if _, _, ok := e.cfg.Timebase.Offset(session.Origin{Node: "n1", Boot: 9}); ok {
 			t.Error("it counts")
+		}
+	})
+}
+
+// Nodes that start at different times begin their rounds together, so that each wakes once a second.
+func TestRoundsFallIntoStep(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSim(t, 4, nil)
+		for _, name := range s.names {
+			time.Sleep(roundEvery / 4)
+			s.nodes[name].down()
+			s.nodes[name].start()
+		}
+		time.Sleep(10 * roundEvery)
+		age := func(name string) time.Duration {
+			n := s.nodes[name]
+			return n.clock.Boot().Sub(session.Instant(n.engine.roundBegan.Load()))
+		}
+		for _, name := range s.names {
+			if apart := (age(name) - age("n0")).Abs(); min(apart, roundEvery-apart) > roundEvery/20 {
+				t.Errorf("the round of %s is %v from that of n0", name, apart)
+			}
+		}
+	})
+}
+
+// An exchange without an answer is repeated, so that lost packets do not cost the majority.
+func TestLossCostsNoMajority(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSim(t, 2, nil)
+		s.ready(t)
+		time.Sleep(2 * roundEvery)
+		s.mu.Lock()
+		s.loss = 30
+		s.mu.Unlock()
+		for range 300 {
+			time.Sleep(time.Second)
+			if !s.nodes["n0"].engine.Majority().Have {
+				t.Fatal("no majority")
+			}
 		}
 	})
 }

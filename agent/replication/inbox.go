@@ -25,7 +25,7 @@ const (
 	normalLimit = 8_192
 	restLimit   = 256
 
-	batchSize = 256 // items that are written to the disk together
+	batchSize = 2048 // items that are written to the disk together
 )
 
 // arrival is an item that was received.

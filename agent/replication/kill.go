@@ -50,8 +50,16 @@ func (e *Engine) Kill(ctx context.Context, ids []session.ID) []NodeKill {
 	t := e.newKill(ids)
 	e.kills.add(t)
 	defer e.kills.remove(t)
+	var ordering sync.WaitGroup
+	defer ordering.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
 	for _, n := range t.nodes {
-		t.feed(n.peer)
+		if t.bulk != nil && !n.lost {
+			ordering.Go(func() { t.orderBulk(ctx, n.peer) })
+		} else {
+			t.feed(n.peer)
+		}
 	}
 	for !t.finished() {
 		select {
@@ -71,6 +79,7 @@ type killTask struct {
 	over    atomic.Bool // Kill has returned
 	items   []item
 	ids     []session.ID // of items
+	bulk    *bulk        // the same ends; or nil
 	changed chan struct{}
 
 	mu    sync.Mutex
@@ -91,12 +100,15 @@ const killWindow = 1024
 func (e *Engine) newKill(ids []session.ID) *killTask {
 	t := &killTask{engine: e, number: rand.Uint64() | 1, start: e.cfg.Clock.Boot(),
 		changed: make(chan struct{}, 1), nodes: map[string]*killNode{}}
+	var ends []*session.End
 	for _, r := range e.cfg.Table.Records(ids) {
 		if r.Revoked == nil {
 			continue
 		}
 		t.items, t.ids = append(t.items, encodeKill(t.number, &r)), append(t.ids, r.ID)
+		ends = append(ends, r.Revoked)
 	}
+	t.bulk = newBulk(t.ids, func(i int) *session.End { return ends[i] })
 	for _, p := range e.allPeers() {
 		t.nodes[p.name] = &killNode{peer: p, parts: map[uint64]bool{}, lost: !p.currentState().reachable(),
 			NodeKill: NodeKill{Node: p.name, Sessions: len(t.items), Verified: true, StatementsChecked: true}}

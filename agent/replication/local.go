@@ -16,7 +16,7 @@ func (e *Engine) Changed(r session.Record) {
 	switch {
 	case r.Revoked != nil:
 		if e.raising.covers(r.Revoked) {
-			return // the cutoff is enough
+			return // the cutoff or the announcement is enough
 		}
 		if it, ok := e.encoded(encodeRevoke(&r)); ok {
 			e.tell(sessionKey(r.ID), it, 0, nil)
@@ -65,8 +65,17 @@ func (e *Engine) put(p *peer, key outboxKey, it item, due session.Instant, task 
 	e.deliveries.add(p, due)
 }
 
-// gossip broadcasts an item, if it fits a packet.
+// Gossip carries about a hundred items a second. Outboxes and comparisons deliver those that are over this limit.
+const (
+	gossipRate  = 100
+	gossipBurst = 256
+)
+
+// gossip broadcasts an item, if it fits a packet. Items about single sessions have a limit.
 func (e *Engine) gossip(key string, it item) {
+	if it.kind != wire.Item_CUTOFF && it.kind != wire.Item_OPAQUE && !e.gossips[classOf(it.kind)].Allow() {
+		return
+	}
 	w := e.writer()
 	it.number = 0
 	w.add(&it)
@@ -108,8 +117,8 @@ func cutoffName(w *session.Cutoff) string {
 	return fmt.Sprintf("w/%s\x00%s\x00%s\x00%s\x00%x\x00%t", w.Issuer, w.Subject, w.SID, w.Origin.Node, w.Origin.Boot, w.Fresh != 0)
 }
 
-// raising has the ends of cutoffs that are being raised. Each node ends the sessions of a cutoff itself, so these ends are not
-// sent to others.
+// raising has the ends of cutoffs that are being raised, and of announcements. Each node ends those sessions itself, so these
+// ends are not sent one by one.
 type raising struct {
 	mu   sync.Mutex
 	ends map[session.End]int

@@ -131,7 +131,7 @@ func (e *Engine) quorumLoop(ctx context.Context) {
 	}
 }
 
-// answered returns the time of a node's last answer, or zero. turn is the time between two clock messages to a node.
+// answered returns the time of a node's last answer, or zero. turn is the time between two clock messages to a silent node.
 func (e *Engine) answered(node string, now session.Instant, turn time.Duration) session.Instant {
 	p := e.peer(node)
 	if p == nil {

@@ -4,6 +4,7 @@ package replication
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -13,6 +14,9 @@ import (
 type peer struct {
 	name   string
 	outbox *outbox
+
+	announcing atomic.Int32                 // announcements that are under way: see bulk.go
+	announced  atomic.Pointer[announcement] // the last one that is over, until a kill takes it
 
 	mu    sync.Mutex
 	state MemberState

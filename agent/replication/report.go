@@ -239,20 +239,25 @@ func (r *reporter) endings(ctx context.Context, ids []session.ID) (list []EndedS
 const endingTimeout = 100 * time.Millisecond
 
 func (r *reporter) report(ctx context.Context, t task) {
+	r.fill(ctx, t.report, t.ids, t.first)
+	key := outboxKey{kind: wire.Item_REPORT, n: t.report.Kill, name: strconv.FormatUint(t.report.Part, 10)}
+	r.engine.put(t.peer, key, encodeReport(t.report), r.engine.cfg.Clock.Boot(), nil, nil)
+}
+
+// fill waits for the connections of ended sessions, and notes their outcome. The order arrived at the instant first.
+func (r *reporter) fill(ctx context.Context, report *wire.Report, ids []session.ID, first session.Instant) {
 	e := r.engine
-	endings, all := r.endings(ctx, t.ids)
-	t.report.StatementsChecked = all
+	endings, all := r.endings(ctx, ids)
+	report.StatementsChecked = all
 	if len(endings) > 0 {
 		o, err := e.cfg.Outcome(ctx, endings)
-		t.report.Destroyed, t.report.Gone, t.report.Left = uint32(o.Destroyed), uint32(o.Gone), uint32(o.Left)
-		t.report.StatementsCancelled, t.report.StatementsMayRun = uint32(o.Statements.Cancelled), uint32(o.Statements.MayRun)
-		t.report.Unverified = !o.Verified
+		report.Destroyed, report.Gone, report.Left = uint32(o.Destroyed), uint32(o.Gone), uint32(o.Left)
+		report.StatementsCancelled, report.StatementsMayRun = uint32(o.Statements.Cancelled), uint32(o.Statements.MayRun)
+		report.Unverified = !o.Verified
 		if err != nil {
-			t.report.Error, t.report.StatementsChecked = err.Error(), false
+			report.Error, report.StatementsChecked = err.Error(), false
 		}
 	}
-	t.report.Unverified = t.report.Unverified || !all
-	now := e.cfg.Clock.Boot()
-	t.report.Took = uint64(now.Sub(t.first))
-	e.put(t.peer, outboxKey{kind: wire.Item_REPORT, n: t.report.Kill, name: strconv.FormatUint(t.report.Part, 10)}, encodeReport(t.report), now, nil, nil)
+	report.Unverified = report.Unverified || !all
+	report.Took = uint64(e.cfg.Clock.Boot().Sub(first))
 }

@@ -64,6 +64,8 @@ func (e *Engine) serve(ctx context.Context, p *peer, kind wire.Kind, body []byte
 		return e.serveFind(body)
 	case wire.Kind_RESOLVE:
 		return e.serveResolve(ctx, body)
+	case wire.Kind_END_MANY:
+		return e.serveEndMany(ctx, body)
 	case wire.Kind_ASK:
 		return e.serveAsk(ctx, p, body)
 	}
@@ -95,7 +97,7 @@ func (e *Engine) serveDigest(ctx context.Context, p *peer, body []byte) (proto.M
 	reply.State, packed = e.pack(give, maxChunk/4) // the rest follows when this node begins a comparison
 	reply.Partial = packed < len(give)
 	if e.cfg.Table.Fold() != theirs {
-		if reply.Busy = e.takesFromOther(p) || !e.serving.take(p.name, e.cfg.Clock); !reply.Busy {
+		if reply.Busy = e.bulks.Load() > 0 || e.takesFromOther(p) || !e.serving.take(p.name, e.cfg.Clock); !reply.Busy {
 			reply.Leaves = e.leaves(&theirs)
 		}
 	}

@@ -56,10 +56,14 @@ func (e *Engine) syncLoop(ctx context.Context) {
 // retryLoop compares sessions with peers with which the last comparison failed. It has its own goroutine, because another failure
 // can take long.
 func (e *Engine) retryLoop(ctx context.Context) {
-	for sleepUntil(ctx, e.cfg.Clock, e.cfg.Clock.Boot().Add(syncEvery+rand.N(syncEvery)), nil) {
+	for sleepUntil(ctx, e.cfg.Clock, 0, e.retryWake) {
+		if !sleepUntil(ctx, e.cfg.Clock, e.cfg.Clock.Boot().Add(syncEvery+rand.N(syncEvery)), nil) {
+			return
+		}
 		failing := slices.DeleteFunc(slices.Clone(e.livePeers()), func(p *peer) bool { return !p.isFailing() })
 		if len(failing) > 0 {
 			e.syncWith(ctx, failing[rand.N(len(failing))], requestTimeout)
+			wake(e.retryWake) // for the others
 		}
 	}
 }
@@ -115,6 +119,7 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 		e.cfg.Count(CountRoundErrors, 1)
 		e.cfg.Log.Warn("comparison of sessions failed", "node", p.name, "error", err)
 		p.roundFailed()
+		wake(e.retryWake)
 	}
 }
 
@@ -151,6 +156,9 @@ func (e *Engine) round(ctx context.Context, p *peer, timeout time.Duration) erro
 		left = cmp.Or(left, err)
 	} else if err != nil {
 		return err
+	}
+	if len(theirs) > 0 && e.bulks.Load() > 0 {
+		return errBusy
 	}
 	return cmp.Or(e.reconcile(ctx, p, theirs), left)
 }

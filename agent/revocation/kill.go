@@ -50,6 +50,8 @@ type KillerConfig struct {
 	RecordLock func(action string, l api.Lock, nodes []api.KilledNode, by api.Caller, reason string) error
 	// AllNodes adds the nodes that KilledNodes leaves out, and marks outdated ones. Optional.
 	AllNodes func([]api.KilledNode) []api.KilledNode
+	// Announce sends many ends to other nodes at once. Done is called when the table has settled them. Optional.
+	Announce func([]session.Ending) (done func())
 	// Reauthenticate returns the kinds of ends after which people must authenticate again. Optional.
 	Reauthenticate func() []string
 }
@@ -191,6 +193,9 @@ func (k *Killer) end(req api.KillRequest, end session.End, lock *session.Lock) (
 		return nil, nil, err
 	}
 	endings = append(endings, k.Table.EndNow(ids, end)...)
+	if k.Announce != nil {
+		defer k.Announce(endings)()
+	}
 	return append(endings, raised...), errors.Join(storeErr, k.Table.Settle(endings)), nil
 }
 

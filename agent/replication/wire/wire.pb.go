@@ -55,6 +55,8 @@ const (
 	Kind_ASK_REPLY          Kind = 29 // Opaque
 	Kind_PULL_CUTOFFS       Kind = 30 // Hashes
 	Kind_PULL_CUTOFFS_REPLY Kind = 31 // Carrier
+	Kind_END_MANY           Kind = 32 // EndMany
+	Kind_END_MANY_REPLY     Kind = 33 // Report
 )
 
 // Enum value maps for Kind.
@@ -80,6 +82,8 @@ var (
 		29: "ASK_REPLY",
 		30: "PULL_CUTOFFS",
 		31: "PULL_CUTOFFS_REPLY",
+		32: "END_MANY",
+		33: "END_MANY_REPLY",
 	}
 	Kind_value = map[string]int32{
 		"NONE":               0,
@@ -102,6 +106,8 @@ var (
 		"ASK_REPLY":          29,
 		"PULL_CUTOFFS":       30,
 		"PULL_CUTOFFS_REPLY": 31,
+		"END_MANY":           32,
+		"END_MANY_REPLY":     33,
 	}
 )
 
@@ -876,6 +882,60 @@ func (x *Kill) GetRecord() *Record {
 	return nil
 }
 
+// EndMany orders the same end for many sessions. The reply covers those that the receiver knows, when it has stored their
+// ends. Only a reply that covers all says what happened to the connections. Nodes of older versions refuse the request.
+type EndMany struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ids           []byte                 `protobuf:"bytes,1,opt,name=ids,proto3" json:"ids,omitempty"` // 16 bytes each
+	End           *End                   `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndMany) Reset() {
+	*x = EndMany{}
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndMany) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndMany) ProtoMessage() {}
+
+func (x *EndMany) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndMany.ProtoReflect.Descriptor instead.
+func (*EndMany) Descriptor() ([]byte, []int) {
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *EndMany) GetIds() []byte {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *EndMany) GetEnd() *End {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 // Report is the outcome of a Kill: what happened to the connections of the sessions.
 type Report struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
@@ -897,7 +957,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +969,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +982,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{8}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Report) GetKill() uint64 {
@@ -1020,7 +1080,7 @@ type Document struct {
 
 func (x *Document) Reset() {
 	*x = Document{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1092,7 @@ func (x *Document) String() string {
 func (*Document) ProtoMessage() {}
 
 func (x *Document) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1105,7 @@ func (x *Document) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Document.ProtoReflect.Descriptor instead.
 func (*Document) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{9}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Document) GetKind() uint32 {
@@ -1073,7 +1133,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1145,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1158,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{10}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Ack) GetEpoch() uint64 {
@@ -1135,7 +1195,7 @@ type Clock struct {
 
 func (x *Clock) Reset() {
 	*x = Clock{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1147,7 +1207,7 @@ func (x *Clock) String() string {
 func (*Clock) ProtoMessage() {}
 
 func (x *Clock) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1160,7 +1220,7 @@ func (x *Clock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clock.ProtoReflect.Descriptor instead.
 func (*Clock) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{11}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Clock) GetReply() bool {
@@ -1239,7 +1299,7 @@ type Digest struct {
 
 func (x *Digest) Reset() {
 	*x = Digest{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1251,7 +1311,7 @@ func (x *Digest) String() string {
 func (*Digest) ProtoMessage() {}
 
 func (x *Digest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1264,7 +1324,7 @@ func (x *Digest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Digest.ProtoReflect.Descriptor instead.
 func (*Digest) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{12}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Digest) GetBuckets() []uint64 {
@@ -1309,7 +1369,7 @@ type DigestReply struct {
 
 func (x *DigestReply) Reset() {
 	*x = DigestReply{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1381,7 @@ func (x *DigestReply) String() string {
 func (*DigestReply) ProtoMessage() {}
 
 func (x *DigestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1394,7 @@ func (x *DigestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestReply.ProtoReflect.Descriptor instead.
 func (*DigestReply) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{13}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DigestReply) GetBusy() bool {
@@ -1389,7 +1449,7 @@ type Leaves struct {
 
 func (x *Leaves) Reset() {
 	*x = Leaves{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1461,7 @@ func (x *Leaves) String() string {
 func (*Leaves) ProtoMessage() {}
 
 func (x *Leaves) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1474,7 @@ func (x *Leaves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leaves.ProtoReflect.Descriptor instead.
 func (*Leaves) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{14}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Leaves) GetBucket() uint32 {
@@ -1442,7 +1502,7 @@ type CutoffsReply struct {
 
 func (x *CutoffsReply) Reset() {
 	*x = CutoffsReply{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1514,7 @@ func (x *CutoffsReply) String() string {
 func (*CutoffsReply) ProtoMessage() {}
 
 func (x *CutoffsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1527,7 @@ func (x *CutoffsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutoffsReply.ProtoReflect.Descriptor instead.
 func (*CutoffsReply) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{15}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CutoffsReply) GetBuckets() []uint64 {
@@ -1501,7 +1561,7 @@ type Summaries struct {
 
 func (x *Summaries) Reset() {
 	*x = Summaries{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1573,7 @@ func (x *Summaries) String() string {
 func (*Summaries) ProtoMessage() {}
 
 func (x *Summaries) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1586,7 @@ func (x *Summaries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Summaries.ProtoReflect.Descriptor instead.
 func (*Summaries) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{16}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Summaries) GetLeaves() []uint32 {
@@ -1547,7 +1607,7 @@ type SummariesReply struct {
 
 func (x *SummariesReply) Reset() {
 	*x = SummariesReply{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1619,7 @@ func (x *SummariesReply) String() string {
 func (*SummariesReply) ProtoMessage() {}
 
 func (x *SummariesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1632,7 @@ func (x *SummariesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummariesReply.ProtoReflect.Descriptor instead.
 func (*SummariesReply) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{17}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SummariesReply) GetCovered() uint32 {
@@ -1605,7 +1665,7 @@ type IDs struct {
 
 func (x *IDs) Reset() {
 	*x = IDs{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1677,7 @@ func (x *IDs) String() string {
 func (*IDs) ProtoMessage() {}
 
 func (x *IDs) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1690,7 @@ func (x *IDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IDs.ProtoReflect.Descriptor instead.
 func (*IDs) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{18}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *IDs) GetIds() []byte {
@@ -1649,7 +1709,7 @@ type Hashes struct {
 
 func (x *Hashes) Reset() {
 	*x = Hashes{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1721,7 @@ func (x *Hashes) String() string {
 func (*Hashes) ProtoMessage() {}
 
 func (x *Hashes) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1734,7 @@ func (x *Hashes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hashes.ProtoReflect.Descriptor instead.
 func (*Hashes) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{19}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Hashes) GetHashes() []uint64 {
@@ -1696,7 +1756,7 @@ type Carrier struct {
 
 func (x *Carrier) Reset() {
 	*x = Carrier{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1768,7 @@ func (x *Carrier) String() string {
 func (*Carrier) ProtoMessage() {}
 
 func (x *Carrier) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +1781,7 @@ func (x *Carrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Carrier.ProtoReflect.Descriptor instead.
 func (*Carrier) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{20}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Carrier) GetCovered() uint32 {
@@ -1755,7 +1815,7 @@ type Find struct {
 
 func (x *Find) Reset() {
 	*x = Find{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1827,7 @@ func (x *Find) String() string {
 func (*Find) ProtoMessage() {}
 
 func (x *Find) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1840,7 @@ func (x *Find) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Find.ProtoReflect.Descriptor instead.
 func (*Find) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{21}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Find) GetKey() []byte {
@@ -1801,7 +1861,7 @@ type Resolve struct {
 
 func (x *Resolve) Reset() {
 	*x = Resolve{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +1873,7 @@ func (x *Resolve) String() string {
 func (*Resolve) ProtoMessage() {}
 
 func (x *Resolve) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +1886,7 @@ func (x *Resolve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resolve.ProtoReflect.Descriptor instead.
 func (*Resolve) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{22}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Resolve) GetSelector() []byte {
@@ -1852,7 +1912,7 @@ type Opaque struct {
 
 func (x *Opaque) Reset() {
 	*x = Opaque{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1864,7 +1924,7 @@ func (x *Opaque) String() string {
 func (*Opaque) ProtoMessage() {}
 
 func (x *Opaque) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1877,7 +1937,7 @@ func (x *Opaque) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Opaque.ProtoReflect.Descriptor instead.
 func (*Opaque) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{23}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Opaque) GetData() []byte {
@@ -1963,7 +2023,10 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\x05fresh\x18\a \x01(\x04R\x05fresh\"G\n" +
 	"\x04Kill\x12\x12\n" +
 	"\x04kill\x18\x01 \x01(\x06R\x04kill\x12+\n" +
-	"\x06record\x18\x02 \x01(\v2\x13.curfew.wire.RecordR\x06record\"\xea\x02\n" +
+	"\x06record\x18\x02 \x01(\v2\x13.curfew.wire.RecordR\x06record\"?\n" +
+	"\aEndMany\x12\x10\n" +
+	"\x03ids\x18\x01 \x01(\fR\x03ids\x12\"\n" +
+	"\x03end\x18\x02 \x01(\v2\x10.curfew.wire.EndR\x03end\"\xea\x02\n" +
 	"\x06Report\x12\x12\n" +
 	"\x04kill\x18\x01 \x01(\x06R\x04kill\x12\x12\n" +
 	"\x04part\x18\x02 \x01(\x04R\x04part\x12\x18\n" +
@@ -2035,7 +2098,7 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\bselector\x18\x01 \x01(\fR\bselector\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\fR\x05after\"\x1c\n" +
 	"\x06Opaque\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data*\xa1\x02\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data*\xc3\x02\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04NONE\x10\x00\x12\t\n" +
 	"\x05STATE\x10\x01\x12\a\n" +
@@ -2060,7 +2123,9 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\x03ASK\x10\x1c\x12\r\n" +
 	"\tASK_REPLY\x10\x1d\x12\x10\n" +
 	"\fPULL_CUTOFFS\x10\x1e\x12\x16\n" +
-	"\x12PULL_CUTOFFS_REPLY\x10\x1fB7Z5github.com/curfew-proxy/curfew/agent/replication/wireb\x06proto3"
+	"\x12PULL_CUTOFFS_REPLY\x10\x1f\x12\f\n" +
+	"\bEND_MANY\x10 \x12\x12\n" +
+	"\x0eEND_MANY_REPLY\x10!B7Z5github.com/curfew-proxy/curfew/agent/replication/wireb\x06proto3"
 
 var (
 	file_agent_replication_wire_wire_proto_rawDescOnce sync.Once
@@ -2075,7 +2140,7 @@ func file_agent_replication_wire_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_replication_wire_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agent_replication_wire_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_agent_replication_wire_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_agent_replication_wire_wire_proto_goTypes = []any{
 	(Kind)(0),              // 0: curfew.wire.Kind
 	(Item_Kind)(0),         // 1: curfew.wire.Item.Kind
@@ -2087,22 +2152,23 @@ var file_agent_replication_wire_wire_proto_goTypes = []any{
 	(*End)(nil),            // 7: curfew.wire.End
 	(*Cutoff)(nil),         // 8: curfew.wire.Cutoff
 	(*Kill)(nil),           // 9: curfew.wire.Kill
-	(*Report)(nil),         // 10: curfew.wire.Report
-	(*Document)(nil),       // 11: curfew.wire.Document
-	(*Ack)(nil),            // 12: curfew.wire.Ack
-	(*Clock)(nil),          // 13: curfew.wire.Clock
-	(*Digest)(nil),         // 14: curfew.wire.Digest
-	(*DigestReply)(nil),    // 15: curfew.wire.DigestReply
-	(*Leaves)(nil),         // 16: curfew.wire.Leaves
-	(*CutoffsReply)(nil),   // 17: curfew.wire.CutoffsReply
-	(*Summaries)(nil),      // 18: curfew.wire.Summaries
-	(*SummariesReply)(nil), // 19: curfew.wire.SummariesReply
-	(*IDs)(nil),            // 20: curfew.wire.IDs
-	(*Hashes)(nil),         // 21: curfew.wire.Hashes
-	(*Carrier)(nil),        // 22: curfew.wire.Carrier
-	(*Find)(nil),           // 23: curfew.wire.Find
-	(*Resolve)(nil),        // 24: curfew.wire.Resolve
-	(*Opaque)(nil),         // 25: curfew.wire.Opaque
+	(*EndMany)(nil),        // 10: curfew.wire.EndMany
+	(*Report)(nil),         // 11: curfew.wire.Report
+	(*Document)(nil),       // 12: curfew.wire.Document
+	(*Ack)(nil),            // 13: curfew.wire.Ack
+	(*Clock)(nil),          // 14: curfew.wire.Clock
+	(*Digest)(nil),         // 15: curfew.wire.Digest
+	(*DigestReply)(nil),    // 16: curfew.wire.DigestReply
+	(*Leaves)(nil),         // 17: curfew.wire.Leaves
+	(*CutoffsReply)(nil),   // 18: curfew.wire.CutoffsReply
+	(*Summaries)(nil),      // 19: curfew.wire.Summaries
+	(*SummariesReply)(nil), // 20: curfew.wire.SummariesReply
+	(*IDs)(nil),            // 21: curfew.wire.IDs
+	(*Hashes)(nil),         // 22: curfew.wire.Hashes
+	(*Carrier)(nil),        // 23: curfew.wire.Carrier
+	(*Find)(nil),           // 24: curfew.wire.Find
+	(*Resolve)(nil),        // 25: curfew.wire.Resolve
+	(*Opaque)(nil),         // 26: curfew.wire.Opaque
 }
 var file_agent_replication_wire_wire_proto_depIdxs = []int32{
 	3,  // 0: curfew.wire.State.clocks:type_name -> curfew.wire.RemoteClock
@@ -2112,13 +2178,14 @@ var file_agent_replication_wire_wire_proto_depIdxs = []int32{
 	7,  // 4: curfew.wire.Record.revoked:type_name -> curfew.wire.End
 	7,  // 5: curfew.wire.Cutoff.end:type_name -> curfew.wire.End
 	5,  // 6: curfew.wire.Kill.record:type_name -> curfew.wire.Record
-	16, // 7: curfew.wire.DigestReply.leaves:type_name -> curfew.wire.Leaves
-	17, // 8: curfew.wire.DigestReply.cutoffs:type_name -> curfew.wire.CutoffsReply
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	7,  // 7: curfew.wire.EndMany.end:type_name -> curfew.wire.End
+	17, // 8: curfew.wire.DigestReply.leaves:type_name -> curfew.wire.Leaves
+	18, // 9: curfew.wire.DigestReply.cutoffs:type_name -> curfew.wire.CutoffsReply
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_agent_replication_wire_wire_proto_init() }
@@ -2132,7 +2199,7 @@ func file_agent_replication_wire_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_replication_wire_wire_proto_rawDesc), len(file_agent_replication_wire_wire_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
