@@ -59,6 +59,7 @@ func BenchmarkGroupKill(b *testing.B) {
 	r.create(*rounds*groupSize() / *nodes, func(i int, req *api.CreateSessionRequest) {
 		req.Groups = []string{name(i % *rounds)}
 	})
+	r.out.step("the sessions are created")
 	var seconds, cpu []float64
 	for round := range *rounds {
 		r.waitKnown(r.Nodes...)
