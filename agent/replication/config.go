@@ -141,7 +141,7 @@ const (
 
 	batchActivity = 50 * time.Millisecond
 
-	syncEvery      = time.Second // to twice that
+	syncEvery      = time.Second // or twice that
 	syncSpacing    = 50 * time.Millisecond
 	digestTimeout  = 3 * time.Second // for the first request of a comparison
 	requestTimeout = 10 * time.Second

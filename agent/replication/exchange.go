@@ -38,7 +38,8 @@ func (e *Engine) exchangeInTurn(ctx context.Context) {
 			turn++
 			e.probe(round[i], e.cfg.Clock.Boot())
 		}
-		wake(e.quorumWake) // in place of its timer
+		wake(e.quorumWake) // these loops share the wake-up of the round
+		wake(e.syncWake)
 		e.repeatUnanswered(ctx, round, began)
 		sleepUntil(ctx, e.cfg.Clock, began.Add(roundEvery), e.roundWake)
 	}

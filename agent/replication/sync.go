@@ -45,9 +45,9 @@ func (e *Engine) syncLoop(ctx context.Context) {
 			}
 		}
 		if now >= regular || p != nil {
-			regular = now.Add(syncEvery + rand.N(syncEvery))
+			regular = now.Add(syncEvery/2 + rand.N(syncEvery)) // at the next round of clock exchanges, or the one after
 		}
-		if !sleepUntil(ctx, e.cfg.Clock, session.Earliest(next, regular), e.syncWake) {
+		if !sleepUntil(ctx, e.cfg.Clock, next, e.syncWake) {
 			return
 		}
 	}
