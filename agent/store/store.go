@@ -158,11 +158,14 @@ func (s *Store) prepare() error {
 
 // Save implements session.Store. On a full disk it writes ends to the journal.
 func (s *Store) Save(list ...session.Session) error {
-	ends, entries := false, make([]encoded, len(list))
+	ends, entries := false, make([]encoded, 0, len(list))
 	for i := range list {
 		s.forgetPending(list[i])
-		entries[i] = s.encoded(&list[i]) // outside the transaction, for which other writes wait
-		ends = ends || entries[i].ended
+		if i+1 < len(list) && list[i+1].ID == list[i].ID && list[i+1].Ended != nil {
+			continue // the next one overwrites it; a merge lists each end twice
+		}
+		entries = append(entries, s.encoded(&list[i])) // outside the transaction, for which other writes wait
+		ends = ends || list[i].Ended != nil
 	}
 	err := s.write(s.batch, ends, func(tx *bbolt.Tx) error { return s.put(tx, entries) })
 	if err == nil {
