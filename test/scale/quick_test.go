@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,7 +25,7 @@ import (
 
 var (
 	rounds  = flag.Int("rounds", 5, "rounds of BenchmarkRest and BenchmarkGroupKill")
-	program = flag.String("program", "", "path of curfew for BenchmarkRest and BenchmarkGroupKill; empty: this tree")
+	program = flag.String("program", "", "paths of curfew for these two, with commas; nodes take them in turn")
 )
 
 const (
@@ -85,12 +86,13 @@ func startRig(b *testing.B, nodes int, args []string) *rig {
 	r := &rig{b: b, ctx: ctx, out: &table{began: time.Now()}}
 	hosts := harness.NewNetwork(b, max(nodes, 1))
 	extra := fmt.Sprintf("sessions: {max: %d}\n%s", 2**sessions, serveProvider(b, hosts))
+	programs := slices.Repeat(strings.Split(*program, ","), max(nodes, 1))
 	if nodes == 0 {
-		r.Cluster = startSingle(b, hosts, harness.Config{Extra: extra, Args: args, Program: *program})
+		r.Cluster = startSingle(b, hosts, harness.Config{Extra: extra, Args: args, Program: programs[0]})
 		return r
 	}
 	r.Cluster = harness.StartCluster(b, harness.ClusterConfig{Nodes: nodes, Net: hosts, Extra: extra, Args: args,
-		Programs: slices.Repeat([]string{*program}, nodes)})
+		Programs: programs})
 	return r
 }
 
