@@ -30,7 +30,8 @@ func TestGossipRestsUntilThereIsNews(t *testing.T) {
 			if err := w.nodes["node1"].Broadcast(news, []byte(news)); err != nil {
 				t.Fatal(err)
 			}
-			w.eventually("the news", gossipInterval, func() bool { return w.nodes["node2"].has(news) && w.nodes["node3"].has(news) })
+			spread := func() bool { return w.nodes["node2"].has(news) && w.nodes["node3"].has(news) }
+			w.eventually("the news", gossipInterval, spread)
 		}
 	})
 }

@@ -56,7 +56,8 @@ func newQuietTicker(interval time.Duration) (*quietTicker, error) {
 	}
 	t := &quietTicker{file: os.NewFile(uintptr(fd), "ticker")}
 	every := unix.NsecToTimespec(int64(interval))
-	err = os.NewSyscallError("timerfd_settime", unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Interval: every, Value: every}, nil))
+	spec := unix.ItimerSpec{Interval: every, Value: every}
+	err = os.NewSyscallError("timerfd_settime", unix.TimerfdSettime(fd, 0, &spec, nil))
 	if err == nil {
 		t.raw, err = t.file.SyscallConn()
 	}
