@@ -19,7 +19,9 @@ type MergeResult struct {
 // written. Without an error, everything is on the disk when Merge returns.
 func (t *Table) Merge(records []Record) (MergeResult, error) {
 	var m MergeResult
-	var dirty []Session
+	// Sessions are large, so growing these lists would cost more than the merge.
+	dirty := make([]Session, 0, 2*len(records)) // an end is listed twice
+	m.News, m.Ended = make([]Record, 0, len(records)), make([]Ending, 0, len(records))
 	for _, followed := range []bool{true, false} { // successors first, so that they take over the connections
 		for _, r := range records {
 			if followed == r.Supersedes.IsZero() {
