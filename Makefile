@@ -56,9 +56,10 @@ check:
 bench: build
 	test/scripts/setup.sh bench
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
-	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 2x -timeout 20m
+	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m
 	$(GO) test ./test/kills -run '^$$' -bench LastByte -benchtime 1x -timeout 20m
 	$(GO) test ./test/oidc -run '^$$' -bench Dashboard -benchtime 1x -timeout 20m
+	$(GO) test ./test/scale -run '^$$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 20m
 	$(GO) run ./test/bench
 	$(GO) run ./test/bench -web
 

@@ -5,9 +5,9 @@ package session
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
 	"os"
 	"runtime"
+	"slices"
 	"testing"
 	"text/tabwriter"
 	"time"
@@ -24,7 +24,7 @@ func BenchmarkSessionMemory(b *testing.B) {
 }
 
 // BenchmarkGrowth compares tables of 100,000 and of a million sessions. A ratio of 1 means that a cost grows as fast as
-// the count. Each figure is the best of all iterations.
+// the count. The sizes take turns, and each figure is the median of all iterations.
 func BenchmarkGrowth(b *testing.B) {
 	var few, many costs
 	for b.Loop() {
@@ -34,25 +34,30 @@ func BenchmarkGrowth(b *testing.B) {
 	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0) // the log of a benchmark is cut after ten lines
 	fmt.Fprintln(w, "\n\t100,000\t1,000,000\tratio")
 	for _, name := range few.names {
-		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.2f\n", name, few.best[name], many.best[name], many.best[name]/few.best[name])
+		small, large := few.median(name), many.median(name)
+		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.2f\n", name, small, large, large/small)
 	}
 	w.Flush()
 }
 
-// costs has the lowest value of each figure.
+// costs has the values of each figure.
 type costs struct {
-	names []string // in the order of their first values
-	best  map[string]float64
+	names  []string // in the order of their first values
+	values map[string][]float64
 }
 
 func (c *costs) add(name string, v float64) {
-	if c.best == nil {
-		c.best = map[string]float64{}
+	if c.values == nil {
+		c.values = map[string][]float64{}
 	}
-	if _, ok := c.best[name]; !ok {
-		c.names, c.best[name] = append(c.names, name), math.Inf(1)
+	if c.values[name] == nil {
+		c.names = append(c.names, name)
 	}
-	c.best[name] = min(c.best[name], v)
+	c.values[name] = append(c.values[name], v)
+}
+
+func (c *costs) median(name string) float64 {
+	return slices.Sorted(slices.Values(c.values[name]))[len(c.values[name])/2]
 }
 
 // time adds the nanoseconds that work takes for each of n units.
