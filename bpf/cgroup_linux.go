@@ -71,6 +71,9 @@ func CreateCgroup(instance string) (string, error) {
 	return dir, nil
 }
 
+// OwnCgroup returns the directory of this process's cgroup, below CgroupRoot.
+func OwnCgroup() (string, error) { return ownCgroup() }
+
 // ownCgroup returns the directory of this process's cgroup. A container can have a cgroup namespace of its own and still
 // see the cgroups of the host, as in Kubernetes. Then /proc/self/cgroup is no path below the mount, and ownCgroup looks
 // for this process in all cgroups.

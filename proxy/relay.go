@@ -126,7 +126,6 @@ func (r *relay) setCause(c *cause) {
 
 // finish closes both sockets, and releases the connection.
 func (r *relay) finish() {
-	growStack()
 	end := r.end.Load()
 	r.mu.Lock()
 	r.pumps = nil // too late for a goodbye
@@ -147,6 +146,7 @@ func (r *relay) finish() {
 	r.cancelAtEnd()
 	r.close()
 	r.cancellation.wait()
+	growStack() // not before the waits, in which thousands of connections can be
 	r.release(end.reason, end.err)
 	r.cancellation.work.Wait()
 	r.leave()

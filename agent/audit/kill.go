@@ -98,7 +98,9 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 		}
 		record := r.dated(api.AuditRecord{Action: api.AuditKill, By: by.Name, Source: by.Source, Reason: req.Reason, Kill: k})
 		if len(res.Sessions) == 0 && req.Subject != "" && r.UserNamed != nil { // so that the user's other names find it
-			record = namesOf(new(r.UserNamed(req.Subject))).record(record)
+			if user := r.UserNamed(req.Subject); req.Issuer == "" || user.Issuer == req.Issuer && user.Subject == req.Subject {
+				record = namesOf(&user).record(record)
+			}
 		}
 		if killErr != nil {
 			record.Message = cut(killErr.Error(), maxKillError)

@@ -74,7 +74,7 @@ func (s *Supervisor) start(pair *os.File) (*exec.Cmd, error) {
 
 func (s *Supervisor) command(pair, settings *os.File) *exec.Cmd {
 	cmd := exec.Command("/proc/self/exe", s.cfg.Args...)
-	cmd.Env = append(slices.Clone(s.settings.Env), "GOMAXPROCS="+strconv.Itoa(maxProcs(s.cgroup)))
+	cmd.Env = append(slices.Clone(s.settings.Env), "GOMAXPROCS="+strconv.Itoa(maxProcs()))
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.ExtraFiles = []*os.File{pair, settings, s.cfg.Control, s.cfg.Records} // see Inherit
 	cmd.SysProcAttr = &syscall.SysProcAttr{

@@ -7,6 +7,8 @@ package enforcer
 import (
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"testing"
 )
 
@@ -37,5 +39,13 @@ func TestUsableCPUsFollowTheLimitsAbove(t *testing.T) {
 	}
 	if got := usableCPUs("", 8); got != 8 {
 		t.Errorf("%d of 8 CPUs without a cgroup", got)
+	}
+}
+
+func TestProxyProcessGetsTwoProcessorsForEachCPU(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	s := &Supervisor{settings: Settings{Env: []string{"TZ=UTC"}}}
+	if env := s.command(nil, nil).Env; !slices.Equal(env, []string{"TZ=UTC", "GOMAXPROCS=2"}) {
+		t.Errorf("environment %q", env)
 	}
 }

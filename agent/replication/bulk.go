@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -24,6 +25,10 @@ const (
 	bulkSize = 16_384 // sessions in a request
 
 	maxAnnouncements = 1024 // waiting to begin
+
+	// A node that has not answered after this time gets the items, too. Its stream may have stalled.
+	bulkPatience       = 200 * time.Millisecond
+	patiencePerSession = 250 * time.Microsecond
 )
 
 var errNotCovered = errors.New("the node has not ended and stored all sessions")
@@ -118,7 +123,13 @@ func (e *Engine) revokeEach(p *peer, ids []session.ID) {
 // sendBulk returns when a peer has ended and stored all sessions, and has reported what happened to their connections.
 func (e *Engine) sendBulk(ctx context.Context, p *peer, b *bulk) (parts []*wire.Report, _ error) {
 	e.bulks.Add(1)
-	defer e.bulks.Add(-1)
+	resume := sync.OnceFunc(func() { e.bulks.Add(-1) })
+	defer resume()
+	late := time.AfterFunc(bulkPatience+time.Duration(len(b.ids))*patiencePerSession, func() {
+		resume()
+		e.revokeEach(p, b.ids)
+	})
+	defer late.Stop()
 	for ids := range slices.Chunk(b.ids, bulkSize) {
 		reply := &wire.Report{}
 		err := e.request(ctx, p, wire.Kind_END_MANY, &wire.EndMany{Ids: joinIDs(ids), End: endMessage(&b.end)}, reply)
@@ -169,7 +180,7 @@ func (e *Engine) serveEndMany(ctx context.Context, body []byte) (proto.Message, 
 		return nil, err
 	}
 	ids, err := splitIDs(m.Ids)
-	if err != nil || m.End == nil {
+	if err != nil || m.End == nil || len(ids) > bulkSize {
 		return nil, fmt.Errorf("ends of many sessions: %w", errMalformed)
 	}
 	e.bulks.Add(1)

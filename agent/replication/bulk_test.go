@@ -4,6 +4,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -131,6 +132,47 @@ func TestConfirmWaitsForAnnouncements(t *testing.T) {
 		n0.announce(t, ids)
 		if left := n0.engine.Confirm(t.Context(), since); len(left) > 0 || !s.nodes["n1"].store.hasEnds(ids) {
 			t.Errorf("not confirmed by %v, or not stored", left)
+		}
+	})
+}
+
+// A request that stalls holds up neither the ends nor the comparisons with other nodes.
+func TestStalledAnnouncementIsFollowedByItems(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSim(t, 2, nil)
+		s.ready(t)
+		n0 := s.nodes["n0"]
+		var ids []session.ID
+		for i := range minBulk {
+			v := session.Session{Key: session.Key{byte(i), byte(i >> 8), 1}, Identity: session.Identity{Subject: "u"}}
+			v, err := n0.table.Create(v, time.Hour)
+			if err != nil {
+				t.Fatal(err)
+			}
+			ids = append(ids, v.ID)
+		}
+		s.same(t, 20*time.Second)
+		s.setDeaf("n1", true)
+		n0.announce(t, ids)
+		time.Sleep(100 * time.Millisecond)
+		s.setDeaf("n1", false) // the request stays without an answer
+		time.Sleep(500 * time.Millisecond)
+		if !s.nodes["n1"].store.hasEnds(ids) || n0.engine.bulks.Load() != 0 {
+			t.Errorf("the node lacks ends, or %d requests still hold up comparisons", n0.engine.bulks.Load())
+		}
+	})
+}
+
+func TestRequestForTooManyEndsIsRefused(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSim(t, 2, nil)
+		s.ready(t)
+		end := endMessage(&session.End{Reason: session.ReasonKilled, At: time.Now()})
+		for n, want := range map[int]error{bulkSize: nil, bulkSize + 1: errMalformed} {
+			request := encode(wire.Kind_END_MANY, &wire.EndMany{Ids: joinIDs(slices.Repeat([]session.ID{{1}}, n)), End: end})
+			if _, err := s.nodes["n1"].engine.Serve("n0", request); !errors.Is(err, want) {
+				t.Errorf("%d IDs: %v, want %v", n, err, want)
+			}
 		}
 	})
 }

@@ -12,8 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -38,7 +36,6 @@ type Engine struct {
 	raising     *raising
 	cutoffCache cutoffCache
 	serving     servingToken
-	gossips     [classCount]*rate.Limiter
 	taking      atomic.Pointer[peer] // while this node fetches many sessions from one peer: that peer; or nil
 	bulks       atomic.Int32         // being sent or served: a comparison would fetch the same ends one by one
 
@@ -77,9 +74,6 @@ func New(cfg Config) (*Engine, error) {
 		peers: map[string]*peer{}, ready: cfg.Alone,
 	}
 	e.lifetime, e.end = context.WithCancel(context.Background())
-	for i := range e.gossips {
-		e.gossips[i] = rate.NewLimiter(gossipRate, gossipBurst)
-	}
 	e.kills = &kills{tasks: map[uint64]*killTask{}}
 	e.reports = newReporter(e)
 	e.quorum = newQuorum(e.self.Node, cfg.Peers, cfg.Clock.Boot())

@@ -65,17 +65,8 @@ func (e *Engine) put(p *peer, key outboxKey, it item, due session.Instant, task 
 	e.deliveries.add(p, due)
 }
 
-// Gossip carries about a hundred items a second. Outboxes and comparisons deliver those that are over this limit.
-const (
-	gossipRate  = 100
-	gossipBurst = 256
-)
-
-// gossip broadcasts an item, if it fits a packet. Items about single sessions have a limit.
+// gossip broadcasts an item, if it fits a packet.
 func (e *Engine) gossip(key string, it item) {
-	if it.kind != wire.Item_CUTOFF && it.kind != wire.Item_OPAQUE && !e.gossips[classOf(it.kind)].Allow() {
-		return
-	}
 	w := e.writer()
 	it.number = 0
 	w.add(&it)

@@ -225,7 +225,7 @@ func (o *outbox) take(now session.Instant, trip time.Duration, writer func() *st
 			if i == classUrgent {
 				slow = max(slow-quickResends, 0)
 			}
-			c.resent(g, now.Add(max(resendAfter(slow, trip), c.backlog())))
+			c.resent(g, now.Add(resendAfter(slow, trip)))
 		}
 	}
 	packets = p.finish()
@@ -249,18 +249,6 @@ func resendAfter(sends int, trip time.Duration) time.Duration {
 		wait += wait / 2
 	}
 	return min(wait, resendLast)
-}
-
-// A peer acknowledges an item when it has stored all before it. So each item beyond the first smallBacklog lengthens the
-// pause. Otherwise the peer would spend its time on copies.
-const (
-	smallBacklog = 64
-	itemTime     = 200 * time.Microsecond
-)
-
-// backlog returns how long the peer may need for the items of the class.
-func (c *class) backlog() time.Duration {
-	return min(time.Duration(len(c.fresh)+len(c.sent)-smallBacklog)*itemTime, resendLast)
 }
 
 // next returns an item to send again, or a fresh one that is due before the instant fresh. It returns nil if there is none.

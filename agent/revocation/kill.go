@@ -162,7 +162,7 @@ func (k *Killer) findElsewhere(ctx context.Context, req api.KillRequest, end ses
 // preview returns what a kill would end: sessions on all nodes, connections on this one.
 func (k *Killer) preview(ctx context.Context, req api.KillRequest) (api.KillResult, error) {
 	if s, _, err := k.Table.Get(req.Session); err == nil && req.Lock { // the lock ends all sessions of the user
-		req.Session, req.Subject = "", s.Identity.Subject
+		req.Session, req.Issuer, req.Subject = "", s.Identity.Issuer, s.Identity.Subject
 	}
 	ids, err := k.Match(req)
 	if err != nil {

@@ -37,6 +37,10 @@ func TestAKillWithAnIssuerEndsOnlyThatUser(t *testing.T) {
 		}
 		created = append(created, s)
 	}
+	lock := k.mustKill(t, api.KillRequest{Session: created[0].ID.String(), Lock: true, DryRun: true})
+	if !slices.Equal(lock.Sessions, []session.ID{created[0].ID}) {
+		t.Errorf("the preview of a lock has the sessions %v", lock.Sessions)
+	}
 	for _, dryRun := range []bool{true, false} {
 		res := k.mustKill(t, api.KillRequest{Issuer: frank.Issuer, Subject: frank.Subject, DryRun: dryRun})
 		if !slices.Equal(res.Sessions, []session.ID{created[0].ID}) {

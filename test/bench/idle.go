@@ -69,6 +69,9 @@ const (
 	manyToFew = ", many to few"
 )
 
+// furtherName is the memory without the garbage of the first connections, which does not grow with their number.
+const furtherName = "KiB/further connection"
+
 var growthFigures = []struct {
 	name string
 	of   func(*holding) float64
@@ -83,7 +86,7 @@ func growthMetrics() (list []metric) {
 		list = append(list, metric{name: f.name + ofFew}, metric{name: f.name + ofMany},
 			metric{name: f.name + manyToFew, most: 1})
 	}
-	return list
+	return append(list, metric{name: furtherName})
 }
 
 func takeGrowth(t *trial) error {
@@ -99,6 +102,7 @@ func takeGrowth(t *trial) error {
 	if err := h.growTo(t, t.sizes.growth); err != nil {
 		return err
 	}
+	t.values[furtherName] = float64(h.kiB-few.kiB) / float64(len(h.conns)-len(few.conns))
 	for _, f := range growthFigures {
 		t.values[f.name+ofFew], t.values[f.name+ofMany], t.values[f.name+manyToFew] = f.of(&few), f.of(h), f.of(h)/f.of(&few)
 	}

@@ -30,7 +30,9 @@ func (l load) subjectsAmong(all []subject) []subject {
 // method is printed above all tables.
 const method = `The agent has a provider, writes its audit trail, and logs to a file at the default level.
 HAProxy and nginx log one line for each TCP connection to a file. CPU time and memory include all processes.
-Unless noted: TLS 1.3 with X25519 and client certificates, and a plain upstream. Values are medians of the rounds.
+Unless noted: TLS 1.3 with X25519 and client certificates, and a plain upstream. Nobody resumes TLS sessions.
+The peers check an authority's signature on the client's certificate; the agent looks its key up and evaluates a policy.
+Values are medians of the rounds.
 A ratio is the median of each round's ratio to the better peer, with the lowest and the highest in brackets.`
 
 var proxies = []string{haproxy, nginx}

@@ -57,7 +57,7 @@ func parseFlags() (o options) {
 	flag.IntVar(&o.opened, "new", 1500, "new connections")
 	flag.IntVar(&o.idle, "idle", 4000, "idle connections")
 	flag.IntVar(&o.growth, "growth", 9000, "connections to compare with a tenth as many")
-	flag.DurationVar(&o.rest, "rest", 5*time.Second, "time to measure the agent at rest")
+	flag.DurationVar(&o.rest, "rest", 10*time.Second, "time to measure the agent at rest; it sweeps every ten seconds")
 	flag.DurationVar(&o.pgbench, "pgbench", 2*time.Second, "time of each run of pgbench, in whole seconds")
 	flag.Parse()
 	if o.web {

@@ -66,6 +66,7 @@ func startHAProxy(ctx context.Context, s setup, t *target) error {
 global
 	nbthread 2
 	maxconn 9500
+	tune.ssl.cachesize 0
 	log stdout format rfc3164 local0
 defaults
 	mode tcp
@@ -127,6 +128,7 @@ stream {
 		ssl_protocols TLSv1.3;
 		ssl_conf_command Ciphersuites TLS_AES_128_GCM_SHA256;
 		ssl_session_tickets off;
+		ssl_conf_command NumTickets 0;
 		proxy_timeout 1h;
 		proxy_pass %s;
 	}

@@ -29,9 +29,10 @@ var (
 )
 
 const (
-	restRound    = 3 * time.Second
+	restRound    = 10 * time.Second // has one sweep, and the other rare work
 	restSessions = 20               // of each node
 	restStreams  = 50               // idle connections of each node
+	groupStreams = 20               // connections of a killed group at each node
 	restWarmUp   = 10 * time.Second // a node that has just started compares its members more often
 )
 
@@ -51,9 +52,10 @@ func BenchmarkRest(b *testing.B) {
 	measureShares(fmt.Sprintf("%d sessions and %d idle connections each", restSessions, restStreams), single, cluster)
 }
 
-// BenchmarkGroupKill kills one group of sessions after the other. Each group has a tenth of -sessions.
+// BenchmarkGroupKill kills one group of sessions after the other. Each group has a tenth of -sessions, and one more
+// session with connections at each node.
 func BenchmarkGroupKill(b *testing.B) {
-	r := startRig(b, *nodes, quiet)
+	r := startRig(b, *nodes, nil)
 	r.out.title = fmt.Sprintf("%d sessions, %d nodes", *rounds*groupSize(), *nodes)
 	defer r.out.print(os.Stdout)
 	name := func(round int) string { return fmt.Sprint("group-", round) }
@@ -63,11 +65,13 @@ func BenchmarkGroupKill(b *testing.B) {
 	r.out.step("the sessions are created")
 	var seconds, cpu []float64
 	for round := range *rounds {
+		r.openIdle(groupStreams, name(round))
+		r.live += len(r.Nodes)
 		r.waitKnown(r.Nodes...)
 		before, began := r.used(), time.Now()
-		r.kill(round, api.KillRequest{Group: name(round)}, groupSize(), 0)
+		r.kill(round, api.KillRequest{Group: name(round)}, groupSize()+len(r.Nodes), groupStreams*len(r.Nodes))
 		took, used := time.Since(began), r.used().since(before)
-		r.live -= groupSize()
+		r.live -= groupSize() + len(r.Nodes)
 		seconds, cpu = append(seconds, took.Seconds()), append(cpu, used.total().Seconds())
 		r.out.step("round %d: %.2f s", round+1, took.Seconds())
 	}
@@ -131,10 +135,10 @@ func listen(b *testing.B, host *network.Host, addr string) net.Listener {
 }
 
 // openIdle opens connections through each node. The end of the benchmark closes them.
-func (r *rig) openIdle(each int) {
+func (r *rig) openIdle(each int, groups ...string) {
 	r.b.Helper()
 	for _, n := range r.Nodes {
-		_, cert, err := admit(r.ctx, n, "idle", nil)
+		_, cert, err := admit(r.ctx, n, "idle", func(req *api.CreateSessionRequest) { req.Groups = groups })
 		if err != nil {
 			r.b.Fatal(err)
 		}

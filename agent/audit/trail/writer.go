@@ -122,7 +122,9 @@ func (w *Writer) resume(hasHead bool) error {
 	if len(whole) < len(content) { // otherwise Truncate would only free the reserve
 		err = w.truncate()
 	}
-	_ = w.writeHead() // the agent must start on a full disk; each record tries again
+	if unix.Fdatasync(int(w.file.Fd())) == nil { // a crash can have left lines that are not on the disk yet
+		_ = w.writeHead() // the agent must start on a full disk; each record tries again
+	}
 	return errors.Join(err, w.measure())
 }
 
