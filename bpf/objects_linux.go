@@ -27,11 +27,11 @@ type Config struct {
 	Unpinned bool
 }
 
-var instanceName = regexp.MustCompile(`^[a-z0-9_-]{1,64}$`)
+var instanceName = regexp.MustCompile(`^[a-z0-9_-]+$`) // with a length, it would delay the start of every command
 
 // Validate returns an error if c is invalid.
 func (c *Config) Validate() error {
-	if !instanceName.MatchString(c.Instance) {
+	if len(c.Instance) > 64 || !instanceName.MatchString(c.Instance) {
 		return fmt.Errorf("instance %q: want 1 to 64 characters of a-z, 0-9, '-', '_'", c.Instance)
 	}
 	return nil
