@@ -33,8 +33,8 @@ func (w *Writer) write(entries []entry, text []byte, next head) {
 		fail(entries, errors.Join(fmt.Errorf("%w: %w", ErrFull, err), w.file.Truncate(w.size)))
 		return
 	}
-	if w.unsynced.entries == nil {
-		w.unsynced = group{size: w.size, state: w.state}
+	if w.unsynced == nil {
+		w.unsynced = &group{size: w.size, state: w.state}
 	}
 	w.unsynced.entries = append(w.unsynced.entries, entries)
 	if w.size == 0 {
@@ -47,7 +47,7 @@ func (w *Writer) write(entries []entry, text []byte, next head) {
 // sets the errors of their entries. Call it before anything else writes the head.
 func (w *Writer) sync() {
 	g := w.unsynced
-	if w.unsynced = (group{}); g.entries == nil {
+	if w.unsynced = nil; g == nil {
 		return
 	}
 	err := unix.Fdatasync(int(w.file.Fd()))

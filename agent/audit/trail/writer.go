@@ -48,7 +48,7 @@ type Writer struct {
 	head   *os.File
 
 	window   time.Duration // see syncWindow
-	unsynced group
+	unsynced *group        // nil: all lines are on the disk
 }
 
 // Open continues the trail in a directory, or begins one.
