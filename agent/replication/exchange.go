@@ -191,7 +191,11 @@ func (p *peer) noteAnswer(m *wire.Clock, trip time.Duration, now session.Instant
 	if p.trip == 0 {
 		p.trip = trip
 	}
-	p.trip += (trip - p.trip) / 8 // RFC 6298's alpha
+	if trip < p.trip { // quickly, or one stall would slow down the resending of kills for half a minute
+		p.trip += (trip - p.trip) / 2
+	} else {
+		p.trip += (trip - p.trip) / 8 // RFC 6298's alpha
+	}
 }
 
 // Skew is the difference between the wall clocks of this node and another. Sessions do not depend on wall clocks, but logs,
