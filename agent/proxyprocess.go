@@ -261,6 +261,13 @@ func (p *proxyProcess) drain(ctx context.Context, stop func()) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	go func() {
+		select {
+		case <-p.enforcer.Hurry():
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 	if err := p.proxy.Drain(ctx); err != nil {
 		p.log.Warn("connections cut at the end of draining", "error", err)
 	}

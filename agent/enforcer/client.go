@@ -31,13 +31,15 @@ var ErrEnforcerGone = errors.New("the enforcer is gone")
 
 // Client is the proxy's end of the message pair. Safe for concurrent use.
 type Client struct {
-	conn   *net.UnixConn
-	raw    syscall.RawConn // of conn
-	seq    atomic.Uint32
-	stats  atomic.Pointer[Stats]
-	drain  chan struct{} // closed when the agent shuts down
-	reload chan *Reload
-	gone   chan struct{} // closed when the enforcer has ended
+	conn    *net.UnixConn
+	raw     syscall.RawConn // of conn
+	seq     atomic.Uint32
+	stats   atomic.Pointer[Stats]
+	drain   chan struct{} // closed when the agent shuts down
+	hurry   chan struct{} // closed when it is told so again
+	hurried sync.Once
+	reload  chan *Reload
+	gone    chan struct{} // closed when the enforcer has ended
 
 	mu    sync.Mutex
 	calls map[uint32]*call // kills without an answer, by seq
@@ -72,7 +74,7 @@ func NewClient(f *os.File) (*Client, error) {
 	}
 	_ = uc.SetWriteBuffer(1 << 20) // for large kills; the default works, too
 	return &Client{
-		conn: uc, raw: raw, drain: make(chan struct{}), reload: make(chan *Reload, 1),
+		conn: uc, raw: raw, drain: make(chan struct{}), hurry: make(chan struct{}), reload: make(chan *Reload, 1),
 		gone: make(chan struct{}), calls: map[uint32]*call{},
 	}, nil
 }
@@ -83,6 +85,9 @@ func (c *Client) Close() error { return c.conn.Close() }
 // Drain returns a channel that is closed when the agent shuts down. Then the proxy process must finish its work, call Goodbye and
 // exit.
 func (c *Client) Drain() <-chan struct{} { return c.drain }
+
+// Hurry returns a channel that is closed after Drain, at a second signal. Then the proxy process must end its connections.
+func (c *Client) Hurry() <-chan struct{} { return c.hurry }
 
 // Reload has new settings for the proxy process, which must call Accept or Refuse once.
 type Reload struct {
@@ -178,6 +183,7 @@ func (c *Client) receive(ctx context.Context) error {
 		case typeDrain:
 			select {
 			case <-c.drain:
+				c.hurried.Do(func() { close(c.hurry) })
 			default:
 				close(c.drain)
 			}

@@ -17,7 +17,7 @@ import (
 // which keeps it while it is busy. The other is for handshakes, kills and the collector.
 func maxProcs() int {
 	cgroup, _ := bpf.OwnCgroup() // without cgroup2, only Go's own number counts
-	return 2 * usableCPUs(cgroup, runtime.GOMAXPROCS(0))
+	return 2 * usableCPUs(cgroup, min(runtime.GOMAXPROCS(0), runtime.NumCPU()))
 }
 
 // usableCPUs returns how many whole CPUs the limits of a cgroup and of those above it leave of all. It is at least one.

@@ -43,7 +43,7 @@ type Supervisor struct {
 	reload   chan struct{} // has room for one: reload
 	offers   chan *offer   // new settings
 	serving  chan struct{} // closed when the first proxy process is ready
-	abort    chan struct{} // closed to kill a proxy process that drains
+	abort    chan struct{} // closed to end the drain early
 }
 
 // New returns a Supervisor.

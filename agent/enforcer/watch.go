@@ -16,6 +16,8 @@ import (
 const (
 	checkInterval = 50 * time.Millisecond // between checks while the proxy process starts, or heartbeats are missing
 	silenceAfter  = 4 * HeartbeatInterval // without heartbeats, until sweeps run more often
+	// hurryTimeout is for cancelling statements and for the last audit records, after a second signal.
+	hurryTimeout = 3 * time.Second
 )
 
 // Why a proxy process was killed.
@@ -24,14 +26,13 @@ var (
 	errHung       = errors.New("the proxy process has sent no heartbeat")
 	errPairClosed = errors.New("the proxy process has closed the pair")
 	errDrainTime  = errors.New("the proxy process did not drain in time")
-	errDrainAbort = errors.New("a second signal has ended the drain")
 )
 
 // watched is one run of the proxy process.
 //
 //	starting --Ready--> serving --stop--> draining --exit--> (gone)
 //	    |                  |                  |
-//	    +--readyTimeout----+--HangTimeout-----+--DrainTimeout, abort--> killed
+//	    +--readyTimeout----+--HangTimeout-----+--DrainTimeout, hurryTimeout--> killed
 type watched struct {
 	*Supervisor
 	child   *child
@@ -90,6 +91,7 @@ func (w *watched) watch(ctx context.Context) error {
 	check := time.NewTimer(checkInterval)
 	defer check.Stop()
 	stop := ctx.Done()
+	var abort <-chan struct{} // nil until the drain has begun
 	for {
 		select {
 		case err := <-w.exited:
@@ -109,14 +111,17 @@ func (w *watched) watch(ctx context.Context) error {
 		case e := <-w.events:
 			w.handle(e)
 		case <-stop:
-			stop = nil
-			if err := w.drain(); err != nil {
+			stop, abort = nil, w.abort
+			if err := w.drain(w.cfg.DrainTimeout); err != nil {
 				return err
 			}
 		case <-w.drainBy:
 			return errDrainTime
-		case <-w.abort:
-			return errDrainAbort
+		case <-abort:
+			abort = nil
+			if err := w.drain(hurryTimeout); err != nil {
+				return err
+			}
 		case o := <-w.newOffers():
 			w.sendOffer(o)
 		case <-w.swept:
@@ -159,9 +164,10 @@ func (w *watched) handle(e event) {
 	}
 }
 
-func (w *watched) drain() error {
+// drain tells the proxy process to stop. The second call tells it to end its connections now.
+func (w *watched) drain(timeout time.Duration) error {
 	w.tell("STOPPING=1")
-	w.drainBy = time.After(w.cfg.DrainTimeout)
+	w.drainBy = time.After(timeout)
 	if err := send(w.child.fd, &message{typ: typeDrain}); err != nil {
 		return fmt.Errorf("drain: %w", err)
 	}

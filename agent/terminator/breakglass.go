@@ -86,6 +86,9 @@ func (b BreakGlass) open(info rundir.Info) (_ *bpf.Pinned, instance string, err 
 	if errors.Is(err, os.ErrNotExist) && info.PID != 0 {
 		pinned, err = bpf.OpenPinned(instance, info.PID)
 	}
+	if errors.Is(err, os.ErrNotExist) {
+		err = fmt.Errorf("%w (hint: an agent with enforcement: userspace has nothing in the kernel; leave out --local)", err)
+	}
 	if err != nil {
 		return nil, "", fmt.Errorf("instance %s: %w", instance, err)
 	}

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/harness"
+)
+
+// A second signal ends the wait, but the proxy process still ends its connections itself. Only then are statements
+// cancelled, and the last lines and records written.
+func TestSecondSignalEndsConnectionsInOrder(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "limits: {drain_timeout: 10m}")
+	_, creds := r.CreateSession(t, "alice", time.Hour)
+	mustConnect(t, r.addr, creds)
+	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
+	awaitLog := func(text string) {
+		harness.Eventually(t, text, func() error {
+			if !strings.Contains(r.Log(), text) {
+				return fmt.Errorf("the log lacks %q", text)
+			}
+			return nil
+		})
+	}
+	awaitLog("draining")
+	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
+	r.WaitExit(t)
+	awaitLog("connection closed")
+	if strings.Contains(r.Log(), "did not stop in order") {
+		t.Error("the proxy process was killed")
+	}
+	r.CheckNothingLeft(t)
+}
