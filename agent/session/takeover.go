@@ -57,7 +57,8 @@ func (t *Table) successorLocked(s *Session) *entry {
 	if s.Key.IsZero() {
 		return nil
 	}
-	if rival := t.byKey.get(s.Key); rival != nil && rival.ended == nil && rival.id != s.Supersedes && rival.newerThan(s.Generation, unixNano(s.Created), s.ID) {
+	if rival := t.byKey.get(s.Key); rival != nil && rival.ended == nil && rival.id != s.Supersedes &&
+		rival.newerThan(s.Generation, unixNano(s.Created), s.ID) {
 		return rival
 	}
 	return nil
