@@ -142,7 +142,11 @@ func testKillAfterACrash(t *testing.T, f *fixture) {
 // testKillOfAStubbornStatement has a cancel request without effect, as for a statement in the queue of a pooler.
 func testKillOfAStubbornStatement(t *testing.T, f *fixture) {
 	c, release := f.newClient(t, cell{ownPort, plainService}), f.blockWrites(t)
-	c.open(t, "DO $$ BEGIN LOOP BEGIN "+sqlWrite+"; EXIT; EXCEPTION WHEN query_canceled THEN END; END LOOP; END $$")
+	// The server signals both the process and its group. The second signal can arrive in the inner handler.
+	retried := func(sql string) string {
+		return "LOOP BEGIN " + sql + " EXCEPTION WHEN query_canceled THEN END; END LOOP;"
+	}
+	c.open(t, "DO $$ BEGIN "+retried(retried(sqlWrite+"; RETURN;"))+" END $$")
 	f.admin().waitAnswer(t, f.writers+" AND wait_event_type = 'Lock' AND now() - query_start > '0.3s'", "blocked_clients:1")
 	if kill, res := c.agent.KillJSON(t, c.session); res.Code != exitLeft || kill.StatementsMayRun != 1 {
 		t.Errorf("kill: %+v", res)
