@@ -46,7 +46,7 @@ func StartGitweb(t testing.TB) string {
 }
 
 // Vite is the development server of Vite with a small project. Its page shows the text of the last SetText in #text,
-// and counts lost websockets in window.cuts.
+// and counts lost websockets in window.cuts. That is undefined until the websocket works: Vite repeats no update.
 type Vite struct {
 	Addr string
 	root string
@@ -58,10 +58,16 @@ const vitePage = `<!doctype html>
 
 const viteScript = `import text from "/text.js";
 const show = (text) => document.querySelector("#text").textContent = text;
-window.cuts = 0;
+import.meta.hot.on("echo", () => window.cuts ??= 0);
+import.meta.hot.send("echo");
 import.meta.hot.on("vite:ws:disconnect", () => window.cuts++);
 import.meta.hot.accept("/text.js", (module) => show(module.default));
 show(text);`
+
+const viteConfig = `export default {
+	server: {allowedHosts: [".curfew.test"]},
+	plugins: [{name: "echo", configureServer({ws}) { ws.on("echo", (_, client) => client.send("echo", {})); }}],
+};`
 
 // StartVite starts Vite for hosts below curfew.test.
 func StartVite(t testing.TB) *Vite {
@@ -73,7 +79,7 @@ func StartVite(t testing.TB) *Vite {
 	v := &Vite{Addr: loopback(port), root: t.TempDir()}
 	writeFile(t, v.root, "index.html", vitePage)
 	writeFile(t, v.root, "main.js", viteScript)
-	writeFile(t, v.root, "vite.config.mjs", `export default {server: {allowedHosts: [".curfew.test"]}};`)
+	writeFile(t, v.root, "vite.config.mjs", viteConfig)
 	v.SetText(t, "first")
 	startGroup(t, v.root, v.Addr, exec.Command("node", filepath.Join(dir, "node_modules/vite/bin/vite.js"),
 		"--host", "127.0.0.1", "--port", strconv.Itoa(port), "--strictPort"))
