@@ -12,17 +12,17 @@ import (
 // Reloadable is a Signals whose configuration can change while it runs. Prepare must be called first. It is safe for concurrent use.
 type Reloadable struct {
 	current atomic.Pointer[snapshot]
-	changed chan struct{} // makes Run use the new configuration; has room for one
 }
 
 // snapshot is one configuration in use.
 type snapshot struct {
 	*Signals
-	sources Config
+	sources  Config
+	replaced chan struct{} // closed when another one is in use
 }
 
 // NewReloadable returns a Reloadable.
-func NewReloadable() *Reloadable { return &Reloadable{changed: make(chan struct{}, 1)} }
+func NewReloadable() *Reloadable { return &Reloadable{} }
 
 // sources returns the part of c that says who may send events.
 func sources(c Config) Config {
@@ -31,7 +31,7 @@ func sources(c Config) Config {
 
 // Prepare checks a configuration, and returns a function that puts it into use.
 func (r *Reloadable) Prepare(c Config) (use func(), err error) {
-	next := &snapshot{sources: sources(c)}
+	next := &snapshot{sources: sources(c), replaced: make(chan struct{})}
 	if old := r.current.Load(); old != nil {
 		if reflect.DeepEqual(old.sources, next.sources) {
 			return func() {}, nil
@@ -42,10 +42,8 @@ func (r *Reloadable) Prepare(c Config) (use func(), err error) {
 		return nil, err
 	}
 	return func() {
-		r.current.Store(next)
-		select {
-		case r.changed <- struct{}{}:
-		default:
+		if old := r.current.Swap(next); old != nil && old != next {
+			close(old.replaced)
 		}
 	}, nil
 }
@@ -60,10 +58,11 @@ func (r *Reloadable) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		part, stop := context.WithCancel(ctx)
 		done := make(chan error, 1)
-		go func() { done <- r.current.Load().Run(part) }()
+		current := r.current.Load()
+		go func() { done <- current.Run(part) }()
 		select {
 		case <-ctx.Done():
-		case <-r.changed:
+		case <-current.replaced:
 		}
 		stop()
 		if err := <-done; err != nil {
