@@ -2,7 +2,10 @@
 
 package proxy
 
-import "sync"
+import (
+	"sync"
+	"sync/atomic"
+)
 
 // Sizes of TLS 1.3 records (RFC 8446, section 5).
 const (
@@ -11,7 +14,8 @@ const (
 	maxPayload   = 1 << 14
 	maxInner     = maxPayload + 256 // with padding, content type and tag
 	stride       = recordHeader + maxPayload + recordTail
-	bulkRecords  = 8 // 128 KiB of payload
+	bulkRecords  = 8  // 128 KiB of payload
+	largeRecords = 32 // 512 KiB
 )
 
 // span is a part of a chunk with payload.
@@ -24,34 +28,49 @@ type chunk struct {
 	mem   []byte
 	spans []span
 	bufs  [][]byte // scratch for the writer
+	pool  *sync.Pool
 }
 
-// There are two sizes, both larger than the largest record: small chunks for requests, and bulk chunks for streams of data. No goroutine
-// holds a chunk while it waits for input.
-var smallChunks, bulkChunks sync.Pool
+// There are three sizes, all larger than the largest record: small chunks for requests, bulk chunks for streams of
+// data, and large ones for the fastest streams. No goroutine holds a chunk while it waits for input.
+var smallChunks, bulkChunks, largeChunks sync.Pool
+
+// maxLargeChunks limits the large chunks in use, because a peer that stops reading keeps its chunk.
+const maxLargeChunks = 32
+
+var largeChunksInUse atomic.Int32
 
 func getChunk(bulk bool) *chunk {
-	pool, size := &smallChunks, recordHeader+maxInner+recordTail
 	if bulk {
-		pool, size = &bulkChunks, bulkRecords*stride
+		return chunkFrom(&bulkChunks, bulkRecords*stride)
 	}
+	return chunkFrom(&smallChunks, recordHeader+maxInner+recordTail)
+}
+
+// getLargeChunk returns a bulk chunk if too many large ones are in use.
+func getLargeChunk() *chunk {
+	if largeChunksInUse.Add(1) > maxLargeChunks {
+		largeChunksInUse.Add(-1)
+		return getChunk(true)
+	}
+	return chunkFrom(&largeChunks, largeRecords*stride)
+}
+
+func chunkFrom(pool *sync.Pool, size int) *chunk {
 	if c, ok := pool.Get().(*chunk); ok {
 		return c
 	}
-	return &chunk{mem: make([]byte, size)}
+	return &chunk{mem: make([]byte, size), pool: pool}
 }
-
-func (c *chunk) bulk() bool { return len(c.mem) == bulkRecords*stride }
 
 func (c *chunk) free() {
 	c.spans = c.spans[:0]
 	clear(c.bufs)
 	c.bufs = c.bufs[:0]
-	if c.bulk() {
-		bulkChunks.Put(c)
-	} else {
-		smallChunks.Put(c)
+	if c.pool == &largeChunks {
+		largeChunksInUse.Add(-1)
 	}
+	c.pool.Put(c)
 }
 
 // chunkOf returns a small chunk with as much of p as fits, and the rest of p.
@@ -90,7 +109,8 @@ func (c *chunk) scattered(n int) {
 	}
 }
 
-// maxGather is the number of buffers up to which one write is cheaper than to copy them into one.
+// maxGather is the number of buffers up to which one write is cheaper than to copy them into one. More are cheaper
+// too, if the records are half full on average.
 const maxGather = 8
 
 // maxIovecs limits the buffers of one system call. The kernel accepts 1,024.
@@ -99,7 +119,7 @@ const maxIovecs = 64
 // gather returns the payload in a few buffers. It may move payload within the chunk.
 func (c *chunk) gather() [][]byte {
 	c.bufs = c.bufs[:0]
-	if len(c.spans) <= maxGather {
+	if len(c.spans) <= maxGather || c.payload() >= len(c.spans)*maxPayload/2 {
 		for _, s := range c.spans {
 			c.bufs = append(c.bufs, c.mem[s.off:s.off+s.n])
 		}

@@ -55,7 +55,7 @@ type flowWay struct {
 	note  func(int)
 	held  *chunk   // has the memory of rest; or nil
 	rest  [][]byte // not sent yet
-	bulk  bool     // the last read was large
+	last  int      // the length of the last read
 	ended bool     // src will send no more
 	cut   bool     // it ended without close_notify
 	late  bool     // src has ended, but the conversation still has bytes of it; ended follows
@@ -134,7 +134,7 @@ func (f *flow) endError(i int, op string, err error) error {
 // read moves one chunk from end i to the other.
 func (f *flow) read(i int) error {
 	e, w := &f.ends[i], &f.ways[i]
-	c := getChunk(w.bulk)
+	c := f.chunkAfter(w.last)
 	held := 0
 	var n int
 	var err error
@@ -152,7 +152,7 @@ func (f *flow) read(i int) error {
 		c.free()
 		return f.endError(i, "read", err)
 	}
-	w.bulk = n >= maxPayload
+	w.last = n
 	w.ended = n == 0
 	w.cut = w.ended && e.tls != nil
 	if e.tls != nil && n > 0 {
@@ -160,6 +160,15 @@ func (f *flow) read(i int) error {
 	}
 	c.scattered(n)
 	return f.forward(i, c)
+}
+
+// chunkAfter returns the chunk for the read that follows one of n bytes. A large one saves wake-ups of the loop and of
+// the peers. It would delay other flows, so it is for a loop that has no other event to serve.
+func (f *flow) chunkAfter(n int) *chunk {
+	if n >= bulkRecords*maxPayload/2 && len(f.loop.poller.events) == 1 {
+		return getLargeChunk()
+	}
+	return getChunk(n >= maxPayload)
 }
 
 // decrypt forwards the payload of n bytes of records.
