@@ -39,7 +39,8 @@ func (a *app) printKill(ctx context.Context, res api.KillResult, local bool) err
 	if err := a.printKilledConnections(res.Connections); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.out, "ended %s in %s: %s\n", text.Count(len(res.Sessions), "session"), text.Precise(res.Took.Duration()), strings.Join(outcomes(res), ", "))
+	fmt.Fprintf(a.out, "ended %s in %s: %s\n", text.Count(len(res.Sessions), "session"),
+		text.Precise(res.Took.Duration()), strings.Join(outcomes(res.Totals()), ", "))
 	layers := ""
 	if len(res.Layers) > 0 { // there were connections
 		layers = " (by " + strings.Join(res.Layers, ", ") + ")"
@@ -151,13 +152,13 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 	return t.flush()
 }
 
-func outcomes(res api.KillResult) []string {
-	list := []string{text.Count(res.Destroyed, "connection") + " destroyed"}
-	if res.Gone > 0 {
-		list = append(list, fmt.Sprintf("%d gone already", res.Gone))
+func outcomes(all api.KillTotals) []string {
+	list := []string{text.Count(all.Destroyed, "connection") + " destroyed"}
+	if all.Gone > 0 {
+		list = append(list, fmt.Sprintf("%d gone already", all.Gone))
 	}
-	if res.Left > 0 {
-		list = append(list, fmt.Sprintf("%d left", res.Left))
+	if all.Left > 0 {
+		list = append(list, fmt.Sprintf("%d left", all.Left))
 	}
 	return list
 }
