@@ -183,6 +183,21 @@ func TestEveryNameFindsEveryRecordOfAUser(t *testing.T) {
 	})
 }
 
+func TestKillWithAnIssuerIsNotRecordedForANamesake(t *testing.T) {
+	user := erin.Identity
+	for _, tc := range []struct {
+		issuer, subject string
+		want            bool
+	}{{user.Issuer, user.Subject, true}, {"https://other.test", user.Subject, false}, {user.Issuer, "erin", false}} {
+		r := newRig()
+		r.UserNamed = func(string) session.Identity { return user }
+		err := r.Killed(api.KillRequest{Issuer: tc.issuer, Subject: tc.subject}, api.KillResult{}, api.Caller{}, nil)
+		if q := (api.AuditQuery{Subject: user.Email}); err != nil || q.Matches(&r.records[0]) != tc.want {
+			t.Errorf("%+v: %+v, %v", tc, r.records[0], err)
+		}
+	}
+}
+
 func TestKillIsRecordedAsTheCommandReportsIt(t *testing.T) {
 	here := api.KilledNode{Name: "a", State: api.KillAcknowledged, Verified: true, Destroyed: 1}
 	for want, nodes := range map[string][]api.KilledNode{

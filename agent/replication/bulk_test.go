@@ -156,7 +156,11 @@ func TestStalledAnnouncementIsFollowedByItems(t *testing.T) {
 		n0.announce(t, ids)
 		time.Sleep(100 * time.Millisecond)
 		s.setDeaf("n1", false) // the request stays without an answer
+		before := n0.counted(CountSent)
 		time.Sleep(500 * time.Millisecond)
+		if sent := n0.counted(CountSent) - before; sent < minBulk/32 { // a comparison can bring the ends too, by chance
+			t.Errorf("%d packets cannot hold the items", sent)
+		}
 		if !s.nodes["n1"].store.hasEnds(ids) || n0.engine.bulks.Load() != 0 {
 			t.Errorf("the node lacks ends, or %d requests still hold up comparisons", n0.engine.bulks.Load())
 		}

@@ -26,7 +26,8 @@ var (
 	inProviderLogout = []string{"./agent/identity/providerlogout"}
 )
 
-var mutants = slices.Concat(basics, afterTheEnd, browserMutants, webSettings, overHTTP, emergency, roleMutants())
+var mutants = slices.Concat(basics, afterTheEnd, browserMutants, webSettings, overHTTP, emergency, shortCuts,
+	roleMutants())
 
 var basics = []mutant{
 	// The session table and the cluster protocol.

@@ -103,3 +103,19 @@ func TestFailedSyncFailsItsWholeGroup(t *testing.T) {
 		t.Errorf("%+v, %v", r, err)
 	}
 }
+
+func TestLinesOfACrashedAgentAreSyncedAtTheNextStart(t *testing.T) {
+	dir := t.TempDir()
+	crashed := open(t, config(dir))
+	crashed.put([]entry{{class: classConnection, record: []byte("{}")}})
+	awaitLines(t, dir, 1, 0)
+	crashed.unsynced = nil
+	if err := crashed.Close(); err != nil {
+		t.Fatal(err)
+	}
+	awaitLines(t, dir, 1, 0)
+	defer open(t, config(dir)).Close()
+	if last, err := Last(dir); last != 1 {
+		t.Errorf("%d records count as on the disk: %v", last, err)
+	}
+}

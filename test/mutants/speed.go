@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+var (
+	inGroupedSync = []string{"./agent/audit/trail", "-run", "Sync|Window"}
+	inLargeKill   = []string{"./agent/replication", "-run", "LargeKill|Announcement"}
+	inChunks      = []string{"./proxy", "-run", "LargeChunk"}
+)
+
+// shortCuts has the promises that the short cuts for speed must keep.
+var shortCuts = []mutant{
+	{"sync: a kill's record waits for the window", "agent/audit/trail/server.go",
+		"canWait = canWait && !budgets[entries[i].class].essential", "", inGroupedSync},
+	{"sync: a record is answered before it is on the disk", "agent/audit/trail/server.go",
+		"\ts.w.sync()\n", "", inGroupedSync},
+	{"sync: the window never ends", "agent/audit/trail/server.go",
+		"s.due = time.After(s.w.window)", "", inGroupedSync},
+	{"sync: a crashed agent's lines stay unsynced", "agent/audit/trail/writer.go",
+		"if unix.Fdatasync(int(w.file.Fd())) == nil {", "if unix.Fdatasync(-1) == nil {", inGroupedSync},
+	{"large kill: a node that lacks sessions counts as done", "agent/replication/bulk.go",
+		"int(reply.Covered) != len(ids)", "false", inLargeKill},
+	{"large kill: nothing follows a stalled request", "agent/replication/bulk.go",
+		"\t\te.revokeEach(p, b.ids)\n", "", inLargeKill},
+	{"rest: no sweep is wanted for a deadline", "bpf/rest_linux.go",
+		"err == nil && wanted == 0 &&", "err == nil &&", []string{"./bpf", "-run", "SweepIsWanted"}},
+	{"chunks: large ones have no limit", "proxy/chunk.go",
+		"largeChunksInUse.Add(1) > maxLargeChunks", "largeChunksInUse.Add(1) < 0", inChunks},
+}
