@@ -134,7 +134,7 @@ func (f *flow) endError(i int, op string, err error) error {
 // read moves one chunk from end i to the other.
 func (f *flow) read(i int) error {
 	e, w := &f.ends[i], &f.ways[i]
-	c := f.chunkAfter(w.last)
+	c := f.chunkFor(i)
 	held := 0
 	var n int
 	var err error
@@ -162,13 +162,15 @@ func (f *flow) read(i int) error {
 	return f.forward(i, c)
 }
 
-// chunkAfter returns the chunk for the read that follows one of n bytes. A large one saves wake-ups of the loop and of
-// the peers. It would delay other flows, so it is for a loop that has no other event to serve.
-func (f *flow) chunkAfter(n int) *chunk {
-	if n >= bulkRecords*maxPayload/2 && len(f.loop.poller.events) == 1 {
+// chunkFor returns the chunk for a read from end i. A large one saves wake-ups of the loop and of the peers. It would
+// delay other flows, so it is for a loop that has no other event to serve. A conversation can keep a copy of a client's
+// whole read, outside the limit of large chunks.
+func (f *flow) chunkFor(i int) *chunk {
+	last, mayBeKept := f.ways[i].last, i == clientEnd && f.talk != nil
+	if last >= bulkRecords*maxPayload/2 && len(f.loop.poller.events) == 1 && !mayBeKept {
 		return getLargeChunk()
 	}
-	return getChunk(n >= maxPayload)
+	return getChunk(last >= maxPayload)
 }
 
 // decrypt forwards the payload of n bytes of records.
