@@ -65,8 +65,8 @@ func Signals() chan os.Signal {
 	return signals
 }
 
-// RunWithSignals calls Run and handles signals: SIGTERM and SIGINT drain the proxy process, a second one kills it, and SIGHUP
-// reloads.
+// RunWithSignals calls Run and handles signals: SIGTERM and SIGINT drain the proxy process, a second one ends its
+// connections at once, and SIGHUP reloads. Signals after the second one are ignored.
 func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -84,7 +84,6 @@ func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal)
 			case ctx.Err() == nil:
 				cancel()
 			default:
-				signal.Stop(signals)
 				close(s.abort)
 				return <-done
 			}

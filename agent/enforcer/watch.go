@@ -16,8 +16,8 @@ import (
 const (
 	checkInterval = 50 * time.Millisecond // between checks while the proxy process starts, or heartbeats are missing
 	silenceAfter  = 4 * HeartbeatInterval // without heartbeats, until sweeps run more often
-	// hurryTimeout is for cancelling statements and for the last audit records, after a second signal.
-	hurryTimeout = 3 * time.Second
+	// hurryTimeout is for leaving the cluster, cancelling statements and the last audit records, after a second signal.
+	hurryTimeout = 5 * time.Second
 )
 
 // Why a proxy process was killed.
