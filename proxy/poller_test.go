@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -88,8 +89,9 @@ func TestBusyLoopsStarveNothing(t *testing.T) {
 			for range busy {
 				c := w.open(r)
 				clients.Go(func() {
-					for b := make([]byte, 64); exchangeBytes(c, b) == nil; { // until the end, or the client's deadline
+					for b := make([]byte, 64); exchangeBytes(c, b) == nil; {
 						requests.Add(1)
+						_ = c.SetDeadline(time.Now().Add(patience)) // the next exchange shows a closed connection
 					}
 				})
 			}

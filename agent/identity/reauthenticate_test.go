@@ -171,13 +171,13 @@ func TestExtendNeedsAnAuthentication(t *testing.T) {
 func TestStepUpExtendsOnlyWithAnAuthentication(t *testing.T) {
 	for name, tc := range map[string]struct {
 		after    []string
-		authTime time.Time
+		authTime time.Duration // after the answer; 0: there is none
 		extends  bool
 	}{
-		"single sign-on":          {nil, time.Now().Add(-time.Minute), false},
-		"no auth_time":            {nil, time.Time{}, false},
-		"password":                {nil, time.Now().Add(30 * time.Second), true},
-		"no end needs a password": {[]string{}, time.Now().Add(-time.Minute), true},
+		"single sign-on":          {nil, -time.Hour, false},
+		"no auth_time":            {nil, 0, false},
+		"password":                {nil, 30 * time.Second, true},
+		"no end needs a password": {[]string{}, -time.Hour, true},
 	} {
 		r := newEndedRig(t, pastEnd{reason: session.ReasonSuperseded, after: tc.after})
 		r.signIn(t, visitor{cookie: time.Hour}, r.openPage(t, requirement{}))
@@ -187,8 +187,8 @@ func TestStepUpExtendsOnlyWithAnAuthentication(t *testing.T) {
 		}
 		asked := r.openPage(t, requirement{Requirement: session.Requirement{ACR: []string{"mfa"}}, service: "vault"})
 		answerWith(t, r.provider, asked, func(c object) {
-			if c["acr"] = "mfa"; !tc.authTime.IsZero() {
-				c["auth_time"] = tc.authTime.Unix()
+			if c["acr"] = "mfa"; tc.authTime != 0 {
+				c["auth_time"] = time.Now().Add(tc.authTime).Unix()
 			}
 		})
 		answer, err := r.comeBack(t, asked)

@@ -17,7 +17,6 @@ import (
 // A second signal ends the wait, but the proxy process still ends its connections itself. Only then are statements
 // cancelled, and the last lines and records written.
 func TestSecondSignalEndsConnectionsInOrder(t *testing.T) {
-	t.Parallel()
 	r := newRig(t, "limits: {drain_timeout: 10m}")
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	mustConnect(t, r.addr, creds)
