@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package cluster
+
+import (
+	"bytes"
+	"encoding/json"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/harness"
+)
+
+// A kill with an issuer and a subject ends one user's connections on all nodes. It spares the namesakes, which a kill
+// of the subject alone ends.
+func TestKillWithAnIssuerSparesNamesakes(t *testing.T) {
+	t.Parallel()
+	const name = "alice@example.com"
+	o := newOffice(t, harness.ClusterConfig{Nodes: 3})
+	killer := o.nodes[1]
+	id, alice := o.signInWithClaims(t, o.nodes[0], map[string]any{"sub": name})
+	doomed := o.openAll(t, alice, 0)
+	namesakes := map[string]harness.Credentials{}
+	_, namesakes["the same address"] = o.signInWithClaims(t, o.nodes[1], map[string]any{"sub": "u1", "email": name})
+	_, namesakes["the same user name"] = o.signInWithClaims(t, o.nodes[2],
+		map[string]any{"sub": "u2", "preferred_username": name})
+	_, namesakes["the same subject"] = o.nodes[2].CreateSession(t, name, time.Hour) // its issuer is "control"
+	spared := map[string][]*stream{}
+	for what, creds := range namesakes {
+		spared[what] = o.holdAll(t, creds)
+	}
+
+	k, err := killer.Control.Kill(t.Context(),
+		api.KillRequest{Issuer: issuer, Subject: name, Timeout: api.Seconds(harness.Timeout)})
+	must(t, err)
+	if !slices.Equal(k.Sessions, []session.ID{id}) || !k.Verified || len(k.Nodes) != len(o.nodes) {
+		t.Errorf("want only session %v, verified by all nodes: %+v", id, k)
+	}
+	for _, n := range k.Nodes {
+		if n.State != api.KillAcknowledged || n.Destroyed+n.Gone != 1 || n.Left != 0 || !n.Verified {
+			t.Errorf("want %s to verify the end of one connection: %+v", o.place(n.Name), n)
+		}
+	}
+	for _, s := range doomed {
+		s.mustEnd(t)
+	}
+	o.refused(t, alice)
+	for what, creds := range namesakes {
+		mustAnswer(t, "the user with "+what, spared[what])
+		o.holdAll(t, creds) // new connections work, too
+	}
+
+	plain, res := killer.KillJSON(t, "--subject", name, "--wait", harness.Timeout.String())
+	if res.Code != 0 || len(plain.Sessions) != len(namesakes) {
+		t.Errorf("without the issuer: want status 0 and the %d namesakes: %+v", len(namesakes), res)
+	}
+	for _, creds := range namesakes {
+		o.refused(t, creds)
+	}
+}
+
+// signInWithClaims signs a user in at a node with a token. It adds the issuer, the audience and the times to claims.
+func (o *office) signInWithClaims(t *testing.T, n *node, claims map[string]any) (session.ID, harness.Credentials) {
+	t.Helper()
+	now, home := time.Now().Unix(), t.TempDir()
+	claims["iss"], claims["aud"], claims["iat"], claims["exp"] = issuer, "gateway", now, now+3600
+	payload, err := json.Marshal(claims)
+	must(t, err)
+	cmd := exec.CommandContext(t.Context(), n.Program,
+		"login", "--accept-new", "--token-env", "TOKEN", "-o", "json", n.Gateway)
+	cmd.Env = []string{"XDG_CONFIG_HOME=" + home, "TOKEN=" + o.key.Sign(t, o.key.Header(), string(payload))}
+	var out, errOut bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &errOut
+	if err := n.Host.Do(cmd.Run); err != nil {
+		t.Fatalf("%s signs in: %v\n%s", claims["sub"], err, &errOut)
+	}
+	var made struct{ ID session.ID }
+	must(t, json.Unmarshal(out.Bytes(), &made))
+	found, err := filepath.Glob(filepath.Join(home, "curfew", "*", "ca.pem"))
+	if err != nil || len(found) != 1 {
+		t.Fatalf("the files of the sign-in: %v, %v", found, err)
+	}
+	dir := filepath.Dir(found[0])
+	return made.ID, harness.Credentials{
+		Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"), CA: found[0]}
+}
