@@ -40,7 +40,7 @@ func (a *app) printKill(ctx context.Context, res api.KillResult, local bool) err
 		return err
 	}
 	fmt.Fprintf(a.out, "ended %s in %s: %s\n", text.Count(len(res.Sessions), "session"),
-		text.Precise(res.Took.Duration()), strings.Join(outcomes(res.Totals()), ", "))
+		text.Precise(slowest(res).Duration()), strings.Join(outcomes(res.Totals()), ", "))
 	layers := ""
 	if len(res.Layers) > 0 { // there were connections
 		layers = " (by " + strings.Join(res.Layers, ", ") + ")"
@@ -150,6 +150,15 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 		t.row(n.Name, n.State, orNone(n.Acknowledged), strconv.Itoa(n.Destroyed), strconv.Itoa(n.Gone), strconv.Itoa(n.Left), orNone(n.Took), proof)
 	}
 	return t.flush()
+}
+
+// slowest returns the longest time that any node has reported for a kill.
+func slowest(res api.KillResult) api.Seconds {
+	took := res.Took
+	for _, n := range res.Nodes {
+		took = max(took, n.Acknowledged, n.Took)
+	}
+	return took
 }
 
 func outcomes(all api.KillTotals) []string {
