@@ -21,6 +21,9 @@ const (
 func (h *handshake) browserConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: h.service.minTLS, GetCertificate: h.conn.proxy.cfg.Certificate,
 		NextProtos: []string{alpnCurfew, alpnHTTP2, alpnHTTP}, SessionTicketsDisabled: true}
+	if h.conn.unnamed() {
+		config.NextProtos = []string{alpnCurfew, alpnHTTP} // for serveUnnamed
+	}
 	if isProgram(hello) {
 		config.ClientAuth = tls.RequestClientCert
 	}

@@ -28,7 +28,8 @@ import (
 type conn struct {
 	proxy  *Proxy
 	id     uint64
-	source netip.AddrPort
+	source netip.AddrPort // of the client; behind a balancer, it is not the peer of the socket
+	via    *balanced      // nil unless the peer is a trusted balancer
 	client *net.TCPConn
 	sock   *socket // client's
 
@@ -39,6 +40,7 @@ type conn struct {
 	plain    bool               // the session was found by the source address, without a key
 	handler  wire.Handler       // of the client's protocol; nil if that has none, or is not known yet
 	tunnel   bool               // the client is "curfew connect"
+	keyless  bool               // the client has completed TLS without a certificate
 	slot     *quota.Slot[*conn] // nil once the session is found
 	counted  bool               // in service.active
 	decision string
@@ -95,16 +97,28 @@ func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 		(&startup{conn: c}).fail(err)
 		return
 	}
-	slot, evicted := p.slots.Acquire(c.source.Addr(), c)
-	if slot == nil {
-		(&startup{conn: c}).fail(session.Refuse(causeNoPlace.reason, causeNoPlace.err))
+	slots := p.slots
+	if trusted := p.cfg.TrustedProxy; trusted != nil && trusted(c.source.Addr()) {
+		c.via, slots = &balanced{}, p.headers
+	}
+	if err := c.takeSlot(slots); err != nil {
+		(&startup{conn: c}).fail(err)
 		return
+	}
+	// This goroutine ends when the relay begins. That frees its stack, which the handshake has made larger.
+	go c.serve(b)
+}
+
+// takeSlot gives the connection a slot that counts for its source. It may end another connection for that.
+func (c *conn) takeSlot(slots *quota.Slots[*conn]) error {
+	slot, evicted := slots.Acquire(c.source.Addr(), c)
+	if slot == nil {
+		return session.Refuse(causeNoPlace.reason, causeNoPlace.err)
 	}
 	if c.slot = slot; evicted != nil {
 		evicted.Holder.abort(causeNoPlace)
 	}
-	// This goroutine ends when the relay begins. That frees its stack, which the handshake has made larger.
-	go c.serve(b)
+	return nil
 }
 
 // checkDescriptor refuses a client whose socket has a descriptor of the reserve.
@@ -124,15 +138,27 @@ func (c *conn) authenticate(b *binding) (client leg, err error) {
 	if c.sock, err = newSocket(c.client); err != nil {
 		return nil, err
 	}
+	if c.via != nil {
+		if err := c.readHeader(); err != nil {
+			return nil, err
+		}
+	}
 	if b.kind != plain {
-		return c.handshake(b)
+		in := c.records()
+		if client, err = c.handshake(in, b); err != nil && in.proxyHeader && c.via == nil {
+			return nil, errUntrusted
+		}
+		return client, err
+	}
+	if c.unnamed() {
+		return nil, c.refusePlain(errUnnamed)
 	}
 	s, err := c.proxy.cfg.Sessions.ByAddr(c.source.Addr())
 	if errors.Is(err, session.ErrUnknownKey) || errors.Is(err, session.ErrNotFound) {
 		err = session.Refuse(session.ReasonBoundAddress, err)
 	}
 	if err != nil {
-		return nil, err
+		return nil, c.refusePlain(err)
 	}
 	c.session, c.plain = &s, true
 	c.handler = c.service.handlerFor(c)
@@ -141,6 +167,9 @@ func (c *conn) authenticate(b *binding) (client leg, err error) {
 
 // authorize checks the policy, and the limit of connections of the service.
 func (c *conn) authorize() error {
+	if c.unnamed() {
+		return errUnnamed
+	}
 	c.settle()
 	if err := c.checkPolicy(); err != nil {
 		return err

@@ -8,6 +8,8 @@
 // Read conn.go and startup.go first: they have the steps of a connection. The other files:
 //
 //	listener.go, limits.go, registry.go   listeners, and limits of connections
+//	balancer.go, healthcheck.go           PROXY headers and health checks of load balancers
+//	winddown.go                           serving until the last connection has ended
 //	handshake.go, keys.go                 TLS with any client key
 //	protocol.go, postgres.go, mysql.go    connect the packages below internal, which speak the protocols
 //	link.go                               a leg as a stream, for their start-up

@@ -54,6 +54,8 @@ func describe(r Refused) wire.Notice {
 		return newNotice("the upstream of "+r.Service+" cannot be reached", "")
 	case session.ReasonServiceLimit:
 		return newNotice("connections to "+r.Service+" may not last longer", "Connect again.")
+	case reasonNoProxyHeader:
+		return newNotice("the load balancer has not passed on your address", "Tell the operator.")
 	case session.ReasonDrain:
 		return newNotice("the proxy is shutting down", "Connect again.")
 	}

@@ -5,7 +5,6 @@ package proxy
 import (
 	"crypto/tls"
 	"errors"
-	"io"
 	"os"
 	"slices"
 	"time"
@@ -36,9 +35,8 @@ type handshake struct {
 
 // handshake returns the client's leg of a TLS connection, and finds its session. With a leg and an error, the error can be sent to the
 // client. Without both, the connection was handed to an HTTP server, or redirected.
-func (c *conn) handshake(b *binding) (leg, error) {
+func (c *conn) handshake(in *recordConn, b *binding) (leg, error) {
 	c.setDeadline(time.Now().Add(c.proxy.cfg.Limits.Handshake))
-	in := newRecordConn(c.sock)
 	h := &handshake{conn: c, service: b.service}
 	if b.kind == shared || b.service.protocol.browsers {
 		if first, err := in.Peek(1); err != nil {
@@ -54,9 +52,20 @@ func (c *conn) handshake(b *binding) (leg, error) {
 	if err := conn.Handshake(); err != nil {
 		if h.refusal != nil {
 			err = h.refusal
+		} else if isClose(err) && conn.ConnectionState().CipherSuite != 0 { // a check need not send its last message
+			err = errCheck
 		}
 		return nil, in.refusal(err)
 	}
+	if c.unnamed() && (h.service == nil || h.service.protocol.browsers) {
+		return nil, c.serveUnnamed(conn, in)
+	}
+	return h.finish(conn, in, b)
+}
+
+// finish takes the steps of conn.handshake that follow the TLS handshake.
+func (h *handshake) finish(conn *tls.Conn, in *recordConn, b *binding) (leg, error) {
+	c := h.conn
 	c.setDeadline(time.Time{})
 	if h.service == nil {
 		c.handOver(conn)
@@ -82,6 +91,7 @@ func (c *conn) handshake(b *binding) (leg, error) {
 	c.tunnel = conn.ConnectionState().NegotiatedProtocol == alpnCurfew
 	if c.session == nil {
 		err = h.lookUp(conn.ConnectionState())
+		c.keyless = session.ReasonOf(err) == session.ReasonNoCertificate
 	}
 	return client, err
 }
@@ -168,7 +178,7 @@ func (h *handshake) apiConfig(hello *tls.ClientHelloInfo) *tls.Config {
 	config := h.serverConfig()
 	config.KeyLogWriter = nil
 	config.NextProtos = []string{alpnHTTP}
-	if h.conn.proxy.cfg.APIHTTP2 {
+	if h.conn.proxy.cfg.APIHTTP2 && !h.conn.unnamed() {
 		config.NextProtos = []string{alpnHTTP2, alpnHTTP}
 	}
 	if isBrowser(hello) { // it would ask its user, and Chromium can fail the requests of other tabs meanwhile
@@ -206,8 +216,8 @@ func (c *recordConn) refusal(err error) error {
 	switch {
 	case session.ReasonOf(err) != session.ReasonInternal:
 		return err // from a callback
-	case !c.any && errors.Is(err, io.EOF):
-		return session.Refuse(session.ReasonClientClosed, nil) // a port check
+	case !c.any && isClose(err):
+		return errCheck
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return session.Refuse(session.ReasonHandshakeTime, err)
 	}
@@ -224,7 +234,8 @@ func alertFor(reason session.Reason, err error) uint8 {
 		return alertCertificateUnknown
 	case reason == session.ReasonNoCertificate:
 		return alertCertificateRequired
-	case reason == session.ReasonDenied, reason == session.ReasonPolicy, reason == session.ReasonStepUp:
+	case reason == session.ReasonDenied, reason == session.ReasonPolicy, reason == session.ReasonStepUp,
+		reason == reasonNoProxyHeader:
 		return alertAccessDenied
 	}
 	if reason == session.ReasonServiceLimit || reason == session.ReasonDrain { // the time of the connection is up

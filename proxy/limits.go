@@ -22,3 +22,9 @@ const handshakeGrace = 100 * time.Millisecond
 func (l *Limits) slots() *quota.Slots[*conn] {
 	return quota.NewSlots[*conn](quota.Limits{Total: l.Unauthenticated, PerSource: l.UnauthenticatedPerSource, Grace: handshakeGrace}, nil)
 }
+
+// headerSlots returns the slots for connections that wait for a PROXY header. One balancer can use them all.
+func (l *Limits) headerSlots() *quota.Slots[*conn] {
+	all := l.Unauthenticated
+	return quota.NewSlots[*conn](quota.Limits{Total: all, PerSource: all, Grace: handshakeGrace}, nil)
+}

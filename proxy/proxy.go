@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"runtime"
 	"strings"
@@ -90,6 +91,10 @@ type Config struct {
 	APIHTTP2 bool
 	// URL returns the public URL of the gateway. Plain HTTP to its host is redirected. It may be nil.
 	URL func() string
+	// TrustedProxy reports whether an address is that of a load balancer, which must send PROXY headers. It may be nil.
+	TrustedProxy func(netip.Addr) bool
+	// HealthCheck answers the health checks on the gateway that do not reach API. Status 0: the request is none. It may be nil.
+	HealthCheck func(*http.Request) (status int, text string)
 
 	Sessions Sessions
 	Policy   Policy
@@ -120,6 +125,7 @@ type Proxy struct {
 	names     sync.Map           // by which clients cancel statements of live connections: see conn.publish
 	wrongKeys quota.FailureLimit // in cancel requests
 	starting  startCounts
+	headers   *quota.Slots[*conn] // for connections that wait for a PROXY header
 
 	routes atomic.Pointer[routes]
 
@@ -139,6 +145,7 @@ func New(c Config) (*Proxy, error) {
 		cfg:       c,
 		log:       c.Logger,
 		slots:     c.Limits.slots(),
+		headers:   c.Limits.headerSlots(),
 		listeners: make(map[string]*listener),
 		counts:    make(map[string]*atomic.Int64),
 	}

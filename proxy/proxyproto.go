@@ -4,7 +4,6 @@ package proxy
 
 import (
 	"encoding/binary"
-	"net"
 	"net/netip"
 	"strconv"
 )
@@ -29,7 +28,7 @@ const (
 
 // proxyHeader returns the header for a connection. Without an owner, it has only the addresses.
 func proxyHeader(c *conn, o *owner) []byte {
-	local := c.client.LocalAddr().(*net.TCPAddr).AddrPort()
+	local := c.destination()
 	if o == nil {
 		return appendProxyHeader(nil, c.source, local)
 	}

@@ -24,23 +24,25 @@ const maxPlainRequest = 64 << 10
 // with 0.
 func startsHTTP(first byte) bool { return 'A' <= first && first <= 'Z' }
 
-// redirect answers a request without TLS with its https address, and closes the connection. After an error, the caller
-// must close it.
+// redirect answers a request without TLS with its https address, unless it is a health check. Then it closes the
+// connection. After an error, the caller must close it.
 func (c *conn) redirect(in *recordConn, b *binding) error {
 	r, err := http.ReadRequest(bufio.NewReader(io.LimitReader(in, maxPlainRequest)))
 	in.release()
 	if err != nil {
 		return in.refusal(errors.New("neither TLS nor HTTP")) // the error can quote a whole header
 	}
-	answer := "400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port needs https://\n"
-	if host, known := c.proxy.publicHost(r.Host, b); known && strings.HasPrefix(r.RequestURI, "/") {
-		answer = fmt.Sprintf("308 Permanent Redirect\r\nLocation: https://%s%s\r\n"+
+	answer := "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port needs https://\n"
+	if check := c.proxy.checkAnswer(r); check != "" && b.kind == shared && !c.proxy.IsApplication(r.Host) {
+		answer = check
+	} else if host, known := c.proxy.publicHost(r.Host, b); known && strings.HasPrefix(r.RequestURI, "/") {
+		answer = fmt.Sprintf("HTTP/1.1 308 Permanent Redirect\r\nLocation: https://%s%s\r\n"+
 			"Content-Length: 0\r\nConnection: close\r\n\r\n", host, r.RequestURI)
 	} else {
 		err = session.Refuse(session.ReasonHandshake, errors.New("HTTP without TLS"))
 	}
 	c.setDeadline(time.Now().Add(lingerTimeout))
-	if c.sock.send([]byte("HTTP/1.1 "+answer)) == nil && c.client.CloseWrite() == nil {
+	if c.sock.send([]byte(answer)) == nil && c.client.CloseWrite() == nil {
 		linger(c.sock)
 	}
 	if err == nil {

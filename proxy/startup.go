@@ -54,6 +54,9 @@ func (s *startup) run(b *binding) (err error) {
 	if client != nil {
 		s.toClient = &link{Conn: s.client, leg: client, owner: s.conn}
 	}
+	if client != nil && s.keyless {
+		return s.unlessCheck(err)
+	}
 	if client == nil || err != nil {
 		return err
 	}

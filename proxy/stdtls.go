@@ -8,6 +8,8 @@ import (
 	"io"
 	"net"
 	"os"
+
+	"github.com/curfew-proxy/curfew/internal/proxyheader"
 )
 
 // recordConn gives crypto/tls one record at a time. Otherwise crypto/tls would read more than one record into its own buffer. Then a wait
@@ -23,6 +25,8 @@ type recordConn struct {
 	left  int   // bytes of the current record that Read has not returned
 	any   bool  // a byte was received
 	err   error // the last error of the socket, except for deadlines
+
+	proxyHeader bool // the first bytes were those of a PROXY header
 }
 
 func newRecordConn(s *socket) *recordConn { return &recordConn{Conn: s.tcp, sock: s} }
@@ -38,11 +42,20 @@ func (c *recordConn) wait() error {
 	var err error
 	c.chunk, c.w, err = c.sock.receive(nil)
 	c.r = 0
-	c.any = c.any || c.w > 0
+	if c.w > 0 {
+		c.received()
+	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) { // reads can go on after a deadline
 		c.err = err
 	}
 	return err
+}
+
+// received notes that the chunk has new bytes.
+func (c *recordConn) received() {
+	if !c.any {
+		c.any, c.proxyHeader = true, proxyheader.Begins(c.chunk.mem[:c.w])
+	}
 }
 
 func (c *recordConn) Read(p []byte) (int, error) {
@@ -90,7 +103,8 @@ func (c *recordConn) Peek(n int) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.chunk, c.r, c.w, c.any = chunk, 0, w, true
+		c.chunk, c.r, c.w = chunk, 0, w
+		c.received()
 	}
 	return c.chunk.mem[c.r:c.w], nil
 }

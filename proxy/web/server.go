@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -46,6 +47,7 @@ type Server struct {
 	conns chan net.Conn
 	done  chan struct{} // closed when the server stops
 	once  sync.Once
+	next  atomic.Pointer[Server] // takes new connections after WindDown; or nil
 }
 
 const (
@@ -93,11 +95,18 @@ func (s *Server) Run(ctx context.Context) error {
 // Take serves a browser's connection to an application. The TLS handshake must be complete. Tcp is the socket below it.
 // The handshake may have negotiated "h2", or "curfew" for a tunnel, and the client may have shown a certificate.
 func (s *Server) Take(tls *tls.Conn, tcp *net.TCPConn, g Gateway) {
-	c := newConn(tls, tcp, g)
+	s.take(newConn(tls, tcp, g))
+}
+
+func (s *Server) take(c *conn) {
 	select {
 	case s.conns <- c.forServer():
 	case <-s.done:
-		_ = c.Close() // returns nil
+		if next := s.next.Load(); next != nil {
+			next.take(c)
+		} else {
+			_ = c.Close() // returns nil
+		}
 	}
 }
 
