@@ -225,7 +225,7 @@ func (p *proxyProcess) setUpControl() error {
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
 	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.createSession}, Audit: p.searchTrail, Cluster: p.clusterControl(), Streams: streams,
 		Trials: p, Locks: p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
-		AskConnections: p.cluster.AskConnections})
+		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain})
 	return nil
 }
 
@@ -237,12 +237,14 @@ func (p *proxyProcess) setUpProxy() error {
 	signIn := p.cluster.Forward(p.signIn)
 	p.gateway = gateway.New(gateway.Config{Addr: net.TCPAddrFromAddrPort(p.initial.Listen[0]), Handler: p.gatewayHandler(signIn), Revokes: revokes, Log: p.log})
 	p.gateway.Misdirected = func(host string) bool { return p.proxy.IsApplication(host) }
+	p.gateway.HealthCheck = p.healthCheck
 	l := p.initial.Limits
 	p.proxy, err = proxy.New(proxy.Config{
 		Services: services, Gateway: addresses(p.initial.Listen), API: p.gateway.Take, Pages: p.signIn.Applications(signIn, p.appTokens, p.appTokens.Keys(p.cluster.AppKeys, p.cluster.IsRemoved)),
 		Sessions: p.registry, Policy: p.proxyPolicy(),
 		Gate: p.terminator, Observer: p.audit, Certificate: p.cert.Get, Clock: p.clock, Logger: p.log,
 		APIHTTP2: true, URL: func() string { return p.config.Load().URL },
+		TrustedProxy: p.trustsProxy, HealthCheck: p.healthCheck,
 		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated, UnauthenticatedPerSource: l.UnauthenticatedPerSource},
 	})
 	return err
@@ -291,5 +293,6 @@ func (p *proxyProcess) serveMetrics(ctx context.Context) error {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", p.metrics.Handler())
-	return gateway.Serve(ctx, l, &http.Server{Handler: mux}, p.log)
+	l = gateway.SkipProxyHeaders(l.(*net.TCPListener), p.trustsProxy, p.log)
+	return gateway.Serve(ctx, l, &http.Server{Handler: gateway.HealthCheck(p.healthCheck).Before(mux)}, p.log)
 }

@@ -20,13 +20,16 @@ import (
 const leastFree = 0.05
 
 // problems returns what an operator should correct. The status, the dashboard, the metrics and curfew doctor show it. Ready is false if
-// the agent does not accept new connections.
+// the agent does not accept new connections, or drains.
 func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready bool) {
 	add := func(about, text, hint string) { list = append(list, api.Problem{About: about, Text: text, Hint: hint}) }
 	ready = true
 	if err := p.proxy.Health(); err != nil {
 		ready = false
 		add("listeners", err.Error(), "see the agent's log: journalctl -u curfew")
+	}
+	if d := p.draining.current(); d != nil {
+		ready, list = false, append(list, drainProblem(d))
 	}
 	if err := p.cluster.Ready(); err != nil {
 		ready = false

@@ -111,6 +111,8 @@ type proxyProcess struct {
 	control *control.Server
 	gateway *gateway.Server
 	proxy   *proxy.Proxy
+
+	draining drainState
 }
 
 // RunProxy is the unprivileged process. The privileged process must have started it. It serves until that one says drain, or ctx is
@@ -254,6 +256,7 @@ func (p *proxyProcess) drain(ctx context.Context, stop func()) error {
 	case <-p.enforcer.Drain():
 	}
 	defer stop()
+	p.draining.stop()
 	timeout := p.config.Load().Limits.DrainTimeout
 	p.log.Info("draining", "timeout", timeout)
 	if p.cluster != nil {
@@ -268,7 +271,7 @@ func (p *proxyProcess) drain(ctx context.Context, stop func()) error {
 		case <-ctx.Done():
 		}
 	}()
-	if err := p.proxy.Drain(ctx); err != nil {
+	if err := p.proxy.WindDown(ctx); err != nil {
 		p.log.Warn("connections cut at the end of draining", "error", err)
 	}
 	return p.enforcer.Goodbye()

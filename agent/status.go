@@ -21,6 +21,7 @@ func (p *proxyProcess) status() api.Status {
 		s.Layers = []string{"userspace"}
 	}
 	s.Problems, s.Ready = p.problems(c)
+	s.Drain = p.draining.current()
 	s.Limitations = p.limitations()
 	return s
 }

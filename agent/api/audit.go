@@ -19,7 +19,7 @@ const (
 	AuditEnd        = "end"        // a session ended
 	AuditKill       = "kill"       // an administrator ended sessions
 	AuditPolicy     = "policy"     // the configuration changed
-	AuditCluster    = "cluster"    // the members of the cluster changed
+	AuditCluster    = "cluster"    // the members of the cluster changed, or a node was drained
 	AuditLock       = "lock"       // an administrator locked a user or a group out
 	AuditUnlock     = "unlock"     // an administrator lifted locks
 	AuditGap        = "gap"        // earlier records could not be written

@@ -263,6 +263,7 @@ type Status struct {
 	// Kills has the last ends of sessions that had connections, the newest last. It leaves out timeouts, and everything from before
 	// the agent started.
 	Kills []KillTime `json:"kills,omitempty"`
+	Drain *Drain     `json:"drain,omitempty"` // nil unless the node drains
 }
 
 // Problem is something that an operator should correct.

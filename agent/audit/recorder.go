@@ -147,8 +147,12 @@ func (r *Recorder) sampled(kind refusalKind) bool {
 }
 
 // Refused implements proxy.Observer. It counts and records all refusals, and logs and publishes a sample if there are many.
+// It only counts health checks.
 func (r *Recorder) Refused(c proxy.Refused) {
 	r.Metrics.Refused(c.Service, c.Reason)
+	if c.IsCheck() {
+		return
+	}
 	r.upstreams.note(c)
 	e := api.Event{Type: api.EventConnectionRefused, Service: c.Service, Source: c.Source, Reason: c.Reason, Decision: c.Decision}
 	var user names

@@ -41,6 +41,8 @@ type Config struct {
 	Webhooks      []Webhook      `yaml:"webhooks"`
 	Admins        []Admin        `yaml:"admins"`
 	Services      []Service      `yaml:"services" required:"true"`
+	// TrustedProxies are the load balancers. They must name their clients with PROXY headers, and nobody else may.
+	TrustedProxies []netip.Prefix `yaml:"trusted_proxies"`
 }
 
 // Values of Config.Enforcement.

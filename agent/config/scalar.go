@@ -44,6 +44,7 @@ func (v TLSVersion) String() string {
 // wants describes the values of each type.
 var wants = map[reflect.Type]string{
 	reflect.TypeFor[netip.AddrPort](): "an IP address and a port",
+	reflect.TypeFor[netip.Prefix]():   "an IP address or a network",
 	reflect.TypeFor[TLSVersion]():     `"1.3" or "1.2"`,
 	durationType:                      "a duration such as 30s, 15m or 12h",
 	reflect.TypeFor[string]():         "text",
@@ -65,6 +66,8 @@ func (d *document) decodeScalar(key string, n ast.Node, v reflect.Value) {
 		if ok = p.UnmarshalText([]byte(withAddress(text))) == nil; !ok {
 			hint = addressHint(withAddress(text))
 		}
+	case *netip.Prefix:
+		hint, ok = decodeNetwork(text, p)
 	case encoding.TextUnmarshaler:
 		ok = p.UnmarshalText([]byte(text)) == nil
 	case *string:

@@ -35,6 +35,7 @@ func (d *document) validate(c *Config, hooks Hooks) {
 	}
 	d.checkNode(c)
 	d.checkCluster(c)
+	d.checkTrustedProxies(c.TrustedProxies)
 	d.checkProviders(c.Providers)
 	d.checkSessions(&c.Sessions)
 	d.checkMachines(c, hooks)

@@ -35,6 +35,7 @@ var allowed = map[string][]string{
 	"POST /v1/unlock":        {api.AdminKill, api.AdminKillAll},
 	"POST /v1/cluster":       {api.AdminCluster},
 	"POST /v1/cluster/token": {api.AdminCluster},
+	"POST /v1/drain":         {api.AdminCluster},
 	"POST /v1/streams":       {rootOnly},
 	"POST /v1/trials":        {rootOnly},
 	"GET /v1/trials/{id}":    {rootOnly},

@@ -38,6 +38,7 @@ func (s *Server) routeTable() map[string]route {
 		"GET /v1/cluster":        {api.AdminView, answer(s.inCluster(s.nodes))},
 		"POST /v1/cluster":       {api.AdminCluster, answer(s.inCluster(s.changeCluster))},
 		"POST /v1/cluster/token": {api.AdminCluster, answer(s.inCluster(s.token))},
+		"POST /v1/drain":         {api.AdminCluster, answer(s.drain)},
 		"POST /v1/streams":       {roleRoot, answer(s.streams)},
 		"POST /v1/trials":        {roleRoot, answer(s.beginTrial)},
 		"GET /v1/trials/{id}":    {roleRoot, answer(s.trial)},

@@ -42,6 +42,8 @@ type Config struct {
 	// returns the names of the nodes without a usable answer, and of those that are too old. Nil: there are none.
 	AskConnections func(ctx context.Context, query []byte,
 		use func(node string, answer []byte) error) (silent, outdated []string)
+	// Drain takes the node out of service, or puts it back. The caller gets an *api.Error unchanged. It may be nil.
+	Drain func(req api.DrainRequest, by api.Caller) (api.DrainResult, error)
 }
 
 // Server serves the operators' API.

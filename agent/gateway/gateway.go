@@ -42,6 +42,7 @@ type Config struct {
 	// Misdirected reports whether a Host header names a host that other connections serve. It may be nil.
 	Misdirected func(host string) bool
 	Log         *slog.Logger
+	HealthCheck HealthCheck // may be nil
 }
 
 // Server serves the connections that it is given.
@@ -73,9 +74,14 @@ func (s *Server) httpServer() *http.Server {
 }
 
 // checkHost passes a request on unless it is for a web application. With HTTP/2, browsers try one connection for all
-// hosts of its certificate. After status 421, they open another one.
+// hosts of its certificate. After status 421, they open another one. They always send a server name,
+// so a health check without one may have any host.
 func (s *Server) checkHost(w http.ResponseWriter, r *http.Request) {
-	if s.Misdirected != nil && s.Misdirected(r.Host) {
+	misdirected := s.Misdirected != nil && s.Misdirected(r.Host)
+	if (!misdirected || r.TLS != nil && r.TLS.ServerName == "") && s.HealthCheck.answer(w, r) {
+		return
+	}
+	if misdirected {
 		http.Error(w, "this connection is not for web applications", http.StatusMisdirectedRequest)
 		return
 	}

@@ -88,7 +88,7 @@ func (m *Metrics) gauges(version string, src Sources) {
 		Namespace: namespace, Name: "sessions", Help: "Live sessions.",
 	}, func() float64 { return float64(src.Sessions()) }))
 	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: namespace, Name: "ready", Help: "1 while the agent accepts new connections on all its addresses, 0 otherwise.",
+		Namespace: namespace, Name: "ready", Help: "1 while the agent accepts new connections on all its addresses and does not drain, 0 otherwise.",
 	}, func() float64 {
 		if ready, _ := src.State(); ready {
 			return 1

@@ -77,6 +77,8 @@ func (a *app) status(ctx context.Context, host string) error {
 		return err
 	case report.Session != nil && report.Session.Ended != nil:
 		return withExitCode(client.Ended(*report.Session))
+	case report.Local != nil && report.Local.Drain != nil:
+		return hint(errors.New("the agent of this host drains"), "see what is left: curfew connections")
 	case report.Local != nil && !report.Local.Ready:
 		return hint(errors.New("the agent of this host is not ready"), "see its log: journalctl -u curfew")
 	}
@@ -144,7 +146,9 @@ func (a *app) printStatus(r statusReport) error {
 
 func (a *app) printAgent(st *api.Status) {
 	ready := "ready"
-	if !st.Ready {
+	if st.Drain != nil {
+		ready = "DRAINING"
+	} else if !st.Ready {
 		ready = "NOT READY"
 	}
 	fmt.Fprintf(a.out, "agent %s is %s: %s, %s\n", text.Clean(st.Node), ready, text.Count(st.Sessions, "session"), text.Count(st.Connections, "connection"))

@@ -365,14 +365,6 @@ func TestDrain(t *testing.T) {
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
-	harness.Eventually(t, "the listener to close", func() error {
-		c, err := net.Dial("tcp", r.addr)
-		if err == nil {
-			c.Close()
-			return fmt.Errorf("it still accepts connections")
-		}
-		return nil
-	})
 	// The enforcer kills a proxy process that is silent for 10 s.
 	for start := time.Now(); time.Since(start) < 11*time.Second; time.Sleep(100 * time.Millisecond) {
 		if err := roundTrip(conn); err != nil {

@@ -36,6 +36,7 @@ var ours = map[string][]string{
 	"cmd/internal/logbuffer":  {},
 	"agent/internal/textfile": {},
 	"agent/internal/spelling": {},
+	"internal/proxyheader":    {},
 
 	"agent": { // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
@@ -52,7 +53,7 @@ var ours = map[string][]string{
 	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf"},
-	"agent/gateway":            {"agent/quota"},
+	"agent/gateway":            {"agent/quota", "internal/proxyheader"},
 	"agent/internal/legacy":    {},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
@@ -98,7 +99,7 @@ var ours = map[string][]string{
 
 	"bpf": {"agent/session"},
 	"proxy": {
-		"agent/session", "agent/quota", "proxy/web",
+		"agent/session", "agent/quota", "proxy/web", "internal/proxyheader",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
 	"proxy/web": {"agent/session"},
@@ -148,6 +149,7 @@ var libraries = map[string][]string{
 	"github.com/zitadel/oidc":           {},
 	"golang.org/x/oauth2":               {"agent/identity/openid", "agent/revocation/signals"},
 	"github.com/jackc/":                 {"proxy/internal/postgres"},
+	"github.com/pires/":                 {"internal/proxyheader"},
 	"github.com/xdg-go/":                {"proxy/internal/postgres"},
 	"github.com/go-sql-driver/":         {"proxy/internal/mysql"},
 	"cel.dev/":                          {"agent/authz"},

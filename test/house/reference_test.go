@@ -27,6 +27,7 @@ var documented = []struct {
 	{"error or event", "agent/api", `\t(?:Code|Event)\w+ += "([^"]+)"`, "api.md", "`NAME`"},
 	{"action", "agent/api", `\tAudit\w+ += "([^"]+)"`, "audit.md", "\n\\| `NAME` \\|"},
 	{"reason", "agent/session", ` Reason = "([^"]+)"`, "audit.md", "`NAME`"},
+	{"reason", "proxy", ` session\.Reason = "([^"]+)"`, "audit.md", "`NAME`"},
 	{"TLV", "proxy", `\btlv\w+ += (0x\w+)`, "proxy-header.md", "\n\\| `NAME` \\|"},
 }
 

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"net/http"
+	"net/netip"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// healthCheck returns the answer to a request for /healthz or /readyz, and status 0 for all other requests.
+func (p *proxyProcess) healthCheck(r *http.Request) (status int, text string) {
+	// HAProxy asks with OPTIONS by default.
+	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
+		return 0, ""
+	}
+	switch r.URL.Path {
+	case "/healthz":
+		return http.StatusOK, "ok"
+	case "/readyz":
+		if why := p.whyNotReady(); why != "" {
+			return http.StatusServiceUnavailable, why
+		}
+		return http.StatusOK, "ready"
+	}
+	return 0, ""
+}
+
+// whyNotReady returns why a load balancer should send no clients, or "". Strangers see it, so it is a constant.
+func (p *proxyProcess) whyNotReady() string {
+	refusal := session.ReasonOf(p.cluster.Admit("")) // no service is meant, so a lost majority does not count
+	switch {
+	case p.draining.current() != nil:
+		return "draining"
+	case refusal == session.ReasonRemoved || p.cluster.Removal() != nil: // also with serve_removed: it misses kills
+		return "removed"
+	case refusal == session.ReasonNotReady:
+		return "catching up"
+	case p.proxy.Health() != nil:
+		return "not accepting"
+	}
+	return ""
+}
+
+func (p *proxyProcess) trustsProxy(a netip.Addr) bool { return p.config.Load().TrustsProxy(a) }
