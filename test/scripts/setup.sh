@@ -7,7 +7,7 @@
 #
 #	setup.sh            for make test
 #	setup.sh generate   also linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
-#	setup.sh bench      also HAProxy and nginx, for comparison, and the load generators of PostgreSQL and Redis
+#	setup.sh bench      also nginx, for comparison, and the load generators of PostgreSQL and Redis
 #	setup.sh packages   also tools that check packages for other systems
 #	setup.sh vm         also tools for virtual machines and the container image
 #	setup.sh soak       also JupyterLab, from conda-forge
@@ -19,7 +19,7 @@ cd "$(dirname "$0")/../.."
 # command or file -> Debian package
 declare -A packages=(
 	[psql]=postgresql-client [/usr/lib/postgresql/*/bin/postgres]=postgresql
-	[/usr/sbin/pgbouncer]=pgbouncer
+	[/usr/sbin/pgbouncer]=pgbouncer [/usr/sbin/haproxy]=haproxy
 	[redis-server]=redis-server [redis-cli]=redis-tools
 	[mariadb]=mariadb-client [/usr/sbin/mariadbd]=mariadb-server
 	[ssh]=openssh-client [/usr/sbin/sshd]=openssh-server
@@ -46,7 +46,7 @@ command -v google-chrome >/dev/null || packages+=([chromium]=chromium)
 case "${1:-}" in
 generate) packages+=([clang]=clang [llvm-strip]=llvm [/usr/include/bpf/bpf_helpers.h]=libbpf-dev [protoc]=protobuf-compiler [promtool]=prometheus
 	[pyflakes3]=pyflakes3 [shellcheck]=shellcheck) ;;
-bench) packages+=([/usr/sbin/haproxy]=haproxy [/usr/sbin/nginx]=nginx [/usr/lib/nginx/modules/ngx_stream_module.so]=libnginx-mod-stream
+bench) packages+=([/usr/sbin/nginx]=nginx [/usr/lib/nginx/modules/ngx_stream_module.so]=libnginx-mod-stream
 	[/usr/lib/postgresql/*/bin/pgbench]=postgresql [redis-benchmark]=redis-tools) ;;
 packages) packages+=([qemu-aarch64-static]=qemu-user-static) ;;
 wine) packages+=([wine]=wine [/usr/lib/wine/wine64]=wine64 [x86_64-w64-mingw32-ld]=binutils-mingw-w64-x86-64) ;;
