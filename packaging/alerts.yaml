@@ -17,7 +17,8 @@ groups:
           summary: The proxy process on {{ $labels.instance }} hangs
           description: Deadlines are still enforced, but nobody can connect. The agent starts the process again after ten seconds.
       - alert: CurfewNotReady
-        expr: curfew_ready == 0
+        # A node that drains is not ready on purpose. CurfewProblem reports a drain that was forgotten.
+        expr: curfew_ready == 0 unless ignoring(about) curfew_problems{about="drain"}
         for: 1m
         labels: {severity: critical}
         annotations:

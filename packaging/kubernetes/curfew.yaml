@@ -23,6 +23,8 @@ data:
     # How browsers and clients reach the nodes: a name with the addresses of all, or a load balancer that passes TCP through.
     url: https://curfew.example.com:8443
     listen: [0.0.0.0:8443]
+    # The addresses of a load balancer that sends the PROXY protocol; see docs/guides/production.md.
+    #trusted_proxies: [10.0.0.0/28]
 
     providers:
       - name: sso
@@ -87,13 +89,13 @@ spec:
             seLinuxOptions: {type: spc_t} # for the directories of the node; has no effect without SELinux
           resources:
             requests: {cpu: 100m, memory: 128Mi} # no limits: a throttled or killed agent cuts connections
-          readinessProbe:
-            exec: {command: [curfew, status]}
-            periodSeconds: 10
+          readinessProbe: # the port is that of "listen" in the configuration
+            httpGet: {path: /readyz, port: 8443, scheme: HTTPS}
+            periodSeconds: 5
             timeoutSeconds: 5
           # Any answer is enough. The agent itself replaces a hung process that talks to the network.
           livenessProbe:
-            exec: {command: [curfew, services]}
+            httpGet: {path: /healthz, port: 8443, scheme: HTTPS}
             initialDelaySeconds: 60
             periodSeconds: 30
             timeoutSeconds: 10

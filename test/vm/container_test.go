@@ -3,8 +3,10 @@
 package vm
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -39,7 +41,28 @@ type pod struct {
 	}
 }
 
-type probe struct{ Exec struct{ Command []string } }
+type probe struct {
+	HTTPGet struct {
+		Scheme, Path string
+		Port         int
+	} `yaml:"httpGet"`
+}
+
+// run asks as the kubelet does, which does not check the certificate.
+func (p probe) run() error {
+	client := http.Client{Timeout: harness.Timeout,
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
+	get := p.HTTPGet
+	resp, err := client.Get(fmt.Sprintf("%s://127.0.0.1:%d%s", strings.ToLower(get.Scheme), get.Port, get.Path))
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
+	}
+	return nil
+}
 
 // readPod returns the pod of the DaemonSet in a file with several manifests.
 func readPod(t *testing.T, path string) pod {
@@ -153,11 +176,8 @@ func TestContainer(t *testing.T) {
 	})
 	image := must(t, "sh", "-c", "podman pull --quiet oci-archive:$(ls /root/*.oci.tar)")
 	must(t, "podman", append(append([]string{"run", "--detach", "--name=curfew"}, podmanOptions(t, manifest)...), image)...)
-	eventually(t, "the readiness probe", func() error {
-		_, err := run("podman", append([]string{"exec", "curfew"}, manifest.Containers[0].ReadinessProbe.Exec.Command...)...)
-		return err
-	})
-	inContainer(t, manifest.Containers[0].LivenessProbe.Exec.Command...)
+	eventually(t, "the readiness probe", manifest.Containers[0].ReadinessProbe.run)
+	eventually(t, "the liveness probe", manifest.Containers[0].LivenessProbe.run)
 	startUpstream(t)
 	t.Log(inContainer(t, "curfew", "doctor"))
 	checkNoSysAdmin(t)
