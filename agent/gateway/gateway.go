@@ -15,15 +15,11 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/quota"
 )
 
-const (
-	maxHeaderBytes  = 64 << 10 // a sign-in carries an address of 16 KiB, percent-encoded
-	shutdownTimeout = 2 * time.Second
-)
+const maxHeaderBytes = 64 << 10 // a sign-in carries an address of 16 KiB, percent-encoded
 
 // Limits of an HTTP/2 connection.
 const (
@@ -57,9 +53,9 @@ func New(c Config) *Server { return &Server{Config: c, listener: newListener(c.A
 // Take serves a connection after its TLS handshake. It closes the connection if there is no slot for it.
 func (s *Server) Take(c *tls.Conn) { s.listener.take(c) }
 
-// Run serves until ctx is done.
+// Run serves until ctx is done. Then requests that end sessions get two seconds, and others 0.4.
 func (s *Server) Run(ctx context.Context) error {
-	return Serve(ctx, s.listener, s.httpServer(), s.Log)
+	return serveUntilDone(ctx, s.listener, s.httpServer(), s.Log, s.listener.revoking)
 }
 
 func (s *Server) httpServer() *http.Server {
@@ -101,6 +97,12 @@ func (s *Server) checkVersion(w http.ResponseWriter, r *http.Request) {
 
 // Serve runs an HTTP server with limits for strangers, until ctx is done. Requests that are then under way get two seconds.
 func Serve(ctx context.Context, l net.Listener, server *http.Server, log *slog.Logger) error {
+	return serveUntilDone(ctx, l, server, log, func() bool { return true })
+}
+
+// serveUntilDone is Serve with an argument for shutDown.
+func serveUntilDone(ctx context.Context, l net.Listener, server *http.Server, log *slog.Logger,
+	important func() bool) error {
 	limitTimes(server)
 	server.MaxHeaderBytes = maxHeaderBytes
 	server.ErrorLog = slog.NewLogLogger(log.Handler(), slog.LevelDebug)
@@ -108,11 +110,7 @@ func Serve(ctx context.Context, l net.Listener, server *http.Server, log *slog.L
 	go func() {
 		defer close(stopped)
 		<-ctx.Done()
-		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
-		defer cancel()
-		if server.Shutdown(grace) != nil {
-			_ = server.Close() // their time is over
-		}
+		shutDown(server, important)
 	}()
 	if tcp, ok := l.(*net.TCPListener); ok { // the proxy has checked the connections that it hands over
 		l = reserveListener{tcp}
