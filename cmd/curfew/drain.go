@@ -32,7 +32,7 @@ connections that are left. The drain lasts until --undo, or until the agent rest
 With --wait, the command returns when no connection is left. The exit code is 3 if some
 are left after --timeout, and 1 if the drain is undone meanwhile.
 
-With --agent, name the node itself, not the load balancer. You need the roles cluster and view.`,
+With --agent, name the node, not the load balancer. It needs the roles cluster and view.`,
 		Example: `  curfew drain
   curfew drain --wait --timeout 1h && systemctl restart curfew
   curfew drain --undo`,
