@@ -22,9 +22,14 @@ var errCheck = session.Refuse(session.ReasonClientClosed, nil)
 // IsCheck reports whether the client has closed before it showed a key or sent a request. Health checks do that.
 func (r Refused) IsCheck() bool { return r.Reason == session.ReasonClientClosed && r.Session == nil }
 
-// checkWait is how long the refusal of a silent stranger waits. A health check closes by itself in this time. Other
-// clients also close once they are refused, so the two cannot be told apart later.
-const checkWait = 250 * time.Millisecond
+// checkWait returns how long the refusal of a silent stranger waits. A health check closes by itself in this time.
+// Other clients also close once they are refused, so the two cannot be told apart later.
+func (c *conn) checkWait() time.Duration {
+	if c.unnamed() { // hardly a person, and a busy balancer can be slow
+		return c.proxy.cfg.Limits.Handshake
+	}
+	return time.Second
+}
 
 // isClose reports whether an error of a read or a write means that the peer has closed, with FIN or RST.
 func isClose(err error) bool {
@@ -34,7 +39,7 @@ func isClose(err error) bool {
 
 // unlessCheck returns the refusal of a client that has completed TLS without a certificate, or errCheck.
 func (s *startup) unlessCheck(refusal error) error {
-	s.setDeadline(time.Now().Add(checkWait))
+	s.setDeadline(time.Now().Add(s.checkWait()))
 	if _, err := s.toClient.Peek(1); isClose(err) {
 		return errCheck
 	}
@@ -43,7 +48,7 @@ func (s *startup) unlessCheck(refusal error) error {
 
 // refusePlain returns the refusal of a client of a listener without TLS, or errCheck.
 func (c *conn) refusePlain(refusal error) error {
-	c.setDeadline(time.Now().Add(checkWait))
+	c.setDeadline(time.Now().Add(c.checkWait()))
 	first, n, err := c.sock.receive(nil)
 	if isClose(err) {
 		return errCheck

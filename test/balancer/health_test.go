@@ -55,6 +55,7 @@ func TestChecksPassAndLeaveNoTrace(t *testing.T) {
 			service("pg", pg, up, "protocol: postgres, "+office) + service("my", my, peers.MariaDB(t), "protocol: mysql, "+office) +
 			service("wiki", web, up, "protocol: http, host: wiki.test, "+office)})
 	await(t, "serving", a.Log)
+	await(t, "proxy is ready", a.Log)
 	log, records := a.Log(), trail(t, a)()
 	sections, n := checkSections([]string{a.Gateway, echo, plain, pg, my, web, metrics}, []string{a.Gateway, echo, pg, web},
 		a.Gateway, metrics)
