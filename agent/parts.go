@@ -293,6 +293,6 @@ func (p *proxyProcess) serveMetrics(ctx context.Context) error {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", p.metrics.Handler())
-	l = gateway.SkipProxyHeaders(l.(*net.TCPListener), p.trustsProxy, p.log)
+	l = proxy.SkipHeaders(gateway.KeepReserve(l.(*net.TCPListener)), p.trustsProxy, p.log)
 	return gateway.Serve(ctx, l, &http.Server{Handler: gateway.HealthCheck(p.healthCheck).Before(mux)}, p.log)
 }

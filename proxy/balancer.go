@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
 )
 
 // Why connections are refused, beyond the reasons of package session.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
 )
 
 // errCheck ends a connection that has closed before it asked for anything, as health checks do. See Refused.IsCheck.

@@ -9,7 +9,7 @@ import (
 	"net"
 	"os"
 
-	"github.com/curfew-proxy/curfew/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
 )
 
 // recordConn gives crypto/tls one record at a time. Otherwise crypto/tls would read more than one record into its own buffer. Then a wait

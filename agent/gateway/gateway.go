@@ -123,6 +123,9 @@ func serveUntilDone(ctx context.Context, l net.Listener, server *http.Server, lo
 	return nil
 }
 
+// KeepReserve returns the listener that Serve would use, for callers that wrap it.
+func KeepReserve(l *net.TCPListener) net.Listener { return reserveListener{l} }
+
 // reserveListener closes new connections whose descriptors belong to the reserve.
 type reserveListener struct{ *net.TCPListener }
 

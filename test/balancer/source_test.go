@@ -3,6 +3,7 @@
 package balancer
 
 import (
+	"bufio"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -17,8 +18,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pires/go-proxyproto"
+
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/internal/proxyheader"
 	"github.com/curfew-proxy/curfew/test/harness"
 	"github.com/curfew-proxy/curfew/test/peers"
 )
@@ -146,8 +148,9 @@ func TestBoundAddressAndOutgoingHeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	peers.Serve(t, up, func(c net.Conn) {
-		h, _ := proxyheader.Read(c.(*net.TCPConn)) // the client compares it
-		fmt.Fprint(c, h.Source, " ", h.Destination)
+		if h, err := proxyproto.Read(bufio.NewReader(c)); err == nil {
+			fmt.Fprint(c, h.SourceAddr, " ", h.DestinationAddr) // the client compares it
+		}
 	})
 	plain := freeAddr(t)
 	a := harness.Start(t, harness.Config{Extra: trust + "bind_address: {enabled: true}", Services: service("echo",

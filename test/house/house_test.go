@@ -36,7 +36,6 @@ var ours = map[string][]string{
 	"cmd/internal/logbuffer":  {},
 	"agent/internal/textfile": {},
 	"agent/internal/spelling": {},
-	"internal/proxyheader":    {},
 
 	"agent": { // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
@@ -53,7 +52,7 @@ var ours = map[string][]string{
 	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf"},
-	"agent/gateway":            {"agent/quota", "internal/proxyheader"},
+	"agent/gateway":            {"agent/quota"},
 	"agent/internal/legacy":    {},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
@@ -99,10 +98,12 @@ var ours = map[string][]string{
 
 	"bpf": {"agent/session"},
 	"proxy": {
-		"agent/session", "agent/quota", "proxy/web", "internal/proxyheader",
+		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
 	"proxy/web": {"agent/session"},
+
+	"proxy/internal/proxyheader": {},
 
 	"proxy/internal/wire":     {},
 	"proxy/internal/wiretest": {"proxy/internal/wire"},
@@ -149,7 +150,7 @@ var libraries = map[string][]string{
 	"github.com/zitadel/oidc":           {},
 	"golang.org/x/oauth2":               {"agent/identity/openid", "agent/revocation/signals"},
 	"github.com/jackc/":                 {"proxy/internal/postgres"},
-	"github.com/pires/":                 {"internal/proxyheader"},
+	"github.com/pires/":                 {"proxy/internal/proxyheader"},
 	"github.com/xdg-go/":                {"proxy/internal/postgres"},
 	"github.com/go-sql-driver/":         {"proxy/internal/mysql"},
 	"cel.dev/":                          {"agent/authz"},

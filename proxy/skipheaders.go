@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build linux
-
-package gateway
+package proxy
 
 import (
 	"errors"
@@ -13,13 +11,13 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/curfew-proxy/curfew/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
 )
 
-// SkipProxyHeaders returns a listener for Serve that drops the PROXY headers of trusted addresses, and refuses those of
-// others. It is for servers that do not use the client's address. The server's limits apply to the header, too.
-func SkipProxyHeaders(l *net.TCPListener, trusted func(netip.Addr) bool, log *slog.Logger) net.Listener {
-	return &headerListener{Listener: reserveListener{l}, trusted: trusted, log: log,
+// SkipHeaders returns a listener that drops the PROXY headers of trusted addresses, and refuses those of others. L must
+// return TCP connections. It is for servers that do not use the client's address, and limit the time of a read.
+func SkipHeaders(l net.Listener, trusted func(netip.Addr) bool, log *slog.Logger) net.Listener {
+	return &headerListener{Listener: l, trusted: trusted, log: log,
 		logging: rate.Sometimes{Interval: 10 * time.Second}}
 }
 
