@@ -52,11 +52,10 @@ var detachedCgroup2 = sync.OnceValues(func() (int, error) {
 // CreateCgroup creates the cgroup `curfew-<instance>` below the cgroup of this process, and returns its directory. It
 // takes over an existing cgroup if that is empty.
 func CreateCgroup(instance string) (string, error) {
-	own, err := ownCgroup()
+	dir, err := CgroupOf(instance)
 	if err != nil {
 		return "", err
 	}
-	dir := filepath.Join(own, "curfew-"+instance)
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, os.ErrExist) {
 		return "", hint("make cgroup", err)
 	}

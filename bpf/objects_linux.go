@@ -76,7 +76,7 @@ func Load(cfg Config) (_ *Objects, err error) {
 			return nil, fmt.Errorf("end the connections of a killed agent: %w", err)
 		}
 	}
-	if err := o.load(cfg); err != nil {
+	if err := o.load(cfg, nil); err != nil {
 		return nil, hint("load programs", err)
 	}
 	if err := o.attachIterators(); err != nil {
@@ -88,7 +88,7 @@ func Load(cfg Config) (_ *Objects, err error) {
 	return o, err
 }
 
-func (o *Objects) load(cfg Config) error {
+func (o *Objects) load(cfg Config, options *ebpf.CollectionOptions) error {
 	spec, err := loadCurfew()
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (o *Objects) load(cfg Config) error {
 		curfewMaps
 		curfewPrograms
 	}
-	if o.sweepErr = spec.LoadAndAssign(&all, nil); o.sweepErr == nil {
+	if o.sweepErr = spec.LoadAndAssign(&all, options); o.sweepErr == nil {
 		o.maps, o.progs = all.curfewMaps, all.curfewPrograms
 		return nil
 	}
@@ -113,7 +113,7 @@ func (o *Objects) load(cfg Config) error {
 		Requests    *ebpf.Program `ebpf:"requests"`
 		List        *ebpf.Program `ebpf:"list"`
 	}
-	if err := spec.LoadAndAssign(&rest, nil); err != nil {
+	if err := spec.LoadAndAssign(&rest, options); err != nil {
 		return err
 	}
 	o.maps = rest.curfewMaps
@@ -147,18 +147,25 @@ func (o *Objects) pin() error {
 	return nil
 }
 
-// AttachGate attaches the gate to the cgroup dir. It sees every socket that a process in the cgroup creates from now on.
-func (o *Objects) AttachGate(dir string) error {
-	for _, p := range []struct {
-		name   string
-		prog   *ebpf.Program
-		attach ebpf.AttachType
-	}{
+// gateProgram is a program that is attached to the gated cgroup.
+type gateProgram struct {
+	name   string
+	prog   *ebpf.Program
+	attach ebpf.AttachType
+}
+
+func (o *Objects) gatePrograms() []gateProgram {
+	return []gateProgram{
 		{"gate_ingress", o.progs.GateIngress, ebpf.AttachCGroupInetIngress},
 		{"gate_egress", o.progs.GateEgress, ebpf.AttachCGroupInetEgress},
 		{"mark", o.progs.Mark, ebpf.AttachCGroupInetSockCreate},
 		{"requests", o.progs.Requests, ebpf.AttachCGroupSetsockopt},
-	} {
+	}
+}
+
+// AttachGate attaches the gate to the cgroup dir. It sees every socket that a process in the cgroup creates from now on.
+func (o *Objects) AttachGate(dir string) error {
+	for _, p := range o.gatePrograms() {
 		l, err := link.AttachCgroup(link.CgroupOptions{Path: dir, Attach: p.attach, Program: p.prog})
 		if err != nil {
 			return hint("attach "+p.name, err)

@@ -206,6 +206,12 @@ func (r *Recorder) Relayed(opened proxy.Relayed) {
 		Decision: opened.Decision}))
 }
 
+// Adopted counts a connection that an earlier process has recorded, and whose end this one will record.
+func (r *Recorder) Adopted(c *session.Connection) {
+	r.Metrics.ConnectionOpened(c.Service)
+	r.users.remember(c, r.userOf(c.Session()))
+}
+
 // WithDecision adds the ID of a decision to the attributes of a log line, unless it is empty. The log of the policy engine has the same
 // ID.
 func WithDecision(attrs []any, decision string) []any {

@@ -117,6 +117,14 @@ func (a *Authorizer) BeginRequest(r *OpenRequest) error {
 // FinishRequest notes that a request is over.
 func (a *Authorizer) FinishRequest(r *OpenRequest) { a.open.remove(r) }
 
+// OpenRequests returns the requests that are under way.
+func (a *Authorizer) OpenRequests() []*OpenRequest {
+	return a.open.matching(func(*OpenRequest) bool { return true })
+}
+
+// AdoptRequest is BeginRequest for a request that another process has allowed. The next review decides about it.
+func (a *Authorizer) AdoptRequest(r *OpenRequest) { a.open.add(r) }
+
 func (a *Authorizer) decideRequest(p *requestPolicy, r *OpenRequest) (decision string, err error) {
 	s, err := a.Table.ByKey(r.Key) // the caller's copy can be older than the last review
 	if err != nil {

@@ -11,6 +11,9 @@ import (
 
 // Find asks the other nodes for the session with a client key, and reports whether the table has it now. A nil Node finds nothing.
 func (n *Node) Find(key session.Key) bool {
+	if n != nil && n.rejoined != nil {
+		<-n.rejoined
+	}
 	return n != nil && n.engine.Find(key)
 }
 

@@ -13,6 +13,7 @@
 //	copy.go       nodes that were copied from another one
 //	forward.go    sign-ins that began at another node
 //	strict.go     services that need a majority
+//	handover.go   staying a member in an upgrade
 //	ask.go        requests from node to node
 package cluster
 
@@ -110,6 +111,12 @@ type Node struct {
 	duplicateBy atomic.Pointer[string] // the member that has refused this node as a duplicate, or nil
 	refusing    chan struct{}          // has room for one: duplicateBy has changed
 
+	// For upgrades.
+	standing  Standing      // of the old process
+	rejoined  chan struct{} // closed when AwaitMembers has returned; nil without an old process
+	withdrawn atomic.Bool
+	serving   atomic.Int32 // requests of other nodes
+
 	// Set by Join.
 	carrier    Carrier
 	members    *gossip.Cluster
@@ -150,6 +157,10 @@ func (n *Node) Join(ctx context.Context) error {
 		return err
 	}
 	n.advertised = advertise[0]
+	return n.open()
+}
+
+func (n *Node) open() (err error) {
 	if n.carrier = n.cfg.Carrier; n.carrier == nil {
 		if n.carrier, err = n.newMesh(); err != nil {
 			return err
@@ -176,7 +187,7 @@ func (n *Node) Join(ctx context.Context) error {
 	}
 	n.engine, err = replication.New(replication.Config{
 		Clock: n.cfg.Clock, Timebase: n.cfg.Timebase, Table: n.cfg.Table, Network: n.members, Membership: membership{n.members},
-		Peers: others, Alone: n.startsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved,
+		Peers: others, Alone: n.startsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved || n.standing.Ready,
 		Outcome: n.cfg.Outcome, Resolve: n.resolve, Answer: n.answer, Documents: n.documents, Document: n.document,
 		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady,
 		Count: func(name string, by int) { n.cfg.Count("engine", name, by) }, Log: n.cfg.Log,
@@ -205,14 +216,21 @@ func (n *Node) self() string { return n.cfg.Timebase.Self().Node }
 type handler struct{ n *Node }
 
 func (h handler) Receive(from string, data []byte) {
-	if !h.n.IsRemoved(from) {
+	if !h.n.IsRemoved(from) && !h.n.withdrawn.Load() {
 		h.n.engine.Receive(from, data)
 	}
 }
-func (h handler) Gossiped(data []byte) bool { return h.n.engine.Gossiped(data) }
+func (h handler) Gossiped(data []byte) bool {
+	return !h.n.withdrawn.Load() && h.n.engine.Gossiped(data)
+}
 func (h handler) Serve(from string, request []byte) ([]byte, error) {
 	if h.n.IsRemoved(from) {
 		return nil, errors.New("this node was removed")
+	}
+	h.n.serving.Add(1)
+	defer h.n.serving.Add(-1)
+	if h.n.withdrawn.Load() {
+		return nil, errors.New("this node is being upgraded")
 	}
 	return h.n.engine.Serve(from, request)
 }

@@ -16,6 +16,7 @@ import (
 
 // handoff is the cookie of an application's host on its way from the gateway's host.
 type handoff struct {
+	source  netip.Addr
 	cookie  string
 	host    string // with the port, as in the URL that has the code
 	binding string // the hash of a binding cookie of that host
@@ -41,19 +42,27 @@ func newHandoffs(now func() time.Time) *handoffs {
 // add returns the code for a handoff.
 func (s *handoffs) add(cfg *Config, source netip.Addr, h handoff) (string, error) {
 	code := cfg.newSecret()
-	name := secretOf(forComplete, code)
+	h.source, h.expires = source, s.now().Add(codeTimeout)
+	if !s.put(secretOf(forComplete, code), h) {
+		return "", errTooManyLogins
+	}
+	return code, nil
+}
+
+// put returns false if there are too many.
+func (s *handoffs) put(name secret, h handoff) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	slot, evicted := s.slots.Acquire(source, name)
+	slot, evicted := s.slots.Acquire(h.source, name)
 	if slot == nil {
-		return "", errTooManyLogins
+		return false
 	}
 	if evicted != nil {
 		delete(s.byCode, evicted.Holder)
 	}
-	h.slot, h.expires = slot, s.now().Add(codeTimeout)
+	h.slot = slot
 	s.byCode[name] = &h
-	return code, nil
+	return true
 }
 
 // take returns the handoff of a code, or nil.

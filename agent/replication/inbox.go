@@ -117,7 +117,9 @@ func (e *Engine) work(ctx context.Context, l *arrivalQueue) {
 		if err != nil {
 			return
 		}
+		e.working.Add(1)
 		e.apply(ctx, batch)
+		e.working.Add(-1)
 	}
 }
 

@@ -211,7 +211,9 @@ func (r *reporter) run(ctx context.Context) {
 	for {
 		t, ok := r.next()
 		if ok {
+			r.engine.working.Add(1)
 			r.report(ctx, t)
+			r.engine.working.Add(-1)
 			continue
 		}
 		select {

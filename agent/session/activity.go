@@ -59,6 +59,10 @@ func (a *Activity) NoteUse() {
 	if a.Now != nil {
 		a.used.Store(int64(a.Now()))
 	}
+	a.wakeIfDue()
+}
+
+func (a *Activity) wakeIfDue() {
 	if a.renew.Load() && a.renew.CompareAndSwap(true, false) && a.Wake != nil {
 		a.Wake()
 	}
@@ -98,4 +102,30 @@ func (a *Activity) last(now Instant) Instant {
 		}
 	}
 	return min(last, now)
+}
+
+// ActivityState is the part of an Activity that changes.
+type ActivityState struct {
+	Followed, Pending        bool
+	Waiting                  int32
+	Used                     Instant
+	FromClient, FromUpstream uint64 // bytes
+}
+
+// State returns what another process needs for Mirror.
+func (a *Activity) State() ActivityState {
+	return ActivityState{a.followed.Load(), a.pending.Load(), a.waiting.Load(), a.LastUse(),
+		a.BytesFromClient.Load(), a.BytesFromUpstream.Load()}
+}
+
+// Mirror records the state of a connection that another process relays.
+func (a *Activity) Mirror(s ActivityState) {
+	a.followed.Store(s.Followed)
+	a.pending.Store(s.Pending)
+	a.waiting.Store(s.Waiting)
+	a.BytesFromClient.Store(s.FromClient)
+	a.BytesFromUpstream.Store(s.FromUpstream)
+	if used := a.used.Swap(int64(s.Used)); s.Used > Instant(used) {
+		a.wakeIfDue()
+	}
 }

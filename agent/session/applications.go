@@ -19,6 +19,7 @@ func (t *Table) NoteApplication(id ID, name string) {
 		t.mu.Unlock()
 		return
 	}
+	t.followed.session(id)
 	s, r := t.sessionLocked(e), t.recordLocked(e)
 	t.mu.Unlock()
 	t.saveSoon(s)

@@ -89,6 +89,14 @@ type Relay interface {
 	Goodbye(why error, done func(told bool)) bool
 }
 
+// RemoteRelay is a Relay in another process, which can fail to answer.
+type RemoteRelay interface {
+	Relay
+	// End makes that process call Cancel and Goodbye. It does not block. Wait waits a moment for the answer, and
+	// returns a Relay and Canceller whose methods have the results of those calls.
+	End(why error) (wait func() Relay)
+}
+
 // NewConnection returns a connection of a session. Its other fields are empty.
 func NewConnection(s ID) *Connection {
 	c := &Connection{}

@@ -74,7 +74,10 @@ func (t *Table) putCutoffLocked(w Cutoff, now Instant) (stored *storedCutoff, ne
 		forget = now // its lock is deleted earlier now
 	}
 	t.cutoffs.sweep = min(t.cutoffs.sweep, max(forget, now.Add(cutoffSweep)))
-	return t.cutoffs.put(w)
+	if stored, news = t.cutoffs.put(w); news {
+		t.followed.cutoff(stored)
+	}
+	return stored, news
 }
 
 // mergeCutoffs merges two cutoffs of one scope and origin. It is commutative, associative and idempotent. Messages

@@ -28,11 +28,7 @@ func (t *Table) Attach(c *Connection) (number uint64, ends Instant, err error) {
 	if len(e.conns) >= t.cfg.MaxConns {
 		return 0, 0, fmt.Errorf("%w connections: the limit for a session is %d", ErrTooMany, t.cfg.MaxConns)
 	}
-	if e.conns == nil {
-		e.conns = map[*Connection]bool{}
-	}
-	e.conns[c] = true
-	t.attached++
+	t.attachLocked(e, c)
 	now := t.cfg.Clock.Boot()
 	c.Activity.renew.Store(e.idle != 0 && now >= t.quarterLocked(e))
 	if !c.Passive {
@@ -40,11 +36,19 @@ func (t *Table) Attach(c *Connection) (number uint64, ends Instant, err error) {
 	}
 	publish = t.publishLocked(e, now)
 	t.rescheduleLocked(e, t.nextCheckLocked(e, now))
+	return e.number, e.endsAt(t.grace), nil
+}
+
+func (t *Table) attachLocked(e *entry, c *Connection) {
+	if e.conns == nil {
+		e.conns = map[*Connection]bool{}
+	}
+	e.conns[c] = true
+	t.attached++
 	c.number = e.number
 	c.Activity.Wake = func() { t.Touch(c.Session(), t.cfg.Clock.Boot()) }
 	c.Activity.Now = t.cfg.Clock.Coarse
 	c.Activity.patience = e.idle
-	return e.number, e.endsAt(t.grace), nil
 }
 
 // MaxConns returns the limit of live connections of a session.
@@ -338,6 +342,7 @@ func (t *Table) endedCheckLocked(e *entry) Instant {
 }
 
 func (t *Table) rescheduleLocked(e *entry, at Instant) {
+	t.followed.session(e.id)
 	t.due.put(e, at)
 	t.setAlarmLocked()
 }

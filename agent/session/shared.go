@@ -78,6 +78,7 @@ func (t *Table) mergeLocked(r Record, m *MergeResult) (changed bool, after defer
 		return t.mergeNewLocked(merged, m)
 	}
 	used := e.adoptApplications(&merged)
+	t.followed.session(e.id)
 	if before.hash() == merged.hash() && before.userNames() == merged.userNames() {
 		return used, after
 	}
@@ -241,6 +242,7 @@ func (t *Table) recordLocked(e *entry) Record {
 
 // changeLocked calls change, which changes the record of an entry, and updates the digest.
 func (t *Table) changeLocked(e *entry, change func()) {
+	t.followed.session(e.id)
 	summed := e.summed
 	if summed {
 		t.toggleLocked(e)

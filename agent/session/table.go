@@ -4,7 +4,6 @@ package session
 
 import (
 	"fmt"
-	"net/netip"
 	"sync"
 	"time"
 	"unique"
@@ -86,29 +85,16 @@ type Takeover struct {
 type Table struct {
 	cfg TableConfig
 
-	mu       sync.Mutex
-	byID     map[ID]*entry
-	byKey    keyIndex
-	byAddr   map[netip.Addr]map[*entry]bool
-	people   map[[2]string]*person // by issuer and subject
-	due      dueQueue
-	sids     sids
-	signedIn sids    // by subject
-	armed    Instant // the time of the alarm
-	live     int
-	attached int // connections
-	number   uint64
+	self    Origin
+	recheck chan struct{} // has room for one: see recheckSessions
+	passes  passes
 
-	self         Origin
-	grace        time.Duration // beyond the idle timeout: see SetIdleGrace
-	digest       Digest
-	leaves       [1 << 16]*entry // the first of each leaf of digest: see entry.next
-	supersededBy map[ID]*entry
-	cutoffs      cutoffs
-	passes       passes
-	issuers      map[string]issuerFacts
-	recheck      chan struct{} // has room for one: see recheckSessions
-	byCredential map[Credential]*entry
+	mu       sync.Mutex
+	armed    Instant // the time of the alarm
+	number   uint64
+	grace    time.Duration // beyond the idle timeout: see SetIdleGrace
+	followed *followed     // nil unless the table is being copied
+	contents
 }
 
 // NewTable returns an empty table.
@@ -131,21 +117,8 @@ func NewTable(cfg TableConfig) (*Table, error) {
 	if cfg.Timebase == nil {
 		cfg.Timebase = thisHost{}
 	}
-	return &Table{
-		cfg:    cfg,
-		byID:   map[ID]*entry{},
-		byKey:  newKeyIndex(),
-		byAddr: map[netip.Addr]map[*entry]bool{},
-		people: map[[2]string]*person{},
-		sids:   newSIDs(), signedIn: newSIDs(),
-		number:       FirstNumber(cfg.Clock.Boot()),
-		self:         cfg.Timebase.Self(),
-		supersededBy: map[ID]*entry{},
-		cutoffs:      cutoffs{byScope: map[cutoffScope][]*storedCutoff{}, locks: map[*storedCutoff]bool{}},
-		issuers:      map[string]issuerFacts{},
-		recheck:      make(chan struct{}, 1),
-		byCredential: map[Credential]*entry{},
-	}, nil
+	return &Table{cfg: cfg, self: cfg.Timebase.Self(), recheck: make(chan struct{}, 1),
+		number: FirstNumber(cfg.Clock.Boot()), contents: newContents()}, nil
 }
 
 // FirstNumber returns the first session number of a process that starts now: the microseconds since boot. Numbers go
@@ -268,6 +241,7 @@ func (t *Table) insertLocked(s Session) *entry {
 	now := t.cfg.Clock.Boot()
 	e.bound = e.until - drift(now)
 	t.byID[e.id] = e
+	t.followed.session(e.id)
 	leaf := &t.leaves[LeafOf(e.id)]
 	e.next, *leaf = *leaf, e
 	if !e.key.IsZero() {
@@ -364,6 +338,7 @@ func (t *Table) removeLocked(e *entry) {
 	}
 	t.attached -= len(e.conns)
 	delete(t.byID, e.id)
+	t.followed.session(e.id)
 	at := &t.leaves[LeafOf(e.id)]
 	for *at != e {
 		at = &(*at).next

@@ -68,7 +68,8 @@ type Config struct {
 // write only when the store is closed.
 type Store struct {
 	cfg      Config
-	db       *bbolt.DB
+	db       *bbolt.DB   // nil before Resume
+	file     os.FileInfo // of db
 	journal  *journal
 	mark     mark
 	restored bool
@@ -84,29 +85,38 @@ func Open(cfg Config) (*Store, error) {
 	if err := checkDir(cfg.Dir); err != nil {
 		return nil, err
 	}
-	path := filepath.Join(cfg.Dir, FileName)
-	db, err := openDB(path)
+	db, err := openDB(filepath.Join(cfg.Dir, FileName))
 	if err != nil {
 		return nil, err
 	}
-	db.MaxBatchDelay = batchDelay
-	s := &Store{cfg: cfg, db: db, queued: make(chan struct{}, 1), pending: map[session.ID]*session.Session{}}
-	if err = s.prepare(); err == nil {
-		err = s.checkMark()
-	}
-	if err != nil {
-		_ = db.Close() // err is more important
-		return nil, err
-	}
-	s.journal, err = openJournal(filepath.Join(cfg.Dir, JournalName))
-	if err == nil {
-		err = s.applyJournal()
-	}
-	if err != nil {
-		_ = db.Close()
+	s := Unopened(cfg)
+	if err := s.use(db, s.prepare); err != nil {
 		return nil, err
 	}
 	return s, nil
+}
+
+// use makes db the file of the store. It closes db after an error.
+func (s *Store) use(db *bbolt.DB, prepare func() error) error {
+	s.db, db.MaxBatchDelay = db, batchDelay
+	err := prepare()
+	if err == nil {
+		err = s.checkMark()
+	}
+	if err == nil {
+		s.journal, err = openJournal(filepath.Join(s.cfg.Dir, JournalName))
+	}
+	if err == nil {
+		err = s.applyJournal()
+	}
+	if err == nil {
+		s.file, err = os.Stat(db.Path())
+	}
+	if err != nil {
+		_ = db.Close() // err is more important
+		s.db = nil
+	}
+	return err
 }
 
 func checkDir(dir string) error {
@@ -283,5 +293,8 @@ func (s *Store) flush() error {
 
 // Close writes queued changes, and closes the files.
 func (s *Store) Close() error {
+	if s.db == nil {
+		return nil
+	}
 	return errors.Join(s.flush(), s.journal.Close(), s.db.Close())
 }

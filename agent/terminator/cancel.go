@@ -25,8 +25,8 @@ type cancellation struct {
 
 // beginCancel makes a relay stop its running statements. It returns nil if there are none. Otherwise, done is called at
 // most once, on another goroutine, when the relay has reset the upstream socket.
-func beginCancel(conn *session.Connection, done func()) *cancellation {
-	relay, ok := conn.Relay.(session.Canceller)
+func beginCancel(conn *session.Connection, of session.Relay, done func()) *cancellation {
+	relay, ok := of.(session.Canceller)
 	if !ok {
 		return nil
 	}
@@ -51,11 +51,11 @@ func (c *cancellation) result() (_ session.Statements, finished bool) {
 }
 
 // cancelStatements begins to stop the running statements of a job. It returns the upstream sockets to destroy at once.
-func (t *Terminator) cancelStatements(j *job) (now []ownedSocket) {
+func (t *Terminator) cancelStatements(j *job, relays []session.Relay) (now []ownedSocket) {
 	done := func() { t.countDown(j) }
-	for _, conn := range j.Conns {
+	for i, conn := range j.Conns {
 		j.waiting.Add(1)
-		if c := beginCancel(conn, done); c != nil {
+		if c := beginCancel(conn, relays[i], done); c != nil {
 			j.cancels = append(j.cancels, c)
 		} else {
 			j.waiting.Add(-1)

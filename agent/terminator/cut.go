@@ -14,13 +14,17 @@ import (
 // Cut ends one connection, cancels its running statements, and tells the client why. Its session goes on. Cut waits
 // neither for the database nor for the client.
 func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) {
+	if t.gate.retired.Load() {
+		return // the next process has the same limits, and asks policy again
+	}
 	c.SetCause(session.ReasonOf(why))
 	later := context.WithoutCancel(ctx)
 	done := make(chan struct{})
-	cancel := beginCancel(c, func() { close(done) })
-	var now []session.Socket
 	upstreams := c.Upstreams() // before the relay closes some
-	switch told := c.Relay.Goodbye(why, func(bool) {}); {
+	relay := relaysOf(why, c)[0]
+	cancel := beginCancel(c, relay, func() { close(done) })
+	var now []session.Socket
+	switch told := relay.Goodbye(why, func(bool) {}); {
 	case told && t.Destroy != nil:
 		time.AfterFunc(goodbyeTimeout, func() { t.destroyNow(later, c, c.Client) })
 	case t.Destroy != nil:

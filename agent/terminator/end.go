@@ -54,6 +54,9 @@ type ownedSocket struct {
 
 // End is session.TableConfig.OnEnd. When it returns, no payload of the session passes. Run does the rest.
 func (t *Terminator) End(e session.Ending) {
+	if t.gate.retired.Load() {
+		return
+	}
 	j := &job{Ending: e, began: t.Clock.Boot(), done: make(chan struct{})}
 	if e.Session.Ended.Reason.Timeout() {
 		j.began = min(j.began, e.Session.EndsAt()) // the kernel may have had an earlier deadline than the table
@@ -152,8 +155,10 @@ func (t *Terminator) carryOut(ctx context.Context, j *job) {
 			out.addLayer(LayerGate)
 		}
 		j.waiting.Store(1) // the job must not resume during this step
-		upstreams := t.cancelStatements(j)
-		t.destroyAll(ctx, j, append(t.tellClients(j), upstreams...))
+		why := &session.EndedError{ID: j.Session.ID, End: *j.Session.Ended}
+		relays := relaysOf(why, j.Conns...)
+		upstreams := t.cancelStatements(j, relays)
+		t.destroyAll(ctx, j, append(t.tellClients(j, relays, why), upstreams...))
 		if len(j.clients)+len(j.cancels) > 0 {
 			time.AfterFunc(max(goodbyeTimeout, session.CancelTimeout), func() { t.resume(j) })
 			t.countDown(j)
@@ -176,12 +181,11 @@ func (t *Terminator) carryOut(ctx context.Context, j *job) {
 }
 
 // tellClients makes the proxy tell the clients why their connections end. It returns the client sockets to destroy at once.
-func (t *Terminator) tellClients(j *job) (now []ownedSocket) {
-	why := &session.EndedError{ID: j.Session.ID, End: *j.Session.Ended}
-	for _, c := range j.Conns {
+func (t *Terminator) tellClients(j *job, relays []session.Relay, why error) (now []ownedSocket) {
+	for i, c := range j.Conns {
 		told := &client{Connection: c}
 		j.waiting.Add(1)
-		if c.Relay.Goodbye(why, func(ok bool) { told.told.Store(ok); t.countDown(j) }) {
+		if relays[i].Goodbye(why, func(ok bool) { told.told.Store(ok); t.countDown(j) }) {
 			j.clients = append(j.clients, told)
 		} else {
 			j.waiting.Add(-1)

@@ -25,6 +25,8 @@ type gate struct {
 
 	permitGoodbye, holdUpstream func(fd int) error // for session.Connection
 
+	retired atomic.Bool // another process has the entries
+
 	mu      sync.Mutex
 	entries map[uint64]*entry // by number of the session
 }

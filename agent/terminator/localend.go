@@ -49,7 +49,9 @@ const byLocalKill = "kill --local"
 // endedInKernel ends a session that the kernel holds to be over. Either "curfew kill --local" has removed its entry, or
 // the entry's deadline has passed before a later one arrived.
 func (t *Terminator) endedInKernel(id session.ID, number uint64) {
-	if err := t.ApplyLocalKills(); err != nil { // the note has the operator's reason
+	if err := t.ApplyLocalKills(); errors.Is(err, errNoteWaits) {
+		return // the next process applies it
+	} else if err != nil { // the note has the operator's reason
 		t.Log.Error("local kills not applied: their sessions may go on", "error", err)
 	}
 	end := session.End{Reason: session.ReasonKilled, By: byLocalKill}
@@ -68,7 +70,7 @@ func (t *Terminator) watchLocalKills(ctx context.Context) error {
 	last := ""
 	t.localKills.watch(ctx, t.StateEvents, func() {
 		now := ""
-		if err := t.ApplyLocalKills(); err != nil {
+		if err := t.ApplyLocalKills(); err != nil && !errors.Is(err, errNoteWaits) {
 			now = err.Error()
 		}
 		if now != last && now != "" { // log each error once

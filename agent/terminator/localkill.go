@@ -112,6 +112,7 @@ type localKills struct {
 	path string
 
 	mu     sync.Mutex
+	left   bool        // to the next process
 	read   int64       // bytes of the file that were applied
 	recent []time.Time // localKill.At of the last notes
 }
@@ -125,6 +126,9 @@ func newLocalKills(state string) localKills {
 func (l *localKills) apply(end func(localKill) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.left {
+		return l.checkNoNote()
+	}
 	n, err := applyLines(l.path, l.read, l.onceLocked(end))
 	if l.read += n; n > 0 && err == nil {
 		err = l.removeLocked(end)

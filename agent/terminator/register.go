@@ -45,11 +45,16 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 		}
 		return nil, refusal(err)
 	}
-	stop := t.cutAfter(c, maxDuration)
+	return t.releaser(c, number, maxDuration), nil
+}
+
+// releaser returns the function that releases a connection. Until that is called, the connection ends after limit.
+func (t *Terminator) releaser(c *session.Connection, number uint64, limit time.Duration) func(session.Reason, error) {
+	stop := t.cutAfter(c, limit)
 	return func(reason session.Reason, err error) {
 		stop()
 		t.release(c, number, reason, err)
-	}, nil
+	}
 }
 
 func (t *Terminator) setLimits(c *session.Connection) (maxDuration time.Duration) {

@@ -16,6 +16,7 @@
 //	localkill.go  notes of "curfew kill --local" to the agent
 //	localend.go   applies these notes
 //	notewatch.go  waits for these notes
+//	handover.go   gives the entries to the process that an upgrade starts
 //	label.go      names of users in the kernel, for that command
 //	breakglass.go "curfew kill --local" itself, which needs no agent
 package terminator

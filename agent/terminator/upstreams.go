@@ -66,6 +66,11 @@ func (g *gate) admitUpstream(c *session.Connection, upstream *net.TCPConn) (rele
 	if err != nil {
 		return nil, fmt.Errorf("tag upstream leg: %w", err)
 	}
+	return e.addUpstream(c, socket), nil
+}
+
+// addUpstream adds a tagged socket to its connection. The entry's lock is held.
+func (e *entry) addUpstream(c *session.Connection, socket session.Socket) (release func()) {
 	e.further++
 	c.AddUpstream(socket)
 	return func() {
@@ -75,5 +80,5 @@ func (g *gate) admitUpstream(c *session.Connection, upstream *net.TCPConn) (rele
 		if !e.ended { // the shut gate keeps a closed socket in the kernel, so the end must still destroy it
 			c.RemoveUpstream(socket)
 		}
-	}, nil
+	}
 }

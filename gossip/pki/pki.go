@@ -74,6 +74,17 @@ func Open(cfg Config) (*Identity, error) {
 	return i, nil
 }
 
+// Reread reads the directory again, which another process has used until now.
+func (i *Identity) Reread() error {
+	i.writing.Lock()
+	defer i.writing.Unlock()
+	fresh, err := Open(i.cfg)
+	if err == nil {
+		i.publish(func() { i.now, i.removed = fresh.now, fresh.removed })
+	}
+	return err
+}
+
 func (i *Identity) read() error {
 	info, err := os.Stat(i.cfg.Dir)
 	if err != nil {

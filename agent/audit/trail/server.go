@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"time"
 
@@ -54,38 +53,37 @@ func Pair() (server, client *os.File, err error) {
 // Serve writes the records that arrive at the server's end of a Pair, and deletes those that expire, until ctx is done.
 // It then writes the records that have arrived, and closes the end and the writer.
 func Serve(ctx context.Context, end *os.File, w *Writer, log *slog.Logger) error {
-	file, err := net.FileConn(end)
-	conn, ok := file.(*net.UnixConn)
-	if err := errors.Join(err, end.Close()); err != nil || !ok {
-		return errors.Join(fmt.Errorf("audit trail: %w", cmp.Or(err, error(unix.ENOTSOCK))), w.Close())
+	s := NewService(w, log)
+	err := errors.Join(s.Add(end), end.Close())
+	if err == nil {
+		<-ctx.Done()
 	}
-	defer conn.Close()
-	stop := context.AfterFunc(ctx, func() { _ = conn.CloseRead() }) // ends the reader after the last message
-	defer stop()
-	messages := make(chan []byte, maxBatch)
-	go receive(ctx, conn, messages)
-	(&server{w: w, conn: conn, log: log}).run(ctx, messages)
-	return w.Close()
+	return errors.Join(err, s.Close())
 }
 
 // server writes the records of the proxy process. It answers each when it is on the disk or lost.
 type server struct {
-	w    *Writer
-	conn net.Conn
-	log  *slog.Logger
+	w   *Writer
+	log *slog.Logger
 
 	unanswered []batch
 	records    int              // in unanswered
 	due        <-chan time.Time // the end of the window; nil if all is answered
 }
 
+// message is a message of a proxy process.
+type message struct {
+	from *source
+	text []byte
+}
+
 // batch is messages that have arrived together, and their entries.
 type batch struct {
-	messages [][]byte
+	messages []message
 	entries  []entry
 }
 
-func (s *server) run(ctx context.Context, messages <-chan []byte) {
+func (s *server) run(messages <-chan message) {
 	ticker := time.NewTicker(tidyInterval)
 	defer ticker.Stop()
 	lost, untidy := rate.Sometimes{Interval: logInterval}, rate.Sometimes{Interval: logInterval}
@@ -95,7 +93,7 @@ func (s *server) run(ctx context.Context, messages <-chan []byte) {
 		}
 	}
 	answer := func() {
-		if err := s.answer(ctx); err != nil {
+		if err := s.answer(); err != nil {
 			lost.Do(func() { s.log.Warn("audit trail", "complete", false, "error", err) })
 		}
 	}
@@ -110,7 +108,7 @@ func (s *server) run(ctx context.Context, messages <-chan []byte) {
 			if !ok {
 				return
 			}
-			if canWait := s.put(append([][]byte{first}, waiting(messages)...)); !canWait {
+			if canWait := s.put(append([]message{first}, waiting(messages)...)); !canWait {
 				answer()
 			}
 		}
@@ -118,12 +116,12 @@ func (s *server) run(ctx context.Context, messages <-chan []byte) {
 }
 
 // put writes the records of messages. It reports whether their sync can wait for the end of the window.
-func (s *server) put(messages [][]byte) (canWait bool) {
+func (s *server) put(messages []message) (canWait bool) {
 	s.records += len(messages)
 	canWait = s.records < maxBatch
 	entries := make([]entry, len(messages))
 	for i, m := range messages {
-		entries[i] = entry{class: class(m[classAt]), record: m[headerSize:]}
+		entries[i] = entry{class: class(m.text[classAt]), record: m.text[headerSize:]}
 		canWait = canWait && !budgets[entries[i].class].essential
 	}
 	s.w.put(entries)
@@ -134,28 +132,33 @@ func (s *server) put(messages [][]byte) (canWait bool) {
 }
 
 // answer syncs the records, and answers them. It returns the error of the first one that is lost.
-func (s *server) answer(ctx context.Context) (err error) {
+func (s *server) answer() (err error) {
 	s.w.sync()
-	_ = s.conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
+	var last *source
+	deadline := time.Now().Add(answerTimeout)
 	for _, b := range s.unanswered {
 		for i, m := range b.messages {
-			if err = cmp.Or(err, b.entries[i].err); ctx.Err() == nil {
-				_, _ = s.conn.Write(answerTo(m, b.entries[i].err))
+			if err = cmp.Or(err, b.entries[i].err); m.from.ended.Load() {
+				continue
 			}
+			if m.from != last {
+				last, _ = m.from, m.from.conn.SetWriteDeadline(deadline) // fails on a closed connection only
+			}
+			_, _ = m.from.conn.Write(answerTo(m.text, b.entries[i].err))
 		}
 	}
 	s.unanswered, s.records, s.due = nil, 0, nil
 	return err
 }
 
-// receive passes on the messages of the proxy process. It closes messages at the end.
-func receive(ctx context.Context, conn net.Conn, messages chan<- []byte) {
-	defer close(messages)
+// receive passes on the messages of a proxy process.
+func (from *source) receive(messages chan<- message) {
+	conn := from.conn
 	m := make([]byte, headerSize+MaxRecord+1) // longer messages arrive cut, and are then no records
 	for {
 		n, err := conn.Read(m)
 		switch {
-		case errors.Is(err, io.EOF) && ctx.Err() == nil: // an empty message, which must not end the trail
+		case errors.Is(err, io.EOF) && !from.ended.Load(): // an empty message, which must not end the trail
 			time.Sleep(eofPause)
 		case err != nil:
 			return
@@ -163,13 +166,13 @@ func receive(ctx context.Context, conn net.Conn, messages chan<- []byte) {
 			_ = conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
 			_, _ = conn.Write(answerTo(m, errNewerMessage))
 		case n > headerSize:
-			messages <- bytes.Clone(m[:n])
+			messages <- message{from, bytes.Clone(m[:n])}
 		}
 	}
 }
 
 // waiting returns the messages that have arrived.
-func waiting(messages <-chan []byte) (batch [][]byte) {
+func waiting(messages <-chan message) (batch []message) {
 	for len(batch) < maxBatch {
 		select {
 		case m, ok := <-messages:

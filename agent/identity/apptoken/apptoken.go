@@ -12,7 +12,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -161,6 +163,36 @@ func (i *Issuer) learn(answers map[string][]byte, removed func(node string) bool
 	for id, k := range i.others {
 		if now.Sub(k.seen) > keepKeys || removed(k.node) {
 			delete(i.others, id)
+		}
+	}
+}
+
+// EarlierKey is the public key of an earlier process of this node, whose tokens can still be valid.
+type EarlierKey struct {
+	JSON    []byte
+	Retired time.Time
+}
+
+// Retire returns the keys that the process after an upgrade must publish for a while.
+func (i *Issuer) Retire() (list []EarlierKey) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	for _, k := range append(slices.Collect(maps.Values(i.others)), otherKey{key: i.public, seen: i.now()}) {
+		if encoded, err := k.key.MarshalJSON(); err == nil && k.node == "" && i.now().Sub(k.seen) <= keepKeys {
+			list = append(list, EarlierKey{encoded, k.seen})
+		}
+	}
+	return list
+}
+
+// Publish publishes the result of another Issuer's Retire, until its tokens have expired.
+func (i *Issuer) Publish(earlier []EarlierKey) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	for _, e := range earlier {
+		var k jose.JSONWebKey
+		if k.UnmarshalJSON(e.JSON) == nil && k.Valid() && k.IsPublic() && !e.Retired.After(i.now()) {
+			i.others[k.KeyID] = otherKey{key: k, seen: e.Retired}
 		}
 	}
 }

@@ -68,3 +68,38 @@ func (a *answers) take(request, code string) (openid.SignIn, error) {
 	}
 	return found.SignIn, nil
 }
+
+// WaitingAnswer is a verified answer whose browser has not come to the callback yet.
+type WaitingAnswer struct {
+	Provider      openid.Registration
+	Request, Code string
+	SignIn        openid.SignIn
+	Expires       time.Time
+}
+
+// TakeAnswers removes the answers that wait, and returns them for the ResumeAnswers of another process.
+func (ps *Providers) TakeAnswers() (list []WaitingAnswer) {
+	for _, p := range ps.All() {
+		p.answers.mu.Lock()
+		for request, a := range p.answers.byRequest {
+			list = append(list, WaitingAnswer{p.Registration(), request, a.code, a.SignIn, a.expires})
+		}
+		p.answers.byRequest = nil
+		p.answers.mu.Unlock()
+	}
+	return list
+}
+
+// ResumeAnswers adds the result of TakeAnswers, except for providers that are no longer configured.
+func (ps *Providers) ResumeAnswers(list []WaitingAnswer) {
+	for _, w := range list {
+		if p := ps.ByName(w.Provider.Provider); p != nil && p.Registration() == w.Provider {
+			p.answers.mu.Lock()
+			if p.answers.byRequest == nil {
+				p.answers.byRequest = map[string]answer{}
+			}
+			p.answers.byRequest[w.Request] = answer{w.SignIn, w.Code, w.Expires}
+			p.answers.mu.Unlock()
+		}
+	}
+}

@@ -100,7 +100,7 @@ func (s *Store) deleteStored(id session.ID) {
 
 // Load loads the grants that an earlier process has stored. Those of ended sessions are revoked. Those that cannot be decrypted are dropped:
 // the key changes when the host restarts. Grants of providers that are no longer configured are dropped, too, and Load returns their live
-// sessions. Call it before Run and Put.
+// sessions. Call it before Run.
 func (s *Store) Load() (orphaned []session.ID, err error) {
 	stored, err := s.cfg.Disk.LoadTokens()
 	if err != nil {
@@ -121,15 +121,23 @@ func (s *Store) Load() (orphaned []session.ID, err error) {
 		default:
 			grant := Grant{Session: id, Provider: p, Tokens: openid.Tokens{Refresh: g.Refresh, Access: g.Access,
 				IDToken: g.IDToken, Issued: g.Issued, Groups: g.Groups}}
-			if live {
-				s.entries[id] = &entry{Grant: grant, confirmed: g.Confirmed}
-			} else {
-				s.RevokeLater(grant)
-			}
+			s.resume(&entry{Grant: grant, confirmed: g.Confirmed})
 			continue
 		}
 		s.cfg.Count(EventTokensLost)
 		s.deleteStored(id)
 	}
 	return orphaned, nil
+}
+
+// resume adds a stored grant. Sessions can begin and end meanwhile.
+func (s *Store) resume(e *entry) {
+	s.mu.Lock()
+	if s.entries[e.Session] == nil {
+		s.entries[e.Session] = e
+	}
+	s.mu.Unlock()
+	if _, live := s.cfg.Sessions.Identity(e.Session); !live {
+		s.RevokeSession(e.Session)
+	}
 }

@@ -31,7 +31,8 @@ var errStalled = errors.New("its reader is too slow")
 // Run calls f with a logger that never blocks. It writes to out, in the format of the handler that format returns.
 // After f, Run waits a moment for the last lines. If out blocks for longer, Run leaves one goroutine behind.
 //
-// The logger's handler has the method Health() error, which returns an error while lines are dropped.
+// The logger's handler has the method Health() error, which returns an error while lines are dropped, and
+// Flush(), for a process that is about to execute another program.
 func Run(out io.Writer, format func(io.Writer) slog.Handler, f func(*slog.Logger) error) error {
 	b := &buffer{out: out, report: format(out), wake: make(chan struct{}, 1)}
 	stop, stopped := make(chan struct{}), make(chan struct{})
@@ -152,4 +153,16 @@ func (h handler) Health() error {
 		return nil
 	}
 	return fmt.Errorf("%d lines of the log were dropped: %w", h.buffer.dropped, h.buffer.cause)
+}
+
+// Flush waits a moment until no line waits any more.
+func (h handler) Flush() {
+	for until := time.Now().Add(10 * flushInterval); time.Now().Before(until); time.Sleep(flushInterval / 10) {
+		h.buffer.mu.Lock()
+		size := h.buffer.size
+		h.buffer.mu.Unlock()
+		if size == 0 {
+			return
+		}
+	}
 }

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/replication"
+)
+
+// In an upgrade the node stays a member: the old process does not leave, and the new one joins at once. Other nodes
+// repeat their kills until the new one acknowledges them.
+
+const (
+	// quietTimeout limits the wait for a moment without kills and requests under way.
+	quietTimeout = time.Second
+	// rejoinTimeout limits the wait of requests for the nodes that the old process has reached.
+	rejoinTimeout = time.Second
+	handoverPoll  = 2 * time.Millisecond
+)
+
+// Standing is what the process after an upgrade cannot learn from the disk.
+type Standing struct {
+	Ready       bool
+	Reached     []string      // the IDs of the nodes that answer
+	NoMajority  time.Duration // since a majority last answered; zero: one does
+	DuplicateBy string
+}
+
+// Advertised returns the address of this node for others.
+func (n *Node) Advertised() netip.AddrPort { return n.advertised }
+
+// Withdraw waits briefly until this node owes no answer, and then ignores all messages. The caller must end Run and call
+// Close at once.
+func (n *Node) Withdraw() (s Standing) {
+	quiet := func() bool { return n.serving.Load() == 0 && n.engine.Quiet() }
+	for until := time.Now().Add(quietTimeout); time.Now().Before(until); time.Sleep(handoverPoll) {
+		if quiet() {
+			n.withdrawn.Store(true)
+			time.Sleep(handoverPoll) // for a message that is just arriving
+			if quiet() {
+				break
+			}
+			n.withdrawn.Store(false)
+		}
+	}
+	n.withdrawn.Store(true)
+	s.Ready = n.engine.Ready()
+	for _, x := range n.engine.Nodes() {
+		if x.State == replication.Alive && x.Name != n.self() {
+			s.Reached = append(s.Reached, x.Name)
+		}
+	}
+	if since, lost := n.strict.lost(); lost {
+		s.NoMajority = time.Since(since)
+	}
+	if by := n.duplicateBy.Load(); by != nil {
+		s.DuplicateBy = *by
+	}
+	return s
+}
+
+// Resume is Join for the process after an upgrade. It looks up no name. Call AwaitMembers beside Run.
+func (n *Node) Resume(advertised netip.AddrPort, s Standing) error {
+	n.advertised, n.standing, n.rejoined = advertised, s, make(chan struct{})
+	if s.DuplicateBy != "" {
+		n.noteDuplicate(s.DuplicateBy)
+	}
+	if err := n.open(); err != nil {
+		return err
+	}
+	if !n.engine.Majority().Have { // the engine reports only changes
+		n.strict.majority(false, s.NoMajority)
+		n.strict.suspend(s.NoMajority > 0 && s.NoMajority >= n.cfg.StrictAfter())
+	}
+	return nil
+}
+
+// AwaitMembers returns when the nodes that the old process has reached are members again, or after a moment. Until then
+// a kill would not wait for them. A nil Node returns at once.
+func (n *Node) AwaitMembers(ctx context.Context) {
+	if n == nil || n.rejoined == nil {
+		return
+	}
+	defer close(n.rejoined)
+	missing := slices.Clone(n.standing.Reached)
+	for until := time.Now().Add(rejoinTimeout); ctx.Err() == nil && time.Now().Before(until); time.Sleep(handoverPoll) {
+		if missing = slices.DeleteFunc(missing, n.engine.Knows); len(missing) == 0 {
+			return
+		}
+	}
+}

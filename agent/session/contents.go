@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import "net/netip"
+
+// contents has the sessions and cutoffs of a table, and the indexes of them. Guarded by Table.mu.
+type contents struct {
+	byID         map[ID]*entry
+	byKey        keyIndex
+	byAddr       map[netip.Addr]map[*entry]bool
+	byCredential map[Credential]*entry
+	supersededBy map[ID]*entry
+	people       map[[2]string]*person // by issuer and subject
+	due          dueQueue
+	sids         sids
+	signedIn     sids // by subject
+	live         int
+	attached     int // connections
+
+	digest  Digest
+	leaves  [1 << 16]*entry // the first of each leaf of digest: see entry.next
+	cutoffs cutoffs
+	issuers map[string]issuerFacts
+}
+
+func newContents() contents {
+	return contents{
+		byID:         map[ID]*entry{},
+		byKey:        newKeyIndex(),
+		byAddr:       map[netip.Addr]map[*entry]bool{},
+		byCredential: map[Credential]*entry{},
+		supersededBy: map[ID]*entry{},
+		people:       map[[2]string]*person{},
+		sids:         newSIDs(),
+		signedIn:     newSIDs(),
+		cutoffs:      cutoffs{byScope: map[cutoffScope][]*storedCutoff{}, locks: map[*storedCutoff]bool{}},
+		issuers:      map[string]issuerFacts{},
+	}
+}
