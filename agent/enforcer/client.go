@@ -31,15 +31,18 @@ var ErrEnforcerGone = errors.New("the enforcer is gone")
 
 // Client is the proxy's end of the message pair. Safe for concurrent use.
 type Client struct {
-	conn    *net.UnixConn
-	raw     syscall.RawConn // of conn
-	seq     atomic.Uint32
-	stats   atomic.Pointer[Stats]
-	drain   chan struct{} // closed when the agent shuts down
-	hurry   chan struct{} // closed when it is told so again
-	hurried sync.Once
-	reload  chan *Reload
-	gone    chan struct{} // closed when the enforcer has ended
+	conn     *net.UnixConn
+	raw      syscall.RawConn // of conn
+	seq      atomic.Uint32
+	stats    atomic.Pointer[Stats]
+	drain    chan struct{} // closed when the agent shuts down
+	hurry    chan struct{} // closed when it is told so again
+	hurried  sync.Once
+	reload   chan *Reload
+	gone     chan struct{} // closed when the enforcer has ended
+	links    chan *os.File // has room for one: see Handovers
+	retire   chan struct{} // closed at the commit of an upgrade
+	retiring sync.Once
 
 	mu    sync.Mutex
 	calls map[uint32]*call // kills without an answer, by seq
@@ -76,6 +79,7 @@ func NewClient(f *os.File) (*Client, error) {
 	return &Client{
 		conn: uc, raw: raw, drain: make(chan struct{}), hurry: make(chan struct{}), reload: make(chan *Reload, 1),
 		gone: make(chan struct{}), calls: map[uint32]*call{},
+		links: make(chan *os.File, 1), retire: make(chan struct{}),
 	}, nil
 }
 
@@ -177,31 +181,43 @@ func (c *Client) receive(ctx context.Context) error {
 		if err := m.decode(buf[:n]); err != nil {
 			return fmt.Errorf("from the enforcer: %w", err)
 		}
-		switch m.typ {
-		case typeKilled:
-			c.killed(&m)
-		case typeDrain:
-			select {
-			case <-c.drain:
-				c.hurried.Do(func() { close(c.hurry) })
-			default:
-				close(c.drain)
-			}
-		case typeStats:
-			stats := m.stats
-			c.stats.Store(&stats)
-		case typeReload:
-			settings, err := receivedFile(rights[:oobn])
-			if err == nil {
-				err = c.offered(&Reload{Settings: settings, client: c, seq: m.seq})
-			}
-			if err != nil {
-				return fmt.Errorf("new settings from the enforcer: %w", err)
-			}
-		default:
-			return fmt.Errorf("message of type %d from the enforcer", m.typ)
+		if err := c.handle(&m, rights[:oobn]); err != nil {
+			return err
 		}
 	}
+}
+
+// handle handles a message of the enforcer. Rights is its control data.
+func (c *Client) handle(m *message, rights []byte) error {
+	switch m.typ {
+	case typeKilled:
+		c.killed(m)
+	case typeDrain:
+		select {
+		case <-c.drain:
+			c.hurried.Do(func() { close(c.hurry) })
+		default:
+			close(c.drain)
+		}
+	case typeStats:
+		stats := m.stats
+		c.stats.Store(&stats)
+	case typeReload:
+		settings, err := receivedFile(rights)
+		if err == nil {
+			err = c.offered(&Reload{Settings: settings, client: c, seq: m.seq})
+		}
+		if err != nil {
+			return fmt.Errorf("new settings from the enforcer: %w", err)
+		}
+	case typeHandOver:
+		c.linked(rights)
+	case typeRetire:
+		c.retiring.Do(func() { close(c.retire) })
+	default:
+		return fmt.Errorf("message of type %d from the enforcer", m.typ)
+	}
+	return nil
 }
 
 // receivedFile returns the only descriptor of a message's control data.

@@ -34,6 +34,9 @@ type Config struct {
 	DrainTimeout  time.Duration // for the proxy process to finish when the agent stops; default: 30 s
 	ReloadTimeout time.Duration // for the proxy process to answer new settings; default: 30 s
 
+	// Upgrades lets SIGUSR2 replace the program. It is optional.
+	Upgrades *Upgrades
+
 	// Userspace runs the proxy process without enforcement in the kernel: no BPF, no cgroup, no kills.
 	Userspace bool
 

@@ -44,8 +44,8 @@ func TestUsableCPUsFollowTheLimitsAbove(t *testing.T) {
 
 func TestProxyProcessGetsTwoProcessorsForEachCPU(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	s := &Supervisor{settings: Settings{Env: []string{"TZ=UTC"}}}
-	if env := s.command(nil, nil).Env; !slices.Equal(env, []string{"TZ=UTC", "GOMAXPROCS=2"}) {
+	s, l := &Supervisor{}, launch{settings: Settings{Env: []string{"TZ=UTC"}}}
+	if env := s.command(nil, nil, l).Env; !slices.Equal(env, []string{"TZ=UTC", "GOMAXPROCS=2"}) {
 		t.Errorf("environment %q", env)
 	}
 }

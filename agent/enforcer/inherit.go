@@ -17,11 +17,24 @@ type Inherited struct {
 	Settings *os.File // Settings.Content
 	Control  *os.File // Config.Control
 	Records  *os.File // Config.Records
+	// Link leads to the proxy process that this one replaces in an upgrade. It is nil otherwise.
+	Link *os.File
 }
+
+// In an upgrade the process has the variable linkEnv, and after Inherited.Link the file of its own program.
+const (
+	linkEnv   = "CURFEW_HANDOVER"
+	programFD = 8
+)
 
 // Inherit returns the files from the enforcer. Call it only once. It fails if the enforcer did not start this process.
 func Inherit() (in Inherited, err error) {
-	for i, f := range []**os.File{&in.Pair, &in.Settings, &in.Control, &in.Records} {
+	files := []**os.File{&in.Pair, &in.Settings, &in.Control, &in.Records}
+	if os.Getenv(linkEnv) != "" {
+		files = append(files, &in.Link)
+		_ = unix.Close(programFD) // it was only needed to start
+	}
+	for i, f := range files {
 		fd := 3 + i // after standard input, output and error
 		if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETFD, unix.FD_CLOEXEC); err != nil {
 			return in, fmt.Errorf("this process was not started by the enforcer: descriptor %d: %w", fd, err)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -68,5 +69,14 @@ func (s *server) destroy(socks []session.Socket) ([]bpf.Outcome, error) {
 	if s.killer == nil {
 		return slices.Repeat([]bpf.Outcome{bpf.Failed}, len(socks)), errors.New("enforcement is in user space")
 	}
-	return s.killer.Kill(socks)
+	s.killer.mu.Lock()
+	defer s.killer.mu.Unlock()
+	outcomes, err := s.killer.Kill(socks)
+	return slices.Clone(outcomes), err
+}
+
+// sharedKiller is the Killer of all proxy processes.
+type sharedKiller struct {
+	mu sync.Mutex
+	*bpf.Killer
 }

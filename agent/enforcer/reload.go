@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -45,7 +46,8 @@ func wake(c chan struct{}) {
 	}
 }
 
-// reloadLoop carries out reloads, one after another, until ctx is done. It starts when the first proxy process is ready.
+// reloadLoop carries out reloads and upgrades, one after another, until ctx is done. It starts when the first proxy
+// process is ready.
 func (s *Supervisor) reloadLoop(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -58,6 +60,10 @@ func (s *Supervisor) reloadLoop(ctx context.Context) error {
 			return nil
 		case <-s.reload:
 			s.reloadNow(ctx)
+		case <-s.upgrade:
+			if s.upgradeNow(ctx) {
+				return nil
+			}
 		}
 	}
 }
@@ -137,7 +143,7 @@ func (w *watched) receiveAnswer(e event) {
 		o.answer <- answered{err: errors.New(e.text)}
 		return
 	}
-	w.settings = o.settings
+	w.useSettings(o.settings)
 	o.answer <- answered{note: e.text}
 }
 
@@ -154,6 +160,16 @@ func sendSettings(fd int, seq uint32, settings *Settings) error {
 		return err
 	}
 	defer f.Close() // the message has its own
-	m := message{typ: typeReload, seq: seq}
+	return sendFile(fd, &message{typ: typeReload, seq: seq}, f)
+}
+
+// sendFile is send for a message that carries a file.
+func sendFile(fd int, m *message, f *os.File) error {
 	return unix.Sendmsg(fd, m.append(nil), unix.UnixRights(int(f.Fd())), nil, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
+}
+
+// useSettings gives settings to the proxy processes that start from now on.
+func (s *Supervisor) useSettings(settings Settings) {
+	s.settings = settings
+	s.retirees.maxAge.Store(int64(settings.MaxAge))
 }

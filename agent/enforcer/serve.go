@@ -16,30 +16,32 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/bpf"
 )
 
 // server receives the messages of one proxy process.
 type server struct {
-	pair   syscall.RawConn
-	killer *bpf.Killer // nil with Config.Userspace
+	file   *os.File
+	pair   syscall.RawConn // of file
+	killer *sharedKiller   // nil with Config.Userspace
 	log    *slog.Logger
 
 	started time.Time
 	beat    atomic.Int64 // the time of the last message, in ns since started; stands still in suspend
 	busy    atomic.Bool  // in a kill, so that heartbeats wait
+	pausing atomic.Bool  // see pause
 	events  chan<- event
 	stopped <-chan struct{} // closed when events has no receiver any more
 
-	parts    map[uint32][]session.Socket // kills that are being received
-	pending  int                         // sockets in parts
-	in, out  []byte
-	received message
+	parts     map[uint32][]session.Socket // kills that are being received
+	pending   int                         // sockets in parts
+	finishing bool                        // see finishKill
+	in, out   []byte
+	received  message
 }
 
 // event is a message for the supervisor.
 type event struct {
-	typ  messageType // Ready, Goodbye, Accepted, Refused
+	typ  messageType // any from the proxy but Heartbeat and Kill
 	seq  uint32
 	text string
 }
@@ -48,7 +50,16 @@ type event struct {
 func (s *server) serve() error {
 	s.in, s.parts = make([]byte, maxMessage+1), map[uint32][]session.Socket{}
 	for {
+		if s.pausing.Load() && len(s.parts) == 0 {
+			return errPaused
+		}
 		n, err := readQuietly(s.pair, s.in)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			if len(s.parts) == 0 || !s.finishKill() {
+				return errPaused
+			}
+			continue
+		}
 		if n == 0 && err == nil || errors.Is(err, unix.ECONNRESET) {
 			return nil
 		}
@@ -64,13 +75,32 @@ func (s *server) serve() error {
 	}
 }
 
+// pauseTimeout limits how long a kill under way can delay a pause.
+const pauseTimeout = time.Second
+
+// pause makes serve return errPaused between two requests. Those that it has not read stay in the pair.
+func (s *server) pause() {
+	_ = s.file.SetWriteDeadline(time.Now().Add(2 * pauseTimeout)) // fails on a closed file only
+	_ = s.file.SetReadDeadline(time.Unix(1, 0))
+	s.pausing.Store(true)
+}
+
+// finishKill gives the last parts of a kill time to arrive during a pause. It returns false if it has done so before.
+func (s *server) finishKill() bool {
+	if s.finishing {
+		return false
+	}
+	s.finishing = true
+	return s.file.SetReadDeadline(time.Now().Add(pauseTimeout)) == nil
+}
+
 func (s *server) handle(m *message) error {
 	s.alive()
 	switch m.typ {
 	case typeHeartbeat:
 	case typeKill:
 		return s.receiveKill(m)
-	case typeReady, typeGoodbye, typeAccepted, typeRefused:
+	case typeReady, typeGoodbye, typeAccepted, typeRefused, typePrepared, typeRetired:
 		select {
 		case s.events <- event{typ: m.typ, seq: m.seq, text: m.text}:
 		case <-s.stopped:

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -16,6 +17,8 @@ import (
 type Settings struct {
 	Content []byte   // the configuration, which the enforcer does not read
 	Env     []string // the whole environment of a new proxy process
+	// MaxAge is how long a proxy process may run after an upgrade has replaced it. Zero: without limit.
+	MaxAge time.Duration
 }
 
 // file returns a new file in memory with the content. It is sealed: no process can change it.

@@ -28,11 +28,17 @@ type Supervisor struct {
 	objects   *bpf.Objects
 	destroyer *bpf.Destroyer
 	cgroup    string // its directory
-	killer    *bpf.Killer
+	killer    *sharedKiller
 
 	// Only for the goroutine of keepProxyRunning.
 	settings  Settings // the last that a proxy process has accepted
+	records   *os.File // for the next proxy process
 	everReady bool     // a proxy process has been ready
+	current   *watched // the proxy process before and after Run; or nil
+
+	retirees retirees
+	resumed  bool     // Resume has done the work of setUp
+	upgraded *attempt // the upgrade for which Run returns; or nil
 
 	sweepFailed bool // the last one; only for the goroutine of sweepLoop
 
@@ -42,6 +48,8 @@ type Supervisor struct {
 	swept    chan struct{} // has room for one: a sweep is done, so send the counters
 	reload   chan struct{} // has room for one: reload
 	offers   chan *offer   // new settings
+	upgrade  chan struct{} // has room for one: upgrade
+	attempts chan *attempt // upgrades
 	serving  chan struct{} // closed when the first proxy process is ready
 	abort    chan struct{} // closed to end the drain early
 }
@@ -52,7 +60,8 @@ func New(cfg Config) (*Supervisor, error) {
 		return nil, err
 	}
 	return &Supervisor{
-		cfg: cfg, log: cfg.Log,
+		cfg: cfg, log: cfg.Log, records: cfg.Records,
+		upgrade: make(chan struct{}, 1), attempts: make(chan *attempt),
 		sweepNow: make(chan struct{}, 1), reload: make(chan struct{}, 1), offers: make(chan *offer),
 		swept: make(chan struct{}, 1), serving: make(chan struct{}), abort: make(chan struct{}),
 	}, nil
@@ -61,12 +70,12 @@ func New(cfg Config) (*Supervisor, error) {
 // Signals returns a channel for RunWithSignals. From now on the signals that RunWithSignals handles do not end the process.
 func Signals() chan os.Signal {
 	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
+	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGUSR2)
 	return signals
 }
 
 // RunWithSignals calls Run and handles signals: SIGTERM and SIGINT drain the proxy process, a second one ends its
-// connections at once, and SIGHUP reloads. Signals after the second one are ignored.
+// connections at once, SIGHUP reloads, and SIGUSR2 upgrades. Signals after the second one are ignored.
 func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -76,11 +85,16 @@ func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal)
 	for {
 		select {
 		case err := <-done:
+			if _, ok := errors.AsType[*Replacement](err); ok {
+				signal.Ignore(unix.SIGHUP, unix.SIGUSR2) // until the next program handles them
+			}
 			return err
 		case sig := <-signals:
 			switch {
 			case sig == unix.SIGHUP:
 				s.Reload()
+			case sig == unix.SIGUSR2:
+				wake(s.upgrade)
 			case ctx.Err() == nil:
 				cancel()
 			default:
@@ -92,7 +106,8 @@ func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal)
 }
 
 // Run keeps a proxy process running until ctx is done. Then it drains the proxy process, destroys the remaining connections, and
-// removes the pins and the cgroup. It returns an error if it cannot start, or if something is left.
+// removes the pins and the cgroup. It returns an error if it cannot start, or if something is left. After an upgrade it
+// returns a *Replacement, and everything goes on.
 func (s *Supervisor) Run(ctx context.Context) error {
 	if err := s.setUp(); err != nil {
 		return errors.Join(err, s.tearDown())
@@ -108,13 +123,22 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		defer stopReloading()
 		return s.keepProxyRunning(ctx)
 	})
-	return errors.Join(g.Wait(), s.tearDown())
+	err := g.Wait()
+	if errors.Is(err, errPaused) {
+		return s.replacement()
+	}
+	return errors.Join(err, s.tearDown())
 }
 
 func (s *Supervisor) setUp() (err error) {
-	if s.settings, err = s.cfg.Load(); err != nil {
+	if s.resumed {
+		return nil
+	}
+	settings, err := s.cfg.Load()
+	if err != nil {
 		return err
 	}
+	s.useSettings(settings)
 	if err := setOOMScore("self", oomScore); err != nil {
 		s.log.Warn("enforcer is not protected when memory runs out", "error", err)
 	}
@@ -134,10 +158,15 @@ func (s *Supervisor) setUp() (err error) {
 	if err := s.objects.AttachGate(s.cgroup); err != nil {
 		return err
 	}
+	return s.setUpKiller()
+}
+
+func (s *Supervisor) setUpKiller() (err error) {
 	if s.destroyer, err = bpf.NewDestroyer(); err != nil {
 		return err
 	}
-	s.killer, err = bpf.NewKiller(s.destroyer, s.cgroup)
+	s.killer = &sharedKiller{}
+	s.killer.Killer, err = bpf.NewKiller(s.destroyer, s.cgroup)
 	return err
 }
 
@@ -162,6 +191,9 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 	for {
 		started := time.Now()
 		err := s.runProxy(ctx)
+		if errors.Is(err, errPaused) {
+			return err
+		}
 		for left := s.clearUp(); left != nil; left = s.clearUp() {
 			s.log.Error("connections of the last proxy process are left", "error", left)
 			if !sleep(ctx, time.Second) {

@@ -5,9 +5,11 @@
 package enforcer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -40,6 +42,8 @@ type watched struct {
 	events  chan event
 	exited  chan error
 	served  chan error
+	stopped chan struct{} // closed when events has no receiver any more
+	stop    sync.Once
 	started time.Time
 	checked time.Time // the last call of checkHeartbeats
 	overdue bool      // it found no recent heartbeat
@@ -48,35 +52,66 @@ type watched struct {
 
 	offered  map[uint32]*offer // without an answer, by seq
 	offerSeq uint32            // of the last offer
+
+	outgoing *attempt      // the upgrade that is to replace this process; or nil
+	incoming *attempt      // the upgrade that has started it, until it is ready; or nil
+	pausing  chan struct{} // this program is to be replaced
 }
 
-// runProxy starts a proxy process and waits for its end. It returns nil if the proxy process has drained.
-func (s *Supervisor) runProxy(ctx context.Context) error {
-	c, err := s.startChild()
-	if err != nil {
-		return err
-	}
-	stopped := make(chan struct{})
+// observe begins to serve a proxy process. The caller must call end or pause.
+func (s *Supervisor) observe(c *child) *watched {
 	w := &watched{
-		Supervisor: s, child: c, started: time.Now(),
-		offered: map[uint32]*offer{},
-		events:  make(chan event), exited: make(chan error, 1), served: make(chan error, 1),
+		Supervisor: s, child: c, started: time.Now(), offered: map[uint32]*offer{},
+		stopped: make(chan struct{}), pausing: make(chan struct{}),
+		events: make(chan event), exited: make(chan error, 1), served: make(chan error, 1),
 	}
-	w.server = &server{pair: c.raw, started: w.started, killer: s.killer, log: s.log, events: w.events, stopped: stopped}
-	go func() { w.exited <- c.cmd.Wait() }()
-	go func() { w.served <- w.server.serve() }()
-	err = w.watch(ctx)
-	close(stopped)
-	_ = c.cmd.Process.Kill() // it may have exited
-	w.join()
-	w.failOffers()
+	w.server = &server{file: c.pair, pair: c.raw, started: w.started, killer: s.killer, log: s.log, events: w.events,
+		stopped: w.stopped}
+	exited, served := w.exited, w.served
+	go func() { exited <- c.wait() }()
+	go func() { served <- w.server.serve() }()
+	return w
+}
+
+// runProxy starts a proxy process, and waits for its end and that of its successors. It returns nil if the proxy process
+// has drained, and errPaused if this program is to be replaced.
+func (s *Supervisor) runProxy(ctx context.Context) error {
+	w := s.current
+	if s.current = nil; w == nil {
+		c, err := s.startChild(launch{settings: s.settings, records: s.records})
+		if err != nil {
+			return err
+		}
+		w = s.observe(c)
+	}
+	err := w.watch(ctx)
+	for ; errors.Is(err, errReplaced); err = w.watch(ctx) {
+		w = w.retire()
+	}
 	s.silent.Store(false)
+	if errors.Is(err, errPaused) {
+		if err = w.pause(); err == nil {
+			s.current = w
+			return errPaused
+		}
+	}
+	w.end()
+	w.failOffers()
+	w.failUpgrade(err)
+	s.retirees.endAll()
 	return err
 }
 
-// join waits for the goroutines of this run and closes the pair.
-func (w *watched) join() {
+// end kills the process, waits for the goroutines of this run and closes the pair.
+func (w *watched) end() {
+	w.stop.Do(func() { close(w.stopped) })
+	select {
+	case <-w.exited: // its ID may be in use again
+		w.exited = nil
+	default:
+	}
 	if w.exited != nil {
+		_ = w.child.process.Kill() // it may have exited
 		<-w.exited
 	}
 	if w.served != nil {
@@ -84,6 +119,20 @@ func (w *watched) join() {
 		<-w.served
 	}
 	_ = w.child.pair.Close()
+}
+
+// pause stops serving the process, which goes on. After an error the caller must call end.
+func (w *watched) pause() error {
+	if w.served == nil {
+		return errPairClosed
+	}
+	w.server.pause()
+	w.stop.Do(func() { close(w.stopped) })
+	err := <-w.served
+	if w.served = nil; errors.Is(err, errPaused) {
+		return nil
+	}
+	return cmp.Or(err, errPairClosed)
 }
 
 // watch returns when the proxy process has exited, or must be killed.
@@ -101,12 +150,8 @@ func (w *watched) watch(ctx context.Context) error {
 			}
 			return exitError(err)
 		case err := <-w.served:
-			w.served = nil
-			if err != nil {
-				return fmt.Errorf("invalid message from the proxy process: %w", err)
-			}
-			if w.drainBy == nil {
-				return w.exitOr(errPairClosed)
+			if err := w.notServed(err); err != nil {
+				return err
 			}
 		case e := <-w.events:
 			w.handle(e)
@@ -124,6 +169,14 @@ func (w *watched) watch(ctx context.Context) error {
 			}
 		case o := <-w.newOffers():
 			w.sendOffer(o)
+		case u := <-w.newUpgrades():
+			w.beginUpgrade(ctx, u)
+		case err := <-w.outgoing.rehearsal():
+			if w.commit(err) {
+				return errReplaced
+			}
+		case <-w.pauses():
+			return errPaused
 		case <-w.swept:
 			w.report()
 		case <-check.C:
@@ -133,6 +186,17 @@ func (w *watched) watch(ctx context.Context) error {
 			check.Reset(w.nextCheck())
 		}
 	}
+}
+
+// notServed handles the result of serve. It returns an error unless the process may close the pair.
+func (w *watched) notServed(err error) error {
+	if w.served = nil; err != nil {
+		return fmt.Errorf("invalid message from the proxy process: %w", err)
+	}
+	if w.drainBy == nil {
+		return w.exitOr(errPairClosed)
+	}
+	return nil
 }
 
 // exitOr waits briefly for the exit of a proxy process that has closed the pair. It returns the exit status, or otherwise.
@@ -150,14 +214,16 @@ func (w *watched) handle(e event) {
 	switch e.typ {
 	case typeReady:
 		if !w.ready {
-			w.log.Info("proxy is ready", "pid", w.child.cmd.Process.Pid, "after", time.Since(w.started))
+			w.log.Info("proxy is ready", "pid", w.child.process.Pid, "after", time.Since(w.started))
 		}
 		if !w.everReady {
 			close(w.serving)
 		}
 		w.ready, w.everReady = true, true
 		w.tell("READY=1\nSTATUS=serving")
+		w.finishUpgrade()
 	case typeAccepted, typeRefused:
+		w.incoming.note(e)
 		w.receiveAnswer(e)
 	case typeGoodbye:
 		w.log.Info("proxy has drained")
@@ -187,7 +253,7 @@ func (w *watched) checkHeartbeats() error {
 	late := time.Since(w.checked) > silenceAfter
 	w.checked = time.Now()
 	if !w.ready {
-		if time.Since(w.started) > readyTimeout {
+		if waited := time.Since(w.started); waited > readyTimeout || w.incoming != nil && waited > commitTimeout {
 			return errNotReady
 		}
 		return nil

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package enforcer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/bpf"
+)
+
+// Replacement is the result of Run after an upgrade. The proxy processes and the gate go on, but nothing serves them.
+// The caller must execute Program at once, which must call Resume with State.
+type Replacement struct {
+	Program *os.File
+	Result  UpgradeResult
+	State   State
+}
+
+func (*Replacement) Error() string { return errPaused.Error() }
+
+// State is what a Supervisor leaves to the next one in the same process. It can be written as JSON.
+type State struct {
+	Settings Settings
+	Current  Process
+	Old      []Process
+	Lock     int // the descriptor of bpf.Objects.Lock; 0 with Config.Userspace
+	Counters Stats
+
+	files []*os.File // keeps the descriptors open
+}
+
+// Process is a running proxy process.
+type Process struct {
+	PID     int
+	Pair    int             // a descriptor
+	Retired session.Instant // zero for the current one
+}
+
+// Descriptors returns the descriptors that must stay open for Resume.
+func (s *State) Descriptors() []int {
+	list := []int{s.Current.Pair}
+	for _, p := range s.Old {
+		list = append(list, p.Pair)
+	}
+	if s.Lock != 0 {
+		list = append(list, s.Lock)
+	}
+	return list
+}
+
+// replacement stops serving the old processes. The current one is paused already.
+func (s *Supervisor) replacement() *Replacement {
+	c := &s.counters
+	state := State{Settings: s.settings,
+		Counters: Stats{Sweeps: c.sweeps.Load(), Swept: c.swept.Load(), Missed: c.missed.Load()}}
+	describe := func(w *watched, retired session.Instant) Process {
+		state.files = append(state.files, w.child.pair)
+		return Process{PID: w.child.process.Pid, Pair: w.child.fd, Retired: retired}
+	}
+	state.Current = describe(s.current, 0)
+	for _, r := range s.retirees.leaveAll(errPaused) {
+		state.Old = append(state.Old, describe(r.watched, r.since))
+	}
+	if s.objects != nil && s.objects.Lock() != nil {
+		state.files, state.Lock = append(state.files, s.objects.Lock()), int(s.objects.Lock().Fd())
+	}
+	s.tell("WATCHDOG=1")
+	return &Replacement{Program: s.upgraded.program, Result: s.upgraded.UpgradeResult, State: state}
+}
+
+// Resume returns a Supervisor that goes on where another one has returned a Replacement. Config.Load is only for
+// reloads. Resume leaves the descriptors of the state open. After an error, another program can resume.
+func Resume(cfg Config, state State) (*Supervisor, error) {
+	s, err := New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	loading, loaded := context.WithCancel(context.Background())
+	defer loaded()
+	go func() { _ = s.watchdogLoop(loading) }() // returns nil
+	if err := s.resumeGate(state.Lock); err != nil {
+		return nil, err
+	}
+	children := make([]*child, 1+len(state.Old))
+	for i, p := range append([]Process{state.Current}, state.Old...) {
+		if children[i], err = adoptChild(p); err != nil {
+			return nil, fmt.Errorf("proxy process %d: %w", p.PID, err)
+		}
+	}
+	s.useSettings(state.Settings)
+	s.counters.sweeps.Store(state.Counters.Sweeps)
+	s.counters.swept.Store(state.Counters.Swept)
+	s.counters.missed.Store(state.Counters.Missed)
+	s.current = s.observe(children[0])
+	s.current.ready, s.everReady, s.resumed = true, true, true
+	close(s.serving)
+	for i, p := range state.Old {
+		s.retirees.add(s.observe(children[1+i]), p.Retired)
+	}
+	return s, nil
+}
+
+func (s *Supervisor) resumeGate(lock int) error {
+	if s.cfg.Userspace {
+		return nil
+	}
+	fd, err := unix.FcntlInt(uintptr(lock), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("the lock of the pins: %w", err)
+	}
+	if s.objects, err = bpf.Resume(s.cfg.BPF, os.NewFile(uintptr(fd), "pins")); err != nil {
+		return err
+	}
+	if s.cgroup, err = bpf.CgroupOf(s.cfg.BPF.Instance); err != nil {
+		return err
+	}
+	return s.setUpKiller()
+}
+
+func adoptChild(p Process) (*child, error) {
+	fd, err := unix.FcntlInt(uintptr(p.Pair), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, os.NewSyscallError("fcntl", err)
+	}
+	c, err := newChild(fd)
+	if err != nil {
+		return nil, err
+	}
+	if c.process, err = os.FindProcess(p.PID); err != nil {
+		return nil, errors.Join(err, c.pair.Close())
+	}
+	return c, nil
+}
