@@ -5,8 +5,12 @@
 // Package agent starts the two processes of Curfew, wires their parts and reloads them. It is the only package that knows all parts.
 //
 //	agent.go          Run: the privileged process, which enforces and starts the other one
+//	privileged.go     what that process holds
+//	upgrade.go        how it tries a new program; replace.go: how it executes it
 //	proxyprocess.go   RunProxy: the unprivileged process, which talks to the network
 //	parts.go          the parts of that process, in the order in which they are made
+//	listeners.go      what it listens on; run.go: its goroutines
+//	handover.go       how it leaves its sessions to a new one; takeover.go: that one's side
 //	runtimeconfig.go  what the first process tells the second
 //	translate.go      the configuration in the words of each part
 //	reload.go         a new configuration for running parts
@@ -31,7 +35,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/rundir"
-	"github.com/curfew-proxy/curfew/bpf"
 )
 
 // drainMargin is the time between the end of the drain timeout and the kill of the proxy process.
@@ -42,6 +45,8 @@ type Options struct {
 	ConfigPath string
 	// ProxyArgs start RunProxy when given to this program.
 	ProxyArgs []string
+	// CheckArgs start CheckUpgrade when given to a later version of this program. Without them there are no upgrades.
+	CheckArgs []string
 	// Join is the token of a cluster to join; empty: none.
 	Join string
 	Log  *slog.Logger
@@ -65,75 +70,49 @@ func loadConfig(path string, warn func(*config.Problem)) (*config.Config, error)
 // returns an error if the agent cannot start, or leaves something behind.
 func Run(ctx context.Context, o Options) error {
 	signals := enforcer.Signals() // before curfew reload can find this process
-	c, err := LoadConfig(o.ConfigPath)
+	var e *privileged
+	var err error
+	if Resuming() {
+		e, err = resume(o)
+	} else {
+		e, err = start(o)
+	}
 	if err != nil {
 		return err
+	}
+	defer e.close()
+	err = e.supervisor.RunWithSignals(ctx, signals)
+	if r, ok := errors.AsType[*enforcer.Replacement](err); ok {
+		return e.replace(r)
+	}
+	return err
+}
+
+// prepare reads the configuration, and makes the directories that it names.
+func prepare(o Options) (c *config.Config, uid, gid uint32, err error) {
+	if c, err = LoadConfig(o.ConfigPath); err != nil {
+		return nil, 0, 0, err
 	}
 	if o.Join != "" && !c.Cluster.Enabled() {
-		return &api.Error{Code: api.CodeBadRequest, Message: "--join: the configuration has no cluster address",
+		return nil, 0, 0, &api.Error{Code: api.CodeBadRequest, Message: "--join: the configuration has no cluster address",
 			Hint: "add a line such as cluster: {listen: 0.0.0.0:7946}"}
 	}
-	uid, gid, err := config.LookupUser(c.User)
-	if err != nil {
-		return err
+	if uid, gid, err = config.LookupUser(c.User); err != nil {
+		return nil, 0, 0, err
 	}
 	if filepath.Clean(c.State) == config.Default().State {
 		if err := legacy.MoveState(config.Default().State, int(uid), int(gid), o.Log); err != nil {
-			return err
+			return nil, 0, 0, err
 		}
 	}
 	if err := prepareDirs(c, uid, gid); err != nil {
-		return err
+		return nil, 0, 0, err
 	}
 	prepareMark(c.State, uid, gid, o.Log)
 	if _, err := rundir.Read(c.Run); errors.Is(err, atomicfile.ErrNewer) { // before the socket is made there
-		return err
+		return nil, 0, 0, err
 	}
-	socket, err := rundir.ListenControl(c.ControlSocket)
-	if err != nil {
-		return err
-	}
-	defer socket.Close()
-	claim, err := claimRunDir(c, o.ConfigPath)
-	if err != nil {
-		return err
-	}
-	defer claim.Close()
-	defer rundir.Remove(c.Run)
-	writer, err := openTrail(c.Audit, int(gid))
-	if err != nil {
-		return err
-	}
-	records, stopTrail, err := startTrail(ctx, writer, o.Log)
-	if err != nil {
-		return err
-	}
-	defer stopTrail()
-	loader := &settingsLoader{options: o, initial: c, trail: writer}
-	supervisor, err := enforcer.New(enforcer.Config{
-		BPF:  bpf.Config{Instance: instance(c)},
-		Args: o.ProxyArgs, UID: uid, GID: gid,
-		Load:         loader.load,
-		OnReload:     loader.recordReload,
-		Control:      socket.Listener,
-		Records:      records,
-		DrainTimeout: c.Limits.DrainTimeout + drainMargin,
-		Userspace:    c.Enforcement == config.EnforceUserspace,
-		Log:          o.Log,
-	})
-	if err != nil {
-		return err
-	}
-	return supervisor.RunWithSignals(ctx, signals)
-}
-
-// claimRunDir locks the run directory for this process, and writes there what other commands need to know about the agent.
-func claimRunDir(c *config.Config, configPath string) (lock *os.File, err error) {
-	if configPath, err = filepath.Abs(configPath); err != nil {
-		return nil, err
-	}
-	return rundir.Claim(c.Run, rundir.Info{Instance: instance(c), Config: configPath, State: c.State, PID: os.Getpid(),
-		Socket: c.ControlSocket, Audit: c.Audit.Dir})
+	return c, uid, gid, nil
 }
 
 // proxyEnv returns the environment of the proxy process: the variables that the Go runtime, TLS and HTTP clients read.

@@ -48,8 +48,8 @@ func (p *proxyProcess) services(c *runtimeConfig) ([]proxy.Service, error) {
 func (p *proxyProcess) admitRequest(service string, r web.Request) (finish func(), err error) {
 	open := &authz.OpenRequest{Request: authz.Request{Method: r.Method, Path: r.Path, Overridden: r.Overridden},
 		Key: r.Session.Key, Service: service, Source: r.Source, End: r.End}
-	if err := p.authorizer.BeginRequest(open); err != nil {
+	if err := p.handover.BeginRequest(open); err != nil {
 		return nil, fmt.Errorf("%w: %w", session.ErrRequestDenied, err)
 	}
-	return func() { p.authorizer.FinishRequest(open) }, nil
+	return func() { p.handover.FinishRequest(open) }, nil
 }

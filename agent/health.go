@@ -39,7 +39,7 @@ func (p *proxyProcess) whyNotReady() string {
 		return "removed"
 	case refusal == session.ReasonNotReady:
 		return "catching up"
-	case p.proxy.Health() != nil:
+	case p.proxy.Health() != nil && !p.handover.Moved(): // after an upgrade the new process accepts
 		return "not accepting"
 	}
 	return ""

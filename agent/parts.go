@@ -7,20 +7,16 @@ package agent
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/gateway"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/identity/providerlogout"
-	"github.com/curfew-proxy/curfew/agent/identity/saml"
+	"github.com/curfew-proxy/curfew/agent/internal/handover"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/revocation"
@@ -47,9 +43,10 @@ func (p *proxyProcess) openSessions() error {
 	if err := p.setUpAudit(); err != nil {
 		return err
 	}
-	p.store, err = store.Open(store.Config{Dir: p.initial.State, BootID: bootID, Clock: p.clock,
-		OnError: p.audit.StoreFailed, Mark: p.mark})
-	if err != nil {
+	file := store.Config{Dir: p.initial.State, BootID: bootID, Clock: p.clock, OnError: p.audit.StoreFailed, Mark: p.mark}
+	if p.old != nil {
+		p.store = store.Unopened(file)
+	} else if p.store, err = store.Open(file); err != nil {
 		return err
 	}
 	if p.alarm, err = hostclock.NewAlarm(); err != nil {
@@ -81,6 +78,9 @@ func (p *proxyProcess) openSessions() error {
 		p.cluster = cluster.New(cc)
 	}
 	p.setUpTerminator()
+	if p.old != nil {
+		return p.old.CopyTable(p.adopt)
+	}
 	return p.restoreSessions()
 }
 
@@ -161,36 +161,50 @@ func useNow(use func(), err error) error {
 	return err
 }
 
-// setUpRevocation makes the parts that end sessions by order, and ends those that were ordered to end while the agent was down.
+// setUpRevocation makes the parts that end sessions by order.
 func (p *proxyProcess) setUpRevocation() error {
 	c := revocation.Config{
 		Table: p.table, Clock: p.clock, Log: p.log,
 		Retention: func() time.Duration { // a reload may have changed the timeout
 			return 2 * max(p.initial.Sessions.AbsoluteTimeout, p.config.Load().Sessions.AbsoluteTimeout)
 		},
-		AskProviders: p.tokens.Revalidate, HasTokens: p.tokens.CanRevalidate, Review: p.authorizer.Review,
+		AskProviders: p.askProviders, HasTokens: p.tokens.CanRevalidate, Review: p.authorizer.Review,
 		Issuers: func() map[string]time.Duration { return p.config.Load().issuers() },
 	}
 	if p.cluster != nil {
 		c.Cluster = p.cluster
 	}
 	p.revoker = revocation.New(c)
-	if err := p.openSCIM(); err != nil {
-		return err
-	}
+	p.setUpSCIM()
 	p.signals = signals.NewReloadable()
-	if err := useNow(p.prepareSignals(p.initial)); err != nil {
+	return useNow(p.prepareSignals(p.initial))
+}
+
+// loadOrders reads the provisioned users and the tokens, and ends the sessions that were ordered to end while the agent
+// was down.
+func (p *proxyProcess) loadOrders() error {
+	if err := p.scim.Load(); err != nil {
 		return err
 	}
 	if err := p.terminator.ApplyEarlierLocalKills(); err != nil {
 		return err
 	}
+	return p.loadTokens()
+}
+
+func (p *proxyProcess) loadTokens() error {
+	defer close(p.tokensLoaded)
 	orphaned, err := p.tokens.Load()
-	if err != nil {
-		return err
+	if err == nil {
+		p.revoker.EndOrphaned(orphaned, identity.ProviderRemovedEnd())
 	}
-	p.revoker.EndOrphaned(orphaned, identity.ProviderRemovedEnd())
-	return nil
+	return err
+}
+
+// askProviders is revocation.Config.AskProviders. After an upgrade the process serves before it has all tokens.
+func (p *proxyProcess) askProviders(ctx context.Context, which func(session.ID) bool) int {
+	<-p.tokensLoaded
+	return p.tokens.Revalidate(ctx, which)
 }
 
 // operator implements control.Actor.
@@ -217,6 +231,16 @@ func (p *proxyProcess) reauthenticate() []string {
 	return p.config.Load().Sessions.ReauthenticateAfter()
 }
 
+// setUpHandover makes the part through which the proxy and the HTTP servers reach all others.
+func (p *proxyProcess) setUpHandover() error {
+	p.handover = handover.New(handover.Config{Version: p.version, Clock: p.clock, Log: p.log, Kernel: p.kernel,
+		MaxAge: func() time.Duration { return p.config.Load().Limits.OldProcessAge },
+		Table:  p.table, Terminator: p.terminator, Authorizer: p.authorizer, Sessions: p.registry, Policy: p.proxyPolicy(),
+		Observer: p.audit, Proxy: func() *proxy.Proxy { return p.proxy },
+		KeyOf: func(r *http.Request) (session.Key, bool) { return p.pages.KeyOf(r) }})
+	return nil
+}
+
 func (p *proxyProcess) setUpControl() error {
 	p.view = &control.TableView{Table: p.table, Clock: p.clock, ConfiguredServices: func() []api.ServiceInfo { return p.config.Load().serviceInfos() }, AgentStatus: p.status}
 	p.killer = revocation.NewKiller(revocation.KillerConfig{Table: p.table, Clock: p.clock, Terminator: p.terminator, Cluster: p.cluster,
@@ -225,74 +249,7 @@ func (p *proxyProcess) setUpControl() error {
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
 	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.createSession}, Audit: p.searchTrail, Cluster: p.clusterControl(), Streams: streams,
 		Trials: p, Locks: p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
-		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain})
+		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain,
+		Around: func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }})
 	return nil
-}
-
-func (p *proxyProcess) setUpProxy() error {
-	services, err := p.services(p.initial)
-	if err != nil {
-		return err
-	}
-	signIn := p.cluster.Forward(p.signIn)
-	p.gateway = gateway.New(gateway.Config{Addr: net.TCPAddrFromAddrPort(p.initial.Listen[0]), Handler: p.gatewayHandler(signIn), Revokes: revokes, Log: p.log})
-	p.gateway.Misdirected = func(host string) bool { return p.proxy.IsApplication(host) }
-	p.gateway.HealthCheck = p.healthCheck
-	l := p.initial.Limits
-	p.proxy, err = proxy.New(proxy.Config{
-		Services: services, Gateway: addresses(p.initial.Listen), API: p.gateway.Take, Pages: p.signIn.Applications(signIn, p.appTokens, p.appTokens.Keys(p.cluster.AppKeys, p.cluster.IsRemoved)),
-		Sessions: p.registry, Policy: p.proxyPolicy(),
-		Gate: p.terminator, Observer: p.audit, Certificate: p.cert.Get, Clock: p.clock, Logger: p.log,
-		APIHTTP2: true, URL: func() string { return p.config.Load().URL },
-		TrustedProxy: p.trustsProxy, HealthCheck: p.healthCheck,
-		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated, UnauthenticatedPerSource: l.UnauthenticatedPerSource},
-	})
-	return err
-}
-
-// gatewayHandler serves the requests that end sessions, and the sign-in API.
-func (p *proxyProcess) gatewayHandler(signIn http.Handler) http.Handler {
-	mux := http.NewServeMux()
-	logout := p.logoutHandler()
-	for _, path := range providerlogout.Paths() {
-		mux.Handle(path, logout)
-	}
-	for _, path := range signals.Paths() {
-		mux.Handle(path, p.signals)
-	}
-	mux.Handle(saml.PathMetadata, p.saml)
-	mux.Handle(api.PathAdmin, p.adminHandler())
-	mux.Handle("/", identity.LimitForms(signIn))
-	return mux
-}
-
-// revokes reports whether a request to the gateway can end sessions.
-func revokes(r *http.Request) bool {
-	for _, path := range append(signals.Paths(), providerlogout.Paths()...) {
-		if strings.HasPrefix(r.URL.Path, path) {
-			return true
-		}
-	}
-	return r.URL.Path == api.PathSession && r.Method == http.MethodDelete || r.URL.Path == api.PathAdmin+"v1/kill" ||
-		r.URL.Path == api.PathAdmin+"v1/locks" && r.Method == http.MethodPost
-}
-
-// serveMetrics serves Prometheus metrics on a TCP listener, if one is configured.
-func (p *proxyProcess) serveMetrics(ctx context.Context) error {
-	addr := p.initial.Metrics
-	if !addr.IsValid() {
-		return nil
-	}
-	network := "tcp"
-	if addr.Addr().Is4() {
-		network = "tcp4" // for Go, "tcp" with 0.0.0.0 means IPv6 addresses, too
-	}
-	l, err := net.Listen(network, addr.String())
-	if err != nil {
-		return fmt.Errorf("metrics: %w", err)
-	}
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", p.metrics.Handler())
-	l = proxy.SkipHeaders(gateway.KeepReserve(l.(*net.TCPListener)), p.trustsProxy, p.log)
-	return gateway.Serve(ctx, l, &http.Server{Handler: gateway.HealthCheck(p.healthCheck).Before(mux)}, p.log)
 }

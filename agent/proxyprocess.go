@@ -10,13 +10,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
@@ -35,6 +33,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/internal/handover"
 	"github.com/curfew-proxy/curfew/agent/internal/scim"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/metrics"
@@ -73,6 +72,9 @@ type proxyProcess struct {
 	initial       *runtimeConfig                // at the start
 	config        atomic.Pointer[runtimeConfig] // now
 
+	old   *predecessor // nil unless an upgrade has started this process
+	tasks *tasks
+
 	stateEvents *os.File // for terminator.Config; nil: there are none
 
 	mark     *os.File         // for store.Config; nil: there is none
@@ -92,44 +94,51 @@ type proxyProcess struct {
 	authorizer *authz.Authorizer
 
 	// Sign-ins and revocations.
-	cert      *servercert.Source
-	openID    *openid.Providers
-	saml      *saml.Providers
-	registry  *registry.Registry
-	tokens    *tokenstore.Store
-	wiper     *memory.Wiper
-	machines  *machine.Authenticator
-	signIn    *identity.Handler
-	appTokens *apptoken.Issuer
-	revoker   *revocation.Revoker
-	scim      *scim.Service
-	signals   *signals.Reloadable
+	cert         *servercert.Source
+	openID       *openid.Providers
+	saml         *saml.Providers
+	registry     *registry.Registry
+	tokens       *tokenstore.Store
+	tokensLoaded chan struct{} // closed when tokens has those from the disk
+	wiper        *memory.Wiper
+	machines     *machine.Authenticator
+	signIn       *identity.Handler
+	appTokens    *apptoken.Issuer
+	revoker      *revocation.Revoker
+	scim         *scim.Service
+	signals      *signals.Reloadable
 
 	// What listens.
-	view    *control.TableView
-	killer  *revocation.Killer
-	control *control.Server
-	gateway *gateway.Server
-	proxy   *proxy.Proxy
+	handover *handover.Switch
+	view     *control.TableView
+	killer   *revocation.Killer
+	control  *control.Server
+	gateway  *gateway.Server
+	pages    *identity.Applications
+	proxy    *proxy.Proxy
+
+	metricsSocket  *net.TCPListener // or nil
+	metricsHandler http.Handler
 
 	draining drainState
+	released bool // the session file and the cluster are closed: another process has them
 }
 
 // RunProxy is the unprivileged process. The privileged process must have started it. It serves until that one says drain, or ctx is
 // done.
 func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
-	p := &proxyProcess{version: version, log: log, started: time.Now()}
+	p := &proxyProcess{version: version, log: log, started: time.Now(), tasks: newTasks(ctx),
+		tokensLoaded: make(chan struct{})}
 	defer p.close()
+	defer p.tasks.stop()
 	memory.Tune()
-	for _, step := range []struct {
-		name string
-		do   func() error
-	}{
+	err := p.take([]step{
 		{"harden process", sandbox.Harden},
 		{"take over from the privileged process", p.inherit},
 		{"open the mark", p.openMark},
 		{"watch the state directory", p.watchState},
 		{"enter the sandbox", func() error { return sandbox.Enter(p.initial.State, p.initial.Audit.Dir) }},
+		{"meet the old process", p.meetPredecessor},
 		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
 		{"set up certificates", func() error { return p.openIdentity(ctx) }},
 		{"open sessions", p.openSessions},
@@ -137,15 +146,54 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"set up policy", p.setUpPolicy},
 		{"set up sign-in", p.setUpSignIn},
 		{"set up revocation", p.setUpRevocation},
-		{"join the cluster", func() error { return p.joinCluster(ctx) }},
+		{"set up handovers", p.setUpHandover},
 		{"set up control", p.setUpControl},
-		{"open listeners", p.setUpProxy},
-	} {
+	})
+	if err == nil {
+		err = p.take(p.lastSteps(ctx))
+	}
+	if err != nil {
+		if p.old != nil && p.enforcer != nil {
+			_ = p.enforcer.GiveUp(err) // the privileged process also notices the exit
+		}
+		return err
+	}
+	return p.run()
+}
+
+// step is a step in the start of the process.
+type step struct {
+	name string
+	do   func() error
+}
+
+func (p *proxyProcess) take(steps []step) error {
+	for _, step := range steps {
 		if err := step.do(); err != nil {
 			return fmt.Errorf("%s: %w", step.name, p.explainOwner(err))
 		}
 	}
-	return p.run(ctx)
+	return nil
+}
+
+// lastSteps returns the steps that need the state directory or the network. In an upgrade, all that the configuration
+// can make fail comes before the commit.
+func (p *proxyProcess) lastSteps(ctx context.Context) []step {
+	if p.old == nil {
+		return []step{
+			{"set up revocation", p.loadOrders},
+			{"join the cluster", func() error { return p.joinCluster(ctx) }},
+			{"open listeners", p.setUpProxy},
+			{"reach the providers", p.reachProviders},
+		}
+	}
+	return []step{
+		{"open listeners", p.setUpProxy},
+		{"reach the providers", p.reachProviders},
+		{"wait for the commit", p.awaitCommit},
+		{"open the state directory", p.resumeState},
+		{"take over the connections", p.takeOver},
+	}
 }
 
 // inherit takes over what the privileged process hands to this one.
@@ -154,11 +202,16 @@ func (p *proxyProcess) inherit() error {
 	if err != nil {
 		return err
 	}
-	p.controlSocket = in.Control
+	if p.controlSocket = in.Control; in.Link != nil {
+		p.old = &predecessor{link: in.Link}
+	}
 	if p.trail, err = trail.NewClient(in.Records); err != nil {
 		return err
 	}
 	defer in.Settings.Close() // read only
+	if p.enforcer, err = enforcer.NewClient(in.Pair); err != nil {
+		return err
+	}
 	if p.initial, err = readRuntimeConfig(in.Settings); err != nil {
 		return err
 	}
@@ -168,9 +221,6 @@ func (p *proxyProcess) inherit() error {
 			return fmt.Errorf("%s: %w", wallOffsetEnv, err)
 		}
 		p.log.Warn("the wall clock is set wrong, for a test", "offset", p.clock.WallOffset)
-	}
-	if p.enforcer, err = enforcer.NewClient(in.Pair); err != nil {
-		return err
 	}
 	if p.initial.Enforcement == config.EnforceUserspace {
 		return nil
@@ -187,7 +237,7 @@ func (p *proxyProcess) close() {
 	if p.proxy != nil {
 		p.proxy.Close()
 	}
-	if p.cluster != nil {
+	if p.cluster != nil && !p.released {
 		if err := p.cluster.Close(); err != nil {
 			p.log.Error("cluster not closed", "error", err)
 		}
@@ -195,7 +245,7 @@ func (p *proxyProcess) close() {
 	if p.alarm != nil {
 		_ = p.alarm.Close() // read only
 	}
-	if p.store != nil {
+	if p.store != nil && !p.released {
 		if err := p.store.Close(); err != nil {
 			p.log.Error("session file not closed", "error", err)
 		}
@@ -212,67 +262,4 @@ func (p *proxyProcess) close() {
 	if p.enforcer != nil {
 		_ = p.enforcer.Close()
 	}
-}
-
-// run runs all parts. It returns when the process has drained, or with the error of the first part that fails.
-func (p *proxyProcess) run(ctx context.Context) error {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	group, ctx := errgroup.WithContext(ctx)
-	parts := []func(context.Context) error{
-		p.trail.Run, p.forward.Run, p.store.Run, p.table.Run, p.terminator.Run, p.authorizer.Run,
-		p.openID.Run, p.saml.Run, p.tokens.Run, p.wiper.Run, p.signIn.Run, p.revoker.Run, p.signals.Run, p.scim.Run,
-		p.proxy.Run, p.gateway.Run, p.serveControl, p.serveMetrics, p.reloads, p.renewCertificates,
-		func(ctx context.Context) error { return p.enforcer.Run(ctx, p.proxy.Probe) },
-		func(ctx context.Context) error { return p.drain(ctx, stop) },
-	}
-	if p.cluster != nil {
-		parts = append(parts, p.cluster.Run)
-	}
-	for _, part := range parts {
-		group.Go(func() error { return part(ctx) })
-	}
-	if err := p.enforcer.Ready(); err != nil {
-		return err
-	}
-	p.log.Info("serving", "name", p.initial.Name, "version", p.version, "listeners", p.proxy.Addrs(),
-		"fingerprint", api.FingerprintOf(p.cert.Chain()...).String())
-	return group.Wait()
-}
-
-func (p *proxyProcess) serveControl(ctx context.Context) error {
-	l, err := net.FileListener(p.controlSocket)
-	if err != nil {
-		return fmt.Errorf("control socket: %w", err)
-	}
-	return p.control.Serve(ctx, l)
-}
-
-// drain waits until the privileged process says drain. It then gives connections time to end by themselves, and stops the process.
-func (p *proxyProcess) drain(ctx context.Context, stop func()) error {
-	select {
-	case <-ctx.Done():
-		return nil
-	case <-p.enforcer.Drain():
-	}
-	defer stop()
-	p.draining.stop()
-	timeout := p.config.Load().Limits.DrainTimeout
-	p.log.Info("draining", "timeout", timeout)
-	if p.cluster != nil {
-		defer p.cluster.Leave() // after the last connection: the node takes part until then
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	go func() {
-		select {
-		case <-p.enforcer.Hurry():
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	if err := p.proxy.WindDown(ctx); err != nil {
-		p.log.Warn("connections cut at the end of draining", "error", err)
-	}
-	return p.enforcer.Goodbye()
 }

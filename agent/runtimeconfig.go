@@ -106,7 +106,7 @@ func needRestart(initial, now *runtimeConfig) []string {
 	}{
 		{"listen", initial.Listen, now.Listen}, {"url", initial.URL, now.URL},
 		{"metrics", initial.Metrics, now.Metrics}, {"cluster", readAtStart(initial.Cluster), readAtStart(now.Cluster)},
-		{"limits", initial.Limits, now.Limits},
+		{"limits", limitsAtStart(initial.Limits), limitsAtStart(now.Limits)},
 		{"audit.syslog", initial.Audit.Syslog, now.Audit.Syslog}, {"audit.webhook", initial.Audit.Webhook, now.Audit.Webhook},
 		{"audit.syslog_ca_file", initial.Audit.SyslogCAFile, now.Audit.SyslogCAFile},
 		{"sessions.max", initial.Sessions.Max, now.Sessions.Max},
@@ -126,6 +126,12 @@ func needRestart(initial, now *runtimeConfig) []string {
 func readAtStart(c config.Cluster) config.Cluster {
 	c.StrictAfter = 0
 	return c
+}
+
+// limitsAtStart returns the limits that are read only at the start.
+func limitsAtStart(l config.Limits) config.Limits {
+	l.OldProcessAge = 0
+	return l
 }
 
 // keepFixed gives c the values that the privileged process started with, and returns the names of the keys that differed. A proxy

@@ -19,10 +19,10 @@ import (
 // settingsLoader reads the configuration for the proxy process, at the start and at each reload.
 type settingsLoader struct {
 	options  Options
-	initial  *config.Config               // the agent started with it, and some keys keep these values
-	warnings atomic.Pointer[[]string]     // of the last load
-	audit    atomic.Pointer[config.Audit] // of the last load
-	trail    *trail.Writer                // gets its limits from each configuration that is accepted
+	initial  *config.Config            // the agent started with it, and some keys keep these values
+	warnings atomic.Pointer[[]string]  // of the last load
+	limits   atomic.Pointer[ownLimits] // of the last load
+	trail    *trail.Writer             // gets its limits from each configuration that is accepted
 }
 
 func (l *settingsLoader) load() (enforcer.Settings, error) {
@@ -35,7 +35,7 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 	if err != nil {
 		return enforcer.Settings{}, err
 	}
-	l.audit.Store(&c.Audit)
+	l.limits.Store(new(ownLimitsOf(c)))
 	fixed := keepFixed(c, l.initial)
 	r, err := newRuntimeConfig(c)
 	if err != nil {
@@ -46,7 +46,7 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 		return enforcer.Settings{}, err
 	}
 	content, err := json.Marshal(r)
-	return enforcer.Settings{Content: content, Env: proxyEnv(r.hasTokens())}, err
+	return enforcer.Settings{Content: content, Env: proxyEnv(r.hasTokens()), MaxAge: c.Limits.OldProcessAge}, err
 }
 
 // recordReload applies the limits of the audit trail, and writes the outcome of a reload for curfew reload.
@@ -56,8 +56,8 @@ func (l *settingsLoader) recordReload(r enforcer.ReloadResult) {
 	if r.Err != nil {
 		record.Error = r.Err.Error()
 	} else {
-		c := l.audit.Load()
-		l.trail.SetLimits(c.Keep, int64(c.MaxSize)<<20)
+		c := l.limits.Load()
+		l.trail.SetLimits(c.AuditKeep, c.AuditSize)
 	}
 	if err := record.Write(l.initial.Run); err != nil {
 		l.options.Log.Error("outcome of the reload not written: curfew reload will not learn of it", "error", err)

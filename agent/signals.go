@@ -44,9 +44,9 @@ func (r *runtimeConfig) transmitter(s config.Signal) signals.Transmitter {
 	return t
 }
 
-// openSCIM loads the provisioned users and groups.
-func (p *proxyProcess) openSCIM() (err error) {
-	p.scim, err = scim.Open(scim.Config{
+// setUpSCIM makes the part that has the provisioned users and groups.
+func (p *proxyProcess) setUpSCIM() {
+	p.scim = scim.New(scim.Config{
 		Directory: directory.Config{Disk: p.store, Peers: p.cluster, Now: p.clock.Wall, Log: p.log,
 			Clients: func() (names []string) {
 				for _, s := range p.config.Load().SCIM {
@@ -57,7 +57,6 @@ func (p *proxyProcess) openSCIM() (err error) {
 		Table: p.table, Clock: p.clock, Raise: p.raise, Record: p.recordProvisionerLock,
 		PolicyGroups: func() ([]string, bool) { return p.config.Load().policy().Groups() },
 	})
-	return err
 }
 
 // raise is scim.Config.Raise.

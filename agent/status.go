@@ -21,7 +21,7 @@ func (p *proxyProcess) status() api.Status {
 		s.Layers = []string{"userspace"}
 	}
 	s.Problems, s.Ready = p.problems(c)
-	s.Drain = p.draining.current()
+	s.Drain, s.OldProcesses = p.draining.current(), p.handover.OldProcesses()
 	s.Limitations = p.limitations()
 	return s
 }

@@ -9,24 +9,20 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
-	"os"
 	"slices"
-	"sync"
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
-	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// openTrail opens the audit trail, whose files the group gid can read.
-func openTrail(c config.Audit, gid int) (*trail.Writer, error) {
-	w, err := trail.Open(trail.Config{Dir: c.Dir, GID: gid, Keep: c.Keep, MaxSize: int64(c.MaxSize) << 20})
+// openTrail opens the audit trail.
+func openTrail(c trail.Config) (*trail.Writer, error) {
+	w, err := trail.Open(c)
 	if errors.Is(err, syscall.EROFS) {
 		return nil, fmt.Errorf("%w; the service may write only in /var/lib/curfew: "+
 			"if the configuration says state: /var/lib/curfew, delete that line; "+
@@ -35,30 +31,13 @@ func openTrail(c config.Audit, gid int) (*trail.Writer, error) {
 	return w, err
 }
 
-// startTrail writes the records that arrive from the proxy process. It returns the file with which that process
-// sends them. The caller must call stop at the end.
-func startTrail(ctx context.Context, w *trail.Writer, log *slog.Logger) (records *os.File, stop func(), err error) {
-	server, records, err := trail.Pair()
-	if err != nil {
-		return nil, nil, errors.Join(err, w.Close())
-	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // the proxy process sends records until its end
-	var running sync.WaitGroup
-	running.Go(func() {
-		if err := trail.Serve(ctx, server, w, log); err != nil {
-			log.Error("audit trail", "error", err)
-		}
-	})
-	return records, func() {
-		cancel()
-		running.Wait()
-		_ = records.Close() // nobody reads it
-	}, nil
-}
-
 // setUpAudit makes the parts of the proxy process that record what happens.
 func (p *proxyProcess) setUpAudit() (err error) {
-	if p.forward, err = forward.New(p.initial.auditReceivers(p.log)); err != nil {
+	receivers := p.initial.auditReceivers(p.log)
+	if p.old != nil {
+		receivers.Trail = "" // only to check them: the old process still has their positions in the trail
+	}
+	if p.forward, err = forward.New(receivers); err != nil {
 		return err
 	}
 	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Log: p.log,

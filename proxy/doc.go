@@ -10,6 +10,7 @@
 //	listener.go, limits.go, registry.go   listeners, and limits of connections
 //	balancer.go, healthcheck.go           PROXY headers and health checks of load balancers
 //	winddown.go                           serving until the last connection has ended
+//	handover.go                           sharing the services with another process after an upgrade
 //	handshake.go, keys.go                 TLS with any client key
 //	protocol.go, postgres.go, mysql.go    connect the packages below internal, which speak the protocols
 //	link.go                               a leg as a stream, for their start-up

@@ -41,6 +41,15 @@ type listener struct {
 	done  chan struct{}
 }
 
+// listen returns the listener from Config.Listeners, or a new one.
+func (p *Proxy) listen(addr string) (*listener, error) {
+	if l := p.cfg.Listeners[addr]; l != nil {
+		delete(p.cfg.Listeners, addr)
+		return &listener{TCPListener: l, done: make(chan struct{})}, nil
+	}
+	return listen(addr)
+}
+
 // listen opens a listener without MPTCP. The gate does not see the payload of an MPTCP socket, because that has other sockets for its
 // subflows. MPTCP clients then use plain TCP (RFC 8684, section 3.7). The Gate sets the keepalive.
 func listen(addr string) (*listener, error) {

@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
-// postgresKey is a cancel key in Proxy.names. Its value is the *conn.
+// postgresKey is a cancel key in Proxy.names. Its value is the *conn, or an *elsewhere.
 type postgresKey string
 
 func newPostgres(c *conn) wire.Handler {
@@ -36,28 +36,42 @@ func (c *conn) serveCancelRequest(err error, admitted bool) error {
 		return err
 	}
 	value, _ := c.proxy.names.Load(postgresKey(request.Key))
-	target, known := value.(*conn)
+	var record *session.Connection // of the key; nil if it is not known
+	forwarding, forward := &c.forwarding, func() error { return c.sendCancel(request.Key) }
+	switch target := value.(type) {
+	case *conn:
+		record, forwarding, forward = target.record, &target.forwarding, func() error { return target.sendCancel(request.Key) }
+	case *elsewhere:
+		record, forwarding, forward = target.record, &target.forwarding, target.forward
+	}
 	// A stranger at the same address must not keep users from cancelling their own statements.
-	own := known && c.session != nil && c.session.ID == target.record.Session()
+	own := record != nil && c.session != nil && c.session.ID == record.Session()
 	source, now := c.source.Addr(), time.Now()
 	if !own && !c.proxy.wrongKeys.Allow(source, now) {
 		return session.Refuse(session.ReasonTooMany, errors.New("cancel requests with a wrong key"))
 	}
-	if !known {
+	if record == nil {
 		if c.proxy.wrongKeys.Add(source, now); !admitted {
 			return session.Refuse(session.ReasonNoCertificate, errors.New("a cancel request for no live connection"))
 		}
-		target = c
 	}
-	if !target.forwarding.CompareAndSwap(false, true) {
+	if !forwarding.CompareAndSwap(false, true) {
 		return session.Refuse(session.ReasonTooMany, errors.New("cancel requests for one connection"))
 	}
-	defer target.forwarding.Store(false)
-	ctx, cancel := context.WithTimeout(context.Background(), target.service.Upstream.Timeout)
-	defer cancel()
-	if err := request.Send(ctx, target.dialSameServer, target.service.Upstream.TLS != nil); err != nil {
+	defer forwarding.Store(false)
+	if err := forward(); err != nil {
 		return upstreamRefusal(session.ReasonUpstreamRefused, fmt.Errorf("cancel request: %w", err))
 	}
-	c.proxy.log.Debug("cancel request forwarded", "source", c.source, "connection", target.id)
 	return nil
+}
+
+// sendCancel sends a cancel request to the server of c.
+func (c *conn) sendCancel(key string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), c.service.Upstream.Timeout)
+	defer cancel()
+	err := (&postgres.CancelRequest{Key: key}).Send(ctx, c.dialSameServer, c.service.Upstream.TLS != nil)
+	if err == nil {
+		c.proxy.log.Debug("cancel request forwarded", "connection", c.id)
+	}
+	return err
 }

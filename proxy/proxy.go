@@ -84,6 +84,8 @@ type Config struct {
 	Services []Service
 	// Gateway has the addresses of the shared port, where the TLS server name selects the service.
 	Gateway []string
+	// Listeners are open already, by their addresses. New takes those that it needs out of the map. It may be nil.
+	Listeners map[string]*net.TCPListener
 	// API serves connections to the gateway without a service, and then owns them. The client may have any certificate or none. Nil: such
 	// connections are refused.
 	API func(*tls.Conn)
@@ -153,6 +155,7 @@ func New(c Config) (*Proxy, error) {
 	err := p.openLoops()
 	if err == nil {
 		err = p.Update(c.Services)
+		p.cfg.Listeners = nil
 	}
 	if err != nil {
 		p.Close()
@@ -262,7 +265,7 @@ func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, er
 		return nil
 	}
 	for _, s := range services {
-		svc := p.serviceLocked(s)
+		svc := newService(s, p.countLocked(s.Name), &p.routes)
 		r.services[s.Name] = svc
 		if s.Application.Host != "" {
 			r.hosts[s.Application.Host] = svc
@@ -286,15 +289,6 @@ func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, er
 	return r, bindings, nil
 }
 
-func (p *Proxy) serviceLocked(s Service) *service {
-	active := p.counts[s.Name]
-	if active == nil {
-		active = new(atomic.Int64)
-		p.counts[s.Name] = active
-	}
-	return newService(s, active, &p.routes)
-}
-
 // openLocked opens the missing listeners for bindings: all or none.
 func (p *Proxy) openLocked(bindings map[string]*binding) (map[string]*listener, error) {
 	opened := make(map[string]*listener)
@@ -302,7 +296,7 @@ func (p *Proxy) openLocked(bindings map[string]*binding) (map[string]*listener, 
 		if p.listeners[addr] != nil {
 			continue
 		}
-		l, err := listen(addr)
+		l, err := p.listen(addr)
 		if err != nil {
 			for _, l := range opened {
 				l.close()

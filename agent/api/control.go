@@ -264,6 +264,8 @@ type Status struct {
 	// the agent started.
 	Kills []KillTime `json:"kills,omitempty"`
 	Drain *Drain     `json:"drain,omitempty"` // nil unless the node drains
+	// OldProcesses still relay connections from before an upgrade.
+	OldProcesses []OldProcess `json:"old_processes,omitempty"`
 }
 
 // Problem is something that an operator should correct.

@@ -31,6 +31,7 @@ func Default() *Config {
 			HandshakeTimeout:         10 * time.Second,
 			Unauthenticated:          1024,
 			UnauthenticatedPerSource: 256,
+			OldProcessAge:            7 * 24 * time.Hour,
 			DrainTimeout:             30 * time.Second,
 		},
 		Cluster: Cluster{StrictAfter: 10 * time.Second},

@@ -170,6 +170,20 @@ func (c *Client) Streams(ctx context.Context, req api.StreamsRequest) (list []ap
 // Events calls each for the events after a sequence number that the agent still has. With follow, it goes on with new events until ctx
 // is done, and then returns nil. It stops if each returns an error, and returns that.
 func (c *Client) Events(ctx context.Context, since uint64, follow bool, each func(api.Event) error) error {
+	for {
+		err := c.events(ctx, since, follow, func(ev api.Event) error {
+			since = max(since, ev.Seq)
+			return each(ev)
+		})
+		if !errors.Is(err, errAskAgain) {
+			return err
+		}
+	}
+}
+
+var errAskAgain = errors.New("an upgrade has ended the stream")
+
+func (c *Client) events(ctx context.Context, since uint64, follow bool, each func(api.Event) error) error {
 	q := url.Values{"since": {strconv.FormatUint(since, 10)}, "follow": {strconv.FormatBool(follow)}}
 	if follow {
 		ctx = Polling(ctx)
@@ -185,6 +199,8 @@ func (c *Client) Events(ctx context.Context, since uint64, follow bool, each fun
 			switch {
 			case ctx.Err() != nil, !follow && errors.Is(err, io.EOF):
 				return nil
+			case resp.Trailer.Get(api.TrailerAskAgain) != "":
+				return errAskAgain
 			case errors.Is(err, io.EOF):
 				return c.unreachable("the agent has stopped", "", err)
 			}

@@ -36,6 +36,30 @@ func (e *Events) Publish(ev api.Event) {
 	}
 }
 
+// All returns the events that are kept, oldest first.
+func (e *Events) All() (list []api.Event) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for seq := e.oldestLocked(); seq <= e.last; seq++ {
+		list = append(list, e.ring[seq%uint64(len(e.ring))])
+	}
+	return list
+}
+
+// Resume puts the events of an earlier process, with their numbers, before those that have been published here.
+func (e *Events) Resume(earlier []api.Event) {
+	if len(earlier) == 0 || earlier[0].Seq == 0 {
+		return
+	}
+	own := e.All()
+	e.mu.Lock()
+	e.last = earlier[0].Seq - 1
+	e.mu.Unlock()
+	for _, ev := range append(earlier, own...) {
+		e.Publish(ev)
+	}
+}
+
 // oldestLocked returns the sequence number of the oldest event, or last+1 if there is none.
 func (e *Events) oldestLocked() uint64 {
 	if n := uint64(len(e.ring)); e.last > n {

@@ -46,6 +46,6 @@ func (s *Server) admit(next http.Handler) http.Handler {
 			})
 			return
 		}
-		next.ServeHTTP(w, withCaller(r, root))
+		next.ServeHTTP(w, r)
 	})
 }

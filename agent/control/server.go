@@ -44,12 +44,15 @@ type Config struct {
 		use func(node string, answer []byte) error) (silent, outdated []string)
 	// Drain takes the node out of service, or puts it back. The caller gets an *api.Error unchanged. It may be nil.
 	Drain func(req api.DrainRequest, by api.Caller) (api.DrainResult, error)
+	// Around gets the handler for root, and returns the one that Serve uses in its place. It may be nil.
+	Around func(http.Handler) http.Handler
 }
 
 // Server serves the operators' API.
 type Server struct {
-	cfg Config
-	mux *http.ServeMux
+	cfg  Config
+	mux  *http.ServeMux
+	root http.Handler // for callers that are known to be root
 }
 
 // New returns a Server.
@@ -59,6 +62,10 @@ func New(cfg Config) *Server {
 	}
 	s := &Server{cfg: cfg}
 	s.mux = s.routes()
+	s.root = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.mux.ServeHTTP(w, withCaller(r, root)) })
+	if cfg.Around != nil {
+		s.root = cfg.Around(s.root)
+	}
 	return s
 }
 
@@ -68,7 +75,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	streams, endStreams := context.WithCancel(context.WithoutCancel(ctx))
 	defer endStreams()
 	srv := &http.Server{
-		Handler:           s.admit(s.mux),
+		Handler:           s.admit(s.root),
 		BaseContext:       func(net.Listener) context.Context { return streams },
 		ConnContext:       withPeer,
 		ReadHeaderTimeout: headerTimeout,

@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/quota"
 )
@@ -45,6 +46,7 @@ type Config struct {
 type Server struct {
 	Config
 	listener *listener
+	retired  atomic.Bool
 }
 
 // New returns a Server. Run must run for anything to be answered.
@@ -52,6 +54,9 @@ func New(c Config) *Server { return &Server{Config: c, listener: newListener(c.A
 
 // Take serves a connection after its TLS handshake. It closes the connection if there is no slot for it.
 func (s *Server) Take(c *tls.Conn) { s.listener.take(c) }
+
+// CloseAfterRequests makes the next request on each connection its last one.
+func (s *Server) CloseAfterRequests() { s.retired.Store(true) }
 
 // Run serves until ctx is done. Then requests that end sessions get two seconds, and others 0.4.
 func (s *Server) Run(ctx context.Context) error {
@@ -73,6 +78,9 @@ func (s *Server) httpServer() *http.Server {
 // hosts of its certificate. After status 421, they open another one. They always send a server name,
 // so a health check without one may have any host.
 func (s *Server) checkHost(w http.ResponseWriter, r *http.Request) {
+	if s.retired.Load() {
+		w.Header().Set("Connection", "close")
+	}
 	misdirected := s.Misdirected != nil && s.Misdirected(r.Host)
 	if (!misdirected || r.TLS != nil && r.TLS.ServerName == "") && s.HealthCheck.answer(w, r) {
 		return

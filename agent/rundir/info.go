@@ -26,6 +26,8 @@ type Info struct {
 	Socket   string `json:"socket"`   // its control socket; empty for older agents
 	Audit    string `json:"audit"`    // the directory of its audit trail; empty for older agents
 	PID      int    `json:"pid"`      // of the privileged process
+	// Program is the file that an upgrade executes. It is empty for an agent that cannot be upgraded.
+	Program string `json:"program,omitempty"`
 }
 
 // format covers the files of the run directory, and all that kill --local finds through it: the pinned BPF objects, and

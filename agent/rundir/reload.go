@@ -74,34 +74,73 @@ type ReloadResult struct {
 // RequestReload makes the agent of a run directory read its configuration again. It returns when the new configuration is in
 // use or refused. An error means that the outcome is unknown. It needs root.
 func RequestReload(ctx context.Context, run string) (ReloadResult, error) {
-	if err := checkRunning(run); err != nil {
-		return ReloadResult{}, err
-	}
-	info, err := Read(run)
+	info, unlock, err := reach(ctx, run, unix.LOCK_SH)
 	if err != nil {
 		return ReloadResult{}, err
 	}
-	asked := hostclock.Clock{}.Boot()
-	if err := unix.Kill(info.PID, unix.SIGHUP); err != nil {
-		return ReloadResult{}, fmt.Errorf("signal the agent, process %d: %w", info.PID, err)
+	defer unlock()
+	var record ReloadRecord
+	if err := request(ctx, run, info.PID, unix.SIGHUP, "reload", &record); err != nil {
+		return ReloadResult{}, err
 	}
-	ticker := time.NewTicker(reloadPoll)
-	defer ticker.Stop()
-	for {
-		record, err := readReloadRecord(run)
-		if err != nil {
-			return ReloadResult{}, err
+	return record.result(info.Config)
+}
+
+// reach returns the Info of the running agent. It takes the lock by which no signal comes during an upgrade: that
+// would get lost.
+func reach(ctx context.Context, run string, how int) (info Info, unlock func(), err error) {
+	if err := checkRunning(run); err != nil {
+		return info, nil, err
+	}
+	lock, err := os.OpenFile(filepath.Join(run, "upgrade.lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return info, nil, fmt.Errorf("run directory: %w", err)
+	}
+	for errors.Is(unix.Flock(int(lock.Fd()), how|unix.LOCK_NB), unix.EWOULDBLOCK) && err == nil {
+		if pause(ctx) != nil {
+			err = errors.New("an upgrade or a reload is still under way: try again later")
 		}
-		if record.Began >= asked {
-			return record.result(info.Config)
+	}
+	if err == nil {
+		info, err = Read(run)
+	}
+	if err != nil {
+		return info, nil, errors.Join(err, lock.Close())
+	}
+	return info, func() { _ = lock.Close() }, nil // nothing was written
+}
+
+func pause(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(reloadPoll):
+		return nil
+	}
+}
+
+// request sends a signal to the agent, and reads the file NAME.json into record until that has begun afterwards.
+func request(ctx context.Context, run string, pid int, sig unix.Signal, name string, record any) error {
+	asked := hostclock.Clock{}.Boot()
+	if err := unix.Kill(pid, sig); err != nil {
+		return fmt.Errorf("signal the agent, process %d: %w", pid, err)
+	}
+	for {
+		var head struct{ Began session.Instant }
+		body, err := os.ReadFile(filepath.Join(run, name+".json"))
+		if err == nil {
+			if err = json.Unmarshal(body, &head); err == nil && head.Began >= asked {
+				return json.Unmarshal(body, record)
+			}
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("outcome of the %s: %w", name, err)
 		}
 		if err := checkRunning(run); err != nil {
-			return ReloadResult{}, err
+			return err
 		}
-		select {
-		case <-ctx.Done():
-			return ReloadResult{}, fmt.Errorf("the agent does not report the outcome of the reload: %w; see its log", context.Cause(ctx))
-		case <-ticker.C:
+		if err := pause(ctx); err != nil {
+			return fmt.Errorf("the agent does not report the outcome of the %s: %w; see its log", name, err)
 		}
 	}
 }
@@ -116,21 +155,6 @@ func checkRunning(run string) error {
 			Hint: "start it with: systemctl start curfew; if its run directory is another, name it with --run"}
 	}
 	return nil
-}
-
-// readReloadRecord returns the last record, or the zero value if there was no reload.
-func readReloadRecord(run string) (record ReloadRecord, err error) {
-	body, err := os.ReadFile(reloadPath(run))
-	if errors.Is(err, os.ErrNotExist) {
-		return record, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(body, &record)
-	}
-	if err != nil {
-		return record, fmt.Errorf("outcome of the reload: %w", err)
-	}
-	return record, nil
 }
 
 func (r ReloadRecord) result(config string) (ReloadResult, error) {

@@ -34,6 +34,14 @@ func ListenControl(path string) (*ControlSocket, error) {
 	return &ControlSocket{Listener: listener, path: path, lock: lock}, nil
 }
 
+// Lock returns the file with the lock of the socket, for ResumeControl.
+func (s *ControlSocket) Lock() *os.File { return s.lock }
+
+// ResumeControl returns the socket that this process has opened before it executed its program anew.
+func ResumeControl(path string, listener, lock *os.File) *ControlSocket {
+	return &ControlSocket{Listener: listener, path: path, lock: lock}
+}
+
 // Close closes and removes the socket.
 func (s *ControlSocket) Close() error {
 	return errors.Join(s.Listener.Close(), os.Remove(s.path), s.lock.Close())
@@ -69,5 +77,17 @@ func listenUnix(path string) (*os.File, error) {
 	if err := os.Chmod(path, 0o600); err != nil {
 		return nil, err
 	}
-	return l.File()
+	// Not l.File: passing that on makes the socket block, also in a proxy process that is using it.
+	raw, err := l.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	var fd int
+	if err := raw.Control(func(own uintptr) { fd, err = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) }); err != nil {
+		return nil, err
+	}
+	if err != nil {
+		return nil, os.NewSyscallError("fcntl", err)
+	}
+	return os.NewFile(uintptr(fd), path), nil
 }

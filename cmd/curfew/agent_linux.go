@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -26,15 +27,20 @@ const defaultConfig = "/etc/curfew/curfew.yaml"
 // proxyVerb starts the unprivileged process. Only the agent runs it.
 const proxyVerb = "agent-proxy"
 
+// checkFlag makes curfew agent answer the check before an upgrade. Only the agent uses it.
+const checkFlag = "check-upgrade"
+
 // platformCmds returns the commands that only Linux has.
 func (a *app) platformCmds() []*cobra.Command {
 	return []*cobra.Command{
-		a.newSetupCmd(), a.newAgentCmd(), a.newProxyCmd(), a.newReloadCmd(), a.newNoteCmd(), a.newDoctorCmd(), a.newDemoCmd(),
+		a.newSetupCmd(), a.newAgentCmd(), a.newProxyCmd(), a.newReloadCmd(), a.newUpgradeCmd(), a.newNoteCmd(),
+		a.newDoctorCmd(), a.newDemoCmd(),
 	}
 }
 
 func (a *app) newAgentCmd() *cobra.Command {
 	var config, level, format, join, joinFile string
+	var check bool
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Run the agent",
@@ -44,7 +50,7 @@ talks to the network.
 
 SIGTERM lets connections end by themselves for the configured drain timeout, then
 ends them; a second one does so at once. After a change of the configuration, run
-curfew reload.
+curfew reload. After installing a new version, run curfew upgrade.
 
 With --join, the agent joins a cluster. Once it is a member, it ignores the token.`,
 		Example: `  curfew config check /etc/curfew/curfew.yaml && curfew agent
@@ -52,6 +58,9 @@ With --join, the agent joins a cluster. Once it is a member, it ignores the toke
   curfew agent --join-file /run/secrets/curfew-token`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if check {
+				return agent.CheckUpgrade(agent.Options{ConfigPath: config}, c.InOrStdin(), c.OutOrStdout())
+			}
 			return withLog(level, format, func(log *slog.Logger) error {
 				token, err := joinToken(join, joinFile)
 				if err != nil {
@@ -61,6 +70,7 @@ With --join, the agent joins a cluster. Once it is a member, it ignores the toke
 				return agent.Run(context.WithoutCancel(c.Context()), agent.Options{
 					ConfigPath: config, Join: token, Log: log.With("process", "enforcer"),
 					ProxyArgs: []string{proxyVerb, "--log-level", level, "--log-format", format},
+					CheckArgs: append(slices.Clone(os.Args[1:]), "--"+checkFlag),
 				})
 			})
 		},
@@ -69,6 +79,8 @@ With --join, the agent joins a cluster. Once it is a member, it ignores the toke
 	cmd.Flags().StringVar(&join, "join", os.Getenv("CURFEW_JOIN"), "join a cluster with this token (or set CURFEW_JOIN)")
 	cmd.Flags().Lookup("join").DefValue = "" // the token is a secret
 	cmd.Flags().StringVar(&joinFile, "join-file", "", "join a cluster with the token in this file, which keeps it out of the list of processes")
+	cmd.Flags().BoolVar(&check, checkFlag, false, "answer the check of a running agent")
+	cmd.Flags().Lookup(checkFlag).Hidden = true
 	cmd.MarkFlagsMutuallyExclusive("join", "join-file")
 	logFlags(cmd, &level, &format)
 	return cmd
@@ -76,7 +88,7 @@ With --join, the agent joins a cluster. Once it is a member, it ignores the toke
 
 // joinToken returns the token of --join or --join-file, or "".
 func joinToken(token, file string) (string, error) {
-	if file == "" {
+	if file == "" || agent.Resuming() { // the file may be gone
 		return token, nil
 	}
 	content, err := os.ReadFile(file)

@@ -18,6 +18,7 @@ const (
 	exitUsage = 2 // the command line is not valid
 	exitLeft  = 3 // not everything could be killed, or it could not be verified
 	// 4 is client.ExitEnded: the session has ended.
+	exitRestart = 5 // an upgrade needs a restart
 )
 
 // hinted is an error with a hint and an exit code.

@@ -48,7 +48,7 @@ func (a *app) newRootCmd() *cobra.Command {
 its session ends.
 
 Exit codes: 0 done, 1 error, 2 wrong usage, 3 not everything could be killed or
-verified, 4 the session has ended.`,
+verified, 4 the session has ended, 5 an upgrade needs a restart.`,
 		Example: `  curfew login curfew.example.com
   curfew up
   curfew kill --subject alice --reason "laptop stolen"`,

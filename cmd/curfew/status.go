@@ -156,6 +156,10 @@ func (a *app) printAgent(st *api.Status) {
 		{"fingerprint", st.Fingerprint.String()}} {
 		fmt.Fprintf(a.out, "%-12s %s\n", l[0]+":", text.Clean(l[1]))
 	}
+	for _, p := range st.OldProcesses {
+		fmt.Fprintf(a.out, "%-12s %d, version %s, relays %s until %s at the latest\n", "old process:", p.PID,
+			text.Clean(p.Version), text.Count(p.Connections, "connection"), when(p.Until))
+	}
 	for _, p := range st.Problems {
 		fmt.Fprintf(a.out, "%-12s %s\n%-12s hint: %s\n", "problem:", text.Clean(p.String()), "", text.Clean(p.Hint))
 	}

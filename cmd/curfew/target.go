@@ -24,7 +24,7 @@ func (a *app) warnf(format string, args ...any) {
 func (a *app) checkTarget(c *cobra.Command, args []string) error {
 	_, name, _ := strings.Cut(c.CommandPath(), " ")
 	switch {
-	case name == "reload":
+	case name == "reload", name == "upgrade":
 		return a.followSocket(c, "run")
 	case name == "kill" && c.Flag("local").Value.String() == "true":
 		return killFailed(a.followSocket(c, "run"))

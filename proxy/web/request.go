@@ -17,6 +17,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	c := connOf(r)
 	r.TLS = &c.state
+	if s.retired.Load() && r.Header.Get("Upgrade") == "" { // a change of the protocol has a Connection header of its own
+		w.Header().Set("Connection", "close")
+	}
 	user, answer := s.route(c, w, r)
 	if answer != nil {
 		c.limit(answer, w, r)

@@ -42,12 +42,13 @@ type Config struct {
 // Server serves web applications. It is safe for concurrent use.
 type Server struct {
 	Config
-	http  *http.Server
-	proxy *httputil.ReverseProxy
-	conns chan net.Conn
-	done  chan struct{} // closed when the server stops
-	once  sync.Once
-	next  atomic.Pointer[Server] // takes new connections after WindDown; or nil
+	http    *http.Server
+	proxy   *httputil.ReverseProxy
+	conns   chan net.Conn
+	done    chan struct{} // closed when the server stops
+	once    sync.Once
+	next    atomic.Pointer[Server] // takes new connections after WindDown; or nil
+	retired atomic.Bool            // see CloseAfterRequests
 }
 
 const (

@@ -19,3 +19,7 @@ func (s *Server) WindDown(ctx context.Context) {
 	draining.Go(func() { s.Drain(ctx) })
 	_ = next.Run(ctx) // its Accept fails only when it is closed
 }
+
+// CloseAfterRequests makes the next request on each connection its last one. Idle connections stay until their timeout,
+// because a request can be on its way.
+func (s *Server) CloseAfterRequests() { s.retired.Store(true) }

@@ -43,7 +43,7 @@ var ours = map[string][]string{
 		"agent/identity/tokenstore", "agent/jose", "agent/memory", "agent/metrics", "agent/replication", "agent/revocation",
 		"agent/revocation/signals", "agent/rundir", "agent/sandbox", "agent/servercert", "agent/session", "agent/store", "agent/terminator",
 		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
-		"agent/internal/directory", "agent/internal/scim",
+		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover",
 	},
 
 	"agent/audit":              {"agent/session", "agent/api", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
@@ -63,6 +63,9 @@ var ours = map[string][]string{
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
 	"agent/terminator":         {"agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf"}, // kill --local finds the agent by its run directory
+
+	// it stands between the proxy and the parts that decide
+	"agent/internal/handover": {"agent/session", "agent/api", "agent/authz", "agent/terminator", "bpf", "proxy"},
 
 	"agent/identity": { // it uses all that it takes to create a session, and to end it
 		"agent/session", "agent/api", "agent/jose", "agent/page", "agent/quota",

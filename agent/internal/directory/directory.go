@@ -56,22 +56,35 @@ type Directory struct {
 
 // Open returns a Directory with the records on the disk.
 func Open(c Config) (*Directory, error) {
-	d := &Directory{cfg: c, writing: make(chan struct{}, 1), tables: map[string]*table{}, caughtUp: map[string]bool{}}
-	if c.Disk == nil {
-		return d, nil
+	d := New(c)
+	if err := d.Load(); err != nil {
+		return nil, err
 	}
-	stored, err := c.Disk.LoadRecords()
+	return d, nil
+}
+
+// New returns an empty Directory. Call Load before all other methods.
+func New(c Config) *Directory {
+	return &Directory{cfg: c, writing: make(chan struct{}, 1), tables: map[string]*table{}, caughtUp: map[string]bool{}}
+}
+
+// Load reads the stored records.
+func (d *Directory) Load() error {
+	if d.cfg.Disk == nil {
+		return nil
+	}
+	stored, err := d.cfg.Disk.LoadRecords()
 	if err != nil {
-		return nil, fmt.Errorf("load provisioned users: %w", err)
+		return fmt.Errorf("load provisioned users: %w", err)
 	}
 	for _, encoded := range stored {
 		var r Record
 		if err := json.Unmarshal(encoded, &r); err != nil {
-			return nil, fmt.Errorf("load provisioned users: %w", err)
+			return fmt.Errorf("load provisioned users: %w", err)
 		}
 		d.putLocked(newEntry(r))
 	}
-	return d, nil
+	return nil
 }
 
 var noRecords = &table{}

@@ -45,12 +45,20 @@ type Service struct {
 
 // Open returns a Service with the stored users and groups.
 func Open(c Config) (*Service, error) {
-	records, err := directory.Open(c.Directory)
-	if err != nil {
+	s := New(c)
+	if err := s.Load(); err != nil {
 		return nil, err
 	}
-	return &Service{cfg: c, records: records, busy: map[directory.Key]chan struct{}{}}, nil
+	return s, nil
 }
+
+// New returns a Service without users and groups. Call Load before all other methods.
+func New(c Config) *Service {
+	return &Service{cfg: c, records: directory.New(c.Directory), busy: map[directory.Key]chan struct{}{}}
+}
+
+// Load reads the stored users and groups.
+func (s *Service) Load() error { return s.records.Load() }
 
 // InMemory returns a Service without a disk, other nodes or locks. Every change of groups matters to it.
 func InMemory(now func() time.Time, log *slog.Logger) *Service {

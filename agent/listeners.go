@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/gateway"
+	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/identity/providerlogout"
+	"github.com/curfew-proxy/curfew/agent/identity/saml"
+	"github.com/curfew-proxy/curfew/agent/internal/handover"
+	"github.com/curfew-proxy/curfew/agent/revocation/signals"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy"
+)
+
+// metricsListener is the key of the metrics address among the listeners of a handover, before the address itself.
+const metricsListener = "metrics "
+
+// setUpProxy opens all TCP listeners. It keeps those of the old process whose addresses stay.
+func (p *proxyProcess) setUpProxy() error {
+	var inherited map[string]*net.TCPListener
+	if p.old != nil {
+		inherited = p.old.Listeners
+	}
+	defer func() {
+		for _, l := range inherited {
+			_ = l.Close() // its address is no longer configured
+		}
+	}()
+	if err := p.listenForMetrics(inherited); err != nil {
+		return fmt.Errorf("metrics: %w", err)
+	}
+	services, err := p.services(p.initial)
+	if err != nil {
+		return err
+	}
+	signIn := p.cluster.Forward(p.signIn)
+	p.gateway = gateway.New(gateway.Config{Addr: net.TCPAddrFromAddrPort(p.initial.Listen[0]), Revokes: revokes,
+		Handler: p.handover.Handler(handover.Gateway, p.gatewayHandler(signIn)), HealthCheck: p.healthCheck, Log: p.log,
+		Misdirected: func(host string) bool { return p.proxy.IsApplication(host) }})
+	p.pages = p.signIn.Applications(signIn, p.appTokens, p.appTokens.Keys(p.cluster.AppKeys, p.cluster.IsRemoved))
+	l := p.initial.Limits
+	p.proxy, err = proxy.New(proxy.Config{
+		Services: services, Gateway: addresses(p.initial.Listen), Listeners: inherited, API: p.gateway.Take,
+		Pages:    switchedPages{p.pages, p.handover, p.handover.Handler(handover.Pages, p.pages)},
+		Sessions: p.handover, Policy: p.handover, Gate: p.handover, Observer: p.handover,
+		Certificate: p.cert.Get, Clock: p.clock, Logger: p.log,
+		APIHTTP2: true, URL: func() string { return p.config.Load().URL },
+		TrustedProxy: p.trustsProxy, HealthCheck: p.healthCheck,
+		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated,
+			UnauthenticatedPerSource: l.UnauthenticatedPerSource},
+	})
+	return err
+}
+
+// switchedPages are the pages on the hosts of web applications. Those that need sessions follow a handover.
+type switchedPages struct {
+	*identity.Applications
+	handover *handover.Switch
+	handler  http.Handler
+}
+
+func (s switchedPages) KeyOf(r *http.Request) (session.Key, bool) { return s.handover.KeyOf(r) }
+
+func (s switchedPages) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.handler.ServeHTTP(w, r) }
+
+// gatewayHandler serves the requests that end sessions, and the sign-in API.
+func (p *proxyProcess) gatewayHandler(signIn http.Handler) http.Handler {
+	mux := http.NewServeMux()
+	logout := p.logoutHandler()
+	for _, path := range providerlogout.Paths() {
+		mux.Handle(path, logout)
+	}
+	for _, path := range signals.Paths() {
+		mux.Handle(path, p.signals)
+	}
+	mux.Handle(saml.PathMetadata, p.saml)
+	mux.Handle(api.PathAdmin, p.adminHandler())
+	mux.Handle("/", identity.LimitForms(signIn))
+	return mux
+}
+
+// revokes reports whether a request to the gateway can end sessions.
+func revokes(r *http.Request) bool {
+	for _, path := range append(signals.Paths(), providerlogout.Paths()...) {
+		if strings.HasPrefix(r.URL.Path, path) {
+			return true
+		}
+	}
+	return r.URL.Path == api.PathSession && r.Method == http.MethodDelete || r.URL.Path == api.PathAdmin+"v1/kill" ||
+		r.URL.Path == api.PathAdmin+"v1/locks" && r.Method == http.MethodPost
+}
+
+// listenForMetrics opens the listener for Prometheus, if one is configured, or takes it out of inherited.
+func (p *proxyProcess) listenForMetrics(inherited map[string]*net.TCPListener) error {
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", p.metrics.Handler())
+	p.metricsHandler = p.handover.Handler(handover.Metrics, gateway.HealthCheck(p.healthCheck).Before(mux))
+	addr := p.initial.Metrics
+	p.metricsSocket = inherited[metricsListener+addr.String()]
+	if delete(inherited, metricsListener+addr.String()); p.metricsSocket != nil || !addr.IsValid() {
+		return nil
+	}
+	network := "tcp"
+	if addr.Addr().Is4() {
+		network = "tcp4" // for Go, "tcp" with 0.0.0.0 means IPv6 addresses, too
+	}
+	l, err := net.Listen(network, addr.String())
+	p.metricsSocket, _ = l.(*net.TCPListener)
+	return err
+}
+
+func (p *proxyProcess) serveMetrics(ctx context.Context) error {
+	if p.metricsSocket == nil {
+		return nil
+	}
+	l := p.handover.Listener(proxy.SkipHeaders(gateway.KeepReserve(p.metricsSocket), p.trustsProxy, p.log))
+	return gateway.Serve(ctx, l, &http.Server{Handler: p.metricsHandler}, p.log)
+}
+
+func (p *proxyProcess) serveControl(ctx context.Context) error {
+	l, err := net.FileListener(p.controlSocket)
+	_ = p.controlSocket.Close() // the listener has its own
+	if err != nil {
+		return fmt.Errorf("control socket: %w", err)
+	}
+	return p.control.Serve(ctx, p.handover.Listener(l))
+}

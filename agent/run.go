@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// tasks are the goroutines of the proxy process. The first error ends all of them.
+type tasks struct {
+	ctx    context.Context
+	cancel context.CancelFunc
+	group  *errgroup.Group
+
+	// An upgrade stops these groups of tasks one after the other. Each function returns when its tasks have.
+	stopProviders, stopDeciding, stopCluster, stopStore, stopTable, stopReporting func()
+}
+
+type task = func(context.Context) error
+
+func newTasks(ctx context.Context) *tasks {
+	t := &tasks{}
+	ctx, t.cancel = context.WithCancel(ctx)
+	t.group, t.ctx = errgroup.WithContext(ctx)
+	return t
+}
+
+// start starts tasks. It returns a function that stops only them.
+func (t *tasks) start(list ...task) (stop func()) {
+	ctx, cancel := context.WithCancel(t.ctx)
+	done := make(chan struct{}, len(list))
+	for _, run := range list {
+		t.group.Go(func() error {
+			defer func() { done <- struct{}{} }()
+			return run(ctx)
+		})
+	}
+	return func() {
+		cancel()
+		for range list {
+			<-done
+		}
+	}
+}
+
+func (t *tasks) stop() {
+	t.cancel()
+	_ = t.group.Wait() // run has returned the error
+}
+
+// run runs all parts. It returns when the process has drained, or with the error of the first part that fails.
+func (p *proxyProcess) run() error {
+	t := p.tasks
+	if p.old != nil {
+		release := p.handover.HoldRequests()
+		t.start(func(ctx context.Context) error { p.cluster.AwaitMembers(ctx); release(); return nil })
+	}
+	t.stopReporting = t.start(p.trail.Run, p.terminator.Run)
+	t.stopTable = t.start(p.table.Run)
+	t.stopStore = t.start(p.store.Run)
+	t.stopCluster = t.start(func(ctx context.Context) error {
+		if p.cluster == nil {
+			return nil
+		}
+		return p.cluster.Run(ctx)
+	})
+	t.stopDeciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
+		p.runRevoker, p.signals.Run, p.scim.Run, p.reloads, p.renewCertificates)
+	t.start(p.proxy.Run, p.gateway.Run, p.serveControl, p.serveMetrics, p.handover.Run, p.handovers, p.drain,
+		func(ctx context.Context) error { return p.enforcer.Run(ctx, p.proxy.Probe) })
+	if err := p.enforcer.Ready(); err != nil {
+		return err
+	}
+	p.log.Info("serving", "name", p.initial.Name, "version", p.version, "listeners", p.proxy.Addrs(),
+		"fingerprint", api.FingerprintOf(p.cert.Chain()...).String())
+	defer p.handover.Flush()
+	return t.group.Wait()
+}
+
+// runTokens first loads the tokens after an upgrade. That can take seconds, in which the process serves.
+func (p *proxyProcess) runTokens(ctx context.Context) error {
+	if p.old != nil {
+		if err := p.loadTokens(); err != nil { // as when their key is lost: the sessions end if they must be confirmed
+			p.log.Error("tokens not loaded: sessions cannot be revalidated", "error", err)
+		}
+	}
+	return p.tokens.Run(ctx)
+}
+
+// runRevoker waits for the tokens, because a session without them ends earlier.
+func (p *proxyProcess) runRevoker(ctx context.Context) error {
+	<-p.tokensLoaded
+	return p.revoker.Run(ctx)
+}
+
+// drain waits until the privileged process says drain. It then gives connections time to end by themselves, and stops the process.
+func (p *proxyProcess) drain(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-p.enforcer.Drain():
+	}
+	defer p.tasks.cancel()
+	p.draining.stop()
+	timeout := p.config.Load().Limits.DrainTimeout
+	p.log.Info("draining", "timeout", timeout)
+	if p.cluster != nil {
+		defer p.cluster.Leave() // after the last connection: the node takes part until then
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	go func() {
+		select {
+		case <-p.enforcer.Hurry():
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	p.handover.AwaitOldProcesses(ctx)
+	if err := p.proxy.WindDown(ctx); err != nil {
+		p.log.Warn("connections cut at the end of draining", "error", err)
+	}
+	return p.enforcer.Goodbye()
+}

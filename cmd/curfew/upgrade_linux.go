@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/cmd/text"
+)
+
+// upgradeTimeout is longer than all steps of the agent together may take.
+const upgradeTimeout = 3 * time.Minute
+
+func (a *app) newUpgradeCmd() *cobra.Command {
+	var run string
+	cmd := &cobra.Command{
+		Use:   "upgrade",
+		Short: "Make the agent use its new program, without cutting connections",
+		Long: `Make the agent of this host execute the program file from which it was started. Install
+the new version there first. Live connections go on in the old process, where kills and
+deadlines still end them: see curfew status. The configuration is read again, with most
+keys that a reload cannot apply. This needs root.
+
+Exit codes: 0 done. 1 it has failed, and the message says what runs now. 5 nothing has
+changed, and only a restart can start this version.
+
+If this host has several agents, choose one with --socket or --run.`,
+		Example: `  install curfew /usr/local/bin/curfew && curfew upgrade`,
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.upgrade(c.Context(), run) },
+	}
+	cmd.Flags().StringVar(&run, "run", defaultRun, "the agent's run directory")
+	return cmd
+}
+
+func (a *app) upgrade(ctx context.Context, run string) error {
+	ctx, cancel := context.WithTimeout(ctx, upgradeTimeout)
+	defer cancel()
+	result, err := rundir.RequestUpgrade(ctx, run)
+	if err != nil {
+		return err
+	}
+	for _, warning := range result.Warnings {
+		a.warnf("%s", warning)
+	}
+	if a.json() {
+		err = a.printJSON(result)
+	} else if result.Outcome == rundir.Upgraded {
+		_, err = fmt.Fprintf(a.out, "%s is in use: version %s, before it %s\n", text.Clean(result.Program),
+			text.Clean(result.To), text.Clean(result.From))
+		for _, key := range result.NeedsRestart {
+			fmt.Fprintf(a.out, "needs a restart: %s\n", text.Clean(key))
+		}
+	}
+	return errors.Join(err, upgradeError(&result))
+}
+
+// upgradeError returns nil for an upgrade that is done.
+func upgradeError(r *rundir.UpgradeResult) error {
+	why := errors.New(r.Error)
+	switch r.Outcome {
+	case rundir.Upgraded:
+		return nil
+	case rundir.Incompatible:
+		return &hinted{err: why, code: exitRestart,
+			hint: "nothing has changed; to use the new version, cut all connections with: systemctl restart curfew"}
+	case rundir.HalfDone:
+		return hint(why, "no connection was cut; see the agent's log, and upgrade again or restart")
+	case rundir.Cut:
+		return hint(why, "all connections of this agent were cut, and the old version starts again; see its log")
+	}
+	return hint(why, "nothing has changed: the old version runs, with its old configuration")
+}
