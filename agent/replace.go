@@ -30,6 +30,7 @@ import (
 const (
 	resumeEnv = "CURFEW_RESUME" // the descriptor of a file with an inheritance in JSON
 	failedEnv = "CURFEW_RESUME_FAILED"
+	faultEnv  = "CURFEW_RESUME_FAULT" // makes the new program "panic" or "hang", for tests
 	// resumeTimeout is how long the new program may take. Meanwhile gates are shut, but no socket is destroyed.
 	resumeTimeout = 20 * time.Second
 )
@@ -45,14 +46,14 @@ type inheritance struct {
 	Enforcer enforcer.State
 	Name     string // of the process, as ps shows it
 
-	Previous                     int // the old program
+	Program, Previous            int // the new and the old one; a script needs its own file
 	Listener, SocketLock, Claim  int
 	RecordsServer, RecordsClient int
 }
 
 func (in *inheritance) descriptors() []int {
-	return append(in.Enforcer.Descriptors(), in.Previous, in.Listener, in.SocketLock, in.Claim, in.RecordsServer,
-		in.RecordsClient)
+	return append(in.Enforcer.Descriptors(), in.Program, in.Previous, in.Listener, in.SocketLock, in.Claim,
+		in.RecordsServer, in.RecordsClient)
 }
 
 // Resuming reports whether an upgrade has executed this program. Run then needs no Options.Join.
@@ -72,7 +73,8 @@ func (e *privileged) replace(r *enforcer.Replacement) error {
 	defer runtime.KeepAlive(r)                // its files stay open
 	name, _ := os.ReadFile("/proc/self/comm") // only for people
 	in := inheritance{Fixed: e.fixed, Limits: e.checked.Limits, Warnings: e.checked.Warnings, Result: r.Result,
-		Enforcer: r.State, Name: strings.TrimSpace(string(name)), Previous: int(previous.Fd()),
+		Enforcer: r.State, Name: strings.TrimSpace(string(name)),
+		Program: int(r.Program.Fd()), Previous: int(previous.Fd()),
 		Listener: int(e.socket.Listener.Fd()), SocketLock: int(e.socket.Lock().Fd()), Claim: int(e.claim.Fd()),
 		RecordsServer: int(e.records.server.Fd()), RecordsClient: int(e.records.client.Fd())}
 	state, err := in.leave()
@@ -81,7 +83,7 @@ func (e *privileged) replace(r *enforcer.Replacement) error {
 	}
 	defer state.Close()
 	e.options.Log.Info("executing the new program", "path", e.Program)
-	err = e.options.execute(int(r.Program.Fd()), resumeEnv+"="+strconv.Itoa(int(state.Fd())))
+	err = e.options.execute(in.Program, resumeEnv+"="+strconv.Itoa(int(state.Fd())))
 	err = e.options.execute(in.Previous, resumeEnv+"="+strconv.Itoa(int(state.Fd())), failedEnv+"="+err.Error())
 	return err
 }
@@ -193,6 +195,12 @@ func (in *inheritance) open(o Options) (e *privileged, err error) {
 	e.socket = rundir.ResumeControl(e.Socket, listener, lock)
 	if err := e.openTrail(in.Limits); err != nil {
 		return nil, err
+	}
+	switch os.Getenv(faultEnv) {
+	case "panic":
+		panic("for a test")
+	case "hang":
+		select {}
 	}
 	e.supervisor, err = enforcer.Resume(e.enforcerConfig(in.Limits), in.Enforcer)
 	return e, err

@@ -38,6 +38,7 @@ func (n *Node) AskConnections(ctx context.Context, query []byte,
 		case isUnknownRequest(errs[i]):
 			outdated = append(outdated, name)
 		case errs[i] != nil || use(name, answers[i]) != nil:
+			n.cfg.Log.Debug("no list of connections", "node", name, "error", errs[i])
 			silent = append(silent, name)
 		}
 	}

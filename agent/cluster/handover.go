@@ -4,11 +4,14 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/replication"
+	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
 
 // In an upgrade the node stays a member: the old process does not leave, and the new one joins at once. Other nodes
@@ -90,6 +93,34 @@ func (n *Node) AwaitMembers(ctx context.Context) {
 	for until := time.Now().Add(rejoinTimeout); ctx.Err() == nil && time.Now().Before(until); time.Sleep(handoverPoll) {
 		if missing = slices.DeleteFunc(missing, n.engine.Knows); len(missing) == 0 {
 			return
+		}
+	}
+}
+
+// errWithdrawn is the answer to a request between Withdraw and Close. Other nodes know its text, which must stay.
+var errWithdrawn = errors.New("this node is being upgraded")
+
+// A request is repeated after each pause, for some time.
+const (
+	upgradePause    = 20 * time.Millisecond
+	upgradePatience = 3 * time.Second
+)
+
+// patientNetwork repeats the requests that a member has not served because of its upgrade.
+type patientNetwork struct{ *gossip.Cluster }
+
+func (n patientNetwork) Request(ctx context.Context, to string, data []byte) ([]byte, error) {
+	alive := func(m gossip.Member) bool { return m.Name == to && m.State == gossip.Alive }
+	until, upgrading := time.Now().Add(upgradePatience), false
+	for ; ; time.Sleep(upgradePause) {
+		reply, err := n.Cluster.Request(ctx, to, data)
+		if refusal, ok := errors.AsType[*gossip.RefusedError](err); ok {
+			upgrading = refusal.Text == errWithdrawn.Error()
+		} else { // the next attempts can fail in any way
+			upgrading = err != nil && (upgrading || mesh.PeerClosed(err))
+		}
+		if !upgrading || ctx.Err() != nil || time.Now().After(until) || !slices.ContainsFunc(n.Members(), alive) {
+			return reply, err
 		}
 	}
 }

@@ -186,8 +186,10 @@ func (n *Node) open() (err error) {
 		}
 	}
 	n.engine, err = replication.New(replication.Config{
-		Clock: n.cfg.Clock, Timebase: n.cfg.Timebase, Table: n.cfg.Table, Network: n.members, Membership: membership{n.members},
-		Peers: others, Alone: n.startsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved || n.standing.Ready,
+		Clock: n.cfg.Clock, Timebase: n.cfg.Timebase, Table: n.cfg.Table,
+		Network: patientNetwork{n.members}, Membership: membership{n.members},
+		Peers:   others,
+		Alone:   n.startsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved || n.standing.Ready,
 		Outcome: n.cfg.Outcome, Resolve: n.resolve, Answer: n.answer, Documents: n.documents, Document: n.document,
 		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady,
 		Count: func(name string, by int) { n.cfg.Count("engine", name, by) }, Log: n.cfg.Log,
@@ -230,7 +232,7 @@ func (h handler) Serve(from string, request []byte) ([]byte, error) {
 	h.n.serving.Add(1)
 	defer h.n.serving.Add(-1)
 	if h.n.withdrawn.Load() {
-		return nil, errors.New("this node is being upgraded")
+		return nil, errWithdrawn
 	}
 	return h.n.engine.Serve(from, request)
 }

@@ -201,7 +201,7 @@ func (p *peer) connect(ctx context.Context, addr string) (*link, error) {
 		}
 	default:
 	}
-	return nil, fmt.Errorf("the link to %s ended at once", p.name)
+	return nil, fmt.Errorf("the link to %s %w", p.name, errEndedAtOnce)
 }
 
 // refresh makes a new link although there is one.

@@ -23,8 +23,16 @@ systemctl is-active --quiet curfew || exit 0
 # An upgrade. A configuration that the new version refuses must not stop the service.
 if ! curfew config check "$config"; then
 	echo "curfew: the new version refuses $config, so the old version keeps running" >&2
-	echo "curfew: correct the file, then run: systemctl restart curfew" >&2
+	echo "curfew: correct the file, then run: curfew upgrade" >&2
 	exit 0
 fi
-echo "curfew: restarting the agent, which first lets connections end (limits.drain_timeout)"
-systemctl restart curfew || echo "curfew: the agent does not start; see: journalctl -u curfew" >&2
+status=0
+curfew upgrade || status=$?
+case $status in
+0) ;;
+5) # the version that runs cannot hand its connections over
+	echo "curfew: restarting the agent, which first lets connections end (limits.drain_timeout)"
+	systemctl restart curfew || echo "curfew: the agent does not start; see: journalctl -u curfew" >&2
+	;;
+*) echo "curfew: the package is installed, but not in use; see the error above, then run: curfew upgrade" >&2 ;;
+esac

@@ -14,9 +14,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -174,29 +176,35 @@ func (a *Agent) Log() string { return a.proc.Output() }
 // EnforcerPID returns the ID of the privileged process.
 func (a *Agent) EnforcerPID() int { return a.proc.Process.Pid }
 
-// ProxyPID returns the ID of the current unprivileged process.
+// ProxyPID returns the ID of the current unprivileged process. After an upgrade that is the youngest one.
 func (a *Agent) ProxyPID(t testing.TB) int {
 	t.Helper()
-	var pid int
+	var all []int
 	Eventually(t, "a proxy process", func() error {
-		children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", a.EnforcerPID(), a.EnforcerPID()))
-		if err != nil {
-			return err
+		if all = a.Children(); len(all) == 0 {
+			return errors.New("the enforcer has no child")
 		}
-		all := strings.Fields(string(children))
-		if tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", a.EnforcerPID())); len(all) == 0 {
-			for _, task := range tasks { // a child belongs to the thread that started it
-				b, _ := os.ReadFile(task) // the thread may be gone
-				all = append(all, strings.Fields(string(b))...)
+		return nil
+	})
+	return all[len(all)-1]
+}
+
+// Children returns the children of the privileged process, the oldest first.
+func (a *Agent) Children() (pids []int) {
+	started := map[int]uint64{}
+	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", a.EnforcerPID())) // the pattern is good
+	for _, task := range tasks {                                                        // a child belongs to the thread that started it
+		list, _ := os.ReadFile(task) // the thread may be gone
+		for child := range strings.FieldsSeq(string(list)) {
+			stat, err := os.ReadFile("/proc/" + child + "/stat")
+			if pid, _ := strconv.Atoi(child); err == nil {
+				const startTime = 19 // among the fields after the name
+				fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+				started[pid], _ = strconv.ParseUint(fields[startTime], 10, 64)
 			}
 		}
-		if len(all) != 1 {
-			return fmt.Errorf("children of the enforcer: %v", all)
-		}
-		pid, err = strconv.Atoi(all[0])
-		return err
-	})
-	return pid
+	}
+	return slices.SortedFunc(maps.Keys(started), func(a, b int) int { return cmp.Compare(started[a], started[b]) })
 }
 
 // Signal sends a signal to a process.
@@ -215,8 +223,8 @@ func (a *Agent) Stop(t testing.TB) {
 		return
 	default:
 	}
-	proxy := a.ProxyPID(t)
-	for _, pid := range []int{a.EnforcerPID(), proxy} {
+	proxies := append(a.Children(), a.ProxyPID(t))
+	for _, pid := range append(proxies, a.EnforcerPID()) {
 		_ = syscall.Kill(pid, syscall.SIGCONT) // the test may have stopped the process
 	}
 	for range 2 { // the second signal ends live connections
@@ -232,7 +240,7 @@ func (a *Agent) Stop(t testing.TB) {
 		t.Errorf("the agent does not stop")
 		return
 	}
-	a.CheckNothingLeft(t, proxy)
+	a.CheckNothingLeft(t, proxies...)
 }
 
 // Kill kills the privileged process.

@@ -46,6 +46,8 @@ func TestMain(m *testing.M) {
 		err = terminator.NoteLocalKill(os.Args[2], os.Stdin)
 	case os.Getenv(roleVar) == "proxy":
 		err = proxyMain()
+	case os.Getenv(roleVar) == "sleeper":
+		err = sleeperMain()
 	default:
 		network.Isolate()
 		os.Exit(m.Run())

@@ -201,6 +201,7 @@ func (h *hostile) attacks() map[string]func() error {
 		"start a program":        func() error { return exec.Command("/bin/true").Run() },
 		"trace the enforcer":     func() error { return call(unix.SYS_PTRACE, unix.PTRACE_ATTACH, uintptr(os.Getppid())) },
 		"stop the enforcer":      func() error { return unix.Kill(os.Getppid(), unix.SIGSTOP) },
+		"begin an upgrade":       func() error { return unix.Kill(os.Getppid(), unix.SIGUSR2) },
 		"make a user namespace":  func() error { return call(unix.SYS_UNSHARE, unix.CLONE_NEWUSER) },
 		"use io_uring":           func() error { return call(unix.SYS_IO_URING_SETUP, 1, 0) },
 		"read raw packets":       func() error { _, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW, 0); return err },

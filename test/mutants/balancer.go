@@ -18,6 +18,6 @@ var behindBalancer = []mutant{
 		"if c.via != nil {\n\t\tin.Conn", "if c.unnamed() {\n\t\tin.Conn", behindHAProxy("WebAndAPI")},
 	{"balancer: health checks are recorded", "agent/audit/recorder.go",
 		"if c.IsCheck() {", "if false {", behindHAProxy("LeaveNoTrace")},
-	{"balancer: a stopping agent accepts nothing", "agent/proxyprocess.go",
+	{"balancer: a stopping agent accepts nothing", "agent/run.go",
 		"p.proxy.WindDown(ctx)", "p.proxy.Drain(ctx)", behindHAProxy("StoppingAgent")},
 }

@@ -4,32 +4,39 @@ package vm
 
 import (
 	"path/filepath"
+	"regexp"
 	"testing"
 	"time"
 )
 
-// install installs the package again. For dpkg that is an upgrade.
+// install installs a package with a higher version, or installs it again.
 func install(t *testing.T) {
 	t.Helper()
-	packages, err := filepath.Glob("/root/curfew_*.deb")
+	packages, err := filepath.Glob("/root/newer/curfew_*.deb")
 	if err != nil || len(packages) != 1 {
 		t.Fatal(packages, err)
 	}
-	t.Log(must(t, "dpkg", "-i", packages[0]))
+	t.Log(must(t, "apt", "install", "--yes", "--reinstall", packages[0]))
 }
 
 func TestUpgrade(t *testing.T) {
 	startUpstream(t)
-	creds := signIn(t, "alice", time.Hour)
+	creds := signIn(t, "upgraded", time.Hour)
 	conn, pid := connect(t, creds), mainPID(t)
 	install(t)
-	mustEnd(t, conn)
-	if mainPID(t) == pid {
-		t.Error("the old version runs after an upgrade")
+	status := must(t, "curfew", "status")
+	if !regexp.MustCompile(`(?s)version: +999\.0\.0.*old process: .* relays 1 connection`).MatchString(status) {
+		t.Errorf("the status after an upgrade:\n%s\n%s", status, journal())
 	}
-	connect(t, creds) // the session is still there
+	if err := roundTrip(conn); err != nil || mainPID(t) != pid {
+		t.Fatalf("the upgrade has cut the stream: %v\n%s", err, journal())
+	}
+	fresh := connect(t, creds)
+	must(t, "systemctl", "reload", "curfew")
+	must(t, "curfew", "kill", "--subject", "upgraded")
+	mustEnd(t, conn)
+	mustEnd(t, fresh)
 
-	pid = mainPID(t)
 	configure(t, "unknown_key: 1\n")
 	if install(t); mainPID(t) != pid {
 		t.Error("an upgrade with a wrong configuration did not keep the old version running")

@@ -88,7 +88,9 @@ build_image() { # PACKAGE FOLDER
 # files writes the files for the guest to an archive, which is the guest's second disk.
 files() { # ARCHIVE
 	local root=$work/files
-	mkdir -p "$root/root"
+	mkdir -p "$root/root/newer"
+	VERSION=999.0.0 CLIENTS='' packaging/build.sh amd64
+	cp dist/*.deb "$root/root/newer/"
 	CLIENTS='' packaging/build.sh --image amd64
 	test/scripts/versions.sh
 	cp dist/*.deb dist/*.oci.tar packaging/kubernetes/curfew.yaml docs/guides/first-kill.md "$root/root/"

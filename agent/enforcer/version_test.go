@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package enforcer
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"regexp"
+	"testing"
+)
+
+// The kernel compares only the sizes of the maps, and nothing checks the layout of requests.
+func TestHandoverVersionFollowsTheKernelTypes(t *testing.T) {
+	hashes := map[int]string{1: "664cf05211f6"} // by HandoverVersion
+	types, err := os.ReadFile("../../bpf/types.h")
+	if err != nil {
+		t.Fatal(err)
+	}
+	code := regexp.MustCompile(`//.*|\s`).ReplaceAll(types, nil)
+	if hash := fmt.Sprintf("%.6x", sha256.Sum256(code)); hash != hashes[HandoverVersion] {
+		t.Errorf("bpf/types.h has changed: raise HandoverVersion, and add %s for it here", hash)
+	}
+}

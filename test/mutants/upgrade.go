@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+func inUpgrade(test string) []string { return []string{"./test/internal/upgrade", "-run", test} }
+
+var inCopiedTable = []string{"./agent/session", "-run", "AdoptedTable"}
+
+// acrossUpgrades has the promises about curfew upgrade.
+var acrossUpgrades = []mutant{
+	{"upgrade: ends during the copy are lost", "agent/session/carry.go",
+		"\t\tf.sessions[id] = true\n", "", inCopiedTable},
+	{"upgrade: locks during the copy are lost", "agent/session/carry.go",
+		"\t\tf.cutoffs[c] = true\n", "", inCopiedTable},
+	{"upgrade: the new process does not know the entries in the kernel", "agent/terminator/handover.go",
+		"e.open, e.deadline, e.timeout = true,", "e.open, e.deadline, e.timeout = false,", inUpgrade("ActivityInAnOld")},
+	{"upgrade: statements in old processes go on", "agent/internal/handover/successor.go",
+		"c.Relay.(session.Canceller); ok {", "c.Relay.(session.Canceller); ok && false {", inUpgrade("KillTells")},
+	{"upgrade: activity in old processes does not count", "agent/internal/handover/successor.go",
+		"\t\tn.report(turn)\n", "", inUpgrade("ActivityInAnOld")},
+	{"upgrade: the new policy spares old connections", "agent/takeover.go",
+		"\t\tp.authorizer.ReviewAll(ctx)\n", "", inUpgrade("PolicyReaches")},
+	{"upgrade: open requests are forgotten", "agent/internal/handover/relay.go",
+		"\t\ts.cfg.Authorizer.AdoptRequest(r.requests[open.ID])\n", "", inUpgrade("PolicyReaches")},
+	{"upgrade: a late request is answered", "agent/internal/handover/door.go",
+		"v.cutOff = !v.answering; v.cutOff", "v.cutOff = false; v.cutOff",
+		[]string{"./agent/internal/handover", "-run", "LateRequest"}},
+	{"upgrade: a lost majority is forgotten", "agent/cluster/handover.go",
+		"if !n.engine.Majority().Have {", "if false {", inUpgrade("InAPartition")},
+	{"upgrade: an old process may close its link and go on", "agent/internal/handover/relay.go",
+		"\t\ts.cfg.Terminator.Cut(ctx, c.record, session.Refuse(session.ReasonRelayError, errProcessGone))\n", "",
+		[]string{"./test/hostile", "-run", "OldProcess/close"}},
+	{"upgrade: an old process may outlive its age", "agent/enforcer/retired.go",
+		"limit > 0 && bpf.Now()", "limit < 0 && bpf.Now()", []string{"./test/hostile", "-run", "OldProcess/outlive"}},
+	{"upgrade: sign-ins under way are lost", "agent/identity/carry.go",
+		"\tl.pending.byKey[lg.key] = lg\n", "", []string{"./test/oidc", "-run", "TokensSurviveUpgrades"}},
+}
