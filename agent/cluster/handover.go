@@ -110,7 +110,9 @@ const (
 type patientNetwork struct{ *gossip.Cluster }
 
 func (n patientNetwork) Request(ctx context.Context, to string, data []byte) ([]byte, error) {
-	alive := func(m gossip.Member) bool { return m.Name == to && m.State == gossip.Alive }
+	alive := func(m gossip.Member) bool {
+		return m.Name == to && (m.State == gossip.Alive || m.State == gossip.Suspect) // its link is down
+	}
 	until, upgrading := time.Now().Add(upgradePatience), false
 	for ; ; time.Sleep(upgradePause) {
 		reply, err := n.Cluster.Request(ctx, to, data)

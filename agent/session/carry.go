@@ -131,9 +131,11 @@ func (t *Table) Adopt(part Contents) {
 	for _, id := range part.Deleted {
 		remove(id)
 	}
+	for i := range part.Sessions { // all first: an outdated one could keep a newer one from its key
+		remove(part.Sessions[i].ID)
+	}
 	for i := range part.Sessions {
 		c := &part.Sessions[i]
-		remove(c.ID)
 		e := t.insertLocked(c.Session)
 		e.number, e.active = c.Number, c.Unpublished
 		switch {
