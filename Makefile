@@ -4,7 +4,7 @@
 # make test         everything the project can show, with its set-up (root, Debian or Ubuntu)
 # make packages     packages for Debian and Red Hat, and archives for users, in dist/ (VERSION=1.2.3 sets the version)
 # make image        the packages, and a container image as an OCI archive, in dist/ (needs podman)
-# make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes (an hour)
+# make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (two hours)
 # make mutants      removes one promise at a time from the code: a test must notice (twenty minutes)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12 (minutes)
 # make wine         the Windows program under Wine, against a real agent (minutes)
@@ -74,6 +74,8 @@ wine:
 clean:
 	rm -rf bin dist
 
+# The seed of the bad week; 0 is a random one. The logs of its agents stay in dist/_artifacts.
+SEED ?= 0
 soak: build
 	test/scripts/setup.sh soak
 	$(GO) test ./test/oidc -run TestMorningWithJupyterLab -jupyter -v -count=1 -timeout 20m
@@ -82,6 +84,9 @@ soak: build
 	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m
 	$(GO) test ./test/sim -run TestMany -nodes 200 -v -count=1 -timeout 20m
 	$(GO) test ./test/sim -run TestMany -nodes 1000 -v -count=1 -timeout 60m
+	mkdir -p dist
+	$(GO) test ./test/internal/soak -run TestBadWeek -seed $(SEED) -duration 1h -v -count=1 -timeout 80m \
+		-artifacts -outputdir $(CURDIR)/dist
 
 bench-cluster: setup
 	$(GO) test ./test/scale -run '^$$' -bench Cluster -benchtime 1x -timeout 30m -v

@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"slices"
+	"time"
+)
+
+// actions has the function for each kind of action.
+var actions = map[string]func(*world, move){
+	signIn: (*world).signIn, kill: (*world).kill, lock: (*world).lock,
+	reload: (*world).reload, renewal: (*world).renew, upgrade: (*world).upgrade,
+}
+
+// nodeFor returns the first node, from that of a move on, that takes commands.
+func (w *world) nodeFor(m move) *node {
+	for i := m.node; ; i++ {
+		n := w.nodes[i%nodeCount]
+		if !n.busy && !(replacesProcess(m.kind) && n.index == w.schedule.elder) {
+			return n
+		}
+	}
+}
+
+// signIn signs a new user in at the provider. That may fail only during a fault.
+func (w *world) signIn(move) {
+	u, err := w.login(w.newSubject(), "")
+	if err != nil {
+		if !w.faulty {
+			w.t.Fatalf("a sign-in fails without a cause: %v", err)
+		}
+		w.count("sign-ins that failed during a fault")
+		return
+	}
+	w.count("sign-ins at the provider")
+	w.users = append(w.users, u)
+	w.connectAll(u)
+}
+
+// beginDeadline connects a machine whose session ends in two or three seconds. On a slow host, its token can expire
+// before the sign-in; the next one then lasts longer.
+func (w *world) beginDeadline() *user {
+	for life := 3 * time.Second; ; life *= 2 {
+		subject, expires := w.newSubject(), time.Now().Add(life).Truncate(time.Second)
+		u, err := w.login(subject, w.provider.machineToken(subject, expires))
+		if err == nil {
+			w.count("deadlines")
+			w.connectAll(u)
+			return u
+		}
+		if time.Until(expires) > time.Second {
+			w.t.Fatalf("the sign-in of a machine fails without a cause: %v", err)
+		}
+	}
+}
+
+func (w *world) reload(m move) {
+	n := w.nodeFor(m)
+	n.reloads++
+	n.Configure(w.t, w.config(n))
+	w.note("reload at %v", n)
+	n.MustCurfew(w.t, "reload", "--run", n.runDir())
+	w.count("reloads")
+}
+
+// renew replaces the certificate of a node. The next quiet point checks that the node shows it.
+func (w *world) renew(m move) {
+	n := w.nodeFor(m)
+	w.note("renewal at %v", n)
+	n.certificate = w.authority.renew(w.t, n.files)
+	if !certificatesWatched {
+		n.MustCurfew(w.t, "reload", "--run", n.runDir())
+	}
+	w.count("renewals")
+}
+
+// upgrade installs the program anew, and runs "curfew upgrade". On a full disk that may fail, but must cut nothing.
+func (w *world) upgrade(m move) {
+	n := w.nodeFor(m)
+	n.install(w.t, w.program)
+	before, began := n.proxyPID(w.t), now()
+	w.note("upgrade at %v", n)
+	result := n.Curfew(w.t, "upgrade", "--run", n.runDir())
+	if result.Code != 0 && n.full {
+		w.note("the upgrade has failed: %s", result.Stderr)
+		w.count("upgrades that failed on a full disk")
+		return
+	}
+	if all := children(n.EnforcerPID()); result.Code != 0 || slices.Index(all, before) == len(all)-1 {
+		w.t.Fatalf("upgrade at %v: %+v; its proxy process was %d, and now it has %v", n, result, before, all)
+	}
+	n.old, n.current = append(n.old, oldProxy{before, span{n.current, now()}}), began
+	w.note("%v is upgraded", n)
+	w.count("upgrades")
+}

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/harness"
+)
+
+// quietPoint closes all connections but the veteran's, and runs all checks. The first call sets the levels.
+func (w *world) quietPoint() {
+	w.note("quiet point")
+	w.closeFlows(func(f *flow) bool { return !w.veteran.lasting(f) })
+	w.judgeConnections()
+	w.checkTrail()
+	for _, n := range w.nodes {
+		w.waitIdle(n)
+		w.waitRenewed(n)
+	}
+	w.checkLevels()
+	if w.t.Failed() {
+		w.t.FailNow()
+	}
+}
+
+func (w *world) judgeConnections() {
+	var found []violation
+	w.rec.with(func(h *history) { found = h.judgeConnections() })
+	w.report(found)
+}
+
+// report fails the test with the first violations.
+func (w *world) report(found []violation) {
+	for _, v := range found[:min(len(found), 5)] {
+		var message string
+		w.rec.with(func(h *history) { message = h.describe(v) })
+		for _, n := range w.nodes {
+			if v.session != "" {
+				message += fmt.Sprintf("\n%v logged about the session:\n%s", n, logLines(n.log, v.session[:6], 6))
+			}
+		}
+		w.t.Error(message)
+		w.violations++
+	}
+}
+
+// checkTrail looks for all orders since the start, because a later fault could destroy an earlier record.
+func (w *world) checkTrail() {
+	var records []api.AuditRecord
+	for _, action := range []string{api.AuditKill, api.AuditLock} {
+		var result api.AuditResult
+		harness.Eventually(w.t, "the audit trails of all nodes", func() error {
+			out := w.nodes[0].Curfew(w.t, "audit", "--action", action, "--since", "30d",
+				"--limit", strconv.Itoa(api.MaxAuditRecords), "-o", "json")
+			result = api.AuditResult{}
+			if err := json.Unmarshal([]byte(out.Stdout), &result); err != nil || len(result.Silent) > 0 || result.More {
+				return fmt.Errorf("%v; silent: %v; more: %t; %s", err, result.Silent, result.More, out.Stderr)
+			}
+			return nil
+		})
+		records = append(records, result.Records...)
+	}
+	var found []violation
+	w.rec.with(func(h *history) { found = h.judgeTrail(records) })
+	for _, n := range w.nodes {
+		if out := n.Curfew(w.t, "audit", "verify", "--dir", n.disk()+"/audit"); out.Code != 0 {
+			found = append(found, violation{check: missingAudit, at: now(), detail: fmt.Sprintf("verify at %v: %+v", n, out)})
+		}
+	}
+	w.report(found)
+}
+
+// waitIdle waits until a node has only the veteran's connections, and no old proxy process.
+func (w *world) waitIdle(n *node) {
+	want := 0
+	if n.index == w.schedule.elder {
+		want = len(protocols)
+	}
+	harness.Eventually(w.t, n.String()+" to be idle", func() error {
+		status, err := n.Control.Status(w.t.Context())
+		if proxies := children(n.EnforcerPID()); err != nil || status.Connections != want || len(proxies) != 1 {
+			return fmt.Errorf("%d connections, proxy processes %v, %v", status.Connections, proxies, err)
+		}
+		return nil
+	})
+	n.old = nil
+}
+
+// waitRenewed waits until a node shows its newest certificate.
+func (w *world) waitRenewed(n *node) {
+	harness.Eventually(w.t, n.String()+" to show its renewed certificate", func() error {
+		tcp, err := n.Host.Dial("", n.Gateway, harness.Timeout)
+		if err != nil {
+			return err
+		}
+		conn := tls.Client(tcp, &tls.Config{RootCAs: w.authority.roots, ServerName: "127.0.0.1"})
+		defer conn.Close()
+		if err := conn.HandshakeContext(w.t.Context()); err != nil {
+			return err
+		}
+		if shown := conn.ConnectionState().PeerCertificates[0]; !shown.Equal(n.certificate) {
+			return fmt.Errorf("it shows one from %v", shown.NotBefore)
+		}
+		return nil
+	})
+}
+
+// checkLevels gives the processes time to release what they hold.
+func (w *world) checkLevels() {
+	for began := time.Now(); ; time.Sleep(250 * time.Millisecond) {
+		if w.lastUsage = w.usages(); w.firstUsage == nil {
+			w.firstUsage = w.lastUsage
+		}
+		var found []violation
+		for _, name := range slices.Sorted(maps.Keys(w.lastUsage)) {
+			found = append(found, judgeLevel(name, w.firstUsage[name], w.lastUsage[name], now())...)
+		}
+		if len(found) == 0 || time.Since(began) > harness.Timeout {
+			w.report(found)
+			return
+		}
+	}
+}
