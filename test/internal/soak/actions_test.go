@@ -38,15 +38,18 @@ func (w *world) signIn(move) {
 	w.connectAll(u)
 }
 
-// beginDeadline connects a machine whose session ends in two or three seconds. On a slow host, its token can expire
-// before the sign-in; the next one then lasts longer.
+// beginDeadline connects a machine whose session ends a second or two later, if the host is as fast as last time. If
+// its token expires before the sign-in, the next one lasts longer.
 func (w *world) beginDeadline() *user {
-	for life := 3 * time.Second; ; life *= 2 {
-		subject, expires := w.newSubject(), time.Now().Add(life).Truncate(time.Second)
+	for life := w.timeToConnect + 2*time.Second; ; life *= 2 {
+		began := time.Now()
+		subject, expires := w.newSubject(), began.Add(life).Truncate(time.Second)
 		u, err := w.login(subject, w.provider.machineToken(subject, expires))
 		if err == nil {
 			w.count("deadlines")
 			w.connectAll(u)
+			w.waitMoving()
+			w.timeToConnect = time.Since(began)
 			return u
 		}
 		if time.Until(expires) > time.Second {
@@ -68,7 +71,7 @@ func (w *world) reload(m move) {
 func (w *world) renew(m move) {
 	n := w.nodeFor(m)
 	w.note("renewal at %v", n)
-	n.certificate = w.authority.renew(w.t, n.files)
+	n.certificate, n.renewed = w.authority.renew(w.t, n.files), time.Now()
 	if !certificatesWatched {
 		n.MustCurfew(w.t, "reload", "--run", n.runDir())
 	}

@@ -86,7 +86,7 @@ func (w *world) stopProxy(n *node) func() {
 	return func() {
 		timer.Stop()
 		if resume()-began > moment(hangTimeout) && n.proxyPID(w.t) != pid { // the whole machine has stalled
-			w.addCrash(n, began+moment(hangTimeout))
+			w.addCrash(n, began+moment(hangTimeout), []int{pid})()
 		}
 	}
 }
@@ -94,26 +94,26 @@ func (w *world) stopProxy(n *node) func() {
 // hangProxy stops the current proxy process, and leaves it to the privileged one.
 func (w *world) hangProxy(n *node) func() {
 	pid := n.proxyPID(w.t)
-	w.addCrash(n, now()+moment(hangTimeout))
+	waitDead := w.addCrash(n, now()+moment(hangTimeout), children(n.EnforcerPID()))
 	harness.Signal(w.t, pid, syscall.SIGSTOP)
-	return func() { w.waitGone(pid) }
+	return waitDead
 }
 
+// crashProxy kills the current proxy process. Old ones must die with it.
 func (w *world) crashProxy(n *node) func() {
 	pid := n.proxyPID(w.t)
-	w.addCrash(n, now())
+	waitDead := w.addCrash(n, now(), children(n.EnforcerPID()))
 	harness.Signal(w.t, pid, syscall.SIGKILL)
-	return func() { w.waitGone(pid) }
+	waitDead()
+	return func() {}
 }
 
 // crashAgent kills the privileged process. The proxy processes must die with it.
 func (w *world) crashAgent(n *node) func() {
-	w.addCrash(n, now())
+	waitDead := w.addCrash(n, now(), children(n.EnforcerPID()))
 	n.Kill(w.t)
 	n.down = true
-	w.waitEnded("the connections of a dead agent to end", func(f *flow) bool {
-		return w.rec.connection(f.id).node == n.index
-	})
+	waitDead()
 	return func() {
 		n.Launch(w.t)
 		n.down = false
@@ -127,35 +127,37 @@ func (w *world) crashAgent(n *node) func() {
 // crashOld upgrades a node, and kills its oldest proxy process. That explains only the cuts of its own connections.
 func (w *world) crashOld(n *node) func() {
 	w.upgrade(move{kind: upgrade, node: n.index})
-	w.connectUsers()
 	alive := children(n.EnforcerPID())
 	i := slices.IndexFunc(n.old, func(p oldProxy) bool { return slices.Contains(alive, p.pid) })
 	if i < 0 {
 		w.note("%v has no old proxy process", n)
 		return func() {}
 	}
-	old := n.old[i]
-	k := &crash{node: n.index, began: now(), served: old.served}
+	old, began := n.old[i], now()
 	_ = syscall.Kill(old.pid, syscall.SIGKILL) // its last connection may have ended
 	w.waitGone(old.pid)
-	k.over = now()
+	k := &crash{node: n.index, served: old.served, dying: span{began, now()}, over: now()}
 	w.rec.with(func(h *history) { h.crashes = append(h.crashes, k) })
 	w.count("old proxy processes killed")
 	return func() {}
 }
 
-// addCrash notes that all proxy processes of a node die at a moment.
-func (w *world) addCrash(n *node, at moment) {
-	k := &crash{node: n.index, began: at, served: span{0, never}, over: never}
+// addCrash notes that all proxy processes of a node die, from a moment on. It returns a function that waits for that.
+func (w *world) addCrash(n *node, at moment, proxies []int) (waitDead func()) {
+	k := &crash{node: n.index, served: span{0, never}, dying: span{at, never}, over: never}
 	w.rec.with(func(h *history) { h.crashes = append(h.crashes, k) })
 	n.busy, n.old, n.current = true, nil, at
-	w.afterHealing(func() { w.rec.with(func(*history) { k.over, k.served.to = now(), now() }) })
+	w.afterHealing(func() { w.rec.with(func(*history) { k.over = now() }) })
+	return func() {
+		w.waitGone(proxies...)
+		w.rec.with(func(*history) { k.dying.to = now() })
+	}
 }
 
-func (w *world) waitGone(pid int) {
-	harness.Eventually(w.t, "a proxy process to end", func() error {
-		if startTime(pid) != 0 {
-			return fmt.Errorf("process %d exists", pid)
+func (w *world) waitGone(pids ...int) {
+	harness.Eventually(w.t, "proxy processes to end", func() error {
+		if i := slices.IndexFunc(pids, func(pid int) bool { return startTime(pid) != 0 }); i >= 0 {
+			return fmt.Errorf("process %d runs", pids[i])
 		}
 		return nil
 	})

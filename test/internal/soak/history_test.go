@@ -82,8 +82,8 @@ type end struct {
 // crash is the death of a process. It explains the cuts of connections through that process.
 type crash struct {
 	node   int
-	began  moment
 	served span   // a connection can depend on the process only if it was being opened in this time
+	dying  span   // a connection that passes a later frame did not depend on it
 	over   moment // until then, the node may refuse connections
 }
 

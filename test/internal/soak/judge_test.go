@@ -91,13 +91,14 @@ func (k *crash) explains(c *connection) bool {
 		return false
 	}
 	if c.opened == 0 {
-		return span{c.dialed, c.ended}.overlaps(span{k.began, k.over})
+		return span{c.dialed, c.ended}.overlaps(span{k.dying.from, k.over})
 	}
-	return k.began <= c.ended && span{c.dialed, c.opened}.overlaps(k.served)
+	lastSent := max(c.lastSent[toUpstream], c.lastSent[toClient])
+	return span{c.dialed, c.opened}.overlaps(k.served) && span{lastSent, c.ended}.overlaps(k.dying)
 }
 
-// judgeTrail checks that the records of all nodes have each answered kill and lock.
-func (h *history) judgeTrail(records []api.AuditRecord) (found []violation) {
+// judgeTrail checks that the records of all nodes have each kill and lock that was answered since a moment.
+func (h *history) judgeTrail(records []api.AuditRecord, since moment) (found []violation) {
 	type key struct{ node, action, reason, session string }
 	recorded := map[key]bool{}
 	for _, r := range records {
@@ -109,6 +110,9 @@ func (h *history) judgeTrail(records []api.AuditRecord) (found []violation) {
 		}
 	}
 	for _, o := range h.orders {
+		if o.at < since || o.unrecorded {
+			continue
+		}
 		node := o.node
 		wanted := []key{{node, api.AuditKill, o.reason, ""}}
 		if o.lock {
@@ -117,7 +121,7 @@ func (h *history) judgeTrail(records []api.AuditRecord) (found []violation) {
 		for _, s := range o.sessions {
 			wanted = append(wanted, key{node, api.AuditKill, o.reason, s})
 		}
-		if i := slices.IndexFunc(wanted, func(k key) bool { return !recorded[k] }); i >= 0 && !o.unrecorded {
+		if i := slices.IndexFunc(wanted, func(k key) bool { return !recorded[k] }); i >= 0 {
 			found = append(found, violation{missingAudit, o.at,
 				fmt.Sprintf("%s answered %q, but has no record %+v", node, o.reason, wanted[i]), wanted[i].session})
 		}

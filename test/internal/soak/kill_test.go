@@ -42,7 +42,7 @@ func (w *world) lock(m move) {
 	w.endSession(n, u, lock, "--subject="+u.subject)
 	w.count("locks")
 	w.afterHealing(func() {
-		w.orderUntilConfirmed(n, u, lock)
+		w.waitLocked(u)
 		if _, err := w.login(u.subject, ""); err == nil || !strings.Contains(err.Error(), "lock") {
 			w.t.Fatalf("the sign-in of %s, who is locked out: %v", u.subject, err)
 		}
@@ -61,18 +61,30 @@ func (w *world) endSession(n *node, u *user, verb, selector string) {
 		w.waitEnded("the connections of an ended session to end", u.lasting)
 		if !confirmed {
 			w.count("kills and locks that not every node confirmed")
-			w.orderUntilConfirmed(n, u, kill)
+			w.killUntilConfirmed(n, u)
 		}
 	})
 }
 
-func (w *world) orderUntilConfirmed(n *node, u *user, verb string) {
-	harness.Eventually(w.t, "all nodes to confirm a "+verb, func() error {
-		if !w.order(n, u, verb, "--subject="+u.subject) {
+func (w *world) killUntilConfirmed(n *node, u *user) {
+	harness.Eventually(w.t, "all nodes to confirm a kill", func() error {
+		if !w.order(n, u, kill, "--subject="+u.subject) {
 			return fmt.Errorf("%v cannot confirm it for %s", n, u.subject)
 		}
 		return nil
 	})
+}
+
+func (w *world) waitLocked(u *user) {
+	for _, n := range w.nodes {
+		harness.Eventually(w.t, fmt.Sprintf("%v to know the lock of %s", n, u.subject), func() error {
+			locks, err := n.Control.Locks(w.t.Context())
+			if !slices.ContainsFunc(locks, func(l api.Lock) bool { return l.Subject == u.subject }) {
+				return fmt.Errorf("it has %+v, %v", locks, err)
+			}
+			return nil
+		})
+	}
 }
 
 // order runs "curfew kill" or "curfew lock", and notes what the answer promises. It reports whether the exit status

@@ -57,15 +57,15 @@ func TestJudgeOfCrashes(t *testing.T) {
 		refused bool
 		want    []string
 	}{
-		"on its node":              {crash{0, 95, span{0, 120}, 120}, false, nil},
-		"on another node":          {crash{1, 95, span{0, 120}, 120}, false, cut},
-		"after the cut":            {crash{0, 101, span{0, 120}, 120}, false, cut},
-		"before the connection":    {crash{0, 2, span{0, 5}, 5}, false, cut},
-		"of its old process":       {crash{0, 95, span{5, 30}, 120}, false, nil},
-		"of an older process":      {crash{0, 95, span{0, 5}, 120}, false, cut},
-		"of a younger old process": {crash{0, 95, span{30, 60}, 120}, false, cut},
-		"during a refusal":         {crash{1, 5, span{0, 50}, 50}, true, nil},
-		"before a refusal":         {crash{1, 2, span{0, 5}, 5}, true, refusal},
+		"on its node":              {crash{0, span{0, never}, span{95, 98}, 120}, false, nil},
+		"on another node":          {crash{1, span{0, never}, span{95, 98}, 120}, false, cut},
+		"after the cut":            {crash{0, span{0, never}, span{101, 105}, 120}, false, cut},
+		"that it has outlived":     {crash{0, span{0, never}, span{50, 60}, 120}, false, cut},
+		"of its old process":       {crash{0, span{5, 30}, span{95, 98}, 98}, false, nil},
+		"of an older process":      {crash{0, span{0, 5}, span{95, 98}, 98}, false, cut},
+		"of a younger old process": {crash{0, span{30, 60}, span{95, 98}, 98}, false, cut},
+		"during a refusal":         {crash{1, span{0, never}, span{2, 3}, 50}, true, nil},
+		"before a refusal":         {crash{1, span{0, never}, span{2, 3}, 5}, true, refusal},
 	} {
 		h, c := cutAt100()
 		if h.crashes = []*crash{&tc.crash}; tc.refused {
@@ -108,7 +108,7 @@ func TestJudgeOfTheTrail(t *testing.T) {
 		"without its lock":    {order{reason: "r", lock: true}, 1},
 	} {
 		h := &history{orders: []order{tc.order}}
-		if got := h.judgeTrail(records); len(got) != tc.want {
+		if got := h.judgeTrail(records, 0); len(got) != tc.want {
 			t.Errorf("%s: got %+v", name, got)
 		}
 	}

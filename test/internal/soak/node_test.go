@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/harness"
@@ -24,7 +25,8 @@ type node struct {
 	files       string // has the program, the certificate and the small disk
 	log         string
 	certificate *x509.Certificate // the newest one in files
-	extra       string            // top-level YAML
+	renewed     time.Time
+	extra       string // top-level YAML
 	reloads     int
 
 	down    bool   // the agent does not run

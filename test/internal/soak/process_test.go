@@ -33,13 +33,16 @@ func children(parent int) (pids []int) {
 	return pids
 }
 
-// startTime returns when a process started, in ticks since the boot; 0 if it is gone.
+// startTime returns when a process started, in ticks since the boot; 0 if it has ended.
 func startTime(pid int) int {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0
 	}
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // from the third on; see proc_pid_stat(5)
+	if string(fields[0]) == "Z" && string(fields[17]) == "1" {      // a zombie without other threads
+		return 0
+	}
 	ticks, _ := strconv.Atoi(string(fields[19]))
 	return ticks
 }

@@ -5,6 +5,7 @@ package soak
 import (
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,7 +21,8 @@ func (w *world) quietPoint() {
 	w.note("quiet point")
 	w.closeFlows(func(f *flow) bool { return !w.veteran.lasting(f) })
 	w.judgeConnections()
-	w.checkTrail()
+	w.checkTrail(w.lastQuiet)
+	w.lastQuiet = now()
 	for _, n := range w.nodes {
 		w.waitIdle(n)
 		w.waitRenewed(n)
@@ -52,13 +54,14 @@ func (w *world) report(found []violation) {
 	}
 }
 
-// checkTrail looks for all orders since the start, because a later fault could destroy an earlier record.
-func (w *world) checkTrail() {
+// checkTrail looks for the orders since a moment. A search for all of them takes memory, and would disturb the levels.
+func (w *world) checkTrail(since moment) {
+	age := time.Duration(now()-since).Truncate(time.Second) + time.Minute
 	var records []api.AuditRecord
 	for _, action := range []string{api.AuditKill, api.AuditLock} {
 		var result api.AuditResult
 		harness.Eventually(w.t, "the audit trails of all nodes", func() error {
-			out := w.nodes[0].Curfew(w.t, "audit", "--action", action, "--since", "30d",
+			out := w.nodes[0].Curfew(w.t, "audit", "--action", action, "--since", age.String(),
 				"--limit", strconv.Itoa(api.MaxAuditRecords), "-o", "json")
 			result = api.AuditResult{}
 			if err := json.Unmarshal([]byte(out.Stdout), &result); err != nil || len(result.Silent) > 0 || result.More {
@@ -69,7 +72,7 @@ func (w *world) checkTrail() {
 		records = append(records, result.Records...)
 	}
 	var found []violation
-	w.rec.with(func(h *history) { found = h.judgeTrail(records) })
+	w.rec.with(func(h *history) { found = h.judgeTrail(records, since) })
 	for _, n := range w.nodes {
 		if out := n.Curfew(w.t, "audit", "verify", "--dir", n.disk()+"/audit"); out.Code != 0 {
 			found = append(found, violation{check: missingAudit, at: now(), detail: fmt.Sprintf("verify at %v: %+v", n, out)})
@@ -94,23 +97,28 @@ func (w *world) waitIdle(n *node) {
 	n.old = nil
 }
 
-// waitRenewed waits until a node shows its newest certificate.
+// waitRenewed waits until a node shows its newest certificate. The agent may take a minute to find it.
 func (w *world) waitRenewed(n *node) {
-	harness.Eventually(w.t, n.String()+" to show its renewed certificate", func() error {
-		tcp, err := n.Host.Dial("", n.Gateway, harness.Timeout)
-		if err != nil {
-			return err
-		}
-		conn := tls.Client(tcp, &tls.Config{RootCAs: w.authority.roots, ServerName: "127.0.0.1"})
-		defer conn.Close()
-		if err := conn.HandshakeContext(w.t.Context()); err != nil {
-			return err
-		}
-		if shown := conn.ConnectionState().PeerCertificates[0]; !shown.Equal(n.certificate) {
-			return fmt.Errorf("it shows one from %v", shown.NotBefore)
-		}
-		return nil
-	})
+	for certificatesWatched && time.Since(n.renewed) < time.Minute && w.checkCertificate(n) != nil {
+		time.Sleep(250 * time.Millisecond)
+	}
+	harness.Eventually(w.t, n.String()+" to show its renewed certificate", func() error { return w.checkCertificate(n) })
+}
+
+func (w *world) checkCertificate(n *node) error {
+	tcp, err := n.Host.Dial("", n.Gateway, harness.Timeout)
+	if err != nil {
+		return err
+	}
+	conn := tls.Client(tcp, &tls.Config{RootCAs: w.authority.roots, ServerName: "127.0.0.1"})
+	defer conn.Close()
+	if err := errors.Join(conn.SetDeadline(time.Now().Add(harness.Timeout)), conn.Handshake()); err != nil {
+		return err
+	}
+	if shown := conn.ConnectionState().PeerCertificates[0]; !shown.Equal(n.certificate) {
+		return fmt.Errorf("it shows one from %v", shown.NotBefore)
+	}
+	return nil
 }
 
 // checkLevels gives the processes time to release what they hold.

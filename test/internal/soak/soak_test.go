@@ -39,8 +39,11 @@ func TestBadWeek(t *testing.T) {
 		w.play(w.schedule.nextRound())
 		last = time.Since(roundBegan)
 		w.count("rounds")
-		t.Logf("seed %d: round %d has passed at %v", seed, w.schedule.rounds, now())
+		elder := nodeName(w.schedule.elder)
+		t.Logf("seed %d: round %d has passed at %v; the elder holds %+v and %+v", seed, w.schedule.rounds, now(),
+			w.lastUsage[elder+" proxy"], w.lastUsage[elder+" enforcer"])
 	}
+	w.checkTrail(0) // a later fault could have destroyed an earlier record
 }
 
 // connectVeteran leaves a user with one connection of each protocol through the elder.
@@ -77,8 +80,8 @@ func (w *world) playStep(s step) {
 	}
 	w.note("step: %v", s)
 	w.prepareUsers()
+	w.clockError = w.readClockError()
 	machine := w.beginDeadline()
-	w.waitMoving()
 
 	w.faulty = len(s.faults) > 0
 	var heals []func()
@@ -87,6 +90,9 @@ func (w *world) playStep(s step) {
 		w.count("faults: " + m.kind)
 		w.troubled = append(w.troubled, m.node)
 		heals = append(heals, faults[m.kind](w, w.nodes[m.node]))
+	}
+	if w.faulty && len(w.traffic.running(machine.lasting)) > 0 {
+		w.count("deadlines during a fault")
 	}
 	for _, m := range s.actions {
 		actions[m.kind](w, m)
@@ -113,6 +119,18 @@ func (w *world) prepareUsers() {
 	w.connectUsers()
 	w.waitHealthy()
 	w.known = slices.Clone(w.users)
+}
+
+// readClockError asks how well the nodes know each other's clocks. On a busy host, that takes some seconds to settle.
+func (w *world) readClockError() (largest time.Duration) {
+	for _, n := range w.nodes {
+		info, err := n.Control.Nodes(w.t.Context())
+		must(w.t, err)
+		for _, other := range info.Nodes {
+			largest = max(largest, other.ClockError.Duration())
+		}
+	}
+	return largest
 }
 
 func (w *world) connectUsers() {

@@ -24,8 +24,8 @@ import (
 	"github.com/curfew-proxy/curfew/test/harness"
 )
 
-// deadlineSpread is how far apart the nodes may carry out a deadline.
-const deadlineSpread = moment(5 * time.Millisecond)
+// deadlineSpread is how far apart the nodes may carry out a deadline, unless they report a larger clock error.
+const deadlineSpread = 5 * time.Millisecond
 
 // patienceInFault limits a sign-in that is allowed to fail.
 const patienceInFault = 4 * time.Second
@@ -125,15 +125,16 @@ func (w *world) admit(u *user, output []byte) {
 
 	at := time.Now()
 	deadline := moment(at.Sub(programStart) + s.Deadline.Sub(at))
-	e := end{kind: "deadline", began: deadline - deadlineSpread}
+	spread := moment(max(deadlineSpread, w.clockError))
+	e := end{kind: "deadline", began: deadline - spread}
 	for i := range e.binds {
-		e.binds[i] = deadline + deadlineSpread
+		e.binds[i] = deadline + spread
 	}
 	w.rec.addEnd(u.session, e)
 	if w.faulty {
 		w.rec.with(func(h *history) { h.spreading[u.session] = never })
 		w.afterHealing(func() { w.rec.with(func(h *history) { h.spreading[u.session] = now() }) })
 	}
-	w.note("%s has session %s until %v", u.subject, u.session, deadline)
+	w.note("%s has session %s until %v ± %v", u.subject, u.session, deadline, spread)
 	w.traffic.addVisited(u)
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/harness"
 	"github.com/curfew-proxy/curfew/test/network"
@@ -42,6 +43,9 @@ type world struct {
 	healed   []func() // run when the cluster has recovered
 
 	subjects, orders, violations int
+	timeToConnect                time.Duration // for the last machine
+	clockError                   time.Duration // the largest that a node has reported before this step
+	lastQuiet                    moment
 	counts                       map[string]int
 	firstUsage, lastUsage        map[string]usage
 }
