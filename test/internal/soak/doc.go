@@ -9,7 +9,7 @@
 //
 // # Method
 //
-// A run has rounds of about a minute, and each round has every kind of fault and action. A step of a round begins up
+// A run has rounds of some 40 seconds, and each round has every kind of fault and action. A step of a round begins up
 // to two faults, acts while they last, and heals them. Then it waits until each connection has ended or moves data.
 //
 // All payload is in frames with a number, a checksum and the time of sending. Clients and upstreams write what arrives

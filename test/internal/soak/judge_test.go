@@ -136,15 +136,19 @@ type usage struct {
 	memoryKiB   int // resident and anonymous
 }
 
-// limit returns the most that a process may hold later. A round has hundreds of connections, so a leak of one
-// descriptor or goroutine for each exceeds it at once. Memory has room for garbage, and for ended sessions.
-func (u usage) limit() usage {
-	return usage{u.descriptors + 6, u.goroutines + 12, u.memoryKiB + u.memoryKiB/2 + 16<<10}
+// sessionKiB is the memory that an ended session may keep: the table has it until its deadline, and its cutoffs for 30
+// days. That is about 4 KiB of live heap, and the collector adds its share.
+const sessionKiB = 10
+
+// limit returns the most that a process may hold after a number of sessions. A round has dozens of connections for
+// each node, so a leak of one descriptor or goroutine for each exceeds it at once. Memory has room for garbage.
+func (u usage) limit(sessions int) usage {
+	return usage{u.descriptors + 6, u.goroutines + 12, u.memoryKiB + u.memoryKiB/2 + 12<<10 + sessions*sessionKiB}
 }
 
 // judgeLevel compares a process with the first quiet point.
-func judgeLevel(process string, first, later usage, at moment) []violation {
-	limit := first.limit()
+func (h *history) judgeLevel(process string, first, later usage, at moment) []violation {
+	limit := first.limit(len(h.ends)) // each session has a deadline
 	if later.descriptors <= limit.descriptors && later.goroutines <= limit.goroutines &&
 		later.memoryKiB <= limit.memoryKiB {
 		return nil

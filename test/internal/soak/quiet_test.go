@@ -128,9 +128,11 @@ func (w *world) checkLevels() {
 			w.firstUsage = w.lastUsage
 		}
 		var found []violation
-		for _, name := range slices.Sorted(maps.Keys(w.lastUsage)) {
-			found = append(found, judgeLevel(name, w.firstUsage[name], w.lastUsage[name], now())...)
-		}
+		w.rec.with(func(h *history) {
+			for _, name := range slices.Sorted(maps.Keys(w.lastUsage)) {
+				found = append(found, h.judgeLevel(name, w.firstUsage[name], w.lastUsage[name], now())...)
+			}
+		})
 		if len(found) == 0 || time.Since(began) > harness.Timeout {
 			w.report(found)
 			return

@@ -3,7 +3,6 @@
 package soak
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -109,14 +108,19 @@ func replacesProcess(kind string) bool {
 }
 
 func TestOneRoundHasEachKindAndDependsOnlyOnTheSeed(t *testing.T) {
+	kinds := []string{partition, fullDisk, outage, stopProxy, crashProxy, crashAgent, signIn, kill, lock, reload, renewal}
+	if upgrades {
+		kinds = append(kinds, upgrade, crashOld)
+	}
 	for seed := range uint64(50) {
 		round := newSchedule(seed).nextRound()
 		if !reflect.DeepEqual(round, newSchedule(seed).nextRound()) {
 			t.Errorf("seed %d gives two schedules", seed)
 		}
-		for _, kind := range []string{partition, fullDisk, outage, stopProxy, crashProxy, crashAgent, signIn, kill, lock,
-			reload, renewal} {
-			if !strings.Contains(fmt.Sprint(round), kind) {
+		for _, kind := range kinds {
+			if !slices.ContainsFunc(round, func(s step) bool {
+				return slices.ContainsFunc(slices.Concat(s.faults, s.actions), func(m move) bool { return m.kind == kind })
+			}) {
 				t.Errorf("seed %d has no %s: %v", seed, kind, round)
 			}
 		}
