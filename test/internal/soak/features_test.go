@@ -12,4 +12,7 @@ const (
 	certificatesWatched = false
 	// upgrades adds "curfew upgrade" to the schedule, and kills of old proxy processes.
 	upgrades = false
+	// cutoffsOnFullDisk requires an answer to each kill and lock at a node with a full disk. Otherwise they may fail
+	// with notStored, because the store's journal has ends of sessions, but no cutoffs. The summary counts these.
+	cutoffsOnFullDisk = false
 )

@@ -110,18 +110,29 @@ func (w *world) order(n *node, u *user, verb, selector string) (confirmed bool) 
 	}
 	w.rec.addEnd(u.session, e)
 	w.note("exit status %d binds %v. %s", result.Code, bound, firstError(result.Stderr))
-	if !answered {
+	switch {
+	case answered:
+		w.addOrder(order{at: returned, node: n.Name, reason: reason, lock: verb == lock}, answer)
+	case !cutoffsOnFullDisk && n.full && strings.Contains(result.Stderr, notStored):
+		w.count("kills and locks that FAILED on a full disk")
+	default:
 		w.t.Fatalf("%v has not carried out the %s: %+v", n, verb, result)
 	}
-	o := order{at: returned, node: n.Name, reason: reason, lock: verb == lock, unrecorded: answer.Unrecorded != ""}
+	return confirmed
+}
+
+// notStored is in the error of a kill that its node could not write to the disk.
+const notStored = "may come back after a restart"
+
+// addOrder notes what the audit trail must have.
+func (w *world) addOrder(o order, answer api.KillResult) {
 	for _, id := range answer.Sessions {
 		o.sessions = append(o.sessions, id.String())
 	}
-	if o.unrecorded {
+	if o.unrecorded = answer.Unrecorded != ""; o.unrecorded {
 		w.count("kills and locks that reported a missing record")
 	}
 	w.rec.with(func(h *history) { h.orders = append(h.orders, o) })
-	return confirmed
 }
 
 // boundNodes returns the nodes that must pass nothing after an answer. An agent that is down compares its sessions

@@ -22,8 +22,7 @@ import (
 type node struct {
 	*harness.Node
 	index       int
-	files       string // has the program, the certificate and the small disk
-	log         string
+	files       string            // has the program, the certificate and the small disk
 	certificate *x509.Certificate // the newest one in files
 	renewed     time.Time
 	extra       string // top-level YAML
@@ -64,15 +63,14 @@ func (w *world) startNode(outside *network.Host) {
 	w.upstreams.addTaps(t, host, i)
 	w.provider.addTap(t, host, i)
 
-	n := &node{Node: &harness.Node{Host: host, Addr: w.cluster.Net.Addr(i)}, index: i,
-		log: filepath.Join(w.logs, nodeName(i)+".log")}
+	n := &node{Node: &harness.Node{Host: host, Addr: w.cluster.Net.Addr(i)}, index: i}
 	n.makeFiles(t)
 	n.install(t, w.program)
 	n.certificate = w.authority.renew(t, n.files)
 	n.extra = w.topLevel(n)
 	config := w.config(n)
 	config.Host, config.Program, config.Args = host, filepath.Join(n.files, "curfew"), []string{"--log-level", "info"}
-	config.Wrapper = []string{"sh", "-c", `exec "$@" >>"$0" 2>&1`, n.log} // a failed test would print all of it
+	config.Wrapper = []string{"sh", "-c", `exec "$@" >>"$0" 2>&1`, w.logOf(i)} // a failed test would print all of it
 	if i > 0 {
 		config.Args = append(config.Args, "--join", w.cluster.Token(t))
 	}
@@ -123,12 +121,13 @@ func (w *world) topLevel(n *node) string {
 // config returns the configuration of a node. Each reload changes the text of the policy, but not its meaning.
 func (w *world) config(n *node) harness.Config {
 	var services strings.Builder
+	policy := fmt.Sprintf(`identity.subject != "nobody%d"`, n.reloads)
 	for _, s := range [][2]string{
 		{"name: db, protocol: postgres", w.upstreams.postgres},
 		{"name: shell, protocol: ssh", w.upstreams.ssh.Addr},
 		{"name: live, protocol: http, host: live" + domain, w.upstreams.websocket},
 	} {
-		fmt.Fprintf(&services, "  - {%s, upstream: %q, allow: 'identity.subject != \"nobody%d\"'}\n", s[0], s[1], n.reloads)
+		fmt.Fprintf(&services, "  - {%s, upstream: %q, allow: '%s'}\n", s[0], s[1], policy)
 	}
 	return harness.Config{Gateway: gatewayAddr(n.index), URL: "https://" + w.balancer.addr, DefaultState: true,
 		Extra: n.extra, Services: services.String()}

@@ -46,7 +46,8 @@ func (w *world) report(found []violation) {
 		w.rec.with(func(h *history) { message = h.describe(v) })
 		for _, n := range w.nodes {
 			if v.session != "" {
-				message += fmt.Sprintf("\n%v logged about the session:\n%s", n, logLines(n.log, v.session[:6], 6))
+				message += fmt.Sprintf("\n%v logged about the session:\n%s", n,
+					logLines(w.logOf(n.index), v.session, 6))
 			}
 		}
 		w.t.Error(message)
@@ -75,7 +76,8 @@ func (w *world) checkTrail(since moment) {
 	w.rec.with(func(h *history) { found = h.judgeTrail(records, since) })
 	for _, n := range w.nodes {
 		if out := n.Curfew(w.t, "audit", "verify", "--dir", n.disk()+"/audit"); out.Code != 0 {
-			found = append(found, violation{check: missingAudit, at: now(), detail: fmt.Sprintf("verify at %v: %+v", n, out)})
+			detail := fmt.Sprintf("curfew audit verify at %v: %+v", n, out)
+			found = append(found, violation{check: missingAudit, at: now(), detail: detail})
 		}
 	}
 	w.report(found)

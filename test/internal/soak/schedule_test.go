@@ -108,7 +108,8 @@ func replacesProcess(kind string) bool {
 }
 
 func TestOneRoundHasEachKindAndDependsOnlyOnTheSeed(t *testing.T) {
-	kinds := []string{partition, fullDisk, outage, stopProxy, crashProxy, crashAgent, signIn, kill, lock, reload, renewal}
+	kinds := []string{partition, fullDisk, outage, stopProxy, crashProxy, crashAgent,
+		signIn, kill, lock, reload, renewal}
 	if upgrades {
 		kinds = append(kinds, upgrade, crashOld)
 	}

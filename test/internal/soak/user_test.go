@@ -40,7 +40,8 @@ type user struct {
 // userEnv returns the environment of a user's commands. They trust only the authority of the run.
 func (w *world) userEnv(u *user) []string {
 	return []string{"PATH=" + os.Getenv("PATH"), "HOME=" + u.home, "XDG_CONFIG_HOME=" + u.home,
-		"CURFEW_AGENT=" + w.balancer.addr, "SSL_CERT_FILE=" + w.authority.file, "DBUS_SESSION_BUS_ADDRESS=unix:path=/none"}
+		"CURFEW_AGENT=" + w.balancer.addr, "SSL_CERT_FILE=" + w.authority.file,
+		"DBUS_SESSION_BUS_ADDRESS=unix:path=/none"}
 }
 
 func (w *world) newSubject() string {

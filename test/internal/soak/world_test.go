@@ -79,6 +79,8 @@ func (w *world) startNodes() {
 	w.waitHealthy()
 }
 
+func (w *world) logOf(node int) string { return filepath.Join(w.logs, nodeName(node)+".log") }
+
 // note adds an event to the history.
 func (w *world) note(format string, args ...any) {
 	e := event{now(), fmt.Sprintf(format, args...)}
@@ -108,7 +110,7 @@ func (w *world) finish() {
 	w.t.Log(w.summary())
 	for i := range nodeCount {
 		if w.t.Failed() {
-			w.t.Logf("the log of %s ends with:\n%s", nodeName(i), logLines(filepath.Join(w.logs, nodeName(i)+".log"), "", 10))
+			w.t.Logf("the log of %s ends with:\n%s", nodeName(i), logLines(w.logOf(i), "", 10))
 		}
 	}
 	for _, f := range w.traffic.running(anyFlow) {
