@@ -20,6 +20,7 @@ import (
 type balancer struct{ addr, stats string }
 
 // HAProxy must cut nothing by itself: its timeouts are long, and it keeps the connections of a node that is down.
+// "inter" also limits the TLS handshake of a check, so it is long enough for a busy host.
 const balancerConfig = `
 global
   maxconn 500
@@ -36,7 +37,7 @@ defaults
 listen gateways
   bind %s
   balance roundrobin
-  default-server check inter 500ms fall 2 rise 1
+  default-server check inter 3s fastinter 300ms downinter 300ms fall 2 rise 1
 `
 
 func startBalancer(t *testing.T, program string) *balancer {
