@@ -6,16 +6,36 @@ import (
 	"bytes"
 	"crypto/x509"
 	"encoding/pem"
+	"slices"
 )
 
 // Authorities returns, in PEM, the certificates of the authorities that issued the agent's certificate, from the issuer to
 // the root. They are the file ca.pem for psql, redis-cli and other programs. OpenSSL needs the root. A self-signed
 // certificate is its own authority. The root comes from the certificate's file, or from the roots that this host trusts. The
 // result is nil if neither has it.
+//
+// Only the default certificates count. Some programs check no name, so they must not trust the public authority of a
+// web application's certificate.
 func (s *Source) Authorities() []byte {
-	chain := s.Chain()
+	var all []*x509.Certificate
+	for i, cert := range s.current.Load().defaults {
+		own := authoritiesOf(chainOf(cert))
+		if i == 0 && own == nil {
+			return nil
+		}
+		for _, c := range own {
+			if !slices.ContainsFunc(all, c.Equal) {
+				all = append(all, c)
+			}
+		}
+	}
+	return encode(all)
+}
+
+// authoritiesOf returns the authorities of a chain from the issuer to the root, or nil if the root is not known.
+func authoritiesOf(chain []*x509.Certificate) []*x509.Certificate {
 	if selfSigned(chain[0]) {
-		return encode(chain[:1])
+		return chain[:1]
 	}
 	opts := x509.VerifyOptions{Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	for _, c := range chain[1:] {
@@ -32,7 +52,7 @@ func (s *Source) Authorities() []byte {
 	if err != nil {
 		return nil
 	}
-	return encode(verified[0][1:])
+	return verified[0][1:]
 }
 
 func selfSigned(c *x509.Certificate) bool {

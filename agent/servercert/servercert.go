@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package servercert holds the certificate that the agent shows to clients: the operator's own, or one that the root of the
-// cluster has signed.
+// Package servercert holds the certificates that the agent shows to clients: the operator's own, or one that the root
+// of the cluster has signed. It chooses among them by the server name. It reads no files.
 //
 // Other programs of the users, such as psql, need the certificates of the authorities that issued it: see Authorities.
 package servercert
@@ -9,24 +9,25 @@ package servercert
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
+	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 )
 
-// Source has the certificate in use. The zero Source has none. It is safe for concurrent use.
+// Source has the certificates in use. The zero Source has none. It is safe for concurrent use.
 type Source struct {
-	current atomic.Pointer[tls.Certificate]
+	current atomic.Pointer[choice]
 }
 
-// Use replaces the certificate by one that was checked before. Nil changes nothing.
+// Use replaces the certificates by one that was checked before. Nil changes nothing.
 func (s *Source) Use(cert *tls.Certificate) {
 	if cert != nil {
-		s.current.Store(cert)
+		s.current.Store(newChoice([]*tls.Certificate{withLeaf(cert)}, ""))
 	}
 }
 
-// Set replaces the certificate by a chain and its key, in PEM. After an error, the old one stays.
+// Set replaces the certificates by a chain and its key, in PEM. After an error, the old ones stay.
 func (s *Source) Set(certPEM, keyPEM []byte) error {
 	use, err := s.Prepare(certPEM, keyPEM)
 	if err == nil {
@@ -37,33 +38,66 @@ func (s *Source) Set(certPEM, keyPEM []byte) error {
 
 // Prepare checks a chain and its key, and returns a function that puts them into use.
 func (s *Source) Prepare(certPEM, keyPEM []byte) (use func(), err error) {
-	cert, err := tls.X509KeyPair(certPEM, keyPEM)
-	if err != nil {
-		return nil, fmt.Errorf("certificate and key: %w", err)
-	}
-	return func() { s.current.Store(&cert) }, nil
+	return s.PrepareAll([]Pair{{certPEM, keyPEM}}, "")
 }
 
-// Get is for tls.Config.GetCertificate.
-func (s *Source) Get(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.current.Load(), nil }
-
-// Chain returns the certificate, followed by the others of its chain.
-func (s *Source) Chain() []*x509.Certificate {
-	var chain []*x509.Certificate
-	for _, der := range s.current.Load().Certificate {
-		if c, err := x509.ParseCertificate(der); err == nil { // fails only for others than the first, which crypto/tls has checked
-			chain = append(chain, c)
+// PrepareAll is Prepare for several certificates. The default is the one for host, which is the gateway's name or
+// address. If none covers host, it is the first one.
+func (s *Source) PrepareAll(pairs []Pair, host string) (use func(), err error) {
+	if len(pairs) == 0 {
+		return nil, errors.New("no certificate")
+	}
+	all := make([]*tls.Certificate, len(pairs))
+	for i, p := range pairs {
+		if all[i], err = p.parse(); err != nil {
+			return nil, err
 		}
 	}
-	return chain
+	next := newChoice(all, host)
+	return func() { s.current.Store(next) }, nil
 }
+
+// Get is for tls.Config.GetCertificate. It prefers the exact server name to a wildcard, and that to the default. Among
+// equals it takes the first one whose key the client supports. Tunnels of curfew's client get the default.
+func (s *Source) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	c := s.current.Load()
+	if c == nil {
+		return nil, nil
+	}
+	return c.pick(hello), nil
+}
+
+// Covers reports whether clients that ask for a host name or address get a certificate that is valid for it.
+func (s *Source) Covers(host string) bool {
+	return !slices.ContainsFunc(s.current.Load().candidates(host), func(c *tls.Certificate) bool {
+		return c.Leaf.VerifyHostname(host) != nil
+	})
+}
+
+// Chain returns the default certificate, followed by the others of its chain.
+func (s *Source) Chain() []*x509.Certificate { return chainOf(s.current.Load().defaults[0]) }
 
 // warnBefore is how long before the end of a certificate the operator is warned at most.
 const warnBefore = 14 * 24 * time.Hour
 
-// Expires returns the end of the certificate, and whether it is near or past. For short certificates, near means the last quarter: tools
-// that renew certificates do so earlier.
+// Expires returns the end of the default certificate, and whether it is near or past. For short certificates, near
+// means the last quarter: tools that renew certificates do so earlier.
 func (s *Source) Expires(now time.Time) (end time.Time, near bool) {
-	c := s.Chain()[0]
-	return c.NotAfter, c.NotAfter.Sub(now) < min(warnBefore, c.NotAfter.Sub(c.NotBefore)/4)
+	c := s.current.Load().defaults[0].Leaf
+	return c.NotAfter, endsSoon(c, now)
+}
+
+// Ending returns the end of each certificate whose end is near or past, by its position in PrepareAll.
+func (s *Source) Ending(now time.Time) map[int]time.Time {
+	ends := map[int]time.Time{}
+	for i, c := range s.current.Load().all {
+		if endsSoon(c.Leaf, now) {
+			ends[i] = c.Leaf.NotAfter
+		}
+	}
+	return ends
+}
+
+func endsSoon(c *x509.Certificate, now time.Time) bool {
+	return c.NotAfter.Sub(now) < min(warnBefore, c.NotAfter.Sub(c.NotBefore)/4)
 }

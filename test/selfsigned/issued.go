@@ -25,12 +25,9 @@ func Chain(certificates ...[]byte) []byte { return bytes.Join(certificates, nil)
 // NewIssued returns a certificate for the IP address 127.0.0.1 and the name localhost.
 func NewIssued(t testing.TB) Issued {
 	t.Helper()
-	authority := func(name string) *x509.Certificate {
-		return &x509.Certificate{Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
-	}
-	rootTemplate := authority("Test Root")
+	rootTemplate := authorityTemplate("Test Root")
 	root, rootKey := issue(t, rootTemplate, rootTemplate, nil)
-	intermediate, intermediateKey := issue(t, authority("Test Intermediate"), root, rootKey)
+	intermediate, intermediateKey := issue(t, authorityTemplate("Test Intermediate"), root, rootKey)
 	leaf, key := issue(t, &x509.Certificate{
 		Subject: pkix.Name{CommonName: "localhost"}, DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
