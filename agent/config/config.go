@@ -43,6 +43,8 @@ type Config struct {
 	Services      []Service      `yaml:"services" required:"true"`
 	// TrustedProxies are the load balancers. They must name their clients with PROXY headers, and nobody else may.
 	TrustedProxies []netip.Prefix `yaml:"trusted_proxies"`
+	// Certificates come in addition to TLS. The server name that a client sends chooses among all of them.
+	Certificates []TLS `yaml:"certificates"`
 }
 
 // Values of Config.Enforcement.

@@ -155,6 +155,7 @@ func TestReferenceIsComplete(t *testing.T) {
 	defaults.SCIM = make([]SCIM, 1)
 	defaults.SCIM[0].setDefaults()
 	defaults.Webhooks = make([]Webhook, 1)
+	defaults.Certificates = make([]TLS, 1)
 	defaults.Admins = make([]Admin, 1)
 	compareShown(t, d, "", reflect.ValueOf(*shown), reflect.ValueOf(*defaults))
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/internal/textfile"
+	"github.com/curfew-proxy/curfew/agent/servercert"
 )
 
 // hasModes is false on systems without permission bits.
@@ -61,7 +62,7 @@ func (d *document) checkFiles(c *Config, hooks Hooks) {
 			good[file] = !d.bad[key]
 		}
 	})
-	d.checkPair("tls", c.TLS.Certificate, c.TLS.Key)
+	d.checkCertificateFiles(c)
 	for i, p := range c.Providers {
 		d.checkPair(fmt.Sprintf("providers[%d]", i), p.Certificate, p.Key)
 	}
@@ -116,15 +117,18 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 	}
 }
 
-func (d *document) checkPair(key, certificate, private string) {
+// checkPair returns the contents of both files, if they work together.
+func (d *document) checkPair(key, certificate, private string) (_ servercert.Pair, ok bool) {
 	cert := d.readFile(key+".certificate", certificate, false)
 	priv := d.readFile(key+".key", private, true)
 	if cert == nil || priv == nil {
-		return
+		return servercert.Pair{}, false
 	}
 	if _, err := tls.X509KeyPair(cert, priv); err != nil {
 		d.wrong(key+".certificate", fmt.Sprintf("%s and %s do not work together", certificate, private), err.Error())
+		return servercert.Pair{}, false
 	}
+	return servercert.Pair{Certificate: cert, Key: priv}, true
 }
 
 // readFile returns the decoded contents of a file. It returns nil if path is empty, or after it has reported a problem.

@@ -200,9 +200,7 @@ func (d *document) checkNode(c *Config) {
 	if len(c.ControlSocket) > maxSocketPath {
 		d.wrong("control_socket", fmt.Sprintf("the path has %d bytes", len(c.ControlSocket)), fmt.Sprintf("sockets take at most %d", maxSocketPath))
 	}
-	if (c.TLS.Certificate == "") != (c.TLS.Key == "") {
-		d.wrongKey("tls", "a certificate needs its key, and a key its certificate", "give both or none")
-	}
+	d.checkCertificates(c)
 	if c.Metrics.IsValid() && !c.Metrics.Addr().IsLoopback() && !c.MetricsPublic {
 		d.wrong("metrics", fmt.Sprintf("%s can be reached from other hosts", c.Metrics.Addr()),
 			"use 127.0.0.1, or set metrics_public: true")
