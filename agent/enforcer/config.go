@@ -22,6 +22,10 @@ type Config struct {
 	// Load reads the settings of the proxy process: before the first start, and for each reload. A restarted proxy process gets
 	// the last settings that a proxy process has accepted.
 	Load func() (Settings, error)
+	// Refresh is called every two seconds with the settings in use, but not during a reload or an upgrade. It returns
+	// new Settings.Content for the proxy process, or nil. The pointer stays the same until other settings are in use.
+	// Refresh is optional, and must not change its argument.
+	Refresh func(*Settings) []byte
 	// OnReload is called after each reload.
 	OnReload func(ReloadResult)
 	// UID and GID are the unprivileged user of the proxy process.

@@ -28,6 +28,7 @@ type ReloadResult struct {
 // offer has new settings for the proxy process.
 type offer struct {
 	settings Settings
+	base     *Settings     // what a refresh has changed; nil for a reload
 	answer   chan answered // has room for the answer
 }
 
@@ -46,20 +47,23 @@ func wake(c chan struct{}) {
 	}
 }
 
-// reloadLoop carries out reloads and upgrades, one after another, until ctx is done. It starts when the first proxy
-// process is ready.
+// reloadLoop carries out reloads, refreshes and upgrades, one after another, until ctx is done. It starts when the
+// first proxy process is ready.
 func (s *Supervisor) reloadLoop(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
 	case <-s.serving:
 	}
+	refresh := s.refreshes()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-s.reload:
 			s.reloadNow(ctx)
+		case <-refresh:
+			s.refreshNow(ctx)
 		case <-s.upgrade:
 			if s.upgradeNow(ctx) {
 				return nil
@@ -74,7 +78,7 @@ func (s *Supervisor) reloadNow(ctx context.Context) {
 	s.tell(reloading())
 	settings, err := s.cfg.Load()
 	if err == nil {
-		result.Note, err = s.offer(ctx, settings)
+		result.Note, err = s.offer(ctx, settings, nil)
 	}
 	if ctx.Err() != nil {
 		return // the agent stops
@@ -92,10 +96,10 @@ func (s *Supervisor) reloadNow(ctx context.Context) {
 }
 
 // offer sends settings to the proxy process and returns its answer.
-func (s *Supervisor) offer(ctx context.Context, settings Settings) (note string, err error) {
+func (s *Supervisor) offer(ctx context.Context, settings Settings, base *Settings) (note string, err error) {
 	timeout := time.NewTimer(s.cfg.ReloadTimeout)
 	defer timeout.Stop()
-	o := &offer{settings: settings, answer: make(chan answered, 1)}
+	o := &offer{settings: settings, base: base, answer: make(chan answered, 1)}
 	select {
 	case s.offers <- o:
 	case <-timeout.C:
@@ -123,6 +127,10 @@ func (w *watched) newOffers() <-chan *offer {
 
 // sendOffer sends new settings to the proxy process.
 func (w *watched) sendOffer(o *offer) {
+	if w.overtaken(o) {
+		o.answer <- answered{err: errOvertaken}
+		return
+	}
 	w.offerSeq++
 	err := sendSettings(w.child.fd, w.offerSeq, &o.settings)
 	if err != nil {
@@ -171,5 +179,6 @@ func sendFile(fd int, m *message, f *os.File) error {
 // useSettings gives settings to the proxy processes that start from now on.
 func (s *Supervisor) useSettings(settings Settings) {
 	s.settings = settings
+	s.accepted.Store(&settings)
 	s.retirees.maxAge.Store(int64(settings.MaxAge))
 }

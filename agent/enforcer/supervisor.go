@@ -36,6 +36,8 @@ type Supervisor struct {
 	everReady bool     // a proxy process has been ready
 	current   *watched // the proxy process before and after Run; or nil
 
+	accepted atomic.Pointer[Settings] // a copy of settings for other goroutines
+
 	retirees retirees
 	resumed  bool     // Resume has done the work of setUp
 	upgraded *attempt // the upgrade for which Run returns; or nil
