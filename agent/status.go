@@ -17,6 +17,9 @@ func (p *proxyProcess) status() api.Status {
 	c := p.config.Load()
 	s := api.Status{Node: c.Name, Version: p.version, Started: p.started, Enforcement: c.Enforcement, Gateway: c.gateway(),
 		Fingerprint: api.FingerprintOf(p.cert.Chain()...), Listen: p.listenAddrs(), Layers: []string{"destroy", "sweep", "gate", "stack"}, Kills: p.audit.Kills()}
+	if authority := api.AuthorityOf(p.initial.GatewayHost(), p.cert.Chain()); authority != nil {
+		s.AuthorityFingerprint = new(api.FingerprintOf(authority))
+	}
 	if p.kernel == nil {
 		s.Layers = []string{"userspace"}
 	}

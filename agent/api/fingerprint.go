@@ -27,6 +27,27 @@ func FingerprintOf(chain ...*x509.Certificate) Fingerprint {
 	return sha256.Sum256(c.RawSubjectPublicKeyInfo)
 }
 
+// AuthorityOf returns the last authority of a chain by which the first certificate is valid for host, or nil. Its
+// fingerprint outlasts renewals, but proves nothing without the check of the host. It is nil for a chain with a
+// ClusterRoot, whose fingerprint outlasts them anyway.
+func AuthorityOf(host string, chain []*x509.Certificate) *x509.Certificate {
+	if host == "" || ClusterRoot(chain) != nil {
+		return nil
+	}
+	opts := x509.VerifyOptions{DNSName: host, Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		opts.Intermediates.AddCert(c)
+	}
+	for _, c := range slices.Backward(chain[1:]) {
+		opts.Roots = x509.NewCertPool()
+		opts.Roots.AddCert(c)
+		if _, err := chain[0].Verify(opts); err == nil && c.IsCA {
+			return c
+		}
+	}
+	return nil
+}
+
 // rootOrganization is in the subject of the roots that gossip/pki makes.
 const rootOrganization = "Curfew"
 

@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"time"
 
@@ -59,7 +60,8 @@ type Agent struct {
 }
 
 // Connect returns the agent of cfg. The first time, it decides how to trust the agent from then on: by name if the roots trust its
-// certificate, and otherwise by its fingerprint, if that is given or confirmed. It refuses a changed fingerprint.
+// certificate, and otherwise by its fingerprint, if that is given or confirmed. It refuses a changed fingerprint,
+// except after a renewal: see Trust.Authorities.
 func Connect(ctx context.Context, cfg Config) (*Agent, error) {
 	store := OpenStore(cfg.Home, cfg.Agent)
 	k, err := store.loadAgent()
@@ -71,8 +73,10 @@ func Connect(ctx context.Context, cfg Config) (*Agent, error) {
 		if k, err = cfg.meet(ctx, store); err != nil {
 			return nil, err
 		}
-	case cfg.Fingerprint != nil && (k.Trust.Pin == nil || *k.Trust.Pin != *cfg.Fingerprint):
-		return nil, otherFingerprint(cfg.Agent, k.Trust)
+	case cfg.Fingerprint != nil:
+		if err := k.Trust.checkFingerprint(ctx, cfg.Agent, *cfg.Fingerprint); err != nil {
+			return nil, err
+		}
 	}
 	a := newAgent(cfg.Agent, k.Trust, store, cfg.Roots, nil)
 	if cfg.Log != nil {
@@ -95,6 +99,9 @@ func (cfg *Config) meet(ctx context.Context, store *Store) (known, error) {
 	if k.Trust, err = cfg.decide(chain); err != nil {
 		return known{}, err
 	}
+	if err := os.Remove(store.Path(CAFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return known{}, fmt.Errorf("forget the old authorities: %w", err) // completeTrust would use them
+	}
 	return k, store.writeJSON(agentFile, k)
 }
 
@@ -103,9 +110,9 @@ func (cfg *Config) decide(chain []*x509.Certificate) (Trust, error) {
 	if err != nil {
 		return Trust{}, err
 	}
-	pinned := Trust{Pin: &have}
+	pinned := pinTo(cfg.Agent, chain)
 	if want := cfg.Fingerprint; want != nil {
-		if *want != have {
+		if !hasFingerprint(cfg.Agent, chain, *want) {
 			return Trust{}, &api.Error{Code: api.CodeForbidden,
 				Message: fmt.Sprintf("the fingerprint of %s is %s, not the one given", cfg.Agent, have),
 				Hint:    "ask the operator for the right one; nothing was sent"}

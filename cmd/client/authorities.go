@@ -16,6 +16,9 @@ import (
 // works without the file.
 func (a *Agent) keepAuthorities(ctx context.Context) {
 	pem, err := a.authorities(ctx)
+	if err := a.followRenewal(ctx, pem); err != nil {
+		fmt.Fprintf(a.log, "The authorities of the agent's certificate were not stored: %v.\n", err)
+	}
 	if err == nil {
 		err = a.Store.write(CAFile, pem)
 	}

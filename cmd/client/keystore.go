@@ -80,6 +80,7 @@ func (s *Store) loadAgent() (known, error) {
 		return k, err
 	}
 	err := s.readJSON(agentFile, &k)
+	s.completeTrust(&k.Trust)
 	return k, err
 }
 

@@ -20,11 +20,16 @@ import (
 // dialTimeout limits a connection to the agent with its TLS handshake.
 const dialTimeout = 10 * time.Second
 
-// Trust says how the client recognises an agent. Only the user can change it.
+// Trust says how the client recognises an agent. Only the user can change it, or the trusted agent by a renewal.
 type Trust struct {
 	// Pin is the agent's fingerprint. If the root of a cluster issued its certificate, that is the fingerprint of the root, and all
 	// nodes of the cluster are accepted. Pin is nil if the certificate is checked against the system's roots and its host name.
 	Pin *api.Fingerprint `json:"pin,omitempty"`
+	// Authorities issued the certificate with the key of Pin, in PEM. Another key is accepted if they have issued its
+	// certificate for the agent's host.
+	Authorities string `json:"authorities,omitempty"`
+	// First is the Pin that the user confirmed, if renewals have replaced it. That key is no longer accepted.
+	First *api.Fingerprint `json:"first,omitempty"`
 }
 
 // verify checks the certificate chain of the agent. The check of crypto/tls does not work here: it would compare the certificate with the
@@ -39,7 +44,7 @@ func (t Trust) verify(addr Address, roots *x509.CertPool, chain []*x509.Certific
 	}
 	have, err := fingerprint(addr, chain)
 	if err == nil && subtle.ConstantTimeCompare(have[:], t.Pin[:]) != 1 {
-		err = changedKey(addr, chain, *t.Pin)
+		err = t.verifyRenewed(addr, chain)
 	}
 	return err
 }

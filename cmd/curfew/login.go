@@ -55,7 +55,8 @@ configuration says which tokens it accepts. The session ends when the token expi
 on.
 
 At the first sign-in, this system must trust the agent's certificate, or you compare its
-fingerprint with the one from the operator. Later, a changed key is refused.`,
+fingerprint with the one from the operator. Later, a changed key is refused, unless the
+same authority has issued its certificate for this host.`,
 		Example: `  curfew login db.example.com
   curfew login db.example.com --fingerprint sha256:4f1c...
   curfew login --no-browser

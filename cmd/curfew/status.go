@@ -29,7 +29,9 @@ all ways to that service, also the URL for Java programs (JDBC).
 If your session has ended, this prints the reason, and the exit code is 4.
 
 On the host of an agent, root also sees the status of the agent, and its fingerprint,
-which users compare at their first sign-in. The exit code is 1 if it is not ready.`,
+which users compare at their first sign-in. With a certificate of your own, that changes
+with the key; the fingerprint of its authority stays. The exit code is 1 if the agent is
+not ready.`,
 		Example: `  curfew status
   curfew status db
   curfew status -o json | jq .session.left_seconds
@@ -155,6 +157,9 @@ func (a *app) printAgent(st *api.Status) {
 	for _, l := range [][2]string{{"version", st.Version}, {"running", "since " + when(st.Started)}, {"gateway", st.Gateway},
 		{"fingerprint", st.Fingerprint.String()}} {
 		fmt.Fprintf(a.out, "%-12s %s\n", l[0]+":", text.Clean(l[1]))
+	}
+	if f := st.AuthorityFingerprint; f != nil {
+		fmt.Fprintf(a.out, "%-12s %s (for login --fingerprint; outlasts renewals)\n", "authority:", f)
 	}
 	for _, p := range st.OldProcesses {
 		fmt.Fprintf(a.out, "%-12s %d, version %s, relays %s until %s at the latest\n", "old process:", p.PID,
