@@ -77,7 +77,11 @@ func (p *proxyProcess) issuedHosts() []string {
 func (p *proxyProcess) openCertificate() (*servercert.Source, error) {
 	cert := &servercert.Source{}
 	if p.initial.TLS.Certificate != "" {
-		return cert, cert.Set(p.initial.FileContents[p.initial.TLS.Certificate], p.initial.FileContents[p.initial.TLS.Key])
+		use, err := cert.PrepareAll(p.initial.certificates().Pairs, p.initial.GatewayHost())
+		if err == nil {
+			use()
+		}
+		return cert, err
 	}
 	cert.Use(cmp.Or(p.keptCert, p.identity.Gateway()))
 	return cert, nil

@@ -121,6 +121,7 @@ func (e *privileged) enforcerConfig(l ownLimits) enforcer.Config {
 		BPF:  bpf.Config{Instance: instance(e.config())},
 		Args: e.options.ProxyArgs, UID: e.UID, GID: e.GID,
 		Load: e.loader.load, OnReload: e.loader.recordReload,
+		Refresh: (&renewalWatch{log: e.options.Log, now: time.Now}).refresh,
 		Control: e.socket.Listener, Records: e.records.client,
 		DrainTimeout: l.DrainTimeout + drainMargin,
 		Userspace:    e.Enforcement == config.EnforceUserspace,

@@ -90,10 +90,7 @@ func (p *proxyProcess) certificateProblems() (list []api.Problem) {
 		list = append(list, api.Problem{About: about, Text: "the root authority of the gateway's certificate is not known, so psql and others cannot check it",
 			Hint: "append the root to the file in tls.certificate"})
 	}
-	if end, near := p.cert.Expires(p.clock.Wall()); near && !p.usesIssued() {
-		list = append(list, api.Problem{About: about, Text: "the file in tls.certificate is valid only until " + end.Local().Format(time.DateTime),
-			Hint: "renew the certificate, and run: curfew reload"})
-	}
+	list = append(list, p.renewalProblems()...)
 	host, _, _ := net.SplitHostPort(p.config.Load().gateway()) // empty without a gateway
 	if p.keptCert != nil && host != "" && p.cert.Chain()[0].Equal(p.keptCert.Leaf) &&
 		p.keptCert.Leaf.VerifyHostname(host) != nil {

@@ -34,9 +34,12 @@ func (p *proxyProcess) reloads(ctx context.Context) error {
 // reload uses a new configuration and answers which keys need a restart. If anything in it is wrong, the old one stays in use, and the
 // answer says why.
 func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload) error {
+	next, err := readRuntimeConfig(r.Settings)
+	if err == nil && next.Renewal != nil {
+		return p.renew(r, next)
+	}
 	old := p.config.Load()
 	moved := p.cluster.NeedRestart(ctx) // first, because it looks up a name
-	next, err := readRuntimeConfig(r.Settings)
 	if err == nil {
 		err = p.use(next)
 	}
@@ -94,7 +97,7 @@ func (p *proxyProcess) prepareCertificate(c *runtimeConfig) (use func(), err err
 	if c.TLS.Certificate == "" {
 		return func() {}, nil
 	}
-	return p.cert.Prepare(c.FileContents[c.TLS.Certificate], c.FileContents[c.TLS.Key])
+	return p.cert.PrepareAll(c.certificates().Pairs, p.initial.GatewayHost())
 }
 
 // prepareProviders also ends the sessions of removed providers. Browsers still come back to the URL of the start, which a reload does

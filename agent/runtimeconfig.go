@@ -31,6 +31,8 @@ type runtimeConfig struct {
 	Version  int    `json:"version"`
 
 	Host cluster.Host `json:"host"`
+	// Renewal is nil in the settings of a start, a reload or an upgrade.
+	Renewal *renewal `json:"renewal,omitempty"`
 }
 
 // settingsVersion is the version of runtimeConfig in JSON.

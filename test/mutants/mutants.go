@@ -27,7 +27,7 @@ var (
 )
 
 var mutants = slices.Concat(basics, afterTheEnd, browserMutants, webSettings, overHTTP, emergency, shortCuts,
-	behindBalancer, roleMutants())
+	behindBalancer, certificateMutants, roleMutants())
 
 var basics = []mutant{
 	// The session table and the cluster protocol.

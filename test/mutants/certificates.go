@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+var (
+	inServerCert   = []string{"./agent/servercert"}
+	inRenewalWatch = []string{"./agent", "-run", "RenewalWaits|UnusableFiles"}
+	inRenewedKey   = []string{"./cmd/client", "-run", "Authorit|RetiresTheOldKey"}
+)
+
+// certificateMutants has the promises about the operator's certificates.
+var certificateMutants = []mutant{
+	{"certificates: files are used while they are written", "agent/renewalwatch.go",
+		"case err == nil && settled:", "case err == nil && (settled || true):", inRenewalWatch},
+	{"certificates: a chain may lose its end", "agent/servercert/pair.go",
+		"len(cert.Certificate) < len(was.Certificate)", "len(was.Certificate) < 0", inServerCert},
+	{"certificates: a renewal undoes a late reload", "agent/enforcer/reload.go",
+		"if w.overtaken(o) {", "if false {", []string{"./agent/enforcer", "-run", "LateReload"}},
+	{"certificates: a new proxy process forgets the renewal", "agent/certificates.go",
+		"p.initial.certificates().Pairs",
+		"(&runtimeConfig{Config: p.initial.Config, FileContents: p.initial.FileContents}).certificates().Pairs",
+		[]string{"./test/internal/certificates", "-run", "OutlastsACrash"}},
+	{"certificates: tunnels get that of the service's name", "agent/servercert/choice.go",
+		"if !slices.Contains(hello.SupportedProtos, alpnTunnel) {", "if true {", inServerCert},
+	{"certificates: ca.pem has the authorities of all", "agent/servercert/authorities.go",
+		"range s.current.Load().defaults", "range s.current.Load().all", inServerCert},
+	{"certificates: a stored authority vouches for any host", "cmd/client/renewedkey.go",
+		"DNSName: addr.Host(), ", "", inRenewedKey},
+	{"certificates: a given authority vouches for any host", "agent/api/fingerprint.go",
+		"DNSName: host, ", "", inRenewedKey},
+}
