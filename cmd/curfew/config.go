@@ -45,6 +45,9 @@ column, and a hint. This compiles the policies, reads the files that the configu
 names, and checks its user and addresses on this host. The ports of the running agent
 count as free if root runs this.
 
+A warning names each certificate that has expired or is not valid yet, and each host of
+the gateway or of a web application that the certificates do not cover.
+
 If ${CREDENTIALS_DIRECTORY} is not set, this reads the credentials of the running service.
 A warning names each one that it cannot check.
 
