@@ -47,8 +47,8 @@ func (w *renewalWatch) refresh(settings *enforcer.Settings) []byte {
 	for i, files := range w.files {
 		var err error
 		if next.Pairs[i], err = w.look(files, w.inUse.Pairs[i]); err != nil {
-			next.Problems = append(next.Problems,
-				fmt.Sprintf("the files of %s have changed, but the old certificate stays in use: %v", files.Certificate, err))
+			next.Problems = append(next.Problems, fmt.Sprintf(
+				"the files of %s have changed, but the old certificate stays in use: %v", files.Certificate, err))
 		}
 	}
 	if slices.EqualFunc(next.Pairs, w.inUse.Pairs, servercert.Pair.Equal) && slices.Equal(next.Problems, w.inUse.Problems) {

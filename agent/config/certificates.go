@@ -38,7 +38,8 @@ func (t TLS) Read() (servercert.Pair, error) {
 		}
 	}
 	d := newDocument("", "")
-	pair := servercert.Pair{Certificate: d.readFile("certificate", t.Certificate, false), Key: d.readFile("key", t.Key, true)}
+	pair := servercert.Pair{Certificate: d.readFile("certificate", t.Certificate, false),
+		Key: d.readFile("key", t.Key, true)}
 	if len(d.problems) > 0 {
 		return servercert.Pair{}, errors.New(d.problems[0].Message)
 	}
@@ -57,7 +58,8 @@ func (d *document) checkCertificates(c *Config) {
 	if (c.TLS.Certificate == "") != (c.TLS.Key == "") {
 		d.wrongKey("tls", "a certificate needs its key, and a key its certificate", "give both or none")
 	} else if c.TLS.Certificate == "" && len(c.Certificates) > 0 {
-		d.wrongKey("certificates", "these come in addition to tls, which is missing", "move the gateway's certificate to tls")
+		d.wrongKey("certificates", "these come in addition to tls, which is missing",
+			"move the gateway's certificate to tls")
 	}
 	for i, t := range c.Certificates {
 		if t.Certificate == "" || t.Key == "" {
