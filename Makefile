@@ -60,6 +60,7 @@ bench: build
 	$(GO) test ./test/kills -run '^$$' -bench LastByte -benchtime 1x -timeout 20m
 	$(GO) test ./test/oidc -run '^$$' -bench Dashboard -benchtime 1x -timeout 20m
 	$(GO) test ./test/scale -run '^$$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 20m
+	$(GO) test ./test/internal/upgrade -run '^$$' -bench Upgrade -benchtime 1x -timeout 20m
 	$(GO) run ./test/bench
 	$(GO) run ./test/bench -web
 

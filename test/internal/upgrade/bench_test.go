@@ -18,7 +18,7 @@ import (
 // BenchmarkUpgrade measures how long new connections wait during upgrades of a large agent, and without one.
 func BenchmarkUpgrade(b *testing.B) {
 	const sessions, connections, upgrades = 100_000, 9000, 5
-	r := start(b, options{})
+	r := start(b, options{extra: "sessions: {max: 200000}"})
 	n := r.nodes[0]
 	l := newLoad(b, r)
 	l.hold("TLS 1.3", connections, r.manyUsers(b, sessions)[:connections], 10*time.Second)
@@ -44,7 +44,7 @@ func (r *rig) manyUsers(b *testing.B, count int) []*user {
 	users := make([]*user, count)
 	var next atomic.Int64
 	var creators errgroup.Group
-	for range 64 {
+	for range 256 {
 		creators.Go(func() (err error) {
 			agent := *r.nodes[0].Agent
 			agent.Control = control.NewClient(agent.Socket) // a client keeps only two connections open

@@ -103,7 +103,9 @@ func (r *rig) startUpstreams(t testing.TB, database bool) {
 	}
 	echo, web := listen(), listen()
 	r.echo, r.web = echo.Addr().String(), web.Addr().String()
-	peers.Serve(t, echo, peers.Echo)
+	peers.Serve(t, echo, func(c net.Conn) { // not with splice, whose pipes would double the descriptors
+		_, _ = io.CopyBuffer(struct{ io.Writer }{c}, struct{ io.Reader }{c}, make([]byte, 256)) // the client notices
+	})
 	server := &http.Server{Handler: http.HandlerFunc(serveWeb)}
 	go func() { _ = server.Serve(web) }() // until the end of the test
 	t.Cleanup(func() { server.Close() })
