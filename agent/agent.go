@@ -24,6 +24,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -47,6 +48,8 @@ type Options struct {
 	ProxyArgs []string
 	// CheckArgs start CheckUpgrade when given to a later version of this program. Without them there are no upgrades.
 	CheckArgs []string
+	// Interrupted is closed if a signal to stop has come before Run. It may be nil.
+	Interrupted <-chan struct{}
 	// Join is the token of a cluster to join; empty: none.
 	Join string
 	Log  *slog.Logger
@@ -70,6 +73,13 @@ func loadConfig(path string, warn func(*config.Problem)) (*config.Config, error)
 // returns an error if the agent cannot start, or leaves something behind.
 func Run(ctx context.Context, o Options) error {
 	signals := enforcer.Signals() // before curfew reload can find this process
+	select {
+	case <-o.Interrupted:
+		if len(signals) == 0 {
+			signals <- syscall.SIGTERM
+		}
+	default:
+	}
 	var e *privileged
 	var err error
 	if Resuming() {

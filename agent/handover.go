@@ -5,6 +5,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,7 +97,7 @@ func (p *proxyProcess) offer() handover.Offer {
 func (p *proxyProcess) retire(ctx context.Context, c *handover.Commitment) error {
 	defer p.tasks.cancel()
 	state := p.release(ctx)
-	err := c.Release(state)
+	err := cmp.Or(c.Release(state), ctx.Err()) // a process that ends has no connections to hand over
 	if clear(state.SignIns); err != nil {
 		return fmt.Errorf("hand over: %w", err)
 	}

@@ -104,7 +104,13 @@ func revokes(r *http.Request) bool {
 func (p *proxyProcess) listenForMetrics(inherited map[string]*net.TCPListener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", p.metrics.Handler())
-	p.metricsHandler = p.handover.Handler(handover.Metrics, gateway.HealthCheck(p.healthCheck).Before(mux))
+	all := gateway.HealthCheck(p.healthCheck).Before(p.handover.Handler(handover.Metrics, mux)) // checks never wait
+	p.metricsHandler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if p.handover.Moved() {
+			w.Header().Set("Connection", "close")
+		}
+		all.ServeHTTP(w, r)
+	})
 	addr := p.initial.Metrics
 	p.metricsSocket = inherited[metricsListener+addr.String()]
 	if delete(inherited, metricsListener+addr.String()); p.metricsSocket != nil || !addr.IsValid() {

@@ -168,7 +168,7 @@ func (p *proxyProcess) setUpRevocation() error {
 		Retention: func() time.Duration { // a reload may have changed the timeout
 			return 2 * max(p.initial.Sessions.AbsoluteTimeout, p.config.Load().Sessions.AbsoluteTimeout)
 		},
-		AskProviders: p.askProviders, HasTokens: p.tokens.CanRevalidate, Review: p.authorizer.Review,
+		AskProviders: p.askProviders, HasTokens: p.hasTokens, Review: p.authorizer.Review,
 		Issuers: func() map[string]time.Duration { return p.config.Load().issuers() },
 	}
 	if p.cluster != nil {
@@ -193,15 +193,19 @@ func (p *proxyProcess) loadOrders() error {
 }
 
 func (p *proxyProcess) loadTokens() error {
-	defer close(p.tokensLoaded)
 	orphaned, err := p.tokens.Load()
-	if err == nil {
+	if close(p.tokensLoaded); err == nil {
 		p.revoker.EndOrphaned(orphaned, identity.ProviderRemovedEnd())
 	}
 	return err
 }
 
-// askProviders is revocation.Config.AskProviders. After an upgrade the process serves before it has all tokens.
+// hasTokens and askProviders are for revocation.Config. After an upgrade the process serves before it has all tokens.
+func (p *proxyProcess) hasTokens(id session.ID) bool {
+	<-p.tokensLoaded
+	return p.tokens.CanRevalidate(id)
+}
+
 func (p *proxyProcess) askProviders(ctx context.Context, which func(session.ID) bool) int {
 	<-p.tokensLoaded
 	return p.tokens.Revalidate(ctx, which)

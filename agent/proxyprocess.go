@@ -127,7 +127,7 @@ type proxyProcess struct {
 // RunProxy is the unprivileged process. The privileged process must have started it. It serves until that one says drain, or ctx is
 // done.
 func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
-	p := &proxyProcess{version: version, log: log, started: time.Now(), tasks: newTasks(ctx),
+	p := &proxyProcess{version: version, log: log, started: time.Now(), tasks: newTasks(ctx, log),
 		tokensLoaded: make(chan struct{})}
 	defer p.close()
 	defer p.tasks.stop()
@@ -181,8 +181,8 @@ func (p *proxyProcess) take(steps []step) error {
 func (p *proxyProcess) lastSteps(ctx context.Context) []step {
 	if p.old == nil {
 		return []step{
+			{"join the cluster", func() error { return p.joinCluster(ctx) }}, // a local kill can make a cutoff for it
 			{"set up revocation", p.loadOrders},
-			{"join the cluster", func() error { return p.joinCluster(ctx) }},
 			{"open listeners", p.setUpProxy},
 			{"reach the providers", p.reachProviders},
 		}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"runtime"
 	"slices"
 	"strconv"
@@ -65,6 +66,9 @@ func (e *privileged) replace(r *enforcer.Replacement) error {
 		e.options.Log.Error("audit trail", "error", err)
 	}
 	e.trail = nil
+	e.options.Log.Info("executing the new program", "path", e.Program)
+	e.options.flushLog()
+	r.CollectSignals()
 	previous, err := os.Open("/proc/self/exe")
 	if err != nil {
 		return err
@@ -82,9 +86,8 @@ func (e *privileged) replace(r *enforcer.Replacement) error {
 		return err
 	}
 	defer state.Close()
-	e.options.Log.Info("executing the new program", "path", e.Program)
-	err = e.options.execute(in.Program, resumeEnv+"="+strconv.Itoa(int(state.Fd())))
-	err = e.options.execute(in.Previous, resumeEnv+"="+strconv.Itoa(int(state.Fd())), failedEnv+"="+err.Error())
+	err = execute(in.Program, resumeEnv+"="+strconv.Itoa(int(state.Fd())))
+	err = execute(in.Previous, resumeEnv+"="+strconv.Itoa(int(state.Fd())), failedEnv+"="+err.Error())
 	return err
 }
 
@@ -106,11 +109,14 @@ func (in *inheritance) leave() (*os.File, error) {
 	return state, nil
 }
 
-// execute executes the program in an open file, with the arguments of this one. It returns only with an error.
-func (o Options) execute(program int, env ...string) error {
+func (o Options) flushLog() {
 	if log, ok := o.Log.Handler().(interface{ Flush() }); ok {
 		log.Flush()
 	}
+}
+
+// execute executes the program in an open file, with the arguments of this one. It returns only with an error.
+func execute(program int, env ...string) error {
 	own := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, resumeEnv) })
 	err := syscall.Exec("/proc/self/fd/"+strconv.Itoa(program), os.Args, append(own, env...))
 	return os.NewSyscallError("execve", err)
@@ -123,13 +129,16 @@ func resume(o Options) (e *privileged, err error) {
 	if err != nil {
 		return nil, err
 	}
+	defer enforcer.FeedWatchdog(o.Log)()
 	var decided sync.Mutex // whoever gets it first decides which program runs
 	goBack := func(why any) {
 		decided.Lock() // never unlocked
 		if failure == "" {
-			why = o.execute(in.Previous, stateEnv, fmt.Sprint(failedEnv, "=", why))
+			signal.Ignore(syscall.SIGHUP, syscall.SIGUSR2)
+			why = execute(in.Previous, stateEnv, fmt.Sprint(failedEnv, "=", why))
 		}
 		o.Log.Error("no program can go on: all connections end", "error", why)
+		o.flushLog()
 		os.Exit(1)
 	}
 	defer time.AfterFunc(resumeTimeout, func() { goBack(fmt.Sprint("it hangs for ", resumeTimeout)) }).Stop()

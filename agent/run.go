@@ -6,6 +6,7 @@ package agent
 
 import (
 	"context"
+	"log/slog"
 
 	"golang.org/x/sync/errgroup"
 
@@ -17,6 +18,7 @@ type tasks struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	group  *errgroup.Group
+	log    *slog.Logger
 
 	// An upgrade stops these groups of tasks one after the other. Each function returns when its tasks have.
 	stopProviders, stopDeciding, stopCluster, stopStore, stopTable, stopReporting func()
@@ -24,21 +26,26 @@ type tasks struct {
 
 type task = func(context.Context) error
 
-func newTasks(ctx context.Context) *tasks {
-	t := &tasks{}
+func newTasks(ctx context.Context, log *slog.Logger) *tasks {
+	t := &tasks{log: log}
 	ctx, t.cancel = context.WithCancel(ctx)
 	t.group, t.ctx = errgroup.WithContext(ctx)
 	return t
 }
 
-// start starts tasks. It returns a function that stops only them.
+// start starts tasks. It returns a function that stops only them. Their errors then end nothing else.
 func (t *tasks) start(list ...task) (stop func()) {
 	ctx, cancel := context.WithCancel(t.ctx)
 	done := make(chan struct{}, len(list))
 	for _, run := range list {
 		t.group.Go(func() error {
 			defer func() { done <- struct{}{} }()
-			return run(ctx)
+			err := run(ctx)
+			if err != nil && ctx.Err() != nil && t.ctx.Err() == nil { // such as the last write on a full disk
+				t.log.Error("a part has not stopped in order", "error", err)
+				return nil
+			}
+			return err
 		})
 	}
 	return func() {
@@ -71,7 +78,7 @@ func (p *proxyProcess) run() error {
 		return p.cluster.Run(ctx)
 	})
 	t.stopDeciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
-		p.runRevoker, p.signals.Run, p.scim.Run, p.reloads, p.renewCertificates)
+		p.revoker.Run, p.signals.Run, p.scim.Run, p.reloads, p.renewCertificates)
 	t.start(p.proxy.Run, p.gateway.Run, p.serveControl, p.serveMetrics, p.handover.Run, p.handovers, p.drain,
 		func(ctx context.Context) error { return p.enforcer.Run(ctx, p.proxy.Probe) })
 	if err := p.enforcer.Ready(); err != nil {
@@ -91,12 +98,6 @@ func (p *proxyProcess) runTokens(ctx context.Context) error {
 		}
 	}
 	return p.tokens.Run(ctx)
-}
-
-// runRevoker waits for the tokens, because a session without them ends earlier.
-func (p *proxyProcess) runRevoker(ctx context.Context) error {
-	<-p.tokensLoaded
-	return p.revoker.Run(ctx)
 }
 
 // drain waits until the privileged process says drain. It then gives connections time to end by themselves, and stops the process.

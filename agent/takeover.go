@@ -108,7 +108,13 @@ func (p *proxyProcess) resumeState() error {
 // takeOver takes the last changes and the connections. New connections wait until the process runs.
 func (p *proxyProcess) takeOver() error {
 	var state finalState
-	if err := p.old.TakeOver(p.handover, p.adoptAndStore, &state); err != nil {
+	err := p.old.TakeOver(p.handover, func(changes session.Contents) error {
+		if p.adoptAndStore(changes); p.cluster == nil {
+			return nil
+		}
+		return p.cluster.Resume(p.old.offered.Advertised, p.old.released.Standing) // before a local kill can need it
+	}, &state)
+	if err != nil {
 		return err
 	}
 	p.proxy.ContinueAfter(state.LastConnection)
@@ -120,10 +126,7 @@ func (p *proxyProcess) takeOver() error {
 	p.audit.Publish(api.Event{Type: api.EventReload, Detail: detail})
 	p.audit.ConfigurationChanged(root, detail)
 	p.log.Info("sessions taken over", "live", p.table.Count(), "connections", p.table.Connections())
-	if p.cluster == nil {
-		return nil
-	}
-	return p.cluster.Resume(p.old.offered.Advertised, p.old.released.Standing)
+	return nil
 }
 
 // adoptAndStore is adopt for changes that the old process may have made after it had closed the session file.

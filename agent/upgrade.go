@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/rundir"
@@ -73,6 +74,9 @@ func (res *checkResult) check(o Options, f *fixed) (err error) {
 	res.Settings, err = loader.load()
 	if res.Warnings = *loader.warnings.Load(); err != nil {
 		return err
+	}
+	if err := trail.CheckOpen(f.AuditDir); err != nil {
+		return fmt.Errorf("%w: correct that, or restart the agent", err)
 	}
 	if res.Limits = *loader.limits.Load(); f.Enforcement == config.EnforceUserspace {
 		return nil
@@ -172,6 +176,8 @@ func (e *privileged) recordUpgrade(r enforcer.UpgradeResult) {
 	switch {
 	case errors.Is(r.Err, errIncompatible):
 		record.Outcome = rundir.Incompatible
+	case errors.Is(r.Err, enforcer.ErrStopping):
+		record.Outcome = rundir.Stopping
 	case errors.Is(r.Err, errHalfDone):
 		record.Outcome = rundir.HalfDone
 	case r.Err != nil && r.Committed:

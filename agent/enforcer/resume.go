@@ -5,10 +5,10 @@
 package enforcer
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 
 	"golang.org/x/sys/unix"
 
@@ -22,9 +22,23 @@ type Replacement struct {
 	Program *os.File
 	Result  UpgradeResult
 	State   State
+
+	signals chan os.Signal // of RunWithSignals; or nil
 }
 
 func (*Replacement) Error() string { return errPaused.Error() }
+
+// CollectSignals adds the signals that have arrived since Run to State. Call it just before State is written. Those
+// that would end the next program before it handles them are ignored from now on, except for the orders to stop.
+func (r *Replacement) CollectSignals() {
+	signal.Ignore(unix.SIGHUP, unix.SIGUSR2)
+	for len(r.signals) > 0 {
+		sig := <-r.signals
+		r.State.Stop = r.State.Stop || sig == unix.SIGTERM || sig == unix.SIGINT
+		r.State.Reload = r.State.Reload || sig == unix.SIGHUP
+	}
+	signal.Reset(unix.SIGTERM, unix.SIGINT) // an abrupt end is better than a lost order
+}
 
 // State is what a Supervisor leaves to the next one in the same process. It can be written as JSON.
 type State struct {
@@ -33,6 +47,8 @@ type State struct {
 	Old      []Process
 	Lock     int // the descriptor of bpf.Objects.Lock; 0 with Config.Userspace
 	Counters Stats
+	// Stop and Reload say that a signal has asked for it, too late for the last program.
+	Stop, Reload bool
 
 	files []*os.File // keeps the descriptors open
 }
@@ -83,9 +99,6 @@ func Resume(cfg Config, state State) (*Supervisor, error) {
 	if err != nil {
 		return nil, err
 	}
-	loading, loaded := context.WithCancel(context.Background())
-	defer loaded()
-	go func() { _ = s.watchdogLoop(loading) }() // returns nil
 	if err := s.resumeGate(state.Lock); err != nil {
 		return nil, err
 	}
@@ -101,6 +114,9 @@ func Resume(cfg Config, state State) (*Supervisor, error) {
 	s.counters.missed.Store(state.Counters.Missed)
 	s.current = s.observe(children[0])
 	s.current.ready, s.everReady, s.resumed = true, true, true
+	if s.stopAsked = state.Stop; state.Reload {
+		s.Reload()
+	}
 	close(s.serving)
 	for i, p := range state.Old {
 		s.retirees.add(s.observe(children[1+i]), p.Retired)

@@ -38,9 +38,10 @@ type Supervisor struct {
 
 	accepted atomic.Pointer[Settings] // a copy of settings for other goroutines
 
-	retirees retirees
-	resumed  bool     // Resume has done the work of setUp
-	upgraded *attempt // the upgrade for which Run returns; or nil
+	retirees  retirees
+	resumed   bool     // Resume has done the work of setUp
+	upgraded  *attempt // the upgrade for which Run returns; or nil
+	stopAsked bool     // of the last program of this process
 
 	sweepFailed bool // the last one; only for the goroutine of sweepLoop
 
@@ -78,18 +79,24 @@ func Signals() chan os.Signal {
 
 // RunWithSignals calls Run and handles signals: SIGTERM and SIGINT drain the proxy process, a second one ends its
 // connections at once, SIGHUP reloads, and SIGUSR2 upgrades. Signals after the second one are ignored.
-func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal) error {
+func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer signal.Stop(signals)
+	defer func() {
+		if r, ok := errors.AsType[*Replacement](err); ok {
+			r.signals, r.State.Stop, r.State.Reload = signals, ctx.Err() != nil, len(s.reload) > 0
+		} else {
+			signal.Stop(signals)
+		}
+	}()
+	if s.stopAsked {
+		cancel()
+	}
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
 	for {
 		select {
 		case err := <-done:
-			if _, ok := errors.AsType[*Replacement](err); ok {
-				signal.Ignore(unix.SIGHUP, unix.SIGUSR2) // until the next program handles them
-			}
 			return err
 		case sig := <-signals:
 			switch {
@@ -225,6 +232,13 @@ func (s *Supervisor) tell(state string) {
 	if err := notifyManager(state); err != nil {
 		s.log.Warn("the service manager was not notified", "error", err)
 	}
+}
+
+// FeedWatchdog tells the service manager that this process lives, until stop is called.
+func FeedWatchdog(log *slog.Logger) (stop func()) {
+	ctx, stop := context.WithCancel(context.Background())
+	go func() { _ = (&Supervisor{log: log}).watchdogLoop(ctx) }() // returns nil
+	return stop
 }
 
 func (s *Supervisor) watchdogLoop(ctx context.Context) error {

@@ -58,10 +58,12 @@ type UpgradeResult struct {
 	Committed bool
 }
 
+// ErrStopping is the error of an upgrade during which the agent was told to stop.
+var ErrStopping = errors.New("the agent stops")
+
 var (
 	errReplaced = errors.New("another proxy process has taken over")
 	errPaused   = errors.New("this program is being replaced")
-	errStopping = errors.New("the agent stops")
 )
 
 // attempt is an upgrade under way. It belongs to the goroutine of keepProxyRunning from its arrival there until done
@@ -75,6 +77,7 @@ type attempt struct {
 	rehearsed chan error    // gets the result of rehearse
 	refusal   string        // why the new process gives up
 	done      chan struct{} // closed when the new process is ready, or with Err
+	paused    chan error    // gets the result of its pause
 }
 
 // upgradeNow carries out one upgrade. It returns true if this program is to be replaced.
@@ -82,21 +85,26 @@ func (s *Supervisor) upgradeNow(ctx context.Context) bool {
 	if s.cfg.Upgrades == nil {
 		return false
 	}
-	u := &attempt{UpgradeResult: UpgradeResult{Began: bpf.Now()}, done: make(chan struct{})}
+	u := &attempt{UpgradeResult: UpgradeResult{Began: bpf.Now()}, done: make(chan struct{}), paused: make(chan error, 1)}
 	s.log.Info("upgrade begins")
 	if u.program, u.settings, u.Err = s.cfg.Upgrades.Check(ctx); u.Err == nil {
 		if s.replaceProxy(ctx, u); u.Err == nil {
 			s.upgraded = u
 			select {
 			case u.next.pausing <- struct{}{}:
-				return true
+				if u.Err = <-u.paused; u.Err == nil {
+					return true
+				}
 			case <-u.next.stopped:
 				u.Err = errors.New("the new proxy process has ended")
 			case <-ctx.Done():
-				u.Err = errStopping
+				u.Err = ErrStopping
 			}
 		}
 		_ = u.program.Close() // read only
+	}
+	if ctx.Err() != nil {
+		u.Err = ErrStopping
 	}
 	s.log.Error("upgrade failed", "error", u.Err, "connections_cut", u.Committed)
 	s.cfg.Upgrades.Failed(u.UpgradeResult)
@@ -116,7 +124,7 @@ func (s *Supervisor) replaceProxy(ctx context.Context, u *attempt) {
 		u.Err = errors.New("no proxy process is ready")
 		return
 	case <-ctx.Done():
-		u.Err = errStopping
+		u.Err = ErrStopping
 		return
 	}
 	if <-u.done; u.Err == nil {
@@ -189,7 +197,7 @@ func (u *attempt) rehearse(ctx context.Context) error {
 		case <-timeout.C:
 			return fmt.Errorf("the new proxy process is not prepared after %v", prepareTimeout)
 		case <-ctx.Done():
-			return errStopping
+			return ErrStopping
 		}
 	}
 }
@@ -223,7 +231,7 @@ func (w *watched) commit(err error) bool {
 	u := w.outgoing
 	u.abandon()
 	if err == nil && w.drainBy != nil {
-		err = errStopping
+		err = ErrStopping
 	}
 	if err == nil {
 		err = send(w.child.fd, &message{typ: typeRetire})
@@ -262,12 +270,12 @@ func (w *watched) failUpgrade(why error) {
 		<-u.rehearsed
 		u.next.end()
 		u.Committed = true // the connections have ended all the same
-		u.finish(fmt.Errorf("the old proxy process: %w", cmp.Or(why, errStopping)))
+		u.finish(fmt.Errorf("the old proxy process: %w", cmp.Or(why, ErrStopping)))
 	}
 	if u := w.incoming; u != nil {
 		if u.refusal != "" {
 			why = errors.New(u.refusal)
 		}
-		u.finish(fmt.Errorf("the new proxy process: %w", cmp.Or(why, errStopping)))
+		u.finish(fmt.Errorf("the new proxy process: %w", cmp.Or(why, ErrStopping)))
 	}
 }

@@ -90,7 +90,8 @@ func (s *Supervisor) runProxy(ctx context.Context) error {
 	}
 	s.silent.Store(false)
 	if errors.Is(err, errPaused) {
-		if err = w.pause(); err == nil {
+		err = w.pause()
+		if s.upgraded.paused <- err; err == nil {
 			s.current = w
 			return errPaused
 		}

@@ -22,6 +22,7 @@ const (
 	Unchanged    = "unchanged"    // it has failed, and the agent runs as before
 	Incompatible = "incompatible" // as Unchanged; only a restart can start the new program
 	HalfDone     = "half-done"    // only the proxy process is new; no connection was cut
+	Stopping     = "stopping"     // the agent was told to stop meanwhile
 	Cut          = "cut"          // it has failed late: all connections have ended, and the old program runs
 )
 

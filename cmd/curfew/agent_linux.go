@@ -70,7 +70,7 @@ With --join, the agent joins a cluster. Once it is a member, it ignores the toke
 				return agent.Run(context.WithoutCancel(c.Context()), agent.Options{
 					ConfigPath: config, Join: token, Log: log.With("process", "enforcer"),
 					ProxyArgs: []string{proxyVerb, "--log-level", level, "--log-format", format},
-					CheckArgs: append(slices.Clone(os.Args[1:]), "--"+checkFlag),
+					CheckArgs: append(slices.Clone(os.Args[1:]), "--"+checkFlag), Interrupted: c.Context().Done(),
 				})
 			})
 		},

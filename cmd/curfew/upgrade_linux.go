@@ -72,6 +72,8 @@ func upgradeError(r *rundir.UpgradeResult) error {
 			hint: "nothing has changed; to use the new version, cut all connections with: systemctl restart curfew"}
 	case rundir.HalfDone:
 		return hint(why, "no connection was cut; see the agent's log, and upgrade again or restart")
+	case rundir.Stopping:
+		return hint(why, "its next start uses the new program")
 	case rundir.Cut:
 		return hint(why, "all connections of this agent were cut, and the old version starts again; see its log")
 	}

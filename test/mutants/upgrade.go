@@ -32,6 +32,8 @@ var acrossUpgrades = []mutant{
 		[]string{"./test/hostile", "-run", "OldProcess/close"}},
 	{"upgrade: an old process may outlive its age", "agent/enforcer/retired.go",
 		"limit > 0 && bpf.Now()", "limit < 0 && bpf.Now()", []string{"./test/hostile", "-run", "OldProcess/outlive"}},
+	{"upgrade: a full disk ends the old process", "agent/run.go",
+		"err != nil && ctx.Err() != nil && t.ctx.Err() == nil", "false", inUpgrade("FullDisk")},
 	{"upgrade: sign-ins under way are lost", "agent/identity/carry.go",
 		"\tl.pending.byKey[lg.key] = lg\n", "", []string{"./test/oidc", "-run", "TokensSurviveUpgrades"}},
 }

@@ -72,6 +72,29 @@ func Open(c Config) (*Writer, error) {
 	return w, nil
 }
 
+// CheckOpen returns an error if Open could not continue the trail in a directory. It changes nothing.
+func CheckOpen(dir string) error {
+	names, err := segments(dir)
+	if err == nil && len(names) == 0 {
+		err = fmt.Errorf("%s has no records", dir)
+	}
+	if err == nil {
+		err = format.Check(dir)
+	}
+	if err == nil {
+		for _, path := range []string{filepath.Join(dir, headFile), names[len(names)-1]} {
+			f, openErr := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW, 0)
+			if err = errors.Join(err, openErr); f != nil {
+				_ = f.Close() // nothing was written
+			}
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("the audit trail cannot be opened again: %w", err)
+	}
+	return nil
+}
+
 func (w *Writer) open(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o640)
 	if err != nil {

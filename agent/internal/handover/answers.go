@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net"
 	"time"
+	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy"
@@ -27,6 +28,7 @@ var errUnknownConnection = errors.New("the connection is not registered")
 
 // handle handles a message of the old process. It handles those that change stand-ins in their order.
 func (r *relay) handle(f *frame) error {
+	defer r.recoverPanic()
 	r.asked.Store(0)
 	switch f.kind {
 	case kindRegister:
@@ -94,7 +96,19 @@ func later[T any](r *relay, f *frame, answer func(T)) error {
 	if !r.link.begin(f.id, maxCalls) {
 		return r.link.send(kindAgain, f.id, nil)
 	}
-	return with(f, func(value T) { go answer(value) })
+	return with(f, func(value T) {
+		go func() {
+			defer r.recoverPanic()
+			answer(value)
+		}()
+	})
+}
+
+// recoverPanic ends the link instead of this process if a message causes a panic. Call it with defer.
+func (r *relay) recoverPanic() {
+	if why := recover(); why != nil {
+		r.link.close(fmt.Errorf("its message has caused a panic: %v", why))
+	}
 }
 
 // reply answers a call from later. If this process is leaving, it leaves refusals to the next one.
@@ -146,6 +160,9 @@ func (r *relay) register(m *connection, f *frame) registered {
 		return registered{Err: faultOf(err)}
 	}
 	defer server.Close()
+	if !utf8.ValidString(m.Service) { // it is a label of metrics
+		err = errors.New("the name of the service is not text")
+	}
 	r.use(m.ID, func(*standIn) { err = errors.New("the connection is registered already") })
 	c := newStandIn(r, m)
 	if err == nil {

@@ -6,6 +6,7 @@ package handover
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"sync"
 	"time"
@@ -30,6 +31,8 @@ const (
 const (
 	networkPatience = 3 * time.Second
 	rootPatience    = 6 * time.Second
+	// shortPatience is for root's requests that only read, and for all if the commit has come late.
+	shortPatience = time.Second
 )
 
 // Handler returns a handler that waits during a handover, and then asks the new process. Call it once for each target,
@@ -52,10 +55,13 @@ func (s *Switch) doorOf(t Target) *door {
 	return &s.doors[0]
 }
 
-// closeDoors holds back new requests, and waits some time for the others.
-func (s *Switch) closeDoors() {
-	s.doorOf(Gateway).close(networkPatience)
-	s.doorOf(Control).close(rootPatience)
+// closeDoors holds back new requests, and waits some time for the others, but at most limit at each door.
+func (s *Switch) closeDoors(limit time.Duration) {
+	s.doorOf(Gateway).close(min(networkPatience, limit))
+	root := s.doorOf(Control)
+	root.close(shortPatience)
+	root.forgetReaders()
+	root.close(min(rootPatience, limit) - shortPatience)
 }
 
 func (s *Switch) openDoors() {
@@ -66,7 +72,7 @@ func (s *Switch) openDoors() {
 
 // HoldRequests makes HTTP requests wait until release is called.
 func (s *Switch) HoldRequests() (release func()) {
-	s.closeDoors()
+	s.closeDoors(0)
 	return s.openDoors
 }
 
@@ -83,6 +89,7 @@ type visit struct {
 	http.ResponseWriter
 	door   *door
 	cancel context.CancelFunc
+	get    bool // its method is GET
 
 	answering bool // it has begun its response
 	streams   bool // it has flushed, so it may go on for ever
@@ -94,7 +101,7 @@ type visit struct {
 func (d *door) serve(h http.Handler, w http.ResponseWriter, r *http.Request, instead <-chan struct{}) bool {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	v := &visit{ResponseWriter: w, door: d, cancel: cancel}
+	v := &visit{ResponseWriter: w, door: d, cancel: cancel, get: r.Method == http.MethodGet}
 	for opened := d.enter(v); opened != nil; opened = d.enter(v) {
 		select {
 		case <-opened:
@@ -154,6 +161,13 @@ func (d *door) close(patience time.Duration) {
 	case <-empty:
 	case <-time.After(patience):
 	}
+}
+
+// forgetReaders lets the requests with GET go on unwatched. It is for a door behind which they change nothing.
+func (d *door) forgetReaders() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.inside, func(v *visit, _ bool) bool { return v.get })
 }
 
 func (d *door) open() {

@@ -91,13 +91,13 @@ func (s *Switch) show(l *link, o *Offer) error {
 
 // awaitCommit returns nil at the commit, with closed doors.
 func (s *Switch) awaitCommit(l *link, commit <-chan struct{}, taken <-chan error) error {
-	s.closeDoors()
+	s.closeDoors(rootPatience)
 	_ = l.tell(kindQuiet, nil) // taken gets the error
 	for patience := time.After(commitPatience); ; {
 		select {
 		case <-commit:
 			if patience == nil {
-				s.closeDoors()
+				s.closeDoors(shortPatience)
 			}
 			return nil
 		case <-patience: // kills must not wait for a process that hangs

@@ -7,7 +7,6 @@ package handover
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -48,14 +47,15 @@ type relay struct {
 }
 
 // addRelay makes the stand-ins of an old process.
-func (s *Switch) addRelay(l *link, m *process) error {
+func (s *Switch) addRelay(l *link, m *process) {
 	l.maxBody = maxFromRelay
 	r := &relay{owner: s, link: l, pid: m.PID, version: m.Version, since: min(m.Since, s.cfg.Clock.Boot()),
 		ended: make(chan struct{}), conns: make(map[uint64]*standIn, len(m.Connections)),
 		requests: map[uint64]*authz.OpenRequest{}}
 	for i := range m.Connections {
 		if err := r.adopt(&m.Connections[i]); err != nil {
-			return fmt.Errorf("process %d: %w", m.PID, err)
+			// Its session has been deleted, so the gate is shut. That must not cost the others their connections.
+			s.cfg.Log.Error("a connection of an old process is not taken over", "pid", m.PID, "error", err)
 		}
 	}
 	for _, open := range m.Requests {
@@ -65,7 +65,6 @@ func (s *Switch) addRelay(l *link, m *process) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.relays = append(s.relays, r)
-	return nil
 }
 
 func (r *relay) openRequest(m request) *authz.OpenRequest {

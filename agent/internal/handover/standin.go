@@ -139,10 +139,10 @@ func (c *standIn) close(reason session.Reason, err error) {
 		c.unpublish()
 	}
 	c.count(-1)
-	c.release(reason, err)
 	c.relay.mu.Lock()
-	defer c.relay.mu.Unlock()
 	delete(c.relay.conns, c.record.ID)
+	c.relay.mu.Unlock()
+	c.release(reason, err)
 }
 
 // Abort implements session.Relay.

@@ -89,7 +89,7 @@ func (p *Predecessor) AwaitCommit(ask func() error, state any) error {
 
 // TakeOver passes the last changes of the old table to adopt, and makes the stand-ins. It reads the state of
 // Commitment.Complete. New connections wait from now on, so the caller must soon call Switch.Run.
-func (p *Predecessor) TakeOver(s *Switch, adopt func(session.Contents), state any) error {
+func (p *Predecessor) TakeOver(s *Switch, adopt func(session.Contents) error, state any) error {
 	var last final
 	err := errors.Join(p.link.tell(kindTake, nil), p.link.expect(kindState, state))
 	if err == nil {
@@ -101,7 +101,9 @@ func (p *Predecessor) TakeOver(s *Switch, adopt func(session.Contents), state an
 	if last.Processes > MaxProcesses {
 		return fmt.Errorf("%d old processes: the limit is %d", last.Processes, MaxProcesses)
 	}
-	adopt(last.Changes)
+	if err := adopt(last.Changes); err != nil {
+		return err
+	}
 	s.cfg.Terminator.Adopt(last.Entries, func() {
 		for i := 1; i <= last.Processes && err == nil; i++ {
 			err = p.takeProcess(s, i == last.Processes)
@@ -129,5 +131,6 @@ func (p *Predecessor) takeProcess(s *Switch, last bool) error {
 		}
 		l = newLink(conn)
 	}
-	return s.addRelay(l, &m)
+	s.addRelay(l, &m)
+	return nil
 }
