@@ -100,7 +100,8 @@ func (p *proxyProcess) runTokens(ctx context.Context) error {
 	return p.tokens.Run(ctx)
 }
 
-// drain waits until the privileged process says drain. It then gives connections time to end by themselves, and stops the process.
+// drain waits until the privileged process says drain. It then gives connections time to end by themselves, and
+// stops the process.
 func (p *proxyProcess) drain(ctx context.Context) error {
 	select {
 	case <-ctx.Done():

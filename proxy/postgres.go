@@ -40,7 +40,8 @@ func (c *conn) serveCancelRequest(err error, admitted bool) error {
 	forwarding, forward := &c.forwarding, func() error { return c.sendCancel(request.Key) }
 	switch target := value.(type) {
 	case *conn:
-		record, forwarding, forward = target.record, &target.forwarding, func() error { return target.sendCancel(request.Key) }
+		record, forwarding = target.record, &target.forwarding
+		forward = func() error { return target.sendCancel(request.Key) }
 	case *elsewhere:
 		record, forwarding, forward = target.record, &target.forwarding, target.forward
 	}

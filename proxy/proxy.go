@@ -95,7 +95,8 @@ type Config struct {
 	URL func() string
 	// TrustedProxy reports whether an address is that of a load balancer, which must send PROXY headers. It may be nil.
 	TrustedProxy func(netip.Addr) bool
-	// HealthCheck answers the health checks on the gateway that do not reach API. Status 0: the request is none. It may be nil.
+	// HealthCheck answers the health checks on the gateway that do not reach API. Status 0: the request is none.
+	// It may be nil.
 	HealthCheck func(*http.Request) (status int, text string)
 
 	Sessions Sessions

@@ -111,7 +111,7 @@ type Limits struct {
 	Unauthenticated          int           `yaml:"unauthenticated" min:"1"`            // handshakes at the same time
 	UnauthenticatedPerSource int           `yaml:"unauthenticated_per_source" min:"1"` // of these from one address
 	DrainTimeout             time.Duration `yaml:"drain_timeout"`                      // for connections to end when the agent stops
-	OldProcessAge            time.Duration `yaml:"old_process_age" min:"1s"`           // for connections to end after an upgrade
+	OldProcessAge            time.Duration `yaml:"old_process_age" min:"1s"`           // the same after an upgrade
 }
 
 // BindAddress lets sessions admit a source address to plain listeners, for programs without TLS.

@@ -26,7 +26,7 @@ func FuzzKillRequest(f *testing.F) {
 		s := New(Config{View: b, Actor: b, Events: NewEvents(1), Log: discard()})
 		r := httptest.NewRequest("POST", "/v1/kill", strings.NewReader(body))
 		w := httptest.NewRecorder()
-		s.admit(s.mux).ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), peerKey{}, peer{uid: 0})))
+		s.admit(s.root).ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), peerKey{}, peer{uid: 0})))
 		for _, req := range b.killed {
 			others := req
 			others.All, others.Reason, others.DryRun = false, "", false

@@ -93,9 +93,10 @@ func (v *TableView) Connections() []api.ConnectionInfo {
 
 // Connection describes a connection of a session.
 func (v *TableView) Connection(s session.Session, c *session.Connection) api.ConnectionInfo {
+	client, upstream := c.Sockets()
 	return api.ConnectionInfo{
 		ID: c.ID, Session: c.Session(), Subject: s.Identity.Subject, Service: c.Service, Source: c.Source,
-		Client: c.Client, Upstream: c.Upstream,
+		Client: client, Upstream: upstream,
 		BytesFromClient: c.Activity.BytesFromClient.Load(), BytesFromUpstream: c.Activity.BytesFromUpstream.Load(),
 		Opened: c.Opened, LastActive: v.lastActive(c), User: s.Identity.Label(),
 	}

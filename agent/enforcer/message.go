@@ -29,7 +29,7 @@ const (
 	typeAccepted                         // from the proxy: the settings with this seq are in use; a note of textLen bytes
 	typeRefused                          // from the proxy: the old settings stay in use; the reason in textLen bytes
 	typeStats                            // from the enforcer: counters in statsLen bytes
-	typeHandOver                         // from the enforcer: an upgrade begins; the message carries a socket that leads to the new process
+	typeHandOver                         // from the enforcer: an upgrade begins; it carries a socket to the new process
 	typePrepared                         // from the new process: it asks for the commit
 	typeRetire                           // from the enforcer: the commit; give up the sessions, and only relay
 	typeRetired                          // from the proxy: it has done so, and has sent its last audit record

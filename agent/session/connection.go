@@ -115,6 +115,20 @@ func (c *Connection) Session() ID {
 // Number returns what Table.Attach has returned. It stays the same when another session takes over.
 func (c *Connection) Number() uint64 { return c.number }
 
+// SetSockets sets Client and Upstream. They are known only when the connection is in the table already.
+func (c *Connection) SetSockets(client, upstream Socket) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.Client, c.Upstream = client, upstream
+}
+
+// Sockets returns Client and Upstream, also while SetSockets runs.
+func (c *Connection) Sockets() (client, upstream Socket) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.Client, c.Upstream
+}
+
 // Upstreams returns all upstream sockets: Upstream, which may be closed, and those from AddUpstream.
 func (c *Connection) Upstreams() []Socket {
 	c.mu.Lock()

@@ -111,11 +111,14 @@ func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net
 	e.setDeadline(&s)
 	c.PermitGoodbye, c.HoldUpstream = g.permitGoodbye, g.holdUpstream
 	if c.Client.Cookie == 0 { // otherwise it is tagged, and has got another upstream connection
-		if c.Client, err = g.kernel.Tag(client, number, session.ClientLeg, c.Deadline); err != nil {
+		tagged, err := g.kernel.Tag(client, number, session.ClientLeg, c.Deadline)
+		if err != nil {
 			return fmt.Errorf("tag client leg: %w", err)
 		}
+		c.SetSockets(tagged, c.Upstream)
 	}
-	if c.Upstream, err = g.kernel.Tag(upstream, number, session.UpstreamLeg, c.Deadline); err != nil {
+	tagged, err := g.kernel.Tag(upstream, number, session.UpstreamLeg, c.Deadline)
+	if c.SetSockets(c.Client, tagged); err != nil {
 		return fmt.Errorf("tag upstream leg: %w", err)
 	}
 	return nil

@@ -46,7 +46,8 @@ func sleeperMain() error {
 		if name, err := os.Readlink(order); err == nil {
 			holdOn()
 			report := fmt.Sprint(retiredAttacks[name]())
-			if err := errors.Join(os.WriteFile(order+".new", []byte(report), 0o600), os.Rename(order+".new", order)); err != nil {
+			err := errors.Join(os.WriteFile(order+".new", []byte(report), 0o600), os.Rename(order+".new", order))
+			if err != nil {
 				return err
 			}
 			select {}
@@ -134,7 +135,8 @@ func compromise(t *testing.T) *compromised {
 	point(harness.Binary(t))
 	c := &compromised{addr: fmt.Sprint("127.0.0.1:", peers.FreePort(t))}
 	c.config = harness.Config{Program: program,
-		Services: fmt.Sprintf("  - {name: echo, listen: ['%s'], upstream: '%s', allow: 'true'}\n", c.addr, peers.StartEcho(t))}
+		Services: fmt.Sprintf("  - {name: echo, listen: ['%s'], upstream: '%s', allow: 'true'}\n",
+			c.addr, peers.StartEcho(t))}
 	c.Agent = harness.Start(t, c.config)
 	c.Program = harness.Binary(t)
 	self, err := os.ReadFile("/proc/self/exe")

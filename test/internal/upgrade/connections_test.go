@@ -266,7 +266,8 @@ func TestUnfinishedConnectionsGoOn(t *testing.T) {
 		t.Errorf("the web application: status %d, closed: %t", status, closed)
 	}
 	kill(t, n, alice)
-	if _, body, closed := get(t, gateway, "https://"+n.Gateway+api.PathSession); !strings.Contains(body, "killed") || !closed {
+	_, body, closed := get(t, gateway, "https://"+n.Gateway+api.PathSession)
+	if !strings.Contains(body, "killed") || !closed {
 		t.Errorf("the gateway: %s, closed: %t", body, closed)
 	}
 	mustUpgrade(t, n)
