@@ -164,10 +164,16 @@ const reportSpacing = 20 * time.Millisecond
 // reportChanges calls Config.Changed and Config.Remember without locks.
 func (c *Cluster) reportChanges(ctx context.Context) {
 	last, lastLeft := c.cfg.Remembered, c.cfg.Stopped
+	var links <-chan struct{}
+	if watcher, ok := c.cfg.Carrier.(LinkWatcher); ok {
+		links = watcher.LinksChanged()
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-links: // no news for memberlist, so gossip goes on resting
+			c.cfg.Changed()
 		case <-c.changed:
 			c.rest.stir()
 			list := c.peers(func(k known) bool { return k.state != Left })

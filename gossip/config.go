@@ -25,6 +25,13 @@ type Carrier interface {
 	Receiver
 }
 
+// LinkWatcher is a Carrier that reports changes of its links; mesh.Mesh is one. With another Carrier, Config.Changed is
+// not called when a member changes between Alive and Suspect.
+type LinkWatcher interface {
+	// LinksChanged returns a channel that gets a value after a result of Up may have changed.
+	LinksChanged() <-chan struct{}
+}
+
 // Sender sends packets and opens streams.
 type Sender interface {
 	// Send sends a packet, which may get lost. It does not block, and copies data.

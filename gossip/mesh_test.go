@@ -20,7 +20,10 @@ import (
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
 
-var _ Carrier = (*mesh.Mesh)(nil)
+var (
+	_ Carrier     = (*mesh.Mesh)(nil)
+	_ LinkWatcher = (*mesh.Mesh)(nil)
+)
 
 // authority is a mesh.Trust that gives each node a certificate of its name.
 type authority struct {

@@ -145,7 +145,7 @@ func (n *Node) askAllWithin(timeout time.Duration, what byte, body []byte) map[s
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, m := range n.members.Members() {
-		if m.Name == n.self() || m.State != gossip.Alive {
+		if m.Name == n.self() || m.State != gossip.Alive && m.State != gossip.Suspect {
 			continue
 		}
 		asking.Go(func() {

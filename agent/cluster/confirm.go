@@ -87,7 +87,7 @@ func (n *Node) unknownMembers(ctx context.Context, nodes []replication.Node) (un
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, x := range nodes {
-		if x.State != replication.Alive && x.State != replication.Suspect {
+		if !mayAnswer(x.State) {
 			continue
 		}
 		asking.Go(func() {

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
@@ -28,7 +27,7 @@ const (
 // Standing is what the process after an upgrade cannot learn from the disk.
 type Standing struct {
 	Ready       bool
-	Reached     []string      // the IDs of the nodes that answer
+	Reached     []string      // the IDs of the nodes that are not known to be down
 	NoMajority  time.Duration // since a majority last answered; zero: one does
 	DuplicateBy string
 }
@@ -53,7 +52,7 @@ func (n *Node) Withdraw() (s Standing) {
 	n.withdrawn.Store(true)
 	s.Ready = n.engine.Ready()
 	for _, x := range n.engine.Nodes() {
-		if x.State == replication.Alive && x.Name != n.self() {
+		if mayAnswer(x.State) && x.Name != n.self() {
 			s.Reached = append(s.Reached, x.Name)
 		}
 	}

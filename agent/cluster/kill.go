@@ -111,7 +111,7 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	if len(res.Sessions) > 0 {
 		outcomes = n.engine.Kill(ctx, res.Sessions)
 	}
-	missing := n.silentNodes(silent, outcomes)
+	missing := n.silentNodes(silent, outcomes, !req.NoWait)
 	if len(missing) == 0 && !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
 		missing = n.unconfirmed(ctx, began, n.engine.ConfirmCutoffs)
 	} else if began != 0 && !req.NoWait { // the kill is incomplete, but the other nodes must not seem to have stored it
@@ -158,8 +158,8 @@ func (n *Node) killSent() (list []api.KilledNode) {
 }
 
 // silentNodes returns the nodes that have not done their part of a kill, and those in silent. Without outcomes, these are
-// the nodes that are not alive.
-func (n *Node) silentNodes(silent []string, outcomes []replication.NodeKill) (list []peer) {
+// the nodes that are not alive. If the kill asks the other nodes, a suspect one is judged by its answer instead.
+func (n *Node) silentNodes(silent []string, outcomes []replication.NodeKill, asks bool) (list []peer) {
 	add := func(id string, state replication.MemberState, missing bool) {
 		if missing || slices.Contains(silent, id) {
 			list = append(list, peer{ID: id, Name: n.nameOf(id), Stopped: state == replication.Left})
@@ -170,7 +170,7 @@ func (n *Node) silentNodes(silent []string, outcomes []replication.NodeKill) (li
 	}
 	if len(outcomes) == 0 {
 		for _, x := range n.engine.Nodes() {
-			add(x.Name, x.State, x.State != replication.Alive)
+			add(x.Name, x.State, x.State != replication.Alive && !(asks && mayAnswer(x.State)))
 		}
 	}
 	return list

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
 )
@@ -103,6 +104,11 @@ func (n *Node) membersChanged() {
 		n.cfg.Event(api.Event{Type: api.EventNode, Detail: fmt.Sprintf("node %s at %s is %s", n.nameOf(m.Name), m.Addr, m.State)})
 	}
 	n.engine.MembersChanged()
+}
+
+// mayAnswer reports whether a member is worth asking. Each upgrade makes a member suspect for a moment.
+func mayAnswer(s replication.MemberState) bool {
+	return s == replication.Alive || s == replication.Suspect
 }
 
 // absentMemory is how long this node remembers a dead or stopped member. After that time all sessions that the

@@ -180,7 +180,7 @@ func TestRemovalReachesAllOfALargeCluster(t *testing.T) {
 			}
 		}
 		for _, n := range r.nodes[:nodes-removed] {
-			if killed := n.silentNodes(nil, nil); len(killed) > 0 {
+			if killed := n.silentNodes(nil, nil, true); len(killed) > 0 {
 				t.Errorf("%s would name these in a kill: %+v", n.cfg.Name, killed)
 			}
 			if got := len(n.members.Members()); got != nodes-removed {

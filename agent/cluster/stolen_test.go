@@ -94,7 +94,7 @@ func TestOldNodesAreForgotten(t *testing.T) {
 		}
 		r.wait("the node to have left", func() bool { return first.engine.Majority().Known == 2 })
 		first.forgetGone(time.Now().Add(session.MaxLifetime - time.Hour))
-		if got := len(first.silentNodes(nil, nil)); got != 1 {
+		if got := len(first.silentNodes(nil, nil, true)); got != 1 {
 			t.Errorf("a kill names %d nodes while the stopped one may have live sessions, want 1", got)
 		}
 		first.forgetGone(time.Now().Add(absentMemory + time.Minute))

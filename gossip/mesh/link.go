@@ -206,6 +206,7 @@ func (m *Mesh) register(l *link) error {
 func (m *Mesh) lost(l *link) {
 	l.expiry.Stop()
 	if l.peer.drop(l) {
+		m.noteLinkChange()
 		m.count(EventLinkDown)
 		m.log.Info("link is down", "peer", l.name, "cause", context.Cause(l.conn.Context()))
 	}

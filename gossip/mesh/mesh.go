@@ -105,6 +105,7 @@ type Mesh struct {
 
 	packets chan Packet
 	streams chan Stream
+	changed chan struct{} // has room for one: see LinksChanged
 
 	ctx    context.Context // done when Close is called
 	cancel context.CancelFunc
@@ -141,7 +142,7 @@ func New(cfg Config) (*Mesh, error) {
 		socket:   socket,
 		joinRate: rate.NewLimiter(joinRate, joinBurst),
 		packets:  make(chan Packet, packetBacklog), streams: make(chan Stream, streamBacklog),
-		peers: make(map[string]*peer), links: make(map[*link]struct{}),
+		peers: make(map[string]*peer), links: make(map[*link]struct{}), changed: make(chan struct{}, 1),
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.transport = m.newTransport((*quic.StatelessResetKey)(&cfg.ResetKey))
@@ -218,6 +219,17 @@ func (m *Mesh) Up(name string) bool {
 	p := m.peers[name]
 	m.mu.Unlock()
 	return p != nil && p.live() != nil
+}
+
+// LinksChanged returns a channel that gets a value after a result of Up may have changed. Several changes can share one
+// value, so only one goroutine may receive from it.
+func (m *Mesh) LinksChanged() <-chan struct{} { return m.changed }
+
+func (m *Mesh) noteLinkChange() {
+	select {
+	case m.changed <- struct{}{}:
+	default:
+	}
 }
 
 // spawn runs f in a goroutine that Close waits for. If the mesh is closed, it returns false and does not run f.

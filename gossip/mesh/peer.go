@@ -280,6 +280,7 @@ func (p *peer) adopt(l *link) {
 	}
 	p.mu.Unlock()
 	if use {
+		p.mesh.noteLinkChange()
 		p.mesh.count(EventLinkUp)
 		p.mesh.log.Info("link is up", "peer", p.name, "addr", l.conn.RemoteAddr().String(), "dialled", l.dialled)
 	}
