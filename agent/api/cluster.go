@@ -95,6 +95,7 @@ const (
 	KillAcknowledged = "acknowledged" // it has ended the sessions, and reported the connections
 	KillUnconfirmed  = "unconfirmed"  // it has ended the sessions, but not reported the connections
 	KillSilent       = "silent"       // it has not answered
+	KillUnstored     = "unstored"     // it has answered, but its disk has failed: a restart may undo the order there
 	KillSent         = "sent"         // the request did not wait for it
 )
 

@@ -202,6 +202,8 @@ type KillResult struct {
 	Noted bool `json:"noted,omitempty"`
 	// Unrecorded says why the audit trail does not have this kill; empty: it has.
 	Unrecorded string `json:"unrecorded,omitempty"`
+	// Unstored says why this node could not write the kill to its disk; empty: it has. See Error.Kill.
+	Unstored string `json:"unstored,omitempty"`
 	// Layers names the layers of enforcement that took part: "destroy", "sweep", "gate",
 	// "userspace".
 	Layers      []string           `json:"layers"`

@@ -20,6 +20,9 @@ type Error struct {
 	Message string `json:"message"`        // what went wrong, for people
 	Hint    string `json:"hint,omitempty"` // what to do about it
 	Cause   error  `json:"-"`              // not sent
+
+	// Kill is the result of a kill that has begun, and then failed at the node that answers. Otherwise it is nil.
+	Kill *KillResult `json:"kill,omitempty"`
 }
 
 func (e *Error) Error() string { return e.Message }

@@ -32,7 +32,8 @@ func (r KillResult) Totals() KillTotals {
 			t.Unproven = append(t.Unproven, n.Name)
 		}
 	}
-	t.Verified = r.Verified && t.Left+len(t.Silent)+len(t.Unproven)+r.Statements().MayRun == 0
+	t.Verified = r.Verified && r.Unstored == "" &&
+		t.Left+len(t.Silent)+len(t.Unproven)+r.Statements().MayRun == 0
 	return t
 }
 

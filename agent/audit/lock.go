@@ -24,7 +24,7 @@ func (r *Recorder) LockChanged(action string, l api.Lock, nodes []api.KilledNode
 	l.Users = l.Users[:min(len(l.Users), maxPerRecord)]
 	changed := &api.AuditedLock{Lock: l}
 	for _, n := range nodes {
-		if n.State == api.KillSilent || n.State == api.KillSent || n.Outdated {
+		if n.State == api.KillSilent || n.State == api.KillSent || n.State == api.KillUnstored || n.Outdated {
 			changed.Unconfirmed = append(changed.Unconfirmed, n.Name)
 		}
 	}

@@ -26,6 +26,7 @@ const (
 	askSCIM    byte = 9 // answer a question about provisioned users and groups
 
 	askConnections byte = 10 // return live connections
+	askUnstored    byte = 11 // return why an order could not be stored
 )
 
 const (
@@ -65,6 +66,8 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 		return n.cfg.AppKey()
 	case askMembers:
 		return n.answerMembers(body)
+	case askUnstored:
+		return n.answerUnstored(body)
 	case askRemove:
 		return nil, n.learnRemovals(body)
 	case askSCIM:

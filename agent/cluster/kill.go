@@ -90,7 +90,7 @@ func killTimeout(req api.KillRequest, sessions int) time.Duration {
 }
 
 // KilledNodes implements revocation.KillCluster: it returns the outcome of a kill at each node, this one first. If no session matched,
-// it returns only the nodes that did not answer, because they may have sessions that match.
+// it returns only the nodes that did not answer, because they may have sessions that match, and those whose disk has failed.
 //
 // A member that has not stored the kill is always in the result, also a stopped one: it may start later, and meet only
 // nodes that have missed the kill, too.
@@ -98,15 +98,17 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	if n == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, killTimeout(req, len(res.Sessions)))
+	timeout := killTimeout(req, len(res.Sessions))
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var list []api.KilledNode
-	if len(res.Sessions) > 0 {
+	if len(res.Sessions) > 0 || res.Unstored != "" {
 		list = append(list, n.killedHere(res, began))
 	}
 	if req.NoWait && !req.DryRun {
 		return append(list, n.killSent()...)
 	}
+	diskErrors := n.watchDisks(ctx, began, timeout/2)
 	var outcomes []replication.NodeKill
 	if len(res.Sessions) > 0 {
 		outcomes = n.engine.Kill(ctx, res.Sessions)
@@ -121,16 +123,29 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 			}
 		}
 	}
+	return append(list, n.killedElsewhere(outcomes, missing, diskErrors())...)
+}
+
+// killedElsewhere describes the outcomes at other nodes, and the nodes that have not stored the kill.
+func (n *Node) killedElsewhere(outcomes []replication.NodeKill, missing []peer, diskErrors map[string]string) (list []api.KilledNode) {
+	describeMissing := func(node *api.KilledNode, p peer) {
+		node.State, node.Stopped = api.KillSilent, p.Stopped
+		if text := diskErrors[p.ID]; text != "" && !p.Stopped {
+			node.State, node.Error = api.KillUnstored, text
+		}
+	}
 	for _, k := range outcomes {
 		node := n.killedAt(k)
 		if i := slices.IndexFunc(missing, func(p peer) bool { return p.ID == k.Node }); i >= 0 {
-			node.State, node.Stopped = api.KillSilent, missing[i].Stopped
+			describeMissing(&node, missing[i])
 			missing = slices.Delete(missing, i, i+1)
 		}
 		list = append(list, node)
 	}
 	for _, p := range missing {
-		list = append(list, api.KilledNode{Name: p.Name, State: api.KillSilent, Stopped: p.Stopped})
+		node := api.KilledNode{Name: p.Name}
+		describeMissing(&node, p)
+		list = append(list, node)
 	}
 	return list
 }
@@ -181,6 +196,9 @@ func (n *Node) killedHere(res api.KillResult, began session.Instant) api.KilledN
 	node := api.KilledNode{Name: n.cfg.Name, State: api.KillAcknowledged, Destroyed: res.Destroyed, Gone: res.Gone, Left: res.Left,
 		Took: res.Took, Verified: res.Verified, StatementsChecked: res.StatementsChecked,
 		StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun}
+	if res.Unstored != "" {
+		node.State, node.Error = api.KillUnstored, res.Unstored
+	}
 	if res.Shut != 0 {
 		node.Acknowledged = api.Seconds(max(res.Shut.Sub(began), 0))
 	}

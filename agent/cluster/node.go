@@ -10,6 +10,7 @@
 //	view.go       the list of nodes for operators
 //	kill.go       kills on all nodes
 //	confirm.go    whether all members have stored an end
+//	unstored.go   members whose disk has failed
 //	copy.go       nodes that were copied from another one
 //	forward.go    sign-ins that began at another node
 //	strict.go     services that need a majority

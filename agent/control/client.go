@@ -263,7 +263,11 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (*h
 	}
 	defer resp.Body.Close()
 	e := &api.Error{}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxErrorBody)).Decode(e); err != nil || e.Message == "" {
+	limit := int64(maxErrorBody)
+	if resp.StatusCode == http.StatusInternalServerError {
+		limit = 64 << 20 // it can have the result of a large kill
+	}
+	if err := json.NewDecoder(io.LimitReader(resp.Body, limit)).Decode(e); err != nil || e.Message == "" {
 		return nil, &api.Error{Code: api.CodeInternal, Message: "the agent answered " + resp.Status}
 	}
 	return nil, e

@@ -36,9 +36,10 @@ type Engine struct {
 	raising     *raising
 	cutoffCache cutoffCache
 	serving     servingToken
-	taking      atomic.Pointer[peer] // while this node fetches many sessions from one peer: that peer; or nil
-	working     atomic.Int32         // batches that are being applied, and reports that are being made
-	bulks       atomic.Int32         // being sent or served: a comparison would fetch the same ends one by one
+	taking      atomic.Pointer[peer]         // while this node fetches many sessions from one peer: that peer; or nil
+	working     atomic.Int32                 // batches that are being applied, and reports that are being made
+	bulks       atomic.Int32                 // being sent or served: a comparison would fetch the same ends one by one
+	unstored    atomic.Pointer[storeFailure] // the last one; or nil
 
 	lifetime context.Context // done when Run returns
 	end      context.CancelFunc

@@ -166,6 +166,9 @@ func (e *Engine) merge(batch []arrival, records []session.Record, indexes []int,
 	for _, i := range indexes {
 		a := &batch[i]
 		applied[i] = err == nil && !unknown[a.rec.ID]
+		if err != nil && a.rec.Revoked != nil {
+			e.noteUnstored(err)
+		}
 		if a.relay && a.rec.Revoked != nil && news[a.rec.ID] {
 			if it, ok := e.encoded(encodeRevoke(&a.rec)); ok {
 				e.gossip(revokeName(a.rec.ID), it)
@@ -198,6 +201,7 @@ func (e *Engine) applyCutoff(a *arrival) bool {
 	news, err := e.raise(w)
 	if err != nil {
 		e.cfg.Count(CountMergeErrors, 1)
+		e.noteUnstored(err)
 		e.cfg.Log.Error("cutoff of another node not stored", "subject", w.Subject, "error", err)
 		return false
 	}

@@ -63,7 +63,8 @@ type Killer struct{ KillerConfig }
 func NewKiller(c KillerConfig) *Killer { return &Killer{c} }
 
 // Kill ends all sessions that a request matches, on every node. It shuts every gate of this node before it waits for anything, and
-// tells the other nodes at the same time. It returns when the ends are verified.
+// tells the other nodes at the same time. It returns when the ends are verified. If the kill has begun, an
+// error has the result, too.
 func (k *Killer) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (api.KillResult, error) {
 	req.Session = k.successor(req.Session)
 	if req.DryRun {
@@ -90,18 +91,23 @@ func (k *Killer) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (
 	result.Sessions = union(result.Sessions, elsewhere) // this node may not know the newest ones yet
 	result.Took = api.Seconds(k.Clock.Boot().Sub(began))
 	if storeErr != nil {
-		err = errors.Join(err, fmt.Errorf("the sessions have ended, but may come back after a restart: %w", storeErr))
+		result.Unstored = firstLine(storeErr)
 	}
-	if err == nil {
-		result.Nodes = k.Cluster.KilledNodes(ctx, req, result, began, silent)
-	}
-	if err == nil && (lock != nil || len(result.Sessions) > 0) {
+	result.Nodes = k.Cluster.KilledNodes(ctx, req, result, began, silent) // also after an error at this node
+	if lock != nil || len(result.Sessions) > 0 || storeErr != nil {
 		result.Nodes = k.allNodes(result.Nodes)
+	}
+	hint := "look for what is left with: curfew connections; the sweep goes on trying every second"
+	if storeErr != nil {
+		if err == nil {
+			hint = unstoredHint
+		}
+		err = errors.Join(err, unstoredKill(&result, lock != nil))
 	}
 	k.addAftermath(&result, req, endings)
 	k.record(req, &result, lock, by, err)
 	if err != nil {
-		return result, &api.Error{Code: api.CodeInternal, Message: err.Error(), Hint: "look for what is left with: curfew connections; the sweep goes on trying every second"}
+		return result, &api.Error{Code: api.CodeInternal, Message: err.Error(), Hint: hint, Kill: &result}
 	}
 	return result, nil
 }

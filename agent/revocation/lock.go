@@ -113,9 +113,11 @@ func (k *Killer) Unlock(ctx context.Context, req api.UnlockRequest, by api.Calle
 		_, raiseErr := k.Revoker.raise((&session.Lock{ID: l.ID}).Unlock(k.Table.Origin(), began, end))
 		err = errors.Join(err, raiseErr)
 	}
-	if err == nil {
-		res.Nodes = k.allNodes(k.Cluster.KilledNodes(ctx, api.KillRequest{Timeout: req.Timeout}, api.KillResult{}, began, nil))
+	var here api.KillResult
+	if err != nil {
+		here.Unstored = firstLine(err)
 	}
+	res.Nodes = k.allNodes(k.Cluster.KilledNodes(ctx, api.KillRequest{Timeout: req.Timeout}, here, began, nil))
 	res.Remaining = slices.DeleteFunc(k.Locks(), func(l api.Lock) bool { return !overlaps(&l, res.Lifted) })
 	for _, l := range res.Lifted {
 		if auditErr := k.RecordLock(api.AuditUnlock, l, res.Nodes, by, req.Reason); auditErr != nil {
@@ -123,7 +125,9 @@ func (k *Killer) Unlock(ctx context.Context, req api.UnlockRequest, by api.Calle
 		}
 	}
 	if err != nil {
-		return res, fmt.Errorf("the locks are lifted, but may come back after a restart: %w", err)
+		return res, &api.Error{Code: api.CodeInternal, Hint: unstoredHint, Cause: err,
+			Message: "the locks are lifted, but may come back after a restart: not stored on this node: " +
+				here.Unstored + whoStored(res.Nodes)}
 	}
 	return res, nil
 }

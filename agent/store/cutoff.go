@@ -19,10 +19,41 @@ type storedCutoff struct {
 	LearnedWall time.Time       `json:"learned,omitzero"`
 }
 
-// SaveCutoff implements session.CutoffStore.
+// SaveCutoff implements session.CutoffStore. On a full disk it writes to a journal. After an error, Run stores the
+// cutoff as soon as the disk has room.
 func (s *Store) SaveCutoff(w session.Cutoff) error {
 	m := s.stored(w)
-	return s.write(s.batch, true, m.put)
+	err := s.moveCutoffs() // first, because they are older
+	if err == nil {
+		err = s.write(s.batch, true, m.put)
+	}
+	if err == nil {
+		return nil
+	}
+	if journalErr := s.cutoffs.add(m); journalErr != nil {
+		s.SaveCutoffSoon(w)
+		return fmt.Errorf("%w; %w", err, journalErr)
+	}
+	s.flushSoon()
+	return nil
+}
+
+// moveCutoffs moves the cutoffs of the journal into the session file.
+func (s *Store) moveCutoffs() error {
+	return s.cutoffs.move(func(list []storedCutoff) error {
+		err := s.write(s.db.Update, true, func(tx *bbolt.Tx) error {
+			for _, m := range list {
+				if err := m.putLate(tx); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return fmt.Errorf("write %s: %w", s.db.Path(), err)
+		}
+		return nil
+	})
 }
 
 // SaveCutoffSoon is SaveCutoff, but does not block. A crash may lose the cutoff.
@@ -36,6 +67,16 @@ func (s *Store) SaveCutoffSoon(w session.Cutoff) {
 
 func (m storedCutoff) put(tx *bbolt.Tx) error {
 	return tx.Bucket(bucketCutoffs).Put(cutoffKey(&m.Cutoff), encodeEntry(m))
+}
+
+// putLate is put for a cutoff that has waited. It keeps a stored one that is newer by both clocks.
+func (m storedCutoff) putLate(tx *bbolt.Tx) error {
+	var have storedCutoff
+	err := decodeEntry(tx.Bucket(bucketCutoffs).Get(cutoffKey(&m.Cutoff)), &have)
+	if err == nil && have.Before > m.Before && have.End.At.After(m.End.At) {
+		return nil
+	}
+	return m.put(tx)
 }
 
 func (s *Store) stored(w session.Cutoff) storedCutoff {
@@ -83,8 +124,9 @@ func cutoffBuckets(tx *bbolt.Tx) []*bbolt.Bucket {
 	return []*bbolt.Bucket{tx.Bucket(bucketCutoffs)}
 }
 
-// LoadCutoffs returns every cutoff in the file.
+// LoadCutoffs returns every cutoff in the file, and then those in the journal.
 func (s *Store) LoadCutoffs() (list []session.Cutoff, err error) {
+	waiting := s.cutoffs.list() // first, because they may move into the file meanwhile
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		for _, bucket := range cutoffBuckets(tx) {
 			err := bucket.ForEach(func(_, b []byte) error {
@@ -101,6 +143,9 @@ func (s *Store) LoadCutoffs() (list []session.Cutoff, err error) {
 	})
 	if err != nil {
 		return nil, damaged(s.db.Path(), err)
+	}
+	for _, m := range waiting {
+		list = append(list, m.restore(s.cfg.BootID, s.cfg.Clock))
 	}
 	return list, nil
 }

@@ -34,7 +34,7 @@ func (d *deletions) add(more deletions) {
 // apply deletes the entries. It keeps a cutoff that is newer than the deletion.
 func (d *deletions) apply(tx *bbolt.Tx) error {
 	for _, m := range d.replaced {
-		if err := m.put(tx); err != nil {
+		if err := m.putLate(tx); err != nil {
 			return err
 		}
 	}

@@ -37,8 +37,11 @@ func (s *Store) CheckResumable() error {
 		return err
 	}
 	path := filepath.Join(s.cfg.Dir, FileName)
-	for _, name := range []string{path, filepath.Join(s.cfg.Dir, JournalName)} {
+	for _, name := range []string{path, filepath.Join(s.cfg.Dir, JournalName), s.cutoffs.path} {
 		f, err := os.OpenFile(name, os.O_RDWR, 0)
+		if name == s.cutoffs.path && errors.Is(err, fs.ErrNotExist) && len(s.cutoffs.list()) == 0 {
+			continue // the disk had no room for it
+		}
 		if err != nil {
 			return err
 		}

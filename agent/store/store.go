@@ -7,6 +7,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ import (
 const (
 	FileName    = "sessions.db"
 	JournalName = "ended.journal"
+
+	cutoffJournalName = "cutoffs.journal"
 )
 
 // Errors of Open and Load.
@@ -71,6 +74,7 @@ type Store struct {
 	db       *bbolt.DB   // nil before Resume
 	file     os.FileInfo // of db
 	journal  *journal
+	cutoffs  *cutoffJournal
 	mark     mark
 	restored bool
 	queued   chan struct{} // has room for one: pending or gone has changes
@@ -111,6 +115,12 @@ func (s *Store) use(db *bbolt.DB, prepare func() error) error {
 	}
 	if err == nil {
 		s.file, err = os.Stat(db.Path())
+	}
+	if err == nil {
+		s.cutoffs, err = openCutoffJournal(filepath.Join(s.cfg.Dir, cutoffJournalName))
+	}
+	if err == nil && len(s.cutoffs.list()) > 0 {
+		s.flushSoon()
 	}
 	if err != nil {
 		_ = db.Close() // err is more important
@@ -181,17 +191,18 @@ func (s *Store) Save(list ...session.Session) error {
 	if err == nil {
 		return nil
 	}
-	var lost []error
+	var lost error
 	for _, v := range list {
 		if v.Ended == nil {
-			lost = append(lost, err)
-		} else if jerr := s.journal.add(v.ID); jerr != nil {
-			lost = append(lost, err, jerr)
-		} else {
-			s.SaveSoon(v)
+			lost = cmp.Or(lost, err)
+			continue
 		}
+		if journalErr := s.journal.add(v.ID); journalErr != nil {
+			lost = fmt.Errorf("%w; %w", err, journalErr)
+		}
+		s.SaveSoon(v)
 	}
-	return errors.Join(lost...)
+	return lost
 }
 
 // forgetPending removes a queued write of the session that is older than v.
@@ -249,12 +260,25 @@ func (s *Store) Run(ctx context.Context) error {
 	}
 }
 
-// flush writes all queued changes in one transaction. After an error it queues them again.
+// flush writes the cutoffs of the journal and all queued changes. After an error it queues them again.
 func (s *Store) flush() error {
 	s.mu.Lock()
 	batch, gone := s.pending, s.gone
 	s.pending, s.gone = map[session.ID]*session.Session{}, deletions{}
 	s.mu.Unlock()
+	err := s.moveCutoffs()
+	if err != nil { // changes of cutoffs must wait, or the journal would bring a deleted one back
+		s.mu.Lock()
+		s.gone.add(deletions{cutoffs: gone.cutoffs, replaced: gone.replaced})
+		s.mu.Unlock()
+		gone.cutoffs, gone.replaced = nil, nil
+		s.flushSoon()
+	}
+	return cmp.Or(s.writeQueued(batch, gone), err)
+}
+
+// writeQueued writes changes in one transaction. After an error it queues them again.
+func (s *Store) writeQueued(batch map[session.ID]*session.Session, gone deletions) error {
 	if len(batch) == 0 && gone.empty() {
 		return nil
 	}
@@ -296,5 +320,5 @@ func (s *Store) Close() error {
 	if s.db == nil {
 		return nil
 	}
-	return errors.Join(s.flush(), s.journal.Close(), s.db.Close())
+	return errors.Join(s.flush(), s.journal.Close(), s.cutoffs.Close(), s.db.Close())
 }

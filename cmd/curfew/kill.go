@@ -126,7 +126,10 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	if errors.Is(err, context.Canceled) {
 		return hint(err, "the agent completes the kill; see: curfew events")
 	}
-	if err != nil {
+	failed, ok := errors.AsType[*api.Error](err)
+	if ok && failed.Kill != nil {
+		res = *failed.Kill
+	} else if err != nil {
 		return err
 	}
 	if a.json() {
@@ -137,6 +140,9 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 		return err
 	}
 	a.printCaveats(res)
+	if err != nil {
+		return err
+	}
 	if res.Lock != nil {
 		return lockVerdict(req, res)
 	}

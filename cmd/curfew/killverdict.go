@@ -76,6 +76,9 @@ func nothingMatched(req api.KillRequest, res api.KillResult) error {
 		return &hinted{err: fmt.Errorf("no live session matches on this node; there may be some on %s", others),
 			code: exitError, hint: waitAdvice}
 	}
+	if err := unstoredVerdict(res.Nodes); err != nil && silent == "" {
+		return err
+	}
 	if silent == "" {
 		return &hinted{err: errors.New("no live session matches"), code: exitError, hint: "list them with: curfew sessions list"}
 	}
@@ -112,6 +115,9 @@ func nodesVerdict(nodes []api.KilledNode) error {
 	if silent := nodesIn(nodes, api.KillSilent); silent != "" {
 		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft, hint: silentAdvice(nodes)}
 	}
+	if err := unstoredVerdict(nodes); err != nil {
+		return err
+	}
 	var unproven []string
 	for _, n := range nodes {
 		if n.State != api.KillSent && (n.State != api.KillAcknowledged || n.Left > 0 || !n.Verified) {
@@ -123,6 +129,18 @@ func nodesVerdict(nodes []api.KilledNode) error {
 			hint: "look there with: curfew connections"}
 	}
 	return nil
+}
+
+// unstoredVerdict returns an error if the disk of a node has failed.
+func unstoredVerdict(nodes []api.KilledNode) error {
+	i := slices.IndexFunc(nodes, func(n api.KilledNode) bool { return n.State == api.KillUnstored })
+	if i < 0 {
+		return nil
+	}
+	err := fmt.Errorf("not stored on %s, where the disk has failed: %s", nodesIn(nodes, api.KillUnstored),
+		text.Clean(nodes[i].Error))
+	return &hinted{err: err, code: exitLeft,
+		hint: "the order holds there until a restart; make room on that disk, and repeat the command"}
 }
 
 // nodesIn lists the names of the nodes in a state; empty if there are none.

@@ -139,7 +139,7 @@ func unlockVerdict(res api.UnlockResult) error {
 		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft,
 			hint: "a node lifts the locks as soon as it answers; to lift them now, run curfew unlock on that node"}
 	}
-	return nil
+	return unstoredVerdict(res.Nodes)
 }
 
 func (a *app) newLocksCmd() *cobra.Command {

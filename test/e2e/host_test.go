@@ -91,7 +91,7 @@ func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
 	r.Stop(t)
-	if err := syscall.Mount("curfew-test", r.State(), "tmpfs", 0, "size=256k,mode=0700"); err != nil {
+	if err := syscall.Mount("curfew-test", r.State(), "tmpfs", 0, "size=1280k,mode=0700"); err != nil {
 		t.Fatal("mount a small file system: ", err)
 	}
 	t.Cleanup(func() {

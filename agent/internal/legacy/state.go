@@ -26,7 +26,7 @@ const (
 
 // entries is in the order of the move. The session file comes last, so the next start finishes an interrupted move.
 var entries = []string{
-	"state.version", // of a later release that has used the old place
+	"state.version", "cutoffs.journal", // of a later release that has used the old place
 	certFile, keyFile, clusterDir, "ended.journal", "killed-local.jsonl", "killed-local.jsonl.old", sessionFile,
 }
 
