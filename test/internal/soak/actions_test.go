@@ -3,7 +3,6 @@
 package soak
 
 import (
-	"slices"
 	"time"
 )
 
@@ -11,6 +10,8 @@ import (
 var actions = map[string]func(*world, move){
 	signIn: (*world).signIn, kill: (*world).kill, lock: (*world).lock,
 	reload: (*world).reload, renewal: (*world).renew, upgrade: (*world).upgrade,
+	killInUpgrade: func(w *world, m move) { w.upgradeDuring(m, w.kill) },
+	lockInUpgrade: func(w *world, m move) { w.upgradeDuring(m, w.lock) },
 }
 
 // nodeFor returns the first node, from that of a move on, that takes commands.
@@ -60,6 +61,7 @@ func (w *world) beginDeadline() *user {
 
 func (w *world) reload(m move) {
 	n := w.nodeFor(m)
+	w.waitRenewed(n)
 	n.reloads++
 	n.Configure(w.t, w.config(n))
 	w.note("reload at %v", n)
@@ -67,33 +69,10 @@ func (w *world) reload(m move) {
 	w.count("reloads")
 }
 
-// renew replaces the certificate of a node. The next quiet point checks that the node shows it.
+// renew replaces the certificate of a node. The node must show it by itself: see waitRenewed.
 func (w *world) renew(m move) {
 	n := w.nodeFor(m)
 	w.note("renewal at %v", n)
 	n.certificate, n.renewed = w.authority.renew(w.t, n.files), time.Now()
-	if !certificatesWatched {
-		n.MustCurfew(w.t, "reload", "--run", n.runDir())
-	}
 	w.count("renewals")
-}
-
-// upgrade installs the program anew, and runs "curfew upgrade". On a full disk that may fail, but must cut nothing.
-func (w *world) upgrade(m move) {
-	n := w.nodeFor(m)
-	n.install(w.t, w.program)
-	before, began := n.proxyPID(w.t), now()
-	w.note("upgrade at %v", n)
-	result := n.Curfew(w.t, "upgrade", "--run", n.runDir())
-	if result.Code != 0 && n.full {
-		w.note("the upgrade has failed: %s", result.Stderr)
-		w.count("upgrades that failed on a full disk")
-		return
-	}
-	if all := children(n.EnforcerPID()); result.Code != 0 || slices.Index(all, before) == len(all)-1 {
-		w.t.Fatalf("upgrade at %v: %+v; its proxy process was %d, and now it has %v", n, result, before, all)
-	}
-	n.old, n.current = append(n.old, oldProxy{before, span{n.current, now()}}), began
-	w.note("%v is upgraded", n)
-	w.count("upgrades")
 }

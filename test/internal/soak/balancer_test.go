@@ -38,20 +38,15 @@ listen gateways
   bind %s
   balance roundrobin
   default-server check inter 3s fastinter 300ms downinter 300ms fall 2 rise 1
+  default-server send-proxy-v2 check-send-proxy check-ssl verify none
+  option httpchk GET /readyz
 `
 
 func startBalancer(t *testing.T, program string) *balancer {
 	b := &balancer{addr: fmt.Sprint("127.0.0.1:", peers.FreePort(t)), stats: fmt.Sprint("127.0.0.1:", peers.FreePort(t))}
-	config, options := fmt.Sprintf(balancerConfig, b.stats, b.addr), ""
-	if proxyProtocol {
-		options += " send-proxy-v2 check-send-proxy"
-	}
-	if readinessChecks {
-		config += "  option httpchk GET /readyz\n"
-		options += " check-ssl verify none"
-	}
+	config := fmt.Sprintf(balancerConfig, b.stats, b.addr)
 	for i := range nodeCount {
-		config += fmt.Sprintf("  server %s %s%s\n", nodeName(i), gatewayAddr(i), options)
+		config += fmt.Sprintf("  server %s %s\n", nodeName(i), gatewayAddr(i))
 	}
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
 	must(t, os.WriteFile(file, []byte(config), 0o600))

@@ -28,6 +28,10 @@
 // process that the connection needs. Reloads, renewals, upgrades, short stops, partitions, full disks and outages of
 // the provider explain no cut. A refused connection needs a cause, too.
 //
+// Without a fault, all nodes confirm each kill and lock, also during an upgrade. A full disk fails none of them.
+//
+// A node shows a renewed certificate by itself, before a reload, an upgrade or a restart reads the files.
+//
 // Each kill and lock is in the audit trail, unless its answer said otherwise. The trail of each node verifies.
 //
 // Descriptors, goroutines and memory are level at the quiet point after each round. A new process would hide a leak,

@@ -110,19 +110,15 @@ func (w *world) order(n *node, u *user, verb, selector string) (confirmed bool) 
 	}
 	w.rec.addEnd(u.session, e)
 	w.note("exit status %d binds %v. %s", result.Code, bound, firstError(result.Stderr))
-	switch {
-	case answered:
-		w.addOrder(order{at: returned, node: n.Name, reason: reason, lock: verb == lock}, answer)
-	case !cutoffsOnFullDisk && n.full && strings.Contains(result.Stderr, notStored):
-		w.count("kills and locks that FAILED on a full disk")
-	default:
+	if !answered || answer.Unstored != "" || !confirmed && !w.faulty {
 		w.t.Fatalf("%v has not carried out the %s: %+v", n, verb, result)
 	}
+	if slices.ContainsFunc(answer.Nodes, func(k api.KilledNode) bool { return k.State == api.KillUnstored }) {
+		w.t.Fatalf("a node has not stored the %s in its reserve: %+v", verb, result)
+	}
+	w.addOrder(order{at: returned, node: n.Name, reason: reason, lock: verb == lock}, answer)
 	return confirmed
 }
-
-// notStored is in the error of a kill that its node could not write to the disk.
-const notStored = "may come back after a restart"
 
 // addOrder notes what the audit trail must have.
 func (w *world) addOrder(o order, answer api.KillResult) {

@@ -24,8 +24,8 @@ type node struct {
 	index       int
 	files       string            // has the program, the certificate and the small disk
 	certificate *x509.Certificate // the newest one in files
-	renewed     time.Time
-	extra       string // top-level YAML
+	renewed     time.Time         // zero once the node has shown certificate
+	extra       string            // top-level YAML
 	reloads     int
 
 	down    bool   // the agent does not run
@@ -107,15 +107,12 @@ tls: {certificate: %[2]s/tls.pem, key: %[2]s/tls.key}
 cluster: {listen: "%[3]s:7946"}
 providers: [{name: corp, issuer: %[4]q, client_id: %[5]s, revalidate: {every: 10s, grace: 24h}}]
 machines: [{name: ci, issuer: %[6]q, audience: gateway, subjects: ['*'], jwks_file: %[7]q}]
+trusted_proxies: [%[8]s]
 `
 
 func (w *world) topLevel(n *node) string {
-	text := fmt.Sprintf(topLevel, n.disk(), n.files, n.Addr, w.provider.URL, fakeprovider.ClientID, machineIssuer,
-		w.provider.keysFile)
-	if proxyProtocol {
-		text += fmt.Sprintf("trusted_proxies: [%s]\n", balancerIP(n.index))
-	}
-	return text
+	return fmt.Sprintf(topLevel, n.disk(), n.files, n.Addr, w.provider.URL, fakeprovider.ClientID, machineIssuer,
+		w.provider.keysFile, balancerIP(n.index))
 }
 
 // config returns the configuration of a node. Each reload changes the text of the policy, but not its meaning.

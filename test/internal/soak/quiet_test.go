@@ -26,6 +26,7 @@ func (w *world) quietPoint() {
 	for _, n := range w.nodes {
 		w.waitIdle(n)
 		w.waitRenewed(n)
+		must(w.t, w.checkCertificate(n))
 	}
 	w.checkLevels()
 	if w.t.Failed() {
@@ -99,12 +100,17 @@ func (w *world) waitIdle(n *node) {
 	n.old = nil
 }
 
-// waitRenewed waits until a node shows its newest certificate. The agent may take a minute to find it.
+// waitRenewed waits until a node shows its newest certificate. The agent may take a minute to find it. Call it
+// before anything that makes the agent read the files anyway, or that would hide a missed renewal.
 func (w *world) waitRenewed(n *node) {
-	for certificatesWatched && time.Since(n.renewed) < time.Minute && w.checkCertificate(n) != nil {
+	if n.renewed.IsZero() {
+		return
+	}
+	for time.Since(n.renewed) < time.Minute && w.checkCertificate(n) != nil {
 		time.Sleep(250 * time.Millisecond)
 	}
 	harness.Eventually(w.t, n.String()+" to show its renewed certificate", func() error { return w.checkCertificate(n) })
+	n.renewed = time.Time{}
 }
 
 func (w *world) checkCertificate(n *node) error {

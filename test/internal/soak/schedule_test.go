@@ -31,6 +31,9 @@ const (
 	reload  = "reload"
 	renewal = "renewal"
 	upgrade = "upgrade"
+
+	killInUpgrade = "kill during an upgrade"
+	lockInUpgrade = "lock during an upgrade"
 )
 
 // move is a fault or an action. If the node of an action takes no commands, the next one stands in.
@@ -67,11 +70,8 @@ func newSchedule(seed uint64) *schedule {
 // Only later rounds have hangProxy, which takes ten seconds.
 func (s *schedule) nextRound() []step {
 	surroundings := []string{partition, fullDisk, outage}
-	processes := []string{stopProxy, crashProxy, crashAgent}
-	actions := []string{signIn, kill, lock, reload, renewal}
-	if upgrades {
-		processes, actions = append(processes, crashOld), append(actions, upgrade)
-	}
+	processes := []string{stopProxy, crashProxy, crashAgent, crashOld}
+	actions := []string{signIn, kill, lock, reload, renewal, upgrade, killInUpgrade, lockInUpgrade}
 	if s.rounds++; s.rounds%3 == 0 {
 		processes = append(processes, hangProxy)
 	}
@@ -104,15 +104,12 @@ func (s *schedule) moves(kinds []string) (moves []move) {
 }
 
 func replacesProcess(kind string) bool {
-	return slices.Contains([]string{hangProxy, crashProxy, crashAgent, crashOld, upgrade}, kind)
+	return slices.Contains([]string{hangProxy, crashProxy, crashAgent, crashOld, upgrade, killInUpgrade, lockInUpgrade}, kind)
 }
 
 func TestOneRoundHasEachKindAndDependsOnlyOnTheSeed(t *testing.T) {
-	kinds := []string{partition, fullDisk, outage, stopProxy, crashProxy, crashAgent,
-		signIn, kill, lock, reload, renewal}
-	if upgrades {
-		kinds = append(kinds, upgrade, crashOld)
-	}
+	kinds := []string{partition, fullDisk, outage, stopProxy, crashProxy, crashAgent, crashOld,
+		signIn, kill, lock, reload, renewal, upgrade, killInUpgrade, lockInUpgrade}
 	for seed := range uint64(50) {
 		round := newSchedule(seed).nextRound()
 		if !reflect.DeepEqual(round, newSchedule(seed).nextRound()) {

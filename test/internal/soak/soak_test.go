@@ -79,6 +79,11 @@ func (w *world) playStep(s step) {
 		w.t.Fatal("-timeout is near, and would leave no time to clean up")
 	}
 	w.note("step: %v", s)
+	for _, m := range s.faults {
+		if replacesProcess(m.kind) {
+			w.waitRenewed(w.nodes[m.node])
+		}
+	}
 	w.prepareUsers()
 	w.clockError = w.readClockError()
 	machine := w.beginDeadline()

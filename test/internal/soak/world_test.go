@@ -44,6 +44,7 @@ type world struct {
 
 	subjects, orders, violations int
 	timeToConnect                time.Duration // for the last machine
+	timeToUpgrade                time.Duration // for the last upgrade
 	clockError                   time.Duration // the largest that a node has reported before this step
 	lastQuiet                    moment
 	counts                       map[string]int
