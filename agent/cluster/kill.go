@@ -90,7 +90,7 @@ func killTimeout(req api.KillRequest, sessions int) time.Duration {
 }
 
 // KilledNodes implements revocation.KillCluster: it returns the outcome of a kill at each node, this one first. If no session matched,
-// it returns only the nodes that did not answer, because they may have sessions that match.
+// it returns only the nodes that did not answer, because they may have sessions that match, and those whose disk has failed.
 //
 // A member that has not stored the kill is always in the result, also a stopped one: it may start later, and meet only
 // nodes that have missed the kill, too.
@@ -98,20 +98,22 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	if n == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, killTimeout(req, len(res.Sessions)))
+	timeout := killTimeout(req, len(res.Sessions))
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var list []api.KilledNode
-	if len(res.Sessions) > 0 {
+	if len(res.Sessions) > 0 || res.Unstored != "" {
 		list = append(list, n.killedHere(res, began))
 	}
 	if req.NoWait && !req.DryRun {
 		return append(list, n.killSent()...)
 	}
+	diskErrors := n.watchDisks(ctx, began, timeout/2)
 	var outcomes []replication.NodeKill
 	if len(res.Sessions) > 0 {
 		outcomes = n.engine.Kill(ctx, res.Sessions)
 	}
-	missing := n.silentNodes(silent, outcomes)
+	missing := n.silentNodes(silent, outcomes, !req.NoWait)
 	if len(missing) == 0 && !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
 		missing = n.unconfirmed(ctx, began, n.engine.ConfirmCutoffs)
 	} else if began != 0 && !req.NoWait { // the kill is incomplete, but the other nodes must not seem to have stored it
@@ -121,16 +123,29 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 			}
 		}
 	}
+	return append(list, n.killedElsewhere(outcomes, missing, diskErrors())...)
+}
+
+// killedElsewhere describes the outcomes at other nodes, and the nodes that have not stored the kill.
+func (n *Node) killedElsewhere(outcomes []replication.NodeKill, missing []peer, diskErrors map[string]string) (list []api.KilledNode) {
+	describeMissing := func(node *api.KilledNode, p peer) {
+		node.State, node.Stopped = api.KillSilent, p.Stopped
+		if text := diskErrors[p.ID]; text != "" && !p.Stopped {
+			node.State, node.Error = api.KillUnstored, text
+		}
+	}
 	for _, k := range outcomes {
 		node := n.killedAt(k)
 		if i := slices.IndexFunc(missing, func(p peer) bool { return p.ID == k.Node }); i >= 0 {
-			node.State, node.Stopped = api.KillSilent, missing[i].Stopped
+			describeMissing(&node, missing[i])
 			missing = slices.Delete(missing, i, i+1)
 		}
 		list = append(list, node)
 	}
 	for _, p := range missing {
-		list = append(list, api.KilledNode{Name: p.Name, State: api.KillSilent, Stopped: p.Stopped})
+		node := api.KilledNode{Name: p.Name}
+		describeMissing(&node, p)
+		list = append(list, node)
 	}
 	return list
 }
@@ -158,8 +173,8 @@ func (n *Node) killSent() (list []api.KilledNode) {
 }
 
 // silentNodes returns the nodes that have not done their part of a kill, and those in silent. Without outcomes, these are
-// the nodes that are not alive.
-func (n *Node) silentNodes(silent []string, outcomes []replication.NodeKill) (list []peer) {
+// the nodes that are not alive. If the kill asks the other nodes, a suspect one is judged by its answer instead.
+func (n *Node) silentNodes(silent []string, outcomes []replication.NodeKill, asks bool) (list []peer) {
 	add := func(id string, state replication.MemberState, missing bool) {
 		if missing || slices.Contains(silent, id) {
 			list = append(list, peer{ID: id, Name: n.nameOf(id), Stopped: state == replication.Left})
@@ -170,7 +185,7 @@ func (n *Node) silentNodes(silent []string, outcomes []replication.NodeKill) (li
 	}
 	if len(outcomes) == 0 {
 		for _, x := range n.engine.Nodes() {
-			add(x.Name, x.State, x.State != replication.Alive)
+			add(x.Name, x.State, x.State != replication.Alive && !(asks && mayAnswer(x.State)))
 		}
 	}
 	return list
@@ -181,6 +196,9 @@ func (n *Node) killedHere(res api.KillResult, began session.Instant) api.KilledN
 	node := api.KilledNode{Name: n.cfg.Name, State: api.KillAcknowledged, Destroyed: res.Destroyed, Gone: res.Gone, Left: res.Left,
 		Took: res.Took, Verified: res.Verified, StatementsChecked: res.StatementsChecked,
 		StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun}
+	if res.Unstored != "" {
+		node.State, node.Error = api.KillUnstored, res.Unstored
+	}
 	if res.Shut != 0 {
 		node.Acknowledged = api.Seconds(max(res.Shut.Sub(began), 0))
 	}
