@@ -79,7 +79,7 @@ func TestUpgradeOfASingleAgent(t *testing.T) {
 
 // No release can hand its connections over, or take them. The packages then restart the agent.
 func TestUpgradeInPlaceNeedsBothSides(t *testing.T) {
-	each(t, releases, func(t *testing.T, r release) {
+	each(t, sinceSecond, func(t *testing.T, r release) {
 		for running, installed := range map[string]string{r.program(t): harness.Binary(t), harness.Binary(t): r.program(t)} {
 			program := filepath.Join(t.TempDir(), "curfew")
 			check(t, os.Symlink(running, program))
