@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/apptoken"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
+	"github.com/curfew-proxy/curfew/agent/store"
 )
 
 // This file has the old proxy process of an upgrade, and takeover.go the new one. They send each other three states.
@@ -34,11 +35,12 @@ type offeredState struct {
 
 // releasedState is sent when the parts have stopped that decide.
 type releasedState struct {
-	SignIns  []byte
-	Answers  []saml.WaitingAnswer
-	AppKeys  []apptoken.EarlierKey
-	Standing cluster.Standing
-	Drain    *api.Drain
+	SignIns   []byte
+	Answers   []saml.WaitingAnswer
+	AppKeys   []apptoken.EarlierKey
+	Standing  cluster.Standing
+	Drain     *api.Drain
+	Unwritten store.Unwritten
 }
 
 // finalState is sent with the connections.
@@ -131,6 +133,7 @@ func (p *proxyProcess) release(ctx context.Context) (state releasedState) {
 	if err = errors.Join(err, p.store.Close()); err != nil {
 		p.log.Error("not closed in order before the handover", "error", err)
 	}
+	state.Unwritten = p.store.Unwritten()
 	return state
 }
 

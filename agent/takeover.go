@@ -83,6 +83,7 @@ func (p *proxyProcess) awaitCommit() error {
 
 // resumeState opens what the old process has released. That one still accepts connections.
 func (p *proxyProcess) resumeState() error {
+	p.store.Queue(p.old.released.Unwritten)
 	if err := p.store.Resume(); err != nil {
 		return err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// Unopened returns a store whose file another process still has. Until Resume, only Close and the methods whose names
-// end with Soon may be called.
+// Unopened returns a store whose file another process still has. Until Resume, only Close, Queue and the methods
+// whose names end with Soon may be called.
 func Unopened(cfg Config) *Store {
 	return &Store{cfg: cfg, queued: make(chan struct{}, 1), pending: map[session.ID]*session.Session{}}
 }
@@ -53,4 +53,36 @@ func (s *Store) CheckResumable() error {
 		return fmt.Errorf("%s was replaced or restored while the agent ran", path)
 	}
 	return nil
+}
+
+// Unwritten is what a store could not write, for example on a full disk.
+type Unwritten struct {
+	Sessions []session.Session
+	Cutoffs  []session.Cutoff
+}
+
+// Unwritten returns the changes that still wait after Close. It leaves out deletions: the next start repeats them.
+func (s *Store) Unwritten() (u Unwritten) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, v := range s.pending {
+		if v != nil {
+			u.Sessions = append(u.Sessions, *v)
+		}
+	}
+	for _, m := range s.gone.replaced {
+		u.Cutoffs = append(u.Cutoffs, m.restore(s.cfg.BootID, s.cfg.Clock))
+	}
+	return u
+}
+
+// Queue takes over what the store of another process has left unwritten. Call it before Resume, which would only know
+// that the sessions in the journal have ended, and not why.
+func (s *Store) Queue(u Unwritten) {
+	for _, v := range u.Sessions {
+		s.SaveSoon(v)
+	}
+	for _, w := range u.Cutoffs {
+		s.SaveCutoffSoon(w)
+	}
 }

@@ -53,6 +53,12 @@ func TestUpgradeOnAFullDisk(t *testing.T) {
 	if s := status(t, n); s.Sessions != 1 {
 		t.Errorf("%d sessions", s.Sessions)
 	}
+	must(t, os.Remove(filepath.Join(n.State(), "filler")))
+	n.Stop(t)
+	n.Run(t)
+	if out := n.MustCurfew(t, "sessions", "--all", "-o", "json").Stdout; strings.Contains(out, "disk was full") {
+		t.Error("the new process has not written what the old one could not")
+	}
 }
 
 func TestTrailThatCannotBeOpenedChangesNothing(t *testing.T) {
