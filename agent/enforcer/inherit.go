@@ -33,6 +33,8 @@ func Inherit() (in Inherited, err error) {
 	if os.Getenv(linkEnv) != "" {
 		files = append(files, &in.Link)
 		_ = unix.Close(programFD) // it was only needed to start
+		// Only for people: ps would show the number of that descriptor, and not the name of other proxy processes.
+		_ = os.WriteFile(fmt.Sprintf("/proc/self/task/%d/comm", os.Getpid()), []byte("exe"), 0)
 	}
 	for i, f := range files {
 		fd := 3 + i // after standard input, output and error
