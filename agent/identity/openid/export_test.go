@@ -27,3 +27,8 @@ func ParseDeviceAnswer(body []byte) (DeviceAuthorization, error) {
 	}
 	return a.authorization()
 }
+
+// RunWithFirstRetry is Run with another pause after the first failure.
+func (p *Provider) RunWithFirstRetry(ctx context.Context, d time.Duration) error {
+	return p.run(ctx, d)
+}

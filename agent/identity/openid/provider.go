@@ -118,8 +118,9 @@ func (p *Provider) Changed() <-chan struct{} { return p.current.Load().replaced 
 func (p *Provider) CloseIdleConnections() { p.current.Load().client.CloseIdleConnections() }
 
 // Run reads the provider's discovery document: first until that succeeds, then every hour. It returns nil when ctx is done.
-func (p *Provider) Run(ctx context.Context) error {
-	retry := discoveryFirstRetry
+func (p *Provider) Run(ctx context.Context) error { return p.run(ctx, discoveryFirstRetry) }
+
+func (p *Provider) run(ctx context.Context, retry time.Duration) error {
 	for {
 		if p.limiter.Wait(ctx) != nil {
 			return nil
@@ -151,6 +152,9 @@ func (p *Provider) DiscoveryError() error {
 
 // WaitReady waits up to two seconds until the provider is ready, because the first users come as soon as the agent has started.
 func (p *Provider) WaitReady() {
+	if !p.Ready() && p.DiscoveryError() != nil { // an outage may be over, and the next attempt a minute away
+		p.requestDiscovery()
+	}
 	timeout := time.After(readyTimeout)
 	for s := p.current.Load(); s.document == nil; s = p.current.Load() {
 		select {

@@ -5,6 +5,7 @@ package saml
 import (
 	"context"
 	"net/url"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 )
@@ -31,3 +32,8 @@ func CheckShape(document []byte) error {
 
 // ReadMetadata reads the metadata at the configured URL once.
 func (p *Provider) ReadMetadata(ctx context.Context) error { return p.refresh(ctx) }
+
+// RunWithFirstRetry is Run with another pause after the first failure.
+func (p *Provider) RunWithFirstRetry(ctx context.Context, d time.Duration) error {
+	return p.run(ctx, d)
+}

@@ -42,9 +42,10 @@ const (
 type Provider struct {
 	log      *slog.Logger
 	limiter  *rate.Limiter // of reads of the metadata
+	retries  *rate.Limiter // of reads for users who wait
 	removed  chan struct{} // closed when the provider is removed from the configuration
 	ready    chan struct{} // closed when the metadata has been read once
-	moved    chan struct{} // tells Run that a reload has changed the URL of the metadata
+	readSoon chan struct{} // wakes Run; has room for one
 	answers  answers
 	attempts attempts
 
@@ -69,7 +70,7 @@ func NewProvider(cfg Config, log *slog.Logger) (*Provider, error) {
 		return nil, err
 	}
 	p := &Provider{log: log.With("provider", cfg.Name), limiter: rate.NewLimiter(rate.Every(refreshRate), 2), removed: make(chan struct{}), ready: make(chan struct{}),
-		moved: make(chan struct{}, 1)}
+		readSoon: make(chan struct{}, 1), retries: rate.NewLimiter(1, 1)}
 	p.useLocked(s) // nobody else has p yet
 	return p, nil
 }
@@ -125,10 +126,7 @@ func (p *Provider) configure(next *state) {
 	}
 	p.useLocked(next)
 	if next.cfg.MetadataURL != old.cfg.MetadataURL {
-		select {
-		case p.moved <- struct{}{}:
-		default:
-		}
+		p.requestRead()
 	}
 }
 
@@ -164,10 +162,21 @@ func isClosed(c chan struct{}) bool {
 
 // WaitReady waits up to two seconds until the provider is ready, because the first users come as soon as the agent has started.
 func (p *Provider) WaitReady() {
+	if !p.Ready() && p.retries.Allow() { // an outage may be over, and the next attempt a minute away
+		p.requestRead()
+	}
 	select {
 	case <-p.ready:
 	case <-p.removed:
 	case <-time.After(readyTimeout):
+	}
+}
+
+// requestRead makes Run read the metadata at once.
+func (p *Provider) requestRead() {
+	select {
+	case p.readSoon <- struct{}{}:
+	default:
 	}
 }
 
@@ -197,8 +206,9 @@ func (p *Provider) Revoke(_ context.Context, tokens *openid.Tokens) error {
 }
 
 // Run reads the provider's metadata: first until that succeeds, then every hour, and when its URL changes. It returns nil when ctx is done.
-func (p *Provider) Run(ctx context.Context) error {
-	retry := firstRetry
+func (p *Provider) Run(ctx context.Context) error { return p.run(ctx, firstRetry) }
+
+func (p *Provider) run(ctx context.Context, retry time.Duration) error {
 	for {
 		wait := refreshInterval
 		if err := p.refresh(ctx); err == nil {
@@ -210,7 +220,7 @@ func (p *Provider) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-p.moved:
+		case <-p.readSoon:
 		case <-time.After(wait - rand.N(wait/4)):
 		}
 	}
