@@ -90,6 +90,7 @@ func (p *proxyProcess) use(c *runtimeConfig) error {
 	for _, use := range uses {
 		use()
 	}
+	p.handover.Reconfigured()
 	return nil
 }
 

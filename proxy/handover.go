@@ -54,6 +54,21 @@ func (p *Proxy) countLocked(service string) *atomic.Int64 {
 	return p.counts[service]
 }
 
+// CancelAccount is the account with which statements are cancelled at the upstream of a service.
+type CancelAccount struct{ Service, Upstream, User, Password string }
+
+// CancelAccounts returns the accounts of the present services. Callers must not change them.
+func (p *Proxy) CancelAccounts() []CancelAccount { return p.routes.Load().accounts }
+
+// UseCancelAccounts gives the connections of this proxy the accounts of a newer one, until the next Update.
+func (p *Proxy) UseCancelAccounts(accounts []CancelAccount) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r := *p.routes.Load()
+	r.accounts = accounts
+	p.routes.Store(&r)
+}
+
 // CancelName is the name by which clients cancel the statements of a connection. The zero value means none.
 type CancelName struct {
 	PostgresKey string

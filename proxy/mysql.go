@@ -25,9 +25,10 @@ func mysqlHandlers(s *service) func(*conn) wire.Handler {
 
 // killAccount returns the account of the last reload, because a connection can be older than the password.
 func (s *service) killAccount() (user, password string) {
-	if now := s.routes.Load().services[s.Name]; now != nil && now.CancelUser != "" &&
-		now.Upstream.Address == s.Upstream.Address {
-		s = now
+	for _, now := range s.routes.Load().accounts {
+		if now.Service == s.Name && now.Upstream == s.Upstream.Address {
+			return now.User, now.Password
+		}
 	}
 	return s.CancelUser, s.CancelPassword
 }

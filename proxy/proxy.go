@@ -271,6 +271,9 @@ func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, er
 		if s.Application.Host != "" {
 			r.hosts[s.Application.Host] = svc
 		}
+		if s.CancelUser != "" {
+			r.accounts = append(r.accounts, CancelAccount{s.Name, s.Upstream.Address, s.CancelUser, s.CancelPassword})
+		}
 		for _, addr := range s.Listen {
 			if err := bind(addr, &binding{kind: dedicated, service: svc}); err != nil {
 				return nil, nil, fmt.Errorf("service %s: listen: %w", s.Name, err)

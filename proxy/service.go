@@ -91,6 +91,7 @@ type routes struct {
 	services map[string]*service // by name
 	hosts    map[string]*service // by Application.Host
 	api      bool
+	accounts []CancelAccount
 }
 
 // lookup returns the service for its host, or for the server name NAME or NAME.anything. It returns nil if there is none. A web application

@@ -40,6 +40,7 @@ var checks = []struct {
 	{"KillWithoutCancelAs", "mysql", testKillWithoutCancelAs},
 	{"KillInUserSpace", "", testKillInUserSpace},
 	{"KillFromAnotherNode", "mysql", testKillFromAnotherNode},
+	{"KillAfterAnUpgrade", "mysql", testKillAfterAnUpgrade},
 	{"KillAfterACrash", "postgres mysql", testKillAfterACrash},
 	{"KillOfAStubbornStatement", "postgres", testKillOfAStubbornStatement},
 	{"KillInPipeline", "postgres", testKillInPipeline},

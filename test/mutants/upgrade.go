@@ -16,6 +16,8 @@ var acrossUpgrades = []mutant{
 		"e.open, e.deadline, e.timeout = true,", "e.open, e.deadline, e.timeout = false,", inUpgrade("ActivityInAnOld")},
 	{"upgrade: statements in old processes go on", "agent/internal/handover/successor.go",
 		"c.Relay.(session.Canceller); ok {", "c.Relay.(session.Canceller); ok && false {", inUpgrade("KillTells")},
+	{"upgrade: old processes keep an outdated password of cancel_as", "agent/reload.go",
+		"\tp.handover.Reconfigured()\n", "", []string{"./test/databases", "-run", "Databases/mariadb/KillAfterAnUpgrade"}},
 	{"upgrade: activity in old processes does not count", "agent/internal/handover/successor.go",
 		"\t\tn.report(turn)\n", "", inUpgrade("ActivityInAnOld")},
 	{"upgrade: the new policy spares old connections", "agent/takeover.go",

@@ -62,6 +62,7 @@ const (
 	kindEndRequest                  // the ID of a request
 	kindCancel                      // proxy.CancelName -> decision
 	kindStop                        // end all connections, and exit
+	kindAccounts                    // []proxy.CancelAccount
 )
 
 type greeting struct {

@@ -52,6 +52,7 @@ func (s *Switch) addRelay(l *link, m *process) {
 	r := &relay{owner: s, link: l, pid: m.PID, version: m.Version, since: min(m.Since, s.cfg.Clock.Boot()),
 		ended: make(chan struct{}), conns: make(map[uint64]*standIn, len(m.Connections)),
 		requests: map[uint64]*authz.OpenRequest{}}
+	r.tellAccounts()
 	for i := range m.Connections {
 		if err := r.adopt(&m.Connections[i]); err != nil {
 			// Its session has been deleted, so the gate is shut. That must not cost the others their connections.
@@ -83,13 +84,7 @@ func (s *Switch) Run(ctx context.Context) error {
 	for _, r := range s.oldProcesses() {
 		go r.serve(ctx)
 	}
-	for list := s.oldProcesses(); len(list) > 0; list = s.oldProcesses() {
-		for _, r := range list {
-			if age := s.cfg.Clock.Boot().Sub(r.since); age >= s.cfg.MaxAge() {
-				s.cfg.Log.Warn("an old proxy process has reached limits.old_process_age: its connections end", "pid", r.pid)
-				r.stop()
-			}
-		}
+	for ; len(s.oldProcesses()) > 0; s.stopTooOld() {
 		select {
 		case <-ctx.Done():
 			return nil
@@ -97,6 +92,27 @@ func (s *Switch) Run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// Reconfigured applies a new configuration to the old processes. It does so before any later end.
+func (s *Switch) Reconfigured() {
+	for _, r := range s.oldProcesses() {
+		r.tellAccounts()
+	}
+	s.stopTooOld()
+}
+
+func (r *relay) tellAccounts() {
+	_ = r.link.tell(kindAccounts, r.owner.cfg.Proxy().CancelAccounts()) // the reader notices the end of the link
+}
+
+func (s *Switch) stopTooOld() {
+	for _, r := range s.oldProcesses() {
+		if age := s.cfg.Clock.Boot().Sub(r.since); age >= s.cfg.MaxAge() {
+			s.cfg.Log.Warn("an old proxy process has reached limits.old_process_age: its connections end", "pid", r.pid)
+			r.stop()
+		}
+	}
 }
 
 // serve reads the link until it ends or is detached.

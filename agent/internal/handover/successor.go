@@ -248,6 +248,8 @@ func (n *successor) obey(f *frame) error {
 		return with(f, func(name proxy.CancelName) {
 			go func(id uint64) { n.reply(id, decision{Err: faultOf(n.owner.cfg.Proxy().ForwardCancel(name))}) }(f.id)
 		})
+	case kindAccounts:
+		return with(f, n.owner.cfg.Proxy().UseCancelAccounts)
 	case kindStop:
 		select {
 		case n.stop <- struct{}{}:

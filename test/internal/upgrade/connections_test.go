@@ -198,10 +198,17 @@ func TestAgeOfOldProcessesIsLimited(t *testing.T) {
 	if p := status(t, n).OldProcesses; len(p) != 1 || p[0].Until.Sub(p[0].Since) != 7*24*time.Hour {
 		t.Fatalf("%+v", p)
 	}
-	r.config.Extra = "limits: {old_process_age: 1s}"
-	n.Configure(t, r.config)
-	if out := n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run")).Stdout; strings.Contains(out, "restart") {
-		t.Errorf("reload: %s", out)
+	harness.Eventually(t, "the old process to be a second old", func() error {
+		if age := time.Since(status(t, n).OldProcesses[0].Since); age < 1100*time.Millisecond {
+			return fmt.Errorf("its age is %v", age)
+		}
+		return nil
+	})
+	for _, r.config.Extra = range []string{"limits: {old_process_age: 1s}", ""} { // a script sets it back at once
+		n.Configure(t, r.config)
+		if out := n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run")); strings.Contains(out.Stdout, "restart") {
+			t.Errorf("reload: %+v", out)
+		}
 	}
 	mustEnd(t, conn)
 	waitConnections(t, n, 0, 0)

@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package databases
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/peers"
+)
+
+// testKillAfterAnUpgrade has an old proxy process that has begun with an outdated password of cancel_as.
+func testKillAfterAnUpgrade(t *testing.T, f *fixture) {
+	for _, reader := range []string{"upgrade", "reload"} {
+		t.Run("new password by "+reader, func(t *testing.T) {
+			file := peers.Account{Password: "outdated"}.PasswordFile(t)
+			s := service{name: "db", noCancelAs: true,
+				extra: fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Canceller.User, file)}
+			a := f.startAgent(t, harness.Config{}, s)
+			run := filepath.Join(a.Dir, "run")
+			c, release := a.newClient(t, cell{ownPort, s}), f.blockWrites(t)
+			p := c.beginWrite(t)
+			a.MustCurfew(t, "upgrade", "--run", run)
+			if err := os.WriteFile(file, []byte(peers.Canceller.Password), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			a.MustCurfew(t, reader, "--run", run)
+			if kill, res := a.KillJSON(t, c.session); res.Code != 0 || kill.StatementsCancelled != 1 {
+				t.Fatalf("kill: %+v", res)
+			}
+			release(0)
+			p.finish(t)
+		})
+	}
+}
