@@ -27,7 +27,8 @@ func (a *app) newDrainCmd() *cobra.Command {
 		Short: "Take this node out of its load balancer, and show the connections that are left",
 		Long: `Take this node out of its load balancer: /readyz answers 503 from now on. No connection
 ends, and the node still serves clients that come. Run the command again to see the
-connections that are left. The drain lasts until --undo, or until the agent restarts.
+connections that are left. The drain lasts until --undo, or until the agent or its
+proxy process restarts, as after kill --local --all.
 
 With --wait, the command returns when no connection is left. The exit code is 3 if some
 are left after --timeout, and 1 if the drain is undone meanwhile.

@@ -60,7 +60,8 @@ func (a *app) printUnrecorded(res api.KillResult) {
 // printStatements prints the database statements of all nodes, and then those of each node that had some.
 func (a *app) printStatements(res api.KillResult, local bool) {
 	if local {
-		fmt.Fprintln(a.out, "statements: not checked; a live proxy process still tries to cancel them, but look at the databases")
+		fmt.Fprintln(a.out, "statements: not checked; a live proxy process still tries to cancel them, except after --all;",
+			"look at the databases")
 		return
 	}
 	if summary := res.Statements().String(); summary != "" {
