@@ -44,7 +44,7 @@ func startUpstreams(t *testing.T, rec *recorder) *upstreams {
 		if ws, err := websocket.Accept(w, r, nil); err == nil {
 			defer ws.CloseNow()
 			conn := websocket.NetConn(context.Background(), ws, websocket.MessageBinary)
-			u.serveStream(bufio.NewReader(conn), conn, r.RemoteAddr)
+			u.serveStream(bufio.NewReader(unmasked{conn}), conn, r.RemoteAddr)
 		}
 	}))
 	t.Cleanup(web.Close)
@@ -58,6 +58,18 @@ func startUpstreams(t *testing.T, rec *recorder) *upstreams {
 	})
 	u.websocket, u.stream = web.Listener.Addr().String(), l.Addr().String()
 	return u
+}
+
+// unmasked drops the bytes that come with an error. The websocket library leaves them masked if a client is cut off
+// within a message.
+type unmasked struct{ io.Reader }
+
+func (u unmasked) Read(p []byte) (int, error) {
+	n, err := u.Reader.Read(p)
+	if err != nil {
+		return 0, err
+	}
+	return n, nil
 }
 
 // tapSource returns the address from which the taps of a node connect. It tells a server the node.
