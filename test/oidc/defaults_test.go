@@ -29,6 +29,7 @@ type realProvider struct {
 	advice          string // that setup must give, because the registration follows it
 	leaveGroups     func(user string)
 	disable         func(user string)
+	ignoresPrompt   time.Duration // for so long after a sign-in, prompt=login asks for no password
 }
 
 func startLemonLDAP(t *testing.T, redirectURL string) realProvider {
@@ -38,7 +39,8 @@ func startLemonLDAP(t *testing.T, redirectURL string) realProvider {
 	p.AddUser(t, "bob", "dba")
 	return realProvider{p.Issuer, "lemonldap", "Allow offline access",
 		func(user string) { p.SQL(t, "update users set teams = '' where login = ?", user) },
-		func(user string) { p.SQL(t, "delete from users where login = ?", user) }}
+		func(user string) { p.SQL(t, "delete from users where login = ?", user) },
+		6 * time.Second} // portalForceAuthnInterval, in whole seconds
 }
 
 func startOIDCProvider(t *testing.T, redirectURL string) realProvider {
@@ -48,7 +50,7 @@ func startOIDCProvider(t *testing.T, redirectURL string) realProvider {
 			"bob":   {"email": "bob@example.com", "groups": []string{"dba"}}}})
 	return realProvider{p.Issuer, "standard", "grant type refresh_token",
 		func(user string) { must(t, p.SetClaims(user, oidc.Claims{"email": user + "@example.com"})) },
-		func(user string) { must(t, p.Disable(user)) }}
+		func(user string) { must(t, p.Disable(user)) }, 0}
 }
 
 func must(t testing.TB, err error) {
@@ -151,6 +153,7 @@ func TestProvidersWithTheirDefaults(t *testing.T) {
 			alice := (&user{agent: a, home: t.TempDir(), name: "alice"}).keepCookies(t)
 			bob := (&user{agent: a, home: t.TempDir(), name: "bob"}).keepCookies(t)
 			alice.mustLogin(t)
+			asksAgain := time.After(p.ignoresPrompt)
 			hers := alice.psql(t)
 			survives := func(what string) {
 				t.Helper()
@@ -159,6 +162,7 @@ func TestProvidersWithTheirDefaults(t *testing.T) {
 					t.Fatalf("after %s: %+v", what, r)
 				}
 			}
+			<-asksAgain
 			if r := alice.signIn(t, "extend", "--no-browser"); r.Code != 0 {
 				t.Fatalf("extend: %+v", r)
 			}
