@@ -71,13 +71,20 @@ func front(t *testing.T, to, options string) string {
 
 func dial(t *testing.T, from, to string) net.Conn {
 	t.Helper()
-	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).Dial("tcp", to)
+	c, err := tryDial(t, from, to)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.Close() })
-	_ = c.SetDeadline(time.Now().Add(harness.Timeout)) // it is open
 	return c
+}
+
+func tryDial(t *testing.T, from, to string) (net.Conn, error) {
+	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).Dial("tcp", to)
+	if err != nil {
+		return nil, err
+	}
+	t.Cleanup(func() { c.Close() })
+	return c, c.SetDeadline(time.Now().Add(harness.Timeout))
 }
 
 func ping(c net.Conn) error {
@@ -110,10 +117,14 @@ func get(t *testing.T, from, to, url string, config *tls.Config) string {
 	if config == nil {
 		config = &tls.Config{InsecureSkipVerify: true}
 	}
+	tcp, err := tryDial(t, from, to)
+	if err != nil {
+		return err.Error()
+	}
 	transport := &http.Transport{ForceAttemptHTTP2: true, DisableKeepAlives: true,
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return dial(t, from, to), nil },
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return tcp, nil },
 		DialTLSContext: func(context.Context, string, string) (net.Conn, error) {
-			c := tls.Client(dial(t, from, to), config)
+			c := tls.Client(tcp, config)
 			return c, c.Handshake()
 		}}
 	req, err := http.NewRequest(http.MethodGet, url, nil)
