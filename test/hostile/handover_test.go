@@ -75,18 +75,36 @@ func tellEnforcer(typ byte) error {
 	return err
 }
 
-// onLink calls f with the socket that leads to the newest process.
+// onLink calls f with the socket that leads to the newest process. The real code gets a silent one in its place, or it
+// would notice the end of the link, and end its connections itself.
 func onLink(f func(fd int) error) func() error {
 	return func() error {
 		for fd := 3; fd < keptPair; fd++ {
 			kind, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE)
 			name, _ := unix.Getsockname(fd)
 			if a, ok := name.(*unix.SockaddrUnix); ok && kind == unix.SOCK_STREAM && !strings.HasPrefix(a.Name, "/") {
-				return f(fd)
+				link, err := unix.Dup(fd)
+				return errors.Join(err, silence(fd), f(link))
 			}
 		}
 		return errors.New("there is no link")
 	}
+}
+
+// silence replaces a descriptor with a socket on which nothing arrives. The sandbox allows no socketpair.
+func silence(fd int) error {
+	listener, err1 := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
+	silent, err2 := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
+	err := errors.Join(err1, err2, unix.Bind(listener, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}),
+		unix.Listen(listener, 1))
+	if err != nil {
+		return err
+	}
+	addr, err := unix.Getsockname(listener)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Connect(silent, addr), unix.SetNonblock(silent, true), unix.Dup3(silent, fd, 0))
 }
 
 func sendFrame(kind byte, size uint32, body string) func() error {

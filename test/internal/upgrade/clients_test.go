@@ -62,7 +62,22 @@ func (r *rig) open(t testing.TB, kind string, n *harness.Node, u *user) client {
 // echoing is a connection to an upstream that echoes.
 type echoing struct {
 	net.Conn
-	count int
+	count    int
+	deadline time.Time
+}
+
+func (c *echoing) SetDeadline(t time.Time) error {
+	c.deadline = t
+	return c.Conn.SetDeadline(t)
+}
+
+// Read returns os.ErrDeadlineExceeded for silence. A websocket closes itself then, which would look like an end.
+func (c *echoing) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if err != nil && !c.deadline.IsZero() && !time.Now().Before(c.deadline) {
+		err = os.ErrDeadlineExceeded
+	}
+	return n, err
 }
 
 func (c *echoing) check() error {
@@ -88,7 +103,7 @@ func mustEnd(t testing.TB, c client) error {
 	conn := c.(*echoing)
 	_ = conn.SetDeadline(time.Now().Add(harness.Timeout)) // the read fails, too
 	n, err := conn.Read(make([]byte, 1))
-	if n > 0 || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
+	if n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("the connection does not end: %d bytes, %v", n, err)
 	}
 	return err
