@@ -36,6 +36,8 @@ var acrossUpgrades = []mutant{
 		"limit > 0 && bpf.Now()", "limit < 0 && bpf.Now()", []string{"./test/hostile", "-run", "OldProcess/outlive"}},
 	{"upgrade: a full disk ends the old process", "agent/run.go",
 		"err != nil && ctx.Err() != nil && t.ctx.Err() == nil", "false", inUpgrade("FullDisk")},
+	{"upgrade: it begins while many local kills wait", "agent/internal/handover/give.go",
+		"return errManyNotes", "return nil", inUpgrade("ManyLocalKills")},
 	{"upgrade: sign-ins under way are lost", "agent/identity/carry.go",
 		"\tl.pending.byKey[lg.key] = lg\n", "", []string{"./test/oidc", "-run", "TokensSurviveUpgrades"}},
 }

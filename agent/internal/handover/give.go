@@ -21,6 +21,11 @@ const MaxProcesses = 64
 // commitPatience is how long requests wait for a commit that does not come.
 const commitPatience = 2 * time.Second
 
+// notesPatience is how long an upgrade waits for the notes of "curfew kill --local".
+const notesPatience = 3 * time.Second
+
+var errManyNotes = errors.New("the agent is still applying many kills of curfew kill --local: try again later")
+
 // Offer is what an old process shows to a new one.
 type Offer struct {
 	Refusal   error // why there can be no handover; then the other fields are not used
@@ -47,6 +52,9 @@ func (s *Switch) Offer(ctx context.Context, f *os.File, o Offer) (*Commitment, e
 	if n := len(s.oldProcesses()); n >= MaxProcesses && o.Refusal == nil {
 		o.Refusal = fmt.Errorf("%d old processes still run: wait until their connections have ended, or restart", n)
 	}
+	if o.Refusal == nil {
+		o.Refusal = s.awaitNotes()
+	}
 	taken := make(chan error, 1)
 	if err = s.show(l, &o); err == nil {
 		go func() { taken <- l.expect(kindTake, nil) }()
@@ -63,6 +71,22 @@ func (s *Switch) Offer(ctx context.Context, f *os.File, o Offer) (*Commitment, e
 		s.doors[i].cutOff()
 	}
 	return &Commitment{s, l, taken}, nil
+}
+
+// awaitNotes returns an error if many notes of "curfew kill --local" wait. Each needs the disk, and time runs out for
+// that after the commit.
+func (s *Switch) awaitNotes() error {
+	applied := make(chan struct{})
+	go func() {
+		_ = s.cfg.Terminator.ApplyLocalKills() // the terminator logs errors
+		close(applied)
+	}()
+	select {
+	case <-applied:
+		return nil
+	case <-time.After(notesPatience):
+		return errManyNotes
+	}
 }
 
 // show sends all that the new process needs to prepare, and waits until it has.

@@ -74,6 +74,40 @@ func TestTrailThatCannotBeOpenedChangesNothing(t *testing.T) {
 	r.stillWorks(t, n, alice, conn)
 }
 
+func notesOf(n *harness.Node) string { return filepath.Join(n.State(), "killed-local.jsonl") }
+
+// writeNotes leaves notes as curfew kill --local does.
+func writeNotes(n *harness.Node, count int) error {
+	var notes []byte
+	for i := range count {
+		notes = fmt.Appendf(notes, "{\"at\": %q, \"subject\": \"bob-%d\"}\n", time.Now().Format(time.RFC3339Nano), i)
+	}
+	f, err := os.OpenFile(notesOf(n), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(notes)
+	return errors.Join(err, f.Close())
+}
+
+// To apply the notes takes longer than an upgrade may take after its commit.
+func TestManyLocalKillsPutOffAnUpgrade(t *testing.T) {
+	t.Parallel()
+	r := start(t, options{})
+	n := r.nodes[0]
+	conn := r.open(t, "TLS 1.3", n, mustUser(t, n, "alice"))
+	must(t, writeNotes(n, 20_000))
+	mustFail(t, n, rundir.Unchanged, "kill --local: try again later")
+	must(t, os.Truncate(notesOf(n), 0))
+	harness.Eventually(t, "an upgrade", func() error {
+		if _, run := upgrade(t, n); run.Code != 0 {
+			return fmt.Errorf("%+v", run)
+		}
+		return nil
+	})
+	must(t, conn.check())
+}
+
 // A note that names a user makes a cutoff for the whole cluster, before the node runs.
 func TestLocalKillsBeforeANodeRuns(t *testing.T) {
 	t.Parallel()
@@ -81,14 +115,11 @@ func TestLocalKillsBeforeANodeRuns(t *testing.T) {
 	n := r.nodes[1]
 	conn := r.open(t, "TLS 1.3", n, mustUser(t, n, "alice"))
 	l := newLoad(t, r)
-	l.repeat("a note", 0, func(int) error {
-		f, err := os.OpenFile(filepath.Join(n.State(), "killed-local.jsonl"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
-		if err != nil {
-			return err
+	l.repeat("a note", 10*time.Millisecond, func(int) error {
+		if _, err := os.Stat(notesOf(n)); err == nil { // one waits; more could outrun a slow disk
+			return nil
 		}
-		_, err = fmt.Fprintf(f, "{\"at\": %q, \"subject\": \"bob\"}\n", time.Now().Format(time.RFC3339Nano))
-		time.Sleep(10 * time.Millisecond)
-		return errors.Join(err, f.Close())
+		return writeNotes(n, 1)
 	})
 	twice(t, n)
 	must(t, conn.check())
