@@ -9,22 +9,28 @@ import (
 	"time"
 )
 
-// install installs a package with a higher version, or installs it again.
-func install(t *testing.T) {
+// newerPackage returns the path of a package with a higher version.
+func newerPackage(t *testing.T) string {
 	t.Helper()
 	packages, err := filepath.Glob("/root/newer/curfew_*.deb")
 	if err != nil || len(packages) != 1 {
 		t.Fatal(packages, err)
 	}
-	t.Log(must(t, "apt", "install", "--yes", "--reinstall", packages[0]))
+	return packages[0]
+}
+
+// install installs that package again. For dpkg that is an upgrade.
+func install(t *testing.T) {
+	t.Helper()
+	t.Log(must(t, "dpkg", "-i", newerPackage(t)))
 }
 
 func TestUpgrade(t *testing.T) {
 	startUpstream(t)
 	creds := signIn(t, "upgraded", time.Hour)
 	conn, pid := connect(t, creds), mainPID(t)
-	install(t)
-	status := must(t, "curfew", "status")
+	t.Log(must(t, "apt", "install", "--yes", newerPackage(t)))
+	status := must(t, "env", "XDG_CONFIG_HOME="+t.TempDir(), "curfew", "status") // root has an ended session
 	if !regexp.MustCompile(`(?s)version: +999\.0\.0.*old process: .* relays 1 connection`).MatchString(status) {
 		t.Errorf("the status after an upgrade:\n%s\n%s", status, journal())
 	}
