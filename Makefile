@@ -36,9 +36,9 @@ demo: build
 setup:
 	test/scripts/setup.sh
 
-# Packages run side by side: each has a network namespace of its own, and mostly waits.
+# Packages run side by side: each has a network namespace of its own, and mostly waits. The longest begins first.
 test: setup build
-	test/scripts/test.sh -p 4 -timeout 20m ./...
+	test/scripts/test.sh -p 4 -timeout 20m ./test/oidc ./...
 
 test-race: setup
 	test/scripts/test.sh -race -p 2 -timeout 20m $(RACE_PACKAGES)
