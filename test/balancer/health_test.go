@@ -4,6 +4,7 @@ package balancer
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -14,12 +15,16 @@ import (
 	"github.com/curfew-proxy/curfew/test/peers"
 )
 
-// checkSections returns HAProxy's sections for all kinds of checks, and their number.
+// checkSections returns HAProxy's sections for all kinds of checks, and their number. Each check runs once: the interval
+// is also HAProxy's timeout for the TLS handshake, so a short one fails on a busy machine.
 func checkSections(ports, withTLS []string, gateway, metrics string) (sections string, n int) {
 	add := func(lines, to, options string) {
 		for _, way := range []string{"source " + outsideIP, "", "send-proxy check-send-proxy", "send-proxy-v2 check-send-proxy"} {
+			if strings.HasPrefix(way, "source") && strings.Contains(options, "ssl") && to != gateway {
+				continue // a stranger has one second to close after the handshake, which a busy HAProxy can miss
+			}
 			n++
-			sections += fmt.Sprintf("backend b%d\n %s\n server node %s check inter 500ms %s %s\n", n, lines, to, options, way)
+			sections += fmt.Sprintf("backend b%d\n %s\n server node %s check inter 1h %s %s\n", n, lines, to, options, way)
 		}
 	}
 	for _, to := range ports {
@@ -59,12 +64,20 @@ func TestChecksPassAndLeaveNoTrace(t *testing.T) {
 	log, records := a.Log(), trail(t, a)()
 	sections, n := checkSections([]string{a.Gateway, echo, plain, pg, my, web, metrics}, []string{a.Gateway, echo, pg, web},
 		a.Gateway, metrics)
-	stats := haproxy(t, sections)
-	await(t, fmt.Sprint(n, " pass"), func() string {
-		csv := get(t, "127.0.0.1", strings.Split(stats, "/")[2], stats, nil)
-		return fmt.Sprint(len(regexp.MustCompile(`,node,.*L[467]OK,`).FindAllString(csv, -1)), " pass\n", csv)
-	})
-	await(t, "true", func() string { return fmt.Sprint(checksSeen(t, a) > 3*n) })
+	for _, to := range []string{echo, pg, web} { // the checks of a stranger that checkSections leaves out
+		c := tls.Client(dial(t, outsideIP, to), &tls.Config{InsecureSkipVerify: true})
+		if err := errors.Join(c.Handshake(), c.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range 4 {
+		stats := haproxy(t, sections)
+		await(t, fmt.Sprint(n, " pass"), func() string {
+			csv := get(t, "127.0.0.1", strings.Split(stats, "/")[2], stats, nil)
+			return fmt.Sprint(len(regexp.MustCompile(`,node,.*L[467]OK,`).FindAllString(csv, -1)), " pass\n", csv)
+		})
+	}
+	await(t, "true", func() string { return fmt.Sprint(checksSeen(t, a) > 2*n) })
 	if more := strings.TrimPrefix(a.Log(), log); more != "" {
 		t.Errorf("the log has:\n%s", more)
 	}

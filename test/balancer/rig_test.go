@@ -50,7 +50,7 @@ func startEcho(t *testing.T, extra string) (*harness.Agent, string) {
 func haproxy(t *testing.T, sections string) (statsURL string) {
 	t.Helper()
 	stats, file := freeAddr(t), filepath.Join(t.TempDir(), "haproxy.cfg")
-	config := "global\n maxconn 200\n nbthread 1\ndefaults\n mode tcp\n source " + balancerIP +
+	config := "global\n maxconn 200\n nbthread 1\n max-spread-checks 500ms\ndefaults\n mode tcp\n source " + balancerIP +
 		"\n timeout connect 30s\n timeout check 30s\n timeout client 1h\n timeout server 1h\n" + sections +
 		"listen stats\n mode http\n bind " + stats + "\n stats uri /\n"
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
