@@ -220,6 +220,12 @@ var errVersion = errors.New("one of the nodes runs a newer Curfew: upgrade the o
 
 func (m *Mesh) hello() []byte { return binary.BigEndian.AppendUint64([]byte{helloVersion}, m.boot) }
 
+func (m *Mesh) sendHello(stream io.WriteCloser) error {
+	_, err := stream.Write(m.hello())
+	_ = stream.Close() // fails if the peer has read the hello already, and has cancelled the rest
+	return err
+}
+
 func readHello(r io.Reader) (boot uint64, err error) {
 	var b [1 + 8]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
@@ -245,12 +251,8 @@ func (l *link) exchangeHellos(ctx context.Context) (boot uint64, err error) {
 	}
 	deadline, _ := ctx.Deadline()
 	_ = stream.SetDeadline(deadline) // fails only on a closed stream
-	send := func() error {
-		_, err := stream.Write(l.mesh.hello())
-		return errors.Join(err, stream.Close())
-	}
 	if l.dialled {
-		if err := send(); err != nil {
+		if err := l.mesh.sendHello(stream); err != nil {
 			return 0, fmt.Errorf("hello: %w", err)
 		}
 	}
@@ -260,7 +262,7 @@ func (l *link) exchangeHellos(ctx context.Context) (boot uint64, err error) {
 	}
 	stream.CancelRead(0)
 	if !l.dialled {
-		if err := send(); err != nil {
+		if err := l.mesh.sendHello(stream); err != nil {
 			return 0, fmt.Errorf("hello: %w", err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"io"
 	"testing"
 	"time"
 
@@ -33,5 +34,20 @@ func TestNewerNodeIsNamedAsTheCause(t *testing.T) {
 	hello[0]++
 	if _, err := readHello(bytes.NewReader(hello)); !errors.Is(err, errVersion) {
 		t.Errorf("hello: %v", err)
+	}
+}
+
+// cancelledStream is a stream whose reader was quicker than its writer's Close.
+type cancelledStream struct{ io.Writer }
+
+func (cancelledStream) Close() error { return errors.New("close called for canceled stream 0") }
+
+func TestHelloCountsIfThePeerStopsReadingAfterIt(t *testing.T) {
+	var sent bytes.Buffer
+	if err := (&Mesh{boot: 7}).sendHello(cancelledStream{&sent}); err != nil {
+		t.Fatal(err)
+	}
+	if boot, err := readHello(&sent); boot != 7 || err != nil {
+		t.Errorf("read %d, %v", boot, err)
 	}
 }
