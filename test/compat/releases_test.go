@@ -63,7 +63,7 @@ func watchTree(t *testing.T) {
 
 var building sync.Mutex
 
-// source returns a directory with the release's files and its program. It skips the test without git history.
+// source returns a directory with the release's files and its program. It needs the git history.
 func (r release) source(t *testing.T) string {
 	t.Helper()
 	if _, err := exec.LookPath("git"); err != nil {
@@ -71,7 +71,7 @@ func (r release) source(t *testing.T) string {
 	}
 	if _, err := tool(tree, "git", "cat-file", "-e", string(r)); err != nil {
 		_, _ = os.Stat(filepath.Join(tree, ".git", "shallow")) // the cache of go test forgets the skip when this changes
-		t.Skipf("this checkout lacks the commit of release %s; get it with: git fetch --unshallow", r)
+		peers.Unavailable(t, "this checkout lacks release "+string(r)+"; get it with: git fetch --unshallow")
 	}
 	building.Lock()
 	defer building.Unlock()
