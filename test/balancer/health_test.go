@@ -70,14 +70,14 @@ func TestChecksPassAndLeaveNoTrace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 4 {
+	for range 6 {
 		stats := haproxy(t, sections)
 		await(t, fmt.Sprint(n, " pass"), func() string {
 			csv := get(t, "127.0.0.1", strings.Split(stats, "/")[2], stats, nil)
 			return fmt.Sprint(len(regexp.MustCompile(`,node,.*L[467]OK,`).FindAllString(csv, -1)), " pass\n", csv)
 		})
 	}
-	await(t, "true", func() string { return fmt.Sprint(checksSeen(t, a) > 2*n) })
+	await(t, "true", func() string { return fmt.Sprint(checksSeen(t, a) > 3*n) })
 	if more := strings.TrimPrefix(a.Log(), log); more != "" {
 		t.Errorf("the log has:\n%s", more)
 	}
