@@ -78,7 +78,7 @@ func (s *Switch) Offer(ctx context.Context, f *os.File, o Offer) (*Commitment, e
 func (s *Switch) awaitNotes() error {
 	applied := make(chan struct{})
 	go func() {
-		_ = s.cfg.Terminator.ApplyLocalKills() // the terminator logs errors
+		_ = s.cfg.Terminator.ApplyLocalKills() // after an error the notes stay for the new process
 		close(applied)
 	}()
 	select {
