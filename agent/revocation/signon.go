@@ -6,10 +6,15 @@ package revocation
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
+
+// signOnSkew is how far the times of one authentication can differ. SimpleSAMLphp reads its clock anew for the first
+// assertion, and sends the stored time in later ones.
+const signOnSkew = 2 * time.Second
 
 // EndSignOn finds the sessions that match, live or ended, and ends all live sessions of the same sign-on at the provider. It returns how many
 // ended.
@@ -24,14 +29,15 @@ func (r *Revoker) EndSignOn(_ context.Context, who session.Match, end session.En
 	var ids []session.ID
 	for _, named := range r.all(who.Subject, who.Matches) {
 		user := session.Match{Issuer: named.Identity.Issuer, Subject: named.Identity.Subject}
-		theirs, signOns := r.all(user.Subject, user.Matches), map[time.Time]bool{}
+		theirs, signOns := r.all(user.Subject, user.Matches), []time.Time{}
 		for _, s := range theirs {
 			if s.Key == named.Key && !s.Identity.AuthTime.IsZero() {
-				signOns[s.Identity.AuthTime.UTC()] = true
+				signOns = append(signOns, s.Identity.AuthTime)
 			}
 		}
 		for _, s := range theirs {
-			if signOns[s.Identity.AuthTime.UTC()] {
+			near := func(at time.Time) bool { return s.Identity.AuthTime.Sub(at).Abs() <= signOnSkew }
+			if slices.ContainsFunc(signOns, near) {
 				ids = append(ids, s.ID)
 			}
 		}

@@ -23,6 +23,8 @@ func TestEndSignOn(t *testing.T) {
 	}{
 		{"named", "https://saml", "alice", "i1", now}, {"same sign-on", "https://saml", "alice", "i2", now}, {"other device", "https://saml", "alice", "i3", now.Add(-time.Hour)},
 		{"other user", "https://saml", "bob", "i4", now}, {"other provider", "https://other", "alice", "i1", now}, {"no time", "https://saml", "alice", "i5", time.Time{}},
+		{"a second off", "https://saml", "alice", "i7", now.Add(-time.Second)},
+		{"soon after", "https://saml", "alice", "i8", now.Add(3 * time.Second)},
 	} {
 		created, err := r.Table.Create(session.Session{Key: session.Key{100, byte(i)}, Facts: session.Facts{SID: s.sid},
 			Identity: session.Identity{Issuer: s.issuer, Subject: s.subject, AuthTime: s.at}}, time.Hour)
@@ -45,13 +47,13 @@ func TestEndSignOn(t *testing.T) {
 	for _, tc := range []struct {
 		sid   string
 		ended int
-	}{{"i6", 1}, {"i5", 0}, {"unknown", 0}} {
+	}{{"i6", 2}, {"i5", 0}, {"unknown", 0}} {
 		if n, err := r.EndSignOn(t.Context(), session.Match{Issuer: "https://saml", SID: tc.sid}, end); n != tc.ended || err != nil {
 			t.Errorf("%s: %d ended, %v", tc.sid, n, err)
 		}
 	}
 	for name, id := range made {
-		if _, err := r.Table.ByID(id); (err != nil) != slices.Contains([]string{"named", "same sign-on", "again"}, name) {
+		if _, err := r.Table.ByID(id); (err != nil) != slices.Contains([]string{"named", "same sign-on", "a second off", "again"}, name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
