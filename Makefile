@@ -36,10 +36,10 @@ demo: build
 setup:
 	test/scripts/setup.sh
 
-# Packages run side by side: each has a network namespace of its own, and mostly waits. The longest begins first.
+# Packages run side by side: each has a network namespace of its own, and mostly waits.
 # No result is cached: go test does not know that a test builds the agent, and would skip it after a change there.
 test: setup build
-	test/scripts/test.sh -count=1 -p 4 -timeout 20m ./test/oidc ./...
+	test/scripts/test.sh -count=1 -p 4 -timeout 20m ./...
 
 test-race: setup
 	test/scripts/test.sh -race -p 2 -timeout 20m $(RACE_PACKAGES)
