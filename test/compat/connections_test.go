@@ -13,7 +13,7 @@ import (
 )
 
 func TestConnectionsNameOlderNodes(t *testing.T) {
-	each(t, sinceSecond[:1], func(t *testing.T, r release) {
+	each(t, onlySecond, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		res, err := c.Nodes[0].Control.ClusterConnections(t.Context(), control.ConnectionFilter{}, control.Filter{})
 		if err != nil || len(res.Silent) > 0 || !slices.Equal(res.Outdated, []string{c.Nodes[1].Name}) {

@@ -37,7 +37,9 @@ func without(a, b []string) (rest []string) {
 	return rest
 }
 
-var listNames = []string{"commands", "exit-codes", "fields", "go-names", "keys", "literals", "metrics", "routes"}
+var listNames = []string{
+	"commands", "exit-codes", "fields", "go-names", "handover", "keys", "literals", "metrics", "routes",
+}
 
 func listsOf(t *testing.T, source, program string) lists {
 	l := lists{"commands": commandsOf(t, program, stored(t, "commands"))}
@@ -92,6 +94,9 @@ func TestListsHaveAllOfEachRelease(t *testing.T) {
 		for _, name := range listNames {
 			if r == first && slices.Contains([]string{"fields", "go-names", "exit-codes", "literals"}, name) {
 				continue // these lists have names from within the program, which have changed
+			}
+			if name == "handover" && !slices.Contains(sinceThird, r) {
+				continue
 			}
 			missing := slices.DeleteFunc(without(old[name], stored(t, name)), func(route string) bool {
 				// The first release's table of sign-in routes has no methods in its keys.

@@ -14,7 +14,7 @@ import (
 
 // A lock names a node that is too old for it. That node keeps the lock, and obeys it after its upgrade.
 func TestLockBesideAnOldNode(t *testing.T) {
-	each(t, sinceSecond, func(t *testing.T, r release) {
+	each(t, onlySecond, func(t *testing.T, r release) {
 		now := harness.Binary(t)
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{now, r.program(t)},
 			Cluster: ", start_alone: true"})

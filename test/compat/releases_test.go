@@ -28,10 +28,15 @@ const first release = "8f2ba741928513769c85cc03375e5554f8d91125"
 var releases = []release{
 	first,
 	"d2312dff3c20b5349bf5fe108c8ec90f2b933d4b",
+	"23860a13ab32e1e8a9078173d3eb6ccae8381ec3",
 }
 
-// sinceSecond are the releases that share Go packages and node messages with this tree.
-var sinceSecond = releases[1:]
+var (
+	// sinceSecond are the releases that share Go packages and node messages with this tree.
+	sinceSecond = releases[1:]
+	// onlySecond lacks locks, provisioned users and upgrades in place. The releases in sinceThird have them.
+	onlySecond, sinceThird = releases[1:2], releases[2:]
+)
 
 const (
 	module = "github.com/curfew-proxy/curfew"

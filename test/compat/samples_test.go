@@ -77,6 +77,9 @@ func (r release) record(t *testing.T) {
 		d.run(t, 0, "down")
 		dirs["audit"] = filepath.Join(authority.Dir, "audit")
 	}
+	if slices.Contains(sinceThird, r) {
+		dirs["locks"] = r.recordLocks(t)
+	}
 	for _, s := range []*site{single, authority, member, removed} {
 		s.Stop(t)
 	}

@@ -19,21 +19,28 @@ import (
 	"github.com/curfew-proxy/curfew/test/jwt"
 )
 
+const scimIssuer, scimSecret = "https://idp.localhost", "0123456789abcdef0123456789abcdef"
+
+// scimYAML configures the SCIM client "hr", for users who sign in with tokens that a key has signed.
+func scimYAML(t *testing.T, key *jwt.Key) string {
+	dir := t.TempDir()
+	check(t, os.WriteFile(filepath.Join(dir, "keys"), jwt.Set(key), 0o600))
+	check(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(scimSecret), 0o600))
+	return fmt.Sprintf(`
+machines: [{name: ci, issuer: '%[1]s', audience: gateway, subjects: ['*'], jwks_file: %[2]s/keys}]
+scim: [{name: hr, issuer: '%[1]s', token_file: %[2]s/secret, user_name: subject}]`, scimIssuer, dir)
+}
+
 // An ID from a release without stored users deactivates at a new node. The old node cannot keep the user in, and has
 // the user and the lock after its upgrade.
 func TestSCIMBesideAnOldNode(t *testing.T) {
-	each(t, sinceSecond, func(t *testing.T, r release) {
-		const issuer, secret = "https://idp.localhost", "0123456789abcdef0123456789abcdef"
-		key, dir, now := jwt.NewKey(t, "k"), t.TempDir(), harness.Binary(t)
-		check(t, os.WriteFile(filepath.Join(dir, "keys"), jwt.Set(key), 0o600))
-		check(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
+	each(t, onlySecond, func(t *testing.T, r release) {
+		key, now := jwt.NewKey(t, "k"), harness.Binary(t)
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{now, r.program(t)},
-			Extra: fmt.Sprintf(`
-machines: [{name: ci, issuer: '%[1]s', audience: gateway, subjects: ['*'], jwks_file: %[2]s/keys}]
-scim: [{name: hr, issuer: '%[1]s', token_file: %[2]s/secret, user_name: subject}]`, issuer, dir)})
+			Extra: scimYAML(t, key)})
 		at, old := c.Nodes[0], c.Nodes[1]
 		scim := func(n *harness.Node, method, path, body string) (list struct{ Resources []struct{ ID string } }) {
-			status, text := n.Do(t, harness.Request{Method: method, Path: "/scim/v2/hr/" + path, Token: secret,
+			status, text := n.Do(t, harness.Request{Method: method, Path: "/scim/v2/hr/" + path, Token: scimSecret,
 				ContentType: "application/scim+json", Body: body})
 			if status != http.StatusOK || json.Unmarshal([]byte(text), &list) != nil {
 				t.Fatalf("%s %s: %d %s", method, path, status, text)
@@ -45,7 +52,7 @@ scim: [{name: hr, issuer: '%[1]s', token_file: %[2]s/secret, user_name: subject}
 			cmd := exec.CommandContext(t.Context(), now, "login", "--accept-new", "--token-env", "TOKEN", old.Gateway)
 			cmd.Env = []string{"XDG_CONFIG_HOME=" + t.TempDir(), "TOKEN=" + key.Sign(t, key.Header(), fmt.Sprintf(
 				`{"iss":%q,"aud":"gateway","sub":"alice","jti":"%d","iat":%d,"exp":%d}`,
-				issuer, time.Now().UnixNano(), issued, issued+3600))}
+				scimIssuer, time.Now().UnixNano(), issued, issued+3600))}
 			var out strings.Builder
 			cmd.Stdout, cmd.Stderr = &out, &out
 			check(t, old.Host.Do(cmd.Start))

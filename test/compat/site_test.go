@@ -173,13 +173,23 @@ func (d *desk) start(t *testing.T, pattern string, args ...string) (p *peers.Pro
 // signIn runs login or extend, and plays the browser.
 func (d *desk) signIn(t *testing.T, args ...string) {
 	t.Helper()
+	d.beginSignIn(t, args...)()
+}
+
+// beginSignIn is signIn up to the provider's page. The function that it returns does the rest.
+func (d *desk) beginSignIn(t *testing.T, args ...string) (finish func()) {
+	t.Helper()
 	p, page := d.start(t, `(https://\S+)\n`, append(args, "--no-browser")...)
-	browse(t, page)
-	select {
-	case <-p.Exited():
-	case <-time.After(harness.Timeout):
+	answer := browse(t, page)
+	return func() {
+		t.Helper()
+		answer()
+		select {
+		case <-p.Exited():
+		case <-time.After(harness.Timeout):
+		}
+		check(t, contains(p.Output(), "signed in as"))
 	}
-	check(t, contains(p.Output(), "signed in as"))
 }
 
 func (d *desk) login(t *testing.T) {
@@ -187,20 +197,25 @@ func (d *desk) login(t *testing.T) {
 	d.signIn(t, "login", d.site.Gateway, "--accept-new", "--bind-address")
 }
 
-// browse follows the redirects of a sign-in, and answers in place of the provider's page.
-func browse(t *testing.T, page string) {
+// browse follows the redirects of a sign-in to the provider's page. The function that it returns answers in place of
+// that page.
+func browse(t *testing.T, page string) (answer func()) {
 	t.Helper()
+	var q url.Values
 	browser := http.Client{
 		Jar: must(cookiejar.New(nil))(t), Timeout: harness.Timeout,
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true},
-		CheckRedirect: func(r *http.Request, _ []*http.Request) (err error) {
-			if q := r.URL.Query(); r.URL.Path == "/auth" {
-				r.URL, err = url.Parse(q.Get("redirect_uri") + "?" + url.Values{"state": q["state"], "code": q["nonce"]}.Encode())
+		CheckRedirect: func(r *http.Request, _ []*http.Request) error {
+			if r.URL.Path != "/auth" {
+				return nil
 			}
-			return err
+			q = r.URL.Query()
+			return http.ErrUseLastResponse
 		},
 	}
 	must(browser.Get(page))(t).Body.Close()
+	callback := q.Get("redirect_uri") + "?" + url.Values{"state": q["state"], "code": q["nonce"]}.Encode()
+	return func() { must(browser.Get(callback))(t).Body.Close() }
 }
 
 // localPort runs connect or up, and connects to the port of the echo service.

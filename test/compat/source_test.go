@@ -21,7 +21,8 @@ import (
 // be downloaded.
 func (l lists) addSource(t *testing.T, dir string) {
 	config := &packages.Config{Dir: dir, Mode: packages.LoadSyntax, Env: append(os.Environ(), "CGO_ENABLED=0")}
-	for _, p := range must(packages.Load(config, "./agent/...", "./bpf/...", "./cmd/...", "./gossip/...", "./proxy/..."))(t) {
+	all := must(packages.Load(config, "./agent/...", "./bpf/...", "./cmd/...", "./gossip/...", "./proxy/..."))(t)
+	for _, p := range all {
 		if len(p.Errors) > 0 {
 			t.Fatal(p.Errors)
 		}
@@ -47,6 +48,7 @@ func (l lists) addSource(t *testing.T, dir string) {
 			})
 		}
 	}
+	l.addHandover(all)
 }
 
 // addNames adds exported names and methods. TestAPIDiff also compares types and fields, but only with listed releases.

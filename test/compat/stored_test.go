@@ -51,7 +51,7 @@ func entries(t *testing.T, dir string) (byKey map[string]any, bootID string) {
 	byKey = map[string]any{}
 	check(t, db.View(func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
-			if string(name) == "meta" || string(name) == "tokens" {
+			if slices.Contains([]string{"meta", "tokens", "directory"}, string(name)) {
 				return nil
 			}
 			return b.ForEach(func(key, value []byte) error {
@@ -97,7 +97,7 @@ func TestStoredSessionsEndsAndCutoffs(t *testing.T) {
 	})
 }
 
-// The samples' journals are empty, because only a full disk fills them. Both releases write an ID and its CRC-32C.
+// The samples' journals are empty, because only a full disk fills them. All releases write an ID and its CRC-32C.
 func TestStoredJournal(t *testing.T) {
 	each(t, releases, func(t *testing.T, r release) {
 		dir, ids := filepath.Join(r.sample(t), "single"), []session.ID{{1, 2, 3}, {4, 5, 6}}

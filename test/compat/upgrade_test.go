@@ -3,7 +3,6 @@
 package compat
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -73,25 +72,6 @@ func TestUpgradeOfASingleAgent(t *testing.T) {
 		s.MustCurfew(t, "audit", "verify", "--dir", filepath.Join(s.Dir, "audit"))
 		if r != first {
 			check(t, contains(s.MustCurfew(t, "audit", "--action", "kill").Stdout, "stolen"))
-		}
-	})
-}
-
-// No release can hand its connections over, or take them. The packages then restart the agent.
-func TestUpgradeInPlaceNeedsBothSides(t *testing.T) {
-	each(t, sinceSecond, func(t *testing.T, r release) {
-		for running, installed := range map[string]string{r.program(t): harness.Binary(t), harness.Binary(t): r.program(t)} {
-			program := filepath.Join(t.TempDir(), "curfew")
-			check(t, os.Symlink(running, program))
-			s := startSite(t, harness.Config{Program: program})
-			_, files := s.CreateSession(t, "batch", time.Hour)
-			conn := must(s.connect(t, files))(t)
-			check(t, errors.Join(os.Remove(program), os.Symlink(installed, program)))
-			s.Program = harness.Binary(t)
-			if res := s.Curfew(t, "upgrade", "--run", filepath.Join(s.Dir, "run")); res.Code != 5 {
-				t.Errorf("%+v", res)
-			}
-			check(t, echo(conn))
 		}
 	})
 }

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package compat
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/harness"
+)
+
+// installed returns the path of a link to a program, and a function that replaces it as a package would.
+func installed(t *testing.T, program string) (path string, replace func(program string)) {
+	path = filepath.Join(t.TempDir(), "curfew")
+	check(t, os.Symlink(program, path))
+	return path, func(program string) { check(t, errors.Join(os.Remove(path), os.Symlink(program, path))) }
+}
+
+// The release's proxy process goes on relaying, and asks the tree's about each decision.
+func TestUpgradeInPlaceCutsNothing(t *testing.T) {
+	each(t, sinceThird, func(t *testing.T, r release) {
+		program, replace := installed(t, r.program(t))
+		s := startSite(t, harness.Config{Program: program})
+		working, waiting := newDesk(t, r.program(t), s), newDesk(t, r.program(t), s)
+		working.login(t)
+		conns := []net.Conn{must(s.connect(t, working.files(t)))(t), working.localPort(t, "connect", "echo")}
+		s.MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left")
+		finishSignIn := waiting.beginSignIn(t, "login", s.Gateway, "--accept-new")
+		locks := s.MustCurfew(t, "locks", "-o", "json").Stdout
+
+		replace(harness.Binary(t))
+		s.MustCurfew(t, "upgrade", "--run", filepath.Join(s.Dir, "run"))
+		status := must(s.Control.Status(t.Context()))(t)
+		if status.Version == r.String() || len(status.OldProcesses) != 1 || status.Connections != len(conns) {
+			t.Fatalf("after the upgrade: %+v", status)
+		}
+		for _, conn := range conns {
+			check(t, echo(conn))
+		}
+		keeps(t, "locks", decode(t, []byte(locks)), decode(t, []byte(s.MustCurfew(t, "locks", "-o", "json").Stdout)))
+		create := s.Curfew(t, "sessions", "create", "--subject", "mallory", "--out", t.TempDir())
+		check(t, contains(create.Stderr, "a lock applies"))
+		finishSignIn()
+		conns = append(conns, must(s.connect(t, waiting.files(t)))(t))
+
+		kill, result := s.KillJSON(t, "--subject", subject)
+		if result.Code != 0 || !kill.Verified || kill.Destroyed+kill.Gone != len(conns) {
+			t.Errorf("kill: %+v", result)
+		}
+		for _, conn := range conns {
+			mustBeCut(t, conn)
+		}
+		s.MustCurfew(t, "audit", "verify")
+	})
+}
+
+// The second release can neither hand its connections over nor take them. The packages then restart the agent.
+func TestUpgradeInPlaceNeedsBothSides(t *testing.T) {
+	each(t, onlySecond, func(t *testing.T, r release) {
+		for running, next := range map[string]string{r.program(t): harness.Binary(t), harness.Binary(t): r.program(t)} {
+			program, replace := installed(t, running)
+			s := startSite(t, harness.Config{Program: program})
+			_, files := s.CreateSession(t, "batch", time.Hour)
+			conn := must(s.connect(t, files))(t)
+			replace(next)
+			s.Program = harness.Binary(t)
+			if res := s.Curfew(t, "upgrade", "--run", filepath.Join(s.Dir, "run")); res.Code != 5 {
+				t.Errorf("%+v", res)
+			}
+			check(t, echo(conn))
+		}
+	})
+}
