@@ -123,7 +123,7 @@ func (e *privileged) enforcerConfig(l ownLimits) enforcer.Config {
 		Load: e.loader.load, OnReload: e.loader.recordReload,
 		Refresh: (&renewalWatch{log: e.options.Log, now: time.Now}).refresh,
 		Control: e.socket.Listener, Records: e.records.client,
-		DrainTimeout: l.DrainTimeout + drainMargin,
+		DrainTimeout: l.DrainTimeout + drainMargin, // the settings lack it if an older program has passed them on
 		Userspace:    e.Enforcement == config.EnforceUserspace,
 		Log:          e.options.Log,
 	}

@@ -132,7 +132,7 @@ func readAtStart(c config.Cluster) config.Cluster {
 
 // limitsAtStart returns the limits that are read only at the start.
 func limitsAtStart(l config.Limits) config.Limits {
-	l.OldProcessAge = 0
+	l.OldProcessAge, l.DrainTimeout = 0, 0
 	return l
 }
 

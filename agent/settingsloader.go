@@ -46,7 +46,8 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 		return enforcer.Settings{}, err
 	}
 	content, err := json.Marshal(r)
-	return enforcer.Settings{Content: content, Env: proxyEnv(r.hasTokens()), MaxAge: c.Limits.OldProcessAge}, err
+	return enforcer.Settings{Content: content, Env: proxyEnv(r.hasTokens()), MaxAge: c.Limits.OldProcessAge,
+		DrainTimeout: c.Limits.DrainTimeout + drainMargin}, err
 }
 
 // recordReload applies the limits of the audit trail, and writes the outcome of a reload for curfew reload.

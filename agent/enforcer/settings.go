@@ -19,6 +19,8 @@ type Settings struct {
 	Env     []string // the whole environment of a new proxy process
 	// MaxAge is how long a proxy process may run after an upgrade has replaced it. Zero: without limit.
 	MaxAge time.Duration
+	// DrainTimeout replaces Config.DrainTimeout while these settings are in use, unless it is zero.
+	DrainTimeout time.Duration
 }
 
 // file returns a new file in memory with the content. It is sealed: no process can change it.

@@ -158,7 +158,7 @@ func (w *watched) watch(ctx context.Context) error {
 			w.handle(e)
 		case <-stop:
 			stop, abort = nil, w.abort
-			if err := w.drain(w.cfg.DrainTimeout); err != nil {
+			if err := w.drain(cmp.Or(w.settings.DrainTimeout, w.cfg.DrainTimeout)); err != nil {
 				return err
 			}
 		case <-w.drainBy:

@@ -358,10 +358,15 @@ func TestStaleKillsSpareTheListener(t *testing.T) {
 	mustConnect(t, r.addr, creds)
 }
 
-// An agent that stops keeps live connections until the drain timeout.
+// An agent that stops keeps live connections until the drain timeout. Both processes take that from a reload.
 func TestDrain(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "limits: {drain_timeout: 30s}")
+	r := newRig(t, "limits: {drain_timeout: 1s}")
+	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ""),
+		Extra: "limits: {drain_timeout: 10m}"})
+	if out := r.MustCurfew(t, "reload", "--run", r.Dir+"/run"); strings.Contains(out.Stdout+out.Stderr, "restart") {
+		t.Errorf("reload: %+v", out)
+	}
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
