@@ -45,7 +45,8 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	p.wiper = memory.NewWiper(p.closeIdle)
 	p.tokens, err = tokenstore.New(tokenstore.Config{Providers: p.openID, Find: p.findProvider, Sessions: p.registry,
 		People: people{p.table, p.unseen}, Disk: p.store, Key: p.initial.TokenKey,
-		Log: p.log, Count: p.metrics.Login, OnWipe: p.wiper.TokensDropped})
+		SignInsAt: func() map[tokenstore.Provider]bool { return p.signIn.SignInsAt() },
+		Log:       p.log, Count: p.metrics.Login, OnWipe: p.wiper.TokensDropped})
 	if err != nil {
 		return err
 	}

@@ -154,6 +154,9 @@ func (h *Handler) DropSignIns(who session.Match) int { return h.logins.dropMatch
 // SigningIn reports whether a user has got tokens at this node for a session that does not exist yet.
 func (h *Handler) SigningIn(issuer, subject string) bool { return h.logins.signingIn(issuer, subject) }
 
+// SignInsAt returns the providers at which a sign-in of this node is pending whose user is not known yet.
+func (h *Handler) SignInsAt() map[tokenstore.Provider]bool { return h.logins.signInsAt() }
+
 // ProviderRemovedEnd returns the end of a session whose provider was removed from the configuration.
 func ProviderRemovedEnd() session.End {
 	return session.End{Reason: session.ReasonKilled, By: "configuration", Message: "its provider was removed from the configuration", At: time.Now()}

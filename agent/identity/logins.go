@@ -278,6 +278,18 @@ func (l *logins) signingIn(issuer, subject string) (found bool) {
 	return found
 }
 
+func (l *logins) signInsAt() map[tokenstore.Provider]bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	providers := map[tokenstore.Provider]bool{}
+	for _, lg := range l.pending.byKey {
+		if lg.signIn.Identity.Subject == "" {
+			providers[lg.provider] = true
+		}
+	}
+	return providers
+}
+
 // drop removes a sign-in, and revokes its tokens.
 func (l *logins) drop(lg *login) {
 	l.mu.Lock()

@@ -7,11 +7,15 @@ package oidc_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
@@ -99,12 +103,42 @@ func TestARestoreAsksForThePassword(t *testing.T) {
 	alice := &user{agent: agent, home: t.TempDir(), name: "alice"}
 	alice.mustLogin(t)
 	alice.keepBrowser()
+	restore(t, agent)
+	alice.mustLogin(t)
+	if alice.browser.Passwords != 2 {
+		t.Errorf("%d passwords", alice.browser.Passwords)
+	}
+}
+
+// After a restore, the agent revokes the tokens of the deleted sessions. This provider would then also delete the grant
+// of the user's next sign-in.
+func TestLateRevocationSparesASignInUnderWay(t *testing.T) {
+	t.Parallel()
+	agent := deploy(t, "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n", "", "").agent
+	alice := &user{agent: agent, home: t.TempDir(), name: "alice"}
+	alice.mustLogin(t)
+	restore(t, agent)
+	readConsent := sync.OnceFunc(func() { time.Sleep(3 * time.Second) }) // the revocation is due after two
+	alice.visit = func(t testing.TB, link string) {
+		page, err := alice.browser.Walk(t.Context(), link, func(to *url.URL) bool {
+			if alice.browser.Passwords == 2 && strings.HasPrefix(to.Path, "/interaction/") {
+				readConsent()
+			}
+			return false
+		})
+		if err != nil || page.Status != http.StatusOK {
+			t.Fatalf("browser: %v, %+v", err, page)
+		}
+	}
+	alice.mustLogin(t)
+}
+
+// restore restarts an agent as if its state came from a backup.
+func restore(t *testing.T, agent *harness.Agent) {
+	t.Helper()
 	agent.Stop(t)
 	if err := os.WriteFile(filepath.Join(agent.State(), "restored"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	agent.Run(t)
-	if alice.mustLogin(t); alice.browser.Passwords != 2 {
-		t.Errorf("%d passwords", alice.browser.Passwords)
-	}
 }

@@ -115,7 +115,12 @@ func Start(t testing.TB, o Options) *Provider {
 		t.Fatalf("start node: %v", err)
 	}
 	p := &Provider{cmd: cmd, stdin: stdin, stdout: bufio.NewReader(stdout)}
-	t.Cleanup(p.Stop)
+	t.Cleanup(func() {
+		p.Stop()
+		if t.Failed() {
+			t.Logf("standard error of the provider:\n%s", log)
+		}
+	})
 	p.Issuer = readIssuer(t, p.stdout, log)
 	return p
 }

@@ -137,7 +137,10 @@ func (s *Store) resume(e *entry) {
 		s.entries[e.Session] = e
 	}
 	s.mu.Unlock()
-	if _, live := s.cfg.Sessions.Identity(e.Session); !live {
-		s.RevokeSession(e.Session)
+	if _, live := s.cfg.Sessions.Identity(e.Session); live {
+		return
+	}
+	if g, ok := s.Take(e.Session); ok {
+		s.revokeLate(revocation{Grant: g}, firstRevokeRetry) // after a start, the provider has not been reached yet
 	}
 }

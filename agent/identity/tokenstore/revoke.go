@@ -18,6 +18,10 @@ const (
 	firstRevokeRetry  = 2 * time.Second // grows fourfold: five attempts take about three minutes
 	maxRevocationWait = time.Hour
 	replacedDelay     = 2 * time.Second
+
+	// A late revocation waits while a sign-in is pending at its provider: see revocation.yieldsUntil.
+	maxPostponement = 10 * time.Minute
+	postponeCheck   = time.Second
 )
 
 // revocationQueue holds the tokens that are to be revoked at one provider. Each provider has its own, so that one that does not answer
@@ -31,12 +35,25 @@ type revocation struct {
 	Grant
 	attempts int
 	due      time.Time
+	// yieldsUntil is set for a revocation that comes well after the end of its session. By then the user may be signing
+	// in again, and many providers would revoke that sign-in's grant too. A pending sign-in has no known user, so the
+	// revocation waits for all that are pending at its provider. The limit keeps strangers from preventing it.
+	yieldsUntil time.Time
+}
+
+// revokeLate queues a revocation that yields to sign-ins. The limit for that counts from the first call.
+func (s *Store) revokeLate(r revocation, delay time.Duration) {
+	r.due = time.Now().Add(delay)
+	if r.yieldsUntil.IsZero() {
+		r.yieldsUntil = r.due.Add(maxPostponement)
+	}
+	s.enqueue(r)
 }
 
 // RevokeReplaced is RevokeLater for a session whose user has just signed in again, perhaps at another node. It waits
 // until this node knows the new session.
 func (s *Store) RevokeReplaced(g Grant) {
-	s.enqueue(revocation{Grant: g, due: time.Now().Add(replacedDelay)})
+	s.revokeLate(revocation{Grant: g}, replacedDelay)
 }
 
 // RevokeSession revokes the tokens of an ended session in the background. It does not block.
@@ -62,7 +79,7 @@ func (s *Store) RevokeLater(g Grant) {
 func (s *Store) Revoke(ctx context.Context, g Grant) error {
 	err := s.tryRevoke(ctx, &g)
 	if err != nil && !errors.Is(err, openid.ErrCannotRevoke) {
-		s.RevokeLater(g)
+		s.revokeLate(revocation{Grant: g}, 0)
 	}
 	return err
 }
@@ -129,16 +146,21 @@ func (s *Store) runRevocations(ctx context.Context) {
 
 // nextRevocation removes a revocation that is due from its queue, for a new worker. If there is none, it returns how long to wait.
 func (s *Store) nextRevocation(now time.Time) (r revocation, wait time.Duration, ok bool) {
+	signingIn := s.cfg.SignInsAt() // first, because its owner calls the store with a lock held
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	wait = maxRevocationWait
-	for _, q := range s.queues {
+	for p, q := range s.queues {
 		if q.workers >= maxRevocations {
 			continue // a worker that finishes calls wakeUp
 		}
 		for i, r := range q.pending {
 			if left := r.due.Sub(now); left > 0 {
 				wait = min(wait, left)
+				continue
+			}
+			if signingIn[p] && now.Before(r.yieldsUntil) {
+				wait = min(wait, postponeCheck)
 				continue
 			}
 			last := len(q.pending) - 1
@@ -158,8 +180,7 @@ func (s *Store) work(ctx context.Context, r revocation) {
 		return
 	}
 	if r.attempts++; r.attempts < revokeAttempts {
-		r.due = time.Now().Add(firstRevokeRetry << (2 * (r.attempts - 1)))
-		s.enqueue(r)
+		s.revokeLate(r, firstRevokeRetry<<(2*(r.attempts-1)))
 		return
 	}
 	r.Tokens.Wipe()

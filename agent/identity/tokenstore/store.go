@@ -64,6 +64,8 @@ type Config struct {
 	Count    func(event string)
 	OnWipe   func() // is called when tokens were wiped from memory; must not block
 	People   People // optional: without it, no user has a second session
+	// SignInsAt returns the providers with a pending sign-in whose user is not known yet. It is optional.
+	SignInsAt func() map[Provider]bool
 }
 
 // Provider issues tokens.
@@ -114,6 +116,9 @@ func New(cfg Config) (*Store, error) {
 	}
 	if cfg.People == nil {
 		cfg.People = alone{}
+	}
+	if cfg.SignInsAt == nil {
+		cfg.SignInsAt = func() map[Provider]bool { return nil }
 	}
 	return &Store{cfg: cfg, aead: aead, wake: make(chan struct{}, 1), entries: map[session.ID]*entry{},
 		queues: map[Provider]*revocationQueue{}, refreshed: map[Provider]time.Time{}}, nil
