@@ -22,9 +22,9 @@
 //	goodbye.go, refuse.go, explain.go     tell clients why their connection ends or is refused
 //	upstream.go, dial.go, proxyproto.go   connections to upstreams
 //	relay.go                              starts one of three relays:
-//	  flow.go, loop.go                    an event loop, if one leg has TLS 1.3 and the other has it or none
+//	  flow.go, loop.go                    an event loop, for legs that have TLS 1.3 or are plain
 //	  poller.go, rawio.go                 how that loop waits, reads and writes
-//	  splice.go                           in the kernel, if both legs are plain
+//	  splice.go                           in the kernel, if both legs are plain and the protocol is not followed
 //	  leg.go, pumps.go, socket.go         two goroutines, for all other legs
 //	tls13.go, stdtls.go, nestedtls.go     legs with TLS: our own record layer, or crypto/tls
 //	chunk.go                              buffers

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// flow is a relay without goroutines, for two legs of which at least one is a tls13Leg. The other may be plain. A loop calls it for the
-// events of its sockets. Each direction has these states:
+// flow is a relay without goroutines, for legs that are plain or a tls13Leg. Two plain legs get one only if their
+// protocol is followed. A loop calls it for the events of its sockets. Each direction has these states:
 //
 //	reading --all sent--> reading
 //	reading --dst is full--> sending: src is not read, and the flow holds the chunk
