@@ -3,12 +3,15 @@
 package proxy
 
 import (
+	"bytes"
 	"encoding/binary"
 	"io"
 	"net"
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
 )
 
 // parseProxyHeader parses a header as the specification describes it.
@@ -58,13 +61,17 @@ func TestProxyHeader(t *testing.T) {
 		{"192.0.2.1:1", "[2001:db8::2]:2", "[::ffff:192.0.2.1]:1", "[2001:db8::2]:2"},
 	} {
 		long := strings.Repeat("x", 70_000)
-		b := appendProxyHeader(nil, netip.MustParseAddrPort(test.src), netip.MustParseAddrPort(test.dst),
-			tlv{tlvSession, "s"}, tlv{tlvSubject, long})
-		src, dst, tlvs := parseProxyHeader(t, strings.NewReader(string(b)))
+		h := proxyheader.Header{Source: netip.MustParseAddrPort(test.src), Destination: netip.MustParseAddrPort(test.dst)}
+		var b bytes.Buffer
+		err := h.Write(&b, proxyheader.TLV{Type: tlvSession, Value: "s"}, proxyheader.TLV{Type: tlvSubject, Value: long})
+		if err != nil {
+			t.Fatal(err)
+		}
+		src, dst, tlvs := parseProxyHeader(t, &b)
 		if src.String() != test.wantSrc || dst.String() != test.wantDst {
 			t.Errorf("%s -> %s became %s -> %s", test.src, test.dst, src, dst)
 		}
-		if tlvs[tlvSession] != "s" || tlvs[tlvSubject] != long[:maxTLV] {
+		if tlvs[tlvSession] != "s" || tlvs[tlvSubject] != long[:proxyheader.MaxTLV] {
 			t.Errorf("TLVs %d", len(tlvs))
 		}
 	}

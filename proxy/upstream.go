@@ -34,7 +34,7 @@ func (c *conn) dialAside(ctx context.Context, to *Upstream, address string, o *o
 	}
 	l, err := newUpstreamLink(ctx, tcp, to, nil)
 	if err == nil && to.ProxyProtocol {
-		_, err = tcp.Write(proxyHeader(c, o))
+		err = writeProxyHeader(tcp, c, o)
 	}
 	if err != nil {
 		tcp.Close()
@@ -55,7 +55,7 @@ func (c *conn) connect(ctx context.Context) (*net.TCPConn, error) {
 	}
 	c.dialled(tcp)
 	if to.ProxyProtocol {
-		if _, err := tcp.Write(proxyHeader(c, new(ownerOf(c.session)))); err != nil {
+		if err := writeProxyHeader(tcp, c, new(ownerOf(c.session))); err != nil {
 			tcp.Close()
 			return nil, upstreamRefusal(session.ReasonUpstreamRefused, fmt.Errorf("PROXY header: %w", err))
 		}

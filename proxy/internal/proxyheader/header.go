@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package proxyheader reads the header with which a load balancer names its client: the PROXY protocol, versions 1
+// Package proxyheader reads and writes the header with which a proxy names its client: the PROXY protocol, versions 1
 // and 2. It never reads past the header. It does not decide whose headers are believed.
 package proxyheader
 
@@ -10,6 +10,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/netip"
 
 	"github.com/pires/go-proxyproto"
@@ -41,6 +43,30 @@ var (
 // client, as with LOCAL and UNKNOWN. Extensions (TLVs) are skipped.
 type Header struct {
 	Source, Destination netip.AddrPort
+}
+
+// MaxTLV is the length at which Write cuts an extension, because upstreams may read the header with one read.
+const MaxTLV = 1024
+
+// TLV is an extension of a header.
+type TLV struct {
+	Type  byte
+	Value string
+}
+
+// Write writes the header in version 2, with one call. If only one address is IPv4, both are sent as IPv6.
+func (h Header) Write(w io.Writer, extensions ...TLV) error {
+	var tlvs []proxyproto.TLV
+	for _, e := range extensions {
+		value := e.Value[:min(len(e.Value), MaxTLV)]
+		tlvs = append(tlvs, proxyproto.TLV{Type: proxyproto.PP2Type(e.Type), Value: []byte(value)})
+	}
+	header := proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(h.Source), net.TCPAddrFromAddrPort(h.Destination))
+	if err := header.SetTLVs(tlvs); err != nil {
+		return err
+	}
+	_, err := header.WriteTo(w)
+	return err
 }
 
 // Begins reports whether b begins with the signature of a header.
