@@ -54,15 +54,6 @@ type Directory struct {
 	caughtUp map[string]bool   // by client
 }
 
-// Open returns a Directory with the records on the disk.
-func Open(c Config) (*Directory, error) {
-	d := New(c)
-	if err := d.Load(); err != nil {
-		return nil, err
-	}
-	return d, nil
-}
-
 // New returns an empty Directory. Call Load before all other methods.
 func New(c Config) *Directory {
 	return &Directory{cfg: c, writing: make(chan struct{}, 1), tables: map[string]*table{}, caughtUp: map[string]bool{}}

@@ -62,9 +62,9 @@ func (h *host) open(t *testing.T) *Directory {
 	if h.disk == nil {
 		h.disk = map[string][]byte{}
 	}
-	d, err := Open(Config{Disk: h, Peers: h, Now: time.Now, Log: slog.New(slog.DiscardHandler),
+	d := New(Config{Disk: h, Peers: h, Now: time.Now, Log: slog.New(slog.DiscardHandler),
 		Clients: func() []string { return []string{"hr"} }})
-	if err != nil {
+	if err := d.Load(); err != nil {
 		t.Fatal(err)
 	}
 	return d
