@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -118,11 +117,15 @@ func TestLateRevocationSparesASignInUnderWay(t *testing.T) {
 	alice := &user{agent: agent, home: t.TempDir(), name: "alice"}
 	alice.mustLogin(t)
 	restore(t, agent)
-	readConsent := sync.OnceFunc(func() { time.Sleep(3 * time.Second) }) // the revocation is due after two
+	steps := 0 // send the password, get the consent page, send the consent
 	alice.visit = func(t testing.TB, link string) {
 		page, err := alice.browser.Walk(t.Context(), link, func(to *url.URL) bool {
-			if alice.browser.Passwords == 2 && strings.HasPrefix(to.Path, "/interaction/") {
-				readConsent()
+			if alice.browser.Passwords < 2 || !strings.HasPrefix(to.Path, "/interaction/") {
+				return false
+			}
+			steps++
+			if steps == 3 {
+				time.Sleep(3 * time.Second) // she reads the consent page; the revocation is due after two seconds
 			}
 			return false
 		})
