@@ -12,29 +12,40 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/dashboard"
 	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// adminHandler serves the dashboard and the operators' API to people who have signed in and have a role.
-func (p *proxyProcess) adminHandler() http.Handler {
+// administrators lets people who have signed in, and have a role, use the operators' API.
+type administrators struct {
+	signIn     *identity.Handler
+	registry   *registry.Registry
+	authorizer *authz.Authorizer
+	touch      func(session.ID)
+}
+
+// handler serves the dashboard and the operators' API.
+func (a *administrators) handler(operators *control.Server) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("/v1/", p.control.Remote(p.identifyAdmin))
+	mux.Handle("/v1/", operators.Remote(a.identify))
 	page := dashboard.Handler()
 	mux.Handle("/", page)
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
-		s, err := p.sessionOfRequest(r)
+		s, err := a.sessionOfRequest(r)
 		if err != nil {
 			http.Redirect(w, r, identity.EnterPath(api.PathAdmin), http.StatusSeeOther)
 			return
 		}
-		p.noteAction(s, r)
+		a.noteAction(s, r)
 		page.ServeHTTP(w, r)
 	})
 	versioned := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if api.CheckVersion(r.URL.Path) != nil {
-			p.signIn.ServeHTTP(w, r) // it answers with that error
+			a.signIn.ServeHTTP(w, r) // it answers with that error
 			return
 		}
 		mux.ServeHTTP(w, r)
@@ -42,41 +53,37 @@ func (p *proxyProcess) adminHandler() http.Handler {
 	return http.StripPrefix(strings.TrimSuffix(api.PathAdmin, "/"), versioned)
 }
 
-// identifyAdmin returns the user who makes a request, with the roles of this moment. A node that admits no
+// identify returns the user who makes a request, with the roles of this moment. A node that admits no
 // connections and no sign-ins obeys no administrator either: it may not know that the session was killed.
-func (p *proxyProcess) identifyAdmin(r *http.Request) (api.Caller, error) {
-	if err := p.registry.Ready(); err != nil {
+func (a *administrators) identify(r *http.Request) (api.Caller, error) {
+	if err := a.registry.Ready(); err != nil {
 		return api.Caller{}, err
 	}
-	s, err := p.sessionOfRequest(r)
+	s, err := a.sessionOfRequest(r)
 	if err != nil {
 		return api.Caller{}, err
 	}
-	p.noteAction(s, r)
+	a.noteAction(s, r)
 	source, _ := netip.ParseAddrPort(r.RemoteAddr) // invalid: policy sees no address
 	user := s.Identity.Names()
-	return api.Caller{Name: auditName(user), Roles: p.authorizer.Roles(s, source), Source: source, User: &user}, nil
+	return api.Caller{Name: auditName(user), Roles: a.authorizer.Roles(s, source), Source: source, User: &user}, nil
 }
 
 // noteAction records activity if an administrator has changed something, opened the page or run a command. The
 // dashboard and "curfew top" poll with plain GET requests.
-func (p *proxyProcess) noteAction(s session.Session, r *http.Request) {
+func (a *administrators) noteAction(s session.Session, r *http.Request) {
 	if r.Method != http.MethodGet || r.Header.Get("Sec-Fetch-User") != "" || r.Header.Get("X-Curfew-Active") != "" {
-		p.touch(s.ID)
+		a.touch(s.ID)
 	}
-}
-
-func (p *proxyProcess) isAdmin(s session.Session, source netip.AddrPort) bool {
-	return len(p.authorizer.Roles(s, source)) > 0
 }
 
 // sessionOfRequest returns the live session of the client key or the cookie of a request.
-func (p *proxyProcess) sessionOfRequest(r *http.Request) (session.Session, error) {
-	key, ok := p.signIn.KeyOf(r)
+func (a *administrators) sessionOfRequest(r *http.Request) (session.Session, error) {
+	key, ok := a.signIn.KeyOf(r)
 	if !ok {
 		return session.Session{}, &api.Error{Code: api.CodeUnauthenticated, Message: "nobody is signed in", Hint: "sign in first"}
 	}
-	s, err := p.registry.ByKey(key)
+	s, err := a.registry.ByKey(key)
 	var ended *session.EndedError
 	switch {
 	case errors.As(err, &ended):

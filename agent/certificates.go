@@ -7,6 +7,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,77 +15,80 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/internal/legacy"
+	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/servercert"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
-// openIdentity opens this node's key and certificates. A node that has none joins a cluster by its token. Without a token it makes a
-// root of its own. That root also issues the gateway's certificate of a node that is in no cluster.
-func (p *proxyProcess) openIdentity(ctx context.Context) error {
-	dir := filepath.Join(p.initial.State, clusterDir)
+// certificates has the certificates that this node shows to other nodes and to clients.
+type certificates struct {
+	*environment
+	node    *pki.Identity
+	kept    *tls.Certificate // the gateway's certificate from the first release, or nil
+	gateway servercert.Source
+}
+
+// openNode opens this node's key and certificates. A node that has none joins a cluster by its token. Without a
+// token it makes a root of its own. That root also issues the gateway's certificate of a node that is in no cluster.
+func (c *certificates) openNode(ctx context.Context) error {
+	dir := filepath.Join(c.initial.State, clusterDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	var err error
-	p.identity, err = pki.Open(pki.Config{Dir: dir, Name: p.initial.Name, Now: p.clock.Wall, Hosts: p.issuedHosts})
+	c.node, err = pki.Open(pki.Config{Dir: dir, Name: c.initial.Name, Now: c.clock.Wall, Hosts: c.issuedHosts})
 	if err != nil {
 		return err
 	}
 	// Once the root has issued a certificate, clients know the agent by the root.
-	if p.usesIssued() && !p.initial.Cluster.Enabled() && p.identity.Gateway() == nil {
-		if p.keptCert, err = legacy.GatewayCertificate(p.initial.State); err != nil {
+	if c.usesIssued() && !c.initial.Cluster.Enabled() && c.node.Gateway() == nil {
+		if c.kept, err = legacy.GatewayCertificate(c.initial.State); err != nil {
 			return err
 		}
 	}
-	if c := p.initial; c.Cluster.Enabled() {
-		err := cluster.Enrol(ctx, cluster.Enrolment{Identity: p.identity, Dir: dir, Advertise: c.Cluster.Advertise, Host: c.Host,
-			Token: c.Join, Log: p.log})
+	if c.initial.Cluster.Enabled() {
+		err := cluster.Enrol(ctx, cluster.Enrolment{Identity: c.node, Dir: dir, Advertise: c.initial.Cluster.Advertise,
+			Host: c.initial.Host, Token: c.initial.Join, Log: c.log})
 		if err != nil {
 			return err
 		}
 	}
-	if p.identity.Cluster() == "" {
-		if err := legacy.CheckNewCluster(p.initial.State); err != nil && p.initial.Cluster.Enabled() {
+	if c.node.Cluster() == "" {
+		if err := legacy.CheckNewCluster(c.initial.State); err != nil && c.initial.Cluster.Enabled() {
 			return err
 		}
-		p.log.Info("new root certificate made", "name", p.initial.Name)
-		return p.identity.NewRoot()
+		c.log.Info("new root certificate made", "name", c.initial.Name)
+		return c.node.NewRoot()
 	}
-	if !p.usesIssued() || p.identity.Gateway() != nil {
+	if !c.usesIssued() || c.node.Gateway() != nil {
 		return nil
 	}
 	// The gateway had another certificate until now. It cannot start without one, and no link to an authority is up yet.
-	return p.identity.Renew(ctx, func(context.Context, []byte) ([]byte, error) {
+	return c.node.Renew(ctx, func(context.Context, []byte) ([]byte, error) {
 		return nil, fmt.Errorf("this node joined with a certificate in tls, so the cluster has issued none for its gateway: "+
 			"configure tls again, or move %s away and join with a new token", dir)
 	})
 }
 
 // usesIssued reports whether the gateway shows a certificate that the cluster's root has issued, not one of the operator.
-func (p *proxyProcess) usesIssued() bool {
-	return p.keptCert == nil && p.initial.TLS.Certificate == "" && p.config.Load().TLS.Certificate == ""
+func (c *certificates) usesIssued() bool {
+	return c.kept == nil && c.initial.TLS.Certificate == "" && c.config.Load().TLS.Certificate == ""
 }
 
 // issuedHosts returns the names for the gateway's certificate; none if the operator has configured one.
-func (p *proxyProcess) issuedHosts() []string {
-	if !p.usesIssued() {
+func (c *certificates) issuedHosts() []string {
+	if !c.usesIssued() {
 		return nil
 	}
-	return p.config.Load().certificateHosts()
+	return c.config.Load().certificateHosts()
 }
 
-// openCertificate returns the source of the gateway's certificate.
-func (p *proxyProcess) openCertificate() (*servercert.Source, error) {
-	cert := &servercert.Source{}
-	if p.initial.TLS.Certificate != "" {
-		use, err := cert.PrepareAll(p.initial.certificates().Pairs, p.initial.GatewayHost())
-		if err == nil {
-			use()
-		}
-		return cert, err
+// openGateway chooses the gateway's certificate. Call openNode first.
+func (c *certificates) openGateway() error {
+	if c.initial.TLS.Certificate == "" {
+		c.gateway.Use(cmp.Or(c.kept, c.node.Gateway()))
 	}
-	cert.Use(cmp.Or(p.keptCert, p.identity.Gateway()))
-	return cert, nil
+	return useNow(c.prepare(c.initial))
 }
 
 const (
@@ -96,14 +100,14 @@ const (
 	gatewayWarning = 3 * 24 * time.Hour
 )
 
-// renewCertificates renews the certificates of this node that are due, and uses the new ones, until ctx is done.
-func (p *proxyProcess) renewCertificates(ctx context.Context) error {
+// renew renews the certificates of this node that are due, and uses the new ones, until ctx is done.
+func (c *certificates) renew(ctx context.Context, node *cluster.Node, m *metrics.Metrics) error {
 	var warned time.Time
 	renew := time.After(renewRetry)
 	for {
-		changed := p.identity.Changed()
-		if p.usesIssued() {
-			p.cert.Use(p.identity.Gateway())
+		changed := c.node.Changed()
+		if c.usesIssued() {
+			c.gateway.Use(c.node.Gateway())
 		}
 		select {
 		case <-ctx.Done():
@@ -113,18 +117,26 @@ func (p *proxyProcess) renewCertificates(ctx context.Context) error {
 		case <-renew:
 		}
 		attempt, cancel := context.WithTimeout(ctx, renewTimeout)
-		if err := p.identity.Renew(attempt, p.cluster.AskAuthority); err != nil {
-			p.log.Info("certificates not renewed yet", "error", err)
-			p.metrics.Cluster("pki", "renewal_failed", 1)
+		if err := c.node.Renew(attempt, node.AskAuthority); err != nil {
+			c.log.Info("certificates not renewed yet", "error", err)
+			m.Cluster("pki", "renewal_failed", 1)
 		}
 		cancel()
 		renew = time.After(renewInterval)
-		if s := p.identity.Status(); s.Overdue {
-			p.metrics.Cluster("pki", "renewal_overdue", 1)
+		if s := c.node.Status(); s.Overdue {
+			m.Cluster("pki", "renewal_overdue", 1)
 			if time.Since(warned) > warnInterval {
 				warned = time.Now()
-				p.log.Warn("the certificate of this node has not been renewed for over a week", "expires", s.Expires)
+				c.log.Warn("the certificate of this node has not been renewed for over a week", "expires", s.Expires)
 			}
 		}
 	}
+}
+
+// prepare checks the operator's certificates in a new configuration.
+func (c *certificates) prepare(next *runtimeConfig) (use func(), err error) {
+	if next.TLS.Certificate == "" {
+		return func() {}, nil
+	}
+	return c.gateway.PrepareAll(next.Certificates().Pairs, c.initial.GatewayHost())
 }

@@ -28,13 +28,13 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 		Name: c.Name, Version: p.version, Dir: filepath.Join(c.State, clusterDir),
 		Listen: c.Cluster.Listen, Advertise: c.Cluster.Advertise, Seeds: c.Cluster.Seeds,
 		StartAlone: c.Cluster.StartAlone, ServeRemoved: c.Cluster.ServeRemoved,
-		Identity: p.identity, Timebase: timebase, Table: p.table, Clock: p.clock, Log: p.log.With("part", "cluster"),
+		Identity: p.certs.node, Timebase: timebase, Table: p.table, Clock: p.clock, Log: p.log.With("part", "cluster"),
 		Count: p.metrics.Cluster, Event: p.audit.Publish, Changed: p.audit.ClusterChanged,
 		Match: func(req api.KillRequest) ([]session.ID, error) { return p.killer.Match(req) },
 		Reconsider: func(ctx context.Context, who session.Match) ([]session.ID, error) {
 			return p.revoker.ReconsiderHere(ctx, who)
 		},
-		Outcome: p.outcome, Cut: p.cutServices, Audit: p.answerAudit,
+		Outcome: p.outcome, Cut: p.cutServices, Audit: p.auditSearch.answer,
 		AppKey:         func() ([]byte, error) { return p.appTokens.PublicKey() },
 		StrictAfter:    func() time.Duration { return p.config.Load().Cluster.StrictAfter },
 		StrictServices: func() []string { return p.config.Load().strictServices() },
@@ -43,7 +43,7 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 }
 
 // joinCluster connects this node with the other members, if it is in a cluster.
-func (p *proxyProcess) joinCluster(ctx context.Context) error {
+func (p *sessionParts) joinCluster(ctx context.Context) error {
 	if p.cluster == nil {
 		return nil
 	}
@@ -51,7 +51,7 @@ func (p *proxyProcess) joinCluster(ctx context.Context) error {
 }
 
 // clusterControl returns the cluster for the control API, or a nil interface if this node is in no cluster.
-func (p *proxyProcess) clusterControl() control.Cluster {
+func (p *sessionParts) clusterControl() control.Cluster {
 	if p.cluster == nil {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (p *proxyProcess) clusterControl() control.Cluster {
 
 // outcome implements cluster.Config.Outcome. It waits until the connections of sessions that another node has killed are
 // destroyed here.
-func (p *proxyProcess) outcome(ctx context.Context, endings []replication.EndedSession) (out replication.Outcome, err error) {
+func (p *sessionParts) outcome(ctx context.Context, endings []replication.EndedSession) (out replication.Outcome, err error) {
 	out.Verified = true
 	var errs []error
 	for _, e := range endings {
@@ -83,7 +83,7 @@ func (p *proxyProcess) outcome(ctx context.Context, endings []replication.EndedS
 }
 
 // cutServices ends the live connections of the services that which selects.
-func (p *proxyProcess) cutServices(ctx context.Context, which func(service string) bool, why session.Reason) {
+func (p *sessionParts) cutServices(ctx context.Context, which func(service string) bool, why session.Reason) {
 	if p.table.Connections() == 0 {
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 )
 
 func TestProxyProcessGetsDecodedFiles(t *testing.T) {
@@ -21,8 +22,8 @@ func TestProxyProcessGetsDecodedFiles(t *testing.T) {
 		if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r, err := newRuntimeConfig(&config.Config{Providers: []config.Provider{{ClientSecretFile: path}}})
-		if got := r.firstWord(path); err != nil || got != want {
+		s, err := settings.New(&config.Config{Providers: []config.Provider{{ClientSecretFile: path}}})
+		if got := (&runtimeConfig{*s}).firstWord(path); err != nil || got != want {
 			t.Errorf("%q: %q, %v", file, got, err)
 		}
 	}

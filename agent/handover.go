@@ -128,7 +128,7 @@ func (p *proxyProcess) release(ctx context.Context) (state releasedState) {
 	if p.released = true; p.cluster != nil {
 		err = p.cluster.Close()
 	}
-	p.settle(ctx) // the new process would report these ends as done
+	p.awaitEnds(ctx) // the new process would report these ends as done
 	p.tasks.stopStore()
 	if err = errors.Join(err, p.store.Close()); err != nil {
 		p.log.Error("not closed in order before the handover", "error", err)
@@ -137,7 +137,7 @@ func (p *proxyProcess) release(ctx context.Context) (state releasedState) {
 	return state
 }
 
-func (p *proxyProcess) settle(ctx context.Context) {
+func (p *sessionParts) awaitEnds(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	p.terminator.Settle(ctx)
@@ -145,7 +145,7 @@ func (p *proxyProcess) settle(ctx context.Context) {
 
 // finishRetiring reports the last ends that this process has begun, and frees what it no longer needs.
 func (p *proxyProcess) finishRetiring(ctx context.Context) error {
-	p.settle(ctx)
+	p.awaitEnds(ctx)
 	p.tasks.stopProviders()
 	p.tasks.stopReporting()
 	if err := p.enforcer.Retired(); err != nil {

@@ -12,11 +12,13 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/gateway"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/providerlogout"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
+	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/revocation/signals"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy"
@@ -25,18 +27,32 @@ import (
 // metricsListener is the key of the metrics address among the listeners of a handover, before the address itself.
 const metricsListener = "metrics "
 
+// listeningParts serve clients and operators.
+type listeningParts struct {
+	handover *handover.Switch
+	view     *control.TableView
+	killer   *revocation.Killer
+	control  *control.Server
+	gateway  *gateway.Server
+	pages    *identity.Applications
+	proxy    *proxy.Proxy
+
+	metricsSocket  *net.TCPListener // or nil
+	metricsHandler http.Handler
+}
+
 // setUpProxy opens all TCP listeners. It keeps those of the old process whose addresses stay.
 func (p *proxyProcess) setUpProxy() error {
-	var inherited map[string]*net.TCPListener
+	var kept map[string]*net.TCPListener
 	if p.old != nil {
-		inherited = p.old.Listeners
+		kept = p.old.Listeners
 	}
 	defer func() {
-		for _, l := range inherited {
+		for _, l := range kept {
 			_ = l.Close() // its address is no longer configured
 		}
 	}()
-	if err := p.listenForMetrics(inherited); err != nil {
+	if err := p.listenForMetrics(kept); err != nil {
 		return fmt.Errorf("metrics: %w", err)
 	}
 	services, err := p.services(p.initial)
@@ -50,10 +66,10 @@ func (p *proxyProcess) setUpProxy() error {
 	p.pages = p.signIn.Applications(signIn, p.appTokens, p.appTokens.Keys(p.cluster.AppKeys, p.cluster.IsRemoved))
 	l := p.initial.Limits
 	p.proxy, err = proxy.New(proxy.Config{
-		Services: services, Gateway: addresses(p.initial.Listen), Listeners: inherited, API: p.gateway.Take,
+		Services: services, Gateway: addresses(p.initial.Listen), Listeners: kept, API: p.gateway.Take,
 		Pages:    switchedPages{p.pages, p.handover, p.handover.Handler(handover.Pages, p.pages)},
 		Sessions: p.handover, Policy: p.handover, Gate: p.handover, Observer: p.handover,
-		Certificate: p.cert.Get, Clock: p.clock, Logger: p.log,
+		Certificate: p.certs.gateway.Get, Clock: p.clock, Logger: p.log,
 		APIHTTP2: true, URL: func() string { return p.config.Load().URL },
 		TrustedProxy: p.trustsProxy, HealthCheck: p.healthCheck,
 		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated,
@@ -76,7 +92,9 @@ func (s switchedPages) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.han
 // gatewayHandler serves the requests that end sessions, and the sign-in API.
 func (p *proxyProcess) gatewayHandler(signIn http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	logout := p.logoutHandler()
+	logout := providerlogout.New(providerlogout.Config{Providers: p.openID, SAML: p.saml, Revoker: p.revoker,
+		FindSessions: p.revoker.FindSessions, Used: p.revoker,
+		EndSignOn: p.revoker.EndSignOn, DropSignIns: p.signIn.DropSignIns, Log: p.log, Count: p.metrics.Login})
 	for _, path := range providerlogout.Paths() {
 		mux.Handle(path, logout)
 	}
@@ -84,7 +102,8 @@ func (p *proxyProcess) gatewayHandler(signIn http.Handler) http.Handler {
 		mux.Handle(path, p.signals)
 	}
 	mux.Handle(saml.PathMetadata, p.saml)
-	mux.Handle(api.PathAdmin, p.adminHandler())
+	admins := &administrators{p.signIn, p.registry, p.authorizer, p.touch}
+	mux.Handle(api.PathAdmin, admins.handler(p.control))
 	mux.Handle("/", identity.LimitForms(signIn))
 	return mux
 }
@@ -100,8 +119,8 @@ func revokes(r *http.Request) bool {
 		r.URL.Path == api.PathAdmin+"v1/locks" && r.Method == http.MethodPost
 }
 
-// listenForMetrics opens the listener for Prometheus, if one is configured, or takes it out of inherited.
-func (p *proxyProcess) listenForMetrics(inherited map[string]*net.TCPListener) error {
+// listenForMetrics opens the listener for Prometheus, if one is configured, or takes it out of kept.
+func (p *proxyProcess) listenForMetrics(kept map[string]*net.TCPListener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", p.metrics.Handler())
 	all := gateway.HealthCheck(p.healthCheck).Before(p.handover.Handler(handover.Metrics, mux)) // checks never wait
@@ -112,8 +131,8 @@ func (p *proxyProcess) listenForMetrics(inherited map[string]*net.TCPListener) e
 		all.ServeHTTP(w, r)
 	})
 	addr := p.initial.Metrics
-	p.metricsSocket = inherited[metricsListener+addr.String()]
-	if delete(inherited, metricsListener+addr.String()); p.metricsSocket != nil || !addr.IsValid() {
+	p.metricsSocket = kept[metricsListener+addr.String()]
+	if delete(kept, metricsListener+addr.String()); p.metricsSocket != nil || !addr.IsValid() {
 		return nil
 	}
 	network := "tcp"

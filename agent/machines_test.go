@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/identity/machine"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/test/jwt"
 )
 
@@ -43,10 +44,11 @@ func TestMachinesAreTranslated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := newRuntimeConfig(c)
+	read, err := settings.New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
+	b := &runtimeConfig{*read}
 	list, err := b.machines()
 	if err != nil || len(list) != 1 || string(list[0].JWKS) != string(keys) {
 		t.Fatalf("%+v, %v", list, err)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit"
+	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
@@ -31,6 +33,20 @@ import (
 // eventsKept is how many past events a new follower of "curfew events" gets.
 const eventsKept = 4096
 
+// sessionParts know the sessions, and end them.
+type sessionParts struct {
+	events     *control.Events
+	metrics    *metrics.Metrics
+	forward    *forward.Forwarder
+	audit      *audit.Recorder
+	store      *store.Store
+	alarm      *hostclock.Alarm
+	table      *session.Table
+	cluster    *cluster.Node // nil: this node is in no cluster
+	terminator *terminator.Terminator
+	authorizer *authz.Authorizer
+}
+
 // openSessions makes the session table, fills it from the store, and makes the part that ends connections.
 func (p *proxyProcess) openSessions() error {
 	bootID, err := hostclock.BootID()
@@ -39,7 +55,7 @@ func (p *proxyProcess) openSessions() error {
 	}
 	p.events = control.NewEvents(eventsKept)
 	p.metrics = metrics.New(p.version, metrics.Sources{Sessions: func() int { return p.table.Count() },
-		State: p.state, Gate: p.gateCounters, Enforcer: p.enforcerCounters, Unrevocable: p.unrevocable})
+		State: p.state, Gate: p.gateCounters, Enforcer: p.enforcerCounters, Unrevocable: p.revalidation.unrevocable})
 	if err := p.setUpAudit(); err != nil {
 		return err
 	}
@@ -60,7 +76,7 @@ func (p *proxyProcess) openSessions() error {
 	}
 	var timebase *replication.Timebase
 	if p.initial.Cluster.Enabled() {
-		timebase = cluster.NewTimebase(p.identity.ID(), bootID, p.clock)
+		timebase = cluster.NewTimebase(p.certs.node.ID(), bootID, p.clock)
 		c.Timebase = timebase
 		c.OnChange = func(r session.Record) { p.cluster.Changed(r) }
 		c.OnValidate = func(r session.Record) { p.cluster.Validated(r) }
@@ -77,6 +93,7 @@ func (p *proxyProcess) openSessions() error {
 		}
 		p.cluster = cluster.New(cc)
 	}
+	p.auditSearch = auditSearch{p.initial.Audit.Dir, p.audit, p.cluster}
 	p.setUpTerminator()
 	if p.old != nil {
 		return p.old.CopyTable(p.adopt)
@@ -192,21 +209,22 @@ func (p *proxyProcess) loadOrders() error {
 	return p.loadTokens()
 }
 
-func (p *proxyProcess) loadTokens() error {
+func (p *signInParts) loadTokens() error {
 	orphaned, err := p.tokens.Load()
-	if close(p.tokensLoaded); err == nil {
+	close(p.tokensLoaded)
+	if err == nil {
 		p.revoker.EndOrphaned(orphaned, identity.ProviderRemovedEnd())
 	}
 	return err
 }
 
 // hasTokens and askProviders are for revocation.Config. After an upgrade the process serves before it has all tokens.
-func (p *proxyProcess) hasTokens(id session.ID) bool {
+func (p *signInParts) hasTokens(id session.ID) bool {
 	<-p.tokensLoaded
 	return p.tokens.CanRevalidate(id)
 }
 
-func (p *proxyProcess) askProviders(ctx context.Context, which func(session.ID) bool) int {
+func (p *signInParts) askProviders(ctx context.Context, which func(session.ID) bool) int {
 	<-p.tokensLoaded
 	return p.tokens.Revalidate(ctx, which)
 }
@@ -227,7 +245,8 @@ func (p *proxyProcess) createSession(req api.CreateSessionRequest, by api.Caller
 	if err != nil {
 		return api.CreateSessionResult{}, err
 	}
-	return api.CreateSessionResult{Session: p.view.Session(s, nil), CA: string(p.cert.Authorities()), Gateway: p.config.Load().gateway()}, nil
+	return api.CreateSessionResult{Session: p.view.Session(s, nil), CA: string(p.certs.gateway.Authorities()),
+		Gateway: p.config.Load().gateway()}, nil
 }
 
 // reauthenticate returns the kinds of ends after which people must authenticate again.
@@ -251,8 +270,10 @@ func (p *proxyProcess) setUpControl() error {
 		Describe: p.view.Connection, Record: p.audit.Killed, Announce: p.cluster.Announce,
 		Revoker: p.revoker, RecordLock: p.audit.LockChanged, AllNodes: p.cluster.AllNodes, Reauthenticate: p.reauthenticate})
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
-	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.createSession}, Audit: p.searchTrail, Cluster: p.clusterControl(), Streams: streams,
-		Trials: p, Locks: p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
+	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.createSession},
+		Audit: p.auditSearch.everywhere, Cluster: p.clusterControl(), Streams: streams,
+		Trials: &trials{p.environment, p.signIn, p.registry, p.authorizer, p.scim, p.revalidation.hint},
+		Locks:  p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
 		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain,
 		Around: func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }})
 	return nil

@@ -7,9 +7,7 @@ package agent
 import (
 	"errors"
 	"fmt"
-	"net"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -55,7 +53,7 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 				"if it is gone, restart the agent")
 		}
 	}
-	list = append(list, p.certificateProblems()...)
+	list = append(list, p.certs.problems()...)
 	for _, s := range c.Services {
 		if err := p.audit.UpstreamError(s.Name); err != nil {
 			add(api.AboutUpstream+s.Name, fmt.Sprintf("%s was not reached at the last attempt: %v", s.Upstream, err), api.HintUpstream)
@@ -72,7 +70,7 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 			add("provider "+provider.Name(), problem.Text, problem.Hint)
 		}
 	}
-	list = append(list, p.clientProblems()...)
+	list = append(list, p.revalidation.clientProblems()...)
 	return append(append(list, diskProblems("state", c.State)...), diskProblems("audit.dir", c.Audit.Dir)...), ready
 }
 
@@ -81,32 +79,6 @@ func hintOf(err error) string {
 		return e.Hint
 	}
 	return ""
-}
-
-// certificateProblems reports certificates that clients or other nodes will refuse.
-func (p *proxyProcess) certificateProblems() (list []api.Problem) {
-	const about, hint = "certificate", "start an authority; if all are lost for good, see: curfew nodes"
-	if p.cert.Authorities() == nil {
-		list = append(list, api.Problem{About: about, Text: "the root authority of the gateway's certificate is not known, so psql and others cannot check it",
-			Hint: "append the root to the file in tls.certificate"})
-	}
-	list = append(list, p.renewalProblems()...)
-	host, _, _ := net.SplitHostPort(p.config.Load().gateway()) // empty without a gateway
-	if p.keptCert != nil && host != "" && p.cert.Chain()[0].Equal(p.keptCert.Leaf) &&
-		p.keptCert.Leaf.VerifyHostname(host) != nil {
-		list = append(list, api.Problem{About: about, Text: "the certificate that the agent has kept is not valid for " + host,
-			Hint: "delete agent-key.pem in the state directory, and restart; users must then confirm a new fingerprint"})
-	}
-	s := p.identity.Status()
-	if s.Overdue {
-		list = append(list, api.Problem{About: about, Hint: hint,
-			Text: fmt.Sprintf("this node's certificate has not been renewed for over a week, and expires on %s: no authority of the cluster answers", s.Expires.Format(time.DateOnly))})
-	}
-	if !s.GatewayExpires.IsZero() && s.GatewayExpires.Sub(p.clock.Wall()) < gatewayWarning {
-		list = append(list, api.Problem{About: about, Hint: hint,
-			Text: fmt.Sprintf("the gateway's certificate expires on %s, and clients will refuse it then: no authority of the cluster answers", s.GatewayExpires.Format(time.DateTime))})
-	}
-	return list
 }
 
 // diskProblems reports a directory on a disk that is nearly full. Key is its key in the configuration.

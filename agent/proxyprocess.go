@@ -6,129 +6,75 @@ package agent
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"net"
-	"net/http"
 	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
-	"github.com/curfew-proxy/curfew/agent/audit"
-	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
-	"github.com/curfew-proxy/curfew/agent/authz"
-	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
-	"github.com/curfew-proxy/curfew/agent/gateway"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/identity/apptoken"
-	"github.com/curfew-proxy/curfew/agent/identity/machine"
-	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/identity/registry"
-	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
-	"github.com/curfew-proxy/curfew/agent/internal/handover"
-	"github.com/curfew-proxy/curfew/agent/internal/scim"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/agent/memory"
-	"github.com/curfew-proxy/curfew/agent/metrics"
-	"github.com/curfew-proxy/curfew/agent/revocation"
-	"github.com/curfew-proxy/curfew/agent/revocation/signals"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
-	"github.com/curfew-proxy/curfew/agent/servercert"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/agent/store"
-	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/proxy"
 )
-
-// wallOffsetEnv sets the wall clock of an agent wrong, for tests: a duration. No deadline may depend on it.
-const wallOffsetEnv = "CURFEW_TEST_WALL_OFFSET"
 
 // stateFormat covers the journal of ends, and the notes of kill --local. The session file and the cluster's directory
 // have versions of their own.
 var stateFormat = atomicfile.Format{Name: "state", Version: 1}
 
-// proxyProcess holds the parts of the unprivileged process. The steps of RunProxy set the fields in this order. They do not change
-// while the process runs. No part knows this struct.
+// proxyProcess holds the parts of the unprivileged process. The steps of RunProxy set the fields. They do not change
+// while the process runs. No part and no feature knows this struct.
 type proxyProcess struct {
-	version string
-	log     *slog.Logger
-	started time.Time
-	clock   hostclock.Clock
-
-	// From the privileged process.
-	controlSocket *os.File
-	enforcer      *enforcer.Client
-	trail         *trail.Client
-	kernel        *bpf.Tagger                   // nil with enforcement in user space
-	initial       *runtimeConfig                // at the start
-	config        atomic.Pointer[runtimeConfig] // now
-
+	*environment
+	inherited
 	old   *predecessor // nil unless an upgrade has started this process
 	tasks *tasks
 
 	stateEvents *os.File // for terminator.Config; nil: there are none
+	mark        *os.File // for store.Config; nil: there is none
 
-	mark     *os.File         // for store.Config; nil: there is none
-	identity *pki.Identity    // the key and the certificates of this node
-	keptCert *tls.Certificate // the gateway's certificate from the first release, or nil
+	sessionParts
+	signInParts
+	listeningParts
 
-	// Sessions: what the agent knows, and how it ends.
-	events     *control.Events
-	metrics    *metrics.Metrics
-	forward    *forward.Forwarder
-	audit      *audit.Recorder
-	store      *store.Store
-	alarm      *hostclock.Alarm
-	table      *session.Table
-	cluster    *cluster.Node // nil: this node is in no cluster
-	terminator *terminator.Terminator
-	authorizer *authz.Authorizer
+	// Features that draw on several parts.
+	certs        certificates
+	revalidation revalidationReport
+	auditSearch  auditSearch
+	draining     drainState
 
-	// Sign-ins and revocations.
-	cert         *servercert.Source
-	openID       *openid.Providers
-	saml         *saml.Providers
-	registry     *registry.Registry
-	tokens       *tokenstore.Store
-	tokensLoaded chan struct{} // closed when tokens has those from the disk
-	wiper        *memory.Wiper
-	machines     *machine.Authenticator
-	signIn       *identity.Handler
-	appTokens    *apptoken.Issuer
-	revoker      *revocation.Revoker
-	scim         *scim.Service
-	signals      *signals.Reloadable
-
-	// What listens.
-	handover *handover.Switch
-	view     *control.TableView
-	killer   *revocation.Killer
-	control  *control.Server
-	gateway  *gateway.Server
-	pages    *identity.Applications
-	proxy    *proxy.Proxy
-
-	metricsSocket  *net.TCPListener // or nil
-	metricsHandler http.Handler
-
-	draining drainState
 	released bool // the session file and the cluster are closed: another process has them
+}
+
+// environment is what all features of the proxy process share.
+type environment struct {
+	version string
+	log     *slog.Logger
+	started time.Time
+	clock   hostclock.Clock
+	initial *runtimeConfig                // at the start
+	config  atomic.Pointer[runtimeConfig] // now
+}
+
+// inherited comes from the privileged process.
+type inherited struct {
+	controlSocket *os.File
+	enforcer      *enforcer.Client
+	trail         *trail.Client
+	kernel        *bpf.Tagger // nil with enforcement in user space
 }
 
 // RunProxy is the unprivileged process. The privileged process must have started it. It serves until that one says drain, or ctx is
 // done.
 func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
-	p := &proxyProcess{version: version, log: log, started: time.Now(), tasks: newTasks(ctx, log),
-		tokensLoaded: make(chan struct{})}
+	env := &environment{version: version, log: log, started: time.Now()}
+	p := &proxyProcess{environment: env, tasks: newTasks(ctx, log), certs: certificates{environment: env}}
 	defer p.close()
 	defer p.tasks.stop()
 	memory.Tune()
@@ -140,7 +86,7 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"enter the sandbox", func() error { return sandbox.Enter(p.initial.State, p.initial.Audit.Dir) }},
 		{"meet the old process", p.meetPredecessor},
 		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
-		{"set up certificates", func() error { return p.openIdentity(ctx) }},
+		{"set up certificates", func() error { return p.certs.openNode(ctx) }},
 		{"open sessions", p.openSessions},
 		{"report a restore", p.reportRestore},
 		{"set up policy", p.setUpPolicy},
@@ -216,9 +162,9 @@ func (p *proxyProcess) inherit() error {
 		return err
 	}
 	p.config.Store(p.initial)
-	if offset := os.Getenv(wallOffsetEnv); offset != "" {
+	if offset := os.Getenv(settings.WallOffsetEnv); offset != "" {
 		if p.clock.WallOffset, err = time.ParseDuration(offset); err != nil {
-			return fmt.Errorf("%s: %w", wallOffsetEnv, err)
+			return fmt.Errorf("%s: %w", settings.WallOffsetEnv, err)
 		}
 		p.log.Warn("the wall clock is set wrong, for a test", "offset", p.clock.WallOffset)
 	}

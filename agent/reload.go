@@ -75,7 +75,7 @@ func (p *proxyProcess) use(c *runtimeConfig) error {
 	}
 	var uses []func()
 	for _, prepare := range []func(*runtimeConfig) (use func(), err error){
-		p.prepareCertificate, p.prepareProviders, p.prepareMachines, p.preparePolicy, p.prepareSignals,
+		p.certs.prepare, p.prepareProviders, p.prepareMachines, p.preparePolicy, p.prepareSignals,
 	} {
 		use, err := prepare(c)
 		if err != nil {
@@ -92,13 +92,6 @@ func (p *proxyProcess) use(c *runtimeConfig) error {
 	}
 	p.handover.Reconfigured()
 	return nil
-}
-
-func (p *proxyProcess) prepareCertificate(c *runtimeConfig) (use func(), err error) {
-	if c.TLS.Certificate == "" {
-		return func() {}, nil
-	}
-	return p.cert.PrepareAll(c.certificates().Pairs, p.initial.GatewayHost())
 }
 
 // prepareProviders also ends the sessions of removed providers. Browsers still come back to the URL of the start, which a reload does
@@ -127,7 +120,7 @@ func (p *proxyProcess) prepareProviders(c *runtimeConfig) (use func(), err error
 	}, nil
 }
 
-func (p *proxyProcess) prepareMachines(c *runtimeConfig) (use func(), err error) {
+func (p *signInParts) prepareMachines(c *runtimeConfig) (use func(), err error) {
 	machines, err := c.machines()
 	if err != nil {
 		return nil, err

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -38,7 +39,7 @@ func TestProviderIsRemoved(t *testing.T) {
 	with := func(list ...config.Provider) *runtimeConfig {
 		c := config.Default()
 		c.URL, c.Providers = "https://agent.example", list
-		return &runtimeConfig{Config: c}
+		return &runtimeConfig{settings.Proxy{Config: c}}
 	}
 	for name, tc := range map[string]struct {
 		before, after []config.Provider
@@ -59,7 +60,7 @@ func TestProviderIsRemoved(t *testing.T) {
 			if tc.restart {
 				first = tc.after
 			}
-			p := &proxyProcess{table: table, log: log, initial: with(first...)}
+			p := &proxyProcess{environment: &environment{log: log, initial: with(first...)}}
 			p.config.Store(p.initial)
 			if p.openID, err = openid.NewProviders(p.initial.openIDProviders(p.initial.URL), log); err != nil {
 				t.Fatal(err)
@@ -115,7 +116,7 @@ func TestNeedRestart(t *testing.T) {
 		c.Providers = []config.Provider{{Name: "corp"}}
 		c.Cluster.Listen, c.Cluster.Advertise = netip.MustParseAddrPort("127.0.0.1:7946"), "localhost:7946"
 		change(c)
-		return &runtimeConfig{Config: c}
+		return &runtimeConfig{settings.Proxy{Config: c}}
 	}
 	begun := at(func(*config.Config) {})
 	for want, change := range map[string]func(*config.Config){
@@ -128,6 +129,7 @@ func TestNeedRestart(t *testing.T) {
 		"nothing1": func(c *config.Config) { c.Cluster.StrictAfter = time.Minute },
 		"nothing2": func(c *config.Config) { c.Providers[0].ClientID, c.Sessions.AbsoluteTimeout = "other", time.Minute },
 		"nothing3": func(c *config.Config) { c.Providers = nil },
+		"nothing4": func(c *config.Config) { c.Limits.DrainTimeout = time.Hour },
 	} {
 		got := needRestart(begun, at(change))
 		if want == "" || strings.HasPrefix(want, "nothing") {
@@ -138,24 +140,13 @@ func TestNeedRestart(t *testing.T) {
 			t.Errorf("%v, want %s", got, want)
 		}
 	}
+	fixed := at(func(c *config.Config) { c.URL = "https://other.example" })
+	fixed.Fixed = []string{"state", "user"}
+	if got := needRestart(begun, fixed); !slices.Equal(got, []string{"state", "user", "url"}) {
+		t.Errorf("with keys that the privileged process has kept: %v", got)
+	}
 	none := at(func(c *config.Config) { c.Providers = nil })
 	if got := needRestart(none, begun); len(got) != 1 || !strings.HasPrefix(got[0], "providers") {
 		t.Errorf("the first provider: %v", got)
-	}
-}
-
-// Regression test: after a reload with another state directory, a new proxy process did not find its state, and did not start.
-func TestReloadKeepsSettingsOfThePrivilegedProcess(t *testing.T) {
-	begun, next := config.Default(), config.Default()
-	next.State, next.User, next.Enforcement, next.URL = "/elsewhere", "other", config.EnforceUserspace, "https://other.example"
-	changed := keepFixed(next, begun)
-	if want := []string{"state", "user", "enforcement"}; !slices.Equal(changed, want) {
-		t.Errorf("needs a restart: %v, want %v", changed, want)
-	}
-	if next.State != begun.State || next.User != begun.User || next.Enforcement != begun.Enforcement {
-		t.Errorf("%+v", next)
-	}
-	if got := needRestart(&runtimeConfig{Config: begun}, &runtimeConfig{Config: next, Fixed: changed}); !slices.Equal(got, append(changed, "url")) {
-		t.Errorf("reported: %v", got)
 	}
 }

@@ -13,23 +13,17 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// people implements tokenstore.People.
-type people struct {
-	*session.Table
-	unseen func(issuer, subject string) (signingIn, silentNode bool)
-}
-
-// Unseen implements tokenstore.People.
-func (p people) Unseen(issuer, subject string) (signingIn, silentNode bool) {
-	return p.unseen(issuer, subject)
-}
-
-func (p *proxyProcess) unseen(issuer, subject string) (signingIn, silentNode bool) {
-	return p.signIn.SigningIn(issuer, subject), p.cluster.Ready() != nil || len(p.cluster.Silent()) > 0
+// revalidationReport tells users and operators how well the providers confirm sessions.
+type revalidationReport struct {
+	*environment
+	table     *session.Table
+	openID    *openid.Providers
+	providers func() []identity.Provider
 }
 
 // revalidation returns the settings for the sessions of an issuer. Of several providers, the most patient one counts.
@@ -53,9 +47,9 @@ func overdueAfter(r openid.Revalidation) time.Duration {
 }
 
 // confirmation is identity.Config.Confirmation.
-func (p *proxyProcess) confirmation(s *session.Session) (left time.Duration, overdue bool) {
-	r := p.config.Load().revalidation(s.Identity.Issuer)
-	age, known := p.table.Unconfirmed(s)
+func (v *revalidationReport) confirmation(s *session.Session) (left time.Duration, overdue bool) {
+	r := v.config.Load().revalidation(s.Identity.Issuer)
+	age, known := v.table.Unconfirmed(s)
 	if !known || r.Timeout() == 0 {
 		return 0, false
 	}
@@ -65,15 +59,15 @@ func (p *proxyProcess) confirmation(s *session.Session) (left time.Duration, ove
 // unconfirmed counts sessions by the names of their providers. Unrevocable ones would go on if the provider disabled
 // their users: the agent does not ask about them, and no sender of events is configured for them. Ending ones are in
 // their grace time.
-func (p *proxyProcess) unconfirmed() (unrevocable, ending map[string]uint64) {
-	c, limits := p.config.Load(), map[string]time.Duration{}
+func (v *revalidationReport) unconfirmed() (unrevocable, ending map[string]uint64) {
+	c, limits := v.config.Load(), map[string]time.Duration{}
 	if unrevocable, ending = map[string]uint64{}, map[string]uint64{}; len(c.Providers) == 0 {
 		return unrevocable, ending
 	}
 	for _, provider := range c.Providers {
 		limits[provider.Issuer] = overdueAfter(c.revalidation(provider.Issuer))
 	}
-	never, overdue := p.table.CountUnconfirmed(limits)
+	never, overdue := v.table.CountUnconfirmed(limits)
 	for _, provider := range c.Providers {
 		issuer, n := provider.Issuer, never[provider.Issuer]
 		if c.revalidation(issuer).Timeout() == 0 { // nothing ends a session that is no longer confirmed
@@ -90,8 +84,8 @@ func (p *proxyProcess) unconfirmed() (unrevocable, ending map[string]uint64) {
 }
 
 // unrevocable implements metrics.Sources.
-func (p *proxyProcess) unrevocable() map[string]uint64 {
-	counts, _ := p.unconfirmed()
+func (v *revalidationReport) unrevocable() map[string]uint64 {
+	counts, _ := v.unconfirmed()
 	return counts
 }
 
@@ -104,13 +98,13 @@ func (r *runtimeConfig) hasSender(issuer string) bool {
 }
 
 // limitations returns what the providers cannot do, as far as the agent has seen it.
-func (p *proxyProcess) limitations() []api.Problem {
-	list := p.uncheckedProviders()
-	unrevocable, ending := p.unconfirmed()
-	for _, provider := range p.config.Load().Providers {
+func (v *revalidationReport) limitations() []api.Problem {
+	list := v.uncheckedProviders()
+	unrevocable, ending := v.unconfirmed()
+	for _, provider := range v.config.Load().Providers {
 		about := "provider " + provider.Name
 		if n := unrevocable[provider.Name]; n > 0 {
-			list = append(list, api.Problem{About: about, Hint: p.revalidationHint(provider),
+			list = append(list, api.Problem{About: about, Hint: v.hint(provider),
 				Text: sessionsAre(n) + " not revalidated: a user who is disabled at the provider keeps access"})
 		}
 		if n := ending[provider.Name]; n > 0 {
@@ -129,10 +123,10 @@ func sessionsAre(n uint64) string {
 	return fmt.Sprint(n, " sessions are")
 }
 
-// revalidationHint says how to make the provider's word count for its sessions.
-func (p *proxyProcess) revalidationHint(c config.Provider) string {
+// hint says how to make the provider's word count for its sessions.
+func (v *revalidationReport) hint(c config.Provider) string {
 	const otherwise = "let it send SCIM or signals, or shorten sessions.absolute_timeout"
-	provider := p.openID.ByName(c.Name)
+	provider := v.openID.ByName(c.Name)
 	switch {
 	case provider == nil:
 		return "SAML has no refresh tokens: " + otherwise
@@ -149,9 +143,9 @@ func (p *proxyProcess) revalidationHint(c config.Provider) string {
 }
 
 // uncheckedProviders reports the providers that have never said when they authenticate users.
-func (p *proxyProcess) uncheckedProviders() (list []api.Problem) {
-	for _, provider := range p.providers() {
-		if unchecked, _ := p.table.Unchecked(provider.Issuer(), nil); unchecked {
+func (v *revalidationReport) uncheckedProviders() (list []api.Problem) {
+	for _, provider := range v.providers() {
+		if unchecked, _ := v.table.Unchecked(provider.Issuer(), nil); unchecked {
 			list = append(list, api.Problem{About: "provider " + provider.Name(),
 				Text: "it has not said when it authenticates users (auth_time), so they can come back without a password",
 				Hint: "have it add the claim auth_time to ID tokens, if it can; else keep users out with: curfew lock"})
@@ -161,8 +155,8 @@ func (p *proxyProcess) uncheckedProviders() (list []api.Problem) {
 }
 
 // clientProblems reports the providers that refuse the agent's client or its requests, or whose discovery fails.
-func (p *proxyProcess) clientProblems() (list []api.Problem) {
-	for _, provider := range p.openID.All() {
+func (v *revalidationReport) clientProblems() (list []api.Problem) {
+	for _, provider := range v.openID.All() {
 		if err := provider.DiscoveryError(); err != nil && provider.Ready() {
 			list = append(list, api.Problem{About: "provider " + provider.Name(),
 				Text: "the agent uses an earlier discovery document, which it loses in a restart: " + err.Error(),

@@ -78,14 +78,15 @@ func (p *proxyProcess) run() error {
 		return p.cluster.Run(ctx)
 	})
 	t.stopDeciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
-		p.revoker.Run, p.signals.Run, p.scim.Run, p.reloads, p.renewCertificates)
+		p.revoker.Run, p.signals.Run, p.scim.Run, p.reloads,
+		func(ctx context.Context) error { return p.certs.renew(ctx, p.cluster, p.metrics) })
 	t.start(p.proxy.Run, p.gateway.Run, p.serveControl, p.serveMetrics, p.handover.Run, p.handovers, p.drain,
 		func(ctx context.Context) error { return p.enforcer.Run(ctx, p.proxy.Probe) })
 	if err := p.enforcer.Ready(); err != nil {
 		return err
 	}
 	p.log.Info("serving", "name", p.initial.Name, "version", p.version, "listeners", p.proxy.Addrs(),
-		"fingerprint", api.FingerprintOf(p.cert.Chain()...).String())
+		"fingerprint", api.FingerprintOf(p.certs.gateway.Chain()...).String())
 	defer p.handover.Flush()
 	return t.group.Wait()
 }

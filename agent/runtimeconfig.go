@@ -6,68 +6,26 @@ package agent
 
 import (
 	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 )
 
-// runtimeConfig is everything that the privileged process tells the proxy process: the configuration, and the contents of the files
-// that it names. The proxy's user cannot read those. It travels as enforcer.Settings.
-type runtimeConfig struct {
-	*config.Config `json:"config"`
-	FileContents   map[string][]byte `json:"files"` // by path, as the configuration spells it
-	Join           string            `json:"join"`  // the token of a cluster to join, or empty
-	// Fixed names the keys of the file whose new values need a restart of both processes. Config has the old values.
-	Fixed []string `json:"fixed"`
-	// TokenKey encrypts providers' tokens on the disk.
-	TokenKey []byte `json:"token_key"`
-	Version  int    `json:"version"`
+// runtimeConfig is the configuration of the proxy process. Its methods translate it for the parts.
+type runtimeConfig struct{ settings.Proxy }
 
-	Host cluster.Host `json:"host"`
-	// Renewal is nil in the settings of a start, a reload or an upgrade.
-	Renewal *renewal `json:"renewal,omitempty"`
-}
-
-// settingsVersion is the version of runtimeConfig in JSON.
-const settingsVersion = 1
-
-// newRuntimeConfig reads the files that c names.
-func newRuntimeConfig(c *config.Config) (*runtimeConfig, error) {
-	r := &runtimeConfig{Config: c, FileContents: map[string][]byte{}}
-	var errs []error
-	for _, path := range slices.Compact(c.Files()) {
-		content, err := os.ReadFile(path)
-		errs = append(errs, err)
-		r.FileContents[path] = config.DecodeText(content)
-	}
-	return r, errors.Join(errs...)
-}
-
-// readRuntimeConfig reads what the privileged process wrote.
 func readRuntimeConfig(f *os.File) (*runtimeConfig, error) {
-	r := &runtimeConfig{}
-	err := json.NewDecoder(f).Decode(r)
-	if r.Version > settingsVersion {
-		return nil, fmt.Errorf("read configuration: it has version %d, from a newer Curfew: restart the agent", r.Version)
-	}
+	s, err := settings.Read(f)
 	if err != nil {
-		return nil, fmt.Errorf("read configuration: %w", err)
+		return nil, err
 	}
-	if r.Config == nil {
-		return nil, errors.New("read configuration: it is empty")
-	}
-	return r, nil
+	return &runtimeConfig{*s}, nil
 }
-
-// hasTokens reports whether the proxy process handles tokens of providers or machines.
-func (r *runtimeConfig) hasTokens() bool { return len(r.Providers)+len(r.Machines) > 0 }
 
 // words returns the words of a file, such as a list of tokens with one a line.
 func (r *runtimeConfig) words(path string) []string {
@@ -115,7 +73,7 @@ func needRestart(initial, now *runtimeConfig) []string {
 		{"sessions.connections", initial.Sessions.Connections, now.Sessions.Connections},
 		{"tls (between self-made and own)", initial.TLS.Certificate == "", now.TLS.Certificate == ""},
 		// memory.Settings apply from the start of the process.
-		{"providers, machines (tokens that are no longer used stay in memory until then)", initial.hasTokens() || !now.hasTokens(), true},
+		{"providers, machines (tokens that are no longer used stay in memory until then)", initial.HasTokens() || !now.HasTokens(), true},
 	} {
 		if !reflect.DeepEqual(k.old, k.now) {
 			keys = append(keys, k.name)
@@ -134,25 +92,6 @@ func readAtStart(c config.Cluster) config.Cluster {
 func limitsAtStart(l config.Limits) config.Limits {
 	l.OldProcessAge, l.DrainTimeout = 0, 0
 	return l
-}
-
-// keepFixed gives c the values that the privileged process started with, and returns the names of the keys that differed. A proxy
-// process that started with other values would not find its state.
-func keepFixed(c, initial *config.Config) (changed []string) {
-	for _, k := range []struct {
-		name     string
-		now, old *string
-	}{
-		{"name", &c.Name, &initial.Name}, {"state", &c.State, &initial.State}, {"run", &c.Run, &initial.Run}, {"user", &c.User, &initial.User},
-		{"control_socket", &c.ControlSocket, &initial.ControlSocket}, {"enforcement", &c.Enforcement, &initial.Enforcement},
-		{"audit.dir", &c.Audit.Dir, &initial.Audit.Dir},
-	} {
-		if *k.now != *k.old {
-			changed = append(changed, k.name)
-			*k.now = *k.old
-		}
-	}
-	return changed
 }
 
 // adviceOnLimits tells the operator after a reload that live sessions keep their time limits: their deadlines are in the kernel and on

@@ -60,7 +60,7 @@ func (p *proxyProcess) setUpSCIM() {
 }
 
 // raise is scim.Config.Raise.
-func (p *proxyProcess) raise(w session.Cutoff) (err error) {
+func (p *sessionParts) raise(w session.Cutoff) (err error) {
 	if p.cluster == nil {
 		_, _, err = p.table.Raise(w)
 	} else {

@@ -18,11 +18,31 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/internal/scim"
 	"github.com/curfew-proxy/curfew/agent/memory"
+	"github.com/curfew-proxy/curfew/agent/revocation"
+	"github.com/curfew-proxy/curfew/agent/revocation/signals"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
+// signInParts talk to providers: they create sessions, and hear of the orders to end them.
+type signInParts struct {
+	openID       *openid.Providers
+	saml         *saml.Providers
+	registry     *registry.Registry
+	tokens       *tokenstore.Store
+	tokensLoaded chan struct{} // closed when tokens has those from the disk
+	wiper        *memory.Wiper
+	machines     *machine.Authenticator
+	signIn       *identity.Handler
+	appTokens    *apptoken.Issuer
+	revoker      *revocation.Revoker
+	scim         *scim.Service
+	signals      *signals.Reloadable
+}
+
 func (p *proxyProcess) setUpSignIn() (err error) {
-	if p.cert, err = p.openCertificate(); err != nil {
+	if err := p.certs.openGateway(); err != nil {
 		return err
 	}
 	if p.openID, err = openid.NewProviders(p.initial.openIDProviders(p.initial.URL), p.log); err != nil {
@@ -42,11 +62,12 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Find:       p.cluster.Find,
 		CheckRules: p.authorizer.CheckRules, Created: p.audit.SessionCreated,
 	})
-	p.wiper = memory.NewWiper(p.closeIdle)
+	p.revalidation = revalidationReport{p.environment, p.table, p.openID, p.providers}
+	p.wiper, p.tokensLoaded = memory.NewWiper(p.closeIdle), make(chan struct{})
 	p.tokens, err = tokenstore.New(tokenstore.Config{Providers: p.openID, Find: p.findProvider, Sessions: p.registry,
 		People: people{p.table, p.unseen}, Disk: p.store, Key: p.initial.TokenKey,
-		SignInsAt: func() map[tokenstore.Provider]bool { return p.signIn.SignInsAt() },
-		Log:       p.log, Count: p.metrics.Login, OnWipe: p.wiper.TokensDropped})
+		Log: p.log, Count: p.metrics.Login, OnWipe: p.wiper.TokensDropped,
+		SignInsAt: func() map[tokenstore.Provider]bool { return p.signIn.SignInsAt() }})
 	if err != nil {
 		return err
 	}
@@ -58,18 +79,18 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	if p.appTokens, err = apptoken.New(p.initial.URL, p.clock.Wall); err != nil {
 		return err
 	}
-	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.cert.Authorities,
+	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.certs.gateway.Authorities,
 		NodeTag: p.cluster.NodeTag(), Confirming: p.cluster.Confirming,
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens,
 		FreshSince: p.table.FreshSince, Ends: p.registry, Clock: p.clock, Log: p.log, Count: p.metrics.Login,
-		UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal, Confirmation: p.confirmation,
+		UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal, Confirmation: p.revalidation.confirmation,
 		Sites: func() []identity.Site { return p.config.Load().sites(p.initial) }, Continued: p.registry.Continued,
 		Touch: p.touch, EndUser: p.endUser, IsAdmin: p.isAdmin})
 	return nil
 }
 
 // providers returns the configured providers of all protocols.
-func (p *proxyProcess) providers() (list []identity.Provider) {
+func (p *signInParts) providers() (list []identity.Provider) {
 	for _, provider := range p.openID.All() {
 		list = append(list, provider)
 	}
@@ -79,13 +100,28 @@ func (p *proxyProcess) providers() (list []identity.Provider) {
 	return list
 }
 
-func (p *proxyProcess) findProvider(want openid.Registration) tokenstore.Provider {
+func (p *signInParts) findProvider(want openid.Registration) tokenstore.Provider {
 	for _, provider := range p.providers() {
 		if provider.Registration() == want {
 			return provider
 		}
 	}
 	return nil
+}
+
+// people implements tokenstore.People.
+type people struct {
+	*session.Table
+	unseen func(issuer, subject string) (signingIn, silentNode bool)
+}
+
+// Unseen implements tokenstore.People.
+func (p people) Unseen(issuer, subject string) (signingIn, silentNode bool) {
+	return p.unseen(issuer, subject)
+}
+
+func (p *proxyProcess) unseen(issuer, subject string) (signingIn, silentNode bool) {
+	return p.signIn.SigningIn(issuer, subject), p.cluster.Ready() != nil || len(p.cluster.Silent()) > 0
 }
 
 // closeIdle closes unused connections to providers and policy engines.

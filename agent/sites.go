@@ -79,7 +79,11 @@ func (p *proxyProcess) proxyPolicy() rememberingPolicy {
 
 func (p *proxyProcess) touch(id session.ID) { p.table.Touch(id, p.clock.Boot()) }
 
-func (p *proxyProcess) endUser(ctx context.Context, who session.Match, end session.End) error {
+func (p *signInParts) endUser(ctx context.Context, who session.Match, end session.End) error {
 	_, err := p.revoker.End(ctx, who, end)
 	return err
+}
+
+func (p *sessionParts) isAdmin(s session.Session, source netip.AddrPort) bool {
+	return len(p.authorizer.Roles(s, source)) > 0
 }

@@ -16,8 +16,9 @@ import (
 func (p *proxyProcess) status() api.Status {
 	c := p.config.Load()
 	s := api.Status{Node: c.Name, Version: p.version, Started: p.started, Enforcement: c.Enforcement, Gateway: c.gateway(),
-		Fingerprint: api.FingerprintOf(p.cert.Chain()...), Listen: p.listenAddrs(), Layers: []string{"destroy", "sweep", "gate", "stack"}, Kills: p.audit.Kills()}
-	if authority := api.AuthorityOf(p.initial.GatewayHost(), p.cert.Chain()); authority != nil {
+		Fingerprint: api.FingerprintOf(p.certs.gateway.Chain()...), Listen: p.listenAddrs(),
+		Layers: []string{"destroy", "sweep", "gate", "stack"}, Kills: p.audit.Kills()}
+	if authority := api.AuthorityOf(p.initial.GatewayHost(), p.certs.gateway.Chain()); authority != nil {
 		s.AuthorityFingerprint = new(api.FingerprintOf(authority))
 	}
 	if p.kernel == nil {
@@ -25,7 +26,7 @@ func (p *proxyProcess) status() api.Status {
 	}
 	s.Problems, s.Ready = p.problems(c)
 	s.Drain, s.OldProcesses = p.draining.current(), p.handover.OldProcesses()
-	s.Limitations = p.limitations()
+	s.Limitations = p.revalidation.limitations()
 	return s
 }
 

@@ -51,7 +51,7 @@ func (p *proxyProcess) meetPredecessor() (err error) {
 }
 
 // adopt adds a part of the old table.
-func (p *proxyProcess) adopt(part session.Contents) {
+func (p *sessionParts) adopt(part session.Contents) {
 	if p.cluster != nil {
 		for i := range part.Sessions {
 			p.cluster.Recall(&part.Sessions[i].Session)
@@ -87,7 +87,7 @@ func (p *proxyProcess) resumeState() error {
 	if err := p.store.Resume(); err != nil {
 		return err
 	}
-	if err := p.identity.Reread(); err != nil {
+	if err := p.certs.node.Reread(); err != nil {
 		return err
 	}
 	if err := p.scim.Load(); err != nil {
@@ -131,7 +131,7 @@ func (p *proxyProcess) takeOver() error {
 }
 
 // adoptAndStore is adopt for changes that the old process may have made after it had closed the session file.
-func (p *proxyProcess) adoptAndStore(changes session.Contents) {
+func (p *sessionParts) adoptAndStore(changes session.Contents) {
 	p.adopt(changes)
 	for _, c := range changes.Cutoffs {
 		p.store.SaveCutoffSoon(c)

@@ -7,29 +7,17 @@ package agent
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
-	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
-
-// openTrail opens the audit trail.
-func openTrail(c trail.Config) (*trail.Writer, error) {
-	w, err := trail.Open(c)
-	if errors.Is(err, syscall.EROFS) {
-		return nil, fmt.Errorf("%w; the service may write only in /var/lib/curfew: "+
-			"if the configuration says state: /var/lib/curfew, delete that line; "+
-			"otherwise make the directory, and add it to ReadWritePaths= with: systemctl edit curfew", err)
-	}
-	return w, err
-}
 
 // setUpAudit makes the parts of the proxy process that record what happens.
 func (p *proxyProcess) setUpAudit() (err error) {
@@ -47,13 +35,13 @@ func (p *proxyProcess) setUpAudit() (err error) {
 }
 
 // userOf returns the user of a session that has ended a moment ago.
-func (p *proxyProcess) userOf(id session.ID) session.Identity {
+func (p *sessionParts) userOf(id session.ID) session.Identity {
 	s, _, _ := p.table.Get(id.String()) // the error says that it has ended
 	return s.Identity
 }
 
 // userNamed returns the user with a name, if the live and ended sessions with that name all belong to one user.
-func (p *proxyProcess) userNamed(name string) (user session.Identity) {
+func (p *sessionParts) userNamed(name string) (user session.Identity) {
 	for i, e := range p.table.Select(session.Selector{Subject: name}, true) {
 		if i > 0 && (e.Session.Identity.Issuer != user.Issuer || e.Session.Identity.Subject != user.Subject) {
 			return session.Identity{}
@@ -63,12 +51,19 @@ func (p *proxyProcess) userNamed(name string) (user session.Identity) {
 	return user
 }
 
-// searchHere searches the trail of this node, and the sums of repeated records that are not written yet.
-func (p *proxyProcess) searchHere(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
-	if res.Records, res.More, err = trail.Search(ctx, p.initial.Audit.Dir, q); err != nil {
+// auditSearch answers queries for audit records, from the trails of all nodes.
+type auditSearch struct {
+	dir     string
+	audit   *audit.Recorder
+	cluster *cluster.Node // nil: this node is in no cluster
+}
+
+// here searches the trail of this node, and the sums of repeated records that are not written yet.
+func (s *auditSearch) here(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
+	if res.Records, res.More, err = trail.Search(ctx, s.dir, q); err != nil {
 		return res, err
 	}
-	res.Records = append(res.Records, p.audit.Pending(&q)...)
+	res.Records = append(res.Records, s.audit.Pending(&q)...)
 	return newest(res, q.Limit), nil
 }
 
@@ -81,16 +76,16 @@ func newest(res api.AuditResult, limit int) api.AuditResult {
 	return res
 }
 
-// searchTrail implements control.Config.Audit. It also asks the other nodes.
-func (p *proxyProcess) searchTrail(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
-	if res, err = p.searchHere(ctx, q); err != nil {
+// everywhere implements control.Config.Audit. It also asks the other nodes.
+func (s *auditSearch) everywhere(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
+	if res, err = s.here(ctx, q); err != nil {
 		return res, err
 	}
 	query, err := json.Marshal(q)
 	if err != nil {
 		return res, err
 	}
-	replies, silent := p.cluster.Audit(query)
+	replies, silent := s.cluster.Audit(query)
 	res.Silent = silent
 	for _, reply := range replies {
 		var other api.AuditResult
@@ -102,14 +97,14 @@ func (p *proxyProcess) searchTrail(ctx context.Context, q api.AuditQuery) (res a
 	return newest(res, q.Limit), nil
 }
 
-// answerAudit answers the query of another node. It leaves out the oldest records if there are too many.
-func (p *proxyProcess) answerAudit(ctx context.Context, query []byte) ([]byte, error) {
+// answer answers the query of another node. It leaves out the oldest records if there are too many.
+func (s *auditSearch) answer(ctx context.Context, query []byte) ([]byte, error) {
 	var q api.AuditQuery
 	if err := json.Unmarshal(query, &q); err != nil {
 		return nil, fmt.Errorf("query for audit records: %w", err)
 	}
 	q.Limit = min(max(q.Limit, 1), api.MaxAuditRecords)
-	res, err := p.searchHere(ctx, q)
+	res, err := s.here(ctx, q)
 	if err != nil {
 		return nil, err
 	}

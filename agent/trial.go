@@ -13,9 +13,11 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/internal/scim"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -23,18 +25,28 @@ import (
 // maxListed is how many groups or services a check names.
 const maxListed = 12
 
+// trials implements control.Trials: the sign-ins of "curfew doctor", which create no session.
+type trials struct {
+	*environment
+	signIn      *identity.Handler
+	registry    *registry.Registry
+	authorizer  *authz.Authorizer
+	scim        *scim.Service
+	refreshHint func(config.Provider) string
+}
+
 // BeginTrial implements control.Trials.
-func (p *proxyProcess) BeginTrial(req api.TrialRequest) (api.Trial, error) {
-	id, err := p.signIn.BeginTrial(req.Provider)
+func (ts *trials) BeginTrial(req api.TrialRequest) (api.Trial, error) {
+	id, err := ts.signIn.BeginTrial(req.Provider)
 	if err != nil {
 		return api.Trial{}, err
 	}
-	return p.Trial(id)
+	return ts.Trial(id)
 }
 
 // Trial implements control.Trials.
-func (p *proxyProcess) Trial(id string) (api.Trial, error) {
-	found, err := p.signIn.Trial(id)
+func (ts *trials) Trial(id string) (api.Trial, error) {
+	found, err := ts.signIn.Trial(id)
 	if err != nil {
 		return api.Trial{}, err
 	}
@@ -42,53 +54,53 @@ func (p *proxyProcess) Trial(id string) (api.Trial, error) {
 	if !found.Done {
 		return t, nil
 	}
-	c := p.config.Load()
+	c := ts.config.Load()
 	i := slices.IndexFunc(c.Providers, func(c config.Provider) bool { return c.Name == t.Provider })
 	if found.User == nil || i < 0 {
 		failed := api.Check{Name: "sign-in", Detail: cmp.Or(found.Failure, "the provider was removed"),
 			Hint: "check the client's ID, its secret or key, client_auth, and that the provider has the redirect URL " +
 				found.Provider.RedirectURL()}
 		if i >= 0 && strings.Contains(failed.Detail, "require_refresh_token") {
-			failed.Hint = p.revalidationHint(c.Providers[i])
+			failed.Hint = ts.refreshHint(c.Providers[i])
 		}
 		t.Checks = []api.Check{failed}
 		return t, nil
 	}
-	r := trialReport{Trial: found, config: c, provider: c.Providers[i], refreshHint: p.revalidationHint(c.Providers[i])}
+	r := trialReport{Trial: found, config: c, provider: c.Providers[i], refreshHint: ts.refreshHint(c.Providers[i])}
 	if provider, ok := found.Provider.(*openid.Provider); ok {
 		r.advice = provider.Advice()
 	}
 	r.provisioned = slices.ContainsFunc(c.SCIM, func(s config.SCIM) bool {
-		return p.scim.Finds(scim.ProvisionerConfig{Name: s.Name, Issuer: s.Issuer, UserName: s.UserName,
+		return ts.scim.Finds(scim.ProvisionerConfig{Name: s.Name, Issuer: s.Issuer, UserName: s.UserName,
 			ExternalID: s.ExternalID}, *found.User)
 	})
 	t.Identity = found.User
-	t.Checks = slices.Concat([]api.Check{r.signIn(), r.names(), r.groups()}, p.checkAccess(c, *found.User),
+	t.Checks = slices.Concat([]api.Check{r.signIn(), r.names(), r.groups()}, ts.checkAccess(c, *found.User),
 		[]api.Check{r.refresh(), r.reauthentication(), r.disabledUser()})
 	return t, nil
 }
 
 // checkAccess says what the rules give to a user who connects from this host.
-func (p *proxyProcess) checkAccess(c *runtimeConfig, user session.Identity) []api.Check {
-	now, source := p.clock.Wall(), netip.MustParseAddrPort("127.0.0.1:0")
+func (ts *trials) checkAccess(c *runtimeConfig, user session.Identity) []api.Check {
+	now, source := ts.clock.Wall(), netip.MustParseAddrPort("127.0.0.1:0")
 	s := session.Session{Identity: user, Facts: session.Facts{Method: session.MethodBrowser}, Created: now,
 		Deadline: now.Add(c.Sessions.AbsoluteTimeout)}
 	var names []string
-	for _, service := range p.registry.ServicesFor(s, source) {
+	for _, service := range ts.registry.ServicesFor(s, source) {
 		if service.Missing != "" {
 			service.Name += " (after another sign-in)"
 		}
 		names = append(names, service.Name)
 	}
 	services := api.Check{Name: "services", OK: len(names) > 0, Detail: listed(names)}
-	if err := p.registry.CheckLocks(user); err != nil {
+	if err := ts.registry.CheckLocks(user); err != nil {
 		services.OK, services.Detail, services.Hint = false, "none: a lock applies to this user", "see: curfew locks"
 	} else if !services.OK {
 		services.Hint = "compare allow of the services with the names and groups above"
 	} else if slices.ContainsFunc(c.Services, func(s config.Service) bool { return s.OPA != nil }) {
 		services.Hint = "policy engines were not asked"
 	}
-	return []api.Check{services, {Name: "roles", OK: true, Detail: listed(p.authorizer.Roles(s, source))}}
+	return []api.Check{services, {Name: "roles", OK: true, Detail: listed(ts.authorizer.Roles(s, source))}}
 }
 
 func listed(names []string) string {

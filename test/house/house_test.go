@@ -40,11 +40,19 @@ var ours = map[string][]string{
 	"agent": { // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
 		"agent/hostclock", "agent/identity", "agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/providerlogout", "agent/identity/registry", "agent/identity/saml",
-		"agent/identity/tokenstore", "agent/jose", "agent/memory", "agent/metrics", "agent/replication", "agent/revocation",
+		"agent/identity/tokenstore", "agent/memory", "agent/metrics", "agent/replication", "agent/revocation",
 		"agent/revocation/signals", "agent/rundir", "agent/sandbox", "agent/servercert", "agent/session", "agent/store", "agent/terminator",
 		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
 		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover",
+		"agent/internal/privileged", "agent/internal/settings",
 	},
+	"agent/internal/privileged": {
+		"agent/internal/settings", "agent/enforcer", "bpf", "agent/audit/trail", "agent/rundir", "agent/atomicfile",
+		"agent/api", "agent/internal/legacy", "agent/config", "agent/servercert",
+		"agent/authz", "agent/jose", // they check the configuration
+		"agent/cluster", "agent/memory", // a type and a constant for the proxy process
+	},
+	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
 
 	"agent/audit":              {"agent/session", "agent/api", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
 	"agent/authz":              {"agent/session", "agent/authz/opa"},
@@ -137,6 +145,13 @@ var ours = map[string][]string{
 	"agent/servercert":    {},
 	"agent/session":       {"agent/indexheap"},
 }
+
+// asRoot has the packages of the privileged process. They may not import the packages in facingStrangers, or those
+// below them, whatever ours says.
+var (
+	asRoot          = []string{"agent/internal/privileged", "agent/enforcer", "bpf"}
+	facingStrangers = []string{"proxy", "gossip", "agent/identity", "agent/gateway", "agent/revocation", "agent/control"}
+)
 
 // libraries lists the packages that may import a library, by the start of its path.
 var libraries = map[string][]string{
@@ -236,6 +251,10 @@ func TestImports(t *testing.T) {
 // breaks returns the rule that an import breaks, or "".
 func breaks(name, path string) string {
 	if other, is := strings.CutPrefix(path, module); is {
+		within := func(dir string) bool { return strings.HasPrefix(other+"/", dir+"/") }
+		if slices.Contains(asRoot, name) && slices.ContainsFunc(facingStrangers, within) {
+			return "code that runs as root may not import code that faces strangers"
+		}
 		if slices.Contains(ours[name], other) {
 			return ""
 		}
@@ -279,6 +298,8 @@ func TestBreaks(t *testing.T) {
 		{"agent", "github.com/hashicorp/memberlist", false},
 		{"cmd/client", "golang.org/x/oauth2", false},
 		{"cmd/curfew", module + "bpf", false},
+		{"agent/internal/privileged", module + "proxy", false},
+		{"agent/internal/privileged", module + "agent/identity", false},
 		{"proxy", "github.com/rogpeppe/go-internal/testscript", false},
 	} {
 		if rule := breaks(tc.name, tc.path); (rule == "") != tc.ok {

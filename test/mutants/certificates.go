@@ -4,21 +4,21 @@ package main
 
 var (
 	inServerCert   = []string{"./agent/servercert"}
-	inRenewalWatch = []string{"./agent", "-run", "RenewalWaits|UnusableFiles"}
+	inRenewalWatch = []string{"./agent/internal/privileged", "-run", "RenewalWaits|UnusableFiles"}
 	inRenewedKey   = []string{"./cmd/client", "-run", "Authorit|RetiresTheOldKey"}
 )
 
 // certificateMutants has the promises about the operator's certificates.
 var certificateMutants = []mutant{
-	{"certificates: files are used while they are written", "agent/renewalwatch.go",
+	{"certificates: files are used while they are written", "agent/internal/privileged/renewalwatch.go",
 		"case err == nil && settled:", "case err == nil && (settled || true):", inRenewalWatch},
 	{"certificates: a chain may lose its end", "agent/servercert/pair.go",
 		"len(cert.Certificate) < len(was.Certificate)", "len(was.Certificate) < 0", inServerCert},
 	{"certificates: a renewal undoes a late reload", "agent/enforcer/reload.go",
 		"if w.overtaken(o) {", "if false {", []string{"./agent/enforcer", "-run", "LateReload"}},
 	{"certificates: a new proxy process forgets the renewal", "agent/certificates.go",
-		"p.initial.certificates().Pairs",
-		"(&runtimeConfig{Config: p.initial.Config, FileContents: p.initial.FileContents}).certificates().Pairs",
+		"\treturn useNow(c.prepare(c.initial))\n",
+		"\tfirst := *c.initial\n\tfirst.Renewal = nil\n\treturn useNow(c.prepare(&first))\n",
 		[]string{"./test/internal/certificates", "-run", "OutlastsACrash"}},
 	{"certificates: tunnels get that of the service's name", "agent/servercert/choice.go",
 		"if !slices.Contains(hello.SupportedProtos, alpnTunnel) {", "if true {", inServerCert},

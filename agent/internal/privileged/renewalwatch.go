@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package agent
+package privileged
 
 import (
 	"encoding/json"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/agent/servercert"
 )
 
@@ -26,10 +27,10 @@ type renewalWatch struct {
 	log *slog.Logger
 	now func() time.Time
 
-	settings *enforcer.Settings // the source of files and inUse
-	files    []config.TLS
-	inUse    renewal
-	changes  map[config.TLS]*fileChange // of the files that differ from those in use
+	source  *enforcer.Settings // of files and inUse
+	files   []config.TLS
+	inUse   settings.Renewal
+	changes map[config.TLS]*fileChange // of the files that differ from those in use
 }
 
 // fileChange is what the watch remembers of a pair between two looks.
@@ -39,11 +40,11 @@ type fileChange struct {
 }
 
 // refresh is enforcer.Config.Refresh.
-func (w *renewalWatch) refresh(settings *enforcer.Settings) []byte {
-	if settings != w.settings {
-		w.follow(settings)
+func (w *renewalWatch) refresh(source *enforcer.Settings) []byte {
+	if source != w.source {
+		w.follow(source)
 	}
-	next := renewal{Pairs: slices.Clone(w.inUse.Pairs)}
+	next := settings.Renewal{Pairs: slices.Clone(w.inUse.Pairs)}
 	for i, files := range w.files {
 		var err error
 		if next.Pairs[i], err = w.look(files, w.inUse.Pairs[i]); err != nil {
@@ -54,7 +55,7 @@ func (w *renewalWatch) refresh(settings *enforcer.Settings) []byte {
 	if slices.EqualFunc(next.Pairs, w.inUse.Pairs, servercert.Pair.Equal) && slices.Equal(next.Problems, w.inUse.Problems) {
 		return nil
 	}
-	content, err := withRenewal(settings.Content, next)
+	content, err := withRenewal(source.Content, next)
 	if err != nil {
 		w.log.Error("renewed certificates not passed on", "error", err)
 	}
@@ -62,14 +63,14 @@ func (w *renewalWatch) refresh(settings *enforcer.Settings) []byte {
 }
 
 // follow notes which certificates new settings have.
-func (w *renewalWatch) follow(settings *enforcer.Settings) {
-	w.settings, w.files, w.inUse = settings, nil, renewal{}
-	r := runtimeConfig{Config: &config.Config{}}
-	if err := json.Unmarshal(settings.Content, &r); err != nil {
+func (w *renewalWatch) follow(source *enforcer.Settings) {
+	w.source, w.files, w.inUse = source, nil, settings.Renewal{}
+	r := settings.Proxy{Config: &config.Config{}}
+	if err := json.Unmarshal(source.Content, &r); err != nil {
 		w.log.Error("renewed certificates need a reload: the settings in use cannot be read", "error", err)
 		return
 	}
-	w.files, w.inUse = r.AllCertificates(), r.certificates()
+	w.files, w.inUse = r.AllCertificates(), r.Certificates()
 	if r.Renewal == nil || w.changes == nil { // a reload has read all files
 		w.changes = map[config.TLS]*fileChange{}
 	}
@@ -102,9 +103,9 @@ func (w *renewalWatch) look(files config.TLS, inUse servercert.Pair) (servercert
 	return inUse, err
 }
 
-// withRenewal sets runtimeConfig.Renewal in JSON. It keeps unknown fields: after an upgrade that is half done, the
+// withRenewal sets settings.Proxy.Renewal in JSON. It keeps unknown fields: after an upgrade that is half done, the
 // settings are those of a newer program.
-func withRenewal(content []byte, r renewal) (_ []byte, err error) {
+func withRenewal(content []byte, r settings.Renewal) (_ []byte, err error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(content, &fields); err != nil {
 		return nil, err

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package agent
+package privileged
 
 import (
 	"bytes"
@@ -52,8 +52,7 @@ type checkResult struct {
 	Warnings     []string
 }
 
-// CheckUpgrade is what a new program does first when a running agent tries it. It reads the configuration, and loads its
-// BPF programs without attaching them. The agent reads the result from out. It changes nothing.
+// CheckUpgrade is agent.CheckUpgrade.
 func CheckUpgrade(o Options, in io.Reader, out io.Writer) error {
 	var req checkRequest
 	if err := json.NewDecoder(in).Decode(&req); err != nil && req.Version == 0 {
@@ -101,7 +100,7 @@ func programPath() string {
 }
 
 // checkProgram is enforcer.Upgrades.Check. All later steps use the open file, whatever becomes of its path.
-func (e *privileged) checkProgram(ctx context.Context) (*os.File, enforcer.Settings, error) {
+func (e *process) checkProgram(ctx context.Context) (*os.File, enforcer.Settings, error) {
 	e.checked = &checkResult{}
 	program, err := os.Open(e.Program)
 	if err != nil {
@@ -114,7 +113,7 @@ func (e *privileged) checkProgram(ctx context.Context) (*os.File, enforcer.Setti
 	return program, e.checked.Settings, nil
 }
 
-func (e *privileged) runCheck(ctx context.Context, program *os.File) error {
+func (e *process) runCheck(ctx context.Context, program *os.File) error {
 	request, err := json.Marshal(checkRequest{enforcer.HandoverVersion, e.fixed})
 	if err != nil {
 		return err
@@ -168,7 +167,7 @@ func (b firstBytes) explain(err error) error {
 }
 
 // recordUpgrade writes the outcome of an upgrade for curfew upgrade.
-func (e *privileged) recordUpgrade(r enforcer.UpgradeResult) {
+func (e *process) recordUpgrade(r enforcer.UpgradeResult) {
 	record := rundir.UpgradeRecord{Began: r.Began, Note: r.Note, Warnings: e.checked.Warnings}
 	if r.Err != nil {
 		record.Error, record.Outcome = r.Err.Error(), rundir.Unchanged

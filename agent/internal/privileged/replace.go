@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package agent
+package privileged
 
 import (
 	"encoding/json"
@@ -57,11 +57,11 @@ func (in *inheritance) descriptors() []int {
 		in.RecordsServer, in.RecordsClient)
 }
 
-// Resuming reports whether an upgrade has executed this program. Run then needs no Options.Join.
+// Resuming is agent.Resuming.
 func Resuming() bool { return os.Getenv(resumeEnv) != "" }
 
 // replace executes the new program. It returns only if not even the old one can be executed.
-func (e *privileged) replace(r *enforcer.Replacement) error {
+func (e *process) replace(r *enforcer.Replacement) error {
 	if err := e.trail.Pause(); err != nil {
 		e.options.Log.Error("audit trail", "error", err)
 	}
@@ -123,7 +123,7 @@ func execute(program int, env ...string) error {
 }
 
 // resume goes on with what the last program of this process has left.
-func resume(o Options) (e *privileged, err error) {
+func resume(o Options) (e *process, err error) {
 	stateEnv, failure := resumeEnv+"="+os.Getenv(resumeEnv), os.Getenv(failedEnv)
 	in, state, err := readInheritance()
 	if err != nil {
@@ -191,9 +191,9 @@ func copyOf(fd int) (*os.File, error) {
 }
 
 // open leaves the descriptors of the inheritance as they are, so that the old program can use them after an error.
-func (in *inheritance) open(o Options) (e *privileged, err error) {
+func (in *inheritance) open(o Options) (e *process, err error) {
 	_ = os.WriteFile("/proc/self/comm", []byte(in.Name), 0) // only for people; it is the number of a descriptor now
-	e = &privileged{fixed: in.Fixed, options: o, checked: &checkResult{Warnings: in.Warnings}}
+	e = &process{fixed: in.Fixed, options: o, checked: &checkResult{Warnings: in.Warnings}}
 	var listener, lock *os.File
 	for fd, f := range map[int]**os.File{in.Listener: &listener, in.SocketLock: &lock, in.Claim: &e.claim,
 		in.RecordsServer: &e.records.server, in.RecordsClient: &e.records.client} {

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package agent
+package privileged
 
 import (
 	"encoding/json"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/test/selfsigned"
 )
 
@@ -35,7 +36,7 @@ func newWatchRig(t *testing.T, first selfsigned.Issued) *watchRig {
 		files: config.TLS{Certificate: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}}
 	r.watch = &renewalWatch{log: slog.New(slog.DiscardHandler), now: func() time.Time { return r.now }}
 	r.write(first.Full(), first.Key)
-	c, err := newRuntimeConfig(&config.Config{TLS: r.files})
+	c, err := settings.New(&config.Config{TLS: r.files})
 	r.must(err)
 	content, err := json.Marshal(c)
 	r.must(err)
@@ -58,16 +59,16 @@ func (r *watchRig) write(chain, key []byte) {
 }
 
 // look lets the watch look n times. It returns the certificates in use, and how often the settings have changed.
-func (r *watchRig) look(n int) (_ renewal, offers int) {
+func (r *watchRig) look(n int) (_ settings.Renewal, offers int) {
 	for range n {
 		r.now = r.now.Add(2 * time.Second)
 		if content := r.watch.refresh(r.settings); content != nil {
 			r.settings, offers = &enforcer.Settings{Content: content}, offers+1
 		}
 	}
-	var c runtimeConfig
+	var c settings.Proxy
 	r.must(json.Unmarshal(r.settings.Content, &c))
-	return c.certificates(), offers
+	return c.Certificates(), offers
 }
 
 func TestRenewalWaitsUntilTheFilesStayTheSame(t *testing.T) {

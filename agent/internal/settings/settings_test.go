@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package agent
+package settings
 
 import (
 	"os"
@@ -20,7 +20,7 @@ func TestNewerSettingsAreRefused(t *testing.T) {
 	if _, err := w.WriteString(`{"config": [], "version": 2}`); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readRuntimeConfig(r); err == nil || !strings.Contains(err.Error(), "newer Curfew") {
+	if _, err := Read(r); err == nil || !strings.Contains(err.Error(), "newer Curfew") {
 		t.Errorf("got %v", err)
 	}
 }

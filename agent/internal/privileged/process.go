@@ -2,12 +2,14 @@
 
 //go:build linux
 
-package agent
+package privileged
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
@@ -17,8 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/bpf"
 )
 
-// privileged holds what the privileged process has opened.
-type privileged struct {
+// process holds what the privileged process has opened.
+type process struct {
 	fixed
 	options    Options
 	socket     *rundir.ControlSocket
@@ -61,12 +63,12 @@ func ownLimitsOf(c *config.Config) ownLimits {
 type recordsPair struct{ server, client *os.File }
 
 // start opens everything for a new agent.
-func start(o Options) (_ *privileged, err error) {
+func start(o Options) (_ *process, err error) {
 	c, uid, gid, err := prepare(o)
 	if err != nil {
 		return nil, err
 	}
-	e := &privileged{options: o, fixed: fixed{c.Name, c.State, c.Run, c.User, c.ControlSocket, c.Enforcement, c.Audit.Dir,
+	e := &process{options: o, fixed: fixed{c.Name, c.State, c.Run, c.User, c.ControlSocket, c.Enforcement, c.Audit.Dir,
 		uid, gid, programPath(), o.Join}}
 	defer func() {
 		if err != nil {
@@ -90,7 +92,7 @@ func start(o Options) (_ *privileged, err error) {
 }
 
 // claimRunDir locks the run directory for this process, and writes there what other commands need to know about the agent.
-func (e *privileged) claimRunDir() error {
+func (e *process) claimRunDir() error {
 	path, err := filepath.Abs(e.options.ConfigPath)
 	if err != nil {
 		return err
@@ -105,8 +107,13 @@ func (e *privileged) claimRunDir() error {
 }
 
 // openTrail begins to write the records of the proxy process.
-func (e *privileged) openTrail(l ownLimits) error {
-	writer, err := openTrail(trail.Config{Dir: e.AuditDir, GID: int(e.GID), Keep: l.AuditKeep, MaxSize: l.AuditSize})
+func (e *process) openTrail(l ownLimits) error {
+	writer, err := trail.Open(trail.Config{Dir: e.AuditDir, GID: int(e.GID), Keep: l.AuditKeep, MaxSize: l.AuditSize})
+	if errors.Is(err, syscall.EROFS) {
+		return fmt.Errorf("%w; the service may write only in /var/lib/curfew: "+
+			"if the configuration says state: /var/lib/curfew, delete that line; "+
+			"otherwise make the directory, and add it to ReadWritePaths= with: systemctl edit curfew", err)
+	}
 	if err != nil {
 		return err
 	}
@@ -116,7 +123,7 @@ func (e *privileged) openTrail(l ownLimits) error {
 	return e.trail.Add(e.records.server)
 }
 
-func (e *privileged) enforcerConfig(l ownLimits) enforcer.Config {
+func (e *process) enforcerConfig(l ownLimits) enforcer.Config {
 	c := enforcer.Config{
 		BPF:  bpf.Config{Instance: instance(e.config())},
 		Args: e.options.ProxyArgs, UID: e.UID, GID: e.GID,
@@ -134,7 +141,7 @@ func (e *privileged) enforcerConfig(l ownLimits) enforcer.Config {
 }
 
 // newRecords is enforcer.Upgrades.Records.
-func (e *privileged) newRecords() (_ *os.File, done func(keep bool), err error) {
+func (e *process) newRecords() (_ *os.File, done func(keep bool), err error) {
 	var next recordsPair
 	if next.server, next.client, err = trail.Pair(); err != nil {
 		return nil, nil, err
@@ -154,7 +161,7 @@ func (e *privileged) newRecords() (_ *os.File, done func(keep bool), err error) 
 func (r recordsPair) close() error { return errors.Join(r.server.Close(), r.client.Close()) }
 
 // close closes what is open, when the agent ends.
-func (e *privileged) close() {
+func (e *process) close() {
 	if e.trail != nil {
 		if err := e.trail.Close(); err != nil {
 			e.options.Log.Error("audit trail", "error", err)

@@ -2,20 +2,22 @@
 
 //go:build linux
 
-package agent
+package privileged
 
 import (
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 )
 
 // Root must not give away a file to which the proxy's user has linked the mark.
 func TestMarkIsNoLink(t *testing.T) {
 	for name, link := range map[string]func(old, new string) error{"symbolic": os.Symlink, "hard": os.Link} {
 		dir := t.TempDir()
-		target, mark := filepath.Join(dir, "shadow"), markPath(filepath.Join(dir, "state"))
+		target, mark := filepath.Join(dir, "shadow"), settings.MarkPath(filepath.Join(dir, "state"))
 		if err := os.WriteFile(target, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package agent
+package privileged
 
 import (
 	"slices"
@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 )
 
 // The runtime overwrites freed memory only in a process that has tokens, because that makes a new connection 10 %
@@ -29,7 +30,7 @@ func TestProxyEnv(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("GODEBUG", tc.set)
 			got := ""
-			for _, v := range proxyEnv((&runtimeConfig{Config: &tc.config}).hasTokens()) {
+			for _, v := range proxyEnv((&settings.Proxy{Config: &tc.config}).HasTokens()) {
 				if strings.HasPrefix(v, "GODEBUG=") {
 					got += v
 				}

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// problems reports certificates that clients or other nodes will refuse.
+func (c *certificates) problems() (list []api.Problem) {
+	const about, hint = "certificate", "start an authority; if all are lost for good, see: curfew nodes"
+	if c.gateway.Authorities() == nil {
+		list = append(list, api.Problem{About: about, Text: "the root authority of the gateway's certificate is not known, so psql and others cannot check it",
+			Hint: "append the root to the file in tls.certificate"})
+	}
+	list = append(list, c.renewalProblems()...)
+	host, _, _ := net.SplitHostPort(c.config.Load().gateway()) // empty without a gateway
+	if c.kept != nil && host != "" && c.gateway.Chain()[0].Equal(c.kept.Leaf) &&
+		c.kept.Leaf.VerifyHostname(host) != nil {
+		list = append(list, api.Problem{About: about, Text: "the certificate that the agent has kept is not valid for " + host,
+			Hint: "delete agent-key.pem in the state directory, and restart; users must then confirm a new fingerprint"})
+	}
+	s := c.node.Status()
+	if s.Overdue {
+		list = append(list, api.Problem{About: about, Hint: hint,
+			Text: fmt.Sprintf("this node's certificate has not been renewed for over a week, and expires on %s: no authority of the cluster answers", s.Expires.Format(time.DateOnly))})
+	}
+	if !s.GatewayExpires.IsZero() && s.GatewayExpires.Sub(c.clock.Wall()) < gatewayWarning {
+		list = append(list, api.Problem{About: about, Hint: hint,
+			Text: fmt.Sprintf("the gateway's certificate expires on %s, and clients will refuse it then: no authority of the cluster answers", s.GatewayExpires.Format(time.DateTime))})
+	}
+	return list
+}
+
+// renewalProblems reports the operator's certificates that end soon, and changed files that cannot be used.
+func (c *certificates) renewalProblems() (list []api.Problem) {
+	now := c.config.Load()
+	for _, text := range now.Certificates().Problems {
+		list = append(list, api.Problem{About: "certificate", Text: text,
+			Hint: "correct the files; if they are right as they are, run: curfew reload"})
+	}
+	if c.usesIssued() {
+		return list
+	}
+	files, ends := now.AllCertificates(), c.gateway.Ending(c.clock.Wall())
+	for i := range max(len(files), 1) { // a certificate that the agent has kept has no files
+		name := "the gateway's certificate"
+		if i < len(files) {
+			name = files[i].Certificate
+		}
+		if end, near := ends[i]; near {
+			list = append(list, api.Problem{About: "certificate",
+				Text: name + " is valid only until " + end.Local().Format(time.DateTime),
+				Hint: "renew the certificate; the agent uses the new files within seconds"})
+		}
+	}
+	return list
+}

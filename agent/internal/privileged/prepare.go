@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package privileged
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/legacy"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/rundir"
+)
+
+// prepare reads the configuration, and makes the directories that it names.
+func prepare(o Options) (c *config.Config, uid, gid uint32, err error) {
+	if c, err = LoadConfig(o.ConfigPath, nil); err != nil {
+		return nil, 0, 0, err
+	}
+	if o.Join != "" && !c.Cluster.Enabled() {
+		return nil, 0, 0, &api.Error{Code: api.CodeBadRequest, Message: "--join: the configuration has no cluster address",
+			Hint: "add a line such as cluster: {listen: 0.0.0.0:7946}"}
+	}
+	if uid, gid, err = config.LookupUser(c.User); err != nil {
+		return nil, 0, 0, err
+	}
+	if filepath.Clean(c.State) == config.Default().State {
+		if err := legacy.MoveState(config.Default().State, int(uid), int(gid), o.Log); err != nil {
+			return nil, 0, 0, err
+		}
+	}
+	if err := prepareDirs(c, uid, gid); err != nil {
+		return nil, 0, 0, err
+	}
+	prepareMark(c.State, uid, gid, o.Log)
+	if _, err := rundir.Read(c.Run); errors.Is(err, atomicfile.ErrNewer) { // before the socket is made there
+		return nil, 0, 0, err
+	}
+	return c, uid, gid, nil
+}
+
+// instance returns the name of the agent's pins and cgroup: its configured name, with the characters that they may have.
+func instance(c *config.Config) string {
+	name := strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '-' {
+			return r
+		}
+		return '-'
+	}, strings.ToLower(c.Name))
+	return name[:min(len(name), 64)]
+}
+
+// prepareDirs makes the run directory, and the state directory for the proxy's user. Missing directories above the state directory
+// belong to root, and the proxy's user can pass through them.
+func prepareDirs(c *config.Config, uid, gid uint32) error {
+	above := filepath.Dir(c.State)
+	if _, err := os.Stat(above); errors.Is(err, os.ErrNotExist) {
+		if err := errors.Join(os.MkdirAll(above, 0o711), os.Chmod(above, 0o711)); err != nil { // whatever the umask is
+			return fmt.Errorf("state directory: %w", err)
+		}
+	}
+	if err := os.MkdirAll(c.State, 0o700); err != nil {
+		return fmt.Errorf("state directory: %w", err)
+	}
+	if err := os.Chown(c.State, int(uid), int(gid)); err != nil {
+		return fmt.Errorf("state directory: %w", err)
+	}
+	if err := os.MkdirAll(c.Run, 0o755); err != nil {
+		return fmt.Errorf("run directory: %w", err)
+	}
+	return nil
+}
+
+// prepareMark makes the mark, and gives it to the proxy's user, who cannot make files there. It needs root. Without a mark
+// the agent works, but does not notice a restored backup.
+func prepareMark(state string, uid, gid uint32, log *slog.Logger) {
+	if err := giveFile(settings.MarkPath(state), uid, gid); err != nil {
+		log.Warn("a restored backup of the state directory will not be noticed: see docs/guides/backup.md", "error", err)
+	}
+}
+
+// giveFile makes a file if necessary, and gives it to a user. It follows no link, because that user may have made one.
+func giveFile(path string, uid, gid uint32) error {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close() // nothing is written
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() || info.Sys().(*syscall.Stat_t).Nlink > 1 {
+		return fmt.Errorf("%s is not a plain file: remove it", path)
+	}
+	return f.Chown(int(uid), int(gid))
+}

@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+// Package privileged is the process that runs as root. It reads the configuration, writes the audit trail, and tries and
+// executes new programs. Package enforcer does its work in the kernel. It must not read from the network.
+package privileged
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"syscall"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/enforcer"
+)
+
+// drainMargin is the time between the end of the drain timeout and the kill of the proxy process.
+const drainMargin = 5 * time.Second
+
+// Options are agent.Options.
+type Options struct {
+	ConfigPath           string
+	ProxyArgs, CheckArgs []string
+	Interrupted          <-chan struct{}
+	Join                 string
+	Log                  *slog.Logger
+}
+
+// Run is agent.Run.
+func Run(ctx context.Context, o Options) error {
+	signals := enforcer.Signals() // before curfew reload can find this process
+	select {
+	case <-o.Interrupted:
+		if len(signals) == 0 {
+			signals <- syscall.SIGTERM
+		}
+	default:
+	}
+	var e *process
+	var err error
+	if Resuming() {
+		e, err = resume(o)
+	} else {
+		e, err = start(o)
+	}
+	if err != nil {
+		return err
+	}
+	defer e.close()
+	err = e.supervisor.RunWithSignals(ctx, signals)
+	if r, ok := errors.AsType[*enforcer.Replacement](err); ok {
+		return e.replace(r)
+	}
+	return err
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+// Package settings has what the privileged process tells the proxy process. The two can be of different versions, so
+// fields may only be added. The package imports neither side.
+package settings
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/servercert"
+)
+
+// Proxy is the configuration of the proxy process, with the contents of the files that it names. The proxy's user cannot
+// read those. It travels as JSON in enforcer.Settings.
+type Proxy struct {
+	*config.Config `json:"config"`
+	FileContents   map[string][]byte `json:"files"` // by path, as the configuration spells it
+	Join           string            `json:"join"`  // the token of a cluster to join, or empty
+	// Fixed names the keys of the file whose new values need a restart of both processes. Config has the old values.
+	Fixed []string `json:"fixed"`
+	// TokenKey encrypts providers' tokens on the disk.
+	TokenKey []byte `json:"token_key"`
+	Version  int    `json:"version"`
+
+	Host cluster.Host `json:"host"`
+	// Renewal is nil in the settings of a start, a reload or an upgrade.
+	Renewal *Renewal `json:"renewal,omitempty"`
+}
+
+// Renewal has the operator's certificates as the privileged process has found them since the last reload. They are
+// apart from Proxy.FileContents, because other keys can name the same files, and those wait for a reload.
+type Renewal struct {
+	Pairs    []servercert.Pair `json:"pairs"`    // one for each of Config.AllCertificates
+	Problems []string          `json:"problems"` // why changed files are not in use
+}
+
+// version is the version of Proxy in JSON.
+const version = 1
+
+// TokenKeySize is the length of Proxy.TokenKey in bytes.
+const TokenKeySize = tokenstore.KeySize
+
+// WallOffsetEnv sets the wall clock of an agent wrong, for tests: a duration. No deadline may depend on it.
+const WallOffsetEnv = "CURFEW_TEST_WALL_OFFSET"
+
+// New reads the files that c names.
+func New(c *config.Config) (*Proxy, error) {
+	r := &Proxy{Config: c, FileContents: map[string][]byte{}, Version: version}
+	var errs []error
+	for _, path := range slices.Compact(c.Files()) {
+		content, err := os.ReadFile(path)
+		errs = append(errs, err)
+		r.FileContents[path] = config.DecodeText(content)
+	}
+	return r, errors.Join(errs...)
+}
+
+// Read reads what the privileged process wrote.
+func Read(f *os.File) (*Proxy, error) {
+	r := &Proxy{}
+	err := json.NewDecoder(f).Decode(r)
+	if r.Version > version {
+		return nil, fmt.Errorf("read configuration: it has version %d, from a newer Curfew: restart the agent", r.Version)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read configuration: %w", err)
+	}
+	if r.Config == nil {
+		return nil, errors.New("read configuration: it is empty")
+	}
+	return r, nil
+}
+
+// HasTokens reports whether the proxy process handles tokens of providers or machines.
+func (r *Proxy) HasTokens() bool { return len(r.Providers)+len(r.Machines) > 0 }
+
+// Certificates returns the operator's certificates that are to be used.
+func (r *Proxy) Certificates() (current Renewal) {
+	if r.Renewal != nil {
+		return *r.Renewal
+	}
+	for _, t := range r.AllCertificates() {
+		current.Pairs = append(current.Pairs,
+			servercert.Pair{Certificate: r.FileContents[t.Certificate], Key: r.FileContents[t.Key]})
+	}
+	return current
+}
+
+// MarkPath returns the path of store.Config.Mark. It is beside the state directory, so a backup of that does not have it.
+func MarkPath(state string) string { return filepath.Clean(state) + ".mark" }
