@@ -61,7 +61,7 @@ bench: build
 	$(GO) test ./test/kills -run '^$$' -bench LastByte -benchtime 1x -timeout 20m
 	$(GO) test ./test/oidc -run '^$$' -bench Dashboard -benchtime 1x -timeout 20m
 	$(GO) test ./test/scale -run '^$$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 20m
-	$(GO) test ./test/internal/upgrade -run '^$$' -bench Upgrade -benchtime 1x -timeout 20m
+	$(GO) test ./test/upgrade -run '^$$' -bench Upgrade -benchtime 1x -timeout 20m
 	$(GO) run ./test/bench
 	$(GO) run ./test/bench -web
 
@@ -71,7 +71,7 @@ vm:
 
 wine:
 	test/scripts/setup.sh wine
-	$(GO) test -tags wine ./test/internal/wine -v -count=1 -timeout 20m
+	$(GO) test -tags wine ./test/wine -v -count=1 -timeout 20m
 
 clean:
 	rm -rf bin dist
@@ -87,7 +87,7 @@ soak: build
 	$(GO) test ./test/sim -run TestMany -nodes 200 -v -count=1 -timeout 20m
 	$(GO) test ./test/sim -run TestMany -nodes 1000 -v -count=1 -timeout 60m
 	mkdir -p dist
-	$(GO) test ./test/internal/soak -run TestBadWeek -seed $(SEED) -duration 1h -v -count=1 -timeout 80m \
+	$(GO) test ./test/soak -run TestBadWeek -seed $(SEED) -duration 1h -v -count=1 -timeout 80m \
 		-artifacts -outputdir $(CURDIR)/dist
 
 bench-cluster: setup

@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/machine"
 	"github.com/curfew-proxy/curfew/agent/internal/settings"
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 const machinesConfig = `

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func tryCreateMap() error {
@@ -44,7 +45,7 @@ func TestGateShutsAtDeadline(t *testing.T) {
 			if !r.passes(bystander) {
 				t.Error("an untagged socket is cut")
 			}
-			eventually(t, "drops in both directions are counted", func() bool { return r.stats().SessionOver >= 2 })
+			kit.Eventually(t, "drops in both directions are counted", func() bool { return r.stats().SessionOver >= 2 })
 			if s := r.stats(); s.NoSession != 0 || s.Untagged == 0 {
 				t.Errorf("counters: %+v", s)
 			}
@@ -66,7 +67,7 @@ func TestGateShutsWithOwnerStopped(t *testing.T) {
 	passed(deadline)
 	// Data from before the deadline can still be read. The rest in the owner's full send buffer must not leave it.
 	drain := make([]byte, 1<<20)
-	eventually(t, "nothing arrives any more", func() bool {
+	kit.Eventually(t, "nothing arrives any more", func() bool {
 		_ = p.far.SetReadDeadline(time.Now().Add(300 * time.Millisecond)) // a live socket
 		_, err := p.far.Read(drain)
 		return errors.Is(err, os.ErrDeadlineExceeded)
@@ -75,7 +76,7 @@ func TestGateShutsWithOwnerStopped(t *testing.T) {
 	if _, err := p.far.Write(make([]byte, 1000)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the write and what is sent again are dropped", func() bool { return r.stats().SessionOver >= before+3 })
+	kit.Eventually(t, "the write and what is sent again are dropped", func() bool { return r.stats().SessionOver >= before+3 })
 	if n := bytesReceived(t, p.sock); n != sent {
 		t.Errorf("the stopped owner's socket received %d bytes after the deadline", n-sent)
 	}
@@ -135,7 +136,7 @@ func TestGateLetsResetPass(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.far.Close()
-	eventually(t, "the proxy sees the reset", func() bool {
+	kit.Eventually(t, "the proxy sees the reset", func() bool {
 		return r.proxy.try(order{Do: "read", Conn: p.conn, Bytes: 1}).Kind == unix.ECONNRESET.Error()
 	})
 	if s := r.stats(); s.Resets == 0 {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // received returns the bytes that reach the far end until none has come for a while.
@@ -144,7 +145,7 @@ func TestSweepWaitsForGoodbye(t *testing.T) {
 	if got := swept(); len(got) != 1 || got[0] != other.sock.Cookie {
 		t.Errorf("swept %v during the goodbye: want only %d", got, other.sock.Cookie)
 	}
-	eventually(t, "the socket is swept after the goodbye", func() bool {
+	kit.Eventually(t, "the socket is swept after the goodbye", func() bool {
 		got := swept()
 		return len(got) == 1 && got[0] == p.sock.Cookie
 	})

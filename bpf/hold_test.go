@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // endedUpstream returns the upstream connection of a session that has ended.
@@ -32,7 +33,7 @@ func TestHoldDelaysTheSweepOnce(t *testing.T) {
 		p := r.endedUpstream()
 		began := time.Now()
 		r.proxy.do(order{Do: "hold", Conn: p.conn})
-		eventually(t, "the socket is swept after the hold", func() bool {
+		kit.Eventually(t, "the socket is swept after the hold", func() bool {
 			r.proxy.refused(os.ErrExist, order{Do: "hold", Conn: p.conn})
 			done, err := w.Sweep()
 			if err != nil {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/internal/network"
 )
 
 // With all processes stopped, the pins alone are enough to end one of two sessions by its subject.

@@ -22,7 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // The tests play three parts: the test process is the enforcer, outside the gated cgroup; a
@@ -41,7 +41,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	network.Isolate()
+	kit.Isolate()
 	os.Exit(m.Run())
 }
 
@@ -145,7 +145,7 @@ func (p *proxyProcess) signal(s syscall.Signal) {
 		p.t.Fatal(err)
 	}
 	if s == unix.SIGSTOP {
-		eventually(p.t, "proxy is stopped", func() bool {
+		kit.Eventually(p.t, "proxy is stopped", func() bool {
 			b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
 			_, after, _ := strings.Cut(string(b), ") ")
 			return strings.HasPrefix(after, "T")
@@ -249,12 +249,6 @@ func (r *rig) passes(p pair) bool {
 		r.t.Fatalf("passes one way only: in %d, out %d", in.Bytes, n)
 	}
 	return n == 1
-}
-
-// eventually waits until cond holds.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	within(t, 10*time.Second, what, cond)
 }
 
 func within(t testing.TB, d time.Duration, what string, cond func() bool) {

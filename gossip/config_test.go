@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
-	"github.com/curfew-proxy/curfew/test/memnet"
+	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
 func TestConfig(t *testing.T) {

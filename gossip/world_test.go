@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
-	"github.com/curfew-proxy/curfew/test/memnet"
+	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
 // world is a cluster in a synctest bubble.

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // refusal is a bad client, and the reason with which the proxy must refuse it.
@@ -251,7 +252,7 @@ func TestRefusals(t *testing.T) {
 			c.Close()
 			var refused []Refused
 			var relayed []Relayed
-			eventually(t, "the connection is gone", func() bool {
+			kit.Eventually(t, "the connection is gone", func() bool {
 				refused, relayed, _ = r.events()
 				return len(refused)+len(relayed) > 0 && r.proxy.live.len() == 0
 			})
@@ -338,20 +339,20 @@ func TestUnauthenticatedLimit(t *testing.T) {
 		defer c.Close()
 		idle = append(idle, c)
 	}
-	eventually(t, "three connections", func() bool { return r.proxy.live.len() == 3 })
+	kit.Eventually(t, "three connections", func() bool { return r.proxy.live.len() == 3 })
 	c, err := net.Dial("tcp", r.addrs["db"])
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	eventually(t, "a refusal", func() bool { refused, _, _ := r.events(); return len(refused) == 1 })
+	kit.Eventually(t, "a refusal", func() bool { refused, _, _ := r.events(); return len(refused) == 1 })
 	if refused, _, _ := r.events(); refused[0].Reason != session.ReasonTooMany {
 		t.Errorf("refused for %s", refused[0].Reason)
 	}
 	for _, c := range idle {
 		c.Close()
 	}
-	eventually(t, "no connections", func() bool { return r.proxy.live.len() == 0 })
+	kit.Eventually(t, "no connections", func() bool { return r.proxy.live.len() == 0 })
 	// Authenticated connections do not count: more of them than the limit fit.
 	for range 5 {
 		c := r.dial("db")
@@ -375,7 +376,7 @@ func TestStrangersCannotHoldUpHandshakes(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	eventually(t, "all slots are in use", func() bool { return r.proxy.slots.Len() == slots })
+	kit.Eventually(t, "all slots are in use", func() bool { return r.proxy.slots.Len() == slots })
 	for range 5 {
 		roundTrip(t, r.dial("db"))
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // balancerRig trusts 127.0.0.1. Its service "db" echoes, with TLS and at "plain".
@@ -50,7 +51,7 @@ func (r *rig) sendFirst(name, first string) net.Conn {
 func (r *rig) firstRefusal(reason session.Reason) Refused {
 	r.t.Helper()
 	var got []Refused
-	eventually(r.t, "a refusal", func() bool { got, _, _ = r.events(); return len(got) > 0 })
+	kit.Eventually(r.t, "a refusal", func() bool { got, _, _ = r.events(); return len(got) > 0 })
 	if got[0].Reason != reason {
 		r.t.Errorf("refused with %v, want %s", got[0].Err, reason)
 	}
@@ -66,7 +67,7 @@ func TestBalancerHeaderInPiecesAndWithPayload(t *testing.T) {
 	r.mu.Unlock()
 	header := headerOf("10.0.0.9")
 	c := r.sendFirst("plain", header[:3])
-	eventually(t, "the wait for the header", func() bool { return r.proxy.headers.Len() == 1 })
+	kit.Eventually(t, "the wait for the header", func() bool { return r.proxy.headers.Len() == 1 })
 	_, _ = io.WriteString(c, header[3:]+"ping") // the read below fails, too
 	got := make([]byte, 4)
 	if _, err := io.ReadFull(c, got); err != nil || string(got) != "ping" {
@@ -79,7 +80,7 @@ func TestBalancerClientsHaveTheirOwnLimits(t *testing.T) {
 	for _, client := range []string{"10.0.0.7", "10.0.0.8", "10.0.0.9"} {
 		r.sendFirst("db", headerOf(client))
 	}
-	eventually(t, "three handshakes", func() bool { return r.proxy.slots.Len() == 3 })
+	kit.Eventually(t, "three handshakes", func() bool { return r.proxy.slots.Len() == 3 })
 	r.sendFirst("db", headerOf("10.0.0.9"))
 	if got := r.firstRefusal(session.ReasonTooMany); got.Source.Addr().String() != "10.0.0.9" {
 		t.Errorf("refused %v", got.Source)
@@ -150,12 +151,12 @@ func TestWindDownClosesIdleBrowsersAndServesNewOnes(t *testing.T) {
 	idle, idleConn := r.http2(t)
 	text(t, r.as(t, idle, "alice", "/", nil))
 	busy := r.sendFirst("app", "\x16")
-	eventually(t, "two connections", func() bool { return r.proxy.live.len() == 2 })
+	kit.Eventually(t, "two connections", func() bool { return r.proxy.live.len() == 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- r.proxy.WindDown(ctx) }()
-	eventually(t, "the idle connection to close", func() bool { return idleConn.Err() != nil })
+	kit.Eventually(t, "the idle connection to close", func() bool { return idleConn.Err() != nil })
 	if resp := r.as(t, client, "alice", "/", nil); resp.StatusCode != http.StatusOK {
 		t.Errorf("a new browser gets %s", resp.Status)
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // raw sends a request as it is on a new connection to the application, and returns the response and the connection.
@@ -154,7 +155,7 @@ func TestNoGoodbyeBeforeTheRestOfAPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	var relayed []Relayed
-	eventually(t, "the page is on its way", func() bool {
+	kit.Eventually(t, "the page is on its way", func() bool {
 		_, relayed, _ = r.events()
 		return len(relayed) == 1 && relayed[0].Connection.Activity.BytesFromUpstream.Load() > size
 	})
@@ -188,7 +189,7 @@ func TestBrowserThatEndsInARequestIsNotCounted(t *testing.T) {
 	if resp, err := client.Do(req); err == nil {
 		t.Errorf("the request has the answer %s", text(t, resp))
 	}
-	eventually(t, "the connection is gone", func() bool { return r.proxy.live.len() == 0 })
+	kit.Eventually(t, "the connection is gone", func() bool { return r.proxy.live.len() == 0 })
 	if n := r.proxy.counts["app"].Load(); n != 0 {
 		t.Errorf("%d connections are counted", n)
 	}
@@ -263,7 +264,7 @@ func TestBodyIsNotTheNextRequest(t *testing.T) {
 			}
 		}
 	}
-	eventually(t, "the connections to the application are closed", func() bool {
+	kit.Eventually(t, "the connections to the application are closed", func() bool {
 		_, relayed, released := r.events()
 		return len(released) == len(relayed)
 	})
@@ -322,7 +323,7 @@ func TestBrowserWithoutUpstreamIsCounted(t *testing.T) {
 func TestCancelledRequestHasNoAnswer(t *testing.T) {
 	r, _ := webRig(t, func(_ http.ResponseWriter, req *http.Request) { <-req.Context().Done() })
 	c := r.beginRequest(t)
-	eventually(t, "the request is on its way", func() bool { _, relayed, _ := r.events(); return len(relayed) == 1 })
+	kit.Eventually(t, "the request is on its way", func() bool { _, relayed, _ := r.events(); return len(relayed) == 1 })
 	if err := c.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}

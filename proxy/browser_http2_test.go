@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // http2 opens an HTTP/2 connection to the application. The client never opens another one.
@@ -88,7 +89,7 @@ func TestBrowserStreamsShareOneRecord(t *testing.T) {
 			t.Error("a cut stream looks complete")
 		}
 	}
-	eventually(t, "all is released", func() bool { return r.proxy.live.len() == 0 && r.furtherSockets() == 0 })
+	kit.Eventually(t, "all is released", func() bool { return r.proxy.live.len() == 0 && r.furtherSockets() == 0 })
 }
 
 // An event stream can begin with a long silence.
@@ -121,7 +122,7 @@ func TestBrowserOfAnotherSessionIsSentAway(t *testing.T) {
 	if got := text(t, r.as(t, client, "bob", "/", nil)); got != "307 " {
 		t.Errorf("bob on alice's connection: %s", got)
 	}
-	eventually(t, "GOAWAY arrives", func() bool { return conn.Available() == 0 })
+	kit.Eventually(t, "GOAWAY arrives", func() bool { return conn.Available() == 0 })
 	if _, _, released := r.events(); len(released) != 0 || conn.InFlight() == 0 {
 		t.Errorf("alice's stream was cut: %v", released)
 	}
@@ -198,7 +199,7 @@ func TestBrowserStreamsWaitForAFullService(t *testing.T) {
 		t.Errorf("%d further sockets", n)
 	}
 	conn.Close()
-	eventually(t, "nothing is counted", func() bool { return r.proxy.counts["app"].Load() == 0 })
+	kit.Eventually(t, "nothing is counted", func() bool { return r.proxy.counts["app"].Load() == 0 })
 }
 
 func TestOnePageLeavesRoomForOtherUsers(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // countingGate counts how often its connections note activity.
@@ -89,7 +90,7 @@ func TestWhichBrowserResponsesAreActivity(t *testing.T) {
 		const started = 2 // the request, and the start of the answer
 		go func() {
 			defer close(rest)
-			eventually(t, "the answer starts", func() bool { return uses.Load() >= started })
+			kit.Eventually(t, "the answer starts", func() bool { return uses.Load() >= started })
 		}()
 		text(t, r.as(t, client, "alice", "/", nil))
 		if (uses.Load() > started) != tc.want {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestBrowsersAreNotAskedForACertificate(t *testing.T) {
@@ -140,5 +141,5 @@ func TestBrowserWithoutTLSIsRedirected(t *testing.T) {
 		}
 		c.Close()
 	}
-	eventually(t, "the connections are gone", func() bool { return r.proxy.live.len()+r.proxy.slots.Len() == 0 })
+	kit.Eventually(t, "the connections are gone", func() bool { return r.proxy.live.len()+r.proxy.slots.Len() == 0 })
 }

@@ -10,6 +10,8 @@ import (
 	"net/http/httptest"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // beginRequest sends a request of alice on a new connection, and does not wait for the response.
@@ -32,13 +34,13 @@ func TestSlowDialEndsWithItsBrowser(t *testing.T) {
 				c.Services[0].Upstream = Upstream{Address: silent, TLS: &tls.Config{}, Timeout: time.Hour}
 			})
 			c := r.beginRequest(t)
-			eventually(t, "the dial is under way", func() bool { _, relayed, _ := r.events(); return len(relayed) == 1 })
+			kit.Eventually(t, "the dial is under way", func() bool { _, relayed, _ := r.events(); return len(relayed) == 1 })
 			if how == "the browser leaves" {
 				c.Close()
 			} else if !r.told() {
 				t.Error("the browser was not told")
 			}
-			eventually(t, "the connection is gone", func() bool { return r.proxy.live.len() == 0 })
+			kit.Eventually(t, "the connection is gone", func() bool { return r.proxy.live.len() == 0 })
 			if refused, _, released := r.events(); len(refused) != 0 || len(released) != 1 {
 				t.Errorf("refused %v and released %v, want only one release", refused, released)
 			}

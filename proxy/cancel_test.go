@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const (
@@ -217,7 +218,7 @@ func TestCancelRequests(t *testing.T) {
 	}
 	stranger(pgKey)
 	server.want(t, "cancel "+pgKey)
-	eventually(t, "the limit for wrong keys", func() bool {
+	kit.Eventually(t, "the limit for wrong keys", func() bool {
 		stranger("a wrong key!")
 		refused, _, _ := r.events()
 		return refused[len(refused)-1].Reason == session.ReasonTooMany
@@ -297,11 +298,11 @@ func TestUnreadAnswerIsIdle(t *testing.T) {
 			_, relayed, _ := r.events()
 			activity, row := &relayed[0].Connection.Activity, pgMessage('D', strings.Repeat("x", 32<<20))
 			go func() { _, _ = io.WriteString(server.busy.Load(), row) }()
-			eventually(t, "the answer stalls", func() bool { return !activity.Pending() })
+			kit.Eventually(t, "the answer stalls", func() bool { return !activity.Pending() })
 			if _, err := io.CopyN(io.Discard, c, int64(len(row))); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "the statement counts again", activity.Pending)
+			kit.Eventually(t, "the statement counts again", activity.Pending)
 		})
 	}
 }

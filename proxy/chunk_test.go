@@ -6,10 +6,12 @@ import (
 	"bytes"
 	"io"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestLargeChunksHaveALimit(t *testing.T) {
-	eventually(t, "no large chunk is in use", func() bool { return largeChunksInUse.Load() == 0 })
+	kit.Eventually(t, "no large chunk is in use", func() bool { return largeChunksInUse.Load() == 0 })
 	for range 2 { // the second round needs those of the first back
 		var taken []*chunk
 		size := 0
@@ -35,7 +37,7 @@ func TestClientThatStopsReadingGivesItsLargeChunkBack(t *testing.T) {
 		}
 	})
 	c := w.open(r)
-	eventually(t, "a large chunk is in use", func() bool {
+	kit.Eventually(t, "a large chunk is in use", func() bool {
 		if largeChunksInUse.Load() > 0 {
 			return true
 		}
@@ -49,7 +51,7 @@ func TestClientThatStopsReadingGivesItsLargeChunkBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Close()
-	eventually(t, "the chunk is free", func() bool { return largeChunksInUse.Load() == 0 })
+	kit.Eventually(t, "the chunk is free", func() bool { return largeChunksInUse.Load() == 0 })
 }
 
 func TestGatherKeepsThePayload(t *testing.T) {

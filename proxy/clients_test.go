@@ -18,7 +18,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // daemon runs a server until the test ends and waits until port answers.
@@ -40,7 +41,7 @@ func daemon(t *testing.T, port string, cmd *exec.Cmd) {
 			t.Logf("%s:\n%s", cmd.Path, log.String())
 		}
 	})
-	eventually(t, cmd.Path+" answers", func() bool {
+	kit.Eventually(t, cmd.Path+" answers", func() bool {
 		c, err := net.Dial("tcp", "127.0.0.1:"+port)
 		if err == nil {
 			c.Close()
@@ -199,7 +200,7 @@ func testPostgresCancel(t *testing.T, r *rig, p psql) {
 		t.Fatal(err)
 	}
 	defer cmd.Process.Kill()
-	eventually(t, "the query runs", func() bool {
+	kit.Eventually(t, "the query runs", func() bool {
 		return p.run("pg", "select count(*) from pg_stat_activity where application_name = 'sleeper' and state = 'active'", "sslmode=require") == "1"
 	})
 	if err := cmd.Process.Signal(os.Interrupt); err != nil {

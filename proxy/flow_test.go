@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // stall sends to a client that does not read, until all buffers are full.
@@ -21,7 +22,7 @@ func stall(t *testing.T, r *rig) *session.Connection {
 	t.Helper()
 	var conn *session.Connection
 	last := uint64(0)
-	eventually(t, "the flow stalls", func() bool {
+	kit.Eventually(t, "the flow stalls", func() bool {
 		time.Sleep(20 * time.Millisecond)
 		_, relayed, _ := r.events()
 		if len(relayed) == 0 {
@@ -171,7 +172,7 @@ func TestStalledHalfClosed(t *testing.T) {
 func (r *rig) wantHangup(t *testing.T) {
 	t.Helper()
 	fds := []unix.PollFd{{Fd: int32(r.proxy.live.snapshot()[0].flow.ends[upstreamEnd].fd)}}
-	eventually(t, "a hangup", func() bool {
+	kit.Eventually(t, "a hangup", func() bool {
 		_, err := unix.Poll(fds, 0)
 		return err == nil && fds[0].Revents&unix.POLLHUP != 0
 	})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 var fired = &session.EndedError{ID: session.NewID(), End: session.End{Reason: session.ReasonKilled, Message: "fired"}}
@@ -25,12 +26,12 @@ func pgMessage(typ byte, body string) string {
 func (r *rig) told() bool {
 	r.t.Helper()
 	var relayed []Relayed
-	eventually(r.t, "the relay begins", func() bool {
+	kit.Eventually(r.t, "the relay begins", func() bool {
 		_, relayed, _ = r.events()
 		return len(relayed) == 1
 	})
 	done := make(chan bool, 1)
-	eventually(r.t, "the relay takes a goodbye", func() bool {
+	kit.Eventually(r.t, "the relay takes a goodbye", func() bool {
 		return relayed[0].Connection.Relay.Goodbye(fired, func(told bool) { done <- told })
 	})
 	select {
@@ -125,7 +126,7 @@ func TestUpstreamSeesTheCut(t *testing.T) {
 	if _, err := io.WriteString(c, "half of a file"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the data is on its way", func() bool {
+	kit.Eventually(t, "the data is on its way", func() bool {
 		_, relayed, _ := r.events()
 		return len(relayed) == 1 && relayed[0].Connection.Activity.BytesFromClient.Load() > 0
 	})

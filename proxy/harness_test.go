@@ -29,6 +29,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const patience = 20 * time.Second // bounds waits that end at once unless something is broken
@@ -276,21 +277,11 @@ func (r *rig) dialVersion(name string, version uint16) *tls.Conn {
 	return c
 }
 
-// eventually waits until ok holds.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 // wantRelease waits for the n-th release and checks its reason.
 func (r *rig) wantRelease(n int, reason session.Reason) released {
 	r.t.Helper()
 	var got []released
-	eventually(r.t, fmt.Sprintf("release %d", n), func() bool {
+	kit.Eventually(r.t, fmt.Sprintf("release %d", n), func() bool {
 		_, _, got = r.events()
 		return len(got) >= n
 	})

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func setProcs(t *testing.T, n int) {
@@ -48,7 +49,7 @@ func TestPollerRestsAfterAPauseAndWakesAgain(t *testing.T) {
 	setProcs(t, 2)
 	l := readyLoop(t, 1)
 	for range 3 {
-		eventually(t, "a busy poller", func() bool {
+		kit.Eventually(t, "a busy poller", func() bool {
 			for range 2 * busyAfter {
 				l.poller.wait()
 			}
@@ -57,9 +58,9 @@ func TestPollerRestsAfterAPauseAndWakesAgain(t *testing.T) {
 		_, _ = unix.Read(l.wake, make([]byte, 8))
 		var events atomic.Int32
 		go func() { events.Store(int32(len(l.poller.wait()))) }()
-		eventually(t, "a resting poller", func() bool { return restingPollers() == 1 })
+		kit.Eventually(t, "a resting poller", func() bool { return restingPollers() == 1 })
 		l.wakeLocked()
-		if eventually(t, "the event", func() bool { return events.Load() == 1 }); l.poller.busy {
+		if kit.Eventually(t, "the event", func() bool { return events.Load() == 1 }); l.poller.busy {
 			t.Fatal("one event has made the poller busy")
 		}
 	}
@@ -97,7 +98,7 @@ func TestBusyLoopsStarveNothing(t *testing.T) {
 			}
 			for range 5 {
 				before := requests.Load()
-				eventually(t, "requests", func() bool { return requests.Load() > before+10*busyAfter })
+				kit.Eventually(t, "requests", func() bool { return requests.Load() > before+10*busyAfter })
 				runtime.GC()
 				if err := exchangeBytes(w.open(r), make([]byte, 1)); err != nil {
 					t.Fatal(err)
@@ -111,7 +112,7 @@ func TestBusyLoopsStarveNothing(t *testing.T) {
 			}
 			r.wantRelease(busy+5, session.ReasonDestroyed)
 			clients.Wait()
-			eventually(t, "resting loops", func() bool { return restingPollers() == len(r.proxy.loops) })
+			kit.Eventually(t, "resting loops", func() bool { return restingPollers() == len(r.proxy.loops) })
 		})
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // TestBackpressure checks that a client that stops reading also stops the sender, and that the proxy's memory stays bounded.
@@ -44,7 +44,7 @@ func TestBackpressure(t *testing.T) {
 		runtime.GC()
 		runtime.ReadMemStats(&before)
 		last := uint64(0)
-		eventually(t, "the sender stops", func() bool {
+		kit.Eventually(t, "the sender stops", func() bool {
 			time.Sleep(50 * time.Millisecond)
 			_, relayed, _ := r.events()
 			if len(relayed) == 0 {
@@ -77,7 +77,7 @@ func TestMain(m *testing.M) {
 		idleChild()
 		return
 	}
-	network.Isolate()
+	kit.Isolate()
 	os.Exit(m.Run())
 }
 

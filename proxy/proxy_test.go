@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // echoRig has one service "db" that echoes, on its own port and on the gateway.
@@ -259,7 +260,7 @@ func TestServiceLimitReason(t *testing.T) {
 	r := echoRig(t, func(_ *rig, c *Config) { c.Services[0].MaxDuration = time.Millisecond })
 	roundTrip(t, r.dial("db"))
 	_, relayed, _ := r.events()
-	eventually(t, "the limit", func() bool { return r.Boot() >= relayed[0].Connection.Deadline })
+	kit.Eventually(t, "the limit", func() bool { return r.Boot() >= relayed[0].Connection.Deadline })
 	destroy(t, r.proxy.live.snapshot()[0].client)
 	r.wantRelease(1, session.ReasonServiceLimit)
 }
@@ -279,7 +280,7 @@ func TestMaxConnections(t *testing.T) {
 	}
 	first.Close()
 	r.wantRelease(1, session.ReasonClientClosed)
-	eventually(t, "room again", func() bool { return r.proxy.live.len() == 0 })
+	kit.Eventually(t, "room again", func() bool { return r.proxy.live.len() == 0 })
 	roundTrip(t, r.dial("db"))
 }
 
@@ -320,11 +321,11 @@ func TestOutOfDescriptors(t *testing.T) {
 	if err := unix.Connect(fd, &unix.SockaddrInet4{Addr: addr.Addr().As4(), Port: int(addr.Port())}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "unhealthy", func() bool { return errors.Is(r.proxy.Health(), syscall.EMFILE) })
+	kit.Eventually(t, "unhealthy", func() bool { return errors.Is(r.proxy.Health(), syscall.EMFILE) })
 	r.proxy.Probe() // the process is alive all the same: it must not be killed for this
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &old); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "healthy again", func() bool { return r.proxy.Health() == nil })
+	kit.Eventually(t, "healthy again", func() bool { return r.proxy.Health() == nil })
 	roundTrip(t, r.dial("db"))
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // halfCloser is a connection that can be closed in one direction.
@@ -202,7 +203,7 @@ func TestTransfer(t *testing.T) {
 					t.Fatal("the bytes differ")
 				}
 				_, _, rel := r.events()
-				eventually(t, "release", func() bool { _, _, rel = r.events(); return len(rel) == 1 })
+				kit.Eventually(t, "release", func() bool { _, _, rel = r.events(); return len(rel) == 1 })
 				a := &rel[0].conn.Activity
 				if up, down := a.BytesFromClient.Load(), a.BytesFromUpstream.Load(); up != uint64(size) || down != uint64(size) {
 					t.Errorf("accounted %d up, %d down, want %d", up, down, size)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // TestChangesOnTheWay changes the session or the policy while a connection is being set up. The proxy asks policy again,
@@ -41,7 +42,7 @@ func TestChangesOnTheWay(t *testing.T) {
 			if tc.want == "" {
 				roundTrip(t, c)
 			}
-			eventually(t, "it is decided", func() bool { refused, relayed, _ := r.events(); return len(refused)+len(relayed) > 0 })
+			kit.Eventually(t, "it is decided", func() bool { refused, relayed, _ := r.events(); return len(refused)+len(relayed) > 0 })
 			refused, relayed, _ := r.events()
 			r.mu.Lock()
 			defer r.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // legPair is tls13Leg on one side of a socket and trafficKeys of ours on the other.

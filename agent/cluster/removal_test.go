@@ -21,7 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/test/memnet"
+	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
 // bubbleClock is the clock of a host that has run for an hour.

@@ -22,7 +22,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // The proxy process of the tests is a child of the test binary. It echoes what clients send. All
@@ -36,7 +36,7 @@ const (
 func TestMain(m *testing.M) {
 	run := map[string]func() error{"proxy": testProxyMain, "enforcer": testEnforcerMain}[os.Getenv(roleVar)]
 	if run == nil {
-		network.Isolate()
+		kit.Isolate()
 		os.Exit(m.Run())
 	}
 	if err := run(); err != nil {

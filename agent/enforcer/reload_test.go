@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // reloadRig is a rig whose settings the test changes, and that keeps the results of reloads.
@@ -110,7 +112,7 @@ func TestReloadFailsIfTheProxyEnds(t *testing.T) {
 	pid := r.ask(order{Do: "look"}).PID
 	r.content.Store("second")
 	r.super.Reload()
-	eventually(t, "the proxy has the settings", func() bool { return r.ask(order{Do: "look"}).Reloads == 1 })
+	kit.Eventually(t, "the proxy has the settings", func() bool { return r.ask(order{Do: "look"}).Reloads == 1 })
 	signalTo(t, pid, unix.SIGKILL)
 	if got := <-r.results; got.Err == nil || !strings.Contains(got.Err.Error(), "ended before") {
 		t.Errorf("%+v", got)

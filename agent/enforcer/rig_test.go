@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 var instances atomic.Int64
@@ -163,7 +164,7 @@ func (r *rig) connect(n int) []*net.TCPConn {
 	r.t.Helper()
 	before := r.ask(order{Do: "look"})
 	conns := dial(r.t, before.Addr, n)
-	eventually(r.t, "connections are tagged", func() bool {
+	kit.Eventually(r.t, "connections are tagged", func() bool {
 		return len(r.ask(order{Do: "look"}).Sockets) == len(before.Sockets)+n
 	})
 	return conns
@@ -202,15 +203,6 @@ func cut(t testing.TB, c *net.TCPConn) time.Duration {
 		t.Fatal("connection is not cut")
 	}
 	return time.Since(start)
-}
-
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(15 * time.Second); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within 15s: %s", what)
-		}
-	}
 }
 
 func signalTo(t testing.TB, pid int, s unix.Signal) {

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestProxyRunsWithoutPrivilege(t *testing.T) {
@@ -84,7 +85,7 @@ func TestProxyIsRestarted(t *testing.T) {
 			pid := r.ask(order{Do: "look"}).PID
 			end(r, pid)
 			cut(t, c)
-			eventually(t, "old proxy is gone", func() bool { return errors.Is(unix.Kill(pid, 0), unix.ESRCH) })
+			kit.Eventually(t, "old proxy is gone", func() bool { return errors.Is(unix.Kill(pid, 0), unix.ESRCH) })
 			// Session 1 is open again in the new one: the maps were cleared.
 			if a := r.ask(order{Do: "look"}); a.PID == pid || len(a.Sockets) != 0 {
 				t.Errorf("new proxy: %+v", a)
@@ -130,13 +131,13 @@ func TestHungProxyIsReplaced(t *testing.T) {
 	c := r.connect(1)[0]
 	pid := r.ask(order{Do: "look"}).PID
 	r.ask(order{Do: "hang"})
-	eventually(t, "silence is noticed", r.super.silent.Load)
+	kit.Eventually(t, "silence is noticed", r.super.silent.Load)
 	cut(t, c)
-	eventually(t, "old proxy is gone", func() bool { return errors.Is(unix.Kill(pid, 0), unix.ESRCH) })
+	kit.Eventually(t, "old proxy is gone", func() bool { return errors.Is(unix.Kill(pid, 0), unix.ESRCH) })
 	if !echoes(r.connect(1)[0]) {
 		t.Error("the new proxy does not serve")
 	}
-	eventually(t, "silence is over", func() bool { return !r.super.silent.Load() })
+	kit.Eventually(t, "silence is over", func() bool { return !r.super.silent.Load() })
 }
 
 // A proxy process that hangs for a while, and then continues, is not killed.
@@ -145,9 +146,9 @@ func TestProxyMayRecover(t *testing.T) {
 	r := newRig(t)
 	c := r.connect(1)[0]
 	r.ask(order{Do: "hang"})
-	eventually(t, "silence is noticed", r.super.silent.Load)
+	kit.Eventually(t, "silence is noticed", r.super.silent.Load)
 	r.ask(order{Do: "unhang"})
-	eventually(t, "silence is over", func() bool { return !r.super.silent.Load() })
+	kit.Eventually(t, "silence is over", func() bool { return !r.super.silent.Load() })
 	if !echoes(c) {
 		t.Error("its connection was cut")
 	}
@@ -288,12 +289,12 @@ func TestKilledEnforcer(t *testing.T) {
 	cut(t, living)
 
 	second := startEnforcer(t, r.instance, theirs)
-	eventually(t, "old proxy is gone", func() bool { return errors.Is(unix.Kill(pid, 0), unix.ESRCH) })
+	kit.Eventually(t, "old proxy is gone", func() bool { return errors.Is(unix.Kill(pid, 0), unix.ESRCH) })
 	if !echoes(r.connect(1)[0]) {
 		t.Error("the new proxy does not serve")
 	}
 	signalTo(t, second.Process.Pid, unix.SIGHUP)
-	eventually(t, "the proxy is told to reload", func() bool { return r.ask(order{Do: "look"}).Reloads == 1 })
+	kit.Eventually(t, "the proxy is told to reload", func() bool { return r.ask(order{Do: "look"}).Reloads == 1 })
 	signalTo(t, second.Process.Pid, unix.SIGTERM)
 	if err := second.Wait(); err != nil {
 		t.Error(err)
@@ -314,7 +315,7 @@ func TestProxyStopsWithoutEnforcer(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = first.Wait() // killed
-	eventually(t, "the proxy is gone", func() bool { return gone(pid) })
+	kit.Eventually(t, "the proxy is gone", func() bool { return gone(pid) })
 	second := startEnforcer(t, r.instance, theirs)
 	r.ask(order{Do: "look"})
 	signalTo(t, second.Process.Pid, unix.SIGTERM)
@@ -341,7 +342,7 @@ func TestSweepGivesARunningProxyTime(t *testing.T) {
 	before := counters.sweeps.Load()
 	r.ask(order{Do: "move", Deadline: bpf.Now()})
 	cut(t, c)
-	eventually(t, "the sweep is counted", func() bool { return counters.swept.Load() > 0 })
+	kit.Eventually(t, "the sweep is counted", func() bool { return counters.swept.Load() > 0 })
 	if sweeps := counters.sweeps.Load() - before; sweeps < 2 && counters.missed.Load() == 0 {
 		t.Error("the first sweep after the end has destroyed the socket")
 	}

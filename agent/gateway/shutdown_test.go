@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 // addressedPipe is an end of a net.Pipe with a TCP address.

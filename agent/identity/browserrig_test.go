@@ -20,7 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 const (

@@ -18,7 +18,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 // devices are sign-ins with a code at a fake provider.
@@ -187,7 +188,7 @@ func TestDeviceRefusals(t *testing.T) {
 		if codeOf(err) != tc.code || !strings.Contains(err.Error(), tc.message) || strings.ContainsAny(err.Error(), "\x1b") || strings.Contains(err.Error(), "SECRET") {
 			t.Errorf("%s: %v", tc.name, err)
 		}
-		fakeprovider.Eventually(t, func() bool { return d.provider.Revoked.Load() == tc.revoked })
+		kit.Eventually(t, "the revocations", func() bool { return d.provider.Revoked.Load() == tc.revoked })
 		if _, _, err := d.logins.pollDevice(t.Context(), alice, s.Login); codeOf(err) != api.CodeLoginInvalid || len(d.sessions.all()) != 0 {
 			t.Errorf("%s: another poll: %v, %d sessions", tc.name, err, len(d.sessions.all()))
 		}
@@ -262,7 +263,7 @@ func TestDeviceClientHangsUp(t *testing.T) {
 		}
 		d.advance(codeTimeout + time.Second)
 		d.sweep()
-		fakeprovider.Eventually(t, func() bool { return d.provider.Revoked.Load() == 2 })
+		kit.Eventually(t, "the revocations", func() bool { return d.provider.Revoked.Load() == 2 })
 	}
 }
 
@@ -285,7 +286,7 @@ func TestDeviceIsReplacedDuringAPoll(t *testing.T) {
 	if _, _, err := d.logins.pollDevice(t.Context(), alice, s.Login); codeOf(err) != api.CodeLoginInvalid || len(d.sessions.all()) != 0 {
 		t.Errorf("poll: %v", err)
 	}
-	fakeprovider.Eventually(t, func() bool { return d.provider.Revoked.Load() == 2 })
+	kit.Eventually(t, "the revocations", func() bool { return d.provider.Revoked.Load() == 2 })
 }
 
 func TestDeviceStartsAreLimited(t *testing.T) {

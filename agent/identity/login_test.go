@@ -17,7 +17,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 // The session of a sign-in must say when the sign-in began. If the provider signs the user out meanwhile, the session table refuses the session.
@@ -145,7 +146,7 @@ func TestBrowserHangsUp(t *testing.T) {
 	_, _ = r.logins.callback(ctx, callbackRequest{code: "code", state: asked.Get("state"), browsers: []string{"browser"}})
 	r.advance(codeTimeout + time.Second)
 	r.sweep()
-	fakeprovider.Eventually(t, func() bool { return f.Revoked.Load() == 2 })
+	kit.Eventually(t, "the revocations", func() bool { return f.Revoked.Load() == 2 })
 }
 
 func TestExpiry(t *testing.T) {
@@ -160,7 +161,7 @@ func TestExpiry(t *testing.T) {
 	if _, err := r.logins.complete(t.Context(), alice, answer.Get("code")); !errors.Is(err, errCodeInvalid) {
 		t.Errorf("an old code: %v", err)
 	}
-	fakeprovider.Eventually(t, func() bool { return f.Revoked.Load() == 2 })
+	kit.Eventually(t, "the revocations", func() bool { return f.Revoked.Load() == 2 })
 	started, err := r.begin(alice, netip.Addr{}, loginRequest, requirement{})
 	if err != nil {
 		t.Fatal(err)
@@ -212,7 +213,7 @@ func TestProviderIsRemovedDuringASignIn(t *testing.T) {
 			if _, err := r.logins.complete(t.Context(), alice, answer.Get("code")); codeOf(err) != api.CodeForbidden || !strings.Contains(err.Error(), removed) {
 				t.Errorf("the code: %v", err)
 			}
-			fakeprovider.Eventually(t, func() bool { return f.Revoked.Load() == 2 })
+			kit.Eventually(t, "the revocations", func() bool { return f.Revoked.Load() == 2 })
 		})
 	}
 }

@@ -27,9 +27,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/test/demo/provider"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
-	"github.com/curfew-proxy/curfew/test/oidc"
+	"github.com/curfew-proxy/curfew/internal/demoprovider"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/oidc"
 )
 
 const (
@@ -202,7 +203,7 @@ func testSecondSignIn(t *testing.T, s *server, p *oidc.Provider) {
 	if first, err := s.sessions.Newest(session.KeyOf(key.Leaf)); err != nil || first.Ended == nil || first.Ended.Reason != session.ReasonSuperseded {
 		t.Errorf("the first session: %+v, %v", first, err)
 	}
-	fakeprovider.Eventually(t, func() bool { // this server knows of no other session that could share the grant
+	kit.Eventually(t, "the revocations", func() bool { // this server knows of no other session that could share the grant
 		active, err := p.Active(t.Context(), clientID, clientSecret, refresh)
 		return err == nil && !active
 	})
@@ -269,7 +270,7 @@ func testOneTimeCode(t *testing.T, s *server, _ *oidc.Provider) {
 	if n := len(s.sessions.all()); n != 1 {
 		t.Errorf("%d sessions", n)
 	}
-	fakeprovider.Eventually(t, func() bool { return s.counted("tokens-revoked") == 1 })
+	kit.Eventually(t, "the revocations", func() bool { return s.counted("tokens-revoked") == 1 })
 }
 
 // An attacker starts a sign-in with his own key, and makes the victim complete it. The victim's browser takes the code to the victim's own machine, so
@@ -558,8 +559,8 @@ func testMachine(t *testing.T, s *server, p *oidc.Provider) {
 // The provider of the demo must work with the agent, too.
 func TestDemoProvider(t *testing.T) {
 	s := listen(t)
-	p, err := provider.Listen(provider.Config{ClientID: clientID, ClientSecret: clientSecret, RedirectURL: s.url("/callback/demo"),
-		Users: []provider.User{{Name: "alice", Full: "Alice A.", Groups: []string{"dba"}}}})
+	p, err := demoprovider.Listen(demoprovider.Config{ClientID: clientID, ClientSecret: clientSecret, RedirectURL: s.url("/callback/demo"),
+		Users: []demoprovider.User{{Name: "alice", Full: "Alice A.", Groups: []string{"dba"}}}})
 	if err != nil {
 		t.Fatal(err)
 	}

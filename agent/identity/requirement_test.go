@@ -11,7 +11,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 func TestRequirementParams(t *testing.T) {
@@ -80,7 +81,7 @@ func TestRequirementIsChecked(t *testing.T) {
 			if answer.Has("code") || !strings.Contains(answer.Get("error_description"), tc.want) {
 				t.Errorf("the client gets %v", answer)
 			}
-			fakeprovider.Eventually(t, func() bool { return f.Revoked.Load() == 2 })
+			kit.Eventually(t, "the revocations", func() bool { return f.Revoked.Load() == 2 })
 		})
 	}
 }
@@ -197,7 +198,7 @@ func TestAuthTimeAfterAChange(t *testing.T) {
 				if answer.Get("error") != "not_fresh" || !strings.Contains(answer.Get("error_description"), want) || answer.Has("code") {
 					t.Errorf("the client gets %v", answer)
 				}
-				fakeprovider.Eventually(t, func() bool { return f.Revoked.Load() == 4 })
+				kit.Eventually(t, "the revocations", func() bool { return f.Revoked.Load() == 4 })
 				return
 			}
 			if _, err := r.logins.complete(t.Context(), alice, answer.Get("code")); err != nil {
@@ -223,7 +224,7 @@ func TestCredentialChangesAtTheLastMoment(t *testing.T) {
 	if _, err := r.logins.complete(t.Context(), alice, answer.Get("code")); !errors.As(err, &e) || e.Code != api.CodeForbidden || !strings.Contains(e.Hint, "curfew login") || len(r.sessions.all()) != 0 {
 		t.Errorf("%v", err)
 	}
-	fakeprovider.Eventually(t, func() bool { return f.Revoked.Load() == 2 })
+	kit.Eventually(t, "the revocations", func() bool { return f.Revoked.Load() == 2 })
 }
 
 // A user with a code cannot be sent back to the provider, and must use a browser.
@@ -236,7 +237,7 @@ func TestCredentialHasChangedWithACode(t *testing.T) {
 	if _, _, err := r.logins.pollDevice(t.Context(), alice, started.Login); !errors.As(err, &e) || !strings.Contains(e.Message, "auth_time") || !strings.Contains(e.Hint, "browser") || len(r.sessions.all()) != 0 {
 		t.Errorf("%v", err)
 	}
-	fakeprovider.Eventually(t, func() bool { return f.Revoked.Load() == 2 })
+	kit.Eventually(t, "the revocations", func() bool { return f.Revoked.Load() == 2 })
 }
 
 func TestRequirementOfAService(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 type object = fakeprovider.Object

@@ -21,8 +21,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
-	"github.com/curfew-proxy/curfew/test/simplesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
 )
 
 // connectSAML returns the client of a SAML provider for the server.

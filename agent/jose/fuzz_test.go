@@ -11,7 +11,7 @@ import (
 	"testing"
 	"unicode"
 
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 func FuzzClaims(f *testing.F) {

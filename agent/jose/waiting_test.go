@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 // Somebody sends tokens of unknown keys, and so uses up the fetches, just when the issuer has a new key. A token that waits is checked after the next

@@ -5,7 +5,7 @@ package servercert
 import (
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 // OpenSSL accepts a server by the root of its certificate, and not by the certificate itself.

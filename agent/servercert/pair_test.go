@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 func TestNoBeginningOfAChainIsARenewal(t *testing.T) {

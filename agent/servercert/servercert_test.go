@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 func TestBrokenCertificateIsRefused(t *testing.T) {

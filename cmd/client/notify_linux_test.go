@@ -10,7 +10,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // desktop is the notification service of a desktop.

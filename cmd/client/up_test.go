@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // runningUp is a `curfew up` in this process.
@@ -84,7 +85,7 @@ func TestUpOutlivesSessions(t *testing.T) {
 			t.Error("the ports work without a session")
 		}
 	}
-	eventually(t, "the user knows why", func() bool {
+	kit.Eventually(t, "the user knows why", func() bool {
 		return strings.Contains(u.saw.String(), "laptop stolen") && strings.Contains(u.saw.String(), "curfew login")
 	})
 	if n := strings.Count(u.saw.String(), "\n"); n != 1 {
@@ -124,15 +125,6 @@ func TestUpTrustsAConfirmedKey(t *testing.T) {
 	}
 	if signedIn, err := agent.SignedIn(); err != nil || *signedIn.Trust.Pin != good {
 		t.Errorf("SignedIn trusts %v: %v", signedIn.Trust.Pin, err)
-	}
-}
-
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within 20 s: %s", what)
-		}
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // The linker ignores a variable that does not exist.

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Of two processes with one key, the later one is refused and told so. A restart is no duplicate.
@@ -22,7 +24,7 @@ func TestSecondProcessWithAKeyIsRefused(t *testing.T) {
 	original := run(1)
 	exchange(t, original, a, "after the restart")
 	clone := run(2)
-	eventually(t, "the clone to be refused", func() bool {
+	kit.Eventually(t, "the clone to be refused", func() bool {
 		for _, n := range []*node{clone, original} {
 			if err := n.Send(a.at(), KindApplication, []byte("both run")); err != nil {
 				t.Fatal(err)

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func pair(t *testing.T) (a, b *node, ca *authority) {
@@ -118,7 +120,7 @@ func TestOtherClusterIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "refusal", func() bool { return stranger.of(EventDialFailed) > 0 })
+	kit.Eventually(t, "refusal", func() bool { return stranger.of(EventDialFailed) > 0 })
 	if stranger.Up("b") {
 		t.Error("a stranger has a link")
 	}
@@ -128,7 +130,7 @@ func TestOtherClusterIsRefused(t *testing.T) {
 	mute := start(t, &member{authority: newAuthority(t), own: stranger.mustOwn()})
 	_, err := mute.transport.Dial(ctx, net.UDPAddrFromAddrPort(b.LocalAddr()), insecure(mute), mute.quicConfig())
 	t.Logf("the dial of a node that accepts any certificate: %v", err)
-	eventually(t, "refusal at b", func() bool { return b.of(EventPeerRefused) > 0 })
+	kit.Eventually(t, "refusal at b", func() bool { return b.of(EventPeerRefused) > 0 })
 	if !a.Up("b") {
 		t.Error("the member's link suffered")
 	}
@@ -146,12 +148,12 @@ func TestDeniedWhileUp(t *testing.T) {
 	if _, err := io.ReadAll(conn); err == nil {
 		t.Error("the stream ended as if all was well")
 	}
-	eventually(t, "a has no link", func() bool { return !a.Up("b") && !b.Up("a") })
+	kit.Eventually(t, "a has no link", func() bool { return !a.Up("b") && !b.Up("a") })
 	t.Logf("out after %v", time.Since(begin))
 	if err := b.Send(a.at(), 1, []byte("let me in")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "refusal", func() bool { return b.of(EventDialFailed) > 0 })
+	kit.Eventually(t, "refusal", func() bool { return b.of(EventDialFailed) > 0 })
 	if a.Up("b") || a.of(EventLinkSwept) == 0 {
 		t.Error("denied, and up again")
 	}
@@ -162,11 +164,11 @@ func TestLinkEndsWithCertificate(t *testing.T) {
 	ca := newAuthority(t)
 	a, b := start(t, ca.member(t, "a", time.Hour)), start(t, ca.member(t, "b", 2500*time.Millisecond))
 	exchange(t, a, b, "young")
-	eventually(t, "expiry", func() bool { return !a.Up("b") && a.of(EventLinkSwept) > 0 })
+	kit.Eventually(t, "expiry", func() bool { return !a.Up("b") && a.of(EventLinkSwept) > 0 })
 	if err := a.Send(b.at(), 1, []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "refusal", func() bool { return a.of(EventDialFailed) > 0 })
+	kit.Eventually(t, "refusal", func() bool { return a.of(EventDialFailed) > 0 })
 }
 
 func TestRenewalLosesNothing(t *testing.T) {
@@ -194,7 +196,7 @@ func TestRenewalLosesNothing(t *testing.T) {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	eventually(t, "a link with the newest certificates of both", func() bool {
+	kit.Eventually(t, "a link with the newest certificates of both", func() bool {
 		l := a.peers["b"].live()
 		return l != nil && l != first && l.own == ta.mustLeaf() && l.chain[0].Equal(tb.mustLeaf())
 	})
@@ -245,7 +247,7 @@ func TestSimultaneousDialsLeaveOneLink(t *testing.T) {
 		}()
 		_ = b.Send(a.at(), 1, []byte("from b")) // as above
 		<-done
-		eventually(t, "one link at both ends", func() bool {
+		kit.Eventually(t, "one link at both ends", func() bool {
 			a.Mesh.mu.Lock()
 			b.Mesh.mu.Lock()
 			defer a.Mesh.mu.Unlock()
@@ -270,7 +272,7 @@ func TestMovedPeer(t *testing.T) {
 	if err := a.Send(Peer{Name: "b", Addr: c.LocalAddr().String()}, 1, []byte("to b, wherever")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "c is found not to be b", func() bool { return a.of(EventNameRefused) > 0 })
+	kit.Eventually(t, "c is found not to be b", func() bool { return a.of(EventNameRefused) > 0 })
 	if got := <-b.Packets(); string(got.Data) != "to b, wherever" && string(got.Data) != "here" {
 		t.Errorf("b got %q", got.Data)
 	}
@@ -303,7 +305,7 @@ func TestCloseLeavesNothingBehind(t *testing.T) {
 	}
 	for range a.Packets() {
 	}
-	eventually(t, "goroutines are gone", func() bool { return runtime.NumGoroutine() <= before })
+	kit.Eventually(t, "goroutines are gone", func() bool { return runtime.NumGoroutine() <= before })
 	socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.MustParseAddrPort(a.LocalAddr().String())))
 	if err != nil {
 		t.Fatalf("the socket is still bound: %v", err)

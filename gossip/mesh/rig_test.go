@@ -17,6 +17,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // authority is a certificate authority for tests. It trusts its own certificates, except denied ones.
@@ -187,21 +189,10 @@ func start(t testing.TB, trust *member, options ...option) *node {
 	return n
 }
 
-// eventually waits until ok returns true.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(15 * time.Second); time.Now().Before(deadline); time.Sleep(2 * time.Millisecond) {
-		if ok() {
-			return
-		}
-	}
-	t.Fatalf("not in time: %s", what)
-}
-
 // connect makes a dial b, and waits until both links are up.
 func connect(t testing.TB, a, b *node) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("link %s to %s", a.name, b.name), func() bool {
+	kit.Eventually(t, fmt.Sprintf("link %s to %s", a.name, b.name), func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		conn, err := a.Dial(ctx, b.at(), KindApplication)
@@ -219,7 +210,7 @@ func connect(t testing.TB, a, b *node) {
 func exchange(t testing.TB, a, b *node, data string) Packet {
 	t.Helper()
 	var got Packet
-	eventually(t, fmt.Sprintf("packet %s to %s", a.name, b.name), func() bool {
+	kit.Eventually(t, fmt.Sprintf("packet %s to %s", a.name, b.name), func() bool {
 		if err := a.Send(b.at(), KindApplication, []byte(data)); err != nil {
 			t.Fatal(err)
 		}

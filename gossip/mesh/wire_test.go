@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // wire is a UDP relay between two nodes that keeps a copy of all datagrams.
@@ -96,7 +98,7 @@ func over(t *testing.T, a, b *node) *wire {
 		if err := a.Send(to, 2, []byte(data)); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "packet over the wire", func() bool {
+		kit.Eventually(t, "packet over the wire", func() bool {
 			select {
 			case p := <-b.Packets():
 				return string(p.Data) == data
@@ -111,7 +113,7 @@ func over(t *testing.T, a, b *node) *wire {
 // silent sends a probe to a node, and fails the test if anything else arrives before it.
 func silent(t *testing.T, n, from *node, to Peer) {
 	t.Helper()
-	eventually(t, "the probe", func() bool {
+	kit.Eventually(t, "the probe", func() bool {
 		if err := from.Send(to, 2, []byte("probe")); err != nil {
 			t.Fatal(err)
 		}
@@ -145,7 +147,7 @@ func TestReplayedDatagrams(t *testing.T) {
 
 	inject(t, w.front, b.LocalAddr(), captured)
 	silent(t, b, a, to)
-	eventually(t, "copies are counted", func() bool { return b.of(EventDatagramDuplicate) > 0 })
+	kit.Eventually(t, "copies are counted", func() bool { return b.of(EventDatagramDuplicate) > 0 })
 
 	elsewhere, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -162,7 +164,7 @@ func TestReplayedDatagrams(t *testing.T) {
 	if n := len(c.liveLinks()); n != 1 {
 		t.Errorf("c has %d links, of which a's is one", n)
 	}
-	eventually(t, "the replayed handshake is given up", func() bool { return c.of(EventHandshakeFailed) > 0 })
+	kit.Eventually(t, "the replayed handshake is given up", func() bool { return c.of(EventHandshakeFailed) > 0 })
 	t.Logf("b counted %d copies, %d forged, %d stray; c counted %d forged, %d stray", b.of(EventDatagramDuplicate),
 		b.of(EventDatagramForged), b.of(EventDatagramStray), c.of(EventDatagramForged), c.of(EventDatagramStray))
 }
@@ -230,16 +232,16 @@ func TestInsiderBreaksProtocol(t *testing.T) {
 	for _, first := range [][]byte{make([]byte, 500), append([]byte{2}, evil.hello()[1:]...)} {
 		before := b.of(EventHelloRefused)
 		conn := say(first)
-		eventually(t, "hello refused", func() bool { return b.of(EventHelloRefused) > before && conn.Context().Err() != nil })
+		kit.Eventually(t, "hello refused", func() bool { return b.of(EventHelloRefused) > before && conn.Context().Err() != nil })
 	}
 	say(evil.hello()[:5])
-	eventually(t, "half a hello refused", func() bool { return b.of(EventHelloRefused) > 2 })
+	kit.Eventually(t, "half a hello refused", func() bool { return b.of(EventHelloRefused) > 2 })
 	if b.Up("evil") {
 		t.Fatal("up without a hello")
 	}
 
 	conn := say(evil.hello())
-	eventually(t, "up", func() bool { return b.Up("evil") })
+	kit.Eventually(t, "up", func() bool { return b.Up("evil") })
 	for _, data := range [][]byte{nil, {1}, make([]byte, MaxPacket+2)} {
 		before := b.of(EventPacketRefused)
 		stream, err := conn.OpenUniStream()
@@ -248,12 +250,12 @@ func TestInsiderBreaksProtocol(t *testing.T) {
 		}
 		_, _ = stream.Write(data) // the other end stops reading
 		_ = stream.Close()        // as above
-		eventually(t, "packet refused", func() bool { return b.of(EventPacketRefused) > before })
+		kit.Eventually(t, "packet refused", func() bool { return b.of(EventPacketRefused) > before })
 	}
 	if stream, err := conn.OpenStream(); err == nil {
 		_ = stream.Close() // without a kind
 	}
-	eventually(t, "stream refused", func() bool { return b.of(EventStreamRefused) > 0 })
+	kit.Eventually(t, "stream refused", func() bool { return b.of(EventStreamRefused) > 0 })
 	if !b.Up("evil") {
 		t.Error("a bad packet ended the link: others could be blamed for it")
 	}
@@ -319,6 +321,6 @@ func TestJoinsAreBounded(t *testing.T) {
 		defer conn.release()
 		_, _ = conn.Write([]byte("x")) // refusal is counted
 	}
-	eventually(t, "joins beyond the bound are refused", func() bool { return b.of(EventJoinRefused) == 2 })
+	kit.Eventually(t, "joins beyond the bound are refused", func() bool { return b.of(EventJoinRefused) == 2 })
 	close(hold)
 }

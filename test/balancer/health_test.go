@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // checkSections returns HAProxy's sections for all kinds of checks, and their number. Each check runs once: the interval

@@ -21,8 +21,8 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 func TestPolicyAndListsSeeTheClient(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/demo/provider"
+	"github.com/curfew-proxy/curfew/internal/demoprovider"
 )
 
 const (
@@ -107,9 +107,9 @@ const clientSecret = "bench"
 
 // startProvider runs an OpenID provider at addr until the target stops, and returns its issuer.
 func startProvider(ctx context.Context, addr, gateway string, t *target) (string, error) {
-	idp, err := provider.Listen(provider.Config{
+	idp, err := demoprovider.Listen(demoprovider.Config{
 		Listen: addr, ClientID: "curfew", ClientSecret: clientSecret, RedirectURL: "https://" + gateway + "/callback/bench",
-		Users: []provider.User{{Name: user, Full: "Bench Mark", Email: "bench@example.com", Groups: []string{"staff"}}},
+		Users: []demoprovider.User{{Name: user, Full: "Bench Mark", Email: "bench@example.com", Groups: []string{"staff"}}},
 	})
 	if err != nil {
 		return "", err

@@ -21,7 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	userside "github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/test/demo/provider"
+	"github.com/curfew-proxy/curfew/internal/demoprovider"
 )
 
 // browser follows redirects, and the pages of a sign-in that lead on by themselves. All hosts are on loopback.
@@ -69,7 +69,7 @@ func signInBrowser(ctx context.Context, addr string) (string, error) {
 		}
 		return nil
 	}
-	if err := provider.SignIn(ctx, b, app.String()+identity.EnterPath("/"), user); err != nil {
+	if err := demoprovider.SignIn(ctx, b, app.String()+identity.EnterPath("/"), user); err != nil {
 		return "", err
 	}
 	for _, c := range b.Jar.Cookies(app) {
@@ -97,7 +97,7 @@ func login(ctx context.Context, home, gateway string) error {
 	defer stop(nil)
 	open := func(page string) error {
 		browsing.Go(func() {
-			if err := provider.SignIn(ctx, newBrowser(), page, user); err != nil {
+			if err := demoprovider.SignIn(ctx, newBrowser(), page, user); err != nil {
 				stop(err)
 			}
 		})

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	curfew "github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // shell signs the user in, and returns a function that runs a command line and returns its output. The command must succeed.

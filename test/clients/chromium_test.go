@@ -10,11 +10,11 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/curfew-proxy/curfew/test/chromium"
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/chromium"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
-// browse ends the session of a Chromium, and returns the text of the page after the next click. Package test/oidc tests the sign-in.
+// browse ends the session of a Chromium, and returns the text of the page after the next click. Package test/web tests the sign-in.
 func (d *desk) browse(t *testing.T) string {
 	u := d.newUser(t)
 	ctx, cancel := context.WithTimeout(chromium.Launch(t, chromium.SPKI(t, d.Gateway, d.Roots(t))), 2*harness.Timeout)

@@ -21,7 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 var update = flag.Bool("update", false, "write the table in docs/guides/clients.md")

@@ -19,9 +19,9 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/jwt"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // desk is an agent with services that real clients use. Each has an address of its own.

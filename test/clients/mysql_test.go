@@ -5,7 +5,7 @@ package clients
 import (
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // MySQL's server wants the password itself at a user's first login, and then only a proof of it, until its privileges are flushed.

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // terminal is a program on a terminal of its own.

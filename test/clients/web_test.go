@@ -24,11 +24,11 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	curfew "github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/test/chromium"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/jwt"
-	"github.com/curfew-proxy/curfew/test/peers"
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/internal/chromium"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 // site is an agent with the applications wiki and shop, whose hosts share a certificate with the gateway.

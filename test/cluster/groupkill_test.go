@@ -18,7 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // A kill of 512 or more sessions takes the short cut in agent/replication/bulk.go. In spite of packet loss, it ends the

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // The status, curfew doctor and the metrics name a problem by the same words. Doctor has a hint for each. The dashboard shows the status.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 func shell(t *testing.T, command string) {

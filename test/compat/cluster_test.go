@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 func connectAt(t *testing.T, n *harness.Node, files harness.Credentials) (net.Conn, error) {

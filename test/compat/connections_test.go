@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 func TestConnectionsNameOlderNodes(t *testing.T) {

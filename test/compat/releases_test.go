@@ -13,9 +13,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/network"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // release is a released commit.
@@ -61,7 +61,7 @@ func each(t *testing.T, list []release, test func(*testing.T, release)) {
 
 // watchTree makes the cache of go test notice a change of the product. It tracks only what the test itself opens.
 func watchTree(t *testing.T) {
-	for _, dir := range []string{"agent", "bpf", "cmd", "gossip", "proxy"} {
+	for _, dir := range []string{"agent", "bpf", "cmd", "gossip", "internal", "proxy"} {
 		check(t, filepath.WalkDir(filepath.Join(tree, dir), func(_ string, _ os.DirEntry, err error) error { return err }))
 	}
 }
@@ -109,7 +109,7 @@ func tool(dir, name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &problems
 	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
-	if err := network.Outside(cmd.Run); err != nil {
+	if err := kit.Outside(cmd.Run); err != nil {
 		return "", fmt.Errorf("%s: %w\n%s", cmd, err, &problems)
 	}
 	return out.String(), nil

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 const scimIssuer, scimSecret = "https://idp.localhost", "0123456789abcdef0123456789abcdef"

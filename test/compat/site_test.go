@@ -23,9 +23,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // The user, as the provider knows her.

@@ -27,6 +27,9 @@ func (l lists) addSource(t *testing.T, dir string) {
 			t.Fatal(p.Errors)
 		}
 		name := strings.TrimPrefix(p.PkgPath, module+"/")
+		if name == "cmd/internal/demo" {
+			continue // it plays a provider and a user, whose routes and files are not ours
+		}
 		if p.Name != "main" && !strings.Contains(name+"/", "/internal/") {
 			l.add("packages", name)
 			l.addNames(name, p.Types.Scope())

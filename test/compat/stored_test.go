@@ -27,7 +27,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/store"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 // lateClock reads a time after all that the samples have.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // use leaves everything that an agent and a client store: a live session that has replaced another, with tokens; an

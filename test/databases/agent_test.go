@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/jwt"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // agent is an agent with services for the server of a fixture.

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // query has statements with the same output at each run.

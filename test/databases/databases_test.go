@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -9,17 +9,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/demo/provider"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/internal/demoprovider"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // idleConfig starts a provider at which people sign in, and returns a configuration with a short idle timeout.
 func idleConfig(t *testing.T) harness.Config {
 	gateway, secret := freeAddr(t), peers.Account{Password: "secret"}
-	p, err := provider.Listen(provider.Config{
+	p, err := demoprovider.Listen(demoprovider.Config{
 		ClientID: "curfew", ClientSecret: secret.Password, RedirectURL: "https://" + gateway + "/callback/sso",
-		Users: []provider.User{{Name: "alice"}},
+		Users: []demoprovider.User{{Name: "alice"}},
 	})
 	if err != nil {
 		t.Fatal(err)

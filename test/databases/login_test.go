@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	curfew "github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // testChangeUser changes to an account that is not in the server's cache, to one that is, and with a wrong password.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // blockWrites makes dialect.write wait. Release lets the writes go on, waits for their end, and checks how many have

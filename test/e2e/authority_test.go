@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/peers"
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 // Other programs accept the agent with the files that curfew writes. A company's authority can have issued its certificate.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // A break-glass kill works without the agent. The user still sees the operator's reason, and the command prints a readable report.

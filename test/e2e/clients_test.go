@@ -21,9 +21,9 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/oidc"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/oidc"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // user has a home directory with a client's keys, and a browser.

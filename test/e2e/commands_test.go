@@ -20,9 +20,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/demo"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // curfew runs the program as another user, without an agent.
@@ -85,7 +84,13 @@ func TestDemo(t *testing.T) {
 	began := time.Now()
 	// The alias runs curfew-demo.
 	out, err := exec.Command(harness.Binary(t), "demo", "-o", "json", "--streams", "10", "--session", "3s").Output()
-	var rounds []demo.Result
+	var rounds []struct {
+		Streams, Destroyed int
+		Before             uint64 `json:"bytes_before"`
+		After              int    `json:"stamps_after_deadline"`
+		Refused            bool   `json:"refused_after"`
+		Again              bool   `json:"signed_in_again"`
+	}
 	if err := errors.Join(err, json.Unmarshal(out, &rounds)); err != nil || len(rounds) != 3 {
 		t.Fatalf("%v: %s", err, out)
 	}

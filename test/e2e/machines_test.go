@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 // login --watch reads a renewed token file, as a kubelet writes it, and the connection lives beyond the end of the first token. The

@@ -5,7 +5,7 @@ package e2e
 import (
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 // The agent polls a transmitter for events. It ends the user's connection, keeps those of others, and then acknowledges the event.

@@ -20,9 +20,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/rundir"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 // A reload applies all changes or none. An address in use is detected last. The certificate, the policy and the tokens then stay as

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/oidc"
-	"github.com/curfew-proxy/curfew/test/peers"
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/oidc"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 // The agent connects to the upstream with a PROXY protocol header and then TLS with a client certificate. Only root can read the

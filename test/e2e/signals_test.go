@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 // A webhook, a SCIM directory and a security event can each end the connections of one user. Requests with a wrong token end none.

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/jwt"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // transmitter is a transmitter of security events with at most one stream.

@@ -28,7 +28,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const (
@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 	case os.Getenv(roleVar) == "sleeper":
 		err = sleeperMain()
 	default:
-		network.Isolate()
+		kit.Isolate()
 		os.Exit(m.Run())
 	}
 	if err != nil {

@@ -27,10 +27,17 @@ var ours = map[string][]string{
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 	},
-	"cmd/curfew-demo": {"test/demo", "cmd/internal/timeflag"},
+	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
 	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text"},
 	"cmd/client":      {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config"}, // config decodes text files
+
+	"cmd/internal/demo": {
+		"internal/demoprovider", "internal/network", "cmd/client",
+		"agent/api", "agent/control", "agent/hostclock", "agent/session", "bpf",
+	},
+	"internal/demoprovider": {},
+	"internal/network":      {},
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
 	"cmd/internal/logbuffer":  {},
@@ -156,16 +163,16 @@ var (
 // libraries lists the packages that may import a library, by the start of its path.
 var libraries = map[string][]string{
 	"github.com/cilium/ebpf":            {"bpf"},
-	"github.com/vishvananda/":           {"bpf"},
+	"github.com/vishvananda/":           {"bpf", "internal/network"},
 	"github.com/hashicorp/memberlist":   {"gossip"},
 	"github.com/quic-go/":               {"gossip/mesh"},
 	"google.golang.org/protobuf/":       {"agent/replication", "agent/replication/wire"},
 	"github.com/coreos/go-oidc":         {"agent/identity/openid"},
-	"github.com/go-jose/":               {"agent/jose", "agent/identity/apptoken", "agent/identity/openid"},
+	"github.com/go-jose/":               {"agent/jose", "agent/identity/apptoken", "agent/identity/openid", "internal/demoprovider"},
 	"github.com/crewjam/saml":           {"agent/identity/saml"},
 	"github.com/russellhaering/":        {"agent/identity/saml"},
 	"github.com/beevik/etree":           {"agent/identity/saml"},
-	"github.com/zitadel/oidc":           {},
+	"github.com/zitadel/oidc":           {"internal/demoprovider"},
 	"golang.org/x/oauth2":               {"agent/identity/openid", "agent/revocation/signals"},
 	"github.com/jackc/":                 {"proxy/internal/postgres"},
 	"github.com/pires/":                 {"proxy/internal/proxyheader"},
@@ -251,6 +258,9 @@ func TestImports(t *testing.T) {
 // breaks returns the rule that an import breaks, or "".
 func breaks(name, path string) string {
 	if other, is := strings.CutPrefix(path, module); is {
+		if strings.HasPrefix(other, "test/") {
+			return "shipped code may import nothing from test/"
+		}
 		within := func(dir string) bool { return strings.HasPrefix(other+"/", dir+"/") }
 		if slices.Contains(asRoot, name) && slices.ContainsFunc(facingStrangers, within) {
 			return "code that runs as root may not import code that faces strangers"
@@ -298,6 +308,7 @@ func TestBreaks(t *testing.T) {
 		{"agent", "github.com/hashicorp/memberlist", false},
 		{"cmd/client", "golang.org/x/oauth2", false},
 		{"cmd/curfew", module + "bpf", false},
+		{"cmd/curfew-demo", module + "test/kit", false},
 		{"agent/internal/privileged", module + "proxy", false},
 		{"agent/internal/privileged", module + "agent/identity", false},
 		{"proxy", "github.com/rogpeppe/go-internal/testscript", false},

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/curfew-proxy/curfew/test/harness"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // warmUp is how many requests each busy connection sends before the load counts as full.

@@ -25,9 +25,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/store"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 const (

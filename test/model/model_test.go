@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 const source = "sessions.pml"

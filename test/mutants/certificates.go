@@ -19,7 +19,7 @@ var certificateMutants = []mutant{
 	{"certificates: a new proxy process forgets the renewal", "agent/certificates.go",
 		"\treturn useNow(c.prepare(c.initial))\n",
 		"\tfirst := *c.initial\n\tfirst.Renewal = nil\n\treturn useNow(c.prepare(&first))\n",
-		[]string{"./test/internal/certificates", "-run", "OutlastsACrash"}},
+		[]string{"./test/certificates", "-run", "OutlastsACrash"}},
 	{"certificates: tunnels get that of the service's name", "agent/servercert/choice.go",
 		"if !slices.Contains(hello.SupportedProtos, alpnTunnel) {", "if true {", inServerCert},
 	{"certificates: ca.pem has the authorities of all", "agent/servercert/authorities.go",

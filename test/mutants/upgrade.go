@@ -2,7 +2,7 @@
 
 package main
 
-func inUpgrade(test string) []string { return []string{"./test/internal/upgrade", "-run", test} }
+func inUpgrade(test string) []string { return []string{"./test/upgrade", "-run", test} }
 
 var inCopiedTable = []string{"./agent/session", "-run", "AdoptedTable"}
 

@@ -20,9 +20,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/opa"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/opa"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // docs/reference/policy.md describes the input of these policies.

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // memory is the memory of a process in bytes.

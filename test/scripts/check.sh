@@ -14,7 +14,7 @@ unformatted=$(gofmt -l $(git ls-files '*.go'))
 step vet
 go vet ./...
 go vet -tags manuals ./cmd/curfew
-go vet -tags wine ./test/internal/wine
+go vet -tags wine ./test/wine
 
 step staticcheck
 go tool staticcheck -tags wine ./...
@@ -28,7 +28,7 @@ go generate ./bpf ./agent/replication/wire
 
 step "module files are tidy"
 go mod tidy -diff
-(cd test/opa/server && go mod tidy -diff)
+(cd test/internal/opa/server && go mod tidy -diff)
 (cd packaging/nfpm && go mod tidy -diff)
 (cd test/internal/tools && go mod tidy -diff)
 

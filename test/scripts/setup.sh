@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Installs the servers and tools for tests and measurements, as root on Debian or Ubuntu. If none is missing, it contacts no package
-# server. The tests themselves install the npm packages of test/oidc. A package that the system lacks is left out, and
+# server. The tests themselves install the npm packages that they need. A package that the system lacks is left out, and
 # its tests are skipped: see peers.Unavailable.
 #
 #	setup.sh            for make test

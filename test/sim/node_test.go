@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
-	"github.com/curfew-proxy/curfew/test/memnet"
+	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
 // node is a host. It has the state that survives its processes.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/memnet"
+	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
 // world is a simulated cluster with the true state of its sessions.

@@ -20,8 +20,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/test/harness"
-	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // fixture has the agent between two hosts, and records its packets and sessions.

@@ -11,7 +11,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/internal/network"
 )
 
 // The three hosts, and the two links between them:

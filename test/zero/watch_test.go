@@ -16,7 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/test/network"
+	"github.com/curfew-proxy/curfew/internal/network"
 )
 
 // watch polls the kernel's session map. It keeps the last deadline and gate statistics of each session.

@@ -27,7 +27,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
-	"github.com/curfew-proxy/curfew/test/peers"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 const patience = 30 * time.Second
@@ -51,18 +52,9 @@ func newTrail(t *testing.T) (Config, func(messages ...string)) {
 	}
 }
 
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for began := time.Now(); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Since(began) > patience {
-			t.Fatal("waited in vain for ", what)
-		}
-	}
-}
-
 func awaitPosition(t *testing.T, c Config, receiver, want string) {
 	t.Helper()
-	eventually(t, "position "+want, func() bool {
+	kit.Eventually(t, "position "+want, func() bool {
 		text, _ := os.ReadFile(filepath.Join(c.State, "audit-"+receiver+".position")) // empty after an error
 		return string(text) == want+"\n"
 	})
@@ -146,7 +138,7 @@ func TestRestartGoesOnFromTheStoredPosition(t *testing.T) {
 		awaitPosition(t, c, "webhook", "2")
 		setDown(true)
 		add("b", "c")
-		eventually(t, "a problem", func() bool { return f.Health() != nil && strings.Contains(f.Health().Error(), "2 wait") })
+		kit.Eventually(t, "a problem", func() bool { return f.Health() != nil && strings.Contains(f.Health().Error(), "2 wait") })
 	})
 	add("d")
 	setDown(false)
@@ -201,7 +193,7 @@ func TestRsyslogOverTLS(t *testing.T) {
 			server := peers.Start(t, exec.Command(program, "-n", "-f", dir+"/rsyslog.conf", "-i", "NONE"))
 			server.WaitDial(t, address)
 			add(message)
-			eventually(t, "the message", func() bool {
+			kit.Eventually(t, "the message", func() bool {
 				text, _ := os.ReadFile(dir + "/messages") // empty until the first one
 				return strings.Contains(string(text), `13 gw-1 curfew end {"time":`) &&
 					strings.Contains(string(text), message+`"}`+"\n")

@@ -11,7 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 // Users see parts of the provider's answer at the start of a device flow.

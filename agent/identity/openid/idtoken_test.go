@@ -15,8 +15,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 func TestIDTokens(t *testing.T) {

@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 // An agent that has started during an outage does not make the first user afterwards wait for its next attempt.
@@ -36,7 +37,7 @@ func TestWaitingUserEndsThePause(t *testing.T) {
 	var running sync.WaitGroup
 	running.Go(func() { _ = p.RunWithFirstRetry(t.Context(), time.Hour) }) // it returns nil
 	t.Cleanup(running.Wait)
-	fakeprovider.Eventually(t, func() bool {
+	kit.Eventually(t, "the provider", func() bool {
 		p.WaitReady()
 		return p.Ready()
 	})

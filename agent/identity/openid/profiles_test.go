@@ -18,7 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 // product is what a provider publishes, needs and sends.

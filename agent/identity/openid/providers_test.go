@@ -16,8 +16,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 func TestConfigValidate(t *testing.T) {
@@ -194,7 +195,7 @@ func TestOtherTrustedCertificates(t *testing.T) {
 	if _, err := p.AuthURL(request()); !errors.Is(err, openid.ErrNotReady) {
 		t.Errorf("a sign-in began: %v", err)
 	}
-	fakeprovider.Eventually(t, p.Ready)
+	kit.Eventually(t, "the provider", p.Ready)
 	s, err = signIn(t, f, p, good(t, f))
 	if mustSignIn(t, s, err, ""); f.KeyFetches.Load() != 2 {
 		t.Errorf("the keys were fetched %d times, want once more", f.KeyFetches.Load())
@@ -216,7 +217,7 @@ func TestRemovedProvider(t *testing.T) {
 	if removed := use(); len(removed) != 1 || removed[0] != p || !p.Removed() || list.ByName("fake") == p {
 		t.Errorf("removed %v", removed)
 	}
-	fakeprovider.Eventually(t, list.All()[0].Ready)
+	kit.Eventually(t, "the provider", list.All()[0].Ready)
 	if _, err := p.AuthURL(request()); !errors.Is(err, openid.ErrRemoved) {
 		t.Errorf("a sign-in began: %v", err)
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 func alice(f *fakeprovider.Provider) session.Identity {

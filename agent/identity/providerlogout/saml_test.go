@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
 // A logout request ends the user's session once. The browser takes a signed answer back to the provider.

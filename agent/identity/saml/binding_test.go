@@ -17,8 +17,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
-	"github.com/curfew-proxy/curfew/test/simplesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
 )
 
 // postOnly returns a change of the configuration: the metadata has only HTTP-POST, and further replacements.

@@ -11,7 +11,7 @@ import (
 	"github.com/beevik/etree"
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
 // edit replaces some bytes of a message. Fuzzers change signed messages so, because each process of theirs has keys of its own.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
 // parsed returns a request to the agent's address for logouts, whose form was parsed.

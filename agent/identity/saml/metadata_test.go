@@ -16,7 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
 // The agent follows the provider's metadata. A new key signs users in at once, and old keys stay while the metadata cannot be read.

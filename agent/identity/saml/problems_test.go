@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
 // expiring returns metadata in which an element is valid for some time.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
 func serve(t *testing.T, withTLS bool, h http.Handler) *httptest.Server {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
 // messageIn returns the message in a URL of the binding HTTP-Redirect.

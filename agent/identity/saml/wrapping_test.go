@@ -8,7 +8,7 @@ import (
 	"github.com/beevik/etree"
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/test/fakesaml"
+	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
 // wrappings are the known shapes of XML signature wrapping (Somorovsky et al., "On Breaking SAML"), numbered as in SAML Raider. Each keeps the

@@ -17,8 +17,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
-	"github.com/curfew-proxy/curfew/test/selfsigned"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 type object = fakeprovider.Object
@@ -134,7 +135,7 @@ func TestSessionEndsDuringRevalidation(t *testing.T) {
 	close(answer)
 	<-done
 	r.run(t)
-	fakeprovider.Eventually(t, func() bool { return r.provider.Revoked.Load() == 4 && r.disk.isEmpty() }) // two tokens, old and new
+	kit.Eventually(t, "the revocations", func() bool { return r.provider.Revoked.Load() == 4 && r.disk.isEmpty() }) // two tokens, old and new
 }
 
 // If something changes during a request, the provider may have answered too early. So the session is revalidated once more, with the new refresh
@@ -252,7 +253,7 @@ func TestScheduleIsReconfigured(t *testing.T) {
 		func(c *openid.Config) { c.Revalidation.Every = 10 * time.Hour })
 	r.run(t)
 	fakeprovider.Reconfigure(t, r.providers, func(c *openid.Config) { c.Revalidation.Every = 100 * time.Millisecond })
-	fakeprovider.Eventually(t, func() bool { return r.sessions.validations() >= 2 })
+	kit.Eventually(t, "the revalidations", func() bool { return r.sessions.validations() >= 2 })
 }
 
 // A provider that does not answer does not delay the revalidation of other providers' sessions.
@@ -273,7 +274,7 @@ func TestRevalidationWithASilentProvider(t *testing.T) {
 	}
 	r.Put(Grant{Session: session.ID{3}, Provider: r.providers.ByName("fake"), Tokens: openid.Tokens{Refresh: []byte("r")}})
 	r.run(t)
-	fakeprovider.Eventually(t, func() bool { return r.sessions.validations() >= 3 })
+	kit.Eventually(t, "the revalidations", func() bool { return r.sessions.validations() >= 3 })
 	release() // or the store would wait for the answers when it stops
 }
 
@@ -318,7 +319,7 @@ func TestReconfigureAllTheTime(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	use(first)
-	fakeprovider.Eventually(t, r.providers.All()[0].Ready)
+	kit.Eventually(t, "the provider", r.providers.All()[0].Ready)
 	stop()
 	running.Wait()
 }

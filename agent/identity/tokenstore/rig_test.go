@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 // rig is a store with a provider, and with one session: session.ID{1}, of alice.

@@ -15,7 +15,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/fakeprovider"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
 func TestRevoke(t *testing.T) {
@@ -43,7 +44,7 @@ func TestRevoke(t *testing.T) {
 	}
 	third, _ := put()
 	r.RevokeSession(third.Session)
-	fakeprovider.Eventually(t, func() bool { return r.provider.Revoked.Load() == 3 })
+	kit.Eventually(t, "the revocations", func() bool { return r.provider.Revoked.Load() == 3 })
 
 	_, refresh = put()
 	stop()
@@ -81,17 +82,17 @@ func TestRevokeWithASilentProvider(t *testing.T) {
 		}
 	}
 	revoke(r.providers.All()[0])
-	fakeprovider.Eventually(t, func() bool { return requests.Load() == maxRevocations })
+	kit.Eventually(t, "the revocations", func() bool { return requests.Load() == maxRevocations })
 	revoke(other.Connect(t))
-	fakeprovider.Eventually(t, func() bool { return other.Revoked.Load() == 4*maxRevocations })
+	kit.Eventually(t, "the revocations", func() bool { return other.Revoked.Load() == 4*maxRevocations })
 	if most.Load() != maxRevocations || r.provider.Revoked.Load() != 0 || r.queued() != 3*maxRevocations {
 		t.Errorf("%d requests at the same time to the silent one, %d revoked there, %d left", most.Load(), r.provider.Revoked.Load(), r.queued())
 	}
 	for range 4 * maxRevocations {
 		hold <- struct{}{}
 	}
-	fakeprovider.Eventually(t, func() bool { return r.provider.Revoked.Load() == 4*maxRevocations })
-	fakeprovider.Eventually(t, func() bool {
+	kit.Eventually(t, "the revocations", func() bool { return r.provider.Revoked.Load() == 4*maxRevocations })
+	kit.Eventually(t, "the queue", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return len(r.queues) == 0
@@ -107,13 +108,13 @@ func TestProviderIsRemoved(t *testing.T) {
 	if ids := r.SessionsOf(removed); !slices.Equal(ids, []session.ID{{1}}) {
 		t.Errorf("its sessions: %v", ids)
 	}
-	fakeprovider.Eventually(t, r.providers.All()[0].Ready)
+	kit.Eventually(t, "the provider", r.providers.All()[0].Ready)
 	if ids := r.SessionsOf(r.providers.All()[0]); len(ids) != 0 {
 		t.Errorf("the provider that has its name now has the sessions %v", ids)
 	}
 	r.Revalidate(t.Context(), all)
 	r.RevokeSession(session.ID{1})
-	fakeprovider.Eventually(t, func() bool { return r.provider.Revoked.Load() == 2 })
+	kit.Eventually(t, "the revocations", func() bool { return r.provider.Revoked.Load() == 2 })
 	if other.Revoked.Load() != 0 {
 		t.Error("tokens were sent to the other provider")
 	}
@@ -194,7 +195,7 @@ func TestSessionEndedWhileTheAgentWasDown(t *testing.T) {
 		}
 	}
 	r.run(t)
-	fakeprovider.Eventually(t, r.disk.isEmpty)
+	kit.Eventually(t, "an empty disk", r.disk.isEmpty)
 	if n := r.provider.Revoked.Load(); n != 2 {
 		t.Errorf("%d tokens revoked", n)
 	}

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // issuing adds an authorization server to the rig. The result counts the issued tokens.
@@ -125,11 +127,11 @@ func TestPollWithExpiringToken(t *testing.T) {
 	}
 	g.event(t, o, alice())
 	g.polling()
-	eventually(t, "the first event is acknowledged", func() bool { return o.left() == 0 })
+	kit.Eventually(t, "the first event is acknowledged", func() bool { return o.left() == 0 })
 	expired.Store(1)
-	eventually(t, "a new token is used", func() bool { return issued.Load() == 2 })
+	kit.Eventually(t, "a new token is used", func() bool { return issued.Load() == 2 })
 	g.event(t, o, alice())
-	eventually(t, "the second event is acknowledged", func() bool { return o.left() == 0 })
+	kit.Eventually(t, "the second event is acknowledged", func() bool { return o.left() == 0 })
 	if n := g.counts.of(PollFailed); n != 1 {
 		t.Errorf("%d polls failed", n)
 	}

@@ -14,7 +14,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 // suite is the surroundings of a module of the OpenID conformance suite: a transmitter, and a receiver with its stream.
@@ -95,7 +96,7 @@ func (s *suite) answer(token string) string {
 		s.t.Fatal(err)
 	}
 	jti, _ := c.Text("jti")
-	eventually(s.t, jti+" is answered", func() bool { return s.m.out.left() == 0 })
+	kit.Eventually(s.t, jti+" is answered", func() bool { return s.m.out.left() == 0 })
 	acked, errs := s.m.out.told()
 	if refused, is := errs[jti]; is {
 		return refused.Err
@@ -292,7 +293,7 @@ func (s *suite) behindQueue() {
 		return append(list, one(state)...)
 	}
 	s.verify()
-	eventually(s.t, "all are done", func() bool { return s.counts.of(EventEnded) == 3 })
+	kit.Eventually(s.t, "all are done", func() bool { return s.counts.of(EventEnded) == 3 })
 	s.delete()
 }
 

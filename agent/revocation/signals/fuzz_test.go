@@ -11,7 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 // FuzzSET checks that only valid SETs have an effect, and only on users of the transmitter's issuers.

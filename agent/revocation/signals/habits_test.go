@@ -7,7 +7,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 // Keycloak names the session ALL when an administrator signs a user out.

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestPoll(t *testing.T) {
@@ -21,14 +23,14 @@ func TestPoll(t *testing.T) {
 	o.hold = 50 * time.Millisecond
 	first := g.event(t, o, alice())
 	g.polling()
-	eventually(t, "the first event is acknowledged", func() bool { return o.left() == 0 })
+	kit.Eventually(t, "the first event is acknowledged", func() bool { return o.left() == 0 })
 	if did := g.sessions.taken(); !slices.Equal(did, []string{endAlice}) {
 		t.Errorf("did %q", did)
 	}
 	asked := o.asked()
-	eventually(t, "it polls again", func() bool { return o.asked() > asked+1 })
+	kit.Eventually(t, "it polls again", func() bool { return o.asked() > asked+1 })
 	second := g.event(t, o, issSub(provider, "bob"))
-	eventually(t, "the second event is acknowledged", func() bool { return o.left() == 0 })
+	kit.Eventually(t, "the second event is acknowledged", func() bool { return o.left() == 0 })
 	if acked, errs := o.told(); !slices.Equal(acked, []string{first, second}) || len(errs) > 0 {
 		t.Errorf("acknowledged %q, refused %v", acked, errs)
 	}
@@ -61,7 +63,7 @@ func TestPollRefusals(t *testing.T) {
 	o.put(forged, o.sets[forged][:len(o.sets[forged])-4]+"AAAA")
 	want[forged] = codeKey
 	g.polling()
-	eventually(t, "all events are answered", func() bool { return o.left() == 0 })
+	kit.Eventually(t, "all events are answered", func() bool { return o.left() == 0 })
 	acked, errs := o.told()
 	if !slices.Equal(acked, []string{good}) || len(errs) != len(want) {
 		t.Errorf("acknowledged %q, refused %v", acked, errs)
@@ -89,12 +91,12 @@ func TestPollAcknowledgesAfterTheEnd(t *testing.T) {
 	g.sessions.set(errors.New("disk full"))
 	jti := g.event(t, o, alice())
 	g.polling()
-	eventually(t, "it was tried twice", func() bool { return g.counts.of(EventFailed) >= 2 })
+	kit.Eventually(t, "it was tried twice", func() bool { return g.counts.of(EventFailed) >= 2 })
 	if acked, errs := o.told(); len(acked)+len(errs) > 0 {
 		t.Fatalf("acknowledged %q, refused %v", acked, errs)
 	}
 	g.sessions.set(nil)
-	eventually(t, "it is acknowledged", func() bool { return o.left() == 0 })
+	kit.Eventually(t, "it is acknowledged", func() bool { return o.left() == 0 })
 	if acked, _ := o.told(); !slices.Equal(acked, []string{jti}) {
 		t.Errorf("acknowledged %q", acked)
 	}
@@ -109,7 +111,7 @@ func TestPollBacklog(t *testing.T) {
 		g.event(t, o, issSub(provider, fmt.Sprint("user", i)))
 	}
 	g.polling(func(p *poller) { p.quiet = time.Hour })
-	eventually(t, "all are acknowledged", func() bool { acked, _ := o.told(); return len(acked) == many })
+	kit.Eventually(t, "all are acknowledged", func() bool { acked, _ := o.told(); return len(acked) == many })
 	did := g.sessions.taken()
 	slices.Sort(did)
 	if len(slices.Compact(did)) != many {
@@ -133,7 +135,7 @@ func TestPollRepetitions(t *testing.T) {
 	}
 	g.polling(func(p *poller) { p.quiet = 50 * time.Millisecond })
 	began := time.Now()
-	eventually(t, "all are acknowledged twice", func() bool { acked, _ := o.told(); return len(acked) >= 6 })
+	kit.Eventually(t, "all are acknowledged twice", func() bool { acked, _ := o.told(); return len(acked) >= 6 })
 	if n, most := o.asked(), int(time.Since(began)/(30*time.Millisecond))+3; n > most {
 		t.Errorf("polled %d times: a busy loop", n)
 	}
@@ -194,7 +196,7 @@ func TestPollFaults(t *testing.T) {
 			}
 			jti := g.event(t, o, alice())
 			g.polling(func(p *poller) { p.client.Timeout = 300 * time.Millisecond })
-			eventually(t, "the event is acknowledged", func() bool { return o.left() == 0 })
+			kit.Eventually(t, "the event is acknowledged", func() bool { return o.left() == 0 })
 			if acked, _ := o.told(); !slices.Contains(acked, jti) || g.counts.of(PollFailed) != 2 || len(g.sessions.taken()) != 1 {
 				t.Errorf("acknowledged %q, %d failures", acked, g.counts.of(PollFailed))
 			}
@@ -210,7 +212,7 @@ func TestPollTooMuchAtOnce(t *testing.T) {
 		g.event(t, o, issSub(provider, fmt.Sprint("user", i)), func(c object) { c["more"] = strings.Repeat("x", 40<<10) })
 	}
 	g.polling()
-	eventually(t, "all are acknowledged", func() bool { acked, _ := o.told(); return len(acked) == 40 })
+	kit.Eventually(t, "all are acknowledged", func() bool { acked, _ := o.told(); return len(acked) == 40 })
 }
 
 // The agent obeys Retry-After, up to a limit.
@@ -237,12 +239,12 @@ func TestPollKeepsAcknowledgements(t *testing.T) {
 	g.sessions.before = func() { broken.Store(true) }
 	g.event(t, o, alice())
 	g.polling()
-	eventually(t, "acknowledgements fail", func() bool { return g.counts.of(PollFailed) >= 2 })
+	kit.Eventually(t, "acknowledgements fail", func() bool { return g.counts.of(PollFailed) >= 2 })
 	if o.left() != 1 {
 		t.Fatal("the event was acknowledged")
 	}
 	broken.Store(false)
-	eventually(t, "the event is acknowledged", func() bool { return o.left() == 0 })
+	kit.Eventually(t, "the event is acknowledged", func() bool { return o.left() == 0 })
 	if did := g.sessions.taken(); len(did) != 1 || g.counts.of(EventRepeated) > 0 {
 		t.Errorf("did %q", did)
 	}
@@ -275,7 +277,7 @@ func TestRun(t *testing.T) {
 	ended := make(chan error, 1)
 	s := g.signals()
 	go func() { ended <- s.Run(ctx) }()
-	eventually(t, "the event is acknowledged", func() bool { return o.left() == 0 })
+	kit.Eventually(t, "the event is acknowledged", func() bool { return o.left() == 0 })
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)

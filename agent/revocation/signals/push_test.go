@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 func (g *rig) signals(change ...func(*Config)) *Signals {

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // A changed configuration is used at once. If nothing has changed, the running polls continue.
@@ -46,12 +48,12 @@ func TestReload(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- l.Run(ctx) }()
 	defer stop()
-	eventually(t, "the first is polled", func() bool { return before.Load() == 1 })
+	kit.Eventually(t, "the first is polled", func() bool { return before.Load() == 1 })
 	if take(first) != used {
 		t.Error("the same configuration was replaced")
 	}
 	take(second)
-	eventually(t, "the second is polled", func() bool { return after.Load() == 1 })
+	kit.Eventually(t, "the second is polled", func() bool { return after.Load() == 1 })
 	if before.Load() != 1 {
 		t.Errorf("the first was polled %d times", before.Load())
 	}

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 type object = map[string]any
@@ -275,12 +275,3 @@ func encode(t testing.TB, v any) string {
 func alice() object { return object{"format": "iss_sub", "iss": provider, "sub": "alice"} }
 
 const revoked = caepTypes + "session-revoked"
-
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within 20 s: %s", what)
-		}
-	}
-}

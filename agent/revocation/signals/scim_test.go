@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 const scimToken = "scim-token-0123456789-0123456789"

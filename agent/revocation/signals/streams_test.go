@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // managed returns a Signals, and the streams of the rig's transmitter.
@@ -108,7 +110,7 @@ func TestVerifyByPoll(t *testing.T) {
 	if err := s.Verify(t.Context(), "stream-1"); err != nil {
 		t.Error(err)
 	}
-	eventually(t, "it is acknowledged", func() bool { return m.out.left() == 0 })
+	kit.Eventually(t, "it is acknowledged", func() bool { return m.out.left() == 0 })
 }
 
 // A verification fails if the event has a wrong state or is about another stream. The request ends

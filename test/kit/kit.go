@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package kit has what all tests share: how they wait, and when they are skipped. The packages below it are the support
+// code that tests outside test/ need too, and so cannot import from test/internal. Shipped code must import neither.
+package kit
+
+import (
+	"flag"
+	"os"
+	"testing"
+	"time"
+)
+
+// Patience limits each wait in tests. An idle machine needs milliseconds.
+const Patience = 60 * time.Second
+
+// Eventually waits until a condition holds, and fails the test after Patience.
+func Eventually(t testing.TB, what string, holds func() bool) {
+	t.Helper()
+	for began := time.Now(); !holds(); time.Sleep(2 * time.Millisecond) {
+		if time.Since(began) > Patience {
+			t.Fatalf("waited %v for this in vain: %s", Patience, what)
+		}
+	}
+}
+
+// Short is testing.Short, also for TestMain.
+func Short() bool {
+	if !flag.Parsed() {
+		flag.Parse()
+	}
+	return testing.Short()
+}
+
+// SkipIfShort leaves a test out of make quick. The reason completes "it ...", for example "is slow".
+func SkipIfShort(t testing.TB, reason string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("it " + reason)
+	}
+}
+
+// NeedRoot ends a test unless it runs as root. The root of a user namespace will do, which make quick uses if it can.
+func NeedRoot(t testing.TB) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		SkipIfShort(t, "needs root or a user namespace")
+		t.Fatal("this test needs root; -short skips it")
+	}
+}

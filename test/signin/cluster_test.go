@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package oidc_test
+
+import (
+	"crypto/tls"
+	"fmt"
+	"io"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/oidc"
+)
+
+// clusterSite is a cluster with a provider on the first node's host. The user alice is signed in.
+type clusterSite struct {
+	*harness.Cluster
+	alice    *user
+	creds    harness.Credentials // alice's
+	provider *oidc.Provider
+}
+
+// newClusterSite starts three nodes. more is YAML for their provider. extra is top-level YAML for the agents, in which ISSUER stands for the
+// provider's issuer URL.
+func newClusterSite(t *testing.T, allow, more, extra string) *clusterSite {
+	t.Helper()
+	net := harness.NewNetwork(t, 3)
+	options := providerOptions(fmt.Sprintf("%s:%d", net.Addr(0), harness.GatewayPort))
+	options.On = net.Hosts[0].Do
+	provider := oidc.Start(t, options)
+	s := &clusterSite{provider: provider, Cluster: harness.StartCluster(t, harness.ClusterConfig{
+		Nodes: 3, Net: net, Allow: allow, Extra: providerYAML(t, provider.Issuer, more, extra)})}
+	s.alice = &user{agent: s.Nodes[0].Agent, host: s.Nodes[0].Host, home: t.TempDir(), name: "alice"}
+	s.alice.mustLogin(t)
+	s.creds = s.alice.credentials(t)
+	return s
+}
+
+// credentials returns the files that a sign-in has left.
+func (u *user) credentials(t testing.TB) harness.Credentials {
+	t.Helper()
+	store := filepath.Dir(u.ca(t))
+	return harness.Credentials{Cert: filepath.Join(store, "cert.pem"), Key: filepath.Join(store, "key.pem"), CA: filepath.Join(store, "ca.pem")}
+}
+
+// A user signs in at one node and opens connections through three. When the user signs out at the provider, all of them end. Every node
+// then refuses the user.
+func TestLogoutInACluster(t *testing.T) {
+	t.Parallel()
+	c := newClusterSite(t, "true", "", "")
+	type end struct {
+		node string
+		at   time.Time
+	}
+	ends := make(chan end, len(c.Nodes))
+	for _, n := range c.Nodes {
+		conn, err := ask(t, n, c.creds)
+		if err != nil {
+			t.Fatalf("%s: %v", n.Name, err)
+		}
+		go func() {
+			_, _ = io.Copy(io.Discard, conn) // returns at the end of the connection
+			ends <- end{n.Name, time.Now()}
+		}()
+	}
+	began := time.Now()
+	if err := c.alice.browser.SignOut(t.Context(), c.provider); err != nil {
+		t.Fatal(err)
+	}
+	for range c.Nodes {
+		select {
+		case e := <-ends:
+			late := e.at.Sub(began).Round(time.Millisecond)
+			t.Logf("%s cut the stream %v after the browser asked to be signed out", e.node, late)
+			if late > 5*time.Second { // TestLogoutAtTheProvider checks the promised second
+				t.Errorf("%s took %v", e.node, late)
+			}
+		case <-time.After(harness.Timeout):
+			t.Fatal("a connection does not end")
+		}
+	}
+	for _, n := range c.Nodes {
+		if _, err := ask(t, n, c.creds); err == nil {
+			t.Errorf("%s accepts the user again", n.Name)
+		}
+	}
+}
+
+// The command and the browser can reach different nodes of a cluster. The sign-in works nevertheless.
+func TestSignInThroughAnotherNode(t *testing.T) {
+	t.Parallel()
+	net := harness.NewNetwork(t, 2)
+	second := fmt.Sprintf("%s:%d", net.Addr(1), harness.GatewayPort)
+	options := providerOptions(second)
+	options.On = net.Hosts[0].Do
+	c := harness.StartCluster(t, harness.ClusterConfig{
+		Nodes: 2, Net: net, URL: "https://" + second, Extra: providerYAML(t, oidc.Start(t, options).Issuer, "", "")})
+	first := c.Nodes[0]
+	alice := &user{agent: first.Agent, host: first.Host, home: t.TempDir(), name: "alice"}
+	alice.mustLogin(t)
+	if alice.browser.Visited(second) == 0 || alice.browser.Visited(first.Gateway) != 0 {
+		t.Errorf("the browser visited the second node %d times, the first %d times", alice.browser.Visited(second), alice.browser.Visited(first.Gateway))
+	}
+}
+
+// ask connects through a node and waits for an answer.
+func ask(t *testing.T, n *harness.Node, creds harness.Credentials) (*tls.Conn, error) {
+	t.Helper()
+	tcp, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
+	if err != nil {
+		return nil, err
+	}
+	t.Cleanup(func() { _ = tcp.Close() })
+	conn := tls.Client(tcp, creds.TLS(t, ""))
+	if err := tcp.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
+		return nil, err
+	}
+	if _, err := conn.Write([]byte("ping")); err != nil {
+		return nil, err
+	}
+	_, err = io.ReadFull(conn, make([]byte, 4))
+	return conn, err
+}

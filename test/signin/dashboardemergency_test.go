@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package oidc_test
+
+import (
+	"crypto/tls"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// override makes the text after it run from right to left.
+const override = "\u202e"
+
+// TestDashboardInAnEmergency uses the dashboard in a hurry, on a phone, and with odd names.
+func TestDashboardInAnEmergency(t *testing.T) {
+	service := fmt.Sprintf("  - {name: orders-db, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))
+	agent := deploy(t, service, "", fmt.Sprintf("cluster: {listen: \"127.0.0.1:%d\"}\n", peers.FreePort(t))+
+		`admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`+"\n").agent
+	var groups []string
+	for i := range 200 {
+		groups = append(groups, "--group", fmt.Sprintf("%08d-0000-0000-0000-000000000000", i))
+	}
+	for _, name := range []string{"bob", "bob", "mallory" + override + "x", strings.Repeat("long", 30) + "@example.com"} {
+		_, credentials := agent.CreateSession(t, name, time.Hour, append(groups, "--group", "a"+override)...)
+		c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+	}
+	agent.MustCurfew(t, "lock", "--group", "guests"+override, "--reason", "שלום "+override+"gone")
+	b := openDashboard(t, agent)
+	b.holds(t, `performance.getEntriesByName(location.origin + "/.curfew/bar.js")[0].responseStatus == 200`)
+	b.testPeople(t)
+	b.testPhone(t)
+	b.testEnter(t, agent)
+	b.testMissingNodes(t)
+	b.checkNoFault(t, agent)
+	for _, command := range []string{"sessions --all", "connections", "connections --all-nodes", "locks", "audit",
+		"events", "kill --dry-run --group a" + override} {
+		for _, format := range []string{"", " -o json"} {
+			r := agent.MustCurfew(t, strings.Fields(command+format)...)
+			if strings.Contains(r.Stdout+r.Stderr, override) {
+				t.Errorf("%q prints a mark of direction", command+format)
+			}
+		}
+	}
+}
+
+// testPeople checks that each person has one low row, and that all groups can be seen.
+func (b *tab) testPeople(t *testing.T) {
+	t.Helper()
+	b.holds(t, `[...document.querySelectorAll("#sessions tr")].map(r => r.querySelector("b")?.innerText ?? "-")`+
+		`.join("").match(/bob-*/g)?.join() == "bob--"`)
+	b.holds(t, `[...document.querySelectorAll("#sessions tr")].every(r => r.offsetHeight < 100)`)
+	b.screenshot(t, "dashboard-groups", "light")
+	b.holds(t, `(document.querySelector("#sessions .link").click(),
+		document.querySelectorAll("#groups li").length == 201)`)
+	b.do(t, chromedp.KeyEvent(kb.Escape))
+}
+
+// fitsScreen is true if nothing reaches beyond the right edge, except what only screen readers get.
+const fitsScreen = `document.documentElement.scrollWidth <= innerWidth && [...document.querySelectorAll("body *")]
+	.every(e => e.closest("thead, svg") || e.getBoundingClientRect().right <= innerWidth)`
+
+// testPhone opens each view on narrow screens. No view has a mark of direction, either.
+func (b *tab) testPhone(t *testing.T) {
+	t.Helper()
+	for _, view := range []string{"connections", "locks", "services", "nodes", "audit", "events", "sessions"} {
+		b.do(t, chromedp.Click(chromedp.CSS("a[href='#"+view+"']")))
+		b.holds(t, fmt.Sprintf(`document.querySelector("#%s > *")?.checkVisibility() == true`, view))
+		for _, width := range []int64{770, 390} {
+			b.size(t, width, 844)
+			b.holds(t, fitsScreen)
+		}
+		b.holds(t, `!document.body.textContent.includes("\u202e")`)
+		b.screenshot(t, "phone-"+view, "light")
+	}
+}
+
+var selectsByIssuer = regexp.MustCompile(`"selected":\s*{[^}]*"issuer":\s*"control"`)
+
+// testEnter ends sessions and lifts a lock with Enter after the reason. Enter without a reason does nothing.
+func (b *tab) testEnter(t *testing.T, agent *harness.Agent) {
+	t.Helper()
+	ready := chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)"))
+	b.pressInRow(t, "End all sessions of bob")
+	b.do(t, ready, chromedp.KeyEvent(kb.Enter), ready)
+	b.holds(t, `document.getElementById("kill").open && `+fitsScreen)
+	b.do(t, chromedp.SendKeys(chromedp.CSS("#kill-reason"), "שלום"))
+	b.screenshot(t, "phone-kill", "light")
+	b.do(t, chromedp.KeyEvent(kb.Enter))
+	b.holds(t, `document.getElementById("notice").innerText.includes("2 sessions ended")`)
+	if live, err := agent.Control.Sessions(t.Context(), "bob", false); err != nil || len(live) > 0 {
+		t.Errorf("%d sessions are left, %v", len(live), err)
+	}
+	// Without the issuer, the kill would also end another provider's bob.
+	if trail := agent.MustCurfew(t, "audit", "-o", "json").Stdout; !selectsByIssuer.MatchString(trail) {
+		t.Errorf("no kill names an issuer:\n%s", trail)
+	}
+	b.do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")))
+	b.holds(t, `document.getElementById("audit").textContent.includes("“\u2068שלום\u2069”: 2 sessions")`)
+	b.screenshot(t, "phone-killed", "light")
+
+	b.do(t, chromedp.Click(chromedp.CSS("a[href='#locks']")))
+	b.pressInRow(t, "Unlock group guests\uFFFD")
+	b.do(t, chromedp.SendKeys(chromedp.CSS("#unlock-reason"), "mistake"+kb.Enter))
+	b.holds(t, `document.getElementById("notice").innerText.includes("is lifted")`)
+}
+
+func (b *tab) testMissingNodes(t *testing.T) {
+	t.Helper()
+	b.holds(t, `import("./connections.js").then(m => {
+		m.showConnections({connections: [], total: 0, silent_nodes: ["gw-2"], outdated_nodes: ["gw-3"]}, "");
+		const note = document.getElementById("connections-missing");
+		return !note.hidden && note.textContent.startsWith("No answer from gw-2. Too old to be asked: gw-3.");
+	})`)
+}
