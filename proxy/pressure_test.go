@@ -77,7 +77,9 @@ func TestMain(m *testing.M) {
 		idleChild()
 		return
 	}
-	kit.Isolate()
+	if !kit.Short() { // only a few tests need a network of their own
+		kit.Isolate()
+	}
 	os.Exit(m.Run())
 }
 

@@ -43,7 +43,13 @@ const (
 	tree   = "../.."
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+// With -short, the tests that need neither root nor a release's program still run.
+func TestMain(m *testing.M) {
+	if kit.Short() {
+		os.Exit(m.Run())
+	}
+	harness.Main(m)
+}
 
 func (r release) String() string { return string(r[:7]) }
 
@@ -71,6 +77,7 @@ var building sync.Mutex
 // source returns a directory with the release's files and its program. It needs the git history.
 func (r release) source(t *testing.T) string {
 	t.Helper()
+	kit.SkipIfShort(t, "builds a release")
 	if _, err := exec.LookPath("git"); err != nil {
 		peers.Unavailable(t, err)
 	}

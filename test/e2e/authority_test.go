@@ -53,13 +53,13 @@ func TestOtherClientsAcceptAnIssuedCertificate(t *testing.T) {
 			d := newDesk(t, fmt.Sprintf("tls: {certificate: %q, key: %q}", write("chain.pem", tc.chain), key), tc.wrapper...)
 			for _, extraEnv := range tc.users {
 				u := newUser(t, d.Agent, "alice")
-				u.roots, u.extraEnv = root, extraEnv
+				u.roots, u.Env = root, append(u.Env, extraEnv...)
 				u.login(t)
 				d.acceptedByAll(t, u)
 			}
 			_, c := d.CreateSession(t, "alice", time.Hour)
 			u := newUser(t, d.Agent, "alice")
-			if err := os.Symlink(filepath.Dir(c.CA), filepath.Join(u.home, "copies")); err != nil {
+			if err := os.Symlink(filepath.Dir(c.CA), filepath.Join(u.Home, "copies")); err != nil {
 				t.Fatal(err)
 			}
 			d.acceptedByAll(t, u)

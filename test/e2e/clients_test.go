@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,46 +21,54 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-// user has a home directory with a client's keys, and a browser.
+// user is an sso.User with a thief, who copies the files of each sign-in.
 type user struct {
-	agent    *harness.Agent
-	home     string
-	name     string
-	roots    string   // file of the authorities that the browser trusts; empty: the agent's self-signed certificate
-	extraEnv []string // additional environment
+	sso.User
+	roots string // file of more authorities that the browser trusts, or empty
 }
 
 func newUser(t *testing.T, agent *harness.Agent, name string) *user {
-	return &user{agent: agent, home: t.TempDir(), name: name}
+	home := t.TempDir()
+	u := &user{User: sso.User{Agent: agent, Home: home, Name: name,
+		Env: []string{"HOME=" + home, "CURFEW_AGENT=" + agent.Gateway}}}
+	u.Visit = u.browse
+	return u
 }
 
-func (u *user) env() []string {
-	return append(append(os.Environ(), "HOME="+u.home, "XDG_CONFIG_HOME="+u.home, "CURFEW_AGENT="+u.agent.Gateway), u.extraEnv...)
-}
+// env returns the environment of the user's programs.
+func (u *user) env(t *testing.T) []string { return u.Command(t).Env }
 
-// command returns a curfew command that this user runs.
-func (u *user) command(t *testing.T, args ...string) *exec.Cmd {
+func (u *user) browse(t testing.TB, page string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), harness.Binary(t), args...)
-	cmd.Env = u.env()
-	return cmd
+	roots := u.Agent.Roots(t)
+	if u.roots != "" {
+		ca, err := os.ReadFile(u.roots)
+		if err != nil || !roots.AppendCertsFromPEM(ca) {
+			t.Fatalf("the agent's certificate: %v", err)
+		}
+	}
+	last, err := oidc.NewBrowser(u.Name, roots).Walk(t.Context(), page, nil)
+	if err != nil || last.Status != 200 {
+		t.Fatalf("the browser ends at %v with status %d: %v\n%s", last.URL, last.Status, err, last.Body)
+	}
 }
 
 // file returns the path of a copy of a file that curfew login writes for other programs. The client deletes the originals
 // when the session ends. The copies stay, as in the hands of a thief.
-func (u *user) file(name string) string { return filepath.Join(u.home, "copies", name) }
+func (u *user) file(name string) string { return filepath.Join(u.Home, "copies", name) }
 
 func (u *user) copyFiles(t *testing.T) {
 	t.Helper()
-	if err := os.MkdirAll(filepath.Join(u.home, "copies"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(u.Home, "copies"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"cert.pem", "key.pem", "ca.pem"} {
-		found, err := filepath.Glob(filepath.Join(u.home, "curfew", "*", name))
+		found, err := filepath.Glob(filepath.Join(u.Home, "curfew", "*", name))
 		if err != nil || len(found) != 1 {
 			t.Fatalf("%s of the client: %v, %v", name, found, err)
 		}
@@ -75,59 +82,22 @@ func (u *user) copyFiles(t *testing.T) {
 	}
 }
 
-var link = regexp.MustCompile(`https://\S+`)
-
 // login signs in with the curfew command. A browser fills in the provider's forms.
 func (u *user) login(t *testing.T, more ...string) api.Session {
 	t.Helper()
-	return u.signIn(t, append([]string{"login", u.agent.Gateway, "--accept-new"}, more...)...)
+	return u.signIn(t, append([]string{"login", u.Agent.Gateway, "--accept-new"}, more...)...)
 }
 
 // signIn runs a command that signs in with a browser.
 func (u *user) signIn(t *testing.T, args ...string) api.Session {
 	t.Helper()
-	cmd := u.command(t, append(args, "--no-browser", "-o", "json")...)
-	var out strings.Builder
-	cmd.Stdout = &out
-	said, err := cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	var errOut strings.Builder
-	for lines := bufio.NewScanner(io.TeeReader(said, &errOut)); lines.Scan(); {
-		if page := link.FindString(lines.Text()); page != "" {
-			u.browse(t, page)
-		}
-	}
-	if err := cmd.Wait(); err != nil {
-		t.Fatalf("curfew %s: %v\n%s%s", args[0], err, out.String(), errOut.String())
-	}
+	r := u.SignIn(t, append(args, "--no-browser", "-o", "json")...)
 	var s api.Session
-	if err := json.Unmarshal([]byte(out.String()), &s); err != nil {
-		t.Fatalf("curfew %s: %v\n%s", args[0], err, out.String())
+	if err := json.Unmarshal([]byte(r.Stdout), &s); err != nil || r.Code != 0 {
+		t.Fatalf("curfew %s: %v: %+v", args[0], err, r)
 	}
 	u.copyFiles(t)
 	return s
-}
-
-func (u *user) browse(t *testing.T, page string) {
-	t.Helper()
-	roots := u.agent.Roots(t)
-	if u.roots != "" {
-		ca, err := os.ReadFile(u.roots)
-		if err != nil || !roots.AppendCertsFromPEM(ca) {
-			t.Fatalf("the agent's certificate: %v", err)
-		}
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
-	defer cancel()
-	last, err := oidc.NewBrowser(u.name, roots).Walk(ctx, page, func(*url.URL) bool { return false })
-	if err != nil || last.Status != 200 {
-		t.Fatalf("the browser ends at %v with status %d: %v\n%s", last.URL, last.Status, err, last.Body)
-	}
 }
 
 // desk is an agent with four services and a real OpenID provider.
@@ -200,7 +170,7 @@ func (d *desk) redis(t *testing.T, u *user, args ...string) *exec.Cmd {
 func (u *user) with(t *testing.T, name string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), peers.Find(t, name), args...)
-	cmd.Env = append(u.env(), "PGSSLCERTMODE=allow")
+	cmd.Env = append(u.env(t), "PGSSLCERTMODE=allow")
 	return cmd
 }
 
@@ -241,7 +211,7 @@ func follow(t *testing.T, name string, cmd *exec.Cmd) *runningClient {
 func (d *desk) tick(t *testing.T, u *user) *runningClient {
 	t.Helper()
 	local := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
-	tunnel := u.command(t, "connect", "web", "--listen", local)
+	tunnel := u.Command(t, "connect", "web", "--listen", local)
 	p := peers.Start(t, tunnel)
 	p.WaitDial(t, local)
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
@@ -269,7 +239,7 @@ func (d *desk) openEverything(t *testing.T, u *user) []*runningClient {
 	t.Helper()
 	stdio := []string{harness.Binary(t), "connect", "shell", "--stdio"}
 	ssh := d.ssh.Command(t, stdio, "while sleep 0.1; do date; done")
-	ssh.Env = u.env()
+	ssh.Env = u.env(t)
 	return []*runningClient{
 		follow(t, "psql COPY", d.psql(t, u, "copy (select i, repeat('x', 5000), pg_sleep(0.01) from generate_series(1, 1000000) i) to stdout")),
 		follow(t, "redis SUBSCRIBE", d.redis(t, u, "subscribe", "news")),
@@ -282,10 +252,10 @@ func (d *desk) openEverything(t *testing.T, u *user) []*runningClient {
 func (d *desk) refusedEverywhere(t *testing.T, u *user) {
 	t.Helper()
 	ssh := d.ssh.Command(t, []string{harness.Binary(t), "connect", "shell", "--stdio"}, "true")
-	ssh.Env = u.env()
+	ssh.Env = u.env(t)
 	for name, cmd := range map[string]*exec.Cmd{
 		"psql": d.psql(t, u, "select 1"), "redis-cli": d.redis(t, u, "ping"), "ssh": ssh,
-		"curfew connect": u.command(t, "connect", "web", "--", "true"),
+		"curfew connect": u.Command(t, "connect", "web", "--", "true"),
 	} {
 		if out, err := cmd.CombinedOutput(); err == nil && !strings.Contains(string(out), "rror") {
 			t.Errorf("%s connected after the end: %s", name, out)
@@ -327,12 +297,12 @@ func TestEveryClientIsCutAtTheDeadline(t *testing.T) {
 		}
 	}
 	d.refusedEverywhere(t, u)
-	out, err := u.command(t, "status").CombinedOutput()
+	out, err := u.Command(t, "status").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "absolute-timeout") {
 		t.Errorf("curfew status has no reason for the end: %v\n%s", err, out)
 	}
 	mallory := newUser(t, d.Agent, "bob")
-	if out, err := mallory.command(t, "extend", "--agent", d.Gateway, "--no-browser").CombinedOutput(); err == nil || !strings.Contains(string(out), "curfew login") {
+	if out, err := mallory.Command(t, "extend", "--agent", d.Gateway, "--no-browser").CombinedOutput(); err == nil || !strings.Contains(string(out), "curfew login") {
 		t.Errorf("extended without a session: %v\n%s", err, out)
 	}
 	d.limitSessions(t, "1h")
@@ -386,7 +356,7 @@ func TestEveryClientIsCutByKillAndLogout(t *testing.T) {
 			if res.Code != 0 || k.Destroyed+k.Gone != 4 || !k.Verified {
 				t.Fatalf("kill: %+v %+v", k, res)
 			}
-		} else if out, err := u.command(t, "logout").CombinedOutput(); err != nil {
+		} else if out, err := u.Command(t, "logout").CombinedOutput(); err != nil {
 			t.Fatalf("logout: %v\n%s", err, out)
 		}
 		for _, e := range running {
@@ -398,7 +368,7 @@ func TestEveryClientIsCutByKillAndLogout(t *testing.T) {
 		}
 		if how == "kill" {
 			d.refusedEverywhere(t, u)
-			out, err := u.command(t, "connect", "web", "--", "true").CombinedOutput()
+			out, err := u.Command(t, "connect", "web", "--", "true").CombinedOutput()
 			if err == nil || !strings.Contains(string(out), "a test of kills") || !strings.Contains(string(out), "curfew login") {
 				t.Errorf("curfew connect has no reason or no hint: %v\n%s", err, out)
 			}

@@ -211,7 +211,7 @@ func TestOperatorSeesTheFingerprint(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
 	u := newUser(t, r.Agent, "alice")
-	said, _ := u.command(t, "login", r.Gateway).CombinedOutput() // fails: the fingerprint is not confirmed
+	said, _ := u.Command(t, "login", r.Gateway).CombinedOutput() // fails: the fingerprint is not confirmed
 	shown := regexp.MustCompile(`sha256:[0-9a-f]{64}`).FindString(string(said))
 	status := r.MustCurfew(t, "status").Stdout
 	if shown == "" || !strings.Contains(status, "fingerprint: "+shown+"\n") || !strings.Contains(r.Log(), "fingerprint="+shown) {

@@ -39,5 +39,5 @@ var acrossUpgrades = []mutant{
 	{"upgrade: it begins while many local kills wait", "agent/internal/handover/give.go",
 		"return errManyNotes", "return nil", inUpgrade("ManyLocalKills")},
 	{"upgrade: sign-ins under way are lost", "agent/identity/carry.go",
-		"\tl.pending.byKey[lg.key] = lg\n", "", []string{"./test/oidc", "-run", "TokensSurviveUpgrades"}},
+		"\tl.pending.byKey[lg.key] = lg\n", "", []string{"./test/signin", "-run", "TokensSurviveUpgrades"}},
 }

@@ -6,16 +6,11 @@ package scale
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"testing"
 	"time"
@@ -26,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 // rig is the measured cluster.
@@ -120,24 +116,9 @@ func (r *rig) wait(what string, f func() error) {
 	}
 }
 
-// client returns a new client key with a certificate.
-func client() (tls.Certificate, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	cert := x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "scale"}, NotAfter: time.Now().Add(lifetime)}
-	der, err := x509.CreateCertificate(rand.Reader, &cert, &cert, &key.PublicKey, key)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	leaf, err := x509.ParseCertificate(der)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, err
-}
-
 // admit creates a session for a new client at a node. edit can change the request and may be nil.
 func admit(ctx context.Context, at *harness.Node, subject string, edit func(*api.CreateSessionRequest)) (session.ID, tls.Certificate, error) {
-	cert, err := client()
+	cert, err := selfsigned.Client()
 	if err != nil {
 		return session.ID{}, tls.Certificate{}, err
 	}

@@ -2,17 +2,17 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 )
 
 // A person with the role kill ends a session over the network, without root. The audit trail of each node alone says who did it, and why. That is also
@@ -20,13 +20,13 @@ import (
 func TestEveryNodeKnowsWhoEndedASession(t *testing.T) {
 	t.Parallel()
 	c := newClusterSite(t, "true", "", `admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`+"\n")
-	if _, err := ask(t, c.Nodes[1], c.creds); err != nil {
+	if _, err := sso.Ask(t, c.Nodes[1], c.creds); err != nil {
 		t.Fatal(err)
 	}
-	carol := &user{agent: c.Nodes[0].Agent, host: c.Nodes[0].Host, name: "carol"}
-	carol.withoutRoot(t)
-	carol.mustLogin(t)
-	if r := carol.curfew(t, "kill", "--agent", c.Nodes[0].Gateway, "--subject", "alice", "--reason", "laptop stolen"); r.Code != 0 {
+	carol := &sso.User{Agent: c.Nodes[0].Agent, Host: c.Nodes[0].Host, Name: "carol"}
+	carol.WithoutRoot(t)
+	carol.MustLogin(t)
+	if r := carol.Curfew(t, "kill", "--agent", c.Nodes[0].Gateway, "--subject", "alice", "--reason", "laptop stolen"); r.Code != 0 {
 		t.Fatalf("kill: %+v", r)
 	}
 	for _, n := range c.Nodes {
@@ -44,15 +44,4 @@ func TestEveryNodeKnowsWhoEndedASession(t *testing.T) {
 			return fmt.Errorf("found only %s", text)
 		})
 	}
-}
-
-// mustAudit waits until curfew audit prints a record of an action that matches a regular expression.
-func mustAudit(t testing.TB, agent *harness.Agent, action, want string) {
-	t.Helper()
-	harness.Eventually(t, "a record like "+want, func() error {
-		if text := agent.MustCurfew(t, "audit", "--action", action).Stdout; !regexp.MustCompile(want).MatchString(text) {
-			return fmt.Errorf("found only\n%s", text)
-		}
-		return nil
-	})
 }

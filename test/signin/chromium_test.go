@@ -2,10 +2,9 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -13,8 +12,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/curfew-proxy/curfew/test/internal/chromium"
-	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -24,56 +22,38 @@ var loopbackPage = regexp.MustCompile(`^http://127\.0\.0\.1:\d+/signed-in\?`)
 // screenshots.
 func TestSignInInChromium(t *testing.T) {
 	t.Parallel()
-	agent := deploy(t, fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)), "", "").agent
+	agent := sso.Deploy(t, fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)), "", "").Agent
 	t.Run("a user who signs in", func(t *testing.T) {
-		u := &user{agent: agent, home: t.TempDir()}
-		u.visit = func(t testing.TB, link string) {
-			tab := launchChromium(t, u.spki(t))
-			tab.do(t, chromedp.Navigate(link),
+		u := &sso.User{Agent: agent, Home: t.TempDir()}
+		u.Visit = func(t testing.TB, link string) {
+			tab := sso.LaunchChromium(t, u.SPKI(t))
+			tab.Do(t, chromedp.Navigate(link),
 				chromedp.SendKeys(chromedp.CSS("input[name=login]"), "alice"),
 				chromedp.SendKeys(chromedp.CSS("input[name=password]"), "any"),
 				chromedp.Click(chromedp.CSS("button[type=submit]")),
 				chromedp.Click(chromedp.CSS("form:not(:has(input[name=login])) button[type=submit]"))) // the consent form
-			tab.checkLastPage(t, "signed-in", loopbackPage, "You are signed in", "You can close this page and go on in your terminal.")
-			tab.do(t, chromedp.Navigate(link))
-			tab.checkLastPage(t, "used-link", startLink, "Not signed in",
+			checkLastPage(t, tab, "signed-in", loopbackPage, "You are signed in", "You can close this page and go on in your terminal.")
+			tab.Do(t, chromedp.Navigate(link))
+			checkLastPage(t, tab, "used-link", sso.StartLink, "Not signed in",
 				"This sign-in is unknown, finished or too old.", "Begin the sign-in again")
 		}
-		if r := u.loginOnceReached(t); r.Code != 0 || !strings.Contains(r.Stdout, "signed in as Alice") {
+		if r := u.LoginOnceReached(t); r.Code != 0 || !strings.Contains(r.Stdout, "signed in as Alice") {
 			t.Errorf("login: %+v", r)
 		}
-		if r := u.curfew(t, "connect", "echo", "--", "true"); r.Code != 0 {
+		if r := u.Curfew(t, "connect", "echo", "--", "true"); r.Code != 0 {
 			t.Errorf("connect: %+v", r)
 		}
 	})
 	t.Run("a user who declines", func(t *testing.T) {
-		u := &user{agent: agent, home: t.TempDir()}
-		u.visit = func(t testing.TB, link string) {
-			tab := launchChromium(t, u.spki(t))
-			tab.do(t, chromedp.Navigate(link), chromedp.Click(chromedp.CSS("a[href$='/abort']")))
-			tab.checkLastPage(t, "declined", loopbackPage, "Not signed in", "The sign-in was declined at the provider", "Run curfew login again")
+		u := &sso.User{Agent: agent, Home: t.TempDir()}
+		u.Visit = func(t testing.TB, link string) {
+			tab := sso.LaunchChromium(t, u.SPKI(t))
+			tab.Do(t, chromedp.Navigate(link), chromedp.Click(chromedp.CSS("a[href$='/abort']")))
+			checkLastPage(t, tab, "declined", loopbackPage, "Not signed in", "The sign-in was declined at the provider", "Run curfew login again")
 		}
-		if r := u.loginOnceReached(t); r.Code != 1 || !strings.Contains(r.Stderr, "the sign-in was declined at the provider") {
+		if r := u.LoginOnceReached(t); r.Code != 1 || !strings.Contains(r.Stderr, "the sign-in was declined at the provider") {
 			t.Errorf("login: %+v", r)
 		}
-		mustAudit(t, agent, "refusal", `127.0.0.1 +provider-refused: .*access_denied`)
+		sso.MustAudit(t, agent, "refusal", `127.0.0.1 +provider-refused: .*access_denied`)
 	})
-}
-
-// loginOnceReached signs in. It tries again while the agent cannot reach the provider.
-func (u *user) loginOnceReached(t testing.TB) (r harness.Result) {
-	t.Helper()
-	harness.Eventually(t, "the provider", func() error {
-		if r = u.login(t); strings.Contains(r.Stderr, "cannot be reached") {
-			return errors.New(r.Stderr)
-		}
-		return nil
-	})
-	return r
-}
-
-// spki returns the hash of the public key of the agent's certificate, in Chromium's format. It checks that the user trusts the certificate.
-func (u *user) spki(t testing.TB) string {
-	t.Helper()
-	return chromium.SPKI(t, u.agent.Gateway, u.roots(t))
 }

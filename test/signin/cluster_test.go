@@ -2,24 +2,23 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
-	"crypto/tls"
 	"fmt"
 	"io"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 )
 
 // clusterSite is a cluster with a provider on the first node's host. The user alice is signed in.
 type clusterSite struct {
 	*harness.Cluster
-	alice    *user
+	alice    *sso.User
 	creds    harness.Credentials // alice's
 	provider *oidc.Provider
 }
@@ -29,22 +28,15 @@ type clusterSite struct {
 func newClusterSite(t *testing.T, allow, more, extra string) *clusterSite {
 	t.Helper()
 	net := harness.NewNetwork(t, 3)
-	options := providerOptions(fmt.Sprintf("%s:%d", net.Addr(0), harness.GatewayPort))
+	options := sso.ProviderOptions(fmt.Sprintf("%s:%d", net.Addr(0), harness.GatewayPort))
 	options.On = net.Hosts[0].Do
 	provider := oidc.Start(t, options)
 	s := &clusterSite{provider: provider, Cluster: harness.StartCluster(t, harness.ClusterConfig{
-		Nodes: 3, Net: net, Allow: allow, Extra: providerYAML(t, provider.Issuer, more, extra)})}
-	s.alice = &user{agent: s.Nodes[0].Agent, host: s.Nodes[0].Host, home: t.TempDir(), name: "alice"}
-	s.alice.mustLogin(t)
-	s.creds = s.alice.credentials(t)
+		Nodes: 3, Net: net, Allow: allow, Extra: sso.ProviderYAML(t, provider.Issuer, more, extra)})}
+	s.alice = &sso.User{Agent: s.Nodes[0].Agent, Host: s.Nodes[0].Host, Home: t.TempDir(), Name: "alice"}
+	s.alice.MustLogin(t)
+	s.creds = s.alice.Credentials(t)
 	return s
-}
-
-// credentials returns the files that a sign-in has left.
-func (u *user) credentials(t testing.TB) harness.Credentials {
-	t.Helper()
-	store := filepath.Dir(u.ca(t))
-	return harness.Credentials{Cert: filepath.Join(store, "cert.pem"), Key: filepath.Join(store, "key.pem"), CA: filepath.Join(store, "ca.pem")}
 }
 
 // A user signs in at one node and opens connections through three. When the user signs out at the provider, all of them end. Every node
@@ -58,7 +50,7 @@ func TestLogoutInACluster(t *testing.T) {
 	}
 	ends := make(chan end, len(c.Nodes))
 	for _, n := range c.Nodes {
-		conn, err := ask(t, n, c.creds)
+		conn, err := sso.Ask(t, n, c.creds)
 		if err != nil {
 			t.Fatalf("%s: %v", n.Name, err)
 		}
@@ -68,7 +60,7 @@ func TestLogoutInACluster(t *testing.T) {
 		}()
 	}
 	began := time.Now()
-	if err := c.alice.browser.SignOut(t.Context(), c.provider); err != nil {
+	if err := c.alice.Browser.SignOut(t.Context(), c.provider); err != nil {
 		t.Fatal(err)
 	}
 	for range c.Nodes {
@@ -84,7 +76,7 @@ func TestLogoutInACluster(t *testing.T) {
 		}
 	}
 	for _, n := range c.Nodes {
-		if _, err := ask(t, n, c.creds); err == nil {
+		if _, err := sso.Ask(t, n, c.creds); err == nil {
 			t.Errorf("%s accepts the user again", n.Name)
 		}
 	}
@@ -95,33 +87,14 @@ func TestSignInThroughAnotherNode(t *testing.T) {
 	t.Parallel()
 	net := harness.NewNetwork(t, 2)
 	second := fmt.Sprintf("%s:%d", net.Addr(1), harness.GatewayPort)
-	options := providerOptions(second)
+	options := sso.ProviderOptions(second)
 	options.On = net.Hosts[0].Do
 	c := harness.StartCluster(t, harness.ClusterConfig{
-		Nodes: 2, Net: net, URL: "https://" + second, Extra: providerYAML(t, oidc.Start(t, options).Issuer, "", "")})
+		Nodes: 2, Net: net, URL: "https://" + second, Extra: sso.ProviderYAML(t, oidc.Start(t, options).Issuer, "", "")})
 	first := c.Nodes[0]
-	alice := &user{agent: first.Agent, host: first.Host, home: t.TempDir(), name: "alice"}
-	alice.mustLogin(t)
-	if alice.browser.Visited(second) == 0 || alice.browser.Visited(first.Gateway) != 0 {
-		t.Errorf("the browser visited the second node %d times, the first %d times", alice.browser.Visited(second), alice.browser.Visited(first.Gateway))
+	alice := &sso.User{Agent: first.Agent, Host: first.Host, Home: t.TempDir(), Name: "alice"}
+	alice.MustLogin(t)
+	if alice.Browser.Visited(second) == 0 || alice.Browser.Visited(first.Gateway) != 0 {
+		t.Errorf("the browser visited the second node %d times, the first %d times", alice.Browser.Visited(second), alice.Browser.Visited(first.Gateway))
 	}
-}
-
-// ask connects through a node and waits for an answer.
-func ask(t *testing.T, n *harness.Node, creds harness.Credentials) (*tls.Conn, error) {
-	t.Helper()
-	tcp, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
-	if err != nil {
-		return nil, err
-	}
-	t.Cleanup(func() { _ = tcp.Close() })
-	conn := tls.Client(tcp, creds.TLS(t, ""))
-	if err := tcp.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
-		return nil, err
-	}
-	if _, err := conn.Write([]byte("ping")); err != nil {
-		return nil, err
-	}
-	_, err = io.ReadFull(conn, make([]byte, 4))
-	return conn, err
 }

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"crypto/tls"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/network"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -26,7 +27,7 @@ import (
 func (s *clusterSite) streams(t *testing.T) (list []*tls.Conn) {
 	t.Helper()
 	for _, n := range s.Nodes {
-		conn, err := ask(t, n, s.creds)
+		conn, err := sso.Ask(t, n, s.creds)
 		if err != nil {
 			t.Fatalf("%s: %v", n.Name, err)
 		}
@@ -47,7 +48,7 @@ func (s *clusterSite) mustEnd(t *testing.T, streams []*tls.Conn) {
 		}
 	}
 	for _, n := range s.Nodes {
-		if _, err := ask(t, n, s.creds); err == nil {
+		if _, err := sso.Ask(t, n, s.creds); err == nil {
 			t.Errorf("%s accepts the user again", n.Name)
 		}
 	}
@@ -85,7 +86,7 @@ func TestRevalidationInACluster(t *testing.T) {
 		_, _ = conn.Read(make([]byte, 4))
 	}
 	s.mustEnd(t, streams)
-	if r := s.alice.curfew(t, "status"); r.Code != 0 {
+	if r := s.alice.Curfew(t, "status"); r.Code != 0 {
 		t.Errorf("the session has ended: %+v", r)
 	}
 
@@ -93,14 +94,14 @@ func TestRevalidationInACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range s.Nodes {
-		harness.Eventually(t, n.Name+" to accept the user again", func() error { _, err := ask(t, n, s.creds); return err })
+		harness.Eventually(t, n.Name+" to accept the user again", func() error { _, err := sso.Ask(t, n, s.creds); return err })
 	}
 	streams = s.streams(t)
 	if err := s.provider.RevokeGrants("alice"); err != nil {
 		t.Fatal(err)
 	}
 	s.mustEnd(t, streams)
-	if r := s.alice.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
+	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
 		t.Errorf("status: %+v", r)
 	}
 }
@@ -111,7 +112,7 @@ func TestClaimsEventInACluster(t *testing.T) {
 	t.Parallel()
 	key, port, token := jwt.NewKey(t, "k"), peers.FreePort(t), strings.Repeat("t0ken-", 8)
 	s := newClusterSite(t, `"dba" in identity.groups`, ", revalidate: {every: 1h}",
-		fmt.Sprintf("signals: [{name: idp, issuer: 'ISSUER', audience: curfew, jwks_uri: 'http://127.0.0.1:%d/', token_file: %s}]\n", port, secretFile(t, token)))
+		fmt.Sprintf("signals: [{name: idp, issuer: 'ISSUER', audience: curfew, jwks_uri: 'http://127.0.0.1:%d/', token_file: %s}]\n", port, sso.SecretFile(t, token)))
 	second := s.Nodes[1]
 	l, err := second.Host.Listen(fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
@@ -124,14 +125,14 @@ func TestClaimsEventInACluster(t *testing.T) {
 	if err := s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ask(t, second, s.creds); err != nil {
+	if _, err := sso.Ask(t, second, s.creds); err != nil {
 		t.Fatalf("a node refuses the user before the event: %v", err)
 	}
 
 	push(t, second.Agent, token, key.SignEvent(t, jwt.Event{Issuer: s.provider.Issuer, Subject: "alice", Type: "token-claims-change",
 		Details: map[string]any{"claims": map[string]any{"groups": []string{"sales"}}}}))
 	s.mustEnd(t, streams)
-	if r := s.alice.curfew(t, "status"); r.Code != 0 {
+	if r := s.alice.Curfew(t, "status"); r.Code != 0 {
 		t.Errorf("the session has ended: %+v", r)
 	}
 }
@@ -141,7 +142,7 @@ func TestClaimsEventInACluster(t *testing.T) {
 func TestSharedGrantInACluster(t *testing.T) {
 	t.Parallel()
 	net := harness.NewNetwork(t, 2)
-	options := providerOptions(fmt.Sprintf("%s:%d", net.Addr(0), harness.GatewayPort))
+	options := sso.ProviderOptions(fmt.Sprintf("%s:%d", net.Addr(0), harness.GatewayPort))
 	options.Clients[0]["redirect_uris"] = append(options.Clients[0]["redirect_uris"].([]string),
 		fmt.Sprintf("https://%s:%d/callback/corp", net.Addr(1), harness.GatewayPort))
 	options.Users["alice"] = oidc.Claims{"email": "alice@example.com", "email_verified": false}
@@ -149,21 +150,21 @@ func TestSharedGrantInACluster(t *testing.T) {
 	provider := oidc.Start(t, options)
 	relay(t, net, provider.Issuer)
 	cluster := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Net: net,
-		Extra: providerYAML(t, provider.Issuer, ", revalidate: {every: 1s}", "")})
-	first := &user{agent: cluster.Nodes[0].Agent, host: net.Hosts[0], home: t.TempDir(), name: "alice"}
-	first.mustLogin(t)
-	second := &user{agent: cluster.Nodes[1].Agent, host: net.Hosts[0], home: t.TempDir(),
-		visit: func(t testing.TB, link string) { _, _ = first.browser.Walk(t.Context(), link, nil) }}
-	second.mustLogin(t)
-	waitForText(t, "2 sessions", func() harness.Result { return first.agent.Curfew(t, "status") })
-	if r := first.agent.MustCurfew(t, "sessions", "-o", "json"); strings.Count(r.Stdout, "email_unverified") != 2 {
+		Extra: sso.ProviderYAML(t, provider.Issuer, ", revalidate: {every: 1s}", "")})
+	first := &sso.User{Agent: cluster.Nodes[0].Agent, Host: net.Hosts[0], Home: t.TempDir(), Name: "alice"}
+	first.MustLogin(t)
+	second := &sso.User{Agent: cluster.Nodes[1].Agent, Host: net.Hosts[0], Home: t.TempDir(),
+		Visit: func(t testing.TB, link string) { _, _ = first.Browser.Walk(t.Context(), link, nil) }}
+	second.MustLogin(t)
+	sso.WaitForText(t, "2 sessions", func() harness.Result { return first.Agent.Curfew(t, "status") })
+	if r := first.Agent.MustCurfew(t, "sessions", "-o", "json"); strings.Count(r.Stdout, "email_unverified") != 2 {
 		t.Errorf("a node takes an address for verified: %s", r.Stdout)
 	}
-	if r := first.curfew(t, "logout", "-o", "json"); !strings.Contains(r.Stdout, `"shared": true`) {
+	if r := first.Curfew(t, "logout", "-o", "json"); !strings.Contains(r.Stdout, `"shared": true`) {
 		t.Errorf("the first logout: %+v", r)
 	}
-	waitRevalidations(t, second.agent, 2)
-	if r := second.curfew(t, "logout", "-o", "json"); !strings.Contains(r.Stdout, `"revoked": true`) {
+	waitRevalidations(t, second.Agent, 2)
+	if r := second.Curfew(t, "logout", "-o", "json"); !strings.Contains(r.Stdout, `"revoked": true`) {
 		t.Errorf("the last logout: %+v", r)
 	}
 }

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"bufio"
@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/lemonldap"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -64,25 +65,25 @@ func must(t testing.TB, err error) {
 func setUp(t *testing.T, gateway string, p realProvider, every time.Duration) *harness.Agent {
 	t.Helper()
 	dir, upstream := t.TempDir(), peers.Postgres(t)
-	operator := &user{home: dir}
-	r := operator.curfew(t, "setup", "--config", filepath.Join(dir, "curfew.yaml"), "--url", "https://"+gateway,
-		"--issuer", p.issuer, "--client-id", "curfew", "--client-secret-file", secretFile(t, "s3cret"), "--dry-run",
+	operator := &sso.User{Home: dir}
+	r := operator.Curfew(t, "setup", "--config", filepath.Join(dir, "curfew.yaml"), "--url", "https://"+gateway,
+		"--issuer", p.issuer, "--client-id", "curfew", "--client-secret-file", sso.SecretFile(t, "s3cret"), "--dry-run",
 		"--service", "name=db,protocol=postgres,upstream="+upstream, "--allow", `"dba" in identity.groups`)
 	written := regexp.MustCompile(`(?s)(providers:.*)services:\n(.*)`).FindStringSubmatch(r.Stdout)
 	if r.Code != 0 || written == nil || !strings.Contains(r.Stdout, "profile "+p.profile) ||
 		!strings.Contains(r.Stdout, p.advice) {
 		t.Fatalf("setup: %+v", r)
 	}
-	providers := strings.Replace(written[1], "file: client-secret", "file: "+secretFile(t, "s3cret"), 1)
+	providers := strings.Replace(written[1], "file: client-secret", "file: "+sso.SecretFile(t, "s3cret"), 1)
 	return harness.Start(t, harness.Config{Gateway: gateway, Services: written[2],
 		Extra: fmt.Sprintf("%s    revalidate: {every: %s}\n", providers, every)})
 }
 
 // keepCookies gives a user one browser for all sign-ins.
-func (u *user) keepCookies(t testing.TB) *user {
-	u.browser = oidc.NewBrowser(u.name, u.agent.Roots(t))
-	u.visit = func(t testing.TB, link string) {
-		if page, err := u.browser.Walk(t.Context(), link, nil); err != nil || page.Status != 200 {
+func keepCookies(t testing.TB, u *sso.User) *sso.User {
+	u.Browser = oidc.NewBrowser(u.Name, u.Agent.Roots(t))
+	u.Visit = func(t testing.TB, link string) {
+		if page, err := u.Browser.Walk(t.Context(), link, nil); err != nil || page.Status != 200 {
 			t.Fatalf("the browser ended at %s: %d, %v\n%s", page.URL, page.Status, err, page.Body)
 		}
 	}
@@ -90,17 +91,17 @@ func (u *user) keepCookies(t testing.TB) *user {
 }
 
 // trySignIn runs curfew doctor --sign-in with the user's browser, and returns the checks by name.
-func (u *user) trySignIn(t *testing.T) (checks map[string]api.Check, code int) {
+func trySignIn(t *testing.T, u *sso.User) (checks map[string]api.Check, code int) {
 	t.Helper()
-	cmd := u.command(t, "--socket", u.agent.Socket, "doctor", "--sign-in", "-o", "json")
+	cmd := u.Command(t, "--socket", u.Agent.Socket, "doctor", "--sign-in", "-o", "json")
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Env = &out, append(cmd.Env, "BROWSER=")
 	stderr, err := cmd.StderrPipe()
 	must(t, err)
-	u.start(t, cmd)
+	u.Start(t, cmd)
 	for lines := bufio.NewScanner(stderr); lines.Scan(); {
-		if link := startLink.FindString(lines.Text()); link != "" {
-			page, err := u.browser.Walk(t.Context(), link, nil)
+		if link := sso.StartLink.FindString(lines.Text()); link != "" {
+			page, err := u.Browser.Walk(t.Context(), link, nil)
 			if err != nil || !strings.Contains(page.Body, "Trial sign-in") {
 				t.Fatalf("the browser ended at %s: %v\n%s", page.URL, err, page.Body)
 			}
@@ -150,44 +151,44 @@ func TestProvidersWithTheirDefaults(t *testing.T) {
 			gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 			p := start(t, "https://"+gateway+"/callback/sso")
 			a := setUp(t, gateway, p, time.Second)
-			alice := (&user{agent: a, home: t.TempDir(), name: "alice"}).keepCookies(t)
-			bob := (&user{agent: a, home: t.TempDir(), name: "bob"}).keepCookies(t)
-			alice.mustLogin(t)
+			alice := keepCookies(t, (&sso.User{Agent: a, Home: t.TempDir(), Name: "alice"}))
+			bob := keepCookies(t, (&sso.User{Agent: a, Home: t.TempDir(), Name: "bob"}))
+			alice.MustLogin(t)
 			asksAgain := time.After(p.ignoresPrompt)
-			hers := alice.psql(t)
+			hers := alice.Psql(t)
 			survives := func(what string) {
 				t.Helper()
 				waitRevalidations(t, a, 4)
-				if r := alice.curfew(t, "status"); r.Code != 0 {
+				if r := alice.Curfew(t, "status"); r.Code != 0 {
 					t.Fatalf("after %s: %+v", what, r)
 				}
 			}
 			<-asksAgain
-			if r := alice.signIn(t, "extend", "--no-browser"); r.Code != 0 {
+			if r := alice.SignIn(t, "extend", "--no-browser"); r.Code != 0 {
 				t.Fatalf("extend: %+v", r)
 			}
 			survives("extend")
-			hers.mustRun(t)
+			hers.MustRun(t)
 
-			laptop := &user{agent: a, home: t.TempDir(), name: "alice", visit: alice.visit}
-			laptop.mustLogin(t)
-			if r := laptop.curfew(t, "logout"); r.Code != 0 || !strings.Contains(r.Stdout, "another session of yours") {
+			laptop := &sso.User{Agent: a, Home: t.TempDir(), Name: "alice", Visit: alice.Visit}
+			laptop.MustLogin(t)
+			if r := laptop.Curfew(t, "logout"); r.Code != 0 || !strings.Contains(r.Stdout, "another session of yours") {
 				t.Errorf("logout: %+v", r)
 			}
 			survives("the logout of another session")
 			checkTrial(t, alice)
 			survives("a trial")
-			alice.mustLogin(t)
+			alice.MustLogin(t)
 			survives("a second sign-in")
 
-			bob.mustLogin(t)
-			hers, his := alice.psql(t), bob.psql(t)
+			bob.MustLogin(t)
+			hers, his := alice.Psql(t), bob.Psql(t)
 			p.leaveGroups("bob")
-			his.mustEnd(t)
-			hers.mustRun(t)
+			his.MustEnd(t)
+			hers.MustRun(t)
 			p.disable("alice")
-			hers.mustEnd(t)
-			if r := alice.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
+			hers.MustEnd(t)
+			if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
 				t.Errorf("status of a disabled user: %+v", r)
 			}
 			if strings.Contains(a.Log(), "session not revalidated") {
@@ -197,21 +198,21 @@ func TestProvidersWithTheirDefaults(t *testing.T) {
 	}
 }
 
-func checkTrial(t *testing.T, alice *user) {
+func checkTrial(t *testing.T, alice *sso.User) {
 	t.Helper()
-	before, passwords := alice.agent.MustCurfew(t, "sessions", "-o", "json").Stdout, alice.browser.Passwords
-	checks, code := alice.trySignIn(t)
+	before, passwords := alice.Agent.MustCurfew(t, "sessions", "-o", "json").Stdout, alice.Browser.Passwords
+	checks, code := trySignIn(t, alice)
 	for name, want := range map[string]string{"names": "alice@example.com", "groups": "dba, staff", "services": "db",
 		"roles": "none", "refresh": "works", "authenticates again": "when it is asked", "disabled user": "up to 1s,"} {
 		if c := checks[name]; !c.OK || !strings.Contains(c.Detail, want) {
 			t.Errorf("%s: %+v, want %q", name, c, want)
 		}
 	}
-	if code != 0 || alice.browser.Passwords != passwords+1 {
-		t.Errorf("exit code %d after %d passwords", code, alice.browser.Passwords-passwords)
+	if code != 0 || alice.Browser.Passwords != passwords+1 {
+		t.Errorf("exit code %d after %d passwords", code, alice.Browser.Passwords-passwords)
 	}
 	ids := regexp.MustCompile(`"id": *"\w+"`)
-	after := alice.agent.MustCurfew(t, "sessions", "-o", "json").Stdout
+	after := alice.Agent.MustCurfew(t, "sessions", "-o", "json").Stdout
 	if !slices.Equal(ids.FindAllString(before, -1), ids.FindAllString(after, -1)) {
 		t.Errorf("the trial has changed the sessions:\n%s\n%s", before, after)
 	}

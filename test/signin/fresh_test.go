@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"errors"
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -28,13 +29,13 @@ func TestCredentialChange(t *testing.T) {
 	key, token := jwt.NewKey(t, "k"), strings.Repeat("t0ken-", 8)
 	keys := httptest.NewServer(jwt.Serve(key))
 	t.Cleanup(keys.Close)
-	d := deploy(t, fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)), "", fmt.Sprintf(
-		"signals: [{name: idp, issuer: 'ISSUER', audience: curfew, jwks_uri: '%s', token_file: %s, credential_change: fresh}]\n", keys.URL, secretFile(t, token)))
-	agent := d.agent
+	d := sso.Deploy(t, fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)), "", fmt.Sprintf(
+		"signals: [{name: idp, issuer: 'ISSUER', audience: curfew, jwks_uri: '%s', token_file: %s, credential_change: fresh}]\n", keys.URL, sso.SecretFile(t, token)))
+	agent := d.Agent
 
-	alice := &user{agent: agent, home: t.TempDir(), name: "alice"}
-	alice.mustLogin(t)
-	browser := alice.browser // keeps its cookies at the provider
+	alice := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	alice.MustLogin(t)
+	browser := alice.Browser // keeps its cookies at the provider
 	walk := func(t testing.TB, link string, stop func(*url.URL) bool) oidc.Page {
 		t.Helper()
 		page, err := browser.Walk(t.Context(), link, stop)
@@ -43,11 +44,11 @@ func TestCredentialChange(t *testing.T) {
 		}
 		return page
 	}
-	thief := &user{agent: agent, home: t.TempDir(), name: "alice", visit: func(t testing.TB, link string) { walk(t, link, nil) }}
-	if r := thief.login(t); r.Code != 0 || browser.Passwords != 1 {
+	thief := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice", Visit: func(t testing.TB, link string) { walk(t, link, nil) }}
+	if r := thief.Login(t); r.Code != 0 || browser.Passwords != 1 {
 		t.Fatalf("no silent sign-in through single sign-on, %d passwords: %+v", browser.Passwords, r)
 	}
-	stream, err := thief.dialService(t, "echo", "before")
+	stream, err := thief.DialService(t, "echo", "before")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func TestCredentialChange(t *testing.T) {
 		}
 		return errors.New("still the same second")
 	})
-	push(t, agent, token, key.SignEvent(t, jwt.Event{Issuer: d.provider.Issuer, Subject: "alice", Type: "credential-change",
+	push(t, agent, token, key.SignEvent(t, jwt.Event{Issuer: d.Provider.Issuer, Subject: "alice", Type: "credential-change",
 		Details: map[string]any{"credential_type": "password", "change_type": "update"}}))
 	if err := stream.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
 		t.Fatal(err)
@@ -69,7 +70,7 @@ func TestCredentialChange(t *testing.T) {
 	agent.Stop(t)
 	agent.Run(t)
 
-	thief.visit = func(t testing.TB, link string) {
+	thief.Visit = func(t testing.TB, link string) {
 		askedAnew := 0
 		page := walk(t, link, func(u *url.URL) bool {
 			if q := u.Query(); q.Get("prompt") == "login consent" && q.Get("max_age") == "0" {
@@ -80,15 +81,15 @@ func TestCredentialChange(t *testing.T) {
 		if askedAnew != 1 || browser.Passwords != 1 {
 			t.Fatalf("%d requests for a new authentication, %d passwords, at %s", askedAnew, browser.Passwords, page.URL)
 		}
-		if r := thief.curfew(t, "status"); r.Code == 0 {
+		if r := thief.Curfew(t, "status"); r.Code == 0 {
 			t.Errorf("a session without a password: %+v", r)
 		}
 		walk(t, page.URL.String(), nil)
 	}
-	if r := thief.login(t); r.Code != 0 || browser.Passwords != 2 {
+	if r := thief.Login(t); r.Code != 0 || browser.Passwords != 2 {
 		t.Errorf("with the password, entered %d times: %+v", browser.Passwords, r)
 	}
-	if _, err := thief.dialService(t, "echo", "after"); err != nil {
+	if _, err := thief.DialService(t, "echo", "after"); err != nil {
 		t.Error(err)
 	}
 }

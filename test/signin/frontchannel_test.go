@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"encoding/base64"
@@ -18,10 +18,10 @@ import (
 func TestFrontChannelLogout(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", ", front_channel_logout: true")
-	hers, his := s.alice.psql(t), s.bob.psql(t)
+	hers, his := s.alice.Psql(t), s.bob.Psql(t)
 	fetch := func(sid string) int {
-		q := url.Values{"iss": {s.provider.Issuer}, "sid": {sid}}
-		page, err := s.alice.browser.Walk(t.Context(), "https://"+s.agent.Gateway+"/frontchannel-logout/corp?"+q.Encode(), nil)
+		q := url.Values{"iss": {s.Provider.Issuer}, "sid": {sid}}
+		page, err := s.alice.Browser.Walk(t.Context(), "https://"+s.Agent.Gateway+"/frontchannel-logout/corp?"+q.Encode(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -30,22 +30,22 @@ func TestFrontChannelLogout(t *testing.T) {
 	if status := fetch("made-up"); status != http.StatusOK { // the answer does not reveal which sids exist
 		t.Errorf("an unknown sid: %d", status)
 	}
-	hers.mustRun(t)
+	hers.MustRun(t)
 	if status := fetch(s.sidOf(t, "alice")); status != http.StatusOK {
 		t.Errorf("the sid of alice: %d", status)
 	}
-	hers.mustEnd(t)
-	if r := s.alice.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "front-channel logout") {
+	hers.MustEnd(t)
+	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "front-channel logout") {
 		t.Errorf("status: %+v", r)
 	}
-	his.mustRun(t)
-	s.alice.mustLogin(t)
+	his.MustRun(t)
+	s.alice.MustLogin(t)
 }
 
 // sidOf returns the sid in a user's ID token.
 func (s *site) sidOf(t *testing.T, subject string) string {
 	t.Helper()
-	tokens, err := s.provider.Tokens()
+	tokens, err := s.Provider.Tokens()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"crypto/ecdsa"
@@ -18,88 +18,70 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // deployWith is deploy for an echo service, with a change to the options of the provider. It returns alice, too.
-func deployWith(t *testing.T, change func(*oidc.Options), provider, extra string) (*deployment, *user) {
+func deployWith(t *testing.T, change func(*oidc.Options), provider, extra string) (*sso.Deployment, *sso.User) {
 	t.Helper()
 	gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
-	d := &deployment{options: providerOptions(gateway)}
-	change(&d.options)
-	d.provider = oidc.Start(t, d.options)
-	d.config = harness.Config{Gateway: gateway, Extra: providerYAML(t, d.provider.Issuer, provider, extra),
+	d := &sso.Deployment{Options: sso.ProviderOptions(gateway)}
+	change(&d.Options)
+	d.Provider = oidc.Start(t, d.Options)
+	d.Config = harness.Config{Gateway: gateway, Extra: sso.ProviderYAML(t, d.Provider.Issuer, provider, extra),
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))}
-	d.agent = harness.Start(t, d.config)
-	return d, (&user{agent: d.agent, home: t.TempDir(), name: "alice"}).keepCookies(t)
-}
-
-// reconfigure changes a text in the top-level YAML of the agent, and reloads it.
-func (d *deployment) reconfigure(t *testing.T, old, text string) {
-	t.Helper()
-	d.config.Extra = strings.Replace(d.config.Extra, old, text, 1)
-	d.agent.Configure(t, d.config)
-	d.agent.MustCurfew(t, "reload", "--run", filepath.Join(d.agent.Dir, "run"))
-}
-
-// waitForText waits until the output of a command has a text.
-func waitForText(t *testing.T, want string, run func() harness.Result) {
-	t.Helper()
-	harness.Eventually(t, want, func() error {
-		if r := run(); !strings.Contains(r.Stdout+r.Stderr, want) {
-			return fmt.Errorf("%+v", r)
-		}
-		return nil
-	})
+	d.Agent = harness.Start(t, d.Config)
+	return d, keepCookies(t, (&sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "alice"}))
 }
 
 // A client that may not have offline_access still signs in. The operator learns that nothing can revoke the sessions.
 func TestRefusedScope(t *testing.T) {
 	t.Parallel()
 	d, alice := deployWith(t, func(o *oidc.Options) { o.Clients[0]["scope"] = "openid profile email" }, "", "")
-	alice.mustLogin(t)
-	if alice.browser.Passwords != 1 {
-		t.Errorf("%d passwords", alice.browser.Passwords)
+	alice.MustLogin(t)
+	if alice.Browser.Passwords != 1 {
+		t.Errorf("%d passwords", alice.Browser.Passwords)
 	}
 	for _, command := range []string{"status", "doctor"} {
-		if r := d.agent.Curfew(t, command); !strings.Contains(r.Stdout, "1 session is not revalidated") {
+		if r := d.Agent.Curfew(t, command); !strings.Contains(r.Stdout, "1 session is not revalidated") {
 			t.Errorf("%s: %+v", command, r)
 		}
 	}
-	if metrics := d.agent.Metrics(t); !strings.Contains(metrics, `curfew_sessions_unrevocable{provider="corp"} 1`) {
+	if metrics := d.Agent.Metrics(t); !strings.Contains(metrics, `curfew_sessions_unrevocable{provider="corp"} 1`) {
 		t.Errorf("metrics:\n%s", metrics)
 	}
-	checks, code := alice.trySignIn(t)
+	checks, code := trySignIn(t, alice)
 	if code != 3 || checks["sign-in"].OK || checks["refresh"].OK || !checks["groups"].OK ||
 		checks["disabled user"].Detail != "keeps access for up to 12h" {
 		t.Errorf("exit code %d: %+v", code, checks)
 	}
 
-	d.reconfigure(t, "client_id:", "require_refresh_token: true, client_id:")
-	bob := &user{agent: d.agent, home: t.TempDir(), name: "bob"}
-	if r := bob.login(t); r.Code == 0 {
+	d.Reconfigure(t, "client_id:", "require_refresh_token: true, client_id:")
+	bob := &sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "bob"}
+	if r := bob.Login(t); r.Code == 0 {
 		t.Errorf("a sign-in without a refresh token: %+v", r)
 	}
-	waitForText(t, "require_refresh_token", func() harness.Result { return harness.Result{Stdout: d.agent.Log()} })
+	sso.WaitForText(t, "require_refresh_token", func() harness.Result { return harness.Result{Stdout: d.Agent.Log()} })
 }
 
 // A wrong secret is a problem at once, and ends no session within the grace time.
 func TestExpiredSecret(t *testing.T) {
 	t.Parallel()
 	d, alice := deployWith(t, func(*oidc.Options) {}, ", revalidate: {every: 1s}", "")
-	alice.mustLogin(t)
-	status := func() harness.Result { return d.agent.Curfew(t, "status") }
-	wrong := "client_secret_file: " + secretFile(t, "expired") + ", revalidate: {every: 1s}}\n#"
-	d.reconfigure(t, "client_secret_file:", wrong)
-	waitForText(t, "refuses the agent's client: the provider answered 401: invalid_client", status)
-	waitForText(t, "`curfew extend` renews it", func() harness.Result { return alice.curfew(t, "status") })
-	d.reconfigure(t, wrong, "client_secret_file:")
-	waitRevalidations(t, d.agent, 1)
+	alice.MustLogin(t)
+	status := func() harness.Result { return d.Agent.Curfew(t, "status") }
+	wrong := "client_secret_file: " + sso.SecretFile(t, "expired") + ", revalidate: {every: 1s}}\n#"
+	d.Reconfigure(t, "client_secret_file:", wrong)
+	sso.WaitForText(t, "refuses the agent's client: the provider answered 401: invalid_client", status)
+	sso.WaitForText(t, "`curfew extend` renews it", func() harness.Result { return alice.Curfew(t, "status") })
+	d.Reconfigure(t, wrong, "client_secret_file:")
+	waitRevalidations(t, d.Agent, 1)
 	if r := status(); strings.Contains(r.Stdout, "problem") {
 		t.Errorf("with the right secret: %+v", r)
 	}
-	if r := alice.curfew(t, "status"); r.Code != 0 || r.Stderr != "" {
+	if r := alice.Curfew(t, "status"); r.Code != 0 || r.Stderr != "" {
 		t.Errorf("the session: %+v", r)
 	}
 }
@@ -108,9 +90,9 @@ func TestExpiredSecret(t *testing.T) {
 func TestWrongDiscoveryURL(t *testing.T) {
 	t.Parallel()
 	d, alice := deployWith(t, func(*oidc.Options) {}, "", "")
-	alice.mustLogin(t)
-	d.reconfigure(t, "client_id:", "discovery_url: '"+d.provider.Issuer+"/nowhere', client_id:")
-	waitForText(t, "earlier discovery document", func() harness.Result { return d.agent.Curfew(t, "status") })
+	alice.MustLogin(t)
+	d.Reconfigure(t, "client_id:", "discovery_url: '"+d.Provider.Issuer+"/nowhere', client_id:")
+	sso.WaitForText(t, "earlier discovery document", func() harness.Result { return d.Agent.Curfew(t, "status") })
 }
 
 // A trial does not take SCIM for a way to end sessions until a provisioned user matches the sign-in.
@@ -118,12 +100,12 @@ func TestTrialWithSCIM(t *testing.T) {
 	t.Parallel()
 	token := strings.Repeat("t0ken-", 8)
 	d, alice := deployWith(t, func(*oidc.Options) {}, ", scopes: [profile]",
-		"scim: [{name: hr, issuer: 'ISSUER', token_file: "+secretFile(t, token)+"}]")
+		"scim: [{name: hr, issuer: 'ISSUER', token_file: "+sso.SecretFile(t, token)+"}]")
 	for _, want := range []bool{false, true} {
-		if checks, _ := alice.trySignIn(t); checks["disabled user"].OK != want || checks["refresh"].OK {
+		if checks, _ := trySignIn(t, alice); checks["disabled user"].OK != want || checks["refresh"].OK {
 			t.Errorf("provisioned: %v; %+v", want, checks)
 		}
-		d.agent.Do(t, harness.Request{Method: "POST", Path: "/scim/v2/hr/Users", Token: token,
+		d.Agent.Do(t, harness.Request{Method: "POST", Path: "/scim/v2/hr/Users", Token: token,
 			ContentType: "application/scim+json", Body: `{"userName":"alice"}`})
 	}
 }
@@ -132,20 +114,20 @@ func TestTrialWithSCIM(t *testing.T) {
 func TestRevalidationAfterAReboot(t *testing.T) {
 	t.Parallel()
 	d, alice := deployWith(t, func(*oidc.Options) {}, ", revalidate: {every: 1s, grace: 1h}", "")
-	alice.mustLogin(t)
-	bob := (&user{agent: d.agent, home: t.TempDir(), name: "bob"}).keepCookies(t)
-	bob.mustLogin(t)
-	d.agent.Stop(t)
-	must(t, os.RemoveAll(filepath.Join(d.agent.Dir, "run")))
-	d.agent.Run(t)
-	waitForText(t, "`curfew extend` renews it", func() harness.Result { return alice.curfew(t, "status") })
-	waitForText(t, "2 sessions are overdue", func() harness.Result { return d.agent.Curfew(t, "status") })
-	if r := alice.signIn(t, "extend", "--no-browser"); r.Code != 0 {
+	alice.MustLogin(t)
+	bob := keepCookies(t, (&sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "bob"}))
+	bob.MustLogin(t)
+	d.Agent.Stop(t)
+	must(t, os.RemoveAll(filepath.Join(d.Agent.Dir, "run")))
+	d.Agent.Run(t)
+	sso.WaitForText(t, "`curfew extend` renews it", func() harness.Result { return alice.Curfew(t, "status") })
+	sso.WaitForText(t, "2 sessions are overdue", func() harness.Result { return d.Agent.Curfew(t, "status") })
+	if r := alice.SignIn(t, "extend", "--no-browser"); r.Code != 0 {
 		t.Fatalf("extend: %+v", r)
 	}
-	d.reconfigure(t, "grace: 1h", "grace: 5s")
-	waitForText(t, "not-revalidated", func() harness.Result { return bob.curfew(t, "status") })
-	if r := alice.curfew(t, "status"); r.Code != 0 {
+	d.Reconfigure(t, "grace: 1h", "grace: 5s")
+	sso.WaitForText(t, "not-revalidated", func() harness.Result { return bob.Curfew(t, "status") })
+	if r := alice.Curfew(t, "status"); r.Code != 0 {
 		t.Errorf("the extended session: %+v", r)
 	}
 }
@@ -156,16 +138,16 @@ func TestUnverifiedAddress(t *testing.T) {
 	d, alice := deployWith(t, func(o *oidc.Options) {
 		o.Users["alice"] = oidc.Claims{"email": "carol@example.com", "email_verified": false}
 	}, ", revalidate: {every: 1s}", `admins: [{allow: 'identity.email == "carol@example.com"', roles: [view]}]`)
-	alice.mustLogin(t)
-	list := func() harness.Result { return alice.curfew(t, "sessions", "--agent", d.agent.Gateway) }
+	alice.MustLogin(t)
+	list := func() harness.Result { return alice.Curfew(t, "sessions", "--agent", d.Agent.Gateway) }
 	if r := list(); r.Code == 0 || !strings.Contains(r.Stderr, "trust_unverified_email") {
 		t.Errorf("as an administrator: %+v", r)
 	}
-	if res, r := d.agent.KillJSON(t, "--subject", "carol@example.com", "--dry-run"); len(res.Sessions) != 1 {
+	if res, r := d.Agent.KillJSON(t, "--subject", "carol@example.com", "--dry-run"); len(res.Sessions) != 1 {
 		t.Errorf("kill: %+v", r)
 	}
-	d.reconfigure(t, "client_id:", "trust_unverified_email: true, client_id:")
-	waitForText(t, "carol@example.com", func() harness.Result { return harness.Result{Stdout: list().Stdout} })
+	d.Reconfigure(t, "client_id:", "trust_unverified_email: true, client_id:")
+	sso.WaitForText(t, "carol@example.com", func() harness.Result { return harness.Result{Stdout: list().Stdout} })
 }
 
 // A real provider accepts the client's assertions: for the code, for a refresh and for a revocation.
@@ -183,14 +165,14 @@ func TestPrivateKeyJWT(t *testing.T) {
 		o.Clients[0]["jwks"] = map[string]any{"keys": []any{map[string]any{
 			"kty": "EC", "crv": "P-256", "kid": "one", "x": text(point[1:33]), "y": text(point[33:])}}}
 	}, "", "")
-	if checks, code := alice.trySignIn(t); code != 1 || !strings.Contains(checks["sign-in"].Detail, "invalid_client") {
+	if checks, code := trySignIn(t, alice); code != 1 || !strings.Contains(checks["sign-in"].Detail, "invalid_client") {
 		t.Errorf("with a secret: exit code %d, %+v", code, checks)
 	}
-	file := secretFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})))
-	d.reconfigure(t, "client_secret_file:", "client_key_file: "+file+", client_key_id: one, revalidate: {every: 1s}}\n#")
-	alice.mustLogin(t)
-	waitRevalidations(t, d.agent, 1)
-	if r := alice.curfew(t, "logout", "-o", "json"); !strings.Contains(r.Stdout, `"revoked": true`) {
+	file := sso.SecretFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})))
+	d.Reconfigure(t, "client_secret_file:", "client_key_file: "+file+", client_key_id: one, revalidate: {every: 1s}}\n#")
+	alice.MustLogin(t)
+	waitRevalidations(t, d.Agent, 1)
+	if r := alice.Curfew(t, "logout", "-o", "json"); !strings.Contains(r.Stdout, `"revoked": true`) {
 		t.Errorf("logout: %+v", r)
 	}
 }

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"fmt"
@@ -17,30 +17,31 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 )
 
 // checkLastPage waits for the last page of a sign-in and checks its texts. The page must follow both colour schemes, load nothing else and
 // have a content security policy that blocks injected elements.
-func (b *tab) checkLastPage(t testing.TB, name string, at *regexp.Regexp, texts ...string) {
+func checkLastPage(t testing.TB, b *sso.Tab, name string, at *regexp.Regexp, texts ...string) {
 	t.Helper()
-	shown := b.text(t, at)
+	shown := text(t, b, at)
 	for _, text := range texts {
 		if !strings.Contains(shown, text) {
 			t.Errorf("the page at %s shows %q, want %q in it", at, shown, text)
 		}
 	}
-	if red, _, _, _ := b.screenshot(t, name, "light").At(0, 0).RGBA(); red < 0xc000 {
+	if red, _, _, _ := b.Screenshot(t, name, "light").At(0, 0).RGBA(); red < 0xc000 {
 		t.Errorf("light scheme: red is %#x in the corner", red)
 	}
-	if red, _, _, _ := b.screenshot(t, name, "dark").At(0, 0).RGBA(); red > 0x4000 {
+	if red, _, _, _ := b.Screenshot(t, name, "dark").At(0, 0).RGBA(); red > 0x4000 {
 		t.Errorf("dark scheme: red is %#x in the corner", red)
 	}
-	b.checkSelfContained(t, at)
-	b.checkPolicy(t)
+	checkSelfContained(t, b, at)
+	checkPolicy(t, b)
 }
 
 // text waits until a page has loaded and returns its visible text.
-func (b *tab) text(t testing.TB, at *regexp.Regexp) string {
+func text(t testing.TB, b *sso.Tab, at *regexp.Regexp) string {
 	t.Helper()
 	type state struct {
 		URL   string `json:"url"`
@@ -49,7 +50,7 @@ func (b *tab) text(t testing.TB, at *regexp.Regexp) string {
 	}
 	var page state
 	harness.Eventually(t, "a page at "+at.String(), func() (err error) {
-		page, err = run(b, chromedp.Evaluate[state]("({url: location.href, state: document.readyState, text: document.body?.innerText ?? ''})"))
+		page, err = sso.Run(b, chromedp.Evaluate[state]("({url: location.href, state: document.readyState, text: document.body?.innerText ?? ''})"))
 		if err == nil && (page.State != "complete" || !at.MatchString(page.URL)) {
 			err = fmt.Errorf("the tab shows %q", page)
 		}
@@ -60,12 +61,12 @@ func (b *tab) text(t testing.TB, at *regexp.Regexp) string {
 
 // checkSelfContained checks that the page has no scripts, caused no request but its own, and wrote nothing to the console. Call it before
 // the test changes the page.
-func (b *tab) checkSelfContained(t testing.TB, at *regexp.Regexp) {
+func checkSelfContained(t testing.TB, b *sso.Tab, at *regexp.Regexp) {
 	t.Helper()
-	if scripts, err := run(b, chromedp.Evaluate[int]("document.scripts.length")); err != nil || scripts != 0 {
+	if scripts, err := sso.Run(b, chromedp.Evaluate[int]("document.scripts.length")); err != nil || scripts != 0 {
 		t.Errorf("%d scripts on the page, %v", scripts, err)
 	}
-	events := b.recorded()
+	events := b.Recorded()
 	var page cdp.LoaderID // of the last visit
 	for _, event := range events {
 		if e, ok := event.(*network.EventRequestWillBeSent); ok && e.Type == network.ResourceTypeDocument && at.MatchString(e.DocumentURL) {
@@ -103,9 +104,9 @@ func (b *tab) checkSelfContained(t testing.TB, at *regexp.Regexp) {
 }
 
 // checkPolicy adds a script and an external image to the page, as an attacker would. The policy must block both.
-func (b *tab) checkPolicy(t testing.TB) {
+func checkPolicy(t testing.TB, b *sso.Tab) {
 	t.Helper()
-	violated, err := run(b, chromedp.Evaluate[[]string](`new Promise(resolve => {
+	violated, err := sso.Run(b, chromedp.Evaluate[[]string](`new Promise(resolve => {
 		const seen = [];
 		document.addEventListener('securitypolicyviolation', e => {
 			seen.push(e.effectiveDirective);

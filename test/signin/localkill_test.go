@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"errors"
@@ -12,26 +12,27 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 )
 
 // kill --local finds a user by the email address while the proxy process hangs. So does a search of the audit trail.
 func TestLocalKillByAddress(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", "")
-	u := &user{agent: s.agent, home: t.TempDir(), name: "carol"}
-	u.mustLogin(t)
-	carol, bob := u.psql(t), s.bob.psql(t)
-	proxy := s.agent.ProxyPID(t)
+	u := &sso.User{Agent: s.Agent, Home: t.TempDir(), Name: "carol"}
+	u.MustLogin(t)
+	carol, bob := u.Psql(t), s.bob.Psql(t)
+	proxy := s.Agent.ProxyPID(t)
 	harness.Signal(t, proxy, syscall.SIGSTOP)
 	defer func() { _ = syscall.Kill(proxy, syscall.SIGCONT) }() // after a failure
-	k, res := s.agent.KillJSON(t, "--local", "--run", filepath.Join(s.agent.Dir, "run"), "--subject", "CAROL@example.com")
+	k, res := s.Agent.KillJSON(t, "--local", "--run", filepath.Join(s.Agent.Dir, "run"), "--subject", "CAROL@example.com")
 	if res.Code != 0 || len(k.Sessions) != 1 || k.Destroyed+k.Gone != 1 || !k.Verified {
 		t.Fatalf("%+v, %+v", k, res)
 	}
-	carol.mustEnd(t)
+	carol.MustEnd(t)
 	harness.Signal(t, proxy, syscall.SIGCONT)
 	harness.Eventually(t, "all records of the user", func() error {
-		text := s.agent.MustCurfew(t, "audit", "--subject", "Carol@Example.com").Stdout
+		text := s.Agent.MustCurfew(t, "audit", "--subject", "Carol@Example.com").Stdout
 		for _, action := range []string{"sign-in", "connection", "close", "end", "kill"} {
 			if !strings.Contains(text, "  "+action+" ") || strings.Contains(text, "bob") {
 				return errors.New(text)
@@ -39,5 +40,5 @@ func TestLocalKillByAddress(t *testing.T) {
 		}
 		return nil
 	})
-	bob.mustRun(t)
+	bob.MustRun(t)
 }

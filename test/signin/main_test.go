@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package oidc_test
+//go:build linux
+
+// Package signin tests sign-in, revalidation and logout with real OpenID providers.
+package signin
 
 import (
 	"testing"

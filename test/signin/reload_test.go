@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -20,7 +21,7 @@ import (
 // reloads keep connections.
 func TestProviderIsReloaded(t *testing.T) {
 	t.Parallel()
-	secret := secretFile(t, "wrong")
+	secret := sso.SecretFile(t, "wrong")
 	write := func(text string) {
 		t.Helper()
 		if err := os.WriteFile(secret, []byte(text), 0o600); err != nil {
@@ -28,24 +29,24 @@ func TestProviderIsReloaded(t *testing.T) {
 		}
 	}
 	gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
-	provider := oidc.Start(t, providerOptions(gateway))
+	provider := oidc.Start(t, sso.ProviderOptions(gateway))
 	cfg := harness.Config{
 		Gateway:  gateway,
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)),
 		Extra:    fmt.Sprintf("providers:\n  - {name: corp, issuer: %q, client_id: curfew, client_secret_file: %s}\n", provider.Issuer, secret),
 	}
 	agent := harness.Start(t, cfg)
-	u := &user{agent: agent, home: t.TempDir(), name: "alice"}
+	u := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
 	harness.Eventually(t, "the wrong secret to be noticed", func() error {
-		if r := u.login(t); r.Code == 0 || !strings.Contains(r.Stderr, "invalid_client") {
+		if r := u.Login(t); r.Code == 0 || !strings.Contains(r.Stderr, "invalid_client") {
 			return fmt.Errorf("%+v", r)
 		}
 		return nil
 	})
 	write("s3cret")
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
-	u.mustLogin(t)
-	open, err := u.dialService(t, "echo", "before")
+	u.MustLogin(t)
+	open, err := u.DialService(t, "echo", "before")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +58,7 @@ func TestProviderIsReloaded(t *testing.T) {
 		}
 		return nil
 	})
-	if err := exchange(open, "after"); err != nil {
+	if err := sso.Exchange(open, "after"); err != nil {
 		t.Errorf("a changed secret ended a connection: %v", err)
 	}
 	write("s3cret")
@@ -67,7 +68,7 @@ func TestProviderIsReloaded(t *testing.T) {
 	if n, err := open.Read(make([]byte, 1)); err == nil {
 		t.Errorf("%d bytes from a connection whose provider was removed", n)
 	}
-	if r := u.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "removed from the configuration") {
+	if r := u.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "removed from the configuration") {
 		t.Errorf("status: %+v", r)
 	}
 }

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"errors"
@@ -21,27 +21,27 @@ import (
 func TestRevokedGrant(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", ", revalidate: {every: 1s}")
-	hers, his := s.alice.psql(t), s.bob.psql(t)
-	if err := s.provider.RevokeGrants("alice"); err != nil {
+	hers, his := s.alice.Psql(t), s.bob.Psql(t)
+	if err := s.Provider.RevokeGrants("alice"); err != nil {
 		t.Fatal(err)
 	}
-	hers.mustEnd(t)
-	if r := s.alice.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
+	hers.MustEnd(t)
+	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
 		t.Errorf("status: %+v", r)
 	}
-	his.mustRun(t)
-	his.stop() // the agent stops without a delay, and does not interrupt a refresh
-	<-his.done
-	harness.Signal(t, s.agent.EnforcerPID(), syscall.SIGTERM)
-	s.agent.WaitExit(t)
-	s.agent.Run(t)
-	his = s.bob.psql(t)
-	waitRefreshes(t, s.provider, 2) // the first one uses a stored token
-	his.mustRun(t)
-	if err := s.provider.RevokeGrants("bob"); err != nil {
+	his.MustRun(t)
+	his.Stop() // the agent stops without a delay, and does not interrupt a refresh
+	<-his.Done
+	harness.Signal(t, s.Agent.EnforcerPID(), syscall.SIGTERM)
+	s.Agent.WaitExit(t)
+	s.Agent.Run(t)
+	his = s.bob.Psql(t)
+	waitRefreshes(t, s.Provider, 2) // the first one uses a stored token
+	his.MustRun(t)
+	if err := s.Provider.RevokeGrants("bob"); err != nil {
 		t.Fatal(err)
 	}
-	his.mustEnd(t)
+	his.MustEnd(t)
 }
 
 // waitRefreshes waits until the provider has answered n more refreshes.
@@ -65,59 +65,59 @@ func waitRefreshes(t *testing.T, p *oidc.Provider, n int) {
 func TestStolenRefreshToken(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", ", revalidate: {every: 1s}")
-	hers, his := s.alice.psql(t), s.bob.psql(t)
-	tokens, err := s.provider.Tokens()
+	hers, his := s.alice.Psql(t), s.bob.Psql(t)
+	tokens, err := s.Provider.Tokens()
 	if err != nil || len(tokens) < 3 {
 		t.Fatal(tokens, err)
 	}
 	stolen := tokens[1] // the first three tokens are alice's access, refresh and ID token
 	harness.Eventually(t, "the agent to use and replace the token", func() error {
-		active, err := s.provider.Active(t.Context(), "curfew", "s3cret", stolen)
+		active, err := s.Provider.Active(t.Context(), "curfew", "s3cret", stolen)
 		if err == nil && active {
 			err = errors.New("the token is still valid")
 		}
 		return err
 	})
-	hers.mustRun(t)
-	if code, err := s.provider.Refresh(t.Context(), "curfew", "s3cret", stolen); err != nil || code != "invalid_grant" {
+	hers.MustRun(t)
+	if code, err := s.Provider.Refresh(t.Context(), "curfew", "s3cret", stolen); err != nil || code != "invalid_grant" {
 		t.Errorf("the reused token gives %q, %v", code, err)
 	}
-	hers.mustEnd(t)
-	if r := s.alice.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
+	hers.MustEnd(t)
+	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
 		t.Errorf("status: %+v", r)
 	}
-	his.mustRun(t)
+	his.MustRun(t)
 }
 
 // A user leaves a group at the provider. Connections that need the group end. The session continues.
 func TestClaimsThatChange(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, `"dba" in identity.groups`, ", revalidate: {every: 1s}")
-	hers, his := s.alice.psql(t), s.bob.psql(t)
-	if err := s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}); err != nil {
+	hers, his := s.alice.Psql(t), s.bob.Psql(t)
+	if err := s.Provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}); err != nil {
 		t.Fatal(err)
 	}
-	hers.mustEnd(t)
-	if r := s.alice.curfew(t, "status"); r.Code != 0 || strings.Contains(r.Stdout, "\ndb ") {
+	hers.MustEnd(t)
+	if r := s.alice.Curfew(t, "status"); r.Code != 0 || strings.Contains(r.Stdout, "\ndb ") {
 		t.Errorf("status: %+v", r)
 	}
-	his.mustRun(t)
+	his.MustRun(t)
 }
 
 // Sessions survive an outage of the provider until the grace period ends.
 func TestOutage(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", ", revalidate: {every: 1s, grace: 15s}")
-	hers := s.alice.psql(t)
-	s.provider.Stop()
+	hers := s.alice.Psql(t)
+	s.Provider.Stop()
 	kit.Eventually(t, "a failed revalidation", func() bool {
-		return strings.Contains(s.agent.Metrics(t), `result="revalidate-failed"`)
+		return strings.Contains(s.Agent.Metrics(t), `result="revalidate-failed"`)
 	})
-	hers.mustRun(t)
-	hers.mustEnd(t)
-	if r := s.alice.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "not-revalidated") {
+	hers.MustRun(t)
+	hers.MustEnd(t)
+	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "not-revalidated") {
 		t.Errorf("status: %+v", r)
 	}
-	s.provider = oidc.Start(t, s.options)
-	s.alice.mustLogin(t)
+	s.Provider = oidc.Start(t, s.Options)
+	s.alice.MustLogin(t)
 }

@@ -2,18 +2,16 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"net/http"
-	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 )
-
-var logoutLink = regexp.MustCompile(`https://\S+/logout/\S+`)
 
 // A user signs out at the provider with curfew logout --provider (OpenID Connect RP-Initiated Logout 1.0). The subtests have the names of
 // modules of the OpenID conformance suite.
@@ -22,17 +20,17 @@ func TestSignOutAtTheProvider(t *testing.T) {
 	s := newSite(t, "true", ", post_logout_redirect: true")
 	var last oidc.Page
 	t.Run("oidcc-client-test-rp-init-logout", func(t *testing.T) {
-		r := s.alice.curfew(t, "logout", "--provider", "--no-browser")
-		link := logoutLink.FindString(r.Stdout)
+		r := s.alice.Curfew(t, "logout", "--provider", "--no-browser")
+		link := sso.LogoutLink.FindString(r.Stdout)
 		if r.Code != 0 || link == "" {
 			t.Fatalf("logout: %+v", r)
 		}
-		page, err := s.alice.browser.Walk(t.Context(), link, nil)
+		page, err := s.alice.Browser.Walk(t.Context(), link, nil)
 		if err != nil || page.Status != http.StatusOK || !strings.Contains(page.Body, "you are signed out here and at the identity provider") {
 			t.Fatalf("%v, %+v", err, page)
 		}
 		last = page
-		if page, err := s.alice.browser.Walk(t.Context(), link, nil); err != nil || page.Status == http.StatusOK {
+		if page, err := s.alice.Browser.Walk(t.Context(), link, nil); err != nil || page.Status == http.StatusOK {
 			t.Errorf("the link again: %v, %d", err, page.Status)
 		}
 	})
@@ -44,16 +42,16 @@ func TestSignOutAtTheProvider(t *testing.T) {
 		for name, state := range map[string]string{"used": q.Get("state"), "another": "another", "none": ""} {
 			q.Set("state", state)
 			last.URL.RawQuery = q.Encode()
-			if page, err := s.alice.browser.Walk(t.Context(), last.URL.String(), nil); err != nil || page.Status == http.StatusOK {
+			if page, err := s.alice.Browser.Walk(t.Context(), last.URL.String(), nil); err != nil || page.Status == http.StatusOK {
 				t.Errorf("%s: %v, %d", name, err, page.Status)
 			}
 		}
 	})
 	t.Run("oidcc-client-test-rp-init-logout-no-state", func(t *testing.T) {
 		last.URL.RawQuery = ""
-		if page, err := s.alice.browser.Walk(t.Context(), last.URL.String(), nil); err != nil || page.Status == http.StatusOK {
+		if page, err := s.alice.Browser.Walk(t.Context(), last.URL.String(), nil); err != nil || page.Status == http.StatusOK {
 			t.Errorf("%v, %d", err, page.Status)
 		}
 	})
-	s.alice.mustLogin(t)
+	s.alice.MustLogin(t)
 }

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"errors"
@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/chromium"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -48,9 +49,9 @@ func newOffice(t *testing.T) *office {
 			"email": "Frank.Fox@example.com"}}})
 	services := fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)) +
 		fmt.Sprintf("  - {name: notes, protocol: http, host: notes.curfew.test, upstream: %q, allow: 'true'}\n",
-			startNotes(t).addr)
+			sso.StartNotes(t).Addr)
 	for i, gateway := range gateways {
-		c := harness.Config{Gateway: gateway, Services: services, Extra: providerYAML(t, o.provider.Issuer, ", device: true",
+		c := harness.Config{Gateway: gateway, Services: services, Extra: sso.ProviderYAML(t, o.provider.Issuer, ", device: true",
 			fmt.Sprintf("cluster: {listen: '127.0.0.1:%d'}\nadmins: [{allow: 'true', roles: [view]}]\n", o.gossip[i]))}
 		if i > 0 {
 			c.Args = []string{"--join", o.Token(t)}
@@ -94,7 +95,7 @@ func (o *office) restartAll(t *testing.T) {
 
 // laptop has a Chromium that keeps its cookies, and the command line.
 type laptop struct {
-	*tab
+	*sso.Tab
 
 	knows     bool // the person at the laptop knows the password
 	passwords int  // entered so far
@@ -106,7 +107,7 @@ func (o *office) newLaptop(t *testing.T) *laptop {
 	for _, n := range o.Nodes {
 		keys = append(keys, chromium.SPKI(t, n.Gateway, n.Roots(t)))
 	}
-	return &laptop{tab: launchChromium(t, strings.Join(keys, ",")), knows: true}
+	return &laptop{Tab: sso.LaunchChromium(t, strings.Join(keys, ",")), knows: true}
 }
 
 // nextStep clicks through one page, and returns what it was. It marks the page, so that it does not act twice.
@@ -129,9 +130,9 @@ const nextStep = `(() => {
 // visit opens a link, goes on as far as the person at the laptop can, and returns the text of the last page.
 func (l *laptop) visit(t testing.TB, link string) (text string) {
 	t.Helper()
-	l.do(t, chromedp.Navigate(link))
+	l.Do(t, chromedp.Navigate(link))
 	harness.Eventually(t, "the last page after "+link, func() error {
-		step, err := run(l.tab, chromedp.Evaluate[string](fmt.Sprintf(nextStep, l.knows, frankSubject)))
+		step, err := sso.Run(l.Tab, chromedp.Evaluate[string](fmt.Sprintf(nextStep, l.knows, frankSubject)))
 		if step == "password" {
 			l.passwords++
 		}
@@ -148,7 +149,7 @@ func (l *laptop) visit(t testing.TB, link string) (text string) {
 func (l *laptop) tamper(t testing.TB) string {
 	t.Helper()
 	var link *url.URL
-	for _, event := range l.recorded() {
+	for _, event := range l.Recorded() {
 		if e, ok := event.(*network.EventRequestWillBeSent); ok && strings.Contains(e.Request.URL, "prompt=login") {
 			link, _ = url.Parse(e.Request.URL)
 		}
@@ -161,14 +162,14 @@ func (l *laptop) tamper(t testing.TB) string {
 }
 
 // login runs curfew login at a node. A thief who is asked for the password tampers with the request.
-func (l *laptop) login(t *testing.T, n *harness.Node) (*user, harness.Result) {
+func (l *laptop) login(t *testing.T, n *harness.Node) (*sso.User, harness.Result) {
 	t.Helper()
-	u := &user{agent: n.Agent, home: t.TempDir(), visit: func(t testing.TB, link string) {
+	u := &sso.User{Agent: n.Agent, Home: t.TempDir(), Visit: func(t testing.TB, link string) {
 		if l.visit(t, link) == "asks for the password" {
 			l.tamper(t)
 		}
 	}}
-	return u, u.loginOnceReached(t)
+	return u, u.LoginOnceReached(t)
 }
 
 // ways are the ways in at a node. Each returns what the person reads in the end.
@@ -232,13 +233,13 @@ func TestStolenLaptop(t *testing.T) {
 		t.Fatalf("kill during the partition: %+v", r)
 	}
 	thief, r := spare.login(t, last)
-	stream, err := thief.dialService(t, "echo", "in the partition")
+	stream, err := thief.DialService(t, "echo", "in the partition")
 	if r.Code != 0 || err != nil {
 		t.Fatalf("the node that is cut off: %+v, %v", r, err)
 	}
 	heal()
 	harness.Eventually(t, "the thief's connection to end", func() error {
-		if exchange(stream, "still") == nil {
+		if sso.Exchange(stream, "still") == nil {
 			return errors.New("it works")
 		}
 		return nil

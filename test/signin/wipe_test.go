@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package signin
 
 import (
 	"bufio"
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 )
 
 // Tokens are only in the memory of the proxy process, and only while their session lives. After any kind of end they are in no process and
@@ -26,22 +27,22 @@ func TestTokensAreWiped(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", ", revalidate: {every: 1s}")
 	find := func() (places []string) {
-		tokens, err := s.provider.Tokens()
+		tokens, err := s.Provider.Tokens()
 		if err != nil || len(tokens) < 6 {
 			t.Fatalf("%d tokens, %v", len(tokens), err)
 		}
-		for name, pid := range map[string]int{"proxy": s.agent.ProxyPID(t), "enforcer": s.agent.EnforcerPID()} {
+		for name, pid := range map[string]int{"proxy": s.Agent.ProxyPID(t), "enforcer": s.Agent.EnforcerPID()} {
 			if n := inMemory(t, pid, tokens); n > 0 {
 				places = append(places, fmt.Sprintf("%s: %d copies", name, n))
 			}
 		}
 		for _, token := range tokens {
-			places = append(places, inFiles(t, s.agent.Dir, token)...)
+			places = append(places, inFiles(t, s.Agent.Dir, token)...)
 		}
 		return places
 	}
-	signOut := func(u *user) {
-		if r := u.curfew(t, "logout"); r.Code != 0 {
+	signOut := func(u *sso.User) {
+		if r := u.Curfew(t, "logout"); r.Code != 0 {
 			t.Errorf("logout: %+v", r)
 		}
 	}
@@ -51,17 +52,17 @@ func TestTokensAreWiped(t *testing.T) {
 	}{
 		{"the users", func() { signOut(s.alice); signOut(s.bob) }},
 		{"the provider and an operator", func() {
-			if err := s.alice.browser.SignOut(t.Context(), s.provider); err != nil {
+			if err := s.alice.Browser.SignOut(t.Context(), s.Provider); err != nil {
 				t.Error(err)
 			}
-			if r := s.agent.Curfew(t, "kill", "--subject", "bob"); r.Code != 0 {
+			if r := s.Agent.Curfew(t, "kill", "--subject", "bob"); r.Code != 0 {
 				t.Errorf("kill: %+v", r)
 			}
 		}},
 	} {
 		if round > 0 {
-			s.alice.mustLogin(t)
-			s.bob.mustLogin(t)
+			s.alice.MustLogin(t)
+			s.bob.MustLogin(t)
 		}
 		if places := find(); len(places) != 1 || !strings.HasPrefix(places[0], "proxy: ") {
 			t.Errorf("while the sessions live: %v", places)
@@ -81,12 +82,12 @@ func TestTokensAreWiped(t *testing.T) {
 // mustBeRevoked checks that all tokens of the provider are invalid.
 func (s *site) mustBeRevoked(t *testing.T) {
 	t.Helper()
-	tokens, err := s.provider.Tokens()
+	tokens, err := s.Provider.Tokens()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, token := range tokens {
-		if active, err := s.provider.Active(t.Context(), "curfew", "s3cret", token); active || err != nil {
+		if active, err := s.Provider.Active(t.Context(), "curfew", "s3cret", token); active || err != nil {
 			t.Errorf("token %d of %d is active: %v, %v", i, len(tokens), active, err)
 		}
 	}

@@ -10,13 +10,14 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // privateMountsVar is set in a program that has a mount namespace of its own.
 const privateMountsVar = "CURFEW_TEST_PRIVATE_MOUNTS"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(privateMountsVar) == "" {
+	if os.Getenv(privateMountsVar) == "" && !kit.Short() {
 		fmt.Fprintln(os.Stderr, "run in a mount namespace:", execWithPrivateMounts())
 		os.Exit(1)
 	}

@@ -7,15 +7,10 @@ package upgrade
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"net/http"
 	"os"
@@ -31,6 +26,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/network"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -176,22 +172,13 @@ type user struct {
 }
 
 func newUser(ctx context.Context, n *harness.Node, name string, lifetime, idle time.Duration) (*user, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	cert, err := selfsigned.Client()
 	if err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(24 * time.Hour)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		return nil, err
-	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		return nil, err
-	}
-	made, err := n.Control.CreateSession(ctx, api.CreateSessionRequest{Subject: name, Key: session.KeyOf(leaf),
+	made, err := n.Control.CreateSession(ctx, api.CreateSessionRequest{Subject: name, Key: session.KeyOf(cert.Leaf),
 		TTL: api.Seconds(lifetime), Idle: api.Seconds(idle)})
-	return &user{name, made.Session.ID, tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}}, err
+	return &user{name, made.Session.ID, cert}, err
 }
 
 func mustUser(t testing.TB, n *harness.Node, name string) *user {

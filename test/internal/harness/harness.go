@@ -75,6 +75,7 @@ type Agent struct {
 // Start starts an agent and waits until it is ready. The end of the test stops it.
 func Start(t testing.TB, c Config) *Agent {
 	t.Helper()
+	kit.SkipIfShort(t, "needs root, for an agent")
 	dir, err := os.MkdirTemp("", "curfew-test-")
 	if err != nil {
 		t.Fatal(err)

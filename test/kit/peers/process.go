@@ -5,6 +5,8 @@
 package peers
 
 import (
+	"github.com/curfew-proxy/curfew/test/kit"
+
 	"bytes"
 	"fmt"
 	"math/rand/v2"
@@ -25,6 +27,7 @@ const timeout = 60 * time.Second
 // If there is none, it ends the test with Unavailable.
 func Find(t testing.TB, patterns ...string) string {
 	t.Helper()
+	kit.SkipIfShort(t, "needs a program that make setup installs")
 	for _, p := range patterns {
 		if path, err := exec.LookPath(p); err == nil && !strings.HasPrefix(path, "/snap/") { // a snap has its own /tmp
 			return path

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package saml
 
 import (
 	"context"
@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/network"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
 )
@@ -86,29 +87,29 @@ func TestSAMLProvider(t *testing.T) {
 	p, yaml := startSAML(t, gateway, nil, func(a *simplesaml.Agent) { a.Encrypt, a.PostLogout = true, true })
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, upstream: %q, allow: '\"staff\" in identity.groups'}\n", peers.Postgres(t))})
-	alice := &user{agent: agent, home: t.TempDir(), name: "alice"}
-	alice.mustLogin(t)
-	hers, began := alice.psql(t), time.Now()
-	if err := p.SignOut(t.Context(), alice.browser); err != nil {
+	alice := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	alice.MustLogin(t)
+	hers, began := alice.Psql(t), time.Now()
+	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
 		t.Fatal(err)
 	}
-	hers.mustEnd(t)
-	t.Logf("psql ended %v after the sign-out", hers.ended.Sub(began).Round(time.Millisecond))
-	if r := alice.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
+	hers.MustEnd(t)
+	t.Logf("psql ended %v after the sign-out", hers.Ended.Sub(began).Round(time.Millisecond))
+	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
 		t.Errorf("status: %+v", r)
 	}
-	alice.mustLogin(t)
-	r := alice.curfew(t, "logout", "--provider", "--no-browser")
-	link := logoutLink.FindString(r.Stdout)
+	alice.MustLogin(t)
+	r := alice.Curfew(t, "logout", "--provider", "--no-browser")
+	link := sso.LogoutLink.FindString(r.Stdout)
 	if r.Code != 0 || link == "" {
 		t.Fatalf("logout: %+v", r)
 	}
-	page, err := alice.browser.Walk(t.Context(), link, nil)
+	page, err := alice.Browser.Walk(t.Context(), link, nil)
 	if err != nil || page.Status != http.StatusOK || !strings.Contains(page.Body, "you are signed out here and at the identity provider") {
 		t.Fatalf("%v, %+v", err, page)
 	}
-	passwords := alice.browser.Passwords
-	if page, err = alice.browser.Walk(t.Context(), p.URL+"/module.php/core/authenticate.php?as=users", nil); err != nil || alice.browser.Passwords == passwords {
+	passwords := alice.Browser.Passwords
+	if page, err = alice.Browser.Walk(t.Context(), p.URL+"/module.php/core/authenticate.php?as=users", nil); err != nil || alice.Browser.Passwords == passwords {
 		t.Errorf("the provider still knows the browser: %v, %+v", err, page)
 	}
 }
@@ -121,24 +122,24 @@ func TestSAMLSingleSignOn(t *testing.T) {
 	p, yaml := startSAML(t, gateway, nil, nil)
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, upstream: %q, allow: 'true'}\n", peers.Postgres(t))})
-	laptop, container := &user{agent: agent, home: t.TempDir(), name: "alice"}, &user{agent: agent, home: t.TempDir(), name: "alice"}
-	laptop.mustLogin(t) // the first contact makes the browser
-	browser := laptop.browser
-	laptop.keepBrowser()
-	container.visit = laptop.visit
-	container.mustLogin(t)
-	running := []*running{laptop.psql(t), container.psql(t)}
-	if r := laptop.signIn(t, "extend", "--no-browser"); r.Code != 0 || browser.Passwords != 2 {
+	laptop, container := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}, &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	laptop.MustLogin(t) // the first contact makes the browser
+	browser := laptop.Browser
+	laptop.KeepBrowser()
+	container.Visit = laptop.Visit
+	container.MustLogin(t)
+	running := []*sso.Running{laptop.Psql(t), container.Psql(t)}
+	if r := laptop.SignIn(t, "extend", "--no-browser"); r.Code != 0 || browser.Passwords != 2 {
 		t.Errorf("extend: %+v; %d passwords entered", r, browser.Passwords)
 	}
 	for _, r := range running {
-		r.mustRun(t)
+		r.MustRun(t)
 	}
 	if err := p.SignOut(t.Context(), browser); err != nil {
 		t.Fatal(err)
 	}
 	for _, r := range running {
-		r.mustEnd(t)
+		r.MustEnd(t)
 	}
 }
 
@@ -155,27 +156,27 @@ func TestSAMLProviderInACluster(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Net: network, URL: "https://" + second, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, listen: ['0.0.0.0:5432'], upstream: %q, allow: 'true'}\n", db)})
 	first := c.Nodes[0]
-	alice := &user{agent: first.Agent, host: first.Host, home: t.TempDir(), name: "alice"}
-	alice.mustLogin(t)
-	if alice.browser.Visited(second) == 0 || alice.browser.Visited(first.Gateway) != 0 {
-		t.Errorf("the browser visited the second node %d times, the first %d times", alice.browser.Visited(second), alice.browser.Visited(first.Gateway))
+	alice := &sso.User{Agent: first.Agent, Host: first.Host, Home: t.TempDir(), Name: "alice"}
+	alice.MustLogin(t)
+	if alice.Browser.Visited(second) == 0 || alice.Browser.Visited(first.Gateway) != 0 {
+		t.Errorf("the browser visited the second node %d times, the first %d times", alice.Browser.Visited(second), alice.Browser.Visited(first.Gateway))
 	}
-	var queries []*running
-	files := alice.credentials(t)
+	var queries []*sso.Running
+	files := alice.Credentials(t)
 	for _, n := range c.Nodes {
 		to := fmt.Sprintf("host=%s port=5432 user=postgres sslmode=require sslcert=%s sslkey=%s", n.Addr, files.Cert, files.Key)
-		queries = append(queries, alice.startPsql(t, exec.Command(peers.Find(t, "psql"), "-X", "-c", longQuery, to)))
+		queries = append(queries, alice.StartPsql(t, exec.Command(peers.Find(t, "psql"), "-X", "-c", sso.LongQuery, to)))
 	}
 	for _, q := range queries {
-		q.mustRun(t)
+		q.MustRun(t)
 	}
 	began := time.Now()
-	if err := p.SignOut(t.Context(), alice.browser); err != nil {
+	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
 		t.Fatal(err)
 	}
 	for i, q := range queries {
-		q.mustEnd(t)
-		t.Logf("psql through node %d ended %v after the sign-out: %s", i+1, q.ended.Sub(began).Round(time.Millisecond), q.result.Stderr)
+		q.MustEnd(t)
+		t.Logf("psql through node %d ended %v after the sign-out: %s", i+1, q.Ended.Sub(began).Round(time.Millisecond), q.Result.Stderr)
 	}
 }
 
@@ -190,18 +191,18 @@ func TestSAMLInChromium(t *testing.T) {
 
 func testSAMLInChromium(t *testing.T, gateway, yaml string) {
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml + staffAreAdmins,
-		Services: fmt.Sprintf("  - {name: notes, protocol: http, host: notes.curfew.test, upstream: %q, allow: '\"dba\" in identity.groups'}\n", startNotes(t).addr)})
-	u := &user{agent: agent, home: t.TempDir(), name: "alice"}
-	u.mustLogin(t) // stores the agent's certificate
-	b := launchChromium(t, u.spki(t))
+		Services: fmt.Sprintf("  - {name: notes, protocol: http, host: notes.curfew.test, upstream: %q, allow: '\"dba\" in identity.groups'}\n", sso.StartNotes(t).Addr)})
+	u := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	u.MustLogin(t) // stores the agent's certificate
+	b := sso.LaunchChromium(t, u.SPKI(t))
 	_, port, _ := net.SplitHostPort(gateway)
-	b.do(t, chromedp.Navigate("https://notes.curfew.test:"+port+"/page"),
+	b.Do(t, chromedp.Navigate("https://notes.curfew.test:"+port+"/page"),
 		chromedp.SendKeys(chromedp.CSS("input[name=username]"), "alice"),
 		chromedp.SendKeys(chromedp.CSS("input[name=password]"), "any\r"),
 		chromedp.WaitVisible(chromedp.CSS("#live:not(:empty)")))
-	b.shows(t, "body", "Notes of Alice", "dba", "/page", "connected")
+	b.Shows(t, "body", "Notes of Alice", "dba", "/page", "connected")
 	victim, _ := agent.CreateSession(t, "mallory", time.Hour)
-	b.do(t, chromedp.Navigate("https://"+gateway+"/admin/"), // the provider knows the browser, and asks for no password
+	b.Do(t, chromedp.Navigate("https://"+gateway+"/admin/"), // the provider knows the browser, and asks for no password
 		chromedp.Click(chromedp.CSS("button[aria-label='End the session of mallory']")),
 		chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
 		chromedp.SendKeys(chromedp.CSS("#kill-reason"), "Contract ended"),

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package dashboard
 
 import (
 	"crypto/rand"
@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -34,8 +35,8 @@ const (
 // BenchmarkDashboard measures how much CPU time of the agent an open dashboard takes. A real browser shows the page. Times with and without
 // the page alternate. The results are medians, in percent of a core.
 func BenchmarkDashboard(b *testing.B) {
-	agent := deploy(b, fmt.Sprintf("  - {name: orders-db, upstream: %q, allow: 'true'}\n", peers.StartEcho(b)), "",
-		`admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`+"\n").agent
+	agent := sso.Deploy(b, fmt.Sprintf("  - {name: orders-db, upstream: %q, allow: 'true'}\n", peers.StartEcho(b)), "",
+		`admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`+"\n").Agent
 	createSessions(b, agent, manySessions)
 	_, credentials := agent.CreateSession(b, "alice", time.Hour)
 	for range someConnections {
@@ -51,12 +52,12 @@ func BenchmarkDashboard(b *testing.B) {
 			var with, without []float64
 			requests := 0
 			for range cpuRounds {
-				page.do(b, chromedp.Navigate("about:blank"))
+				page.Do(b, chromedp.Navigate("about:blank"))
 				without = append(without, cpuShare(b, agent, busy))
-				page.do(b, chromedp.Navigate("https://"+agent.Gateway+"/admin/"), chromedp.WaitVisible(chromedp.CSS("#sessions tr")))
-				before := page.requests()
+				page.Do(b, chromedp.Navigate("https://"+agent.Gateway+"/admin/"), chromedp.WaitVisible(chromedp.CSS("#sessions tr")))
+				before := countRequests(page)
 				with = append(with, cpuShare(b, agent, busy))
-				requests += page.requests() - before
+				requests += countRequests(page) - before
 			}
 			slices.Sort(with)
 			slices.Sort(without)
@@ -119,9 +120,9 @@ func cpuShare(t testing.TB, agent *harness.Agent, busy bool) float64 {
 	return 100 * (used() - before).Seconds() / time.Since(began).Seconds()
 }
 
-// requests returns how many requests to the API pages have made.
-func (b *tab) requests() (n int) {
-	for _, event := range b.recorded() {
+// countRequests returns how many requests to the API pages have made.
+func countRequests(b *sso.Tab) (n int) {
+	for _, event := range b.Recorded() {
 		if e, ok := event.(*network.EventRequestWillBeSent); ok && strings.Contains(e.Request.URL, "/admin/v1/") {
 			n++
 		}

@@ -2,12 +2,11 @@
 
 //go:build linux
 
-package oidc_test
+package saml
 
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,21 +14,13 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
 )
 
 // staffAreAdmins gives roles to alice of startSAML, but not to bob.
 const staffAreAdmins = `admins: [{allow: '"staff" in identity.groups', roles: [view, kill]}]` + "\n"
-
-// keepBrowser makes the user's next sign-ins use the browser of the last one, which the provider knows.
-func (u *user) keepBrowser() {
-	u.visit = func(t testing.TB, link string) {
-		if page, err := u.browser.Walk(t.Context(), link, nil); err != nil || page.Status >= http.StatusInternalServerError {
-			t.Fatalf("browser: %v, %+v", err, page)
-		}
-	}
-}
 
 // A session from a SAML provider can do the same as one from an OpenID provider.
 func TestSAMLSession(t *testing.T) {
@@ -40,12 +31,12 @@ func TestSAMLSession(t *testing.T) {
   - {name: recent, upstream: %[1]q, allow: 'true', require: {max_age: 15m, acr: ['urn:oasis:names:tc:SAML:2.0:ac:classes:Password']}}
   - {name: strong, upstream: %[1]q, allow: 'true', require: {acr: ['urn:mfa']}}
 `, peers.StartEcho(t))}
-	alice := &user{agent: harness.Start(t, cfg), home: t.TempDir(), name: "alice"}
-	if r := alice.curfew(t, "login", "--device", "--accept-new", gateway); r.Code != 1 || !strings.Contains(r.Stderr, "staff does not let users sign in with a code") {
+	alice := &sso.User{Agent: harness.Start(t, cfg), Home: t.TempDir(), Name: "alice"}
+	if r := alice.Curfew(t, "login", "--device", "--accept-new", gateway); r.Code != 1 || !strings.Contains(r.Stderr, "staff does not let users sign in with a code") {
 		t.Errorf("login with a code: %+v", r)
 	}
-	alice.mustLogin(t)
-	alice.keepBrowser()
+	alice.MustLogin(t)
+	alice.KeepBrowser()
 	t.Run("deadline", func(t *testing.T) { testSAMLDeadline(t, alice) })
 	t.Run("require", func(t *testing.T) { testSAMLRequire(t, alice) })
 	t.Run("kill and audit", func(t *testing.T) { testSAMLKill(t, alice) })
@@ -53,7 +44,7 @@ func TestSAMLSession(t *testing.T) {
 }
 
 // SessionNotOnOrAfter is the deadline of a session, and of its extension.
-func testSAMLDeadline(t *testing.T, alice *user) {
+func testSAMLDeadline(t *testing.T, alice *sso.User) {
 	check := func(r harness.Result) {
 		t.Helper()
 		var s api.Session
@@ -64,43 +55,43 @@ func testSAMLDeadline(t *testing.T, alice *user) {
 			t.Errorf("the session ends %v after the authentication, want %v", lasts, simplesaml.SessionDuration)
 		}
 	}
-	check(alice.login(t, "-o", "json"))
-	check(alice.signIn(t, "extend", "--no-browser", "-o", "json"))
+	check(alice.Login(t, "-o", "json"))
+	check(alice.SignIn(t, "extend", "--no-browser", "-o", "json"))
 }
 
 // With max_age the provider asks for the password again. SimpleSAMLphp ignores a request for another context, and the agent notices that.
-func testSAMLRequire(t *testing.T, alice *user) {
-	before := alice.browser.Passwords
-	if r := alice.signIn(t, "extend", "--no-browser"); r.Code != 0 || alice.browser.Passwords != before+1 { // keeps what "recent" requires
-		t.Errorf("extend: %+v; %d passwords entered", r, alice.browser.Passwords-before)
+func testSAMLRequire(t *testing.T, alice *sso.User) {
+	before := alice.Browser.Passwords
+	if r := alice.SignIn(t, "extend", "--no-browser"); r.Code != 0 || alice.Browser.Passwords != before+1 { // keeps what "recent" requires
+		t.Errorf("extend: %+v; %d passwords entered", r, alice.Browser.Passwords-before)
 	}
-	if _, err := alice.dialService(t, "recent", "ping"); err != nil {
+	if _, err := alice.DialService(t, "recent", "ping"); err != nil {
 		t.Error(err)
 	}
-	if r := alice.login(t, "--service", "strong"); r.Code == 0 || !strings.Contains(r.Stderr, "not as strong asks") {
+	if r := alice.Login(t, "--service", "strong"); r.Code == 0 || !strings.Contains(r.Stderr, "not as strong asks") {
 		t.Errorf("login for another context: %+v", r)
 	}
-	if _, err := alice.dialService(t, "strong", "ping"); err == nil {
+	if _, err := alice.DialService(t, "strong", "ping"); err == nil {
 		t.Error("the service accepts a session without its context")
 	}
 }
 
 // Groups give roles. A kill cuts the connection, and the audit trail names both users.
-func testSAMLKill(t *testing.T, alice *user) {
-	agent := alice.agent
-	bob := &user{agent: agent, home: t.TempDir(), name: "bob"}
-	bob.mustLogin(t)
-	open, err := bob.dialService(t, "echo", "before")
+func testSAMLKill(t *testing.T, alice *sso.User) {
+	agent := alice.Agent
+	bob := &sso.User{Agent: agent, Home: t.TempDir(), Name: "bob"}
+	bob.MustLogin(t)
+	open, err := bob.DialService(t, "echo", "before")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r := bob.curfew(t, "kill", "--agent", agent.Gateway, "--subject", "alice"); !strings.Contains(r.Stderr, "may not administer") {
+	if r := bob.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "alice"); !strings.Contains(r.Stderr, "may not administer") {
 		t.Errorf("kill without a role: %+v", r)
 	}
-	if r := alice.curfew(t, "kill", "--agent", agent.Gateway, "--subject", "bob", "--reason", "laptop stolen"); r.Code != 0 {
+	if r := alice.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "bob", "--reason", "laptop stolen"); r.Code != 0 {
 		t.Fatalf("kill: %+v", r)
 	}
-	if exchange(open, "after") == nil {
+	if sso.Exchange(open, "after") == nil {
 		t.Error("the connection works after the kill")
 	}
 	found := agent.MustCurfew(t, "audit", "--subject", "bob").Stdout
@@ -112,29 +103,29 @@ func testSAMLKill(t *testing.T, alice *user) {
 }
 
 // A reload keeps the sessions of a changed provider, and ends those of a removed one. Operators see a provider that cannot be reached.
-func testSAMLReload(t *testing.T, alice *user, cfg harness.Config) {
+func testSAMLReload(t *testing.T, alice *sso.User, cfg harness.Config) {
 	reload := func(replacements ...string) {
 		cfg.Extra = strings.NewReplacer(replacements...).Replace(cfg.Extra)
-		alice.agent.Configure(t, cfg)
-		alice.agent.MustCurfew(t, "reload", "--run", filepath.Join(alice.agent.Dir, "run"))
+		alice.Agent.Configure(t, cfg)
+		alice.Agent.MustCurfew(t, "reload", "--run", filepath.Join(alice.Agent.Dir, "run"))
 	}
-	open, err := alice.dialService(t, "echo", "before")
+	open, err := alice.DialService(t, "echo", "before")
 	if err != nil {
 		t.Fatal(err)
 	}
 	reload("type: saml", "type: saml, signed_assertions: true")
-	if err := exchange(open, "after"); err != nil {
+	if err := sso.Exchange(open, "after"); err != nil {
 		t.Errorf("a changed setting ended a connection: %v", err)
 	}
 	reload("name: staff", "name: other", "metadata.php", "missing.php")
 	if n, err := open.Read(make([]byte, 1)); err == nil {
 		t.Errorf("%d bytes from a connection whose provider was removed", n)
 	}
-	if r := alice.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "removed from the configuration") {
+	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "removed from the configuration") {
 		t.Errorf("status: %+v", r)
 	}
 	for _, command := range []string{"status", "doctor"} {
-		if r := alice.agent.Curfew(t, command); !strings.Contains(r.Stdout, "provider other") || !strings.Contains(r.Stdout, "has not been reached") {
+		if r := alice.Agent.Curfew(t, command); !strings.Contains(r.Stdout, "provider other") || !strings.Contains(r.Stdout, "has not been reached") {
 			t.Errorf("%s: %+v", command, r)
 		}
 	}

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package dashboard
 
 import (
 	"crypto/tls"
@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -25,8 +26,8 @@ const override = "\u202e"
 // TestDashboardInAnEmergency uses the dashboard in a hurry, on a phone, and with odd names.
 func TestDashboardInAnEmergency(t *testing.T) {
 	service := fmt.Sprintf("  - {name: orders-db, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))
-	agent := deploy(t, service, "", fmt.Sprintf("cluster: {listen: \"127.0.0.1:%d\"}\n", peers.FreePort(t))+
-		`admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`+"\n").agent
+	agent := sso.Deploy(t, service, "", fmt.Sprintf("cluster: {listen: \"127.0.0.1:%d\"}\n", peers.FreePort(t))+
+		`admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`+"\n").Agent
 	var groups []string
 	for i := range 200 {
 		groups = append(groups, "--group", fmt.Sprintf("%08d-0000-0000-0000-000000000000", i))
@@ -41,12 +42,12 @@ func TestDashboardInAnEmergency(t *testing.T) {
 	}
 	agent.MustCurfew(t, "lock", "--group", "guests"+override, "--reason", "שלום "+override+"gone")
 	b := openDashboard(t, agent)
-	b.holds(t, `performance.getEntriesByName(location.origin + "/.curfew/bar.js")[0].responseStatus == 200`)
-	b.testPeople(t)
-	b.testPhone(t)
-	b.testEnter(t, agent)
-	b.testMissingNodes(t)
-	b.checkNoFault(t, agent)
+	b.Holds(t, `performance.getEntriesByName(location.origin + "/.curfew/bar.js")[0].responseStatus == 200`)
+	testPeople(t, b)
+	testPhone(t, b)
+	testEnter(t, b, agent)
+	testMissingNodes(t, b)
+	checkNoFault(t, b, agent)
 	for _, command := range []string{"sessions --all", "connections", "connections --all-nodes", "locks", "audit",
 		"events", "kill --dry-run --group a" + override} {
 		for _, format := range []string{"", " -o json"} {
@@ -59,15 +60,15 @@ func TestDashboardInAnEmergency(t *testing.T) {
 }
 
 // testPeople checks that each person has one low row, and that all groups can be seen.
-func (b *tab) testPeople(t *testing.T) {
+func testPeople(t *testing.T, b *sso.Tab) {
 	t.Helper()
-	b.holds(t, `[...document.querySelectorAll("#sessions tr")].map(r => r.querySelector("b")?.innerText ?? "-")`+
+	b.Holds(t, `[...document.querySelectorAll("#sessions tr")].map(r => r.querySelector("b")?.innerText ?? "-")`+
 		`.join("").match(/bob-*/g)?.join() == "bob--"`)
-	b.holds(t, `[...document.querySelectorAll("#sessions tr")].every(r => r.offsetHeight < 100)`)
-	b.screenshot(t, "dashboard-groups", "light")
-	b.holds(t, `(document.querySelector("#sessions .link").click(),
+	b.Holds(t, `[...document.querySelectorAll("#sessions tr")].every(r => r.offsetHeight < 100)`)
+	b.Screenshot(t, "dashboard-groups", "light")
+	b.Holds(t, `(document.querySelector("#sessions .link").click(),
 		document.querySelectorAll("#groups li").length == 201)`)
-	b.do(t, chromedp.KeyEvent(kb.Escape))
+	b.Do(t, chromedp.KeyEvent(kb.Escape))
 }
 
 // fitsScreen is true if nothing reaches beyond the right edge, except what only screen readers get.
@@ -75,33 +76,33 @@ const fitsScreen = `document.documentElement.scrollWidth <= innerWidth && [...do
 	.every(e => e.closest("thead, svg") || e.getBoundingClientRect().right <= innerWidth)`
 
 // testPhone opens each view on narrow screens. No view has a mark of direction, either.
-func (b *tab) testPhone(t *testing.T) {
+func testPhone(t *testing.T, b *sso.Tab) {
 	t.Helper()
 	for _, view := range []string{"connections", "locks", "services", "nodes", "audit", "events", "sessions"} {
-		b.do(t, chromedp.Click(chromedp.CSS("a[href='#"+view+"']")))
-		b.holds(t, fmt.Sprintf(`document.querySelector("#%s > *")?.checkVisibility() == true`, view))
+		b.Do(t, chromedp.Click(chromedp.CSS("a[href='#"+view+"']")))
+		b.Holds(t, fmt.Sprintf(`document.querySelector("#%s > *")?.checkVisibility() == true`, view))
 		for _, width := range []int64{770, 390} {
-			b.size(t, width, 844)
-			b.holds(t, fitsScreen)
+			b.Size(t, width, 844)
+			b.Holds(t, fitsScreen)
 		}
-		b.holds(t, `!document.body.textContent.includes("\u202e")`)
-		b.screenshot(t, "phone-"+view, "light")
+		b.Holds(t, `!document.body.textContent.includes("\u202e")`)
+		b.Screenshot(t, "phone-"+view, "light")
 	}
 }
 
 var selectsByIssuer = regexp.MustCompile(`"selected":\s*{[^}]*"issuer":\s*"control"`)
 
 // testEnter ends sessions and lifts a lock with Enter after the reason. Enter without a reason does nothing.
-func (b *tab) testEnter(t *testing.T, agent *harness.Agent) {
+func testEnter(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
 	ready := chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)"))
-	b.pressInRow(t, "End all sessions of bob")
-	b.do(t, ready, chromedp.KeyEvent(kb.Enter), ready)
-	b.holds(t, `document.getElementById("kill").open && `+fitsScreen)
-	b.do(t, chromedp.SendKeys(chromedp.CSS("#kill-reason"), "שלום"))
-	b.screenshot(t, "phone-kill", "light")
-	b.do(t, chromedp.KeyEvent(kb.Enter))
-	b.holds(t, `document.getElementById("notice").innerText.includes("2 sessions ended")`)
+	pressInRow(t, b, "End all sessions of bob")
+	b.Do(t, ready, chromedp.KeyEvent(kb.Enter), ready)
+	b.Holds(t, `document.getElementById("kill").open && `+fitsScreen)
+	b.Do(t, chromedp.SendKeys(chromedp.CSS("#kill-reason"), "שלום"))
+	b.Screenshot(t, "phone-kill", "light")
+	b.Do(t, chromedp.KeyEvent(kb.Enter))
+	b.Holds(t, `document.getElementById("notice").innerText.includes("2 sessions ended")`)
 	if live, err := agent.Control.Sessions(t.Context(), "bob", false); err != nil || len(live) > 0 {
 		t.Errorf("%d sessions are left, %v", len(live), err)
 	}
@@ -109,19 +110,19 @@ func (b *tab) testEnter(t *testing.T, agent *harness.Agent) {
 	if trail := agent.MustCurfew(t, "audit", "-o", "json").Stdout; !selectsByIssuer.MatchString(trail) {
 		t.Errorf("no kill names an issuer:\n%s", trail)
 	}
-	b.do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")))
-	b.holds(t, `document.getElementById("audit").textContent.includes("“\u2068שלום\u2069”: 2 sessions")`)
-	b.screenshot(t, "phone-killed", "light")
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")))
+	b.Holds(t, `document.getElementById("audit").textContent.includes("“\u2068שלום\u2069”: 2 sessions")`)
+	b.Screenshot(t, "phone-killed", "light")
 
-	b.do(t, chromedp.Click(chromedp.CSS("a[href='#locks']")))
-	b.pressInRow(t, "Unlock group guests\uFFFD")
-	b.do(t, chromedp.SendKeys(chromedp.CSS("#unlock-reason"), "mistake"+kb.Enter))
-	b.holds(t, `document.getElementById("notice").innerText.includes("is lifted")`)
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#locks']")))
+	pressInRow(t, b, "Unlock group guests\uFFFD")
+	b.Do(t, chromedp.SendKeys(chromedp.CSS("#unlock-reason"), "mistake"+kb.Enter))
+	b.Holds(t, `document.getElementById("notice").innerText.includes("is lifted")`)
 }
 
-func (b *tab) testMissingNodes(t *testing.T) {
+func testMissingNodes(t *testing.T, b *sso.Tab) {
 	t.Helper()
-	b.holds(t, `import("./connections.js").then(m => {
+	b.Holds(t, `import("./connections.js").then(m => {
 		m.showConnections({connections: [], total: 0, silent_nodes: ["gw-2"], outdated_nodes: ["gw-3"]}, "");
 		const note = document.getElementById("connections-missing");
 		return !note.hidden && note.textContent.startsWith("No answer from gw-2. Too old to be asked: gw-3.");

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package saml
 
 import (
 	"fmt"

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package web
 
 import (
 	"compress/gzip"
@@ -17,7 +17,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/coder/websocket"
 
-	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 )
 
 // serveWiki is an application with compressed pages, websockets and event streams. It counts its answers with 304.
@@ -46,18 +46,6 @@ func serveWiki(unchanged *atomic.Int64) http.HandlerFunc {
 	}
 }
 
-// holds waits until an expression is true in the page. It may be a promise.
-func (b *tab) holds(t *testing.T, expression string) {
-	t.Helper()
-	harness.Eventually(t, expression, func() error {
-		is, err := run(b, chromedp.Evaluate[bool]("Promise.resolve("+expression+")", chromedp.EvalAwaitPromise))
-		if err == nil && !is {
-			return fmt.Errorf("it is false")
-		}
-		return err
-	})
-}
-
 const openStreams = `(window.live = {}, ["/a", "/b"].forEach(dir => {
 	for (const s of [new WebSocket("wss://" + location.host + dir + "/socket"), new EventSource(dir + "/stream")]) {
 		const name = new URL(s.url).pathname;
@@ -74,34 +62,34 @@ func TestWebSettings(t *testing.T) {
 		return fmt.Sprintf("  - {name: wiki, protocol: http, host: wiki.curfew.test, upstream: %q, allow: '%s',\n"+
 			"     warning_bar: true, upstream_host: inside, headers: {Remote-User: name}}\n", app.Listener.Addr(), allow)
 	}
-	d := deploy(t, service("true"), "", "")
-	u := &user{agent: d.agent, home: t.TempDir(), name: "bob"}
-	if r := u.login(t); r.Code != 0 { // stores the agent's certificate
+	d := sso.Deploy(t, service("true"), "", "")
+	u := &sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "bob"}
+	if r := u.Login(t); r.Code != 0 { // stores the agent's certificate
 		t.Fatalf("login: %+v", r)
 	}
-	b := launchChromium(t, u.spki(t))
-	_, port, _ := net.SplitHostPort(d.agent.Gateway)
-	b.do(t, chromedp.Navigate("https://wiki.curfew.test:"+port+"/"),
+	b := sso.LaunchChromium(t, u.SPKI(t))
+	_, port, _ := net.SplitHostPort(d.Agent.Gateway)
+	b.Do(t, chromedp.Navigate("https://wiki.curfew.test:"+port+"/"),
 		chromedp.SendKeys(chromedp.CSS("input[name=login]"), "alice"),
 		chromedp.SendKeys(chromedp.CSS("input[name=password]"), "any"),
 		chromedp.Click(chromedp.CSS("button[type=submit]")),
 		chromedp.Click(chromedp.CSS("form:not(:has(input[name=login])) button[type=submit]")), // of consent
 		chromedp.WaitVisible(chromedp.CSS("#wiki")), chromedp.Reload())
-	b.shows(t, "#wiki", "Alice at inside")
-	b.holds(t, `document.head.firstChild.src.endsWith("/.curfew/bar.js") && document.compatMode == "CSS1Compat"`)
+	b.Shows(t, "#wiki", "Alice at inside")
+	b.Holds(t, `document.head.firstChild.src.endsWith("/.curfew/bar.js") && document.compatMode == "CSS1Compat"`)
 	if unchanged.Load() == 0 {
 		t.Error("the browser has not used its copy of the page")
 	}
-	b.holds(t, `fetch("/").then(r => r.text()).then(text => text.includes("Alice") && !text.includes("bar.js"))`)
+	b.Holds(t, `fetch("/").then(r => r.text()).then(text => text.includes("Alice") && !text.includes("bar.js"))`)
 
-	b.holds(t, openStreams)
-	b.holds(t, `Object.keys(live).length == 4`)
-	d.config.Services = service(`!request.path.startsWith("/b/")`)
-	d.agent.Configure(t, d.config)
-	d.agent.MustCurfew(t, "reload")
+	b.Holds(t, openStreams)
+	b.Holds(t, `Object.keys(live).length == 4`)
+	d.Config.Services = service(`!request.path.startsWith("/b/")`)
+	d.Agent.Configure(t, d.Config)
+	d.Agent.MustCurfew(t, "reload")
 	const onlyA = `Object.keys(live).sort().join() == "/a/socket,/a/stream"`
-	b.holds(t, onlyA)
-	b.holds(t, `Promise.all(["/b/", "/a/..%2Fb/", "/a/"].map(p => fetch(p).then(r => r.status)))`+
+	b.Holds(t, onlyA)
+	b.Holds(t, `Promise.all(["/b/", "/a/..%2Fb/", "/a/"].map(p => fetch(p).then(r => r.status)))`+
 		`.then(all => all.join() == "403,403,200")`)
-	b.holds(t, onlyA)
+	b.Holds(t, onlyA)
 }

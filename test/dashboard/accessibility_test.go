@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package dashboard
 
 import (
 	"context"
@@ -17,12 +17,13 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 )
 
 // checkScreenReader checks what a screen reader gets of the page: each control and column has a name, and it announces these live regions.
-func (b *tab) checkScreenReader(t testing.TB, regions ...string) {
+func checkScreenReader(t testing.TB, b *sso.Tab, regions ...string) {
 	t.Helper()
-	tree, err := run(b, chromedp.Action[accessibility.GetFullAXTreeResult](func(ctx context.Context, target *chromedp.Target) (accessibility.GetFullAXTreeResult, error) {
+	tree, err := sso.Run(b, chromedp.Action[accessibility.GetFullAXTreeResult](func(ctx context.Context, target *chromedp.Target) (accessibility.GetFullAXTreeResult, error) {
 		return cdp.Call(ctx, target, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
 	}))
 	if err != nil {
@@ -56,9 +57,9 @@ func textOf(v *accessibility.Value) string {
 }
 
 // focused describes the element with the focus: its ID or label. It is empty if the focus is not visible.
-func (b *tab) focused(t testing.TB) string {
+func focused(t testing.TB, b *sso.Tab) string {
 	t.Helper()
-	name, err := run(b, chromedp.Evaluate[string](`(() => {
+	name, err := sso.Run(b, chromedp.Evaluate[string](`(() => {
 		const e = document.activeElement;
 		return e.matches(":focus-visible") && getComputedStyle(e).outlineStyle !== "none" ? e.id || e.ariaLabel || e.hash || e.textContent : "";
 	})()`))
@@ -70,13 +71,13 @@ func (b *tab) focused(t testing.TB) string {
 
 // checkKeyboard ends no session, but does with the keyboard alone what that needs. Each place of the focus is visible. The dialog keeps the
 // focus, closes with Escape, and gives the focus back.
-func (b *tab) checkKeyboard(t testing.TB, button string) {
+func checkKeyboard(t testing.TB, b *sso.Tab, button string) {
 	t.Helper()
-	b.do(t, chromedp.Evaluate[chromedp.Void]("document.activeElement.blur()"))
+	b.Do(t, chromedp.Evaluate[chromedp.Void]("document.activeElement.blur()"))
 	var reached []string
 	for range 40 {
-		b.do(t, chromedp.KeyEvent(kb.Tab))
-		reached = append(reached, b.focused(t))
+		b.Do(t, chromedp.KeyEvent(kb.Tab))
+		reached = append(reached, focused(t, b))
 		if reached[len(reached)-1] == button {
 			break
 		}
@@ -86,17 +87,17 @@ func (b *tab) checkKeyboard(t testing.TB, button string) {
 			t.Fatalf("the keyboard does not reach %q, but %q", want, reached)
 		}
 	}
-	b.do(t, chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")))
+	b.Do(t, chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")))
 	for range 8 {
-		b.do(t, chromedp.KeyEvent(kb.Tab))
-		inside, err := run(b, chromedp.Evaluate[bool](`document.activeElement === document.body || document.activeElement.closest("dialog") !== null`))
+		b.Do(t, chromedp.KeyEvent(kb.Tab))
+		inside, err := sso.Run(b, chromedp.Evaluate[bool](`document.activeElement === document.body || document.activeElement.closest("dialog") !== null`))
 		if err != nil || !inside { // the body stands for the browser's own controls
-			t.Errorf("the focus leaves the dialog for %q, %v", b.focused(t), err)
+			t.Errorf("the focus leaves the dialog for %q, %v", focused(t, b), err)
 		}
 	}
-	b.do(t, chromedp.KeyEvent(kb.Escape))
+	b.Do(t, chromedp.KeyEvent(kb.Escape))
 	harness.Eventually(t, "the focus to return", func() error {
-		if at := b.focused(t); at != button {
+		if at := focused(t, b); at != button {
 			return fmt.Errorf("it is at %q", at)
 		}
 		return nil

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package oidc_test
+package saml
 
 import (
 	"encoding/json"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
 )
@@ -41,17 +42,17 @@ func TestSAMLProviderWithOnlyPOST(t *testing.T) {
 	p, gateway, yaml := startPostOnly(t)
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
-	alice := &user{agent: agent, home: t.TempDir(), name: "alice"}
-	alice.mustLogin(t)
-	if err := p.SignOut(t.Context(), alice.browser); err != nil {
+	alice := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	alice.MustLogin(t)
+	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
 		t.Fatal(err)
 	}
-	if r := alice.curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
+	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
 		t.Errorf("status: %+v", r)
 	}
-	alice.mustLogin(t)
-	link := logoutLink.FindString(alice.curfew(t, "logout", "--provider", "--no-browser").Stdout)
-	page, err := alice.browser.Walk(t.Context(), link, nil)
+	alice.MustLogin(t)
+	link := sso.LogoutLink.FindString(alice.Curfew(t, "logout", "--provider", "--no-browser").Stdout)
+	page, err := alice.Browser.Walk(t.Context(), link, nil)
 	if err != nil || !strings.Contains(page.Body, "you are signed out here and at the identity provider") {
 		t.Errorf("%v, %+v", err, page)
 	}
@@ -77,12 +78,12 @@ func TestOddGroupsInACluster(t *testing.T) {
 		Allow: `sets.contains(identity.groups, ["Sales\u00a0EMEA", "営業\u3000一課", "` + long + `"])` +
 			` && !("ops" in identity.groups)`})
 	first, second := c.Nodes[0], c.Nodes[1]
-	alice := &user{agent: first.Agent, host: first.Host, home: t.TempDir(), name: "alice"}
+	alice := &sso.User{Agent: first.Agent, Host: first.Host, Home: t.TempDir(), Name: "alice"}
 	var s api.Session
-	if r := alice.login(t, "-o", "json"); json.Unmarshal([]byte(r.Stdout), &s) != nil {
+	if r := alice.Login(t, "-o", "json"); json.Unmarshal([]byte(r.Stdout), &s) != nil {
 		t.Fatalf("login: %+v", r)
 	}
-	if _, err := ask(t, second, alice.credentials(t)); err != nil {
+	if _, err := sso.Ask(t, second, alice.Credentials(t)); err != nil {
 		t.Fatalf("the rule does not match on another node: %v", err)
 	}
 	restartAll(t, c)

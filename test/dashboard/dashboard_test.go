@@ -2,10 +2,9 @@
 
 //go:build linux
 
-package oidc_test
+package dashboard
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/base64"
 	"encoding/json"
@@ -21,8 +20,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/cdp"
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
@@ -30,15 +27,16 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // TestAdministrators ends sessions as people without root do: on the dashboard, and with the command line from another host.
 func TestAdministrators(t *testing.T) {
-	agent := deploy(t, fmt.Sprintf("  - {name: orders-db, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)), "", fmt.Sprintf("cluster: {listen: \"127.0.0.1:%d\"}\n", peers.FreePort(t))+`admins:
+	agent := sso.Deploy(t, fmt.Sprintf("  - {name: orders-db, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)), "", fmt.Sprintf("cluster: {listen: \"127.0.0.1:%d\"}\n", peers.FreePort(t))+`admins:
   - {allow: '"security" in identity.groups', roles: [view, kill]}
   - {allow: '"support" in identity.groups', roles: [view]}
-`).agent
+`).Agent
 	t.Run("command line", func(t *testing.T) { testRemoteCommands(t, agent) })
 	t.Run("dashboard", func(t *testing.T) { testDashboard(t, agent) })
 }
@@ -53,23 +51,23 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 	for _, who := range []struct {
 		name, refused string // what the answer to a kill says; empty: it is carried out
 	}{{"erin", "may not administer"}, {"dave", "needs the role kill"}, {"carol", ""}} {
-		u := &user{agent: agent, home: t.TempDir(), name: who.name}
-		if r := u.login(t); r.Code != 0 {
+		u := &sso.User{Agent: agent, Home: t.TempDir(), Name: who.name}
+		if r := u.Login(t); r.Code != 0 {
 			t.Fatalf("%s signs in: %+v", who.name, r)
 		}
-		list := u.curfew(t, "sessions", "--agent", agent.Gateway)
+		list := u.Curfew(t, "sessions", "--agent", agent.Gateway)
 		if sees := strings.Contains(list.Stdout, "mallory"); sees != (who.name != "erin") {
 			t.Errorf("%s lists sessions: %+v", who.name, list)
 		}
-		r := u.curfew(t, "kill", "--agent", agent.Gateway, "--subject", "mallory", "--reason", "laptop stolen")
+		r := u.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "mallory", "--reason", "laptop stolen")
 		if who.refused == "" && r.Code != 0 || !strings.Contains(r.Stderr, who.refused) {
 			t.Errorf("%s ends a session: %+v", who.name, r)
 		}
-		if r := u.curfew(t, "kill", "--agent", agent.Gateway, "--all"); r.Code != 3 ||
+		if r := u.Curfew(t, "kill", "--agent", agent.Gateway, "--all"); r.Code != 3 ||
 			!strings.Contains(r.Stderr, "hint: an operator gives roles") {
 			t.Errorf("%s ends all sessions: %+v", who.name, r)
 		}
-		if r := u.curfew(t, "logout"); r.Code != 0 {
+		if r := u.Curfew(t, "logout"); r.Code != 0 {
 			t.Errorf("%s signs out: %+v", who.name, r)
 		}
 	}
@@ -77,10 +75,10 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 	if err != nil || s.Ended == nil || s.Ended.By != "carol@example.com (carol)" || s.Ended.Message != "laptop stolen" {
 		t.Errorf("the session after the kill: %+v, %v", s.Ended, err)
 	}
-	mustAudit(t, agent, "kill", `carol@example.com \(carol\) +mallory .*127.0.0.1 +laptop stolen: 1 session.* verified`)
-	mustAudit(t, agent, "sign-in", `carol@example.com .*127.0.0.1 +browser`)
+	sso.MustAudit(t, agent, "kill", `carol@example.com \(carol\) +mallory .*127.0.0.1 +laptop stolen: 1 session.* verified`)
+	sso.MustAudit(t, agent, "sign-in", `carol@example.com .*127.0.0.1 +browser`)
 	for name, role := range map[string]string{"erin": "view", "dave": "kill", "carol": "kill-all"} {
-		mustAudit(t, agent, "refusal", name+`.*127.0.0.1 +missing-role: .* needs the role `+role+"\n")
+		sso.MustAudit(t, agent, "refusal", name+`.*127.0.0.1 +missing-role: .* needs the role `+role+"\n")
 	}
 	if r := agent.Curfew(t, "audit", "--action", "kills"); r.Code == 0 || !strings.Contains(r.Stderr, "choose one of") {
 		t.Errorf("a misspelt action: %+v", r)
@@ -90,24 +88,15 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 	}
 }
 
-// size sets the size of the page, for pictures.
-func (b *tab) size(t testing.TB, width, height int64) {
-	t.Helper()
-	b.do(t, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
-		_, err := cdp.Call(ctx, target, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: width, Height: height, DeviceScaleFactor: 1})
-		return err
-	}))
-}
-
 // openDashboard opens the dashboard in a browser, as carol.
-func openDashboard(t testing.TB, agent *harness.Agent) *tab {
+func openDashboard(t testing.TB, agent *harness.Agent) *sso.Tab {
 	t.Helper()
-	u := &user{agent: agent, home: t.TempDir(), name: "carol"}
-	if r := u.login(t); r.Code != 0 { // stores the agent's certificate
+	u := &sso.User{Agent: agent, Home: t.TempDir(), Name: "carol"}
+	if r := u.Login(t); r.Code != 0 { // stores the agent's certificate
 		t.Fatalf("login: %+v", r)
 	}
-	b := launchChromium(t, u.spki(t))
-	u.curfew(t, "logout") // the browser has a session of its own
+	b := sso.LaunchChromium(t, u.SPKI(t))
+	u.Curfew(t, "logout") // the browser has a session of its own
 	ended := time.Now().Unix()
 	harness.Eventually(t, "the second of the end to pass", func() error { // an authentication in it does not count
 		if time.Now().Unix() == ended {
@@ -115,8 +104,8 @@ func openDashboard(t testing.TB, agent *harness.Agent) *tab {
 		}
 		return nil
 	})
-	b.size(t, 1320, 790)
-	b.do(t, chromedp.Navigate("https://"+agent.Gateway+"/admin/"),
+	b.Size(t, 1320, 790)
+	b.Do(t, chromedp.Navigate("https://"+agent.Gateway+"/admin/"),
 		chromedp.SendKeys(chromedp.CSS("input[name=login]"), "carol"),
 		chromedp.SendKeys(chromedp.CSS("input[name=password]"), "any"),
 		chromedp.Click(chromedp.CSS("button[type=submit]")),
@@ -130,39 +119,39 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 	conns := populate(t, agent)
 	agent.CreateSession(t, "erin", 3*time.Hour, "--group", "analysts")
 	b := openDashboard(t, agent)
-	b.do(t, chromedp.WaitVisible(chromedp.CSS("button[aria-label='End the session of alice']")))
-	b.screenshot(t, "dashboard", "light")
-	b.screenshot(t, "dashboard", "dark")
-	b.checkScreenReader(t, "log", "status", "searchbox", "columnheader")
-	b.checkKeyboard(t, "End the session of alice")
-	b.do(t, chromedp.Click(chromedp.CSS("button[aria-label='End the session of alice']")),
+	b.Do(t, chromedp.WaitVisible(chromedp.CSS("button[aria-label='End the session of alice']")))
+	b.Screenshot(t, "dashboard", "light")
+	b.Screenshot(t, "dashboard", "dark")
+	checkScreenReader(t, b, "log", "status", "searchbox", "columnheader")
+	checkKeyboard(t, b, "End the session of alice")
+	b.Do(t, chromedp.Click(chromedp.CSS("button[aria-label='End the session of alice']")),
 		chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
 		chromedp.SendKeys(chromedp.CSS("#kill-reason"), "Contract ended"))
-	b.screenshot(t, "dashboard-kill", "light")
-	b.do(t, chromedp.Click(chromedp.CSS("#kill-confirm")), chromedp.WaitVisible(chromedp.CSS("#notice")))
-	b.screenshot(t, "dashboard-killed", "light")
+	b.Screenshot(t, "dashboard-kill", "light")
+	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")), chromedp.WaitVisible(chromedp.CSS("#notice")))
+	b.Screenshot(t, "dashboard-killed", "light")
 	sessions, err := agent.Control.Sessions(t.Context(), "alice", true)
 	if err != nil || len(sessions) != 1 || sessions[0].Ended == nil || sessions[0].Ended.Message != "Contract ended" {
 		t.Errorf("alice's session after the kill: %+v, %v", sessions, err)
 	}
-	b.shows(t, "#notice", "3 connections destroyed", "none is left")
-	b.testSilentNode(t)
-	b.testConnectionsView(t)
-	b.testAuditView(t)
-	b.do(t, chromedp.Click(chromedp.CSS("a[href='#nodes']")), chromedp.WaitVisible(chromedp.CSS("#nodes td.good")))
-	b.checkScreenReader(t, "table")
-	b.screenshot(t, "dashboard-nodes", "light")
-	b.testLocksView(t, agent)
-	b.checkNoFault(t, agent)
-	b.do(t, chromedp.Click(chromedp.CSS("#sign-out")), chromedp.WaitVisible(chromedp.CSS("#notice a")))
-	b.terminalPicture(t, agent, conns)
+	b.Shows(t, "#notice", "3 connections destroyed", "none is left")
+	testSilentNode(t, b)
+	testConnectionsView(t, b)
+	testAuditView(t, b)
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#nodes']")), chromedp.WaitVisible(chromedp.CSS("#nodes td.good")))
+	checkScreenReader(t, b, "table")
+	b.Screenshot(t, "dashboard-nodes", "light")
+	testLocksView(t, b, agent)
+	checkNoFault(t, b, agent)
+	b.Do(t, chromedp.Click(chromedp.CSS("#sign-out")), chromedp.WaitVisible(chromedp.CSS("#notice a")))
+	terminalPicture(t, b, agent, conns)
 }
 
 // checkNoFault checks that the dashboard requested only files of the agent, and broke neither its policy nor anything else.
-func (b *tab) checkNoFault(t testing.TB, agent *harness.Agent) {
+func checkNoFault(t testing.TB, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
 	page := "https://" + agent.Gateway + "/admin/"
-	for _, event := range b.recorded() {
+	for _, event := range b.Recorded() {
 		switch e := event.(type) {
 		case *network.EventRequestWillBeSent:
 			if strings.HasPrefix(e.DocumentURL, page) && !strings.HasPrefix(e.Request.URL, page) &&
@@ -180,40 +169,40 @@ func (b *tab) checkNoFault(t testing.TB, agent *harness.Agent) {
 }
 
 // testSilentNode checks that a kill is no success while another node has not answered.
-func (b *tab) testSilentNode(t *testing.T) {
+func testSilentNode(t *testing.T, b *sso.Tab) {
 	t.Helper()
 	result, err := json.Marshal(api.KillResult{Verified: true, Nodes: []api.KilledNode{
 		{Name: "gw-1", State: api.KillAcknowledged, Verified: true}, {Name: "gw-2", State: api.KillSilent}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := run(b, chromedp.Evaluate[string](fmt.Sprintf(`import("./kill.js").then(m => m.outcome(%s).text)`, result), chromedp.EvalAwaitPromise))
+	text, err := sso.Run(b, chromedp.Evaluate[string](fmt.Sprintf(`import("./kill.js").then(m => m.outcome(%s).text)`, result), chromedp.EvalAwaitPromise))
 	if err != nil || !strings.Contains(text, "may be left on gw-2.") {
 		t.Errorf("the page says %q, %v", text, err)
 	}
 }
 
-func (b *tab) testConnectionsView(t *testing.T) {
+func testConnectionsView(t *testing.T, b *sso.Tab) {
 	t.Helper()
-	b.do(t, chromedp.Click(chromedp.CSS("a[href='#connections']")), chromedp.WaitVisible(chromedp.CSS("#connections .chip")))
-	b.shows(t, "#connections tr", "backup", "orders-db", "8.4 MB")
-	b.checkScreenReader(t, "searchbox", "table")
-	b.screenshot(t, "dashboard-connections", "light")
-	b.do(t, chromedp.SendKeys(chromedp.CSS("#connections-filter"), "bob"), chromedp.WaitVisible(chromedp.CSS("#connections tr:only-child")))
-	b.shows(t, "#connections", "bob")
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#connections']")), chromedp.WaitVisible(chromedp.CSS("#connections .chip")))
+	b.Shows(t, "#connections tr", "backup", "orders-db", "8.4 MB")
+	checkScreenReader(t, b, "searchbox", "table")
+	b.Screenshot(t, "dashboard-connections", "light")
+	b.Do(t, chromedp.SendKeys(chromedp.CSS("#connections-filter"), "bob"), chromedp.WaitVisible(chromedp.CSS("#connections tr:only-child")))
+	b.Shows(t, "#connections", "bob")
 }
 
 // testAuditView finds the kill of alice's session by the name of the administrator and by that of the user.
-func (b *tab) testAuditView(t testing.TB) {
+func testAuditView(t testing.TB, b *sso.Tab) {
 	t.Helper()
-	b.do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")), chromedp.WaitVisible(chromedp.CSS("#audit time")))
-	b.checkScreenReader(t, "searchbox", "combobox", "table")
-	b.screenshot(t, "dashboard-audit", "light")
-	b.screenshot(t, "dashboard-audit", "dark")
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")), chromedp.WaitVisible(chromedp.CSS("#audit time")))
+	checkScreenReader(t, b, "searchbox", "combobox", "table")
+	b.Screenshot(t, "dashboard-audit", "light")
+	b.Screenshot(t, "dashboard-audit", "dark")
 	for _, person := range []string{"Carol@", "alice", "nobody"} {
-		b.do(t, chromedp.SetValue(chromedp.CSS("#audit-person"), ""), chromedp.SendKeys(chromedp.CSS("#audit-person"), person))
+		b.Do(t, chromedp.SetValue(chromedp.CSS("#audit-person"), ""), chromedp.SendKeys(chromedp.CSS("#audit-person"), person))
 		harness.Eventually(t, "the records about "+person, func() error {
-			shown, err := run(b, chromedp.Evaluate[string](`document.getElementById("audit").innerText`))
+			shown, err := sso.Run(b, chromedp.Evaluate[string](`document.getElementById("audit").innerText`))
 			found := strings.Contains(shown, "carol@example.com") && strings.Contains(shown, "alice") && strings.Contains(shown, "Contract ended")
 			if err == nil && (found != (person != "nobody") || person == "alice" && strings.Contains(shown, "mallory")) {
 				err = errors.New(shown)
@@ -264,7 +253,7 @@ func keepBusy(c net.Conn, block []byte) {
 }
 
 // terminalPicture takes a picture of curfew top, with traffic on some connections. It closes them.
-func (b *tab) terminalPicture(t *testing.T, agent *harness.Agent, conns []net.Conn) {
+func terminalPicture(t *testing.T, b *sso.Tab, agent *harness.Agent, conns []net.Conn) {
 	t.Helper()
 	var sending sync.WaitGroup
 	defer sending.Wait()
@@ -279,9 +268,9 @@ func (b *tab) terminalPicture(t *testing.T, agent *harness.Agent, conns []net.Co
 		t.Errorf("top: %s", r.Stdout)
 	}
 	page := `<style>body { margin: 0; padding: 14px 18px; background: #16181d; color: #d7dae0 } pre { font: 13px/1.5 monospace; margin: 0 }</style><pre>` + htmlOf(r.Stdout) + `</pre>`
-	b.size(t, 965, 325)
-	b.do(t, chromedp.Navigate("data:text/html;charset=utf-8;base64,"+base64.StdEncoding.EncodeToString([]byte(page))))
-	b.screenshot(t, "top", "dark")
+	b.Size(t, 965, 325)
+	b.Do(t, chromedp.Navigate("data:text/html;charset=utf-8;base64,"+base64.StdEncoding.EncodeToString([]byte(page))))
+	b.Screenshot(t, "top", "dark")
 }
 
 var escapes = regexp.MustCompile("\x1b\\[([0-9;]*)m")

@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package dashboard
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
+)
+
+// An administrator who keeps working is not idle. The polling of the dashboard is.
+func TestOnlyActionsKeepAnAdministratorSignedIn(t *testing.T) {
+	t.Parallel()
+	const idle = 6 * time.Second
+	d := sso.Deploy(t, sso.WebService("wiki", "127.0.0.1:9", ""), "",
+		fmt.Sprintf("sessions: {idle_timeout: %s}\nadmins: [{allow: 'true', roles: [view, kill]}]\n", idle))
+	b := d.Browser(t)
+	b.Visit(t, "https://"+d.Agent.Gateway+"/admin/")
+	b.PassProvider(t, d, "carol")
+	b.Await(t, "location.pathname", "/admin/")
+	s := d.OnlySession(t)
+	harness.Eventually(t, "actions to keep the session alive", func() error {
+		status := b.Eval(t, `fetch("v1/kill", {method: "POST", headers: {"Content-Type": "application/json"},
+			body: '{"subject": "carol", "dry_run": true}'}).then(r => r.status)`)
+		if status != "200" {
+			t.Fatalf("status %s after %v", status, time.Since(s.Created))
+		}
+		if age := time.Since(s.Created); age < idle*3/2 {
+			return fmt.Errorf("it is %v old", age)
+		}
+		return nil
+	})
+	b.Await(t, `fetch("v1/sessions").then(r => r.status)`, "401")
+}

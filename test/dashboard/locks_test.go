@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package dashboard
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
+)
+
+// testLocksView locks a group out and lifts the lock, and locks out the user of a session. It leaves that lock.
+func testLocksView(t *testing.T, b *sso.Tab, agent *harness.Agent) {
+	t.Helper()
+	click := func(selector string) chromedp.Action[chromedp.Void] { return chromedp.Click(chromedp.CSS(selector)) }
+	b.Do(t, click("a[href='#sessions']"))
+	pressInRow(t, b, "End the session of bob")
+	b.Do(t, click("#kill-lock"),
+		chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")), click("#kill-confirm"),
+		click("a[href='#locks']"), chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock bob']")))
+	b.Shows(t, "#notice", "The lock is made", "1 session ended")
+
+	b.Do(t, click("#lock-open"), chromedp.SetValue(chromedp.CSS("#lock-kind"), "group"),
+		chromedp.SendKeys(chromedp.CSS("#lock-name"), "contractors"), chromedp.SetValue(chromedp.CSS("#lock-for"), "604800"),
+		chromedp.SendKeys(chromedp.CSS("#lock-reason"), "Contract <b>ended</b>"))
+	b.Screenshot(t, "dashboard-lock", "light")
+	b.Do(t, chromedp.KeyEvent(kb.Enter),
+		chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock group contractors']")))
+	b.Shows(t, "#locks", "Contract <b>ended</b>", "in 6 d 23 h", "carol@example.com")
+	checkScreenReader(t, b, "table")
+	b.Screenshot(t, "dashboard-locks", "light")
+	b.Size(t, 390, 900)
+	b.Screenshot(t, "dashboard-locks-phone", "light")
+	b.Size(t, 1320, 760)
+
+	pressInRow(t, b, "Unlock group contractors")
+	b.Do(t, click("#unlock-confirm"), chromedp.WaitVisible(chromedp.CSS("#locks tr:only-child")))
+	if locks, err := agent.Control.Locks(t.Context()); err != nil || len(locks) != 1 || locks[0].Target() != "bob" {
+		t.Errorf("%+v, %v", locks, err)
+	}
+}
+
+// pressInRow finds and presses a button in one step, because an update of the page may replace its row.
+func pressInRow(t *testing.T, b *sso.Tab, label string) {
+	t.Helper()
+	script := fmt.Sprintf(`(b => !!b?.checkVisibility() && (b.click(), true))(document.querySelector(%q))`,
+		"button[aria-label='"+label+"']")
+	harness.Eventually(t, "the button "+label, func() error {
+		pressed, err := sso.Run(b, chromedp.Evaluate[bool](script))
+		if err == nil && !pressed {
+			err = errors.New("it is not shown")
+		}
+		return err
+	})
+}

@@ -1,0 +1,244 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package sso
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"image"
+	"image/color"
+	"image/png"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/page"
+	"github.com/chromedp/cdproto/target"
+	"github.com/chromedp/chromedp"
+
+	"github.com/curfew-proxy/curfew/test/internal/chromium"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+var pictures = flag.String("pictures", "", "write screenshots to this directory")
+
+// Tab is a tab of a headless Chromium.
+type Tab struct {
+	ctx context.Context
+
+	mu     sync.Mutex
+	events []any // events of the browser in order: pointers to event types of cdproto
+}
+
+// LaunchChromium starts a Chromium with one tab, and records its events. See chromium.Launch for spki.
+func LaunchChromium(t testing.TB, spki string) *Tab {
+	t.Helper()
+	ctx := chromium.Launch(t, spki)
+	b := &Tab{ctx: ctx}
+	if err := chromedp.Listen(ctx, b.record); err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// Shows checks the text of an element.
+func (b *Tab) Shows(t *testing.T, element string, texts ...string) {
+	t.Helper()
+	shown, err := Run(b, chromedp.Text(chromedp.CSS(element)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range texts {
+		if !strings.Contains(shown, text) {
+			t.Errorf("%s does not show %q: %s", element, text, shown)
+		}
+	}
+}
+
+func (b *Tab) record(event any) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.events = append(b.events, event)
+}
+
+// Recorded returns the events so far.
+func (b *Tab) Recorded() []any {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Clone(b.events)
+}
+
+// Run runs an action in the tab, with a time limit.
+func Run[T any](b *Tab, action chromedp.Action[T]) (T, error) {
+	ctx, cancel := context.WithTimeout(b.ctx, harness.Timeout)
+	defer cancel()
+	return chromedp.Run(ctx, action)
+}
+
+// Do runs steps of a user. Each step waits until the page allows it.
+func (b *Tab) Do(t testing.TB, steps ...chromedp.Action[chromedp.Void]) {
+	t.Helper()
+	if _, err := Run(b, chromedp.Steps(steps...)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Screenshot takes a picture of the page in a colour scheme, light or dark, and writes it to a file in the test's artifacts.
+// A blank picture fails the test.
+func (b *Tab) Screenshot(t testing.TB, name, scheme string) image.Image {
+	t.Helper()
+	b.Do(t, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
+		_, err := cdp.Call(ctx, target, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
+		return err
+	}))
+	shot, err := Run(b, chromedp.CaptureScreenshot())
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(cmp.Or(*pictures, t.ArtifactDir()), name+"-"+scheme+".png")
+	if err := os.WriteFile(path, shot, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	img, err := png.Decode(bytes.NewReader(shot))
+	if err != nil {
+		t.Fatal(fmt.Errorf("%s: %w", path, err))
+	}
+	colours := map[color.Color]bool{}
+	for y := range img.Bounds().Dy() {
+		for x := range img.Bounds().Dx() {
+			colours[img.At(x, y)] = true
+		}
+	}
+	if len(colours) < 8 { // smooth letters have many shades
+		t.Errorf("%s shows %d colours in %v", path, len(colours), img.Bounds())
+	}
+	return img
+}
+
+// Size sets the size of the page, for pictures.
+func (b *Tab) Size(t testing.TB, width, height int64) {
+	t.Helper()
+	b.Do(t, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
+		_, err := cdp.Call(ctx, target, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: width, Height: height, DeviceScaleFactor: 1})
+		return err
+	}))
+}
+
+// NewTab opens an empty tab in the same window. It hides the others.
+func (b *Tab) NewTab(t *testing.T) *Tab {
+	t.Helper()
+	return b.Child(t, chromedp.WithNewWindow(false))
+}
+
+// Child returns another tab of the same browser.
+func (b *Tab) Child(t *testing.T, option chromedp.ContextOption) *Tab {
+	t.Helper()
+	ctx, cancel := chromedp.NewContext(b.ctx, option)
+	t.Cleanup(cancel)
+	next := &Tab{ctx: ctx}
+	if err := chromedp.Listen(ctx, next.record); err != nil {
+		t.Fatal(err)
+	}
+	return next
+}
+
+// Visit begins to load a page, and does not wait for it.
+func (b *Tab) Visit(t *testing.T, link string) {
+	t.Helper()
+	b.Eval(t, fmt.Sprintf("setTimeout(() => location.href = %q), ''", link))
+}
+
+// ToFront makes the tab the visible one.
+func (b *Tab) ToFront(t *testing.T) {
+	t.Helper()
+	b.Do(t, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
+		_, err := cdp.Call(ctx, target, page.BringToFront, struct{}{})
+		return err
+	}))
+}
+
+// Eval returns the value of an expression or promise as text.
+func (b *Tab) Eval(t *testing.T, expression string) string {
+	t.Helper()
+	text, err := b.tryEval(expression)
+	if err != nil {
+		t.Fatalf("%.200s: %v", expression, err)
+	}
+	return text
+}
+
+func (b *Tab) tryEval(expression string) (string, error) {
+	return Run(b, chromedp.Evaluate[string]("(async () => String(await ("+expression+")))()", chromedp.EvalAwaitPromise))
+}
+
+// Await waits until the value of an expression has a text. It also works in hidden tabs, and across page loads.
+func (b *Tab) Await(t *testing.T, expression, want string) {
+	t.Helper()
+	harness.Eventually(t, fmt.Sprintf("%.80q in %s", want, expression), func() error {
+		got, err := b.tryEval(expression)
+		if err == nil && !strings.Contains(got, want) {
+			at, _ := b.tryEval("location.href.slice(0, 200) + ' ' + document.body?.innerText.slice(0, 300)")
+			err = fmt.Errorf("it is %.300q, at %s", got, at)
+		}
+		return err
+	})
+}
+
+// Targets lists the tabs and workers of the browser.
+func (b *Tab) Targets(t *testing.T) []*target.Info {
+	t.Helper()
+	list, err := chromedp.Targets(b.ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return list
+}
+
+// PassProvider answers the provider's forms until the tab has left them. It returns how often it entered the password.
+func (b *Tab) PassProvider(t *testing.T, d *Deployment, user string) (passwords int) {
+	t.Helper()
+	b.Await(t, "location.origin", d.Provider.Issuer)
+	const answer = `(() => {
+		if (location.origin != %q) return location.pathname.match(/^.(callback|.curfew.(enter|sign))/) ? "wait" : "left";
+		const form = document.querySelector("form");
+		if (document.readyState != "complete" || !form || form.dataset.sent) return "wait";
+		form.dataset.sent = true;
+		if (form.password) [form.login.value, form.password.value] = [%q, "any"];
+		setTimeout(() => form.requestSubmit());
+		return form.password ? "password" : "consent";
+	})()`
+	harness.Eventually(t, "the provider's last form", func() error {
+		did, err := b.tryEval(fmt.Sprintf(answer, d.Provider.Issuer, user))
+		if did == "password" {
+			passwords++
+		}
+		if err == nil && did != "left" {
+			err = fmt.Errorf("the last step was %q", did)
+		}
+		return err
+	})
+	return passwords
+}
+
+// Holds waits until an expression is true in the page. It may be a promise.
+func (b *Tab) Holds(t *testing.T, expression string) {
+	t.Helper()
+	harness.Eventually(t, expression, func() error {
+		is, err := Run(b, chromedp.Evaluate[bool]("Promise.resolve("+expression+")", chromedp.EvalAwaitPromise))
+		if err == nil && !is {
+			return fmt.Errorf("it is false")
+		}
+		return err
+	})
+}

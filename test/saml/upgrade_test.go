@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package saml
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
+)
+
+func TestSAMLSignInSurvivesUpgrades(t *testing.T) {
+	t.Parallel()
+	gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
+	_, yaml := startSAML(t, gateway, nil, func(*simplesaml.Agent) {})
+	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
+		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
+	alice, upgrades := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}, 0
+	(&sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}).MustLogin(t) // the provider has been reached
+	alice.UpgradeAtEachStep(&upgrades)
+	if r := alice.Login(t); r.Code != 0 || upgrades < 4 {
+		t.Fatalf("after %d upgrades: %+v", upgrades, r)
+	}
+}
