@@ -33,26 +33,40 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 	}
 }
 
-// commandReference returns the page: the help of each command, and a table of contents.
+// commandReference returns the page: the common flags, a table of contents, and the help of each command.
 func commandReference() string {
 	root := (&app{}).newRootCmd()
-	var contents, body strings.Builder
-	var add func(*cobra.Command)
-	add = func(c *cobra.Command) {
-		if c.Hidden {
-			return
-		}
-		if c != root {
-			anchor := strings.ReplaceAll(c.CommandPath(), " ", "-")
-			fmt.Fprintf(&contents, "| [`%s`](#%s) | %s |\n", c.CommandPath(), anchor, c.Short)
-			usage, _, _ := strings.Cut(c.UsageString(), "\nGlobal Flags:") // the page begins with them
-			fmt.Fprintf(&body, "\n## %s\n\n```\n%s\n\n%s```\n", c.CommandPath(), c.Long, usage)
-		}
-		for _, sub := range c.Commands() {
-			add(sub)
+	var page strings.Builder
+	fmt.Fprintf(&page, "# Command line\n\n%s\n\n", root.Long)
+	fmt.Fprintf(&page, "These flags work with every command:\n\n```\n%s```\n\n", root.PersistentFlags().FlagUsages())
+	page.WriteString("A subcommand also takes the `--agent` of its parent.\n")
+	for _, group := range append(root.Groups(), &cobra.Group{Title: "Other:"}) {
+		fmt.Fprintf(&page, "\n**%s**\n\n", group.Title)
+		for _, c := range root.Commands() {
+			if c.GroupID == group.ID && !c.Hidden {
+				fmt.Fprintf(&page, "- [`%s`](#curfew-%[1]s): %s\n", c.Name(), c.Short)
+			}
 		}
 	}
-	add(root)
-	return "# Command line\n\n" + root.Long + "\n\nThese flags work with every command:\n\n```\n" + root.PersistentFlags().FlagUsages() +
-		"```\n\n| command | what it does |\n|---|---|\n" + contents.String() + body.String()
+	writeSubcommands(&page, root)
+	return page.String()
+}
+
+// writeSubcommands writes a section for each visible command below parent.
+func writeSubcommands(page *strings.Builder, parent *cobra.Command) {
+	for _, c := range parent.Commands() {
+		if c.Hidden {
+			continue
+		}
+		fmt.Fprintf(page, "\n## %s\n\n```\n", c.CommandPath())
+		if c.Use != c.Name() { // otherwise the heading says as much
+			fmt.Fprintf(page, "Usage: %s %s\n\n", parent.CommandPath(), c.Use)
+		}
+		fmt.Fprintf(page, "%s\n\nExamples:\n%s\n", c.Long, c.Example)
+		if flags := c.LocalFlags().FlagUsages(); flags != "" {
+			fmt.Fprintf(page, "\nFlags:\n%s", flags)
+		}
+		page.WriteString("```\n")
+		writeSubcommands(page, c)
+	}
 }
