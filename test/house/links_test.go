@@ -11,9 +11,10 @@ import (
 )
 
 var (
-	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	heading = regexp.MustCompile(`(?m)^#+ (.+)$`)
-	dropped = regexp.MustCompile(`[^a-z0-9 _-]`)
+	link      = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	namedPage = regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
+	heading   = regexp.MustCompile(`(?m)^#+ (.+)$`)
+	dropped   = regexp.MustCompile(`[^a-z0-9 _-]`)
 )
 
 // The documents contain no broken links to files or headings.
@@ -22,7 +23,10 @@ func TestLinks(t *testing.T) {
 	if err != nil || len(documents) == 0 {
 		t.Fatalf("no documents: %v", err)
 	}
-	for _, path := range append(documents, "../../README.md") {
+	for _, name := range []string{"README.md", "CONTRIBUTING.md", "SECURITY.md", "test/compat/README.md"} {
+		documents = append(documents, filepath.Join("../..", name))
+	}
+	for _, path := range documents {
 		for _, m := range link.FindAllStringSubmatch(read(t, path), -1) {
 			if strings.Contains(m[1], "://") {
 				continue
@@ -32,12 +36,34 @@ func TestLinks(t *testing.T) {
 			if to != "" {
 				target = filepath.Join(filepath.Dir(path), to)
 			}
-			if _, err := os.Stat(target); err != nil {
-				t.Errorf("%s: %v", path, err)
-			} else if anchor != "" && !hasAnchor(read(t, target), anchor) {
-				t.Errorf("%s: %s has no heading for #%s", path, target, anchor)
+			checkTarget(t, path, target, anchor)
+		}
+	}
+}
+
+// Messages, comments and shipped files name only pages and headings that exist.
+func TestPagesNamedInShippedCode(t *testing.T) {
+	found := 0
+	for _, dir := range []string{"agent", "bpf", "cmd", "gossip", "packaging", "proxy"} {
+		for _, extension := range []string{".go", ".yaml", ".service", ".sh"} {
+			for _, m := range namedPage.FindAllStringSubmatch(readAll(t, dir, extension), -1) {
+				found++
+				checkTarget(t, "a "+extension+" file in "+dir, filepath.Join("../..", m[1]), m[2])
 			}
 		}
+	}
+	if found == 0 {
+		t.Error("no page found in the code: correct this test")
+	}
+}
+
+// checkTarget reports an error if the file target is missing, or has no heading for a non-empty anchor.
+func checkTarget(t *testing.T, source, target, anchor string) {
+	t.Helper()
+	if _, err := os.Stat(target); err != nil {
+		t.Errorf("%s: %v", source, err)
+	} else if anchor != "" && !hasAnchor(read(t, target), anchor) {
+		t.Errorf("%s: %s has no heading for #%s", source, target, anchor)
 	}
 }
 
