@@ -14,6 +14,9 @@ go=${GO:-go}
 export CGO_ENABLED=0 VERSION ARCH SOURCE_DATE_EPOCH
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 
+# The manual, and the files that it links to. They keep their paths, because links and messages name them.
+manual=(README.md SECURITY.md CONTRIBUTING.md docs packaging/{alerts.yaml,curfew.service,kubernetes/curfew.yaml})
+
 # licences prints the licences of the libraries in the given programs.
 licences() {
 	$go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' "$@" | sort -u |
@@ -23,8 +26,8 @@ licences() {
 		done
 }
 
-# build_archive packs the curfew program for a system and $ARCH with its licences. git writes both formats, with the
-# time of the commit.
+# build_archive packs the curfew program for a system and $ARCH with its licences and the manual. git writes both
+# formats, with the time of the commit.
 build_archive() { # GOOS
 	local folder=dist/clients/$1-$ARCH format=tar.gz program=curfew
 	[ "$1" != windows ] || format=zip program=curfew.exe
@@ -36,7 +39,7 @@ build_archive() { # GOOS
 	fi
 	GOOS=$1 GOARCH=$ARCH licences ./cmd/curfew >"$folder/libraries.txt"
 	TZ=UTC git -c tar.umask=022 archive --output "dist/curfew-$VERSION-${1/darwin/macos}-$ARCH.$format" \
-		--prefix=LICENSES/ --add-file="$folder/libraries.txt" --prefix= --add-file="$folder/$program" HEAD LICENSES
+		--prefix=LICENSES/ --add-file="$folder/libraries.txt" --prefix= --add-file="$folder/$program" HEAD LICENSES "${manual[@]}"
 }
 
 # build_image writes the container image of the given architectures to an archive. Podman's own files go to a temporary directory.
@@ -61,7 +64,8 @@ if [ "${1:-}" = --image ]; then
 fi
 VERSION=${VERSION:-$(packaging/version.sh)}
 rm -rf dist
-mkdir -p dist/manuals
+mkdir -p dist/manuals/doc
+git -c tar.umask=022 archive HEAD "${manual[@]}" | tar -xp -C dist/manuals/doc
 $go run -tags manuals ./cmd/curfew dist/manuals
 gzip -9n dist/manuals/man/*
 licences ./cmd/curfew ./cmd/curfew-demo >dist/manuals/libraries.txt

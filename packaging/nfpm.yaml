@@ -33,6 +33,7 @@ contents:
   - {src: dist/manuals/curfew.fish, dst: /usr/share/fish/vendor_completions.d/curfew.fish}
   - {src: dist/manuals/curfew.zsh, dst: /usr/share/zsh/vendor-completions/_curfew, packager: deb}
   - {src: dist/manuals/curfew.zsh, dst: /usr/share/zsh/site-functions/_curfew, packager: rpm}
+  - {src: dist/manuals/doc, dst: /usr/share/doc/curfew, type: tree}
   - {src: packaging/alerts.yaml, dst: /usr/share/doc/curfew/alerts.yaml, file_info: {mode: 0o644}}
   - {src: packaging/copyright, dst: /usr/share/doc/curfew/copyright, file_info: {mode: 0o644}}
   - {src: "LICENSES/*.txt", dst: /usr/share/doc/curfew/licences/, file_info: {mode: 0o644}}

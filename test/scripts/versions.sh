@@ -2,10 +2,12 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Checks the checksums in dist/, and that each package, archive and image there has the version of this checkout: in its
-# name, in its metadata and in its program.
+# name, in its metadata and in its program. Also checks the manual in each package and archive.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 want=${VERSION:-$(packaging/version.sh)}
+# The pages that shipped code names, in messages or comments.
+pages=$(git grep -ohE 'docs/[a-z/-]+\.md' -- agent bpf cmd gossip packaging proxy ':!*_test.go' | sort -u)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -25,6 +27,19 @@ check_program() { # FILE
 	else
 		grep -qaF -- "$want" "$1" || fail "the program does not contain the version $want"
 	fi
+}
+
+# check_manual wants every page that the programs name, and the target of every link in the manual.
+check_manual() { # DIRECTORY
+	local page target
+	for page in README.md SECURITY.md $pages; do
+		[ -s "$1/$page" ] || fail "the manual lacks $page"
+	done
+	for page in "$1"/{README,SECURITY}.md "$1"/docs/*/*.md; do
+		while read -r target; do
+			[ -e "${page%/*}/$target" ] || fail "${page#"$1"/} links to $target, which the manual lacks"
+		done < <(grep -oP '\]\(\K[^):#]+(?=[)#])' "$page")
+	done
 }
 
 check_image() { # OCI-LAYOUT
@@ -51,11 +66,13 @@ while read -r _ file; do
 		expect "the package" "$(dpkg-deb --field "$file" Version)"
 		dpkg-deb --extract "$file" "$into"
 		check_program "$into/usr/bin/curfew"
+		check_manual "$into/usr/share/doc/curfew"
 		;;
 	*.rpm)
 		expect "the package" "$(rpm --query --package --queryformat '%{VERSION}' "$file")"
 		bsdtar -C "$into" -xf "$file" 2>"$work/log" || fail "$(cat "$work/log")" # it warns of absolute names
 		check_program "$into/usr/bin/curfew"
+		check_manual "$into/usr/share/doc/curfew"
 		;;
 	*.oci.tar)
 		bsdtar -C "$into" -xf "$file"
@@ -64,8 +81,9 @@ while read -r _ file; do
 	*)
 		bsdtar -C "$into" -xf "$file"
 		check_program "$into"/curfew*
+		check_manual "$into"
 		;;
 	esac
 	rm -rf "$into"
 done <SHA256SUMS
-echo "versions: all $(wc -l <SHA256SUMS) files have the version $want"
+echo "versions: all $(wc -l <SHA256SUMS) files have the version $want, and the packages and archives have the manual"
