@@ -3,6 +3,7 @@
 package soak
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -25,7 +26,7 @@ const balancerConfig = `
 global
   maxconn 500
   nbthread 1
-  stats socket ipv4@%s
+  stats socket ipv4@%s level admin
 defaults
   mode tcp
   timeout connect 30s
@@ -60,16 +61,39 @@ var serverUp = regexp.MustCompile(`(?m)^gateways,node\d(,[^,]*){15},UP,`)
 // waitAllUp waits until HAProxy uses all nodes.
 func (b *balancer) waitAllUp(t *testing.T) {
 	harness.Eventually(t, "HAProxy to use all nodes", func() error {
-		conn, err := net.Dial("tcp", b.stats)
-		if err != nil {
-			return err
-		}
-		defer conn.Close()
-		fmt.Fprintln(conn, "show stat")
-		table, err := io.ReadAll(conn)
+		table, err := b.ask("show stat")
 		if len(serverUp.FindAll(table, -1)) != nodeCount {
 			return fmt.Errorf("%v\n%s", err, table)
 		}
 		return nil
 	})
+}
+
+// ask sends a command to HAProxy, and returns its answer.
+func (b *balancer) ask(command string) ([]byte, error) {
+	conn, err := net.Dial("tcp", b.stats)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	fmt.Fprintln(conn, command)
+	return io.ReadAll(conn)
+}
+
+// chooseOnly sends all new connections to one node, until undo is called. Trying until the balancer chooses that node
+// does not work: it goes round, and a client that needs as many connections as there are nodes always lands on the same.
+func (b *balancer) chooseOnly(t *testing.T, node int) (undo func()) {
+	weighOthers := func(weight int) {
+		for i := range nodeCount {
+			if i == node {
+				continue
+			}
+			complaint, err := b.ask(fmt.Sprintf("set weight gateways/%s %d", nodeName(i), weight))
+			if err != nil || len(bytes.TrimSpace(complaint)) > 0 {
+				t.Fatalf("set the weight of %s: %v %s", nodeName(i), err, complaint)
+			}
+		}
+	}
+	weighOthers(0)
+	return func() { weighOthers(1) }
 }

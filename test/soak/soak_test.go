@@ -51,15 +51,13 @@ func (w *world) connectVeteran() {
 	var err error
 	w.veteran, err = w.login(w.newSubject(), "")
 	must(w.t, err)
-	harness.Eventually(w.t, "the balancer to choose the elder", func() error {
-		w.connectAll(w.veteran)
-		w.waitMoving()
-		w.closeFlows(func(f *flow) bool { return w.rec.connection(f.id).node != w.schedule.elder })
-		if have := len(w.traffic.running(anyFlow)); have < len(protocols) {
-			return fmt.Errorf("it has %d connections", have)
-		}
-		return nil
-	})
+	defer w.balancer.chooseOnly(w.t, w.schedule.elder)()
+	w.connectAll(w.veteran)
+	w.waitMoving()
+	atElder := w.traffic.running(func(f *flow) bool { return w.rec.connection(f.id).node == w.schedule.elder })
+	if len(atElder) != len(protocols) {
+		w.t.Fatalf("the elder has %d of the veteran's %d connections", len(atElder), len(protocols))
+	}
 }
 
 // play runs steps, and then a quiet point.
