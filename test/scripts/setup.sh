@@ -3,7 +3,7 @@
 #
 # Installs the servers and tools for tests and measurements, as root on Debian or Ubuntu. If none is missing, it contacts no package
 # server. The tests themselves install the npm packages that they need. A package that the system lacks is left out, and
-# its tests are skipped: see peers.Unavailable.
+# its tests are skipped: see peers.Unavailable. It first says what it will install; with DRY_RUN=1 it stops there.
 #
 #	setup.sh            for make test
 #	setup.sh generate   also linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
@@ -74,29 +74,31 @@ if [ ${#missing[@]} -gt 0 ]; then
 	installable=$(test/scripts/installable.sh "${missing[@]}")
 	read -ra missing <<<"${installable//$'\n'/ }"
 fi
-if [ ${#missing[@]} -gt 0 ]; then
-	[ "$(id -u)" = 0 ] || { echo "setup: missing ${missing[*]}: run as root, or install them" >&2; exit 1; }
-	echo "setup: installing ${missing[*]}"
-	export DEBIAN_FRONTEND=noninteractive
-	# The tests start servers themselves, so the packages must not.
-	policy=/usr/sbin/policy-rc.d
-	if [ ! -e "$policy" ]; then
-		printf '#!/bin/sh\nexit 101\n' >"$policy"
-		chmod 755 "$policy"
-		trap 'rm -f "$policy"' EXIT
-	fi
-	apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+# Debian has only MariaDB. conda-forge has MySQL, for machines with micromamba. Elsewhere, the tests with MySQL are skipped, or fail in CI.
+declare -A conda=() # directory -> packages
+if command -v micromamba >/dev/null && [ "$(id -u)" = 0 ]; then
+	[ -x "$mysql/bin/mysqld" ] || conda[$mysql]="mysql-server=8.4 mysql-client=8.4"
+	jupyter=/opt/curfew-test-jupyter
+	[ "${1:-}" != soak ] || [ -x "$jupyter/bin/jupyter-lab" ] || conda[$jupyter]="jupyterlab=4"
 fi
 
-# Debian has only MariaDB. conda-forge has MySQL, for machines with micromamba. Elsewhere, the tests with MySQL are skipped, or fail in CI.
-if command -v micromamba >/dev/null && [ ! -x "$mysql/bin/mysqld" ] && [ "$(id -u)" = 0 ]; then
-	echo "setup: installing MySQL"
-	micromamba create -y -q -p "$mysql" -c conda-forge --override-channels mysql-server=8.4 mysql-client=8.4 >/dev/null ||
-		{ rm -rf "$mysql"; echo "setup: MySQL is not available: its tests cannot run" >&2; }
+install=(apt-get install -y --no-install-recommends "${missing[@]}")
+if [ ${#missing[@]} -gt 0 ]; then
+	[ "$(id -u)" = 0 ] || { echo "setup: missing ${missing[*]}: run as root, or install them" >&2; exit 1; }
+	count=$("${install[@]}" --simulate | grep -c '^Inst ')
+	echo "setup: will install $count packages with apt, and neither start nor enable their services. These need the others:"
+	printf '%s\n' "${missing[@]}" | sort -u | paste -sd ' ' | fold -s -w 116 | sed 's/^/  /'
 fi
-jupyter=/opt/curfew-test-jupyter
-if [ "${1:-}" = soak ] && command -v micromamba >/dev/null && [ ! -x "$jupyter/bin/jupyter-lab" ]; then
-	echo "setup: installing JupyterLab"
-	micromamba create -y -q -p "$jupyter" -c conda-forge --override-channels jupyterlab=4 >/dev/null ||
-		{ rm -rf "$jupyter"; echo "setup: JupyterLab is not available: its test cannot run" >&2; }
+for dir in "${!conda[@]}"; do
+	echo "setup: will install ${conda[$dir]} from conda-forge in $dir"
+done
+[ "${DRY_RUN:-}" = "" ] || exit 0
+
+if [ ${#missing[@]} -gt 0 ]; then
+	DEBIAN_FRONTEND=noninteractive test/scripts/no-services.sh "${install[@]}" -qq >/dev/null
 fi
+for dir in "${!conda[@]}"; do
+	read -ra wanted <<<"${conda[$dir]}"
+	micromamba create -y -q -p "$dir" -c conda-forge --override-channels "${wanted[@]}" >/dev/null ||
+		{ rm -rf "$dir"; echo "setup: ${conda[$dir]} is not available: its tests cannot run" >&2; }
+done
