@@ -100,7 +100,8 @@ func (p *proxyProcess) retire(ctx context.Context, c *handover.Commitment) error
 	defer p.tasks.cancel()
 	state := p.release(ctx)
 	err := cmp.Or(c.Release(state), ctx.Err()) // a process that ends has no connections to hand over
-	if clear(state.SignIns); err != nil {
+	clear(state.SignIns)
+	if err != nil {
 		return fmt.Errorf("hand over: %w", err)
 	}
 	p.tasks.stopTable()
@@ -125,7 +126,8 @@ func (p *proxyProcess) release(ctx context.Context) (state releasedState) {
 	state.Answers, state.AppKeys, state.Drain = p.saml.TakeAnswers(), p.appTokens.Retire(), p.draining.get()
 	p.tasks.stopDeciding()
 	p.tasks.stopCluster()
-	if p.released = true; p.cluster != nil {
+	p.released = true
+	if p.cluster != nil {
 		err = p.cluster.Close()
 	}
 	p.awaitEnds(ctx) // the new process would report these ends as done

@@ -132,7 +132,8 @@ func (p *proxyProcess) listenForMetrics(kept map[string]*net.TCPListener) error 
 	})
 	addr := p.initial.Metrics
 	p.metricsSocket = kept[metricsListener+addr.String()]
-	if delete(kept, metricsListener+addr.String()); p.metricsSocket != nil || !addr.IsValid() {
+	delete(kept, metricsListener+addr.String())
+	if p.metricsSocket != nil || !addr.IsValid() {
 		return nil
 	}
 	network := "tcp"

@@ -148,7 +148,8 @@ func (p *proxyProcess) inherit() error {
 	if err != nil {
 		return err
 	}
-	if p.controlSocket = in.Control; in.Link != nil {
+	p.controlSocket = in.Control
+	if in.Link != nil {
 		p.old = &predecessor{link: in.Link}
 	}
 	if p.trail, err = trail.NewClient(in.Records); err != nil {

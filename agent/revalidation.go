@@ -61,7 +61,8 @@ func (v *revalidationReport) confirmation(s *session.Session) (left time.Duratio
 // their grace time.
 func (v *revalidationReport) unconfirmed() (unrevocable, ending map[string]uint64) {
 	c, limits := v.config.Load(), map[string]time.Duration{}
-	if unrevocable, ending = map[string]uint64{}, map[string]uint64{}; len(c.Providers) == 0 {
+	unrevocable, ending = map[string]uint64{}, map[string]uint64{}
+	if len(c.Providers) == 0 {
 		return unrevocable, ending
 	}
 	for _, provider := range c.Providers {
@@ -75,7 +76,8 @@ func (v *revalidationReport) unconfirmed() (unrevocable, ending map[string]uint6
 		} else {
 			ending[provider.Name] = uint64(overdue[issuer])
 		}
-		if unrevocable[provider.Name] = uint64(n); c.hasSender(issuer) {
+		unrevocable[provider.Name] = uint64(n)
+		if c.hasSender(issuer) {
 			unrevocable[provider.Name] = 0
 		}
 		never[issuer], overdue[issuer] = 0, 0 // a session knows only its issuer: the first provider gets it

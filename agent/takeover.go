@@ -110,7 +110,8 @@ func (p *proxyProcess) resumeState() error {
 func (p *proxyProcess) takeOver() error {
 	var state finalState
 	err := p.old.TakeOver(p.handover, func(changes session.Contents) error {
-		if p.adoptAndStore(changes); p.cluster == nil {
+		p.adoptAndStore(changes)
+		if p.cluster == nil {
 			return nil
 		}
 		return p.cluster.Resume(p.old.offered.Advertised, p.old.released.Standing) // before a local kill can need it

@@ -16,6 +16,9 @@ go vet ./...
 go vet -tags manuals ./cmd/curfew
 go vet -tags wine ./test/wine
 
+step "rules of the house"
+go test ./test/house
+
 step staticcheck
 go tool staticcheck -tags wine ./...
 

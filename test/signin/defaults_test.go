@@ -112,7 +112,8 @@ func trySignIn(t *testing.T, u *sso.User) (checks map[string]api.Check, code int
 	must(t, json.NewDecoder(&out).Decode(&trial))
 	checks = map[string]api.Check{}
 	for _, c := range trial.Checks {
-		if checks[c.Name] = c; !c.OK && c.Hint == "" {
+		checks[c.Name] = c
+		if !c.OK && c.Hint == "" {
 			t.Errorf("a gap without a remedy: %+v", c)
 		}
 	}

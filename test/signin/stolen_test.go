@@ -219,7 +219,8 @@ func TestStolenLaptop(t *testing.T) {
 	}
 	stolen.mustStayOut(t, "after the kill", o.Nodes, asked, tampered)
 	spare := o.newLaptop(t)
-	if spare.ways(t, last); spare.passwords != 1 || strings.Count(last.MustCurfew(t, "sessions").Stdout, "ffox") != 2 {
+	spare.ways(t, last)
+	if spare.passwords != 1 || strings.Count(last.MustCurfew(t, "sessions").Stdout, "ffox") != 2 {
 		t.Fatalf("the owner enters %d passwords, or has not 2 sessions", spare.passwords)
 	}
 	if _, r := stolen.login(t, last); r.Code == 0 {

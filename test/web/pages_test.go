@@ -168,7 +168,8 @@ func TestKeysInAFrameAreActivity(t *testing.T) {
 	b.PassProvider(t, d, "alice")
 	b.Await(t, "document.readyState + "+bodyText, "completeEditor")
 	harness.Eventually(t, "the focus in the frame", func() error {
-		if b.Do(t, chromedp.MouseClickXY(200, 200)); b.Eval(t, "document.activeElement.tagName") != "IFRAME" {
+		b.Do(t, chromedp.MouseClickXY(200, 200))
+		if b.Eval(t, "document.activeElement.tagName") != "IFRAME" {
 			return errors.New("it is elsewhere")
 		}
 		return nil

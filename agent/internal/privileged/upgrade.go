@@ -71,13 +71,15 @@ func (res *checkResult) check(o Options, f *fixed) (err error) {
 	o.Join, o.Log = f.Join, slog.New(slog.DiscardHandler)
 	loader := &settingsLoader{options: o, initial: f.config()}
 	res.Settings, err = loader.load()
-	if res.Warnings = *loader.warnings.Load(); err != nil {
+	res.Warnings = *loader.warnings.Load()
+	if err != nil {
 		return err
 	}
 	if err := trail.CheckOpen(f.AuditDir); err != nil {
 		return fmt.Errorf("%w: correct that, or restart the agent", err)
 	}
-	if res.Limits = *loader.limits.Load(); f.Enforcement == config.EnforceUserspace {
+	res.Limits = *loader.limits.Load()
+	if f.Enforcement == config.EnforceUserspace {
 		return nil
 	}
 	err = bpf.CheckResume(bpf.Config{Instance: instance(f.config())})
