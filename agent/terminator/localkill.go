@@ -62,7 +62,8 @@ func (k localKill) write(state string) error {
 	const attempts = 20 // the file is taken away only when it has a note
 	for range attempts {
 		var kept bool
-		if kept, err = appendLine(filepath.Join(state, localKillsFile), append(line, '\n')); err != nil || kept {
+		kept, err = appendLine(filepath.Join(state, localKillsFile), append(line, '\n'), (*os.File).Sync)
+		if err != nil || kept {
 			break
 		}
 		err = errors.New("the file is taken away again and again")
@@ -76,7 +77,7 @@ func (k localKill) write(state string) error {
 // appendLine appends a line to a file, and reports whether the file was still in its place afterwards. The directory belongs to the
 // proxy's user, who may be an attacker. So appendLine follows no link, does not wait for the reader of a pipe, and writes only to a
 // file with a single name.
-func appendLine(path string, line []byte) (kept bool, err error) {
+func appendLine(path string, line []byte, sync func(*os.File) error) (kept bool, err error) {
 	// The proxy's user reads and removes the file.
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0o644)
 	if err != nil {
@@ -91,17 +92,24 @@ func appendLine(path string, line []byte) (kept bool, err error) {
 	if err == nil {
 		_, err = f.Write(line)
 	}
+	// The agent reads the file after it has taken it away, so it is enough that the file is in place now. A running agent
+	// usually takes it during the sync.
 	if err == nil {
-		err = f.Sync()
+		kept, err = isAt(path, wrote)
 	}
-	if err := errors.Join(err, f.Close()); err != nil {
-		return false, err
+	if kept {
+		err = sync(f)
 	}
+	return kept, errors.Join(err, f.Close())
+}
+
+// isAt reports whether a path names a file.
+func isAt(path string, file os.FileInfo) (bool, error) {
 	now, err := os.Lstat(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	}
-	return err == nil && os.SameFile(wrote, now), err
+	return err == nil && os.SameFile(file, now), err
 }
 
 // recentNotes is how many notes localKills remembers, to skip those that localKill.write has written twice.

@@ -44,3 +44,15 @@ func TestNotesAreNoticedWithAndWithoutEvents(t *testing.T) {
 		watching.Wait()
 	}
 }
+
+// A sync takes milliseconds, and the agent is faster. Writing the note again each time would never end.
+func TestNoteThatIsAppliedDuringItsSyncIsNotWrittenAgain(t *testing.T) {
+	notes := newLocalKills(t.TempDir())
+	var applied []string
+	kept, err := appendLine(notes.path, []byte(`{"subject":"alice"}`+"\n"), func(*os.File) error {
+		return notes.apply(func(k localKill) error { applied = append(applied, k.Subject); return nil })
+	})
+	if !kept || err != nil || len(applied) != 1 {
+		t.Errorf("kept: %v, %v; applied: %q", kept, err, applied)
+	}
+}
