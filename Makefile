@@ -1,7 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# make demo         the main job on this machine, in under a minute
-# make test         everything the project can show, with its set-up (root, Debian or Ubuntu)
+# make build        the programs, in bin/
+# make demo         the main job on this machine, in under a minute (root)
+# make quick        format, vet and the tests that need no root and no server (two minutes)
+# make test         all tests, with their set-up (root, Debian or Ubuntu)
+# make setup        only that set-up; with DRY_RUN=1 it only says what it would install
+# make test-race    the product's packages under the race detector (root)
+# make check        linters, generated files and module files (root, to install the tools)
+# make generate     the BPF objects and the cluster's messages, from their sources
+# make clean        removes what builds and tests have made or downloaded, except Debian's packages
 # make packages     packages for Debian and Red Hat, and archives for users, in dist/ (VERSION=1.2.3 sets the version)
 # make image        the packages, and a container image as an OCI archive, in dist/ (needs podman)
 # make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (two hours)
@@ -17,7 +24,7 @@ VERSION ?= $(shell packaging/version.sh)
 BIN ?= bin
 LDFLAGS := -X main.version=$(VERSION)
 
-.PHONY: all build packages image demo setup test test-race soak pictures mutants vm wine bench bench-cluster check generate clean
+.PHONY: all build packages image demo setup quick test test-race soak pictures mutants vm wine bench bench-cluster check generate clean
 
 all: build
 
@@ -36,10 +43,11 @@ demo: build
 setup:
 	test/scripts/setup.sh
 
-# Packages run side by side: each has a network namespace of its own, and mostly waits.
-# No result is cached: go test does not know that a test builds the agent, and would skip it after a change there.
-test: setup build
-	test/scripts/test.sh -count=1 -p 4 -timeout 20m ./...
+quick:
+	test/scripts/quick.sh
+
+test: setup
+	test/scripts/test.sh
 
 test-race: setup
 	test/scripts/test.sh -race -p 2 -timeout 20m $(RACE_PACKAGES)
@@ -59,7 +67,8 @@ bench: build
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
 	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m
 	$(GO) test ./test/kills -run '^$$' -bench LastByte -benchtime 1x -timeout 20m
-	$(GO) test ./test/oidc -run '^$$' -bench Dashboard -benchtime 1x -timeout 20m
+	$(GO) test ./test/dashboard -run '^$$' -bench Dashboard -benchtime 1x -timeout 20m
+	$(GO) test ./test/signin -run '^$$' -bench Logout -benchtime 10x
 	$(GO) test ./test/scale -run '^$$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 20m
 	$(GO) test ./test/upgrade -run '^$$' -bench Upgrade -benchtime 1x -timeout 20m
 	$(GO) run ./test/bench
@@ -74,13 +83,15 @@ wine:
 	$(GO) test -tags wine ./test/wine -v -count=1 -timeout 20m
 
 clean:
-	rm -rf bin dist
+	rm -rf bin dist "$${XDG_CACHE_HOME:-$$HOME/.cache}"/curfew-test "$${XDG_CACHE_HOME:-$$HOME/.cache}"/curfew-vm
+	find test -name node_modules -prune -exec rm -rf {} +
+	[ "$$(id -u)" != 0 ] || rm -rf /opt/curfew-test-*
 
 # The seed of the bad week; 0 is a random one. The logs of its agents stay in dist/_artifacts.
 SEED ?= 0
 soak: build
 	test/scripts/setup.sh soak
-	$(GO) test ./test/oidc -run TestMorningWithJupyterLab -jupyter -v -count=1 -timeout 20m
+	$(GO) test ./test/web -run TestMorningWithJupyterLab -jupyter -v -count=1 -timeout 20m
 	$(GO) test ./test/cluster -run TestPartition -cut 5m -v -count=1
 	$(GO) test ./test/model -large -v -count=1 -timeout 30m
 	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m
@@ -96,7 +107,7 @@ bench-cluster: setup
 # Makes the pictures in the documents anew. dist/pictures has screenshots of all views.
 pictures: setup build
 	mkdir -p dist/pictures
-	$(GO) test ./test/oidc -run TestAdministrators -count=1 -pictures $(CURDIR)/dist/pictures
+	$(GO) test ./test/dashboard -run TestAdministrators -count=1 -pictures $(CURDIR)/dist/pictures
 	for picture in docs/images/*.png; do cp dist/pictures/$${picture##*/} $$picture; done
 
 mutants: setup

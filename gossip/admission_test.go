@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -152,6 +153,7 @@ func TestPhantom(t *testing.T) {
 
 // Fifty nodes that start at the same time soon know each other.
 func TestFifty(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	for _, loss := range []float64{0, 0.2} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, lossy(loss))

@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // After a long partition, the two halves find each other again. Memberlist alone never does that.
 func TestPartitionHeals(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	var worst time.Duration
 	for seed := range uint64(5) {
 		synctest.Test(t, func(t *testing.T) {

@@ -238,6 +238,7 @@ func fullBacklog(t *testing.T) string {
 
 // TestRefusals checks that each bad client ends in exactly one Refused with its reason, and leaves nothing.
 func TestRefusals(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	for _, test := range refusals {
 		t.Run(test.name, func(t *testing.T) {
 			noLeaks(t)

@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
@@ -159,6 +160,7 @@ func (r *rig) wait(what string, ok func() bool) time.Duration {
 // Regression test: removals reached no node of a large cluster, because the message with them was
 // too long.
 func TestRemovalReachesAllOfALargeCluster(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	synctest.Test(t, func(t *testing.T) {
 		const nodes, removed = 63, 3
 		r := newRig(t, nodes)

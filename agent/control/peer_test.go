@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const (
@@ -51,6 +52,7 @@ func callAsNobody(t *testing.T, socket string) string {
 
 // Only root can use the API, even if somebody has changed the mode of the socket.
 func TestOnlyRootMayCall(t *testing.T) {
+	kit.SkipIfShort(t, "needs root")
 	f := &fake{}
 	socket, _ := serve(t, f, nil)
 	if err := os.Chmod(socket, 0o777); err != nil {

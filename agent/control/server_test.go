@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestLists(t *testing.T) {
@@ -254,6 +255,7 @@ func TestEventsOnce(t *testing.T) {
 
 // A client that follows events but never reads must not delay the agent or its end.
 func TestStuckFollower(t *testing.T) {
+	kit.NeedRoot(t)
 	f := &fake{}
 	socket := filepath.Join(shortDir(t), "c.sock")
 	events := NewEvents(1 << 16)

@@ -23,6 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -114,6 +115,7 @@ func flood(addr string, conns int, source func(i int) net.IP, stop <-chan struct
 // Although strangers take all slots for handshakes and requests again and again, each logout from a provider arrives, and users can
 // sign in.
 func TestStrangersCannotHoldUpRevocations(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	for name, source := range map[string]func(i int) net.IP{
 		"16 addresses":        func(i int) net.IP { return net.IPv4(127, 0, 2, byte(i%16)) },
 		"an address for each": func(i int) net.IP { return net.IPv4(127, 1, byte(i>>8), byte(i)) },

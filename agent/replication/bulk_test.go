@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // withoutBulks is the network of a node whose peers are of an earlier release.
@@ -56,6 +57,7 @@ func (s *simStore) hasEnds(ids []session.ID) bool {
 }
 
 func TestLargeKillIsStoredAndReported(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	for name, older := range map[string]bool{"in one request": false, "by older nodes": true} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {

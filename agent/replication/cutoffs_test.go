@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // metered is a Network that counts the bytes of requests and replies.
@@ -29,6 +30,7 @@ func (m metered) Request(ctx context.Context, to string, request []byte) ([]byte
 
 // If two nodes differ in a few of many cutoffs, they exchange only a small part of them.
 func TestFewOfManyCutoffs(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	simulate(t, func(t *testing.T) {
 		var bytes atomic.Int64
 		s := newSim(t, 2, func(c *Config) { c.Network = metered{c.Network, &bytes} })

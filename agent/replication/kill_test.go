@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // All nodes acknowledge and report the kill of a session with connections at each node, although packets are lost.
@@ -53,6 +54,7 @@ func TestKillReachesEveryNode(t *testing.T) {
 
 // With fifty nodes and 20 % packet loss in each direction, 99 % of the nodes acknowledge a kill within 50 ms.
 func TestKillReachesFiftyInTime(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 50, nil)
 		s.ready(t)
@@ -84,6 +86,7 @@ func TestKillReachesFiftyInTime(t *testing.T) {
 }
 
 func TestKillOfManySessions(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 3, nil)
 		s.ready(t)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // faulty is a Network that can replace the answers to requests. If request returns true, its result is the answer.
@@ -101,6 +102,7 @@ func TestOneBadMemberDoesNotStarveTheOthers(t *testing.T) {
 
 // A node is not ready before it has all cutoffs, even if these need several replies.
 func TestNotReadyBeforeAllCutoffsCame(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 3, func(c *Config) {
 			c.Network = &faulty{Network: c.Network, request: func(_ context.Context, to string) ([]byte, error, bool) {

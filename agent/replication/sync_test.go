@@ -13,10 +13,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // After a partition, each node gets the sessions that it missed, in several messages.
 func TestSyncOfManySessions(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 3, nil)
 		s.ready(t)
@@ -96,6 +98,7 @@ func TestServeInChunks(t *testing.T) {
 }
 
 func TestServeSummariesInChunks(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 1, nil)
 		n := s.nodes["n0"]
@@ -251,6 +254,7 @@ func TestAloneIsReady(t *testing.T) {
 
 // If the outbox for a node overflows, a comparison of all sessions replaces the dropped items.
 func TestComparisonAfterAnOverflow(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 2, nil)
 		s.ready(t)

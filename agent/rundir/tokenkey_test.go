@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const keyLen = 32
@@ -42,6 +44,9 @@ func TestTokenKey(t *testing.T) {
 		"a directory instead": func() error { return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "another's" {
+				kit.SkipIfShort(t, "needs root")
+			}
 			if err := os.RemoveAll(path); err != nil {
 				t.Fatal(err)
 			}

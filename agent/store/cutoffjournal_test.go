@@ -12,10 +12,12 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func smallDisk(t *testing.T, size string) string {
 	t.Helper()
+	kit.NeedRoot(t)
 	dir := stateDir(t)
 	if err := syscall.Mount("curfew-test", dir, "tmpfs", 0, "mode=0700,size="+size); err != nil {
 		t.Fatal("mount a small file system (this test needs root): ", err)

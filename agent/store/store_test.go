@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 type testClock struct {
@@ -168,6 +169,7 @@ func TestDelete(t *testing.T) {
 
 // A file with any damaged byte is refused, or its sessions are unchanged. It never crashes the process.
 func TestDamagedFile(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	dir, clock := stateDir(t), newClock()
 	s := open(t, dir, "a", clock)
 	want := map[session.ID]bool{}
@@ -263,6 +265,7 @@ func TestRefusesSecondAgent(t *testing.T) {
 
 // On a full disk no user can sign in, but a killed session stays ended, also after a restart.
 func TestFullDisk(t *testing.T) {
+	kit.NeedRoot(t)
 	dir, clock := stateDir(t), newClock()
 	if err := syscall.Mount("curfew-test", dir, "tmpfs", 0, "size=512k,mode=0700"); err != nil {
 		t.Fatal("mount a small file system (this test needs root): ", err)

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -37,6 +38,7 @@ func echoesForOthers(t *testing.T, addr string) bool {
 }
 
 func TestTunnelServesOnlyItsUser(t *testing.T) {
+	kit.SkipIfShort(t, "needs root")
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	for _, allow := range []bool{false, true} {
 		tunnel, log := openTunnel(t, a)
@@ -52,6 +54,7 @@ func TestTunnelServesOnlyItsUser(t *testing.T) {
 }
 
 func TestUpServesOnlyItsUser(t *testing.T) {
+	kit.SkipIfShort(t, "needs root")
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	agent := signedIn(t, a)
 	for _, step := range []struct {

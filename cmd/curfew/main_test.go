@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestMain(m *testing.M) {
@@ -33,6 +35,7 @@ func TestMain(m *testing.M) {
 //	mode M FILE     wants the mode M (octal) of FILE
 //	provider        starts an OpenID provider at $ISSUER, which is also the service $UPSTREAM
 func TestScripts(t *testing.T) {
+	kit.NeedRoot(t)
 	testscript.Run(t, testscript.Params{
 		Dir:   "testdata/script",
 		Setup: startAgent,

@@ -12,11 +12,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // The linker ignores a variable that does not exist.
-func TestMakefileSetsTheVersion(t *testing.T) {
+func TestBuildSetsTheVersion(t *testing.T) {
+	kit.SkipIfShort(t, "runs make build")
 	bin := t.TempDir()
 	if out, err := exec.Command("make", "-C", "../..", "build", "BIN="+bin, "VERSION=v9.8.7-test").CombinedOutput(); err != nil {
 		t.Fatalf("make build: %v\n%s", err, out)

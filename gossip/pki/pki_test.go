@@ -17,6 +17,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // clock is a wall clock that a test sets.
@@ -388,6 +390,7 @@ func TestAResetInvalidatesAllOthers(t *testing.T) {
 }
 
 func TestStateStaysSmallAfterTenThousandJoinsAndRemovals(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	c := &clock{time.Now()}
 	a := found(t, "a", c)
 	const nodes = 10_000

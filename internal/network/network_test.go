@@ -10,6 +10,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const timeout = 10 * time.Second
@@ -31,6 +33,7 @@ func reach(t *testing.T, n *Network, within time.Duration) bool {
 
 func newNetwork(t *testing.T, hosts int) *Network {
 	t.Helper()
+	kit.NeedRoot(t)
 	n, err := NewNetwork(hosts)
 	if err != nil {
 		t.Fatal(err)
@@ -60,6 +63,7 @@ func TestCutAndMend(t *testing.T) {
 
 // If a function on a host fails the test, the test must end and not hang.
 func TestFailureOnAHostEndsTheTest(t *testing.T) {
+	kit.NeedRoot(t)
 	h, err := NewHost()
 	if err != nil {
 		t.Fatal(err)
@@ -83,6 +87,7 @@ func TestFailureOnAHostEndsTheTest(t *testing.T) {
 
 // Lose drops the right share of packets in both directions, and 0 ends the loss.
 func TestLose(t *testing.T) {
+	kit.SkipIfShort(t, "needs nft")
 	n := newNetwork(t, 2)
 	for _, percent := range []int{20, 0} {
 		if err := n.Lose(percent); err != nil {

@@ -72,7 +72,7 @@ func TestClusterOfOldAndNewNodes(t *testing.T) {
 	})
 }
 
-// The steps are those of docs/guides/upgrade.md.
+// The steps are those of docs/guides/earlier-releases.md.
 func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	t.Parallel()
 	old := first.program(t)

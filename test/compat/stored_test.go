@@ -27,6 +27,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/store"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
@@ -183,6 +184,7 @@ func TestStoredClusterIdentity(t *testing.T) {
 }
 
 func TestStoredAuditTrail(t *testing.T) {
+	kit.NeedRoot(t)
 	each(t, sinceSecond, func(t *testing.T, r release) {
 		dir := filepath.Join(r.sample(t), "audit")
 		var stored []any

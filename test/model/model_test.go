@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -88,6 +89,7 @@ var mutants = []run{
 }
 
 func TestPromisesHold(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	runs := holds
 	if *large {
 		runs = append(largeHolds, runs...)
@@ -98,6 +100,7 @@ func TestPromisesHold(t *testing.T) {
 }
 
 func TestMutantsAreCaught(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	for _, r := range mutants {
 		t.Run(r.name, r.verify)
 	}

@@ -1,11 +1,43 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs go test with the given arguments. A closing summary names each skipped or failed test, with its reason.
+# Runs all tests in three phases, so that no build and no simulation competes with a real deadline. With arguments, it
+# runs go test with those instead. Each phase ends with the skipped and the failed tests, and their reasons.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 PATH=$("${GO:-go}" env GOROOT)/bin:$PATH # gotestsum runs "go"
 CURFEW_TEST_MISSING=$(test/scripts/setup.sh missing) # see peers.Unavailable
 export CURFEW_TEST_MISSING
-exec go tool -modfile=test/internal/tools/go.mod gotestsum --format pkgname --format-icons text \
-	--format-hide-empty-pkg -- "$@"
+
+run() {
+	go tool -modfile=test/internal/tools/go.mod gotestsum --format pkgname --format-icons text \
+		--format-hide-empty-pkg -- "$@"
+}
+if [ $# -gt 0 ]; then
+	run "$@"
+	exit
+fi
+
+failed=()
+# No result is cached: go test does not know that a test builds the agent, and would skip it after a change there.
+phase() {
+	printf '== %s (after %d s)\n' "$1" "$SECONDS"
+	run -count=1 -vet=off -timeout 20m "${@:2}" || failed+=("$1")
+}
+export CGO_ENABLED=0 # as for the program, so that all builds share one cache
+builds='Test(Build[A-Z]|ListsOnlyGrow|ListsHaveAll|APIDiff)' # these tests run a compiler or npm
+with_deadlines='/curfew/(bpf|proxy|agent/enforcer|test/[a-z0-9]+)$'
+without_deadlines='/curfew/test/(bench|house|model|mutants|scripts|sim)$'
+all=$(go list ./...)
+mapfile -t building < <(grep -rlE --include '*_test.go' "^func $builds" ./* | xargs dirname | sort -u)
+mapfile -t timed < <(grep -E "$with_deadlines" <<<"$all" | grep -vE "$without_deadlines")
+mapfile -t untimed < <(grep -E "$without_deadlines" <<<"$all"; grep -vE "$with_deadlines" <<<"$all")
+
+go list -test -deps -export ./... >/dev/null # compiles all tests
+phase "builds" -run "^$builds" "${building[@]}"
+phase "unit tests and simulations" -skip "^$builds" -p 4 "${untimed[@]}"
+# Each of these packages has a network namespace of its own, and mostly waits.
+phase "tests in real time" -skip "^$builds" -p 4 "${timed[@]}"
+
+printf '== done (after %d s)\n' "$SECONDS"
+[ ${#failed[@]} = 0 ] || { printf 'failed: %s\n' "${failed[@]}" >&2; exit 1; }

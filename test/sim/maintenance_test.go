@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // checkFinal checks that no node would admit a session whose kill has exited with 0 (9).
@@ -36,6 +37,7 @@ func (w *world) checkFinal() {
 // Operators stop any number of nodes, start them with and without start_alone, and restore backups, while the network
 // fails. Only (8) to (10) hold then: a restored node has forgotten what it knew.
 func TestStopsAndRestores(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	for s := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", *seed+s), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 var (
@@ -33,6 +35,7 @@ func simulate(t *testing.T, r run) {
 }
 
 func TestFive(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	for _, loss := range []float64{0, 0.1, 0.3} {
 		for s := range uint64(3) {
 			t.Run(fmt.Sprintf("loss %.1f, seed %d", loss, *seed+s), func(t *testing.T) {
@@ -43,6 +46,7 @@ func TestFive(t *testing.T) {
 }
 
 func TestMany(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	r := run{nodes: *many, loss: 0.1, seed: *seed, chaos: time.Minute, every: 500 * time.Millisecond, tick: 100 * time.Millisecond, after: 10 * time.Second}
 	if r.nodes > 100 { // each simulated second takes longer than a real one
 		r.chaos, r.tick, r.after = 40*time.Second, 200*time.Millisecond, 5*time.Second

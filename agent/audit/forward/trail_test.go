@@ -35,6 +35,7 @@ const patience = 30 * time.Second
 
 // newTrail returns a Config with an empty trail, and a function that adds records with the given messages.
 func newTrail(t *testing.T) (Config, func(messages ...string)) {
+	kit.NeedRoot(t)
 	c := Config{Trail: t.TempDir(), State: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
 	w, err := trail.Open(trail.Config{Dir: c.Trail, Keep: time.Hour, MaxSize: 1 << 30})
 	if err != nil {

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const year = 365 * 24 * time.Hour
@@ -59,6 +61,7 @@ func TestFloodOfOneClassLeavesRoomForTheOthers(t *testing.T) {
 
 // A proxy process that sends all it can, in every class, cannot fill the disk. After it, sign-ins soon have room again.
 func TestHostileProxyCannotFillTheDisk(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	synctest.Test(t, func(t *testing.T) {
 		c := Config{Dir: t.TempDir(), Keep: year, MaxSize: 1 << 20}
 		w := open(t, c)

@@ -23,12 +23,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func config(dir string) Config { return Config{Dir: dir, Keep: time.Hour, MaxSize: 1 << 30} }
 
 func open(t testing.TB, c Config) *Writer {
 	t.Helper()
+	kit.NeedRoot(t)
 	w, err := Open(c)
 	if err != nil {
 		t.Fatal(err)
@@ -140,6 +142,7 @@ func TestAgeAloneDeletesRecords(t *testing.T) {
 
 // On a full disk, kills are still recorded.
 func TestFullDisk(t *testing.T) {
+	kit.SkipIfShort(t, "needs root")
 	dir := t.TempDir()
 	disk := filepath.Join(dir, "disk")
 	if err := errors.Join(os.WriteFile(disk, nil, 0o600), os.Truncate(disk, 16<<20)); err != nil {
@@ -192,6 +195,7 @@ func TestFullDisk(t *testing.T) {
 
 // The reserve for kills is also there when the disk gets full at the end of a file.
 func TestFullDiskAtTheEndOfAFile(t *testing.T) {
+	kit.NeedRoot(t)
 	dir := t.TempDir()
 	if err := unix.Mount("curfew-test", dir, "tmpfs", 0, fmt.Sprintf("size=%d", segmentSize+4*reserve)); err != nil {
 		t.Fatal(err)

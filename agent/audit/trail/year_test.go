@@ -25,6 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/proxy"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 var (
@@ -141,6 +142,7 @@ func (o *office) minute(day, minute int) {
 
 // With the default limits, no record is lost, and each class grows slowly enough to fit into its budget for ever.
 func TestDefaultsHoldAYear(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
 	defaults := agentconfig.Default().Audit
 	counters := metrics.New("test", metrics.Sources{})
 	synctest.Test(t, func(t *testing.T) {

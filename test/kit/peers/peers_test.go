@@ -11,10 +11,13 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // All servers start and answer real clients.
 func TestPeersAnswer(t *testing.T) {
+	kit.SkipIfShort(t, "needs servers")
 	t.Run("postgres", func(t *testing.T) {
 		host, port, _ := net.SplitHostPort(Postgres(t))
 		out, err := exec.Command(Find(t, "psql"), "-h", host, "-p", port, "-U", "postgres", "-Atc", "select 6*7").CombinedOutput()

@@ -5,8 +5,6 @@
 package peers
 
 import (
-	"github.com/curfew-proxy/curfew/test/kit"
-
 	"bytes"
 	"fmt"
 	"math/rand/v2"
@@ -18,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // timeout limits the start of a server.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // outcome records how a test would have ended.
@@ -21,6 +23,7 @@ func (o *outcome) Fatalf(format string, args ...any) {
 }
 
 func TestMissingProgramFailsOnlyInCI(t *testing.T) {
+	kit.SkipIfShort(t, "tests what -short turns off")
 	for ci, want := range map[string]string{"": "skip", "false": "skip", "true": "fail", "1": "fail"} {
 		t.Setenv("CI", ci)
 		got := &outcome{TB: t}
