@@ -7,14 +7,14 @@ package sandbox
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 
 	"github.com/elastic/go-seccomp-bpf"
-	"github.com/elastic/go-seccomp-bpf/arch"
 	"golang.org/x/sys/unix"
 )
 
-// allowed are the system calls for the Go runtime, the network and the session file. Some exist only on some architectures.
+// allowed are the system calls for the Go runtime, the network and the session file that all architectures have.
 const allowed = `
 	brk madvise membarrier mincore mmap mprotect mremap munmap
 	exit exit_group futex getpid getppid gettid rseq sched_getaffinity sched_yield set_robust_list
@@ -23,13 +23,19 @@ const allowed = `
 	timer_create timer_delete timer_settime timerfd_create timerfd_gettime timerfd_settime
 	getegid geteuid getgid getrandom getrlimit getrusage getuid prlimit64 sysinfo uname
 
-	access close dup dup3 faccessat faccessat2 fallocate fchmod fchmodat fcntl fdatasync flock fstat fstatfs fsync ftruncate
-	getdents64 lseek lstat mkdirat newfstatat open openat pread64 preadv pwrite64 pwritev read readlink readlinkat readv
-	rename renameat renameat2 stat statfs statx unlink unlinkat write writev
+	close dup dup3 faccessat faccessat2 fallocate fchmod fchmodat fcntl fdatasync flock fstat fstatfs fsync ftruncate
+	getdents64 lseek mkdirat openat pread64 preadv pwrite64 pwritev read readlinkat readv
+	renameat renameat2 statfs statx unlinkat write writev
 
 	accept accept4 bind connect getpeername getsockname getsockopt listen recvfrom recvmmsg recvmsg
 	sendfile sendmmsg sendmsg sendto setsockopt shutdown splice
-	epoll_create1 epoll_ctl epoll_pwait epoll_pwait2 epoll_wait eventfd2 pipe2 poll ppoll`
+	epoll_create1 epoll_ctl epoll_pwait epoll_pwait2 eventfd2 pipe2 ppoll`
+
+// allowedOn has the further system calls of each supported GOARCH, as go-seccomp-bpf names them.
+var allowedOn = map[string]string{
+	"amd64": "newfstatat access epoll_wait lstat open poll readlink rename stat unlink",
+	"arm64": "fstatat",
+}
 
 // restricted returns the system calls that are allowed only with certain values of one argument.
 func restricted() []seccomp.NameWithConditions {
@@ -46,29 +52,28 @@ func restricted() []seccomp.NameWithConditions {
 	return list
 }
 
+// policyFor returns the filter for a GOARCH. Loading it fails if the architecture lacks one of its names.
+func policyFor(goarch string) (seccomp.Policy, error) {
+	further, supported := allowedOn[goarch]
+	if !supported {
+		return seccomp.Policy{}, fmt.Errorf("the architecture %s is not supported", goarch)
+	}
+	return seccomp.Policy{
+		DefaultAction: seccomp.ActionErrno,
+		Syscalls: []seccomp.SyscallGroup{
+			{Action: seccomp.ActionAllow, Names: strings.Fields(allowed + " " + further), NamesWithCondtions: restricted()},
+			// Without clone3, glibc uses clone to start threads.
+			{Action: seccomp.ActionErrno | seccomp.Action(unix.ENOSYS), Names: []string{"clone3"}},
+		},
+	}, nil
+}
+
 // filterSystemCalls makes every other system call fail with EPERM, in all threads.
 func filterSystemCalls() error {
-	machine, err := arch.GetInfo("")
-	if err != nil {
-		return fmt.Errorf("filter system calls: %w", err)
+	policy, err := policyFor(runtime.GOARCH)
+	if err == nil {
+		err = seccomp.LoadFilter(seccomp.Filter{NoNewPrivs: true, Flag: seccomp.FilterFlagTSync, Policy: policy})
 	}
-	var names []string
-	for _, name := range strings.Fields(allowed) {
-		if _, ok := machine.SyscallNames[name]; ok {
-			names = append(names, name)
-		}
-	}
-	err = seccomp.LoadFilter(seccomp.Filter{
-		NoNewPrivs: true, Flag: seccomp.FilterFlagTSync,
-		Policy: seccomp.Policy{
-			DefaultAction: seccomp.ActionErrno,
-			Syscalls: []seccomp.SyscallGroup{
-				{Action: seccomp.ActionAllow, Names: names, NamesWithCondtions: restricted()},
-				// Without clone3, glibc uses clone to start threads.
-				{Action: seccomp.ActionErrno | seccomp.Action(unix.ENOSYS), Names: []string{"clone3"}},
-			},
-		},
-	})
 	if err != nil {
 		return fmt.Errorf("filter system calls: %w", err)
 	}
