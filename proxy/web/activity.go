@@ -127,18 +127,6 @@ func (m *meter) download(r *http.Response) func(n int) {
 	}
 }
 
-// upload is the body of a request that is sent while it arrives.
-type upload struct {
-	io.ReadCloser
-	meter *meter
-}
-
-func (u *upload) Read(p []byte) (int, error) {
-	n, err := u.ReadCloser.Read(p)
-	u.meter.note(n > 0 && u.meter.client)
-	return n, err
-}
-
 // websocket is the application's side of a websocket. Its messages are activity, and its pings and pongs are not.
 type websocket struct {
 	io.ReadWriteCloser

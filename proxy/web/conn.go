@@ -26,6 +26,7 @@ type conn struct {
 	leaving   atomic.Bool   // Goodbye has taken over the connection
 	left      chan struct{} // closed when Goodbye is done
 	streaming atomic.Bool   // an HTTP/2 stream is open
+	uploading atomic.Bool   // the body of the present HTTP/1.1 request is incomplete
 
 	mu        sync.Mutex // held during writes, and guards the fields below
 	answering bool       // a part of the response to the present HTTP/1.1 request was written
@@ -103,6 +104,7 @@ func (c *conn) Close() error {
 		<-c.left
 	}
 	c.once.Do(func() {
+		c.linger()
 		_ = c.Conn.Close() // the peer may be gone
 		c.upstreams.close()
 		c.gateway.Closed()

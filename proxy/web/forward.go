@@ -53,6 +53,8 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn)
 			return
 		}
 	}
+	// Otherwise the HTTP/1.1 server discards a part of the body when the response begins.
+	_ = http.NewResponseController(w).EnableFullDuplex() // both servers support it
 	s.proxy.ServeHTTP(w, r.WithContext(ctx))
 }
 

@@ -77,6 +77,7 @@ func New(c Config) *Server {
 			if r.StatusCode == http.StatusSwitchingProtocols {
 				connOf(r.Request).upgraded(r.Header.Get("Upgrade"))
 			}
+			connOf(r.Request).closeIfUploading(r)
 			return editResponse(r)
 		},
 	}

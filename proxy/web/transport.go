@@ -31,7 +31,7 @@ func (transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if body != nil {
 			attempt.Body = io.NopCloser(bytes.NewReader(body))
 		} else if !held {
-			attempt.Body = &upload{r.Body, m}
+			attempt.Body = c.newUpload(r.Body, m)
 		}
 		resp, again, err := up.send(&attempt, m)
 		if err == nil {

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"bufio"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+const uploadStart = "POST / HTTP/1.1\r\nHost: app.test\r\nCookie: key=alice\r\n"
+
+// uploadInTwoParts sends the second half of an HTTP/1.1 upload only after the header of the response has arrived.
+func (r *rig) uploadInTwoParts(t *testing.T, size int, chunked bool) *http.Response {
+	t.Helper()
+	header, half, end := fmt.Sprint("Content-Length: ", size), strings.Repeat("x", size/2), ""
+	if chunked {
+		header, half, end = "Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n%s\r\n", len(half), half), "0\r\n\r\n"
+	}
+	c := r.dialApplication(t)
+	resp := sendRaw(t, c, uploadStart+header+"\r\n\r\n"+half)
+	if _, err := io.WriteString(c, half+end); err != nil {
+		t.Fatal("the rest of the upload: ", err)
+	}
+	return resp
+}
+
+func TestUploadGoesOnAfterTheAnswerHasBegun(t *testing.T) {
+	r, _ := webRig(t, func(w http.ResponseWriter, req *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		w.(http.Flusher).Flush()
+		n, err := io.Copy(io.Discard, req.Body)
+		fmt.Fprint(w, n, err)
+	})
+	for _, size := range []int{200_000, 2_000_000} {
+		for _, chunked := range []bool{false, true} {
+			if got := text(t, r.uploadInTwoParts(t, size, chunked)); got != fmt.Sprint("200 ", size, " <nil>") {
+				t.Errorf("%d bytes, chunked %t: %s", size, chunked, got)
+			}
+		}
+	}
+}
+
+// Many clients read only after they have sent everything. The rest of the body must not become the next request.
+func TestRefusalOfAnUploadReachesTheClient(t *testing.T) {
+	r, _ := webRig(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", http.StatusConflict) })
+	c := r.dialApplication(t)
+	resp := sendRaw(t, c, uploadStart+"Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n")
+	if got := text(t, resp); got != "409 no" || !resp.Close {
+		t.Errorf("%s; the connection is closed: %t", got, resp.Close)
+	}
+	if _, err := c.Read(make([]byte, 1)); err != io.EOF {
+		t.Fatal("after the response: ", err)
+	}
+	const rest = 8 << 20 // more than the buffers of both sockets
+	if _, err := fmt.Fprintf(c, "%x\r\n%s\r\n0\r\n\r\n", rest, make([]byte, rest)); err != nil {
+		t.Error("the rest of the upload: ", err)
+	}
+}
+
+func TestCompleteUploadKeepsItsConnection(t *testing.T) {
+	r, _ := webRig(t, func(_ http.ResponseWriter, req *http.Request) { _, _ = io.Copy(io.Discard, req.Body) })
+	if resp, _ := r.raw(t, uploadStart+"Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n"); resp.Close {
+		t.Error("the connection is closed")
+	}
+}
+
+func (r *rig) dialApplication(t *testing.T) *tls.Conn {
+	t.Helper()
+	c, err := tls.Dial("tcp", r.addrs["app"], &tls.Config{InsecureSkipVerify: true, ServerName: "app.test"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	_ = c.SetDeadline(time.Now().Add(patience))
+	return c
+}
+
+func sendRaw(t *testing.T, c *tls.Conn, request string) *http.Response {
+	t.Helper()
+	if _, err := io.WriteString(c, request); err != nil {
+		t.Fatal(err)
+	}
+	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp
+}
