@@ -25,8 +25,9 @@ type signedIn struct {
 	token   string      // or empty
 	left    time.Duration
 
-	host string     // as the client sent it
-	bar  barRequest // set when the request is rewritten
+	host   string      // as the client sent it
+	bar    barRequest  // set when the request is rewritten
+	header http.Header // of the response to the client
 }
 
 func userOf(r *http.Request) *signedIn { return r.Context().Value(userKey{}).(*signedIn) }
@@ -45,7 +46,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn)
 		}
 		defer finish()
 	}
-	user.host = r.Host
+	user.host, user.header = r.Host, w.Header()
 	if user.app.Token {
 		var err error
 		if user.token, err = user.tokens.get(user.session, user.app, s.Pages); err != nil {
@@ -87,6 +88,9 @@ func overridden(r *http.Request) bool {
 // editResponse prepares a response of the application for the browser.
 func editResponse(r *http.Response) error {
 	user := userOf(r.Request)
+	// Without this entry, the server guesses a type if the application has sent none. The reverse proxy clears the header
+	// after an informational response, so the entry cannot be made earlier.
+	user.header["Content-Type"] = nil
 	protectCookies(r.Header)
 	warn(r)
 	if user.app.UpstreamHost != "" {
