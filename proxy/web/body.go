@@ -26,8 +26,8 @@ func holdBody(r *http.Request) (body []byte, held bool, err error) {
 	case r.ContentLength <= 0 || r.ContentLength > maxHeldBody || r.Header["Expect"] != nil:
 		return nil, false, nil
 	}
-	body = make([]byte, r.ContentLength)
-	if _, err := io.ReadFull(r.Body, body); err != nil {
+	// The buffer grows with what arrives. The server fails a body that is shorter or longer than announced.
+	if body, err = io.ReadAll(r.Body); err != nil {
 		return nil, false, fmt.Errorf("read the request's body: %w", err)
 	}
 	return body, true, nil

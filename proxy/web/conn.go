@@ -28,6 +28,9 @@ type conn struct {
 	streaming atomic.Bool   // an HTTP/2 stream is open
 	uploading atomic.Bool   // the body of the present HTTP/1.1 request is incomplete
 
+	owner       atomic.Pointer[person] // nil until a request is authorized
+	firstStream atomic.Bool            // the next HTTP/2 request is the first since the connection was idle
+
 	mu        sync.Mutex // held during writes, and guards the fields below
 	answering bool       // a part of the response to the present HTTP/1.1 request was written
 	hijacked  bool       // the connection has changed to another protocol
@@ -79,6 +82,7 @@ func (c *conn) Write(p []byte) (int, error) {
 func (c *conn) changed(state http.ConnState) {
 	if c.http2() { // without the lock: the server must go on reading while a write waits
 		c.streaming.Store(state == http.StateActive)
+		c.firstStream.Store(state == http.StateActive)
 		return
 	}
 	if state != http.StateIdle && state != http.StateHijacked {

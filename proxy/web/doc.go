@@ -12,4 +12,5 @@
 // A browser's connection and its end are in conn.go, http2.go and websocket.go. Clients with a certificate and tunnels
 // are in program.go. Upstream connections are in transport.go and pool.go, and body.go says when they can be used
 // again. What counts for the idle timeout is in activity.go, and the user's headers are in identity.go.
+// The limit on the memory of one person's requests is in budget.go.
 package web

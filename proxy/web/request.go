@@ -21,10 +21,17 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 	}
 	user, answer := s.route(c, w, r)
-	if answer != nil {
-		c.limit(answer, w, r)
-		return
-	}
+	s.withinBudget(c, w, r, func() {
+		if answer != nil {
+			c.limit(answer, w, r)
+		} else {
+			s.serveUser(c, w, r, user)
+		}
+	})
+}
+
+// serveUser serves a request for the application.
+func (s *Server) serveUser(c *conn, w http.ResponseWriter, r *http.Request, user *signedIn) {
 	complete := false
 	defer func() {
 		if !complete && !r.ProtoAtLeast(1, 1) { // in HTTP/1.0, an orderly close makes a cut response look complete
@@ -80,7 +87,11 @@ func (c *conn) authorize(user session.Session) error {
 	if id, known := c.gateway.Session(); known && id != user.ID {
 		return ErrOtherSession
 	}
-	return c.gateway.Authorize(user)
+	err := c.gateway.Authorize(user)
+	if err == nil && c.owner.Load() == nil {
+		c.owner.Store(&person{user.Identity.Issuer, user.Identity.Subject})
+	}
+	return err
 }
 
 // checkTarget returns the answer to a request that is not for a path of the application, or nil.

@@ -49,6 +49,7 @@ type Server struct {
 	once    sync.Once
 	next    atomic.Pointer[Server] // takes new connections after WindDown; or nil
 	retired atomic.Bool            // see CloseAfterRequests
+	budgets budgets
 }
 
 const (
