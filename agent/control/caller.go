@@ -3,8 +3,10 @@
 package control
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -41,13 +43,39 @@ func callerOf(r *http.Request) caller {
 
 // needs returns a handler that refuses callers without a role. An empty role lets all callers pass.
 func (s *Server) needs(role string, next http.HandlerFunc) http.HandlerFunc {
+	if role == "" {
+		return next
+	}
 	return func(w http.ResponseWriter, r *http.Request) {
-		if role != "" && !callerOf(r).May(role) {
+		c := callerOf(r)
+		if c.May(role) && c.recheck != nil {
+			// A client can hold its body back until it has lost its session or its role. So it is identified again.
+			err := receiveBody(w, r)
+			if err == nil {
+				c.Caller, err = c.recheck()
+			}
+			if err != nil {
+				writeError(w, err)
+				return
+			}
+			r = withCaller(r, c)
+		}
+		if !c.May(role) {
 			writeError(w, s.refuse(r, role))
 			return
 		}
 		next(w, r)
 	}
+}
+
+// receiveBody reads the whole body of a request into memory, so that no later read waits for the client.
+func receiveBody(w http.ResponseWriter, r *http.Request) error {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	if err != nil {
+		return badRequest(fmt.Sprintf("read request: %v", err), "")
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	return nil
 }
 
 // refuse records that the caller of a request lacks a role, and returns the error for the caller.
