@@ -48,10 +48,18 @@ func (h *Handler) addWeb() {
 	h.addShared(h.mux, h.cookieSessionOf)
 }
 
+// maxPageForm is the maximum length of a form that one of our pages posts, in bytes.
+const maxPageForm = 1 << 10
+
 // addShared adds the paths that the gateway's host and those of applications have.
 func (h *Handler) addShared(mux *http.ServeMux, cookieSessionOf func(*http.Request) *cookieSession) {
 	with := func(serve func(http.ResponseWriter, *http.Request, *cookieSession)) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) { serve(w, r, cookieSessionOf(r)) }
+		return func(w http.ResponseWriter, r *http.Request) {
+			// The form comes first: a client can hold it back until its session has ended.
+			r.Body = http.MaxBytesReader(w, r.Body, maxPageForm)
+			_ = r.ParseMultipartForm(maxPageForm) // it parses other forms, too; a broken one has no fields
+			serve(w, r, cookieSessionOf(r))
+		}
 	}
 	mux.HandleFunc("GET "+pathStatus, with(h.status))
 	mux.HandleFunc("POST "+pathStatus, with(h.status))
