@@ -157,8 +157,10 @@ func returnPath(path string) string {
 		strings.Contains(beforeQuery, `\`) || strings.Contains(path, "#") {
 		return "/"
 	}
-	// The script of a step would make another site's request for a sign-out look like our own.
-	if plain, _ := url.PathUnescape(beforeQuery); strings.Contains(plain, pathWeb) && path != pathDone {
+	// The script of a step would make another site's request for a sign-out look like our own. A path with a wrong
+	// escape can lead there, too: browsers remove the segment before "..".
+	plain, err := url.PathUnescape(beforeQuery)
+	if err != nil || strings.Contains(plain, pathWeb) && path != pathDone {
 		return "/"
 	}
 	return path
