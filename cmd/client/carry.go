@@ -72,6 +72,7 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 	for done := range 2 {
 		var r copied
 		select {
+		case <-ctx.Done(): // both directions can wait for the local side
 		case r = <-received:
 		case r = <-sent:
 			if r.broken() && done == 0 {

@@ -201,7 +201,7 @@ func (f *forwarder) connect(ctx context.Context, service api.Service, local net.
 		return err
 	}
 	t := &Tunnel{agent: signedIn, service: service.Name, protocol: service.Protocol}
-	return t.serveOne(ctx, local)
+	return t.serveOne(ctx, local, new(delivery))
 }
 
 // report tells the user why a connection ended or was refused. Other errors only go to the log, for example if the service has closed the

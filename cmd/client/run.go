@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -34,28 +36,60 @@ func (e *CommandError) ExitCode() int { return e.Code }
 // Run runs a command that uses the tunnel through a port on loopback. The address is in its arguments, and in CURFEW_HOST and
 // CURFEW_PORT. Run forwards signals to the command. It returns nil, a *CommandError or, if the end of the session cut a connection, an
 // *EndedError, even if the command succeeded: it may have missed data.
+//
+// After the command has ended, Run delivers what the command has sent. If that fails, stalls or is interrupted by a
+// signal, Run returns an error although the command succeeded.
 func (t *Tunnel) Run(ctx context.Context, c Command) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
+	d := &delivery{commandEnded: make(chan struct{})}
+	port := newCommandListener(l, d.commandEnded)
 	serving, stop := context.WithCancel(ctx)
 	defer stop()
 	served := make(chan error, 1)
 	go func() {
-		err := t.Serve(serving, l)
+		err := t.serve(serving, port, d)
 		if ended := new(EndedError); errors.As(err, &ended) {
 			t.say(ended) // before the command ends
 		}
 		served <- err
 	}()
 	err = c.run(ctx, l.Addr().(*net.TCPAddr))
-	stop()
-	serveErr := <-served
+	if err == nil {
+		d.patience.Store(int64(t.patience))
+	} else {
+		d.patience.Store(int64(failedPatience))
+	}
+	close(d.commandEnded)
+	port.drain()
+	serveErr := t.awaitServed(served, stop)
 	if _, ended := errors.AsType[*EndedError](serveErr); ended || serveErr != nil && err != nil {
 		return serveErr
 	}
-	return err
+	return cmp.Or(err, d.loss(t.service), serveErr)
+}
+
+// slowDelivery is the time after which the user is told why Run goes on without its command.
+const slowDelivery = 3 * time.Second
+
+// awaitServed returns the result of serve. A signal makes it call stop.
+func (t *Tunnel) awaitServed(served <-chan error, stop func()) error {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, passedOn...)
+	defer signal.Stop(signals)
+	slow := time.After(slowDelivery)
+	for {
+		select {
+		case err := <-served:
+			return err
+		case <-signals:
+			stop()
+		case <-slow:
+			t.say(errors.New("still delivering what the command has sent; Ctrl-C gives up"))
+		}
+	}
 }
 
 func (c Command) run(ctx context.Context, at *net.TCPAddr) error {

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"net"
@@ -131,4 +132,20 @@ func unsent(tcp *net.TCPConn) (waiting bool) {
 		})
 	}
 	return waiting
+}
+
+// unacknowledged returns the bytes of a connection that its TCP peer has not confirmed, or 0 if that is unknown.
+func unacknowledged(conn net.Conn) int64 {
+	var n int
+	switch c := conn.(type) {
+	case *tls.Conn:
+		return unacknowledged(c.NetConn())
+	case requireCloseNotify:
+		return unacknowledged(c.Conn)
+	case *net.TCPConn:
+		if raw, err := c.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) }) // fails if it is closed
+		}
+	}
+	return int64(n)
 }

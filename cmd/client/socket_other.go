@@ -17,3 +17,6 @@ func socketOwner(_, _ netip.AddrPort) (uint32, error) { return 0, errors.ErrUnsu
 
 // unsent is known only on Linux.
 func unsent(*net.TCPConn) bool { return false }
+
+// unacknowledged is known only on Linux.
+func unacknowledged(net.Conn) int64 { return 0 }

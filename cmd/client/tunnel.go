@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -26,7 +27,8 @@ type Tunnel struct {
 
 	agent    *Agent // with the client key
 	service  string
-	protocol string // of the service
+	protocol string        // of the service
+	patience time.Duration // of Run with a service that takes no data; 0: deliveryPatience
 	log      io.Writer
 	logMu    sync.Mutex // guards log
 }
@@ -100,6 +102,11 @@ func (s stdio) CloseWrite() error {
 // Serve connects each connection from l with the service. It returns nil when ctx is done, and an *EndedError when the session has ended.
 // It closes l, and waits for the connections. On loopback, it serves only this user: see ChecksOwner and AllowOtherUsers.
 func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
+	return t.serve(ctx, l, new(delivery))
+}
+
+// serve is Serve. After errDrained from l, it lets the connections finish.
+func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
@@ -109,8 +116,10 @@ func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 	for {
 		local, err := l.Accept()
 		if err != nil {
-			stopped := ctx.Err() != nil
-			cancel(err)
+			stopped := ctx.Err() != nil || errors.Is(err, errDrained)
+			if !stopped {
+				cancel(err)
+			}
 			open.Wait() // one of them may know that the session has ended
 			switch ended := over.Load(); {
 			case ended != nil:
@@ -124,11 +133,12 @@ func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 			if !t.AllowOtherUsers && !OnNetwork(l) {
 				if err := checkOwner(local); err != nil {
 					t.say(errors.New(describe(err)))
+					d.notServed(newLocalConn(local), err)
 					resetLocal(local)
 					return
 				}
 			}
-			err := t.serveOne(ctx, local)
+			err := t.serveOne(ctx, local, d)
 			ended := new(EndedError)
 			switch {
 			case errors.As(err, &ended):
@@ -141,20 +151,40 @@ func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 	}
 }
 
-func (t *Tunnel) serveOne(ctx context.Context, local net.Conn) error {
-	defer local.Close()
+func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) error {
+	defer socket.Close()
+	d.connected()
+	local, framed := newLocalConn(socket), programsFor(t.protocol).framed
 	conn, err := t.Dial(ctx)
 	if err != nil {
 		explainCtx, cancel := context.WithTimeout(ctx, explainTimeout)
 		defer cancel()
-		return t.explain(explainCtx, err)
+		err = t.explain(explainCtx, err)
+		d.notServed(local, err)
+		if !framed {
+			resetLocal(socket)
+		}
+		return err
 	}
-	err = t.carry(ctx, conn, local.(closeWriter))
-	switch tcp, ok := local.(*net.TCPConn); {
-	case err == nil || !ok:
-	case ctx.Err() == nil:
-		closeBroken(tcp, programsFor(t.protocol).framed)
-	case !programsFor(t.protocol).framed:
+	carrying, stop := context.WithCancelCause(ctx)
+	var awaiting sync.WaitGroup
+	defer awaiting.Wait()
+	defer stop(nil)
+	awaiting.Go(func() { stop(d.await(carrying, local, conn)) })
+	err = t.carry(carrying, conn, local)
+	stopped := err != nil && err == carrying.Err()
+	if stopped && ctx.Err() == nil {
+		err = context.Cause(carrying)
+	}
+	if errors.Is(err, errDelivered) {
+		err = nil
+	}
+	d.finished(local, framed, err)
+	switch tcp, ok := socket.(*net.TCPConn); {
+	case err == nil && !stopped || !ok:
+	case !stopped && ctx.Err() == nil:
+		closeBroken(tcp, framed)
+	case !framed:
 		resetLocal(tcp)
 	}
 	return err

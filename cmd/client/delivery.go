@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A program that writes and closes leaves its data in buffers, and never learns what becomes of it. So a tunnel goes on
+// until the service has answered the last bytes, or has closed its side.
+
+// Limits on delivering the data of a program that has gone.
+const (
+	deliveryPatience = 30 * time.Second // without progress
+	failedPatience   = 2 * time.Second  // the same after a command has failed or was interrupted
+	deliveryLimit    = 10 * time.Minute // in all, because a child of the command can send for ever
+	deliveryPoll     = 10 * time.Millisecond
+)
+
+// backlogBytes is less than a full receive buffer. A reset drops only data that did not fit into that buffer.
+const backlogBytes = 32 << 10
+
+var (
+	errDelivered   = errors.New("nothing is left to deliver")
+	errUnconfirmed = errors.New("the service has neither answered the last bytes nor closed the connection")
+)
+
+// delivery follows the connections of one local port. The zero value is for a port without a command. It is safe for
+// concurrent use.
+type delivery struct {
+	commandEnded chan struct{} // closed when the command has ended; nil without a command
+	patience     atomic.Int64  // a time.Duration; 0: deliveryPatience
+
+	mu     sync.Mutex // guards the fields below
+	unseen error      // the first loss that the command could not notice
+	seen   error      // a loss that the command could notice; nil if it has connected again since
+}
+
+// await returns when the program has gone, and the connection need not wait any longer: with errDelivered or
+// errUnconfirmed. Remote is the connection to the agent.
+func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn) error {
+	select {
+	case <-local.deaf:
+	case <-d.commandEnded:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	tick := time.NewTicker(deliveryPoll) // there is no event for acknowledgements
+	defer tick.Stop()
+	var quiet time.Duration // in all: a child of the command can keep the connection, and use it now and then
+	var arrived int64
+	for began, moved := time.Now(), time.Now(); ; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		s, queued := local.snapshot(), unacknowledged(remote)
+		if s.sent-queued != arrived {
+			arrived, moved = s.sent-queued, time.Now()
+		}
+		patience := cmp.Or(time.Duration(d.patience.Load()), deliveryPatience)
+		switch outstanding := s.busy() || s.sent > 0 && queued > 0 || s.end == io.EOF && s.unanswered > 0; {
+		case !outstanding && quiet >= writePause:
+			return errDelivered
+		case !outstanding:
+			quiet += deliveryPoll
+		case time.Since(moved) > patience || time.Since(began) > deliveryLimit:
+			return errUnconfirmed
+		}
+	}
+}
+
+// connected notes a new connection. The command may be trying again.
+func (d *delivery) connected() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.seen = nil
+}
+
+// notServed notes a connection that has failed before anything was read from it.
+func (d *delivery) notServed(local *localConn, err error) {
+	if d.commandEnded != nil {
+		local.probe()
+		d.finished(local, false, err)
+	}
+}
+
+// finished notes the result of a connection, which can be nil. The program must not have been told yet.
+func (d *delivery) finished(local *localConn, framed bool, err error) {
+	s := local.snapshot()
+	switch {
+	case d.commandEnded == nil:
+		return
+	case err == nil && s.end != nil && s.end != io.EOF && s.unanswered >= backlogBytes:
+		err = errLocalReset
+	case errors.Is(err, errUnconfirmed):
+	case err == nil, s.unanswered == 0 && !s.busy():
+		return
+	case framed && s.answered && s.end == io.EOF: // databases do not answer a client's goodbye
+		return
+	}
+	gone := isClosed(d.commandEnded) || local.closedByProgram()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if gone {
+		d.unseen = cmp.Or(d.unseen, err)
+	} else {
+		d.seen = err
+	}
+}
+
+// loss returns an error if data of the command may not have arrived.
+func (d *delivery) loss(service string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	err := cmp.Or(d.unseen, d.seen)
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s may not have received all that the command sent: %w", service, err)
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// errDrained means that a listener has returned all connections of its command.
+var errDrained = errors.New("the command has ended")
+
+// commandListener is the port of a command. The command can end before its connections are accepted. So the listener
+// then connects to itself, and accepts until that connection, the marker, comes out of the queue.
+type commandListener struct {
+	net.Listener
+	commandEnded <-chan struct{}
+	marker       func() (net.Conn, error) // connects at the first call
+}
+
+func newCommandListener(l net.Listener, commandEnded <-chan struct{}) *commandListener {
+	return &commandListener{l, commandEnded, sync.OnceValues(func() (net.Conn, error) {
+		return net.DialTimeout("tcp", l.Addr().String(), dialTimeout)
+	})}
+}
+
+// drain makes Accept return errDrained after the connections that wait. The command must have ended.
+func (l *commandListener) drain() {
+	if marker, err := l.marker(); err == nil {
+		_ = marker.Close() // it stays in the queue
+	} else {
+		_ = l.Close() // Accept fails
+	}
+}
+
+func (l *commandListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil || !isClosed(l.commandEnded) {
+		return c, err
+	}
+	if marker, err := l.marker(); err == nil && marker.LocalAddr().String() == c.RemoteAddr().String() {
+		_ = c.Close() // it has no data
+		_ = l.Close()
+		return nil, errDrained
+	}
+	return c, nil
+}

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// localConn is a program's connection to a local port. It notes what the program has sent. After the program has closed
+// it, writes are discarded, so that the program's last bytes still reach the service. One goroutine may read while
+// another one writes.
+type localConn struct {
+	net.Conn
+	deaf chan struct{} // closed when a write has failed
+
+	mu    sync.Mutex // guards state
+	state localState
+}
+
+// localState is what has happened on a localConn.
+type localState struct {
+	sent       int64 // bytes from the program
+	unanswered int64 // those since the last bytes that the program got
+	answered   bool  // the program has got bytes
+	reading    bool  // a read waits for the program
+	end        error // nil while the program can send; io.EOF after a complete stream
+	reset      bool  // the program has reset the connection before the end of its stream
+}
+
+// busy reports whether bytes of the program may wait to be passed on.
+func (s localState) busy() bool { return !s.reading && s.end == nil }
+
+var errLocalReset = errors.New("the program reset its connection")
+
+func newLocalConn(c net.Conn) *localConn { return &localConn{Conn: c, deaf: make(chan struct{})} }
+
+func (c *localConn) snapshot() localState {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.state
+}
+
+func (c *localConn) Read(p []byte) (int, error) {
+	c.mu.Lock()
+	c.state.reading = true
+	c.mu.Unlock()
+	n, err := c.Conn.Read(p)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := &c.state
+	if err == io.EOF && s.reset { // the kernel reports a reset only once
+		err = errLocalReset
+	}
+	s.sent += int64(n)
+	s.unanswered += int64(n)
+	s.reading, s.end = false, err
+	return n, err
+}
+
+// Write never fails.
+func (c *localConn) Write(p []byte) (int, error) {
+	select {
+	case <-c.deaf:
+		return len(p), nil
+	default:
+	}
+	c.mu.Lock()
+	if c.state.end == nil { // before the write, which can make the program send more
+		c.state.answered, c.state.unanswered = true, 0
+	}
+	c.mu.Unlock()
+	if _, err := c.Conn.Write(p); err != nil {
+		c.mu.Lock()
+		c.state.reset = c.state.end == nil && !errors.Is(err, syscall.EPIPE) // EPIPE follows a complete stream
+		c.mu.Unlock()
+		close(c.deaf)
+	}
+	return len(p), nil
+}
+
+// CloseWrite never fails.
+func (c *localConn) CloseWrite() error {
+	_ = c.Conn.(closeWriter).CloseWrite() // the program may be gone
+	return nil
+}
+
+// probe finds out whether the program has sent anything on a connection that will not be served.
+func (c *localConn) probe() {
+	_ = c.SetReadDeadline(time.Now().Add(writePause)) // fails on a closed connection only
+	_, _ = c.Read(make([]byte, 1))                    // the state has the result
+}
+
+// closedByProgram reports whether the program is known to have ended its stream, or closed its socket.
+func (c *localConn) closedByProgram() bool {
+	return c.snapshot().end == io.EOF || errors.Is(checkOwner(c.Conn), errNoSocket)
+}
