@@ -64,14 +64,13 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 func (s *Server) httpServer() *http.Server {
-	return &http.Server{
-		Handler: s.listener.assignSlots(http.HandlerFunc(s.checkHost), s.Revokes),
-		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrame,
-			MaxReceiveBufferPerConnection: receiveBuffer, MaxReceiveBufferPerStream: receiveBuffer / 2,
-			WriteByteTimeout: writeTimeout},
-		ConnState:   s.listener.connState,
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+	server := &http.Server{
+		Handler:     s.listener.assignSlots(http.HandlerFunc(s.checkHost), s.Revokes),
+		ConnState:   func(c net.Conn, state http.ConnState) { s.listener.connState(unwrap(c), state) },
+		ConnContext: withConn,
 	}
+	enableHTTP2(server)
+	return server
 }
 
 // checkHost passes a request on unless it is for a web application. With HTTP/2, browsers try one connection for all

@@ -60,7 +60,7 @@ func (l *listener) take(c *tls.Conn) {
 		return
 	}
 	select {
-	case l.conns <- c:
+	case l.conns <- forServer(c):
 	case <-l.closed:
 		l.leave(c)
 		closeNow(c)
@@ -129,12 +129,10 @@ func (l *listener) connState(c net.Conn, state http.ConnState) {
 	}
 }
 
-type connKey struct{}
-
 // assignSlots moves each connection to the slots for its request.
 func (l *listener) assignSlots(next http.Handler, revokes func(*http.Request) bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		end := l.begin(r.Context().Value(connKey{}).(net.Conn), revokes(r))
+		end := l.begin(unwrap(connOf(r)), revokes(r))
 		switch {
 		case end == nil && r.ProtoMajor == 2:
 			panic(http.ErrAbortHandler) // resets the stream; an answer could wait for the client

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/h2limit"
 )
 
 // conn is the connection of a browser or a program. It implements session.Relay.
@@ -28,6 +29,7 @@ type conn struct {
 	streaming atomic.Bool   // an HTTP/2 stream is open
 	uploading atomic.Bool   // the body of the present HTTP/1.1 request is incomplete
 
+	streams     *h2limit.Conn          // nil without HTTP/2
 	owner       atomic.Pointer[person] // nil until a request is authorized
 	firstStream atomic.Bool            // the next HTTP/2 request is the first since the connection was idle
 

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/h2limit"
 )
 
 // Limits of an HTTP/2 connection.
@@ -95,15 +97,16 @@ func (c *conn) http2() bool { return c.state.NegotiatedProtocol == "h2" }
 // forServer returns the connection as the HTTP server must get it.
 func (c *conn) forServer() net.Conn {
 	if c.http2() {
-		return &http2Conn{Conn: c}
+		c.streams = h2limit.New(&http2Conn{Conn: c})
+		return c.streams
 	}
 	return c
 }
 
 // unwrap undoes forServer.
 func unwrap(c net.Conn) *conn {
-	if wrapped, ok := c.(*http2Conn); ok {
-		c = wrapped.Conn
+	if wrapped, ok := c.(*h2limit.Conn); ok {
+		c = wrapped.Conn.(*http2Conn).Conn
 	}
 	return c.(*conn)
 }

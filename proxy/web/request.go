@@ -17,6 +17,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	c := connOf(r)
 	r.TLS = &c.state
+	if c.streams != nil {
+		c.streams.Begin()
+		defer c.streams.End()
+	}
 	if s.retired.Load() && r.Header.Get("Upgrade") == "" { // a change of the protocol has a Connection header of its own
 		w.Header().Set("Connection", "close")
 	}

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"testing"
+
+	"golang.org/x/net/http2"
+)
+
+// net/http answers these requests itself, so they take no slots. The connection ends after 10 seconds.
+func TestUnreadAnswersToInvalidRequestsAreLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes 10 seconds")
+	}
+	r, _ := webRig(t, eventStream)
+	frames := r.stalledBrowser(t).frames
+	const invalid = "\x82\x87\x84\x00\x0aconnection\x01x" // GET https / with a header that HTTP/2 forbids
+	for i := range uint32(50) {
+		_ = frames.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: []byte(invalid),
+			EndHeaders: true, EndStream: true}) // after a failed write, no answer comes
+	}
+	answers := 0
+	for frame, err := frames.ReadFrame(); err == nil; frame, err = frames.ReadFrame() {
+		if frame.Header().Type == http2.FrameHeaders {
+			answers++
+		}
+		if answers > 10 {
+			break
+		}
+	}
+	if answers == 0 || answers > 10 {
+		t.Errorf("%d answers wait for the client", answers)
+	}
+}
