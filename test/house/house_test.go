@@ -52,7 +52,7 @@ var ours = map[string][]string{
 	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf"},
-	"agent/gateway":            {"agent/quota"},
+	"agent/gateway":            {"agent/quota", "internal/h2limit"},
 	"agent/internal/legacy":    {},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
@@ -104,7 +104,9 @@ var ours = map[string][]string{
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
-	"proxy/web": {"agent/session"},
+	"proxy/web": {"agent/session", "internal/h2limit"},
+
+	"internal/h2limit": {},
 
 	"proxy/internal/proxyheader": {},
 
