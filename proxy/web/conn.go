@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/h2limit"
 )
 
 // conn is the connection of a browser or a program. It implements session.Relay.
@@ -26,6 +27,11 @@ type conn struct {
 	leaving   atomic.Bool   // Goodbye has taken over the connection
 	left      chan struct{} // closed when Goodbye is done
 	streaming atomic.Bool   // an HTTP/2 stream is open
+	uploading atomic.Bool   // the body of the present HTTP/1.1 request is incomplete
+
+	streams     *h2limit.Conn          // nil without HTTP/2
+	owner       atomic.Pointer[person] // nil until a request is authorized
+	firstStream atomic.Bool            // the next HTTP/2 request is the first since the connection was idle
 
 	mu        sync.Mutex // held during writes, and guards the fields below
 	answering bool       // a part of the response to the present HTTP/1.1 request was written
@@ -78,6 +84,7 @@ func (c *conn) Write(p []byte) (int, error) {
 func (c *conn) changed(state http.ConnState) {
 	if c.http2() { // without the lock: the server must go on reading while a write waits
 		c.streaming.Store(state == http.StateActive)
+		c.firstStream.Store(state == http.StateActive)
 		return
 	}
 	if state != http.StateIdle && state != http.StateHijacked {
@@ -103,6 +110,7 @@ func (c *conn) Close() error {
 		<-c.left
 	}
 	c.once.Do(func() {
+		c.linger()
 		_ = c.Conn.Close() // the peer may be gone
 		c.upstreams.close()
 		c.gateway.Closed()

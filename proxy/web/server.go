@@ -49,6 +49,7 @@ type Server struct {
 	once    sync.Once
 	next    atomic.Pointer[Server] // takes new connections after WindDown; or nil
 	retired atomic.Bool            // see CloseAfterRequests
+	budgets budgets
 }
 
 const (
@@ -77,6 +78,7 @@ func New(c Config) *Server {
 			if r.StatusCode == http.StatusSwitchingProtocols {
 				connOf(r.Request).upgraded(r.Header.Get("Upgrade"))
 			}
+			connOf(r.Request).closeIfUploading(r)
 			return editResponse(r)
 		},
 	}
