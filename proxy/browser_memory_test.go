@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // stalledBrowser is an HTTP/2 client that sends no bodies, and gives responses no room for theirs.
@@ -123,7 +125,7 @@ func TestUnreadAnswersAreLimitedForEachPerson(t *testing.T) {
 				t.Error("another person is refused")
 			}
 			browsers[0].conn.Close()
-			eventually(t, "alice is served again", func() bool { return browsers[3].get(t, "alice", path) })
+			kit.Eventually(t, "alice is served again", func() bool { return browsers[3].get(t, "alice", path) })
 		})
 	}
 }

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package network
+package network_test
 
 import (
 	"errors"
@@ -11,13 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/internal/network"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const timeout = 10 * time.Second
 
 // reach reports whether host 0 can connect to host 1.
-func reach(t *testing.T, n *Network, within time.Duration) bool {
+func reach(t *testing.T, n *network.Network, within time.Duration) bool {
 	t.Helper()
 	l, err := n.Hosts[1].Listen(net.JoinHostPort(n.Addr(1), "0"))
 	if err != nil {
@@ -31,10 +32,10 @@ func reach(t *testing.T, n *Network, within time.Duration) bool {
 	return c.Close() == nil
 }
 
-func newNetwork(t *testing.T, hosts int) *Network {
+func newNetwork(t *testing.T, hosts int) *network.Network {
 	t.Helper()
 	kit.NeedRoot(t)
-	n, err := NewNetwork(hosts)
+	n, err := network.NewNetwork(hosts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +65,7 @@ func TestCutAndMend(t *testing.T) {
 // If a function on a host fails the test, the test must end and not hang.
 func TestFailureOnAHostEndsTheTest(t *testing.T) {
 	kit.NeedRoot(t)
-	h, err := NewHost()
+	h, err := network.NewHost()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +103,7 @@ func TestLose(t *testing.T) {
 }
 
 // count sends packets from host 0 to host 1 and returns the number that arrive.
-func count(t *testing.T, n *Network, packets int) (got int) {
+func count(t *testing.T, n *network.Network, packets int) (got int) {
 	t.Helper()
 	var from, to *net.UDPConn
 	err := errors.Join(
