@@ -34,7 +34,8 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	run := map[string]func() error{"proxy": testProxyMain, "enforcer": testEnforcerMain}[os.Getenv(roleVar)]
+	run := map[string]func() error{"proxy": testProxyMain, "enforcer": testEnforcerMain,
+		"late signals": lateSignalsMain}[os.Getenv(roleVar)]
 	if run == nil {
 		kit.Isolate()
 		os.Exit(m.Run())

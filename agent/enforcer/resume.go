@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -31,13 +32,28 @@ func (*Replacement) Error() string { return errPaused.Error() }
 // CollectSignals adds the signals that have arrived since Run to State. Call it just before State is written. Those
 // that would end the next program before it handles them are ignored from now on, except for the orders to stop.
 func (r *Replacement) CollectSignals() {
-	signal.Ignore(unix.SIGHUP, unix.SIGUSR2)
+	setAction(sigIgnore, unix.SIGHUP, unix.SIGUSR2)
+	setAction(sigDefault, unix.SIGTERM, unix.SIGINT) // an abrupt end is better than a lost order
+	signal.Stop(r.signals)                           // waits for the signals that are on their way to the channel
 	for len(r.signals) > 0 {
 		sig := <-r.signals
 		r.State.Stop = r.State.Stop || sig == unix.SIGTERM || sig == unix.SIGINT
 		r.State.Reload = r.State.Reload || sig == unix.SIGHUP
 	}
-	signal.Reset(unix.SIGTERM, unix.SIGINT) // an abrupt end is better than a lost order
+}
+
+// SIG_DFL and SIG_IGN of sigaction(2).
+const sigDefault, sigIgnore = 0, 1
+
+// setAction takes signals away from the Go runtime. signal.Reset and signal.Ignore would drop one that the runtime has
+// received, and not yet sent to its channel.
+func setAction(action uintptr, signals ...unix.Signal) {
+	const maskSize = 8
+	sigaction := [4]uintptr{action} // the handler, and no flags, restorer or mask
+	for _, sig := range signals {
+		// It fails only for an invalid signal.
+		_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(sig), uintptr(unsafe.Pointer(&sigaction)), 0, maskSize, 0, 0)
+	}
 }
 
 // State is what a Supervisor leaves to the next one in the same process. It can be written as JSON.

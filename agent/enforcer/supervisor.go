@@ -89,7 +89,8 @@ func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal)
 			signal.Stop(signals)
 		}
 	}()
-	if s.stopAsked {
+	signalled := s.stopAsked // ctx does not tell: the same signal may have ended it
+	if signalled {
 		cancel()
 	}
 	done := make(chan error, 1)
@@ -104,7 +105,8 @@ func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal)
 				s.Reload()
 			case sig == unix.SIGUSR2:
 				wake(s.upgrade)
-			case ctx.Err() == nil:
+			case !signalled:
+				signalled = true
 				cancel()
 			default:
 				close(s.abort)

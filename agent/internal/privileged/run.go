@@ -10,7 +10,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"syscall"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/enforcer"
@@ -31,13 +30,15 @@ type Options struct {
 // Run is agent.Run.
 func Run(ctx context.Context, o Options) error {
 	signals := enforcer.Signals() // before curfew reload can find this process
-	select {
-	case <-o.Interrupted:
-		if len(signals) == 0 {
-			signals <- syscall.SIGTERM
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	go func() { // the channel of an earlier signal may be closed only later
+		select {
+		case <-o.Interrupted:
+			stop()
+		case <-ctx.Done():
 		}
-	default:
-	}
+	}()
 	var e *process
 	var err error
 	if Resuming() {
