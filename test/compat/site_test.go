@@ -198,10 +198,10 @@ func (d *desk) login(t *testing.T) {
 }
 
 // browse follows the redirects of a sign-in to the provider's page. The function that it returns answers in place of
-// that page.
+// that page, as often as the agent asks: within the second of a kill, it asks again.
 func browse(t *testing.T, page string) (answer func()) {
 	t.Helper()
-	var q url.Values
+	var q url.Values // of the request to the provider that waits for an answer
 	browser := http.Client{
 		Jar: must(cookiejar.New(nil))(t), Timeout: harness.Timeout,
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true},
@@ -214,8 +214,13 @@ func browse(t *testing.T, page string) (answer func()) {
 		},
 	}
 	must(browser.Get(page))(t).Body.Close()
-	callback := q.Get("redirect_uri") + "?" + url.Values{"state": q["state"], "code": q["nonce"]}.Encode()
-	return func() { must(browser.Get(callback))(t).Body.Close() }
+	return func() {
+		for q != nil {
+			callback := q.Get("redirect_uri") + "?" + url.Values{"state": q["state"], "code": q["nonce"]}.Encode()
+			q = nil
+			must(browser.Get(callback))(t).Body.Close()
+		}
+	}
 }
 
 // localPort runs connect or up, and connects to the port of the echo service.
