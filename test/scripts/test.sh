@@ -36,8 +36,8 @@ mapfile -t untimed < <(grep -E "$without_deadlines" <<<"$all"; grep -vE "$with_d
 go list -test -deps -export ./... >/dev/null # compiles all tests
 phase "builds" -run "^$builds" "${building[@]}"
 phase "unit tests and simulations" -skip "^$builds" -p 4 "${untimed[@]}"
-# Each of these packages has a network namespace of its own, and mostly waits.
-phase "tests in real time" -skip "^$builds" -p 4 "${timed[@]}"
+# Each of these packages has a network namespace of its own, and mostly waits. The longest begin first.
+phase "tests in real time" -skip "^$builds" -p 4 ./test/{databases,upgrade,signin,web,clients} "${timed[@]}"
 
 printf '== done (after %d s)\n' "$SECONDS"
 [ ${#failed[@]} = 0 ] || { printf 'failed: %s\n' "${failed[@]}" >&2; exit 1; }
