@@ -22,11 +22,15 @@ const (
 	deliveryPatience = 30 * time.Second // without progress
 	failedPatience   = 2 * time.Second  // the same after a command has failed or was interrupted
 	deliveryLimit    = 10 * time.Minute // in all, because a child of the command can send for ever
+	progressPause    = 2 * time.Second  // the longest pause of a service that reports its progress with an upload
 	deliveryPoll     = 10 * time.Millisecond
 )
 
 // backlogBytes is less than a full receive buffer. A reset drops only data that did not fit into that buffer.
 const backlogBytes = 32 << 10
+
+// goodbyeBytes is enough for a last message and the end of a program's own TLS.
+const goodbyeBytes = 256
 
 var (
 	errDelivered   = errors.New("nothing is left to deliver")
@@ -68,7 +72,11 @@ func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn)
 			arrived, moved = s.sent-queued, time.Now()
 		}
 		patience := cmp.Or(time.Duration(d.patience.Load()), deliveryPatience)
-		switch outstanding := s.busy() || s.sent > 0 && queued > 0 || s.end == io.EOF && s.unanswered > 0; {
+		outstanding := s.busy() || s.sent > 0 && queued > 0 || s.end == io.EOF && s.unanswered > 0
+		if s.mayReportProgress() {
+			outstanding, moved = true, time.Now()
+		}
+		switch {
 		case !outstanding && quiet >= writePause:
 			return errDelivered
 		case !outstanding:
@@ -103,9 +111,7 @@ func (d *delivery) finished(local *localConn, framed bool, err error) {
 	case err == nil && s.end != nil && s.end != io.EOF && s.unanswered >= backlogBytes:
 		err = errLocalReset
 	case errors.Is(err, errUnconfirmed):
-	case err == nil, s.unanswered == 0 && !s.busy():
-		return
-	case framed && s.answered && s.end == io.EOF: // databases do not answer a client's goodbye
+	case err == nil, s.unanswered == 0 && !s.busy(), s.endsWithGoodbye(framed):
 		return
 	}
 	gone := isClosed(d.commandEnded) || local.closedByProgram()

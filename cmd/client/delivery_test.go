@@ -115,6 +115,42 @@ func TestRunFailsIfTheConnectionBreaksAfterTheCommandHasClosed(t *testing.T) {
 	}
 }
 
+// psql says goodbye and ends its own TLS. PostgreSQL closes without reading both, and so resets the connection.
+func TestRunAcceptsAnUnreadGoodbye(t *testing.T) {
+	for last, wantError := range map[string]bool{"30": false, "1000": true} {
+		err := runSteps(t, "connect 1 read "+last, func(a *fakeAgent, c *tls.Conn, closed closing) {
+			_, _ = c.Read(make([]byte, 1))
+			greet(c)
+			_, _ = io.Copy(io.Discard, c) // until the tunnel has seen the end of the command's stream
+			a.reset()
+		})
+		if (err != nil) != wantError {
+			t.Errorf("%s last bytes: Run = %v", last, err)
+		}
+	}
+}
+
+// The command has its answer while most of its data still waits in buffers.
+func TestRunWaitsForAServiceThatReportsProgress(t *testing.T) {
+	const size, piece = 60_000, 3_000
+	received := make(chan int64, 1)
+	err := runSteps(t, "connect "+strconv.Itoa(size)+" read", func(_ *fakeAgent, c *tls.Conn, closed closing) {
+		total, err := io.CopyN(io.Discard, c, piece)
+		time.Sleep(100 * time.Millisecond) // a slow service
+		greet(c)
+		<-closed
+		for n := int64(0); err == nil; total += n {
+			time.Sleep(50 * time.Millisecond)
+			greet(c)
+			n, err = io.CopyN(io.Discard, c, piece)
+		}
+		received <- total
+	})
+	if err != nil || len(received) == 0 || <-received != size {
+		t.Errorf("Run = %v before the service has read all data", err)
+	}
+}
+
 func TestRunGivesUpOnAServiceThatDoesNotRead(t *testing.T) {
 	err := runSteps(t, "connect read 1000000", func(_ *fakeAgent, c *tls.Conn, _ closing) {
 		greet(c)

@@ -27,9 +27,24 @@ type localState struct {
 	sent       int64 // bytes from the program
 	unanswered int64 // those since the last bytes that the program got
 	answered   bool  // the program has got bytes
+	replied    bool  // it has got some after it had sent some
 	reading    bool  // a read waits for the program
 	end        error // nil while the program can send; io.EOF after a complete stream
 	reset      bool  // the program has reset the connection before the end of its stream
+
+	heard time.Time // when the service has last sent something
+	late  int64     // bytes from the service after the end of the program's stream
+}
+
+// mayReportProgress reports whether the service may still be reading a large upload, and says so now and then. Its
+// answers then do not show that it has read everything. Many late bytes are a download instead.
+func (s localState) mayReportProgress() bool {
+	return s.end == io.EOF && s.sent >= backlogBytes && s.late < backlogBytes && time.Since(s.heard) < progressPause
+}
+
+// endsWithGoodbye reports whether only a last message such as QUIT is unanswered. A server may close without reading it.
+func (s localState) endsWithGoodbye(framed bool) bool {
+	return s.end == io.EOF && (framed && s.answered || s.replied && s.unanswered <= goodbyeBytes)
 }
 
 // busy reports whether bytes of the program may wait to be passed on.
@@ -64,16 +79,18 @@ func (c *localConn) Read(p []byte) (int, error) {
 
 // Write never fails.
 func (c *localConn) Write(p []byte) (int, error) {
-	select {
-	case <-c.deaf:
-		return len(p), nil
-	default:
-	}
+	deaf := isClosed(c.deaf)
 	c.mu.Lock()
-	if c.state.end == nil { // before the write, which can make the program send more
-		c.state.answered, c.state.unanswered = true, 0
+	c.state.heard = time.Now()
+	if c.state.end != nil {
+		c.state.late += int64(len(p))
+	} else if !deaf { // before the write, which can make the program send more
+		c.state.answered, c.state.replied, c.state.unanswered = true, c.state.sent > 0, 0
 	}
 	c.mu.Unlock()
+	if deaf {
+		return len(p), nil
+	}
 	if _, err := c.Conn.Write(p); err != nil {
 		c.mu.Lock()
 		c.state.reset = c.state.end == nil && !errors.Is(err, syscall.EPIPE) // EPIPE follows a complete stream
