@@ -3,7 +3,7 @@
 //go:build linux
 
 // Package network creates hosts from network namespaces, and networks between them, for tests and the demo. A host exists as long as a
-// process or descriptor refers to it. The package needs root, and Lose needs nft(8).
+// process or descriptor refers to it. The package needs root.
 package network
 
 import (

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os/exec"
-	"strings"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -86,13 +84,16 @@ func NewNetwork(hosts int) (_ *Network, err error) {
 		if err := Link(n.Switch, h, port(i)); err != nil {
 			return nil, err
 		}
-		err = n.Switch.Do(func() error { return netlink.LinkSetMaster(device(port(i)+"0"), lan) })
+		err = n.Switch.Do(func() error { return netlink.LinkSetMaster(n.Port(i), lan) })
 		if err = errors.Join(err, h.Address(port(i)+"1", n.Addr(i))); err != nil {
 			return nil, err
 		}
 	}
 	return n, nil
 }
+
+// Port returns the interface of the switch that leads to host i.
+func (n *Network) Port(i int) netlink.Link { return device(port(i) + "0") }
 
 func port(i int) string { return fmt.Sprintf("host%d-", i) }
 
@@ -105,83 +106,6 @@ func (n *Network) Addr(i int) string {
 
 // SwitchAddr returns the address of the switch.
 func (n *Network) SwitchAddr() string { return n.Addr(253) }
-
-// Cut disconnects host i. Mend connects it again.
-func (n *Network) Cut(i int) error {
-	return n.Switch.Do(func() error { return netlink.LinkSetDown(device(port(i) + "0")) })
-}
-
-func (n *Network) Mend(i int) error {
-	return n.Switch.Do(func() error { return netlink.LinkSetUp(device(port(i) + "0")) })
-}
-
-// Split moves hosts to a switch of their own: they reach each other, but no other host. Unite ends that.
-func (n *Network) Split(hosts ...int) error { return n.connect("lan2", hosts) }
-
-func (n *Network) Unite(hosts ...int) error { return n.connect("lan", hosts) }
-
-// connect connects hosts to a bridge, which it creates if necessary.
-func (n *Network) connect(bridge string, hosts []int) error {
-	return n.Switch.Do(func() error {
-		attrs := netlink.NewLinkAttrs()
-		attrs.Name = bridge
-		link := &netlink.Bridge{LinkAttrs: attrs}
-		if err := netlink.LinkAdd(link); err != nil && !errors.Is(err, unix.EEXIST) {
-			return err
-		}
-		if err := netlink.LinkSetUp(device(bridge)); err != nil {
-			return err
-		}
-		for _, i := range hosts {
-			if err := netlink.LinkSetMaster(device(port(i)+"0"), device(bridge)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-// Lose makes every host drop a percentage of its incoming UDP packets.
-func (n *Network) Lose(percent int) error {
-	var errs []error
-	for _, h := range n.Hosts {
-		errs = append(errs, h.Lose(percent))
-	}
-	return errors.Join(errs...)
-}
-
-// Lose makes the host drop a percentage of its incoming UDP packets.
-func (h *Host) Lose(percent int) error {
-	commands := []string{"table inet lab", "delete table inet lab"} // delete needs an existing table
-	if percent > 0 {
-		commands = append(commands, "table inet lab",
-			"add chain inet lab in { type filter hook input priority 0; policy accept; }",
-			fmt.Sprintf("add rule inet lab in meta l4proto udp numgen random mod 100 < %d counter drop", percent))
-	}
-	cmd := exec.Command("/usr/sbin/nft", "-f", "-")
-	cmd.Stdin = strings.NewReader(strings.Join(commands, "\n"))
-	return h.Do(func() error {
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("nft: %w: %s", err, out)
-		}
-		return nil
-	})
-}
-
-// Shape limits the sending rate of an interface. Its queue holds up to 20 MB.
-func (h *Host) Shape(dev string, mbitPerSecond int) error {
-	return h.Do(func() error {
-		link, err := netlink.LinkByName(dev)
-		if err != nil {
-			return err
-		}
-		rate := uint64(mbitPerSecond) * 1e6 / 8
-		return netlink.QdiscReplace(&netlink.Tbf{
-			QdiscAttrs: netlink.QdiscAttrs{LinkIndex: link.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT},
-			Rate:       rate, Buffer: netlink.Xmittime(rate, 64<<10), Limit: 20 << 20,
-		})
-	})
-}
 
 // Close closes the hosts. Each exists until its last process ends.
 func (n *Network) Close() {

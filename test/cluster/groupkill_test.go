@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
 )
 
 // A kill of 512 or more sessions takes the short cut in agent/replication/bulk.go. In spite of packet loss, it ends the
@@ -39,7 +40,7 @@ func TestKillOfALargeGroup(t *testing.T) {
 	spared := r.holdAll(t, outsider)
 	r.waitSessions(t, unconnected+len(members)+1)
 
-	must(t, r.Net.Lose(20))
+	must(t, netfault.Lose(r.Net, 20))
 	out := killer.MustCurfew(t, "kill", "--group", group, "--wait", harness.Timeout.String()).Stdout
 	r.checkKillReport(t, out, unconnected+len(members), len(members))
 	for _, s := range doomed {
@@ -61,12 +62,12 @@ func TestKillOfALargeGroup(t *testing.T) {
 	onlyOutsiderIsLeft()
 
 	// The node crashes and starts alone, so it can know the ends only from its own disk.
-	must(t, r.Net.Lose(0))
+	must(t, netfault.Lose(r.Net, 0))
 	restarted.Kill(t)
-	must(t, r.Net.Cut(2))
+	must(t, netfault.Cut(r.Net, 2))
 	restarted.Run(t)
 	onlyOutsiderIsLeft()
-	must(t, r.Net.Mend(2))
+	must(t, netfault.Mend(r.Net, 2))
 	r.waitJoined(t)
 	onlyOutsiderIsLeft()
 }

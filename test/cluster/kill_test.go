@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
 )
 
 var rounds = flag.Int("rounds", 5, "kills with and without packet loss in TestKillEverywhere")
@@ -42,7 +43,7 @@ func TestKillEverywhere(t *testing.T) {
 	r := newRig(t, harness.ClusterConfig{Nodes: 5})
 	for _, loss := range []int{0, 20} {
 		t.Run(fmt.Sprintf("%d%% loss", loss), func(t *testing.T) {
-			if err := r.Net.Lose(loss); err != nil {
+			if err := netfault.Lose(r.Net, loss); err != nil {
 				t.Fatal(err)
 			}
 			seen := latencies{}
@@ -138,7 +139,7 @@ func TestKillThatFindsNothingNamesSilentNodes(t *testing.T) {
 	}
 	over, _ := r.nodes[0].CreateSession(t, "bob", time.Hour)
 	r.nodes[0].MustCurfew(t, "kill", over.ID.String())
-	if err := r.Net.Cut(2); err != nil {
+	if err := netfault.Cut(r.Net, 2); err != nil {
 		t.Fatal(err)
 	}
 	_, hidden := lost.CreateSession(t, "alice", time.Hour)
@@ -151,7 +152,7 @@ func TestKillThatFindsNothingNamesSilentNodes(t *testing.T) {
 	if res := r.nodes[0].Curfew(t, "kill", over.ID.String(), "--wait", "1s"); res.Code != 3 {
 		t.Errorf("a session that has ended: status %d, want 3:\n%s", res.Code, res.Stderr)
 	}
-	if err := r.Net.Mend(2); err != nil {
+	if err := netfault.Mend(r.Net, 2); err != nil {
 		t.Fatal(err)
 	}
 	r.waitJoined(t)
@@ -212,7 +213,7 @@ func TestMinorityRestarts(t *testing.T) {
 	for _, n := range minority {
 		_ = n.mustOpen(t, revoked, 0).conn.Close() // the node knows the session
 	}
-	if err := r.Net.Split(6, 7, 8); err != nil {
+	if err := netfault.Split(r.Net, 6, 7, 8); err != nil {
 		t.Fatal(err)
 	}
 	if _, res := r.nodes[0].KillJSON(t, "--subject", "alice", "--wait", "1s"); res.Code != 3 {
@@ -240,7 +241,7 @@ func TestMinorityRestarts(t *testing.T) {
 		})
 	}
 	(&rig{Cluster: r.Cluster, nodes: minority}).refused(t, revoked)
-	if err := r.Net.Unite(6, 7, 8); err != nil {
+	if err := netfault.Unite(r.Net, 6, 7, 8); err != nil {
 		t.Fatal(err)
 	}
 	r.waitJoined(t)
@@ -259,7 +260,7 @@ func TestPartition(t *testing.T) {
 	streams := r.openAll(t, creds, 0)
 	lost := r.nodes[4]
 	// The client runs on the agent's host and stays connected.
-	if err := r.Net.Cut(4); err != nil {
+	if err := netfault.Cut(r.Net, 4); err != nil {
 		t.Fatal(err)
 	}
 	until := time.Now().Add(*cut)
@@ -276,7 +277,7 @@ func TestPartition(t *testing.T) {
 		t.Error("the disconnected node ended a session without a reason")
 	}
 	mended := hostclock.Clock{}.Boot()
-	if err := r.Net.Mend(4); err != nil {
+	if err := netfault.Mend(r.Net, 4); err != nil {
 		t.Fatal(err)
 	}
 	after := streams[4].mustEnd(t).Sub(mended)

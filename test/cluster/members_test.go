@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
 )
 
 // sees returns a node's information about another node.
@@ -34,7 +35,7 @@ func (n *node) sees(t *testing.T, other string) api.NodeInfo {
 func TestSessionIsFoundElsewhere(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
-	if err := r.Net.Lose(60); err != nil { // other nodes receive sessions late
+	if err := netfault.Lose(r.Net, 60); err != nil { // other nodes receive sessions late
 		t.Fatal(err)
 	}
 	late := 0
@@ -51,7 +52,7 @@ func TestSessionIsFoundElsewhere(t *testing.T) {
 		t.Errorf("%d of 20 were refused, with 60 %% loss", late)
 	}
 	t.Logf("%d of 20 were refused, with 60 %% loss", late)
-	if err := r.Net.Lose(0); err != nil {
+	if err := netfault.Lose(r.Net, 0); err != nil {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, "the links to recover from the loss", func() error { // each try has a new session
@@ -82,7 +83,7 @@ func TestStrictService(t *testing.T) {
 			streams := r.openAll(t, creds, 10*time.Millisecond)
 			lost := r.nodes[2]
 			cut := hostclock.Clock{}.Boot()
-			if err := r.Net.Cut(2); err != nil {
+			if err := netfault.Cut(r.Net, 2); err != nil {
 				t.Fatal(err)
 			}
 			if !strict {
@@ -110,7 +111,7 @@ func TestStrictService(t *testing.T) {
 			if !streams[0].live() || !streams[1].live() {
 				t.Error("a connection ended at a node with a majority")
 			}
-			if err := r.Net.Mend(2); err != nil {
+			if err := netfault.Mend(r.Net, 2); err != nil {
 				t.Fatal(err)
 			}
 			harness.Eventually(t, "the service to be open again", func() error {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
 )
 
 const (
@@ -33,7 +34,7 @@ var faults = map[string]func(*world, *node) (heal func()){
 
 // partition cuts a node off from the others, at least until one of them has noticed.
 func (w *world) partition(n *node) func() {
-	must(w.t, w.cluster.Net.Cut(n.index))
+	must(w.t, netfault.Cut(w.cluster.Net, n.index))
 	return func() {
 		witness := w.nodes[w.schedule.elder]
 		harness.Eventually(w.t, "the partition to be noticed", func() error {
@@ -43,7 +44,7 @@ func (w *world) partition(n *node) func() {
 			}
 			return nil
 		})
-		must(w.t, w.cluster.Net.Mend(n.index))
+		must(w.t, netfault.Mend(w.cluster.Net, n.index))
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
 )
 
 var congestion = flag.String("congestion", "cubic", "TCP congestion control of the agent's host in BenchmarkDeviceQueue")
@@ -39,7 +40,7 @@ var bulk = pace{min: maxFrame - 1, max: maxFrame, rest: 1}
 func BenchmarkDeviceQueue(b *testing.B) {
 	f := newFixture(b)
 	for _, dev := range []string{"client1", "upstream0"} {
-		if err := f.host.Shape(dev, slowLink); err != nil {
+		if err := netfault.Shape(f.host, dev, slowLink); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package network_test
+package netfault
 
 import (
 	"errors"
@@ -48,13 +48,13 @@ func TestCutAndMend(t *testing.T) {
 	if !reach(t, n, timeout) {
 		t.Fatal("hosts on one switch cannot reach each other")
 	}
-	if err := n.Cut(1); err != nil {
+	if err := Cut(n, 1); err != nil {
 		t.Fatal(err)
 	}
 	if reach(t, n, 200*time.Millisecond) {
 		t.Fatal("a disconnected host is reachable")
 	}
-	if err := n.Mend(1); err != nil {
+	if err := Mend(n, 1); err != nil {
 		t.Fatal(err)
 	}
 	if !reach(t, n, timeout) {
@@ -91,7 +91,7 @@ func TestLose(t *testing.T) {
 	kit.SkipIfShort(t, "needs nft")
 	n := newNetwork(t, 2)
 	for _, percent := range []int{20, 0} {
-		if err := n.Lose(percent); err != nil {
+		if err := Lose(n, percent); err != nil {
 			t.Fatal(err)
 		}
 		const packets = 2000
