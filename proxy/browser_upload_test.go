@@ -46,9 +46,19 @@ func TestUploadGoesOnAfterTheAnswerHasBegun(t *testing.T) {
 	}
 }
 
+// refuseUpload gives a complete answer at once. It then discards the body, so that its connection is not reset.
+func refuseUpload(w http.ResponseWriter, r *http.Request) {
+	_ = http.NewResponseController(w).EnableFullDuplex()
+	w.Header().Set("Content-Length", "2")
+	w.WriteHeader(http.StatusConflict)
+	fmt.Fprint(w, "no")
+	w.(http.Flusher).Flush()
+	_, _ = io.Copy(io.Discard, r.Body)
+}
+
 // Many clients read only after they have sent everything. The rest of the body must not become the next request.
 func TestRefusalOfAnUploadReachesTheClient(t *testing.T) {
-	r, _ := webRig(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", http.StatusConflict) })
+	r, _ := webRig(t, refuseUpload)
 	c := r.dialApplication(t)
 	resp := sendRaw(t, c, uploadStart+"Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n")
 	if got := text(t, resp); got != "409 no" || !resp.Close {
@@ -60,6 +70,17 @@ func TestRefusalOfAnUploadReachesTheClient(t *testing.T) {
 	const rest = 8 << 20 // more than the buffers of both sockets
 	if _, err := fmt.Fprintf(c, "%x\r\n%s\r\n0\r\n\r\n", rest, make([]byte, rest)); err != nil {
 		t.Error("the rest of the upload: ", err)
+	}
+}
+
+
+// net/http waits for the rest of a small body without any limit.
+func TestStalledUploadDoesNotOutliveItsAnswer(t *testing.T) {
+	r, _ := webRig(t, refuseUpload)
+	c := r.dialApplication(t)
+	got := text(t, sendRaw(t, c, uploadStart+"Content-Length: 200000\r\n\r\n"+strings.Repeat("x", 10_000)))
+	if _, err := c.Read(make([]byte, 1)); err != io.EOF || got != "409 no" {
+		t.Errorf("%q, and then: %v", got, err)
 	}
 }
 

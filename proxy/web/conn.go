@@ -28,6 +28,7 @@ type conn struct {
 	left      chan struct{} // closed when Goodbye is done
 	streaming atomic.Bool   // an HTTP/2 stream is open
 	uploading atomic.Bool   // the body of the present HTTP/1.1 request is incomplete
+	answered  atomic.Bool   // the response to that request is complete: see endUpload
 
 	streams     *h2limit.Conn          // nil without HTTP/2
 	owner       atomic.Pointer[person] // nil until a request is authorized
@@ -59,6 +60,9 @@ func (c *conn) application() *Application {
 }
 
 func (c *conn) Read(p []byte) (int, error) {
+	if c.answered.Load() {
+		return 0, errAnswered
+	}
 	n, err := c.Conn.Read(p)
 	if a, keepAlives := c.activity(); keepAlives && n > 0 {
 		a.NoteUse()

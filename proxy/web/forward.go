@@ -56,6 +56,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn)
 	}
 	// Otherwise the HTTP/1.1 server discards a part of the body when the response begins.
 	_ = http.NewResponseController(w).EnableFullDuplex() // both servers support it
+	defer connOf(r).endUpload()
 	s.proxy.ServeHTTP(w, r.WithContext(ctx))
 }
 

@@ -3,6 +3,7 @@
 package web
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"time"
@@ -42,6 +43,12 @@ func (c *conn) closeIfUploading(r *http.Response) {
 		r.Header.Set("Connection", "close")
 	}
 }
+
+var errAnswered = errors.New("the request has been answered")
+
+// endUpload makes the server close the connection if the body is incomplete after the response. The server would wait
+// for a small rest without any limit, and it removes deadlines. So all its reads fail from now on.
+func (c *conn) endUpload() { c.answered.Store(c.uploading.Load()) }
 
 // linger discards the rest of an upload before the connection is closed (RFC 9112, section 9.6). Otherwise the client
 // would get a reset, and might never read the response.
