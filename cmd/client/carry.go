@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -44,6 +43,12 @@ func (c requireCloseNotify) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// brokenError is a failure of the connection to the agent for which no reason is known.
+type brokenError struct{ cause error }
+
+func (e *brokenError) Error() string { return "the connection broke: " + e.cause.Error() }
+func (e *brokenError) Unwrap() error { return e.cause }
 
 // copied has the errors of one direction. Both are nil after a complete stream.
 type copied struct{ local, remote error }
@@ -86,7 +91,7 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 			harmless := closed.Load() && programsFor(t.protocol).framed
 			explainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
 			defer cancel()
-			cause := fmt.Errorf("the connection broke: %w", r.remote)
+			var cause error = &brokenError{r.remote}
 			if err := t.explain(explainCtx, cause); err != cause || !harmless {
 				return err
 			}

@@ -72,10 +72,7 @@ func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn)
 			arrived, moved = s.sent-queued, time.Now()
 		}
 		patience := cmp.Or(time.Duration(d.patience.Load()), deliveryPatience)
-		outstanding := s.busy() || s.sent > 0 && queued > 0 || s.end == io.EOF && s.unanswered > 0
-		if s.mayReportProgress() {
-			outstanding, moved = true, time.Now()
-		}
+		outstanding := s.busy() || s.sent > 0 && queued > 0 || s.end == io.EOF && s.unanswered > 0 || s.mayReportProgress()
 		switch {
 		case !outstanding && quiet >= writePause:
 			return errDelivered
@@ -111,7 +108,10 @@ func (d *delivery) finished(local *localConn, framed bool, err error) {
 	case err == nil && s.end != nil && s.end != io.EOF && s.unanswered >= backlogBytes:
 		err = errLocalReset
 	case errors.Is(err, errUnconfirmed):
-	case err == nil, s.unanswered == 0 && !s.busy(), s.endsWithGoodbye(framed):
+	case err == nil, s.endsWithGoodbye(framed):
+		return
+	case s.late > 0 && s.mayReportProgress(): // the service was not done
+	case s.unanswered == 0 && !s.busy():
 		return
 	}
 	gone := isClosed(d.commandEnded) || local.closedByProgram()

@@ -151,6 +151,19 @@ func TestRunWaitsForAServiceThatReportsProgress(t *testing.T) {
 	}
 }
 
+func TestRunFailsIfAServiceBreaksWhileItReportsProgress(t *testing.T) {
+	err := runSteps(t, "connect 60000 read", func(a *fakeAgent, c *tls.Conn, _ closing) {
+		_, _ = io.CopyN(io.Discard, c, 60_000) // as the agent's buffers do
+		greet(c)
+		_, _ = io.Copy(io.Discard, c) // until the tunnel has seen the end of the command's stream
+		greet(c)
+		a.reset()
+	})
+	if err == nil {
+		t.Error("a loss looks like a normal end")
+	}
+}
+
 func TestRunGivesUpOnAServiceThatDoesNotRead(t *testing.T) {
 	err := runSteps(t, "connect read 1000000", func(_ *fakeAgent, c *tls.Conn, _ closing) {
 		greet(c)

@@ -44,7 +44,8 @@ func (s localState) mayReportProgress() bool {
 
 // endsWithGoodbye reports whether only a last message such as QUIT is unanswered. A server may close without reading it.
 func (s localState) endsWithGoodbye(framed bool) bool {
-	return s.end == io.EOF && (framed && s.answered || s.replied && s.unanswered <= goodbyeBytes)
+	short := s.unanswered > 0 && s.unanswered <= goodbyeBytes
+	return s.end == io.EOF && (framed && s.answered || s.replied && short)
 }
 
 // busy reports whether bytes of the program may wait to be passed on.

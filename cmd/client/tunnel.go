@@ -187,6 +187,9 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 	case !framed:
 		resetLocal(tcp)
 	}
+	if _, unexplained := err.(*brokenError); unexplained && local.snapshot().endsWithGoodbye(framed) {
+		return nil // nothing to tell the user
+	}
 	return err
 }
 
