@@ -71,14 +71,15 @@ func TestListsOnlyGrow(t *testing.T) {
 	now := listsOf(t, tree, harness.Binary(t))
 	for _, name := range listNames {
 		released := stored(t, name)
-		for _, entry := range without(released, now[name]) {
-			t.Errorf("%s: %q is released, and is gone: bring it back", name, entry)
+		gone := without(released, now[name])
+		for _, entry := range gone {
+			t.Errorf("%s: %q is gone, but older programs rely on it: bring it back (see test/compat/README.md)", name, entry)
 		}
 		added := without(now[name], released)
 		if *update {
 			all := slices.Sorted(slices.Values(append(released, added...)))
 			check(t, os.WriteFile(listPath(name), []byte(strings.Join(all, "\n")+"\n"), 0o644))
-		} else if len(added) > 0 {
+		} else if len(added) > 0 && len(gone) == 0 {
 			t.Errorf("%s: %q will stay for good; if that is meant, run: go test ./test/compat -run Lists -update", name, added)
 		}
 	}
