@@ -187,7 +187,8 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 	case !framed:
 		resetLocal(tcp)
 	}
-	if _, unexplained := err.(*brokenError); unexplained && local.snapshot().endsWithGoodbye(framed) {
+	_, unexplained := err.(*brokenError)
+	if s := local.snapshot(); unexplained && s.endsWithGoodbye(framed) && s.late <= goodbyeBytes {
 		return nil // nothing to tell the user
 	}
 	return err
