@@ -73,7 +73,6 @@ func TestRefusalOfAnUploadReachesTheClient(t *testing.T) {
 	}
 }
 
-
 // net/http waits for the rest of a small body without any limit.
 func TestStalledUploadDoesNotOutliveItsAnswer(t *testing.T) {
 	r, _ := webRig(t, refuseUpload)
