@@ -14,7 +14,7 @@ import (
 const fakeAptCache = `#!/bin/sh
 case $1 in
 policy) printf %s "$POLICY" ;;
-show) printf %s "$SHOW" ;;
+show) printf 'Package: firefox\nPre-Depends: snapd\n\nPackage: chromium\n%s' "$SHOW" ;;
 esac
 `
 
