@@ -6,13 +6,13 @@ import (
 	"testing"
 
 	"golang.org/x/net/http2"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // net/http answers these requests itself, so they take no slots. The connection ends after 10 seconds.
 func TestUnreadAnswersToInvalidRequestsAreLimited(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes 10 seconds")
-	}
+	kit.SkipIfShort(t, "is slow")
 	r, _ := webRig(t, eventStream)
 	frames := r.stalledBrowser(t).frames
 	const invalid = "\x82\x87\x84\x00\x0aconnection\x01x" // GET https / with a header that HTTP/2 forbids

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // net/http answers these requests itself, so they take no slots. The connection ends after 10 seconds.
 func TestUnreadAnswersToInvalidRequestsAreLimited(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes 10 seconds")
-	}
+	kit.SkipIfShort(t, "is slow")
 	addr := serve(t, newServer(func(http.ResponseWriter, *http.Request) {}))
 	c, err := tls.Dial("tcp", addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
 	if err != nil {
