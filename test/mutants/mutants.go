@@ -27,7 +27,7 @@ var (
 )
 
 var mutants = slices.Concat(basics, afterTheEnd, browserMutants, webSettings, overHTTP, emergency, shortCuts,
-	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, roleMutants())
+	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, roleMutants())
 
 var basics = []mutant{
 	// The session table and the cluster protocol.

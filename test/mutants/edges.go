@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// atTheEdges has the promises about what comes early, late or never: answers, bodies, revocations and reloads.
+var atTheEdges = []mutant{
+	{"edges: an early answer discards a part of the upload", "proxy/web/forward.go",
+		"http.NewResponseController(w).EnableFullDuplex()", "w", []string{"./proxy", "-run", "UploadGoesOn"}},
+	{"edges: a missing content type is guessed", "proxy/web/forward.go",
+		"\tuser.header[\"Content-Type\"] = nil\n", "", []string{"./proxy", "-run", "ContentTypeIsNever"}},
+	{"edges: unfinished posts have no limit", "proxy/web/budget.go",
+		"b.used[p]+size > personBudget", "false", []string{"./proxy", "-run", "UnfinishedPosts"}},
+	{"edges: a tunnel ends with its command", "cmd/client/run.go",
+		"\tport.drain()\n", "\tstop()\n", []string{"./cmd/client", "-run", "RunDeliversWhat"}},
+	{"edges: a late body keeps the roles of its header", "agent/control/caller.go",
+		"c.May(role) && c.recheck != nil", "false", []string{"./agent/control", "-run", "AfterTheBody"}},
+	{"edges: a wrong escape hides a sign-out", "agent/identity/trip.go",
+		"err != nil || strings.Contains(plain,", "err == nil && strings.Contains(plain,",
+		[]string{"./agent/identity", "-run", "WrongEscape"}},
+	{"edges: a late revocation meets the next sign-in", "agent/identity/tokenstore/revoke.go",
+		"signingIn[p] && now.Before(r.yieldsUntil)", "signingIn[p] && false",
+		[]string{"./test/signin", "-run", "LateRevocation"}},
+	{"edges: the enforcer keeps the old drain_timeout", "agent/enforcer/watch.go",
+		"cmp.Or(w.settings.DrainTimeout, w.cfg.DrainTimeout)", "w.cfg.DrainTimeout",
+		[]string{"./test/e2e", "-run", "TestDrain$"}},
+}
