@@ -31,14 +31,18 @@ func (*Replacement) Error() string { return errPaused.Error() }
 
 // CollectSignals adds the signals that have arrived since Run to State. Call it just before State is written. Those
 // that would end the next program before it handles them are ignored from now on, except for the orders to stop.
-func (r *Replacement) CollectSignals() {
+func (r *Replacement) CollectSignals() { r.State.CollectSignals(r.signals) }
+
+// CollectSignals is Replacement.CollectSignals for a program that passes a State on without having run. The channel is
+// from Signals.
+func (s *State) CollectSignals(signals chan os.Signal) {
 	setAction(sigIgnore, unix.SIGHUP, unix.SIGUSR2)
 	setAction(sigDefault, unix.SIGTERM, unix.SIGINT) // an abrupt end is better than a lost order
-	signal.Stop(r.signals)                           // waits for the signals that are on their way to the channel
-	for len(r.signals) > 0 {
-		sig := <-r.signals
-		r.State.Stop = r.State.Stop || sig == unix.SIGTERM || sig == unix.SIGINT
-		r.State.Reload = r.State.Reload || sig == unix.SIGHUP
+	signal.Stop(signals)                             // waits for the signals that are on their way to the channel
+	for len(signals) > 0 {
+		sig := <-signals
+		s.Stop = s.Stop || sig == unix.SIGTERM || sig == unix.SIGINT
+		s.Reload = s.Reload || sig == unix.SIGHUP
 	}
 }
 

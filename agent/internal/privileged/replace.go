@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"runtime"
 	"slices"
 	"strconv"
@@ -123,8 +122,8 @@ func execute(program int, env ...string) error {
 }
 
 // resume goes on with what the last program of this process has left.
-func resume(o Options) (e *process, err error) {
-	stateEnv, failure := resumeEnv+"="+os.Getenv(resumeEnv), os.Getenv(failedEnv)
+func resume(o Options, signals chan os.Signal) (e *process, err error) {
+	failure := os.Getenv(failedEnv)
 	in, state, err := readInheritance()
 	if err != nil {
 		return nil, err
@@ -134,8 +133,14 @@ func resume(o Options) (e *process, err error) {
 	goBack := func(why any) {
 		decided.Lock() // never unlocked
 		if failure == "" {
-			signal.Ignore(syscall.SIGHUP, syscall.SIGUSR2)
-			why = execute(in.Previous, stateEnv, fmt.Sprint(failedEnv, "=", why))
+			back := *in // open may still read it
+			back.Enforcer.CollectSignals(signals)
+			select {
+			case <-o.Interrupted:
+				back.Enforcer.Stop = true
+			default:
+			}
+			why = back.executePrevious(state, why)
 		}
 		o.Log.Error("no program can go on: all connections end", "error", why)
 		o.flushLog()
@@ -163,6 +168,17 @@ func resume(o Options) (e *process, err error) {
 	}
 	e.recordUpgrade(in.Result)
 	return e, nil
+}
+
+// executePrevious returns to the old program, and tells it why. State is the descriptor of the inheritance as that
+// program has left it. It serves if no new one can be written. The function returns only with an error.
+func (in *inheritance) executePrevious(state int, why any) error {
+	if changed, err := in.leave(); err == nil {
+		defer changed.Close()
+		unix.CloseOnExec(state)
+		state = int(changed.Fd())
+	}
+	return execute(in.Previous, resumeEnv+"="+strconv.Itoa(state), fmt.Sprint(failedEnv, "=", why))
 }
 
 // readInheritance also returns the descriptor of its file.
@@ -209,6 +225,7 @@ func (in *inheritance) open(o Options) (e *process, err error) {
 	case "panic":
 		panic("for a test")
 	case "hang":
+		o.Log.Warn("the new program hangs, for a test")
 		select {}
 	}
 	e.supervisor, err = enforcer.Resume(e.enforcerConfig(in.Limits), in.Enforcer)

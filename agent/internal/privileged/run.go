@@ -42,7 +42,7 @@ func Run(ctx context.Context, o Options) error {
 	var e *process
 	var err error
 	if Resuming() {
-		e, err = resume(o)
+		e, err = resume(o, signals)
 	} else {
 		e, err = start(o)
 	}
