@@ -45,7 +45,10 @@ func (c requireCloseNotify) Read(p []byte) (int, error) {
 }
 
 // brokenError is a failure of the connection to the agent for which no reason is known.
-type brokenError struct{ cause error }
+type brokenError struct {
+	cause   error
+	backlog bool // more than a goodbye was on its way to the service
+}
 
 func (e *brokenError) Error() string { return "the connection broke: " + e.cause.Error() }
 func (e *brokenError) Unwrap() error { return e.cause }
@@ -88,10 +91,11 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		}
 		switch {
 		case r.broken():
-			harmless := closed.Load() && programsFor(t.protocol).framed
+			backlog := hasBacklog(conn, local)
+			harmless := closed.Load() && programsFor(t.protocol).framed && !backlog
 			explainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
 			defer cancel()
-			var cause error = &brokenError{r.remote}
+			var cause error = &brokenError{r.remote, backlog}
 			if err := t.explain(explainCtx, cause); err != cause || !harmless {
 				return err
 			}
@@ -103,6 +107,12 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		}
 	}
 	return nil
+}
+
+// hasBacklog reports whether the agent has not taken an upload, or the service has not answered it.
+func hasBacklog(conn *tls.Conn, local closeWriter) bool {
+	program, followed := local.(*localConn)
+	return unacknowledged(conn) >= backlogBytes || followed && program.snapshot().unanswered > goodbyeBytes
 }
 
 // receiveRest waits until the program has got what the agent sent before a write failed. That is often the reason.

@@ -57,6 +57,7 @@ func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	answeredHalfClose := local.snapshot().late > 0 && !isClosed(local.deaf)
 	tick := time.NewTicker(deliveryPoll) // there is no event for acknowledgements
 	defer tick.Stop()
 	var quiet time.Duration // in all: a child of the command can keep the connection, and use it now and then
@@ -72,7 +73,11 @@ func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn)
 			arrived, moved = s.sent-queued, time.Now()
 		}
 		patience := cmp.Or(time.Duration(d.patience.Load()), deliveryPatience)
-		outstanding := s.busy() || s.sent > 0 && queued > 0 || s.end == io.EOF && s.unanswered > 0 || s.mayReportProgress()
+		awaitsClose := s.end == io.EOF && s.unanswered > 0
+		if answeredHalfClose || s.endsWithGoodbye(false) { // some services stay open after the end of a stream
+			awaitsClose = awaitsClose && time.Since(moved) < progressPause
+		}
+		outstanding := s.busy() || s.sent > 0 && queued > 0 || awaitsClose || s.mayReportProgress()
 		switch {
 		case !outstanding && quiet >= writePause:
 			return errDelivered
@@ -102,15 +107,16 @@ func (d *delivery) notServed(local *localConn, err error) {
 // finished notes the result of a connection, which can be nil. The program must not have been told yet.
 func (d *delivery) finished(local *localConn, framed bool, err error) {
 	s := local.snapshot()
+	broken, _ := errors.AsType[*brokenError](err)
 	switch {
 	case d.commandEnded == nil:
 		return
 	case err == nil && s.end != nil && s.end != io.EOF && s.unanswered >= backlogBytes:
 		err = errLocalReset
-	case errors.Is(err, errUnconfirmed):
+	case errors.Is(err, errUnconfirmed), broken != nil && broken.backlog:
 	case err == nil, s.endsWithGoodbye(framed):
 		return
-	case s.late > 0 && s.mayReportProgress(): // the service was not done
+	case s.mayReportProgress(): // the service may not have been done
 	case s.unanswered == 0 && !s.busy():
 		return
 	}

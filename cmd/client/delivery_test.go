@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // TestCommandThatSends is the command of the tests below. CURFEW_TEST_STEPS says what it does; a number sends bytes.
@@ -27,6 +29,8 @@ func TestCommandThatSends(t *testing.T) {
 		switch step {
 		case "connect":
 			c = dial(t, net.JoinHostPort(os.Getenv("CURFEW_HOST"), os.Getenv("CURFEW_PORT")))
+		case "shut":
+			_ = c.CloseWrite()
 		case "read":
 			_, _ = c.Read(make([]byte, 1)) // the test may break the connection
 		default:
@@ -152,15 +156,70 @@ func TestRunWaitsForAServiceThatReportsProgress(t *testing.T) {
 }
 
 func TestRunFailsIfAServiceBreaksWhileItReportsProgress(t *testing.T) {
-	err := runSteps(t, "connect 60000 read", func(a *fakeAgent, c *tls.Conn, _ closing) {
-		_, _ = io.CopyN(io.Discard, c, 60_000) // as the agent's buffers do
+	for lateReports := range 2 {
+		err := runSteps(t, "connect 60000 read", func(a *fakeAgent, c *tls.Conn, _ closing) {
+			_, _ = io.CopyN(io.Discard, c, 60_000) // as the agent's buffers do
+			greet(c)
+			_, _ = io.Copy(io.Discard, c) // until the tunnel has seen the end of the command's stream
+			for range lateReports {
+				greet(c)
+			}
+			a.reset()
+		})
+		if err == nil {
+			t.Errorf("%d late reports: a loss looks like a normal end", lateReports)
+		}
+	}
+}
+
+// The last bytes look like a goodbye, but the agent has not taken the upload before them.
+func TestRunFailsIfAGoodbyeFollowsALostUpload(t *testing.T) {
+	err := runSteps(t, "connect 1000000 read 30", func(a *fakeAgent, c *tls.Conn, closed closing) {
+		_, _ = io.CopyN(io.Discard, c, 3000)
+		time.Sleep(100 * time.Millisecond) // a slow service; the result is the same at any speed
 		greet(c)
-		_, _ = io.Copy(io.Discard, c) // until the tunnel has seen the end of the command's stream
-		greet(c)
+		<-closed
+		time.Sleep(100 * time.Millisecond)
 		a.reset()
 	})
 	if err == nil {
 		t.Error("a loss looks like a normal end")
+	}
+}
+
+func TestRunFailsIfADatabaseBreaksBeforeItHasAnsweredAnUpload(t *testing.T) {
+	for _, protocol := range []string{"redis", "postgres", "mysql"} {
+		err := runSteps(t, "connect 1 read 1000", func(a *fakeAgent, c *tls.Conn, _ closing) {
+			_, _ = c.Read(make([]byte, 1))
+			greet(c)
+			_, _ = io.Copy(io.Discard, c) // as the agent's buffers do
+			a.reset()
+		}, func(tunnel *Tunnel) { tunnel.protocol = protocol })
+		if err == nil {
+			t.Errorf("%s: a loss looks like a normal end", protocol)
+		}
+	}
+}
+
+// The service has read everything, and the command has read the answer.
+func TestRunAcceptsAServiceThatStaysOpen(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
+	err := runSteps(t, "connect 10 shut read", func(_ *fakeAgent, c *tls.Conn, _ closing) {
+		_, _ = io.Copy(io.Discard, c)
+		greet(c)
+		<-t.Context().Done()
+	})
+	if err != nil {
+		t.Errorf("answer after a half-close: Run = %v", err)
+	}
+	err = runSteps(t, "connect 1 read 30", func(_ *fakeAgent, c *tls.Conn, _ closing) {
+		_, _ = c.Read(make([]byte, 1))
+		greet(c)
+		_, _ = io.Copy(io.Discard, c)
+		<-t.Context().Done()
+	})
+	if err != nil {
+		t.Errorf("goodbye: Run = %v", err)
 	}
 }
 

@@ -44,8 +44,7 @@ func (s localState) mayReportProgress() bool {
 
 // endsWithGoodbye reports whether only a last message such as QUIT is unanswered. A server may close without reading it.
 func (s localState) endsWithGoodbye(framed bool) bool {
-	short := s.unanswered > 0 && s.unanswered <= goodbyeBytes
-	return s.end == io.EOF && (framed && s.answered || s.replied && short)
+	return s.end == io.EOF && s.unanswered <= goodbyeBytes && (framed && s.answered || s.replied && s.unanswered > 0)
 }
 
 // busy reports whether bytes of the program may wait to be passed on.

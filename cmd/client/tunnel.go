@@ -187,8 +187,8 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 	case !framed:
 		resetLocal(tcp)
 	}
-	_, unexplained := err.(*brokenError)
-	if s := local.snapshot(); unexplained && s.endsWithGoodbye(framed) && s.late <= goodbyeBytes {
+	broken, unexplained := err.(*brokenError)
+	if s := local.snapshot(); unexplained && !broken.backlog && s.endsWithGoodbye(framed) && s.late <= goodbyeBytes {
 		return nil // nothing to tell the user
 	}
 	return err
