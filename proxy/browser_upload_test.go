@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const uploadStart = "POST / HTTP/1.1\r\nHost: app.test\r\nCookie: key=alice\r\n"
@@ -46,6 +48,45 @@ func TestUploadGoesOnAfterTheAnswerHasBegun(t *testing.T) {
 	}
 }
 
+// acceptUpload gives a complete answer at once, and then counts the body.
+func acceptUpload(answer string, received chan<- string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		w.Header().Set("Content-Length", fmt.Sprint(len(answer)))
+		fmt.Fprint(w, answer)
+		w.(http.Flusher).Flush()
+		received <- fmt.Sprint(io.Copy(io.Discard, r.Body))
+	}
+}
+
+func TestUploadGoesOnAfterACompleteAcceptance(t *testing.T) {
+	for _, answer := range []string{"", "ok"} {
+		received := make(chan string, 1)
+		r, _ := webRig(t, acceptUpload(answer, received))
+		for _, chunked := range []bool{false, true} {
+			resp := r.uploadInTwoParts(t, 2_000_000, chunked)
+			if got := <-received; got != "2000000 <nil>" || resp.StatusCode != http.StatusOK {
+				t.Errorf("answer %q, chunked %t: status %d, and the application read %s", answer, chunked, resp.StatusCode, got)
+			}
+		}
+	}
+}
+
+func TestAcceptedUploadThatStallsFailsAtBothEnds(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
+	received := make(chan string, 1)
+	r, _ := webRig(t, acceptUpload("ok", received))
+	c := r.dialApplication(t)
+	text(t, sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx"))
+	if got := <-received; strings.HasSuffix(got, "<nil>") {
+		t.Errorf("the application read %s", got)
+	}
+	_ = c.SetDeadline(time.Now().Add(patience))
+	if _, err := c.Write(make([]byte, 16_000_000)); err == nil {
+		t.Error("the rest of the upload was discarded silently")
+	}
+}
+
 // refuseUpload gives a complete answer at once. It then discards the body, so that its connection is not reset.
 func refuseUpload(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).EnableFullDuplex()
@@ -75,11 +116,17 @@ func TestRefusalOfAnUploadReachesTheClient(t *testing.T) {
 
 // net/http waits for the rest of a small body without any limit.
 func TestStalledUploadDoesNotOutliveItsAnswer(t *testing.T) {
-	r, _ := webRig(t, refuseUpload)
-	c := r.dialApplication(t)
-	got := text(t, sendRaw(t, c, uploadStart+"Content-Length: 200000\r\n\r\n"+strings.Repeat("x", 10_000)))
-	if _, err := c.Read(make([]byte, 1)); err != io.EOF || got != "409 no" {
-		t.Errorf("%q, and then: %v", got, err)
+	for _, down := range []bool{false, true} {
+		r, _ := webRig(t, refuseUpload, func(c *Config) {
+			if down {
+				c.Services[0].Upstream.Address = "127.0.0.1:0"
+			}
+		})
+		c := r.dialApplication(t)
+		got := text(t, sendRaw(t, c, uploadStart+"Content-Length: 200000\r\n\r\n"+strings.Repeat("x", 10_000)))
+		if _, err := c.Read(make([]byte, 1)); err != io.EOF || (got == "409 no") == down {
+			t.Errorf("application down: %t; %q, and then: %v", down, got, err)
+		}
 	}
 }
 

@@ -28,6 +28,7 @@ type signedIn struct {
 	host   string      // as the client sent it
 	bar    barRequest  // set when the request is rewritten
 	header http.Header // of the response to the client
+	upload upload
 }
 
 func userOf(r *http.Request) *signedIn { return r.Context().Value(userKey{}).(*signedIn) }
@@ -56,8 +57,10 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn)
 	}
 	// Otherwise the HTTP/1.1 server discards a part of the body when the response begins.
 	_ = http.NewResponseController(w).EnableFullDuplex() // both servers support it
-	defer connOf(r).endUpload()
+	user.upload.body, user.upload.conn = r.Body, connOf(r)
+	defer user.upload.end()
 	s.proxy.ServeHTTP(w, r.WithContext(ctx))
+	user.upload.finish(w)
 }
 
 // describe returns what policy needs to know of a request.

@@ -52,6 +52,7 @@ type trimmingConn struct {
 	from, to int // the bytes to leave out, counted from the next write; set only between requests
 
 	written, answered atomic.Bool // a byte of the present request, and of its response, has passed
+	uploading         atomic.Bool // an upload is being written
 }
 
 // begin prepares the connection for a request.
@@ -62,6 +63,14 @@ func (c *trimmingConn) begin(r *http.Request) {
 		c.from = len(r.Method + " ")
 		c.to = c.from + len(pathPadding)
 	}
+}
+
+// Close leaves the connection to its upload if a response has come early.
+func (c *trimmingConn) Close() error {
+	if c.uploading.Load() && c.answered.Load() {
+		return nil
+	}
+	return c.Conn.Close()
 }
 
 func (c *trimmingConn) Read(p []byte) (int, error) {

@@ -15,11 +15,12 @@ type transport struct{}
 // RoundTrip implements http.RoundTripper. If the application has closed an idle connection at the wrong moment, it
 // repeats the request on a new one, where that is safe.
 func (transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	c, out := connOf(r), *r
+	c, out, upload := connOf(r), *r, &userOf(r).upload
 	body, held, err := holdBody(r)
 	if err != nil {
 		return nil, err
 	}
+	c.uploading.Store(!held && !c.http2())
 	out.Close = !held || !harmlessIfUnread(r.Method, body)
 	// A body that is not held cannot be sent twice. An earlier one that was not read could turn ETE into DELETE.
 	for fresh := !held || !isUsual(r.Method); ; fresh = true {
@@ -31,10 +32,12 @@ func (transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if body != nil {
 			attempt.Body = io.NopCloser(bytes.NewReader(body))
 		} else if !held {
-			attempt.Body = c.newUpload(r.Body, m)
+			upload.sendOver(r.Context(), up.socket, m)
+			attempt.Body = upload
 		}
 		resp, again, err := up.send(&attempt, m)
 		if err == nil {
+			upload.accepted = !held && resp.StatusCode/100 == 2
 			resp.Body = c.upstreams.bodyOf(resp, up, m)
 			return resp, nil
 		}
