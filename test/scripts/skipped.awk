@@ -9,6 +9,8 @@ function field(name,    text) {
 	return text
 }
 
+# The function field is slow, and most of the events are of no interest.
+!/"Action":"skip"|"Output":"(skipped: | +[^ ]+\.go:[0-9]+: )/ { next }
 {
 	package = field("Package")
 	sub(/^.*\/curfew\//, "", package)
