@@ -11,19 +11,23 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const uploadStart = "POST / HTTP/1.1\r\nHost: app.test\r\nCookie: key=alice\r\n"
 
-// uploadInTwoParts sends the second half of an HTTP/1.1 upload only after the header of the response has arrived.
-func (r *rig) uploadInTwoParts(t *testing.T, size int, chunked bool) *http.Response {
-	t.Helper()
-	header, half, end := fmt.Sprint("Content-Length: ", size), strings.Repeat("x", size/2), ""
+// halves returns the header field that frames a body, one half of that body, and what follows its second half.
+func halves(size int, chunked bool) (header, half, end string) {
+	header, half, end = fmt.Sprint("Content-Length: ", size), strings.Repeat("x", size/2), ""
 	if chunked {
 		header, half, end = "Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n%s\r\n", len(half), half), "0\r\n\r\n"
 	}
+	return header, half, end
+}
+
+// uploadInTwoParts sends the second half of an HTTP/1.1 upload only after the header of the response has arrived.
+func (r *rig) uploadInTwoParts(t *testing.T, size int, chunked bool) *http.Response {
+	t.Helper()
+	header, half, end := halves(size, chunked)
 	c := r.dialApplication(t)
 	resp := sendRaw(t, c, uploadStart+header+"\r\n\r\n"+half)
 	if _, err := io.WriteString(c, half+end); err != nil {
@@ -45,45 +49,6 @@ func TestUploadGoesOnAfterTheAnswerHasBegun(t *testing.T) {
 				t.Errorf("%d bytes, chunked %t: %s", size, chunked, got)
 			}
 		}
-	}
-}
-
-// acceptUpload gives a complete answer at once, and then counts the body.
-func acceptUpload(answer string, received chan<- string) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		_ = http.NewResponseController(w).EnableFullDuplex()
-		w.Header().Set("Content-Length", fmt.Sprint(len(answer)))
-		fmt.Fprint(w, answer)
-		w.(http.Flusher).Flush()
-		received <- fmt.Sprint(io.Copy(io.Discard, r.Body))
-	}
-}
-
-func TestUploadGoesOnAfterACompleteAcceptance(t *testing.T) {
-	for _, answer := range []string{"", "ok"} {
-		received := make(chan string, 1)
-		r, _ := webRig(t, acceptUpload(answer, received))
-		for _, chunked := range []bool{false, true} {
-			resp := r.uploadInTwoParts(t, 2_000_000, chunked)
-			if got := <-received; got != "2000000 <nil>" || resp.StatusCode != http.StatusOK {
-				t.Errorf("answer %q, chunked %t: status %d, and the application read %s", answer, chunked, resp.StatusCode, got)
-			}
-		}
-	}
-}
-
-func TestAcceptedUploadThatStallsFailsAtBothEnds(t *testing.T) {
-	kit.SkipIfShort(t, "is slow")
-	received := make(chan string, 1)
-	r, _ := webRig(t, acceptUpload("ok", received))
-	c := r.dialApplication(t)
-	text(t, sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx"))
-	if got := <-received; strings.HasSuffix(got, "<nil>") {
-		t.Errorf("the application read %s", got)
-	}
-	_ = c.SetDeadline(time.Now().Add(patience))
-	if _, err := c.Write(make([]byte, 16_000_000)); err == nil {
-		t.Error("the rest of the upload was discarded silently")
 	}
 }
 

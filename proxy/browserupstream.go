@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"sync"
 	"syscall"
 
@@ -53,7 +52,7 @@ func (u *upstreamConn) Write(p []byte) (int, error) {
 }
 
 func (u *upstreamConn) note(first *error, err error) {
-	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) { // our own deadline does not end the connection
+	if err != nil {
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		*first = cmp.Or(*first, err)

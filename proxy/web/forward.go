@@ -40,7 +40,10 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn)
 		var end context.CancelFunc
 		ctx, end = context.WithCancel(ctx)
 		defer end()
-		finish, err := user.app.Admit(describe(r, user.session, end))
+		finish, err := user.app.Admit(describe(r, user.session, func() {
+			user.upload.ended.Store(true)
+			end()
+		}))
 		if err != nil {
 			s.Pages.Refuse(w, r, err) // the connection stays open for other requests
 			return

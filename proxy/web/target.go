@@ -52,7 +52,8 @@ type trimmingConn struct {
 	from, to int // the bytes to leave out, counted from the next write; set only between requests
 
 	written, answered atomic.Bool // a byte of the present request, and of its response, has passed
-	uploading         atomic.Bool // an upload is being written
+
+	upload atomic.Pointer[upload] // nil unless the request has one
 }
 
 // begin prepares the connection for a request.
@@ -67,7 +68,7 @@ func (c *trimmingConn) begin(r *http.Request) {
 
 // Close leaves the connection to its upload if a response has come early.
 func (c *trimmingConn) Close() error {
-	if c.uploading.Load() && c.answered.Load() {
+	if u := c.upload.Load(); u != nil && u.sending.Err() == nil && c.answered.Load() {
 		return nil
 	}
 	return c.Conn.Close()
@@ -91,6 +92,9 @@ func (c *trimmingConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(rest)
 	if n > 0 {
 		c.written.Store(true)
+	}
+	if u := c.upload.Load(); u != nil {
+		u.wrote(err)
 	}
 	if err != nil {
 		return n, err

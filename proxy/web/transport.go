@@ -32,7 +32,7 @@ func (transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if body != nil {
 			attempt.Body = io.NopCloser(bytes.NewReader(body))
 		} else if !held {
-			upload.sendOver(r.Context(), up.socket, m)
+			upload.sendOver(r, up.socket, m)
 			attempt.Body = upload
 		}
 		resp, again, err := up.send(&attempt, m)

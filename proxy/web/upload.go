@@ -7,70 +7,122 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
 // An application can answer while the body of the request still arrives. The body then goes on to the application:
-// after a success until the application closes its connection, and otherwise until the response is complete. With
-// HTTP/1.1, the response is the last one of its connection, because the connection may be left in the middle of the body.
+// after a success to its end, and otherwise until the response is complete. With HTTP/1.1, the response is the last one
+// of its connection, because the connection may be left in the middle of the body.
 
-// lingerTimeout is how long a refused upload can go on after its response, and how long an accepted one can pause.
-const lingerTimeout = 5 * time.Second
+// Limits on an upload whose response is complete.
+const (
+	lingerTimeout    = 5 * time.Second // for discarding its rest
+	clientPause      = 5 * time.Second // for the client's next bytes, after a success
+	applicationPause = time.Minute     // for a write; the kernel reports progress in steps of a megabyte
+	pauseCheck       = time.Second
+)
 
 // upload is the body of a request that is sent while it arrives.
 type upload struct {
 	body io.Reader // the server's; that of the reverse proxy ends with the response
 	conn *conn
 
-	meter    *meter
 	socket   *trimmingConn // nil unless the body is sent while it arrives
-	accepted bool          // the response has a status of success
+	meter    *meter
+	chunked  bool
+	accepted bool            // the response has a status of success
+	sending  context.Context // done when all is written, or nothing more will be
+	sent     func()          // ends sending
+	detach   func() bool     // keeps the end of the request's context from closing the socket
 
-	moved atomic.Bool // bytes were read since finish has last looked
-	ended atomic.Bool // the handler has returned
+	reading   atomic.Bool // a read waits for the client
+	moved     atomic.Bool // a read has begun or returned since finish has last looked
+	complete  atomic.Bool // the whole body was read
+	lastWrite atomic.Bool // the next write has the final chunk
+	ended     atomic.Bool // the handler has returned, or policy has ended the request
 }
 
 // sendOver makes the upload the owner of a new upstream connection, which net/http would close after the response.
-func (u *upload) sendOver(ctx context.Context, socket *trimmingConn, m *meter) {
-	u.socket, u.meter = socket, m
-	socket.uploading.Store(true)
-	context.AfterFunc(ctx, func() { _ = socket.Conn.Close() }) // it may be closed already
+func (u *upload) sendOver(r *http.Request, socket *trimmingConn, m *meter) {
+	u.socket, u.meter, u.chunked = socket, m, r.ContentLength < 0
+	u.sending, u.sent = context.WithCancel(context.Background())
+	u.detach = context.AfterFunc(r.Context(), u.closeSocket)
+	socket.upload.Store(u)
 }
+
+func (u *upload) closeSocket() { _ = u.socket.Conn.Close() } // it may be closed already
 
 func (u *upload) Read(p []byte) (int, error) {
 	if u.ended.Load() {
 		return 0, errAnswered
 	}
+	u.noteReading(true)
 	n, err := u.body.Read(p)
-	u.moved.Store(true)
+	u.noteReading(false)
+	if u.ended.Load() {
+		return 0, errAnswered
+	}
 	u.meter.note(n > 0 && u.meter.client)
 	if err == io.EOF {
+		u.complete.Store(true)
 		u.conn.uploading.Store(false)
 	}
 	return n, err
 }
 
-// Close is called by net/http when it has written the body, or has given up.
+func (u *upload) noteReading(reading bool) {
+	u.moved.Store(true)
+	u.reading.Store(reading)
+}
+
+// Close is called by net/http when it has given up, or has written all except the final chunk.
 func (u *upload) Close() error {
-	u.socket.uploading.Store(false)
+	if u.chunked && u.complete.Load() {
+		u.lastWrite.Store(true)
+	} else {
+		u.sent()
+	}
 	return nil
 }
 
-// finish waits while an application that has accepted the upload takes its rest. The response must be complete.
+// wrote takes the result of each write to the socket.
+func (u *upload) wrote(err error) {
+	if err != nil || u.lastWrite.Load() {
+		u.sent()
+	}
+}
+
+// finish waits while an application that has accepted the upload takes its rest. The response must be complete. The
+// client may close after its last byte, so the request's context no longer counts.
 func (u *upload) finish(w http.ResponseWriter) {
-	if !u.accepted || !u.socket.uploading.Load() || http.NewResponseController(w).Flush() != nil {
+	if !u.accepted || u.sending.Err() != nil || !u.detach() || http.NewResponseController(w).Flush() != nil {
 		return
 	}
-	u.moved.Store(true)
-	for u.moved.Swap(false) && u.socket.uploading.Load() {
-		_ = u.socket.SetReadDeadline(time.Now().Add(lingerTimeout)) // fails on a closed connection only
-		if _, err := io.Copy(io.Discard, u.socket); !errors.Is(err, os.ErrDeadlineExceeded) {
-			return // the request has told the application to close when it is done
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer u.closeSocket()
+	watcher.Go(func() {
+		_, _ = io.Copy(io.Discard, u.socket) // until the application closes: it then wants no more
+		u.sent()
+	})
+	for pause := time.Duration(0); !u.ended.Load(); {
+		select {
+		case <-u.sending.Done():
+			return
+		case <-time.After(pauseCheck):
+			pause += pauseCheck
+		}
+		waitsForClient := u.reading.Load()
+		if u.moved.Swap(false) {
+			pause = 0
+		}
+		if waitsForClient && pause >= clientPause || pause >= applicationPause {
+			break
 		}
 	}
-	u.conn.stalled.Store(u.conn.uploading.Load())
+	u.conn.stalled.Store(true)
 }
 
 // closeIfUploading makes a response the last one if the body of its request is incomplete.
@@ -88,7 +140,7 @@ func (u *upload) end() {
 	u.ended.Store(true)
 	u.conn.answered.Store(u.conn.uploading.Load())
 	if u.socket != nil {
-		_ = u.socket.Conn.Close() // it may be closed already
+		u.closeSocket()
 	}
 }
 

@@ -6,6 +6,8 @@ package main
 var atTheEdges = []mutant{
 	{"edges: an early answer discards a part of the upload", "proxy/web/forward.go",
 		"http.NewResponseController(w).EnableFullDuplex()", "w", []string{"./proxy", "-run", "UploadGoesOn"}},
+	{"edges: a complete answer ends an accepted upload", "proxy/web/forward.go",
+		"\tuser.upload.finish(w)\n", "", []string{"./proxy", "-run", "CompleteAcceptance"}},
 	{"edges: a missing content type is guessed", "proxy/web/forward.go",
 		"\tuser.header[\"Content-Type\"] = nil\n", "", []string{"./proxy", "-run", "ContentTypeIsNever"}},
 	{"edges: unfinished posts have no limit", "proxy/web/budget.go",

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
+)
+
+// acceptUpload gives a complete answer at once, and then counts the body.
+func acceptUpload(answer string, received chan<- string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		w.Header().Set("Content-Length", fmt.Sprint(len(answer)))
+		fmt.Fprint(w, answer)
+		w.(http.Flusher).Flush()
+		received <- fmt.Sprint(io.Copy(io.Discard, r.Body))
+	}
+}
+
+func TestUploadGoesOnAfterACompleteAcceptance(t *testing.T) {
+	for _, answer := range []string{"", "ok"} {
+		received := make(chan string, 1)
+		r, _ := webRig(t, acceptUpload(answer, received))
+		for _, chunked := range []bool{false, true} {
+			resp := r.uploadInTwoParts(t, 2_000_000, chunked)
+			if got := <-received; got != "2000000 <nil>" || resp.StatusCode != http.StatusOK {
+				t.Errorf("answer %q, chunked %t: status %d, and the application read %s", answer, chunked, resp.StatusCode, got)
+			}
+		}
+	}
+}
+
+func TestAcceptedUploadThatStallsFailsAtBothEnds(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
+	received := make(chan string, 1)
+	r, _ := webRig(t, acceptUpload("ok", received))
+	c := r.dialApplication(t)
+	text(t, sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx"))
+	if got := <-received; strings.HasSuffix(got, "<nil>") {
+		t.Errorf("the application read %s", got)
+	}
+	_ = c.SetDeadline(time.Now().Add(patience))
+	if _, err := c.Write(make([]byte, 16_000_000)); err == nil {
+		t.Error("the rest of the upload was discarded silently")
+	}
+}
+
+// The client has its answer, so it closes as soon as it has sent the last byte.
+func TestAcceptedUploadSurvivesTheCloseOfItsClient(t *testing.T) {
+	const size, tries = 200_000, 100
+	received := make(chan string, 1)
+	r, _ := webRig(t, acceptUpload("ok", received))
+	for _, chunked := range []bool{false, true} {
+		header, half, end := halves(size, chunked)
+		results := map[string]int{}
+		for range tries {
+			c := r.dialApplication(t)
+			text(t, sendRaw(t, c, uploadStart+header+"\r\n\r\n"+half))
+			if _, err := io.WriteString(c, half+end); err != nil {
+				t.Fatal(err)
+			}
+			c.Close()
+			results[<-received]++
+		}
+		if results[fmt.Sprint(size, " <nil>")] != tries {
+			t.Errorf("chunked %t: the application read %v", chunked, results)
+		}
+	}
+}
+
+// Neither end pauses, but the kernel wakes a writer only when a third of its buffer is free.
+func TestAcceptedUploadReachesASlowApplication(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
+	received := make(chan string, 1)
+	r, _ := webRig(t, func(w http.ResponseWriter, req *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		w.Header().Set("Content-Length", "0")
+		w.(http.Flusher).Flush()
+		var total int64
+		for range 120 { // 80 kB/s
+			n, _ := io.CopyN(io.Discard, req.Body, 8000)
+			total += n
+			time.Sleep(100 * time.Millisecond)
+		}
+		n, err := io.Copy(io.Discard, req.Body)
+		received <- fmt.Sprint(total+n, err)
+	})
+	c := r.dialApplication(t)
+	text(t, sendRaw(t, c, uploadStart+"Content-Length: 6000001\r\n\r\nx"))
+	_ = c.SetDeadline(time.Now().Add(time.Minute))
+	_, err := c.Write(make([]byte, 6_000_000))
+	if got := <-received; got != "6000001 <nil>" {
+		t.Errorf("the application read %s, and the client's write returned %v", got, err)
+	}
+}
