@@ -3,8 +3,10 @@
 package proxy
 
 import (
+	"bufio"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -42,7 +44,7 @@ func TestAcceptedUploadThatStallsFailsAtBothEnds(t *testing.T) {
 	received := make(chan string, 1)
 	r, _ := webRig(t, acceptUpload("ok", received))
 	c := r.dialApplication(t)
-	text(t, sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx"))
+	sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx")
 	if got := <-received; strings.HasSuffix(got, "<nil>") {
 		t.Errorf("the application read %s", got)
 	}
@@ -52,7 +54,7 @@ func TestAcceptedUploadThatStallsFailsAtBothEnds(t *testing.T) {
 	}
 }
 
-// The client has its answer, so it closes as soon as it has sent the last byte.
+// The client has seen the status, so it closes as soon as it has sent the last byte.
 func TestAcceptedUploadSurvivesTheCloseOfItsClient(t *testing.T) {
 	const size, tries = 200_000, 100
 	received := make(chan string, 1)
@@ -62,7 +64,7 @@ func TestAcceptedUploadSurvivesTheCloseOfItsClient(t *testing.T) {
 		results := map[string]int{}
 		for range tries {
 			c := r.dialApplication(t)
-			text(t, sendRaw(t, c, uploadStart+header+"\r\n\r\n"+half))
+			sendRaw(t, c, uploadStart+header+"\r\n\r\n"+half)
 			if _, err := io.WriteString(c, half+end); err != nil {
 				t.Fatal(err)
 			}
@@ -93,10 +95,43 @@ func TestAcceptedUploadReachesASlowApplication(t *testing.T) {
 		received <- fmt.Sprint(total+n, err)
 	})
 	c := r.dialApplication(t)
-	text(t, sendRaw(t, c, uploadStart+"Content-Length: 6000001\r\n\r\nx"))
+	sendRaw(t, c, uploadStart+"Content-Length: 6000001\r\n\r\nx")
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	_, err := c.Write(make([]byte, 6_000_000))
 	if got := <-received; got != "6000001 <nil>" {
 		t.Errorf("the application read %s, and the client's write returned %v", got, err)
+	}
+}
+
+// curl stops sending when it has a complete answer. The application closes its sending side after that answer.
+func TestAcceptanceIsCompleteOnlyAfterItsUpload(t *testing.T) {
+	const size, piece = 1_000_000, 10_000
+	for _, answer := range []string{"200 OK\r\nContent-Length: 2\r\n\r\nok", "204 No Content\r\n\r\n"} {
+		received := make(chan int64, 1)
+		r, _ := webRig(t, func(w http.ResponseWriter, _ *http.Request) {
+			c, body, _ := http.NewResponseController(w).Hijack()
+			defer c.Close()
+			fmt.Fprint(c, "HTTP/1.1 "+answer)
+			_ = c.(*net.TCPConn).CloseWrite()
+			n, _ := io.CopyN(io.Discard, body, size)
+			received <- n
+		})
+		c := r.dialApplication(t)
+		go func() {
+			_, err := fmt.Fprint(c, uploadStart, "Content-Length: ", size, "\r\n\r\n")
+			for sent := 0; sent < size && err == nil; sent += piece {
+				time.Sleep(time.Millisecond) // slower than the answer
+				_, err = c.Write(make([]byte, piece))
+			}
+		}()
+		resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := text(t, resp)
+		c.Close()
+		if n := <-received; n != size {
+			t.Errorf("the client got %q, and the application %d of %d bytes", got, n, size)
+		}
 	}
 }

@@ -79,7 +79,11 @@ func New(c Config) *Server {
 				connOf(r.Request).upgraded(r.Header.Get("Upgrade"))
 			}
 			connOf(r.Request).closeIfUploading(r)
-			return editResponse(r)
+			if err := editResponse(r); err != nil {
+				return err
+			}
+			userOf(r.Request).upload.noteResponse(r)
+			return nil
 		},
 	}
 	return s

@@ -37,7 +37,6 @@ func (transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		resp, again, err := up.send(&attempt, m)
 		if err == nil {
-			upload.accepted = !held && resp.StatusCode/100 == 2
 			resp.Body = c.upstreams.bodyOf(resp, up, m)
 			return resp, nil
 		}

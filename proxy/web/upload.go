@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -29,13 +28,13 @@ type upload struct {
 	body io.Reader // the server's; that of the reverse proxy ends with the response
 	conn *conn
 
-	socket   *trimmingConn // nil unless the body is sent while it arrives
-	meter    *meter
-	chunked  bool
-	accepted bool            // the response has a status of success
-	sending  context.Context // done when all is written, or nothing more will be
-	sent     func()          // ends sending
-	detach   func() bool     // keeps the end of the request's context from closing the socket
+	socket  *trimmingConn // nil unless the body is sent while it arrives
+	meter   *meter
+	left    atomic.Int64    // bytes to read; negative in chunks
+	status  int             // of the response
+	sending context.Context // done when all is written, or nothing more will be
+	sent    func()          // ends sending
+	detach  func() bool     // keeps the end of the request's context from closing the socket
 
 	reading   atomic.Bool // a read waits for the client
 	moved     atomic.Bool // a read has begun or returned since finish has last looked
@@ -46,7 +45,8 @@ type upload struct {
 
 // sendOver makes the upload the owner of a new upstream connection, which net/http would close after the response.
 func (u *upload) sendOver(r *http.Request, socket *trimmingConn, m *meter) {
-	u.socket, u.meter, u.chunked = socket, m, r.ContentLength < 0
+	u.socket, u.meter = socket, m
+	u.left.Store(r.ContentLength)
 	u.sending, u.sent = context.WithCancel(context.Background())
 	u.detach = context.AfterFunc(r.Context(), u.closeSocket)
 	socket.upload.Store(u)
@@ -65,7 +65,8 @@ func (u *upload) Read(p []byte) (int, error) {
 		return 0, errAnswered
 	}
 	u.meter.note(n > 0 && u.meter.client)
-	if err == io.EOF {
+	left := u.left.Add(-int64(n))
+	if err == io.EOF || left == 0 {
 		u.complete.Store(true)
 		u.conn.uploading.Store(false)
 	}
@@ -79,7 +80,7 @@ func (u *upload) noteReading(reading bool) {
 
 // Close is called by net/http when it has given up, or has written all except the final chunk.
 func (u *upload) Close() error {
-	if u.chunked && u.complete.Load() {
+	if u.left.Load() < 0 && u.complete.Load() {
 		u.lastWrite.Store(true)
 	} else {
 		u.sent()
@@ -94,19 +95,28 @@ func (u *upload) wrote(err error) {
 	}
 }
 
+// noteResponse keeps a success from looking complete before the upload is. Clients such as curl would stop sending.
+func (u *upload) noteResponse(r *http.Response) {
+	u.status = r.StatusCode
+	if u.accepted() && !u.complete.Load() {
+		r.Header.Del("Content-Length")
+	}
+}
+
+// accepted reports whether the application has answered with a success, and has not got the whole body yet.
+func (u *upload) accepted() bool {
+	return u.socket != nil && u.status/100 == 2 && u.sending.Err() == nil
+}
+
 // finish waits while an application that has accepted the upload takes its rest. The response must be complete. The
 // client may close after its last byte, so the request's context no longer counts.
 func (u *upload) finish(w http.ResponseWriter) {
-	if !u.accepted || u.sending.Err() != nil || !u.detach() || http.NewResponseController(w).Flush() != nil {
+	if !u.accepted() || !u.detach() {
 		return
 	}
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	defer u.closeSocket()
-	watcher.Go(func() {
-		_, _ = io.Copy(io.Discard, u.socket) // until the application closes: it then wants no more
-		u.sent()
-	})
+	if u.status != http.StatusNoContent { // its header alone would complete it
+		_ = http.NewResponseController(w).Flush() // the next read notices a client that has gone
+	}
 	for pause := time.Duration(0); !u.ended.Load(); {
 		select {
 		case <-u.sending.Done():
