@@ -44,7 +44,10 @@ func TestAcceptedUploadThatStallsFailsAtBothEnds(t *testing.T) {
 	received := make(chan string, 1)
 	r, _ := webRig(t, acceptUpload("ok", received))
 	c := r.dialApplication(t)
-	sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx")
+	resp := sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx")
+	if _, err := io.ReadAll(resp.Body); err == nil {
+		t.Error("the answer looks complete")
+	}
 	if got := <-received; strings.HasSuffix(got, "<nil>") {
 		t.Errorf("the application read %s", got)
 	}

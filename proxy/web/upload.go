@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -117,6 +118,10 @@ func (u *upload) finish(w http.ResponseWriter) {
 	if u.status != http.StatusNoContent { // its header alone would complete it
 		_ = http.NewResponseController(w).Flush() // the next read notices a client that has gone
 	}
+	var drain sync.WaitGroup // unread bytes would make the close a reset, which drops what is not sent yet
+	defer drain.Wait()
+	defer u.closeSocket()
+	drain.Go(func() { _, _ = io.Copy(io.Discard, u.socket) })
 	for pause := time.Duration(0); !u.ended.Load(); {
 		select {
 		case <-u.sending.Done():
@@ -133,6 +138,7 @@ func (u *upload) finish(w http.ResponseWriter) {
 		}
 	}
 	u.conn.stalled.Store(true)
+	panic(http.ErrAbortHandler) // the success must not look complete
 }
 
 // closeIfUploading makes a response the last one if the body of its request is incomplete.
