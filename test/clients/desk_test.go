@@ -57,7 +57,8 @@ func newDesk(t *testing.T) *desk {
   - {name: live, listen: [%q], protocol: http, host: live.curfew.test, upstream: %q, allow: 'true'}
   - {name: shell, protocol: ssh, upstream: %q, allow: 'true'}
 `, d.db, d.postgres, d.shop, peers.MariaDB(t), cancelAs, d.cache, peers.Redis(t), d.web, startWebsocket(t), d.ssh.Addr),
-		Extra: fmt.Sprintf("machines: [{name: ci, issuer: 'https://idp.example', audience: gateway, subjects: ['*'], jwks_uri: '%s'}]\n", keys.URL)})
+		Extra: harness.SlowHandshakes +
+			fmt.Sprintf("machines: [{name: ci, issuer: 'https://idp.example', audience: gateway, subjects: ['*'], jwks_uri: '%s'}]\n", keys.URL)})
 	return d
 }
 
@@ -172,7 +173,8 @@ func (d *desk) sshOptions() string {
 }
 
 // java runs a program with the drivers and the pool from Debian's packages.
-const java = "java -cp /usr/share/java/postgresql.jar:/usr/share/java/mariadb-java-client.jar:/usr/share/java/HikariCP.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar programs/Client.java "
+const java = "java -XX:TieredStopAtLevel=1 " + // it starts faster
+	"-cp /usr/share/java/postgresql.jar:/usr/share/java/mariadb-java-client.jar:/usr/share/java/HikariCP.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar programs/Client.java "
 
 func (d *desk) jdbcPostgres(u *user) string {
 	peers.Need(u.t, "java", "/usr/share/java/HikariCP.jar", "/usr/share/java/postgresql.jar")

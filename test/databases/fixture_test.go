@@ -89,7 +89,7 @@ func newFixture(t *testing.T, s server) *fixture {
 			service{name: "proxy-tls", proxyProtocol: true, tls: true})
 	}
 	f.directClient().mustRun(t, s.schema...)
-	f.agent = f.startAgent(t, harness.Config{}, f.services...)
+	f.agent = f.startAgent(t, harness.Config{Extra: harness.SlowHandshakes}, f.services...)
 	return f
 }
 

@@ -349,6 +349,10 @@ func (a *Agent) Roots(t testing.TB) *x509.CertPool {
 	return roots
 }
 
+// SlowHandshakes is for Config.Extra in tests with Java. A new JVM loads its cryptography during its first handshake,
+// which can take longer than the default limit on a busy machine.
+const SlowHandshakes = "limits: {handshake_timeout: 1m}\n"
+
 // Eventually waits until f returns nil. The pauses between calls grow with the time, because f can start processes.
 func Eventually(t testing.TB, what string, f func() error) {
 	t.Helper()
