@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs all tests in three phases, so that no build and no simulation competes with a real deadline. With arguments, it
+# Runs all tests in phases, so that no build, simulation or load test competes with a real deadline. With arguments, it
 # runs go test with those instead. Each phase ends with the skipped and the failed tests, and their reasons.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -26,6 +26,7 @@ phase() {
 }
 export CGO_ENABLED=0 # as for the program, so that all builds share one cache
 builds='Test(Build[A-Z]|ListsOnlyGrow|ListsHaveAll|APIDiff)' # these tests run a compiler or npm
+loads='Test.*UpgradesUnderLoad' # these take all processors for as long as they last
 with_deadlines='/curfew/(bpf|proxy|agent/enforcer|test/[a-z0-9]+)$'
 without_deadlines='/curfew/test/(bench|house|model|mutants|scripts|sim)$'
 all=$(go list ./...)
@@ -36,8 +37,10 @@ mapfile -t untimed < <(grep -E "$without_deadlines" <<<"$all"; grep -vE "$with_d
 go list -test -deps -export ./... >/dev/null # compiles all tests
 phase "builds" -run "^$builds" "${building[@]}"
 phase "unit tests and simulations" -skip "^$builds" -p 4 "${untimed[@]}"
+phase "upgrades under load" -run "^$loads" ./test/upgrade
 # Each of these packages has a network namespace of its own, and mostly waits. The longest begin first.
-phase "tests in real time" -skip "^$builds" -p 4 ./test/{databases,upgrade,signin,web,clients} "${timed[@]}"
+phase "tests in real time" -skip "^$builds|^$loads" -p 4 \
+	./test/{databases,signin,web,cluster,dashboard,upgrade,clients,e2e,soak,hostile} "${timed[@]}"
 
 printf '== done (after %d s)\n' "$SECONDS"
 [ ${#failed[@]} = 0 ] || { printf 'failed: %s\n' "${failed[@]}" >&2; exit 1; }

@@ -39,6 +39,9 @@ func Launch(t testing.TB, spki string) context.Context {
 		chromedp.NoSandbox,
 		chromedp.DisableGPU,
 		chromedp.WindowSize(800, 600),
+		// The address bar and its buttons are web pages of their own, which cost seconds at each start.
+		chromedp.Flag("disable-features", "Translate,InitialWebUI,WebUIReloadButton,WebUIOmniboxPopup,"+
+			"WebUIOmniboxAimPopup,WebUIOmniboxFullPopup"),
 		chromedp.Flag("lang", "en"),
 		chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("host-resolver-rules", "MAP *.curfew.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
