@@ -315,7 +315,7 @@ func TestOutOfDescriptors(t *testing.T) {
 	}
 	defer unix.Close(fd)
 	addr := netip.MustParseAddrPort(r.addrs["db"])
-	low := unix.Rlimit{Cur: uint64(fd + 1), Max: old.Max}
+	low := unix.Rlimit{Cur: 3, Max: old.Max} // any higher number can become free: earlier tests still close sockets
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &low); err != nil {
 		t.Fatal(err)
 	}
