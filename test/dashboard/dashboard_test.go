@@ -124,8 +124,8 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 	b.Screenshot(t, "dashboard", "dark")
 	checkScreenReader(t, b, "log", "status", "searchbox", "columnheader")
 	checkKeyboard(t, b, "End the session of alice")
-	b.Do(t, chromedp.Click(chromedp.CSS("button[aria-label='End the session of alice']")),
-		chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
+	b.PressInRow(t, "End the session of alice")
+	b.Do(t, chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
 		chromedp.SendKeys(chromedp.CSS("#kill-reason"), "Contract ended"))
 	b.Screenshot(t, "dashboard-kill", "light")
 	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")), chromedp.WaitVisible(chromedp.CSS("#notice")))

@@ -96,7 +96,7 @@ var selectsByIssuer = regexp.MustCompile(`"selected":\s*{[^}]*"issuer":\s*"contr
 func testEnter(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
 	ready := chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)"))
-	pressInRow(t, b, "End all sessions of bob")
+	b.PressInRow(t, "End all sessions of bob")
 	b.Do(t, ready, chromedp.KeyEvent(kb.Enter), ready)
 	b.Holds(t, `document.getElementById("kill").open && `+fitsScreen)
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#kill-reason"), "שלום"))
@@ -115,7 +115,7 @@ func testEnter(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Screenshot(t, "phone-killed", "light")
 
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#locks']")))
-	pressInRow(t, b, "Unlock group guests\uFFFD")
+	b.PressInRow(t, "Unlock group guests\uFFFD")
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#unlock-reason"), "mistake"+kb.Enter))
 	b.Holds(t, `document.getElementById("notice").innerText.includes("is lifted")`)
 }

@@ -5,8 +5,6 @@
 package dashboard
 
 import (
-	"errors"
-	"fmt"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -21,7 +19,7 @@ func testLocksView(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
 	click := func(selector string) chromedp.Action[chromedp.Void] { return chromedp.Click(chromedp.CSS(selector)) }
 	b.Do(t, click("a[href='#sessions']"))
-	pressInRow(t, b, "End the session of bob")
+	b.PressInRow(t, "End the session of bob")
 	b.Do(t, click("#kill-lock"),
 		chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")), click("#kill-confirm"),
 		click("a[href='#locks']"), chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock bob']")))
@@ -40,23 +38,9 @@ func testLocksView(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Screenshot(t, "dashboard-locks-phone", "light")
 	b.Size(t, 1320, 760)
 
-	pressInRow(t, b, "Unlock group contractors")
+	b.PressInRow(t, "Unlock group contractors")
 	b.Do(t, click("#unlock-confirm"), chromedp.WaitVisible(chromedp.CSS("#locks tr:only-child")))
 	if locks, err := agent.Control.Locks(t.Context()); err != nil || len(locks) != 1 || locks[0].Target() != "bob" {
 		t.Errorf("%+v, %v", locks, err)
 	}
-}
-
-// pressInRow finds and presses a button in one step, because an update of the page may replace its row.
-func pressInRow(t *testing.T, b *sso.Tab, label string) {
-	t.Helper()
-	script := fmt.Sprintf(`(b => !!b?.checkVisibility() && (b.click(), true))(document.querySelector(%q))`,
-		"button[aria-label='"+label+"']")
-	harness.Eventually(t, "the button "+label, func() error {
-		pressed, err := sso.Run(b, chromedp.Evaluate[bool](script))
-		if err == nil && !pressed {
-			err = errors.New("it is not shown")
-		}
-		return err
-	})
 }

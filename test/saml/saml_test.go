@@ -202,9 +202,9 @@ func testSAMLInChromium(t *testing.T, gateway, yaml string) {
 		chromedp.WaitVisible(chromedp.CSS("#live:not(:empty)")))
 	b.Shows(t, "body", "Notes of Alice", "dba", "/page", "connected")
 	victim, _ := agent.CreateSession(t, "mallory", time.Hour)
-	b.Do(t, chromedp.Navigate("https://"+gateway+"/admin/"), // the provider knows the browser, and asks for no password
-		chromedp.Click(chromedp.CSS("button[aria-label='End the session of mallory']")),
-		chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
+	b.Do(t, chromedp.Navigate("https://"+gateway+"/admin/")) // the provider knows the browser, and asks for no password
+	b.PressInRow(t, "End the session of mallory")
+	b.Do(t, chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
 		chromedp.SendKeys(chromedp.CSS("#kill-reason"), "Contract ended"),
 		chromedp.Click(chromedp.CSS("#kill-confirm")), chromedp.WaitVisible(chromedp.CSS("#notice")))
 	if s, err := agent.Control.Session(t.Context(), victim.ID.String()); err != nil || s.Ended == nil || !strings.Contains(s.Ended.By, "alice") {

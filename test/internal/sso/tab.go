@@ -51,13 +51,21 @@ func LaunchChromium(t testing.TB, spki string) *Tab {
 	return b
 }
 
-// Shows checks the text of an element.
+// PressInRow finds and presses a button in one step, because an update of the page may replace its row.
+func (b *Tab) PressInRow(t *testing.T, label string) {
+	t.Helper()
+	b.Holds(t, fmt.Sprintf(`(b => !!b?.checkVisibility() && (b.click(), true))(document.querySelector(%q))`,
+		"button[aria-label='"+label+"']"))
+}
+
+// Shows checks the text of an element. It finds and reads the element in one step, like PressInRow.
 func (b *Tab) Shows(t *testing.T, element string, texts ...string) {
 	t.Helper()
-	shown, err := Run(b, chromedp.Text(chromedp.CSS(element)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	var shown string
+	harness.Eventually(t, element, func() (err error) { // the script fails while there is no such element
+		shown, err = b.tryEval(fmt.Sprintf(`(e => e.checkVisibility() ? e.innerText : "")(document.querySelector(%q))`, element))
+		return err
+	})
 	for _, text := range texts {
 		if !strings.Contains(shown, text) {
 			t.Errorf("%s does not show %q: %s", element, text, shown)
