@@ -4,8 +4,8 @@ package main
 
 // atTheEdges has the promises about what comes early, late or never: answers, bodies, revocations and reloads.
 var atTheEdges = []mutant{
-	{"edges: an early answer discards a part of the upload", "proxy/web/forward.go",
-		"http.NewResponseController(w).EnableFullDuplex()", "w", []string{"./proxy", "-run", "UploadGoesOn"}},
+	{"edges: an early answer keeps its connection open", "proxy/web/server.go",
+		"connOf(r.Request).closeIfUploading(r)", "", []string{"./proxy", "-run", "RefusalOfAnUpload"}},
 	{"edges: a complete answer ends an accepted upload", "proxy/web/forward.go",
 		"\tuser.upload.finish(w)\n", "", []string{"./proxy", "-run", "CompleteAcceptance"}},
 	{"edges: a missing content type is guessed", "proxy/web/forward.go",
