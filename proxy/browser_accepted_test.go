@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/proxy/web"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -136,5 +137,25 @@ func TestAcceptanceIsCompleteOnlyAfterItsUpload(t *testing.T) {
 		if n := <-received; n != size {
 			t.Errorf("the client got %q, and the application %d of %d bytes", got, n, size)
 		}
+	}
+}
+
+func TestAcceptedUploadThatPolicyEndsFailsAtBothEnds(t *testing.T) {
+	received, admitted := make(chan string, 1), make(chan web.Request, 1)
+	r, _ := webRig(t, acceptUpload("", received), func(c *Config) {
+		c.Services[0].Application.Admit = func(r web.Request) (func(), error) {
+			admitted <- r
+			return func() {}, nil
+		}
+	})
+	c := r.dialApplication(t)
+	resp := sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx")
+	(<-admitted).End()
+	_, _ = io.WriteString(c, "y") // the connection may have ended
+	if _, err := io.ReadAll(resp.Body); err == nil {
+		t.Error("the answer looks complete")
+	}
+	if got := <-received; strings.HasSuffix(got, "<nil>") {
+		t.Errorf("the application read %s", got)
 	}
 }

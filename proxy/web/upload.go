@@ -38,7 +38,7 @@ type upload struct {
 	detach  func() bool     // keeps the end of the request's context from closing the socket
 
 	reading   atomic.Bool // a read waits for the client
-	moved     atomic.Bool // a read has begun or returned since finish has last looked
+	moved     atomic.Bool // a read has begun or returned since sendRest has last looked
 	complete  atomic.Bool // the whole body was read
 	lastWrite atomic.Bool // the next write has the final chunk
 	ended     atomic.Bool // the handler has returned, or policy has ended the request
@@ -109,12 +109,18 @@ func (u *upload) accepted() bool {
 	return u.socket != nil && u.status/100 == 2 && u.sending.Err() == nil
 }
 
-// finish waits while an application that has accepted the upload takes its rest. The response must be complete. The
-// client may close after its last byte, so the request's context no longer counts.
+// finish follows a complete response. If a stall or policy cuts the upload short, the response must not look complete.
 func (u *upload) finish(w http.ResponseWriter) {
-	if !u.accepted() || !u.detach() {
-		return
+	stalled := u.accepted() && u.detach() && !u.sendRest(w)
+	if stalled || u.socket != nil && u.ended.Load() {
+		u.conn.stalled.Store(true)
+		panic(http.ErrAbortHandler)
 	}
+}
+
+// sendRest waits while an application that has accepted the upload takes its rest, and returns false if it gives up.
+// The client may close after its last byte, so the request's context no longer counts.
+func (u *upload) sendRest(w http.ResponseWriter) bool {
 	if u.status != http.StatusNoContent { // its header alone would complete it
 		_ = http.NewResponseController(w).Flush() // the next read notices a client that has gone
 	}
@@ -125,7 +131,7 @@ func (u *upload) finish(w http.ResponseWriter) {
 	for pause := time.Duration(0); !u.ended.Load(); {
 		select {
 		case <-u.sending.Done():
-			return
+			return true
 		case <-time.After(pauseCheck):
 			pause += pauseCheck
 		}
@@ -137,8 +143,7 @@ func (u *upload) finish(w http.ResponseWriter) {
 			break
 		}
 	}
-	u.conn.stalled.Store(true)
-	panic(http.ErrAbortHandler) // the success must not look complete
+	return false
 }
 
 // closeIfUploading makes a response the last one if the body of its request is incomplete.

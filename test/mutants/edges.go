@@ -8,6 +8,8 @@ var atTheEdges = []mutant{
 		"connOf(r.Request).closeIfUploading(r)", "", []string{"./proxy", "-run", "RefusalOfAnUpload"}},
 	{"edges: a complete answer ends an accepted upload", "proxy/web/forward.go",
 		"\tuser.upload.finish(w)\n", "", []string{"./proxy", "-run", "CompleteAcceptance"}},
+	{"edges: an upload that policy ends looks complete", "proxy/web/upload.go",
+		" || u.socket != nil && u.ended.Load()", "", []string{"./proxy", "-run", "UploadThatPolicyEnds"}},
 	{"edges: a missing content type is guessed", "proxy/web/forward.go",
 		"\tuser.header[\"Content-Type\"] = nil\n", "", []string{"./proxy", "-run", "ContentTypeIsNever"}},
 	{"edges: unfinished posts have no limit", "proxy/web/budget.go",
