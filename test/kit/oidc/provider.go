@@ -97,6 +97,7 @@ func Start(t testing.TB, o Options) *Provider {
 	}
 	cmd := exec.Command("node", filepath.Join(dir, "server.mjs"), string(config))
 	cmd.Env = append(os.Environ(), "NODE_NO_WARNINGS=1", "NODE_TLS_REJECT_UNAUTHORIZED=0") // agents have self-signed certificates
+	cmd.Env = append(cmd.Env, "NODE_EXTRA_CA_CERTS=")                                      // so it need not load any authority
 	log := &tail{}
 	cmd.Stderr = log
 	stdin, err := cmd.StdinPipe()

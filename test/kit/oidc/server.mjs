@@ -17,8 +17,11 @@
 
 import { createHash } from 'node:crypto';
 import http from 'node:http';
+import { createRequire } from 'node:module';
 import readline from 'node:readline';
-import Provider from 'oidc-provider';
+
+// npm run build joins the hundreds of files of oidc-provider in one, which loads in a third of the time.
+const Provider = createRequire(import.meta.url)('./node_modules/provider.cjs').default;
 
 const config = JSON.parse(process.argv[2]);
 const server = http.createServer();

@@ -17,7 +17,7 @@ import (
 // installTime limits the installation of packages.
 const installTime = 2 * time.Minute
 
-// InstallNPM runs npm ci in a directory if its lockfile has changed since the last time.
+// InstallNPM runs npm ci and the build script in a directory if its lockfile has changed since the last time.
 func InstallNPM(t testing.TB, dir string) {
 	t.Helper()
 	Need(t, "node", "npm")
@@ -34,16 +34,26 @@ func InstallNPM(t testing.TB, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if have, err := os.Stat(filepath.Join(dir, "node_modules", ".package-lock.json")); err == nil && !have.ModTime().Before(want.ModTime()) {
+	stamp := filepath.Join(dir, "node_modules", ".installed")
+	if have, err := os.Stat(stamp); err == nil && !have.ModTime().Before(want.ModTime()) {
 		return
 	}
+	npm(t, dir, "ci", "--omit=dev", "--ignore-scripts", "--no-audit", "--no-fund")
+	npm(t, dir, "run", "--if-present", "build")
+	if err := os.WriteFile(stamp, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func npm(t testing.TB, dir string, args ...string) {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), installTime)
 	defer cancel()
-	npm := exec.CommandContext(ctx, "npm", "ci", "--omit=dev", "--ignore-scripts", "--no-audit", "--no-fund")
-	npm.Dir = dir
+	cmd := exec.CommandContext(ctx, "npm", args...)
+	cmd.Dir = dir
 	var out []byte
-	err = kit.Outside(func() (err error) { out, err = npm.CombinedOutput(); return err })
+	err := kit.Outside(func() (err error) { out, err = cmd.CombinedOutput(); return err })
 	if err != nil {
-		t.Fatalf("npm ci: %v\n%s", err, out)
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}
 }
