@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // lists has what programs can rely on, by the name of its file in testdata.
@@ -111,11 +112,12 @@ func TestListsHaveAllOfEachRelease(t *testing.T) {
 }
 
 func TestAPIDiff(t *testing.T) {
+	kit.SkipIfShort(t, "builds a release")
+	apidiff := strings.TrimSpace(must(tool(tree, "go", "tool", "-n", "apidiff"))(t))
+	now := filepath.Join(t.TempDir(), "api")
+	must(tool(tree, apidiff, "-m", "-w", now, module))(t)
 	each(t, sinceSecond, func(t *testing.T, r release) {
-		source, exported := r.source(t), filepath.Join(t.TempDir(), "api")
-		apidiff := strings.TrimSpace(must(tool(tree, "go", "tool", "-n", "apidiff"))(t))
-		must(tool(source, apidiff, "-m", "-w", exported, module))(t)
-		for change := range strings.Lines(must(tool(tree, apidiff, "-m", "-incompatible", exported, module))(t)) {
+		for change := range strings.Lines(must(tool(tree, apidiff, "-m", "-incompatible", r.api(t, apidiff), now))(t)) {
 			if !strings.HasPrefix(change, "- ./test/") && !strings.HasPrefix(change, "- package "+module+"/test/") {
 				t.Error(change)
 			}

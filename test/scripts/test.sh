@@ -40,7 +40,8 @@ phase "unit tests and simulations" -skip "^$builds" -p 4 "${untimed[@]}"
 phase "upgrades under load" -run "^$loads" ./test/upgrade
 # Each of these packages has a network namespace of its own, and mostly waits. The longest begin first.
 phase "tests in real time" -skip "^$builds|^$loads" -p 4 \
-	./test/{databases,signin,web,cluster,dashboard,upgrade,clients,e2e,soak,hostile} "${timed[@]}"
+	./test/{databases,signin,web,cluster,clients,soak} ./proxy ./test/{dashboard,e2e,upgrade,hostile,zero,compat} \
+	"${timed[@]}"
 
 printf '== done (after %d s)\n' "$SECONDS"
 [ ${#failed[@]} = 0 ] || { printf 'failed: %s\n' "${failed[@]}" >&2; exit 1; }
