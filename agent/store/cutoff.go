@@ -23,6 +23,10 @@ type storedCutoff struct {
 // cutoff as soon as the disk has room.
 func (s *Store) SaveCutoff(w session.Cutoff) error {
 	m := s.stored(w)
+	if !s.cutoffs.empty() && s.cutoffs.add(m) == nil { // Run moves the journal; each try encodes all of it
+		s.flushSoon()
+		return nil
+	}
 	err := s.moveCutoffs() // first, because they are older
 	if err == nil {
 		err = s.write(s.batch, true, m.put)

@@ -110,6 +110,12 @@ func (j *cutoffJournal) writeLocked(b []byte, at int) error {
 	return nil
 }
 
+func (j *cutoffJournal) empty() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return len(j.entries) == 0
+}
+
 func (j *cutoffJournal) list() []storedCutoff {
 	j.mu.Lock()
 	defer j.mu.Unlock()

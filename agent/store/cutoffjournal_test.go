@@ -70,6 +70,28 @@ func TestCutoffsOnAFullDisk(t *testing.T) {
 	}
 }
 
+func TestKillOnAFullDiskDoesNotRetryEarlierOnes(t *testing.T) {
+	dir := smallDisk(t, "4m")
+	s := open(t, dir, "a", newClock())
+	defer s.Close() // fails, because the disk is full
+	fill(t, filepath.Join(dir, "filler"))
+	save := func(subject string) {
+		w := session.Cutoff{Subject: subject, Before: 1, End: session.End{Message: strings.Repeat("x", 100_000)}}
+		if err := s.SaveCutoff(w); err != nil {
+			t.Fatal(err)
+		}
+	}
+	save("alice")
+	before := s.db.Stats().TxStats
+	save("bob")
+	if s.db.Stats().TxStats != before {
+		t.Error("the second cutoff has used the session file")
+	}
+	if n := len(s.cutoffs.list()); n != 2 {
+		t.Errorf("the journal has %d of 2 cutoffs", n)
+	}
+}
+
 // The state of earlier releases has no journal of cutoffs.
 func TestStoreOpensWithoutRoomForTheReserve(t *testing.T) {
 	s := open(t, smallDisk(t, "512k"), "a", newClock())
