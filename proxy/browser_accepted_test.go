@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"bufio"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -140,22 +141,30 @@ func TestAcceptanceIsCompleteOnlyAfterItsUpload(t *testing.T) {
 	}
 }
 
-func TestAcceptedUploadThatPolicyEndsFailsAtBothEnds(t *testing.T) {
-	received, admitted := make(chan string, 1), make(chan web.Request, 1)
-	r, _ := webRig(t, acceptUpload("", received), func(c *Config) {
-		c.Services[0].Application.Admit = func(r web.Request) (func(), error) {
-			admitted <- r
-			return func() {}, nil
-		}
-	})
-	c := r.dialApplication(t)
-	resp := sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx")
-	(<-admitted).End()
-	_, _ = io.WriteString(c, "y") // the connection may have ended
-	if _, err := io.ReadAll(resp.Body); err == nil {
-		t.Error("the answer looks complete")
-	}
-	if got := <-received; strings.HasSuffix(got, "<nil>") {
-		t.Errorf("the application read %s", got)
+func TestInterruptedUploadFailsAtBothEnds(t *testing.T) {
+	for name, interrupt := range map[string]func(net.Conn, web.Request){
+		"by policy":       func(c net.Conn, r web.Request) { r.End(); fmt.Fprint(c, "1\r\ny\r\n") },
+		"by a bad chunk":  func(c net.Conn, _ web.Request) { fmt.Fprint(c, "zz\r\n") },
+		"by an early end": func(c net.Conn, _ web.Request) { _ = c.(*tls.Conn).CloseWrite() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			received, admitted := make(chan string, 1), make(chan web.Request, 1)
+			r, _ := webRig(t, acceptUpload("", received), func(c *Config) {
+				c.Services[0].Application.Admit = func(r web.Request) (func(), error) {
+					admitted <- r
+					return func() {}, nil
+				}
+			})
+			c := r.dialApplication(t)
+			header, half, _ := halves(200_000, true)
+			resp := sendRaw(t, c, uploadStart+header+"\r\n\r\n"+half)
+			interrupt(c, <-admitted)
+			if _, err := io.ReadAll(resp.Body); err == nil {
+				t.Error("the answer looks complete")
+			}
+			if got := <-received; strings.HasSuffix(got, "<nil>") {
+				t.Errorf("the application read %s", got)
+			}
+		})
 	}
 }

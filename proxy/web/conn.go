@@ -29,7 +29,7 @@ type conn struct {
 	streaming atomic.Bool   // an HTTP/2 stream is open
 	uploading atomic.Bool   // the body of the present HTTP/1.1 request is incomplete
 	answered  atomic.Bool   // the response to that request is complete: see upload.end
-	stalled   atomic.Bool   // that body was accepted, and then paused for too long
+	cutShort  atomic.Bool   // that body was accepted, but will not reach the application
 
 	streams     *h2limit.Conn          // nil without HTTP/2
 	owner       atomic.Pointer[person] // nil until a request is authorized

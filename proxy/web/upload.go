@@ -40,6 +40,7 @@ type upload struct {
 	reading   atomic.Bool // a read waits for the client
 	moved     atomic.Bool // a read has begun or returned since sendRest has last looked
 	complete  atomic.Bool // the whole body was read
+	failed    atomic.Bool // the body has ended too early, or is malformed
 	lastWrite atomic.Bool // the next write has the final chunk
 	ended     atomic.Bool // the handler has returned, or policy has ended the request
 }
@@ -70,6 +71,8 @@ func (u *upload) Read(p []byte) (int, error) {
 	if err == io.EOF || left == 0 {
 		u.complete.Store(true)
 		u.conn.uploading.Store(false)
+	} else if err != nil {
+		u.failed.Store(true)
 	}
 	return n, err
 }
@@ -109,11 +112,12 @@ func (u *upload) accepted() bool {
 	return u.socket != nil && u.status/100 == 2 && u.sending.Err() == nil
 }
 
-// finish follows a complete response. If a stall or policy cuts the upload short, the response must not look complete.
+// finish follows a complete response. A success must not look complete if the client or policy cuts its upload short.
 func (u *upload) finish(w http.ResponseWriter) {
 	stalled := u.accepted() && u.detach() && !u.sendRest(w)
-	if stalled || u.socket != nil && u.ended.Load() {
-		u.conn.stalled.Store(true)
+	interrupted := u.socket != nil && (u.failed.Load() || u.ended.Load())
+	if stalled || interrupted && u.status/100 == 2 {
+		u.conn.cutShort.Store(true)
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -168,7 +172,7 @@ func (u *upload) end() {
 // linger discards the rest of an upload before the connection is closed (RFC 9112, section 9.6). Otherwise the client
 // would get a reset, and might never read the response. If the application still wanted that rest, the reset is right.
 func (c *conn) linger() {
-	if !c.uploading.Load() || c.stalled.Load() {
+	if !c.uploading.Load() || c.cutShort.Load() {
 		return
 	}
 	if c.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
