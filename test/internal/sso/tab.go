@@ -51,11 +51,19 @@ func LaunchChromium(t testing.TB, spki string) *Tab {
 	return b
 }
 
-// PressInRow finds and presses a button in one step, because an update of the page may replace its row.
+// PressInRow finds and presses a button in one step, because an update of the page may replace its row. A mouse
+// must be able to reach the button.
 func (b *Tab) PressInRow(t *testing.T, label string) {
 	t.Helper()
-	b.Holds(t, fmt.Sprintf(`(b => !!b?.checkVisibility() && (b.click(), true))(document.querySelector(%q))`,
-		"button[aria-label='"+label+"']"))
+	const press = `(button => {
+		if (!button) return false;
+		button.scrollIntoView({block: "nearest"});
+		const {x, y, width, height} = button.getBoundingClientRect();
+		if (!button.contains(document.elementFromPoint(x + width / 2, y + height / 2))) return false;
+		button.click();
+		return true;
+	})(document.querySelector(%q))`
+	b.Holds(t, fmt.Sprintf(press, "button[aria-label='"+label+"']"))
 }
 
 // Shows checks the text of an element. It finds and reads the element in one step, like PressInRow.
