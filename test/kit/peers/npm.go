@@ -3,6 +3,7 @@
 package peers
 
 import (
+	"bytes"
 	"context"
 	"os"
 	"os/exec"
@@ -17,7 +18,7 @@ import (
 // installTime limits the installation of packages.
 const installTime = 2 * time.Minute
 
-// InstallNPM runs npm ci and the build script in a directory if its lockfile has changed since the last time.
+// InstallNPM runs npm ci and the build script in a directory if its package files have changed.
 func InstallNPM(t testing.TB, dir string) {
 	t.Helper()
 	Need(t, "node", "npm")
@@ -30,17 +31,21 @@ func InstallNPM(t testing.TB, dir string) {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatalf("lock: %v", err)
 	}
-	want, err := lock.Stat()
-	if err != nil {
-		t.Fatal(err)
+	var want []byte
+	for _, name := range []string{"package.json", "package-lock.json"} {
+		text, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		want = append(want, text...)
 	}
 	stamp := filepath.Join(dir, "node_modules", ".installed")
-	if have, err := os.Stat(stamp); err == nil && !have.ModTime().Before(want.ModTime()) {
+	if have, err := os.ReadFile(stamp); err == nil && bytes.Equal(have, want) {
 		return
 	}
 	npm(t, dir, "ci", "--omit=dev", "--ignore-scripts", "--no-audit", "--no-fund")
 	npm(t, dir, "run", "--if-present", "build")
-	if err := os.WriteFile(stamp, nil, 0o644); err != nil {
+	if err := os.WriteFile(stamp, want, 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
