@@ -13,7 +13,6 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"os"
-	"os/exec"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -35,7 +34,6 @@ func Launch(t testing.TB, spki string) context.Context {
 	ctx, kill := chromedp.NewContext(context.Background(), chromedp.WithAllocatorOptions(
 		chromedp.ExecPath(peers.Find(t, "chromium", "google-chrome")),
 		chromedp.Env("HOME="+home, "XDG_CONFIG_HOME="+home, "XDG_CACHE_HOME="+home, "TMPDIR="+home),
-		chromedp.ModifyCmdFunc(atNormalPriority(t)),
 		chromedp.CombinedOutput(&output),
 		chromedp.StartTimeout(harness.Timeout),
 		chromedp.NoSandbox,
@@ -60,16 +58,6 @@ func Launch(t testing.TB, spki string) context.Context {
 		}
 	})
 	return ctx
-}
-
-// atNormalPriority takes CAP_SYS_NICE from a command. With it, Chromium runs at nice -8 and starves the other tests.
-func atNormalPriority(t testing.TB) func(*exec.Cmd) {
-	setpriv := peers.Find(t, "setpriv")
-	return func(cmd *exec.Cmd) {
-		cmd.Path = setpriv
-		cmd.Args = append([]string{setpriv, "--bounding-set=-sys_nice", "--inh-caps=-sys_nice", "--pdeathsig=KILL"},
-			cmd.Args...)
-	}
 }
 
 // SPKI returns the hash of a TLS server's public key, in Chromium's format. It verifies the server's certificate with roots.
