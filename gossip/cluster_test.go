@@ -13,7 +13,7 @@ func TestJoinAndLeave(t *testing.T) {
 		w := newWorld(t, lan)
 		defer w.stop()
 		w.startAll(5)
-		t.Logf("five members after %v", w.eventually("five members", time.Second, w.whole(5)))
+		t.Logf("five members after %v", w.eventually("five members", settling, w.whole(5)))
 		n3 := w.nodes["node3"]
 		if err := n3.Leave(5 * time.Second); err != nil {
 			t.Fatal(err)

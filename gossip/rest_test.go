@@ -23,7 +23,7 @@ func TestGossipRestsUntilThereIsNews(t *testing.T) {
 		w := newWorld(t, lan)
 		defer w.stop()
 		w.startAll(3)
-		w.eventually("three members", time.Second, w.whole(3))
+		w.eventually("three members", settling, w.whole(3))
 		time.Sleep(settling)
 		for _, news := range []string{"a", "b", "c"} {
 			w.eventually("all at rest", time.Minute, func() bool { time.Sleep(time.Second); return resting() == 3 })
