@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/internal/network"
@@ -37,6 +38,9 @@ func Isolate() {
 		os.Exit(0)
 	case errors.As(err, &exit) && exit.Exited():
 		os.Exit(exit.ExitCode())
+	case exit != nil: // ended by a signal
+		fmt.Fprintln(os.Stderr, exit)
+		os.Exit(1)
 	}
 	fmt.Fprintln(os.Stderr, "run in a network namespace:", err)
 	fmt.Fprintln(os.Stderr, "these tests need root; make quick runs those that do not")
@@ -59,9 +63,30 @@ func runIsolated() error {
 		cmd.Args[0] = os.Args[0]
 		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=/proc/%d/fd/%d", isolatedVar, os.Getpid(), outside.Fd()))
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		return cmd.Run()
+		return runInOwnSession(cmd)
 	})
+}
+
+// runInOwnSession runs cmd as the leader of a new session. Linux shares the processors evenly among sessions
+// ("autogroup" in sched(7)), so the browsers of one package cannot starve the programs of another.
+func runInOwnSession(cmd *exec.Cmd) error {
+	signals := make(chan os.Signal, 1) // the new session has no terminal to send it these
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGHUP)
+	defer signal.Stop(signals)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	exited := make(chan error)
+	go func() { exited <- cmd.Wait() }()
+	for {
+		select {
+		case s := <-signals:
+			_ = syscall.Kill(-cmd.Process.Pid, s.(syscall.Signal)) // fails only if all have exited
+		case err := <-exited:
+			return err
+		}
+	}
 }
 
 // Outside calls fn on the host that called Isolate, which may have internet access. The rules of network.Host.Do apply.
