@@ -102,7 +102,7 @@ func (u *upload) wrote(err error) {
 // noteResponse keeps a success from looking complete before the upload is. Clients such as curl would stop sending.
 func (u *upload) noteResponse(r *http.Response) {
 	u.status = r.StatusCode
-	if u.accepted() && !u.complete.Load() {
+	if u.accepted() && !u.complete.Load() || u.status/100 == 2 && u.failed.Load() {
 		r.Header.Del("Content-Length")
 	}
 }
@@ -114,7 +114,7 @@ func (u *upload) accepted() bool {
 
 // finish follows a complete response. A success must not look complete if the client or policy cuts its upload short.
 func (u *upload) finish(w http.ResponseWriter) {
-	stalled := u.accepted() && u.detach() && !u.sendRest(w)
+	stalled := u.accepted() && (!u.detach() || !u.sendRest(w)) // without detach, the socket is being closed
 	interrupted := u.socket != nil && (u.failed.Load() || u.ended.Load())
 	if stalled || interrupted && u.status/100 == 2 {
 		u.conn.cutShort.Store(true)
