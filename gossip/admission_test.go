@@ -34,7 +34,9 @@ func TestOneLinkIsDown(t *testing.T) {
 		if err := w.nodes["node3"].Update(); err != nil {
 			t.Fatal(err)
 		}
-		w.eventually("news of it by others", 10*time.Second, func() bool { return string(w.nodes["node2"].member("node3").Meta) == meta })
+		w.eventually("news of it by others", 10*pushPullInterval, func() bool { // gossip can miss a member
+			return string(w.nodes["node2"].member("node3").Meta) == meta
+		})
 		if a, b := w.nodes["node2"].state("node3"), w.nodes["node3"].state("node2"); a != Suspect || b != Suspect {
 			t.Errorf("to each other they are %s and %s", a, b)
 		}

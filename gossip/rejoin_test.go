@@ -34,7 +34,7 @@ func TestPartitionHeals(t *testing.T) {
 					}
 				}
 				w.net.Part()
-				worst = max(worst, w.eventually("healing", 1500*time.Millisecond, w.whole(5)))
+				worst = max(worst, w.eventually("healing", 5*rejoinInterval, w.whole(5))) // a join can miss a member
 			}
 		})
 	}

@@ -40,18 +40,18 @@ func TestSuspicionEndsTheRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, lan)
 		defer w.stop()
-		w.startAll(5)
+		w.startAll(gossipNodes + 1) // so a round of gossip misses nobody
 		time.Sleep(time.Minute)
-		w.crash("node5")
+		w.crash("node2")
 		dead := func() (n int) {
 			for _, node := range w.nodes {
-				if node.state("node5") == Dead {
+				if node.state("node2") == Dead {
 					n++
 				}
 			}
 			return n
 		}
 		w.eventually("the first notices", 15*time.Second, func() bool { return dead() > 0 })
-		w.eventually("all notice", 5*gossipInterval, func() bool { return dead() == 4 })
+		w.eventually("all notice", 5*gossipInterval, func() bool { return dead() == gossipNodes })
 	})
 }
