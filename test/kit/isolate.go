@@ -67,11 +67,15 @@ func runIsolated() error {
 	})
 }
 
-// runInOwnSession runs cmd as the leader of a new session. Linux shares the processors evenly among sessions
-// ("autogroup" in sched(7)), so the browsers of one package cannot starve the programs of another.
+// runInOwnSession runs cmd as the leader of a new session. Where autogroups are in effect (see sched(7)), each session
+// gets an even share of the processors. Then the browsers of one package do not starve the programs of another.
 func runInOwnSession(cmd *exec.Cmd) error {
 	signals := make(chan os.Signal, 1) // the new session has no terminal to send it these
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGHUP)
+	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGHUP} {
+		if !signal.Ignored(s) { // as under nohup
+			signal.Notify(signals, s)
+		}
+	}
 	defer signal.Stop(signals)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {

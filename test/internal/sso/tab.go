@@ -57,7 +57,7 @@ func (b *Tab) PressInRow(t *testing.T, label string) {
 	t.Helper()
 	const press = `(button => {
 		if (!button) return false;
-		button.scrollIntoView({block: "nearest"});
+		button.scrollIntoView({block: "center"});
 		const {x, y, width, height} = button.getBoundingClientRect();
 		if (!button.contains(document.elementFromPoint(x + width / 2, y + height / 2))) return false;
 		button.click();
