@@ -90,7 +90,9 @@ func (c *client) waitAnswer(t *testing.T, statement, text string) {
 // command returns a command that inherits no settings from the environment of the test.
 func command(name string, args []string, env ...string) *exec.Cmd {
 	cmd := exec.Command(name, args...)
-	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=/nonexistent", "LC_ALL=C.UTF-8"}, env...)
+	// No server here has a public certificate, and parsing the public authorities is most of a client's work.
+	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=/nonexistent", "LC_ALL=C.UTF-8",
+		"SSL_CERT_FILE=" + os.DevNull}, env...)
 	return cmd
 }
 

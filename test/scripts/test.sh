@@ -19,11 +19,12 @@ if [ $# -gt 0 ]; then
 fi
 
 failed=()
-# No result is cached: go test does not know that a test builds the agent, and would skip it after a change there.
 phase() {
 	printf '== %s (after %d s)\n' "$1" "$SECONDS"
-	run -count=1 -vet=off -timeout 20m "${@:2}" || failed+=("$1")
+	run -vet=off -timeout 20m "${@:2}" || failed+=("$1")
 }
+export GOGC=400 # linkers and simulations trade memory for time
+as_shipped=(-exec 'env -u GOGC') # agents keep their own setting
 export CGO_ENABLED=0 # as for the program, so that all builds share one cache
 builds='Test(Build[A-Z]|ListsOnlyGrow|ListsHaveAll|APIDiff)' # these tests run a compiler or npm
 loads='Test.*UpgradesUnderLoad' # these take all processors for as long as they last
@@ -32,14 +33,16 @@ without_deadlines='/curfew/test/(bench|house|model|mutants|scripts|sim)$'
 all=$(go list ./...)
 mapfile -t building < <(grep -rlE --include '*_test.go' "^func $builds" ./* | xargs dirname | sort -u)
 mapfile -t timed < <(grep -E "$with_deadlines" <<<"$all" | grep -vE "$without_deadlines")
-mapfile -t untimed < <(grep -E "$without_deadlines" <<<"$all"; grep -vE "$with_deadlines" <<<"$all")
+mapfile -t untimed < <(grep -E "$without_deadlines" <<<"$all" | grep -v /model$; grep -vE "$with_deadlines" <<<"$all")
 
 go list -test -deps -export ./... >/dev/null # compiles all tests
-phase "builds" -run "^$builds" "${building[@]}"
-phase "unit tests and simulations" -skip "^$builds" -p 4 "${untimed[@]}"
-phase "upgrades under load" -run "^$loads" ./test/upgrade
+phase "model of the cluster protocol" ./test/model
+# No other result is cached: go test does not know that a test builds the agent, and would skip it after a change there.
+phase "builds" -count=1 -run "^$builds" "${building[@]}"
+phase "unit tests and simulations" -count=1 -skip "^$builds" -p 4 "${untimed[@]}"
+phase "upgrades under load" -count=1 "${as_shipped[@]}" -run "^$loads" ./test/upgrade
 # Each of these packages has a network namespace of its own, and mostly waits. The longest begin first.
-phase "tests in real time" -skip "^$builds|^$loads" -p 4 \
+phase "tests in real time" -count=1 "${as_shipped[@]}" -skip "^$builds|^$loads" -p 4 \
 	./test/{databases,signin,web,cluster,clients,soak} ./proxy ./test/{dashboard,e2e,upgrade,hostile,zero,compat} \
 	"${timed[@]}"
 
