@@ -20,7 +20,8 @@ type SSH struct {
 	Key  string // the file of the client's private key
 }
 
-// OpenSSH starts an OpenSSH server that accepts the current user with a new key.
+// OpenSSH starts an OpenSSH server that accepts the current user with a new key. The user has a new home
+// directory there, so the shell reads no personal start-up files.
 func OpenSSH(t testing.TB) *SSH {
 	t.Helper()
 	dir := t.TempDir()
@@ -44,8 +45,9 @@ PermitRootLogin prohibit-password
 StrictModes no
 UsePAM no
 PidFile none
+SetEnv HOME=%s
 Subsystem sftp internal-sftp
-`, port, dir, dir)
+`, port, dir, dir, dir)
 	file := filepath.Join(dir, "sshd_config")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
