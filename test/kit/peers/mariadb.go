@@ -44,8 +44,8 @@ func accountsSQL(killPrivilege string) string {
 
 func startMariaDB(t testing.TB, dir serverDir, initSQL string, args ...string) string {
 	t.Helper()
-	dir.run(t, Find(t, "mariadb-install-db"), "--no-defaults", "--skip-test-db", "--auth-root-authentication-method=normal",
-		"--datadir="+dir.file("data"), "--tmpdir="+dir.path)
+	dir.initialize(t, Find(t, "mariadb-install-db"), "--no-defaults", "--skip-test-db",
+		"--auth-root-authentication-method=normal", "--datadir="+dir.file("data"), "--tmpdir="+dir.path)
 	return startMysqld(t, dir, Find(t, "mariadbd", "/usr/sbin/mariadbd"), initSQL, args)
 }
 

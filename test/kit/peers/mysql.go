@@ -47,7 +47,7 @@ func SecureMySQL(t testing.TB) Database {
 func startMySQL(t testing.TB, dir serverDir, initSQL string, args ...string) string {
 	t.Helper()
 	mysqld := filepath.Join(MySQLPrograms, "mysqld")
-	dir.run(t, mysqld, "--no-defaults", "--datadir="+dir.file("data"), "--tmpdir="+dir.path, "--innodb-buffer-pool-size=8M",
-		"--initialize-insecure")
+	dir.initialize(t, mysqld, "--no-defaults", "--datadir="+dir.file("data"), "--tmpdir="+dir.path,
+		"--innodb-buffer-pool-size=8M", "--initialize-insecure")
 	return startMysqld(t, dir, mysqld, initSQL, append(args, "--mysqlx=OFF"))
 }

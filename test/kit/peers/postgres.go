@@ -48,7 +48,8 @@ CREATE SCHEMA scratch AUTHORIZATION %[2]s;`, Admin.User, Alice.User)
 func startPostgres(t testing.TB, dir serverDir, ip, method string, args ...string) string {
 	t.Helper()
 	bin := filepath.Dir(Find(t, "/usr/lib/postgresql/*/bin/postgres"))
-	dir.run(t, filepath.Join(bin, "initdb"), "--no-sync", "-A", "trust", "-U", "postgres", "-D", dir.file("data"))
+	dir.initialize(t, filepath.Join(bin, "initdb"), "--no-sync", "--locale=C.UTF-8", "-A", "trust", "-U", "postgres",
+		"-D", dir.file("data"))
 	dir.write(t, "data/pg_hba.conf", "local all all trust\nhost all,replication all samenet "+method+"\n")
 	port := FreePort(t)
 	addr := fmt.Sprintf("%s:%d", ip, port)
