@@ -98,7 +98,7 @@ soak: build
 	$(GO) test ./test/sim -run TestMany -nodes 200 -v -count=1 -timeout 20m
 	$(GO) test ./test/sim -run TestMany -nodes 1000 -v -count=1 -timeout 60m
 	mkdir -p dist
-	$(GO) test ./test/soak -run TestBadWeek -seed $(SEED) -duration 1h -v -count=1 -timeout 80m \
+	$(GO) test ./test/soak -run TestBadWeek -seed $(SEED) -duration 1h -pause 40ms -v -count=1 -timeout 80m \
 		-artifacts -outputdir $(CURDIR)/dist
 
 bench-cluster: setup

@@ -83,7 +83,7 @@ func (w *world) runPostgres(ctx context.Context, u *user, id int) error {
 		if result.Err != nil {
 			return result.Err
 		}
-		time.Sleep(frameInterval)
+		time.Sleep(*pauseFlag)
 	}
 	return ctx.Err()
 }

@@ -16,6 +16,7 @@ import (
 var (
 	seedFlag     = flag.Uint64("seed", 1, "the seed of the schedule; 0: a random one")
 	durationFlag = flag.Duration("duration", time.Minute, "how long to go on, in whole rounds and at least one")
+	pauseFlag    = flag.Duration("pause", 100*time.Millisecond, "between two frames of a connection")
 )
 
 // liveUsers is the least number of people who are connected when a step begins.

@@ -22,9 +22,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-// frameInterval is the pause between two frames of a sender.
-const frameInterval = 40 * time.Millisecond
-
 // upstreams are the servers behind the agents. They listen on the loopback interface of the test. Each node reaches
 // them through taps on its own loopback interface, which use the same ports.
 type upstreams struct {
@@ -117,7 +114,7 @@ func sendFrames(out io.Writer, id int) {
 		if _, err := out.Write(frame{id, n, now()}.encode()); err != nil {
 			return
 		}
-		time.Sleep(frameInterval)
+		time.Sleep(*pauseFlag)
 	}
 }
 
