@@ -102,7 +102,7 @@ func (u *upload) wrote(err error) {
 // noteResponse keeps a success from looking complete before the upload is. Clients such as curl would stop sending.
 func (u *upload) noteResponse(r *http.Response) {
 	u.status = r.StatusCode
-	if u.accepted() && !u.complete.Load() || u.status/100 == 2 && u.failed.Load() {
+	if u.accepted() && !u.complete.Load() || u.interrupted() {
 		r.Header.Del("Content-Length")
 	}
 }
@@ -112,11 +112,15 @@ func (u *upload) accepted() bool {
 	return u.socket != nil && u.status/100 == 2 && u.sending.Err() == nil
 }
 
-// finish follows a complete response. A success must not look complete if the client or policy cuts its upload short.
+// interrupted reports whether the application has answered with a success, but the client or policy has cut the upload.
+func (u *upload) interrupted() bool {
+	return u.socket != nil && u.status/100 == 2 && (u.failed.Load() || u.ended.Load())
+}
+
+// finish follows a complete response. A success must not look complete if its upload is not.
 func (u *upload) finish(w http.ResponseWriter) {
 	stalled := u.accepted() && (!u.detach() || !u.sendRest(w)) // without detach, the socket is being closed
-	interrupted := u.socket != nil && (u.failed.Load() || u.ended.Load())
-	if stalled || interrupted && u.status/100 == 2 {
+	if stalled || u.interrupted() {
 		u.conn.cutShort.Store(true)
 		panic(http.ErrAbortHandler)
 	}

@@ -37,14 +37,17 @@ func TestSuccessIsAbortedIfTheRequestEndsBeforeItsBody(t *testing.T) {
 	u.finish(httptest.NewRecorder())
 }
 
-func TestSuccessHasNoLengthIfTheBodyHasFailed(t *testing.T) {
-	u, success := brokenUpload(t.Context())
-	if _, err := io.ReadAll(u); err == nil {
-		t.Fatal("the body was read")
-	}
-	_ = u.Close()
-	u.noteResponse(success)
-	if length := success.Header.Get("Content-Length"); length != "" {
-		t.Errorf("the client would take %s bytes for a complete success", length)
+func TestSuccessHasNoLengthIfTheUploadWasCut(t *testing.T) {
+	for _, by := range []string{"the client", "policy"} {
+		u, success := brokenUpload(t.Context())
+		u.ended.Store(by == "policy")
+		if _, err := io.ReadAll(u); err == nil {
+			t.Fatalf("cut by %s: the body was read", by)
+		}
+		_ = u.Close()
+		u.noteResponse(success)
+		if length := success.Header.Get("Content-Length"); length != "" {
+			t.Errorf("cut by %s: the client would take %s bytes for a complete success", by, length)
+		}
 	}
 }
