@@ -3,7 +3,7 @@
 // Package soak tests a bad week in an hour. Three real agents stand behind a real HAProxy. They relay PostgreSQL
 // transactions, SSH and websockets, while a seeded schedule ends sessions and breaks things.
 //
-//	go test ./test/soak -v -seed 7 -duration 1h -timeout 80m -artifacts
+//	go test ./test/soak -v -seed 7 -duration 1h -pause 40ms -timeout 80m -artifacts
 //
 // The seed fixes the schedule, but not the timing. With -artifacts, the logs of the agents stay.
 //
