@@ -112,7 +112,7 @@ func (u *upload) accepted() bool {
 	return u.socket != nil && u.status/100 == 2 && u.sending.Err() == nil
 }
 
-// interrupted reports whether the application has answered with a success, but the client or policy has cut the upload.
+// interrupted reports whether the answer is a success, although the body has failed or policy has ended the request.
 func (u *upload) interrupted() bool {
 	return u.socket != nil && u.status/100 == 2 && (u.failed.Load() || u.ended.Load())
 }
