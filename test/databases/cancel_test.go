@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -25,11 +26,32 @@ func testInterrupt(t *testing.T, c *client) {
 	release(0)
 }
 
+// javaClasses has the Java program for all servers. To compile it takes longer than to run it.
+type javaClasses struct {
+	dir    string
+	once   sync.Once
+	output []byte
+	err    error
+}
+
+// compiled returns the directory of the classes.
+func (j *javaClasses) compiled(t *testing.T) string {
+	t.Helper()
+	javac := command(peers.Find(t, "javac"),
+		[]string{"-J-XX:TieredStopAtLevel=1", "-d", j.dir, "programs/QueryTimeout.java"})
+	j.once.Do(func() { j.output, j.err = javac.CombinedOutput() })
+	if j.err != nil {
+		t.Fatalf("javac: %v\n%s", j.err, j.output)
+	}
+	return j.dir
+}
+
 // testJDBCQueryTimeout uses one JVM for all cells, because it starts slowly.
 func testJDBCQueryTimeout(t *testing.T, f *fixture) {
 	hostsFile, hosts := filepath.Join(t.TempDir(), "hosts"), "127.0.0.1 localhost"
 	args := []string{"-XX:TieredStopAtLevel=1", "-Djdk.net.hosts.file=" + hostsFile,
-		"-cp", "/usr/share/java/postgresql.jar:/usr/share/java/mariadb-java-client.jar", "programs/QueryTimeout.java", f.write}
+		"-cp", f.java.compiled(t) + ":/usr/share/java/postgresql.jar:/usr/share/java/mariadb-java-client.jar",
+		"QueryTimeout", f.write}
 	for _, at := range f.cells() {
 		c := f.newClient(t, at)
 		hosts += " " + c.serverName

@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) { harness.MainBusy(m) }
 
 var servers = []server{
 	{name: "mysql", start: peers.SecureMySQL, dialect: mysqlDialect(filepath.Join(peers.MySQLPrograms, "mysql"))},
@@ -54,10 +54,12 @@ var checks = []struct {
 }
 
 func TestDatabases(t *testing.T) {
+	java := &javaClasses{dir: t.TempDir()}
 	for _, s := range servers {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			f := newFixture(t, s)
+			f.java = java
 			for _, c := range checks {
 				if c.protocols == "" || strings.Contains(c.protocols, s.protocol) {
 					t.Run(c.name, func(t *testing.T) { c.run(t, f) })

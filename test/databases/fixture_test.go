@@ -79,6 +79,7 @@ type fixture struct {
 	db       peers.Database
 	services []service
 	agent    *agent
+	java     *javaClasses
 }
 
 func newFixture(t *testing.T, s server) *fixture {

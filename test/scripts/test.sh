@@ -41,10 +41,11 @@ phase "model of the cluster protocol" ./test/model
 phase "builds" -count=1 -run "^$builds" "${building[@]}"
 phase "unit tests and simulations" -count=1 -skip "^$builds" -p 4 "${untimed[@]}"
 phase "upgrades under load" -count=1 "${as_shipped[@]}" -run "^$loads" ./test/upgrade
-# Each of these packages has a network namespace of its own, and mostly waits. The longest begin first.
-phase "tests in real time" -count=1 "${as_shipped[@]}" -skip "^$builds|^$loads" -p 4 \
-	./test/{databases,signin,web,cluster,clients,soak} ./proxy ./test/{dashboard,e2e,upgrade,hostile,zero,compat} \
-	"${timed[@]}"
+# Each of these packages has a network namespace of its own, and runs several tests at a time. Those that mostly
+# wait run beside the longest ones. A fourth package would leave a browser too little of two processors.
+phase "tests in real time" -count=1 "${as_shipped[@]}" -skip "^$builds|^$loads" -p 3 \
+	./test/{databases,signin,zero,hostile,certificates} ./bpf ./test/{web,cluster} ./proxy \
+	./test/{soak,dashboard,upgrade,e2e,clients,compat} "${timed[@]}"
 
 printf '== done (after %d s)\n' "$SECONDS"
 [ ${#failed[@]} = 0 ] || { printf 'failed: %s\n' "${failed[@]}" >&2; exit 1; }

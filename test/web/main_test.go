@@ -11,4 +11,4 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) { harness.MainBusy(m) }

@@ -17,11 +17,16 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// parallel is the default of -parallel. The tests mostly wait.
-const parallel = "4"
-
 // Main runs the tests of a package in a network namespace of their own and exits. Call it in TestMain.
-func Main(m *testing.M) {
+// Four tests run at a time, because they mostly wait.
+func Main(m *testing.M) { runSuite(m, "4") }
+
+// MainBusy is Main for tests that each keep a processor busy, for example with a browser. Two run at a time.
+// More would finish no sooner, and each would come closer to its deadlines.
+func MainBusy(m *testing.M) { runSuite(m, "2") }
+
+// runSuite takes the default of -parallel.
+func runSuite(m *testing.M, parallel string) {
 	kit.Isolate()
 	flag.Parse()
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
