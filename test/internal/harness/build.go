@@ -29,8 +29,10 @@ func MainBusy(m *testing.M) { runSuite(m, "2") }
 func runSuite(m *testing.M, parallel string) {
 	kit.Isolate()
 	flag.Parse()
-	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
-		_ = f.Value.Set(parallel) // a number
+	given := false
+	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
+	if !given {
+		_ = flag.Set("test.parallel", parallel) // a number
 	}
 	os.Exit(m.Run())
 }
