@@ -161,3 +161,27 @@ func TestEndOfTheOldSessionSparesTheNewKey(t *testing.T) {
 		tunnels.Wait()
 	}
 }
+
+// One tunnel can still store the live session while another has learnt of its end.
+func TestLateStatusKeepsTheReasonOfAnEnd(t *testing.T) {
+	home := t.TempDir()
+	store := &Store{home: home, dir: filepath.Join(home, "agent")}
+	for round := range 10 {
+		key, err := NewKey()
+		if err == nil {
+			err = store.SaveLogin(key, api.Session{})
+		}
+		cert, loadErr := store.LoadKey()
+		if err != nil || loadErr != nil {
+			t.Fatal(err, loadErr)
+		}
+		var tunnels sync.WaitGroup
+		for _, end := range []*session.End{nil, nil, {}, nil, nil} {
+			tunnels.Go(func() { _ = store.SaveSession(cert, api.Session{Ended: end}) })
+		}
+		tunnels.Wait()
+		if last, err := store.LoadSession(); err != nil || last.Ended == nil {
+			t.Fatalf("round %d: the end is lost: %v", round, err)
+		}
+	}
+}

@@ -99,7 +99,13 @@ func workingDay(t *testing.T, r release, client, agent string) {
 	d.login(t)
 	conns := []net.Conn{d.localPort(t, "connect", "echo"), must(s.connect(t, d.files(t)))(t)}
 	if r != first {
-		conns = append(conns, d.localPort(t, "up", "--foreground"))
+		withUp := d
+		if client == onlySecond[0].program(t) {
+			// This client does not lock its directory. Two of its tunnels can overwrite the reason of an end.
+			withUp = newDesk(t, client, s)
+			withUp.login(t)
+		}
+		conns = append(conns, withUp.localPort(t, "up", "--foreground"))
 	}
 	d.signIn(t, r.extend()...)
 	for _, conn := range conns {
