@@ -5,7 +5,6 @@ package databases
 import (
 	"fmt"
 	"os/exec"
-	"path/filepath"
 )
 
 var postgresDialect = &dialect{
@@ -39,11 +38,7 @@ func psql(c *client, statements ...string) *exec.Cmd {
 	for _, s := range statements {
 		args = append(args, "-c", s)
 	}
-	program := "psql"
-	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/psql"); len(found) > 0 { // Debian's wrapper starts slowly
-		program = found[len(found)-1]
-	}
-	return command(program, args, "PGPASSWORD="+c.account.Password)
+	return command("psql", args, "PGPASSWORD="+c.account.Password)
 }
 
 func postgresURL(c *client) string {

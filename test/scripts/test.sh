@@ -36,6 +36,9 @@ mapfile -t timed < <(grep -E "$with_deadlines" <<<"$all" | grep -vE "$without_de
 mapfile -t untimed < <(grep -E "$without_deadlines" <<<"$all" | grep -v /model$; grep -vE "$with_deadlines" <<<"$all")
 
 go list -test -deps -export ./... >/dev/null # compiles all tests
+export CURFEW_TEST_PROGRAMS=$PWD/bin/test # see harness.Binary
+go build -o "$CURFEW_TEST_PROGRAMS/" ./cmd/curfew ./cmd/curfew-demo
+for dir in /usr/lib/postgresql/*/bin; do PATH=$dir:$PATH; done # Debian's wrapper of psql takes 0.1 s to start
 phase "model of the cluster protocol" ./test/model
 # No other result is cached: go test does not know that a test builds the agent, and would skip it after a change there.
 phase "builds" -count=1 -run "^$builds" "${building[@]}"

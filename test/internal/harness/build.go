@@ -52,7 +52,12 @@ func program(t testing.TB, name string) string {
 	return filepath.Join(dir, name)
 }
 
+// build returns the directory of the programs. make test builds them first and names it, which saves each suite a look
+// at all sources.
 var build = sync.OnceValues(func() (dir string, err error) {
+	if dir := os.Getenv("CURFEW_TEST_PROGRAMS"); dir != "" {
+		return dir, nil
+	}
 	err = kit.Outside(func() (err error) { dir, err = buildShared(); return err })
 	return dir, err
 })
