@@ -161,9 +161,13 @@ func (c *Cluster) receive(ctx context.Context) {
 // reportSpacing is the shortest time between two reports. A node that joins a large cluster sees many changes.
 const reportSpacing = 20 * time.Millisecond
 
-// reportChanges calls Config.Changed and Config.Remember without locks.
+// reportChanges calls Config.Changed and Config.Remember without locks. A slow disk in Remember does not delay Changed.
 func (c *Cluster) reportChanges(ctx context.Context) {
-	last, lastLeft := c.cfg.Remembered, c.cfg.Stopped
+	unstored := make(chan struct{}, 1)
+	var storing sync.WaitGroup
+	storing.Go(func() { c.rememberChanges(unstored) })
+	defer storing.Wait()
+	defer close(unstored)
 	var links <-chan struct{}
 	if watcher, ok := c.cfg.Carrier.(LinkWatcher); ok {
 		links = watcher.LinksChanged()
@@ -176,17 +180,25 @@ func (c *Cluster) reportChanges(ctx context.Context) {
 			c.cfg.Changed()
 		case <-c.changed:
 			c.rest.stir()
-			list := c.peers(func(k known) bool { return k.state != Left })
-			left := c.peers(func(k known) bool { return k.state == Left })
-			if !slices.Equal(list, last) || !slices.Equal(left, lastLeft) {
-				last, lastLeft = list, left
-				c.cfg.Remember(slices.Clone(list))
-			}
+			wake(unstored)
 			c.cfg.Changed()
 		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(reportSpacing):
+		}
+	}
+}
+
+// rememberChanges calls Config.Remember if the members have changed, until unstored is closed.
+func (c *Cluster) rememberChanges(unstored <-chan struct{}) {
+	last, lastLeft := c.cfg.Remembered, c.cfg.Stopped
+	for range unstored {
+		list := c.peers(func(k known) bool { return k.state != Left })
+		left := c.peers(func(k known) bool { return k.state == Left })
+		if !slices.Equal(list, last) || !slices.Equal(left, lastLeft) {
+			last, lastLeft = list, left
+			c.cfg.Remember(slices.Clone(list))
 		}
 	}
 }

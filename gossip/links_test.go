@@ -58,3 +58,27 @@ func TestChangesOfLinksAreReported(t *testing.T) {
 	wait(Alive, c.Send("b", []byte("hello")))
 	wait(Suspect, other.Close())
 }
+
+func TestSlowDiskDelaysNoReport(t *testing.T) {
+	own := runMesh(t, "a", authority{}.issue(t, "root", 1).issue(t, "a", 2))
+	reported, storing := make(chan struct{}, 1), make(chan struct{}, 1)
+	c, err := New(Config{Name: "a", Advertise: own.LocalAddr(), Carrier: own, Handler: &node{},
+		Meta: func() []byte { return nil }, Changed: func() { wake(reported) },
+		Remember: func([]mesh.Peer) { wake(storing); <-t.Context().Done() },
+		Removed:  func(string) bool { return false }, Log: slog.New(slog.DiscardHandler), Count: func(string) {}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.known["b"] = known{state: Dead}
+	done := make(chan struct{})
+	go func() { defer close(done); c.reportChanges(t.Context()) }()
+	t.Cleanup(func() { <-done; _ = c.Close() })
+	for _, event := range []chan struct{}{storing, reported, reported} {
+		wake(c.changed)
+		select {
+		case <-event:
+		case <-time.After(10 * time.Second):
+			t.Fatal("the report waits for the disk")
+		}
+	}
+}
