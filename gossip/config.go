@@ -72,7 +72,8 @@ type Config struct {
 	Seeds    []string // "host:port", where a name stands for all its addresses, or "srv:_service._proto.name"
 	Resolver Resolver
 	// Remembered are the members before the restart of this node, and Stopped are those that had left. Remember is
-	// called when either list changes, with the first one. Members has both. It can run at the same time as Changed.
+	// called when either list changes, with the first one. Members has both. Changed does not wait for Remember, so that
+	// orders reach a new member at once. After a crash in between, this node lacks that member until they meet again.
 	Remembered []mesh.Peer
 	Stopped    []mesh.Peer
 	Remember   func([]mesh.Peer)

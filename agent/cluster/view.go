@@ -70,6 +70,7 @@ func (n *Node) Nodes() api.ClusterInfo {
 	}
 	statuses, engine := n.statuses(), map[string]replication.Node{}
 	members := n.members.Members()
+	n.learnNames()
 	n.engine.MembersChanged() // reports come with a delay, and the next order must reach each member that is listed
 	for _, x := range n.engine.Nodes() {
 		engine[x.Name] = x

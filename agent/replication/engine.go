@@ -204,7 +204,9 @@ func (e *Engine) setState(p *peer, state MemberState) (appeared bool) {
 
 // Forget forgets a node that was removed from the cluster. It does not count for the majority any more.
 func (e *Engine) Forget(node string) {
+	e.changing.Lock() // or a reader with an older list of members would bring it back
 	e.quorum.forget(node)
+	e.changing.Unlock()
 	e.readMembers()
 	e.mu.Lock()
 	if p := e.peers[node]; p != nil && !p.currentState().reachable() {
