@@ -100,7 +100,7 @@ func workingDay(t *testing.T, r release, client, agent string) {
 	conns := []net.Conn{d.localPort(t, "connect", "echo"), must(s.connect(t, d.files(t)))(t)}
 	if r != first {
 		withUp := d
-		if client == onlySecond[0].program(t) {
+		if r == onlySecond[0] && client == r.program(t) {
 			// This client does not lock its directory. Two of its tunnels can overwrite the reason of an end.
 			withUp = newDesk(t, client, s)
 			withUp.login(t)

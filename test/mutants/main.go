@@ -95,7 +95,7 @@ func (m *mutant) try(ctx context.Context, root, dir string) (noticed string, err
 	cmd.WaitDelay = 10 * time.Second
 	cmd.Dir = root
 	// In the environment, so that the overlay also applies to agents that a test builds.
-	cmd.Env = append(os.Environ(), strings.TrimSpace("GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay))
+	cmd.Env = append(os.Environ(), "CURFEW_TEST_PROGRAMS=", strings.TrimSpace("GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay))
 	out, err := cmd.CombinedOutput()
 	switch exit := (*exec.ExitError)(nil); {
 	case err == nil:

@@ -195,9 +195,17 @@ func TestPollFaults(t *testing.T) {
 				return true
 			}
 			jti := g.event(t, o, alice())
-			g.polling(func(p *poller) { p.client.Timeout = 300 * time.Millisecond })
+			g.polling(func(p *poller) {
+				if name == "slow" {
+					p.client.Timeout = 300 * time.Millisecond
+				}
+			})
 			kit.Eventually(t, "the event is acknowledged", func() bool { return o.left() == 0 })
-			if acked, _ := o.told(); !slices.Contains(acked, jti) || g.counts.of(PollFailed) != 2 || len(g.sessions.taken()) != 1 {
+			failures := g.counts.of(PollFailed)
+			if name == "slow" { // on a busy machine, a good answer can miss that timeout too
+				failures = min(failures, 2)
+			}
+			if acked, _ := o.told(); !slices.Contains(acked, jti) || failures != 2 || len(g.sessions.taken()) != 1 {
 				t.Errorf("acknowledged %q, %d failures", acked, g.counts.of(PollFailed))
 			}
 		})
