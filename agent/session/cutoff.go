@@ -23,36 +23,58 @@ type cutoffs struct {
 
 const cutoffSweep = time.Second // the shortest time between two sweeps
 
+// storedCutoff is a cutoff as it is stored and sent, with its meaning. A merge never changes the meaning.
 type storedCutoff struct {
 	Cutoff
+	meaning
 	unsaved bool // it may not be on the disk yet
 }
 
-// put adds a cutoff, or merges it with the stored one. It returns the stored cutoff, and whether that is new or
+// rule is a kind of cutoff: endRule, markRule, lockRule or unlockRule. Methods that get a table need its lock held.
+type rule interface {
+	// check returns an error if the fields of w do not fit the kind.
+	check(w *Cutoff) error
+	// ends reports whether w ends a session that belongs to its target.
+	ends(t *Table, w *Cutoff, s *Session) bool
+	// forgetAt returns when w is deleted.
+	forgetAt(t *Table, w *Cutoff) Instant
+}
+
+// is reports whether a cutoff is of the kind R.
+func is[R rule](w *storedCutoff) bool {
+	_, ok := w.rule.(R)
+	return ok
+}
+
+// put adds w itself, or merges it with the stored cutoff. It returns the stored cutoff, and whether that is new or
 // changed.
-func (c *cutoffs) put(w Cutoff) (now *storedCutoff, news bool) {
-	list := c.byScope[w.scope()]
-	for _, old := range list {
-		if !old.mergesWith(&w) {
+func (c *cutoffs) put(w *storedCutoff) (now *storedCutoff, news bool) {
+	scope := w.scope()
+	for _, old := range c.byScope[scope] {
+		if !old.mergesWith(&w.Cutoff) {
 			continue
 		}
-		merged := mergeCutoffs(old.Cutoff, w)
+		merge := mergeCutoffs
+		if is[markRule](w) {
+			merge = mergeMarks
+		}
+		merged := merge(old.Cutoff, w.Cutoff)
 		if merged == old.Cutoff {
 			return old, false
 		}
-		*old = storedCutoff{merged, true}
+		old.Cutoff, old.unsaved = merged, true
 		c.version++
 		return old, true
 	}
-	now = &storedCutoff{w, true}
-	c.byScope[w.scope()] = append(list, now)
-	if w.kind() == kindLock {
-		c.locks[now] = true
-		c.owned.add(now)
+	w.unsaved = true
+	c.byScope[scope] = append(c.byScope[scope], w)
+	if is[lockRule](w) {
+		c.locks[w] = true
+		c.owned.add(w)
 	}
 	c.count++
 	c.version++
-	return now, true
+	return w, true
 }
 
 func (w *Cutoff) mergesWith(o *Cutoff) bool {
@@ -62,15 +84,17 @@ func (w *Cutoff) mergesWith(o *Cutoff) bool {
 
 // putCutoffLocked is put for a cutoff that may be too old: the node that sent it has not deleted it yet. It returns
 // nil for that.
-func (t *Table) putCutoffLocked(w Cutoff, now Instant) (stored *storedCutoff, news bool) {
-	forget := t.forgetCutoffAtLocked(&w)
+func (t *Table) putCutoffLocked(w *storedCutoff) (stored *storedCutoff, news bool) {
+	now := t.cfg.Clock.Boot()
+	w.Learned = now
+	forget := w.rule.forgetAt(t, &w.Cutoff)
 	if forget <= now {
 		return nil, false
 	}
-	switch w.kind() {
-	case kindMark:
-		t.noteIssuerLocked(w.mark())
-	case kindUnlock:
+	switch r := w.rule.(type) {
+	case markRule:
+		t.noteIssuerLocked(w.to.issuer, r)
+	case unlockRule:
 		forget = now // its lock is deleted earlier now
 	}
 	t.cutoffs.sweep = min(t.cutoffs.sweep, max(forget, now.Add(cutoffSweep)))
@@ -89,7 +113,7 @@ func mergeCutoffs(a, b Cutoff) Cutoff {
 		out = b
 	}
 	out.Fresh = max(a.Fresh, b.Fresh)
-	if until := max(a.keptUntil(), b.keptUntil()); out.kind() != kindMark && until > out.keptUntil() {
+	if until := max(a.keptUntil(), b.keptUntil()); until > out.keptUntil() {
 		if out.Keep = time.Duration(until - out.Before); out.Keep >= MaxLifetime {
 			out.Keep = 0 // which means MaxLifetime
 		}
@@ -100,11 +124,7 @@ func mergeCutoffs(a, b Cutoff) Cutoff {
 // compareCutoffs orders two cutoffs of one scope and origin by their time. Before alone is not enough: the boots of a
 // node without a cluster share one origin, and its clock starts again at each.
 func compareCutoffs(a, b *Cutoff) int {
-	switch {
-	case a.kind() == kindMark:
-		return cmp.Or(a.End.At.Compare(b.End.At), cmp.Compare(a.Before, b.Before), compareEnds(&a.End, &b.End),
-			cmp.Compare(a.Keep, b.Keep))
-	case a.Origin == Origin{} && a.Learned != 0 && b.Learned != 0: // the store converts Learned to this boot
+	if a.Origin == (Origin{}) && a.Learned != 0 && b.Learned != 0 { // the store converts Learned to this boot
 		return cmp.Compare(min(Instant(a.Before), a.Learned), min(Instant(b.Before), b.Learned))
 	}
 	return cmp.Compare(a.Before, b.Before)
@@ -113,11 +133,29 @@ func compareCutoffs(a, b *Cutoff) int {
 func (w *Cutoff) keptUntil() OriginTime { return w.Before + OriginTime(cmp.Or(w.Keep, MaxLifetime)) }
 
 // check returns an error if a cutoff is invalid.
-func (w *Cutoff) check() error {
-	if w.Before <= 0 || w.End.Reason == "" || w.Keep < 0 || w.Keep > MaxLifetime || w.Fresh < 0 || w.Fresh != 0 && (w.Issuer == "" || w.SID == UnnamedSID) ||
-		w.kind() != kindEnd && w.End.At.IsZero() ||
-		w.Issuer != "" && w.Subject == "" && w.SID == "" || w.SID != "" && (w.Issuer == "" || (w.Subject != "") != (w.SID == UnnamedSID)) {
-		return fmt.Errorf("cutoff of %q (session %q at %q) before %d: invalid", w.Subject, w.SID, w.Issuer, w.Before)
+func (w *storedCutoff) check() (err error) {
+	switch {
+	case w.Before <= 0 || w.Fresh < 0 || w.Keep < 0 || w.Keep > MaxLifetime:
+		err = errors.New("a time is out of range")
+	case w.End.Reason == "":
+		err = errors.New("it has no reason")
+	default:
+		err = w.rule.check(&w.Cutoff)
+	}
+	if err != nil {
+		return fmt.Errorf("cutoff of %q (session %q at %q) before %d: invalid: %w",
+			w.Subject, w.SID, w.Issuer, w.Before, err)
+	}
+	return nil
+}
+
+// checkDated is the check of the kinds that last by the wall clock.
+func checkDated(w *Cutoff) error {
+	switch {
+	case w.End.At.IsZero():
+		return errors.New("it has no date")
+	case w.Subject == "" || w.SID != "":
+		return errors.New("it needs a subject, and no session of a provider")
 	}
 	return nil
 }
@@ -133,45 +171,47 @@ func (t *Table) Raise(w Cutoff) (news bool, endings []Ending, err error) {
 // RaiseAndTell is Raise, and calls tell for a new cutoff as soon as the sessions with live connections have ended. So
 // the caller can tell other nodes before the remaining sessions end and before the disk has answered.
 func (t *Table) RaiseAndTell(w Cutoff, tell func()) (news bool, endings []Ending, err error) {
-	if err := w.check(); err != nil {
+	decoded := decodeCutoff(w)
+	if err := decoded.check(); err != nil {
 		return false, nil, err
 	}
 	defer t.forgetCutoffs()
 	t.mu.Lock()
-	now := t.cfg.Clock.Boot()
-	w.Learned = now
-	if w.kind() == kindMark { // there can be many, and the node that made one can make it again
-		news = t.keepLocked(w)
+	if is[markRule](decoded) { // there can be many, and the node that made one can make it again
+		news = t.keepLocked(decoded)
 		t.mu.Unlock()
 		return news, nil, nil
 	}
-	m, news := t.putCutoffLocked(w, now)
-	if m == nil {
+	stored, news := t.putCutoffLocked(decoded)
+	if stored == nil {
 		t.mu.Unlock()
 		return false, nil, nil
 	}
-	w, unsaved := m.Cutoff, m.unsaved
+	raised := *stored
 	t.mu.Unlock()
 	if news {
-		to := w.target()
-		inUse := t.endInUse(w.End, func(e *entry) bool {
-			if e.identity == nil || !to.includes(&e.identity.Identity, e.SID) {
-				return false
-			}
-			s := t.sessionLocked(e)
-			return t.endsLocked(&w, &s)
-		})
+		inUse := t.endInUse(raised.End, func(e *entry) bool { return t.endsLocked(&raised, e) })
 		tell()
-		endings, err = t.EndAll(t.endedBy(&w), w.End)
+		endings, err = t.EndAll(t.endedBy(&raised), raised.End)
 		endings, err = append(inUse, endings...), errors.Join(err, t.Settle(inUse))
 	}
-	if unsaved { // also after an earlier call that failed or has not returned
-		err = errors.Join(err, t.saveCutoff(w))
+	if raised.unsaved { // also after an earlier call that failed or has not returned
+		err = errors.Join(err, t.saveCutoff(stored, raised.Cutoff))
 	}
 	return news, endings, err
 }
 
-func (t *Table) saveCutoff(w Cutoff) error {
+// endsLocked reports whether a cutoff ends a session.
+func (t *Table) endsLocked(w *storedCutoff, e *entry) bool {
+	if e.identity == nil || !w.to.includes(&e.identity.Identity, e.SID) {
+		return false
+	}
+	s := t.sessionLocked(e)
+	return w.rule.ends(t, &w.Cutoff, &s)
+}
+
+// saveCutoff writes w, a copy of a stored cutoff, to the disk.
+func (t *Table) saveCutoff(stored *storedCutoff, w Cutoff) error {
 	if t.cfg.Cutoffs != nil {
 		if err := t.cfg.Cutoffs.SaveCutoff(w); err != nil {
 			return err
@@ -179,10 +219,8 @@ func (t *Table) saveCutoff(w Cutoff) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, m := range t.cutoffs.byScope[w.scope()] {
-		if m.Cutoff == w {
-			m.unsaved = false
-		}
+	if stored.Cutoff == w {
+		stored.unsaved = false
 	}
 	return nil
 }
@@ -219,57 +257,19 @@ func (t *Table) RestoreCutoff(w Cutoff) {
 	if w.Learned == 0 {
 		w.Learned = t.cfg.Clock.Boot()
 	}
-	if w.kind() == kindMark {
-		t.noteIssuerLocked(w.mark())
+	m, _ := t.cutoffs.put(decodeCutoff(w))
+	if mark, ok := m.rule.(markRule); ok {
+		t.noteIssuerLocked(m.to.issuer, mark)
 	}
-	m, _ := t.cutoffs.put(w)
 	m.unsaved, t.cutoffs.sweep = false, 0
 }
 
-// cutoffForLocked returns a cutoff that ends the session, or false.
-func (t *Table) cutoffForLocked(s *Session) (Cutoff, bool) {
+// cutoffForLocked returns a cutoff that ends the session, or false. The cutoff is guarded by Table.mu.
+func (t *Table) cutoffForLocked(s *Session) (*storedCutoff, bool) {
 	for w := range t.cutoffs.of(&s.Identity, s.SID) {
-		if t.endsLocked(&w.Cutoff, s) {
-			return w.Cutoff, true
+		if w.rule.ends(t, &w.Cutoff, s) {
+			return w, true
 		}
 	}
-	return Cutoff{}, false
-}
-
-// endsLocked reports whether a cutoff ends a session that it applies to.
-func (t *Table) endsLocked(w *Cutoff, s *Session) bool {
-	switch w.kind() {
-	case kindLock:
-		return t.inForceLocked(w) || s.evades(w) || t.bornBeforeLocked(s.Origin, s.Born, w)
-	case kindMark:
-		return s.evades(w)
-	}
-	return s.stale(w) || s.evades(w) || t.bornBeforeLocked(s.Origin, s.Born, w)
-}
-
-// bornBeforeLocked reports whether a session that began at born is older than the cutoff. If the clock of the cutoff
-// cannot be read any more, because its node is gone, the cutoff ends the sessions that existed when this node learned
-// of it.
-func (t *Table) bornBeforeLocked(o Origin, born OriginTime, w *Cutoff) bool {
-	if w.SID != "" && w.SID != UnnamedSID && w.Fresh == 0 { // a provider's session that has ended cannot begin a session here
-		return true
-	}
-	alone := Origin{} // a node without a cluster: its boots have no numbers
-	if o == w.Origin && o != alone {
-		return born < w.Before
-	}
-	b, known := t.cfg.Timebase.Local(o, born)
-	if !known {
-		return true
-	}
-	at, known := t.cfg.Timebase.Local(w.Origin, w.Before)
-	switch {
-	case !known && w.Fresh != 0: // the caller has checked the time of the authentication, which needs no clock
-		return false
-	case w.Origin == alone:
-		at = min(at, w.Learned)
-	case !known:
-		at = w.Learned.Add(timingError)
-	}
-	return b < at
+	return nil, false
 }

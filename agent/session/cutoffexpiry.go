@@ -47,10 +47,10 @@ func (t *Table) forgetCutoffs() {
 func (t *Table) forgetSome(now Instant, unlocks bool) {
 	t.eachScope(func(scope cutoffScope, list []*storedCutoff) {
 		kept := slices.DeleteFunc(list, func(m *storedCutoff) bool {
-			if (m.kind() == kindUnlock) != unlocks {
+			if is[unlockRule](m) != unlocks {
 				return false
 			}
-			if end := t.forgetCutoffAtLocked(&m.Cutoff); end > now {
+			if end := m.rule.forgetAt(t, &m.Cutoff); end > now {
 				t.cutoffs.sweep = min(t.cutoffs.sweep, max(end, now.Add(cutoffSweep)))
 				return false
 			}
@@ -69,27 +69,10 @@ func (t *Table) forgetSome(now Instant, unlocks bool) {
 	})
 }
 
-// forgetCutoffAtLocked returns when a cutoff is deleted. If its clock cannot be read, the wall clock decides: then
-// all nodes delete it at about the same time, and none learns it again from another.
-func (t *Table) forgetCutoffAtLocked(w *Cutoff) Instant {
-	keep := cmp.Or(w.Keep, MaxLifetime)
-	switch w.kind() {
-	case kindLock: // it still makes its users authenticate again
-		end, _ := t.lockEndLocked(w)
-		if end.IsZero() {
-			return t.cfg.Clock.Boot().Add(MaxLifetime) // look again then
-		}
-		return t.instantLocked(end.Add(ReauthenticateFor))
-	case kindMark, kindUnlock: // many at once, because a sweep looks at all cutoffs
-		return t.instantLocked(w.End.At.Add(keep + time.Hour).Truncate(time.Hour))
-	}
-	if at, known := t.cfg.Timebase.Local(w.Origin, w.Before); known && w.Origin != (Origin{}) {
-		return at.Add(keep)
-	}
-	if w.End.At.IsZero() {
-		return w.Learned.Add(keep)
-	}
-	return t.instantLocked(w.End.At.Add(keep))
+// hourAfterLocked returns the first full hour after w.Keep has passed. So many cutoffs expire at once, which matters
+// because a sweep looks at all.
+func (t *Table) hourAfterLocked(w *Cutoff) Instant {
+	return t.instantLocked(w.End.At.Add(cmp.Or(w.Keep, MaxLifetime) + time.Hour).Truncate(time.Hour))
 }
 
 // instantLocked returns when the wall clock will show a time, or two MaxLifetimes from now if that is earlier.

@@ -14,7 +14,7 @@ type passes struct {
 
 // pass is one pass over all sessions, for several cutoffs.
 type pass struct {
-	cutoffs []*Cutoff
+	cutoffs []*storedCutoff
 	ended   [][]ID        // the sessions that each cutoff ends
 	done    chan struct{} // closed when ended is complete
 }
@@ -24,7 +24,7 @@ const leavesAtOnce = 1 << 8
 
 // endedBy returns the live sessions that a stored cutoff ends. Calls that arrive at the same time share one pass.
 // Sessions that are added during the pass are checked against all cutoffs when they are added.
-func (t *Table) endedBy(w *Cutoff) []ID {
+func (t *Table) endedBy(w *storedCutoff) []ID {
 	t.passes.mu.Lock()
 	p := t.passes.next
 	first := p == nil
@@ -61,8 +61,7 @@ func (p *pass) visitLocked(t *Table, e *entry, byScope map[cutoffScope][]int) {
 	user := &e.identity.Identity
 	for scope := range scopesOf(user, e.SID) {
 		for _, i := range byScope[scope] {
-			s := t.sessionLocked(e)
-			if to := p.cutoffs[i].target(); to.includes(user, e.SID) && t.endsLocked(p.cutoffs[i], &s) {
+			if t.endsLocked(p.cutoffs[i], e) {
 				p.ended[i] = append(p.ended[i], e.id)
 			}
 		}

@@ -2,19 +2,12 @@
 
 package session
 
-import (
-	"strings"
-	"time"
-)
+import "time"
 
 // FreshFrom returns t as a value for Cutoff.Fresh. It rounds up, because the claim auth_time has whole seconds.
 func FreshFrom(t time.Time) int64 {
 	return t.Add(time.Second - 1).Unix()
 }
-
-// EmailSubject returns a value for Cutoff.Subject that applies to everybody with an email address, also to users who
-// are not signed in.
-func EmailSubject(email string) string { return emailSubject + strings.ToLower(email) }
 
 // stale reports whether the cutoff requires a more recent authentication than the user has (claim auth_time). It also returns true
 // if the provider does not report the time. It has no tolerance for clocks, because an attacker may have authenticated only seconds
@@ -39,7 +32,7 @@ func (t *Table) FreshSince(user Identity, sid string) time.Time {
 	defer t.mu.Unlock()
 	var latest int64
 	for w := range t.cutoffs.of(&user, sid) {
-		if w.kind() == kindEnd {
+		if is[endRule](w) {
 			latest = max(latest, w.Fresh)
 		}
 	}

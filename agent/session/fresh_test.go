@@ -235,11 +235,11 @@ func TestInvalidFreshCutoffs(t *testing.T) {
 		"without name": func(w *Cutoff) { w.SID = UnnamedSID },
 	} {
 		w := good
-		if spoil(&w); w.check() == nil {
+		if spoil(&w); decodeCutoff(w).check() == nil {
 			t.Errorf("%s: %+v is accepted", name, w)
 		}
 	}
-	if err := good.check(); err != nil {
+	if err := decodeCutoff(good).check(); err != nil {
 		t.Error(err)
 	}
 }

@@ -35,33 +35,29 @@ type Lock struct {
 
 // Cutoffs returns the cutoffs to raise for a lock that begins now.
 func (l *Lock) Cutoffs(origin Origin, now Instant) []Cutoff {
-	var subjects []string
-	switch {
-	case l.Name != "" && l.Issuer != "":
-		subjects = append(subjects, localSubject+l.Issuer+separator+l.Name)
-	case l.Name != "":
-		subjects = append(subjects, nameSubject+l.Name)
+	var targets []target
+	if l.Name != "" {
+		targets = append(targets, target{issuer: l.Issuer, name: l.Name})
 	}
 	if l.Group != "" {
-		subjects = append(subjects, groupSubject+l.Group)
+		targets = append(targets, target{group: l.Group})
 	}
 	for i := range l.Users {
-		subjects = append(subjects, lockedUser(&l.Users[i]))
+		targets = append(targets, userTarget(&l.Users[i]))
 	}
-	list := make([]Cutoff, len(subjects))
-	for i, subject := range subjects {
-		list[i] = Cutoff{Issuer: lockIssuer + l.ID, Subject: subject, Origin: origin, Before: OriginTime(now),
-			Keep: l.For, End: l.End, Fresh: FreshFrom(l.End.At)} // with Fresh, older nodes take it without a clock
+	// With Fresh, older nodes take it without a clock.
+	w := Cutoff{Origin: origin, Before: OriginTime(now), Keep: l.For, End: l.End, Fresh: FreshFrom(l.End.At)}
+	list := make([]Cutoff, len(targets))
+	for i, to := range targets {
+		list[i] = meaning{rule: lockRule{id: l.ID}, to: to}.encode(w)
 	}
 	return list
 }
 
-func lockedUser(i *Identity) string { return userSubject + i.Issuer + separator + i.Subject }
-
 // Unlock returns the cutoff to raise to lift a lock. end says who lifts it, why and when.
 func (l *Lock) Unlock(origin Origin, now Instant, end End) Cutoff {
-	return Cutoff{Issuer: unlockIssuer + l.ID, Subject: l.ID, Origin: origin, Before: OriginTime(now), End: end,
-		Fresh: FreshFrom(end.At)}
+	unlock := meaning{unlockRule{l.ID}, target{subject: l.ID}, true}
+	return unlock.encode(Cutoff{Origin: origin, Before: OriginTime(now), End: end, Fresh: FreshFrom(end.At)})
 }
 
 // LockedError means that a lock refuses a session.
@@ -84,7 +80,27 @@ func (e *LockedError) Error() string {
 	return text
 }
 
-func (w *Cutoff) lockID() string { return strings.TrimPrefix(w.Issuer, lockIssuer) }
+// lockRule ends and refuses all sessions of its target.
+type lockRule struct {
+	id    string
+	owner string // see Lock.Owner
+}
+
+func (lockRule) check(w *Cutoff) error { return checkDated(w) }
+
+func (r lockRule) ends(t *Table, w *Cutoff, s *Session) bool {
+	_, ended := r.endedAt(t, w)
+	return !ended || s.evades(w, false) || t.bornBeforeLocked(s.Origin, s.Born, w)
+}
+
+// forgetAt keeps a lock after its end, because it still makes its users authenticate again.
+func (r lockRule) forgetAt(t *Table, w *Cutoff) Instant {
+	end, _ := r.endedAt(t, w)
+	if end.IsZero() {
+		return t.cfg.Clock.Boot().Add(MaxLifetime) // look again then
+	}
+	return t.instantLocked(end.Add(ReauthenticateFor))
+}
 
 func (w *Cutoff) lockExpiry() time.Time {
 	if w.Keep == 0 {
@@ -93,18 +109,37 @@ func (w *Cutoff) lockExpiry() time.Time {
 	return w.End.At.Add(w.Keep)
 }
 
-// lockEndLocked returns when a lock has ended. It returns false for a lock that is in force.
-func (t *Table) lockEndLocked(w *Cutoff) (time.Time, bool) {
-	if unlocks := t.cutoffs.byScope[cutoffScope{issuer: unlockIssuer + w.lockID()}]; len(unlocks) > 0 {
+// endedAt returns when a lock has ended. It returns false for a lock that is in force.
+func (r lockRule) endedAt(t *Table, w *Cutoff) (time.Time, bool) {
+	if unlocks := t.cutoffs.byScope[unlockScope(r.id)]; len(unlocks) > 0 {
 		return unlocks[0].End.At, true
 	}
 	expiry := w.lockExpiry()
 	return expiry, !expiry.IsZero() && !t.cfg.Clock.Wall().Before(expiry)
 }
 
-func (t *Table) inForceLocked(w *Cutoff) bool {
-	_, ended := t.lockEndLocked(w)
-	return w.kind() == kindLock && !ended
+// unlockRule lifts the lock with its ID.
+type unlockRule struct{ id string }
+
+func (unlockRule) check(w *Cutoff) error { return checkDated(w) }
+
+func (unlockRule) ends(*Table, *Cutoff, *Session) bool { return false }
+
+func (unlockRule) forgetAt(t *Table, w *Cutoff) Instant { return t.hourAfterLocked(w) }
+
+// lock returns the rule of a lock's cutoff, and the zero value for other kinds.
+func (w *storedCutoff) lock() lockRule {
+	r, _ := w.rule.(lockRule)
+	return r
+}
+
+// inForceLocked reports whether a cutoff belongs to a lock that is in force.
+func (t *Table) inForceLocked(w *storedCutoff) bool {
+	if !is[lockRule](w) {
+		return false
+	}
+	_, ended := w.lock().endedAt(t, &w.Cutoff)
+	return !ended
 }
 
 // pinLocked adds a user to the locks on one of the user's names.
@@ -113,9 +148,8 @@ func (t *Table) pinLocked(i *Identity) {
 		return
 	}
 	for _, w := range slices.Collect(t.cutoffs.of(i, "")) {
-		if t.inForceLocked(&w.Cutoff) && w.target().name != "" {
-			pin := w.Cutoff
-			pin.Subject = lockedUser(i)
+		if t.inForceLocked(w) && w.to.name != "" {
+			pin := decodeCutoff(meaning{rule: w.rule, to: userTarget(i)}.encode(w.Cutoff))
 			t.keepLocked(pin)
 		}
 	}
@@ -141,7 +175,7 @@ func (t *Table) checkLocksLocked(user *Identity) error {
 func (t *Table) lockForLocked(user *Identity) (Cutoff, bool) {
 	if len(t.cutoffs.locks) > 0 {
 		for w := range t.cutoffs.of(user, "") {
-			if t.inForceLocked(&w.Cutoff) {
+			if t.inForceLocked(w) {
 				return w.Cutoff, true
 			}
 		}
@@ -158,11 +192,12 @@ func (t *Table) locksAmong(cutoffs iter.Seq[*storedCutoff]) []Lock {
 	t.mu.Lock()
 	n := 0
 	for w := range cutoffs {
-		if t.inForceLocked(&w.Cutoff) {
-			if byID[w.lockID()] == nil {
-				byID[w.lockID()] = &Lock{ID: w.lockID()}
+		if t.inForceLocked(w) {
+			id := w.lock().id
+			if byID[id] == nil {
+				byID[id] = &Lock{ID: id}
 			}
-			byID[w.lockID()].add(&w.Cutoff)
+			byID[id].add(w)
 		}
 		if n++; n%scopesAtOnce == 0 { // a directory can have many locks, and kills must not wait
 			t.mu.Unlock()
@@ -173,7 +208,9 @@ func (t *Table) locksAmong(cutoffs iter.Seq[*storedCutoff]) []Lock {
 	t.mu.Unlock()
 	list := make([]Lock, 0, len(byID))
 	for _, l := range byID {
-		slices.SortFunc(l.Users, func(a, b Identity) int { return cmp.Compare(lockedUser(&a), lockedUser(&b)) })
+		slices.SortFunc(l.Users, func(a, b Identity) int {
+			return cmp.Or(cmp.Compare(a.Issuer, b.Issuer), cmp.Compare(a.Subject, b.Subject))
+		})
 		l.Users = slices.CompactFunc(l.Users, equalIdentity) // several nodes can raise the same lock
 		list = append(list, *l)
 	}
@@ -182,8 +219,8 @@ func (t *Table) locksAmong(cutoffs iter.Seq[*storedCutoff]) []Lock {
 }
 
 // add adds what one of its cutoffs says to a lock.
-func (l *Lock) add(w *Cutoff) {
-	to := w.target()
+func (l *Lock) add(w *storedCutoff) {
+	to := &w.to
 	l.End, l.For, l.Group = w.End, w.Keep, cmp.Or(l.Group, to.group)
 	if to.name != "" {
 		l.Name, l.Issuer = to.name, to.issuer

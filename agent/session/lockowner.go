@@ -2,23 +2,11 @@
 
 package session
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
-// A program that makes locks must find them again, on any node. So their IDs have the form CLIENT.KEY.RANDOM, and
-// CLIENT.KEY is their owner. The IDs of operators' locks have no dot.
-
-// Owner returns the owner of a lock, or "" for a lock of an operator.
+// Owner returns the owner of a lock, or "" for a lock of an operator. A program gives its locks IDs of the form
+// CLIENT.KEY.RANDOM, and finds them again by CLIENT.KEY, their owner.
 func (l *Lock) Owner() string { return ownerOf(l.ID) }
-
-func ownerOf(id string) string { return id[:max(strings.LastIndexByte(id, '.'), 0)] }
-
-func clientOf(owner string) string {
-	client, _, _ := strings.Cut(owner, ".")
-	return client
-}
 
 // ownedLocks indexes the cutoffs of locks with an owner, also of lifted ones. The zero value is ready.
 type ownedLocks struct {
@@ -27,7 +15,7 @@ type ownedLocks struct {
 }
 
 func (o *ownedLocks) add(w *storedCutoff) {
-	owner := ownerOf(w.lockID())
+	owner := w.lock().owner
 	if owner == "" {
 		return
 	}
@@ -39,7 +27,7 @@ func (o *ownedLocks) add(w *storedCutoff) {
 }
 
 func (o *ownedLocks) remove(w *storedCutoff) {
-	owner := ownerOf(w.lockID())
+	owner := w.lock().owner
 	i := slices.Index(o.byOwner[owner], w)
 	if i < 0 {
 		return
@@ -66,7 +54,7 @@ func (t *Table) LockOwners(user Identity) (owners []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for w := range t.cutoffs.of(&user, "") {
-		if owner := ownerOf(w.lockID()); t.inForceLocked(&w.Cutoff) && owner != "" && !slices.Contains(owners, owner) {
+		if owner := w.lock().owner; t.inForceLocked(w) && owner != "" && !slices.Contains(owners, owner) {
 			owners = append(owners, owner)
 		}
 	}
@@ -77,5 +65,5 @@ func (t *Table) LockOwners(user Identity) (owners []string) {
 func (t *Table) Lifted(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.cutoffs.byScope[cutoffScope{issuer: unlockIssuer + id}]) > 0
+	return len(t.cutoffs.byScope[unlockScope(id)]) > 0
 }

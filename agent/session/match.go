@@ -2,10 +2,7 @@
 
 package session
 
-import (
-	"errors"
-	"strings"
-)
+import "errors"
 
 // Match selects the sessions to which a message of a provider applies. All fields that are set must match. The zero Match matches
 // nothing.
@@ -36,7 +33,9 @@ func (m Match) Check() error {
 
 // Matches reports whether m selects a session.
 func (m Match) Matches(s *Session) bool {
-	return m.Check() == nil && (m.Issuer == "" || s.Identity.Issuer == m.Issuer) && (m.Subject == "" || s.Identity.Subject == m.Subject) &&
-		(m.SID == "" || s.SID == m.SID) && (m.Email == "" || strings.EqualFold(s.Identity.Email, m.Email)) && (m.ID.IsZero() || s.ID == m.ID) &&
-		(!m.Unnamed || s.SID == "") && (m.Name == "" || s.Identity.HasName(m.Name))
+	to := target{issuer: m.Issuer, subject: m.Subject, sid: m.SID, name: m.Name, email: m.Email}
+	if m.Unnamed {
+		to.sid = UnnamedSID
+	}
+	return m.Check() == nil && to.includes(&s.Identity, s.SID) && (m.ID.IsZero() || s.ID == m.ID)
 }

@@ -4,10 +4,7 @@ package session
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 )
 
@@ -41,30 +38,6 @@ func (r Reason) after() string {
 	return ""
 }
 
-// mark is what the Issuer of a mark encodes. Marks that differ in it do not merge.
-type mark struct {
-	after  string
-	timed  bool // the provider had reported when it authenticated the person
-	issuer string
-}
-
-func (m mark) String() string {
-	return markIssuer + m.after + ":" + strconv.FormatBool(m.timed) + ":" + m.issuer
-}
-
-func (w *Cutoff) mark() mark {
-	after, rest, _ := strings.Cut(strings.TrimPrefix(w.Issuer, markIssuer), ":")
-	timed, issuer, _ := strings.Cut(rest, ":")
-	return mark{after, timed == "true", issuer}
-}
-
-// user returns the person of a mark, with names only.
-func (w *Cutoff) user() (i Identity) {
-	_ = json.Unmarshal([]byte(w.End.Message), &i) // without names, the subject is still known
-	i.Issuer, i.Subject = w.mark().issuer, w.Subject
-	return i
-}
-
 // Reauthentication says what the next sign-in of a user needs.
 type Reauthentication struct {
 	// Since is when the provider must have authenticated the user, or later: a whole second. Zero: any time is good.
@@ -83,17 +56,17 @@ func (t *Table) Reauthentication(user Identity, sid string, after []string) (r R
 	defer t.mu.Unlock()
 	oldest := t.cfg.Clock.Wall().Add(-ReauthenticateFor)
 	for w := range t.cutoffs.of(&user, sid) {
-		if w.kind() == kindMark {
-			r.Known, r.Timed = true, r.Timed || w.mark().timed
-		}
 		kind, since := w.End.Reason.after(), time.Unix(FreshFrom(w.End.At), 0)
-		if w.kind() == kindLock { // a thief may have used the password at the provider while it was in force
-			if end, ended := t.lockEndLocked(&w.Cutoff); ended && end.After(w.End.At) {
+		switch rule := w.rule.(type) {
+		case markRule:
+			r.Known, r.Timed = true, r.Timed || rule.timed
+		case lockRule: // a thief may have used the password at the provider while it was in force
+			if end, ended := rule.endedAt(t, &w.Cutoff); ended && end.After(w.End.At) {
 				since = time.Unix(FreshFrom(end), 0)
 			}
 		}
 		// A lock is kept for ReauthenticateFor after its end.
-		if slices.Contains(after, kind) && since.After(r.Since) && (since.After(oldest) || w.kind() == kindLock) {
+		if slices.Contains(after, kind) && since.After(r.Since) && (since.After(oldest) || is[lockRule](w)) {
 			r.Since, r.After = since, kind
 		}
 	}
@@ -118,50 +91,18 @@ func (t *Table) Unchecked(issuer string, after []string) (unchecked, ended bool)
 	return f.untimed && !f.timed, slices.ContainsFunc(f.ends, func(kind string) bool { return slices.Contains(after, kind) })
 }
 
-func (t *Table) noteIssuerLocked(m mark) {
-	f := t.issuers[m.issuer]
+func (t *Table) noteIssuerLocked(issuer string, m markRule) {
+	f := t.issuers[issuer]
 	f.timed, f.untimed = f.timed || m.timed, f.untimed || !m.timed
 	if m.after != "" && !slices.Contains(f.ends, m.after) {
 		f.ends = append(f.ends, m.after)
 	}
-	t.issuers[m.issuer] = f
-}
-
-// isPerson reports whether a provider can authenticate the user of a session again.
-func (e *entry) isPerson() bool {
-	return e.identity != nil && (e.Method == MethodBrowser || e.Method == MethodDevice ||
-		e.Method == MethodToken && !e.identity.AuthTime.IsZero())
-}
-
-// markLocked notes the end of a session. The mark reaches the disk soon; after a crash, Restore makes it again.
-func (t *Table) markLocked(e *entry, end *End) {
-	after := end.Reason.after()
-	if after == "" || end.At.IsZero() || !e.isPerson() {
-		return
-	}
-	at := end.At
-	if after == AfterTimeout { // a node that was down notices it late, and each node at another instant
-		at = time.Unix(0, min(at.UnixNano(), e.deadline, t.cfg.Clock.Wall().UnixNano()))
-		at = time.Unix(FreshFrom(at), 0)
-	}
-	i := &e.identity.Identity
-	names, _ := json.Marshal(struct { // never fails
-		Email    string `json:"email,omitempty"`
-		UserName string `json:"user_name,omitempty"`
-		UPN      string `json:"upn,omitempty"`
-	}{i.Email, i.UserName, i.UPN})
-	t.keepLocked(Cutoff{
-		Issuer: mark{after, !i.AuthTime.IsZero(), i.Issuer}.String(), Subject: i.Subject,
-		Origin: e.origin(), Before: max(e.born+OriginTime(at.UnixNano()-e.created), 1),
-		Keep: ReauthenticateFor, Fresh: FreshFrom(at), End: End{Reason: end.Reason, Message: string(names), At: at.UTC()},
-	})
+	t.issuers[issuer] = f
 }
 
 // keepLocked adds a cutoff without a pass over the sessions, and without waiting for the disk.
-func (t *Table) keepLocked(w Cutoff) (news bool) {
-	now := t.cfg.Clock.Boot()
-	w.Learned = now
-	m, news := t.putCutoffLocked(w, now)
+func (t *Table) keepLocked(w *storedCutoff) (news bool) {
+	m, news := t.putCutoffLocked(w)
 	if !news {
 		return false
 	}
@@ -178,9 +119,9 @@ func (t *Table) keepLocked(w Cutoff) (news bool) {
 }
 
 // evades reports whether a session began after a kill, with an authentication from before. That happens on a node that
-// has not learned of the kill yet.
-func (s *Session) evades(w *Cutoff) bool {
-	if s.Authenticated == AuthenticatedUnknown && (w.kind() != kindMark || !w.mark().timed) {
+// has not learned of the kill yet. timed says that the provider is known to report the time of an authentication.
+func (s *Session) evades(w *Cutoff, timed bool) bool {
+	if s.Authenticated == AuthenticatedUnknown && !timed {
 		return false // the provider may never report the time
 	}
 	return s.Authenticated != 0 && w.End.Reason.after() == AfterKill && s.Authenticated < FreshFrom(w.End.At) &&
@@ -201,7 +142,7 @@ func (t *Table) recheckSessions(ctx context.Context) {
 				return
 			}
 			s := t.sessionLocked(e)
-			if w, ok := t.cutoffForLocked(&s); ok && (w.kind() != kindEnd || s.evades(&w)) {
+			if w, ok := t.cutoffForLocked(&s); ok && (!is[endRule](w) || s.evades(&w.Cutoff, false)) {
 				ends[w.sessionEnd()] = append(ends[w.sessionEnd()], e.id)
 			}
 		})
@@ -209,35 +150,4 @@ func (t *Table) recheckSessions(ctx context.Context) {
 			_, _ = t.EndAll(ids, end) // the ends stay marked as unsaved, and the next merge tries again
 		}
 	}
-}
-
-// sessionEnd returns the end of the sessions that a cutoff ends.
-func (w *Cutoff) sessionEnd() End {
-	if w.kind() == kindMark {
-		return End{Reason: ReasonKilled, Message: "it began after a kill, without a new authentication", At: w.End.At}
-	}
-	return w.End
-}
-
-// People returns the users who have a session, or had one lately, each once and with names only.
-func (t *Table) People() []Identity {
-	var list []Identity
-	seen := map[[2]string]bool{}
-	add := func(i Identity) {
-		if key := [2]string{i.Issuer, i.Subject}; !seen[key] {
-			seen[key] = true
-			list = append(list, i.Names())
-		}
-	}
-	t.each(func(e *entry) {
-		if e.identity != nil {
-			add(e.identity.Identity)
-		}
-	})
-	marks := slices.DeleteFunc(t.Cutoffs(), func(w Cutoff) bool { return w.kind() != kindMark })
-	slices.SortFunc(marks, func(a, b Cutoff) int { return b.End.At.Compare(a.End.At) }) // the newest names win
-	for i := range marks {
-		add(marks[i].user())
-	}
-	return list
 }

@@ -257,7 +257,7 @@ func TestAnEndCountsAfterAReboot(t *testing.T) {
 				}
 				stored = h.Cutoffs()
 				for _, w := range stored {
-					if err := w.check(); err != nil {
+					if err := decodeCutoff(w).check(); err != nil {
 						t.Error(err)
 					}
 				}

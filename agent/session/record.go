@@ -58,7 +58,7 @@ type Record struct {
 
 // Cutoff ends all sessions that began before an instant: those of a user, of everybody, or those that belong to a
 // session at the provider. It also ends matching sessions that this node learns of later. Two cutoffs with the same
-// scope and Origin merge. Locks, and the marks that ends leave, are cutoffs too: see scope.go.
+// scope and Origin merge. Locks, and the marks that ends leave, are cutoffs too: see cutoffcodec.go.
 type Cutoff struct {
 	Issuer, Subject string // both empty: all users; only Issuer empty: all who have Subject as a name
 	SID             string // a session at Issuer, instead of Subject; or UnnamedSID, with Subject

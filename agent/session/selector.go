@@ -27,17 +27,17 @@ func (s Selector) matches(e *entry) bool {
 	if e.identity != nil { // not a tombstone
 		user = e.identity.Identity
 	}
-	return (s.Subject == "" || s.names(&user)) &&
-		(s.Group == "" || user.HasGroup(s.Group)) &&
+	to := s.target()
+	return to.includes(&user, "") &&
 		(s.Service == "" || e.hasConnection(s.Service) || slices.Contains(e.Applications, s.Service))
 }
 
-// names reports whether Subject and Issuer name a user.
-func (s Selector) names(user *Identity) bool {
-	if s.Issuer != "" {
-		return user.Issuer == s.Issuer && user.Subject == s.Subject
+// target returns the users whom Subject, Issuer and Group select.
+func (s Selector) target() target {
+	if s.Issuer != "" && s.Subject != "" {
+		return target{issuer: s.Issuer, subject: s.Subject, group: s.Group}
 	}
-	return user.HasName(s.Subject)
+	return target{name: s.Subject, group: s.Group}
 }
 
 func (e *entry) hasConnection(service string) bool {

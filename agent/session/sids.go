@@ -2,11 +2,7 @@
 
 package session
 
-import (
-	"crypto/sha256"
-	"encoding/base64"
-	"hash/maphash"
-)
+import "hash/maphash"
 
 // sids counts the live sessions of each session at a provider. Its keys are hashes, so a lookup of an unknown name is cheap.
 // Guarded by Table.mu.
@@ -42,13 +38,6 @@ func (t *Table) HasSID(issuer, sid string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.sids.count[t.sids.hash(issuer, sid)] > 0
-}
-
-// LogoutSID returns a value for Cutoff.SID that notes a provider's logout message by its ID. Such a cutoff ends
-// nothing, because no provider's session has a name that is not printable. Older nodes store it and pass it on.
-func LogoutSID(id string) string {
-	sum := sha256.Sum256([]byte(id))
-	return "\x01logout:" + base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
 // HasCutoff reports whether there is a cutoff for a session at a provider.

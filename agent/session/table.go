@@ -212,7 +212,7 @@ func (t *Table) add(s *Session) (*deferredWork, error) {
 	}
 	if w, ok := t.cutoffForLocked(s); ok {
 		err := ErrCutoff
-		if w.kind() == kindEnd && s.stale(&w) {
+		if is[endRule](w) && s.stale(&w.Cutoff) {
 			err = ErrNotFresh
 		}
 		return nil, fmt.Errorf("%w: %s", err, w.End.Reason)
@@ -259,7 +259,7 @@ func (t *Table) insertLocked(s Session) *entry {
 		t.toggleLocked(e)
 	}
 	if e.Method == MethodBrowser && e.identity != nil {
-		t.noteIssuerLocked(mark{timed: !s.Identity.AuthTime.IsZero(), issuer: s.Identity.Issuer})
+		t.noteIssuerLocked(s.Identity.Issuer, markRule{timed: !s.Identity.AuthTime.IsZero()})
 	}
 	if e.ended != nil {
 		t.noteEndLocked(e)

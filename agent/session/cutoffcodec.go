@@ -1,0 +1,176 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"strconv"
+	"strings"
+)
+
+// This file alone knows how a Cutoff encodes its kind and its target.
+//
+// All cutoffs have the fields that the first release knew, so every node stores and passes on every kind. Further
+// kinds and targets are prefixes of Issuer, Subject and SID. The prefixes are not printable, so no provider uses them.
+// A node takes a text that it cannot decode literally, and so finds no session that matches.
+const (
+	markIssuer   = "\x01end:"    // AFTER:TIMED:ISSUER follows
+	lockIssuer   = "\x01lock:"   // the ID of the lock follows
+	unlockIssuer = "\x01unlock:" // likewise
+
+	emailSubject = "\x01email:"
+	nameSubject  = "\x01name:"  // a name for Identity.HasName
+	groupSubject = "\x01group:" // only of locks
+	userSubject  = "\x01user:"  // only of locks: the issuer, separator and the subject follow
+	localSubject = "\x01local:" // only of locks: the issuer, separator and a name follow
+	separator    = "\x01"
+
+	logoutSID = "\x01logout:"
+)
+
+// NameSubject returns a value for Cutoff.Subject that applies to the users of Cutoff.Issuer who have a name: see
+// Identity.HasName. Without an Issuer, a plain Subject means the same.
+func NameSubject(name string) string { return nameSubject + name }
+
+// EmailSubject returns a value for Cutoff.Subject that applies to everybody with an email address, also to users who
+// are not signed in.
+func EmailSubject(email string) string { return emailSubject + strings.ToLower(email) }
+
+// LogoutSID returns a value for Cutoff.SID that notes a provider's logout message by its ID. Such a cutoff ends
+// nothing, because no provider's session has a name that is not printable. Older nodes store it and pass it on.
+func LogoutSID(id string) string {
+	sum := sha256.Sum256([]byte(id))
+	return logoutSID + base64.RawURLEncoding.EncodeToString(sum[:])
+}
+
+// meaning is what the Issuer, Subject and SID of a cutoff encode.
+type meaning struct {
+	rule    rule
+	to      target
+	literal bool // Subject has no prefix
+}
+
+// decodeCutoff returns a cutoff with its meaning. Every cutoff has one; check says whether it is valid.
+func decodeCutoff(w Cutoff) *storedCutoff {
+	m := meaning{rule: endRule{}}
+	if id, ok := strings.CutPrefix(w.Issuer, lockIssuer); ok {
+		m.rule = lockRule{id: id, owner: ownerOf(id)}
+		m.to, m.literal = decodeLockTarget(w.Subject)
+	} else if id, ok := strings.CutPrefix(w.Issuer, unlockIssuer); ok {
+		m = meaning{unlockRule{id}, target{subject: w.Subject}, true}
+	} else if mark, issuer, ok := decodeMark(w.Issuer); ok {
+		m = meaning{mark, target{issuer: issuer, subject: w.Subject}, true}
+	} else {
+		m.to, m.literal = decodeEndTarget(w.Issuer, w.Subject)
+	}
+	m.to.sid = w.SID
+	return &storedCutoff{Cutoff: w, meaning: m}
+}
+
+func decodeMark(text string) (m markRule, issuer string, ok bool) {
+	text, isMark := strings.CutPrefix(text, markIssuer)
+	after, text, _ := strings.Cut(text, ":")
+	timed, issuer, complete := strings.Cut(text, ":")
+	return markRule{after, timed == "true"}, issuer, isMark && complete && (timed == "true" || timed == "false")
+}
+
+func decodeEndTarget(issuer, subject string) (to target, literal bool) {
+	if email := textAfter(emailSubject, subject); email != "" {
+		return target{issuer: issuer, email: email}, false
+	}
+	if name := textAfter(nameSubject, subject); name != "" {
+		return target{issuer: issuer, name: name}, false
+	}
+	if issuer == "" {
+		return target{name: subject}, true
+	}
+	return target{issuer: issuer, subject: subject}, true
+}
+
+func decodeLockTarget(text string) (to target, literal bool) {
+	if name := textAfter(nameSubject, text); name != "" {
+		return target{name: name}, false
+	}
+	if group := textAfter(groupSubject, text); group != "" {
+		return target{group: group}, false
+	}
+	if issuer, subject, _ := strings.Cut(textAfter(userSubject, text), separator); subject != "" {
+		return target{issuer: issuer, subject: subject}, false
+	}
+	if issuer, name, _ := strings.Cut(textAfter(localSubject, text), separator); issuer != "" && name != "" {
+		return target{issuer: issuer, name: name}, false
+	}
+	return target{subject: text}, true
+}
+
+// textAfter returns what follows a prefix, or "" if text does not have the prefix.
+func textAfter(prefix, text string) string {
+	if rest, ok := strings.CutPrefix(text, prefix); ok {
+		return rest
+	}
+	return ""
+}
+
+// encode returns w with the Issuer, Subject and SID that have this meaning.
+func (m meaning) encode(w Cutoff) Cutoff {
+	w.Issuer, w.Subject, w.SID = m.encodeIssuer(), m.encodeSubject(), m.to.sid
+	return w
+}
+
+func (m meaning) encodeIssuer() string {
+	switch r := m.rule.(type) {
+	case markRule:
+		return markIssuer + r.after + ":" + strconv.FormatBool(r.timed) + ":" + m.to.issuer
+	case lockRule:
+		return lockIssuer + r.id
+	case unlockRule:
+		return unlockIssuer + r.id
+	}
+	return m.to.issuer
+}
+
+func (m meaning) encodeSubject() string {
+	_, ofLock := m.rule.(lockRule) // its Issuer has no room for the issuer of the target
+	switch to := m.to; {
+	case m.literal:
+		return to.subject + to.name // at most one is set
+	case to.email != "":
+		return emailSubject + to.email
+	case to.group != "":
+		return groupSubject + to.group
+	case to.subject != "":
+		return userSubject + to.issuer + separator + to.subject
+	case ofLock && to.issuer != "":
+		return localSubject + to.issuer + separator + to.name
+	}
+	return nameSubject + m.to.name
+}
+
+// markNames is what a mark has in End.Message, as JSON.
+type markNames struct {
+	Email    string `json:"email,omitempty"`
+	UserName string `json:"user_name,omitempty"`
+	UPN      string `json:"upn,omitempty"`
+}
+
+func encodeNames(i *Identity) string {
+	text, _ := json.Marshal(markNames{i.Email, i.UserName, i.UPN}) // never fails
+	return string(text)
+}
+
+// markedUser returns the person of a mark, with names only.
+func (w *storedCutoff) markedUser() Identity {
+	var n markNames
+	_ = json.Unmarshal([]byte(w.End.Message), &n) // without names, the subject is still known
+	return Identity{Issuer: w.to.issuer, Subject: w.to.subject, Email: n.Email, UserName: n.UserName, UPN: n.UPN}
+}
+
+// ownerOf returns the owner in the ID of a lock: see Lock.Owner.
+func ownerOf(id string) string { return id[:max(strings.LastIndexByte(id, '.'), 0)] }
+
+func clientOf(owner string) string {
+	client, _, _ := strings.Cut(owner, ".")
+	return client
+}
