@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package orders holds real agents against a model of who must have access. It plays random sign-ins, renames, orders
+// and failures. After each step it checks connections, the order's report and the audit trail.
+package orders
+
+import (
+	"flag"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+var (
+	seed     = flag.Uint64("seed", 1, "of the first episode; each further one has the next")
+	duration = flag.Duration("duration", 30*time.Second, "how long new episodes begin")
+	shorten  = flag.Duration("shorten", 2*time.Minute, "how long to look for fewer steps that fail")
+	patience = flag.Duration("patience", harness.Timeout, "how long news may take to reach all nodes and the trail")
+	program  = flag.String("program", "", "the path of another curfew, such as an earlier release")
+)
+
+const (
+	stepsInEpisode = 40
+	episodesAtSite = 10 // then new agents begin, so that logs and audit trails stay short
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+func TestOneAgent(t *testing.T) { testOrders(t, 1) }
+
+func TestThreeAgents(t *testing.T) { testOrders(t, 3) }
+
+func testOrders(t *testing.T, nodes int) {
+	t.Parallel()
+	next, until, played := *seed, time.Now().Add(*duration), map[string]int{}
+	more := func() bool { return next == *seed || time.Now().Before(until) }
+	for more() && !t.Failed() {
+		t.Run(fmt.Sprint("from seed ", next), func(t *testing.T) {
+			for s := startSite(t, nodes); s.episodes <= episodesAtSite && more(); next++ {
+				e := s.play(randomSteps(next, stepsInEpisode))
+				for _, done := range e.played {
+					played[done.action]++
+				}
+				if e.err != nil {
+					t.Errorf("-seed %d -duration 0: %v", next, e.err)
+					e = s.shorten(e, *shorten)
+					t.Logf("these steps fail:\n%s\n=> %v", strings.Join(e.story, "\n"), e.err)
+				}
+			}
+		})
+	}
+	t.Logf("%d episodes: %v", next-*seed, played)
+}
