@@ -72,7 +72,8 @@ func (p *proxyProcess) openSessions() error {
 		Clock: p.clock, Alarm: p.alarm, Store: p.store, Cutoffs: p.store, MaxSessions: p.initial.Sessions.Max, MaxConns: p.initial.Sessions.Connections,
 		OnEnd: p.sessionEnded, OnSupersede: p.sessionTakenOver,
 		OnMove:     func(id session.ID, number uint64) { p.terminator.Moved(id, number) },
-		OnIdentity: func(s session.Session) { p.terminator.Renamed(s); p.authorizer.ReviewSoon(s.ID) },
+		OnIdentity: func(s session.Session) { p.authorizer.ReviewSoon(s.ID) },
+		OnAliases:  func(id session.ID, number uint64) { p.terminator.Relabel(id, number) },
 	}
 	var timebase *replication.Timebase
 	if p.initial.Cluster.Enabled() {

@@ -40,13 +40,10 @@ func (p *sessionParts) userOf(id session.ID) session.Identity {
 	return s.Identity
 }
 
-// userNamed returns the user with a name, if the live and ended sessions with that name all belong to one user.
+// userNamed returns the user whom a name means, if that is one user.
 func (p *sessionParts) userNamed(name string) (user session.Identity) {
-	for i, e := range p.table.Select(session.Selector{Subject: name}, true) {
-		if i > 0 && (e.Session.Identity.Issuer != user.Issuer || e.Session.Identity.Subject != user.Subject) {
-			return session.Identity{}
-		}
-		user = e.Session.Identity
+	if people, _ := p.table.Resolve(session.Match{Name: name}); len(people) == 1 {
+		user = people[0]
 	}
 	return user
 }

@@ -37,10 +37,9 @@ func (n *Node) resolve(ctx context.Context, request []byte) ([]session.ID, error
 	if err != nil || q.End.At.IsZero() {
 		return ids, err
 	}
-	for _, e := range n.cfg.Table.Select(session.Selector{All: q.All, Subject: q.Subject, Group: q.Group}, true) {
-		if ended := e.Session.Ended; ended != nil && ended.By == q.End.By && ended.At.Equal(q.End.At) {
-			ids = append(ids, e.Session.ID)
-		}
+	ended, _ := n.cfg.Table.EndedBy(q.End) // the asking node learns of a failed disk when it waits for this one
+	for _, e := range ended {
+		ids = append(ids, e.ID)
 	}
 	return ids, nil
 }

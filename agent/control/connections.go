@@ -68,7 +68,7 @@ func (q connectionQuery) run(view View) connectionAnswer {
 	if q.Subject != "" {
 		sessions, _ := view.List(session.List{Ended: true, InUse: true, Subject: q.Subject})
 		for _, info := range sessions {
-			theirs[info.ID] = info.Identity.HasName(q.Subject)
+			theirs[info.ID] = true
 		}
 	}
 	list := slices.DeleteFunc(view.Connections(), func(c api.ConnectionInfo) bool {

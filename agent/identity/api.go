@@ -138,8 +138,8 @@ func (h *Handler) login(r *http.Request, key session.Key) (int, any, error) {
 		return 0, nil, err
 	}
 	var required requirement
+	user, services, err := h.servicesOf(r, key) // a first sign-in has no session
 	if req.Service != "" {
-		user, services, err := h.servicesOf(r, key)
 		if err != nil {
 			return 0, nil, err
 		}
@@ -147,7 +147,7 @@ func (h *Handler) login(r *http.Request, key session.Key) (int, any, error) {
 			return 0, nil, err
 		}
 	}
-	answer, err := h.logins.begin(key, sourceOf(r).Addr(), req, required)
+	answer, err := h.logins.begin(key, sourceOf(r).Addr(), req, required.keeping(services, user))
 	return http.StatusCreated, answer, err
 }
 

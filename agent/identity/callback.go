@@ -266,6 +266,10 @@ func (l *logins) checkAgain(lg *login, method string) error {
 		l.refused(lg, lg.signIn.Identity, EventLocked, err.Error())
 		return err
 	}
+	if err := l.checkKept(lg, method); err != nil {
+		l.refused(lg, lg.signIn.Identity, EventStepUpRefused, err.Error())
+		return err
+	}
 	old, _ := l.tooOld(lg, &lg.signIn, method)
 	reason := cmp.Or(l.notFresh(&lg.signIn, lg.requirement.fresh), old)
 	if reason == "" {

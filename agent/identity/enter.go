@@ -51,24 +51,23 @@ func (h *Handler) enter(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// requirementAt returns what the session of a browser lacks for the application of a trip. For a renewal, it returns
-// what the new session must have again: without it, the connections to an application would be cut.
-func (h *Handler) requirementAt(r *http.Request, v *cookieSession, t trip) (kept requirement) {
+// requirementAt returns what the session of a browser lacks for the application of a trip. For a renewal or a
+// step-up, it adds what the new session must have again.
+func (h *Handler) requirementAt(r *http.Request, v *cookieSession, t trip) (required requirement) {
 	if !v.live() || t.origin != "" {
 		return requirement{}
 	}
-	site, now := h.siteAt(t.site), h.logins.now()
-	for _, s := range h.cfg.Services.ServicesFor(v.Session, sourceOf(r)) {
-		own, required := site != nil && s.Name == site.Service, s.Require.Requirement()
-		if own && s.Missing != "" && !t.renew {
-			return newRequirement(s.Name, required, v.Identity, now)
-		}
-		met := required.WithoutAge().Missing(v.Identity, now) == ""
-		if t.renew && !required.Empty() && (own || met && slices.Contains(v.Applications, s.Name)) {
-			kept = newRequirement(s.Name, both(kept.Requirement, required), v.Identity, now)
+	site, services := h.siteAt(t.site), h.cfg.Services.ServicesFor(v.Session, sourceOf(r))
+	for _, s := range services {
+		if site != nil && s.Name == site.Service && (s.Missing != "" || t.renew && s.Require != nil) {
+			required = newRequirement(s.Name, s.Require.Requirement(), v.Identity, h.logins.now())
 		}
 	}
-	return kept
+	if !t.renew && required.service == "" {
+		return required
+	}
+	unused := func(s api.Service) bool { return !slices.Contains(v.Applications, s.Name) }
+	return required.keeping(slices.DeleteFunc(slices.Clone(services), unused), v.Identity)
 }
 
 // admit sends a browser with a live session on: to an application with a one-time code, or to its page.

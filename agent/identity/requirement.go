@@ -3,7 +3,9 @@
 package identity
 
 import (
+	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -45,6 +47,18 @@ func newRequirement(service string, r session.Requirement, user session.Identity
 	// Only a new authentication can change amr and auth_time. For another acr, the provider may know a better way.
 	needsPrompt := session.Requirement{AMR: r.AMR, MaxAge: r.MaxAge}.Missing(user, now) != ""
 	return requirement{Requirement: r, service: service, prompt: needsPrompt}
+}
+
+// keeping adds what a user has shown for other services. The new session replaces the present one, and would
+// otherwise lose their connections.
+func (r requirement) keeping(services []api.Service, user session.Identity) requirement {
+	for _, s := range services {
+		had := s.Require.Requirement().WithoutAge()
+		if s.Name != r.service && !had.Empty() && had.Missing(user, time.Time{}) == "" {
+			r.Requirement, r.service = both(had, r.Requirement), cmp.Or(r.service, s.Name)
+		}
+	}
+	return r
 }
 
 // both returns a requirement that implies two others. If no acr meets both, it has those of b.
@@ -105,4 +119,22 @@ func (l *logins) notFresh(s *openid.SignIn, requested bool) string {
 		return fmt.Sprintf("the provider authenticated you at %s, and your credential has changed at %s", at.UTC().Format(time.TimeOnly), changed.UTC().Format(time.TimeOnly))
 	}
 	return ""
+}
+
+// checkKept refuses an extension by the device flow that has less than the present session. That flow cannot ask the
+// provider for a second factor.
+func (l *logins) checkKept(lg *login, method string) error {
+	if method != session.MethodDevice {
+		return nil
+	}
+	old, err := l.cfg.Sessions.Newest(lg.key)
+	if err != nil || old.Ended != nil {
+		return nil
+	}
+	had := requirement{}.keeping(l.cfg.Services.ServicesFor(old, netip.AddrPortFrom(lg.source, 0)), old.Identity)
+	if err := had.check(lg.signIn.Identity, l.now()); err != nil {
+		return &api.Error{Code: api.CodeProviderFailed, Message: err.Error(),
+			Hint: "your present session goes on; extend it in a browser: curfew extend"}
+	}
+	return nil
 }

@@ -6,9 +6,11 @@ import (
 	"crypto/sha256"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/internal/bar"
 	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -109,9 +111,20 @@ func (h *Handler) cookieSessionOf(r *http.Request) *cookieSession {
 func (h *Handler) applicationSessionOf(r *http.Request) *cookieSession {
 	host, value := applicationOf(r), cookie.SessionOf(r)
 	if claim, ok := h.cookies.Verify(value, host); ok {
-		return h.claimedSession(claim)
+		v := h.claimedSession(claim)
+		if v.live() && v.ID != claim.ID && !h.mayEnter(r, v) { // policy would see the newer authentication
+			return nil
+		}
+		return v
 	}
 	return h.hostSession(host, value)
+}
+
+// mayEnter reports whether a session may use the application of a request.
+func (h *Handler) mayEnter(r *http.Request, v *cookieSession) bool {
+	site := h.siteAt(r.Host)
+	return site != nil && slices.ContainsFunc(h.cfg.Services.ServicesFor(v.Session, sourceOf(r)),
+		func(s api.Service) bool { return s.Name == site.Service && s.Missing == "" })
 }
 
 func (h *Handler) claimedSession(c cookie.Claim) *cookieSession {

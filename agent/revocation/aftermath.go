@@ -12,21 +12,19 @@ import (
 )
 
 // addAftermath adds to the result of a kill how its users may still have access, and after a miss who may be meant.
-func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, endings []session.Ending) {
+func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, ended []session.Ended) {
 	killed := map[[2]string]bool{}
-	if req.Subject != "" && req.Plain() && !req.Lock && len(endings) == 0 {
-		endings = k.signedOut(req.Subject)
+	if req.Subject != "" && req.Plain() && !req.Lock && len(ended) == 0 {
+		ended = k.signedOut(req.Subject)
 	}
-	for i := range endings {
-		s := &endings[i].Session
-		key := [2]string{s.Identity.Issuer, s.Identity.Subject}
-		if killed[key] {
-			continue
+	for _, e := range ended {
+		key := [2]string{e.User.Issuer, e.User.Subject}
+		if !killed[key] && len(res.ComeBack) < api.MaxListed {
+			if why := k.wayBack(e); why != "" {
+				res.ComeBack = append(res.ComeBack, api.ComeBack{Name: e.User.Label(), Subject: e.User.Subject, Why: why})
+			}
 		}
 		killed[key] = true
-		if why := k.wayBack(s); why != "" && len(res.ComeBack) < api.MaxListed {
-			res.ComeBack = append(res.ComeBack, api.ComeBack{Name: s.Identity.Label(), Subject: s.Identity.Subject, Why: why})
-		}
 	}
 	for _, s := range k.Table.CreatedBy(func(creator *session.Identity) bool {
 		return killed[[2]string{creator.Issuer, creator.Subject}] || creator.HasName(req.Subject)
@@ -39,28 +37,28 @@ func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, endings 
 }
 
 // signedOut returns a stand-in for a session of each person with a name who has had one lately.
-func (k *Killer) signedOut(name string) (list []session.Ending) {
-	for _, i := range k.Table.People() {
-		if i.HasName(name) && k.Table.Reauthentication(i, "", nil).Known {
-			s := session.Session{Identity: i, Facts: session.Facts{Method: session.MethodBrowser}}
-			list = append(list, session.Ending{Session: s})
+func (k *Killer) signedOut(name string) (list []session.Ended) {
+	people, _ := k.Table.Resolve(session.Match{Name: name})
+	for _, i := range people {
+		if k.Table.Reauthentication(i, "", nil).Known {
+			list = append(list, session.Ended{User: &i, Method: session.MethodBrowser})
 		}
 	}
 	return list
 }
 
 // wayBack returns why the user of a killed session can get a new one without a password, or "".
-func (k *Killer) wayBack(s *session.Session) string {
+func (k *Killer) wayBack(s session.Ended) string {
 	switch {
 	case s.Method == session.MethodControl || s.Method == "" || k.Reauthenticate == nil:
 		return ""
-	case k.Table.CheckLocks(s.Identity) != nil:
+	case k.Table.CheckLocks(*s.User) != nil:
 		return ""
 	case s.Method == session.MethodToken:
 		return api.ComeBackMachine
 	case !slices.Contains(k.Reauthenticate(), session.AfterKill):
 		return api.ComeBackNotRequired
-	case !k.Table.Reauthentication(s.Identity, s.SID, nil).Timed:
+	case !k.Table.Reauthentication(*s.User, "", nil).Timed:
 		return api.ComeBackUnchecked
 	}
 	return ""

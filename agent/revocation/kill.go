@@ -25,9 +25,10 @@ const killTimeout = 20 * time.Second
 type KillCluster interface {
 	// FindSessions asks other nodes for the sessions that a request matches there, if this node may not know them all. It also returns
 	// the nodes that did not answer. found is the number of matching sessions that this node knows. end is the end of the killed
-	// sessions. Sessions that already have this end match, too.
+	// sessions. Sessions that already have this end match, too; for a request without selectors, only they do.
 	FindSessions(ctx context.Context, req api.KillRequest, end session.End, found int) (ids []session.ID, silent []string)
 	// RaiseKill also ends the matching sessions that unreachable nodes may have created. It returns those that ended here.
+	// Only a Killer without a Revoker calls it.
 	RaiseKill(req api.KillRequest, end session.End) ([]session.Ending, error)
 	// KilledNodes waits for the other nodes, and returns the outcome at each node.
 	KilledNodes(ctx context.Context, req api.KillRequest, here api.KillResult, began session.Instant, silent []string) []api.KilledNode
@@ -80,20 +81,13 @@ func (k *Killer) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (
 			return api.KillResult{}, err
 		}
 	}
-	endings, storeErr, err := k.end(req, end, lock)
+	storeErr, err := k.end(req, end, lock)
 	if err != nil {
 		return api.KillResult{}, err
 	}
-	elsewhere, silent := k.findElsewhere(ctx, req, end, len(endings))
-	more, err := k.Table.EndAll(elsewhere, end)
-	endings, storeErr = append(endings, more...), errors.Join(storeErr, err)
-	result, err := k.verify(ctx, endings)
-	result.Sessions = union(result.Sessions, elsewhere) // this node may not know the newest ones yet
-	result.Took = api.Seconds(k.Clock.Boot().Sub(began))
-	if storeErr != nil {
-		result.Unstored = firstLine(storeErr)
-	}
-	result.Nodes = k.Cluster.KilledNodes(ctx, req, result, began, silent) // also after an error at this node
+	r := report{Killer: k, req: req, end: end, began: began, storeErr: storeErr}
+	r.complete(ctx)
+	result, storeErr, err := r.result, r.storeErr, r.err
 	if lock != nil || len(result.Sessions) > 0 || storeErr != nil {
 		result.Nodes = k.allNodes(result.Nodes)
 	}
@@ -104,7 +98,7 @@ func (k *Killer) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (
 		}
 		err = errors.Join(err, unstoredKill(&result, lock != nil))
 	}
-	k.addAftermath(&result, req, endings)
+	k.addAftermath(&result, req, r.ended)
 	k.record(req, &result, lock, by, err)
 	if err != nil {
 		return result, &api.Error{Code: api.CodeInternal, Message: err.Error(), Hint: hint, Kill: &result}
@@ -138,16 +132,20 @@ func (k *Killer) record(req api.KillRequest, result *api.KillResult, lock *sessi
 
 // raise raises the lock of a kill, which may be nil, and the cutoff of a kill of a subject or of all sessions. That
 // cutoff also ends sessions that this node does not know yet, and makes users without a session authenticate again.
-func (k *Killer) raise(req api.KillRequest, end session.End, lock *session.Lock) (endings []session.Ending, all error) {
+func (k *Killer) raise(req api.KillRequest, end session.End, lock *session.Lock) error {
+	if k.Revoker == nil {
+		_, err := k.Cluster.RaiseKill(req, end)
+		return err
+	}
+	var list []session.Cutoff
+	now := k.Clock.Boot()
 	if lock != nil {
-		endings, all = k.raiseLock(lock)
+		list = lock.Cutoffs(k.Table.Origin(), now)
 	}
-	more, err := k.Cluster.RaiseKill(req, end)
-	if k.Revoker != nil && (req.Issuer != "" || k.Revoker.Cluster == nil && req.Plain() && req.Session == "") {
-		more, err = k.Revoker.raise(session.Cutoff{Issuer: req.Issuer, Subject: req.Subject,
-			Before: session.OriginTime(k.Clock.Boot()), End: end})
+	if req.Issuer != "" || req.Plain() && req.Session == "" && !req.Empty() {
+		list = append(list, k.Revoker.cutoffs(usersOf(req), session.Cutoff{Before: session.OriginTime(now), End: end})...)
 	}
-	return append(endings, more...), errors.Join(all, err)
+	return k.Revoker.raise(list...)
 }
 
 // findElsewhere is KillCluster.FindSessions. Older nodes ignore an issuer, so it asks only for the subject, and keeps
@@ -195,30 +193,30 @@ func (k *Killer) preview(ctx context.Context, req api.KillRequest) (api.KillResu
 
 // end ends the matching sessions that this node knows, those with live connections first. StoreErr says that a restart may bring
 // them back. After any other error, no session was ended.
-func (k *Killer) end(req api.KillRequest, end session.End, lock *session.Lock) (endings []session.Ending, storeErr, err error) {
+func (k *Killer) end(req api.KillRequest, end session.End, lock *session.Lock) (storeErr, err error) {
 	sel, _, err := k.selector(req)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if req.All {
 		done, err := k.Terminator.ShutAll()
 		defer done()
 		storeErr = err
 	}
-	raised, err := k.raise(req, end, lock)
-	storeErr = errors.Join(storeErr, err)
+	storeErr = errors.Join(storeErr, k.raise(req, end, lock))
+	var endings []session.Ending
 	if sel.Where == nil { // an expression has to be evaluated for all sessions first: if it fails for one, none is ended
 		endings = k.Table.EndInUse(sel, end)
 	}
 	ids, err := k.Match(req)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	endings = append(endings, k.Table.EndNow(ids, end)...)
 	if k.Announce != nil {
 		defer k.Announce(endings)()
 	}
-	return append(endings, raised...), errors.Join(storeErr, k.Table.Settle(endings)), nil
+	return errors.Join(storeErr, k.Table.Settle(endings)), nil
 }
 
 // Match returns the live sessions that a request matches on this node.
@@ -279,48 +277,4 @@ func (k *Killer) selector(req api.KillRequest) (sel session.Selector, whereErr f
 		return &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("where: the expression fails for %d sessions, no session was killed: %v", len(failed), failed[0]),
 			Hint: "guard fields that may be missing, as in: has(identity.email) && identity.email == \"...\""}
 	}, nil
-}
-
-// verify waits until the ends are verified, and adds up their outcomes.
-func (k *Killer) verify(ctx context.Context, endings []session.Ending) (result api.KillResult, err error) {
-	ctx, cancel := context.WithTimeout(ctx, killTimeout)
-	defer cancel()
-	var errs []error
-	result.Verified, result.StatementsChecked = true, true
-	for _, e := range endings {
-		result.Sessions = append(result.Sessions, e.Session.ID)
-		if len(e.Conns) == 0 {
-			continue
-		}
-		out, err := k.Terminator.Wait(ctx, e.Number)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("session %s: %w", e.Session.ID.Short(), err))
-			result.Verified, result.StatementsChecked = false, false
-			continue
-		}
-		errs = append(errs, out.Err)
-		k.add(&result, &out)
-	}
-	slices.SortFunc(result.Connections, func(x, y api.KilledConnection) int { return cmp.Compare(x.ID, y.ID) })
-	return result, errors.Join(errs...)
-}
-
-// add adds the outcome of a session's end to the result of a kill.
-func (k *Killer) add(result *api.KillResult, out *terminator.Outcome) {
-	result.Verified = result.Verified && out.Verified
-	if slices.Contains(out.Layers, terminator.LayerGate) {
-		result.Shut = max(result.Shut, out.Shut)
-	}
-	for _, l := range out.Layers {
-		if !slices.Contains(result.Layers, l) {
-			result.Layers = append(result.Layers, l)
-		}
-	}
-	destroyed, gone, left := out.Count()
-	result.Destroyed, result.Gone, result.Left = result.Destroyed+destroyed, result.Gone+gone, result.Left+left
-	result.StatementsCancelled += out.Statements.Cancelled
-	result.StatementsMayRun += out.Statements.MayRun
-	for c, outcome := range out.Connections {
-		result.Connections = append(result.Connections, api.KilledConnection{ConnectionInfo: k.Describe(out.Ending.Session, c), Outcome: outcome})
-	}
 }

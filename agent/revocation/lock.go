@@ -15,12 +15,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// newLock returns the lock that a kill asks for, without the users who have its name.
+// newLock returns the lock that a kill asks for.
 func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, error) {
 	if k.Revoker == nil {
 		return nil, &api.Error{Code: api.CodeUnavailable, Message: "this agent has no locks"}
 	}
-	ofOperators := slices.DeleteFunc(k.Table.Locks(), func(l session.Lock) bool { return l.Owner() != "" })
+	locks := k.Table.Locks()
+	ofOperators := slices.DeleteFunc(slices.Clone(locks), func(l session.Lock) bool { return l.Owner() != "" })
 	if len(ofOperators) >= session.MaxLocks {
 		return nil, &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("there are %d locks already", session.MaxLocks),
 			Hint: "lift those of people who are disabled at the provider: curfew unlock"}
@@ -35,37 +36,31 @@ func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, e
 		}
 		l.Users = []session.Identity{s.Identity}
 	}
+	if l.Name != "" {
+		k.resolveLock(l, locks)
+	}
 	return l, nil
 }
 
 // lockIDLength is the length of the ID of a lock: 60 random bits.
 const lockIDLength = 12
 
-// raiseLock puts a lock in force, and returns the sessions that it has ended here. It then adds the users who have
-// had the name: looking for them takes time, which live connections must not get.
-func (k *Killer) raiseLock(l *session.Lock) (endings []session.Ending, all error) {
-	origin, now := k.Table.Origin(), k.Clock.Boot()
-	raise := func(l *session.Lock) {
-		for _, w := range l.Cutoffs(origin, now) {
-			ended, err := k.Revoker.raise(w)
-			endings, all = append(endings, ended...), errors.Join(all, err)
-		}
+// resolveLock adds the people whom the name of a lock means. It drops a name that would keep others out too.
+func (k *Killer) resolveLock(l *session.Lock, others []session.Lock) {
+	users, shared := k.Table.Resolve(session.Match{Name: l.Name})
+	l.Users = users
+	if shared {
+		l.Name = ""
+		return
 	}
-	raise(l)
-	if l.Name != "" {
-		l.Users = slices.DeleteFunc(k.Table.People(), func(i session.Identity) bool { return !i.HasName(l.Name) })
-		for _, other := range k.Table.Locks() { // it may have met a user who never had a session
-			if other.ID != l.ID && other.Name == l.Name {
-				l.Users = append(l.Users, slices.DeleteFunc(other.Users, func(i session.Identity) bool {
-					return slices.ContainsFunc(l.Users, func(u session.Identity) bool {
-						return u.Issuer == i.Issuer && u.Subject == i.Subject
-					})
-				})...)
+	for _, other := range others { // it may have met a user who never had a session
+		for _, u := range other.Users {
+			same := func(i session.Identity) bool { return u.Issuer == i.Issuer && u.Subject == i.Subject }
+			if other.Name == l.Name && !slices.ContainsFunc(l.Users, same) {
+				l.Users = append(l.Users, u)
 			}
 		}
-		raise(&session.Lock{ID: l.ID, Users: l.Users, End: l.End, For: l.For})
 	}
-	return endings, all
 }
 
 // Locks returns the locks in force, oldest first.
@@ -74,15 +69,11 @@ func (k *Killer) Locks() []api.Lock {
 	if len(locks) == 0 {
 		return nil
 	}
-	known := map[[2]string]session.Identity{}
-	for _, i := range k.Table.People() {
-		known[[2]string{i.Issuer, i.Subject}] = i
-	}
 	list := make([]api.Lock, len(locks))
 	for n, l := range locks {
 		for j, i := range l.Users {
-			if named, ok := known[[2]string{i.Issuer, i.Subject}]; ok {
-				l.Users[j] = named
+			if named, _ := k.Table.Resolve(session.Match{Issuer: i.Issuer, Subject: i.Subject}); len(named) > 0 {
+				l.Users[j] = named[0]
 			}
 		}
 		list[n] = describeLock(&l)
@@ -110,7 +101,7 @@ func (k *Killer) Unlock(ctx context.Context, req api.UnlockRequest, by api.Calle
 	}
 	began, end := k.Clock.Boot(), session.End{Reason: unlocked, By: by.Name, Message: req.Reason, At: k.Clock.Wall()}
 	for _, l := range res.Lifted {
-		_, raiseErr := k.Revoker.raise((&session.Lock{ID: l.ID}).Unlock(k.Table.Origin(), began, end))
+		raiseErr := k.Revoker.raise((&session.Lock{ID: l.ID}).Unlock(k.Table.Origin(), began, end))
 		err = errors.Join(err, raiseErr)
 	}
 	var here api.KillResult

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/internal/spelling"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 const (
@@ -21,11 +22,11 @@ const (
 // Near returns names of known users that resemble a name, the most similar first. It returns none if a user has the
 // name. A full name, such as "Alice Example", leads to a name that selects the user.
 func (k *Killer) Near(name string) []string {
+	if people, _ := k.Table.Resolve(session.Match{Name: name}); len(people) > 0 {
+		return nil
+	}
 	var names []candidate
 	for _, i := range k.Table.People() {
-		if i.HasName(name) {
-			return nil
-		}
 		for _, own := range []string{i.UserName, i.UPN, i.Email, i.Subject} {
 			names = append(names, candidate{own, own})
 		}

@@ -9,7 +9,6 @@
 package revocation
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,16 +80,7 @@ func (r *Revoker) end(who session.Match, end session.End, remember time.Duration
 	if err := who.Check(); err != nil {
 		return 0, err
 	}
-	ended, err := r.raiseAll(r.cutoffs(who), session.Cutoff{Keep: remember, End: end})
-	s, _, e := r.Table.Continued(who.ID) // an application can name a session that was extended since
-	if who.ID = s.ID; e == nil && who.Matches(&s) {
-		_, e := r.Table.End(who.ID, end) // the table tells the other nodes
-		if e == nil {
-			ended++
-		}
-		err = errors.Join(err, unlessEnded(e))
-	}
-	return ended, err
+	return r.carryOut(who, session.Cutoff{Keep: remember, End: end})
 }
 
 // KilledLocally raises the cutoff of a "curfew kill --local" that ran at a time, so that it counts as other kills do.
@@ -101,7 +91,7 @@ func (r *Revoker) KilledLocally(req api.KillRequest, by string, at time.Time) {
 		return
 	}
 	end := session.End{Reason: session.ReasonKilled, By: by, Message: req.Reason, At: at}
-	if _, err := r.raise(session.Cutoff{Subject: req.Subject, Before: session.OriginTime(before), End: end}); err != nil {
+	if err := r.raise(r.cutoffs(usersOf(req), session.Cutoff{Before: session.OriginTime(before), End: end})...); err != nil {
 		r.Log.Error("cutoff of a local kill not stored", "error", err)
 	}
 }
@@ -124,64 +114,13 @@ func (r *Revoker) EndUntilFresh(_ context.Context, who session.Match, end sessio
 	if who.Issuer == "" || !who.ID.IsZero() || who.Unnamed {
 		return 0, errors.New("a fresh sign-in can be asked of a user, or of a session, of a provider")
 	}
-	return r.raiseAll(r.cutoffs(who), session.Cutoff{Keep: session.MaxLifetime, End: end, Fresh: session.FreshFrom(since)})
+	return r.carryOut(who, session.Cutoff{Keep: session.MaxLifetime, End: end, Fresh: session.FreshFrom(since)})
 }
 
-// raiseAll raises a cutoff for each user or session in list, with the other fields of as. It returns how many sessions ended here.
-func (r *Revoker) raiseAll(list []session.Cutoff, as session.Cutoff) (ended int, all error) {
-	for _, w := range list {
-		as.Issuer, as.Subject, as.SID = w.Issuer, w.Subject, w.SID
-		as.Before = session.OriginTime(r.Clock.Boot())
-		endings, err := r.raise(as)
-		ended, all = ended+len(endings), errors.Join(all, err)
-	}
-	return ended, all
-}
-
-func (r *Revoker) raise(w session.Cutoff) (list []session.Ending, err error) {
-	if r.Cluster != nil {
-		return r.Cluster.Raise(w)
-	}
-	w.End.At = cmp.Or(w.End.At, r.Clock.Wall())
-	_, list, err = r.Table.Raise(w)
-	return list, err
-}
-
-// cutoffs returns the users and sessions of a provider that match. A name or an e-mail address stands for itself, and for the
-// users who are signed in with it: they can change it, and older nodes know users only by their subjects.
-func (r *Revoker) cutoffs(who session.Match) []session.Cutoff {
-	switch {
-	case !who.ID.IsZero():
-		return nil
-	case who.Unnamed:
-		return []session.Cutoff{{Issuer: who.Issuer, Subject: who.Subject, SID: session.UnnamedSID}}
-	case who.SID != "":
-		return []session.Cutoff{{Issuer: who.Issuer, SID: who.SID}}
-	case who.Email == "" && who.Name == "":
-		return []session.Cutoff{{Issuer: who.Issuer, Subject: who.Subject}}
-	}
-	type user struct{ issuer, subject string }
-	seen := map[user]bool{}
-	var list []session.Cutoff
-	for _, s := range r.matching(who) {
-		u := user{s.Identity.Issuer, s.Identity.Subject}
-		if !seen[u] {
-			seen[u] = true
-			list = append(list, session.Cutoff{Issuer: u.issuer, Subject: u.subject})
-		}
-	}
-	switch {
-	case who.Subject != "" || who.Email != "" && who.Name != "": // no cutoff has two conditions
-		return list
-	case who.Email != "":
-		return append(list, session.Cutoff{Issuer: who.Issuer, Subject: session.EmailSubject(who.Email)})
-	}
-	return append(list, session.Cutoff{Issuer: who.Issuer, Subject: session.NameSubject(who.Name)})
-}
-
-// matching returns the live sessions that match.
+// matching returns the live sessions that match, and all others of the people whom a name means.
 func (r *Revoker) matching(who session.Match) []session.Session {
-	return r.sessions(func(s *session.Session) bool { return who.Matches(s) })
+	people, _ := r.Table.Resolve(who)
+	return r.sessions(func(s *session.Session) bool { return who.Matches(s) || matchesAs(who, people, s) })
 }
 
 func (r *Revoker) sessions(match func(*session.Session) bool) (list []session.Session) {

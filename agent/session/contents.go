@@ -11,16 +11,17 @@ type contents struct {
 	byAddr       map[netip.Addr]map[*entry]bool
 	byCredential map[Credential]*entry
 	supersededBy map[ID]*entry
-	people       map[[2]string]*person // by issuer and subject
+	people       map[string]*population // by issuer
+	created      map[*entry]bool        // live sessions with a Creator
 	due          dueQueue
 	sids         sids
-	signedIn     sids // by subject
 	live         int
 	attached     int // connections
 
 	digest  Digest
 	leaves  [1 << 16]*entry // the first of each leaf of digest: see entry.next
 	cutoffs cutoffs
+	backlog backlog
 	issuers map[string]issuerFacts
 }
 
@@ -31,9 +32,9 @@ func newContents() contents {
 		byAddr:       map[netip.Addr]map[*entry]bool{},
 		byCredential: map[Credential]*entry{},
 		supersededBy: map[ID]*entry{},
-		people:       map[[2]string]*person{},
+		people:       map[string]*population{},
+		created:      map[*entry]bool{},
 		sids:         newSIDs(),
-		signedIn:     newSIDs(),
 		cutoffs:      cutoffs{byScope: map[cutoffScope][]*storedCutoff{}, locks: map[*storedCutoff]bool{}},
 		issuers:      map[string]issuerFacts{},
 	}

@@ -65,3 +65,10 @@ func (t *Table) endReplayedLocked(e, other *entry) (endings []Ending) {
 	}
 	return endings
 }
+
+// Presented reports whether a session has been created with a credential.
+func (t *Table) Presented(c Credential) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byCredential[c] != nil
+}

@@ -30,7 +30,7 @@ type storedCutoff struct {
 	unsaved bool // it may not be on the disk yet
 }
 
-// rule is a kind of cutoff: endRule, markRule, lockRule or unlockRule. Methods that get a table need its lock held.
+// rule is a kind of cutoff. Methods that get a table need its lock held.
 type rule interface {
 	// check returns an error if the fields of w do not fit the kind.
 	check(w *Cutoff) error
@@ -46,23 +46,26 @@ func is[R rule](w *storedCutoff) bool {
 	return ok
 }
 
-// put adds w itself, or merges it with the stored cutoff. It returns the stored cutoff, and whether that is new or
-// changed.
-func (c *cutoffs) put(w *storedCutoff) (now *storedCutoff, news bool) {
-	scope := w.scope()
+// putLocked adds w itself, or merges it with the stored cutoff. It returns the stored cutoff, and whether that is new
+// or changed.
+func (t *Table) putLocked(w *storedCutoff) (now *storedCutoff, news bool) {
+	c, scope := &t.cutoffs, w.scope()
 	for _, old := range c.byScope[scope] {
 		if !old.mergesWith(&w.Cutoff) {
 			continue
 		}
 		merge := mergeCutoffs
-		if is[markRule](w) {
+		if w.isNote() {
 			merge = mergeMarks
 		}
-		merged := merge(old.Cutoff, w.Cutoff)
-		if merged == old.Cutoff {
+		before := *old
+		old.Cutoff = merge(old.Cutoff, w.Cutoff)
+		if old.Cutoff == before.Cutoff {
 			return old, false
 		}
-		old.Cutoff, old.unsaved = merged, true
+		t.learnNamesLocked(old)
+		t.forgetNamesLocked(&before)
+		old.unsaved = true
 		c.version++
 		return old, true
 	}
@@ -72,9 +75,15 @@ func (c *cutoffs) put(w *storedCutoff) (now *storedCutoff, news bool) {
 		c.locks[w] = true
 		c.owned.add(w)
 	}
+	t.learnNamesLocked(w)
 	c.count++
 	c.version++
 	return w, true
+}
+
+// isNote reports whether a cutoff is of a kind that a table makes by itself, and not for a caller.
+func (w *storedCutoff) isNote() bool {
+	return is[markRule](w) || is[namesRule](w) || is[extensionRule](w)
 }
 
 func (w *Cutoff) mergesWith(o *Cutoff) bool {
@@ -82,7 +91,7 @@ func (w *Cutoff) mergesWith(o *Cutoff) bool {
 		(w.Fresh != 0) == (o.Fresh != 0)
 }
 
-// putCutoffLocked is put for a cutoff that may be too old: the node that sent it has not deleted it yet. It returns
+// putCutoffLocked is putLocked for a cutoff that may be too old: the node that sent it has not deleted it yet. It returns
 // nil for that.
 func (t *Table) putCutoffLocked(w *storedCutoff) (stored *storedCutoff, news bool) {
 	now := t.cfg.Clock.Boot()
@@ -98,7 +107,7 @@ func (t *Table) putCutoffLocked(w *storedCutoff) (stored *storedCutoff, news boo
 		forget = now // its lock is deleted earlier now
 	}
 	t.cutoffs.sweep = min(t.cutoffs.sweep, max(forget, now.Add(cutoffSweep)))
-	if stored, news = t.cutoffs.put(w); news {
+	if stored, news = t.putLocked(w); news {
 		t.followed.cutoff(stored)
 	}
 	return stored, news
@@ -160,71 +169,6 @@ func checkDated(w *Cutoff) error {
 	return nil
 }
 
-// Raise ends every session that the cutoff applies to, and will end matching sessions that this node learns of later.
-// The cutoff is on the disk when Raise returns without an error. news is false if the table had the cutoff already.
-//
-// If the two clocks cannot be compared, sessions that were created before this node learned of the cutoff end.
-func (t *Table) Raise(w Cutoff) (news bool, endings []Ending, err error) {
-	return t.RaiseAndTell(w, func() {})
-}
-
-// RaiseAndTell is Raise, and calls tell for a new cutoff as soon as the sessions with live connections have ended. So
-// the caller can tell other nodes before the remaining sessions end and before the disk has answered.
-func (t *Table) RaiseAndTell(w Cutoff, tell func()) (news bool, endings []Ending, err error) {
-	decoded := decodeCutoff(w)
-	if err := decoded.check(); err != nil {
-		return false, nil, err
-	}
-	defer t.forgetCutoffs()
-	t.mu.Lock()
-	if is[markRule](decoded) { // there can be many, and the node that made one can make it again
-		news = t.keepLocked(decoded)
-		t.mu.Unlock()
-		return news, nil, nil
-	}
-	stored, news := t.putCutoffLocked(decoded)
-	if stored == nil {
-		t.mu.Unlock()
-		return false, nil, nil
-	}
-	raised := *stored
-	t.mu.Unlock()
-	if news {
-		inUse := t.endInUse(raised.End, func(e *entry) bool { return t.endsLocked(&raised, e) })
-		tell()
-		endings, err = t.EndAll(t.endedBy(&raised), raised.End)
-		endings, err = append(inUse, endings...), errors.Join(err, t.Settle(inUse))
-	}
-	if raised.unsaved { // also after an earlier call that failed or has not returned
-		err = errors.Join(err, t.saveCutoff(stored, raised.Cutoff))
-	}
-	return news, endings, err
-}
-
-// endsLocked reports whether a cutoff ends a session.
-func (t *Table) endsLocked(w *storedCutoff, e *entry) bool {
-	if e.identity == nil || !w.to.includes(&e.identity.Identity, e.SID) {
-		return false
-	}
-	s := t.sessionLocked(e)
-	return w.rule.ends(t, &w.Cutoff, &s)
-}
-
-// saveCutoff writes w, a copy of a stored cutoff, to the disk.
-func (t *Table) saveCutoff(stored *storedCutoff, w Cutoff) error {
-	if t.cfg.Cutoffs != nil {
-		if err := t.cfg.Cutoffs.SaveCutoff(w); err != nil {
-			return err
-		}
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if stored.Cutoff == w {
-		stored.unsaved = false
-	}
-	return nil
-}
-
 // Cutoffs returns all cutoffs, in no order. Those that arrive during the call may be missing.
 func (t *Table) Cutoffs() []Cutoff {
 	t.forgetCutoffs()
@@ -257,7 +201,7 @@ func (t *Table) RestoreCutoff(w Cutoff) {
 	if w.Learned == 0 {
 		w.Learned = t.cfg.Clock.Boot()
 	}
-	m, _ := t.cutoffs.put(decodeCutoff(w))
+	m, _ := t.putLocked(decodeCutoff(w))
 	if mark, ok := m.rule.(markRule); ok {
 		t.noteIssuerLocked(m.to.issuer, mark)
 	}

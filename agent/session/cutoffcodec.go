@@ -20,6 +20,10 @@ const (
 	lockIssuer   = "\x01lock:"   // the ID of the lock follows
 	unlockIssuer = "\x01unlock:" // likewise
 
+	namesIssuer     = "\x01names:"     // HASH:ISSUER follows
+	extensionIssuer = "\x01extension:" // SESSION:ISSUER follows
+
+	anySubject   = "\x01all" // only of marks
 	emailSubject = "\x01email:"
 	nameSubject  = "\x01name:"  // a name for Identity.HasName
 	groupSubject = "\x01group:" // only of locks
@@ -56,17 +60,36 @@ type meaning struct {
 func decodeCutoff(w Cutoff) *storedCutoff {
 	m := meaning{rule: endRule{}}
 	if id, ok := strings.CutPrefix(w.Issuer, lockIssuer); ok {
-		m.rule = lockRule{id: id, owner: ownerOf(id)}
 		m.to, m.literal = decodeLockTarget(w.Subject)
+		m.rule = lockRule{id: id, owner: ownerOf(id), byClaim: m.to.subject == ""}
 	} else if id, ok := strings.CutPrefix(w.Issuer, unlockIssuer); ok {
 		m = meaning{unlockRule{id}, target{subject: w.Subject}, true}
-	} else if mark, issuer, ok := decodeMark(w.Issuer); ok {
-		m = meaning{mark, target{issuer: issuer, subject: w.Subject}, true}
+	} else if r, issuer := decodePersonalRule(w.Issuer); r != nil {
+		m = meaning{r, target{issuer: issuer, subject: w.Subject}, true}
+		if w.Subject == anySubject && r == restoreMark {
+			m.to.subject, m.literal = "", false
+		}
 	} else {
 		m.to, m.literal = decodeEndTarget(w.Issuer, w.Subject)
 	}
 	m.to.sid = w.SID
 	return &storedCutoff{Cutoff: w, meaning: m}
+}
+
+// decodePersonalRule decodes the kinds whose Issuer ends with the issuer of a person. It returns nil for others.
+func decodePersonalRule(text string) (_ rule, issuer string) {
+	if mark, issuer, ok := decodeMark(text); ok {
+		return mark, issuer
+	}
+	if hash, issuer, ok := strings.Cut(textAfter(namesIssuer, text), ":"); ok {
+		return namesRule{hash}, issuer
+	}
+	if session, issuer, ok := strings.Cut(textAfter(extensionIssuer, text), ":"); ok {
+		if id, err := ParseID(session); err == nil && id.String() == session {
+			return extensionRule{id}, issuer
+		}
+	}
+	return nil, ""
 }
 
 func decodeMark(text string) (m markRule, issuer string, ok bool) {
@@ -119,10 +142,17 @@ func (m meaning) encode(w Cutoff) Cutoff {
 	return w
 }
 
+// with returns a cutoff with this meaning, and the other fields of w.
+func (m meaning) with(w Cutoff) *storedCutoff { return &storedCutoff{Cutoff: m.encode(w), meaning: m} }
+
 func (m meaning) encodeIssuer() string {
 	switch r := m.rule.(type) {
 	case markRule:
 		return markIssuer + r.after + ":" + strconv.FormatBool(r.timed) + ":" + m.to.issuer
+	case namesRule:
+		return namesIssuer + r.hash + ":" + m.to.issuer
+	case extensionRule:
+		return extensionIssuer + r.of.String() + ":" + m.to.issuer
 	case lockRule:
 		return lockIssuer + r.id
 	case unlockRule:
@@ -136,6 +166,8 @@ func (m meaning) encodeSubject() string {
 	switch to := m.to; {
 	case m.literal:
 		return to.subject + to.name // at most one is set
+	case m.rule == restoreMark:
+		return anySubject
 	case to.email != "":
 		return emailSubject + to.email
 	case to.group != "":
@@ -148,7 +180,7 @@ func (m meaning) encodeSubject() string {
 	return nameSubject + m.to.name
 }
 
-// markNames is what a mark has in End.Message, as JSON.
+// markNames is what a mark or a note of names has in End.Message, as JSON.
 type markNames struct {
 	Email    string `json:"email,omitempty"`
 	UserName string `json:"user_name,omitempty"`

@@ -57,6 +57,7 @@ func (t *Table) forgetSome(now Instant, unlocks bool) {
 			if t.cfg.Cutoffs != nil {
 				t.cfg.Cutoffs.DeleteCutoffSoon(m.Cutoff)
 			}
+			t.forgetNamesLocked(m)
 			delete(t.cutoffs.locks, m)
 			t.cutoffs.owned.remove(m)
 			t.cutoffs.count--

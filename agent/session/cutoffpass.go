@@ -22,9 +22,9 @@ type pass struct {
 // leavesAtOnce is how many leaves a pass visits before it releases the lock.
 const leavesAtOnce = 1 << 8
 
-// endedBy returns the live sessions that a stored cutoff ends. Calls that arrive at the same time share one pass.
+// scan returns the live sessions that a stored cutoff ends. Calls that arrive at the same time share one pass.
 // Sessions that are added during the pass are checked against all cutoffs when they are added.
-func (t *Table) endedBy(w *storedCutoff) []ID {
+func (t *Table) scan(w *storedCutoff) []ID {
 	t.passes.mu.Lock()
 	p := t.passes.next
 	first := p == nil

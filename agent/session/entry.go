@@ -15,7 +15,7 @@ import (
 type entry struct {
 	id       ID
 	key      Key     // zero: a tombstone, which has only the end of a session
-	identity *person // immutable
+	identity *claims // immutable
 	clock    unique.Handle[Origin]
 	created  int64 // wall clock, nanoseconds since 1970
 	deadline int64
@@ -33,7 +33,8 @@ type entry struct {
 	ended  *End                 // nil while the session lives
 	conns  map[*Connection]bool // nil if there are none
 
-	next *entry // in the same leaf of Table.digest
+	next    *entry // in the same leaf of Table.digest
+	sibling siblings
 
 	check   Instant // when the table must check the entry next
 	index   int32   // in a queue of Table.due

@@ -23,7 +23,8 @@ type Facts struct {
 	// Generation is the number of takeovers that led to this session.
 	Generation uint32 `json:"generation,omitzero"`
 	// Authenticated is when the provider authenticated the user, in seconds since 1970 by the clock of the node. It is
-	// AuthenticatedUnknown if the provider did not say, and zero if a kill needs no new authentication.
+	// AuthenticatedUnknown if the provider did not say, and zero if a kill needs no new authentication. For the
+	// first use of a machine's token, it is the time of issue.
 	Authenticated int64 `json:"authenticated,omitzero"`
 	// Creator is the administrator who created the session, with names only. It is nil for root, and for sign-ins.
 	Creator *Identity `json:"creator,omitempty"`

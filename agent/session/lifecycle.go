@@ -5,7 +5,6 @@ package session
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 )
@@ -100,110 +99,12 @@ func (t *Table) Touch(id ID, at Instant) {
 	t.saveSoon(s)
 }
 
-// End ends one session, as EndAll does. It returns ErrNotFound, or an *EndedError if the session had ended already.
-func (t *Table) End(id ID, end End) (Ending, error) {
-	endings, err := t.EndAll([]ID{id}, end)
-	if len(endings) == 1 {
-		return endings[0], err
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if e := t.byID[id]; e != nil && e.ended != nil {
-		return Ending{}, &EndedError{ID: id, End: *e.ended}
-	}
-	return Ending{}, ErrNotFound
-}
-
-// EndAll ends those of the sessions that live, and returns them. First it calls OnEnd for all of them and reports
-// them to other nodes; then it writes them to the disk. If it returns an error, they have ended, but may come back
-// after a restart.
-func (t *Table) EndAll(ids []ID, end End) ([]Ending, error) {
-	endings := t.EndNow(ids, end)
-	return endings, t.Settle(endings)
-}
-
-// EndNow ends those of the sessions that live, and returns them. The caller must pass them to Settle.
-func (t *Table) EndNow(ids []ID, end End) []Ending {
-	return t.endEach(end, len(ids), func(i int) *entry { return t.byID[ids[i]] })
-}
-
-// EndInUse ends the sessions with live connections that match sel, which must have no Where. It looks at no other
-// sessions, so it is fast in a large table. The caller must pass the result to Settle.
-func (t *Table) EndInUse(sel Selector, end End) []Ending {
-	if sel.IsZero() {
-		return nil
-	}
-	prefix := strings.ToLower(sel.ID)
-	return t.endInUse(end, func(e *entry) bool {
-		return sel.matches(e) && (prefix == "" || strings.HasPrefix(e.id.String(), prefix))
-	})
-}
-
-// endInUse ends the sessions with live connections for which match returns true. It calls match with the lock held.
-func (t *Table) endInUse(end End, match func(*entry) bool) []Ending {
-	t.mu.Lock()
-	var list []*entry
-	for _, e := range t.due.inUse {
-		if e.ended == nil && match(e) {
-			list = append(list, e)
-		}
-	}
-	t.mu.Unlock()
-	return t.endEach(end, len(list), func(i int) *entry { return list[i] })
-}
-
-// endEach ends those of n entries that live. It calls entry with the lock held, and OnEnd for each session before it
-// ends the next.
-func (t *Table) endEach(end End, n int, entry func(i int) *entry) []Ending {
-	if end.At.IsZero() {
-		end.At = t.cfg.Clock.Wall()
-	}
-	var endings []Ending
-	for i := range n {
-		t.mu.Lock()
-		e := entry(i)
-		if e == nil || e.ended != nil {
-			t.mu.Unlock()
-			continue
-		}
-		ending := t.endLocked(e, end)
-		e.unsaved = true
-		t.mu.Unlock()
-		t.ended(ending)
-		if endings == nil {
-			endings = make([]Ending, 0, n-i) // a list that grows would copy each large element several times
-		}
-		endings = append(endings, ending)
-	}
-	return endings
-}
-
-// Settle reports sessions that EndNow or EndInUse has ended to other nodes, and returns when the ends are on the
-// disk.
-func (t *Table) Settle(endings []Ending) error {
-	for _, e := range endings {
-		t.changed(e.Session.ID) // before the disk: the end is right even if this node forgets it
-	}
-	return t.saveAll(endings)
-}
-
-func (t *Table) saveAll(endings []Ending) error {
-	list := make([]Session, len(endings))
-	for i, e := range endings {
-		list[i] = e.Session
-	}
-	if err := t.saveNow(list); err != nil {
-		return fmt.Errorf("end %d sessions: %w", len(list), err)
-	}
-	return nil
-}
-
 // Run ends sessions at their deadlines until ctx is done. It then returns nil.
 func (t *Table) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	var rechecking sync.WaitGroup
-	rechecking.Go(func() { t.recheckSessions(ctx) })
-	defer rechecking.Wait()
+	var working sync.WaitGroup
+	working.Go(func() { t.workOffBacklog(ctx) })
+	defer working.Wait()
 	defer cancel()
 	for {
 		t.fire()
@@ -217,6 +118,7 @@ func (t *Table) Run(ctx context.Context) error {
 func (t *Table) fire() {
 	t.mu.Lock()
 	t.armed = 0 // it went off
+	t.orders.expire(t.cfg.Clock.Boot())
 	t.mu.Unlock()
 	for {
 		now := t.cfg.Clock.Boot()
@@ -307,6 +209,7 @@ func (t *Table) checkEndedLocked(e *entry, now Instant) func() {
 		t.rescheduleLocked(e, t.forgetAtLocked(e))
 		return func() {}
 	}
+	t.noteNamesLocked(e, e.born)
 	t.removeLocked(e)
 	return func() { t.deleted(e.id) }
 }
@@ -315,16 +218,18 @@ func (t *Table) checkEndedLocked(e *entry, now Instant) func() {
 func (t *Table) endLocked(e *entry, end End) Ending {
 	t.changeLocked(e, func() { e.ended = &end })
 	t.countLocked(e, -1)
+	t.orders.note(e, t.cfg.Clock.Boot())
 	t.noteEndLocked(e)
 	t.rescheduleLocked(e, t.endedCheckLocked(e))
 	return Ending{Session: t.sessionLocked(e), Number: e.number, Conns: e.connections()}
 }
 
-// noteEndLocked makes the end of a session count for the next sign-in of its user.
+// noteEndLocked makes the end of a session count for its extensions, and for the next sign-in of its user.
 func (t *Table) noteEndLocked(e *entry) {
 	t.markLocked(e, e.ended)
+	t.checkSuccessorLocked(e)
 	if e.identity != nil && e.ended.Reason == ReasonLocked {
-		t.pinLocked(&e.identity.Identity)
+		t.pinLocksLocked(&e.identity.Identity)
 	}
 }
 
@@ -358,12 +263,6 @@ func (t *Table) timeoutEndLocked(e *entry, now Instant) End {
 	}
 	last := max(e.published, e.born)
 	return End{Reason: ReasonIdle, At: time.Unix(0, e.created).Add(time.Duration(last-e.born) + e.idle).UTC()}
-}
-
-func (t *Table) ended(e Ending) {
-	if t.cfg.OnEnd != nil {
-		t.cfg.OnEnd(e)
-	}
 }
 
 func (t *Table) moved(id ID, number uint64) {

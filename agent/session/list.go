@@ -13,7 +13,7 @@ import (
 type List struct {
 	Ended   bool   // also sessions that ended recently
 	InUse   bool   // only those with connections
-	Subject string // only those of a user: see Identity.HasName
+	Subject string // only those of a user: see Table.Resolve
 	Text    string // only those with this text in lower case in their user, groups, services or addresses
 	Soonest bool   // those that end soonest first
 	Limit   int    // at most so many; 0: all
@@ -33,8 +33,9 @@ func (p place) compare(other place) int {
 // dashboards ask every few seconds.
 func (t *Table) List(l List) (first []Entry, total int) {
 	var places []place
+	users := t.resolveSelector(Selector{Subject: l.Subject})
 	for leaf := 0; leaf < len(t.leaves); leaf += leavesAtOnce {
-		places, total = t.placesOf(l, leaf, places, total)
+		places, total = t.placesOf(l, &users, leaf, places, total)
 	}
 	slices.SortFunc(places, place.compare)
 	t.mu.Lock()
@@ -48,12 +49,12 @@ func (t *Table) List(l List) (first []Entry, total int) {
 }
 
 // placesOf adds the places of the selected sessions of some leaves. With a limit, it keeps places sorted and drops the last ones.
-func (t *Table) placesOf(l List, leaf int, places []place, total int) ([]place, int) {
+func (t *Table) placesOf(l List, users *resolvedSelector, leaf int, places []place, total int) ([]place, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range t.leaves[leaf : leaf+leavesAtOnce] {
 		for ; e != nil; e = e.next {
-			if !l.selects(e) {
+			if !users.matches(e) || !l.selects(e) {
 				continue
 			}
 			total++
@@ -83,7 +84,7 @@ func (l List) selects(e *entry) bool {
 	if e.identity != nil { // not a tombstone
 		user = e.identity.Identity
 	}
-	if e.ended != nil && !l.Ended || l.InUse && len(e.conns) == 0 || l.Subject != "" && !user.HasName(l.Subject) {
+	if e.ended != nil && !l.Ended || l.InUse && len(e.conns) == 0 {
 		return false
 	}
 	has := func(shown string) bool { return strings.Contains(strings.ToLower(shown), l.Text) }

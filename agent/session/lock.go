@@ -82,15 +82,22 @@ func (e *LockedError) Error() string {
 
 // lockRule ends and refuses all sessions of its target.
 type lockRule struct {
-	id    string
-	owner string // see Lock.Owner
+	id      string
+	owner   string // see Lock.Owner
+	byClaim bool   // its target is a name or a group
 }
 
 func (lockRule) check(w *Cutoff) error { return checkDated(w) }
 
 func (r lockRule) ends(t *Table, w *Cutoff, s *Session) bool {
-	_, ended := r.endedAt(t, w)
-	return !ended || s.evades(w, false) || t.bornBeforeLocked(s.Origin, s.Born, w)
+	end, ended := r.endedAt(t, w)
+	if !ended {
+		return true
+	}
+	if r.byClaim && s.Validated != 0 && s.wallOf(s.Validated).After(end) { // it may have got the claim since
+		return false
+	}
+	return s.evades(w, false) || t.bornBeforeLocked(s.Origin, s.Born, w)
 }
 
 // forgetAt keeps a lock after its end, because it still makes its users authenticate again.
@@ -142,15 +149,11 @@ func (t *Table) inForceLocked(w *storedCutoff) bool {
 	return !ended
 }
 
-// pinLocked adds a user to the locks on one of the user's names.
-func (t *Table) pinLocked(i *Identity) {
-	if len(t.cutoffs.locks) == 0 {
-		return
-	}
+// pinLocksLocked adds a user to the locks on one of the user's names.
+func (t *Table) pinLocksLocked(i *Identity) {
 	for _, w := range slices.Collect(t.cutoffs.of(i, "")) {
-		if t.inForceLocked(w) && w.to.name != "" {
-			pin := decodeCutoff(meaning{rule: w.rule, to: userTarget(i)}.encode(w.Cutoff))
-			t.keepLocked(pin)
+		if t.inForceLocked(w) {
+			t.pinLocked(w, i)
 		}
 	}
 }
@@ -167,7 +170,7 @@ func (t *Table) checkLocksLocked(user *Identity) error {
 	if !locked {
 		return nil
 	}
-	t.pinLocked(user)
+	t.pinLocksLocked(user)
 	return &LockedError{End: w.End, Until: w.lockExpiry()}
 }
 
@@ -208,9 +211,7 @@ func (t *Table) locksAmong(cutoffs iter.Seq[*storedCutoff]) []Lock {
 	t.mu.Unlock()
 	list := make([]Lock, 0, len(byID))
 	for _, l := range byID {
-		slices.SortFunc(l.Users, func(a, b Identity) int {
-			return cmp.Or(cmp.Compare(a.Issuer, b.Issuer), cmp.Compare(a.Subject, b.Subject))
-		})
+		slices.SortFunc(l.Users, comparePeople)
 		l.Users = slices.CompactFunc(l.Users, equalIdentity) // several nodes can raise the same lock
 		list = append(list, *l)
 	}

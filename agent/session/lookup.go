@@ -142,10 +142,11 @@ func (t *Table) Select(sel Selector, ended bool) []Entry {
 		return nil
 	}
 	sel.ID = strings.ToLower(sel.ID)
+	resolved := t.resolveSelector(sel)
 	var found []byAge
 	var some []Entry
 	for next := 0; next < len(t.leaves); {
-		some, next = t.copyMatching(some[:0], sel, ended, next)
+		some, next = t.copyMatching(some[:0], &resolved, ended, next)
 		if sel.Where != nil { // outside the lock: it may be slow
 			some = slices.DeleteFunc(some, func(e Entry) bool { return !sel.Where(e.Session, e.Conns) })
 		}
@@ -177,7 +178,7 @@ func (a byAge) compare(b byAge) int {
 
 // copyMatching appends the matching entries of some leaves, from the given one on, and returns the next leaf. It
 // holds the lock only for those, so that deadlines need not wait.
-func (t *Table) copyMatching(list []Entry, sel Selector, ended bool, leaf int) ([]Entry, int) {
+func (t *Table) copyMatching(list []Entry, sel *resolvedSelector, ended bool, leaf int) ([]Entry, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	note := func(e *entry) {
@@ -187,6 +188,15 @@ func (t *Table) copyMatching(list []Entry, sel Selector, ended bool, leaf int) (
 	}
 	if sel.ID != "" {
 		for e := range t.withPrefixLocked(sel.ID) {
+			if last := t.latestLocked(e); !ended && !strings.HasPrefix(last.id.String(), sel.ID) {
+				e = last
+			}
+			note(e)
+		}
+		return list, len(t.leaves)
+	}
+	if sel.Subject != "" {
+		for e := range t.candidatesLocked(sel.target()) {
 			note(e)
 		}
 		return list, len(t.leaves)
@@ -217,11 +227,13 @@ func (t *Table) Count() int {
 // CreatedBy returns the live sessions that administrators have created for which is returns true. It calls is with
 // the lock held.
 func (t *Table) CreatedBy(is func(creator *Identity) bool) (list []Session) {
-	t.eachLive(func(e *entry) {
-		if e.Creator != nil && is(e.Creator) {
+	t.mu.Lock()
+	for e := range t.created {
+		if is(e.Creator) {
 			list = append(list, t.sessionLocked(e))
 		}
-	})
+	}
+	t.mu.Unlock()
 	slices.SortFunc(list, func(a, b Session) int { return a.Created.Compare(b.Created) })
 	return list
 }

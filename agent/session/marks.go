@@ -4,7 +4,6 @@ package session
 
 import (
 	"cmp"
-	"slices"
 	"time"
 )
 
@@ -14,13 +13,26 @@ type markRule struct {
 	timed bool   // the provider had reported when it authenticated the person
 }
 
+// These marks count as kills, and say nothing about a person's sign-ins.
+var (
+	machineMark = markRule{after: "machine"} // a machine's session was killed
+	restoreMark = markRule{after: "restore"} // for everybody: see Table.RequireAuthentication
+)
+
+func (r markRule) ofPerson() bool { return r != machineMark && r != restoreMark }
+
 func (markRule) check(w *Cutoff) error { return checkDated(w) }
 
-func (r markRule) ends(_ *Table, w *Cutoff, s *Session) bool { return s.evades(w, r.timed) }
+func (r markRule) ends(t *Table, w *Cutoff, s *Session) bool {
+	if r == restoreMark && s.Origin != t.self {
+		return false
+	}
+	return s.evades(w, r.timed)
+}
 
 func (markRule) forgetAt(t *Table, w *Cutoff) Instant { return t.hourAfterLocked(w) }
 
-// mergeMarks is mergeCutoffs for marks. The later end wins.
+// mergeMarks is mergeCutoffs for marks and other notes. The later end wins.
 func mergeMarks(a, b Cutoff) Cutoff {
 	out := a
 	order := cmp.Or(a.End.At.Compare(b.End.At), cmp.Compare(a.Before, b.Before), compareEnds(&a.End, &b.End),
@@ -49,7 +61,8 @@ func (e *entry) isPerson() bool {
 // markLocked notes the end of a session. The mark reaches the disk soon; after a crash, Restore makes it again.
 func (t *Table) markLocked(e *entry, end *End) {
 	after := end.Reason.after()
-	if after == "" || end.At.IsZero() || !e.isPerson() {
+	ofMachine := e.identity != nil && e.Method == MethodToken && !e.isPerson() && after == AfterKill
+	if after == "" || end.At.IsZero() || !e.isPerson() && !ofMachine {
 		return
 	}
 	at := end.At
@@ -59,39 +72,23 @@ func (t *Table) markLocked(e *entry, end *End) {
 	}
 	i := &e.identity.Identity
 	mark := meaning{markRule{after, !i.AuthTime.IsZero()}, userTarget(i), true}
-	t.keepLocked(&storedCutoff{meaning: mark, Cutoff: mark.encode(Cutoff{
+	if ofMachine {
+		mark.rule = machineMark
+	}
+	t.keepLocked(mark.with(Cutoff{
 		Origin: e.origin(), Before: max(e.born+OriginTime(at.UnixNano()-e.created), 1),
 		Keep: ReauthenticateFor, Fresh: FreshFrom(at), End: End{Reason: end.Reason, Message: encodeNames(i), At: at.UTC()},
-	})})
+	}))
 }
 
-// People returns the users who have a session, or had one lately, each once and with names only.
-func (t *Table) People() []Identity {
-	var list []Identity
-	seen := map[[2]string]bool{}
-	add := func(i Identity) {
-		if key := [2]string{i.Issuer, i.Subject}; !seen[key] {
-			seen[key] = true
-			list = append(list, i.Names())
-		}
-	}
-	t.each(func(e *entry) {
-		if e.identity != nil {
-			add(e.identity.Identity)
-		}
-	})
-	t.forgetCutoffs()
-	var marks []storedCutoff
-	t.eachScope(func(_ cutoffScope, cutoffs []*storedCutoff) {
-		for _, w := range cutoffs {
-			if is[markRule](w) {
-				marks = append(marks, *w)
-			}
-		}
-	})
-	slices.SortFunc(marks, func(a, b storedCutoff) int { return b.End.At.Compare(a.End.At) }) // the newest names win
-	for i := range marks {
-		add(marks[i].markedUser())
-	}
-	return list
+// RequireAuthentication makes the next sign-in of everybody count as one after a kill. It ends no session. Call it
+// when kills may have been lost. Without an error, it is on the disk.
+func (t *Table) RequireAuthentication() error {
+	now := t.cfg.Clock.Wall()
+	t.mu.Lock()
+	stored, _ := t.putCutoffLocked(meaning{rule: restoreMark}.with(Cutoff{Origin: t.self, Keep: ReauthenticateFor,
+		Before: OriginTime(t.cfg.Clock.Boot()), Fresh: FreshFrom(now), End: End{Reason: ReasonKilled, At: now}}))
+	w := stored.Cutoff
+	t.mu.Unlock()
+	return t.saveCutoff(stored, w)
 }

@@ -3,7 +3,6 @@
 package session
 
 import (
-	"context"
 	"slices"
 	"time"
 )
@@ -43,8 +42,8 @@ type Reauthentication struct {
 	// Since is when the provider must have authenticated the user, or later: a whole second. Zero: any time is good.
 	Since time.Time
 	After string // the kind of the end at that time
-	// Timed means that the provider has reported times of authentication, for this user if there was a session. The
-	// agent then refuses an answer without a time, because a thief can remove the request for it from the link.
+	// Timed means that the provider has reported times of authentication, for any user. The agent then refuses an
+	// answer without a time, because anybody can remove the request for it from the link.
 	Timed bool
 	// Known means that the user has had a session.
 	Known bool
@@ -59,7 +58,7 @@ func (t *Table) Reauthentication(user Identity, sid string, after []string) (r R
 		kind, since := w.End.Reason.after(), time.Unix(FreshFrom(w.End.At), 0)
 		switch rule := w.rule.(type) {
 		case markRule:
-			r.Known, r.Timed = true, r.Timed || rule.timed
+			r.Known = r.Known || rule.ofPerson()
 		case lockRule: // a thief may have used the password at the provider while it was in force
 			if end, ended := rule.endedAt(t, &w.Cutoff); ended && end.After(w.End.At) {
 				since = time.Unix(FreshFrom(end), 0)
@@ -70,9 +69,7 @@ func (t *Table) Reauthentication(user Identity, sid string, after []string) (r R
 			r.Since, r.After = since, kind
 		}
 	}
-	if !r.Known {
-		r.Timed = t.issuers[user.Issuer].timed
-	}
+	r.Timed = t.issuers[user.Issuer].timed
 	return r
 }
 
@@ -92,30 +89,15 @@ func (t *Table) Unchecked(issuer string, after []string) (unchecked, ended bool)
 }
 
 func (t *Table) noteIssuerLocked(issuer string, m markRule) {
+	if !m.ofPerson() {
+		return
+	}
 	f := t.issuers[issuer]
 	f.timed, f.untimed = f.timed || m.timed, f.untimed || !m.timed
 	if m.after != "" && !slices.Contains(f.ends, m.after) {
 		f.ends = append(f.ends, m.after)
 	}
 	t.issuers[issuer] = f
-}
-
-// keepLocked adds a cutoff without a pass over the sessions, and without waiting for the disk.
-func (t *Table) keepLocked(w *storedCutoff) (news bool) {
-	m, news := t.putCutoffLocked(w)
-	if !news {
-		return false
-	}
-	if store, ok := t.cfg.Cutoffs.(interface{ SaveCutoffSoon(Cutoff) }); ok {
-		store.SaveCutoffSoon(m.Cutoff)
-	}
-	if w.End.Reason.after() == AfterKill {
-		select {
-		case t.recheck <- struct{}{}:
-		default:
-		}
-	}
-	return true
 }
 
 // evades reports whether a session began after a kill, with an authentication from before. That happens on a node that
@@ -126,28 +108,4 @@ func (s *Session) evades(w *Cutoff, timed bool) bool {
 	}
 	return s.Authenticated != 0 && w.End.Reason.after() == AfterKill && s.Authenticated < FreshFrom(w.End.At) &&
 		s.Created.After(w.End.At) && s.Created.Before(w.End.At.Add(ReauthenticateFor))
-}
-
-// recheckSessions ends the sessions that the cutoffs of keepLocked end, until ctx is done.
-func (t *Table) recheckSessions(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.recheck:
-		}
-		ends := map[End][]ID{}
-		t.eachLive(func(e *entry) {
-			if e.Method == MethodControl && len(t.cutoffs.locks) == 0 {
-				return
-			}
-			s := t.sessionLocked(e)
-			if w, ok := t.cutoffForLocked(&s); ok && (!is[endRule](w) || s.evades(&w.Cutoff, false)) {
-				ends[w.sessionEnd()] = append(ends[w.sessionEnd()], e.id)
-			}
-		})
-		for end, ids := range ends {
-			_, _ = t.EndAll(ids, end) // the ends stay marked as unsaved, and the next merge tries again
-		}
-	}
 }

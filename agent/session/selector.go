@@ -7,8 +7,8 @@ import "slices"
 // Selector selects sessions. All fields that are set must match. The zero Selector matches nothing.
 type Selector struct {
 	All     bool   // every session
-	ID      string // the ID as text, or its beginning
-	Subject string // a name of the user: see Identity.HasName
+	ID      string // the ID as text, or its beginning; among live sessions, also an ID from before an extension
+	Subject string // a name of the user: see Table.Resolve
 	Issuer  string // with Subject: only the user who has this issuer and exactly this subject
 	Group   string // a group of the user
 	Service string // a service to which the session has a live connection, or a web application that it has used
@@ -21,14 +21,31 @@ func (s Selector) IsZero() bool {
 	return !s.All && s.ID == "" && s.Subject == "" && s.Group == "" && s.Service == "" && s.Where == nil
 }
 
-// matches reports whether an entry matches all criteria but ID and Where. The table's lock is held.
-func (s Selector) matches(e *entry) bool {
-	var user Identity
-	if e.identity != nil { // not a tombstone
-		user = e.identity.Identity
+// resolvedSelector is a Selector with the people whom its Subject means.
+type resolvedSelector struct {
+	Selector
+	people map[*person]bool
+}
+
+func (t *Table) resolveSelector(s Selector) resolvedSelector {
+	resolved := resolvedSelector{s, map[*person]bool{}}
+	if s.Subject != "" {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		meant, _ := t.resolveLocked(s.target())
+		for _, p := range meant {
+			resolved.people[p] = true
+		}
 	}
-	to := s.target()
-	return to.includes(&user, "") &&
+	return resolved
+}
+
+// matches reports whether an entry matches all criteria but ID and Where. The table's lock is held.
+func (s *resolvedSelector) matches(e *entry) bool {
+	if e.identity == nil { // a tombstone
+		return s.Subject == "" && s.Group == "" && s.Service == ""
+	}
+	return (s.Subject == "" || s.people[e.identity.person]) && (s.Group == "" || e.identity.HasGroup(s.Group)) &&
 		(s.Service == "" || e.hasConnection(s.Service) || slices.Contains(e.Applications, s.Service))
 }
 

@@ -55,3 +55,6 @@ type End struct {
 // EndsAt returns when the session ends without further activity: at its deadline or its idle timeout, whichever is
 // earlier.
 func (s *Session) EndsAt() Instant { return Earliest(s.Until, s.IdleUntil) }
+
+// wallOf converts a time by the clock Origin to the wall clock.
+func (s *Session) wallOf(at OriginTime) time.Time { return s.Deadline.Add(time.Duration(at - s.Ends)) }

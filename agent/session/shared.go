@@ -3,6 +3,7 @@
 package session
 
 import (
+	"errors"
 	"fmt"
 	"time"
 )
@@ -42,7 +43,9 @@ func (t *Table) Merge(records []Record) (MergeResult, error) {
 			dirty = append(dirty, after.finish(t)...)
 		}
 	}
-	if err := t.saveNow(dirty); err != nil {
+	further := t.applyBacklog()
+	m.Ended = append(m.Ended, further...)
+	if err := errors.Join(t.Settle(further), t.saveNow(dirty)); err != nil {
 		return m, fmt.Errorf("take over sessions: %w", err)
 	}
 	return m, nil
@@ -73,6 +76,7 @@ func (t *Table) mergeLocked(r Record, m *MergeResult) (changed bool, after defer
 	}
 	before := t.recordLocked(e)
 	merged := Merge(before, r)
+	t.compareEndsLocked(e, &merged.Identity, before.Revoked, r.Revoked)
 	if before.Tombstone() != merged.Tombstone() { // a session whose end this node knew before
 		t.removeLocked(e)
 		return t.mergeNewLocked(merged, m)
@@ -135,6 +139,9 @@ func (t *Table) mergeNewLocked(r Record, m *MergeResult) (added bool, after defe
 		return false, after
 	}
 	s := t.sessionOf(r, until, now)
+	if old := t.byID[s.Supersedes]; old != nil {
+		t.endExtensionsLocked(old, &s.Identity, old.ended)
+	}
 	if s.Ended == nil {
 		t.endBeforeItBeganLocked(&s)
 	}
@@ -158,6 +165,7 @@ func (t *Table) endBeforeItBeganLocked(s *Session) {
 	} else if w, below := t.cutoffForLocked(s); below {
 		end := w.sessionEnd()
 		s.Ended = &end
+		t.pinLocked(w, &s.Identity)
 	}
 }
 

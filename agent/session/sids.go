@@ -22,11 +22,7 @@ func (s *sids) add(e *entry, n int32) {
 	if e.SID == "" || e.identity == nil {
 		return
 	}
-	s.addName(e.identity.Issuer, e.SID, n)
-}
-
-func (s *sids) addName(issuer, name string, n int32) {
-	h := s.hash(issuer, name)
+	h := s.hash(e.identity.Issuer, e.SID)
 	if s.count[h] += n; s.count[h] == 0 {
 		delete(s.count, h)
 	}

@@ -2,9 +2,7 @@
 
 package session
 
-import (
-	"time"
-)
+import "time"
 
 // ofPerson reports whether a person has signed in at a provider for a session.
 func (e *entry) ofPerson() bool {
@@ -15,42 +13,37 @@ func (e *entry) ofPerson() bool {
 func (t *Table) countLocked(e *entry, n int32) {
 	t.live += int(n)
 	t.sids.add(e, n)
+	if e.identity != nil {
+		e.identity.person.live += n
+	}
 	if e.ofPerson() {
-		t.signedIn.addName(e.identity.Issuer, e.identity.Subject, n)
+		e.identity.person.signedIn += n
+	}
+	if n < 0 {
+		delete(t.created, e)
+	} else if e.Creator != nil {
+		t.created[e] = true
 	}
 }
 
-// IsSignedIn reports whether a person has a live session from a sign-in at an issuer, at any node. It may wrongly return
-// true, once in 2^64 names.
+// IsSignedIn reports whether a person has a live session from a sign-in at an issuer, at any node.
 func (t *Table) IsSignedIn(issuer, subject string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.signedIn.count[t.signedIn.hash(issuer, subject)] > 0
+	p := t.personLocked(issuer, subject)
+	return p != nil && p.signedIn > 0
 }
 
-// SessionsOf returns those sessions. It looks at all sessions.
+// SessionsOf returns those sessions.
 func (t *Table) SessionsOf(issuer, subject string) (list []Session) {
-	t.eachOfPeople(func(e *entry) {
-		if e.identity.Subject == subject && e.identity.Issuer == issuer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for e := range t.candidatesLocked(target{issuer: issuer, subject: subject}) {
+		if e.ended == nil && e.ofPerson() {
 			list = append(list, t.sessionLocked(e))
 		}
-	})
-	return list
-}
-
-// eachOfPeople calls visit for the live sessions of people, with the lock held. It releases the lock now and then.
-func (t *Table) eachOfPeople(visit func(*entry)) {
-	for leaf := 0; leaf < len(t.leaves); leaf += leavesAtOnce {
-		t.mu.Lock()
-		for _, e := range t.leaves[leaf : leaf+leavesAtOnce] {
-			for ; e != nil; e = e.next {
-				if e.ended == nil && e.ofPerson() {
-					visit(e)
-				}
-			}
-		}
-		t.mu.Unlock()
 	}
+	return list
 }
 
 // Unconfirmed returns how long ago the provider last confirmed a session. Known is false if it never has, or if the
@@ -68,7 +61,10 @@ func (t *Table) Unconfirmed(s *Session) (age time.Duration, known bool) {
 func (t *Table) CountUnconfirmed(limits map[string]time.Duration) (never, overdue map[string]int) {
 	never, overdue = map[string]int{}, map[string]int{}
 	now := t.cfg.Clock.Boot()
-	t.eachOfPeople(func(e *entry) {
+	t.eachLive(func(e *entry) {
+		if !e.ofPerson() {
+			return
+		}
 		issuer := e.identity.Issuer
 		if e.validated == 0 {
 			never[issuer]++

@@ -33,6 +33,8 @@ type TableConfig struct {
 	OnSupersede func(Takeover)
 	// OnIdentity is called when the claims of a session's user have changed.
 	OnIdentity func(Session)
+	// OnAliases is called by Run when the names in Table.Aliases may have changed for a live session; optional.
+	OnAliases func(id ID, number uint64)
 	// OnChange is called with what other nodes must learn: sessions that were created or ended here, and activity. It
 	// is not called for deadlines, which every node computes itself.
 	OnChange func(Record)
@@ -85,15 +87,17 @@ type Takeover struct {
 type Table struct {
 	cfg TableConfig
 
-	self    Origin
-	recheck chan struct{} // has room for one: see recheckSessions
-	passes  passes
+	self       Origin
+	backlogged chan struct{} // has room for one: see workOffBacklog
+	passes     passes
 
-	mu       sync.Mutex
-	armed    Instant // the time of the alarm
-	number   uint64
-	grace    time.Duration // beyond the idle timeout: see SetIdleGrace
-	followed *followed     // nil unless the table is being copied
+	mu          sync.Mutex
+	armed       Instant // the time of the alarm
+	number      uint64
+	grace       time.Duration // beyond the idle timeout: see SetIdleGrace
+	followed    *followed     // nil unless the table is being copied
+	orders      orders
+	endReturned sync.Cond // see order.pending
 	contents
 }
 
@@ -117,8 +121,10 @@ func NewTable(cfg TableConfig) (*Table, error) {
 	if cfg.Timebase == nil {
 		cfg.Timebase = thisHost{}
 	}
-	return &Table{cfg: cfg, self: cfg.Timebase.Self(), recheck: make(chan struct{}, 1),
-		number: FirstNumber(cfg.Clock.Boot()), contents: newContents()}, nil
+	t := &Table{cfg: cfg, self: cfg.Timebase.Self(), backlogged: make(chan struct{}, 1),
+		number: FirstNumber(cfg.Clock.Boot()), orders: orders{byKey: map[orderKey]*order{}}, contents: newContents()}
+	t.endReturned.L = &t.mu
+	return t, nil
 }
 
 // FirstNumber returns the first session number of a process that starts now: the microseconds since boot. Numbers go
@@ -245,7 +251,8 @@ func (t *Table) insertLocked(s Session) *entry {
 	leaf := &t.leaves[LeafOf(e.id)]
 	e.next, *leaf = *leaf, e
 	if !e.key.IsZero() {
-		e.identity = t.internLocked(s.Identity)
+		e.identity = t.internLocked(&s.Identity, e.created)
+		e.identity.person.add(e)
 		if old := t.byKey.get(e.key); old == nil || e.preferredTo(old) {
 			t.byKey.put(e)
 		}
@@ -356,7 +363,8 @@ func (t *Table) removeLocked(e *entry) {
 	}
 	t.unbindLocked(e)
 	if e.identity != nil {
-		t.releaseLocked(e.identity)
+		e.identity.person.remove(e)
+		t.releaseLocked(&e.identity.Identity)
 	}
 	t.due.remove(e)
 	t.setAlarmLocked()

@@ -152,16 +152,20 @@ func (t *Table) Continued(id ID) (s Session, until Instant, err error) {
 	if first == nil {
 		return Session{}, 0, ErrNotFound
 	}
-	last := first
+	s, err = t.aliveLocked(t.latestLocked(first))
+	return s, first.until, err
+}
+
+// latestLocked returns e, or the last session that has taken over from it.
+func (t *Table) latestLocked(e *entry) *entry {
 	for range maxTakeovers {
-		next := t.takerLocked(last)
+		next := t.takerLocked(e)
 		if next == nil {
 			break
 		}
-		last = next
+		e = next
 	}
-	s, err = t.aliveLocked(last)
-	return s, first.until, err
+	return e
 }
 
 // takerLocked returns the session that has taken over from e, or nil.

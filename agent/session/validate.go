@@ -59,8 +59,16 @@ func (t *Table) describeLocked(e *entry, r *Record) (changed bool) {
 	if equalIdentity(e.identity.Identity, r.Identity) {
 		return false
 	}
-	old := e.identity
-	e.identity = t.internLocked(r.Identity)
-	t.releaseLocked(old)
+	old, renamed := e.identity, e.identity.namesByKind() != r.Identity.namesByKind()
+	if renamed {
+		t.noteNamesLocked(e, e.born)
+	}
+	user := r.Identity
+	user.Issuer, user.Subject = old.Issuer, old.Subject // those of a contradicting record can differ
+	e.identity = t.internLocked(&user, e.created)
+	t.releaseLocked(&old.Identity)
+	if renamed {
+		t.noteNamesLocked(e, max(e.validated, e.born+1))
+	}
 	return true
 }

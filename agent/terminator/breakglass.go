@@ -147,11 +147,17 @@ func NoteLocalKill(state string, r io.Reader) error {
 	return k.write(state)
 }
 
-// errUnsure says that a kill by name may have missed connections.
+// errUnsure says that a kill by name or ID may have missed connections.
 func errUnsure(req api.KillRequest, m *localMatcher, done string) error {
+	if !m.byID {
+		return &api.Error{Code: api.CodeUnavailable,
+			Message: fmt.Sprintf("session %s may go on under a later ID: of %d sessions the kernel lacks earlier IDs, "+
+				"because they are many or the agent is older; %s", req.Session, m.extended, done),
+			Hint: "name the user with --subject, or end all sessions on this host: curfew kill --local --all"}
+	}
 	return &api.Error{Code: api.CodeUnavailable,
-		Message: fmt.Sprintf("%q may have more connections: of %d other sessions the kernel knows only the subject, "+
-			"because that is long or the agent is older; %s", req.Subject, m.unnamed, done),
+		Message: fmt.Sprintf("%q may have more connections: of %d other sessions the kernel lacks names, "+
+			"because they do not fit or the agent is older; %s", req.Subject, m.unnamed, done),
 		Hint: "name the user by the subject, or end all sessions on this host: curfew kill --local --all"}
 }
 

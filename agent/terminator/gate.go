@@ -43,7 +43,7 @@ type entry struct {
 	deadline session.Instant
 	timeout  session.Reason
 
-	session atomic.Pointer[session.ID] // in the label; needs no lock
+	session session.ID // in the label
 }
 
 func newGate(table *session.Table, kernel *bpf.Tagger) *gate {
@@ -101,8 +101,8 @@ func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net
 	if e.open {
 		err = g.kernel.Move(number, s.EndsAt())
 	} else {
-		e.session.Store(new(s.ID))
-		err = g.kernel.Open(number, s.EndsAt(), labelOf(&s))
+		e.session = s.ID
+		err = g.kernel.Open(number, s.EndsAt(), g.labelOf(&s))
 	}
 	if err != nil {
 		return fmt.Errorf("session entry: %w", err)
@@ -142,18 +142,6 @@ func (g *gate) timedOut(number uint64, now session.Instant) (session.Reason, boo
 	return e.timeout, e.open && now >= e.deadline
 }
 
-// numberOf returns the number of a session that has an entry in the kernel. It looks at all entries.
-func (g *gate) numberOf(id session.ID) (uint64, bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for number, e := range g.entries {
-		if labelled := e.session.Load(); labelled != nil && *labelled == id {
-			return number, true
-		}
-	}
-	return 0, false
-}
-
 // move sets the deadline of the session's entry to that of the table. bpf.ErrGone means that "curfew kill --local" has removed
 // the entry, or that its old deadline has passed.
 func (g *gate) move(id session.ID, number uint64) error {
@@ -175,21 +163,30 @@ func (g *gate) move(id session.ID, number uint64) error {
 
 // rename gives an entry to the session that takes over, and moves its deadline. Errors are those of move.
 func (g *gate) rename(o session.Takeover) error {
-	if err := g.relabel(o.Number, &o.New); err != nil {
+	if err := g.relabel(o.Number, o.New.ID); err != nil {
 		return err
 	}
 	return g.move(o.New.ID, o.Number)
 }
 
-func (g *gate) relabel(number uint64, s *session.Session) error {
-	e := g.entry(number)
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.ended || !e.open || g.kernel == nil {
+func (g *gate) relabel(number uint64, id session.ID) error {
+	e := g.find(number)
+	if e == nil {
 		return nil
 	}
-	e.session.Store(new(s.ID))
-	return g.kernel.Relabel(number, labelOf(s))
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s, err := g.table.ByID(id)
+	if err != nil || e.ended || !e.open || g.kernel == nil {
+		return nil
+	}
+	e.session = id
+	return g.kernel.Relabel(number, g.labelOf(&s))
+}
+
+func (g *gate) labelOf(s *session.Session) bpf.Label {
+	names, earlier := g.table.Aliases(s.ID, labelRoom/session.ShortLen) // more than fit
+	return newLabel(s, names, earlier)
 }
 
 // shut closes the gate on a session for good. When it returns, no payload passes and no connection is admitted.

@@ -55,7 +55,7 @@ func (t *Terminator) Retire() (list []Entry) {
 	for number, e := range entries {
 		e.mu.Lock()
 		if e.open && !e.ended {
-			list = append(list, Entry{number, *e.session.Load(), e.deadline, e.timeout})
+			list = append(list, Entry{number, e.session, e.deadline, e.timeout})
 		}
 		e.ended = true // for a call that has found the entry before
 		e.mu.Unlock()
@@ -83,7 +83,7 @@ func (t *Terminator) Adopt(entries []Entry, adoptConnections func()) {
 	for _, carried := range entries {
 		e := t.gate.entry(carried.Number)
 		e.open, e.deadline, e.timeout = true, carried.Deadline, carried.Timeout
-		e.session.Store(new(carried.Session))
+		e.session = carried.Session
 	}
 	adoptConnections()
 	for _, e := range entries { // the old table may have been ahead of the kernel

@@ -15,21 +15,34 @@ import (
 	"github.com/curfew-proxy/curfew/bpf"
 )
 
-// The kernel has little room for a session's label. So bpf.Label.Names has namesMark, and then a hash of each other name
-// of the user, separated by spaces. It is empty if the agent is older, or the subject leaves no room.
+// The kernel has little room for a session's label. So bpf.Label.Names has words, separated by spaces: one of the marks
+// below, a hash of each name that means the user, and the short IDs from before extensions. It is empty if the agent is
+// older, or the subject leaves no room.
 const (
-	namesMark = "="
-	hashSize  = 6 // bytes; a collision can only end one session too many
+	markComplete   = "."
+	markLacksIDs   = "=" // also all labels of an agent that writes no IDs
+	markLacksNames = "+" // and IDs
+
+	labelRoom = 126 // bytes for the subject and the words
+	hashSize  = 6   // bytes; a collision can only end one session too many
 )
 
-func labelOf(s *session.Session) bpf.Label {
-	hashes := []string{namesMark}
-	for _, name := range []string{s.Identity.UserName, s.Identity.UPN, s.Identity.Email} {
-		if name != "" {
-			hashes = append(hashes, hashName(name))
+func newLabel(s *session.Session, names []string, earlier []session.ID) bpf.Label {
+	mark, words := markComplete, ""
+	add := func(word, lacking string) {
+		if len(s.Identity.Subject+mark+words+" "+word) <= labelRoom {
+			words += " " + word
+		} else if mark == markComplete {
+			mark = lacking
 		}
 	}
-	return bpf.Label{Session: s.ID, Subject: s.Identity.Subject, Names: strings.Join(hashes, " ")}
+	for _, name := range names {
+		add(hashName(name), markLacksNames)
+	}
+	for _, id := range earlier {
+		add(id.Short(), markLacksIDs)
+	}
+	return bpf.Label{Session: s.ID, Subject: s.Identity.Subject, Names: mark + words}
 }
 
 // hashName returns the same hash for names that strings.EqualFold holds equal.
@@ -43,7 +56,9 @@ type localMatcher struct {
 	prefix, subject, hash string
 
 	bySubject bool // a session has the name as its subject
-	unnamed   int  // other sessions with connections whose labels lack the names
+	unnamed   int  // other sessions with connections whose labels lack names
+	byID      bool // a session has the ID
+	extended  int  // other sessions with connections whose labels lack earlier IDs
 }
 
 func newLocalMatcher(req api.KillRequest) *localMatcher {
@@ -53,21 +68,38 @@ func newLocalMatcher(req api.KillRequest) *localMatcher {
 // match reports whether the request selects a session. A request without a session and a subject matches nothing.
 func (m *localMatcher) match(s bpf.PinnedSession) bool {
 	switch {
-	case !strings.HasPrefix(s.Label.Session.String(), m.prefix):
+	case !m.matchID(s):
 		return false
 	case m.subject == "":
 		return m.prefix != ""
 	case sameSubject(s.Label.Subject, m.subject):
 		m.bySubject = true
 		return true
-	case s.Label.Names == "" && s.Sockets > 0:
+	case slices.Contains(strings.Fields(s.Label.Names), m.hash):
+		return true
+	case (s.Label.Names == "" || strings.HasPrefix(s.Label.Names, markLacksNames)) && s.Sockets > 0:
 		m.unnamed++
 	}
-	return slices.Contains(strings.Fields(s.Label.Names), m.hash)
+	return false
+}
+
+func (m *localMatcher) matchID(s bpf.PinnedSession) bool {
+	short := m.prefix[:min(len(m.prefix), session.ShortLen)]
+	earlier := func(word string) bool { return len(word) == session.ShortLen && strings.HasPrefix(word, short) }
+	found := strings.HasPrefix(s.Label.Session.String(), m.prefix) ||
+		slices.ContainsFunc(strings.Fields(s.Label.Names), earlier)
+	if found {
+		m.byID = true
+	} else if !strings.HasPrefix(s.Label.Names, markComplete) && s.Sockets > 0 {
+		m.extended++
+	}
+	return found
 }
 
 // unsure reports whether the user may have connections that match has not recognized.
-func (m *localMatcher) unsure() bool { return m.unnamed > 0 && !m.bySubject }
+func (m *localMatcher) unsure() bool {
+	return m.unnamed > 0 && !m.bySubject || m.extended > 0 && !m.byID
+}
 
 // sameSubject compares a subject with a label in the kernel. Labels are cut at 127 bytes.
 func sameSubject(label, subject string) bool {

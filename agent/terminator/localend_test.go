@@ -18,7 +18,8 @@ import (
 
 func TestLabelsMatchAsTheTableDoes(t *testing.T) {
 	user := session.Identity{Subject: "00u1a2b3", UserName: "Ärger.K", UPN: "a@corp.test", Email: "Alice@mail.test"}
-	pinned := bpf.PinnedSession{Label: labelOf(&session.Session{Identity: user}), Sockets: 2}
+	label := newLabel(&session.Session{Identity: user}, []string{user.UserName, user.UPN, user.Email}, nil)
+	pinned := bpf.PinnedSession{Label: label, Sockets: 2}
 	for _, name := range []string{"00u1a2b3", "00U1A2B3", "ärger.\u212a", "A@CORP.TEST", "alice@mail.test", "alice", "="} {
 		m := newLocalMatcher(api.KillRequest{Subject: name})
 		if got := m.match(pinned); got != user.HasName(name) || m.unsure() {

@@ -120,12 +120,19 @@ func (t *Terminator) Moved(id session.ID, number uint64) {
 	}
 }
 
-// Renamed is for session.TableConfig.OnIdentity: it lets "curfew kill --local" find a session by its user's new names.
+// Relabel is session.TableConfig.OnAliases: it lets "curfew kill --local" find a session by its user's new names.
+func (t *Terminator) Relabel(id session.ID, number uint64) {
+	if err := t.gate.relabel(number, id); err != nil && !errors.Is(err, bpf.ErrGone) {
+		t.Log.Error("names not changed in the kernel: kill --local knows the old ones", "session", id, "error", err)
+	}
+}
+
+// Renamed is Relabel for session.TableConfig.OnIdentity.
+//
+// Deprecated: it misses the user's other sessions. Use Relabel.
 func (t *Terminator) Renamed(s session.Session) {
-	if number, ok := t.gate.numberOf(s.ID); ok {
-		if err := t.gate.relabel(number, &s); err != nil && !errors.Is(err, bpf.ErrGone) {
-			t.Log.Error("names not changed in the kernel: kill --local knows the old ones", "session", s.ID, "error", err)
-		}
+	if number, _, live := t.Table.NumberOf(s.ID); live {
+		t.Relabel(s.ID, number)
 	}
 }
 

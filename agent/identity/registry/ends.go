@@ -74,6 +74,12 @@ func authenticatedFact(n NewSession, settings Settings) int64 {
 	return at.Unix()
 }
 
+// isNewMachineToken reports whether a token must have been issued after the last kill of its subject. Other jobs of that
+// subject keep the tokens that they have used.
+func (r *Registry) isNewMachineToken(n NewSession) bool {
+	return n.Method == session.MethodToken && !n.Authenticated.IsZero() && !r.Table.Presented(n.Credential)
+}
+
 // locksName reports whether a lock holds a name, at any issuer. The subject that an operator types for a new session
 // can be any name of a user.
 func (r *Registry) locksName(name string) bool {

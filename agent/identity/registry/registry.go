@@ -107,6 +107,11 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 	}
 	if old, err := r.Table.ByKey(n.Key); err == nil {
 		s.Supersedes = old.ID // the table refuses this if the key belongs to another user
+		if len(s.BindAddrs) == 0 && settings.checkBindAddrs(old.BindAddrs) == nil {
+			s.BindAddrs = old.BindAddrs
+		}
+	} else if r.isNewMachineToken(n) && s.Authenticated <= 0 {
+		s.Authenticated = n.Authenticated.Unix()
 	}
 	// The table counts from Born, when the sign-in began.
 	s, err = r.Table.Create(s, min(timeout+begun-authenticated, session.MaxLifetime))
@@ -216,6 +221,9 @@ func (r *Registry) Newest(key session.Key) (session.Session, error) {
 // Continued is session.Table.Continued for a session with a key, but returns ended sessions without an error, with
 // Ended set. A session leads to a live successor only until its own deadline. It asks other nodes for a session
 // that is unknown here.
+//
+// A copy of an old cookie must gain nothing. So a session does not lead to a successor with further factors, and the
+// result has the time of authentication of the session with the ID.
 func (r *Registry) Continued(key session.Key, id session.ID) (session.Session, session.Instant, error) {
 	s, until, err := r.Table.Continued(id)
 	if errors.Is(err, session.ErrNotFound) && r.Find(key) {
@@ -227,7 +235,20 @@ func (r *Registry) Continued(key session.Key, id session.ID) (session.Session, s
 	if err == nil && (s.Key != key || s.Ended == nil && r.Clock.Boot() >= until) {
 		return session.Session{}, 0, session.ErrNotFound
 	}
+	if err == nil && s.Ended == nil && s.ID != id {
+		first, _ := r.Table.ByID(id) // the error says that it has ended
+		if hasOtherFactors(&s.Identity, &first.Identity) {
+			return session.Session{}, 0, session.ErrNotFound
+		}
+		s.Identity.AuthTime = first.Identity.AuthTime
+	}
 	return s, until, err
+}
+
+// hasOtherFactors reports whether an authentication may be stronger than an earlier one.
+func hasOtherFactors(now, earlier *session.Identity) bool {
+	return now.ACR != earlier.ACR && now.ACR != "" ||
+		slices.ContainsFunc(now.AMR, func(method string) bool { return !slices.Contains(earlier.AMR, method) })
 }
 
 // ByAddr returns the session that has bound a source address.

@@ -114,12 +114,60 @@ func (p *Provisioner) noteRename(old, next *directory.Record) {
 	}
 }
 
-// people returns the targets who have a session, or had one lately.
-func (p *Provisioner) people(t targets) []session.Identity {
-	if p.cfg.Table == nil {
-		return nil
+// people returns the known people whom targets mean.
+func (p *Provisioner) people(t targets) (list []session.Identity) {
+	for _, who := range p.matches(t) {
+		found, _ := p.resolve(who)
+		for _, i := range found {
+			if !slices.ContainsFunc(list, func(o session.Identity) bool { return o.Subject == i.Subject }) {
+				list = append(list, i)
+			}
+		}
 	}
-	return slices.DeleteFunc(p.cfg.Table.People(), func(i session.Identity) bool {
-		return i.Issuer != p.Issuer || !t.include(i)
-	})
+	return list
+}
+
+func (p *Provisioner) matches(t targets) (list []session.Match) {
+	for _, name := range t.names {
+		list = append(list, session.Match{Issuer: p.Issuer, Name: name})
+	}
+	for _, subject := range t.subjects {
+		list = append(list, session.Match{Issuer: p.Issuer, Subject: subject})
+	}
+	return list
+}
+
+func (p *Provisioner) resolve(who session.Match) (people []session.Identity, shared bool) {
+	if p.cfg.Table == nil {
+		return nil, false
+	}
+	return p.cfg.Table.Resolve(who)
+}
+
+// exactTargets returns whom the deactivation of a user means. A name that somebody else has had gives way to the
+// subjects of the user, because that person's sessions can still have it.
+func (p *Provisioner) exactTargets(r *directory.Record) targets {
+	all := p.allTargets(r)
+	exact := targets{subjects: all.subjects}
+	// Until somebody has signed in with the user's subject, the setting that names it may be wrong.
+	proven := len(p.people(targets{subjects: p.currentTargets(r).subjects})) > 0
+	isOther := func(i session.Identity) bool {
+		return !slices.Contains(all.subjects, i.Subject) && (proven || p.isOtherUser(r, i.Subject))
+	}
+	for _, name := range all.names {
+		people, shared := p.resolve(session.Match{Issuer: p.Issuer, Name: name})
+		if !shared && !slices.ContainsFunc(people, isOther) {
+			exact.add(meansName, name)
+			continue
+		}
+		for _, i := range slices.DeleteFunc(people, isOther) {
+			exact.add(meansSubject, i.Subject)
+		}
+	}
+	return exact
+}
+
+// isOtherUser reports whether the client knows a subject as that of another user than r.
+func (p *Provisioner) isOtherUser(r *directory.Record, subject string) bool {
+	return len(p.currentTargets(r).subjects) > 0 && p.takenByOther(r, meansSubject, subject)
 }

@@ -114,7 +114,7 @@ func (p *Provisioner) update(ctx context.Context, k directory.Key, c *userChange
 		d.change = "user deleted"
 	}
 	if known, err := p.lookUp(k); err == nil && c.deactivates && len(p.cfg.Directory.Peers.Reachable()) > 0 {
-		_ = p.end(ctx, p.allTargets(&known), d) // live connections do not wait for a slow node; deactivate repeats it
+		_ = p.end(ctx, p.exactTargets(&known), d) // live connections do not wait for a slow node; deactivate repeats it
 	}
 	release, err := p.acquire(ctx, k)
 	if err != nil {
@@ -171,7 +171,7 @@ type deactivation struct {
 // deactivate ends a user's sessions, locks the user out and stores the record. It goes on after an error. Without one,
 // the access is over on all nodes.
 func (p *Provisioner) deactivate(ctx context.Context, r directory.Record, d *deactivation) (directory.Record, error) {
-	t := p.allTargets(&r)
+	t := p.exactTargets(&r)
 	if t.empty() {
 		return r, errNoTarget
 	}
@@ -199,14 +199,7 @@ func (p *Provisioner) deactivate(ctx context.Context, r directory.Record, d *dea
 
 // end ends the sessions of targets. Unlike a lock, that also works on nodes of older releases.
 func (p *Provisioner) end(ctx context.Context, t targets, d *deactivation) (all error) {
-	var list []session.Match
-	for _, name := range t.names {
-		list = append(list, session.Match{Issuer: p.Issuer, Name: name})
-	}
-	for _, subject := range t.subjects {
-		list = append(list, session.Match{Issuer: p.Issuer, Subject: subject})
-	}
-	for _, m := range list {
+	for _, m := range p.matches(t) {
 		n, err := p.Sessions.End(ctx, m, p.endFor(session.ReasonProvider, d.change))
 		d.sessions, all = d.sessions+n, errors.Join(all, err)
 	}

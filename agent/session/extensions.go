@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import "slices"
+
+// extensionRule ends all extensions of a session. One node can end a session while another extends it. The first node
+// that learns of both makes this cutoff.
+type extensionRule struct{ of ID }
+
+func (extensionRule) check(w *Cutoff) error { return checkDated(w) }
+
+func (r extensionRule) ends(t *Table, _ *Cutoff, s *Session) bool {
+	return slices.Contains(t.predecessorsLocked(s.Supersedes, maxTakeovers), r.of)
+}
+
+func (extensionRule) forgetAt(t *Table, w *Cutoff) Instant { return t.hourAfterLocked(w) }
+
+// coversExtensions reports whether an end, which may be nil, is meant for a session with all its extensions. Other ends
+// depend on what an extension renews: the deadline, the claims, or the session at the provider.
+func (e *End) coversExtensions() bool {
+	return e != nil && (e.Reason == ReasonKilled || e.Reason == ReasonLogout) && !e.At.IsZero()
+}
+
+// predecessorsLocked returns an ID and those of the sessions before it, as far as the table has them.
+func (t *Table) predecessorsLocked(id ID, limit int) (list []ID) {
+	for !id.IsZero() && len(list) < limit {
+		list = append(list, id)
+		e := t.byID[id]
+		if e == nil {
+			break
+		}
+		id = e.Supersedes
+	}
+	return list
+}
+
+// endExtensionsLocked applies an end of a session that was extended, if that end covers extensions.
+func (t *Table) endExtensionsLocked(e *entry, user *Identity, end *End) {
+	if end.coversExtensions() && user.Subject != "" {
+		m := meaning{extensionRule{e.id}, userTarget(user), true}
+		t.keepLocked(m.with(Cutoff{Origin: e.origin(), Before: max(e.ends, 1), Fresh: FreshFrom(end.At), End: *end}))
+	}
+}
+
+// compareEndsLocked looks at the ends that two nodes have for a session. A merge keeps only one of them.
+func (t *Table) compareEndsLocked(e *entry, user *Identity, a, b *End) {
+	if a != nil && a.Reason == ReasonSuperseded {
+		t.endExtensionsLocked(e, user, b)
+	} else if b != nil && b.Reason == ReasonSuperseded {
+		t.endExtensionsLocked(e, user, a)
+	}
+}
+
+// checkSuccessorLocked is for an ended session. Its successor can be here already, because records come in any order.
+func (t *Table) checkSuccessorLocked(e *entry) {
+	next := t.supersededBy[e.id]
+	if next == nil || next.identity == nil {
+		return
+	}
+	t.endExtensionsLocked(e, &next.identity.Identity, e.ended)
+	for w := range t.cutoffs.of(&next.identity.Identity, "") {
+		if is[extensionRule](w) { // e may be the missing link
+			t.applySoonLocked(w)
+		}
+	}
+}

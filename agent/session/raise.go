@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"errors"
+	"iter"
+)
+
+// Raise ends every session that the cutoff applies to, and will end matching sessions that this node learns of later.
+// The cutoff is on the disk when Raise returns without an error. news is false if the table had the cutoff already.
+//
+// If the two clocks cannot be compared, sessions that were created before this node learned of the cutoff end.
+func (t *Table) Raise(w Cutoff) (news bool, endings []Ending, err error) {
+	return t.RaiseAndTell(w, func() {})
+}
+
+// RaiseAndTell is Raise, and calls tell as soon as the sessions with live connections have ended. So
+// the caller can tell other nodes before the remaining sessions end and before the disk has answered.
+func (t *Table) RaiseAndTell(w Cutoff, tell func()) (news bool, endings []Ending, err error) {
+	decoded := decodeCutoff(w)
+	if err := decoded.check(); err != nil {
+		return false, nil, err
+	}
+	defer t.forgetCutoffs()
+	t.mu.Lock()
+	if decoded.isNote() { // there can be many, and the node that made one can make it again
+		news = t.keepLocked(decoded)
+		t.mu.Unlock()
+		return news, nil, nil
+	}
+	stored, news := t.putCutoffLocked(decoded)
+	if stored == nil {
+		t.mu.Unlock()
+		return false, nil, nil
+	}
+	raised := *stored
+	t.mu.Unlock()
+	if !raised.unsaved {
+		return false, nil, nil
+	}
+	// Without news, an earlier call has failed or has not returned, or the table has pinned the same cutoff.
+	endings = t.apply(&raised, tell)
+	err = t.Settle(endings)
+	return news, endings, errors.Join(err, t.saveCutoff(stored, raised.Cutoff))
+}
+
+// apply ends the sessions of a cutoff, and calls tell after those with connections. The caller must settle them.
+func (t *Table) apply(w *storedCutoff, tell func()) []Ending {
+	ends := func(e *entry) bool { return t.endsLocked(w, e) }
+	inUse := t.endInUse(w.End, w.to, ends)
+	tell()
+	if !w.to.namesPeople() {
+		return append(inUse, t.EndNow(t.scan(w), w.End)...)
+	}
+	endings := append(inUse, t.endMatching(w.End, func() iter.Seq[*entry] { return t.candidatesLocked(w.to) }, ends)...)
+	for i := range endings {
+		t.mu.Lock()
+		t.pinLocked(w, &endings[i].Session.Identity)
+		t.mu.Unlock()
+	}
+	return append(endings, t.applyBacklog()...)
+}
+
+// endsLocked reports whether a cutoff ends a session.
+func (t *Table) endsLocked(w *storedCutoff, e *entry) bool {
+	if e.identity == nil || !w.to.includes(&e.identity.Identity, e.SID) {
+		return false
+	}
+	s := t.sessionLocked(e)
+	return w.rule.ends(t, &w.Cutoff, &s)
+}
+
+// saveCutoff writes w, a copy of a stored cutoff, to the disk.
+func (t *Table) saveCutoff(stored *storedCutoff, w Cutoff) error {
+	if t.cfg.Cutoffs != nil {
+		if err := t.cfg.Cutoffs.SaveCutoff(w); err != nil {
+			return err
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if stored.Cutoff == w {
+		stored.unsaved = false
+	}
+	return nil
+}
+
+// keepLocked adds a cutoff for a person, without waiting for its ends or for the disk.
+func (t *Table) keepLocked(w *storedCutoff) (news bool) {
+	m, news := t.putCutoffLocked(w)
+	if !news {
+		return false
+	}
+	if store, ok := t.cfg.Cutoffs.(interface{ SaveCutoffSoon(Cutoff) }); ok {
+		store.SaveCutoffSoon(m.Cutoff)
+	}
+	if !w.hasNames() || w.End.Reason.after() == AfterKill {
+		t.applySoonLocked(m)
+	}
+	return true
+}
+
+// pinLocked extends a cutoff for a name to a person who has come with that name. The node that raised the cutoff may
+// not have known the person, whose other sessions can lack the name.
+func (t *Table) pinLocked(w *storedCutoff, user *Identity) {
+	switch {
+	case w.to.name == "" && w.to.email == "":
+	case is[lockRule](w):
+		t.keepLocked(decodeCutoff(meaning{w.rule, userTarget(user), false}.encode(w.Cutoff)))
+	case w.to.name != user.Subject && user.Issuer != "":
+		t.keepLocked(meaning{w.rule, userTarget(user), true}.with(w.Cutoff))
+	}
+}
