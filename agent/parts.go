@@ -33,6 +33,9 @@ import (
 // eventsKept is how many past events a new follower of "curfew events" gets.
 const eventsKept = 4096
 
+// adminReserve is the room in the table beyond sessions.max, for administrators.
+const adminReserve = 1000
+
 // sessionParts know the sessions, and end them.
 type sessionParts struct {
 	events     *control.Events
@@ -69,7 +72,8 @@ func (p *proxyProcess) openSessions() error {
 		return err
 	}
 	c := session.TableConfig{
-		Clock: p.clock, Alarm: p.alarm, Store: p.store, Cutoffs: p.store, MaxSessions: p.initial.Sessions.Max, MaxConns: p.initial.Sessions.Connections,
+		Clock: p.clock, Alarm: p.alarm, Store: p.store, Cutoffs: p.store,
+		MaxSessions: p.initial.Sessions.Max + adminReserve, MaxConns: p.initial.Sessions.Connections,
 		OnEnd: p.sessionEnded, OnSupersede: p.sessionTakenOver,
 		OnMove:     func(id session.ID, number uint64) { p.terminator.Moved(id, number) },
 		OnIdentity: func(s session.Session) { p.authorizer.ReviewSoon(s.ID) },

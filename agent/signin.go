@@ -6,6 +6,7 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"strings"
 	"time"
@@ -57,7 +58,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	}
 	p.registry = registry.New(registry.Config{
 		Table: p.table, Clock: p.clock,
-		Settings:   func() registry.Settings { return p.config.Load().registry(p.clock.Wall()) },
+		Settings: p.registrySettings, IsAdmin: p.isAdmin,
 		Ready:      func() error { return errors.Join(p.terminator.ApplyLocalKills(), p.cluster.Ready()) },
 		Find:       p.cluster.Find,
 		CheckRules: p.authorizer.CheckRules, Created: p.audit.SessionCreated,
@@ -87,6 +88,17 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Sites: func() []identity.Site { return p.config.Load().sites(p.initial) }, Continued: p.registry.Continued,
 		Touch: p.touch, EndUser: p.endUser, IsAdmin: p.isAdmin})
 	return nil
+}
+
+// defaultMaxPerUser is far above the pods of one service account.
+const defaultMaxPerUser = 10_000
+
+func (p *proxyProcess) registrySettings() registry.Settings {
+	c := p.config.Load()
+	s := c.registry(p.clock.Wall())
+	s.Max = p.initial.Sessions.Max
+	s.MaxPerUser = cmp.Or(c.Sessions.MaxPerUser, min(defaultMaxPerUser, (s.Max+1)/2))
+	return s
 }
 
 // providers returns the configured providers of all protocols.

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit"
@@ -31,6 +32,10 @@ func (p *proxyProcess) setUpAudit() (err error) {
 	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Log: p.log,
 		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed})
 	p.trail.AtEnd(p.audit.Flush)
+	p.trail.ShareOut(func() (time.Duration, int64) {
+		c := p.config.Load().Audit
+		return c.Keep, int64(c.MaxSize) << 20
+	})
 	return nil
 }
 

@@ -74,3 +74,14 @@ func (t *Table) CountUnconfirmed(limits map[string]time.Duration) (never, overdu
 	})
 	return never, overdue
 }
+
+// CountOf returns the number of a user's live sessions, and of the records that the table keeps for the user: those,
+// the ended ones, marks and notes of names.
+func (t *Table) CountOf(issuer, subject string) (live, kept int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.personLocked(issuer, subject); p != nil {
+		return int(p.live), int(p.references)
+	}
+	return 0, 0
+}

@@ -141,7 +141,7 @@ var ours = map[string][]string{
 	"agent/config":     {"agent/internal/textfile", "agent/internal/spelling", "agent/identity/openid", "agent/servercert"}, // its checks
 	// the limits of its HTTP client; it reads the trail
 	"agent/audit/forward": {"agent/api", "agent/atomicfile", "agent/jose", "agent/audit/trail"},
-	"agent/audit/trail":   {"agent/api", "agent/atomicfile"},
+	"agent/audit/trail":   {"agent/api", "agent/session", "agent/atomicfile"},
 	"agent/dashboard":     {},
 	"agent/hostclock":     {"agent/session"},
 	"agent/indexheap":     {},

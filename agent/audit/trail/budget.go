@@ -103,9 +103,17 @@ func (u *usage) take(c class, n, size int64, l limits) error {
 	switch {
 	case b.essential && !full:
 		return nil
-	case !b.essential && full, float64(u.Bytes[c]+n) > burst*b.share*float64(l.maxSize):
+	case !b.essential && full, !u.add(c, n, l):
 		return fmt.Errorf("%w: %s have %w", ErrFull, b.name, errBudget)
 	}
-	u.Bytes[c] += n
 	return nil
+}
+
+// add adds n bytes to the bucket of a class, and reports whether they had room.
+func (u *usage) add(c class, n int64, l limits) bool {
+	if float64(u.Bytes[c]+n) > burst*budgets[c].share*float64(l.maxSize) {
+		return false
+	}
+	u.Bytes[c] += n
+	return true
 }

@@ -44,16 +44,18 @@ type Client struct {
 	queue      chan []byte
 	overtaking chan []byte // urgent records, while the queue is long
 
-	mu      sync.Mutex
-	next    uint64
-	waiting map[uint64]sent // by the ID of the record
-	lastErr error           // of the last answer, unless that was about a budget
-	over    [classes]overBudget
-	notedAt time.Time // of the last record about a gap
-	atEnd   func()
-	missing uint64 // records that were not written
-	noted   uint64 // missing, at the time of the last record about a gap
-	node    string // of the last record
+	mu        sync.Mutex
+	next      uint64
+	waiting   map[uint64]sent // by the ID of the record
+	lastErr   error           // of the last answer, unless that was about a budget
+	over      [classes]overBudget
+	notedAt   time.Time // of the last record about a gap
+	atEnd     func()
+	shares    shares
+	overShare overBudget // of a user; the records of others do not clear it
+	missing   uint64     // records that were not written
+	noted     uint64     // missing, at the time of the last record about a gap
+	node      string     // of the last record
 }
 
 // sent is a record without an answer.
@@ -134,7 +136,7 @@ func (c *Client) AddNow(ctx context.Context, records ...api.AuditRecord) error {
 	return nil
 }
 
-// message returns the message for a record, or nil if the record is too long. If done is not nil, it gets the result.
+// message returns the message for a record, or nil if the record is refused. If done is not nil, it gets the result.
 func (c *Client) message(r api.AuditRecord, done chan error) (id uint64, m []byte) {
 	text, err := json.Marshal(r)
 	if err != nil {
@@ -144,9 +146,15 @@ func (c *Client) message(r api.AuditRecord, done chan error) (id uint64, m []byt
 	c.next++
 	id, c.node = c.next, r.Node
 	c.waiting[id] = sent{classOf(&r), done}
-	c.mu.Unlock()
 	if len(text) > MaxRecord {
-		c.answered(id, errTooLong)
+		err = errTooLong
+	} else if err = c.shares.take(&r, len(text), time.Now()); err != nil {
+		c.overShare = overBudget{err, time.Now()}
+	}
+	c.mu.Unlock()
+	if err != nil {
+		c.answered(id, err)
+		c.noteGap()
 		return id, nil
 	}
 	m = make([]byte, headerSize, headerSize+len(text))
@@ -211,7 +219,7 @@ func (c *Client) Health() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err := c.lastErr
-	for _, over := range c.over {
+	for _, over := range append(c.over[:], c.overShare) {
 		if err == nil && time.Since(over.at) < gapInterval {
 			err = over.err
 		}

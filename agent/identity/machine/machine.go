@@ -98,17 +98,17 @@ var (
 // SignIn creates a session for the client key of a connection on which a token was presented. The error is an *api.Error for the machine, or
 // an internal one.
 func (a *Authenticator) SignIn(ctx context.Context, key session.Key, source netip.Addr, req api.LoginToken) (session.Session, error) {
-	if !a.failures.Allow(source, time.Now()) {
-		a.cfg.Count(EventLimited)
-		return session.Session{}, &api.Error{Code: api.CodeTooMany, Message: "too many tokens from this address were refused",
-			Hint: "wait a minute; the agent's log says what was wrong with them"}
-	}
 	name := req.Machine
 	i, err := a.find(req)
 	var s session.Session
 	if err == nil {
 		name = i.cfg.Name
 		s, err = a.createSession(ctx, i, key, source, req.Token)
+	}
+	if err != nil && !a.failures.Allow(source, time.Now()) { // a good token passes, because jobs share addresses
+		a.cfg.Count(EventLimited)
+		return session.Session{}, &api.Error{Code: api.CodeTooMany, Message: "too many tokens from this address were refused",
+			Hint: "wait a minute; the agent's log says what was wrong with them"}
 	}
 	if err != nil {
 		event, answer := explain(err)

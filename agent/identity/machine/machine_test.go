@@ -330,8 +330,8 @@ func TestFailuresAreLimited(t *testing.T) {
 	if n := r.counts[EventRefused]; n > 100 || r.counts[EventLimited] != 1000-n {
 		t.Errorf("counts %v", r.counts)
 	}
-	if _, err := r.SignIn(t.Context(), session.Key{2}, pod.Next(), api.LoginToken{Token: c.token(t, nil)}); err != nil {
-		t.Errorf("another source is refused, too: %v", err)
+	if _, err := r.SignIn(t.Context(), session.Key{2}, pod, api.LoginToken{Token: c.token(t, nil)}); err != nil {
+		t.Errorf("a good token from that source is refused, too: %v", err)
 	}
 }
 

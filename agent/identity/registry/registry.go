@@ -30,6 +30,8 @@ type Settings struct {
 	Issuers []string
 	// Reauthenticate has the kinds of ends after which people must authenticate again: see session.AfterKill.
 	Reauthenticate []string
+	// Max limits all live sessions, and MaxPerUser those of one user. Zero: only the limit of the table applies.
+	Max, MaxPerUser int
 }
 
 // NewSession describes the session of a user who has signed in.
@@ -69,14 +71,19 @@ type Config struct {
 	CheckRules func(s session.Session, service string, source netip.AddrPort) error
 	// Created records a new session. By names the issuer or the operator who let the user in.
 	Created func(s session.Session, by string, source netip.Addr)
+	// IsAdmin reports whether a session has a role. Such people pass the limits in Settings. It may be nil.
+	IsAdmin func(s session.Session, source netip.AddrPort) bool
 }
 
 // Registry implements the session interfaces of package proxy, of package identity and of the packages below it. It is safe for concurrent
 // use.
-type Registry struct{ Config }
+type Registry struct {
+	Config
+	places places
+}
 
 // New returns a Registry.
-func New(c Config) *Registry { return &Registry{c} }
+func New(c Config) *Registry { return &Registry{Config: c} }
 
 // Create creates the session of a user who has signed in. If the user has a session with the same key, the new one replaces it, and
 // connections go on. The error is an *api.Error for the user, or wraps session.ErrCutoff, ErrNotFresh or ErrCredentialUsed.
@@ -114,7 +121,7 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 		s.Authenticated = n.Authenticated.Unix()
 	}
 	// The table counts from Born, when the sign-in began.
-	s, err = r.Table.Create(s, min(timeout+begun-authenticated, session.MaxLifetime))
+	s, err = r.createWithinLimits(s, min(timeout+begun-authenticated, session.MaxLifetime), n.Source)
 	if err != nil {
 		return session.Session{}, explain(err)
 	}
@@ -152,12 +159,12 @@ func (r *Registry) CreateByOperator(req api.CreateSessionRequest, by api.Caller)
 	if r.locksName(req.Subject) {
 		return session.Session{}, errLockApplies(nil)
 	}
-	s, err := r.Table.Create(session.Session{
+	s, err := r.createWithinLimits(session.Session{
 		Key: req.Key, Facts: session.Facts{Method: session.MethodControl, BindAddrs: req.BindAddrs, Creator: by.User},
 		IdleTimeout: req.Idle.Duration(),
 		Identity: session.Identity{Issuer: session.MethodControl, Subject: req.Subject, Name: req.Name,
 			Groups: req.Groups, AuthTime: r.Clock.Wall()},
-	}, req.TTL.Duration())
+	}, req.TTL.Duration(), by.Source.Addr())
 	if locked, ok := explainLock(err); ok {
 		return s, errLockApplies(locked.Cause)
 	}

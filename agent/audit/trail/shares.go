@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package trail
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// maxShares limits the users whose use of the trail a Client remembers.
+const maxShares = 1 << 14
+
+// shares gives each user half of the budget of each class. The proxy process keeps these accounts, because the
+// privileged process does not read records.
+type shares struct {
+	limits func() (keep time.Duration, maxSize int64) // nil: there are no shares
+	byUser map[[2]string]*usage
+}
+
+// ShareOut makes Add refuse the records of a user who has used half of the budget of their class. limits returns
+// Config.Keep and Config.MaxSize of the trail.
+func (c *Client) ShareOut(limits func() (keep time.Duration, maxSize int64)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.shares = shares{limits, map[[2]string]*usage{}}
+}
+
+// take accounts for a record of n bytes. An end by an order always has room.
+func (s *shares) take(r *api.AuditRecord, n int, now time.Time) error {
+	c := classOf(r)
+	ordered := r.Action == api.AuditEnd && slices.Contains([]session.Reason{session.ReasonKilled, session.ReasonLocked,
+		session.ReasonProvider}, session.Reason(r.Reason))
+	if s.limits == nil || r.Subject == "" || c == classAdmin || ordered {
+		return nil
+	}
+	keep, maxSize := s.limits()
+	half, u := limits{keep, maxSize / 2}, s.of([2]string{r.Issuer, r.Subject})
+	u.leak(now, half)
+	if !u.add(c, int64(n+lineOverhead), half) {
+		return fmt.Errorf("%w: %s of %q have %w", ErrFull, budgets[c].name, r.Subject, errBudget)
+	}
+	return nil
+}
+
+// lineOverhead is about what a line adds to its record, in bytes.
+const lineOverhead = 90
+
+// of returns the account of a user. To make room, it forgets the lightest of some others.
+func (s *shares) of(user [2]string) *usage {
+	if u := s.byUser[user]; u != nil {
+		return u
+	}
+	if len(s.byUser) >= maxShares {
+		var lightest [2]string
+		least, tries := int64(math.MaxInt64), 16
+		for other, u := range s.byUser {
+			if used := slices.Max(u.Bytes[:]); used < least {
+				lightest, least = other, used
+			}
+			tries--
+			if tries == 0 {
+				break
+			}
+		}
+		delete(s.byUser, lightest)
+	}
+	s.byUser[user] = &usage{}
+	return s.byUser[user]
+}
