@@ -6,8 +6,10 @@ package audit
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -16,11 +18,11 @@ import (
 // trailTimeout limits how long a kill waits for its record in the audit trail. The sessions have already ended.
 const trailTimeout = 2 * time.Second
 
-// A kill has several records if it has more than maxPerRecord sessions or connections, or if their names have more
-// than maxNamesPerRecord bytes. So a record is shorter than trail.MaxRecord, although a byte can take six in JSON.
 const (
-	maxPerRecord      = 25
-	maxNamesPerRecord = 4 << 10
+	// maxPerRecord limits the sessions, the connections and the locked users in a record.
+	maxPerRecord = 25
+	// recordSize is the size at which a kill gets another record, in bytes. By default rsyslog cuts a message at 8 kB.
+	recordSize = 7500
 )
 
 // maxKillError is the maximum length of the error in a record, in bytes.
@@ -82,31 +84,66 @@ func (r *Recorder) addNow(records []api.AuditRecord) error {
 // killRecords returns at least one record.
 func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.KillTotals, by api.Caller,
 	killErr error) (records []api.AuditRecord) {
-	sessions, conns := res.Sessions, res.Connections
-	for part := 1; ; part++ {
-		k := &api.AuditedKill{Selected: req.Selectors(), Part: part, Ended: len(res.Sessions), Nodes: res.Nodes,
-			Destroyed: t.Destroyed, Gone: t.Gone, Left: t.Left, Verified: t.Verified, Silent: t.Silent,
-			StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun, StatementsChecked: res.StatementsChecked}
-		for size := 0; len(sessions) > 0 && len(k.Sessions) < maxPerRecord && size < maxNamesPerRecord; sessions = sessions[1:] {
-			user := r.userOf(sessions[0])
-			k.Sessions, size = append(k.Sessions, user.session(sessions[0])), size+user.size()
-		}
-		for size := 0; len(conns) > 0 && len(k.Connections) < maxPerRecord && size < maxNamesPerRecord; conns = conns[1:] {
-			c := conns[0]
-			c.Subject = cut(c.Subject, maxName)
-			k.Connections, size = append(k.Connections, c), size+len(c.Subject)
-		}
-		record := r.dated(api.AuditRecord{Action: api.AuditKill, By: by.Name, Source: by.Source, Reason: req.Reason, Kill: k})
-		if len(res.Sessions) == 0 && req.Subject != "" && r.UserNamed != nil { // so that the user's other names find it
-			if user := r.UserNamed(req.Subject); req.Issuer == "" || user.Issuer == req.Issuer && user.Subject == req.Subject {
-				record = namesOf(&user).record(record)
-			}
-		}
-		if killErr != nil {
-			record.Message = cut(killErr.Error(), maxKillError)
-		}
-		if records = append(records, record); len(sessions)+len(conns) == 0 {
-			return records
+	record := r.dated(api.AuditRecord{Action: api.AuditKill, By: by.Name, Source: by.Source, Reason: req.Reason})
+	if len(res.Sessions) == 0 && req.Subject != "" && r.UserNamed != nil { // so that the user's other names find it
+		if user := r.UserNamed(req.Subject); req.Issuer == "" || user.Issuer == req.Issuer && user.Subject == req.Subject {
+			record = namesOf(&user).record(record)
 		}
 	}
+	if killErr != nil {
+		record.Message = cut(killErr.Error(), maxKillError)
+	}
+	common := api.AuditedKill{Selected: req.Selectors(), Ended: len(res.Sessions),
+		Destroyed: t.Destroyed, Gone: t.Gone, Left: t.Left, Verified: t.Verified, Silent: t.Silent,
+		StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun,
+		StatementsChecked: res.StatementsChecked}
+	nodes := res.Nodes
+	if sizeOf(nodes) < recordSize/3 {
+		common.Nodes, nodes = nodes, nil
+	}
+	record.Kill = &common
+	sessions, conns := r.describeKilled(&res)
+	for free := max(recordSize-sizeOf(record), recordSize/4); len(records) == 0 || len(nodes)+len(sessions)+len(conns) > 0; {
+		k, left := common, room{bytes: free, empty: true}
+		k.Part, k.Nodes = len(records)+1, slices.Concat(k.Nodes, fill(&left, &nodes))
+		k.Sessions, k.Connections = fill(&left, &sessions), fill(&left, &conns)
+		record.Kill = &k
+		records = append(records, record)
+	}
+	return records
+}
+
+func (r *Recorder) describeKilled(res *api.KillResult) ([]api.AuditedSession, []api.KilledConnection) {
+	sessions, conns := make([]api.AuditedSession, len(res.Sessions)), slices.Clone(res.Connections)
+	for i, id := range res.Sessions {
+		sessions[i] = r.userOf(id).session(id)
+	}
+	for i := range conns {
+		conns[i].Subject, conns[i].User = cut(conns[i].Subject, maxName), cut(conns[i].User, maxName)
+	}
+	return sessions, conns
+}
+
+// room is what is left of a record. An empty record takes one item of any size.
+type room struct {
+	bytes int
+	empty bool
+}
+
+// fill takes the items that fit from the beginning of a list.
+func fill[T any](left *room, list *[]T) (taken []T) {
+	for len(*list) > 0 && len(taken) < maxPerRecord {
+		size := sizeOf(&(*list)[0]) + len(",")
+		if size > left.bytes && !left.empty {
+			break
+		}
+		*left = room{bytes: left.bytes - size}
+		taken, *list = append(taken, (*list)[0]), (*list)[1:]
+	}
+	return taken
+}
+
+func sizeOf(v any) int {
+	text, _ := json.Marshal(v) // all types have a JSON form
+	return len(text)
 }

@@ -35,10 +35,6 @@ func namesOf(i *session.Identity) names {
 		cut(i.Email, maxName)}
 }
 
-func (n names) size() int {
-	return len(n.issuer) + len(n.subject) + len(n.userName) + len(n.upn) + len(n.email)
-}
-
 // record returns r with the names.
 func (n names) record(r api.AuditRecord) api.AuditRecord {
 	r.Issuer, r.Subject, r.UserName, r.UPN, r.Email = n.issuer, n.subject, n.userName, n.upn, n.email

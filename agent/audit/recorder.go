@@ -51,6 +51,7 @@ type Recorder struct {
 	refusals sampler
 	kills    killTimes
 	repeats  repeats
+	saved    savedSums
 	users    connectionUsers
 	upstreams
 }
@@ -58,7 +59,7 @@ type Recorder struct {
 // New returns a Recorder.
 func New(c Config) *Recorder {
 	r := &Recorder{Config: c}
-	r.repeats.write = r.write
+	r.repeats.write, r.repeats.written = r.write, make(chan struct{}, 1)
 	return r
 }
 
@@ -87,7 +88,10 @@ func (r *Recorder) write(a api.AuditRecord) {
 }
 
 // Flush adds the sums of repeated records to the trail now. Call it before the process ends.
-func (r *Recorder) Flush() { r.repeats.flush() }
+func (r *Recorder) Flush() {
+	r.repeats.flush()
+	r.saved.remove()
+}
 
 // Pending returns the sums of repeated records that q selects and that are not in the trail yet.
 func (r *Recorder) Pending(q *api.AuditQuery) []api.AuditRecord { return r.repeats.pending(q) }

@@ -68,7 +68,8 @@ type series struct {
 // repeats sums up connections and refusals, so that their number does not decide the size of the trail. It is safe for
 // concurrent use.
 type repeats struct {
-	write func(api.AuditRecord)
+	write   func(api.AuditRecord)
+	written chan struct{} // has room for one, and says that sums were written
 
 	mu        sync.Mutex
 	series    map[seriesKey]*series
@@ -232,5 +233,9 @@ func (p *repeats) writeAll(sums []api.AuditRecord) {
 	slices.SortFunc(sums, func(a, b api.AuditRecord) int { return a.Time.Compare(b.Time) })
 	for _, r := range sums {
 		p.write(r)
+		select {
+		case p.written <- struct{}{}:
+		default:
+		}
 	}
 }

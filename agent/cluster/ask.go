@@ -91,7 +91,7 @@ func (n *Node) Audit(query []byte) (results [][]byte, silent []string) {
 	for _, m := range n.members.Members() {
 		if reply, ok := replies[m.Name]; ok {
 			results = append(results, reply)
-		} else if m.Name != n.self() && m.State != gossip.Left {
+		} else if m.Name != n.self() && !n.IsRemoved(m.Name) {
 			silent = append(silent, n.nameOf(m.Name))
 		}
 	}

@@ -61,7 +61,7 @@ var ours = map[string][]string{
 	},
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
 
-	"agent/audit":              {"agent/session", "agent/api", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
+	"agent/audit":              {"agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
 	"agent/authz":              {"agent/session", "agent/authz/opa"},
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
 	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki"},

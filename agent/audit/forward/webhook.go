@@ -6,8 +6,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -23,7 +25,8 @@ type Webhook struct {
 
 type webhook struct {
 	Webhook
-	client *http.Client
+	client  *http.Client
+	refused int // the size of the last batch that was too large, in bytes
 }
 
 func newWebhook(c Webhook) (*webhook, error) {
@@ -31,18 +34,43 @@ func newWebhook(c Webhook) (*webhook, error) {
 	if err != nil {
 		return nil, fmt.Errorf("webhook for audit records: %w", err)
 	}
-	return &webhook{c, client}, nil
+	return &webhook{c, client, math.MaxInt}, nil
 }
 
 func (w *webhook) String() string { return w.URL }
 
 func (w *webhook) close() { w.client.CloseIdleConnections() }
 
+var errTooLarge = errors.New("it answered 413 Content Too Large")
+
+// send sends a batch that is too large for the endpoint in halves. In the place of a single record that is too large,
+// it sends a gap.
 func (w *webhook) send(ctx context.Context, records []api.AuditRecord) error {
 	body, err := json.Marshal(records)
 	if err != nil {
 		panic(err) // all types have a JSON form
 	}
+	if len(body) < w.refused || len(records) == 1 {
+		if err = w.post(ctx, body); !errors.Is(err, errTooLarge) {
+			return err
+		}
+		w.refused = min(w.refused, len(body))
+	}
+	if half := len(records) / 2; half > 0 {
+		if err := w.send(ctx, records[:half]); err != nil {
+			return err
+		}
+		return w.send(ctx, records[half:])
+	}
+	r := records[0]
+	if r.Action == api.AuditGap {
+		return err
+	}
+	return w.send(ctx, []api.AuditRecord{{Time: r.Time, Node: r.Node, Action: api.AuditGap, Message: fmt.Sprintf(
+		"this webhook has refused a record (%s) of %d bytes as too large; curfew audit shows it", r.Action, len(body))}})
+}
+
+func (w *webhook) post(ctx context.Context, body []byte) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, w.URL, bytes.NewReader(body))
 	if err != nil {
 		return err
@@ -57,6 +85,9 @@ func (w *webhook) send(ctx context.Context, records []api.AuditRecord) error {
 	}
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 4096)) // so that the connection can be used again
+	if resp.StatusCode == http.StatusRequestEntityTooLarge {
+		return errTooLarge
+	}
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
 		return fmt.Errorf("it answered %s", resp.Status)
 	}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package audit
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
+)
+
+// A sum can wait for hours. So a file has a copy of the waiting sums. Flush removes it: a file that is there at the
+// start means that the last process has not stopped in order.
+
+const (
+	sumsFile     = "audit-sums.json"
+	saveInterval = 30 * time.Second
+	// savePause is the least time between two copies. A sum that was written calls for a copy without it.
+	savePause = time.Second
+)
+
+// savedSums is the file. It is safe for concurrent use.
+type savedSums struct {
+	mu      sync.Mutex // held while the file is written
+	path    string
+	hash    [sha256.Size]byte // of its content
+	removed bool
+}
+
+// KeepSums keeps a copy of the waiting sums in a directory, until ctx is done. First it records the sums of a process
+// that has crashed, and a gap.
+func (r *Recorder) KeepSums(ctx context.Context, dir string) error {
+	path := filepath.Join(dir, sumsFile)
+	r.recoverSums(path)
+	for {
+		if err := r.saved.save(path, r.Pending(&api.AuditQuery{})); err != nil {
+			r.Log.Warn("sums of audit records not saved: a crash would lose them", "error", err)
+		}
+		pause := time.After(savePause)
+		select {
+		case <-ctx.Done():
+		case <-r.repeats.written:
+		case <-time.After(saveInterval):
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-pause:
+		}
+	}
+}
+
+func (r *Recorder) recoverSums(path string) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	var sums []api.AuditRecord
+	lost := "its last minute"
+	if cmp.Or(err, json.Unmarshal(text, &sums)) != nil {
+		sums, lost = nil, "its last hours"
+	}
+	r.repeats.writeAll(sums)
+	r.add(api.AuditRecord{Action: api.AuditGap, Message: "the agent has not stopped in order: " +
+		"its last records, and the repeated connections and refusals of " + lost + ", may be missing"})
+}
+
+func (s *savedSums) save(path string, sums []api.AuditRecord) error {
+	slices.SortFunc(sums, func(a, b api.AuditRecord) int { return a.Time.Compare(b.Time) })
+	text, _ := json.Marshal(sums) // all types have a JSON form
+	hash := sha256.Sum256(text)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.removed || hash == s.hash {
+		return nil
+	}
+	s.path = path
+	if err := atomicfile.Write(path, text); err != nil {
+		return err
+	}
+	s.hash = hash
+	return nil
+}
+
+func (s *savedSums) remove() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.removed = true
+	_ = os.Remove(s.path) // if it stays, the next start records a gap
+}
