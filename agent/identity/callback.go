@@ -61,7 +61,11 @@ func (l *logins) callback(ctx context.Context, cb callbackRequest) (string, erro
 	log = log.With("subject", s.Identity.Subject)
 	if err := l.cfg.Ends.CheckLocks(s.Identity); err != nil {
 		log.Warn("sign-in of a user who is locked out")
-		return refuse(s, EventLocked, refusedLocked, err.Error())
+		to, _ := refuse(s, EventLocked, refusedLocked, err.Error())
+		if lg.redirect.trip != nil { // the next page would not trust a reason in its URL
+			return "", err
+		}
+		return to, nil
 	}
 	old, since := l.tooOld(lg, &s, session.MethodBrowser)
 	changed := l.notFresh(&s, lg.requirement.fresh)

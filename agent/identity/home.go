@@ -8,6 +8,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/page"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // home is the front page of the gateway.
@@ -18,6 +19,8 @@ func (h *Handler) home(w http.ResponseWriter, r *http.Request) {
 			h.cfg.Touch(v.ID)
 		}
 		h.describeHome(content, r, v)
+	} else if v != nil && v.Ended.Reason != session.ReasonSuperseded {
+		content.Notice = v.Ended.Explain()
 	}
 	page.WriteHome(w, content)
 }
@@ -39,7 +42,13 @@ func (h *Handler) describeHome(content *page.Home, r *http.Request, v *cookieSes
 		links[site.Service] = "https://" + site.hostPort() + "/"
 	}
 	for _, s := range h.cfg.Services.ServicesFor(v.Session, sourceOf(r)) {
-		content.Services = append(content.Services,
-			page.HomeService{Name: s.Name, Protocol: s.Protocol, URL: links[s.Name], Missing: s.Missing})
+		listed := page.HomeService{Name: s.Name, Protocol: s.Protocol, URL: links[s.Name]}
+		switch {
+		case s.Require.Requirement().WithoutAge().Missing(v.Identity, h.logins.now()) != "":
+			listed.Missing = "a second factor"
+		case s.Missing != "":
+			listed.Missing = "a recent sign-in"
+		}
+		content.Services = append(content.Services, listed)
 	}
 }

@@ -32,7 +32,7 @@ type Home struct {
 	User     string // empty if nobody is signed in
 	Left     string // the time until the session's deadline
 	Idle     string // its idle timeout, or empty
-	Notice   string // a sentence without a full stop, or empty
+	Notice   string // a sentence without a full stop, or empty; without User: why the last session has ended
 	Extend   string // the link, or empty if a new session would not last longer
 	SignOut  string // the action of the form
 	Admin    string // the link to the dashboard, or empty

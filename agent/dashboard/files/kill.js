@@ -23,6 +23,10 @@ async function preview() {
   const all = byID("kill-subject").checked || byID("kill-lock").checked;
   byID("kill-title").textContent = `End ${all ? "all sessions" : "the session"} of ${label(selected.identity)}?`;
   confirm.textContent = all ? "End all sessions" : "End session";
+  if (byID("kill-lock").checked) {
+    byID("kill-title").textContent = `Lock ${label(selected.identity)} out?`;
+    confirm.textContent = "Lock out";
+  }
   confirm.disabled = true;
   text.textContent = "Looking for connections…";
   try {
