@@ -93,6 +93,7 @@ soak: build
 	test/scripts/setup.sh soak
 	$(GO) test ./test/web -run TestMorningWithJupyterLab -jupyter -v -count=1 -timeout 20m
 	$(GO) test ./test/cluster -run TestPartition -cut 5m -v -count=1
+	$(GO) test ./test/orders -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
 	$(GO) test ./test/model -large -v -count=1 -timeout 30m
 	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m
 	$(GO) test ./test/sim -run TestMany -nodes 200 -v -count=1 -timeout 20m

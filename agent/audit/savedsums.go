@@ -7,11 +7,11 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
-	"io/fs"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,7 +23,7 @@ import (
 // start means that the last process has not stopped in order.
 
 const (
-	sumsFile     = "audit-sums.json"
+	sumsPrefix   = "audit-sums-" // each process has its own file, because two run during an upgrade
 	saveInterval = 30 * time.Second
 	// savePause is the least time between two copies. A sum that was written calls for a copy without it.
 	savePause = time.Second
@@ -37,11 +37,16 @@ type savedSums struct {
 	removed bool
 }
 
-// KeepSums keeps a copy of the waiting sums in a directory, until ctx is done. First it records the sums of a process
-// that has crashed, and a gap.
-func (r *Recorder) KeepSums(ctx context.Context, dir string) error {
-	path := filepath.Join(dir, sumsFile)
-	r.recoverSums(path)
+// KeepSums keeps a copy of the waiting sums in a directory, until ctx is done. First it records the sums of processes
+// that have crashed, and a gap for each. It leaves that out if this process has taken over from one that still runs.
+func (r *Recorder) KeepSums(ctx context.Context, dir string, tookOver bool) error {
+	files, _ := os.ReadDir(dir) // the first copy fails too
+	for _, f := range files {
+		if !tookOver && strings.HasPrefix(f.Name(), sumsPrefix) && filepath.Ext(f.Name()) == ".json" {
+			r.recoverSums(filepath.Join(dir, f.Name()))
+		}
+	}
+	path := filepath.Join(dir, fmt.Sprint(sumsPrefix, time.Now().UnixNano(), ".json"))
 	for {
 		if err := r.saved.save(path, r.Pending(&api.AuditQuery{})); err != nil {
 			r.Log.Warn("sums of audit records not saved: a crash would lose them", "error", err)
@@ -62,9 +67,7 @@ func (r *Recorder) KeepSums(ctx context.Context, dir string) error {
 
 func (r *Recorder) recoverSums(path string) {
 	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return
-	}
+	defer os.Remove(path)
 	var sums []api.AuditRecord
 	lost := "its last minute"
 	if cmp.Or(err, json.Unmarshal(text, &sums)) != nil {

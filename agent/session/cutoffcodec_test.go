@@ -26,6 +26,10 @@ var encodings = []struct {
 		meaning{lockRule{id: "a"}, target{issuer: "idp", subject: "u1"}, false}},
 	{"a directory's lock", "\x01lock:c.k.r", "\x01local:idp\x01alice", "",
 		meaning{lockRule{"c.k.r", "c.k", true}, target{issuer: "idp", name: "alice"}, false}},
+	{"a restore", "\x01end:restore:false:", "\x01all", "", meaning{rule: restoreMark}},
+	{"names", "\x01names:ab:idp", "u1", "", meaning{namesRule{"ab"}, target{issuer: "idp", subject: "u1"}, true}},
+	{"extensions", "\x01extension:04000000000000000000000000:idp", "u1", "",
+		meaning{extensionRule{ID{1}}, target{issuer: "idp", subject: "u1"}, true}},
 	{"an unlock", "\x01unlock:a", "a", "", meaning{unlockRule{"a"}, target{subject: "a"}, true}},
 
 	{"an empty name is not everybody", "idp", "\x01name:", "",

@@ -86,3 +86,20 @@ func TestLateRenewalIsATimeout(t *testing.T) {
 		}
 	}
 }
+
+func TestLabelsHaveEarlierIDsOrSaySo(t *testing.T) {
+	var earlier []session.ID
+	for range 12 {
+		earlier = append(earlier, session.NewID())
+	}
+	for _, c := range []struct {
+		extensions, named int
+		match, unsure     bool
+	}{{3, 2, true, false}, {3, 3, false, false}, {12, 0, true, false}, {12, 11, false, true}} {
+		m := newLocalMatcher(api.KillRequest{Session: earlier[c.named].String()})
+		got := m.match(bpf.PinnedSession{Label: newLabel(&session.Session{}, nil, earlier[:c.extensions]), Sockets: 2})
+		if got != c.match || m.unsure() != c.unsure {
+			t.Errorf("%+v: matches: %t; unsure: %t", c, got, m.unsure())
+		}
+	}
+}

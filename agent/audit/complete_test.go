@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package audit
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// keptRecords is a Trail in memory.
+type keptRecords chan api.AuditRecord
+
+func (k keptRecords) Add(r api.AuditRecord)                          { k <- r }
+func (keptRecords) AddNow(context.Context, ...api.AuditRecord) error { return nil }
+
+func TestCrashKeepsSumsAndLeavesAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, records := t.TempDir(), make(keptRecords, 100)
+		runForAMinute := func(connections int) *Recorder {
+			r := New(Config{Trail: records, Log: slog.Default()})
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			go r.KeepSums(ctx, dir, false)
+			synctest.Wait()
+			for range connections {
+				r.addRepeated(api.AuditRecord{Action: api.AuditConnection, Subject: "alice"}, occurrence{})
+			}
+			time.Sleep(time.Minute)
+			return r
+		}
+		runForAMinute(50) // and crash
+		runForAMinute(7).Flush()
+		runForAMinute(0).Flush()
+		counts := map[string]int{}
+		for len(records) > 0 {
+			r := <-records
+			counts[r.Action] += max(r.Repeats.Count, 1)
+		}
+		if counts[api.AuditConnection] != 57 || counts[api.AuditGap] != 1 {
+			t.Error(counts)
+		}
+	})
+}
+
+func TestRecordsOfALargeKillFitSyslog(t *testing.T) {
+	r := New(Config{SubjectOf: func(session.ID) string { return strings.Repeat("<", 100) }})
+	res := api.KillResult{Sessions: make([]session.ID, 300), Connections: make([]api.KilledConnection, 700),
+		Nodes: make([]api.KilledNode, 50)}
+	items := 0
+	for _, record := range r.killRecords(api.KillRequest{All: true}, res, api.KillTotals{}, api.Caller{}, nil) {
+		k := record.Kill
+		items += len(k.Sessions) + len(k.Connections) + len(k.Nodes)
+		if text, _ := json.Marshal(record); len(text) > 7700 {
+			t.Fatalf("part %d has %d bytes", k.Part, len(text))
+		}
+	}
+	if items != 1050 {
+		t.Errorf("%d items", items)
+	}
+}

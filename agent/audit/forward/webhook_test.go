@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package forward
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+func TestStatus413StopsNothing(t *testing.T) {
+	got := make(chan string, 10)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var batch []api.AuditRecord
+		if json.NewDecoder(http.MaxBytesReader(w, r.Body, 1000)).Decode(&batch) != nil {
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+		}
+		for _, record := range batch {
+			got <- record.Action
+		}
+	}))
+	defer server.Close()
+	hook, err := newWebhook(Webhook{URL: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hook.close()
+	text := strings.Repeat("x", 600)
+	err = hook.send(t.Context(), []api.AuditRecord{{Action: "a", Message: text}, {Action: "b", Message: text},
+		{Action: "c", Message: text + text}, {Action: "d"}})
+	if err != nil || len(got) != 4 {
+		t.Fatalf("%d records: %v", len(got), err)
+	}
+	if order := fmt.Sprintln(<-got, <-got, <-got, <-got); order != "a b gap d\n" {
+		t.Error(order)
+	}
+}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package revocation
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// newerNode has a session that this node does not know until it has asked what a kill has ended.
+type newerNode struct {
+	alone
+	table  *session.Table
+	record session.Record
+	proved []session.ID
+}
+
+func (n *newerNode) FindSessions(_ context.Context, req api.KillRequest, _ session.End, _ int) ([]session.ID, []string) {
+	if !req.Empty() {
+		return nil, nil
+	}
+	go n.table.Merge([]session.Record{n.record})
+	return []session.ID{n.record.ID}, nil
+}
+
+func (n *newerNode) KilledNodes(_ context.Context, _ api.KillRequest, here api.KillResult, _ session.Instant,
+	_ []string) []api.KilledNode {
+	n.proved = here.Sessions
+	return nil
+}
+
+func TestReportHasSessionsThatOnlyAnotherNodeKnew(t *testing.T) {
+	k, other := newKiller(t), newKiller(t)
+	s, err := other.signIn(frank)
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := &newerNode{table: k.Table, record: other.Table.Records([]session.ID{s.ID})[0]}
+	k.Cluster = node
+	res := k.mustKill(t, api.KillRequest{Subject: frank.Email}, frank)
+	if len(res.Sessions) != 2 || !slices.Contains(node.proved, s.ID) || k.Table.Count() != 0 {
+		t.Errorf("reported %v, proved %v; %d live", res.Sessions, node.proved, k.Table.Count())
+	}
+}
+
+func TestOrdersSpareTheFormerOwnerOfAnAddress(t *testing.T) {
+	renamed, heir := frank, session.Identity{Issuer: frank.Issuer, Subject: "heir", Email: frank.Email}
+	renamed.Email = "new@example.org"
+	nameless := session.Identity{Issuer: heir.Issuer, Subject: heir.Subject}
+	for _, lock := range []bool{false, true} {
+		k := newKiller(t)
+		res := k.mustKill(t, api.KillRequest{Subject: frank.Email, Lock: lock}, frank, renamed, heir, nameless)
+		if len(res.Sessions) != 2 || len(k.Table.SessionsOf(frank.Issuer, frank.Subject)) != 2 {
+			t.Errorf("lock %t: %d sessions have ended, and %d live", lock, len(res.Sessions), k.Table.Count())
+		}
+	}
+}

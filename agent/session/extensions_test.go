@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// One node kills a session that another has extended twice. A third node gets their records in any order.
+func TestKillCoversExtensionsInAnyOrder(t *testing.T) {
+	for seed := range uint64(60) {
+		synctest.Test(t, func(t *testing.T) {
+			extending, third := newHarness(t), newHarness(t)
+			ids := []ID{extending.mustSignIn(t, 1, erin()).ID, extending.mustSignIn(t, 2, erin()).ID}
+			killed := extending.Records(ids[1:])[0]
+			for range 2 {
+				s := Session{Key: Key{2}, Identity: erin(), Facts: Facts{Supersedes: ids[len(ids)-1]}}
+				s, err := extending.Create(s, time.Hour)
+				if err != nil {
+					t.Fatal(err)
+				}
+				ids = append(ids, s.ID)
+			}
+			time.Sleep(time.Second)
+			killed.Revoked = &End{Reason: ReasonKilled, At: time.Now()}
+			records := append(extending.Records(ids), killed)
+			for _, i := range rand.New(rand.NewPCG(seed, 0)).Perm(len(records)) {
+				if _, err := third.Merge(records[i : i+1]); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if _, err := third.ByID(ids[0]); err != nil || third.Count() != 1 {
+				t.Errorf("seed %d: %d sessions live; the user's other session: %v", seed, third.Count(), err)
+			}
+		})
+	}
+}
