@@ -65,6 +65,9 @@ func (a *administrators) identify(r *http.Request) (api.Caller, error) {
 	}
 	a.noteAction(s, r)
 	source, _ := netip.ParseAddrPort(r.RemoteAddr) // invalid: policy sees no address
+	if at, ok := a.signIn.AuthTimeOf(r); ok {
+		s.Identity.AuthTime = at
+	}
 	user := s.Identity.Names()
 	return api.Caller{Name: auditName(user), Roles: a.authorizer.Roles(s, source), Source: source, User: &user}, nil
 }

@@ -18,8 +18,14 @@ import (
 // keptRecords is a Trail in memory.
 type keptRecords chan api.AuditRecord
 
-func (k keptRecords) Add(r api.AuditRecord)                          { k <- r }
-func (keptRecords) AddNow(context.Context, ...api.AuditRecord) error { return nil }
+func (k keptRecords) Add(r api.AuditRecord) { k <- r }
+
+func (k keptRecords) AddNow(_ context.Context, list ...api.AuditRecord) error {
+	for _, r := range list {
+		k.Add(r)
+	}
+	return nil
+}
 
 func TestCrashKeepsSumsAndLeavesAGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -67,15 +67,18 @@ func (r *Recorder) KeepSums(ctx context.Context, dir string, tookOver bool) erro
 
 func (r *Recorder) recoverSums(path string) {
 	text, err := os.ReadFile(path)
-	defer os.Remove(path)
 	var sums []api.AuditRecord
 	lost := "its last minute"
 	if cmp.Or(err, json.Unmarshal(text, &sums)) != nil {
 		sums, lost = nil, "its last hours"
 	}
 	r.repeats.writeAll(sums)
-	r.add(api.AuditRecord{Action: api.AuditGap, Message: "the agent has not stopped in order: " +
+	gap := r.dated(api.AuditRecord{Action: api.AuditGap, Message: "the agent has not stopped in order: " +
 		"its last records, and the repeated connections and refusals of " + lost + ", may be missing"})
+	if err := r.addNow([]api.AuditRecord{gap}); err != nil { // it waits for the sums too
+		r.Log.Warn("the gap after a crash may not be in the audit trail", "error", err)
+	}
+	_ = os.Remove(path) // if it stays, the next start records the gap again
 }
 
 func (s *savedSums) save(path string, sums []api.AuditRecord) error {

@@ -88,7 +88,7 @@ type Sessions struct {
 	Max             int           `yaml:"max" min:"1"`                     // live sessions on this node
 	Connections     int           `yaml:"connections" min:"1"`             // live connections of one session
 	// MaxPerUser limits the live sessions of one person or machine. Zero: the default, which depends on Max.
-	MaxPerUser int `yaml:"max_per_user" min:"1"`
+	MaxPerUser int `yaml:"max_per_user"`
 	// Reauthenticate has the kinds of ends after which people must authenticate again. nil: all.
 	Reauthenticate *[]string `yaml:"reauthenticate" oneof:"kill|timeout|sign-out"`
 }

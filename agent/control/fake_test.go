@@ -65,6 +65,9 @@ func (f *fake) List(l session.List) ([]api.SessionInfo, int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.listed = l
+	if l.InUse && l.Subject == "bob" {
+		return nil, 0
+	}
 	return f.Sessions("aaaa"), 7
 }
 

@@ -178,6 +178,15 @@ func (h *Handler) KeyOf(r *http.Request) (session.Key, bool) {
 	return key, true
 }
 
+// AuthTimeOf returns the time of authentication that the cookie of a request to the gateway's host stands for. An
+// extension does not renew it for an old cookie. It returns false without a cookie.
+func (h *Handler) AuthTimeOf(r *http.Request) (time.Time, bool) {
+	if v := h.cookieSessionOf(r); v != nil {
+		return v.Identity.AuthTime, true
+	}
+	return time.Time{}, cookie.SessionOf(r) != ""
+}
+
 // KeyOf returns the key of the sender of a request: of the session cookie, or of the client certificate. It returns
 // false if there is neither. The key may belong to no session.
 //

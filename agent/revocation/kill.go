@@ -148,18 +148,19 @@ func (k *Killer) raise(req api.KillRequest, end session.End, lock *session.Lock)
 	return k.Revoker.raise(list...)
 }
 
-// findElsewhere is KillCluster.FindSessions. Older nodes ignore an issuer, so it asks only for the subject, and keeps
-// the sessions that this node knows to be that user's. The cutoff ends the user's other sessions.
+// findElsewhere is KillCluster.FindSessions. Older nodes ignore an issuer, and take the former owner of a name for its
+// owner. In those cases it keeps only the sessions that this node knows to be meant. The cutoffs end the others.
 func (k *Killer) findElsewhere(ctx context.Context, req api.KillRequest, end session.End, found int) ([]session.ID, []string) {
-	issuer := req.Issuer
+	who := usersOf(req)
 	req.Issuer = ""
 	ids, silent := k.Cluster.FindSessions(ctx, req, end, found)
-	if issuer == "" {
+	people, shared := k.Table.Resolve(who)
+	if who.Issuer == "" && !shared {
 		return ids, silent
 	}
 	return slices.DeleteFunc(ids, func(id session.ID) bool {
 		s, _, err := k.Table.Get(id.String())
-		return err != nil || s.Identity.Issuer != issuer || s.Identity.Subject != req.Subject
+		return err != nil || !matchesAs(who, people, &s)
 	}), silent
 }
 

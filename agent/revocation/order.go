@@ -20,14 +20,14 @@ import (
 // says how long the order lasts.
 func (r *Revoker) carryOut(who session.Match, as session.Cutoff) (_ int, err error) {
 	as.Before, as.End.At = session.OriginTime(r.Clock.Boot()), cmp.Or(as.End.At, r.Clock.Wall())
-	before, _ := r.Table.EndedBy(as.End) // one message can name several users; the next call reports the disk
 	if who.ID.IsZero() {
 		err = r.raise(r.cutoffs(who, as)...)
 	} else {
 		err = r.endByID(who, as.End)
 	}
-	after, storeErr := r.Table.EndedBy(as.End)
-	return len(after) - len(before), errors.Join(err, storeErr)
+	ended, storeErr := r.Table.EndedBy(as.End)
+	earlier := func(e session.Ended) bool { return e.At < session.Instant(as.Before) } // a message can name several users
+	return len(slices.DeleteFunc(ended, earlier)), errors.Join(err, storeErr)
 }
 
 func (r *Revoker) endByID(who session.Match, end session.End) error {

@@ -39,7 +39,11 @@ func (r *report) complete(ctx context.Context) {
 	r.elsewhere, r.silent = r.findElsewhere(ctx, r.req, r.end, len(r.ended))
 	r.collect(ctx)
 	unconfirmed := func(n api.KilledNode) bool { return n.State != api.KillAcknowledged }
-	if r.req.NoWait || r.err != nil || slices.ContainsFunc(r.result.Nodes, unconfirmed) {
+	incomplete := slices.ContainsFunc(r.result.Nodes, unconfirmed)
+	if id, err := session.ParseID(r.req.Session); err == nil && incomplete {
+		r.Table.EndExtensions(id)
+	}
+	if r.req.NoWait || r.err != nil || incomplete {
 		return
 	}
 	// All nodes have the order now. It may have ended sessions and extensions that were too new for this node.

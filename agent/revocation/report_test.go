@@ -42,7 +42,7 @@ func TestReportHasSessionsThatOnlyAnotherNodeKnew(t *testing.T) {
 	node := &newerNode{table: k.Table, record: other.Table.Records([]session.ID{s.ID})[0]}
 	k.Cluster = node
 	res := k.mustKill(t, api.KillRequest{Subject: frank.Email}, frank)
-	if len(res.Sessions) != 2 || !slices.Contains(node.proved, s.ID) || k.Table.Count() != 0 {
+	if len(res.Sessions) != 2 || !slices.Contains(node.proved, s.ID) || k.Table.IsSignedIn(frank.Issuer, frank.Subject) {
 		t.Errorf("reported %v, proved %v; %d live", res.Sessions, node.proved, k.Table.Count())
 	}
 }

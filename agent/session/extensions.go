@@ -11,6 +11,9 @@ type extensionRule struct{ of ID }
 func (extensionRule) check(w *Cutoff) error { return checkDated(w) }
 
 func (r extensionRule) ends(t *Table, _ *Cutoff, s *Session) bool {
+	if e := t.byID[r.of]; e != nil && !e.key.IsZero() && e.key != s.Key {
+		return false
+	}
 	return slices.Contains(t.predecessorsLocked(s.Supersedes, maxTakeovers), r.of)
 }
 
@@ -39,7 +42,8 @@ func (t *Table) predecessorsLocked(id ID, limit int) (list []ID) {
 func (t *Table) endExtensionsLocked(e *entry, user *Identity, end *End) {
 	if end.coversExtensions() && user.Subject != "" {
 		m := meaning{extensionRule{e.id}, userTarget(user), true}
-		t.keepLocked(m.with(Cutoff{Origin: e.origin(), Before: max(e.ends, 1), Fresh: FreshFrom(end.At), End: *end}))
+		t.keepLocked(m.with(Cutoff{Origin: e.origin(), Before: max(e.ends, 1), Keep: ReauthenticateFor,
+			Fresh: FreshFrom(end.At), End: *end}))
 	}
 }
 
@@ -54,14 +58,31 @@ func (t *Table) compareEndsLocked(e *entry, user *Identity, a, b *End) {
 
 // checkSuccessorLocked is for an ended session. Its successor can be here already, because records come in any order.
 func (t *Table) checkSuccessorLocked(e *entry) {
+	if next := t.supersededBy[e.id]; next != nil && next.identity != nil {
+		t.endExtensionsLocked(e, &next.identity.Identity, e.ended)
+	}
+}
+
+// linkLocked is for a session that has just arrived. It may link a later one to an ended one.
+func (t *Table) linkLocked(e *entry) {
 	next := t.supersededBy[e.id]
 	if next == nil || next.identity == nil {
 		return
 	}
-	t.endExtensionsLocked(e, &next.identity.Identity, e.ended)
-	for w := range t.cutoffs.of(&next.identity.Identity, "") {
-		if is[extensionRule](w) { // e may be the missing link
+	s := t.sessionLocked(next)
+	for w := range t.cutoffs.of(&s.Identity, "") {
+		if is[extensionRule](w) && w.rule.ends(t, &w.Cutoff, &s) {
 			t.applySoonLocked(w)
 		}
+	}
+}
+
+// EndExtensions makes all nodes end the extensions of a killed session. Call it if a node has not confirmed the kill:
+// when it is back, the session may be past its deadline, and nodes exchange no such records.
+func (t *Table) EndExtensions(id ID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.byID[id]; e != nil && e.identity != nil {
+		t.endExtensionsLocked(e, &e.identity.Identity, e.ended)
 	}
 }

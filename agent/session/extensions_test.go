@@ -3,6 +3,7 @@
 package session
 
 import (
+	"errors"
 	"math/rand/v2"
 	"testing"
 	"testing/synctest"
@@ -37,4 +38,24 @@ func TestKillCoversExtensionsInAnyOrder(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestEndThatOvertakesItsSuccessorCutsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		extending, serving := newHarness(t), newHarness(t)
+		send := func(id ID) error {
+			_, err := serving.Merge(extending.Records([]ID{id}))
+			return err
+		}
+		old := extending.mustSignIn(t, 1, erin())
+		c, sendErr := NewConnection(old.ID), send(old.ID)
+		_, _, attachErr := serving.Attach(c)
+		next, err := extending.Create(Session{Key: old.Key, Identity: erin(), Facts: Facts{Supersedes: old.ID}}, time.Hour)
+		if err := errors.Join(sendErr, attachErr, err, send(old.ID), send(next.ID)); err != nil {
+			t.Fatal(err)
+		}
+		if c.Session() != next.ID || serving.Count() != 1 {
+			t.Errorf("the connection belongs to %s; %d sessions live", c.Session(), serving.Count())
+		}
+	})
 }

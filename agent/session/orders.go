@@ -20,6 +20,7 @@ type Ended struct {
 	ID     ID
 	User   *Identity // do not modify it
 	Method string
+	At     Instant
 	Number uint64 // of the session in the kernel; zero if it had no connections
 }
 
@@ -57,7 +58,7 @@ func (l *orders) note(e *entry, now Instant) {
 		o = &order{key: e.ended.order(), began: now}
 		l.byKey[o.key], l.byAge = o, append(l.byAge, o)
 	}
-	ended := Ended{ID: e.id, User: &e.identity.Identity, Method: e.Method}
+	ended := Ended{ID: e.id, User: &e.identity.Identity, Method: e.Method, At: now}
 	if len(e.conns) > 0 {
 		ended.Number = e.number
 	}

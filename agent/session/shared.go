@@ -74,6 +74,9 @@ func (t *Table) mergeLocked(r Record, m *MergeResult) (changed bool, after defer
 	if e == nil {
 		return t.mergeNewLocked(r, m)
 	}
+	if t.awaitsSuccessorLocked(e, r.Revoked) {
+		r.Revoked = nil
+	}
 	before := t.recordLocked(e)
 	merged := Merge(before, r)
 	t.compareEndsLocked(e, &merged.Identity, before.Revoked, r.Revoked)
@@ -148,6 +151,7 @@ func (t *Table) mergeNewLocked(r Record, m *MergeResult) (added bool, after defe
 	rival := t.byKey.get(s.Key)
 	replayed := t.byCredential[s.Credential]
 	e := t.insertLocked(s)
+	t.linkLocked(e)
 	after.ended = append(t.settleLocked(e, rival, &after), t.endReplayedLocked(e, replayed)...)
 	return true, after
 }

@@ -179,3 +179,13 @@ func (t *Table) takerLocked(e *entry) *entry {
 	}
 	return nil
 }
+
+// awaitsSuccessorLocked reports whether an end from another node would cut connections that a successor will take over.
+// Ends travel faster than new sessions. The successor gives the session the same end when it arrives.
+func (t *Table) awaitsSuccessorLocked(e *entry, end *End) bool {
+	if e.ended != nil || len(e.conns) == 0 || end == nil || end.Reason != ReasonSuperseded {
+		return false
+	}
+	next, err := ParseID(end.By)
+	return err == nil && t.byID[next] == nil
+}

@@ -95,6 +95,7 @@ func (t *Terminator) Adopt(entries []Entry, adoptConnections func()) {
 		case ends != e.Deadline:
 			t.Moved(e.Session, e.Number)
 		}
+		t.Relabel(e.Session, e.Number) // an earlier release has written fewer aliases
 	}
 }
 

@@ -27,7 +27,7 @@ var (
 )
 
 var mutants = slices.Concat(basics, afterTheEnd, browserMutants, webSettings, overHTTP, emergency, shortCuts,
-	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, roleMutants())
+	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, roleMutants())
 
 var basics = []mutant{
 	// The session table and the cluster protocol.
@@ -63,8 +63,8 @@ var basics = []mutant{
 		"2*reachable > q.now.Known", "2*reachable >= q.now.Known", []string{"./agent/replication"}},
 	{"a connection joins an ended session", "agent/session/lifecycle.go",
 		"if _, err := t.aliveLocked(e); err != nil {\n\t\treturn 0, 0, err\n\t}", "_, _ = t.aliveLocked(e)", inTable},
-	{"an end is not durable", "agent/session/lifecycle.go",
-		"return t.saveAll(endings)", "return nil", []string{"./test/e2e", "-run", "TestRestartKeepsSessionsAndEnds"}},
+	{"an end is not durable", "agent/session/shared.go",
+		"if err := t.save(list...); err != nil {", "if err := t.save(); err != nil {", []string{"./test/e2e", "-run", "TestRestartKeepsSessionsAndEnds"}},
 	{"an idle deadline moves back", "agent/session/entry.go",
 		"at <= e.lastActive {", "at == e.lastActive {", inTable},
 
@@ -179,7 +179,7 @@ var basics = []mutant{
 	{"a kill is acknowledged before its record is on the disk", "agent/audit/trail/client.go",
 		"for range records {", "for range 0 {", []string{"./agent/audit/trail", "-run", "TestKillWaitsForTheDisk"}},
 	{"connections use the room of other records", "agent/audit/trail/budget.go",
-		"case !b.essential && full, float64(u.Bytes[c]+n) > burst*b.share*float64(l.maxSize):", "case !b.essential && full:",
+		"case !b.essential && full, !u.add(c, n, l):", "case !b.essential && full:",
 		[]string{"./agent/audit/trail", "-run", "TestFloodOfOneClass|TestHostileProxy"}},
 	{"verify misses a deleted first file", "agent/audit/trail/read.go",
 		"case now.First != 0 && r.First > now.First:", "case now.First != 0 && r.First < now.First:",

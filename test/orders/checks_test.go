@@ -188,7 +188,8 @@ func (e *episode) records(action string, since time.Time) []api.AuditRecord {
 	found, err := e.Nodes[0].Control.Audit(e.t.Context(),
 		api.AuditQuery{Action: action, Since: since, Limit: api.MaxAuditRecords})
 	e.must(err)
-	return found.Records
+	// The query has whole seconds.
+	return slices.DeleteFunc(found.Records, func(r api.AuditRecord) bool { return r.Time.Before(since) })
 }
 
 // checkEndRecords checks that the trail has the end of each session that has ended or was replaced, and of no other.

@@ -109,7 +109,7 @@ func (b *browser) open(n *harness.Node, link string, v *visitor) ([]byte, error)
 func application(service string) string { return "https://" + service + ".curfew.test:8443" }
 
 func (b *browser) enter(n *harness.Node, why purpose, v *visitor) error {
-	const path = "/.curfew/sign-in?to=/.curfew/session"
+	const path = "/.curfew/sign-in?to=/"
 	_, err := b.open(n, [...]string{
 		signIn: application("open") + path + "&keep=1",
 		extend: application("open") + path,

@@ -95,6 +95,9 @@ func (s *site) startServers(host *network.Host) {
 }
 
 func echoWebsocket(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Upgrade") == "" {
+		return
+	}
 	if ws, err := websocket.Accept(w, r, nil); err == nil {
 		defer ws.CloseNow()
 		peers.Echo(websocket.NetConn(r.Context(), ws, websocket.MessageBinary))

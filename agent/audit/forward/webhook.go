@@ -9,8 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/jose"
@@ -26,7 +26,8 @@ type Webhook struct {
 type webhook struct {
 	Webhook
 	client  *http.Client
-	refused int // the size of the last batch that was too large, in bytes
+	refused int       // the size of the last batch that was too large, in bytes
+	until   time.Time // when that size is tried again
 }
 
 func newWebhook(c Webhook) (*webhook, error) {
@@ -34,7 +35,7 @@ func newWebhook(c Webhook) (*webhook, error) {
 	if err != nil {
 		return nil, fmt.Errorf("webhook for audit records: %w", err)
 	}
-	return &webhook{c, client, math.MaxInt}, nil
+	return &webhook{Webhook: c, client: client}, nil
 }
 
 func (w *webhook) String() string { return w.URL }
@@ -50,11 +51,11 @@ func (w *webhook) send(ctx context.Context, records []api.AuditRecord) error {
 	if err != nil {
 		panic(err) // all types have a JSON form
 	}
-	if len(body) < w.refused || len(records) == 1 {
+	if len(body) < w.refused || len(records) == 1 || time.Now().After(w.until) {
 		if err = w.post(ctx, body); !errors.Is(err, errTooLarge) {
 			return err
 		}
-		w.refused = min(w.refused, len(body))
+		w.refused, w.until = len(body), time.Now().Add(time.Hour)
 	}
 	if half := len(records) / 2; half > 0 {
 		if err := w.send(ctx, records[:half]); err != nil {

@@ -19,7 +19,12 @@ const maxShares = 1 << 14
 // privileged process does not read records.
 type shares struct {
 	limits func() (keep time.Duration, maxSize int64) // nil: there are no shares
-	byUser map[[2]string]*usage
+	byUser map[account]*usage
+}
+
+type account struct {
+	issuer, subject string
+	class           class
 }
 
 // ShareOut makes Add refuse the records of a user who has used half of the budget of their class. limits returns
@@ -27,7 +32,7 @@ type shares struct {
 func (c *Client) ShareOut(limits func() (keep time.Duration, maxSize int64)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.shares = shares{limits, map[[2]string]*usage{}}
+	c.shares = shares{limits, map[account]*usage{}}
 }
 
 // take accounts for a record of n bytes. An end by an order always has room.
@@ -39,7 +44,10 @@ func (s *shares) take(r *api.AuditRecord, n int, now time.Time) error {
 		return nil
 	}
 	keep, maxSize := s.limits()
-	half, u := limits{keep, maxSize / 2}, s.of([2]string{r.Issuer, r.Subject})
+	half, u := limits{keep, maxSize / 2}, s.of(account{r.Issuer, r.Subject, c})
+	if budgets[c].essential { // all of the share is available at once, and it still comes back over keep
+		half = limits{min(keep, 20*session.MaxLifetime) * (1 / burst), half.maxSize * (1 / burst)}
+	}
 	u.leak(now, half)
 	if !u.add(c, int64(n+lineOverhead), half) {
 		return fmt.Errorf("%w: %s of %q have %w", ErrFull, budgets[c].name, r.Subject, errBudget)
@@ -51,12 +59,12 @@ func (s *shares) take(r *api.AuditRecord, n int, now time.Time) error {
 const lineOverhead = 90
 
 // of returns the account of a user. To make room, it forgets the lightest of some others.
-func (s *shares) of(user [2]string) *usage {
+func (s *shares) of(user account) *usage {
 	if u := s.byUser[user]; u != nil {
 		return u
 	}
 	if len(s.byUser) >= maxShares {
-		var lightest [2]string
+		var lightest account
 		least, tries := int64(math.MaxInt64), 16
 		for other, u := range s.byUser {
 			if used := slices.Max(u.Bytes[:]); used < least {

@@ -118,7 +118,7 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 			s.BindAddrs = old.BindAddrs
 		}
 	} else if r.isNewMachineToken(n) && s.Authenticated <= 0 {
-		s.Authenticated = n.Authenticated.Unix()
+		s.Authenticated = session.FreshFrom(n.Authenticated)
 	}
 	// The table counts from Born, when the sign-in began.
 	s, err = r.createWithinLimits(s, min(timeout+begun-authenticated, session.MaxLifetime), n.Source)

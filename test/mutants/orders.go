@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+var inRegistry = []string{"./agent/identity/registry"}
+
+// orderMutants has the promises about whom an order means, and about its report.
+var orderMutants = []mutant{
+	{"orders: a name means its former owner too", "agent/session/resolve.go", "list = &others", "", inTable},
+	{"orders: a name that has passed on gets a cutoff", "agent/revocation/order.go",
+		"case shared || ", "case shared && false || ", inRevocation},
+	{"orders: names go with their sessions", "agent/session/lifecycle.go", "t.noteNamesLocked(e, e.born)", "", inTable},
+	{"orders: a session without names escapes", "agent/session/raise.go",
+		"t.pinLocked(w, &endings[i].Session.Identity)", "_ = i", inTable},
+	{"orders: an extension escapes", "agent/session/shared.go",
+		"t.compareEndsLocked(e, &merged.Identity, before.Revoked, r.Revoked)", "", inTable},
+	{"orders: a second extension escapes", "agent/session/shared.go", "t.linkLocked(e)", "", inTable},
+	{"orders: the report does not wait for other goroutines", "agent/session/orders.go",
+		"for o.pending > 0 {", "for false {", inTable},
+	{"orders: the report lacks the sessions of other nodes", "agent/revocation/report.go",
+		"len(missed)+len(silent) > 0", "len(silent) > 0", inRevocation},
+	{"orders: a lifted lock ends a later member", "agent/session/lock.go", "if r.byClaim && ", "if false && ", inTable},
+	{"orders: a machine comes back with an earlier token", "agent/identity/registry/registry.go",
+		"r.isNewMachineToken(n) && ", "false && ", inRegistry},
+	{"orders: an old cookie gains a second factor", "agent/identity/registry/registry.go",
+		"if hasOtherFactors(&s.Identity, &first.Identity) {", "if false {", inRegistry},
+}
