@@ -66,7 +66,8 @@ bench: build
 	test/scripts/setup.sh bench
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
 	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m
-	$(GO) test ./test/kills -run '^$$' -bench LastByte -benchtime 1x -timeout 20m
+	$(GO) test ./test/kills -run '^$$' -bench 'LastByte|KillOne' -benchtime 1x -timeout 20m
+	$(GO) test ./test/kills -run '^$$' -bench KillAll -benchtime 5x
 	$(GO) test ./test/dashboard -run '^$$' -bench Dashboard -benchtime 1x -timeout 20m
 	$(GO) test ./test/signin -run '^$$' -bench Logout -benchtime 10x
 	$(GO) test ./test/scale -run '^$$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 20m

@@ -32,7 +32,7 @@ func (p *proxyProcess) setUpAudit() (err error) {
 	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Log: p.log,
 		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed})
 	p.trail.AtEnd(p.audit.Flush)
-	p.trail.ShareOut(func() (time.Duration, int64) {
+	p.trail.ShareOut(p.initial.Audit.Dir, func() (time.Duration, int64) {
 		c := p.config.Load().Audit
 		return c.Keep, int64(c.MaxSize) << 20
 	})
@@ -41,7 +41,7 @@ func (p *proxyProcess) setUpAudit() (err error) {
 
 // userOf returns the user of a session that has ended a moment ago.
 func (p *sessionParts) userOf(id session.ID) session.Identity {
-	s, _, _ := p.table.Get(id.String()) // the error says that it has ended
+	s, _ := p.table.ByID(id) // the error says that it has ended
 	return s.Identity
 }
 

@@ -47,6 +47,8 @@ type AuditRecord struct {
 	Decision string `json:"decision_id,omitempty"`
 	// Kill is the result of a kill. It is nil for other actions.
 	Kill *AuditedKill `json:"kill,omitempty"`
+	// Sessions takes the place of Session and the user's names in an end that a large order has given to several.
+	Sessions []AuditedSession `json:"sessions,omitempty"`
 	// Lock is the lock that was made or lifted. It is nil for other actions.
 	Lock *AuditedLock `json:"lock,omitempty"`
 	// StatementsCancelled and StatementsMayRun count the database statements that were running at the end of a session.

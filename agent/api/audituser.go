@@ -26,7 +26,7 @@ func (e *Event) User() session.Identity {
 
 // hasUser reports whether a record is about a user for whom match is true.
 func (r *AuditRecord) hasUser(match func(session.Identity) bool) bool {
-	if match(r.User()) {
+	if match(r.User()) || slices.ContainsFunc(r.Sessions, func(s AuditedSession) bool { return match(s.User()) }) {
 		return true
 	}
 	// The name that an administrator has typed can be of any kind, so its letter case does not count.
@@ -42,7 +42,8 @@ func (r *AuditRecord) hasUser(match func(session.Identity) bool) bool {
 // hasSession reports whether a record is about a session whose ID begins with prefix.
 func (r *AuditRecord) hasSession(prefix string) bool {
 	match := func(s AuditedSession) bool { return strings.HasPrefix(s.ID.String(), prefix) }
-	return match(AuditedSession{ID: r.Session}) || r.Kill != nil && slices.ContainsFunc(r.Kill.Sessions, match)
+	return match(AuditedSession{ID: r.Session}) || slices.ContainsFunc(r.Sessions, match) ||
+		r.Kill != nil && slices.ContainsFunc(r.Kill.Sessions, match)
 }
 
 func (q *AuditQuery) isSubject(user session.Identity) bool { return user.HasName(q.Subject) }

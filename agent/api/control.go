@@ -218,6 +218,8 @@ type KillResult struct {
 	ComeBack []ComeBack `json:"come_back,omitempty"`
 	// Created has the sessions that the users have created as administrators. They go on.
 	Created []CreatedSession `json:"created_sessions,omitempty"`
+	// Spared has the first other users who have had the name in the request, and whose sessions go on.
+	Spared []SparedUser `json:"spared,omitempty"`
 	// Near has names that resemble the subject of the request, if no known user has that name.
 	Near []string `json:"near,omitempty"`
 }

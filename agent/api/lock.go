@@ -86,7 +86,7 @@ const (
 	ComeBackMachine     = "machine"      // a new token is enough
 )
 
-// MaxListed limits KillResult.ComeBack.
+// MaxListed limits KillResult.ComeBack and KillResult.Spared.
 const MaxListed = 100
 
 // ComeBack names a user of a killed session who can get a new one without a password. A lock prevents that.
@@ -106,6 +106,12 @@ func (c ComeBack) String() string {
 		return c.Name + " can come back with a new token"
 	}
 	return c.Name + " can come back"
+}
+
+// SparedUser is a user whom a name does not mean, because another user has it now or as the subject.
+type SparedUser struct {
+	Name    string `json:"name"` // as lists show it
+	Subject string `json:"subject"`
 }
 
 // CreatedSession is a live session that an administrator has created.

@@ -5,7 +5,9 @@ package audit
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/terminator"
 )
 
 // keptRecords is a Trail in memory.
@@ -71,4 +74,28 @@ func TestRecordsOfALargeKillFitSyslog(t *testing.T) {
 	if items != 1050 {
 		t.Errorf("%d items", items)
 	}
+}
+
+func TestEachEndOfALargeOrderCanBeFound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, s := newRig(), erin
+		s.Ended = &session.End{Reason: session.ReasonKilled, By: "carol", Message: "drill"}
+		var queries []api.AuditQuery
+		for i := range 110 {
+			s.ID, s.Identity.Email = session.NewID(), fmt.Sprint(i, strings.Repeat("<", i))
+			r.SessionEnded(terminator.Outcome{Ending: session.Ending{Session: s, OneOfMany: true}})
+			queries = append(queries, api.AuditQuery{Session: s.ID.Short(), Subject: s.Identity.Email, By: "carol"})
+		}
+		time.Sleep(time.Second)
+		synctest.Wait()
+		for _, record := range r.records {
+			queries = slices.DeleteFunc(queries, func(q api.AuditQuery) bool { return q.Matches(&record) })
+			if text, _ := json.Marshal(record); len(text) > 7700 {
+				t.Errorf("a record has %d bytes", len(text))
+			}
+		}
+		if len(queries) > 0 || len(r.records) > 15 || len(r.events) != 110 {
+			t.Errorf("%d records, %d events; not found: %+v", len(r.records), len(r.events), queries)
+		}
+	})
 }

@@ -6,7 +6,6 @@ package audit
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -17,13 +16,6 @@ import (
 
 // trailTimeout limits how long a kill waits for its record in the audit trail. The sessions have already ended.
 const trailTimeout = 2 * time.Second
-
-const (
-	// maxPerRecord limits the sessions, the connections and the locked users in a record.
-	maxPerRecord = 25
-	// recordSize is the size at which a kill gets another record, in bytes. By default rsyslog cuts a message at 8 kB.
-	recordSize = 7500
-)
 
 // maxKillError is the maximum length of the error in a record, in bytes.
 const maxKillError = 2048
@@ -103,7 +95,7 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 	}
 	record.Kill = &common
 	sessions, conns := r.describeKilled(&res)
-	for free := max(recordSize-sizeOf(record), recordSize/4); len(records) == 0 || len(nodes)+len(sessions)+len(conns) > 0; {
+	for free := roomBeside(&record); len(records) == 0 || len(nodes)+len(sessions)+len(conns) > 0; {
 		k, left := common, room{bytes: free, empty: true}
 		k.Part, k.Nodes = len(records)+1, slices.Concat(k.Nodes, fill(&left, &nodes))
 		k.Sessions, k.Connections = fill(&left, &sessions), fill(&left, &conns)
@@ -122,28 +114,4 @@ func (r *Recorder) describeKilled(res *api.KillResult) ([]api.AuditedSession, []
 		conns[i].Subject, conns[i].User = cut(conns[i].Subject, maxName), cut(conns[i].User, maxName)
 	}
 	return sessions, conns
-}
-
-// room is what is left of a record. An empty record takes one item of any size.
-type room struct {
-	bytes int
-	empty bool
-}
-
-// fill takes the items that fit from the beginning of a list.
-func fill[T any](left *room, list *[]T) (taken []T) {
-	for len(*list) > 0 && len(taken) < maxPerRecord {
-		size := sizeOf(&(*list)[0]) + len(",")
-		if size > left.bytes && !left.empty {
-			break
-		}
-		*left = room{bytes: left.bytes - size}
-		taken, *list = append(taken, (*list)[0]), (*list)[1:]
-	}
-	return taken
-}
-
-func sizeOf(v any) int {
-	text, _ := json.Marshal(v) // all types have a JSON form
-	return len(text)
 }

@@ -52,6 +52,7 @@ type Recorder struct {
 	kills    killTimes
 	repeats  repeats
 	saved    savedSums
+	ends     endGroups
 	users    connectionUsers
 	upstreams
 }
@@ -89,6 +90,7 @@ func (r *Recorder) write(a api.AuditRecord) {
 
 // Flush adds the sums of repeated records to the trail now. Call it before the process ends.
 func (r *Recorder) Flush() {
+	r.flushEnds()
 	r.repeats.flush()
 	r.saved.remove()
 }
@@ -251,6 +253,10 @@ func (r *Recorder) ConnectionClosed(c *session.Connection, reason session.Reason
 // SessionEnded records the verified end of a session.
 func (r *Recorder) SessionEnded(out terminator.Outcome) {
 	s := out.Ending.Session
+	if out.Ending.OneOfMany && out.Err == nil {
+		r.endedAmongMany(&s)
+		return
+	}
 	attrs := []any{"session", s.ID, "subject", s.Identity.Subject, "reason", s.Ended.Reason, "by", s.Ended.By, "connections", len(out.Ending.Conns),
 		"verified", out.Verified, "took", out.Took, "late", out.Late, "layers", out.Layers,
 		"statements_cancelled", out.Statements.Cancelled, "statements_may_run", out.Statements.MayRun}

@@ -185,18 +185,12 @@ func (e *Engine) serveEndMany(ctx context.Context, body []byte) (proto.Message, 
 	}
 	e.bulks.Add(1)
 	defer e.bulks.Add(-1)
-	end, records := endOf(m.End), e.cfg.Table.Records(ids)
-	for i := range records {
-		records[i].Revoked = &end
-		records[i] = tombstone(&records[i])
-	}
-	result, err := e.cfg.Table.Merge(records)
-	e.recent.add(result.Ended, e.cfg.Clock.Boot())
+	known, err := e.cfg.Table.MergeEnd(ids, endOf(m.End))
 	if err != nil {
 		return nil, err // the items that follow report it
 	}
-	report := &wire.Report{Covered: uint32(len(records))}
-	if len(records) == len(ids) {
+	report := &wire.Report{Covered: uint32(known)}
+	if known == len(ids) {
 		e.reports.fill(ctx, report, ids, began)
 		report.Error = shorten(report.Error, maxName)
 	}

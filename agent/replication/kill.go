@@ -76,10 +76,9 @@ type killTask struct {
 	engine  *Engine
 	number  uint64
 	start   session.Instant
-	over    atomic.Bool // Kill has returned
-	items   []item
-	ids     []session.ID // of items
-	bulk    *bulk        // the same ends; or nil
+	over    atomic.Bool      // Kill has returned
+	records []session.Record // of the ended sessions
+	bulk    *bulk            // the same ends; or nil
 	changed chan struct{}
 
 	mu    sync.Mutex
@@ -89,7 +88,7 @@ type killTask struct {
 type killNode struct {
 	NodeKill
 	peer  *peer
-	next  int             // index of the first item that was not put into the outbox
+	next  int             // index of the first record that was not put into the outbox
 	parts map[uint64]bool // the received parts of the node's report
 	lost  bool            // do not wait for the node
 }
@@ -100,18 +99,15 @@ const killWindow = 1024
 func (e *Engine) newKill(ids []session.ID) *killTask {
 	t := &killTask{engine: e, number: rand.Uint64() | 1, start: e.cfg.Clock.Boot(),
 		changed: make(chan struct{}, 1), nodes: map[string]*killNode{}}
-	var ends []*session.End
-	for _, r := range e.cfg.Table.Records(ids) {
-		if r.Revoked == nil {
-			continue
-		}
-		t.items, t.ids = append(t.items, encodeKill(t.number, &r)), append(t.ids, r.ID)
-		ends = append(ends, r.Revoked)
+	t.records = slices.DeleteFunc(e.cfg.Table.Records(ids), func(r session.Record) bool { return r.Revoked == nil })
+	ended := make([]session.ID, len(t.records))
+	for i := range t.records {
+		ended[i] = t.records[i].ID
 	}
-	t.bulk = newBulk(t.ids, func(i int) *session.End { return ends[i] })
+	t.bulk = newBulk(ended, func(i int) *session.End { return t.records[i].Revoked })
 	for _, p := range e.allPeers() {
 		t.nodes[p.name] = &killNode{peer: p, parts: map[uint64]bool{}, lost: !p.currentState().reachable(),
-			NodeKill: NodeKill{Node: p.name, Sessions: len(t.items), Verified: true, StatementsChecked: true}}
+			NodeKill: NodeKill{Node: p.name, Sessions: len(t.records), Verified: true, StatementsChecked: true}}
 	}
 	return t
 }
@@ -120,7 +116,7 @@ func (e *Engine) newKill(ids []session.ID) *killTask {
 func (t *killTask) feed(p *peer) {
 	t.mu.Lock()
 	n := t.nodes[p.name]
-	from, to := n.next, min(n.Acked+killWindow, len(t.items))
+	from, to := n.next, min(n.Acked+killWindow, len(t.records))
 	if n.lost || to <= from {
 		t.mu.Unlock()
 		return
@@ -129,8 +125,9 @@ func (t *killTask) feed(p *peer) {
 	t.mu.Unlock()
 	now := t.engine.cfg.Clock.Boot()
 	for i := from; i < to; i++ {
-		t.engine.put(p, outboxKey{kind: wire.Item_KILL, id: t.ids[i], n: t.number}, t.items[i], now, t, nil)
-		p.outbox.drop(sessionKey(t.ids[i])) // the order replaces it; Confirm must always find one of them
+		r := &t.records[i]
+		t.engine.put(p, outboxKey{kind: wire.Item_KILL, id: r.ID, n: t.number}, encodeKill(t.number, r), now, t, nil)
+		p.outbox.drop(sessionKey(r.ID)) // the order replaces it; Confirm must always find one of them
 	}
 }
 

@@ -77,7 +77,7 @@ func (r *recentEndings) of(ids []session.ID, now session.Instant) (list []EndedS
 
 // Ended notes that a session has ended on this node. Call it from session.TableConfig.OnEnd.
 func (e *Engine) Ended(ending session.Ending) {
-	e.recent.add([]session.Ending{ending}, e.cfg.Clock.Boot())
+	e.recent.add([]session.Ending{ending}, e.cfg.Clock.Coarse())
 }
 
 // reporter reports the outcome of kills to the nodes that ordered them. Orders that arrive while it waits share one report.

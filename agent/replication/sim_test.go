@@ -174,7 +174,7 @@ func (n *simNode) start() {
 	base := NewTimebase(origin, n.clock)
 	var e *Engine
 	table, err := session.NewTable(session.TableConfig{Clock: n.clock, Store: n.store, Cutoffs: n.store, Timebase: base,
-		OnChange: func(r session.Record) { e.Changed(r) }})
+		OnChange: func(r session.Record) { e.Changed(r) }, OnEnd: func(x session.Ending) { e.Ended(x) }})
 	if err != nil {
 		t.Fatal(err)
 	}

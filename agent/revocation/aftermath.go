@@ -13,7 +13,7 @@ import (
 
 // addAftermath adds to the result of a kill how its users may still have access, and after a miss who may be meant.
 func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, ended []session.Ended) {
-	killed := map[[2]string]bool{}
+	killed := make(map[[2]string]bool, len(ended))
 	if req.Subject != "" && req.Plain() && !req.Lock && len(ended) == 0 {
 		ended = k.signedOut(req.Subject)
 	}
@@ -30,6 +30,12 @@ func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, ended []
 		return killed[[2]string{creator.Issuer, creator.Subject}] || creator.HasName(req.Subject)
 	}) {
 		res.Created = append(res.Created, api.CreatedSession{ID: s.ID, Subject: s.Identity.Subject, Creator: s.Creator.Label()})
+	}
+	_, spared := k.Table.Resolve(usersOf(req))
+	for _, i := range spared {
+		if live, _ := k.Table.CountOf(i.Issuer, i.Subject); live > 0 && len(res.Spared) < api.MaxListed {
+			res.Spared = append(res.Spared, api.SparedUser{Name: i.Label(), Subject: i.Subject})
+		}
 	}
 	if req.Subject != "" && len(res.Sessions) == 0 {
 		res.Near = k.Near(req.Subject)
@@ -58,7 +64,7 @@ func (k *Killer) wayBack(s session.Ended) string {
 		return api.ComeBackMachine
 	case !slices.Contains(k.Reauthenticate(), session.AfterKill):
 		return api.ComeBackNotRequired
-	case !k.Table.Reauthentication(*s.User, "", nil).Timed:
+	case !k.Table.Reauthentication(session.Identity{Issuer: s.User.Issuer}, "", nil).Timed:
 		return api.ComeBackUnchecked
 	}
 	return ""

@@ -154,8 +154,8 @@ func (k *Killer) findElsewhere(ctx context.Context, req api.KillRequest, end ses
 	who := usersOf(req)
 	req.Issuer = ""
 	ids, silent := k.Cluster.FindSessions(ctx, req, end, found)
-	people, shared := k.Table.Resolve(who)
-	if who.Issuer == "" && !shared {
+	people, spared := k.Table.Resolve(who)
+	if who.Issuer == "" && len(spared) == 0 {
 		return ids, silent
 	}
 	return slices.DeleteFunc(ids, func(id session.ID) bool {
@@ -226,18 +226,17 @@ func (k *Killer) Match(req api.KillRequest) ([]session.ID, error) {
 	if err != nil {
 		return nil, err
 	}
-	entries := k.Table.Select(sel, false)
+	ids := k.Table.SelectIDs(sel)
 	if err := whereErr(); err != nil {
 		return nil, err
-	}
-	ids := make([]session.ID, len(entries))
-	for i, e := range entries {
-		ids[i] = e.Session.ID
 	}
 	return ids, nil
 }
 
 func union(a, b []session.ID) []session.ID {
+	if len(b) == 0 {
+		return a
+	}
 	seen := make(map[session.ID]bool, len(a))
 	for _, id := range a {
 		seen[id] = true

@@ -45,18 +45,15 @@ func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, e
 // lockIDLength is the length of the ID of a lock: 60 random bits.
 const lockIDLength = 12
 
-// resolveLock adds the people whom the name of a lock means. It drops a name that would keep others out too.
+// resolveLock adds the people whom the name of a lock means.
 func (k *Killer) resolveLock(l *session.Lock, others []session.Lock) {
-	users, shared := k.Table.Resolve(session.Match{Name: l.Name})
+	users, spared := k.Table.Resolve(session.Match{Name: l.Name})
 	l.Users = users
-	if shared {
-		l.Name = ""
-		return
-	}
+	l.Spare(spared)
 	for _, other := range others { // it may have met a user who never had a session
 		for _, u := range other.Users {
 			same := func(i session.Identity) bool { return u.Issuer == i.Issuer && u.Subject == i.Subject }
-			if other.Name == l.Name && !slices.ContainsFunc(l.Users, same) {
+			if other.Name == l.Name && !slices.ContainsFunc(l.Users, same) && !slices.ContainsFunc(spared, same) {
 				l.Users = append(l.Users, u)
 			}
 		}

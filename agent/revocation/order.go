@@ -27,7 +27,7 @@ func (r *Revoker) carryOut(who session.Match, as session.Cutoff) (_ int, err err
 	}
 	ended, storeErr := r.Table.EndedBy(as.End)
 	earlier := func(e session.Ended) bool { return e.At < session.Instant(as.Before) } // a message can name several users
-	return len(slices.DeleteFunc(ended, earlier)), errors.Join(err, storeErr)
+	return len(slices.DeleteFunc(slices.Clone(ended), earlier)), errors.Join(err, storeErr)
 }
 
 func (r *Revoker) endByID(who session.Match, end session.End) error {
@@ -71,13 +71,13 @@ func (r *Revoker) cutoffs(who session.Match, as session.Cutoff) []session.Cutoff
 		return cutoff(who.Issuer, who.Subject, "")
 	}
 	var list []session.Cutoff
-	people, shared := r.Table.Resolve(who)
+	people, spared := r.Table.Resolve(who)
 	switch {
-	case shared || who.Subject != "" || who.Email != "" && who.Name != "": // no cutoff has two conditions
+	case who.Subject != "" || who.Email != "" && who.Name != "": // no cutoff has two conditions
 	case who.Email != "":
-		list = cutoff(who.Issuer, session.EmailSubject(who.Email), "")
-	case who.Issuer != "":
-		list = cutoff(who.Issuer, session.NameSubject(who.Name), "")
+		list = cutoff(who.Issuer, session.Except(session.EmailSubject(who.Email), spared), "")
+	case who.Issuer != "" || len(spared) > 0:
+		list = cutoff(who.Issuer, session.Except(session.NameSubject(who.Name), spared), "")
 	default: // in all releases, this covers the people who have the name as their subject
 		list = cutoff("", who.Name, "")
 		people = slices.DeleteFunc(people, func(i session.Identity) bool { return i.Subject == who.Name })

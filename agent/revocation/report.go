@@ -129,6 +129,7 @@ func (k *Killer) add(result *api.KillResult, out *terminator.Outcome) {
 	result.StatementsCancelled += out.Statements.Cancelled
 	result.StatementsMayRun += out.Statements.MayRun
 	for c, outcome := range out.Connections {
-		result.Connections = append(result.Connections, api.KilledConnection{ConnectionInfo: k.Describe(out.Ending.Session, c), Outcome: outcome})
+		result.Connections = append(result.Connections,
+			api.KilledConnection{ConnectionInfo: k.Describe(out.Ending.Session, c), Outcome: outcome})
 	}
 }

@@ -57,5 +57,13 @@ func TestOrdersSpareTheFormerOwnerOfAnAddress(t *testing.T) {
 		if len(res.Sessions) != 2 || len(k.Table.SessionsOf(frank.Issuer, frank.Subject)) != 2 {
 			t.Errorf("lock %t: %d sessions have ended, and %d live", lock, len(res.Sessions), k.Table.Count())
 		}
+		if len(res.Spared) != 1 || res.Spared[0].Subject != frank.Subject {
+			t.Errorf("lock %t: spared %+v", lock, res.Spared)
+		}
+		unknown := session.Identity{Issuer: frank.Issuer, Subject: "unknown", Email: frank.Email}
+		needs := k.Table.Reauthentication(unknown, "", []string{session.AfterKill})
+		if needs.Since.IsZero() || (k.Table.CheckLocks(unknown) != nil) != lock {
+			t.Errorf("lock %t: the order does not hold the name: %+v", lock, needs)
+		}
 	}
 }

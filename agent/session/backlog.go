@@ -5,13 +5,15 @@ package session
 import (
 	"context"
 	"slices"
+	"time"
 )
 
 // backlog is the work that the table has found while it held its lock. Run does it, and so does each caller that
 // depends on it. Guarded by Table.mu.
 type backlog struct {
-	cutoffs []*storedCutoff // that may end further sessions
-	renamed []*person       // whose aliases may have changed
+	cutoffs  []*storedCutoff // that may end further sessions
+	renamed  []*person       // whose aliases may have changed
+	unmarked []*person       // see markLaterLocked
 }
 
 // applySoonLocked makes the table end the sessions of a person that a stored cutoff ends.
@@ -38,11 +40,18 @@ func (t *Table) wakeForBacklog() {
 
 // workOffBacklog returns when ctx is done.
 func (t *Table) workOffBacklog(ctx context.Context) {
+	var marksDue <-chan time.Time
 	for {
+		people, pause := 0, markDelay
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.backlogged:
+		case <-marksDue:
+			people, pause, marksDue = marksAtOnce, markPause, nil
+		}
+		if more := t.catchUpMarks(people); more && marksDue == nil {
+			marksDue = time.After(pause)
 		}
 		endings := t.applyBacklog()
 		t.reportAliases()

@@ -210,7 +210,7 @@ func (t *Table) RestoreCutoff(w Cutoff) {
 
 // cutoffForLocked returns a cutoff that ends the session, or false. The cutoff is guarded by Table.mu.
 func (t *Table) cutoffForLocked(s *Session) (*storedCutoff, bool) {
-	for w := range t.cutoffs.of(&s.Identity, s.SID) {
+	for w := range t.cutoffsOfLocked(&s.Identity, s.SID) {
 		if w.rule.ends(t, &w.Cutoff, s) {
 			return w, true
 		}

@@ -23,13 +23,14 @@ const (
 	namesIssuer     = "\x01names:"     // HASH:ISSUER follows
 	extensionIssuer = "\x01extension:" // SESSION:ISSUER follows
 
-	anySubject   = "\x01all" // only of marks
-	emailSubject = "\x01email:"
-	nameSubject  = "\x01name:"  // a name for Identity.HasName
-	groupSubject = "\x01group:" // only of locks
-	userSubject  = "\x01user:"  // only of locks: the issuer, separator and the subject follow
-	localSubject = "\x01local:" // only of locks: the issuer, separator and a name follow
-	separator    = "\x01"
+	anySubject    = "\x01all" // only of marks
+	emailSubject  = "\x01email:"
+	nameSubject   = "\x01name:"   // a name for Identity.HasName
+	groupSubject  = "\x01group:"  // only of locks
+	userSubject   = "\x01user:"   // only of locks: the issuer, separator and the subject follow
+	localSubject  = "\x01local:"  // only of locks: the issuer, separator and a name follow
+	exceptSubject = "\x01except:" // exceptions follow, and then a name or an address with its prefix
+	separator     = "\x01"
 
 	logoutSID = "\x01logout:"
 )
@@ -41,6 +42,18 @@ func NameSubject(name string) string { return nameSubject + name }
 // EmailSubject returns a value for Cutoff.Subject that applies to everybody with an email address, also to users who
 // are not signed in.
 func EmailSubject(email string) string { return emailSubject + strings.ToLower(email) }
+
+// Except returns a result of NameSubject or EmailSubject that does not apply to some people.
+func Except(subject string, spared []Identity) string {
+	return exceptionsFor(spared...).encode() + subject
+}
+
+func (list exceptions) encode() string {
+	if list == "" {
+		return ""
+	}
+	return exceptSubject + string(list)
+}
 
 // LogoutSID returns a value for Cutoff.SID that notes a provider's logout message by its ID. Such a cutoff ends
 // nothing, because no provider's session has a name that is not printable. Older nodes store it and pass it on.
@@ -58,6 +71,17 @@ type meaning struct {
 
 // decodeCutoff returns a cutoff with its meaning. Every cutoff has one; check says whether it is valid.
 func decodeCutoff(w Cutoff) *storedCutoff {
+	if list, rest, found := strings.Cut(textAfter(exceptSubject, w.Subject), separator); found && list != "" {
+		m := decodeMeaning(&Cutoff{Issuer: w.Issuer, Subject: separator + rest, SID: w.SID})
+		if !m.literal && m.to.name+m.to.email != "" {
+			m.to.except = exceptions(list)
+			return &storedCutoff{Cutoff: w, meaning: m}
+		}
+	}
+	return &storedCutoff{Cutoff: w, meaning: decodeMeaning(&w)}
+}
+
+func decodeMeaning(w *Cutoff) meaning {
 	m := meaning{rule: endRule{}}
 	if id, ok := strings.CutPrefix(w.Issuer, lockIssuer); ok {
 		m.to, m.literal = decodeLockTarget(w.Subject)
@@ -73,7 +97,7 @@ func decodeCutoff(w Cutoff) *storedCutoff {
 		m.to, m.literal = decodeEndTarget(w.Issuer, w.Subject)
 	}
 	m.to.sid = w.SID
-	return &storedCutoff{Cutoff: w, meaning: m}
+	return m
 }
 
 // decodePersonalRule decodes the kinds whose Issuer ends with the issuer of a person. It returns nil for others.
@@ -138,7 +162,7 @@ func textAfter(prefix, text string) string {
 
 // encode returns w with the Issuer, Subject and SID that have this meaning.
 func (m meaning) encode(w Cutoff) Cutoff {
-	w.Issuer, w.Subject, w.SID = m.encodeIssuer(), m.encodeSubject(), m.to.sid
+	w.Issuer, w.Subject, w.SID = m.encodeIssuer(), m.to.except.encode()+m.encodeSubject(), m.to.sid
 	return w
 }
 

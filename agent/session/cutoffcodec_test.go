@@ -30,6 +30,7 @@ var encodings = []struct {
 	{"names", "\x01names:ab:idp", "u1", "", meaning{namesRule{"ab"}, target{issuer: "idp", subject: "u1"}, true}},
 	{"extensions", "\x01extension:04000000000000000000000000:idp", "u1", "",
 		meaning{extensionRule{ID{1}}, target{issuer: "idp", subject: "u1"}, true}},
+	{"exceptions", "", "\x01except:h,\x01name:alice", "", meaning{endRule{}, target{name: "alice", except: "h,"}, false}},
 	{"an unlock", "\x01unlock:a", "a", "", meaning{unlockRule{"a"}, target{subject: "a"}, true}},
 
 	{"an empty name is not everybody", "idp", "\x01name:", "",

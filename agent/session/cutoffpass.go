@@ -58,8 +58,11 @@ func (p *pass) run(t *Table) {
 }
 
 func (p *pass) visitLocked(t *Table, e *entry, byScope map[cutoffScope][]int) {
-	user := &e.identity.Identity
-	for scope := range scopesOf(user, e.SID) {
+	scopes := make([]cutoffScope, 1, 2) // everybody; the index by person finds the sessions of people
+	if e.SID != "" {
+		scopes = append(scopes, cutoffScope{issuer: e.identity.Issuer, sid: e.SID})
+	}
+	for _, scope := range scopes {
 		for _, i := range byScope[scope] {
 			if t.endsLocked(p.cutoffs[i], e) {
 				p.ended[i] = append(p.ended[i], e.id)

@@ -3,7 +3,7 @@
 package session
 
 import (
-	"fmt"
+	"errors"
 	"iter"
 	"slices"
 	"strings"
@@ -33,7 +33,12 @@ func (t *Table) EndAll(ids []ID, end End) ([]Ending, error) {
 
 // EndNow ends those of the sessions that live, and returns them. The caller must pass them to Settle.
 func (t *Table) EndNow(ids []ID, end End) []Ending {
-	return t.endEach(end, len(ids), func(i int) *entry { return t.byID[ids[i]] })
+	return t.endByID(nil, ids, end)
+}
+
+// endByID appends the result of EndNow to a list.
+func (t *Table) endByID(endings []Ending, ids []ID, end End) []Ending {
+	return t.endEach(endings, end, len(ids), func(i int) *entry { return t.byID[ids[i]] })
 }
 
 // EndInUse ends the sessions with live connections that match sel, which must have no Where. It looks at no other
@@ -69,54 +74,82 @@ func (t *Table) endMatching(end End, among func() iter.Seq[*entry], match func(*
 		}
 	}
 	t.mu.Unlock()
-	return t.endEach(end, len(list), func(i int) *entry { return list[i] })
+	return t.endEach(nil, end, len(list), func(i int) *entry { return list[i] })
 }
 
-// endEach ends those of n entries that live. It calls entry with the lock held, and OnEnd for each session before it
-// ends the next.
-func (t *Table) endEach(end End, n int, entry func(i int) *entry) []Ending {
+// endEach ends those of n entries that live. It calls at with the lock held, and OnEnd for each session before it
+// ends the next. It appends to endings.
+func (t *Table) endEach(endings []Ending, end End, n int, at func(i int) *entry) []Ending {
 	if end.At.IsZero() {
 		end.At = t.cfg.Clock.Wall()
 	}
-	var endings []Ending
 	for i := range n {
-		t.mu.Lock()
-		e := entry(i)
-		if e != nil && end.coversExtensions() {
-			e = t.latestLocked(e)
-		}
-		if e == nil || e.ended != nil {
-			t.mu.Unlock()
+		ending, lived := t.endOne(end, func() *entry {
+			e := at(i)
+			if e != nil && end.coversExtensions() {
+				return t.latestLocked(e)
+			}
+			return e
+		})
+		if !lived {
 			continue
 		}
-		ending := t.endLocked(e, end)
-		e.unsaved = true
-		t.mu.Unlock()
-		t.ended(ending)
-		if endings == nil {
-			endings = make([]Ending, 0, n-i) // a list that grows would copy each large element several times
-		}
-		endings = append(endings, ending)
+		endings = append(slices.Grow(endings, n-i), ending) // growing step by step would copy each large element often
 	}
 	return endings
+}
+
+// endOne ends the entry that find returns with the lock held, if there is one and it lives. It calls OnEnd.
+func (t *Table) endOne(end End, find func() *entry) (_ Ending, lived bool) {
+	t.mu.Lock()
+	e := find()
+	if e == nil || e.ended != nil || t.byID[e.id] != e {
+		t.mu.Unlock()
+		return Ending{}, false
+	}
+	ending := t.endLocked(e, end)
+	e.unsaved = true
+	t.mu.Unlock()
+	t.ended(ending)
+	return ending, true
 }
 
 // Settle reports sessions that EndNow or EndInUse has ended to other nodes, and returns when the ends are on the
 // disk.
 func (t *Table) Settle(endings []Ending) error {
-	for _, e := range endings {
-		t.changed(e.Session.ID) // before the disk: the end is right even if this node forgets it
+	ids := make([]ID, len(endings))
+	for i := range endings {
+		ids[i] = endings[i].Session.ID
+		t.changed(ids[i]) // before the disk: the end is right even if this node forgets it
 	}
-	return t.saveAll(endings)
+	return t.saveEnds(ids)
 }
 
-func (t *Table) saveAll(endings []Ending) error {
-	list := make([]Session, len(endings))
-	for i, e := range endings {
-		list[i] = e.Session
+// MergeEnd is Merge for an end that another node has given to many sessions. It returns how many of them the table has.
+func (t *Table) MergeEnd(ids []ID, end End) (known int, err error) {
+	var inUse, unused []*entry
+	t.eachOf(ids, func(e *entry) {
+		if e.ended == nil && len(e.conns) > 0 {
+			inUse = append(inUse, e)
+		} else if e.ended == nil {
+			unused = append(unused, e)
+		}
+	})
+	for _, e := range append(inUse, unused...) {
+		t.endOne(end, func() *entry { return e })
 	}
-	if err := t.saveNow(list); err != nil {
-		return fmt.Errorf("end %d sessions: %w", len(list), err)
-	}
-	return nil
+	var endedOtherwise []Record
+	t.eachOf(ids, func(e *entry) {
+		if !e.summed {
+			return
+		}
+		known++
+		if e.ended == nil || compareEnds(e.ended, &end) != 0 {
+			r := t.recordLocked(e)
+			r.Revoked = &end
+			endedOtherwise = append(endedOtherwise, r)
+		}
+	})
+	_, err = t.Merge(endedOtherwise)
+	return known, errors.Join(err, t.saveEnds(ids))
 }

@@ -59,3 +59,19 @@ func TestEndThatOvertakesItsSuccessorCutsNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestUnconfirmedKillReachesAnExtensionWithoutItsRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		killing, away := newHarness(t), newHarness(t)
+		old := away.mustSignIn(t, 1, erin())
+		_, mergeErr := killing.Merge(away.Records([]ID{old.ID}))
+		_, err := away.Create(Session{Key: old.Key, Identity: erin(), Facts: Facts{Supersedes: old.ID}}, time.Hour)
+		time.Sleep(time.Second)
+		killing.EndNow([]ID{old.ID}, End{Reason: ReasonKilled})
+		killing.EndExtensions(old.ID)
+		away.mustRaise(t, killing.Cutoffs()...)
+		if err := errors.Join(mergeErr, err); err != nil || away.Count() != 0 {
+			t.Errorf("%d sessions live: %v", away.Count(), err)
+		}
+	})
+}

@@ -47,7 +47,7 @@ func (id ID) Short() string { return id.String()[:ShortLen] }
 func (id ID) IsZero() bool { return id == ID{} }
 
 // MarshalText implements encoding.TextMarshaler.
-func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
+func (id ID) MarshalText() ([]byte, error) { return idEncoding.AppendEncode(nil, id[:]), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (id *ID) UnmarshalText(b []byte) (err error) {

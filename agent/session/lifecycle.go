@@ -209,6 +209,9 @@ func (t *Table) checkEndedLocked(e *entry, now Instant) func() {
 		t.rescheduleLocked(e, t.forgetAtLocked(e))
 		return func() {}
 	}
+	if e.identity != nil {
+		t.catchUpMarksLocked(e.identity.person)
+	}
 	t.noteNamesLocked(e, e.born)
 	t.removeLocked(e)
 	return func() { t.deleted(e.id) }
@@ -218,15 +221,17 @@ func (t *Table) checkEndedLocked(e *entry, now Instant) func() {
 func (t *Table) endLocked(e *entry, end End) Ending {
 	t.changeLocked(e, func() { e.ended = &end })
 	t.countLocked(e, -1)
-	t.orders.note(e, t.cfg.Clock.Boot())
-	t.noteEndLocked(e)
+	oneOfMany := t.orders.note(e, t.cfg.Clock.Boot()) && len(e.conns) == 0
+	t.noteEndLocked(e, oneOfMany)
 	t.rescheduleLocked(e, t.endedCheckLocked(e))
-	return Ending{Session: t.sessionLocked(e), Number: e.number, Conns: e.connections()}
+	return Ending{Session: t.sessionLocked(e), Number: e.number, Conns: e.connections(), OneOfMany: oneOfMany}
 }
 
 // noteEndLocked makes the end of a session count for its extensions, and for the next sign-in of its user.
-func (t *Table) noteEndLocked(e *entry) {
-	t.markLocked(e, e.ended)
+func (t *Table) noteEndLocked(e *entry, oneOfMany bool) {
+	if !oneOfMany || !t.markLaterLocked(e) {
+		t.markLocked(e, e.ended)
+	}
 	t.checkSuccessorLocked(e)
 	if e.identity != nil && e.ended.Reason == ReasonLocked {
 		t.pinLocksLocked(&e.identity.Identity)

@@ -31,13 +31,18 @@ type Lock struct {
 	Users []Identity
 	End   End           // who made the lock, why and when
 	For   time.Duration // from End.At, less than MaxLifetime; zero: until it is lifted
+
+	except exceptions
 }
+
+// Spare keeps Name from applying to some people, who have had it before.
+func (l *Lock) Spare(people []Identity) { l.except = exceptionsFor(people...) }
 
 // Cutoffs returns the cutoffs to raise for a lock that begins now.
 func (l *Lock) Cutoffs(origin Origin, now Instant) []Cutoff {
 	var targets []target
 	if l.Name != "" {
-		targets = append(targets, target{issuer: l.Issuer, name: l.Name})
+		targets = append(targets, target{issuer: l.Issuer, name: l.Name, except: l.except})
 	}
 	if l.Group != "" {
 		targets = append(targets, target{group: l.Group})
@@ -166,6 +171,12 @@ func (t *Table) CheckLocks(user Identity) error {
 }
 
 func (t *Table) checkLocksLocked(user *Identity) error {
+	if p := t.personLocked(user.Issuer, user.Subject); p != nil && len(t.cutoffs.locks) > 0 { // a sign-in without names loses none
+		named, known := *user, p.identity()
+		named.Email = cmp.Or(user.Email, known.Email)
+		named.UserName, named.UPN = cmp.Or(user.UserName, known.UserName), cmp.Or(user.UPN, known.UPN)
+		user = &named
+	}
 	w, locked := t.lockForLocked(user)
 	if !locked {
 		return nil
@@ -224,7 +235,7 @@ func (l *Lock) add(w *storedCutoff) {
 	to := &w.to
 	l.End, l.For, l.Group = w.End, w.Keep, cmp.Or(l.Group, to.group)
 	if to.name != "" {
-		l.Name, l.Issuer = to.name, to.issuer
+		l.Name, l.Issuer, l.except = to.name, to.issuer, to.except
 	}
 	if to.subject != "" {
 		l.Users = append(l.Users, Identity{Issuer: to.issuer, Subject: to.subject})

@@ -163,6 +163,28 @@ func (t *Table) Select(sel Selector, ended bool) []Entry {
 	return list
 }
 
+// SelectIDs returns the IDs of the live sessions that Select returns. For many, it costs much less.
+func (t *Table) SelectIDs(sel Selector) (ids []ID) {
+	if sel.ID != "" || sel.Subject != "" || sel.Where != nil || sel.IsZero() {
+		for _, e := range t.Select(sel, false) {
+			ids = append(ids, e.Session.ID)
+		}
+		return ids
+	}
+	var found []place
+	resolved := t.resolveSelector(sel)
+	t.eachLive(func(e *entry) {
+		if resolved.matches(e) {
+			found = append(found, place{e.created, e.id})
+		}
+	})
+	slices.SortFunc(found, place.compare)
+	for _, p := range found {
+		ids = append(ids, p.id)
+	}
+	return ids
+}
+
 // byAge stands for an Entry in a list that grows and is sorted. An Entry is too large to be moved often.
 type byAge struct {
 	created int64

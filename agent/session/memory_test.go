@@ -88,7 +88,7 @@ func (c *costs) measure(b *testing.B, n int) {
 			}
 		}
 	})
-	c.time("kill a subject, ns/session in the table", n, func() { t.kill(Selector{Subject: "subject-1"}, sessionsPerPerson) })
+	c.time("kill a subject, ns", 1, func() { t.kill(Selector{Subject: "subject-1"}, sessionsPerPerson) })
 	c.time("kill a group of all, ns/session", n, func() { t.kill(Selector{Group: "dba"}, n-sessionsPerPerson) })
 	t = newLargeTable(b, n)
 	c.time("kill all, ns/session", n, func() { t.kill(Selector{All: true}, n) })
@@ -139,11 +139,7 @@ func (t *largeTable) kill(sel Selector, want int) {
 			t.b.Fatal(err)
 		}
 	}
-	var ids []ID
-	for _, e := range t.Select(sel, false) {
-		ids = append(ids, e.Session.ID)
-	}
-	selected, err := t.EndAll(ids, end)
+	selected, err := t.EndAll(t.SelectIDs(sel), end)
 	if got := len(raised) + len(selected); err != nil || got != want {
 		t.b.Fatalf("%d sessions have ended, want %d: %v", got, want, err)
 	}

@@ -79,9 +79,11 @@ func (r *Record) userNames() string {
 }
 
 // description returns a canonical encoding of the claims, which can change.
-func (r *Record) description() []byte {
+func (r *Record) description() []byte { return r.appendDescription(nil) }
+
+func (r *Record) appendDescription(b []byte) []byte {
 	i := &r.Identity
-	b := appendFields(nil, i.Name, i.Email, i.ACR)
+	b = appendFields(b, i.Name, i.Email, i.ACR)
 	b = appendFields(b, i.Groups...)
 	b = appendFields(b, i.AMR...)
 	return binary.BigEndian.AppendUint64(b, uint64(unixNano(i.AuthTime)))
@@ -154,12 +156,12 @@ func unixNano(t time.Time) int64 {
 // hash returns a hash of the fields that can change. It is never zero.
 func (r *Record) hash() uint64 {
 	h := fnv.New64a()
-	var b []byte
+	b := make([]byte, 0, 512) // on the stack
 	b = append(b, r.ID[:]...)
 	b = binary.BigEndian.AppendUint64(b, uint64(r.Deadline))
 	b = binary.BigEndian.AppendUint64(b, uint64(r.Active))
 	if !r.Tombstone() {
-		b = binary.BigEndian.AppendUint64(append(b, r.description()...), uint64(r.Validated))
+		b = binary.BigEndian.AppendUint64(r.appendDescription(b), uint64(r.Validated))
 	}
 	if e := r.Revoked; e != nil {
 		b = binary.BigEndian.AppendUint64(b, uint64(unixNano(e.At)))

@@ -15,6 +15,9 @@ import (
 // keepOrder is how long the table keeps the ends of an order at least.
 const keepOrder = 10 * time.Minute
 
+// manyEnds is the number of sessions beyond which an order is large. Its further ends share their records.
+const manyEnds = 500
+
 // Ended is a session that an order has ended.
 type Ended struct {
 	ID     ID
@@ -47,10 +50,10 @@ type orders struct {
 	byAge []*order
 }
 
-// note adds a session that has just ended.
-func (l *orders) note(e *entry, now Instant) {
+// note adds a session that has just ended, and reports whether its order is large.
+func (l *orders) note(e *entry, now Instant) (large bool) {
 	if !e.ended.isOrdered() {
-		return
+		return false
 	}
 	l.expire(now)
 	o := l.byKey[e.ended.order()]
@@ -64,6 +67,7 @@ func (l *orders) note(e *entry, now Instant) {
 	}
 	o.ended = append(o.ended, ended)
 	o.pending++
+	return len(o.ended) > manyEnds
 }
 
 func (l *orders) expire(now Instant) {
@@ -88,7 +92,7 @@ func (t *Table) ended(e Ending) {
 }
 
 // EndedBy returns the sessions that have lately got an end on this node, whoever has given it to them. OnEnd has
-// returned for all of them. Without an error, they are on the disk.
+// returned for all of them. Without an error, they are on the disk. Do not modify the list.
 func (t *Table) EndedBy(end End) ([]Ended, error) {
 	err := t.Settle(t.applyBacklog())
 	t.mu.Lock()
@@ -98,15 +102,9 @@ func (t *Table) EndedBy(end End) ([]Ended, error) {
 	}
 	list := o.ended
 	t.mu.Unlock()
-	var unsaved []Session
-	for part := range slices.Chunk(list, partSize) {
-		t.mu.Lock()
-		for _, ended := range part {
-			if e := t.byID[ended.ID]; e != nil && e.unsaved {
-				unsaved = append(unsaved, t.sessionLocked(e))
-			}
-		}
-		t.mu.Unlock()
+	ids := make([]ID, len(list))
+	for i := range list {
+		ids[i] = list[i].ID
 	}
-	return slices.Clone(list), errors.Join(err, t.saveNow(unsaved))
+	return slices.Clip(list), errors.Join(err, t.saveEnds(ids))
 }

@@ -18,10 +18,12 @@ type person struct {
 
 	first  *entry  // of all sessions, live and ended: see entry.sibling
 	latest *claims // which the next session may share
+	newest int64   // when the last session was created
 
 	references int32
 	live       int32 // sessions
 	signedIn   int32 // live sessions from a sign-in at the provider
+	unmarked   bool  // see markLaterLocked
 }
 
 // population has the people of one issuer.
@@ -92,6 +94,7 @@ func (p *person) add(e *entry) {
 		p.first.sibling.previous = e
 	}
 	e.sibling.next, p.first = p.first, e
+	p.newest = max(p.newest, e.created)
 }
 
 func (p *person) remove(e *entry) {

@@ -51,7 +51,7 @@ func (t *Table) apply(w *storedCutoff, tell func()) []Ending {
 	inUse := t.endInUse(w.End, w.to, ends)
 	tell()
 	if !w.to.namesPeople() {
-		return append(inUse, t.EndNow(t.scan(w), w.End)...)
+		return t.endByID(inUse, t.scan(w), w.End)
 	}
 	endings := append(inUse, t.endMatching(w.End, func() iter.Seq[*entry] { return t.candidatesLocked(w.to) }, ends)...)
 	for i := range endings {

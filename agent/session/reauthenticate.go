@@ -54,7 +54,7 @@ func (t *Table) Reauthentication(user Identity, sid string, after []string) (r R
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	oldest := t.cfg.Clock.Wall().Add(-ReauthenticateFor)
-	for w := range t.cutoffs.of(&user, sid) {
+	for w := range t.cutoffsOfLocked(&user, sid) {
 		kind, since := w.End.Reason.after(), time.Unix(FreshFrom(w.End.At), 0)
 		switch rule := w.rule.(type) {
 		case markRule:

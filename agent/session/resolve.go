@@ -155,9 +155,9 @@ func (t *Table) resolveLocked(to target) (meant, others []*person) {
 
 // Resolve returns the known people whom the Issuer, Subject, Name and Email of a Match mean, with their present names.
 //
-// shared says that other people have had the name, and may still have it in their sessions. A cutoff for the name
-// itself would end those too.
-func (t *Table) Resolve(who Match) (list []Identity, shared bool) {
+// spared has the other people who have had the name, and may still have it in their sessions: see Except.
+// Those with live sessions come first.
+func (t *Table) Resolve(who Match) (list, spared []Identity) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	conditions := slices.DeleteFunc([]target{{subject: who.Subject}, {name: who.Name}, {email: who.Email}},
@@ -166,7 +166,9 @@ func (t *Table) Resolve(who Match) (list []Identity, shared bool) {
 	for _, to := range conditions {
 		to.issuer = who.Issuer
 		meant, others := t.resolveLocked(to)
-		shared = shared || len(others) > 0
+		for _, p := range others {
+			spared = append(spared, p.identity())
+		}
 		for _, p := range meant {
 			met[p]++
 			if met[p] == len(conditions) {
@@ -175,7 +177,9 @@ func (t *Table) Resolve(who Match) (list []Identity, shared bool) {
 		}
 	}
 	slices.SortFunc(list, comparePeople)
-	return list, shared
+	live := func(i Identity) int32 { return t.personLocked(i.Issuer, i.Subject).live }
+	slices.SortFunc(spared, func(a, b Identity) int { return cmp.Or(cmp.Compare(live(b), live(a)), comparePeople(a, b)) })
+	return list, spared
 }
 
 func comparePeople(a, b Identity) int {

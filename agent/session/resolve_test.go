@@ -20,7 +20,7 @@ func (h *harness) mustMean(t *testing.T, name, want string) {
 	for _, i := range people {
 		got = append(got, i.Subject)
 	}
-	if shared {
+	if len(shared) > 0 {
 		got = append(got, "(shared)")
 	}
 	if strings.Join(got, " ") != want {

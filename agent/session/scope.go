@@ -3,12 +3,17 @@
 package session
 
 import (
+	"crypto/sha256"
+	"encoding/base64"
 	"iter"
 	"strings"
 )
 
 // target says which sessions a cutoff, a Match or a Selector applies to. Empty fields match everything.
-type target struct{ issuer, subject, sid, name, email, group string }
+type target struct {
+	issuer, subject, sid, name, email, group string
+	except                                   exceptions // only with a name or an address
+}
 
 func userTarget(i *Identity) target { return target{issuer: i.Issuer, subject: i.Subject} }
 
@@ -17,7 +22,25 @@ func (to *target) includes(i *Identity, sid string) bool {
 	return (to.issuer == "" || to.issuer == i.Issuer) && (to.subject == "" || to.subject == i.Subject) &&
 		(to.sid == "" || to.sid == sid || to.sid == UnnamedSID && sid == "") &&
 		(to.name == "" || i.HasName(to.name)) && (to.email == "" || strings.EqualFold(to.email, i.Email)) &&
-		(to.group == "" || i.HasGroup(to.group))
+		(to.group == "" || i.HasGroup(to.group)) && !to.except.has(i)
+}
+
+// exceptions has the hashes of some people, each with a comma.
+type exceptions string
+
+// maxExceptions keeps a cutoff small enough for all releases. Further people are not spared.
+const maxExceptions = 16
+
+func exceptionsFor(people ...Identity) (list exceptions) {
+	for _, i := range people[:min(len(people), maxExceptions)] {
+		sum := sha256.Sum256(appendFields(nil, i.Issuer, i.Subject))
+		list += exceptions(base64.RawURLEncoding.EncodeToString(sum[:12])) + ","
+	}
+	return list
+}
+
+func (list exceptions) has(i *Identity) bool {
+	return list != "" && strings.Contains(string(list), string(exceptionsFor(*i)))
 }
 
 // cutoffScope is the key under which cutoffs are found. Not all cutoffs of a scope have the same target.

@@ -102,7 +102,7 @@ func (t *Table) mergeLocked(r Record, m *MergeResult) (changed bool, after defer
 	if e.ended != nil {
 		if merged.Revoked != nil {
 			t.changeLocked(e, func() { e.ended = merged.Revoked }) // another reason: the session stays ended
-			t.noteEndLocked(e)
+			t.noteEndLocked(e, false)
 		}
 		return true, after
 	}

@@ -73,6 +73,8 @@ type Ending struct {
 	Session Session
 	Number  uint64 // identifies the session in the kernel
 	Conns   []*Connection
+	// OneOfMany says that the session had no connections, and that its order has ended hundreds of others before.
+	OneOfMany bool
 }
 
 // Takeover is a session that has just taken over the connections of another.
@@ -269,7 +271,7 @@ func (t *Table) insertLocked(s Session) *entry {
 		t.noteIssuerLocked(s.Identity.Issuer, markRule{timed: !s.Identity.AuthTime.IsZero()})
 	}
 	if e.ended != nil {
-		t.noteEndLocked(e)
+		t.noteEndLocked(e, false)
 		e.check = t.endedCheckLocked(e)
 	} else {
 		t.countLocked(e, 1)

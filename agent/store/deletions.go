@@ -3,6 +3,9 @@
 package store
 
 import (
+	"maps"
+	"slices"
+
 	"go.etcd.io/bbolt"
 
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -33,8 +36,8 @@ func (d *deletions) add(more deletions) {
 
 // apply deletes the entries. It keeps a cutoff that is newer than the deletion.
 func (d *deletions) apply(tx *bbolt.Tx) error {
-	for _, m := range d.replaced {
-		if err := m.putLate(tx); err != nil {
+	for _, key := range slices.Sorted(maps.Keys(d.replaced)) { // in another order, bbolt needs quadratic time
+		if err := d.replaced[key].putLate(tx); err != nil {
 			return err
 		}
 	}

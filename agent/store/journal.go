@@ -136,12 +136,13 @@ func (j *journal) Close() error { return j.file.Close() }
 // applyJournal queues the ends in the journal for the session file.
 func (s *Store) applyJournal() error {
 	for _, id := range s.journal.ids() {
-		v, ok, err := s.get(id)
-		if err != nil {
+		var v session.Session
+		err := s.db.View(func(tx *bbolt.Tx) (err error) {
+			v, err = s.get(tx, id)
 			return err
-		}
-		if !ok { // the file has not even the session: keep a tombstone
-			v = session.Session{ID: id, Deadline: s.cfg.Clock.Wall().Add(session.MaxLifetime), Until: s.cfg.Clock.Boot().Add(session.MaxLifetime)}
+		})
+		if err != nil {
+			return damaged(s.db.Path(), err)
 		}
 		if v.Ended == nil {
 			v.Ended = &session.End{Reason: session.ReasonKilled, Message: "ended while the disk was full", At: s.cfg.Clock.Wall().Round(time.Second)}

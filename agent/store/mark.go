@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -108,7 +109,11 @@ func (s *Store) checkMark() error {
 		}
 	}
 	count = max(count, s.mark.count)
-	if err := s.db.Update(func(tx *bbolt.Tx) error { return errors.Join(deleteLive(tx), putEnds(tx, count)) }); err != nil {
+	err = s.moveLists(math.MaxInt) // their sessions look live
+	if err == nil {
+		err = s.db.Update(func(tx *bbolt.Tx) error { return errors.Join(deleteLive(tx), putEnds(tx, count)) })
+	}
+	if err != nil {
 		return fmt.Errorf("delete the sessions of a backup from %s: %w", s.db.Path(), err)
 	}
 	s.raiseMark(count)

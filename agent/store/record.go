@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"slices"
 	"time"
 
@@ -133,8 +134,15 @@ func decode(b []byte) (r record, err error) {
 // computed by the wall clock. If that was set back, the latest wall time in the file counts.
 func (s *Store) Load() ([]session.Session, error) {
 	var list []session.Session
+	listed, _, err := s.listedEnds(math.MaxInt) // first, because they may move meanwhile
+	if err != nil {
+		return nil, err
+	}
 	ends := s.pendingEnds()
-	err := s.db.View(func(tx *bbolt.Tx) error {
+	for _, v := range listed {
+		ends[v.ID] = v
+	}
+	err = s.db.View(func(tx *bbolt.Tx) error {
 		boot, wall := s.cfg.Clock.Boot(), s.cfg.Clock.Wall()
 		if seen := latest(tx); seen.After(wall) {
 			wall = seen
@@ -202,19 +210,13 @@ func damaged(path string, err error) error {
 		"and an agent without a cluster has lost its locks", path, err)
 }
 
-// get returns one session from the file.
-func (s *Store) get(id session.ID) (session.Session, bool, error) {
-	var r record
-	found := false
-	err := s.db.View(func(tx *bbolt.Tx) (err error) {
-		if b := tx.Bucket(bucketSessions).Get(id[:]); b != nil {
-			found = true
-			r, err = decode(b)
-		}
-		return err
-	})
-	if err != nil {
-		return session.Session{}, false, damaged(s.db.Path(), err)
+// get returns one session from the file. If the file lacks it, the result is a tombstone that still needs its end.
+func (s *Store) get(tx *bbolt.Tx, id session.ID) (session.Session, error) {
+	boot, wall := s.cfg.Clock.Boot(), s.cfg.Clock.Wall()
+	b := tx.Bucket(bucketSessions).Get(id[:])
+	if b == nil {
+		return session.Session{ID: id, Deadline: wall.Add(session.MaxLifetime), Until: boot.Add(session.MaxLifetime)}, nil
 	}
-	return r.restore(s.cfg.BootID, s.cfg.Clock.Boot(), s.cfg.Clock.Wall()), found, nil
+	r, err := decode(b)
+	return r.restore(s.cfg.BootID, boot, wall), err
 }

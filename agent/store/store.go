@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -77,6 +78,7 @@ type Store struct {
 	cutoffs  *cutoffJournal
 	mark     mark
 	restored bool
+	moveFrom atomic.Int64  // a session.Instant: see moveDelay
 	queued   chan struct{} // has room for one: pending or gone has changes
 
 	mu      sync.Mutex
@@ -119,9 +121,7 @@ func (s *Store) use(db *bbolt.DB, prepare func() error) error {
 	if err == nil {
 		s.cutoffs, err = openCutoffJournal(filepath.Join(s.cfg.Dir, cutoffJournalName))
 	}
-	if err == nil && len(s.cutoffs.list()) > 0 {
-		s.flushSoon()
-	}
+	s.flushSoon() // the journal of cutoffs or a list of ends may wait
 	if err != nil {
 		_ = db.Close() // err is more important
 		s.db = nil
@@ -253,7 +253,7 @@ func (s *Store) Run(ctx context.Context) error {
 			queued, due = nil, time.After(flushInterval)
 		case <-due:
 			queued, due = s.queued, nil
-			if err := s.flush(); err != nil && s.cfg.OnError != nil {
+			if err := cmp.Or(s.flush(), s.moveEnds()); err != nil && s.cfg.OnError != nil {
 				s.cfg.OnError(err)
 			}
 		}

@@ -57,6 +57,10 @@ func (t *Terminator) End(e session.Ending) {
 	if t.gate.retired.Load() {
 		return
 	}
+	if e.OneOfMany { // a job would cost more than all that is left to do
+		t.Ended(Outcome{Ending: e, Err: t.gate.shut(e.Number), Verified: true})
+		return
+	}
 	j := &job{Ending: e, began: t.Clock.Boot(), done: make(chan struct{})}
 	if e.Session.Ended.Reason.Timeout() {
 		j.began = min(j.began, e.Session.EndsAt()) // the kernel may have had an earlier deadline than the table

@@ -91,6 +91,8 @@ type rig struct {
 	*testing.B
 	agent    *harness.Agent
 	service  string
+	issuer   string
+	people   bool      // seed makes sign-ins with names, and not sessions of operators
 	echo     string    // a service for other connections
 	deadline time.Time // of the sessions that seed created last
 }
@@ -102,10 +104,11 @@ func newRig(b *testing.B) *rig {
 	b.Helper()
 	r := &rig{B: b, service: freeAddr(b), echo: freeAddr(b)}
 	const service = "  - {name: %s, listen: [%q], upstream: %q, allow: 'true'}\n"
+	r.issuer = fakeprovider.Start(b).URL
 	r.agent = harness.Start(b, harness.Config{
 		Services: fmt.Sprintf(service+service, "zeros", r.service, startZeros(b), "echo", r.echo, peers.StartEcho(b)),
-		Extra: "sessions: {max: 200000}\nlimits: {drain_timeout: 100ms}\n" +
-			fmt.Sprintf("providers: [{name: fake, issuer: %q, client_id: %s}]", fakeprovider.Start(b).URL, fakeprovider.ClientID),
+		Extra: "sessions: {max: 2000000}\nlimits: {drain_timeout: 100ms}\n" +
+			fmt.Sprintf("providers: [{name: fake, issuer: %q, client_id: %s}]", r.issuer, fakeprovider.ClientID),
 		Wrapper: []string{"setsid"}, // like a service, it has a scheduling group of its own
 	})
 	return r
@@ -253,7 +256,7 @@ func (r *rig) seed(n int, ending bool) {
 	if ending {
 		r.deadline = time.Now().Add(untilDeadline)
 	}
-	if err := write(r.agent.State(), sessions(r.B, n, r.deadline)); err != nil {
+	if err := write(r.agent.State(), r.sessions(n)); err != nil {
 		r.Fatal(err)
 	}
 	owner := info.Sys().(*syscall.Stat_t)
@@ -270,9 +273,9 @@ func (r *rig) seed(n int, ending bool) {
 }
 
 // sessions returns n sessions of different users that end at the same time.
-func sessions(b *testing.B, n int, end time.Time) []session.Session {
-	b.Helper()
-	var all collector
+func (r *rig) sessions(n int) []session.Session {
+	r.Helper()
+	b, all := r.B, collector{make([]session.Session, 0, n)}
 	table, err := session.NewTable(session.TableConfig{Clock: hostclock.Clock{}, Store: &all})
 	if err != nil {
 		b.Fatal(err)
@@ -280,7 +283,10 @@ func sessions(b *testing.B, n int, end time.Time) []session.Session {
 	for i := range n {
 		s := session.Session{Key: session.Key{byte(i), byte(i >> 8), byte(i >> 16), 1}, Facts: session.Facts{Method: session.MethodControl},
 			Identity: session.Identity{Issuer: session.MethodControl, Subject: fmt.Sprint("user", i)}}
-		if _, err := table.Create(s, time.Until(end)); err != nil {
+		if r.people {
+			s.Method, s.Identity.Issuer, s.Identity.Email = session.MethodBrowser, r.issuer, addressOf(i)
+		}
+		if _, err := table.Create(s, time.Until(r.deadline)); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -7,8 +7,16 @@ var inRegistry = []string{"./agent/identity/registry"}
 // orderMutants has the promises about whom an order means, and about its report.
 var orderMutants = []mutant{
 	{"orders: a name means its former owner too", "agent/session/resolve.go", "list = &others", "", inTable},
-	{"orders: a name that has passed on gets a cutoff", "agent/revocation/order.go",
-		"case shared || ", "case shared && false || ", inRevocation},
+	{"orders: the cutoff of a name spares nobody", "agent/session/scope.go", " && !to.except.has(i)", "", inRevocation},
+	{"orders: a deactivation locks the former owner of a name", "agent/internal/scim/lock.go",
+		"locks[n].Spare(t.spared[name])", "", []string{"./agent/internal/scim"}},
+	{"orders: a restart undoes a large order", "agent/store/record.go", "range listed {", "range listed[:0] {",
+		[]string{"./agent/store"}},
+	{"orders: no password is needed just after a large order", "agent/session/latemarks.go",
+		"t.catchUpMarksLocked(t.personLocked(user.Issuer, user.Subject))", "", inTable},
+	{"orders: an extension escapes a large order", "agent/session/end.go", "r.Revoked = &end", "", inTable},
+	{"orders: the trail lacks the last ends of a large order", "agent/audit/manyends.go",
+		"time.AfterFunc(groupWait, flush)", "", []string{"./agent/audit"}},
 	{"orders: names go with their sessions", "agent/session/lifecycle.go", "t.noteNamesLocked(e, e.born)", "", inTable},
 	{"orders: a session without names escapes", "agent/session/raise.go",
 		"t.pinLocked(w, &endings[i].Session.Identity)", "_ = i", inTable},

@@ -38,12 +38,14 @@ func (l *login) id() string { return l.ids[len(l.ids)-1] }
 type selection struct {
 	login   *login
 	people  []*person
-	address string // for people whom Curfew does not know by it yet
+	address string    // for people whom Curfew does not know by it yet
+	spared  []*person // whose logins can still have the address
 	group   bool
 }
 
 func (s selection) covers(p *person, c claims) bool {
-	return slices.Contains(s.people, p) || s.address != "" && s.address == c.address || s.group && c.member
+	byAddress := s.address != "" && s.address == c.address && !slices.Contains(s.spared, p)
+	return slices.Contains(s.people, p) || byAddress || s.group && c.member
 }
 
 type lock struct {
@@ -68,10 +70,10 @@ func (m *model) byAddress(address string) selection {
 			earlier = append(earlier, p)
 		}
 	}
-	if len(now) > 0 && len(earlier) > 0 {
-		return selection{people: now}
+	if len(now) > 0 {
+		return selection{people: now, address: address, spared: earlier}
 	}
-	return selection{people: append(now, earlier...), address: address}
+	return selection{people: earlier, address: address}
 }
 
 // learn notes the claims of a sign-in or a revalidation.

@@ -22,7 +22,8 @@ func (e *episode) steal(s step) error {
 
 func (e *episode) newLogin(s step, v visitor) error {
 	l := &login{person: pick(e.people, s.who)}
-	if e.devices[l] = e.newBrowser(); l.person.machine || s.how%2 == 1 {
+	e.devices[l] = e.newBrowser()
+	if l.person.machine || s.how%2 == 1 {
 		e.devices[l] = &terminal{site: e.site, home: e.t.TempDir(), machine: l.person.machine}
 	}
 	return e.authenticate(s, l, signIn, v)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -281,7 +282,7 @@ func (c *Client) lost(ctx context.Context, err error) error {
 }
 
 func (c *Client) read(ctx context.Context) error {
-	answer := make([]byte, 4096)
+	answer, measuring := make([]byte, 4096), rate.Sometimes{Interval: time.Second}
 	for {
 		n, err := c.conn.Read(answer)
 		if err != nil {
@@ -295,5 +296,6 @@ func (c *Client) read(ctx context.Context) error {
 		}
 		c.answered(binary.NativeEndian.Uint64(answer), err)
 		c.noteGap()
+		measuring.Do(c.measure)
 	}
 }

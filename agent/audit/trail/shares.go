@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build linux
+
 package trail
 
 import (
 	"fmt"
 	"math"
+	"os"
 	"slices"
 	"time"
 
@@ -20,6 +23,8 @@ const maxShares = 1 << 14
 type shares struct {
 	limits func() (keep time.Duration, maxSize int64) // nil: there are no shares
 	byUser map[account]*usage
+	dir    string
+	size   int64 // of the trail, lately
 }
 
 type account struct {
@@ -28,14 +33,32 @@ type account struct {
 }
 
 // ShareOut makes Add refuse the records of a user who has used half of the budget of their class. limits returns
-// Config.Keep and Config.MaxSize of the trail.
-func (c *Client) ShareOut(limits func() (keep time.Duration, maxSize int64)) {
+// Config.Keep and Config.MaxSize of the trail in dir.
+func (c *Client) ShareOut(dir string, limits func() (keep time.Duration, maxSize int64)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.shares = shares{limits, map[account]*usage{}}
+	c.shares = shares{limits: limits, byUser: map[account]*usage{}, dir: dir}
 }
 
-// take accounts for a record of n bytes. An end by an order always has room.
+// measure notes the size of the trail for the shares.
+func (c *Client) measure() {
+	c.mu.Lock()
+	dir := c.shares.dir
+	c.mu.Unlock()
+	names, _ := segments(dir) // without them, only the budgets of the classes hold
+	var size int64
+	for _, name := range names {
+		if info, err := os.Stat(name); err == nil {
+			size += info.Size()
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.shares.size = size
+}
+
+// take accounts for a record of n bytes. An end by an order always has room. So have all sign-ins and ends while the
+// trail is less than a quarter full.
 func (s *shares) take(r *api.AuditRecord, n int, now time.Time) error {
 	c := classOf(r)
 	ordered := r.Action == api.AuditEnd && slices.Contains([]session.Reason{session.ReasonKilled, session.ReasonLocked,
@@ -45,8 +68,8 @@ func (s *shares) take(r *api.AuditRecord, n int, now time.Time) error {
 	}
 	keep, maxSize := s.limits()
 	half, u := limits{keep, maxSize / 2}, s.of(account{r.Issuer, r.Subject, c})
-	if budgets[c].essential { // all of the share is available at once, and it still comes back over keep
-		half = limits{min(keep, 20*session.MaxLifetime) * (1 / burst), half.maxSize * (1 / burst)}
+	if budgets[c].essential && s.size < maxSize/4 {
+		return nil
 	}
 	u.leak(now, half)
 	if !u.add(c, int64(n+lineOverhead), half) {

@@ -214,7 +214,8 @@ func explain(err error) (event string, answer error) {
 	case errors.Is(err, errEndedSince):
 		return refuse(EventReplayed, api.CodeTokenUsed, err.Error(), "get a new token")
 	case errors.Is(err, session.ErrCutoff):
-		return refuse(EventReplayed, api.CodeTokenUsed, "sessions of its subject were ended after the token was issued", "get a new token")
+		return refuse(EventReplayed, api.CodeTokenUsed, "sessions of its subject were ended after the token was issued",
+			"get a new token")
 	case errors.Is(err, session.ErrNotFresh):
 		return refuse(EventReplayed, api.CodeTokenUsed,
 			"the user must authenticate again, and the token does not say that the user has signed in since",

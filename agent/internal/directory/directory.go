@@ -100,7 +100,7 @@ func (d *Directory) Get(k Key) (Record, bool) {
 	return Record{}, false
 }
 
-// Find returns the records with a Name, in any letter case, or with an ExternalID. It includes deleted ones.
+// Find returns the records with a Name, in any letter case, an ExternalID or a Subject. It includes deleted ones.
 func (d *Directory) Find(client string, kind Kind, attribute Attribute, value string) (list []*Record) {
 	d.mu.RLock()
 	for _, e := range d.tableLocked(client).index[indexKeyOf(kind, attribute, value)] {

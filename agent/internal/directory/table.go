@@ -25,7 +25,7 @@ func newEntry(r Record) *entry {
 	return &entry{r, r.sum()[0], hashOf(encoded), len(encoded)}
 }
 
-// indexKey is a current value of an attribute.
+// indexKey is a current value of an attribute, or a Subject.
 type indexKey struct {
 	kind      Kind
 	attribute Attribute
@@ -43,6 +43,11 @@ func (e *entry) indexKeys() (keys []indexKey) {
 	for attribute, value := range map[Attribute]string{Name: e.Name, ExternalID: e.ExternalID} {
 		if value != "" {
 			keys = append(keys, indexKeyOf(e.Kind, attribute, value))
+		}
+	}
+	for _, f := range e.Former {
+		if f.Attribute == Subject {
+			keys = append(keys, indexKeyOf(e.Kind, Subject, f.Value))
 		}
 	}
 	return keys

@@ -93,6 +93,7 @@ func (p *Provisioner) wantedLocks(r *directory.Record, t targets, warn bool) []s
 	locks := make([]session.Lock, max(len(t.names), 1))
 	for n, name := range t.names {
 		locks[n].Name, locks[n].Issuer = name, p.Issuer
+		locks[n].Spare(t.spared[name])
 	}
 	for _, i := range people {
 		n := max(slices.IndexFunc(t.names, i.HasName), 0)

@@ -17,7 +17,13 @@ const (
 )
 
 // targets select the people behind a user, at the provisioner's issuer. People can change names, but not subjects.
-type targets struct{ names, subjects []string }
+type targets struct {
+	names, subjects []string
+	spared          map[string][]session.Identity // by name: others who have had it; subjects then has its people
+	// doubted are subjects who have a name, but probably as another user. Their sessions end, and their next sign-in
+	// shows whether the lock on the name means them.
+	doubted []string
+}
 
 func (t targets) empty() bool { return len(t.names)+len(t.subjects) == 0 }
 
@@ -108,18 +114,19 @@ func (p *Provisioner) noteRename(old, next *directory.Record) {
 	now := p.currentTargets(next)
 	gone := targets{names: slices.DeleteFunc(p.currentTargets(old).names, now.hasName)}
 	if len(now.subjects) == 0 && !gone.empty() {
-		for _, i := range p.people(gone) {
+		for _, i := range p.people(p.withoutOthers(old, gone)) {
 			note(directory.Subject, i.Subject)
 		}
 	}
 }
 
-// people returns the known people whom targets mean.
+// people returns the known people whom targets certainly mean.
 func (p *Provisioner) people(t targets) (list []session.Identity) {
 	for _, who := range p.matches(t) {
 		found, _ := p.resolve(who)
 		for _, i := range found {
-			if !slices.ContainsFunc(list, func(o session.Identity) bool { return o.Subject == i.Subject }) {
+			listed := slices.ContainsFunc(list, func(o session.Identity) bool { return o.Subject == i.Subject })
+			if !listed && !slices.Contains(t.doubted, i.Subject) {
 				list = append(list, i)
 			}
 		}
@@ -129,45 +136,69 @@ func (p *Provisioner) people(t targets) (list []session.Identity) {
 
 func (p *Provisioner) matches(t targets) (list []session.Match) {
 	for _, name := range t.names {
-		list = append(list, session.Match{Issuer: p.Issuer, Name: name})
+		if len(t.spared[name]) == 0 {
+			list = append(list, session.Match{Issuer: p.Issuer, Name: name})
+		}
 	}
-	for _, subject := range t.subjects {
+	for _, subject := range slices.Concat(t.subjects, t.doubted) {
 		list = append(list, session.Match{Issuer: p.Issuer, Subject: subject})
 	}
 	return list
 }
 
-func (p *Provisioner) resolve(who session.Match) (people []session.Identity, shared bool) {
+func (p *Provisioner) resolve(who session.Match) (people, spared []session.Identity) {
 	if p.cfg.Table == nil {
-		return nil, false
+		return nil, nil
 	}
 	return p.cfg.Table.Resolve(who)
 }
 
-// exactTargets returns whom the deactivation of a user means. A name that somebody else has had gives way to the
-// subjects of the user, because that person's sessions can still have it.
+// exactTargets returns whom the deactivation of a user means.
 func (p *Provisioner) exactTargets(r *directory.Record) targets {
-	all := p.allTargets(r)
-	exact := targets{subjects: all.subjects}
+	return p.withoutOthers(r, p.allTargets(r))
+}
+
+// withoutOthers spares the other people who have had a name of a user. Their sessions can still have it.
+func (p *Provisioner) withoutOthers(r *directory.Record, all targets) targets {
+	exact := targets{names: all.names, subjects: slices.Clone(all.subjects), spared: map[string][]session.Identity{}}
+	subjects := p.currentTargets(r).subjects
 	// Until somebody has signed in with the user's subject, the setting that names it may be wrong.
-	proven := len(p.people(targets{subjects: p.currentTargets(r).subjects})) > 0
-	isOther := func(i session.Identity) bool {
-		return !slices.Contains(all.subjects, i.Subject) && (proven || p.isOtherUser(r, i.Subject))
-	}
+	proven := len(p.people(targets{subjects: subjects})) > 0
+	var own []string
 	for _, name := range all.names {
-		people, shared := p.resolve(session.Match{Issuer: p.Issuer, Name: name})
-		if !shared && !slices.ContainsFunc(people, isOther) {
-			exact.add(meansName, name)
-			continue
+		people, spared := p.resolve(session.Match{Issuer: p.Issuer, Name: name})
+		for _, i := range people {
+			switch {
+			case slices.Contains(all.subjects, i.Subject), !proven && !p.isOtherUser(r, i.Subject, name):
+				own = append(own, i.Subject)
+			case len(subjects) == 0 && i.HasName(name): // the user may have had the name before the client said so
+				exact.doubted = append(exact.doubted, i.Subject)
+			default:
+				spared = slices.Insert(spared, 0, i)
+			}
 		}
-		for _, i := range slices.DeleteFunc(people, isOther) {
-			exact.add(meansSubject, i.Subject)
+		if len(spared) > 0 {
+			exact.spared[name] = spared
+		}
+	}
+	exact.doubted = slices.DeleteFunc(exact.doubted, func(subject string) bool { return slices.Contains(own, subject) })
+	for _, subject := range own {
+		if len(exact.spared) > 0 {
+			exact.add(meansSubject, subject)
 		}
 	}
 	return exact
 }
 
-// isOtherUser reports whether the client knows a subject as that of another user than r.
-func (p *Provisioner) isOtherUser(r *directory.Record, subject string) bool {
-	return len(p.currentTargets(r).subjects) > 0 && p.takenByOther(r, meansSubject, subject)
+// isOtherUser reports whether a person with a name is another of the client's users than r. If the client sends no
+// subjects, only a rename suggests that: see noteRename.
+func (p *Provisioner) isOtherUser(r *directory.Record, subject, name string) bool {
+	if len(p.currentTargets(r).subjects) > 0 {
+		return p.takenByOther(r, meansSubject, subject)
+	}
+	isName := func(f directory.Former) bool { return strings.EqualFold(f.Value, name) }
+	return slices.ContainsFunc(p.records.Find(p.Name, directory.User, directory.Subject, subject),
+		func(o *directory.Record) bool {
+			return o.ID != r.ID && !o.Deleted && !o.Inactive && slices.ContainsFunc(namesEver(o), isName)
+		})
 }

@@ -367,3 +367,41 @@ func TestRefusedUserRequests(t *testing.T) {
 		t.Error("a refused request had an effect")
 	}
 }
+
+func TestADeactivationSparesTheFormerOwnerOfAName(t *testing.T) {
+	for subjects, setting := range map[bool]func(*ProvisionerConfig){true: bySubject, false: func(*ProvisionerConfig) {}} {
+		for _, heirHasSignedIn := range []bool{false, true} {
+			n, heir := newNode(t, setting), named(bob, alice.Email)
+			first, lives := n.post("Users", aliceJSON), n.signIn(alice)
+			n.patch(first, rename("ann@example.com")) // her session keeps the old name
+			second := n.post("Users", `{"userName":"alice@example.com","externalId":"00uB"}`)
+			if heirHasSignedIn {
+				n.signIn(heir)
+				n.patch(second, rename(bob.Email))
+			}
+			n.patch(second, off)
+			n.lockedOut(heir)
+			if lives() != subjects || n.table.IsSignedIn(issuer, bob.Subject) {
+				t.Errorf("her session lives: %t; all sessions: %d", lives(), n.table.Count())
+			}
+			lives = n.signIn(named(alice, "ann@example.com"))
+			n.patch(second, off)
+			if !lives() {
+				t.Error("her session with the new name has ended")
+			}
+			n.patch(first, off)
+			n.lockedOut(alice)
+		}
+	}
+}
+
+func TestAnHeirWhoSignsInBeforeTheRenameIsDeactivated(t *testing.T) {
+	n := newNode(t)
+	first, lives := n.post("Users", aliceJSON), n.signIn(named(bob, alice.Email))
+	n.patch(first, rename("ann@example.com"))
+	n.patch(n.post("Users", `{"userName":"alice@example.com"}`), off)
+	n.lockedOut(named(bob, ""))
+	if lives() {
+		t.Error("his session goes on")
+	}
+}
