@@ -9,7 +9,7 @@ type Claims struct{ prg cel.Program }
 
 // CompileClaims compiles an expression about the claims of a token. For errors, see Compile.
 func CompileClaims(expr string) (*Claims, error) {
-	prg, err := compile(claimsEnv, expr, costOfPolicy)
+	prg, _, err := compile(claimsEnv, expr, costOfPolicy)
 	if err != nil {
 		return nil, err
 	}

@@ -3,14 +3,17 @@
 package authz
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"sync"
 	"time"
 
 	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common"
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/ext"
+	"cel.dev/cel-go/parser"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -89,15 +92,12 @@ func newEnv(opts ...cel.EnvOption) (*cel.Env, error) {
 	}, opts...)...)
 }
 
-// bareEnv returns an environment with the language and its limits.
+// bareEnv returns an environment with the language.
 func bareEnv(opts ...cel.EnvOption) (*cel.Env, error) {
 	env, err := cel.NewEnv(append([]cel.EnvOption{
 		ext.Network(), ext.Sets(), ext.Strings(),
 		cel.DefaultUTCTimeZone(true),
-		cel.ParserExpressionSizeLimit(maxExpression),
-		cel.ParserRecursionLimit(maxNesting),
-		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals(),
-			cel.ValidateRegexLiterals(), cel.ValidateRegexProgramSizeLimit(maxRegexProgram)),
+		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals()),
 	}, opts...)...)
 	if err != nil {
 		return nil, fmt.Errorf("build policy environment: %w", err)
@@ -105,44 +105,53 @@ func bareEnv(opts ...cel.EnvOption) (*cel.Env, error) {
 	return env, nil
 }
 
-// compile compiles an expression. For errors, see Compile.
-func compile(env func() (*cel.Env, error), expr string, cost uint64) (cel.Program, error) {
+// compile compiles an expression within a budget, and also returns its checked tree. For errors, see Compile.
+func compile(env func() (*cel.Env, error), expr string, cost uint64) (cel.Program, *cel.Ast, error) {
 	e, err := env()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	ast, err := check(e, expr)
+	ast, err := parse(e, expr)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return plan(e, ast, cost)
-}
-
-// check parses an expression and checks its types.
-func check(e *cel.Env, expr string) (*cel.Ast, error) {
-	ast, issues := e.Parse(expr)
+	b := newBudget(e, ast.NativeRep())
+	b.spendOnTypes(ast.NativeRep().Expr())
+	if b.err != nil {
+		return nil, nil, b.err
+	}
+	ast, issues := e.Check(ast)
 	if issues.Err() != nil {
-		return nil, fromIssues(issues)
-	}
-	if err := checkTypeSizes(ast.NativeRep()); err != nil {
-		return nil, err
-	}
-	if ast, issues = e.Check(ast); issues.Err() != nil {
-		return nil, fromIssues(issues)
+		return nil, nil, fromIssues(issues)
 	}
 	if t := ast.OutputType(); !t.IsExactType(cel.BoolType) {
-		return nil, Errors{{Line: 1, Column: 1, Message: fmt.Sprintf("the expression is a %s; want a bool: true allows", t)}}
+		message := fmt.Sprintf("the expression is a %s; want a bool: true allows", t)
+		return nil, nil, Errors{{Line: 1, Column: 1, Message: message}}
 	}
-	return ast, nil
+	prg, err := e.Program(ast, cel.CostLimit(cost), cel.EvalOptions(cel.OptOptimize), b.spendOnRegexes())
+	if err != nil && !errors.As(err, new(Errors)) {
+		err = Errors{{Line: 1, Column: 1, Message: err.Error()}}
+	}
+	return prg, ast, err
 }
 
-// plan makes a program of a checked expression.
-func plan(e *cel.Env, ast *cel.Ast, cost uint64) (cel.Program, error) {
-	prg, err := e.Program(ast, cel.CostLimit(cost), cel.EvalOptions(cel.OptOptimize))
+// parse is e.Parse with CEL's Pratt parser, which takes linear time. The default one needs seconds for [-1, -1, ...].
+func parse(e *cel.Env, expr string) (*cel.Ast, error) {
+	p, err := parser.NewParser(parser.EnablePrattParser(true), parser.Macros(e.Macros()...),
+		parser.EnableIdentEscapeSyntax(true),
+		parser.ExpressionSizeCodePointLimit(maxExpression), parser.MaxRecursionDepth(maxNesting))
 	if err != nil {
-		return nil, Errors{{Line: 1, Column: 1, Message: err.Error()}}
+		return nil, fmt.Errorf("build parser: %w", err)
 	}
-	return prg, nil
+	tree, mistakes := p.Parse(common.NewTextSource(expr))
+	if len(mistakes.GetErrors()) > 0 {
+		return nil, fromIssues(cel.NewIssues(mistakes))
+	}
+	// cel.Ast has no constructor for a tree. The short text also keeps CEL from drawing an arrow under each mistake,
+	// which takes time quadratic in its column. Positions come from the tree.
+	ast, _ := e.Parse("true")
+	*ast.NativeRep() = *tree
+	return ast, nil
 }
 
 // variables returns the value of a variable, or nil if there is none. CEL calls it only for the variables that an expression uses, which is

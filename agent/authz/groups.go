@@ -26,8 +26,8 @@ func (p Policy) Groups() (names []string, all bool) {
 	}
 	var uses groupUses
 	for _, text := range slices.Compact(expressions) {
-		parsed, issues := env.Parse(text)
-		if issues.Err() != nil || !uses.collect(ast.NavigateAST(parsed.NativeRep())) {
+		parsed, err := parse(env, text)
+		if err != nil || !uses.collect(ast.NavigateAST(parsed.NativeRep())) {
 			return nil, true
 		}
 	}

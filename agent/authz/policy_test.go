@@ -97,8 +97,8 @@ func TestCompileErrors(t *testing.T) {
 		"bad regex":        {`identity.email.matches("(")`, 1, 24, "matches"},
 		"dynamic":          {`dyn(identity.groups)`, 1, 1, "want a bool"},
 		"too deep":         {strings.Repeat("(", 500) + "true" + strings.Repeat(")", 500), 1, 1, "recursion"},
-		"doubling type":    {"[1]" + strings.Repeat(".map(x,{x:x})", 30) + ".size() > 0", 1, 50, "nested too deep"},
-		"deep lists":       {strings.Repeat("[", 90) + strings.Repeat("]", 90) + " == []", 1, 75, "nested too deep"},
+		"doubling type":    {"[1]" + strings.Repeat(".map(x,{x:x})", 30) + ".size() > 0", 1, 99, "nested too deep"},
+		"deep lists":       {strings.Repeat("[", 90) + strings.Repeat("]", 90) + " == []", 1, 39, "nested too deep"},
 		"too long":         {`"` + strings.Repeat("x", 1<<15) + `" == ""`, 1, 1, "size"},
 	} {
 		t.Run(name, func(t *testing.T) {

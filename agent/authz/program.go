@@ -21,7 +21,7 @@ type Program struct {
 
 // Compile compiles a policy. The error is Errors, with everything that is wrong with the expression.
 func Compile(expr string) (*Program, error) {
-	prg, err := compile(policyEnv, expr, costOfPolicy)
+	prg, _, err := compile(policyEnv, expr, costOfPolicy)
 	if err != nil {
 		return nil, err
 	}
@@ -30,21 +30,14 @@ func Compile(expr string) (*Program, error) {
 
 // CompileWeb is Compile for the policy of a web application, which also has request.method and request.path.
 func CompileWeb(expr string) (*Program, error) {
-	env, err := webEnv()
+	prg, ast, err := compile(webEnv, expr, costOfPolicy)
 	if err != nil {
 		return nil, err
 	}
-	ast, err := check(env, expr)
-	if err != nil {
-		return nil, err
-	}
-	p := &Program{}
+	p := &Program{prg: prg}
 	for _, ref := range ast.NativeRep().ReferenceMap() {
 		name := strings.TrimPrefix(ref.Name, ".")
 		p.seesRequest = p.seesRequest || name == varMethod || name == varPath
-	}
-	if p.prg, err = plan(env, ast, costOfPolicy); err != nil {
-		return nil, err
 	}
 	return p, nil
 }

@@ -16,7 +16,7 @@ type Selector struct{ prg cel.Program }
 
 // CompileSelector compiles an expression about a session and its live connections. For errors, see Compile.
 func CompileSelector(expr string) (*Selector, error) {
-	prg, err := compile(selectorEnv, expr, costOfSelector)
+	prg, _, err := compile(selectorEnv, expr, costOfSelector)
 	if err != nil {
 		return nil, err
 	}

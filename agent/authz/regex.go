@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package authz
+
+import (
+	"regexp"
+	"regexp/syntax"
+	"strings"
+
+	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/overloads"
+	"cel.dev/cel-go/common/types"
+	"cel.dev/cel-go/interpreter"
+)
+
+// The steps of the two parts of a regular expression that are slow to parse.
+const (
+	stepsOfUnicodeClass = 800    // such as \pL
+	stepsOfFoldedRange  = 10_000 // such as (?i)[а-я]: the parser visits each character in it
+)
+
+var (
+	ignoresCase = regexp.MustCompile(`\(\?[msU]*i`)
+	wideRange   = regexp.MustCompile(`-(\\x\{|[^[:ascii:]])`)
+)
+
+// spendOnRegexes makes CEL's planner pay for each pattern that it compiles. A validator would miss those that the
+// planner folds to constants, such as string("a+").
+func (b *budget) spendOnRegexes() cel.ProgramOption {
+	return cel.OptimizeRegex(
+		&interpreter.RegexOptimization{OverloadID: overloads.Matches, RegexIndex: 1, Factory: b.compileRegex},
+		&interpreter.RegexOptimization{OverloadID: overloads.MatchesString, RegexIndex: 1, Factory: b.compileRegex})
+}
+
+func (b *budget) compileRegex(call interpreter.InterpretableCall, text string) (interpreter.InterpretableCall, error) {
+	const advice = "regular expressions are too large; use fewer counts such as {100}, and fewer Unicode classes"
+	node := call.Args()[1].ID()
+	steps := stepsOfUnicodeClass * strings.Count(strings.ToLower(text), `\p`)
+	if ignoresCase.MatchString(text) {
+		steps += stepsOfFoldedRange * len(wideRange.FindAllString(text, -1))
+	}
+	if !b.spend(node, int64(steps), advice) {
+		return nil, b.err
+	}
+	parsed, err := syntax.Parse(text, syntax.Perl)
+	if err != nil {
+		return nil, b.errorAt(node, "invalid matches argument: %v", err)
+	}
+	if !b.spend(node, stepsOfRegex(parsed), advice) {
+		return nil, b.err
+	}
+	if size, _ := types.RegexProgramSize(text); size > maxRegexProgram { // the text is valid
+		return nil, b.errorAt(node, "regex program size %d exceeds limit of %d; split it with ||", size, maxRegexProgram)
+	}
+	// The empty group matches the same texts. It keeps Go from building a one-pass matcher, which takes cubic time.
+	return interpreter.MatchesRegexOptimization.Factory(call, "()"+text)
+}
+
+// stepsOfRegex estimates the size of a regular expression with its counts written out.
+func stepsOfRegex(re *syntax.Regexp) int64 {
+	steps := int64(2)
+	if re.Op == syntax.OpLiteral {
+		steps += int64(len(re.Rune))
+	}
+	for _, sub := range re.Sub {
+		steps += stepsOfRegex(sub)
+	}
+	if re.Op == syntax.OpRepeat {
+		steps *= int64(max(re.Min, re.Max, 1))
+	}
+	return min(steps, maxSteps)
+}
