@@ -183,7 +183,7 @@ func (r *trialReport) refresh() api.Check {
 }
 
 func (r *trialReport) reauthentication() api.Check {
-	const lock = "; until then, keep users out with: curfew lock"
+	const lock = "; until then, keep users out with: curfew lock --subject NAME --reason TEXT"
 	c := api.Check{Name: "authenticates again"}
 	switch {
 	case r.Failure != "":
@@ -193,7 +193,8 @@ func (r *trialReport) reauthentication() api.Check {
 		c.Hint = "have it add the claim auth_time to ID tokens" + lock
 	case !r.Reauthenticated:
 		c.Detail = "the provider reported the old authentication, so users cannot extend or come back after an end"
-		c.Hint = "have it honour prompt=login (SAML: ForceAuthn), or set sessions.reauthenticate: [] and use curfew lock"
+		c.Hint = "have it honour prompt=login (SAML: ForceAuthn), or set sessions.reauthenticate: [] " +
+			"and use: curfew lock --subject NAME --reason TEXT"
 	default:
 		c.OK, c.Detail = true, "when it is asked to"
 	}

@@ -287,7 +287,8 @@ func (c *Client) explain(err error) error {
 	case errors.Is(err, context.Canceled):
 		return c.unreachable("interrupted", "", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		return c.unreachable("the agent does not answer on "+c.socket, "if it hangs, kill sessions without it: curfew kill --local", err)
+		return c.unreachable("the agent does not answer on "+c.socket,
+			"if it hangs, kill sessions without it: curfew kill --local --subject NAME", err)
 	case isRefused(err):
 		return c.unreachable("no agent answers on the control socket "+c.socket, "the agent is not running. Start it with: curfew agent", err)
 	}

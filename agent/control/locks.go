@@ -77,7 +77,7 @@ func checkLock(req api.KillRequest) error {
 	case !req.Lock:
 	case req.All || req.Service != "" || req.Where != "" || count(req.Session, req.Subject, req.Group) != 1:
 		return badRequest("a lock needs one session, subject or group, and no other selector",
-			"lock each user with: curfew lock --subject NAME")
+			"lock each user with: curfew lock --subject NAME --reason TEXT")
 	case length < 0 || length >= session.MaxLifetime:
 		return badRequest("a lock with a time lasts up to 365 days", "leave out the time: then it lasts until it is lifted")
 	}

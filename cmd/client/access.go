@@ -13,6 +13,7 @@ import (
 	"regexp"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // Access says how the user reaches a service. Its methods return what programs need for that.
@@ -79,7 +80,8 @@ func (a *Agent) Access(services []api.Service, up *Up) []Access {
 func (a *Access) ways() []Way {
 	login, connect := "curfew login", "curfew connect"
 	if a.other {
-		login, connect = login+" "+a.agent.String(), connect+" --agent "+a.agent.String()
+		host := shell.Quote(a.agent.String())
+		login, connect = login+" "+host, connect+" --agent "+host
 	}
 	if a.Missing != "" {
 		return []Way{{"curfew", login + " --service " + a.Name}}

@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/url"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // program says how the usual programs for a protocol are called, and which environment variables they read.
@@ -153,7 +155,7 @@ func siteOf(host, port string) string {
 func plainSSH(host, port string) []Way { return []Way{{"ssh", "ssh -p " + port + " " + host}} }
 
 func connectSSH(connect, service string) Way {
-	return Way{"ssh", `ssh -o ProxyCommand="` + connect + " --stdio " + service + `" ` + service}
+	return Way{"ssh", "ssh -o ProxyCommand=" + Quote(connect+" --stdio "+service) + " " + service}
 }
 
 func plainTCP(host, port string) []Way { return []Way{{"any", net.JoinHostPort(host, port)}} }
@@ -180,11 +182,4 @@ func quoteConninfo(s string) string {
 }
 
 // Quote quotes a word for a shell, if necessary. Double quotes also work in the shells of Windows.
-func Quote(s string) string {
-	if s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return !strings.ContainsRune("%+,-./:=@_{}", r) && (r < '0' || r > '9' && r < 'A' || r > 'Z' && r < 'a' || r > 'z')
-	}) {
-		return s
-	}
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`").Replace(s) + `"`
-}
+func Quote(s string) string { return shell.Quote(s) }

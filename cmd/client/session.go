@@ -52,7 +52,7 @@ func Logout(ctx context.Context, agent *Agent, atProvider bool) (api.LoggedOut, 
 	case errors.As(err, &e) && e.Code == api.CodeUnreachable:
 		err = &api.Error{Code: e.Code, Cause: e.Cause,
 			Message: "the key is wiped, but the agent did not answer: " + e.Message,
-			Hint:    "the session goes on until its time limit; an operator can end it with `curfew kill`"}
+			Hint:    "the session goes on until its time limit; an operator can end it with `curfew kill --subject NAME`"}
 	}
 	return out, errors.Join(err, agent.Store.WipeKey())
 }

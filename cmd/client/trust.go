@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // dialTimeout limits a connection to the agent with its TLS handshake.
@@ -91,7 +92,8 @@ func changedKey(addr Address, chain []*x509.Certificate, want api.Fingerprint) e
 	}
 	return &api.Error{Code: api.CodeForbidden,
 		Message: fmt.Sprintf("THE KEY OF %s HAS CHANGED: its fingerprint is %s, and was %s. %s. Nothing was sent", addr, have, want, cause),
-		Hint:    "if the operator confirms the new key, run `curfew login " + addr.String() + " --forget --fingerprint " + have.String() + "`"}
+		Hint: "if the operator confirms the new key, run `curfew login " + shell.Quote(addr.String()) +
+			" --forget --fingerprint " + have.String() + "`"}
 }
 
 // replaces reports whether a cluster's root says that it was made in place of the one with this fingerprint.

@@ -44,7 +44,7 @@ func (a *app) accessTo(ctx context.Context, host, service string) (client.Access
 	}
 	return client.Access{}, agent.ExplainPolicy(&api.Error{Code: api.CodeNotFound,
 		Message: fmt.Sprintf("there is no service %q, or you may not use it", service),
-		Hint:    "curfew status lists your services"})
+		Hint:    "`curfew status` lists your services"})
 }
 
 // signedInNow returns an error with the reason if the user's session has ended.
@@ -70,7 +70,7 @@ func (a *app) printServices(list []client.Access) error {
 	if err := t.flush(); err != nil || !slices.ContainsFunc(list, func(s client.Access) bool { return s.Local == "" && s.Host == "" }) {
 		return err
 	}
-	_, err := fmt.Fprintln(a.out, "\nTo open a local port for each service, for DBeaver and other programs: curfew up")
+	_, err := fmt.Fprintln(a.out, a.aim("\nTo open a local port for each service, for DBeaver and other programs: curfew up"))
 	return err
 }
 

@@ -60,7 +60,8 @@ this one. The token is a secret: it lets anybody join until it is used up or has
 				return err
 			}
 			if replace {
-				fmt.Fprintln(a.err, "note: the node gets a new ID; if curfew nodes lists its old one, run: curfew cluster remove ID")
+				fmt.Fprintln(a.err,
+					a.aim("note: the node gets a new ID; if curfew nodes lists its old one, run: curfew cluster remove ID"))
 			}
 			if a.json() {
 				return a.printJSON(res)
@@ -102,7 +103,7 @@ a new token. It gets a new key and a new ID then.`,
 			if slices.ContainsFunc(before.Nodes, func(n api.NodeInfo) bool {
 				return n.Role == api.RoleAuthority && (n.Name == args[0] || strings.HasPrefix(n.ID, args[0]))
 			}) {
-				fmt.Fprintln(a.err, "it had the root key: if it was stolen, make a new one with: curfew cluster reset")
+				fmt.Fprintln(a.err, a.aim("it had the root key: if it was stolen, make a new one with: curfew cluster reset"))
 			}
 			return nil
 		},
@@ -144,7 +145,8 @@ Clients that know the gateway by its fingerprint ask their users to confirm the 
 					return hint(errors.New("nothing was changed"), "to answer in advance, add --yes")
 				}
 			}
-			return a.changeCluster(c, api.ClusterChange{Reset: true}, "this node has a new root key; let the others join again with: curfew cluster token")
+			return a.changeCluster(c, api.ClusterChange{Reset: true},
+				a.aim("this node has a new root key; let the others join again with: curfew cluster token"))
 		},
 	}
 	cmd.Flags().BoolVar(&sure, "yes", false, "do not ask")

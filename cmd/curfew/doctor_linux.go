@@ -132,7 +132,7 @@ func (a *app) printFindings(list []agent.Finding) error {
 		if !f.OK {
 			works = "NO"
 		}
-		t.row(f.Name, works, f.Detail, f.Hint)
+		t.row(f.Name, works, f.Detail, a.aim(f.Hint))
 	}
 	return t.flush()
 }

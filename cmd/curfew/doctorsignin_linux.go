@@ -67,7 +67,7 @@ func (a *app) printTrial(t api.Trial) error {
 		}
 		fmt.Fprintf(a.out, "%-4s %-20s %s\n", works, text.Clean(c.Name), text.Clean(c.Detail))
 		if c.Hint != "" {
-			fmt.Fprintf(a.out, "%-25s hint: %s\n", "", text.Clean(c.Hint))
+			fmt.Fprintf(a.out, "%-25s hint: %s\n", "", text.Clean(a.aim(c.Hint)))
 		}
 	}
 	return nil

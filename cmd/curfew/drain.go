@@ -71,8 +71,8 @@ func (a *app) drain(ctx context.Context, o drainOptions) error {
 		return a.printDrain(r)
 	}
 	if !a.json() {
-		fmt.Fprintf(a.out, "node %s drains since %s; put it back with: curfew drain --undo\n",
-			text.Clean(r.Node), when(r.Drain.Since))
+		fmt.Fprintf(a.out, "node %s drains since %s; %s\n",
+			text.Clean(r.Node), when(r.Drain.Since), a.aim("put it back with: curfew drain --undo"))
 	}
 	if o.wait {
 		r.Connections, err = a.awaitDrained(ctx, o.timeout)

@@ -63,7 +63,7 @@ func (a *app) report(err error) int {
 	}
 	fmt.Fprintf(a.err, "error: %s\n", text.CleanLines(err.Error()))
 	if advice != "" {
-		fmt.Fprintf(a.err, "hint: %s\n", text.CleanLines(advice))
+		fmt.Fprintf(a.err, "hint: %s\n", text.CleanLines(a.aim(advice)))
 	}
 	return code
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -127,6 +128,9 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 		return hint(err, "the agent completes the kill; see: curfew events")
 	}
 	failed, ok := errors.AsType[*api.Error](err)
+	if ok {
+		failed.Hint = strings.Replace(failed.Hint, killByName, localKill(req), 1)
+	}
 	if ok && failed.Kill != nil {
 		res = *failed.Kill
 	} else if err != nil {
@@ -139,7 +143,7 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	} else if err := a.printKill(ctx, res, local); err != nil {
 		return err
 	}
-	a.printCaveats(res)
+	a.printCaveats(res, req.Reason)
 	if err != nil {
 		return err
 	}

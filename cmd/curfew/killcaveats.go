@@ -3,20 +3,22 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // printCaveats warns of the ways in which the users of a kill may still have access, each with the command against it.
-func (a *app) printCaveats(res api.KillResult) {
+func (a *app) printCaveats(res api.KillResult, reason string) {
 	for _, c := range res.ComeBack[:min(len(res.ComeBack), maxListed)] {
-		a.warnf("%s; to prevent that: curfew lock --subject %s --reason TEXT", c, client.Quote(c.Subject))
+		a.warnf("%s; %s", c, a.aim("to prevent that: curfew lock --subject "+shell.Quote(c.Subject)+
+			option("reason", cmp.Or(strings.TrimSpace(reason), "TEXT"))))
 	}
 	if len(res.ComeBack) > maxListed {
 		a.warnf("more users can come back; -o json lists up to %d", api.MaxListed)
@@ -29,7 +31,8 @@ func (a *app) printCaveats(res api.KillResult) {
 		a.warnf("the sessions have ended here, but may not have on %s; %s", sent, waitAdvice)
 	}
 	for _, s := range res.Created {
-		a.warnf("%s has created a session for %s, which goes on; to end it: curfew kill %s", s.Creator, s.Subject, s.ID.Short())
+		a.warnf("%s has created a session for %s, which goes on; %s", s.Creator, s.Subject,
+			a.aim("to end it: curfew kill "+s.ID.Short()))
 	}
 	if l := res.Lock; l != nil && l.Subject != "" && len(l.Users) == 0 {
 		advice := "it holds for whoever comes with it, but not after a rename before that"

@@ -24,7 +24,8 @@ func verdict(req api.KillRequest, res api.KillResult) error {
 		return notAsked(res)
 	case res.Left > 0:
 		return &hinted{err: fmt.Errorf("%s could not be ended", text.Count(res.Left, "connection")), code: exitLeft,
-			hint: "the sessions are over and pass no data; repeat the kill, or run: curfew kill --local --all"}
+			hint: "the sessions are over and pass no data; repeat the kill, " +
+				"or end the sessions of all users on the agent's host: curfew kill --local --all"}
 	case res.Statements().MayRun > 0:
 		return &hinted{err: fmt.Errorf("%s may still run", text.Count(res.Statements().MayRun, "statement")), code: exitLeft,
 			hint: "look at the database, and stop what still runs; the agent's log has the reason, " +
@@ -33,7 +34,7 @@ func verdict(req api.KillRequest, res api.KillResult) error {
 		return &hinted{err: errors.New("the kill could not be verified"), code: exitLeft,
 			hint: "see `curfew doctor` for what this host can prove"}
 	}
-	return nodesVerdict(res.Nodes)
+	return nodesVerdict(req, res.Nodes)
 }
 
 // guardKill makes all errors of the commands kill and lock pass killFailed, also those of finding the agent.
@@ -84,7 +85,7 @@ func nothingMatched(req api.KillRequest, res api.KillResult) error {
 	}
 	advice := "repeat the kill when they answer; see: curfew nodes"
 	if req.Group == "" && req.Service == "" && req.Where == "" && !req.DryRun { // silent nodes carry out such a kill later
-		advice = silentAdvice(res.Nodes)
+		advice = silentAdvice(req, res.Nodes)
 	}
 	return &hinted{err: fmt.Errorf("no live session matches on the nodes that answered; there may be some on %s", silent), code: exitLeft, hint: advice}
 }
@@ -92,10 +93,10 @@ func nothingMatched(req api.KillRequest, res api.KillResult) error {
 const waitAdvice = "leave out --no-wait to wait for all nodes"
 
 // silentAdvice says what to do about the nodes that have not stored a kill.
-func silentAdvice(nodes []api.KilledNode) string {
+func silentAdvice(req api.KillRequest, nodes []api.KilledNode) string {
 	if slices.ContainsFunc(nodes, func(n api.KilledNode) bool { return n.State == api.KillSilent && !n.Stopped }) {
 		return "a node ends the sessions as soon as it answers, and at their deadlines in any case; " +
-			"to end them now, run on that node: curfew kill --local"
+			"to end them now, run on that node: " + localKill(req)
 	}
 	return "a stopped node serves nobody, but has not stored this kill: start it while this node runs, and repeat the kill; " +
 		"if it is gone for good: curfew cluster remove NODE"
@@ -111,9 +112,9 @@ func notAsked(res api.KillResult) error {
 }
 
 // nodesVerdict returns an error if a node has not proved its part, unless the request did not wait for it.
-func nodesVerdict(nodes []api.KilledNode) error {
+func nodesVerdict(req api.KillRequest, nodes []api.KilledNode) error {
 	if silent := nodesIn(nodes, api.KillSilent); silent != "" {
-		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft, hint: silentAdvice(nodes)}
+		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft, hint: silentAdvice(req, nodes)}
 	}
 	if err := unstoredVerdict(nodes); err != nil {
 		return err

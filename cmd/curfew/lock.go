@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 const (
@@ -107,7 +108,7 @@ The exit code is one of:
 			if err != nil {
 				return err
 			}
-			return errors.Join(a.printUnlock(res), unlockVerdict(res))
+			return errors.Join(a.printUnlock(res), unlockVerdict(req, res))
 		},
 	}
 	flags := cmd.Flags()
@@ -134,12 +135,23 @@ func (a *app) printUnlock(res api.UnlockResult) error {
 	return nil
 }
 
-func unlockVerdict(res api.UnlockResult) error {
+func unlockVerdict(req api.UnlockRequest, res api.UnlockResult) error {
 	if silent := nodesIn(res.Nodes, api.KillSilent); silent != "" {
 		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft,
-			hint: "a node lifts the locks as soon as it answers; to lift them now, run curfew unlock on that node"}
+			hint: "a node lifts the locks as soon as it answers; to lift them now, run on that node: " +
+				unlockCommand(req) + option("reason", req.Reason)}
 	}
 	return unstoredVerdict(res.Nodes)
+}
+
+func unlockCommand(req api.UnlockRequest) string {
+	switch {
+	case req.Subject != "":
+		return "curfew unlock" + option("subject", req.Subject)
+	case req.Group != "":
+		return "curfew unlock" + option("group", req.Group)
+	}
+	return "curfew unlock " + shell.Quote(req.ID)
 }
 
 func (a *app) newLocksCmd() *cobra.Command {
@@ -187,7 +199,7 @@ func (a *app) printLock(l *api.Lock) {
 	if !l.Expires.IsZero() {
 		until = " until " + when(l.Expires)
 	}
-	fmt.Fprintln(a.out, text.Clean("locked "+lockedWho(l)+until+"; to lift the lock: curfew unlock "+l.ID))
+	fmt.Fprintln(a.out, text.Clean("locked "+lockedWho(l)+until+a.aim("; to lift the lock: curfew unlock "+l.ID)))
 }
 
 // lockedWho returns the target of a lock, with its subjects if they differ from that.
@@ -206,7 +218,7 @@ func lockVerdict(req api.KillRequest, res api.KillResult) error {
 			hint: "users can still sign in there: upgrade those nodes; they keep the lock, and obey it after the upgrade"}
 	}
 	if len(res.Sessions) == 0 {
-		return nodesVerdict(res.Nodes)
+		return nodesVerdict(req, res.Nodes)
 	}
 	return verdict(req, res)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // agentEnv names the agent for all users' commands.
@@ -237,7 +238,7 @@ func (a *app) userAgent(ctx context.Context, host string) (*client.Agent, error)
 	}
 	if !client.OpenStore(cfg.Home, cfg.Agent).Known() {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("you have never signed in at %s", cfg.Agent),
-			Hint: "run `curfew login " + cfg.Agent.String() + "`"}
+			Hint: "run `curfew login " + shell.Quote(cfg.Agent.String()) + "`"}
 	}
 	return client.Connect(ctx, cfg)
 }

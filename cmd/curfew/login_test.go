@@ -137,7 +137,7 @@ func usersCommands(host, fp string) []commandTest {
 		{"status", 0, "vault    curfew login --service vault\n", ""},
 		{"status db", 0, "jdbc:postgresql://127.0.0.1:5432/?sslmode=require&sslcert=", ""},
 		{"status vault", 0, "vault asks for another sign-in: amr lacks\uFFFD otp", ""},
-		{"status nothing", 1, "", "curfew status lists"},
+		{"status nothing", 1, "", "`curfew status` lists"},
 		{"status db -o json", 0, `"program": "JDBC"`, ""},
 		{"env db", 0, "export PGHOST=127.0.0.1\nexport PGPORT=5432\nexport PGSSLMODE=require\n", ""},
 		{"env db -o json", 0, `"PGPORT": "5432"`, ""},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 func (a *app) newNodesCmd() *cobra.Command {
@@ -81,7 +82,7 @@ func (a *app) printNodes(info api.ClusterInfo, links bool) error {
 	}
 	fmt.Fprintf(a.out, "cluster %s: %s\n", text.Clean(info.ID[:min(shortID, len(info.ID))]), text.Clean(majority))
 	for _, w := range info.Warnings {
-		fmt.Fprintf(a.out, "warning: %s\n", text.Clean(w))
+		fmt.Fprintf(a.out, "warning: %s\n", text.Clean(a.aim(w)))
 	}
 	return nil
 }
@@ -185,7 +186,8 @@ func clusterVerdict(info api.ClusterInfo) error {
 				"to serve without them meanwhile, set cluster: {start_alone: true} and restart the agent")
 	case len(absent) > 0:
 		return hint(fmt.Errorf("no answer from %s", strings.Join(absent, ", ")),
-			"they get the missed changes when they come back; to remove one for good: curfew cluster remove %s", absent[0])
+			"they get the missed changes when they come back; to remove one for good: curfew cluster remove %s",
+			shell.Args(absent[0]))
 	case !info.Majority:
 		return hint(fmt.Errorf("no majority of the cluster answers"), "strict services refuse connections; see: curfew events")
 	}

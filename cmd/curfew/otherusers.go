@@ -64,7 +64,8 @@ func (a *app) noteSharedPorts(up client.Up) {
 		fmt.Fprintln(a.err, "note:", uncheckedNotice)
 	case len(shared) > 0:
 		fmt.Fprintf(a.err, "note: all users of this computer can use the ports of %s\n"+
-			"hint: to keep them out, run: curfew down && curfew up --only-me\n", text.Clean(strings.Join(shared, ", ")))
+			"hint: to keep them out, run: curfew down && curfew up --only-me%s\n",
+			text.Clean(strings.Join(shared, ", ")), option("agent", a.given("agent")))
 	}
 }
 

@@ -60,10 +60,10 @@ func (a *app) reload(ctx context.Context, run string) error {
 			fmt.Fprintf(a.out, "needs a restart: %s\n", text.Clean(key))
 		}
 		if len(result.NeedsRestart) > 0 {
-			fmt.Fprintln(a.err, "hint: try `curfew upgrade` first: it applies most such keys, and cuts no connection")
+			fmt.Fprintln(a.err, a.aim("hint: try `curfew upgrade` first: it applies most such keys, and cuts no connection"))
 		}
 		if result.Advice != "" {
-			fmt.Fprintf(a.out, "note: %s\n", text.Clean(result.Advice))
+			fmt.Fprintf(a.out, "note: %s\n", text.Clean(a.aim(result.Advice)))
 		}
 	}
 	if result.Error != "" {

@@ -28,6 +28,7 @@ type app struct {
 	socket   string          // the agent's control socket
 	agent    string          // administer this one over the network; empty: the one of socket
 	remote   *control.Client // of agent
+	running  *cobra.Command  // nil until the command line is parsed
 	started  bool            // the command line was valid, and a command runs
 }
 

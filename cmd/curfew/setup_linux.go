@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // setup is what the command setup needs to know: from flags, or by asking.
@@ -128,7 +129,7 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 	}
 	dir := filepath.Dir(s.path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return hint(err, "run this as root: sudo curfew setup")
+		return hint(err, "run this as root: repeat the command with sudo")
 	}
 	if err := s.write(configHooks(ctx, true), dir, true); err != nil {
 		return err
@@ -165,10 +166,10 @@ func (a *app) printSetup(s *setup, started bool) error {
 	line("for refresh tokens", r.ForRefresh)
 	line("for groups", r.ForGroups)
 	if !started {
-		fmt.Fprintf(a.out, "\nStart the agent:\n  curfew agent --config %s\n", s.path)
+		fmt.Fprintf(a.out, "\nStart the agent:\n  curfew agent --config %s\n", shell.Quote(s.path))
 	}
 	fmt.Fprintf(a.out, "\nThen, on the machine of a user:\n  curfew login %s\n  curfew up\n  curfew status\n",
-		strings.TrimPrefix(s.url, "https://"))
+		shell.Quote(strings.TrimPrefix(s.url, "https://")))
 	_, err := fmt.Fprint(a.out, "\nTo see whether groups arrive, and how soon a disabled user loses access:\n"+
 		"  sudo curfew doctor --sign-in\n")
 	return err

@@ -74,7 +74,7 @@ func (s *setup) listen() string {
 func (s *setup) write(hooks config.Hooks, dir string, install bool) (err error) {
 	staging, err := os.MkdirTemp(dir, ".setup-*")
 	if err != nil {
-		return hint(err, "run this as root: sudo curfew setup")
+		return hint(err, "run this as root: repeat the command with sudo")
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
 	secret, file := filepath.Join(staging, secretName), filepath.Join(staging, filepath.Base(s.path))

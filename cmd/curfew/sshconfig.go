@@ -10,6 +10,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 func (a *app) newSSHConfigCmd() *cobra.Command {
@@ -53,7 +54,7 @@ func (a *app) printSSHConfig(agent client.Address, list []client.Access) error {
 	hosts := []sshHost{}
 	for _, s := range list {
 		if s.Protocol == "ssh" {
-			hosts = append(hosts, sshHost{s.Name, "curfew connect --agent " + agent.String() + " --stdio " + s.Name})
+			hosts = append(hosts, sshHost{s.Name, "curfew connect --agent " + shell.Quote(agent.String()) + " --stdio " + s.Name})
 		}
 	}
 	if a.json() {

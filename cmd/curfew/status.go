@@ -166,9 +166,9 @@ func (a *app) printAgent(st *api.Status) {
 			text.Clean(p.Version), text.Count(p.Connections, "connection"), when(p.Until))
 	}
 	for _, p := range st.Problems {
-		fmt.Fprintf(a.out, "%-12s %s\n%-12s hint: %s\n", "problem:", text.Clean(p.String()), "", text.Clean(p.Hint))
+		fmt.Fprintf(a.out, "%-12s %s\n%-12s hint: %s\n", "problem:", text.Clean(p.String()), "", text.Clean(a.aim(p.Hint)))
 	}
 	for _, p := range st.Limitations {
-		fmt.Fprintf(a.out, "%-12s %s\n%-12s hint: %s\n", "warning:", text.Clean(p.String()), "", text.Clean(p.Hint))
+		fmt.Fprintf(a.out, "%-12s %s\n%-12s hint: %s\n", "warning:", text.Clean(p.String()), "", text.Clean(a.aim(p.Hint)))
 	}
 }

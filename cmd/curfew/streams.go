@@ -99,7 +99,7 @@ func (a *app) printStreams(req api.StreamsRequest, list []api.StreamInfo) error 
 			fmt.Fprintf(a.out, "    %s\n", text.Clean(e))
 		}
 		if s.Hint != "" {
-			fmt.Fprintln(a.out, "hint:", text.Clean(s.Hint))
+			fmt.Fprintln(a.out, "hint:", text.Clean(a.aim(s.Hint)))
 		}
 	}
 	return nil

@@ -22,6 +22,7 @@ func (a *app) warnf(format string, args ...any) {
 // For these, checkTarget finds the agent's directory, or warns that the flag has no effect. That is not an error,
 // because scripts pass --socket to every command.
 func (a *app) checkTarget(c *cobra.Command, args []string) error {
+	a.running = c
 	_, name, _ := strings.Cut(c.CommandPath(), " ")
 	switch {
 	case name == "reload", name == "upgrade":

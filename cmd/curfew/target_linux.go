@@ -23,3 +23,12 @@ func directoriesOf(socket string) (run, trail string) {
 	}
 	return "", ""
 }
+
+// socketOf returns the control socket of the agent with a run directory. It is empty if it is unknown.
+func socketOf(run string) string {
+	if run == "" {
+		return ""
+	}
+	info, _ := rundir.Read(run)
+	return info.Socket
+}

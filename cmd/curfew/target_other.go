@@ -6,3 +6,5 @@ package main
 
 // directoriesOf finds nothing, because agents run only on Linux.
 func directoriesOf(string) (run, trail string) { return "", "" }
+
+func socketOf(string) string { return "" }

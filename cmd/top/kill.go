@@ -70,7 +70,7 @@ func (k killed) verdict() string {
 		return fmt.Sprintf("%s: ended, but has created %s; first: curfew kill %s", k.who,
 			text.Count(len(r.Created), "live session"), r.Created[0].ID.Short())
 	case len(r.ComeBack) > 0:
-		return fmt.Sprintf("%s: ended, but CAN COME BACK without a password; see: curfew lock", k.who)
+		return fmt.Sprintf("%s: ended, but CAN COME BACK without a password; see: curfew lock --help", k.who)
 	case r.Unrecorded != "":
 		return fmt.Sprintf("%s: ended, but the audit trail has no record of it: %s", k.who, r.Unrecorded)
 	case r.Lock != nil:

@@ -26,14 +26,15 @@ var ours = map[string][]string{
 		"agent", "cmd/client", "cmd/top", "agent/audit/trail", "agent/terminator", "agent/rundir", // what the commands call
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
+		"internal/shell",
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
 	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text"},
-	"cmd/client":      {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config"}, // config decodes text files
+	"cmd/client":      {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", "internal/shell"}, // config decodes text files
 
 	"cmd/internal/demo": {
-		"internal/demoprovider", "internal/network", "cmd/client",
+		"internal/demoprovider", "internal/network", "internal/shell", "cmd/client",
 		"agent/api", "agent/control", "agent/hostclock", "agent/session", "bpf",
 	},
 	"internal/demoprovider": {},
@@ -72,7 +73,7 @@ var ours = map[string][]string{
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
 	"agent/revocation":         {"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"}, // kills choose by expressions, and wait for the proof
-	"agent/revocation/signals": {"agent/session", "agent/api", "agent/jose", "agent/quota", "agent/internal/scim"},
+	"agent/revocation/signals": {"agent/session", "agent/api", "agent/jose", "agent/quota", "agent/internal/scim", "internal/shell"},
 	"agent/internal/scim":      {"agent/session", "agent/api", "agent/jose", "agent/internal/directory"},
 	"agent/internal/directory": {"agent/session"},
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
@@ -122,6 +123,7 @@ var ours = map[string][]string{
 	"proxy/web": {"agent/session", "internal/h2limit"},
 
 	"internal/h2limit": {},
+	"internal/shell":   {},
 
 	"proxy/internal/proxyheader": {},
 

@@ -318,12 +318,12 @@ func (r *Registry) ReachesDailyEnd(s session.Session) bool {
 func (s *Settings) checkBindAddrs(addrs []netip.Addr) error {
 	if len(addrs) > 0 && !s.BindAddresses {
 		return &api.Error{Code: api.CodeForbidden, Message: "this agent does not let sessions bind a source address",
-			Hint: "use curfew connect; or ask the operator for bind_address: {enabled: true}"}
+			Hint: "use `curfew connect SERVICE`; or ask the operator for bind_address: {enabled: true}"}
 	}
 	for _, a := range addrs {
 		if !a.IsPrivate() && !a.IsLoopback() && !a.IsLinkLocalUnicast() && !s.BindPublic {
 			return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("%v is a public address: others may share it", a),
-				Hint: "use curfew connect; or ask the operator for bind_address: {allow_public: true}"}
+				Hint: "use `curfew connect SERVICE`; or ask the operator for bind_address: {allow_public: true}"}
 		}
 	}
 	return nil

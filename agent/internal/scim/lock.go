@@ -25,7 +25,7 @@ import (
 const maxLockLoad = 100_000
 
 var errManyLocks = fmt.Errorf("the client's locks have %d names and subjects: "+
-	"lift those of people who are gone with curfew unlock, which frees room after 30 days", maxLockLoad)
+	"lift those of people who are gone with `curfew unlock LOCK`, which frees room after 30 days", maxLockLoad)
 
 func ownerOf(k directory.Key) string {
 	sum := sha256.Sum256([]byte(k.ID))

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/shell"
+)
+
+// suggestion matches a command in a hint. It stands in backticks, or between a colon and a semicolon or the end.
+// The words "there" or "on ..." beside it say that it is for another host.
+var suggestion = regexp.MustCompile("(there with|on that node)?(: |`)" +
+	`(curfew (?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^;\n"'` + "`])+)(` there|` on |`)?")
+
+// aim makes the commands in a hint reach the same agent as the running command. Agents cannot do that for their own
+// hints, because they do not know how the user has named them.
+func (a *app) aim(hint string) string {
+	return suggestion.ReplaceAllStringFunc(hint, func(match string) string {
+		parts := suggestion.FindStringSubmatch(match)
+		elsewhere, before, command, after := parts[1], parts[2], parts[3], parts[4]
+		if a.running == nil || elsewhere != "" || len(after) > 1 {
+			return match
+		}
+		end := strings.Index(command, " -- ")
+		if end < 0 || strings.ContainsAny(command[:end], `"'`) {
+			end = len(command)
+		}
+		return before + command[:end] + a.targetFor(strings.Fields(command)[1:]) + command[end:] + after
+	})
+}
+
+// targetFor returns what a suggested command needs to reach the agent of the running one, with a space before it.
+func (a *app) targetFor(words []string) string {
+	c, args, err := a.running.Root().Find(words)
+	if err != nil {
+		return ""
+	}
+	host := a.given("agent")
+	if a.running.Name() == "login" {
+		host = a.running.Flags().Arg(0)
+	}
+	socket, run := option("socket", a.given("socket")), option("run", a.given("run"))
+	switch name := c.Name(); {
+	case name == "login" && host != "" && (len(args) == 0 || strings.HasPrefix(args[0], "-")):
+		return " " + shell.Quote(host)
+	case name == "agent" && socket != "":
+		return " --config FILE" // only the operator knows which one has this socket
+	case name == "setup":
+		return option("config", a.given("config"))
+	case name == "reload", name == "upgrade":
+		return cmp.Or(run, socket)
+	case slices.Contains(args, "--local"):
+		return cmp.Or(run+option("instance", a.given("instance")), socket)
+	case host != "" && c.Flag("agent") != nil:
+		return option("agent", host)
+	case administers(c), name == "doctor", name == "status":
+		return cmp.Or(socket, option("socket", socketOf(a.given("run"))))
+	}
+	return ""
+}
+
+// given returns the value of a flag of the running command, if it is set.
+func (a *app) given(flag string) string {
+	if a.running == nil || !a.running.Flags().Changed(flag) {
+		return ""
+	}
+	return a.running.Flag(flag).Value.String()
+}
+
+// option returns a flag and its quoted value with a space before them, or nothing if the value is empty.
+func option(flag, value string) string {
+	if value == "" {
+		return ""
+	}
+	return " --" + flag + " " + shell.Quote(value)
+}
+
+// killByName is the form of kill --local that the hint of a hung agent has.
+const killByName = "curfew kill --local --subject NAME"
+
+// localKill returns the command that repeats a kill without the agent. It never selects more than req does.
+func localKill(req api.KillRequest) string {
+	command := killByName // the kernel knows no groups, services or expressions
+	switch {
+	case req.All:
+		command = "curfew kill --local --all"
+	case req.Plain() && req.Session != "":
+		command = "curfew kill --local " + shell.Quote(req.Session) + option("subject", req.Subject)
+	case req.Plain():
+		command = "curfew kill --local --subject " + shell.Quote(req.Subject)
+	}
+	if req.DryRun {
+		command += " --dry-run"
+	}
+	return command + option("reason", req.Reason)
+}
