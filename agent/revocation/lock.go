@@ -24,7 +24,7 @@ func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, e
 	ofOperators := slices.DeleteFunc(slices.Clone(locks), func(l session.Lock) bool { return l.Owner() != "" })
 	if len(ofOperators) >= session.MaxLocks {
 		return nil, &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("there are %d locks already", session.MaxLocks),
-			Hint: "lift those of people who are disabled at the provider: curfew unlock"}
+			Hint: "lift those of people who are disabled at the provider: curfew unlock LOCK"}
 	}
 	l := &session.Lock{ID: session.NewID().String()[:lockIDLength], Name: req.Subject, Group: req.Group, End: end,
 		For: req.LockFor.Duration()}
@@ -32,7 +32,7 @@ func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, e
 		s, _, err := k.Table.Get(req.Session)
 		if err != nil || s.Identity.Subject == "" {
 			return nil, &api.Error{Code: api.CodeNotFound, Message: "this node does not know the user of that session",
-				Hint: "name the user: curfew lock --subject NAME"}
+				Hint: "name the user: curfew lock --subject NAME --reason TEXT"}
 		}
 		l.Users = []session.Identity{s.Identity}
 	}

@@ -21,7 +21,8 @@ var (
 	ErrExists         = errors.New("exists already")
 	ErrNotFound       = errors.New("no such session")
 	// ErrAddressShared means that sessions of several users are bound to an address.
-	ErrAddressShared = errors.New("several people are bound to this address: sign in again when the others have signed out, or use curfew connect")
+	ErrAddressShared = errors.New("several people are bound to this address: sign in again when the others have signed out, " +
+		"or use curfew connect SERVICE")
 	// ErrStale means that policy or claims may have changed while a connection was being admitted.
 	ErrStale = errors.New("policy or claims have changed")
 )

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // Admin implements control.Streams: it manages the event streams of transmitters for operators.
@@ -41,7 +42,7 @@ func (s *Admin) Streams(ctx context.Context, req api.StreamsRequest) ([]api.Stre
 	case errors.Is(err, ErrSubject):
 		e.Code, e.Hint = api.CodeBadRequest, `want an address, or {"format":"iss_sub","iss":ISSUER,"sub":SUBJECT}`
 	case errors.Is(err, ErrPending):
-		e.Hint = "look again later: curfew streams list " + req.Transmitter
+		e.Hint = "look again later: curfew streams list " + shell.Args(req.Transmitter)
 	case req.Do == api.StreamsVerify:
 		e.Hint = "check that the transmitter can reach this agent and trusts its certificate; in a cluster, another node may have got the event"
 	}
@@ -75,7 +76,8 @@ func (s *Admin) create(ctx context.Context, of *Streams, req api.StreamsRequest)
 	}
 	info := streamInfo(created)
 	if of.NeedsSubjects(ctx) {
-		info.Hint = fmt.Sprintf("this transmitter sends events only about subjects that were added: curfew streams add %s %s ADDRESS", req.Transmitter, created.ID)
+		info.Hint = "this transmitter sends events only about subjects that were added: curfew streams add " +
+			shell.Args(req.Transmitter, created.ID, "ADDRESS")
 	}
 	return []api.StreamInfo{info}, nil
 }
