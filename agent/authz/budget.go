@@ -87,6 +87,19 @@ func (b *budget) spendOnTypes(nodes ...ast.Expr) (all shape) {
 	return all
 }
 
+// spendOnItems is spendOnTypes for nodes that get one type. Of those without unknown parts, only the largest counts.
+func (b *budget) spendOnItems(items []ast.Expr) (all shape) {
+	var known shape
+	for _, e := range items {
+		if s := b.spendOnTypes(e); s.unknown > 0 {
+			all = all.join(s)
+		} else {
+			known = shape{parts: max(known.parts, s.parts), depth: max(known.depth, s.depth)}
+		}
+	}
+	return all.join(known)
+}
+
 // spendOnUnknown spends the steps for a name that is not declared. CEL searches all names for similar ones.
 func (b *budget) spendOnUnknown(e ast.Expr, name string) {
 	b.spend(e.ID(), int64(400+20*len(name)), "too many names are unknown; put texts in quotes")
@@ -115,12 +128,13 @@ func (b *budget) shapeOf(e ast.Expr) (s shape) {
 	case ast.SelectKind:
 		return b.spendOnTypes(e.AsSelect().Operand())
 	case ast.ListKind:
-		return b.spendOnTypes(e.AsList().Elements()...).container(e.AsList().Size())
+		return b.spendOnItems(e.AsList().Elements()).container(e.AsList().Size())
 	case ast.MapKind:
+		var keys, values []ast.Expr
 		for _, entry := range e.AsMap().Entries() {
-			s = s.join(b.spendOnTypes(entry.AsMapEntry().Key(), entry.AsMapEntry().Value()))
+			keys, values = append(keys, entry.AsMapEntry().Key()), append(values, entry.AsMapEntry().Value())
 		}
-		return s.container(e.AsMap().Size())
+		return b.spendOnItems(keys).join(b.spendOnItems(values)).container(e.AsMap().Size())
 	case ast.StructKind:
 		b.spendOnUnknown(e, e.AsStruct().TypeName())
 		for _, field := range e.AsStruct().Fields() {

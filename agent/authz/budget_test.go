@@ -166,6 +166,9 @@ func TestBudgetCoversRealExpressions(t *testing.T) {
 		`{"x": [], ` + series(500, `"u#": ["g#", "ops"]`, ",") + "}[identity.subject].exists(g, g in identity.groups)",
 		"[" + series(300, `{"user": "u#", "groups": ["g#"]}`, ",") +
 			"].exists(r, r.user == identity.subject && sets.intersects(r.groups, identity.groups))",
+		`"g7" in {` + series(30, `"x#": []`, ",") + "," + series(500, `"u#": ["g#"]`, ",") + "}[identity.subject]",
+		"[" + series(150, `{"a": ["g#"], "b": ["x"]}`, ",") + "].exists(r, " + series(30, `"g#" in r.a`, " || ") + ")",
+		series(30, `"Отдел-Я7".matches("(?i)^отдел-[а-я]#|отдел-кадров$")`, " || "),
 		`(true ? connections : []).exists(c, c.service == "db" && c.bytes_from_client == 0)`,
 		`"Я".matches("(?i)^[а-я]$") && "b".matches("^a|b") && !"ba".matches("^a") && "".matches("")`,
 	} {

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"regexp/syntax"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/common/overloads"
@@ -13,16 +15,32 @@ import (
 	"cel.dev/cel-go/interpreter"
 )
 
-// The steps of the two parts of a regular expression that are slow to parse.
+// The costs of the two parts of a regular expression that are slow to parse.
 const (
-	stepsOfUnicodeClass = 800    // such as \pL
-	stepsOfFoldedRange  = 10_000 // such as (?i)[а-я]: the parser visits each character in it
+	stepsOfUnicodeClass = 800 // such as \pL
+	foldedPerStep       = 12  // characters in a range such as (?i)[а-я]: the parser visits each
 )
 
-var (
-	ignoresCase = regexp.MustCompile(`\(\?[msU]*i`)
-	wideRange   = regexp.MustCompile(`-(\\x\{|[^[:ascii:]])`)
-)
+// lastFolded is about the last character that has another case.
+const lastFolded = 0x1f000
+
+var ignoresCase = regexp.MustCompile(`\(\?[msU]*i`)
+
+// widthOfRanges returns at least the number of characters in the ranges of a pattern that go beyond ASCII.
+func widthOfRanges(text string) (width int) {
+	parts := strings.Split(text, "-")
+	for i, after := range parts[1:] {
+		first, _ := utf8.DecodeLastRuneInString("-" + parts[i]) // an escape ends with ASCII, and so counts as low
+		last, _ := utf8.DecodeRuneInString(after + "-")
+		if strings.HasPrefix(after, `\x{`) {
+			last = lastFolded
+		}
+		if last > unicode.MaxASCII {
+			width += int(max(min(last, lastFolded)-first, 0))
+		}
+	}
+	return width
+}
 
 // spendOnRegexes makes CEL's planner pay for each pattern that it compiles. A validator would miss those that the
 // planner folds to constants, such as string("a+").
@@ -37,7 +55,7 @@ func (b *budget) compileRegex(call interpreter.InterpretableCall, text string) (
 	node := call.Args()[1].ID()
 	steps := stepsOfUnicodeClass * strings.Count(strings.ToLower(text), `\p`)
 	if ignoresCase.MatchString(text) {
-		steps += stepsOfFoldedRange * len(wideRange.FindAllString(text, -1))
+		steps += widthOfRanges(text) / foldedPerStep
 	}
 	if !b.spend(node, int64(steps), advice) {
 		return nil, b.err
