@@ -32,6 +32,7 @@ func (p *proxyProcess) setUpAudit() (err error) {
 	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Log: p.log,
 		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed})
 	p.trail.AtEnd(p.audit.Flush)
+	p.trail.AfterEnd(p.audit.Stopped)
 	p.trail.ShareOut(p.initial.Audit.Dir, func() (time.Duration, int64) {
 		c := p.config.Load().Audit
 		return c.Keep, int64(c.MaxSize) << 20

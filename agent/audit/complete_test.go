@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -46,8 +47,11 @@ func TestCrashKeepsSumsAndLeavesAGap(t *testing.T) {
 			return r
 		}
 		runForAMinute(50) // and crash
-		runForAMinute(7).Flush()
-		runForAMinute(0).Flush()
+		for _, connections := range []int{7, 0} {
+			r := runForAMinute(connections)
+			r.Flush()
+			r.Stopped()
+		}
 		counts := map[string]int{}
 		for len(records) > 0 {
 			r := <-records
@@ -98,4 +102,14 @@ func TestEachEndOfALargeOrderCanBeFound(t *testing.T) {
 			t.Errorf("%d records, %d events; not found: %+v", len(r.records), len(r.events), queries)
 		}
 	})
+}
+
+func TestANameFindsASessionWithoutNames(t *testing.T) {
+	r := newRig()
+	r.UserNamed = func(string) session.Identity { return erin.Identity }
+	nameless := session.Identity{Issuer: erin.Identity.Issuer, Subject: erin.Identity.Subject}
+	r.SessionCreated(session.Session{Identity: nameless}, "", netip.Addr{})
+	if q := (api.AuditQuery{Subject: erin.Identity.Email}); !q.Matches(&r.records[0]) {
+		t.Errorf("%+v", r.records)
+	}
 }

@@ -82,6 +82,11 @@ func (r *Recorder) dated(a api.AuditRecord) api.AuditRecord {
 }
 
 func (r *Recorder) write(a api.AuditRecord) {
+	if a.Subject != "" && a.UserName+a.UPN+a.Email == "" && r.UserNamed != nil { // so that a search by name finds it
+		if known := r.UserNamed(a.Subject); known.Issuer == a.Issuer && known.Subject == a.Subject {
+			a = namesOf(&known).record(a)
+		}
+	}
 	r.Trail.Add(a)
 	if r.Forward != nil {
 		r.Forward(a)
@@ -92,7 +97,6 @@ func (r *Recorder) write(a api.AuditRecord) {
 func (r *Recorder) Flush() {
 	r.flushEnds()
 	r.repeats.flush()
-	r.saved.remove()
 }
 
 // Pending returns the sums of repeated records that q selects and that are not in the trail yet.

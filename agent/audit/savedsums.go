@@ -19,7 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 )
 
-// A sum can wait for hours. So a file has a copy of the waiting sums. Flush removes it: a file that is there at the
+// A sum can wait for hours. So a file has a copy of the waiting sums. Stopped removes it: a file that is there at the
 // start means that the last process has not stopped in order.
 
 const (
@@ -98,7 +98,9 @@ func (s *savedSums) save(path string, sums []api.AuditRecord) error {
 	return nil
 }
 
-func (s *savedSums) remove() {
+// Stopped notes that the trail has all records of this process, also those of Flush.
+func (r *Recorder) Stopped() {
+	s := &r.saved
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removed = true

@@ -21,7 +21,7 @@ func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, ended []
 		key := [2]string{e.User.Issuer, e.User.Subject}
 		if !killed[key] && len(res.ComeBack) < api.MaxListed {
 			if why := k.wayBack(e); why != "" {
-				res.ComeBack = append(res.ComeBack, api.ComeBack{Name: e.User.Label(), Subject: e.User.Subject, Why: why})
+				res.ComeBack = append(res.ComeBack, k.comeBack(e, why))
 			}
 		}
 		killed[key] = true
@@ -40,6 +40,14 @@ func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, ended []
 	if req.Subject != "" && len(res.Sessions) == 0 {
 		res.Near = k.Near(req.Subject)
 	}
+}
+
+func (k *Killer) comeBack(e session.Ended, why string) api.ComeBack {
+	c := api.ComeBack{Name: e.User.Label(), Subject: e.User.Subject, Why: why}
+	if meant, _ := k.Table.Resolve(session.Match{Name: c.Subject}); len(meant) > 1 {
+		c.Session = e.ID
+	}
+	return c
 }
 
 // signedOut returns a stand-in for a session of each person with a name who has had one lately.

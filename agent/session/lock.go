@@ -171,13 +171,13 @@ func (t *Table) CheckLocks(user Identity) error {
 }
 
 func (t *Table) checkLocksLocked(user *Identity) error {
-	if p := t.personLocked(user.Issuer, user.Subject); p != nil && len(t.cutoffs.locks) > 0 { // a sign-in without names loses none
-		named, known := *user, p.identity()
+	named := *user
+	if p := t.personLocked(user.Issuer, user.Subject); p != nil && len(t.cutoffs.locks) > 0 {
+		known := p.identity() // a sign-in without names loses none
 		named.Email = cmp.Or(user.Email, known.Email)
 		named.UserName, named.UPN = cmp.Or(user.UserName, known.UserName), cmp.Or(user.UPN, known.UPN)
-		user = &named
 	}
-	w, locked := t.lockForLocked(user)
+	w, locked := t.lockForLocked(&named)
 	if !locked {
 		return nil
 	}

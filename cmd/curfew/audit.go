@@ -91,19 +91,20 @@ func auditedWho(r *api.AuditRecord) string {
 	if r.Lock != nil {
 		return r.Lock.Target()
 	}
-	if r.Kill == nil {
-		return r.User().Label()
+	sessions, typed := r.Sessions, ""
+	if r.Kill != nil {
+		sessions, typed = r.Kill.Sessions, r.Kill.Selected.Subject
 	}
 	seen := map[string]bool{}
 	var names []string
-	for _, s := range r.Kill.Sessions {
+	for _, s := range sessions {
 		if name := s.User().Label(); !seen[name] {
 			seen[name] = true
 			names = append(names, name)
 		}
 	}
 	if len(names) == 0 {
-		return cmp.Or(r.User().Label(), r.Kill.Selected.Subject)
+		return cmp.Or(r.User().Label(), typed)
 	}
 	if len(names) > 3 {
 		names = append(names[:3], fmt.Sprintf("%d more", len(names)-3))

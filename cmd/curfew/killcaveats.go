@@ -17,8 +17,16 @@ import (
 // printCaveats warns of the ways in which the users of a kill may still have access, each with the command against it.
 func (a *app) printCaveats(res api.KillResult, reason string) {
 	for _, c := range res.ComeBack[:min(len(res.ComeBack), maxListed)] {
-		a.warnf("%s; %s", c, a.aim("to prevent that: curfew lock --subject "+shell.Quote(c.Subject)+
-			option("reason", cmp.Or(strings.TrimSpace(reason), "TEXT"))))
+		reason := cmp.Or(strings.TrimSpace(reason), "TEXT")
+		advice := "to prevent that: curfew lock --subject " + shell.Quote(c.Subject) + option("reason", reason)
+		if !c.Session.IsZero() {
+			advice = "to prevent that: curfew kill --lock " + c.Session.Short() + option("reason", reason)
+		}
+		a.warnf("%s; %s", c, a.aim(advice))
+	}
+	for _, s := range res.Spared[:min(len(res.Spared), maxListed)] {
+		a.warnf("%s has had that name too, and was spared; %s", s.Name,
+			a.aim("the sessions go on: curfew sessions --subject "+shell.Quote(s.Subject)))
 	}
 	if len(res.ComeBack) > maxListed {
 		a.warnf("more users can come back; -o json lists up to %d", api.MaxListed)

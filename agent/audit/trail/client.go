@@ -52,6 +52,7 @@ type Client struct {
 	over      [classes]overBudget
 	notedAt   time.Time // of the last record about a gap
 	atEnd     func()
+	afterEnd  func()
 	shares    shares
 	overShare overBudget // of a user; the records of others do not clear it
 	missing   uint64     // records that were not written
@@ -87,6 +88,13 @@ func (c *Client) AtEnd(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.atEnd = f
+}
+
+// AfterEnd makes Run call f when the privileged process has got the last records. If that has died, f is not called.
+func (c *Client) AfterEnd(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.afterEnd = f
 }
 
 // Add adds a record later. It does not block: if too many records wait, it drops this one. Connections and
@@ -237,7 +245,7 @@ func (c *Client) Run(ctx context.Context) error {
 	group.Go(func() error {
 		err := c.write(ctx)
 		c.mu.Lock()
-		atEnd := c.atEnd
+		atEnd, afterEnd := c.atEnd, c.afterEnd
 		c.mu.Unlock()
 		if atEnd != nil {
 			atEnd()
@@ -247,6 +255,10 @@ func (c *Client) Run(ctx context.Context) error {
 			for len(queue) > 0 {
 				_, _ = c.conn.Write(<-queue) // nothing else can be done with it
 			}
+		}
+		_, lost := c.conn.Write([]byte{0}) // too short for a record, so the server ignores it
+		if lost == nil && afterEnd != nil {
+			afterEnd()
 		}
 		return errors.Join(err, c.conn.Close())
 	})

@@ -46,9 +46,8 @@ function row(r) {
 // subjects names the users whom a record is about.
 function subjects(r) {
   if (r.lock) return target(r.lock);
-  if (!r.kill) return label(r);
-  const names = [...new Set((r.kill.sessions || []).map(label))];
-  if (!names.length) return label(r) || isolate(r.kill.selected?.subject);
+  const names = [...new Set((r.kill?.sessions || r.sessions || []).map(label))];
+  if (!names.length) return label(r) || isolate(r.kill?.selected?.subject);
   return names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${names.length - 3} more` : "");
 }
 

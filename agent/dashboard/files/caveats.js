@@ -8,6 +8,7 @@ import { isolate } from "./bidi.js";
  * @property {{id: string, subject: string, creator: string}[]} [created_sessions]
  * @property {{name: string, outdated?: boolean}[]} [nodes]
  * @property {{subject?: string, users?: unknown[]}} [lock]
+ * @property {{name: string}[]} [spared]
  * @property {string[]} [near]
  */
 
@@ -32,6 +33,7 @@ export function caveats(result) {
     const created = `${isolate(s.creator)} has created a session for ${isolate(s.subject)}`;
     list.push(`${created}, which goes on; to end it: curfew kill ${s.id.slice(0, 10)}`);
   }
+  for (const s of result.spared ?? []) list.push(`${isolate(s.name)} has had that name too, and was spared.`);
   if (result.lock?.subject && !result.lock.users?.length) {
     const near = (result.near ?? []).map((name) => isolate(name)).join(", ");
     list.push(`No known user has this name.${near ? ` Did you mean: ${near}?` : ""}`);

@@ -136,7 +136,8 @@ func explain(err error) error {
 	}
 	switch {
 	case errors.Is(err, session.ErrTooMany):
-		return &api.Error{Code: api.CodeTooMany, Message: err.Error(), Cause: err, Hint: "wait until some have ended, or ask the operator"}
+		return &api.Error{Code: api.CodeTooMany, Message: err.Error(), Cause: err,
+			Hint: "extend or end a session that you have, wait until some have ended, or ask the operator"}
 	case errors.Is(err, session.ErrKeyInUse), errors.Is(err, session.ErrNotFound): // the session to replace is of another user, or has just gone
 		return &api.Error{Code: api.CodeForbidden, Message: "this client key has a live session of somebody else", Cause: err,
 			Hint: "sign out first, or sign in with a fresh key"}
