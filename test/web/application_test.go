@@ -70,6 +70,7 @@ func TestWebApplication(t *testing.T) {
 		chromedp.Click(chromedp.CSS("form:not(:has(input[name=login])) button[type=submit]")),
 		chromedp.WaitVisible(chromedp.CSS("#live:not(:empty)")))
 	b.Shows(t, "body", "Notes of Alice", "/page?of=alice%20b")
+	testBarCoversNoControl(t, b)
 }
 
 // closedAt returns when the page's onclose handler ran, to a millisecond.

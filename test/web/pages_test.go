@@ -100,6 +100,7 @@ func TestBarSignsInBesideAServiceWorker(t *testing.T) {
 	b.Await(t, "navigator.serviceWorker.getRegistration('/.curfew/').then(r => r.active.scriptURL)", "/.curfew/")
 	d.Agent.MustCurfew(t, "kill", "--subject", "alice", "--reason", "<b>lost</b>")
 	b.Await(t, barText, `"<b>lost</b>"`)
+	b.Holds(t, "getComputedStyle(document.documentElement).scrollPaddingBottom != 'auto'") // despite the policy
 	window := pressInBar(t, b, "Sign in again")
 	window.PassProvider(t, d, "alice")
 	window.Await(t, bodyText, "You are signed in")

@@ -27,8 +27,13 @@
   let asking = false;
   let dismissed = ""; // the stage whose bar the user has closed
   let timer = 0;
-  /** @type {{host: HTMLElement, text: HTMLElement, link: HTMLAnchorElement} | undefined} */
+  /** @type {ReturnType<typeof makeBar> | undefined} */
   let bar;
+  /** @type {Map<Element, Animation[]>} */
+  const overrides = new Map(); // of the page's styles, to make room for the bar
+  let fittedTo = ""; // the place of the bar that they are for
+  let nextFit = 0; // by performance.now
+  const spacer = element("div", "all:initial;position:absolute;width:1px"); // lets the page scroll past the bar
 
   // With this cookie, the proxy does not take the page's own requests for activity.
   /** @param {number} seconds */
@@ -113,13 +118,16 @@
 
   function makeBar() {
     const control = "font:inherit;color:inherit;background:none;border:1px solid;border-radius:4px;" +
-      "padding:4px 12px;text-decoration:none;cursor:pointer;white-space:nowrap";
-    const host = element("div", "all:initial;position:fixed;inset:0 0 auto;z-index:2147483647");
-    const row = element("div", "display:flex;flex-wrap:wrap;gap:6px 12px;align-items:center;justify-content:center;" +
-      "padding:8px 12px;font:15px/1.4 system-ui,sans-serif;background:#ffe9a8;color:#1f2328;direction:ltr;" +
-      "box-shadow:0 1px 4px #0006;overflow-wrap:anywhere");
+      "padding:4px 12px;text-decoration:none;cursor:pointer;white-space:nowrap;flex:auto;text-align:center";
+    const host = element("div", "all:initial;position:fixed;inset:auto 0 0;z-index:2147483647");
+    const row = element("div", "display:flex;gap:10px;align-items:center;justify-content:center;" +
+      "padding:8px 12px;font:15px/1.4 system-ui,sans-serif;direction:ltr;overflow-wrap:anywhere");
+    const sign = element("span", "flex:none;width:24px;border-radius:50%;font:bold 18px/24px arial;text-align:center");
+    const controls = element("span", "display:flex;gap:6px;flex-shrink:9");
     const text = element("span", ""), link = element("a", control), close = element("button", control);
     host.id = "curfew-bar";
+    host.popover = "manual";
+    sign.ariaHidden = "true";
     row.setAttribute("role", "status");
     row.setAttribute("aria-live", "off"); // it would be read each second
     link.target = "_blank"; // this page and its websockets stay
@@ -129,9 +137,117 @@
       dismissed = status ? content(status).stage : "";
       show();
     });
-    row.append(text, link, close);
+    controls.append(link, close);
+    row.append(sign, text, controls);
     host.attachShadow({ mode: "open" }).append(row);
-    return { host, text, link };
+    return { host, row, sign, text, controls, link };
+  }
+
+  // The two looks differ in sign, weight and brightness, not only in hue.
+  const looks = {
+    soon: {
+      symbol: "!",
+      row: { background: "#ffe9a8", color: "#1f2328", fontWeight: "400", borderTop: "1px solid #9a6700" },
+      sign: { background: "#1f2328", color: "#ffe9a8" },
+    },
+    ended: {
+      symbol: "\u2212", // no entry; a cross would look like a button
+      row: { background: "#8b1a1a", color: "#fff", fontWeight: "700", borderTop: "4px double #fff" },
+      sign: { background: "#fff", color: "#8b1a1a" },
+    },
+  };
+
+  /**
+   * Overrides styles with an animation. That leaves the page's attributes alone, and every policy allows it.
+   * @param {Element} e
+   * @param {Keyframe} styles
+   * @param {CompositeOperation} [composite]
+   */
+  function override(e, styles, composite) {
+    const animation = e.animate([styles, styles], { fill: "forwards", composite });
+    overrides.set(e, [...(overrides.get(e) ?? []), animation]);
+  }
+
+  /** @typedef {"page" | "pane" | "none"} Scroller what the user can scroll to move an element */
+
+  /**
+   * Moves or shortens an element, as if the window ended at the bar.
+   * @param {HTMLElement} e
+   * @param {Scroller} scroller
+   * @param {DOMRect} strip the place of the bar
+   */
+  function fit(e, scroller, strip) {
+    const box = e.getBoundingClientRect(), style = getComputedStyle(e);
+    const fixed = style.position === "fixed", sticky = style.position === "sticky";
+    const covered = box.bottom > strip.top + 1 && box.top < strip.bottom;
+    const lowButton = fixed && box.top > strip.bottom / 2; // a footer must not move onto it
+    if (!covered && !lowButton) return;
+    if (sticky && style.bottom !== "auto") return override(e, { bottom: `${strip.height}px` }, "add");
+    const pinned = fixed || (style.position === "absolute" && (e.offsetParent ?? e) === document.body);
+    if (pinned) override(e, { marginBottom: `${strip.height}px` }, "add"); // enough if it hangs on the lower edge
+
+    const excess = () => { // a tall element may have left the window at the top by now
+      const { top, bottom } = e.getBoundingClientRect();
+      return Math.max(bottom - strip.top, Math.min(box.top, 0) - top);
+    };
+    const overlap = excess();
+    if (overlap < 1 || overlap > strip.height + 1) return;
+    const fillsWindow = overlap > strip.height - 1 && (sticky || scrollY === 0);
+    if (box.height > strip.bottom / 2 && (scroller === "none" || fillsWindow)) {
+      const height = `${parseFloat(style.height) - overlap}px`;
+      if (parseFloat(style.minHeight) > parseFloat(height)) override(e, { minHeight: height });
+      if (excess() > 1) override(e, { maxHeight: height });
+    } else if (pinned && scroller === "none") {
+      override(e, { marginTop: `${-overlap}px` }, "add"); // a menu
+    }
+  }
+
+  /**
+   * Fits an element, and then its descendants: most of them have followed it by then.
+   * @param {Element} e
+   * @param {Scroller} scroller
+   * @param {DOMRect} strip
+   * @returns {number} the lowest edge of those that scroll with the page
+   */
+  function fitTree(e, scroller, strip) {
+    const { display, position, overflowY } = getComputedStyle(e);
+    if (!(e instanceof HTMLElement) || e === bar?.host || e === spacer || display === "none") return 0;
+    if (position === "fixed") scroller = "none";
+    if (scroller !== "pane" && !overrides.has(e)) fit(e, scroller, strip);
+    let lowest = scroller === "page" ? e.getBoundingClientRect().bottom : 0;
+    const root = document.documentElement;
+    const scrollsWindow = e === root || (e === document.body && getComputedStyle(root).overflowY === "visible");
+    if (/hidden|clip/.test(overflowY) && scroller === "page") scroller = "none";
+    if (/auto|scroll/.test(overflowY) && !scrollsWindow) scroller = "pane";
+    for (const child of [...e.children, ...(e.shadowRoot?.children ?? [])]) {
+      lowest = Math.max(lowest, fitTree(child, scroller, strip));
+    }
+    return lowest;
+  }
+
+  // Keeps the page clear of the bar, or restores it. At the lower edge, the bar changes none of the page's coordinates.
+  function makeRoom() {
+    const strip = bar?.host.isConnected ? bar.host.getBoundingClientRect() : undefined;
+    const place = JSON.stringify(strip) ?? "", moved = place !== fittedTo, before = overrides.size;
+    const start = performance.now();
+    if (!moved && start < nextFit) return;
+    fittedTo = place;
+    for (const [e, animations] of overrides) {
+      if (!moved && e.getClientRects().length) continue;
+      for (const animation of animations) animation.cancel();
+      overrides.delete(e);
+    }
+    if (strip) {
+      const root = document.documentElement;
+      spacer.style.top = `${fitTree(root, "page", strip) + scrollY}px`;
+      spacer.style.height = `${strip.height}px`;
+      if (!spacer.isConnected) root.append(spacer);
+      if (moved) override(root, { scrollPaddingBottom: spacer.style.height }); // for the keyboard's focus
+    } else {
+      spacer.remove();
+    }
+    nextFit = start + 50 * (performance.now() - start); // a large page must stay responsive
+    if (moved || overrides.size > before) dispatchEvent(new Event("resize")); // for layouts that a script computes
   }
 
   function show() {
@@ -141,8 +257,16 @@
     }
     const { stage, text, action } = content(status);
     if (!stage) dismissed = "";
-    if (stage === dismissed || window !== window.top) return bar?.host.remove();
+    if (stage === dismissed || window !== window.top) {
+      bar?.host.remove();
+      return makeRoom();
+    }
     bar ??= makeBar();
+    const look = stage === "ended" ? looks.ended : looks.soon;
+    Object.assign(bar.row.style, look.row);
+    Object.assign(bar.sign.style, look.sign);
+    bar.controls.style.flexWrap = stage === "ended" ? "wrap" : "nowrap"; // a reason needs the width of a phone
+    bar.sign.textContent = look.symbol;
     bar.text.textContent = text;
     bar.link.textContent = action;
     bar.link.hidden = !action;
@@ -150,6 +274,8 @@
     // All that is outside a modal dialog ignores clicks.
     const parent = [...document.querySelectorAll("dialog:modal")].pop() ?? document.documentElement;
     if (bar.host.parentNode !== parent) parent.append(bar.host);
+    if (parent !== document.documentElement) bar.host.togglePopover?.(true); // or a dialog's transform would move it
+    if (!document.hidden) makeRoom();
   }
 
   // The application's service worker must not answer the pages of a sign-in. The one with the longer scope wins.
