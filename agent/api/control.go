@@ -83,6 +83,8 @@ type ConnectionInfo struct {
 	LastActive        time.Time      `json:"last_active"`
 	// User is the name that lists show for Subject: the user name, the email address or the subject.
 	User string `json:"user,omitempty"`
+	// Issuer is the issuer of Subject. Older nodes and kill --local leave it empty.
+	Issuer string `json:"issuer,omitempty"`
 }
 
 // Types of events.

@@ -98,7 +98,7 @@ func (v *TableView) Connection(s session.Session, c *session.Connection) api.Con
 		ID: c.ID, Session: c.Session(), Subject: s.Identity.Subject, Service: c.Service, Source: c.Source,
 		Client: client, Upstream: upstream,
 		BytesFromClient: c.Activity.BytesFromClient.Load(), BytesFromUpstream: c.Activity.BytesFromUpstream.Load(),
-		Opened: c.Opened, LastActive: v.lastActive(c), User: s.Identity.Label(),
+		Opened: c.Opened, LastActive: v.lastActive(c), User: s.Identity.Label(), Issuer: s.Identity.Issuer,
 	}
 }
 

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -52,16 +52,20 @@ after the list if a node does not answer or is too old.`,
 
 var connectionColumns = []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OPENED", "ACTIVE", "SENT", "RECEIVED"}
 
-func connectionCells(c api.ConnectionInfo) []string {
-	return []string{c.Session.Short(), cmp.Or(c.User, c.Subject), c.Service, c.Source.String(),
+func connectionCells(c api.ConnectionInfo, names namesakes.Index) []string {
+	return []string{c.Session.Short(), names.User(c), c.Service, c.Source.String(),
 		c.Upstream.Tuple.Remote.String(), text.Ago(c.Opened), text.Ago(c.LastActive),
 		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream)}
 }
 
 func (a *app) printConnections(list []api.ConnectionInfo) error {
+	names := namesakes.Index{}
+	for _, c := range list {
+		names.AddConnection(c)
+	}
 	t := newTable(a.out, connectionColumns...)
 	for _, c := range list {
-		t.row(connectionCells(c)...)
+		t.row(connectionCells(c, names)...)
 	}
 	return t.flush()
 }
@@ -75,9 +79,13 @@ func (a *app) listClusterConnections(ctx context.Context, f control.ConnectionFi
 	if a.json() {
 		err = a.printJSON(res)
 	} else {
+		names := namesakes.Index{}
+		for _, c := range res.Connections {
+			names.AddConnection(c.ConnectionInfo)
+		}
 		t := newTable(a.out, append([]string{"NODE"}, connectionColumns...)...)
 		for _, c := range res.Connections {
-			t.row(append([]string{c.Node}, connectionCells(c.ConnectionInfo)...)...)
+			t.row(append([]string{c.Node}, connectionCells(c.ConnectionInfo, names)...)...)
 		}
 		err = t.flush()
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -76,18 +77,22 @@ func (a *app) printStatements(res api.KillResult, local bool) {
 
 // printMatched lists the sessions that a dry run found, with or without connections.
 func (a *app) printMatched(ctx context.Context, res api.KillResult) error {
-	conns, subjects := map[session.ID]int{}, map[session.ID]string{}
+	conns, users, names := map[session.ID]int{}, map[session.ID]session.Identity{}, namesakes.Index{}
 	for _, c := range res.Connections {
 		conns[c.Session]++
-		subjects[c.Session] = cmp.Or(c.User, c.Subject)
+		users[c.Session] = session.Identity{Issuer: c.Issuer, Subject: cmp.Or(c.User, c.Subject)}
+		names.AddConnection(c.ConnectionInfo)
+	}
+	listed := res.Sessions[:min(len(res.Sessions), maxListed)]
+	for _, id := range listed {
+		if s, err := a.client().Session(ctx, id.String()); err == nil { // it may have ended, or the agent may hang
+			users[id] = s.Identity
+			names.Add(s.Identity.Label(), s.Identity.Issuer)
+		}
 	}
 	t := newTable(a.out, "SESSION", "WHO", "CONNECTIONS")
-	for _, id := range res.Sessions[:min(len(res.Sessions), maxListed)] {
-		name := subjects[id]
-		if s, err := a.client().Session(ctx, id.String()); err == nil { // it may have ended, or the agent may hang
-			name = who(s)
-		}
-		t.row(id.Short(), name, strconv.Itoa(conns[id]))
+	for _, id := range listed {
+		t.row(id.Short(), who(users[id], names), strconv.Itoa(conns[id]))
 	}
 	if err := t.flush(); err != nil {
 		return err
@@ -104,13 +109,17 @@ func (a *app) printKilledConnections(list []api.KilledConnection) error {
 	}
 	list = slices.Clone(list)
 	slices.SortStableFunc(list, func(x, y api.KilledConnection) int { return cmp.Compare(severity(x), severity(y)) })
+	names := namesakes.Index{}
+	for _, c := range list {
+		names.AddConnection(c.ConnectionInfo)
+	}
 	t := newTable(a.out, "SESSION", "WHO", "SERVICE", "FROM", "TO", "OUTCOME")
 	for _, c := range list[:min(len(list), maxListed)] {
 		outcome := c.Outcome
 		if c.Error != "" {
 			outcome += ": " + c.Error
 		}
-		t.row(c.Session.Short(), cmp.Or(c.User, c.Subject), c.Service, address(c.Source),
+		t.row(c.Session.Short(), names.User(c.ConnectionInfo), c.Service, address(c.Source),
 			address(c.Upstream.Tuple.Remote), outcome)
 	}
 	if err := t.flush(); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
@@ -172,22 +173,23 @@ any name. A lock without them holds for its name or group.`,
 				return a.printJSON(list)
 			}
 			t := newTable(a.out, "ID", "WHO", "SUBJECTS", "CREATED", "ENDS", "BY", "REASON")
+			names := namesakes.InLocks(list)
 			for _, l := range list {
 				ends := "when lifted"
 				if !l.Expires.IsZero() {
 					ends = text.In(time.Until(l.Expires))
 				}
-				t.row(l.ID, l.Target(), lockedSubjects(&l), text.Ago(l.Created), ends, l.By, l.Reason)
+				t.row(l.ID, names.Target(&l), lockedSubjects(&l, names), text.Ago(l.Created), ends, l.By, l.Reason)
 			}
 			return t.flush()
 		},
 	}
 }
 
-func lockedSubjects(l *api.Lock) string {
+func lockedSubjects(l *api.Lock, names namesakes.Index) string {
 	subjects := make([]string, len(l.Users))
 	for i, u := range l.Users {
-		subjects[i] = u.Subject
+		subjects[i] = u.Subject + names.Suffix(u.Label(), u.Issuer)
 	}
 	slices.Sort(subjects)
 	return strings.Join(slices.Compact(subjects), ", ") // two issuers can have the same subject
@@ -205,7 +207,7 @@ func (a *app) printLock(l *api.Lock) {
 // lockedWho returns the target of a lock, with its subjects if they differ from that.
 func lockedWho(l *api.Lock) string {
 	who := l.Target()
-	if subjects := lockedSubjects(l); subjects != "" && subjects != who {
+	if subjects := lockedSubjects(l, namesakes.InLocks([]api.Lock{*l})); subjects != "" && subjects != who {
 		who += " (" + subjects + ")"
 	}
 	return who

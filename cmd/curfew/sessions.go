@@ -12,6 +12,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -70,6 +72,7 @@ func (a *app) listSessions(c *cobra.Command, f listFlags) error {
 		return a.printJSON(list)
 	}
 	t := newTable(a.out, "ID", "WHO", "METHOD", "CREATED", "ENDS", "IDLE", "CONNECTIONS", "SENT", "RECEIVED", "STATE")
+	names := namesakes.InSessions(list)
 	for _, s := range list {
 		ends, idle := text.In(s.Left.Duration()), "-"
 		if s.IdleTimeout > 0 {
@@ -78,18 +81,19 @@ func (a *app) listSessions(c *cobra.Command, f listFlags) error {
 		if s.State != api.StateLive {
 			ends, idle = "-", "-"
 		}
-		t.row(s.ID.Short(), who(s), s.Method, text.Ago(s.Created), ends, idle, strconv.Itoa(s.Connections),
-			text.Bytes(s.BytesFromClient), text.Bytes(s.BytesFromUpstream), stateText(s))
+		t.row(s.ID.Short(), who(s.Identity, names), s.Method, text.Ago(s.Created), ends, idle,
+			strconv.Itoa(s.Connections), text.Bytes(s.BytesFromClient), text.Bytes(s.BytesFromUpstream), stateText(s))
 	}
 	return t.flush()
 }
 
 // who returns the name of the user with the subject, because users can choose their names. --subject takes both.
-func who(s api.SessionInfo) string {
-	if d := s.Identity.Label(); d != s.Identity.Subject {
-		return fmt.Sprintf("%s (%s)", d, s.Identity.Subject)
+func who(user session.Identity, names namesakes.Index) string {
+	provider := names.Suffix(user.Label(), user.Issuer)
+	if d := user.Label(); d != user.Subject {
+		return fmt.Sprintf("%s (%s)", d, user.Subject) + provider
 	}
-	return s.Identity.Subject
+	return user.Subject + provider
 }
 
 func stateText(s api.SessionInfo) string {

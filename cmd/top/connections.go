@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -53,9 +54,17 @@ func (m *model) connectionTable() *table {
 	if inCluster {
 		t.columns = slices.Insert(t.columns, nodeColumn, column{"NODE", 12})
 	}
+	names := namesakes.Index{}
 	for _, c := range m.connections {
+		names.AddConnection(c.ConnectionInfo)
+	}
+	for _, c := range m.connections {
+		who := names.User(c.ConnectionInfo)
+		if who != cmp.Or(c.User, c.Subject) {
+			t.widenFor(who)
+		}
 		r := m.connectionRates.perSecond[connectionID{c.Node, c.ID}]
-		cells := []string{cmp.Or(c.User, c.Subject), c.Service, rate(r.in), rate(r.out),
+		cells := []string{who, c.Service, rate(r.in), rate(r.out),
 			text.Bytes(c.BytesFromClient + c.BytesFromUpstream), text.Ago(c.Opened), text.Ago(c.LastActive),
 			c.Source.String()}
 		if inCluster {

@@ -127,7 +127,7 @@ func (m *model) pressInDialog(key tea.KeyPressMsg) tea.Cmd {
 			}
 			req.Reason = d.reason
 			r, err := m.kill(req)
-			return killed{d.of.Identity.Label(), r, err}
+			return killed{d.of.name(), r, err}
 		}
 	default:
 		d.reason = edit(d.reason, key)
@@ -156,7 +156,7 @@ func (d *dialog) view(width int) string {
 		reminder = warning.Render("Nothing has ended yet. Press ctrl+k.")
 	}
 	return question.Width(width).Render(strings.Join([]string{
-		bold.Render("End " + what + " of " + text.Clean(d.of.Identity.Label()) + "?"), "", found, "",
+		bold.Render("End " + what + " of " + text.Clean(d.of.name()) + "?"), "", found, "",
 		"Reason: " + text.Clean(d.reason) + "█", reminder,
 		bad.Render("ctrl+k") + " ends " + what + "    esc: do nothing",
 		bad.Render("ctrl+l") + " ends all sessions of the user, and refuses new ones",

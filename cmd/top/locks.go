@@ -11,6 +11,7 @@ import (
 	tea "charm.land/bubbletea/v2"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -23,12 +24,17 @@ type locker interface {
 func (m *model) lockTable() *table {
 	t := &table{width: m.width, empty: "nobody is locked out",
 		columns: []column{{"WHO", 28}, {"SINCE", 10}, {"ENDS", 14}, {"BY", 24}, {"REASON", 0}}}
+	names := namesakes.InLocks(m.locks)
 	for _, l := range m.shownLocks() {
+		who := names.Target(&l)
+		if who != l.Target() {
+			t.widenFor(who)
+		}
 		ends := "when lifted"
 		if !l.Expires.IsZero() {
 			ends = text.In(time.Until(l.Expires))
 		}
-		t.add(plain, l.Target(), text.Ago(l.Created), ends, l.By, l.Reason)
+		t.add(plain, who, text.Ago(l.Created), ends, l.By, l.Reason)
 	}
 	t.total = len(t.rows)
 	return t

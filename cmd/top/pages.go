@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -83,6 +84,10 @@ func isMember(n api.NodeInfo) bool { return n.State != api.NodeLeft && n.State !
 // eventTable has the newest event first.
 func (m *model) eventTable() *table {
 	t := &table{width: m.width, empty: "nothing has happened yet", columns: []column{{"TIME", 9}, {"EVENT", 10}, {"WHO", 16}, {"WHAT", 0}}}
+	names := namesakes.Index{}
+	for _, e := range m.events {
+		names.Add(e.User().Label(), e.Issuer)
+	}
 	for _, e := range slices.Backward(m.events) {
 		style, name, reason := warning, e.Type, strings.ReplaceAll(string(e.Reason), "-", " ")
 		switch e.Type {
@@ -101,6 +106,10 @@ func (m *model) eventTable() *table {
 			reason = strings.TrimSpace(reason + " by " + e.By)
 		}
 		who := e.User().Label()
+		if provider := names.Suffix(who, e.Issuer); provider != "" {
+			who += provider
+			t.widenFor(who)
+		}
 		if who == "" && e.By == "" && e.Source.IsValid() {
 			who = e.Source.Addr().String()
 		}

@@ -121,3 +121,21 @@ func TestOnlyKeysAreActivity(t *testing.T) {
 		t.Errorf("%v, want %v", active, want)
 	}
 }
+
+func TestNamesakesHaveTheirProviders(t *testing.T) {
+	a := &lockingAgent{agent: newAgent()}
+	for i, issuer := range []string{"https://login.example.com/staff", "https://login.example.com/guests"} {
+		a.sessions[i].Identity.Issuer, a.sessions[i].Identity.Subject = issuer, "alice"
+		a.locks = append(a.locks, api.Lock{Users: []api.LockedUser{{Issuer: issuer, Subject: "alice"}}})
+	}
+	s := newScreen(t, a.agent, false)
+	s.Agent = a
+	for _, page := range []string{"2", "5", "1"} {
+		s.press(page)
+		s.check(t, "page "+page, "alice at login.example.com/staff", "alice at login.example.com/guests")
+	}
+	s.events = []api.Event{{Issuer: "https://a.example", Subject: "eve"}, {Issuer: "https://b.example", Subject: "eve"}}
+	s.expect(t, "eve at b.example", "eve at a.example")
+	s.press("k")
+	s.expect(t, "End the session of alice at login.example.com/staff?")
+}

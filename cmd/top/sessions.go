@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -20,7 +21,10 @@ type entry struct {
 	api.SessionInfo                   // of a person: the first
 	all             []api.SessionInfo // the sessions of a person; nil in the row of a session
 	below           bool              // the row of its person is above it
+	provider        string            // follows the name of a person with a namesake
 }
+
+func (e entry) name() string { return e.Identity.Label() + e.provider }
 
 // person identifies a user.
 type person struct{ issuer, subject string }
@@ -54,13 +58,15 @@ func byPerson(sessions []api.SessionInfo) (rows []entry) {
 		}
 		of[who] = append(of[who], s)
 	}
+	names := namesakes.InSessions(sessions)
 	for _, who := range order {
+		provider := names.Suffix(of[who][0].Identity.Label(), who.issuer)
 		several := len(of[who]) > 1
 		if several {
-			rows = append(rows, entry{SessionInfo: of[who][0], all: of[who]})
+			rows = append(rows, entry{SessionInfo: of[who][0], all: of[who], provider: provider})
 		}
 		for _, s := range of[who] {
-			rows = append(rows, entry{SessionInfo: s, below: several})
+			rows = append(rows, entry{SessionInfo: s, below: several, provider: provider})
 		}
 	}
 	return rows
@@ -74,7 +80,10 @@ func (m *model) sessionTable() *table {
 	t := &table{width: m.width, total: m.total, empty: "nobody is signed in",
 		columns: []column{{"WHO", 20}, {connected, 0}, {"TIME LEFT", 25}, {"RATE", 11}, {"GROUPS", 16}, {"FROM", 16}}}
 	for _, e := range m.people {
-		who, groups := e.Identity.Label(), groupsCell(e.Identity.Groups)
+		who, groups := e.name(), groupsCell(e.Identity.Groups)
+		if e.provider != "" {
+			t.widenFor(who)
+		}
 		if e.all != nil {
 			t.add(plain, who, text.Count(len(e.all), "session"), "", "", groups, "")
 			continue

@@ -38,6 +38,12 @@ func (t *table) add(style lipgloss.Style, cells ...string) {
 	t.rows = append(t.rows, row{style, cells})
 }
 
+// widenFor makes room in the column WHO for a name with a provider, which a cut would remove.
+func (t *table) widenFor(name string) {
+	i := slices.IndexFunc(t.columns, func(c column) bool { return c.title == "WHO" })
+	t.columns[i].width = max(t.columns[i].width, min(lipgloss.Width(name), t.width*2/3))
+}
+
 // matching removes the rows without a text, and returns t.
 func (t *table) matching(filter string) *table {
 	t.rows = slices.DeleteFunc(t.rows, func(r row) bool {

@@ -58,7 +58,8 @@ func (a *agent) FindSessions(_ context.Context, f control.Filter) (list []api.Se
 func (a *agent) FindConnections(_ context.Context, f control.Filter) (list []api.ConnectionInfo, total int, err error) {
 	for i, s := range a.sessions {
 		if strings.Contains(s.ID.String(), f.Text) {
-			list = append(list, api.ConnectionInfo{ID: uint64(i), Subject: s.Identity.Subject, Service: "redis", BytesFromUpstream: s.BytesFromUpstream})
+			list = append(list, api.ConnectionInfo{ID: uint64(i), Issuer: s.Identity.Issuer, Subject: s.Identity.Subject,
+				Service: "redis", BytesFromUpstream: s.BytesFromUpstream})
 		}
 	}
 	return list, len(list), a.err

@@ -26,11 +26,11 @@ var ours = map[string][]string{
 		"agent", "cmd/client", "cmd/top", "agent/audit/trail", "agent/terminator", "agent/rundir", // what the commands call
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
-		"internal/shell",
+		"internal/shell", "cmd/internal/namesakes",
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
-	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text"},
+	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes"},
 	"cmd/client":      {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", "internal/shell"}, // config decodes text files
 
 	"cmd/internal/demo": {
@@ -42,6 +42,7 @@ var ours = map[string][]string{
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
 	"cmd/internal/logbuffer":  {},
+	"cmd/internal/namesakes":  {"agent/api"},
 	"agent/internal/textfile": {},
 	"agent/internal/spelling": {},
 
