@@ -47,6 +47,7 @@ func TestDashboardInAnEmergency(t *testing.T) {
 	testPhone(t, b)
 	testEnter(t, b, agent)
 	testMissingNodes(t, b)
+	testNamesakes(t, b, agent)
 	checkNoFault(t, b, agent)
 	for _, command := range []string{"sessions --all", "connections", "connections --all-nodes", "locks", "audit",
 		"events", "kill --dry-run --group a" + override} {
@@ -127,4 +128,36 @@ func testMissingNodes(t *testing.T, b *sso.Tab) {
 		const note = document.getElementById("connections-missing");
 		return !note.hidden && note.textContent.startsWith("No answer from gw-2. Too old to be asked: gw-3.");
 	})`)
+}
+
+// testNamesakes gives the administrator a namesake. The other lists get theirs from canned answers.
+func testNamesakes(t *testing.T, b *sso.Tab, agent *harness.Agent) {
+	t.Helper()
+	if r := agent.MustCurfew(t, "connections", "-o", "json"); !strings.Contains(r.Stdout, `"issuer": "control"`) {
+		t.Errorf("connections have no issuer: %s", r.Stdout)
+	}
+	const name = "carol@example.com"
+	agent.CreateSession(t, name, time.Hour)
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#sessions']")))
+	b.PressInRow(t, "End the session of "+name+" at control")
+	b.Await(t, "document.getElementById('events').textContent", name+" at control signed in")
+	b.Shows(t, "#kill-title", name+" at control?")
+	b.Do(t, chromedp.KeyEvent(kb.Escape))
+
+	b.Eval(t, `(real => {
+		const users = ["https://a.example/1", "https://a.example/2", "https://b.example/1"]
+			.map(issuer => ({issuer, subject: "dan"})).concat({issuer: "https://b.example/1", subject: "eve"});
+		const now = new Date(), c = {service: "db", node: "gw", opened: now, last_active: now,
+			bytes_from_client: 0, bytes_from_upstream: 0};
+		window.fetch = async (url, ...rest) => {
+			if (/locks/.test(url)) return Response.json(users.map(u => ({users: [u], by: "root", created: now})));
+			if (/connections/.test(url)) return Response.json({connections: users.map(u => ({...u, ...c}))});
+			return real(url, ...rest);
+		};
+	})(fetch)`)
+	for _, view := range []string{"connections", "locks"} {
+		b.Do(t, chromedp.Click(chromedp.CSS("a[href='#"+view+"']")))
+		b.Await(t, "[...document.querySelectorAll('#"+view+" td:first-child')].map(e => e.textContent) + '.'",
+			"dan at a.example/1,dan at a.example/2,dan at b.example,eve.")
+	}
 }

@@ -20,8 +20,10 @@ func testLocksView(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	click := func(selector string) chromedp.Action[chromedp.Void] { return chromedp.Click(chromedp.CSS(selector)) }
 	b.Do(t, click("a[href='#sessions']"))
 	b.PressInRow(t, "End the session of bob")
-	b.Do(t, click("#kill-lock"),
-		chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")), click("#kill-confirm"),
+	b.Do(t, click("#kill-lock"), chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")))
+	b.Shows(t, "#kill-title", "Lock out bob?")
+	b.Shows(t, "#kill-confirm", "Lock out")
+	b.Do(t, click("#kill-confirm"),
 		click("a[href='#locks']"), chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock bob']")))
 	b.Shows(t, "#notice", "The lock is made", "1 session ended")
 

@@ -1,8 +1,8 @@
 // The live connections of all nodes, those with the most traffic first.
 
 import { get } from "./api.js";
-import { isolate } from "./bidi.js";
 import { byID, bytes, count, duration, element, fill } from "./dom.js";
+import { label, namesakes } from "./label.js";
 
 const limit = 100;
 
@@ -31,17 +31,20 @@ export function showConnections({ connections, total, silent_nodes: silent, outd
   byID("connections-missing").textContent = `${missing} Their connections are not in this list.`;
   const nobody = missing ? "Nobody is connected to the other nodes." : "Nobody is connected.";
   const none = element("td", { className: "empty", colSpan: 6 }, filter ? "No connection matches the filter." : nobody);
-  fill("connections", connections.length ? connections.map(row) : [element("tr", {}, none)]);
+  const users = connections.map((c) => ({ issuer: c.issuer, subject: c.subject, user_name: c.user }));
+  const suffix = namesakes(users);
+  const rows = connections.map((c, i) => row(c, label(users[i]) + suffix(users[i])));
+  fill("connections", rows.length ? rows : [element("tr", {}, none)]);
   const part = `the busiest ${count(connections.length)} of ${count(total)}`;
   byID("connections-shown").textContent = total > connections.length ? part : "";
 }
 
 const secondsSince = (time) => (Date.now() - new Date(time)) / 1000;
 
-function row(c) {
+function row(c, name) {
   const quiet = secondsSince(c.last_active);
   return element("tr", {},
-    element("td", {}, isolate(c.user || c.subject), element("small", {}, c.source)),
+    element("td", {}, name, element("small", {}, c.source)),
     element("td", {}, element("span", { className: "chip" }, c.service), element("small", {}, `on ${c.node}`)),
     element("td", {}, duration(secondsSince(c.opened))),
     element("td", {}, quiet < 2 ? "now" : `${duration(quiet)} ago`),

@@ -3,7 +3,7 @@
 import { follow } from "./api.js";
 import { isolate } from "./bidi.js";
 import { byID, clock, count, element, words } from "./dom.js";
-import { label } from "./label.js";
+import { label, namesakes } from "./label.js";
 
 const keptRecent = 8;
 const keptAll = 500;
@@ -12,7 +12,22 @@ const retryDelay = 3000; // ms
 // quiet events are too frequent for the short list.
 const quiet = new Set(["connection-opened", "connection-closed", "kill"]); // each session of a kill has an event of its own
 
-const who = (event) => label(event) || (event.session ? `session ${event.session.slice(0, 8)}` : "");
+/** @type {Map<string, Map<string | undefined, import("./label.js").User>>} */
+const seen = new Map(); // the users of the last events, by name and issuer
+
+/**
+ * who names the user of an event, with the provider if an earlier event was about a namesake.
+ * @param {import("./label.js").User & {session?: string}} event
+ * @returns {string}
+ */
+function who(event) {
+  const name = label(event);
+  if (!name) return event.session ? `session ${event.session.slice(0, 8)}` : "";
+  const users = (seen.get(name) ?? new Map()).set(event.issuer, event);
+  seen.set(name, users);
+  if (seen.size > keptAll) seen.delete(seen.keys().next().value);
+  return name + namesakes([...users.values()])(event);
+}
 
 const describe = {
   "session-created": (e) => ["", `${who(e)} signed in`],

@@ -4,10 +4,10 @@ import { post } from "./api.js";
 import { caveats } from "./caveats.js";
 import { byID, notify, plural, took } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
-import { label } from "./label.js";
 import { statements } from "./statements.js";
 
 let selected; // the session of the dialog
+let name = ""; // of its user, as the list shows it
 let latest = 0; // the number of the last preview, because answers can overtake each other
 
 function request() {
@@ -21,10 +21,10 @@ async function preview() {
   const confirm = byID("kill-confirm");
   const number = ++latest;
   const all = byID("kill-subject").checked || byID("kill-lock").checked;
-  byID("kill-title").textContent = `End ${all ? "all sessions" : "the session"} of ${label(selected.identity)}?`;
+  byID("kill-title").textContent = `End ${all ? "all sessions" : "the session"} of ${name}?`;
   confirm.textContent = all ? "End all sessions" : "End session";
   if (byID("kill-lock").checked) {
-    byID("kill-title").textContent = `Lock ${label(selected.identity)} out?`;
+    byID("kill-title").textContent = `Lock out ${name}?`;
     confirm.textContent = "Lock out";
   }
   confirm.disabled = true;
@@ -66,15 +66,15 @@ async function end() {
     const { text, bad } = outcome(await post("kill", { ...request(), reason: byID("kill-reason").value }));
     notify(text, bad);
   } catch (error) {
-    notify(`Not ended: ${error.message}`, true);
+    notify(`${byID("kill-lock").checked ? "Not locked" : "Not ended"}: ${error.message}`, true);
   }
 }
 
 // openKill asks whether to end a session, or all of its user. done is called after the kill.
-export function openKill(session, done, all) {
+export function openKill(session, user, done, all) {
   selected = session;
+  name = user;
   const dialog = byID("kill");
-  const name = label(session.identity);
   byID("kill-every").lastElementChild.textContent = `All sessions of ${name}`;
   byID("kill-subject").checked = all;
   byID("kill-lock").checked = false;

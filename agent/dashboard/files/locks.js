@@ -5,14 +5,14 @@ import { isolate } from "./bidi.js";
 import { duration, element, notify } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
 import { outcome } from "./kill.js";
-import { label } from "./label.js";
+import { label, namesakes } from "./label.js";
 
 /**
  * @typedef {object} Lock
  * @property {string} id
  * @property {string} [subject]
  * @property {string} [group]
- * @property {{subject: string, user_name?: string, email?: string}[]} [users]
+ * @property {import("./label.js").User[]} [users]
  * @property {string} by
  * @property {string} [reason]
  * @property {string} created
@@ -46,7 +46,8 @@ export async function loadLocks(mayKill) {
   const none = element("tr", {}, element("td", { className: "empty", colSpan: 4 }, "Nobody is locked out."));
   const focused = /** @type {HTMLElement | null} */ (document.activeElement)?.dataset?.lock;
   const rows = input("locks");
-  const now = locks.length ? locks.map((lock) => row(lock, mayKill)) : [none];
+  const suffix = namesakes(locks.flatMap((lock) => lock.users ?? []));
+  const now = locks.length ? locks.map((lock) => row(lock, suffix, mayKill)) : [none];
   input("lock-open").hidden = !mayKill;
   // A button that is replaced while it is pressed loses the click.
   if (now.length === rows.children.length && now.every((tr, i) => tr.isEqualNode(rows.children[i]))) return;
@@ -56,15 +57,18 @@ export async function loadLocks(mayKill) {
 
 /**
  * @param {Lock} lock
+ * @param {ReturnType<typeof namesakes>} suffix
  * @param {boolean} mayKill
  * @returns {HTMLElement}
  */
-function row(lock, mayKill) {
-  const name = target(lock);
-  const subjects = (lock.users ?? []).map((u) => isolate(u.subject)).filter((subject) => subject !== name).join(", ");
+function row(lock, suffix, mayKill) {
+  const users = lock.users ?? [];
+  const name = target(lock) + (lock.subject || lock.group ? "" : suffix(users[0] ?? {}));
+  const subjects = users.map((u) => isolate(u.subject) + suffix(u)).filter((subject) => subject !== name).join(", ");
   const ends = lock.expires ? `in ${duration((Date.parse(lock.expires) - Date.now()) / 1000)}` : "when lifted";
   const made = `${isolate(lock.by)} · ${new Date(lock.created).toLocaleString("en-GB")}`;
-  const lift = element("button", { type: "button", ariaLabel: `Unlock ${name}`, onclick: () => askToLift(lock) }, "Unlock");
+  const lift = element("button", { type: "button", ariaLabel: `Unlock ${name}` }, "Unlock");
+  lift.onclick = () => askToLift(lock, name);
   lift.dataset.lock = lock.id;
   const until = element("td", {}, ends);
   until.dataset.title = "Ends";
@@ -98,14 +102,17 @@ function ask(id, failed, act) {
   box.showModal();
 }
 
-/** @param {Lock} lock */
-function askToLift(lock) {
-  input("unlock-title").textContent = `Lift the lock on ${target(lock)}?`;
+/**
+ * @param {Lock} lock
+ * @param {string} name of its target, as the list shows it
+ */
+function askToLift(lock, name) {
+  input("unlock-title").textContent = `Lift the lock on ${name}?`;
   ask("unlock", "Not unlocked", async () => {
     /** @type {{nodes?: {name: string, state: string}[]}} */
     const result = await post("unlock", { id: lock.id, reason: input("unlock-reason").value });
     const silent = (result.nodes ?? []).filter((n) => n.state !== "acknowledged").map((n) => n.name);
-    const lifted = `The lock on ${target(lock)} is lifted`;
+    const lifted = `The lock on ${name} is lifted`;
     return { text: silent.length ? `${lifted}, but not yet on ${silent.join(", ")}.` : `${lifted}.`, bad: silent.length > 0 };
   });
 }

@@ -4,7 +4,7 @@ import { list } from "./api.js";
 import { byID, bytes, count, duration, element, fill, plural } from "./dom.js";
 import { groupsOf } from "./groups.js";
 import { openKill } from "./kill.js";
-import { label } from "./label.js";
+import { label, namesakes } from "./label.js";
 
 const pageSize = 100;
 const soon = 600; // seconds, as session.WarnBefore
@@ -22,7 +22,9 @@ export async function loadSessions(mayKill) {
   const focused = document.activeElement?.dataset?.key;
   const whole = total === items.length && query.get("filter") === "";
   const ended = mayKill ? () => loadSessions(mayKill) : null;
-  fill("sessions", items.length ? byPerson(items).flatMap((sessions) => rows(sessions, whole, ended)) : [empty()]);
+  const suffix = namesakes(items.map((s) => s.identity));
+  const people = byPerson(items).flatMap((sessions) => rows(sessions, suffix(sessions[0].identity), whole, ended));
+  fill("sessions", items.length ? people : [empty()]);
   byID("shown").textContent = total > items.length ? `${count(items.length)} of ${count(total)} sessions` : "";
   if (focused) (byID("sessions").querySelector(`[data-key="${focused}"]`) || byID("filter")).focus(); // it can be over
 }
@@ -55,16 +57,17 @@ function empty() {
 /**
  * rows returns the row of a person, and one for each session.
  * @param {Session[]} sessions of one person
+ * @param {string} provider follows the name
  * @param {boolean} whole the person has no others
  * @param {(() => void) | null} ended is called after a kill; null: there are no buttons
  * @returns {HTMLTableRowElement[]}
  */
-function rows(sessions, whole, ended) {
+function rows(sessions, provider, whole, ended) {
   const [first] = sessions;
-  const name = label(first.identity);
+  const name = label(first.identity) + provider;
   const several = sessions.length > 1;
   const button = (s, all, ariaLabel) => {
-    const onclick = () => openKill(s, ended, all);
+    const onclick = () => openKill(s, name, ended, all);
     const end = element("button", { type: "button", className: "end", ariaLabel, onclick }, all ? "End all" : "End");
     end.dataset.key = all ? `all-${s.id}` : s.id;
     return ended ? end : "";
