@@ -48,7 +48,8 @@ type AuditRecord struct {
 	// Kill is the result of a kill. It is nil for other actions.
 	Kill *AuditedKill `json:"kill,omitempty"`
 	// Sessions takes the place of Session and the user's names in an end that a large order has given to several.
-	Sessions []AuditedSession `json:"sessions,omitempty"`
+	// It is a pointer, so that records can be compared. See Listed.
+	Sessions *[]AuditedSession `json:"sessions,omitempty"`
 	// Lock is the lock that was made or lifted. It is nil for other actions.
 	Lock *AuditedLock `json:"lock,omitempty"`
 	// StatementsCancelled and StatementsMayRun count the database statements that were running at the end of a session.

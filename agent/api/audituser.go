@@ -24,9 +24,20 @@ func (e *Event) User() session.Identity {
 	return session.Identity{Issuer: e.Issuer, Subject: e.Subject, UserName: e.UserName, Email: e.Email}
 }
 
+// Listed returns the sessions of a kill, or those that share the record of an end.
+func (r *AuditRecord) Listed() []AuditedSession {
+	switch {
+	case r.Kill != nil:
+		return r.Kill.Sessions
+	case r.Sessions != nil:
+		return *r.Sessions
+	}
+	return nil
+}
+
 // hasUser reports whether a record is about a user for whom match is true.
 func (r *AuditRecord) hasUser(match func(session.Identity) bool) bool {
-	if match(r.User()) || slices.ContainsFunc(r.Sessions, func(s AuditedSession) bool { return match(s.User()) }) {
+	if match(r.User()) || slices.ContainsFunc(r.Listed(), func(s AuditedSession) bool { return match(s.User()) }) {
 		return true
 	}
 	// The name that an administrator has typed can be of any kind, so its letter case does not count.
@@ -35,15 +46,13 @@ func (r *AuditRecord) hasUser(match func(session.Identity) bool) bool {
 			return match(session.Identity{Subject: u.Subject, UserName: u.UserName, Email: u.Email})
 		})
 	}
-	return r.Kill != nil && (match(session.Identity{UserName: r.Kill.Selected.Subject}) ||
-		slices.ContainsFunc(r.Kill.Sessions, func(s AuditedSession) bool { return match(s.User()) }))
+	return r.Kill != nil && match(session.Identity{UserName: r.Kill.Selected.Subject})
 }
 
 // hasSession reports whether a record is about a session whose ID begins with prefix.
 func (r *AuditRecord) hasSession(prefix string) bool {
 	match := func(s AuditedSession) bool { return strings.HasPrefix(s.ID.String(), prefix) }
-	return match(AuditedSession{ID: r.Session}) || slices.ContainsFunc(r.Sessions, match) ||
-		r.Kill != nil && slices.ContainsFunc(r.Kill.Sessions, match)
+	return match(AuditedSession{ID: r.Session}) || slices.ContainsFunc(r.Listed(), match)
 }
 
 func (q *AuditQuery) isSubject(user session.Identity) bool { return user.HasName(q.Subject) }

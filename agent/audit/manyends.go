@@ -63,8 +63,8 @@ func (r *Recorder) flushEnds() {
 func (r *Recorder) addEnds(end session.End, list []api.AuditedSession) {
 	for len(list) > 0 {
 		record := r.dated(api.AuditRecord{Action: api.AuditEnd, By: end.By, Reason: string(end.Reason), Message: end.Message})
-		record.Sessions = fill(&room{bytes: roomBeside(&record), empty: true}, &list)
-		r.Log.Info("sessions ended", "count", len(record.Sessions), "reason", end.Reason, "by", end.By)
+		record.Sessions = new(fill(&room{bytes: roomBeside(&record), empty: true}, &list))
+		r.Log.Info("sessions ended", "count", len(record.Listed()), "reason", end.Reason, "by", end.By)
 		r.write(record)
 	}
 }

@@ -91,20 +91,19 @@ func auditedWho(r *api.AuditRecord) string {
 	if r.Lock != nil {
 		return r.Lock.Target()
 	}
-	sessions, typed := r.Sessions, ""
-	if r.Kill != nil {
-		sessions, typed = r.Kill.Sessions, r.Kill.Selected.Subject
+	if r.Kill == nil && r.Sessions == nil {
+		return r.User().Label()
 	}
 	seen := map[string]bool{}
 	var names []string
-	for _, s := range sessions {
+	for _, s := range r.Listed() {
 		if name := s.User().Label(); !seen[name] {
 			seen[name] = true
 			names = append(names, name)
 		}
 	}
-	if len(names) == 0 {
-		return cmp.Or(r.User().Label(), typed)
+	if len(names) == 0 && r.Kill != nil {
+		return cmp.Or(r.User().Label(), r.Kill.Selected.Subject)
 	}
 	if len(names) > 3 {
 		names = append(names[:3], fmt.Sprintf("%d more", len(names)-3))

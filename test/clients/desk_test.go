@@ -126,8 +126,8 @@ func (d *desk) redis(u *user) string {
 func (u *user) login() (environment string) {
 	home := filepath.Dir(u.files.Key)
 	now := time.Now()
-	claims := fmt.Sprintf(`{"iss": "https://idp.example", "aud": "gateway", "sub": "alice", "iat": %d, "exp": %d, "jti": "%s"}`,
-		now.Unix(), now.Add(time.Hour).Unix(), u.session.ID) // a token is good for one key only
+	claims := fmt.Sprintf(`{"iss": "https://idp.example", "aud": "gateway", "iat": %d, "exp": %d, "sub": "job-%s"}`,
+		now.Unix(), now.Add(time.Hour).Unix(), u.session.ID) // a kill voids the earlier tokens of its subject
 	environment = fmt.Sprintf("HOME=%[1]s XDG_CONFIG_HOME=%[1]s CURFEW_AGENT=%[2]s", home, u.desk.Gateway)
 	cmd := exec.Command(u.desk.program, "login", "--accept-new", "--token-env", "TOKEN", "-o", "json")
 	cmd.Env = append(os.Environ(), append(strings.Fields(environment), "TOKEN="+u.desk.sign(claims))...)

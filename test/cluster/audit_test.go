@@ -5,7 +5,6 @@
 package cluster
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -27,10 +26,5 @@ func TestAuditOfABusyNode(t *testing.T) {
 	found, err := r.nodes[0].Control.Audit(t.Context(), api.AuditQuery{Action: api.AuditKill, Limit: 1000})
 	if err != nil || len(found.Silent) > 0 || len(found.Records) < kills/2 || !found.More {
 		t.Errorf("%d records, more %t, no answer from %v, %v", len(found.Records), found.More, found.Silent, err)
-	}
-	r.nodes[1].Stop(t)
-	found, err = r.nodes[0].Control.Audit(t.Context(), api.AuditQuery{Limit: 1})
-	if err != nil || !slices.Contains(found.Silent, r.nodes[1].Name) {
-		t.Errorf("the search does not name the stopped node: %v, %v", found.Silent, err)
 	}
 }

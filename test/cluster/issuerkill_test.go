@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,8 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
-// A kill with an issuer and a subject ends one user's connections on all nodes. It spares the namesakes, which a kill
-// of the subject alone ends.
+// A kill with an issuer and a subject ends one user's connections on all nodes. It spares the namesakes. A kill of
+// the subject alone ends that subject at each issuer, and names the users who only have it as another name.
 func TestKillWithAnIssuerSparesNamesakes(t *testing.T) {
 	t.Parallel()
 	const name = "alice@example.com"
@@ -58,12 +59,11 @@ func TestKillWithAnIssuerSparesNamesakes(t *testing.T) {
 	}
 
 	plain, res := killer.KillJSON(t, "--subject", name, "--wait", harness.Timeout.String())
-	if res.Code != 0 || len(plain.Sessions) != len(namesakes) {
-		t.Errorf("without the issuer: want status 0 and the %d namesakes: %+v", len(namesakes), res)
+	if res.Code != 0 || len(plain.Sessions) != 1 || strings.Count(res.Stderr, "was spared") != 2 {
+		t.Errorf("without the issuer: want status 0, one end and two warnings: %+v", res)
 	}
-	for _, creds := range namesakes {
-		o.refused(t, creds)
-	}
+	o.refused(t, namesakes["the same subject"])
+	mustAnswer(t, "the user with the same address", spared["the same address"])
 }
 
 // signInWithClaims signs a user in at a node with a token. It adds the issuer, the audience and the times to claims.

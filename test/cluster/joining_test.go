@@ -70,7 +70,10 @@ func TestAuthorities(t *testing.T) {
 	}
 	third.Args = []string{"--join", strings.TrimSpace(second.MustCurfew(t, "cluster", "token").Stdout)}
 	third.Run(t)
-	res := second.MustCurfew(t, "audit", "--action", "cluster", "-o", "json")
+	res := second.Curfew(t, "audit", "--action", "cluster", "-o", "json")
+	if res.Code != 1 || !strings.Contains(res.Stderr, r.nodes[0].Name) {
+		t.Errorf("the search does not name the stopped node: %+v", res)
+	}
 	for _, change := range []string{`"message": "token to join`, "node " + third.Name + " has joined"} {
 		if !strings.Contains(res.Stdout, change) {
 			t.Errorf("the audit trail does not have %s:\n%s", change, res.Stdout)

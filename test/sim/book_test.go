@@ -139,7 +139,8 @@ func (b *book) noteEnd(n *node, e session.Ending) {
 	just, reason := true, e.Session.Ended.Reason
 	switch reason {
 	case session.ReasonKilled:
-		just = f.killed
+		just = slices.ContainsFunc(b.list, func(g *fact) bool { return g.killed && (g == f || f.comesFrom(g)) })
+		f.over = true
 	case session.ReasonSuperseded:
 		just = f.followed || b.rivalLocked(f)
 	case session.ReasonCutoff:
