@@ -30,7 +30,8 @@ func (p *proxyProcess) setUpAudit() (err error) {
 		return err
 	}
 	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Log: p.log,
-		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed})
+		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed,
+		Resolve: func(who session.Match) (_, _ []session.Identity) { return p.table.Resolve(who) }})
 	p.trail.AtEnd(p.audit.Flush)
 	p.trail.AfterEnd(p.audit.Stopped)
 	p.trail.ShareOut(p.initial.Audit.Dir, func() (time.Duration, int64) {

@@ -94,7 +94,7 @@ type ComeBack struct {
 	Name    string `json:"name"` // as lists show it
 	Subject string `json:"subject"`
 	Why     string `json:"why"`
-	// Session is a killed session of the user, if Subject also means a user of another provider.
+	// Session is a session of the user, if Subject also means a user of another provider.
 	Session session.ID `json:"session,omitzero"`
 }
 

@@ -106,7 +106,7 @@ func TestEachEndOfALargeOrderCanBeFound(t *testing.T) {
 
 func TestANameFindsASessionWithoutNames(t *testing.T) {
 	r := newRig()
-	r.UserNamed = func(string) session.Identity { return erin.Identity }
+	r.Resolve = func(session.Match) (_, _ []session.Identity) { return []session.Identity{erin.Identity}, nil }
 	nameless := session.Identity{Issuer: erin.Identity.Issuer, Subject: erin.Identity.Subject}
 	r.SessionCreated(session.Session{Identity: nameless}, "", netip.Addr{})
 	if q := (api.AuditQuery{Subject: erin.Identity.Email}); !q.Matches(&r.records[0]) {

@@ -46,7 +46,7 @@ func (g *endGroups) take() (all map[session.End][]api.AuditedSession) {
 
 // endedAmongMany is SessionEnded for a session that shares its record, and its line in the log, with others.
 func (r *Recorder) endedAmongMany(s *session.Session) {
-	end, user := *s.Ended, namesOf(&s.Identity)
+	end, user := *s.Ended, r.complete(namesOf(&s.Identity))
 	r.Metrics.SessionEnded(end.Reason)
 	r.repeats.endSession(s.ID)
 	r.Publish(user.event(api.Event{Type: api.EventSessionEnded, Session: s.ID, Reason: end.Reason, By: end.By,

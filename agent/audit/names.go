@@ -5,6 +5,7 @@
 package audit
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 	"unique"
@@ -49,6 +50,17 @@ func (n names) event(e api.Event) api.Event {
 
 func (n names) session(id session.ID) api.AuditedSession {
 	return api.AuditedSession{ID: id, Issuer: n.issuer, Subject: n.subject, UserName: n.userName, UPN: n.upn, Email: n.email}
+}
+
+// complete adds the known names to the user of a sign-in without any, so that a search by name finds its records.
+func (r *Recorder) complete(n names) names {
+	if n.issuer == "" || n.issuer == session.MethodControl || cmp.Or(n.userName, n.upn, n.email) != "" || r.Resolve == nil {
+		return n
+	}
+	if known, _ := r.Resolve(session.Match{Issuer: n.issuer, Subject: n.subject}); len(known) == 1 {
+		return namesOf(&known[0])
+	}
+	return n
 }
 
 // userOf returns the user of a session that has just ended.

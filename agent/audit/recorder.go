@@ -40,6 +40,8 @@ type Config struct {
 	UserOf func(session.ID) session.Identity
 	// UserNamed returns the one user with a name that this node remembers, or nobody. It may be nil.
 	UserNamed func(name string) session.Identity
+	// Resolve is session.Table.Resolve. It may be nil.
+	Resolve func(session.Match) (list, spared []session.Identity)
 	// SubjectOf is used if UserOf is nil.
 	SubjectOf func(session.ID) string
 }
@@ -82,11 +84,7 @@ func (r *Recorder) dated(a api.AuditRecord) api.AuditRecord {
 }
 
 func (r *Recorder) write(a api.AuditRecord) {
-	if a.Subject != "" && a.UserName+a.UPN+a.Email == "" && r.UserNamed != nil { // so that a search by name finds it
-		if known := r.UserNamed(a.Subject); known.Issuer == a.Issuer && known.Subject == a.Subject {
-			a = namesOf(&known).record(a)
-		}
-	}
+	a = r.complete(names{a.Issuer, a.Subject, a.UserName, a.UPN, a.Email}).record(a)
 	r.Trail.Add(a)
 	if r.Forward != nil {
 		r.Forward(a)

@@ -74,7 +74,7 @@ func (r *Recorder) recoverSums(path string) {
 	}
 	r.repeats.writeAll(sums)
 	gap := r.dated(api.AuditRecord{Action: api.AuditGap, Message: "the agent has not stopped in order: " +
-		"its last records, and the repeated connections and refusals of " + lost + ", may be missing"})
+		"its last records, and the repeated connections and refusals of " + lost + ", may be missing or doubled"})
 	if err := r.addNow([]api.AuditRecord{gap}); err != nil { // it waits for the sums too
 		r.Log.Warn("the gap after a crash may not be in the audit trail", "error", err)
 	}

@@ -45,7 +45,9 @@ func (k *Killer) addAftermath(res *api.KillResult, req api.KillRequest, ended []
 func (k *Killer) comeBack(e session.Ended, why string) api.ComeBack {
 	c := api.ComeBack{Name: e.User.Label(), Subject: e.User.Subject, Why: why}
 	if meant, _ := k.Table.Resolve(session.Match{Name: c.Subject}); len(meant) > 1 {
-		c.Session = e.ID
+		for _, s := range k.Table.Select(session.Selector{Issuer: e.User.Issuer, Subject: c.Subject}, true) {
+			c.Session = s.Session.ID // e has none if the user was signed out
+		}
 	}
 	return c
 }

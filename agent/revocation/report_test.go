@@ -67,3 +67,17 @@ func TestOrdersSpareTheFormerOwnerOfAnAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLockInAHintSparesTheSameSubjectAtAnotherProvider(t *testing.T) {
+	k, stranger := newKiller(t), session.Identity{Issuer: "https://other.example", Subject: frank.Subject}
+	k.Reauthenticate = func() []string { return nil }
+	k.mustKill(t, api.KillRequest{Subject: frank.Email}, frank, stranger)
+	res := k.mustKill(t, api.KillRequest{Subject: frank.Email}) // he is signed out
+	if len(res.ComeBack) != 1 {
+		t.Fatalf("%+v", res)
+	}
+	k.mustKill(t, api.KillRequest{Session: res.ComeBack[0].Session.Short(), Lock: true})
+	if k.Table.CheckLocks(frank) == nil || k.Table.CheckLocks(stranger) != nil {
+		t.Errorf("%+v", k.Locks())
+	}
+}

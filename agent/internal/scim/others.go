@@ -19,7 +19,8 @@ func (p *Provisioner) exactTargets(r *directory.Record) targets {
 
 // withoutOthers spares the other people who have had a name of a user. Their sessions can still have it.
 func (p *Provisioner) withoutOthers(r *directory.Record, all targets) targets {
-	exact := targets{names: all.names, subjects: slices.Clone(all.subjects), spared: map[string][]session.Identity{}}
+	exact := targets{names: all.names, subjects: slices.Clone(all.subjects), doubted: all.doubted,
+		spared: map[string][]session.Identity{}}
 	subjects := p.currentTargets(r).subjects
 	// Until somebody has signed in with the user's subject, the setting that names it may be wrong.
 	proven := len(p.people(targets{subjects: subjects})) > 0
@@ -68,7 +69,7 @@ func (p *Provisioner) isOtherUser(r *directory.Record, subject, name string) boo
 }
 
 // notedInError reports whether another of the people whom noteRename has noted for a user has come with the new name.
-// The person with the subject then had the old name only as its next owner.
+// The person with the subject then probably had the old name only as its next owner.
 func (p *Provisioner) notedInError(r *directory.Record, subject string) (inError bool) {
 	for _, i := range p.people(targets{names: p.currentTargets(r).names}) {
 		if i.Subject == subject {

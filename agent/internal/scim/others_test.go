@@ -57,9 +57,10 @@ func TestANewNameShowsWhichOfTwoHoldersWasRenamed(t *testing.T) {
 	second := n.post("Users", `{"userName":"alice@example.com"}`)
 	n.signIn(named(alice, "ann@example.com"))
 	n.patch(first, off)
-	if !lives() {
-		t.Error("her deactivation has ended his session")
+	if lives() {
+		t.Error("a session goes on that may be hers")
 	}
+	n.signIn(named(bob, alice.Email))
 	n.patch(second, off)
 	n.lockedOut(bob)
 }

@@ -70,6 +70,7 @@ func (p *Provisioner) allTargets(r *directory.Record) (t targets) {
 	}
 	for _, f := range namesEver(r) {
 		if f.Attribute == directory.Subject && p.notedInError(r, f.Value) {
+			t.doubted = append(t.doubted, f.Value)
 			continue
 		}
 		if meaning := p.meaning(f.Attribute); !p.takenByOther(r, meaning, f.Value) {

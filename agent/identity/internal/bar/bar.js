@@ -31,6 +31,8 @@
   let bar;
   /** @type {Map<Element, Animation[]>} */
   const overrides = new Map(); // of the page's styles, to make room for the bar
+  /** @type {WeakMap<Element, number>} */
+  const capped = new WeakMap(); // the height of an element's content, when the element was shortened
   let fittedTo = ""; // the place of the bar that they are for
   let nextFit = 0; // by performance.now
   const spacer = element("div", "all:initial;position:absolute;width:1px"); // lets the page scroll past the bar
@@ -196,7 +198,10 @@
     if (box.height > strip.bottom / 2 && (scroller === "none" || fillsWindow)) {
       const height = `${parseFloat(style.height) - overlap}px`;
       if (parseFloat(style.minHeight) > parseFloat(height)) override(e, { minHeight: height });
-      if (excess() > 1) override(e, { maxHeight: height });
+      if (excess() > 1) {
+        override(e, { maxHeight: height });
+        capped.set(e, e.scrollHeight);
+      }
     } else if (pinned && scroller === "none") {
       override(e, { marginTop: `${-overlap}px` }, "add"); // a menu
     }
@@ -219,7 +224,8 @@
     const scrollsWindow = e === root || (e === document.body && getComputedStyle(root).overflowY === "visible");
     if (/hidden|clip/.test(overflowY) && scroller === "page") scroller = "none";
     if (/auto|scroll/.test(overflowY) && !scrollsWindow) scroller = "pane";
-    for (const child of [...e.children, ...(e.shadowRoot?.children ?? [])]) {
+    const children = Reflect.get(Element.prototype, "children", e); // a form's field can have that name
+    for (const child of [...children, ...(e.shadowRoot?.children ?? [])]) {
       lowest = Math.max(lowest, fitTree(child, scroller, strip));
     }
     return lowest;
@@ -228,14 +234,16 @@
   // Keeps the page clear of the bar, or restores it. At the lower edge, the bar changes none of the page's coordinates.
   function makeRoom() {
     const strip = bar?.host.isConnected ? bar.host.getBoundingClientRect() : undefined;
-    const place = JSON.stringify(strip) ?? "", moved = place !== fittedTo, before = overrides.size;
+    const place = JSON.stringify(strip) ?? "", moved = place !== fittedTo;
     const start = performance.now();
     if (!moved && start < nextFit) return;
     fittedTo = place;
-    for (const [e, animations] of overrides) {
-      if (!moved && e.getClientRects().length) continue;
+    for (const [e, animations] of [...overrides].reverse()) { // an inner element can make an outer one grow
+      const outgrown = e.scrollHeight > (capped.get(e) ?? Infinity);
+      if (!moved && !outgrown && e.getClientRects().length) continue;
       for (const animation of animations) animation.cancel();
       overrides.delete(e);
+      capped.delete(e);
     }
     if (strip) {
       const root = document.documentElement;
@@ -247,7 +255,7 @@
       spacer.remove();
     }
     nextFit = start + 50 * (performance.now() - start); // a large page must stay responsive
-    if (moved || overrides.size > before) dispatchEvent(new Event("resize")); // for layouts that a script computes
+    if (moved) dispatchEvent(new Event("resize")); // for layouts that a script computes
   }
 
   function show() {
