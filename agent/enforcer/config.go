@@ -47,8 +47,9 @@ type Config struct {
 	Log *slog.Logger
 }
 
-// readyTimeout is how long a new proxy process may take until it is ready.
-const readyTimeout = 30 * time.Second
+// readyTimeout is how long a new proxy process may take until it is ready. It may have to load a million sessions.
+// By default, systemd waits for 90 seconds.
+const readyTimeout = 80 * time.Second
 
 func (c *Config) validate() error {
 	if c.UID == 0 || c.GID == 0 {

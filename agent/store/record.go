@@ -11,10 +11,12 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+	"runtime"
 	"slices"
 	"time"
 
 	"go.etcd.io/bbolt"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -142,32 +144,51 @@ func (s *Store) Load() ([]session.Session, error) {
 	for _, v := range listed {
 		ends[v.ID] = v
 	}
-	err = s.db.View(func(tx *bbolt.Tx) error {
-		boot, wall := s.cfg.Clock.Boot(), s.cfg.Clock.Wall()
-		if seen := latest(tx); seen.After(wall) {
-			wall = seen
-		}
-		return tx.Bucket(bucketSessions).ForEach(func(k, b []byte) error {
-			r, err := decode(b)
-			if err != nil {
-				return fmt.Errorf("session %x: %w", k, err)
-			}
-			v := r.restore(s.cfg.BootID, boot, wall)
-			if ended, ok := ends[v.ID]; ok {
-				v.Ended = ended.Ended
-				delete(ends, v.ID)
-			}
-			list = append(list, v)
-			return nil
-		})
+	err = s.db.View(func(tx *bbolt.Tx) (err error) {
+		list, err = s.decodeAll(tx)
+		return err
 	})
 	if err != nil {
 		return nil, damaged(s.db.Path(), err)
+	}
+	for i := range list {
+		if ended, ok := ends[list[i].ID]; ok {
+			list[i].Ended = ended.Ended
+			delete(ends, ended.ID)
+		}
 	}
 	for _, v := range ends { // sessions that are not in the file
 		list = append(list, v)
 	}
 	return list, nil
+}
+
+// decodeAll returns the sessions as their entries have them. It uses all CPUs, because the agent's start waits for it.
+func (s *Store) decodeAll(tx *bbolt.Tx) ([]session.Session, error) {
+	boot, wall := s.cfg.Clock.Boot(), s.cfg.Clock.Wall()
+	if seen := latest(tx); seen.After(wall) {
+		wall = seen
+	}
+	var keys, entries [][]byte
+	c := tx.Bucket(bucketSessions).Cursor()
+	for key, entry := c.First(); key != nil; key, entry = c.Next() {
+		keys, entries = append(keys, key), append(entries, entry)
+	}
+	list, workers := make([]session.Session, len(entries)), runtime.GOMAXPROCS(0)
+	var decoding errgroup.Group
+	for w := range workers {
+		decoding.Go(func() error {
+			for i := w * len(list) / workers; i < (w+1)*len(list)/workers; i++ {
+				r, err := decode(entries[i])
+				if err != nil {
+					return fmt.Errorf("session %x: %w", keys[i], err)
+				}
+				list[i] = r.restore(s.cfg.BootID, boot, wall)
+			}
+			return nil
+		})
+	}
+	return list, decoding.Wait()
 }
 
 // pendingEnds returns the ended sessions that wait to be written, for example those in the journal.

@@ -33,6 +33,7 @@ var layouts = map[string]string{
 	"short": `<main style="min-height: 100vh; display: grid; align-items: end"><button>footer</button></main>`,
 	"absolute": `<main style="position: absolute; inset: 0"><button>menu</button>
 		<button style="position: absolute; bottom: 0">status</button></main>`,
+	"form":   `<form><input name="children"></form><button style="position: fixed; bottom: 0">save</button>`,
 	"frame":  `<iframe style="position: fixed; inset: 0; width: 100%; height: 100%; border: 0"></iframe>`,
 	"dialog": `<dialog style="transform: scale(1)"><button>yes</button></dialog>`,
 }

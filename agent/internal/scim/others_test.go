@@ -31,7 +31,7 @@ func TestADeactivationSparesTheFormerOwnerOfAName(t *testing.T) {
 				t.Error("her session with the new name has ended")
 			}
 			n.patch(first, off)
-			n.lockedOut(alice)
+			n.lockedOut(named(alice, "ann@example.com"))
 			n.patch(second, off)
 			n.patch(first, on)
 			n.signIn(named(alice, "ann@example.com"))
