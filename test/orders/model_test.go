@@ -76,6 +76,19 @@ func (m *model) byAddress(address string) selection {
 	return selection{people: earlier, address: address}
 }
 
+// withLocked adds the people whom other locks hold by the address of a new lock. They may never have had a session.
+func (m *model) withLocked(s selection) selection {
+	for _, l := range m.locks {
+		for _, p := range l.people {
+			named := l.address == s.address || p.deactivation == l && p.address == s.address
+			if s.address != "" && named && !slices.Contains(s.spared, p) {
+				s.people = append(s.people, p)
+			}
+		}
+	}
+	return s
+}
+
 // learn notes the claims of a sign-in or a revalidation.
 func (l *login) learn(c claims) {
 	l.claims = c

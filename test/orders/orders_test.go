@@ -91,6 +91,7 @@ func (e *episode) lockByCommand(s step) error {
 	if t.login != nil {
 		t.selection = selection{people: []*person{t.login.person}}
 	}
+	t.selection = e.withLocked(t.selection)
 	report, err := e.command(s, t.selection, append(t.args(), "--lock", "--reason", "test")...)
 	if err == nil {
 		e.locks = append(e.locks, &lock{t.selection, report.Lock.ID})
