@@ -33,6 +33,7 @@ func (p *Provisioner) byNamesOnly(r *directory.Record) bool {
 // names match no session, the address counts, even a shared one: a check locks nobody out.
 func (p *Provisioner) liveTargets(r *directory.Record, live signedIn) targets {
 	t := p.allTargets(r)
+	t.subjects, t.doubted = append(t.subjects, t.doubted...), nil
 	if p.byNamesOnly(r) && len(live.of(t)) == 0 {
 		for _, i := range live.of(targets{names: []string{addressOf(r)}}) {
 			t.add(meansSubject, i.Subject)

@@ -78,3 +78,15 @@ func TestTheAddressFindsAUserWhoseNameAnotherHasTaken(t *testing.T) {
 	n.patch(user, off)
 	n.lockedOut(as(alice, "zed"))
 }
+
+func TestAChangeOfGroupsChecksAllWhoMayBeTheUser(t *testing.T) {
+	n := newNode(t)
+	user, _, lives := n.post("Users", aliceJSON), n.signIn(alice), n.signIn(named(bob, alice.Email), "dba")
+	n.patch(user, rename("ann@example.com"))
+	n.post("Users", `{"userName":"alice@example.com"}`)
+	n.signIn(named(alice, "ann@example.com"))
+	n.patch(user, `{"op":"remove","path":"groups"}`)
+	if lives() {
+		t.Error("a session that may be hers was not checked")
+	}
+}

@@ -246,11 +246,11 @@
       capped.delete(e);
     }
     if (strip) {
-      const root = document.documentElement;
+      const root = document.documentElement, unpadded = !overrides.has(root);
       spacer.style.top = `${fitTree(root, "page", strip) + scrollY}px`;
       spacer.style.height = `${strip.height}px`;
       if (!spacer.isConnected) root.append(spacer);
-      if (moved) override(root, { scrollPaddingBottom: spacer.style.height }); // for the keyboard's focus
+      if (unpadded) override(root, { scrollPaddingBottom: spacer.style.height }); // for the keyboard's focus
     } else {
       spacer.remove();
     }
