@@ -56,7 +56,7 @@ func usersOf(req api.KillRequest) session.Match {
 }
 
 // cutoffs returns the cutoffs of an order, with the other fields of as. The zero Match stands for everybody. A name gets
-// a cutoff for each person whom it means, and one of its own for people whom this node does not know yet.
+// a cutoff for each of its known owners. One more holds the name itself, for owners that are still unknown here.
 func (r *Revoker) cutoffs(who session.Match, as session.Cutoff) []session.Cutoff {
 	cutoff := func(issuer, subject, sid string) []session.Cutoff {
 		as.Issuer, as.Subject, as.SID = issuer, subject, sid

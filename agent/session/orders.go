@@ -91,8 +91,8 @@ func (t *Table) ended(e Ending) {
 	}
 }
 
-// EndedBy returns the sessions that have lately got an end on this node, whoever has given it to them. OnEnd has
-// returned for all of them. Without an error, they are on the disk. Do not modify the list.
+// EndedBy returns the sessions that a recent order has ended on this node, in any goroutine. OnEnd has returned for all
+// of them. Without an error, they are on the disk. Do not modify the list.
 func (t *Table) EndedBy(end End) ([]Ended, error) {
 	err := t.Settle(t.applyBacklog())
 	t.mu.Lock()
