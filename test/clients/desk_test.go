@@ -4,6 +4,7 @@ package clients
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -126,8 +127,9 @@ func (d *desk) redis(u *user) string {
 func (u *user) login() (environment string) {
 	home := filepath.Dir(u.files.Key)
 	now := time.Now()
-	claims := fmt.Sprintf(`{"iss": "https://idp.example", "aud": "gateway", "iat": %d, "exp": %d, "sub": "job-%s"}`,
-		now.Unix(), now.Add(time.Hour).Unix(), u.session.ID) // a kill voids the earlier tokens of its subject
+	subject := fmt.Sprintf("alice-%.6x", sha256.Sum256([]byte(home))) // a kill voids the earlier tokens of its subject
+	claims := fmt.Sprintf(`{"iss": "https://idp.example", "aud": "gateway", "sub": %q, "iat": %d, "exp": %d, "jti": "%s"}`,
+		subject, now.Unix(), now.Add(time.Hour).Unix(), u.session.ID) // a token is good for one key only
 	environment = fmt.Sprintf("HOME=%[1]s XDG_CONFIG_HOME=%[1]s CURFEW_AGENT=%[2]s", home, u.desk.Gateway)
 	cmd := exec.Command(u.desk.program, "login", "--accept-new", "--token-env", "TOKEN", "-o", "json")
 	cmd.Env = append(os.Environ(), append(strings.Fields(environment), "TOKEN="+u.desk.sign(claims))...)
