@@ -235,7 +235,8 @@ func TestInvalidFreshCutoffs(t *testing.T) {
 		"without name": func(w *Cutoff) { w.SID = UnnamedSID },
 	} {
 		w := good
-		if spoil(&w); decodeCutoff(w).check() == nil {
+		spoil(&w)
+		if decodeCutoff(w).check() == nil {
 			t.Errorf("%s: %+v is accepted", name, w)
 		}
 	}

@@ -64,7 +64,8 @@ var basics = []mutant{
 	{"a connection joins an ended session", "agent/session/lifecycle.go",
 		"if _, err := t.aliveLocked(e); err != nil {\n\t\treturn 0, 0, err\n\t}", "_, _ = t.aliveLocked(e)", inTable},
 	{"an end is not durable", "agent/session/shared.go",
-		"if err := t.save(list...); err != nil {", "if err := t.save(); err != nil {", []string{"./test/e2e", "-run", "TestRestartKeepsSessionsAndEnds"}},
+		"if err := t.save(list...); err != nil {", "if err := t.save(); err != nil {",
+		[]string{"./test/e2e", "-run", "TestRestartKeepsSessionsAndEnds"}},
 	{"an idle deadline moves back", "agent/session/entry.go",
 		"at <= e.lastActive {", "at == e.lastActive {", inTable},
 
