@@ -75,3 +75,23 @@ func TestUnconfirmedKillReachesAnExtensionWithoutItsRecord(t *testing.T) {
 		}
 	})
 }
+
+// The successor has expired during a partition, so no node sends it.
+func TestEndAppliesIfItsSuccessorNeverComes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		extending, serving := newHarness(t), newHarness(t)
+		old := extending.mustSignIn(t, 1, erin())
+		send := func() error {
+			_, err := serving.Merge(extending.Records([]ID{old.ID}))
+			return err
+		}
+		sendErr := send()
+		_, _, attachErr := serving.Attach(NewConnection(old.ID))
+		_, err := extending.Create(Session{Key: old.Key, Identity: erin(), Facts: Facts{Supersedes: old.ID}}, time.Hour)
+		err = errors.Join(sendErr, attachErr, err, send())
+		time.Sleep(successorPatience)
+		if err := errors.Join(err, send()); err != nil || serving.Count() != 0 {
+			t.Errorf("%d sessions live: %v", serving.Count(), err)
+		}
+	})
+}

@@ -221,6 +221,7 @@ func (t *Table) checkEndedLocked(e *entry, now Instant) func() {
 func (t *Table) endLocked(e *entry, end End) Ending {
 	t.changeLocked(e, func() { e.ended = &end })
 	t.countLocked(e, -1)
+	delete(t.awaiting, e.id)
 	oneOfMany := t.orders.note(e, t.cfg.Clock.Boot()) && len(e.conns) == 0
 	t.noteEndLocked(e, oneOfMany)
 	t.rescheduleLocked(e, t.endedCheckLocked(e))

@@ -94,7 +94,8 @@ type Table struct {
 	passes     passes
 
 	mu          sync.Mutex
-	armed       Instant // the time of the alarm
+	awaiting    map[ID]Instant // until when live sessions wait for their successors
+	armed       Instant        // the time of the alarm
 	number      uint64
 	grace       time.Duration // beyond the idle timeout: see SetIdleGrace
 	followed    *followed     // nil unless the table is being copied

@@ -180,12 +180,26 @@ func (t *Table) takerLocked(e *entry) *entry {
 	return nil
 }
 
+// successorPatience is how long a session with connections waits for a successor that is unknown here. That may never
+// come, because nodes do not exchange expired sessions.
+const successorPatience = 2 * time.Second
+
 // awaitsSuccessorLocked reports whether an end from another node would cut connections that a successor will take over.
-// Ends travel faster than new sessions. The successor gives the session the same end when it arrives.
+// Ends travel faster than new sessions. The successor gives the session the same end when it arrives. Until then, the
+// records differ, so the other nodes send the end again.
 func (t *Table) awaitsSuccessorLocked(e *entry, end *End) bool {
 	if e.ended != nil || len(e.conns) == 0 || end == nil || end.Reason != ReasonSuperseded {
 		return false
 	}
-	next, err := ParseID(end.By)
-	return err == nil && t.byID[next] == nil
+	if next, err := ParseID(end.By); err != nil || t.byID[next] != nil {
+		return false
+	}
+	now := t.cfg.Clock.Boot()
+	if t.awaiting == nil {
+		t.awaiting = map[ID]Instant{}
+	}
+	if t.awaiting[e.id] == 0 {
+		t.awaiting[e.id] = now.Add(successorPatience)
+	}
+	return now < t.awaiting[e.id]
 }
