@@ -48,7 +48,8 @@ func restricted() []seccomp.NameWithConditions {
 	only("clone", 0, seccomp.BitsSet, unix.CLONE_THREAD)
 	only("tgkill", 0, seccomp.Equal, uint64(os.Getpid())) // the runtime preempts its threads
 	only("socket", 0, seccomp.Equal, unix.AF_INET, unix.AF_INET6, unix.AF_UNIX, unix.AF_NETLINK)
-	only("prctl", 0, seccomp.Equal, unix.PR_SET_VMA) // the runtime names its memory
+	only("ioctl", 1, seccomp.Equal, unix.SIOCINQ, unix.SIOCOUTQ) // the lengths of a socket's queues
+	only("prctl", 0, seccomp.Equal, unix.PR_SET_VMA)             // the runtime names its memory
 	return list
 }
 

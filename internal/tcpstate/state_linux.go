@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tcpstate
+
+import (
+	"errors"
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// OfDescriptor returns the state of a socket.
+func OfDescriptor(fd int) State {
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	if err != nil {
+		return State{Closed: true}
+	}
+	s := State{
+		Closed:     info.State == unix.BPF_TCP_CLOSE,
+		PeerFull:   info.Unacked == 0 && info.Notsent_bytes > 0,
+		SinceData:  time.Duration(info.Last_data_recv) * time.Millisecond,
+		RetryAfter: time.Duration(info.Rto) * time.Microsecond,
+	}
+	s.Unacknowledged, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) // these fail on listeners only
+	s.Unread, _ = unix.IoctlGetInt(fd, unix.SIOCINQ)
+	if info.Probes > 1 || info.Retransmits > 1 {
+		s.Silence = min(time.Duration(info.Last_ack_recv)*time.Millisecond, s.SinceData)
+	}
+	return s
+}
+
+func setUserTimeout(tcp *net.TCPConn, timeout time.Duration) error {
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return err
+	}
+	closed := raw.Control(func(fd uintptr) {
+		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))
+	})
+	return errors.Join(closed, err)
+}
