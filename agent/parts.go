@@ -127,6 +127,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Table: p.table, Clock: p.clock, Log: p.log, State: p.initial.State, StateEvents: p.stateEvents, Kernel: p.kernel,
 		Admit:  func(service string) error { return p.cluster.Admit(service) },
 		Limits: func(service string) (time.Duration, bool) { return p.config.Load().connectionLimits(service) },
+		Idle:   func(service string) (time.Duration, bool) { return p.config.Load().idleRules(service) },
 		Stale:  func(c *session.Connection) bool { return p.authorizer.Stale(c) },
 		Closed: p.audit.ConnectionClosed, Ended: p.audit.SessionEnded, StatementsCut: p.audit.StatementsCut,
 		KilledLocally: p.killedLocally,

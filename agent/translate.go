@@ -40,7 +40,7 @@ func (r *runtimeConfig) proxyServices() ([]proxy.Service, error) {
 			ALPN: s.ALPN, AllowCancel: s.AllowCancel, TLS12: s.TLSMin == tls.VersionTLS12, MaxConnections: s.MaxConnections, MaxDuration: s.AbsoluteTimeout,
 			Application: application(s),
 			Upstream:    proxy.Upstream{Address: s.Upstream, TLS: upstreamTLS, ProxyProtocol: s.ProxyProtocol, Timeout: s.DialTimeout},
-			Passthrough: s.Passthrough, CountKeepAlives: s.CountKeepAlives,
+			Passthrough: s.Passthrough, CountKeepAlives: s.CountKeepAlives, PauseTimeout: s.PauseTimeout,
 		}
 		if a := s.CancelAs; a != nil {
 			list[i].CancelUser, list[i].CancelPassword = a.User, config.PasswordIn(r.FileContents[a.PasswordFile])
@@ -157,6 +157,16 @@ func (r *runtimeConfig) connectionLimits(name string) (maxDuration time.Duration
 	return 0, r.Sessions.IdleCounts == config.IdleCountsBoth
 }
 
+// idleRules translates the idle settings of a service for package terminator.
+func (r *runtimeConfig) idleRules(name string) (timeout time.Duration, ignored bool) {
+	for i := range r.Services {
+		if s := &r.Services[i]; s.Name == name {
+			return s.IdleTimeout, s.IgnoreActivity
+		}
+	}
+	return 0, false
+}
+
 // serviceInfos describes the services to operators.
 func (r *runtimeConfig) serviceInfos() []api.ServiceInfo {
 	list := make([]api.ServiceInfo, len(r.Services))
@@ -171,6 +181,7 @@ func (r *runtimeConfig) userServices() []api.Service {
 	list := make([]api.Service, len(r.Services))
 	for i, s := range r.Services {
 		list[i] = api.Service{Name: s.Name, Protocol: s.Protocol, Host: s.Host, Require: api.RequireOf(session.Requirement(s.Require))}
+		list[i].PauseTimeout = api.Seconds(s.PauseTimeout)
 		if len(s.Listen) > 0 {
 			list[i].Address = fmt.Sprintf(":%d", s.Listen[0].Port())
 		}

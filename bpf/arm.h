@@ -33,10 +33,11 @@ static __always_inline long set_timers(void *sk, int idle, int interval, int pro
 	return err;
 }
 
-// The timers of normal operation.
+// The timers of normal operation. The probes keep firewalls open. The user timeout is tcpstate.MaxPause,
+// and overrides their number: the proxy process decides when a silent peer is gone.
 static __always_inline long relax_timers(void *sk)
 {
-	return set_timers(sk, 15, 5, 3, 0);
+	return set_timers(sk, 15, 5, 3, 24 * 3600 * 1000);
 }
 
 static __always_inline void arm(void *sk, struct tag *tag, __u64 left_ns)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 // vanished reports whether the kernel has removed a socket.
@@ -64,11 +65,12 @@ func TestArmAndDisarm(t *testing.T) {
 	p := r.connect("tcp4")
 	near := r.open(1, 9*time.Second)
 	r.tag(&p, 1, 0)
+	relaxed := int(tcpstate.MaxPause.Milliseconds())
 	timers := func() int { return r.proxy.do(order{Do: "timeout", Conn: p.conn}).Bytes }
 	for _, step := range []struct {
 		deadline session.Instant
 		want     int
-	}{{near, 2000}, {near.Add(time.Hour), 0}, {near, 2000}, {near.Add(time.Hour), 0}} {
+	}{{near, 2000}, {near.Add(time.Hour), relaxed}, {near, 2000}, {near.Add(time.Hour), relaxed}} {
 		r.proxy.do(order{Do: "move", Number: 1, Deadline: step.deadline})
 		if _, err := r.objects.Sweep(); err != nil {
 			t.Fatal(err)

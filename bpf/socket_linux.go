@@ -3,10 +3,12 @@
 package bpf
 
 import (
+	"encoding/binary"
 	"fmt"
 	"net/netip"
 	"os"
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -51,13 +53,29 @@ func identify(fd int, netnsCookie uint64) (s session.Socket, err error) {
 		return s, os.NewSyscallError("SO_BINDTOIFINDEX", err)
 	}
 	s.Interface = uint32(device)
-	if s.Tuple.Local, err = address(unix.Getsockname(fd)); err != nil {
+	local, err := unix.Getsockname(fd)
+	if s.Tuple.Local, err = address(local, err); err != nil {
 		return s, os.NewSyscallError("getsockname", err)
 	}
-	if s.Tuple.Remote, err = address(unix.Getpeername(fd)); err != nil {
-		return s, os.NewSyscallError("getpeername", err)
+	_, ipv6 := local.(*unix.SockaddrInet6)
+	s.Tuple.Remote, err = peerAddress(fd, ipv6)
+	return s, os.NewSyscallError("SO_PEERNAME", err)
+}
+
+// peerAddress also works after the peer has reset the connection, unlike getpeername(2). Its data may still be unread.
+func peerAddress(fd int, ipv6 bool) (netip.AddrPort, error) {
+	var raw [unix.SizeofSockaddrInet6]byte
+	size, ip := uint32(unix.SizeofSockaddrInet4), raw[4:8]
+	if ipv6 {
+		size, ip = unix.SizeofSockaddrInet6, raw[8:24]
 	}
-	return s, nil
+	_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_PEERNAME,
+		uintptr(unsafe.Pointer(&raw)), uintptr(unsafe.Pointer(&size)), 0)
+	if errno != 0 {
+		return netip.AddrPort{}, errno
+	}
+	addr, _ := netip.AddrFromSlice(ip) // its length is right
+	return netip.AddrPortFrom(addr.Unmap(), binary.BigEndian.Uint16(raw[2:])), nil
 }
 
 func address(sa unix.Sockaddr, err error) (netip.AddrPort, error) {

@@ -80,7 +80,11 @@ func (b *browser) admitUpstream(ctx context.Context, c *conn) (release func(), e
 		} else if err != nil {
 			return nil, orReason(session.ReasonRegister, err)
 		}
-		return release, nil
+		stop, unregister := c.watchPause(record, upstreamEnd), release
+		return func() {
+			stop()
+			unregister()
+		}, nil
 	}
 	end, err := c.admit()
 	if err != nil {

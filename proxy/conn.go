@@ -34,19 +34,20 @@ type conn struct {
 	sock   *socket // client's
 
 	// The goroutine that serves the connection sets each of these once. For a browser, browser.state guards them.
-	service  *service
-	session  *session.Session   // nil after the start-up of a relay, because it is large
-	owner    owner              // of session; stays
-	plain    bool               // the session was found by the source address, without a key
-	handler  wire.Handler       // of the client's protocol; nil if that has none, or is not known yet
-	tunnel   bool               // the client is "curfew connect"
-	keyless  bool               // the client has completed TLS without a certificate
-	slot     *quota.Slot[*conn] // nil once the session is found
-	counted  bool               // in service.active
-	decision string
-	since    session.Instant // before the session and the policy were read that decision depends on
-	record   *session.Connection
-	relay    session.Relay // ends a browser's connection; nil: conn itself
+	service    *service
+	session    *session.Session   // nil after the start-up of a relay, because it is large
+	owner      owner              // of session; stays
+	plain      bool               // the session was found by the source address, without a key
+	handler    wire.Handler       // of the client's protocol; nil if that has none, or is not known yet
+	tunnel     bool               // the client is "curfew connect"
+	negotiated string             // with the client, by ALPN
+	keyless    bool               // the client has completed TLS without a certificate
+	slot       *quota.Slot[*conn] // nil once the session is found
+	counted    bool               // in service.active
+	decision   string
+	since      session.Instant // before the session and the policy were read that decision depends on
+	record     *session.Connection
+	relay      session.Relay // ends a browser's connection; nil: conn itself
 
 	name       atomic.Value // its key in Proxy.names
 	forwarding atomic.Bool  // a client's cancel request for it is being forwarded
@@ -158,7 +159,7 @@ func (c *conn) authenticate(b *binding) (client leg, err error) {
 		err = session.Refuse(session.ReasonBoundAddress, err)
 	}
 	if err != nil {
-		return nil, c.refusePlain(err)
+		return c.legForRefusal(c.refusePlain(err))
 	}
 	c.session, c.plain = &s, true
 	c.handler = c.service.handlerFor(c)
@@ -235,10 +236,16 @@ func (c *conn) register() (func(session.Reason, error), error) {
 		c.record.Deadline = clock.Boot().Add(d)
 	}
 	release, err := c.proxy.cfg.Gate.Register(c.record, c.client, c.upstream)
-	if err != nil && !errors.Is(err, session.ErrStale) {
-		err = orReason(session.ReasonRegister, err)
+	if errors.Is(err, session.ErrStale) {
+		return nil, err
+	} else if err != nil {
+		return nil, orReason(session.ReasonRegister, err)
 	}
-	return release, err
+	stop := c.watchPause(c.record, clientEnd, upstreamEnd)
+	return func(reason session.Reason, err error) {
+		stop()
+		release(reason, err)
+	}, nil
 }
 
 // orReason returns err with a reason, unless it has one already.

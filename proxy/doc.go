@@ -15,17 +15,20 @@
 //	protocol.go, postgres.go, mysql.go    connect the packages below internal, which speak the protocols
 //	link.go                               a leg as a stream, for their start-up
 //	conversation.go                       shows them the payload, and reports activity
+//	meter.go                              reports the activity of other protocols
 //	cancel.go                             stops running statements when a connection ends
 //	browser.go, browserhello.go           give browsers and HTTP programs to package web
 //	browserdial.go, browserupstream.go    their upstream connections
 //	redirect.go                           answers HTTP without TLS
 //	goodbye.go, refuse.go, explain.go     tell clients why their connection ends or is refused
 //	upstream.go, dial.go, proxyproto.go   connections to upstreams
+//	alpn.go                               the protocol to negotiate with them
 //	relay.go                              starts one of three relays:
 //	  flow.go, loop.go                    an event loop, for legs that have TLS 1.3 or are plain
 //	  poller.go, rawio.go                 how that loop waits, reads and writes
 //	  splice.go                           in the kernel, if both legs are plain and the protocol is not followed
 //	  leg.go, pumps.go, socket.go         two goroutines, for all other legs
+//	reset.go, tcpinfo.go                  peers that reset their connections, or are out of reach
 //	tls13.go, stdtls.go, nestedtls.go     legs with TLS: our own record layer, or crypto/tls
 //	chunk.go                              buffers
 package proxy

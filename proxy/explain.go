@@ -54,6 +54,10 @@ func describe(r Refused) wire.Notice {
 		return newNotice("the upstream of "+r.Service+" cannot be reached", "")
 	case session.ReasonServiceLimit:
 		return newNotice("connections to "+r.Service+" may not last longer", "Connect again.")
+	case session.ReasonServiceIdle:
+		return newNotice("the connection to "+r.Service+" was idle for too long", "Connect again.")
+	case session.ReasonBoundAddress:
+		return newNotice("no session for your address", `Sign in with "curfew login --bind-address".`)
 	case reasonNoProxyHeader:
 		return newNotice("the load balancer has not passed on your address", "Tell the operator.")
 	case session.ReasonDrain:

@@ -20,8 +20,9 @@ import (
 //	either  --src has ended, and all is sent--> done: dst is closed for writing
 //	either  --src was cut short, and dst is plain--> dst is reset after it has acknowledged all
 //
-// When both directions are done, or after an error, the flow closes its sockets. Between events, an idle flow holds no buffer. Only the
-// loop may call its methods, except for interrupt. Before the loop knows the flow, its creator may call them.
+// When both directions are done, or after an error, the flow closes its sockets; reset.go has the exception. Between
+// events, an idle flow holds no buffer. Only the loop may call its methods, except for interrupt. Before the loop knows
+// the flow, its creator may call them.
 type flow struct {
 	*relay
 	loop             *loop
@@ -46,20 +47,29 @@ const edge = unix.EPOLLET & (1<<32 - 1)
 type flowEnd struct {
 	fd   int
 	mask uint32 // what epoll waits for
+	gone bool   // the peer has reset the connection
 	leg  leg
 	tls  *tls13Leg // leg, if it is a tls13Leg
 }
 
 // flowWay is one direction.
 type flowWay struct {
-	note  func(int)
 	held  *chunk   // has the memory of rest; or nil
 	rest  [][]byte // not sent yet
 	last  int      // the length of the last read
 	ended bool     // src will send no more
-	cut   bool     // it ended without close_notify
+	cut   bool     // it ended without close_notify, or with a reset
+	reset bool     // src has reported a reset, so the end of its stream is no proper one
 	late  bool     // src has ended, but the conversation still has bytes of it; ended follows
 	done  bool     // and dst was closed for writing
+}
+
+// drop frees what the way has not sent.
+func (w *flowWay) drop() {
+	if w.held != nil {
+		w.held.free()
+		w.held, w.rest = nil, nil
+	}
 }
 
 // flows reports whether a flow relays between two legs. Payload between plain legs can stay in the kernel, unless the proxy must follow it.
@@ -84,6 +94,8 @@ func (f *flow) handle(i int, events uint32) {
 	out := &f.ways[1-i]
 	var err error
 	switch {
+	case events&trouble != 0 && f.aborted():
+		err = errAborted
 	case len(out.rest) > 0 && events&(unix.EPOLLOUT|trouble) != 0:
 		err = f.flush(1 - i)
 	case events&trouble != 0 && !f.reads(i):
@@ -92,18 +104,25 @@ func (f *flow) handle(i int, events uint32) {
 	if err == nil && f.reads(i) && events&(unix.EPOLLIN|trouble) != 0 {
 		err = f.read(i)
 	}
+	f.proceed(err)
+	f.finishIfDone()
+	f.wait()
+}
+
+// proceed handles the result of a read or write, and sends the backlog.
+func (f *flow) proceed(err error) {
 	if err == nil {
 		err = f.sendBacklog()
 	}
-	if err != nil {
-		// The error can follow from the end of the session. Then the goodbye was ordered before.
-		if f.loop.runCall(f); !f.closed {
-			f.fail(err)
+	for ; err != nil; err = f.sendBacklog() {
+		f.loop.runCall(f) // if the error follows from the end of the session, the goodbye was ordered before
+		if !f.closed {
+			f.broke(err)
 		}
-		return
+		if f.closed {
+			return
+		}
 	}
-	f.finishIfDone()
-	f.wait()
 }
 
 // reads reports whether the flow takes more bytes from end i now. A client's bytes can cause replies of the tracker, so
@@ -154,7 +173,7 @@ func (f *flow) read(i int) error {
 	}
 	w.last = n
 	w.ended = n == 0
-	w.cut = w.ended && e.tls != nil
+	w.cut = w.ended && (e.tls != nil || w.reset)
 	if e.tls != nil && n > 0 {
 		return f.decrypt(i, c, held+n)
 	}
@@ -199,14 +218,14 @@ func (f *flow) alert(i int) {
 func (f *flow) forward(i int, c *chunk) error {
 	w := &f.ways[i]
 	if n := c.payload(); n > 0 {
-		w.note(n)
+		f.note[i](n)
 	}
 	if f.talk != nil {
 		if err := f.talk.filter(i, c); err != nil {
 			c.free()
 			return err
 		}
-		if w.ended && i == upstreamEnd && f.talk.serverEnded() {
+		if w.ended && !(w.cut && w.reset) && i == upstreamEnd && f.talk.serverEnded() {
 			w.cut = false
 		}
 		if w.ended && f.talk.holds(i) {
@@ -263,10 +282,7 @@ func (f *flow) flush(i int) error {
 		}
 		w.rest = consume(w.rest, n)
 	}
-	if w.held != nil {
-		w.held.free()
-		w.held, w.rest = nil, nil
-	}
+	w.drop()
 	if w.ended && !w.done {
 		return f.end(i)
 	}
@@ -281,28 +297,16 @@ func (f *flow) end(i int) error {
 		c.err = errTruncated
 	}
 	f.setCause(c)
-	if w.cut && (dst.tls == nil || f.talk.hasStatements()) {
+	defer f.written[1-i].Store(true)
+	if w.cut && (w.reset || dst.tls == nil || f.talk.hasStatements()) {
 		go f.resetWhenDelivered(1 - i) // this ends the flow
 		return nil
 	}
-	w.done = true
 	if err := unix.Shutdown(dst.fd, unix.SHUT_WR); err != nil {
 		return f.endError(1-i, "shutdown", err)
 	}
+	w.done = true
 	return nil
-}
-
-// resetWhenDelivered resets both sockets when end i has acknowledged all data. See plainLeg.truncate.
-func (f *flow) resetWhenDelivered(i int) {
-	for wait := newAckWait(); ; wait.sleep() {
-		f.mu.Lock()
-		done := f.closed || delivered(f.ends[i].fd)
-		f.mu.Unlock()
-		if done {
-			f.interrupt(f.cancelAtEnd())
-			return
-		}
-	}
 }
 
 // wanted returns the events that epoll should report for end i. If there are none, epoll reports errors only once, because an error can
@@ -364,10 +368,7 @@ func (f *flow) shut(reset bool) {
 			_ = f.loop.control(unix.EPOLL_CTL_DEL, f, i) // fails if the flow has not begun
 		}
 		unix.Close(f.ends[i].fd)
-		if w := &f.ways[i]; w.held != nil {
-			w.held.free()
-			w.held, w.rest = nil, nil
-		}
+		f.ways[i].drop()
 	}
 	f.mu.Unlock()
 	f.loop.remove(f)

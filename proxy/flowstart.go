@@ -3,6 +3,8 @@
 package proxy
 
 import (
+	"io"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/quota"
@@ -11,8 +13,6 @@ import (
 // startFlow starts a flow for r in a loop. After an error, r still owns its sockets.
 func startFlow(l *loop, r *relay) error {
 	f := &flow{relay: r, loop: l}
-	f.ways[clientEnd].note = r.record.Activity.NoteClient
-	f.ways[upstreamEnd].note = r.record.Activity.NoteUpstream
 	if err := r.detach(f); err != nil {
 		return err
 	}
@@ -93,14 +93,13 @@ func socketOf(l leg) *socket {
 func (f *flow) begin() {
 	for i := range f.ends {
 		if err := f.readAhead(i); err != nil {
-			f.fail(err)
+			f.broke(err)
+		}
+		if f.closed {
 			return
 		}
 	}
-	if err := f.sendBacklog(); err != nil {
-		f.fail(err)
-		return
-	}
+	f.proceed(nil)
 	if f.finishIfDone(); f.closed {
 		return
 	}
@@ -133,7 +132,14 @@ func (f *flow) watch() error {
 // readAhead relays the bytes that were read before the flow began.
 func (f *flow) readAhead(i int) error {
 	e := &f.ends[i]
-	if e.tls != nil && len(e.tls.carry) > 0 {
+	switch {
+	case e.tls == nil || f.ways[i].ended:
+	case e.tls.err == io.EOF: // close_notify came with the last bytes of the start-up
+		f.ways[i].ended = true
+		return f.forward(i, getChunk(false))
+	case e.tls.err != nil:
+		return &legError{e.leg, e.tls.err}
+	case len(e.tls.carry) > 0:
 		c := getChunk(false)
 		return f.decrypt(i, c, copy(c.mem, e.tls.carry))
 	}

@@ -88,7 +88,8 @@ func (h *handshake) finish(conn *tls.Conn, in *recordConn, b *binding) (leg, err
 	if err != nil {
 		return nil, session.Refuse(session.ReasonInternal, err)
 	}
-	c.tunnel = conn.ConnectionState().NegotiatedProtocol == alpnCurfew
+	c.negotiated = conn.ConnectionState().NegotiatedProtocol
+	c.tunnel = c.negotiated == alpnCurfew
 	if c.session == nil {
 		err = h.lookUp(conn.ConnectionState())
 		c.keyless = session.ReasonOf(err) == session.ReasonNoCertificate
@@ -237,9 +238,8 @@ func alertFor(reason session.Reason, err error) uint8 {
 	case reason == session.ReasonDenied, reason == session.ReasonPolicy, reason == session.ReasonStepUp,
 		reason == reasonNoProxyHeader:
 		return alertAccessDenied
-	}
-	if reason == session.ReasonServiceLimit || reason == session.ReasonDrain { // the time of the connection is up
-		return alertCertificateExpired
+	case reason == session.ReasonServiceLimit, reason == session.ReasonServiceIdle, reason == session.ReasonDrain:
+		return alertCertificateExpired // the time of the connection is up
 	}
 	return alertInternalError
 }

@@ -136,6 +136,7 @@ func (s *secrets) takeOver(conn *tls.Conn, in *recordConn, client bool) (leg, er
 	state := conn.ConnectionState()
 	suite := suites[state.CipherSuite]
 	if state.Version != tls.VersionTLS13 || suite == nil {
+		in.Conn = legSocket{in.Conn, in.sock}
 		return &stdLeg{conn: conn, in: in}, nil
 	}
 	if s.client == nil || s.server == nil {

@@ -3,11 +3,10 @@
 package proxy
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // errTruncated is returned where a TLS peer closed its connection without the alert that ends a stream (close_notify).
@@ -42,26 +41,9 @@ func (l *plainLeg) write(c *chunk) error { return l.sock.send(c.gather()...) }
 
 func (l *plainLeg) closeWrite() error { return l.sock.tcp.CloseWrite() }
 
-// truncate waits until the peer has acknowledged everything, because a reset discards the rest. It
-// always returns an error: plain TCP has only the reset to say that a stream is incomplete.
-func (l *plainLeg) truncate() error {
-	for wait := newAckWait(); ; wait.sleep() {
-		done := false
-		err := l.sock.raw.Write(func(fd uintptr) bool { done = delivered(int(fd)); return true })
-		if err != nil {
-			return err
-		}
-		if done {
-			return errTruncated
-		}
-	}
-}
+var errNeedsReset = errors.New("plain TCP has only the reset to say that a stream is incomplete")
 
-// delivered reports whether the peer has acknowledged all bytes sent on a TCP socket, or the socket is dead.
-func delivered(fd int) bool {
-	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-	return err != nil || info.State == unix.BPF_TCP_CLOSE || info.Unacked == 0 && info.Notsent_bytes == 0
-}
+func (l *plainLeg) truncate() error { return errNeedsReset }
 
 // ackWait is the pause between two checks whether a peer has acknowledged all data. The kernel does not report that.
 type ackWait struct{ delay time.Duration }
@@ -114,3 +96,11 @@ type legError struct {
 
 func (e *legError) Error() string { return e.err.Error() }
 func (e *legError) Unwrap() error { return e.err }
+
+// errorAt returns err as a *legError, unless it is nil.
+func errorAt(l leg, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &legError{l, err}
+}

@@ -21,6 +21,7 @@ type link struct {
 	unread   []byte
 	owner    *conn     // whose abort makes I/O fail; nil for a connection of the proxy's own
 	upstream *Upstream // nil for a link to a client
+	alpn     []string  // the protocols that StartTLS offers to the upstream; nil: those of Upstream.TLS
 }
 
 // newUpstreamLink returns a link without TLS, with the deadline of ctx.
@@ -106,6 +107,9 @@ func (l *link) dialTLS() (state tls.ConnectionState, err error) {
 	if config == nil {
 		host, _, _ := net.SplitHostPort(l.upstream.Address) // config has checked it
 		config = &tls.Config{ServerName: host, InsecureSkipVerify: true}
+	}
+	if l.alpn != nil {
+		config.NextProtos = l.alpn
 	}
 	var s secrets
 	config.KeyLogWriter, config.DynamicRecordSizingDisabled = &s, true

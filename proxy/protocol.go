@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"github.com/curfew-proxy/curfew/internal/sshrefusal"
 	"github.com/curfew-proxy/curfew/proxy/internal/postgres"
 	"github.com/curfew-proxy/curfew/proxy/internal/redis"
 	"github.com/curfew-proxy/curfew/proxy/internal/ssh"
@@ -26,6 +27,8 @@ type protocol struct {
 	handlers func(*service) func(*conn) wire.Handler
 	// keepAlives returns a tracker that only tells keep-alives from work, for a protocol without handlers. It may be nil.
 	keepAlives func() wire.Tracker
+	// refusal returns the message that refuses a client, for a protocol without handlers. It may be nil.
+	refusal func(text string) []byte
 	// browsers means that package web relays the connections.
 	browsers bool
 }
@@ -34,7 +37,7 @@ type protocol struct {
 // Only the init functions of this package write it.
 var protocols = map[string]*protocol{
 	ProtocolTCP:      {},
-	ProtocolSSH:      {keepAlives: func() wire.Tracker { return &ssh.Tracker{} }},
+	ProtocolSSH:      {keepAlives: func() wire.Tracker { return &ssh.Tracker{} }, refusal: sshrefusal.Message},
 	ProtocolPostgres: {alpn: []string{postgres.ALPN}, handlers: forAnyService(newPostgres)},
 	ProtocolMySQL:    {handlers: mysqlHandlers},
 	ProtocolRedis:    {handlers: forAnyService(func(*conn) wire.Handler { return redis.Handler{} })},

@@ -29,11 +29,16 @@ func (s *startup) fail(err error) {
 		s.refused(err)
 	}
 	if s.upstream != nil {
+		if s.handler == nil {
+			reset(s.upstream) // it must not take the client's stream for complete
+		}
 		s.upstream.Close()
 	}
 	if s.toClient != nil && s.tell(err) == nil {
 		s.setDeadline(time.Now().Add(lingerTimeout))
 		linger(s.sock)
+	} else if s.toClient != nil && s.handler == nil {
+		reset(s.client)
 	}
 	s.client.Close()
 	if admitted && err == nil {
@@ -71,8 +76,14 @@ func (s *startup) tell(why error) (err error) {
 		if err := s.serveCancelRequest(s.handler.Refuse(s.toClient, explain(s.refusal(why))), false); err != nil {
 			return err
 		}
+	case s.service.protocol.refusal != nil && !s.tunnel: // "curfew connect" knows more, and says it itself
+		if _, err := s.toClient.Write(s.service.protocol.refusal(explain(s.refusal(why)).String())); err != nil {
+			return err
+		}
 	case alerts:
 		return a.alert(alertFor(session.ReasonOf(why), why))
+	default:
+		return errNeedsReset
 	}
 	return s.toClient.leg.closeWrite()
 }
@@ -87,4 +98,13 @@ func linger(s *socket) {
 		}
 		c.free()
 	}
+}
+
+// legForRefusal returns a refusal on a port without TLS. It adds a leg, unless that would give a stranger's bytes to
+// the handler of a database.
+func (c *conn) legForRefusal(refusal error) (leg, error) {
+	if c.service.newHandler != nil || refusal == errCheck {
+		return nil, refusal
+	}
+	return &plainLeg{sock: c.sock}, refusal
 }

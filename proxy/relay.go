@@ -21,13 +21,16 @@ type relay struct {
 	end                    atomic.Pointer[cause] // why the relay ends; see setCause
 	talk                   *conversation         // nil if the payload is not followed
 	cancellation           cancellation
-	afterGoodbye           *afterGoodbye // the client is told why the connection ends; or nil
-	clientEnded            atomic.Bool   // the client's stream has ended or is broken; used by pumps only
+	afterGoodbye           *afterGoodbye  // the client is told why the connection ends; or nil
+	clientEnded            atomic.Bool    // the client's stream has ended or is broken; used by pumps only
+	written                [2]atomic.Bool // by end: the relay has written all that it has for that end
+	note                   [2]func(int)   // by end: gets the size of each read
 }
 
 // startRelay starts a relay, which then owns the connection. It does not wait.
 func startRelay(c *conn, client, upstream leg, talk *conversation, release func(session.Reason, error)) {
 	r := &relay{conn: c, clientLeg: client, upstreamLeg: upstream, release: release, talk: talk}
+	r.note = r.notes()
 	c.mu.Lock()
 	c.started, c.session = r, nil
 	c.mu.Unlock()
@@ -49,9 +52,8 @@ func (r *relay) pumpFuncs() (up, down func() error) {
 		p := &trackedPumps{relay: r}
 		return p.up, p.down
 	}
-	a := &r.record.Activity
-	return func() error { return move(r.upstreamLeg, r.clientLeg, a.NoteClient) },
-		func() error { return move(r.clientLeg, r.upstreamLeg, a.NoteUpstream) }
+	return func() error { return move(r.upstreamLeg, r.clientLeg, r.note[clientEnd]) },
+		func() error { return move(r.clientLeg, r.upstreamLeg, r.note[upstreamEnd]) }
 }
 
 // move relays one direction until its end. Between two plain legs, the payload stays in the kernel.
@@ -64,34 +66,45 @@ func move(dst, src leg, note func(int)) error {
 	return pump(dst, src, note)
 }
 
-// ended handles the end of one direction. The other side sees whether the stream was complete or cut short. Any other error resets both
-// sides.
+// ended handles the end of one direction.
 func (r *relay) ended(src, dst leg, err error) {
-	var at *legError
-	switch {
-	case r.stopped():
-		if errors.As(err, &at) && at.leg == r.clientLeg && src == r.upstreamLeg {
+	if !r.stopped() {
+		if src == r.upstreamLeg {
 			r.clientEnded.Store(true)
 		}
-		err = nil
-	case err == io.EOF:
-		r.setCause(&cause{reason: r.closedBy(src)})
-		err = dst.closeWrite()
-	case errors.Is(err, io.ErrUnexpectedEOF):
-		r.setCause(&cause{r.closedBy(src), err})
-		if !r.talk.hasStatements() { // otherwise the reset below cancels them
-			err = dst.truncate()
-		}
-	}
-	if src == r.upstreamLeg && !r.stopped() {
+		r.passEnd(src, dst, err)
+	} else if at, ok := errors.AsType[*legError](err); ok && at.leg == r.clientLeg && src == r.upstreamLeg {
 		r.clientEnded.Store(true)
-	}
-	if err != nil {
-		r.setCause(r.causeOf(err))
-		r.abort(r.end.Load())
 	}
 	if r.running.Add(-1) == 0 {
 		r.finish()
+	}
+}
+
+// passEnd shows dst whether the stream of src was complete, cut short or reset. Any other error resets both at once.
+func (r *relay) passEnd(src, dst leg, err error) {
+	switch {
+	case err == io.EOF:
+		r.setCause(&cause{reason: r.closedBy(src)})
+		err = errorAt(dst, dst.closeWrite())
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		r.setCause(&cause{r.closedBy(src), err})
+		if !r.talk.hasStatements() { // otherwise the reset below cancels them
+			err = errorAt(dst, dst.truncate())
+		}
+	}
+	r.written[r.endOf(dst)].Store(true)
+	if err == nil {
+		return
+	}
+	r.setCause(r.causeOf(err))
+	switch gone, ok := r.resetEnd(err); {
+	case ok:
+		r.resetWhenDelivered(1 - gone)
+	case errors.Is(err, errNeedsReset):
+		r.resetWhenDelivered(r.endOf(dst))
+	default:
+		r.abort(r.end.Load())
 	}
 }
 
@@ -110,7 +123,7 @@ func (r *relay) causeOf(err error) *cause {
 	case errors.Is(err, syscall.ECONNABORTED):
 		// The socket was destroyed in the kernel.
 		return &cause{session.ReasonDestroyed, err}
-	case errors.As(err, &at) && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)):
+	case errors.As(err, &at) && isReset(err):
 		return &cause{r.closedBy(at.leg), err}
 	}
 	return &cause{session.ReasonRelayError, err}
@@ -129,7 +142,7 @@ func (r *relay) finish() {
 	end := r.end.Load()
 	r.mu.Lock()
 	r.pumps = nil // too late for a goodbye
-	if outside := r.cause; outside == causeAborted || outside == causeDrain {
+	if outside := r.cause; outside == causeAborted || outside == causeDrain || outside == causePause {
 		end = outside
 	}
 	r.mu.Unlock()

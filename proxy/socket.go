@@ -3,8 +3,10 @@
 package proxy
 
 import (
+	"cmp"
 	"io"
 	"net"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -29,6 +31,10 @@ type socket struct {
 		bufs [][]byte
 		err  error
 	}
+	// The kernel reports a broken connection once. If a write gets that error, reads get an end of the stream.
+	writing sync.Mutex // held during the system call of a write, which never blocks
+	broken  error
+
 	// These method values are stored, because each new one would be an allocation.
 	receiveFn, scatterFn, sendFn func(fd uintptr) bool
 }
@@ -79,7 +85,7 @@ func (s *socket) read(try func(uintptr) bool) error {
 		err = r.err
 	}
 	if err == nil && r.n == 0 {
-		err = io.EOF
+		err = s.endOfStream()
 	}
 	if err != nil && r.chunk != nil {
 		r.chunk.free()
@@ -136,6 +142,8 @@ func (s *socket) send(bufs ...[]byte) error {
 }
 
 func (s *socket) trySend(fd uintptr) bool {
+	s.writing.Lock()
+	defer s.writing.Unlock()
 	w := &s.writer
 	for len(w.bufs) > 0 {
 		var n int
@@ -152,11 +160,28 @@ func (s *socket) trySend(fd uintptr) bool {
 		case unix.EAGAIN:
 			return false
 		default:
-			w.err = opError(s.tcp, "write", err)
+			w.err = s.writeFailedLocked("write", err)
 			return true
 		}
 	}
 	return true
+}
+
+// writeFailedLocked describes the error of a write, and keeps it for the reader. EPIPE follows a complete stream, or
+// an error that was reported before.
+func (s *socket) writeFailedLocked(op string, errno error) error {
+	err := opError(s.tcp, op, errno)
+	if errno != unix.EPIPE {
+		s.broken = err
+	}
+	return err
+}
+
+// endOfStream returns the error for a read of zero bytes.
+func (s *socket) endOfStream() error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	return cmp.Or(s.broken, io.EOF)
 }
 
 // consume removes the first n bytes of bufs.

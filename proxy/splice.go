@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"runtime"
@@ -94,7 +95,7 @@ func (s *splicer) fill() error {
 	case s.err != nil:
 		return opError(s.src.tcp, "splice", s.err)
 	case s.n == 0:
-		return io.EOF
+		return s.src.endOfStream()
 	}
 	return nil
 }
@@ -102,25 +103,22 @@ func (s *splicer) fill() error {
 // drain writes the payload in the pipe.
 func (s *splicer) drain() error {
 	err := s.dst.raw.Write(func(fd uintptr) bool {
+		s.dst.writing.Lock()
+		defer s.dst.writing.Unlock()
 		for s.n > 0 {
 			n, err := spliceRetry(s.pipe.r, int(fd), s.n)
 			if err == unix.EAGAIN {
 				return false
 			}
-			if s.err = err; err != nil {
+			if err != nil {
+				s.err = s.dst.writeFailedLocked("splice", err)
 				return true
 			}
 			s.n -= n
 		}
 		return true
 	})
-	switch {
-	case err != nil:
-		return err
-	case s.err != nil:
-		return opError(s.dst.tcp, "splice", s.err)
-	}
-	return nil
+	return cmp.Or(err, s.err)
 }
 
 func spliceRetry(from, to, length int) (int, error) {

@@ -74,14 +74,24 @@ func (s *startup) run(b *binding) (err error) {
 	_, _ = s.toClient.SetDeadline(time.Time{}), s.toUpstream.SetDeadline(time.Time{}) // fail on closed sockets only
 	if tracker != nil {
 		s.talk, err = newConversation(s.conn, tracker, s.toClient.unread, s.toUpstream.unread)
+	} else if first := s.toClient.unread; len(first) > 0 {
+		s.record.Activity.BytesFromClient.Add(uint64(len(first)))
+		if _, err := s.toUpstream.Write(first); err != nil {
+			return upstreamRefusal(session.ReasonUpstreamRefused, err)
+		}
 	}
 	return err
 }
 
 // startOpaque connects a client whose protocol has no handler. The tracker may be nil.
 func (s *startup) startOpaque() (tracker wire.Tracker, err error) {
+	alpn, err := s.upstreamProtocols()
+	if err != nil {
+		return nil, err
+	}
 	upstream, err := s.dial()
 	if err == nil && s.service.Upstream.TLS != nil {
+		upstream.alpn = alpn
 		_, err = upstream.StartTLS()
 	}
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"time"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
 )
@@ -118,6 +119,22 @@ func (c *recordConn) release() []byte {
 	c.advance(len(rest))
 	return rest
 }
+
+// legSocket is the TCP connection of a stdLeg. Its writes go through the socket, so that the reader learns of errors.
+type legSocket struct {
+	net.Conn
+	sock *socket
+}
+
+func (c legSocket) Write(p []byte) (int, error) {
+	if err := c.sock.send(p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// SetWriteDeadline does nothing. crypto/tls would give a slow reader only five seconds to make room for close_notify.
+func (legSocket) SetWriteDeadline(time.Time) error { return nil }
 
 // stdLeg is TLS by crypto/tls: for TLS 1.2, and for suites that tls13Leg does not know.
 type stdLeg struct {

@@ -3,57 +3,55 @@
 package proxy
 
 import (
+	"errors"
 	"net"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
-// lastPayload implements session.Activity.LastPayload. It returns when a leg last received payload, to the millisecond, or zero if the leg
-// is closed. The kernel does not count keepalives and acknowledgements (tcpi_last_data_recv).
-func (c *conn) lastPayload(leg session.Leg) session.Instant {
+// stateOf returns the state of the socket at one end.
+func (c *conn) stateOf(end int) tcpstate.State {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	var ago time.Duration
-	var ok bool
-	switch {
-	case c.flow != nil:
-		ago, ok = c.flow.sinceData(int(leg - session.ClientLeg))
-	case leg == session.ClientLeg:
-		ago, ok = sinceData(c.client)
-	default:
-		ago, ok = sinceData(c.upstream)
+	f, tcp := c.flow, [...]*net.TCPConn{c.client, c.upstream}[end]
+	c.mu.Unlock()
+	if f == nil {
+		return tcpstate.Of(tcp)
 	}
-	if !ok {
-		return 0
-	}
-	return c.proxy.cfg.Clock.Boot().Add(-ago)
-}
-
-func (f *flow) sinceData(end int) (time.Duration, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
-		return 0, false
+		return tcpstate.State{Closed: true}
 	}
-	return lastDataRecv(f.ends[end].fd)
+	return tcpstate.OfDescriptor(f.ends[end].fd)
 }
 
-func sinceData(tcp *net.TCPConn) (ago time.Duration, ok bool) {
-	raw, err := tcp.SyscallConn()
-	if err != nil {
-		return 0, false
+// lastPayload implements session.Activity.LastPayload. It returns when a leg last received payload, to the millisecond,
+// or zero if the leg is closed. The kernel does not count keepalives and acknowledgements.
+func (c *conn) lastPayload(leg session.Leg) session.Instant {
+	s := c.stateOf(int(leg - session.ClientLeg))
+	if s.Closed {
+		return 0
 	}
-	_ = raw.Control(func(fd uintptr) { ago, ok = lastDataRecv(int(fd)) }) // an error means closed
-	return ago, ok
+	return c.proxy.cfg.Clock.Boot().Add(-s.SinceData)
 }
 
-func lastDataRecv(fd int) (time.Duration, bool) {
-	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-	if err != nil {
-		return 0, false
+var causePause = &cause{session.ReasonRelayError, errors.New("a peer was out of reach for longer than pause_timeout")}
+
+// watchPause ends a registered connection if the peer at one of these ends stays out of reach.
+func (c *conn) watchPause(record *session.Connection, ends ...int) (stop func()) {
+	look := func() (states []tcpstate.State) {
+		for _, end := range ends {
+			states = append(states, c.stateOf(end))
+		}
+		return states
 	}
-	return time.Duration(info.Last_data_recv) * time.Millisecond, true
+	return tcpstate.WatchPause(c.service.PauseTimeout, look, func() {
+		if c.relay == nil {
+			c.abort(causePause)
+			return
+		}
+		record.SetCause(causePause.reason)
+		c.relay.Abort()
+	})
 }

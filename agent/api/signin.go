@@ -142,6 +142,8 @@ type Service struct {
 	// Refusal says why this node has just refused a connection of the session to the service. A TLS alert cannot say
 	// that. Later connections may have worked. Clients must expect other values than the constants below.
 	Refusal string `json:"refusal,omitempty"`
+	// PauseTimeout is how long a connection outlives a pause of the network; zero: 30 minutes.
+	PauseTimeout Seconds `json:"pause_timeout_seconds,omitzero"`
 }
 
 // Values of Service.Refusal.

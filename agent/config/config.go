@@ -189,6 +189,12 @@ type Service struct {
 	Passthrough bool `yaml:"passthrough"`
 	// CountKeepAlives makes keep-alives activity in people's sessions, too.
 	CountKeepAlives bool `yaml:"count_keepalives"`
+	// IdleTimeout ends a connection without activity; 0: only the session's idle timeout applies.
+	IdleTimeout time.Duration `yaml:"idle_timeout"`
+	// IgnoreActivity means that the service's connections do not keep a session alive.
+	IgnoreActivity bool `yaml:"ignore_activity"`
+	// PauseTimeout is how long a connection outlives a pause of the network.
+	PauseTimeout time.Duration `yaml:"pause_timeout" min:"1s"`
 
 	// The fields below are for web applications.
 

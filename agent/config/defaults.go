@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 // Default returns the defaults that do not depend on other keys. See complete for the others.
@@ -64,6 +66,7 @@ func (s *SCIM) setDefaults() {
 func (s *Service) setDefaults() {
 	s.Protocol = ProtocolTCP
 	s.DialTimeout = 10 * time.Second
+	s.PauseTimeout = tcpstate.DefaultPause
 	s.TLSMin = tls.VersionTLS13
 	s.Partition = PartitionAvailable
 }

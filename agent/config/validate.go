@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 // maxSocketPath is what fits into a sockaddr_un with its terminating zero, in bytes.
@@ -241,6 +243,12 @@ func (d *document) checkService(key string, s *Service, c *Config, hooks Hooks) 
 	}
 	if u := s.UpstreamTLS; u != nil && (u.Certificate == "") != (u.Key == "") {
 		d.wrongKey(key+".upstream_tls", "a certificate needs its key, and a key its certificate", "give both or none")
+	}
+	if s.PauseTimeout > tcpstate.MaxPause {
+		d.wrong(key+".pause_timeout", "it is longer than 24h", "write 24h or less")
+	}
+	if s.IdleTimeout > 0 && s.IdleTimeout < time.Second {
+		d.wrong(key+".idle_timeout", "it is shorter than 1s", "write a time such as 15m, or 0s for no limit")
 	}
 	d.checkDatabase(key, s)
 	d.checkWebApplication(key, s)

@@ -20,6 +20,7 @@ type Activity struct {
 	Now         func() Instant
 	Wake        func()        // extends the idle timeout of the session
 	Both        bool          // payload from the upstream counts as activity, too
+	Ignored     bool          // the activity does not keep the session alive
 	patience    time.Duration // how long a request without an answer counts
 
 	followed atomic.Bool
@@ -63,7 +64,7 @@ func (a *Activity) NoteUse() {
 }
 
 func (a *Activity) wakeIfDue() {
-	if a.renew.Load() && a.renew.CompareAndSwap(true, false) && a.Wake != nil {
+	if a.renew.Load() && a.renew.CompareAndSwap(true, false) && a.Wake != nil && !a.Ignored {
 		a.Wake()
 	}
 }
@@ -85,15 +86,23 @@ func (a *Activity) Pending() bool { return a.pending.Load() }
 // timeout at most, also if the relay follows the protocol.
 func (a *Activity) AddWaiting(n int32) { a.waiting.Add(n) }
 
-// last returns the latest activity of the connection.
+// last returns the latest activity of the connection that counts for its session.
 func (a *Activity) last(now Instant) Instant {
+	if a.Ignored {
+		return 0
+	}
+	return a.Latest(now, a.patience)
+}
+
+// Latest returns the latest activity of the connection, or zero. A request without an answer counts for patience.
+func (a *Activity) Latest(now Instant, patience time.Duration) Instant {
 	pending, followed := a.pending.Load(), a.followed.Load()
 	last := Instant(a.used.Load())
 	switch {
 	case pending && followed:
 		return now
 	case pending || a.waiting.Load() > 0:
-		last = last.Add(a.patience)
+		last = last.Add(patience)
 	}
 	if a.LastPayload != nil && !followed {
 		last = max(last, a.LastPayload(ClientLeg))

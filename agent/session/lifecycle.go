@@ -30,7 +30,7 @@ func (t *Table) Attach(c *Connection) (number uint64, ends Instant, err error) {
 	t.attachLocked(e, c)
 	now := t.cfg.Clock.Boot()
 	c.Activity.renew.Store(e.idle != 0 && now >= t.quarterLocked(e))
-	if !c.Passive {
+	if !c.Passive && !c.Activity.Ignored {
 		e.touch(now)
 	}
 	publish = t.publishLocked(e, now)

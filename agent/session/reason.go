@@ -28,6 +28,7 @@ const (
 	ReasonClientClosed    Reason = "client-closed"
 	ReasonUpstreamClosed  Reason = "upstream-closed"
 	ReasonServiceLimit    Reason = "service-limit" // the service's own timeout
+	ReasonServiceIdle     Reason = "service-idle"  // the service's own idle timeout
 	ReasonDrain           Reason = "drain"         // the agent is shutting down
 	ReasonUnknownKey      Reason = "unknown-key"   // no session for this client key
 	ReasonNoCertificate   Reason = "no-client-certificate"

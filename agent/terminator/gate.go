@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 // gate keeps the entries of sessions in the kernel. A packet passes only while the entry of its session is open.
@@ -96,7 +97,7 @@ func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net
 		return errEnded
 	}
 	if g.kernel == nil {
-		return errors.Join(client.SetKeepAliveConfig(keepalive), upstream.SetKeepAliveConfig(keepalive))
+		return errors.Join(tcpstate.KeepAlive(client), tcpstate.KeepAlive(upstream)) // otherwise Tag sets the timers
 	}
 	if e.open {
 		err = g.kernel.Move(number, s.EndsAt())

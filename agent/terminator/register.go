@@ -50,15 +50,17 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 
 // releaser returns the function that releases a connection. Until that is called, the connection ends after limit.
 func (t *Terminator) releaser(c *session.Connection, number uint64, limit time.Duration) func(session.Reason, error) {
-	stop := t.cutAfter(c, limit)
+	stopLimit, stopIdle := t.cutAfter(c, limit), t.cutWhenIdle(c)
 	return func(reason session.Reason, err error) {
-		stop()
+		stopLimit()
+		stopIdle()
 		t.release(c, number, reason, err)
 	}
 }
 
 func (t *Terminator) setLimits(c *session.Connection) (maxDuration time.Duration) {
 	maxDuration, c.Activity.Both = t.Limits(c.Service)
+	_, c.Activity.Ignored = t.idleRules(c)
 	if maxDuration > 0 {
 		c.Deadline = t.Clock.Boot().Add(maxDuration)
 	}

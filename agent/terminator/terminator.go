@@ -11,6 +11,7 @@
 //	upstreams.go  registers the further upstream sockets of browsers
 //	end.go        ends sessions
 //	cut.go        ends single connections
+//	idle.go       ends connections that are idle for longer than their service allows
 //	cancel.go     cancels the running statements of connections
 //	gate.go       entries of sessions in the kernel
 //	localkill.go  notes of "curfew kill --local" to the agent
@@ -24,7 +25,6 @@ package terminator
 import (
 	"context"
 	"log/slog"
-	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -57,6 +57,9 @@ type Config struct {
 	// Limits returns the longest duration of a connection to a service, zero for no limit, and whether payload from the upstream
 	// counts as activity.
 	Limits func(service string) (maxDuration time.Duration, countUpstream bool)
+	// Idle returns the idle timeout of a connection to a service, zero for none, and whether its session ignores its
+	// activity. It may be nil.
+	Idle func(service string) (timeout time.Duration, ignored bool)
 	// Stale reports whether policy changed after it allowed a connection.
 	Stale func(*session.Connection) bool
 
@@ -102,6 +105,3 @@ func (t *Terminator) Run(ctx context.Context) error {
 	group.Go(func() error { return t.watchLocalKills(ctx) })
 	return group.Wait()
 }
-
-// keepalive is for enforcement in user space. Otherwise the gate sets the timers.
-var keepalive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}

@@ -10,6 +10,7 @@ import (
 	"net"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 var errCut = errors.New("the connection was cut meanwhile")
@@ -59,7 +60,7 @@ func (g *gate) admitUpstream(c *session.Connection, upstream *net.TCPConn) (rele
 	}
 	var socket session.Socket
 	if g.kernel == nil {
-		err = upstream.SetKeepAliveConfig(keepalive)
+		err = tcpstate.KeepAlive(upstream)
 	} else {
 		socket, err = g.kernel.Tag(upstream, c.Number(), session.UpstreamLeg, c.Deadline)
 	}

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
+)
+
+// meter reports the activity of a connection whose payload the proxy cannot read. It is safe for concurrent use.
+type meter struct {
+	activity *session.Activity
+	clock    session.Clock
+
+	download heartbeat.Transfer // only fromUpstream uses it
+
+	mu         sync.Mutex
+	heartbeats *heartbeat.Detector // nil if they are activity
+	waiting    bool                // the client's last use has no answer yet
+}
+
+// notes returns the functions that the relay calls with the size of each read, for each end.
+func (r *relay) notes() [2]func(int) {
+	a := &r.record.Activity
+	if r.talk != nil {
+		return [2]func(int){a.NoteClient, a.NoteUpstream}
+	}
+	m := &meter{activity: a, clock: r.proxy.cfg.Clock}
+	if !r.countsKeepAlives() {
+		m.heartbeats = new(heartbeat.Detector)
+		a.Follow(true)
+	}
+	return [2]func(int){m.fromClient, m.fromUpstream}
+}
+
+func (m *meter) fromClient(n int) {
+	m.activity.NoteClient(n)
+	if m.heartbeats != nil && m.isRequest(time.Duration(m.clock.Coarse()), n) {
+		m.activity.NoteUse()
+	}
+}
+
+func (m *meter) fromUpstream(n int) {
+	m.activity.NoteUpstream(n)
+	now := time.Duration(m.clock.Coarse())
+	sustained := m.download.Add(now, n)
+	if m.heartbeats != nil && m.isAnswer(now) || sustained {
+		m.activity.NoteUse()
+	}
+}
+
+// isRequest notes data of the client, and reports whether it is use.
+func (m *meter) isRequest(now time.Duration, n int) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	use := !m.heartbeats.FromClient(now, n)
+	if use && !m.waiting {
+		m.waiting = true
+		m.activity.AddWaiting(1)
+	}
+	return use
+}
+
+// isAnswer notes data of the upstream, and reports whether it is use.
+func (m *meter) isAnswer(now time.Duration) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	use := !m.heartbeats.FromServer(now) && (m.waiting || m.activity.Both)
+	if m.waiting {
+		m.waiting = false
+		m.activity.AddWaiting(-1)
+	}
+	return use
+}
