@@ -24,7 +24,7 @@ type Access struct {
 	Ways  []Way  `json:"ways"` // the best is the first
 
 	agent Address
-	other bool // it is not the agent of the last sign-in, and commands must name it
+	other bool // the user has other agents, so commands must name this one
 	files keyPaths
 }
 
@@ -64,9 +64,10 @@ func (a *Agent) Access(services []api.Service, up *Up) []Access {
 		files.ca = ""
 	}
 	current, _ := CurrentAgent(a.Store.home)
+	other := current != a.Address || len(KnownAgents(a.Store.home)) > 1
 	list := make([]Access, len(services))
 	for i, s := range services {
-		list[i] = Access{Service: s, agent: a.Address, other: current != a.Address, files: files}
+		list[i] = Access{Service: s, agent: a.Address, other: other, files: files}
 		if up != nil && up.Agent == a.Address {
 			list[i].Local = up.Services[s.Name]
 		}

@@ -20,28 +20,43 @@ const UpLog = "up.log"
 // StartUp runs this program again with the arguments of `curfew up --foreground`, without the terminal, and waits until its ports are
 // open. The process goes on after this one.
 func StartUp(ctx context.Context, home string, args ...string) (Up, error) {
+	return startInBackground(ctx, home, args, func(ctx context.Context) (Up, error) { return RunningUp(ctx, home) })
+}
+
+// StartUp is the function StartUp for arguments that name this agent. Beside the `curfew up` of another agent, the log
+// is in the store.
+func (a *Agent) StartUp(ctx context.Context, args ...string) (Up, error) {
+	dir := a.Store.home
+	if first, err := dialPrivate(ctx, dir); err == nil {
+		_ = first.Close() // it has no data
+		dir = a.Store.dir
+	}
+	return startInBackground(ctx, dir, args, a.RunningUp)
+}
+
+func startInBackground(ctx context.Context, dir string, args []string, ask func(context.Context) (Up, error)) (Up, error) {
 	program, err := os.Executable()
 	if err != nil {
 		return Up{}, fmt.Errorf("find this program: %w", err)
 	}
-	if err := os.MkdirAll(home, 0o700); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Up{}, fmt.Errorf("make directory: %w", err)
 	}
-	path := filepath.Join(home, UpLog)
+	path := filepath.Join(dir, UpLog)
 	log, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return Up{}, fmt.Errorf("open log: %w", err)
 	}
 	defer log.Close()
 	cmd := exec.Command(program, args...)
-	cmd.Stderr, cmd.Dir, cmd.SysProcAttr = log, home, detached()
+	cmd.Stderr, cmd.Dir, cmd.SysProcAttr = log, dir, detached()
 	if err := cmd.Start(); err != nil {
 		return Up{}, fmt.Errorf("start in the background: %w", err)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }() // until this process ends
 	for {
-		if up, err := RunningUp(ctx, home); !errors.Is(err, fs.ErrNotExist) {
+		if up, err := ask(ctx); !errors.Is(err, fs.ErrNotExist) {
 			return up, err
 		}
 		select {

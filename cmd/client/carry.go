@@ -11,6 +11,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 // explainTimeout limits the request that asks the agent why a connection broke.
@@ -18,7 +20,7 @@ const explainTimeout = 5 * time.Second
 
 // Limits on waiting for a local program after its connection broke.
 const (
-	deliverTimeout = 5 * time.Second        // until it has read the last bytes
+	deliverTimeout = 5 * time.Second        // until it has read the last bytes, if they cannot wait
 	writePause     = 250 * time.Millisecond // of silence, after which it has written its request
 )
 
@@ -44,6 +46,15 @@ func (c requireCloseNotify) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// NetConn is for package tcpstate.
+func (c requireCloseNotify) NetConn() net.Conn { return c.Conn }
+
+// patientConn is the socket of a tunnel. crypto/tls would give a slow service, or a pause of the network, only five
+// seconds to make room for close_notify.
+type patientConn struct{ requireCloseNotify }
+
+func (patientConn) SetWriteDeadline(time.Time) error { return nil }
+
 // brokenError is a failure of the connection to the agent for which no reason is known.
 type brokenError struct {
 	cause   error
@@ -59,54 +70,104 @@ type copied struct{ local, remote error }
 // broken reports whether the agent's side has failed. A passed deadline only means that the context is done.
 func (c copied) broken() bool { return c.remote != nil && !errors.Is(c.remote, os.ErrDeadlineExceeded) }
 
-// carry copies in both directions until both sides have closed, or one fails. It closes conn. If the user's stream was cut short, it
-// sends no close_notify, so that the service does not take the stream for complete. The caller must close local, which also stops
-// reads from it. Carry returns errors of the agent's side, with the reason if the session has ended, but none of the local side.
+// carry copies in both directions until both sides have closed, or one fails. It closes conn. If the user's stream was
+// cut short, it resets conn, so that the service does not take the stream for complete. The caller must close local,
+// which also stops reads from it. An error of the agent's side has the reason if the session has ended. One of the
+// local side is a *localError.
 func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) error {
-	// conn.Close would send close_notify. Each direction that ended well has sent it already.
-	defer conn.NetConn().Close()
+	defer conn.NetConn().Close() // conn.Close would send close_notify
+	resetOnClose(conn, true)
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // fails on a closed connection only
 	defer stop()
+	defer t.watchPause(conn)()
+
 	sent, received := make(chan copied, 1), make(chan copied, 1)
 	var closed atomic.Bool // one side has ended its stream in order
 	go func() {
 		read, write := pump(conn, local, &closed)
+		resetOnClose(conn, read != nil || write != nil)
 		sent <- copied{local: read, remote: write}
 	}()
 	go func() {
 		read, write := pump(local, conn, &closed)
 		received <- copied{local: write, remote: read}
 	}()
-	for done := range 2 {
-		var r copied
+	r := awaitPumps(ctx, sent, received, local)
+	if !r.broken() && (r.local != nil || unacknowledged(conn) >= backlogBytes) {
+		awaitDelivery(ctx, conn)
+		if s := tcpstate.Of(conn); r.local == nil && s.Closed && s.Unacknowledged >= backlogBytes {
+			r.remote = errUploadRefused
+		}
+	}
+	switch {
+	case r.broken():
+		return t.explainBreak(ctx, &brokenError{r.remote, hasBacklog(conn, local)}, closed.Load())
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case r.local != nil:
+		return &localError{r.local}
+	}
+	return nil
+}
+
+var errUploadRefused = errors.New("the service has closed it before the end of the upload")
+
+// localError is a failure on the side of the user's program.
+type localError struct{ error }
+
+func (e *localError) Unwrap() error { return e.error }
+
+// awaitPumps returns when both directions have ended or ctx is done, or with the first failure. The side that has
+// failed may have sent something before. That still goes on.
+func awaitPumps(ctx context.Context, sent, received <-chan copied, local io.Reader) (r copied) {
+	for done := 0; done < 2 && r == (copied{}); done++ {
 		select {
 		case <-ctx.Done(): // both directions can wait for the local side
+			return r
 		case r = <-received:
+			if r.local != nil && done == 0 {
+				awaitPump(ctx, sent, time.After(failedPatience)) // standard input need not end with the output
+			}
 		case r = <-sent:
 			if r.broken() && done == 0 {
-				if rest := receiveRest(received, local); rest.broken() && !errors.Is(rest.remote, errCut) {
+				if rest := receiveRest(ctx, received, local); rest.broken() && !errors.Is(rest.remote, errCut) {
 					r = rest // a TLS alert says more than a failed write
 				}
 			}
 		}
-		switch {
-		case r.broken():
-			backlog := hasBacklog(conn, local)
-			harmless := closed.Load() && programsFor(t.protocol).framed && !backlog
-			explainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
-			defer cancel()
-			var cause error = &brokenError{r.remote, backlog}
-			if err := t.explain(explainCtx, cause); err != cause || !harmless {
-				return err
-			}
-			return nil // one side has ended in order, and databases do not wait for the other
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case r.local != nil:
-			return nil
-		}
 	}
-	return nil
+	return r
+}
+
+func awaitPump(ctx context.Context, result <-chan copied, giveUp <-chan time.Time) (r copied) {
+	select {
+	case r = <-result:
+	case <-giveUp:
+	case <-ctx.Done():
+	}
+	return r
+}
+
+// explainBreak returns the error for a broken connection. HalfClosed says that one side had ended its stream in order.
+func (t *Tunnel) explainBreak(ctx context.Context, cause *brokenError, halfClosed bool) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
+	defer cancel()
+	err := t.explain(ctx, cause)
+	if err == cause && halfClosed && programsFor(t.protocol).framed && !cause.backlog {
+		return nil // databases do not wait for the other side
+	}
+	return err
+}
+
+// watchPause lets a connection outlive a pause of the network for as long as the agent does, until stop is called.
+func (t *Tunnel) watchPause(conn net.Conn) (stop func()) {
+	tcp := tcpstate.Socket(conn)
+	if tcp == nil {
+		return func() {}
+	}
+	_ = tcpstate.KeepAlive(tcp) // older systems lack some of the options, and keep their defaults
+	look := func() []tcpstate.State { return []tcpstate.State{tcpstate.Of(tcp)} }
+	return tcpstate.WatchPause(t.pause, look, func() { _ = tcp.Close() })
 }
 
 // hasBacklog reports whether the agent has not taken an upload, or the service has not answered it.
@@ -116,45 +177,20 @@ func hasBacklog(conn *tls.Conn, local closeWriter) bool {
 }
 
 // receiveRest waits until the program has got what the agent sent before a write failed. That is often the reason.
-func receiveRest(received <-chan copied, local io.Reader) copied {
-	var over atomic.Bool
-	defer over.Store(true)
+// It gives up only on a program that goes on writing, and does not read.
+func receiveRest(ctx context.Context, received <-chan copied, local io.Reader) copied {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	go func() { // the program may read only after its write is done
-		for buf := make([]byte, 32<<10); !over.Load(); {
-			if _, err := local.Read(buf); err != nil {
-				return
-			}
-		}
-	}()
-	select {
-	case r := <-received:
-		return r
-	case <-time.After(deliverTimeout):
-		return copied{}
-	}
-}
-
-// closeBroken closes a local connection whose tunnel has failed, without losing the last bytes for the program.
-//
-// A reset keeps the program from taking the stream for complete. Clients of a framed protocol need none. It would make
-// their write fail, and they would never read why the connection has ended. Unread input causes a reset, too.
-func closeBroken(local *net.TCPConn, framed bool) {
-	until := time.Now().Add(deliverTimeout)
-	if !framed {
-		for unsent(local) && time.Now().Before(until) {
-			time.Sleep(10 * time.Millisecond) // there is no event for this
-		}
-		resetLocal(local)
-		return
-	}
-	defer local.Close()
-	_ = local.CloseWrite() // the program may be gone
-	for buf := make([]byte, 32<<10); time.Now().Before(until); {
-		_ = local.SetReadDeadline(time.Now().Add(writePause))
-		if _, err := local.Read(buf); err != nil {
+		if _, err := io.CopyN(io.Discard, local, backlogBytes); err != nil {
 			return
 		}
-	}
+		time.AfterFunc(deliverTimeout, cancel)
+		for err := error(nil); err == nil && ctx.Err() == nil; {
+			_, err = io.CopyN(io.Discard, local, backlogBytes)
+		}
+	}()
+	return awaitPump(ctx, received, nil)
 }
 
 // pump copies from src to dst until src ends. Then it sets closed, and closes dst for writing.

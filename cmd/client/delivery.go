@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 // A program that writes and closes leaves its data in buffers, and never learns what becomes of it. So a tunnel goes on
@@ -27,7 +29,7 @@ const (
 )
 
 // backlogBytes is less than a full receive buffer. A reset drops only data that did not fit into that buffer.
-const backlogBytes = 32 << 10
+const backlogBytes = tcpstate.Backlog
 
 // goodbyeBytes is enough for a last message and the end of a program's own TLS.
 const goodbyeBytes = 256
@@ -73,8 +75,9 @@ func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn)
 			arrived, moved = s.sent-queued, time.Now()
 		}
 		patience := cmp.Or(time.Duration(d.patience.Load()), deliveryPatience)
-		awaitsClose := s.end == io.EOF && s.unanswered > 0
-		if answeredHalfClose || s.endsWithGoodbye(false) { // some services stay open after the end of a stream
+		awaitsClose := s.end == io.EOF && s.unanswered > 0 && s.late < backlogBytes
+		// Some services stay open after the end of a stream. Without a command, no exit code depends on their close.
+		if answeredHalfClose || s.endsWithGoodbye(false) || d.commandEnded == nil {
 			awaitsClose = awaitsClose && time.Since(moved) < progressPause
 		}
 		outstanding := s.busy() || s.sent > 0 && queued > 0 || awaitsClose || s.mayReportProgress()

@@ -131,6 +131,9 @@ func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 		f.open[s.Name] = l
 		f.say(s.Name, s.Name+" is at "+l.Addr().String())
 		private := f.private(s.Name)
+		if private {
+			holdClosedSockets(l)
+		}
 		f.working.Go(func() { f.accept(ctx, s, l, private) })
 	}
 	for name, l := range f.open {
@@ -178,7 +181,7 @@ func (f *forwarder) accept(ctx context.Context, service api.Service, l net.Liste
 		f.working.Go(func() {
 			if private {
 				if err := checkOwner(local); err != nil {
-					resetLocal(local)
+					resetNow(local)
 					if errors.Is(err, errNoSocket) { // such as a test whether the port is open: only for the log
 						err = errors.New(describe(err))
 					}
@@ -198,10 +201,10 @@ func (f *forwarder) connect(ctx context.Context, service api.Service, local net.
 	defer local.Close()
 	signedIn, err := f.agent.SignedIn()
 	if err != nil {
+		closeBroken(ctx, newLocalConn(local), service.Protocol, err)
 		return err
 	}
-	t := &Tunnel{agent: signedIn, service: service.Name, protocol: service.Protocol}
-	return t.serveOne(ctx, local, new(delivery))
+	return newTunnel(signedIn, service, nil).serveOne(ctx, local, new(delivery))
 }
 
 // report tells the user why a connection ended or was refused. Other errors only go to the log, for example if the service has closed the

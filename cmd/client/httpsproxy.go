@@ -54,11 +54,7 @@ func dialProxy(ctx context.Context, via *url.URL, address string) (net.Conn, err
 	case "https":
 		dialer = new(tls.Dialer)
 	case "socks5", "socks5h":
-		socks, err := proxy.FromURL(via, proxy.Direct)
-		if err != nil {
-			return nil, err
-		}
-		return socks.(proxy.ContextDialer).DialContext(ctx, "tcp", address)
+		return dialSOCKS(ctx, via, address)
 	}
 	conn, err := dialer.DialContext(ctx, "tcp", via.Host)
 	if err != nil {
@@ -112,3 +108,25 @@ func proxyFailed(via *url.URL, address string, err error) error {
 	return &api.Error{Code: api.CodeUnreachable, Cause: err, Hint: hint,
 		Message: fmt.Sprintf("no connection to %s through the proxy %s (HTTPS_PROXY): %v", address, via.Host, err)}
 }
+
+// dialSOCKS returns the socket itself. Package proxy would hide it, and with it its options.
+func dialSOCKS(ctx context.Context, via *url.URL, address string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", via.Host)
+	if err != nil {
+		return nil, err
+	}
+	socks, err := proxy.FromURL(via, dialled{conn})
+	if err == nil {
+		_, err = socks.(proxy.ContextDialer).DialContext(ctx, "tcp", address)
+	}
+	if err != nil {
+		_ = conn.Close() // the first error matters
+		return nil, err
+	}
+	return conn, nil
+}
+
+// dialled is a proxy.Dialer for a connection that is open already.
+type dialled struct{ conn net.Conn }
+
+func (d dialled) Dial(_, _ string) (net.Conn, error) { return d.conn, nil }

@@ -106,14 +106,16 @@ func (s *Store) SaveLogin(k *Key, sess api.Session) error {
 	return writeFile(filepath.Join(s.home, currentFile), []byte(filepath.Base(s.dir)+"\n"))
 }
 
-// keyLockTimeout limits the wait for another process that changes the key. It can have been stopped.
-const keyLockTimeout = 10 * time.Second
+// lockKey keeps the end of an old session from wiping the key of a sign-in at the same moment.
+func (s *Store) lockKey() (unlock func()) { return awaitLock(filepath.Join(s.home, "keys.lock")) }
 
-// lockKey keeps the end of an old session from wiping the key of a sign-in at the same moment. If it gets no lock, the
-// caller goes on without one.
-func (s *Store) lockKey() (unlock func()) {
-	for until := time.Now().Add(keyLockTimeout); ; time.Sleep(5 * time.Millisecond) {
-		unlock, err := lockFile(filepath.Join(s.home, "keys.lock"))
+// lockTimeout limits the wait for another process that changes a file. It can have been stopped.
+const lockTimeout = 10 * time.Second
+
+// awaitLock locks a file. If it gets no lock, the caller goes on without one.
+func awaitLock(path string) (unlock func()) {
+	for until := time.Now().Add(lockTimeout); ; time.Sleep(5 * time.Millisecond) {
+		unlock, err := lockFile(path)
 		if err == nil {
 			return unlock
 		}

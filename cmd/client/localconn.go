@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 // localConn is a program's connection to a local port. It notes what the program has sent. After the program has closed
@@ -17,6 +19,8 @@ import (
 type localConn struct {
 	net.Conn
 	deaf chan struct{} // closed when a write has failed
+
+	writing sync.Mutex // held until the state has the result of a write
 
 	mu    sync.Mutex // guards state
 	state localState
@@ -65,6 +69,10 @@ func (c *localConn) Read(p []byte) (int, error) {
 	c.state.reading = true
 	c.mu.Unlock()
 	n, err := c.Conn.Read(p)
+	if err == io.EOF && tcpstate.Of(c.Conn).Closed { // a write may just have got the reset, and cannot block now
+		c.writing.Lock()
+		defer c.writing.Unlock()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &c.state
@@ -91,6 +99,8 @@ func (c *localConn) Write(p []byte) (int, error) {
 	if deaf {
 		return len(p), nil
 	}
+	c.writing.Lock()
+	defer c.writing.Unlock()
 	if _, err := c.Conn.Write(p); err != nil {
 		c.mu.Lock()
 		c.state.reset = c.state.end == nil && !errors.Is(err, syscall.EPIPE) // EPIPE follows a complete stream
@@ -114,5 +124,6 @@ func (c *localConn) probe() {
 
 // closedByProgram reports whether the program is known to have ended its stream, or closed its socket.
 func (c *localConn) closedByProgram() bool {
-	return c.snapshot().end == io.EOF || errors.Is(checkOwner(c.Conn), errNoSocket)
+	peer, err := peerOf(c.Conn)
+	return c.snapshot().end == io.EOF || peer.closed || errors.Is(err, errNoSocket)
 }

@@ -3,6 +3,9 @@
 package client
 
 import (
+	"encoding/binary"
+	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -10,6 +13,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -85,7 +89,7 @@ func TestUpServesOnlyItsUser(t *testing.T) {
 }
 
 // The client has an IPv6 socket, also for an IPv4 address, as in Java.
-func TestOnlyOpenSocketsHaveAnOwner(t *testing.T) {
+func TestOwnersOfOpenSockets(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
 		l, err := net.Listen("tcp", address)
 		if err != nil {
@@ -106,7 +110,7 @@ func TestOnlyOpenSocketsHaveAnOwner(t *testing.T) {
 		}
 		defer c.Close()
 		check := func(what string, from netip.AddrPort, found bool) {
-			for i, find := range []func(_, _ netip.AddrPort) (uint32, error){ownerByDiag, ownerByProc} {
+			for i, find := range []func(_, _ netip.AddrPort) (uint32, error){ownerIfOpen, ownerByProc} {
 				if uid, err := find(from, to); (err == nil) != found || found && int(uid) != os.Geteuid() {
 					t.Errorf("%s at %s, method %d: uid %d, %v", what, from, i, uid, err)
 				}
@@ -118,5 +122,68 @@ func TestOnlyOpenSocketsHaveAnOwner(t *testing.T) {
 		_ = unix.Close(fd)
 		check("a closed socket", from, false)
 		check("a listener", to, false)
+	}
+}
+
+func ownerIfOpen(from, to netip.AddrPort) (uint32, error) {
+	peer, err := ownerByDiag(from, to)
+	if peer.closed {
+		return 0, errNoSocket
+	}
+	return peer.uid, err
+}
+
+// The connections are accepted only after their programs have closed them.
+func TestClosedSocketKeepsItsOwner(t *testing.T) {
+	kit.SkipIfShort(t, "needs root")
+	l, err := listenLocal(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	holdClosedSockets(l)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	for uid, served := range map[int]bool{0: reportsClosedOwners(), 12345: false} {
+		_ = unix.Setfsuid(uid)
+		program := dial(t, l.Addr().String())
+		_ = unix.Setfsuid(0)
+		_, _ = program.Write([]byte("hello"))
+		_ = program.Close()
+		time.Sleep(100 * time.Millisecond) // a busy computer: longer than a delayed acknowledgement
+		c, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if err := checkOwner(c); (err == nil) != served {
+			t.Errorf("uid %d: %v", uid, err)
+		}
+		_ = c.SetDeadline(time.Now().Add(kit.Patience))
+		if got, err := io.ReadAll(c); string(got) != "hello" || err != nil {
+			t.Errorf("uid %d: read %q, %v", uid, got, err)
+		}
+	}
+}
+
+func TestSocketWithoutAnOwnerIsNotRoots(t *testing.T) {
+	for _, state := range []uint8{unix.BPF_TCP_FIN_WAIT2, unix.BPF_TCP_TIME_WAIT} {
+		if uid, err := ownerOfClosed(&diagAnswer{State: state}, nil); err == nil {
+			t.Errorf("state %d: uid %d", state, uid)
+		}
+	}
+}
+
+func TestCgroupOfALogin(t *testing.T) {
+	own, other := t.TempDir(), t.TempDir()
+	scope := filepath.Join(own, "session-1.scope")
+	var stat unix.Stat_t
+	if err := errors.Join(os.Mkdir(scope, 0o700), unix.Stat(scope, &stat)); err != nil {
+		t.Fatal(err)
+	}
+	attributes, _ := binary.Append(nil, binary.NativeEndian, []uint16{5, 8, 0, 0, 12, 21})
+	id := cgroupOf(binary.NativeEndian.AppendUint64(attributes, stat.Ino))
+	if !hasCgroup(own, id) || hasCgroup(other, id) || hasCgroup(own, cgroupOf(attributes)) {
+		t.Errorf("cgroup %d, inode %d", id, stat.Ino)
 	}
 }

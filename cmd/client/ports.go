@@ -3,6 +3,7 @@
 package client
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -39,22 +40,34 @@ type portTable struct {
 
 func loadPorts(home string, agent Address) (*portTable, error) {
 	t := &portTable{home: home, agent: agent, ports: map[string]int{}, private: map[string]bool{}}
+	return t, t.read()
+}
+
+// portsLock is locked during a change of the files, because the `curfew up` of each agent writes them.
+const portsLock = "ports.lock"
+
+// read adds the entries of the files.
+func (t *portTable) read() error {
 	for name, into := range map[string]any{portsFile: &t.ports, privateFile: &t.private} {
-		b, err := os.ReadFile(filepath.Join(home, name))
+		b, err := os.ReadFile(filepath.Join(t.home, name))
 		if err == nil {
 			err = json.Unmarshal(b, into)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("read %s: %w", filepath.Join(home, name), err)
+			return fmt.Errorf("read %s: %w", filepath.Join(t.home, name), err)
 		}
 	}
-	return t, nil
+	return nil
 }
 
 func (t *portTable) key(service string) string { return t.agent.String() + "/" + service }
 
 // makePrivate closes all ports to other users, also for later runs.
 func (t *portTable) makePrivate() error {
+	defer awaitLock(filepath.Join(t.home, portsLock))()
+	if err := t.read(); err != nil {
+		return err
+	}
 	for key := range t.ports {
 		t.private[key] = true
 	}
@@ -72,6 +85,10 @@ func (t *portTable) listen(service string) (net.Listener, error) {
 				Hint: "end the program that uses it; curfew tries again every minute"}
 		}
 		return l, nil
+	}
+	defer awaitLock(filepath.Join(t.home, portsLock))()
+	if err := t.read(); err != nil {
+		return nil, err
 	}
 	taken := map[int]bool{}
 	for _, port := range t.ports {
@@ -96,8 +113,11 @@ func (t *portTable) listen(service string) (net.Listener, error) {
 	return nil, fmt.Errorf("there is no free port for %s", service)
 }
 
+// listenLocal opens a port without MPTCP, whose sockets lack the options that holdClosedSockets and tcpstate need.
 func listenLocal(port int) (net.Listener, error) {
-	return net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+	var config net.ListenConfig
+	config.SetMultipathTCP(false)
+	return config.Listen(context.Background(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 }
 
 // save writes privateFile first, so that a crash leaves no new port open to others.

@@ -9,11 +9,16 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// explainRefusal replaces the TLS alert "internal error", which the agent sends if a service is down or full. Refusal is
-// api.Service.Refusal. It returns other errors as they are.
+// explainRefusal replaces the TLS alerts that the agent sends if a service is down or full, or if the time of a
+// connection is up. Refusal is api.Service.Refusal. It returns other errors as they are.
 func explainRefusal(service, refusal string, cause error) error {
 	// crypto/tls does not export the type of an alert that it has received.
 	op, ok := errors.AsType[*net.OpError](cause)
+	if ok && op.Op == "remote error" && op.Err.Error() == "tls: expired certificate" {
+		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "your session goes on; connect again",
+			Message: "the agent has ended the connection to " + service + ": it was idle or open for too long, " +
+				"or the agent stops"}
+	}
 	if !ok || op.Op != "remote error" || op.Err.Error() != "tls: internal error" {
 		return cause
 	}

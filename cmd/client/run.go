@@ -40,9 +40,12 @@ func (e *CommandError) ExitCode() int { return e.Code }
 // After the command has ended, Run delivers what the command has sent. If that fails, stalls or is interrupted by a
 // signal, Run returns an error although the command succeeded.
 func (t *Tunnel) Run(ctx context.Context, c Command) error {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := listenLocal(0)
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
+	}
+	if t.checksOwner(l) {
+		holdClosedSockets(l)
 	}
 	d := &delivery{commandEnded: make(chan struct{})}
 	port := newCommandListener(l, d.commandEnded)

@@ -27,9 +27,11 @@ func exitCode(s *os.ProcessState) int {
 // detached makes a new process go on without the terminal of this one.
 func detached() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
+const terminalPath = "/dev/tty"
+
 // inForeground reports whether this process gets the signals of a terminal.
 func inForeground() bool {
-	tty, err := os.Open("/dev/tty")
+	tty, err := os.Open(terminalPath)
 	if err != nil {
 		return false
 	}

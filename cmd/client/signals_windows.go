@@ -20,5 +20,7 @@ func detached() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: windows.DETACHED_PROCESS | windows.CREATE_NEW_PROCESS_GROUP}
 }
 
+const terminalPath = "CONOUT$"
+
 // inForeground reports whether this process gets the signals of a console. All of its processes do.
 func inForeground() bool { return true }

@@ -3,10 +3,8 @@
 package client
 
 import (
-	"crypto/tls"
 	"encoding/binary"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -19,13 +17,13 @@ import (
 // ChecksOwner says whether local ports can keep other users out on this system.
 const ChecksOwner = true
 
-// socketOwner returns the user of the TCP socket that is connected from one address to another. A socket that its
-// program has closed has no inode and no owner, although the kernel reports root for it.
-func socketOwner(from, to netip.AddrPort) (uid uint32, err error) {
-	if uid, err := ownerByDiag(from, to); err == nil {
-		return uid, nil
+// socketOwner returns the user of the TCP socket that is connected from one address to another.
+func socketOwner(from, to netip.AddrPort) (peerSocket, error) {
+	if peer, err := ownerByDiag(from, to); err == nil {
+		return peer, nil
 	}
-	return ownerByProc(from, to) // slower, but some kernels and sandboxes lack sock_diag
+	uid, err := ownerByProc(from, to) // slower, but some kernels and sandboxes lack sock_diag
+	return peerSocket{uid: uid}, err
 }
 
 // diagID is struct inet_diag_sockid: see sock_diag(7).
@@ -47,13 +45,13 @@ type diagRequest struct {
 // diagAnswer is a message with a struct inet_diag_msg.
 type diagAnswer struct {
 	Header              unix.NlMsghdr
-	_                   uint32
+	_, State, _, _      uint8
 	ID                  diagID
 	_, _, _, UID, Inode uint32
 }
 
 // ownerByDiag asks the kernel for one socket. IPv4 addresses also find an IPv6 socket that uses them, as Java's do.
-func ownerByDiag(from, to netip.AddrPort) (uint32, error) {
+func ownerByDiag(from, to netip.AddrPort) (peerSocket, error) {
 	req := diagRequest{Family: unix.AF_INET6, Protocol: unix.IPPROTO_TCP, States: ^uint32(0)}
 	req.Header = unix.NlMsghdr{Len: uint32(binary.Size(req)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST}
 	if from.Addr().Unmap().Is4() {
@@ -66,25 +64,29 @@ func ownerByDiag(from, to netip.AddrPort) (uint32, error) {
 	req.ID.Cookie = ^uint64(0) // any
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
-		return 0, err
+		return peerSocket{}, err
 	}
 	defer unix.Close(fd)
 	message, _ := binary.Append(nil, binary.NativeEndian, req) // its size is fixed
 	if err := unix.Sendto(fd, message, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
-		return 0, err
+		return peerSocket{}, err
 	}
 	message = make([]byte, 1024)
 	n, _, err := unix.Recvfrom(fd, message, unix.MSG_DONTWAIT) // the kernel has answered during Sendto
 	if err != nil {
-		return 0, err
+		return peerSocket{}, err
 	}
 	var answer diagAnswer
 	_, err = binary.Decode(message[:n], binary.NativeEndian, &answer)
 	// Without such a connection, the kernel can answer with a listener. That has no destination port.
-	if err != nil || answer.Header.Type != req.Header.Type || answer.ID.Ports != req.ID.Ports || answer.Inode == 0 {
-		return 0, errNoSocket
+	if err != nil || answer.Header.Type != req.Header.Type || answer.ID.Ports != req.ID.Ports {
+		return peerSocket{}, errNoSocket
 	}
-	return answer.UID, nil
+	if answer.Inode != 0 {
+		return peerSocket{uid: answer.UID}, nil
+	}
+	uid, err := ownerOfClosed(&answer, message[binary.Size(answer):n])
+	return peerSocket{uid: uid, closed: true}, err
 }
 
 // ownerByProc searches the lists of all TCP sockets: see proc_net(5).
@@ -121,31 +123,4 @@ func procAddress(a netip.AddrPort, ipv6 bool) (text string) {
 		text += fmt.Sprintf("%08X", binary.NativeEndian.Uint32(word))
 	}
 	return fmt.Sprintf("%s:%04X", text, a.Port())
-}
-
-// unsent reports whether a live connection has data that a reset would drop.
-func unsent(tcp *net.TCPConn) (waiting bool) {
-	if raw, err := tcp.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // fails on a closed socket only
-			info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-			waiting = err == nil && info.State != unix.BPF_TCP_CLOSE && info.Notsent_bytes > 0
-		})
-	}
-	return waiting
-}
-
-// unacknowledged returns the bytes of a connection that its TCP peer has not confirmed, or 0 if that is unknown.
-func unacknowledged(conn net.Conn) int64 {
-	var n int
-	switch c := conn.(type) {
-	case *tls.Conn:
-		return unacknowledged(c.NetConn())
-	case requireCloseNotify:
-		return unacknowledged(c.Conn)
-	case *net.TCPConn:
-		if raw, err := c.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) }) // fails if it is closed
-		}
-	}
-	return int64(n)
 }

@@ -13,10 +13,8 @@ import (
 // ChecksOwner says whether local ports can keep other users out on this system.
 const ChecksOwner = false
 
-func socketOwner(_, _ netip.AddrPort) (uint32, error) { return 0, errors.ErrUnsupported }
+func socketOwner(_, _ netip.AddrPort) (peerSocket, error) { return peerSocket{}, errors.ErrUnsupported }
 
-// unsent is known only on Linux.
-func unsent(*net.TCPConn) bool { return false }
+func holdClosedSockets(net.Listener) {}
 
-// unacknowledged is known only on Linux.
-func unacknowledged(net.Conn) int64 { return 0 }
+func releaseClosedSocket(*net.TCPConn) {}

@@ -28,6 +28,7 @@ type Tunnel struct {
 	agent    *Agent // with the client key
 	service  string
 	protocol string        // of the service
+	pause    time.Duration // see api.Service.PauseTimeout
 	patience time.Duration // of Run with a service that takes no data; 0: deliveryPatience
 	log      io.Writer
 	logMu    sync.Mutex // guards log
@@ -40,14 +41,23 @@ func OpenTunnel(ctx context.Context, agent *Agent, service string, log io.Writer
 	if err != nil {
 		return nil, err
 	}
-	svc, err := signedIn.service(ctx, service)
+	return signedIn.openTunnel(ctx, service, log)
+}
+
+// openTunnel is OpenTunnel for an agent with a client key.
+func (a *Agent) openTunnel(ctx context.Context, service string, log io.Writer) (*Tunnel, error) {
+	svc, err := a.service(ctx, service)
 	if err != nil {
-		return nil, signedIn.explain(ctx, err)
+		return nil, a.explain(ctx, err)
 	}
 	if err := stepUp(svc); err != nil {
 		return nil, err
 	}
-	return &Tunnel{agent: signedIn, service: service, protocol: svc.Protocol, log: log}, nil
+	return newTunnel(a, svc, log), nil
+}
+
+func newTunnel(signedIn *Agent, s api.Service, log io.Writer) *Tunnel {
+	return &Tunnel{agent: signedIn, service: s.Name, protocol: s.Protocol, pause: s.PauseTimeout.Duration(), log: log}
 }
 
 func unknownService(service string, services []api.Service) *api.Error {
@@ -66,44 +76,35 @@ func unknownService(service string, services []api.Service) *api.Error {
 // Dial opens a connection to the service, at the agent's own address, which has all services. The first read can fail because the agent refuses the client key: with TLS 1.3, a client learns
 // that only after the handshake.
 func (t *Tunnel) Dial(ctx context.Context) (*tls.Conn, error) {
+	return t.dial(ctx, func(raw net.Conn) net.Conn { return requireCloseNotify{raw} })
+}
+
+// dialToCarry is Dial for a connection without write deadlines.
+func (t *Tunnel) dialToCarry(ctx context.Context) (*tls.Conn, error) {
+	return t.dial(ctx, func(raw net.Conn) net.Conn { return patientConn{requireCloseNotify{raw}} })
+}
+
+func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
 	cfg := t.agent.Trust.tlsConfig(t.agent.Address, t.agent.roots, t.agent.cert)
 	cfg.ServerName = t.service
 	cfg.NextProtos = []string{ALPN}
-	conn, err := dialTLS(ctx, t.agent.Address.String(), cfg, func(raw net.Conn) net.Conn { return requireCloseNotify{raw} })
+	conn, err := dialTLS(ctx, t.agent.Address.String(), cfg, wrap)
 	if err != nil {
 		return nil, unreachable(t.agent.Address, err)
 	}
 	return conn, nil
 }
 
-// Stdio connects in and out with the service, for ssh's ProxyCommand. It returns nil when the service has closed the connection, and an
-// *EndedError if the session has ended.
-func (t *Tunnel) Stdio(ctx context.Context, in io.Reader, out io.Writer) error {
-	conn, err := t.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	return t.carry(ctx, conn, stdio{in, out})
-}
-
-type stdio struct {
-	io.Reader
-	io.Writer
-}
-
-// CloseWrite closes the output.
-func (s stdio) CloseWrite() error {
-	if c, ok := s.Writer.(io.Closer); ok {
-		return c.Close()
-	}
-	return nil
-}
-
 // Serve connects each connection from l with the service. It returns nil when ctx is done, and an *EndedError when the session has ended.
 // It closes l, and waits for the connections. On loopback, it serves only this user: see ChecksOwner and AllowOtherUsers.
 func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
+	if t.checksOwner(l) {
+		holdClosedSockets(l)
+	}
 	return t.serve(ctx, l, new(delivery))
 }
+
+func (t *Tunnel) checksOwner(l net.Listener) bool { return !t.AllowOtherUsers && !OnNetwork(l) }
 
 // serve is Serve. After errDrained from l, it lets the connections finish.
 func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
@@ -130,11 +131,11 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 			return fmt.Errorf("accept: %w", err)
 		}
 		open.Go(func() {
-			if !t.AllowOtherUsers && !OnNetwork(l) {
+			if t.checksOwner(l) {
 				if err := checkOwner(local); err != nil {
 					t.say(errors.New(describe(err)))
 					d.notServed(newLocalConn(local), err)
-					resetLocal(local)
+					resetNow(local)
 					return
 				}
 			}
@@ -155,15 +156,14 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 	defer socket.Close()
 	d.connected()
 	local, framed := newLocalConn(socket), programsFor(t.protocol).framed
-	conn, err := t.Dial(ctx)
+	resetOnClose(socket, !framed)
+	conn, err := t.dialToCarry(ctx)
 	if err != nil {
 		explainCtx, cancel := context.WithTimeout(ctx, explainTimeout)
 		defer cancel()
 		err = t.explain(explainCtx, err)
 		d.notServed(local, err)
-		if !framed {
-			resetLocal(socket)
-		}
+		closeBroken(ctx, local, t.protocol, err)
 		return err
 	}
 	carrying, stop := context.WithCancelCause(ctx)
@@ -176,30 +176,20 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 	if stopped && ctx.Err() == nil {
 		err = context.Cause(carrying)
 	}
-	if errors.Is(err, errDelivered) {
+	if _, own := err.(*localError); own || errors.Is(err, errDelivered) { // the program knows its own errors
 		err = nil
 	}
 	d.finished(local, framed, err)
-	switch tcp, ok := socket.(*net.TCPConn); {
-	case err == nil && !stopped || !ok:
-	case !stopped && ctx.Err() == nil:
-		closeBroken(tcp, framed)
-	case !framed:
-		resetLocal(tcp)
+	if err != nil && !stopped && ctx.Err() == nil {
+		closeBroken(carrying, local, t.protocol, err)
+	} else if err == nil && !stopped {
+		resetOnClose(socket, false)
 	}
 	broken, unexplained := err.(*brokenError)
 	if s := local.snapshot(); unexplained && !broken.backlog && s.endsWithGoodbye(framed) && s.late <= goodbyeBytes {
 		return nil // nothing to tell the user
 	}
 	return err
-}
-
-// resetLocal closes a local connection so that its program sees an error, and not the end of a stream.
-func resetLocal(local net.Conn) {
-	if tcp, ok := local.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // fails on a closed socket only
-	}
-	_ = local.Close()
 }
 
 // explain returns why a connection broke or was refused: the session has ended, policy no longer allows the service, the

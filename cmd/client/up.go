@@ -5,14 +5,11 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"sync"
 	"time"
 )
 
-// upLock is a file in the home directory that `curfew up` locks while it runs.
+// upLock is a file that `curfew up` locks while it runs: see lockUp.
 const upLock = "up.lock"
 
 // updateTimeout limits how long others wait for the ports of new services. After it, they get the ports that were open before.
@@ -36,7 +33,7 @@ type UpConfig struct {
 }
 
 // RunUp keeps a local port open for each service that the user may use, and warns the user before the session ends. It returns when ctx
-// is done, or somebody calls StopUp. It returns ErrUp if another process of the user does the same.
+// is done, or somebody calls StopUp. It returns ErrUp if another process of the user does that for this agent.
 func RunUp(ctx context.Context, cfg UpConfig) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -45,10 +42,7 @@ func RunUp(ctx context.Context, cfg UpConfig) error {
 	var working sync.WaitGroup
 	defer working.Wait()
 	defer close(stopped)
-	if err := os.MkdirAll(cfg.Home, 0o700); err != nil {
-		return fmt.Errorf("make directory: %w", err)
-	}
-	unlock, err := lockFile(filepath.Join(cfg.Home, upLock))
+	dir, unlock, err := lockUp(ctx, cfg.Home, cfg.Agent.Address)
 	if err != nil {
 		return err
 	}
@@ -60,7 +54,7 @@ func RunUp(ctx context.Context, cfg UpConfig) error {
 	if err != nil {
 		return err
 	}
-	l, err := listenUp(cfg.Home)
+	l, err := listenUp(dir)
 	if err != nil {
 		return err
 	}

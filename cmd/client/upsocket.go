@@ -105,7 +105,7 @@ func askUp(ctx context.Context, home, request string) ([]byte, error) {
 	return answer, nil
 }
 
-// RunningUp returns what the user's `curfew up` does. The error is fs.ErrNotExist if none runs.
+// RunningUp returns what the user's first `curfew up` does. The error is fs.ErrNotExist if none runs.
 func RunningUp(ctx context.Context, home string) (Up, error) {
 	var up Up
 	answer, err := askUp(ctx, home, upDescribe)
@@ -118,10 +118,4 @@ func RunningUp(ctx context.Context, home string) (Up, error) {
 			"use that one, or run curfew down", decoded.Version)
 	}
 	return up, err
-}
-
-// StopUp ends the user's `curfew up`, and returns when its ports are closed. The error is fs.ErrNotExist if none runs.
-func StopUp(ctx context.Context, home string) error {
-	_, err := askUp(ctx, home, upStop)
-	return err
 }

@@ -22,7 +22,7 @@ func (a *app) access(ctx context.Context, agent *client.Agent) ([]client.Access,
 	if err != nil {
 		return nil, err
 	}
-	up, _ := runningUp(ctx) // without an answer, its ports are of no use
+	up, _ := runningUp(ctx, agent) // without an answer, its ports are of no use
 	return agent.Access(services, up), nil
 }
 
@@ -32,6 +32,7 @@ func (a *app) accessTo(ctx context.Context, host, service string) (client.Access
 	if err != nil {
 		return client.Access{}, err
 	}
+	a.noteDefaultAgent(host, agent)
 	if err := signedInNow(ctx, agent); err != nil {
 		return client.Access{}, err
 	}

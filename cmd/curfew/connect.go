@@ -3,11 +3,16 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
+	"os/signal"
 	"sync"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -16,9 +21,9 @@ import (
 
 // connectFlags are the flags of connect.
 type connectFlags struct {
-	agent, listen string
-	stdio, others bool
-	token         tokenFlags
+	agent, listen        string
+	stdio, others, login bool
+	token                tokenFlags
 }
 
 func (a *app) newConnectCmd() *cobra.Command {
@@ -63,6 +68,7 @@ With --token-file, a machine signs in first, and again when the token is renewed
 	}
 	cmd.Flags().StringVar(&f.listen, "listen", "", "the local address; default: a free port on 127.0.0.1")
 	cmd.Flags().BoolVar(&f.stdio, "stdio", false, "use standard input and output for one connection")
+	cmd.Flags().BoolVar(&f.login, "login", false, "with --stdio: at a terminal, sign in if the service needs that")
 	agentFlag(cmd, &f.agent)
 	otherUsersFlag(cmd, &f.others)
 	f.token.add(cmd)
@@ -82,6 +88,9 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 	if len(command) > 0 && (f.stdio || f.listen != "") {
 		return usage("a command needs neither --stdio nor --listen")
 	}
+	if f.login && (!f.stdio || f.token.set()) {
+		return usage("--login needs --stdio, and is not for tokens; otherwise run curfew login first")
+	}
 	if err := f.token.check(); err != nil {
 		return err
 	}
@@ -89,6 +98,7 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 	if err != nil {
 		return err
 	}
+	a.noteDefaultAgent(f.agent, agent)
 	if !f.token.set() { // otherwise the session is renewed in time
 		defer a.warnOfEnd(ctx, agent)()
 	}
@@ -106,15 +116,15 @@ func (a *app) warnOfEnd(ctx context.Context, agent *client.Agent) (stop func()) 
 }
 
 func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags, service string, command []string) error {
+	if f.stdio {
+		return withExitCode(a.connectStdio(ctx, agent, service, f.login))
+	}
 	tunnel, err := client.OpenTunnel(ctx, agent, service, a.err)
 	if err != nil {
 		return withExitCode(err)
 	}
 	tunnel.AllowOtherUsers = f.others
-	switch {
-	case f.stdio:
-		return withExitCode(tunnel.Stdio(ctx, os.Stdin, a.out))
-	case len(command) > 0:
+	if len(command) > 0 {
 		if !client.ChecksOwner && !f.others {
 			fmt.Fprintln(a.err, "note:", uncheckedNotice)
 		}
@@ -124,11 +134,41 @@ func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags
 	return a.serveTunnel(ctx, tunnel, service, f.listen)
 }
 
+func (a *app) connectStdio(ctx context.Context, agent *client.Agent, service string, login bool) error {
+	cfg := client.StdioConfig{Agent: agent, Service: service, In: os.Stdin, Out: a.out}
+	if login {
+		cfg.Login = client.OpenBrowser
+	}
+	// A closed output must not end this process before it has delivered its input.
+	brokenPipe := make(chan os.Signal, 1)
+	signal.Notify(brokenPipe, syscall.SIGPIPE)
+	err := client.ConnectStdio(ctx, cfg)
+	signal.Stop(brokenPipe)
+	if e, ok := errors.AsType[*fs.PathError](err); ok && e.Err == syscall.EPIPE {
+		fmt.Fprintln(a.out) // now SIGPIPE ends it without a message, as usual in a pipeline
+	}
+	return err
+}
+
+// noteDefaultAgent says at a terminal which agent a command uses, if the user has several and has named none. Their
+// services can have the same names.
+func (a *app) noteDefaultAgent(named string, agent *client.Agent) {
+	info, err := os.Stderr.Stat()
+	if err != nil || info.Mode()&os.ModeCharDevice == 0 || cmp.Or(named, os.Getenv(agentEnv)) != "" {
+		return
+	}
+	if home, err := client.Home(); err == nil && len(client.KnownAgents(home)) > 1 {
+		fmt.Fprintf(a.err, "note: using %s, where you signed in last; --agent chooses another\n", agent.Address)
+	}
+}
+
 func (a *app) serveTunnel(ctx context.Context, tunnel *client.Tunnel, service, listen string) error {
 	if listen == "" {
 		listen = "127.0.0.1:0"
 	}
-	l, err := net.Listen("tcp", listen)
+	var config net.ListenConfig
+	config.SetMultipathTCP(false) // the tunnel needs the socket options of TCP
+	l, err := config.Listen(ctx, "tcp", listen)
 	if err != nil {
 		return hint(err, "choose another address with --listen, such as 127.0.0.1:0")
 	}

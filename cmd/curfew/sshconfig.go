@@ -4,6 +4,9 @@ package main
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +23,10 @@ func (a *app) newSSHConfigCmd() *cobra.Command {
 		Short: "Print the part of ~/.ssh/config for your SSH services",
 		Long: `Print the part of ~/.ssh/config for the services that you may use with SSH (protocol: ssh
 in the agent's configuration). Then ssh, scp, rsync, git and editors reach them by name.
+At a terminal, they open the sign-in when your session has ended.
+
+Each service gets its name, and a long name with that of its agent. If two agents have a
+service with one name, the short name stays with the first, and you get a warning.
 
 The exit code is 4 if your session has ended.`,
 		Example: `  curfew ssh-config >> ~/.ssh/config
@@ -37,7 +44,7 @@ The exit code is 4 if your session has ended.`,
 			if err != nil {
 				return err
 			}
-			return a.printSSHConfig(agent.Address, list)
+			return a.printSSHConfig(agent, list)
 		},
 	}
 	agentFlag(cmd, &host)
@@ -46,16 +53,48 @@ The exit code is 4 if your session has ended.`,
 
 // sshHost is a block of ~/.ssh/config.
 type sshHost struct {
-	Host         string `json:"host"`
+	Host         string `json:"host"` // the short name, unless another agent has it
+	LongHost     string `json:"long_host"`
 	ProxyCommand string `json:"proxy_command"`
 }
 
-func (a *app) printSSHConfig(agent client.Address, list []client.Access) error {
-	hosts := []sshHost{}
+// sshHosts returns the blocks for the SSH services of an agent. It warns of names that can lead to another agent.
+func (a *app) sshHosts(agent *client.Agent, list []client.Access) ([]sshHost, error) {
+	var names []string
 	for _, s := range list {
 		if s.Protocol == "ssh" {
-			hosts = append(hosts, sshHost{s.Name, "curfew connect --agent " + shell.Quote(agent.String()) + " --stdio " + s.Name})
+			names = append(names, s.Name)
 		}
+	}
+	owners, err := agent.ClaimSSHNames(names)
+	if err != nil {
+		return nil, err
+	}
+	hosts := []sshHost{}
+	connect := "curfew connect --agent " + shell.Quote(agent.Address.String()) + " --login --stdio "
+	for _, name := range names {
+		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label(), ProxyCommand: connect + name}
+		if owner := owners[name]; owner != agent.Address {
+			h.Host = h.LongHost
+			a.warnf("the name %s leads to %s; for this agent, use: ssh %s", name, owner, h.LongHost)
+		}
+		hosts = append(hosts, h)
+	}
+	home, err := client.Home()
+	unclaimed := slices.DeleteFunc(client.KnownAgents(home), func(other client.Address) bool {
+		return slices.Contains(slices.Collect(maps.Values(owners)), other)
+	})
+	if len(unclaimed) > 0 && len(hosts) > 0 { // earlier releases have not noted their names
+		a.warnf("you also use %s; if ~/.ssh/config has the same names for it, use the long names, such as %s",
+			unclaimed[0], hosts[0].LongHost)
+	}
+	return hosts, err
+}
+
+func (a *app) printSSHConfig(agent *client.Agent, list []client.Access) error {
+	hosts, err := a.sshHosts(agent, list)
+	if err != nil {
+		return err
 	}
 	if a.json() {
 		return a.printJSON(hosts)
@@ -65,7 +104,8 @@ func (a *app) printSSHConfig(agent client.Address, list []client.Access) error {
 			Hint: "the operator marks them with protocol: ssh in the agent's configuration"}
 	}
 	for _, h := range hosts {
-		if _, err := fmt.Fprintf(a.out, "Host %s\n    ProxyCommand %s\n", text.Clean(h.Host), text.Clean(h.ProxyCommand)); err != nil {
+		names := strings.Join(slices.Compact([]string{h.Host, h.LongHost}), " ")
+		if _, err := fmt.Fprintf(a.out, "Host %s\n    ProxyCommand %s\n", names, text.Clean(h.ProxyCommand)); err != nil {
 			return err
 		}
 	}

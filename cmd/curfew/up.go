@@ -47,7 +47,8 @@ give --only-me once. On macOS and Windows, all users of the computer can use the
 The log is ` + client.UpLog + ` in curfew's configuration directory. With --at-login, systemd starts
 this now, and at each login. systemctl --user disable curfew-up undoes that.
 
-If curfew up runs already, this shows its ports.`,
+If curfew up runs already, this shows its ports. With several agents, run it once for each,
+with --agent. The log of a further one is in the directory of its agent.`,
 		Example: `  curfew up
   curfew up --foreground
   curfew up --at-login
@@ -74,7 +75,8 @@ If curfew up runs already, this shows its ports.`,
 }
 
 func (a *app) newDownCmd() *cobra.Command {
-	return &cobra.Command{
+	var host string
+	cmd := &cobra.Command{
 		Use:   "down",
 		Short: "Close the ports of curfew up, and their connections",
 		Long: `End curfew up: close its ports and their connections. Your session goes on. If none runs,
@@ -82,11 +84,7 @@ this does nothing.`,
 		Example: `  curfew down`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			home, err := client.Home()
-			if err != nil {
-				return err
-			}
-			stopped, err := stopUp(c.Context(), home)
+			stopped, err := a.stopUp(c.Context(), host)
 			switch {
 			case err != nil:
 				return err
@@ -102,27 +100,37 @@ this does nothing.`,
 			return err
 		},
 	}
+	cmd.Flags().StringVar(&host, "agent", "", "close only the ports of this agent; default: those of all")
+	return cmd
 }
 
-// stopUp ends `curfew up`, and reports whether it ran.
-func stopUp(ctx context.Context, home string) (stopped bool, err error) {
+// stopUp ends the `curfew up` of an agent, or those of all if host is empty. It reports whether one ran.
+func (a *app) stopUp(ctx context.Context, host string) (stopped bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, upStopTimeout)
 	defer cancel()
-	if err = client.StopUp(ctx, home); errors.Is(err, fs.ErrNotExist) {
+	home, err := client.Home()
+	if err != nil {
+		return false, err
+	}
+	stop := func(ctx context.Context) error { return client.StopUp(ctx, home) }
+	if host != "" {
+		agent, err := a.userAgent(ctx, host)
+		if err != nil {
+			return false, err
+		}
+		stop = agent.StopUp
+	}
+	if err = stop(ctx); errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// runningUp returns what `curfew up` does, or nil if it does not run.
-func runningUp(ctx context.Context) (*client.Up, error) {
-	home, err := client.Home()
-	if err != nil {
-		return nil, err
-	}
+// runningUp returns what the `curfew up` of an agent does, or nil if it does not run.
+func runningUp(ctx context.Context, agent *client.Agent) (*client.Up, error) {
 	ctx, cancel := context.WithTimeout(ctx, upAskTimeout)
 	defer cancel()
-	up, err := client.RunningUp(ctx, home)
+	up, err := agent.RunningUp(ctx)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -134,30 +142,22 @@ func (a *app) upBackground(ctx context.Context, host string, users upUsers) erro
 	if err != nil {
 		return err
 	}
-	if up, err := runningUp(ctx); err != nil {
+	if up, err := runningUp(ctx, agent); err != nil {
 		return err
 	} else if up != nil {
-		return a.showRunningUp(*up, agent.Address, users)
-	}
-	home, err := client.Home()
-	if err != nil {
-		return err
+		return a.showRunningUp(*up, users)
 	}
 	ctx, cancel := context.WithTimeout(ctx, upStartTimeout)
 	defer cancel()
-	up, err := client.StartUp(ctx, home, users.arguments(agent.Address)...)
+	up, err := agent.StartUp(ctx, users.arguments(agent.Address)...)
 	if err != nil {
 		return err
 	}
 	return a.printUp(up)
 }
 
-// showRunningUp prints the ports of a `curfew up` that runs already. It returns an error if that is for another
-// agent, or for other users.
-func (a *app) showRunningUp(up client.Up, want client.Address, users upUsers) error {
-	if up.Agent != want {
-		return hint(fmt.Errorf("curfew up runs already, for the services of %s", up.Agent), "end it first: curfew down")
-	}
+// showRunningUp prints the ports of a `curfew up` that runs already. It returns an error if that is for other users.
+func (a *app) showRunningUp(up client.Up, users upUsers) error {
 	if !users.metBy(up) {
 		return hint(errors.New("curfew up runs already, and cannot change its users"), "end it first: curfew down")
 	}
@@ -196,6 +196,9 @@ func (a *app) upForeground(ctx context.Context, host string, users upUsers) erro
 		AllowOtherUsers: users.others, OnlyMe: users.onlyMe, Log: show,
 		Notify: func(message string) {
 			show(message)
+			if len(client.KnownAgents(home)) > 1 {
+				message = agent.Address.String() + ": " + message
+			}
 			_ = client.Notify(message) // there may be no desktop
 		}})
 	if errors.Is(err, client.ErrUp) {

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
@@ -34,18 +35,15 @@ func (a *app) upAtLogin(ctx context.Context, host string, users upUsers) error {
 	if err != nil {
 		return err
 	}
-	path, err := writeUpUnit(users.arguments(agent.Address))
+	path, err := writeUpUnit(agent.Address, users.arguments(agent.Address))
 	if err != nil {
 		return err
 	}
-	home, err := client.Home()
-	if err != nil {
+	unit := filepath.Base(path)
+	if _, err := a.stopUp(ctx, agent.Address.String()); err != nil {
 		return err
 	}
-	if _, err := stopUp(ctx, home); err != nil {
-		return err
-	}
-	for _, args := range [][]string{{"daemon-reload"}, {"enable", upUnit}, {"restart", upUnit}} {
+	for _, args := range [][]string{{"daemon-reload"}, {"enable", unit}, {"restart", unit}} {
 		out, err := exec.CommandContext(ctx, "systemctl", append([]string{"--user"}, args...)...).CombinedOutput()
 		if err != nil {
 			return hint(fmt.Errorf("systemctl --user %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out))),
@@ -57,12 +55,24 @@ func (a *app) upAtLogin(ctx context.Context, host string, users upUsers) error {
 			Unit string `json:"unit"`
 		}{path})
 	}
-	_, err = fmt.Fprintf(a.out, "wrote %s\ncurfew up runs now, and starts at each login; its log: journalctl --user -u %s\n", path, upUnit)
+	_, err = fmt.Fprintf(a.out, "wrote %s\ncurfew up runs now, and starts at each login; its log: journalctl --user -u %s\n", path, unit)
 	return err
 }
 
+// upUnitPath returns the path of an agent's unit. The first agent gets upUnit.
+func upUnitPath(dir string, agent client.Address) string {
+	first, own := filepath.Join(dir, upUnit), filepath.Join(dir, "curfew-up-"+agent.Label()+".service")
+	if _, err := os.Stat(own); err == nil {
+		return own
+	}
+	if unit, err := os.ReadFile(first); err == nil && !slices.Contains(strings.Fields(string(unit)), agent.String()) {
+		return own
+	}
+	return first
+}
+
 // writeUpUnit writes the unit, and returns its path.
-func writeUpUnit(args []string) (path string, err error) {
+func writeUpUnit(agent client.Address, args []string) (path string, err error) {
 	program, err := os.Executable()
 	if err != nil {
 		return "", fmt.Errorf("find this program: %w", err)
@@ -75,7 +85,7 @@ func writeUpUnit(args []string) (path string, err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", fmt.Errorf("make directory: %w", err)
 	}
-	path = filepath.Join(dir, upUnit)
+	path = upUnitPath(dir, agent)
 	if err := writeUpEnvironment(filepath.Join(dir, upEnvironment)); err != nil {
 		return "", err
 	}

@@ -31,7 +31,8 @@ var ours = map[string][]string{
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
 	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes"},
-	"cmd/client":      {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", "internal/shell"}, // config decodes text files
+	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
+		"internal/shell", "internal/sshrefusal", "internal/tcpstate"},
 
 	"cmd/internal/demo": {
 		"internal/demoprovider", "internal/network", "internal/shell", "cmd/client",
@@ -79,7 +80,8 @@ var ours = map[string][]string{
 	"agent/internal/directory": {"agent/session"},
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
-	"agent/terminator":         {"agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf"}, // kill --local finds the agent by its run directory
+	"agent/terminator": {"agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf", // kill --local finds the agent by its run directory
+		"internal/recheck", "internal/tcpstate"},
 
 	// it stands between the proxy and the parts that decide
 	"agent/internal/handover": {"agent/session", "agent/api", "agent/authz", "agent/terminator", "bpf", "proxy"},
@@ -119,6 +121,7 @@ var ours = map[string][]string{
 	"bpf": {"agent/session"},
 	"proxy": {
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
+		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
 	"proxy/web": {"agent/session", "internal/h2limit"},
@@ -126,14 +129,18 @@ var ours = map[string][]string{
 	"internal/h2limit": {},
 	"internal/shell":   {},
 
+	"internal/recheck":           {},
+	"internal/sshrefusal":        {},
+	"internal/tcpstate":          {"internal/recheck"},
 	"proxy/internal/proxyheader": {},
 
-	"proxy/internal/wire":     {},
-	"proxy/internal/wiretest": {"proxy/internal/wire"},
-	"proxy/internal/postgres": {"proxy/internal/wire"},
-	"proxy/internal/mysql":    {"proxy/internal/wire"},
-	"proxy/internal/redis":    {"proxy/internal/wire"},
-	"proxy/internal/ssh":      {"proxy/internal/wire"},
+	"proxy/internal/heartbeat": {},
+	"proxy/internal/wire":      {},
+	"proxy/internal/wiretest":  {"proxy/internal/wire"},
+	"proxy/internal/postgres":  {"proxy/internal/wire"},
+	"proxy/internal/mysql":     {"proxy/internal/wire"},
+	"proxy/internal/redis":     {"proxy/internal/wire"},
+	"proxy/internal/ssh":       {"proxy/internal/wire"},
 
 	"gossip":      {"gossip/mesh"},
 	"gossip/mesh": {},
@@ -141,7 +148,8 @@ var ours = map[string][]string{
 
 	"agent/api":        {"agent/session"},
 	"agent/atomicfile": {},
-	"agent/config":     {"agent/internal/textfile", "agent/internal/spelling", "agent/identity/openid", "agent/servercert"}, // its checks
+	"agent/config": {"agent/internal/textfile", "agent/internal/spelling", "agent/identity/openid", "agent/servercert", // its checks
+		"internal/tcpstate"},
 	// the limits of its HTTP client; it reads the trail
 	"agent/audit/forward": {"agent/api", "agent/atomicfile", "agent/jose", "agent/audit/trail"},
 	"agent/audit/trail":   {"agent/api", "agent/session", "agent/atomicfile"},

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// loginAtTerminal signs the user in if that helps against a refusal, and if somebody can see it. Otherwise it returns
+// the refusal. It writes to the terminal itself, because ssh can hide standard error.
+func loginAtTerminal(ctx context.Context, cfg StdioConfig, refusal error) error {
+	if !loginHelps(cfg.Agent.Store, refusal) || !inForeground() {
+		return refusal
+	}
+	terminal, err := os.OpenFile(terminalPath, os.O_WRONLY, 0)
+	if err != nil {
+		return refusal
+	}
+	defer terminal.Close()
+
+	// Ansible starts many ssh at once. One signs in, because each further sign-in would end the one before.
+	for waited := false; ctx.Err() == nil; waited = true {
+		unlock, err := lockFile(cfg.Agent.Store.Path("login.lock"))
+		if errors.Is(err, ErrUp) {
+			time.Sleep(100 * time.Millisecond)
+			continue
+		} else if err != nil {
+			return refusal
+		}
+		if !waited {
+			fmt.Fprintf(terminal, "curfew: %s\n", clean(refusal.Error()))
+			how := LoginConfig{Agent: cfg.Agent, OpenBrowser: cfg.Login, Progress: terminal}
+			how.Provider = cfg.Agent.lastProvider(ctx)
+			_, err = LoginForService(ctx, how, cfg.Service)
+		}
+		unlock()
+		return err
+	}
+	return ctx.Err()
+}
+
+// loginHelps reports whether a person's sign-in in a browser can lift a refusal.
+func loginHelps(store *Store, refusal error) bool {
+	if last, err := store.LoadSession(); err == nil && last.Method == session.MethodToken {
+		return false
+	}
+	if ended, ok := errors.AsType[*EndedError](refusal); ok {
+		return ended.Reason != session.ReasonLocked
+	}
+	e, ok := errors.AsType[*api.Error](refusal)
+	return ok && (e.Code == api.CodeNoCertificate || e.Code == api.CodeStepUp)
+}
+
+// lastProvider returns the name of the provider of the last session, or "".
+func (a *Agent) lastProvider(ctx context.Context) string {
+	last, _ := a.Store.LoadSession()
+	info, _ := a.Info(ctx) // the sign-in meets the same error
+	for _, p := range info.Providers {
+		if p.Issuer == last.Identity.Issuer {
+			return p.Name
+		}
+	}
+	return ""
+}

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/sshrefusal"
+)
+
+// Stdio connects in and out with the service. It returns nil when both have ended their streams, and an *EndedError if
+// the session has ended. ConnectStdio is faster than OpenTunnel and Stdio.
+func (t *Tunnel) Stdio(ctx context.Context, in io.Reader, out io.Writer) error {
+	conn, err := t.dialToCarry(ctx)
+	if err != nil {
+		return err
+	}
+	return t.carry(ctx, conn, stdio{in, out})
+}
+
+type stdio struct {
+	io.Reader
+	io.Writer
+}
+
+// CloseWrite closes the output.
+func (s stdio) CloseWrite() error {
+	if c, ok := s.Writer.(io.Closer); ok {
+		return c.Close()
+	}
+	return nil
+}
+
+// StdioConfig describes one connection through standard input and output, as for ssh's ProxyCommand.
+type StdioConfig struct {
+	Agent   *Agent
+	Service string
+	In      io.Reader
+	Out     io.Writer
+	// Login lets a person at a terminal sign in if the service needs that. It has the function that opens a browser.
+	// Nil: the connection is refused.
+	Login func(url string) error
+}
+
+// ConnectStdio is OpenTunnel and Stdio in one step. It tells an SSH client in its own protocol why it is refused.
+func ConnectStdio(ctx context.Context, cfg StdioConfig) error {
+	p := &pipes{stdio: stdio{cfg.In, cfg.Out}, arrived: make(chan struct{})}
+	go p.readFirst() // nothing can interrupt a read of standard input
+	t, conn, err := p.open(ctx, cfg)
+	if err != nil && cfg.Login != nil {
+		err = loginAtTerminal(ctx, cfg, err)
+		if err == nil {
+			t, conn, err = p.open(ctx, cfg)
+		}
+	}
+	if err == nil {
+		err = t.carry(ctx, conn, p)
+	}
+	if err != nil && ctx.Err() == nil && !p.answered.Load() {
+		p.refuseSSH(err)
+	}
+	return err
+}
+
+// pipes is a stdio that keeps the first bytes of its input.
+type pipes struct {
+	stdio
+	arrived  chan struct{} // closed when first and firstErr are set
+	first    []byte
+	firstErr error
+	taken    int         // bytes of first that have gone on
+	answered atomic.Bool // the output has got bytes
+}
+
+func (p *pipes) readFirst() {
+	defer close(p.arrived)
+	buf := make([]byte, 8<<10) // fits into a new socket's buffer
+	n, err := p.Reader.Read(buf)
+	p.first, p.firstErr = buf[:n], err
+}
+
+func (p *pipes) Read(b []byte) (int, error) {
+	<-p.arrived
+	n := copy(b, p.first[p.taken:])
+	p.taken += n
+	switch {
+	case n > 0:
+		return n, nil
+	case p.firstErr != nil:
+		return 0, p.firstErr
+	}
+	return p.Reader.Read(b)
+}
+
+func (p *pipes) Write(b []byte) (int, error) {
+	p.answered.Store(true)
+	return p.Writer.Write(b)
+}
+
+// open connects, and sends the first bytes, while it asks the agent about the service. The agent's answer then arrives
+// together with that of the service, and costs no time.
+func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls.Conn, err error) {
+	signedIn, err := cfg.Agent.SignedIn()
+	if err != nil {
+		return nil, nil, err
+	}
+	asked := make(chan struct{})
+	var refusal error
+	go func() {
+		defer close(asked)
+		t, refusal = signedIn.openTunnel(ctx, cfg.Service, io.Discard)
+	}()
+	p.taken = 0
+	conn, err = newTunnel(signedIn, api.Service{Name: cfg.Service}, nil).dialToCarry(ctx)
+	if err != nil {
+		<-asked
+		return nil, nil, cmp.Or(refusal, err)
+	}
+	select {
+	case <-asked:
+	case <-p.arrived:
+		// The agent takes "db.x" for "db". And after a sign-in the bytes go again, which is harmless in SSH.
+		if serviceName.MatchString(cfg.Service) && (cfg.Login == nil || sshrefusal.IsClient(p.first)) {
+			p.taken, _ = conn.Write(p.first) // the next write gets the same error
+		}
+		<-asked
+	}
+	if refusal != nil {
+		resetNow(conn.NetConn())
+	}
+	return t, conn, refusal
+}
+
+// refuseSSH tells an SSH client the reason. With ControlPersist, the user never sees our standard error.
+func (p *pipes) refuseSSH(why error) {
+	told := make(chan struct{})
+	go func() {
+		defer close(told)
+		<-p.arrived
+		if sshrefusal.IsClient(p.first) {
+			_, _ = p.Writer.Write(sshRefusal(why))    // it may be gone
+			_, _ = p.Reader.Read(make([]byte, 8<<10)) // its offer of algorithms
+		}
+	}()
+	select {
+	case <-told:
+	case <-time.After(failedPatience):
+	}
+}
