@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tunnels
+
+import (
+	"crypto/tls"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 1, "the seed of the first script")
+	duration  = flag.Duration("duration", 15*time.Second, "how long the oracle begins new scripts")
+)
+
+// lane plays one script at a time: by one way, to one kind of upstream, over a line of its own.
+type lane struct {
+	*laptop
+	name, way            string // the name is that of its service
+	roundTrip            time.Duration
+	upstream             *net.TCPListener
+	serverTLS, clientTLS *tls.Config // the first is nil for a plain upstream
+	own, plain, local    string      // addresses of the service
+}
+
+func newLanes(t *testing.T) (lanes []*lane) {
+	serverTLS, trust := upstreamTLS(t)
+	var services string
+	for _, way := range slices.Sorted(maps.Keys(ways)) {
+		for i, kind := range []string{"plain-0ms", "tls-0ms", "plain-40ms", "tls-40ms"} {
+			l := &lane{name: way + "-" + kind, way: way, roundTrip: time.Duration(i/2) * 40 * time.Millisecond,
+				own: siteAddress(t), plain: siteAddress(t), upstream: listen(t)}
+			keys := []string{"listen: [" + l.own + "]", "plain_listen: [" + l.plain + "]", `tls_min: "1.2"`}
+			if i%2 == 1 {
+				l.serverTLS, keys = serverTLS, append(keys, trust)
+			}
+			services += service(l.name, l.upstream.Addr().String(), keys...)
+			lanes = append(lanes, l)
+		}
+	}
+	site := newSite(t, services, "")
+	for _, l := range lanes {
+		l.laptop = newLaptop(t, site, netfault.NewLine(t, l.roundTrip))
+		l.clientTLS = l.tlsConfig(l.name)
+		switch l.way {
+		case "up":
+			l.local = l.up()[l.name]
+		case "plain":
+			site.CreateSession(t, l.name, 12*time.Hour, "--bind-address", l.line.FarIP.String())
+		}
+	}
+	return lanes
+}
+
+func listen(t testing.TB) *net.TCPListener {
+	var config net.ListenConfig
+	config.SetMultipathTCP(false)
+	l, err := config.Listen(t.Context(), "tcp", siteAddress(t))
+	must(t, err)
+	t.Cleanup(func() { l.Close() })
+	return l.(*net.TCPListener)
+}
+
+// play returns what both ends have seen, and their errors.
+func (l *lane) play(s script, open way, serverTLS *tls.Config) (seen [2]outcome, errs [2]error) {
+	accept := func(*lane, script) (stream, error) {
+		_ = l.upstream.SetDeadline(time.Now().Add(kit.Patience))
+		tcp, err := l.upstream.AcceptTCP()
+		if err != nil {
+			return nil, err
+		}
+		return secured(tcp, tls.Server, serverTLS)
+	}
+	var playing sync.WaitGroup
+	for end, open := range []way{client: open, server: accept} {
+		playing.Go(func() {
+			stream, err := open(l, s)
+			p := player{stream: stream, line: l.line}
+			if err == nil {
+				p.play(s.steps[end])
+			}
+			p.note(err)
+			seen[end], errs[end] = p.seen, p.err
+		})
+	}
+	playing.Wait()
+	return seen, errs
+}
+
+// compare plays a script directly and through Curfew.
+func (l *lane) compare(s script) error {
+	want, errs := l.play(s, direct, nil)
+	if a, b := want[client], want[server]; a.Hung || b.Hung || (a.Failed || b.Failed) != s.broken {
+		return fmt.Errorf("the direct connection has failed: %+v, %v", want, errs)
+	}
+	if got, errs := l.play(s, ways[l.way], l.serverTLS); got != want {
+		return fmt.Errorf("client and server have seen\n%+v, and directly\n%+v: %v", got, want, errs)
+	}
+	return nil
+}
+
+// What arrives directly arrives through Curfew, and a loss never looks like a normal end.
+func TestSameAsADirectConnection(t *testing.T) {
+	t.Parallel()
+	lanes := newLanes(t)
+	var played atomic.Int64
+	var playing sync.WaitGroup
+	until := time.Now().Add(*duration)
+	turns := make(chan struct{}, 8) // more scripts at once would starve other tests
+	for i, l := range lanes {
+		playing.Go(func() {
+			for seed, n := *firstSeed+uint64(i), 0; n == 0 || time.Now().Before(until); seed += uint64(len(lanes)) {
+				s := newScript(seed)
+				if l.way == "stdio" && s.has(client, reset) {
+					continue
+				}
+				turns <- struct{}{}
+				err := l.compare(s)
+				<-turns
+				if err != nil {
+					t.Errorf("%s, -seed %d, %s: %v\n%v", l.name, seed-uint64(i), s.ending, err, s.steps)
+					return // a late connection would confuse the next script
+				}
+				n++
+				played.Add(1)
+			}
+		})
+	}
+	playing.Wait()
+	t.Logf("%d scripts had the same result", played.Load())
+	harness.Eventually(t, "all connections to end", func() error {
+		status, err := lanes[0].site.Control.Status(t.Context())
+		if err == nil && status.Connections > 0 {
+			err = fmt.Errorf("%d are left", status.Connections)
+		}
+		return err
+	})
+	for _, l := range lanes {
+		if l.way == "up" && !t.Failed() {
+			l.checkDown()
+		}
+	}
+}
+
+// checkDown ends curfew up while a program holds a connection that the server has closed.
+func (l *lane) checkDown() {
+	held := l.open(l.local)
+	_ = l.upstream.SetDeadline(time.Now().Add(kit.Patience))
+	tcp, err := l.upstream.AcceptTCP()
+	must(l.t, err)
+	accepted, err := secured(tcp, tls.Server, l.serverTLS)
+	must(l.t, errors.Join(err, accepted.finish(), held.SetDeadline(time.Now().Add(kit.Patience))))
+	_, err = io.ReadAll(held)
+	if r := l.run(l.curfew("down")); err != nil || r.Code != 0 {
+		l.t.Errorf("%s: curfew down: %+v, after %v", l.name, r, err)
+	}
+}

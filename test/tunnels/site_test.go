@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tunnels
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/demoprovider"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
+)
+
+var program = flag.String("program", "", "the curfew to test; default: that of this tree")
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// siteIP is an address of the test's own network namespace that laptops reach.
+const siteIP = "10.88.0.1"
+
+var addSiteIP = sync.OnceValue(func() error {
+	lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}
+	return netlink.AddrAdd(lo, &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP(siteIP))})
+})
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// siteAddress returns a free address that laptops reach.
+func siteAddress(t testing.TB) string {
+	must(t, addSiteIP())
+	return fmt.Sprintf("%s:%d", siteIP, peers.FreePort(t))
+}
+
+// service returns a line for the configuration. More has further keys, in the style of "a: b".
+func service(name, upstream string, more ...string) string {
+	return fmt.Sprintf("  - {name: %s, upstream: %q, %s}\n", name, upstream,
+		strings.Join(append(more, "allow: 'true'"), ", "))
+}
+
+// newSite starts an agent, and a provider at which alice signs in.
+func newSite(t testing.TB, services, extra string) *harness.Agent {
+	gateway, secret := siteAddress(t), filepath.Join(t.TempDir(), "secret")
+	must(t, os.WriteFile(secret, []byte("demo"), 0o600))
+	p, err := demoprovider.Listen(demoprovider.Config{ClientID: "curfew", ClientSecret: "demo",
+		RedirectURL: "https://" + gateway + "/callback/sso", Users: []demoprovider.User{{Name: "alice"}}})
+	must(t, err)
+	go func() { _ = p.Run(t.Context()) }() // until the end of the test
+	extra += fmt.Sprintf("\nbind_address: {enabled: true}\n"+harness.SlowHandshakes+
+		"providers: [{name: sso, issuer: %q, client_id: curfew, client_secret_file: %q}]", p.Issuer(), secret)
+	return harness.Start(t, harness.Config{Gateway: gateway, Services: services, Extra: extra, Program: *program})
+}
+
+// laptop is a computer of alice with a session of its own.
+type laptop struct {
+	t       testing.TB
+	site    *harness.Agent
+	home    string
+	line    *netfault.Line // nil: her programs run at the site
+	session api.Session
+}
+
+func newLaptop(t testing.TB, site *harness.Agent, line *netfault.Line) *laptop {
+	l := &laptop{t: t, site: site, home: t.TempDir()}
+	l.login(site) // the provider is on the site's loopback
+	l.line = line
+	return l
+}
+
+func (l *laptop) login(site *harness.Agent) {
+	l.decode(&l.session, "login", site.Gateway, "--accept-new")
+}
+
+// decode runs a command of curfew, and decodes its JSON.
+func (l *laptop) decode(into any, args ...string) {
+	l.t.Helper()
+	r := l.run(l.curfew(append(args, "-o", "json")...))
+	if err := json.Unmarshal([]byte(r.Stdout), into); err != nil || r.Code != 0 {
+		l.t.Fatalf("curfew %v: %v: %+v", args, err, r)
+	}
+}
+
+// do calls f in the laptop's network.
+func (l *laptop) do(f func() error) error {
+	if l.line == nil {
+		return f()
+	}
+	return l.line.Far.Do(f)
+}
+
+// command returns a command with alice's environment.
+func (l *laptop) command(name string, args ...string) *exec.Cmd {
+	cmd := exec.Command(name, args...)
+	cmd.Env = append(os.Environ(), "HOME="+l.home, "XDG_CONFIG_HOME="+l.home, "HTTPS_PROXY=", "https_proxy=",
+		"PATH="+filepath.Dir(l.site.Program)+":"+os.Getenv("PATH"), "BROWSER="+harness.Demo(l.t)+" browser",
+		"DBUS_SESSION_BUS_ADDRESS=unix:path=/none", "SHELL=/bin/sh")
+	return cmd
+}
+
+func (l *laptop) curfew(args ...string) *exec.Cmd { return l.command(l.site.Program, args...) }
+
+// run runs a command to its end. One that hangs is killed, and has the code -1.
+func (l *laptop) run(cmd *exec.Cmd) harness.Result {
+	l.t.Helper()
+	var stdout, stderr strings.Builder
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, 5*time.Second
+	must(l.t, l.do(cmd.Start))
+	code := exitCode(cmd)
+	return harness.Result{Stdout: stdout.String(), Stderr: stderr.String(), Code: code}
+}
+
+func exitCode(cmd *exec.Cmd) int {
+	defer time.AfterFunc(kit.Patience, func() { _ = cmd.Process.Kill() }).Stop()
+	_ = cmd.Wait() // the state has the result
+	return cmd.ProcessState.ExitCode()
+}
+
+// start starts a command that runs until the end of the test.
+func (l *laptop) start(cmd *exec.Cmd) (p *peers.Process) {
+	must(l.t, l.do(func() error {
+		p = peers.Start(l.t, cmd)
+		return nil
+	}))
+	return p
+}
+
+// up starts curfew up, and returns the address of each service.
+func (l *laptop) up() map[string]string {
+	p := l.start(l.curfew("up", "--foreground"))
+	kit.Eventually(l.t, "curfew up runs", func() bool { return strings.Contains(p.Output(), "ADDRESS") })
+	ports := map[string]string{}
+	kit.Eventually(l.t, "curfew up has ports", func() bool {
+		for _, m := range portInLog.FindAllStringSubmatch(p.Output(), -1) {
+			ports[m[1]] = m[2]
+		}
+		return len(ports) > 0
+	})
+	return ports
+}
+
+var portInLog = regexp.MustCompile(`(\S+) is at (\S+)\n`)
+
+func (l *laptop) dial(address string) (conn *net.TCPConn, err error) {
+	err = l.do(func() error {
+		c, err := (&net.Dialer{KeepAlive: -1, Timeout: kit.Patience}).Dial("tcp", address)
+		conn, _ = c.(*net.TCPConn)
+		return err
+	})
+	return conn, err
+}
+
+// open returns a connection that lasts until the end of the test.
+func (l *laptop) open(address string) *net.TCPConn {
+	conn, err := l.dial(address)
+	must(l.t, err)
+	l.t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+// tlsConfig has the key of the laptop's session.
+func (l *laptop) tlsConfig(service string, alpn ...string) *tls.Config {
+	dir := filepath.Join(l.home, "curfew", strings.ReplaceAll(l.site.Gateway, ":", "_"))
+	files := harness.Credentials{Cert: dir + "/cert.pem", Key: dir + "/key.pem", CA: dir + "/ca.pem"}
+	return files.TLS(l.t, service, alpn...)
+}
+
+// echo returns nil if a byte comes back.
+func echo(c net.Conn) error {
+	_ = c.SetDeadline(time.Now().Add(kit.Patience))
+	_, err := c.Write([]byte("x"))
+	if err == nil {
+		_, err = c.Read(make([]byte, 1))
+	}
+	return err
+}
+
+// upstreamTLS returns the configuration of a server, and the key of a service that trusts it.
+func upstreamTLS(t testing.TB) (config *tls.Config, key string) {
+	authority := selfsigned.NewAuthority(t)
+	authority.Issue(t, "upstream")
+	pair, err := tls.LoadX509KeyPair(authority.File("upstream.pem"), authority.File("upstream.key"))
+	must(t, err)
+	return &tls.Config{Certificates: []tls.Certificate{pair}},
+		fmt.Sprintf("upstream_tls: {ca: %q, server_name: upstream}", authority.File("ca.pem"))
+}
