@@ -11,7 +11,7 @@
 # make clean        removes what builds and tests have made or downloaded, except Debian's packages
 # make packages     packages for Debian and Red Hat, and archives for users, in dist/ (VERSION=1.2.3 sets the version)
 # make image        the packages, and a container image as an OCI archive, in dist/ (needs podman)
-# make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (two hours)
+# make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (three hours)
 # make mutants      removes one promise at a time from the code: a test must notice (up to an hour)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12 (minutes)
 # make wine         the Windows program under Wine, against a real agent (minutes)
@@ -72,6 +72,7 @@ bench: build
 	$(GO) test ./test/signin -run '^$$' -bench Logout -benchtime 10x
 	$(GO) test ./test/scale -run '^$$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 20m
 	$(GO) test ./test/upgrade -run '^$$' -bench Upgrade -benchtime 1x -timeout 20m
+	$(GO) test ./test/tunnels -run '^$$' -bench Stdio -benchtime 5x
 	$(GO) run ./test/bench
 	$(GO) run ./test/bench -web
 
@@ -95,6 +96,8 @@ soak: build
 	$(GO) test ./test/web -run TestMorningWithJupyterLab -jupyter -v -count=1 -timeout 20m
 	$(GO) test ./test/cluster -run TestPartition -cut 5m -v -count=1
 	$(GO) test ./test/orders -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
+	$(GO) test ./test/tunnels -run 'Direct|APause' -seed $$(date +%s) -duration 30m -pause 30m -v -count=1 -timeout 50m
+	$(GO) test ./test/requests -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
 	$(GO) test ./test/model -large -v -count=1 -timeout 30m
 	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m
 	$(GO) test ./test/sim -run TestMany -nodes 200 -v -count=1 -timeout 20m

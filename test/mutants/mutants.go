@@ -26,7 +26,7 @@ var (
 	inProviderLogout = []string{"./agent/identity/providerlogout"}
 )
 
-var mutants = slices.Concat(basics, afterTheEnd, browserMutants, webSettings, overHTTP, emergency, shortCuts,
+var mutants = slices.Concat(basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
 	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, roleMutants())
 
 var basics = []mutant{

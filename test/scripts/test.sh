@@ -47,7 +47,7 @@ phase "upgrades under load" -count=1 "${as_shipped[@]}" -run "^$loads" ./test/up
 # Each of these packages has a network namespace of its own, and runs several tests at a time. Those that mostly
 # wait run beside the longest ones. A fourth package would leave a browser too little of two processors.
 phase "tests in real time" -count=1 "${as_shipped[@]}" -skip "^$builds|^$loads" -p 3 \
-	./test/{databases,signin,zero,hostile,certificates} ./bpf ./test/{web,cluster} ./proxy \
+	./test/{databases,tunnels,signin,zero,hostile,certificates} ./bpf ./test/{web,cluster} ./proxy \
 	./test/{soak,dashboard,upgrade,e2e,clients,compat} "${timed[@]}"
 
 printf '== done (after %d s)\n' "$SECONDS"
