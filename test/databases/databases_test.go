@@ -46,6 +46,7 @@ var checks = []struct {
 	{"KillInPipeline", "postgres", testKillInPipeline},
 	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},
 	{"KillOnAFullServer", "mysql", testKillOnAFullServer},
+	{"Tracker", "", testTracker},
 	{"ChangeUser", "mysql", inEachCell(testChangeUser)},
 	{"OwnTLS", "postgres mysql", testOwnTLS},
 	{"PrintedCommands", "", testPrintedCommands},

@@ -49,18 +49,24 @@ func (t *tracker) Running() (int, wire.Cancel) {
 			n++
 		}
 	}
-	if t.lost {
-		n = max(n, 1)
-	}
 	switch {
+	case t.lost:
+		return max(n, 1), wire.Unsure(t.cancel(n))
 	case n == 0:
 		return 0, nil
-	case t.service.cfg.KillAccount == nil:
-		return n, wire.CannotCancel(errNoAccount)
-	case t.victim.server == "":
-		return n, wire.CannotCancel(errUnknown)
 	}
-	return n, func(ctx context.Context, s wire.Server) (int, error) {
+	return n, t.cancel(n)
+}
+
+// cancel returns the function that stops the n statements of the connection.
+func (t *tracker) cancel(n int) wire.Cancel {
+	switch {
+	case t.service.cfg.KillAccount == nil:
+		return wire.CannotCancel(errNoAccount)
+	case t.victim.server == "":
+		return wire.CannotCancel(errUnknown)
+	}
+	return func(ctx context.Context, s wire.Server) (int, error) {
 		err := t.service.kill(ctx, s, t.victim)
 		if errorNumber(err) == noSuchThread {
 			return 0, nil

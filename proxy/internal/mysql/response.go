@@ -56,10 +56,17 @@ func responseTo(command byte) expectation {
 	return onePacket
 }
 
+// asksForCursor reports whether a command is a COM_STMT_EXECUTE with CURSOR_TYPE_READ_ONLY.
+func asksForCursor(body []byte) bool {
+	const flags, readOnly = 1 + 4, 0x01
+	return body[0] == comStmtExecute && len(body) > flags && body[flags]&readOnly != 0
+}
+
 // Status flags of OK and EOF packets.
 const (
 	moreResultsExist = 0x08
 	cursorExists     = 0x40
+	psOutParams      = 0x1000
 )
 
 const (
@@ -73,9 +80,15 @@ const (
 type response struct {
 	capabilities capabilities
 	expects      expectation
+	cursor       bool   // the command asks for a cursor
+	outParams    bool   // the rows are the OUT parameters of a procedure
 	upload       bool   // the client sends a file
 	left         uint64 // packets of definitions to come
 	statement    uint32 // the ID of the last prepared statement
+}
+
+func (r *response) begin(c command) {
+	r.expects, r.cursor, r.outParams = responseTo(c.code), c.cursor, false
 }
 
 // packet takes the start of the next packet, whose body has size bytes.
@@ -114,11 +127,14 @@ func (r *response) end(f *fields, formOfOK bool) {
 	} else {
 		f.fixed(2) // warnings
 	}
-	switch status := f.fixed(2); {
-	case r.expects == columns && status&cursorExists == 0:
-		r.expects = rows
-	case status&moreResultsExist != 0:
-		r.expects = resultStart
+	status := f.fixed(2)
+	// The cursors of a stored program set the flag, too. Its rows follow at once, and then another result.
+	awaitsFetch := r.cursor && status&(cursorExists|moreResultsExist) == cursorExists
+	switch {
+	case r.expects == columns && !awaitsFetch:
+		r.expects, r.outParams = rows, status&psOutParams != 0
+	case status&moreResultsExist != 0, r.outParams: // MySQL does not announce the OK behind OUT parameters
+		r.expects, r.outParams = resultStart, false
 	default:
 		r.expects = nothing
 	}

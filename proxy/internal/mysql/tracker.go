@@ -21,9 +21,10 @@ var noAttributes = []byte{0, 1}
 
 // command is a command without a complete response.
 type command struct {
-	code byte
-	use  wire.Use
-	next sequence // of the next packet of its response
+	code   byte
+	use    wire.Use
+	next   sequence // of the next packet of its response
+	cursor bool     // it asks for a cursor
 }
 
 // tracker implements wire.Tracker.
@@ -116,7 +117,7 @@ func (t *tracker) beginCommand(p []byte) wire.Step {
 	if size == ahead && t.isKeepAlive(body) {
 		use = wire.KeepAlive
 	}
-	t.push(body[0], use)
+	t.push(body, use)
 	if size == ahead {
 		if translated := t.translateKill(body); translated != nil {
 			return wire.Step{Drop: headerSize + size, Send: new(sequence).frame(translated), Use: use}
@@ -150,7 +151,8 @@ func (t *tracker) queryText(body []byte) []byte {
 }
 
 // push adds a command to the queue, if it has a response.
-func (t *tracker) push(code byte, use wire.Use) {
+func (t *tracker) push(body []byte, use wire.Use) {
+	code := body[0]
 	if t.clientAsks = responseTo(code) != nothing; !t.clientAsks {
 		return
 	}
@@ -160,9 +162,9 @@ func (t *tracker) push(code byte, use wire.Use) {
 	if use == wire.Work {
 		t.working++
 	}
-	t.queue[(t.head+t.count)%maxPipeline] = command{code, use, 1}
+	t.queue[(t.head+t.count)%maxPipeline] = command{code, use, 1, asksForCursor(body)}
 	if t.count++; t.count == 1 {
-		t.response.expects = responseTo(code)
+		t.response.begin(t.queue[t.head])
 	}
 }
 
@@ -174,7 +176,7 @@ func (t *tracker) pop() {
 		t.keepAlive = t.response.statement
 	}
 	if t.head, t.count = (t.head+1)%maxPipeline, t.count-1; t.count > 0 {
-		t.response.expects = responseTo(t.queue[t.head].code)
+		t.response.begin(t.queue[t.head])
 	}
 }
 
@@ -208,8 +210,15 @@ func (t *tracker) FromServer(p []byte) wire.Step {
 func (t *tracker) serverPacket(start []byte, size int) {
 	continued := t.serverGoesOn
 	t.serverGoesOn = size == maxBody
+	failure := size > 0 && start[0] == errPacket
 	if t.count == 0 { // a server says why it disconnects, and nothing else by itself
-		t.lost = size == 0 || start[0] != errPacket
+		t.lost = !failure
+		return
+	}
+	// Each response counts its packets anew, so a wrong number shows that the end of one was misjudged. An error can
+	// cross the client's packets, and a replica's acknowledgements restart the count.
+	if sequence(t.start[3]) != t.queue[t.head].next && !failure && t.response.expects != events {
+		t.lost = true
 		return
 	}
 	t.queue[t.head].next = sequence(t.start[3] + 1)

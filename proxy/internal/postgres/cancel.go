@@ -73,15 +73,23 @@ func (t *tracker) Running() (int, wire.Cancel) {
 	if t.barrier == 'Q' || t.barrier == 'F' || t.barrier == 'S' && n == 0 { // a Sync commits, and runs triggers
 		n++
 	}
-	if n == 0 || t.copy == copyBoth {
+	switch {
+	case t.lost:
+		return max(n, 1), wire.Unsure(t.cancel(n))
+	case n == 0, t.copy == copyBoth:
 		return 0, nil
 	}
+	return n, t.cancel(n)
+}
+
+// cancel returns the function that stops the n statements of the connection.
+func (t *tracker) cancel(n int) wire.Cancel {
 	if len(t.key) < minKey {
-		return n, wire.CannotCancel(errors.New("the upstream has sent no cancel key"))
+		return wire.CannotCancel(errors.New("the upstream has sent no cancel key"))
 	}
 	request := &CancelRequest{Key: string(t.key)}
 	owesAnswer := t.barrier != 0 && t.copy == noCopy && t.clientLeft == 0
-	return n, func(ctx context.Context, s wire.Server) (int, error) {
+	return func(ctx context.Context, s wire.Server) (int, error) {
 		silent := true
 		for round := 0; round < maxCancelRounds && (silent || round < n); round++ {
 			if err := request.Send(ctx, s.Dial, t.serverTLS); err != nil {

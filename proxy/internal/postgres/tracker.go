@@ -36,6 +36,11 @@ type tracker struct {
 	earlyEnds int  // of COPYs whose data the server has not asked for yet
 	flushed   bool // the client has asked for the answers with Flush
 
+	// A COPY ignores the Syncs that it reads. If it fails first, the server answers them after all.
+	syncInCopy bool // such a Sync was sent on this connection
+	unanswered bool // the last request needs an answer before its ReadyForQuery, and none has come
+	lost       bool // the server has completed a statement that was not counted
+
 	keepAlives [4]uint64 // hashes of the names of the last prepared keep-alives
 	boundUse   wire.Use  // of the statement of the last Bind
 }
@@ -137,19 +142,22 @@ func (t *tracker) request(typ byte) {
 	}
 	switch typ {
 	case 'S': // Sync
+		t.syncInCopy = t.syncInCopy || t.copy == copyIn
 		if t.skipping = false; t.copy == noCopy {
 			t.barrier = typ
 		}
 	case 'Q', 'F':
-		t.barrier = typ
+		t.barrier, t.unanswered = typ, true
 	case 'H':
 		t.flushed = true
 	case 'E':
 		t.extended++
 		t.executes++
+		t.unanswered = true
 	case 'P', 'B', 'D', 'C': // also Describe and Close
 		t.flushed = t.flushed && t.extended > 0
 		t.extended++
+		t.unanswered = true
 	case 'c', 'f': // CopyDone, CopyFail
 		if t.copy == noCopy && t.executes > 0 {
 			t.earlyEnds++
@@ -188,14 +196,21 @@ func (t *tracker) FromServer(p []byte) wire.Step {
 
 // response notes a complete message of the server.
 func (t *tracker) response(typ byte) {
+	if typ != 'Z' && typ != 'N' && typ != 'A' && typ != 'S' { // notices, notifications and parameters come at any time
+		t.unanswered = false
+	}
 	switch typ {
 	case 'Z': // ReadyForQuery
+		if t.syncInCopy && t.unanswered {
+			return
+		}
 		if t.barrier == loggingIn && len(t.key) >= minKey {
 			t.onKey(string(t.key))
 		}
 		t.barrier, t.extended, t.executes, t.skipping, t.work, t.copy = 0, 0, 0, false, false, noCopy
 		t.earlyEnds = 0
 	case 'C', 'I', 's': // CommandComplete, EmptyQueryResponse, PortalSuspended
+		t.lost = t.lost || t.barrier == 0 && t.extended == 0
 		t.extended, t.executes = max(t.extended-1, 0), max(t.executes-1, 0)
 	case '1', '2', '3', 'T', 'n': // ParseComplete, BindComplete, CloseComplete, RowDescription, NoData
 		t.extended = max(t.extended-1, 0)
@@ -208,7 +223,7 @@ func (t *tracker) response(typ byte) {
 		if t.earlyEnds > 0 {
 			t.earlyEnds--
 		} else if t.copy = copyIn; t.barrier == 'S' {
-			t.barrier = 0
+			t.barrier, t.syncInCopy = 0, true
 		}
 	case 'W': // CopyBothResponse
 		t.copy = copyBoth
@@ -217,6 +232,9 @@ func (t *tracker) response(typ byte) {
 
 // State implements wire.Tracker. In a COPY from the client, the server waits, so only the client's data is activity.
 func (t *tracker) State() wire.State {
+	if t.lost {
+		return wire.Unknown
+	}
 	if t.work && t.copy == noCopy && (t.barrier != 0 || t.executes > 0 || t.extended > 0 && t.flushed) {
 		return wire.Busy
 	}

@@ -11,19 +11,23 @@ const (
 	ordinary
 	blocking
 	script
-	subscription // it has no reply of its own
 	multi
 	endOfMulti
 	streamRead  // blocking with the argument BLOCK
 	client      // clientReply with the argument REPLY
-	clientReply // mute without the argument ON
-	mute
+	clientReply // replyOn, replyOff or replySkip with its argument
 	replication
+	subscription // this kind and all below change how the server replies
+	monitor
+	reset // this kind and all below are invalid with a further word
+	replyOn
+	replyOff
+	replySkip
 )
 
 // needsWords reports whether the next word of a command can change its kind.
 func (k kind) needsWords() bool {
-	return k == unnamed || k == streamRead || k == client || k == clientReply
+	return k == unnamed || k == streamRead || k == client || k == clientReply || k >= reset
 }
 
 // with returns the kind of a command after its next word.
@@ -42,9 +46,13 @@ func (k kind) with(word []byte) kind {
 		return blocking
 	case k == client && string(lower) == "reply":
 		return clientReply
-	case k == clientReply && string(lower) != "on":
-		return mute
-	case k == client, k == streamRead && string(lower) == "streams":
+	case k == clientReply && string(lower) == "on":
+		return replyOn
+	case k == clientReply && string(lower) == "off":
+		return replyOff
+	case k == clientReply && string(lower) == "skip":
+		return replySkip
+	case k == client, k == clientReply, k >= reset, k == streamRead && string(lower) == "streams":
 		return ordinary
 	}
 	return k
@@ -58,17 +66,21 @@ func kindOf(name []byte) kind {
 		return blocking
 	case "eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro":
 		return script
-	case "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe", "monitor":
+	case "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe":
 		return subscription
+	case "monitor":
+		return monitor
+	case "reset":
+		return reset
 	case "multi":
 		return multi
-	case "exec", "discard", "reset":
+	case "exec", "discard":
 		return endOfMulti
 	case "xread", "xreadgroup":
 		return streamRead
 	case "client":
 		return client
-	case "sync", "psync":
+	case "sync", "psync", "replconf":
 		return replication
 	}
 	return ordinary

@@ -53,19 +53,22 @@ func errorReply(n wire.Notice) []byte { return []byte("-ERR " + n.String() + "\r
 // disconnects. It runs other commands one at a time, so they are over when it answers another client. Only a script
 // lets it answer meanwhile.
 func (t *tracker) Running() (int, wire.Cancel) {
+	last := max(t.sent, t.lastWork)
 	switch {
 	case t.opaque:
 		return 1, wire.CannotCancel(errors.New("the commands of this connection cannot be read"))
-	case t.lastScript > t.answered, t.lastScript > 0 && t.muted:
-		return max(t.sent-t.answered, 1), wire.CannotCancel(errors.New("a Redis script cannot be cancelled"))
+	case t.lost:
+		return 1, wire.CannotCancel(wire.ErrLost)
+	case t.lastScript > t.answered:
+		return last - t.answered, wire.CannotCancel(errors.New("a Redis script cannot be cancelled"))
 	case t.lastWork <= t.answered:
 		return 0, nil
 	}
 	blocked := 0
 	if t.lastBlocking > t.answered {
-		blocked = t.sent - t.lastBlocking + 1
+		blocked = last - t.lastBlocking + 1
 	}
-	return t.sent - t.answered, func(ctx context.Context, s wire.Server) (int, error) {
+	return last - t.answered, func(ctx context.Context, s wire.Server) (int, error) {
 		s.Disconnect()
 		return blocked, ping(ctx, s, t.serverTLS)
 	}

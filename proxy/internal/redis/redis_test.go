@@ -29,6 +29,8 @@ func newTracker() wire.Tracker   { return &tracker{} }
 
 const busy, work = wire.Busy, wire.Work
 
+const subscribed = "<*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n"
+
 var cases = map[string]wiretest.Case{
 	"pipeline":         {Turns: turns(commands("GET a", "GET b", "GET c"), "<$-1\r\n$3\r\na"), State: busy, Running: 2, Use: work},
 	"answered":         {Turns: turns(commands("SET ping \x16"), "<+OK\r\n"), Use: work},
@@ -38,9 +40,10 @@ var cases = map[string]wiretest.Case{
 	"blocked":          {Turns: turns(commands("BLPOP a 0", "DEL b")), Running: 2, Use: work},
 	"stream":           {Turns: turns(commands("XREAD COUNT 1 BLOCK 0 STREAMS a $")), Running: 1, Use: work},
 	"key called block": {Turns: turns(commands("XREAD STREAMS block 0")), State: busy, Running: 1, Use: work},
-	"subscriber":       {Turns: turns(commands("SUBSCRIBE a b"), "<*1\r\n:1\r\n*1\r\n:2\r\n"), Use: wire.Push},
+	"subscriber":       {Turns: turns(commands("SUBSCRIBE a b"), subscribed, subscribed), Use: wire.Push},
+	"unasked reply":    {Turns: turns("<+OK\r\n"), State: wire.Unknown, Running: 1, Use: wire.Push},
 	"push":             {Turns: turns(commands("KEYS *"), "<>1\r\n+a\r\n"), State: busy, Running: 1, Use: work},
-	"no replies":       {Turns: turns(commands("CLIENT REPLY OFF", "INCR a")), Running: 2, Use: work},
+	"no replies":       {Turns: turns(commands("CLIENT REPLY OFF", "INCR a")), Running: 1, Use: work},
 	"replies on":       {Turns: turns(commands("CLIENT REPLY ON", "KEYS *")), State: busy, Running: 2, Use: work},
 	"TLS":              {Turns: turns(">\x16\x03\x01", "<\x16"), State: wire.Unknown, Running: 1},
 }

@@ -10,14 +10,27 @@ type replies struct {
 	have   int      // length of the incomplete line, also beyond the array
 	skip   int      // remaining bytes of a string, with the end of its line
 	nested int      // replies that belong to the present one and have not begun
-	push   bool     // the present reply answers no command
+
+	// Of the present reply:
+	typ      byte          // its first byte
+	stamped  bool          // a digit follows, as in the lines of MONITOR
+	lines    int           // so far
+	word     [maxWord]byte // the start of its first element, if that is a string
+	wordSize int
+	last     int // the number in its last line
 }
 
-// follow takes the next bytes of the server, and returns how many commands they finish.
-func (r *replies) follow(p []byte) (answers int) {
+// label returns the start of the first element of a list, with the end of its line.
+func (r *replies) label() []byte { return r.word[:r.wordSize] }
+
+// follow takes the next bytes of the server up to the end of a reply, and returns the others.
+func (r *replies) follow(p []byte) (rest []byte) {
 	for len(p) > 0 {
 		if r.skip > 0 {
 			n := min(len(p), r.skip)
+			if r.lines == 2 {
+				r.wordSize += copy(r.word[r.wordSize:], p[:n])
+			}
 			p, r.skip = p[n:], r.skip-n
 		} else {
 			c := p[0]
@@ -30,11 +43,11 @@ func (r *replies) follow(p []byte) (answers int) {
 			r.begin(r.line[:min(r.have, len(r.line))])
 			r.have = 0
 		}
-		if r.between() && !r.push {
-			answers++
+		if r.between() {
+			break
 		}
 	}
-	return answers
+	return p
 }
 
 // between reports whether the last reply is complete.
@@ -42,12 +55,14 @@ func (r *replies) between() bool { return r.have == 0 && r.skip == 0 && r.nested
 
 // begin handles the first line of a reply.
 func (r *replies) begin(line []byte) {
-	if r.nested > 0 {
+	if r.nested == 0 {
+		r.typ, r.lines, r.wordSize = line[0], 0, 0
+		r.stamped = len(line) > 1 && '0' <= line[1] && line[1] <= '9'
+	} else if line[0] != '>' { // Redis 7.0 puts pushes between the results of EXEC
 		r.nested--
-	} else {
-		r.push = line[0] == '>'
 	}
 	n, ok := number(line)
+	r.lines, r.last = r.lines+1, n
 	switch line[0] {
 	case '$', '=', '!': // strings
 		if ok {

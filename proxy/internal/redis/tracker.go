@@ -15,20 +15,24 @@ const (
 	tlsHandshake = 0x16
 )
 
-// tracker implements wire.Tracker. It numbers commands from 1, and counts their replies.
+// tracker implements wire.Tracker. It numbers commands from 1, and counts their replies. A command without a reply
+// shares the number of the next one, whose reply shows that both are over.
 type tracker struct {
 	serverTLS bool
 	replies   replies
+	modes
 
-	arguments int  // of the present command, to come
-	skip      int  // bytes of the present argument to come
-	command   kind // of the present command
+	arguments int   // of the present command, to come
+	skip      int   // bytes of the present argument to come
+	words     int32 // of the present command, so far
+	command   kind  // of the present command
 
 	sent, answered                     int
 	lastWork, lastBlocking, lastScript int  // the numbers of the last such commands
 	inMulti, scriptQueued              bool // between MULTI and EXEC
-	muted                              bool // after CLIENT REPLY OFF or SKIP, commands may have no reply
+	repliesOff, skipsReply             bool // after CLIENT REPLY OFF, and SKIP
 
+	lost   bool // the replies cannot be matched with the commands
 	opaque bool // TLS, replication, or bytes that are not RESP
 }
 
@@ -69,6 +73,7 @@ func (t *tracker) element(p []byte) int {
 	case t.arguments == 0:
 		for word := range bytes.FieldsSeq(p[:end]) {
 			t.command = t.command.with(bytes.Trim(word, `"'`))
+			t.words++
 		}
 	case p[0] != '$' || !ok:
 		t.opaque = true
@@ -80,6 +85,7 @@ func (t *tracker) element(p []byte) int {
 			}
 			t.command = t.command.with(p[end:][:ahead])
 		}
+		t.words++
 		t.arguments, t.skip = t.arguments-1, n+len("\r\n")
 	}
 	return end
@@ -87,31 +93,37 @@ func (t *tracker) element(p []byte) int {
 
 // complete notes that the present command has been sent.
 func (t *tracker) complete() {
-	command := t.command
-	if t.command = unnamed; command == unnamed || command == subscription {
+	command, channels, number := t.command, t.words-1, t.sent+1
+	t.command, t.words = unnamed, 0
+	silent := t.silences(command)
+	if command == unnamed {
 		return
 	}
-	if t.sent++; command != keepAlive {
-		t.lastWork = t.sent
+	if !silent {
+		t.sent++
+	}
+	if command != keepAlive && command != subscription && command != monitor {
+		t.lastWork = number
 	}
 	switch command {
 	case blocking:
 		if !t.inMulti {
-			t.lastBlocking = t.sent
+			t.lastBlocking = number
 		}
 	case script:
-		t.lastScript, t.scriptQueued = t.sent, t.inMulti
+		t.lastScript, t.scriptQueued = number, t.inMulti
 	case multi:
 		t.inMulti = true
-	case endOfMulti:
+	case endOfMulti, reset:
 		if t.scriptQueued {
-			t.lastScript = t.sent
+			t.lastScript = number
 		}
 		t.inMulti, t.scriptQueued = false, false
-	case mute:
-		t.muted = true
 	case replication:
 		t.opaque = true
+	}
+	if command >= subscription {
+		t.expect(change{number, channels, command}, silent)
 	}
 }
 
@@ -121,21 +133,26 @@ func (t *tracker) FromServer(p []byte) wire.Step {
 	if t.opaque {
 		return s
 	}
-	if t.answered == t.sent {
+	if t.answered == t.sent || t.due() == subscription && t.answered >= t.lastWork {
 		s.Use = wire.Push
-	} else if t.answered < t.lastWork && !t.muted {
+	} else if t.answered < t.lastWork {
 		s.Use = wire.Work
 	}
-	t.answered = min(t.answered+t.replies.follow(p), t.sent) // in RESP 2, messages to subscribers look like replies
+	for len(p) > 0 {
+		p = t.replies.follow(p)
+		if t.replies.between() && !t.lost {
+			t.replied()
+		}
+	}
 	return s
 }
 
 // State implements wire.Tracker. A blocked command waits for others, as a subscriber does.
 func (t *tracker) State() wire.State {
 	switch {
-	case t.opaque:
+	case t.opaque, t.lost:
 		return wire.Unknown
-	case t.answered < t.lastWork && t.answered >= t.lastBlocking && !t.muted:
+	case t.answered < min(t.lastWork, t.sent) && t.answered >= t.lastBlocking:
 		return wire.Busy
 	}
 	return wire.Idle

@@ -3,7 +3,9 @@
 package wire
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"time"
 )
 
@@ -87,6 +89,17 @@ func (Opaque) Goodbye(Notice) []byte { return nil }
 
 // Running implements Tracker.
 func (o Opaque) Running() (int, Cancel) { return 1, o.Cancel }
+
+// ErrLost says that the server's answers did not fit the requests that a Tracker had seen.
+var ErrLost = errors.New("the agent has lost track of the statements of this connection")
+
+// Unsure returns the Cancel of a Tracker that has lost track. It tries cancel, and fails in any case.
+func Unsure(cancel Cancel) Cancel {
+	return func(ctx context.Context, s Server) (int, error) {
+		_, err := cancel(ctx, s)
+		return 0, cmp.Or(err, ErrLost)
+	}
+}
 
 // CannotCancel returns a Cancel that fails with err.
 func CannotCancel(err error) Cancel {
