@@ -82,6 +82,25 @@ func TestAcceptedUploadSurvivesTheCloseOfItsClient(t *testing.T) {
 	}
 }
 
+func TestUploadSurvivesTheCloseOfItsClientDuringTheAnswer(t *testing.T) {
+	received := make(chan string, 1)
+	r, _ := webRig(t, func(w http.ResponseWriter, req *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		w.(http.Flusher).Flush()
+		received <- fmt.Sprint(io.Copy(io.Discard, req.Body))
+	})
+	for i := range 100 {
+		header, half, end := halves(200_000, i%2 == 0)
+		c := r.dialApplication(t)
+		sendRaw(t, c, uploadStart+header+"\r\n\r\n"+half)
+		fmt.Fprint(c, half+end)
+		c.Close()
+		if got := <-received; got != "200000 <nil>" {
+			t.Fatalf("%s: the application read %s", header, got)
+		}
+	}
+}
+
 // Neither end pauses, but the kernel wakes a writer only when a third of its buffer is free.
 func TestAcceptedUploadReachesASlowApplication(t *testing.T) {
 	kit.SkipIfShort(t, "is slow")

@@ -25,6 +25,7 @@ type upstreamConn struct {
 	closed   func() // is called once, after the socket was closed
 	once     sync.Once
 	inUse    sync.RWMutex // reads and writes hold it for reading, so that Close can wait for their errors
+	writing  sync.Mutex   // held until a write has noted its error
 
 	mu                sync.Mutex
 	readErr, writeErr error  // the first of each
@@ -37,14 +38,33 @@ func (u *upstreamConn) Read(p []byte) (int, error) {
 	u.inUse.RLock()
 	defer u.inUse.RUnlock()
 	n, err := u.Conn.Read(p)
+	if err == io.EOF && u.writeSawReset() {
+		err = syscall.ECONNRESET
+	}
 	u.activity.NoteUpstream(n)
 	u.note(&u.readErr, err)
 	return n, err
 }
 
+// writeSawReset reports whether a write has met a reset. Linux reports that only once, and reads then see a normal end.
+func (u *upstreamConn) writeSawReset() bool {
+	if !u.writing.TryLock() {
+		if infoOf(u.tcp).State != unix.BPF_TCP_CLOSE {
+			return false
+		}
+		u.writing.Lock() // the write is about to return
+	}
+	defer u.writing.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return errors.Is(u.writeErr, syscall.ECONNRESET)
+}
+
 func (u *upstreamConn) Write(p []byte) (int, error) {
 	u.inUse.RLock()
 	defer u.inUse.RUnlock()
+	u.writing.Lock()
+	defer u.writing.Unlock()
 	u.activity.NoteClient(len(p))
 	n, err := u.Conn.Write(p)
 	u.note(&u.writeErr, err)
@@ -62,7 +82,7 @@ func (u *upstreamConn) note(first *error, err error) {
 // Close returns when the socket is closed, also if another goroutine has begun to close it.
 func (u *upstreamConn) Close() (err error) {
 	u.once.Do(func() {
-		acked := bytesAcked(u.tcp)
+		acked := infoOf(u.tcp).Bytes_acked
 		err = u.Conn.Close()
 		u.inUse.Lock()
 		u.mu.Lock()
@@ -76,7 +96,7 @@ func (u *upstreamConn) Close() (err error) {
 
 // Mark implements web.Receipt.
 func (u *upstreamConn) Mark() {
-	acked := bytesAcked(u.tcp)
+	acked := infoOf(u.tcp).Bytes_acked
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.marked = acked
@@ -99,16 +119,16 @@ func (u *upstreamConn) Undelivered() bool {
 	return closed && u.marked != 0 && u.acked == u.marked
 }
 
-// bytesAcked returns how many bytes the peer has acknowledged, or zero if the socket is closed.
-func bytesAcked(tcp *net.TCPConn) (n uint64) {
+// infoOf returns what the kernel knows of a socket, or zeros if it is closed.
+func infoOf(tcp *net.TCPConn) (known unix.TCPInfo) {
 	if raw, err := tcp.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // an error means closed
 			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-				n = info.Bytes_acked
+				known = *info
 			}
 		})
 	}
-	return n
+	return known
 }
 
 // cause returns why the connection has ended.

@@ -17,17 +17,31 @@ import (
 // maxHeldBody is the maximum length of a body that is checked. Beside a longer one, a new connection costs little.
 const maxHeldBody = 64 << 10
 
-// holdBody reads the whole body of a request, which can be nil. It returns false, and reads nothing, if the body is
-// long, if its length is unknown, or if the client waits for the application's consent.
+// smallBody is how much memory a client gets for a body that it has only announced.
+const smallBody = 4 << 10
+
+// isUpload reports whether a body is sent while it arrives: if it is long, if its length is unknown, or if the client
+// waits for the application's consent.
+func isUpload(r *http.Request) bool {
+	return r.ContentLength < 0 || r.ContentLength > maxHeldBody || r.ContentLength > 0 && r.Header["Expect"] != nil
+}
+
+// holdBody reads the whole body of a request, which can be nil. For an upload, it returns false and reads nothing.
 func holdBody(r *http.Request) (body []byte, held bool, err error) {
 	switch {
 	case r.Body == nil:
 		return nil, true, nil
-	case r.ContentLength <= 0 || r.ContentLength > maxHeldBody || r.Header["Expect"] != nil:
+	case isUpload(r):
 		return nil, false, nil
 	}
-	// The buffer grows with what arrives. The server fails a body that is shorter or longer than announced.
-	if body, err = io.ReadAll(r.Body); err != nil {
+	// Beyond smallBody, the buffer grows with what arrives. The server fails a body that is shorter than announced.
+	if r.ContentLength <= smallBody {
+		body = make([]byte, r.ContentLength)
+		_, err = io.ReadFull(r.Body, body)
+	} else {
+		body, err = io.ReadAll(r.Body)
+	}
+	if err != nil {
 		return nil, false, fmt.Errorf("read the request's body: %w", err)
 	}
 	return body, true, nil

@@ -79,5 +79,5 @@ func (s *Server) withinBudget(c *conn, w http.ResponseWriter, r *http.Request, r
 	}
 	defer s.budgets.give(*owner, size)
 	respond()
-	_ = http.NewResponseController(w).Flush() // waits for a client that does not read; fails if it has gone
+	c.flushResponse(w)
 }

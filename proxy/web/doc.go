@@ -6,11 +6,11 @@
 // A browser's connection belongs to one session, and so do its upstream connections: one for each request under way.
 // So the kernel ends them all with the session, and a websocket with them.
 //
-// The way of a request is in request.go, and goes on in forward.go and upload.go. What package proxy provides is in
-// gateway.go.
+// The way of a request is in request.go, and goes on in forward.go, upload.go, expect.go and earlyanswer.go.
+// What package proxy provides is in gateway.go.
 //
 // A browser's connection and its end are in conn.go, http2.go and websocket.go. Clients with a certificate and tunnels
-// are in program.go. Upstream connections are in transport.go and pool.go, and body.go says when they can be used
+// are in program.go. Upstream connections are in transport.go, pool.go and socket.go; body.go says when they are used
 // again. What counts for the idle timeout is in activity.go, and the user's headers are in identity.go.
 // The limit on the memory of one person's requests is in budget.go.
 package web

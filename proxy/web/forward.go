@@ -36,6 +36,7 @@ func userOf(r *http.Request) *signedIn { return r.Context().Value(userKey{}).(*s
 // forward sends the request of a user who may use the service to the application, if policy allows the request.
 func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn) {
 	ctx := context.WithValue(r.Context(), userKey{}, user)
+	user.upload.body, user.upload.conn, user.upload.client = r.Body, connOf(r), w
 	if user.app.Admit != nil {
 		var end context.CancelFunc
 		ctx, end = context.WithCancel(ctx)
@@ -46,6 +47,9 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn)
 		}))
 		if err != nil {
 			s.Pages.Refuse(w, r, err) // the connection stays open for other requests
+			if r.ContentLength != 0 {
+				user.upload.awaitStop(w)
+			}
 			return
 		}
 		defer finish()
@@ -60,10 +64,26 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn)
 	}
 	// Otherwise the HTTP/1.1 server discards a part of the body when the response begins.
 	_ = http.NewResponseController(w).EnableFullDuplex() // both servers support it
-	user.upload.body, user.upload.conn = r.Body, connOf(r)
 	defer user.upload.end()
-	s.proxy.ServeHTTP(w, r.WithContext(ctx))
+	s.exchange(w, r.WithContext(ctx))
 	user.upload.finish(w)
+}
+
+// exchange runs the reverse proxy. If the response breaks off, the client still gets the part that has come.
+func (s *Server) exchange(w http.ResponseWriter, r *http.Request) {
+	cut := true
+	defer func() {
+		if cut && userOf(r).upload.status != 0 && r.Context().Err() == nil {
+			_ = http.NewResponseController(w).Flush() // the response is aborted in any case
+		}
+	}()
+	proxy := s.proxy
+	if isUpload(r) {
+		proxy = new(*proxy)
+		proxy.FlushInterval = flushDelay
+	}
+	proxy.ServeHTTP(w, r)
+	cut = false
 }
 
 // describe returns what policy needs to know of a request.
@@ -98,6 +118,10 @@ func editResponse(r *http.Response) error {
 	// Without this entry, the server guesses a type if the application has sent none. The reverse proxy clears the header
 	// after an informational response, so the entry cannot be made earlier.
 	user.header["Content-Type"] = nil
+	if r.StatusCode == http.StatusNoContent || r.StatusCode == http.StatusNotModified {
+		r.Header.Del("Content-Length") // HTTP/2 clients would miss a body
+		r.Trailer = nil
+	}
 	protectCookies(r.Header)
 	warn(r)
 	if user.app.UpstreamHost != "" {

@@ -90,7 +90,7 @@ type socketKey struct{}
 
 // clientConns speaks HTTP/1.1 on the socket in the context.
 var clientConns = &http.Transport{
-	DisableCompression: true, ExpectContinueTimeout: headerTimeout, MaxResponseHeaderBytes: maxResponseHeader,
+	DisableCompression: true, MaxResponseHeaderBytes: maxResponseHeader,
 	DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return ctx.Value(socketKey{}).(net.Conn), nil
 	},
@@ -114,7 +114,7 @@ func (p *pool) dial(ctx context.Context) (*upstream, error) {
 	if err != nil {
 		return nil, err
 	}
-	up.socket = &trimmingConn{Conn: socket}
+	up.socket = newTrimmingConn(socket)
 	ctx = context.WithValue(ctx, socketKey{}, up.socket)
 	if up.ClientConn, err = clientConns.NewClientConn(ctx, "http", "application:80"); err != nil {
 		socket.Close()

@@ -5,13 +5,9 @@ package web
 import (
 	"cmp"
 	"context"
-	"net"
-	"net/http"
 	"net/http/httputil"
 	"net/url"
-	"slices"
 	"strings"
-	"sync/atomic"
 )
 
 // rawPath returns the path of a request as the browser sent it. EscapedPath alone encodes the whole path anew if it has
@@ -44,60 +40,4 @@ func keepTarget(r *httputil.ProxyRequest) {
 		u.Opaque = pathPadding + path
 		r.Out = r.Out.WithContext(context.WithValue(r.Out.Context(), paddedKey{}, true))
 	}
-}
-
-// trimmingConn is an upstream connection that can remove pathPadding from the next request line.
-type trimmingConn struct {
-	net.Conn
-	from, to int // the bytes to leave out, counted from the next write; set only between requests
-
-	written, answered atomic.Bool // a byte of the present request, and of its response, has passed
-
-	upload atomic.Pointer[upload] // nil unless the request has one
-}
-
-// begin prepares the connection for a request.
-func (c *trimmingConn) begin(r *http.Request) {
-	c.written.Store(false)
-	c.answered.Store(false)
-	if r.Context().Value(paddedKey{}) != nil {
-		c.from = len(r.Method + " ")
-		c.to = c.from + len(pathPadding)
-	}
-}
-
-// Close leaves the connection to its upload if a response has come early.
-func (c *trimmingConn) Close() error {
-	if u := c.upload.Load(); u != nil && u.sending.Err() == nil && c.answered.Load() {
-		return nil
-	}
-	return c.Conn.Close()
-}
-
-func (c *trimmingConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	if n > 0 {
-		c.answered.Store(true)
-	}
-	return n, err
-}
-
-func (c *trimmingConn) Write(p []byte) (int, error) {
-	from, to := min(c.from, len(p)), min(c.to, len(p))
-	c.from, c.to = c.from-from, c.to-to
-	rest := p
-	if to > 0 {
-		rest = slices.Concat(p[:from], p[to:])
-	}
-	n, err := c.Conn.Write(rest)
-	if n > 0 {
-		c.written.Store(true)
-	}
-	if u := c.upload.Load(); u != nil {
-		u.wrote(err)
-	}
-	if err != nil {
-		return n, err
-	}
-	return len(p), nil
 }

@@ -36,6 +36,9 @@ func (transport) RoundTrip(r *http.Request) (*http.Response, error) {
 			attempt.Body = upload
 		}
 		resp, again, err := up.send(&attempt, m)
+		if !held {
+			upload.endWait(resp)
+		}
 		if err == nil {
 			resp.Body = c.upstreams.bodyOf(resp, up, m)
 			return resp, nil

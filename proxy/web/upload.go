@@ -4,7 +4,6 @@ package web
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"sync"
@@ -16,23 +15,33 @@ import (
 // after a success to its end, and otherwise until the response is complete. With HTTP/1.1, the response is the last one
 // of its connection, because the connection may be left in the middle of the body.
 
-// Limits on an upload whose response is complete.
+// Limits on an upload that has a response.
 const (
-	lingerTimeout    = 5 * time.Second // for discarding its rest
-	clientPause      = 5 * time.Second // for the client's next bytes, after a success
-	applicationPause = time.Minute     // for a write; the kernel reports progress in steps of a megabyte
+	lingerTimeout    = 5 * time.Second        // for discarding its rest
+	clientPause      = 5 * time.Second        // for the client's next bytes, after a success
+	applicationPause = time.Minute            // for a write; the kernel reports progress in steps of a megabyte
+	stopTimeout      = time.Second            // for a client to notice that its upload is not wanted
+	flushDelay       = 200 * time.Millisecond // for the start of a response, which the client may wait for
 	pauseCheck       = time.Second
 )
 
 // upload is the body of a request that is sent while it arrives.
 type upload struct {
-	body io.Reader // the server's; that of the reverse proxy ends with the response
-	conn *conn
+	body   io.Reader // the server's; that of the reverse proxy ends with the response
+	conn   *conn
+	client http.ResponseWriter
+	reader sync.Mutex // held during reads of body
+
+	mu      sync.Mutex
+	waiting bool // the handler waits for the header of the response
 
 	socket  *trimmingConn // nil unless the body is sent while it arrives
 	meter   *meter
-	left    atomic.Int64    // bytes to read; negative in chunks
-	status  int             // of the response
+	consent *consent     // or nil
+	unasked bool         // the application has answered in place of its consent, so it need not take the body
+	left    atomic.Int64 // bytes to read; negative in chunks
+	status  int          // of the response
+	request context.Context
 	sending context.Context // done when all is written, or nothing more will be
 	sent    func()          // ends sending
 	detach  func() bool     // keeps the end of the request's context from closing the socket
@@ -41,6 +50,9 @@ type upload struct {
 	moved     atomic.Bool // a read has begun or returned since sendRest has last looked
 	complete  atomic.Bool // the whole body was read
 	failed    atomic.Bool // the body has ended too early, or is malformed
+	dropped   atomic.Bool // the application has closed in the middle of the body
+	succeeded atomic.Bool // the response is a success
+	refused   atomic.Bool // the response is not a success
 	lastWrite atomic.Bool // the next write has the final chunk
 	ended     atomic.Bool // the handler has returned, or policy has ended the request
 }
@@ -48,20 +60,68 @@ type upload struct {
 // sendOver makes the upload the owner of a new upstream connection, which net/http would close after the response.
 func (u *upload) sendOver(r *http.Request, socket *trimmingConn, m *meter) {
 	u.socket, u.meter = socket, m
+	u.consent, u.waiting = askForConsent(r), true
 	u.left.Store(r.ContentLength)
 	u.sending, u.sent = context.WithCancel(context.Background())
-	u.detach = context.AfterFunc(r.Context(), u.closeSocket)
+	u.detach = context.AfterFunc(r.Context(), func() {
+		u.awaitLastBytes()
+		u.closeSocket()
+	})
+	u.request = r.Context()
 	socket.upload.Store(u)
 }
 
 func (u *upload) closeSocket() { _ = u.socket.Conn.Close() } // it may be closed already
 
+// awaitLastBytes lets an accepted body go on whose client has left. It may have sent all, and seen the status.
+func (u *upload) awaitLastBytes() {
+	if u.succeeded.Load() && !u.ended.Load() {
+		select {
+		case <-u.sending.Done():
+		case <-time.After(lingerTimeout):
+		}
+	}
+}
+
+// endWait takes the header of the response, or nil if none will come.
+func (u *upload) endWait(r *http.Response) {
+	u.mu.Lock()
+	u.waiting = false
+	u.mu.Unlock()
+	if r == nil || r.StatusCode/100 != 2 {
+		u.refused.Store(true)
+		return
+	}
+	u.succeeded.Store(true)
+	if u.consent.pending() {
+		u.unasked = true
+		u.consent.give()
+	}
+}
+
+// applicationLeft notes the end of the application's stream. Without a response, net/http reports that only after its
+// read of the body has returned, and the client may be waiting, too.
+func (u *upload) applicationLeft() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.waiting && !u.complete.Load() {
+		limitReads(u.client)
+	}
+}
+
+func limitReads(w http.ResponseWriter) {
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(stopTimeout)) // fails if the client has gone
+}
+
 func (u *upload) Read(p []byte) (int, error) {
+	u.consent.await()
 	if u.ended.Load() {
 		return 0, errAnswered
 	}
 	u.noteReading(true)
+	u.reader.Lock()
 	n, err := u.body.Read(p)
+	u.reader.Unlock()
 	u.noteReading(false)
 	if u.ended.Load() {
 		return 0, errAnswered
@@ -73,6 +133,9 @@ func (u *upload) Read(p []byte) (int, error) {
 		u.conn.uploading.Store(false)
 	} else if err != nil {
 		u.failed.Store(true)
+		if u.refused.Load() {
+			<-u.socket.released // clients stop at a refusal, and net/http would drop the rest of that
+		}
 	}
 	return n, err
 }
@@ -94,92 +157,10 @@ func (u *upload) Close() error {
 
 // wrote takes the result of each write to the socket.
 func (u *upload) wrote(err error) {
+	if err != nil && !u.complete.Load() {
+		u.dropped.Store(true)
+	}
 	if err != nil || u.lastWrite.Load() {
 		u.sent()
-	}
-}
-
-// noteResponse keeps a success from looking complete before the upload is. Clients such as curl would stop sending.
-func (u *upload) noteResponse(r *http.Response) {
-	u.status = r.StatusCode
-	if u.accepted() && !u.complete.Load() || u.interrupted() {
-		r.Header.Del("Content-Length")
-	}
-}
-
-// accepted reports whether the application has answered with a success, and has not got the whole body yet.
-func (u *upload) accepted() bool {
-	return u.socket != nil && u.status/100 == 2 && u.sending.Err() == nil
-}
-
-// interrupted reports whether the answer is a success, although the body has failed or policy has ended the request.
-func (u *upload) interrupted() bool {
-	return u.socket != nil && u.status/100 == 2 && (u.failed.Load() || u.ended.Load())
-}
-
-// finish follows a complete response. A success must not look complete if its upload is not.
-func (u *upload) finish(w http.ResponseWriter) {
-	stalled := u.accepted() && (!u.detach() || !u.sendRest(w)) // without detach, the socket is being closed
-	if stalled || u.interrupted() {
-		u.conn.cutShort.Store(true)
-		panic(http.ErrAbortHandler)
-	}
-}
-
-// sendRest waits while an application that has accepted the upload takes its rest, and returns false if it gives up.
-// The client may close after its last byte, so the request's context no longer counts.
-func (u *upload) sendRest(w http.ResponseWriter) bool {
-	if u.status != http.StatusNoContent { // its header alone would complete it
-		_ = http.NewResponseController(w).Flush() // the next read notices a client that has gone
-	}
-	var drain sync.WaitGroup // unread bytes would make the close a reset, which drops what is not sent yet
-	defer drain.Wait()
-	defer u.closeSocket()
-	drain.Go(func() { _, _ = io.Copy(io.Discard, u.socket) })
-	for pause := time.Duration(0); !u.ended.Load(); {
-		select {
-		case <-u.sending.Done():
-			return true
-		case <-time.After(pauseCheck):
-			pause += pauseCheck
-		}
-		waitsForClient := u.reading.Load()
-		if u.moved.Swap(false) {
-			pause = 0
-		}
-		if waitsForClient && pause >= clientPause || pause >= applicationPause {
-			break
-		}
-	}
-	return false
-}
-
-// closeIfUploading makes a response the last one if the body of its request is incomplete.
-func (c *conn) closeIfUploading(r *http.Response) {
-	if c.uploading.Load() {
-		r.Header.Set("Connection", "close")
-	}
-}
-
-var errAnswered = errors.New("the request has been answered")
-
-// end makes the server close the connection if the body is incomplete after the response. The server would wait for a
-// small rest without any limit, and it removes deadlines. So all its reads fail from now on.
-func (u *upload) end() {
-	u.ended.Store(true)
-	u.conn.answered.Store(u.conn.uploading.Load())
-	if u.socket != nil {
-		u.closeSocket()
-	}
-}
-
-// linger discards the rest of an upload before the connection is closed (RFC 9112, section 9.6). Otherwise the client
-// would get a reset, and might never read the response. If the application still wanted that rest, the reset is right.
-func (c *conn) linger() {
-	if !c.uploading.Load() || c.cutShort.Load() {
-		return
-	}
-	if c.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
-		_, _ = io.Copy(io.Discard, c.Conn) // the connection is closed in any case
 	}
 }

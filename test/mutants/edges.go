@@ -8,7 +8,7 @@ var atTheEdges = []mutant{
 		"connOf(r.Request).closeIfUploading(r)", "", []string{"./proxy", "-run", "RefusalOfAnUpload"}},
 	{"edges: a complete answer ends an accepted upload", "proxy/web/forward.go",
 		"\tuser.upload.finish(w)\n", "", []string{"./proxy", "-run", "CompleteAcceptance"}},
-	{"edges: an interrupted upload looks complete", "proxy/web/upload.go",
+	{"edges: an interrupted upload looks complete", "proxy/web/earlyanswer.go",
 		"(u.failed.Load() || u.ended.Load())", "false", []string{"./proxy", "-run", "InterruptedUpload"}},
 	{"edges: a missing content type is guessed", "proxy/web/forward.go",
 		"\tuser.header[\"Content-Type\"] = nil\n", "", []string{"./proxy", "-run", "ContentTypeIsNever"}},

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httptrace"
+	"net/textproto"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestIgnoredExpectationCostsASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sent, start := 0, time.Now()
+		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
+			Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
+				sent = status
+				return nil
+			}})
+		r := httptest.NewRequestWithContext(ctx, http.MethodPut, "/", nil)
+		r.Header.Set("Expect", "100-continue")
+		askForConsent(r).await()
+		if sent != http.StatusContinue || time.Since(start) != time.Second {
+			t.Errorf("status %d after %v", sent, time.Since(start))
+		}
+	})
+}
+
+// Otherwise the server resets the stream, and curl 7.88 drops the refusal.
+func TestRefusalWaitsForTheEndOfAnHTTP2Upload(t *testing.T) {
+	u, answer := brokenUpload(t.Context())
+	rest, w := strings.NewReader("rest"), httptest.NewRecorder()
+	u.body, u.conn.state = rest, tls.ConnectionState{NegotiatedProtocol: "h2"}
+	answer.StatusCode = http.StatusForbidden
+	u.noteResponse(answer)
+	u.finish(w)
+	if !w.Flushed || rest.Len() > 0 {
+		t.Errorf("flushed: %t; unread: %d", w.Flushed, rest.Len())
+	}
+}
+
+func TestFlushedResponseTakesOneWrite(t *testing.T) {
+	const headers, data = "\x00\x00\x01\x01\x04\x00\x00\x00\x01\x88", "\x00\x00\x01\x00\x00\x00\x00\x00\x01a"
+	const end = "\x00\x00\x00\x00\x01\x00\x00\x00\x01"
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		c := &http2Conn{Conn: server, ending: new(atomic.Bool)}
+		c.ending.Store(true)
+		for _, frames := range [][]string{{headers, data, end}, {headers, data}} {
+			go func() {
+				for _, frame := range frames {
+					_, _ = io.WriteString(c, frame)
+				}
+			}()
+			got := make([]byte, 100)
+			if n, _ := client.Read(got); string(got[:n]) != strings.Join(frames, "") {
+				t.Fatalf("the first write has %q of %q", got[:n], frames)
+			}
+		}
+	})
+}
