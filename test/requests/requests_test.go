@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package requests is an oracle for web applications. It plays seeded scripts for both ends of a request: directly, and
+// through Curfew with HTTP/1.1 and HTTP/2. What arrives directly must arrive through Curfew, and a loss must never look
+// like a normal end.
+//
+//	go test ./test/requests -seed 77 -scripts 1      # repeats a failure
+//	go test ./test/requests -seed 1000 -duration 5m
+package requests
+
+import (
+	"crypto/tls"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+var (
+	seed     = flag.Uint64("seed", 1, "of the first script; each further one has the next")
+	scripts  = flag.Uint64("scripts", 600, "how many to play, without -duration")
+	duration = flag.Duration("duration", 0, "how long new scripts begin")
+	patience = flag.Duration("patience", harness.Timeout, "after this time, a request hangs")
+	program  = flag.String("program", "", "the path of another curfew, such as an earlier release")
+)
+
+const (
+	atOnce      = 12
+	maxFailures = 40
+	direct      = "direct"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// site is an application, and an agent in front of it.
+type site struct {
+	app     *application
+	gateway string
+	ways    map[string]*tls.Config // by protocol
+}
+
+func TestRequestsArriveAsWithoutCurfew(t *testing.T) {
+	app := startApplication(t)
+	agent := harness.Start(t, harness.Config{Program: *program, Extra: harness.SlowHandshakes,
+		Services: fmt.Sprintf("  - {name: app, protocol: http, host: %s, upstream: %q, allow: 'true'}\n", host, app.addr)})
+	_, keys := agent.CreateSession(t, "alice", *duration+time.Hour)
+	at := site{app, agent.Gateway, map[string]*tls.Config{}}
+	for _, way := range []string{"http/1.1", "h2"} {
+		at.ways[way] = keys.TLS(t, host, way)
+	}
+	var players errgroup.Group
+	var failures atomic.Int32
+	players.SetLimit(atOnce)
+	n, start := uint64(0), time.Now()
+	for ; failures.Load() < maxFailures && (time.Since(start) < *duration || *duration == 0 && n < *scripts); n++ {
+		s := newScript(*seed + n)
+		players.Go(func() error {
+			want := at.play(s, direct)
+			for way := range at.ways {
+				got := at.play(s, way)
+				if fault := judge(s, want, got); fault != "" {
+					failures.Add(1)
+					t.Errorf("%s: %s\nscript %+v\ndirect %+v\ncurfew %+v", way, fault, s, want, got)
+				}
+			}
+			return nil
+		})
+	}
+	_ = players.Wait() // none fails
+	t.Logf("%d scripts", n)
+}
+
+// result is what both ends have got.
+type result struct {
+	request  arrival
+	response answer
+	err      error
+}
+
+func (at site) dial(way string) (net.Conn, error) {
+	if way == direct {
+		return net.Dial("tcp", at.app.addr)
+	}
+	return tls.DialWithDialer(&net.Dialer{Timeout: *patience}, "tcp", at.gateway, at.ways[way])
+}
+
+func (at site) play(s script, way string) (r result) {
+	p := &play{s, fmt.Sprint("/", way, "/", s.seed), make(chan struct{}), make(chan arrival, 1)}
+	at.app.plays.Store(p.path, p)
+	defer at.app.plays.Delete(p.path)
+	conn, err := at.dial(way)
+	if err != nil {
+		return result{err: err}
+	}
+	c, hang := newClient(p), time.AfterFunc(*patience, func() { conn.Close() })
+	defer c.sending.Wait()
+	defer conn.Close()
+	if way == "h2" {
+		c.http2(conn)
+	} else {
+		c.http1(conn)
+	}
+	c.onAnswered()
+	r.response = c.answer
+	select {
+	case <-p.began:
+		r.request = <-p.arrived
+	default:
+	}
+	if !hang.Stop() {
+		r.err = errors.New("the request hangs")
+	}
+	return r
+}
+
+// judge returns what is wrong with a result, or "". Its exceptions are those of docs/guides/web.md.
+func judge(s script, want, got result) string {
+	if err := errors.Join(want.err, got.err); err != nil {
+		return err.Error()
+	}
+	success := s.status/100 == 2
+	switch {
+	case got.request.damaged, got.request.complete && got.request != want.request:
+		return "a damaged request looks complete"
+	case want.response.status == 0 && got.response.status != 0 && got.response.status < http.StatusInternalServerError:
+		return "a failure looks like an answer"
+	case want.response.status == 0:
+		return ""
+	case got.request != want.request && (success || s.timing == afterBody): // a refusal ends the upload
+		return "the request is lost"
+	}
+	if success && s.timing == andCloses { // directly, the client learns of the loss from a failed write
+		if s.request.size == hugeSize && !s.expect && got.response.complete && got.response.status == s.status {
+			return "a lost upload looks like a success"
+		}
+		if s.request.size > 0 && !got.response.complete {
+			want.response.complete, want.response.trailer = false, ""
+			if s.status == http.StatusNoContent { // its header would complete it
+				want.response = answer{hints: want.response.hints}
+			}
+		}
+	}
+	switch {
+	case got.response.complete && !want.response.complete:
+		return "a cut answer looks complete"
+	case got.response != want.response:
+		return "the answer differs"
+	}
+	return ""
+}
