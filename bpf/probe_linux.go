@@ -23,6 +23,9 @@ type ProbeItem struct {
 	Hint   string // advice if not OK
 }
 
+// Slow reports whether the test has run out of time, so that the host may have the feature all the same.
+func (p ProbeItem) Slow() bool { return p.Hint == hintSlow }
+
 // Probe tries the features that Curfew uses, on connections of its own over loopback. The agent needs only "gate". Probe
 // needs Capabilities. Meanwhile it moves this process to another cgroup, so an agent must not call it. Not safe for
 // concurrent use.
@@ -40,14 +43,20 @@ func Probe() (items []ProbeItem) {
 		{"gate", withGate(func(_ *Objects, t *Tagger) (string, error) { return "cgroup_skb", t.SelfTest(1) }), needs},
 		{"stack", withGate(probeStack), needs},
 	} {
-		item := ProbeItem{Name: p.name, OK: true}
-		var err error
-		if item.Detail, err = p.probe(); err != nil {
-			item.OK, item.Detail, item.Hint = false, err.Error(), p.hint
-		}
-		items = append(items, item)
+		detail, err := p.probe()
+		items = append(items, newProbeItem(p.name, detail, err, p.hint))
 	}
 	return items
+}
+
+func newProbeItem(name, detail string, err error, hintMissing string) ProbeItem {
+	switch {
+	case err == nil:
+		return ProbeItem{Name: name, OK: true, Detail: detail}
+	case isSlow(err):
+		return ProbeItem{Name: name, Detail: "not tested in time", Hint: hintSlow}
+	}
+	return ProbeItem{Name: name, Detail: err.Error(), Hint: hintMissing}
 }
 
 func probeKernel() (string, error) {
@@ -86,8 +95,10 @@ func probeDestroy() (string, error) {
 	if err := d.Destroy([]session.Socket{s}, out); err != nil {
 		return "", err
 	}
-	_ = far.SetReadDeadline(time.Now().Add(time.Second)) // fails only on a closed socket
-	if _, err := far.Read(make([]byte, 1)); out[0] != Destroyed || !errors.Is(err, unix.ECONNRESET) {
+	if out[0] != Destroyed {
+		return "", fmt.Errorf("socket %v", out[0])
+	}
+	if err := receive(far, patience); !errors.Is(err, unix.ECONNRESET) {
 		return "", fmt.Errorf("socket %v, far end %w", out[0], err)
 	}
 	return "SOCK_DESTROY", nil
@@ -150,7 +161,8 @@ func probeStack(o *Objects, t *Tagger) (string, error) {
 		return "", err
 	}
 	defer abortAll(near, far)
-	if err := t.Open(1, Now().Add(time.Second), Label{}); err != nil {
+	deadline := Now().Add(9 * time.Second) // within ARM_BELOW_NS of arm.h
+	if err := t.Open(1, deadline, Label{}); err != nil {
 		return "", err
 	}
 	if _, err := t.Tag(near, 1, session.ClientLeg, 0); err != nil {
@@ -158,6 +170,9 @@ func probeStack(o *Objects, t *Tagger) (string, error) {
 	}
 	if _, err := o.List(); err != nil {
 		return "", err
+	}
+	if Now() >= deadline { // the iterator arms only live sockets
+		return "", ErrGone
 	}
 	var ms int
 	err = control(near, func(fd int) (err error) {

@@ -143,3 +143,29 @@ func TestSelfTestDuringSweeps(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestSlowIsNotMissing(t *testing.T) {
+	for cause, slow := range map[error]bool{os.ErrDeadlineExceeded: true, ErrGone: true, errSwept: true, ErrNotGated: false} {
+		item := newProbeItem("gate", "", fmt.Errorf("self-test: %w", cause), "a newer kernel")
+		if item.OK || item.Slow() != slow || strings.Contains(item.Hint, "kernel") == slow {
+			t.Errorf("%v: %+v", cause, item)
+		}
+	}
+}
+
+// A starved process comes to its read after the timeout. It must neither miss a good gate nor approve a leaking one.
+func TestSelfTestSeesAByteAfterItsTimeout(t *testing.T) {
+	near, far, err := loopbackPair()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer abortAll(near, far)
+	if _, err := far.Write([]byte{1, 2}); err != nil {
+		t.Fatal(err)
+	}
+	for _, timeout := range []time.Duration{patience, -time.Second} {
+		if err := receive(near, timeout); err != nil {
+			t.Errorf("with %v left: %v", timeout, err)
+		}
+	}
+}

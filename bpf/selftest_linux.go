@@ -10,6 +10,8 @@ import (
 	"os"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -24,6 +26,9 @@ func (t *Tagger) SelfTest(number uint64) error {
 			break
 		}
 	}
+	if isSlow(err) {
+		return fmt.Errorf("self-test of the gate: %w (hint: %s)", err, hintSlow)
+	}
 	if err != nil {
 		return fmt.Errorf("self-test of the gate: %w", err)
 	}
@@ -34,6 +39,17 @@ func (t *Tagger) SelfTest(number uint64) error {
 const selfTests = 10
 
 var errSwept = errors.New("a sweep destroyed the socket before the test was over")
+
+// patience limits each wait for something that must happen. It takes microseconds, unless the host is starved.
+const patience = 20 * time.Second
+
+const hintSlow = "the host is too busy for this test, or a firewall drops loopback packets: check both, and try again"
+
+// isSlow reports whether a test has run out of time. That says nothing about the kernel's features.
+func isSlow(err error) bool {
+	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, errSwept) || errors.Is(err, ErrGone)
+}
 
 func (t *Tagger) selfTest(number uint64) error {
 	near, far, err := loopbackPair()
@@ -46,7 +62,7 @@ func (t *Tagger) selfTest(number uint64) error {
 	}
 	_, err = t.Tag(near, number, session.ClientLeg, 0)
 	if err == nil {
-		err = errors.Join(pass(far, near, time.Second), pass(near, far, time.Second))
+		err = errors.Join(pass(far, near), pass(near, far))
 	}
 	if err := errors.Join(err, t.End(number)); err != nil {
 		return err
@@ -56,9 +72,8 @@ func (t *Tagger) selfTest(number uint64) error {
 			return errSwept
 		}
 	}
-	deadline := time.Now().Add(20 * time.Millisecond)
 	for _, to := range []*net.TCPConn{near, far} {
-		switch err := receive(to, deadline); {
+		switch err := receive(to, 10*time.Millisecond); {
 		case err == nil:
 			return errors.New("payload passes after the end of its session")
 		case !errors.Is(err, os.ErrDeadlineExceeded):
@@ -69,19 +84,30 @@ func (t *Tagger) selfTest(number uint64) error {
 }
 
 // pass sends one byte and waits until it arrives.
-func pass(from, to *net.TCPConn, timeout time.Duration) error {
+func pass(from, to *net.TCPConn) error {
 	if _, err := from.Write([]byte{1}); err != nil {
 		return err
 	}
-	return receive(to, time.Now().Add(timeout))
+	return receive(to, patience)
 }
 
-func receive(to *net.TCPConn, deadline time.Time) error {
-	if err := to.SetReadDeadline(deadline); err != nil {
+// receive waits for one byte. After the timeout it looks once more: Read does not look at all if this process gets no
+// processor until then.
+func receive(to *net.TCPConn, timeout time.Duration) error {
+	if err := to.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
-	_, err := to.Read(make([]byte, 1))
-	return err
+	buf := make([]byte, 1)
+	if _, err := to.Read(buf); !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	return control(to, func(fd int) error {
+		_, err := unix.Read(fd, buf)
+		if errors.Is(err, unix.EAGAIN) {
+			return os.ErrDeadlineExceeded
+		}
+		return err
+	})
 }
 
 // loopbackPair returns both ends of a TCP connection over loopback.
@@ -93,8 +119,8 @@ func loopbackPair() (near, far *net.TCPConn, err error) {
 		return nil, nil, err
 	}
 	defer l.Close()
-	_ = l.(*net.TCPListener).SetDeadline(time.Now().Add(time.Second)) // fails only on a closed listener
-	var d net.Dialer
+	_ = l.(*net.TCPListener).SetDeadline(time.Now().Add(patience)) // fails only on a closed listener
+	d := net.Dialer{Timeout: patience}
 	d.SetMultipathTCP(false)
 	c, err := d.Dial("tcp", l.Addr().String())
 	if err != nil {
