@@ -89,7 +89,7 @@ type curfewTag struct {
 	Leg                uint8
 	Armed              uint8
 	Made               uint8
-	Pad                uint8
+	ResetLost          uint8
 }
 
 type curfewVerdict uint32

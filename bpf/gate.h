@@ -7,6 +7,8 @@
 // were accepted only: segments without payload both ways, and the first 512 bytes of the stream that the
 // kernel sends for the first time after the request. So a compromised proxy process gains 512 bytes to the client,
 // and nothing from it. A proxy process that hangs has sent nothing that could pass.
+//
+// Behind the host's IPsec, outgoing packets are encrypted before they reach the gate: see after_end_encrypted.
 #pragma once
 
 #include <linux/in.h>
@@ -61,6 +63,50 @@ static __always_inline bool fits_goodbye(const struct tag *tag, __u32 seq, __u32
 	return start < GOODBYE_BYTES && payload <= GOODBYE_BYTES - start;
 }
 
+// Reports whether IPsec has wrapped a packet of a TCP socket. It uses UDP to get through NAT.
+static __always_inline bool is_ipsec(struct __sk_buff *skb)
+{
+	bool v4 = skb->protocol == bpf_htons(0x0800);
+	__u32 off = v4 ? offsetof(struct iphdr, protocol) : offsetof(struct ipv6hdr, nexthdr);
+	__u8 protocol;
+
+	if (bpf_skb_load_bytes(skb, off, &protocol, sizeof(protocol)))
+		return false;
+	return protocol == IPPROTO_ESP || protocol == IPPROTO_AH || protocol == IPPROTO_UDP;
+}
+
+struct tcp_sock {
+	__u32 snd_una;	 // the first byte that the peer has not acknowledged
+	__u32 write_seq; // after the last byte, or the FIN, that the process has written
+	__u32 segs_in;
+} __attribute__((preserve_access_index));
+
+// Decides about an outgoing IPsec packet after the end. Its length proves nothing, because padding hides
+// a few bytes. So the gate assumes that it carries all that the peer has not acknowledged. If that is
+// nothing, the packet is a RST or a bare ACK. Otherwise a RST cannot be told from payload, and is lost.
+static __always_inline int after_end_encrypted(struct bpf_sock *sk, struct tag *tag, __u64 now)
+{
+	struct tcp_sock *tp = bpf_skc_to_tcp_sock(sk);
+
+	tag->reset_lost = 0;
+	// connect(AF_UNSPEC) clears segs_in. The sequence numbers then say nothing about packets under way.
+	if (tp && tp->segs_in) {
+		__u32 from = tp->snd_una, pending = tp->write_seq - from;
+
+		if (!pending) {
+			count(GATE_RESET);
+			return PASS;
+		}
+		if (in_goodbye(tag, now) && fits_goodbye(tag, from, pending)) {
+			count(GATE_GOODBYE);
+			return PASS;
+		}
+	}
+	tag->reset_lost = 1;
+	count(GATE_UNPARSED);
+	return DROP;
+}
+
 // Decides about a packet after the end. A RST that carries payload (RFC 9293, 3.5.3 allows it) is
 // like any other payload.
 static __always_inline int after_end(struct __sk_buff *skb, const struct tag *tag, __u64 now, bool out, __u32 dropped)
@@ -105,6 +151,8 @@ static __always_inline int gate(struct __sk_buff *skb, bool out)
 	verdict = judge(tag, now, &left_ns);
 	if (verdict == VERDICT_ALIVE)
 		return PASS;
+	if (out && is_ipsec(skb))
+		return after_end_encrypted(sk, tag, now);
 	return after_end(skb, tag, now, out, verdict - VERDICT_NO_SESSION + GATE_NO_SESSION);
 }
 

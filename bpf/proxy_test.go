@@ -14,6 +14,7 @@ import (
 	"net"
 	"os"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -66,7 +67,7 @@ func proxyMain() error {
 		a, err := p.do(o)
 		if err != nil {
 			a.Err = err.Error()
-			for _, e := range []error{ErrGone, ErrNotGated, session.ErrTooMany, os.ErrExist, os.ErrDeadlineExceeded, unix.ECONNRESET, unix.ECONNABORTED, unix.EPERM, unix.EINVAL} {
+			for _, e := range []error{ErrGone, ErrNotGated, session.ErrTooMany, os.ErrExist, os.ErrDeadlineExceeded, unix.ECONNRESET, unix.ECONNABORTED, unix.EPERM, unix.EINVAL, unix.ECOMM} {
 				if errors.Is(err, e) {
 					a.Kind = e.Error()
 				}
@@ -154,6 +155,17 @@ var orders = map[string]func(*proxyState, order, *answer) error{
 	"bind": func(p *proxyState, o order, _ *answer) error { // to a network device
 		return control(p.conns[o.Conn], func(fd int) error { return unix.BindToDevice(fd, o.Network) })
 	},
+	"disconnect": func(p *proxyState, o order, _ *answer) error { // with a reset
+		return control(p.conns[o.Conn], func(fd int) error {
+			var none unix.RawSockaddr
+			_, _, errno := unix.Syscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&none)), unsafe.Sizeof(none))
+			if errno != 0 {
+				return errno
+			}
+			return nil
+		})
+	},
+	"closewrite": func(p *proxyState, o order, _ *answer) error { return p.conns[o.Conn].CloseWrite() },
 	"timeout": func(p *proxyState, o order, a *answer) (err error) {
 		a.Bytes, err = userTimeout(p.conns[o.Conn])
 		return err

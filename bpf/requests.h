@@ -25,6 +25,7 @@
 #define ENOMEM 12
 #define EEXIST 17
 #define EINVAL 22
+#define ECOMM 70
 
 static __always_inline int open_session(struct request *req, __u64 now)
 {
@@ -146,7 +147,7 @@ static __always_inline int hold_upstream(struct bpf_sock *sk, __u64 now)
 	if (!tag || !tag->number || tag->leg != UPSTREAM_LEG)
 		return -EINVAL;
 	if (sk->state == BPF_TCP_CLOSE)
-		return -ENOENT;
+		return tag->reset_lost ? -ECOMM : -ENOENT;
 	if (tag->hold_until_boot_ns)
 		return -EEXIST;
 	tag->hold_until_boot_ns = now + HOLD_NS;

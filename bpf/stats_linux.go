@@ -8,12 +8,12 @@ import "fmt"
 type GateStats struct {
 	NoSocket       uint64 // passed: without a full socket (SYN cookies, TIME_WAIT)
 	Untagged       uint64 // passed: not a relayed connection
-	Resets         uint64 // passed: a RST without payload after the end of the session
+	Resets         uint64 // passed: a RST without payload after the end of the session; behind IPsec, also a bare ACK
 	Goodbyes       uint64 // passed: the last message to a client, and segments without payload around it
 	NoSession      uint64 // dropped: the session was ended
 	SessionOver    uint64 // dropped: the session's deadline has passed
 	ConnectionOver uint64 // dropped: the connection's own deadline has passed
-	Unparsed       uint64 // dropped after the end of the session: not a valid TCP segment
+	Unparsed       uint64 // dropped after the end of the session: an IPsec packet, or not a valid TCP segment
 }
 
 // GateStats returns the counters of the gate since the instance was loaded.

@@ -115,6 +115,8 @@ func (t *Tagger) Goodbye(fd int) error {
 // HoldUpstream keeps the sweep from destroying the upstream socket fd for session.CancelTimeout. It does not open the
 // gate, and Killer and Pinned ignore it. It works once for each socket, and returns os.ErrExist after that. It returns
 // ErrGone if the socket has been destroyed or reset.
+//
+// For a disconnected socket, the error is unix.ECOMM if the gate has dropped the reset, as can happen behind IPsec.
 func (t *Tagger) HoldUpstream(fd int) error {
 	if err := request(fd, curfewRequestKindREQUEST_HOLD, &curfewRequest{}); err != nil {
 		return fmt.Errorf("hold upstream socket: %w", err)

@@ -29,7 +29,7 @@ struct tag {
 	__u8 leg;
 	__u8 armed; // the TCP timers are short, see arm.h
 	__u8 made;  // by socket(2): it listens, or has called its peer. Others were accepted.
-	__u8 pad;
+	__u8 reset_lost; // the gate has dropped the last IPsec packet, which may have been the RST
 };
 
 // Requests of the proxy process, see requests.h.

@@ -44,7 +44,10 @@ func decodeStats(b []byte) (s Stats) {
 }
 
 // counters are the counters of the enforcer itself.
-type counters struct{ sweeps, swept, missed atomic.Uint64 }
+type counters struct {
+	sweeps, swept, missed atomic.Uint64
+	unparsed              atomic.Uint64 // of the gate, at the last report
+}
 
 // report sends all counters to the proxy process. If that does not read, they are lost.
 func (w *watched) report() {
@@ -55,6 +58,15 @@ func (w *watched) report() {
 			w.log.Error("read the gate's counters", "error", err)
 			return
 		}
+		w.warnOfLostResets(stats.Gate)
 	}
 	_ = send(w.child.fd, &message{typ: typeStats, stats: stats})
+}
+
+// warnOfLostResets logs if the gate has dropped more packets that it could not read. A reset may be among them.
+func (s *Supervisor) warnOfLostResets(gate bpf.GateStats) {
+	if before := s.counters.unparsed.Swap(gate.Unparsed); gate.Unparsed > before {
+		s.log.Warn("a peer behind IPsec may not have got its reset: see docs/guides/production.md",
+			"dropped_packets", gate.Unparsed-before)
+	}
 }

@@ -95,6 +95,7 @@ files() { # ARCHIVE
 	test/scripts/versions.sh
 	cp dist/*.deb dist/*.oci.tar packaging/kubernetes/curfew.yaml docs/guides/first-kill.md "$root/root/"
 	CGO_ENABLED=0 "${GO:-go}" test -c -ldflags=-s -o "$root/root/vm.test" ./test/vm
+	CGO_ENABLED=0 "${GO:-go}" test -c -ldflags=-s -tags vm -o "$root/root/bpf.test" ./bpf
 	tar -C "$root" -cf "$1" root
 }
 
@@ -146,6 +147,7 @@ test_kernel() { # VERSION
 	wait_for_boot
 	echo "vm: testing on kernel $(guest uname -r)"
 	guest "tar -xf /dev/vdb -C / 2>/dev/null; CURFEW_TEST_GUEST=1 /root/vm.test -test.v -test.failfast -test.skip 'AfterReboot|Purge'"
+	guest /root/bpf.test -test.v -test.run IPsec
 	guest systemctl reboot || true # the connection ends first
 	wait "$qemu" || true # QEMU ends instead of a reset (-no-reboot), because kernels hung after a reset under load
 	boot
