@@ -17,6 +17,9 @@ type Finding struct {
 	Hint   string `json:"hint,omitempty"`
 }
 
+// Slow reports whether the test has run out of time, so that the host may have the feature all the same.
+func (f Finding) Slow() bool { return bpf.ProbeItem(f).Slow() }
+
 // Examine tests the layers of enforcement and the sandbox on this host. canStart reports whether an agent would start. Do not call it in
 // an agent, because it moves the process between cgroups.
 func Examine() (findings []Finding, canStart bool) {

@@ -83,7 +83,7 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"take over from the privileged process", p.inherit},
 		{"open the mark", p.openMark},
 		{"watch the state directory", p.watchState},
-		{"enter the sandbox", func() error { return sandbox.Enter(p.initial.State, p.initial.Audit.Dir) }},
+		{"enter the sandbox", func() error { return sandbox.EnterWith(sandboxPaths(p.initial.Config)) }},
 		{"meet the old process", p.meetPredecessor},
 		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
 		{"set up certificates", func() error { return p.certs.openNode(ctx) }},

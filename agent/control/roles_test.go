@@ -37,6 +37,7 @@ var allowed = map[string][]string{
 	"POST /v1/cluster/token": {api.AdminCluster},
 	"POST /v1/drain":         {api.AdminCluster},
 	"POST /v1/streams":       {rootOnly},
+	"GET /v1/checks":         {rootOnly},
 	"POST /v1/trials":        {rootOnly},
 	"GET /v1/trials/{id}":    {rootOnly},
 	"GET /metrics":           {rootOnly},

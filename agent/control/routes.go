@@ -42,6 +42,7 @@ func (s *Server) routeTable() map[string]route {
 		"POST /v1/streams":       {roleRoot, answer(s.streams)},
 		"POST /v1/trials":        {roleRoot, answer(s.beginTrial)},
 		"GET /v1/trials/{id}":    {roleRoot, answer(s.trial)},
+		"GET /v1/checks":         {roleRoot, answer(s.checks)},
 		"GET /metrics":           {roleRoot, s.cfg.Metrics.ServeHTTP},
 
 		"GET /v1/cluster/connections": {api.AdminView, answer(s.clusterConnections)},

@@ -44,6 +44,8 @@ type Config struct {
 		use func(node string, answer []byte) error) (silent, outdated []string)
 	// Drain takes the node out of service, or puts it back. The caller gets an *api.Error unchanged. It may be nil.
 	Drain func(req api.DrainRequest, by api.Caller) (api.DrainResult, error)
+	// Checks tries the files and servers that the configuration names. It may be nil.
+	Checks func(context.Context) []api.Check
 	// Around gets the handler for root, and returns the one that Serve uses in its place. It may be nil.
 	Around func(http.Handler) http.Handler
 }

@@ -7,8 +7,6 @@ package sandbox
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/elastic/go-seccomp-bpf"
 	"github.com/landlock-lsm/go-landlock/landlock"
@@ -19,12 +17,6 @@ import (
 // maxThreads limits the threads of the proxy process, which needs a few dozen.
 const maxThreads = 4096
 
-// readable are the directories for name resolution, time zones and the system's certificates.
-var readable = []string{
-	"/etc", "/usr/share", "/usr/lib/ssl", "/usr/local/share", "/run/systemd/resolve", "/run/resolvconf", "/run/NetworkManager",
-	"/proc/self", "/proc/sys", "/sys/kernel/mm/transparent_hugepage",
-}
-
 // Harden keeps other processes of the same user from reading this one's memory, which holds keys and tokens: by ptrace, through /proc,
 // or in a core dump.
 func Harden() error {
@@ -34,22 +26,19 @@ func Harden() error {
 	return unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{})
 }
 
-// Enter restricts this process for the rest of its life. It can start no other process, make only the system calls of a list, write only to
-// one directory, and read another one in addition to those of the system. Without Landlock in the kernel, only their permissions protect files.
+// Enter is EnterWith for a process that needs no Unix socket.
 func Enter(writable, alsoReadable string) error {
+	return EnterWith(Paths{Writable: writable, Readable: alsoReadable})
+}
+
+// EnterWith restricts this process for the rest of its life. It can start no other process, make only the system calls
+// of a list, and use only paths and the system's files. Without Landlock, only their permissions protect files.
+func EnterWith(paths Paths) error {
 	if err := limitThreads(); err != nil {
 		return fmt.Errorf("limit threads: %w", err)
 	}
-	// crypto/x509 reads certificates from here, if set.
-	file, dirs := os.Getenv("SSL_CERT_FILE"), filepath.SplitList(os.Getenv("SSL_CERT_DIR"))
 	config := landlock.V11.BestEffort()
-	err := config.RestrictPaths(
-		landlock.PathAccess(ll.AccessFSReadFile|ll.AccessFSReadDir, append(append(dirs, alsoReadable), readable...)...).IgnoreIfMissing(),
-		landlock.PathAccess(ll.AccessFSReadFile, file).IgnoreIfMissing(),
-		landlock.RWFiles("/dev/null"),
-		landlock.RWDirs(writable),
-	)
-	if err != nil {
+	if err := config.RestrictPaths(paths.rules()...); err != nil {
 		return fmt.Errorf("restrict files: %w", err)
 	}
 	if err := config.RestrictScoped(); err != nil {

@@ -3,12 +3,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"net"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -16,9 +15,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/api"
 )
-
-// upstreamTimeout limits each connection of doctor to an upstream.
-const upstreamTimeout = 3 * time.Second
 
 func (a *app) newDoctorCmd() *cobra.Command {
 	var signIn bool
@@ -31,12 +27,14 @@ connections: to destroy sockets, to find them with a BPF iterator, the gate that
 the packets of ended sessions, and the timers of the network stack. It also shows how the
 process that talks to the network is confined.
 
-If the agent runs, this also connects to the upstream of each service, and lists the
-problems that curfew status shows: with providers, certificates, disks and the cluster.
+If the agent runs, it tries what its configuration names from inside its sandbox: files,
+the syslog socket, host names and upstreams. The row "agent" says if that was not
+possible. This also lists the problems that curfew status shows: with providers,
+certificates, disks and the cluster.
 
 The exit code is about the host alone. It is 0 if all layers work, 3 if something is
-missing that the agent can do without, and 1 if the agent would refuse to start. It needs
-root.
+missing that the agent can do without, and 1 if the agent would refuse to start or the
+host is too slow for the tests. It needs root.
 
 With --sign-in, this tests an identity provider instead, through the running agent. Open
 the link that it prints in any browser, and sign in; the provider should then ask a second
@@ -65,7 +63,7 @@ a gap, and 1 if the sign-in fails.`,
 
 func (a *app) doctor(ctx context.Context) error {
 	list, canStart := agent.Examine()
-	all := !slices.ContainsFunc(list, func(f agent.Finding) bool { return !f.OK })
+	verdict := judgeHost(list, canStart)
 	list = append(append(list, checkClock()), a.examineAgent(ctx)...)
 	if a.json() {
 		if err := a.printJSON(list); err != nil {
@@ -74,10 +72,17 @@ func (a *app) doctor(ctx context.Context) error {
 	} else if err := a.printFindings(list); err != nil {
 		return err
 	}
-	switch {
+	return verdict
+}
+
+// judgeHost returns the error with which doctor exits, or nil.
+func judgeHost(list []agent.Finding, canStart bool) error {
+	switch slow := slices.IndexFunc(list, agent.Finding.Slow); {
+	case slow >= 0:
+		return hint(errors.New("a test did not finish, so it is unknown what this host can enforce"), "%s", list[slow].Hint)
 	case !canStart:
 		return hint(errors.New("without the gate the agent refuses to start"), "correct it, or set enforcement: userspace")
-	case !all:
+	case slices.ContainsFunc(list, func(f agent.Finding) bool { return !f.OK }):
 		return &hinted{err: errors.New("something is missing that the agent can do without"), code: exitLeft, hint: "see the hints above"}
 	}
 	return nil
@@ -93,11 +98,11 @@ func checkClock() agent.Finding {
 	return f
 }
 
-// examineAgent connects to the upstreams of the agent on this host, and returns its problems. Without an agent it returns nothing.
+// examineAgent returns the problems of the agent on this host, and the results of its own checks.
 func (a *app) examineAgent(ctx context.Context) (list []agent.Finding) {
 	status, err := a.client().Status(ctx)
 	if err != nil {
-		return nil
+		return []agent.Finding{notChecked(err)}
 	}
 	for _, p := range status.Problems {
 		if !strings.HasPrefix(p.About, api.AboutUpstream) { // they are tested now
@@ -107,29 +112,33 @@ func (a *app) examineAgent(ctx context.Context) (list []agent.Finding) {
 	for _, p := range status.Limitations {
 		list = append(list, agent.Finding{Name: p.About, Detail: p.Text, Hint: p.Hint})
 	}
-	services, err := a.client().Services(ctx)
+	checks, err := a.client().Checks(ctx)
 	if err != nil {
-		return append(list, agent.Finding{Name: "agent", Detail: err.Error(), Hint: "see the agent's log: journalctl -u curfew"})
+		return append(list, notChecked(err))
 	}
-	for _, s := range services {
-		f := agent.Finding{Name: api.AboutUpstream + s.Name, OK: true, Detail: s.Upstream}
-		conn, err := (&net.Dialer{Timeout: upstreamTimeout}).DialContext(ctx, "tcp", s.Upstream)
-		if err == nil {
-			err = conn.Close()
-		}
-		if err != nil {
-			f.OK, f.Detail, f.Hint = false, err.Error(), api.HintUpstream
-		}
-		list = append(list, f)
+	for _, c := range checks {
+		list = append(list, agent.Finding(c))
 	}
 	return list
+}
+
+// notChecked says why there are no results from inside the agent.
+func notChecked(err error) agent.Finding {
+	f := agent.Finding{Name: "agent", Detail: "files, names and upstreams were not checked: " + err.Error(),
+		Hint: "see the agent's log: journalctl -u curfew"}
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		f.Hint = cmp.Or(e.Hint, f.Hint)
+	}
+	return f
 }
 
 func (a *app) printFindings(list []agent.Finding) error {
 	t := newTable(a.out, "WHAT", "WORKS", "DETAIL", "HINT")
 	for _, f := range list {
 		works := "yes"
-		if !f.OK {
+		if f.Slow() {
+			works = "unknown"
+		} else if !f.OK {
 			works = "NO"
 		}
 		t.row(f.Name, works, f.Detail, a.aim(f.Hint))

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent"
+)
+
+func TestDoctorSuggestsUserspaceOnlyIfTheGateIsMissing(t *testing.T) {
+	for advice, want := range map[string]bool{
+		"needs Linux 5.19": true,
+		"the host is too busy for this test, or a firewall drops loopback packets: check both, and try again": false,
+	} {
+		err, ok := errors.AsType[*hinted](judgeHost([]agent.Finding{{Name: "gate", Hint: advice}}, false))
+		if !ok || strings.Contains(err.hint, "userspace") != want {
+			t.Errorf("after %q: %#v", advice, err)
+		}
+	}
+}
