@@ -10,6 +10,7 @@
 #	setup.sh bench      also nginx, for comparison, and the load generators of PostgreSQL and Redis
 #	setup.sh packages   also tools that check packages for other systems
 #	setup.sh vm         also tools for virtual machines and the container image
+#	setup.sh vm-arm64   also tools for the arm64 machine
 #	setup.sh soak       also JupyterLab, from conda-forge
 #	setup.sh wine       also Wine, for the Windows program
 #	setup.sh missing    installs nothing, and prints what make test lacks
@@ -51,6 +52,7 @@ bench) packages+=([/usr/sbin/nginx]=nginx [/usr/lib/nginx/modules/ngx_stream_mod
 packages) packages+=([qemu-aarch64-static]=qemu-user-static) ;;
 wine) packages+=([wine]=wine [/usr/lib/wine/wine64]=wine64 [x86_64-w64-mingw32-ld]=binutils-mingw-w64-x86-64) ;;
 vm) packages+=([qemu-system-x86_64]=qemu-system-x86 [debootstrap]=debootstrap [busybox]=busybox-static [cpio]=cpio [depmod]=kmod [mke2fs]=e2fsprogs [xz]=xz-utils [podman]=podman) ;;
+vm-arm64) packages+=([qemu-system-aarch64]=qemu-system-arm [cpio]=cpio [depmod]=kmod) ;;
 esac
 case "${1:-}" in
 packages | vm) packages+=([rpm]=rpm [jq]=jq [bsdtar]=libarchive-tools) ;; # for versions.sh
