@@ -108,6 +108,9 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 				result.MayRun = 0
 			}
 			server.Disconnect()
+			if server.resetLost.Load() {
+				result = session.Statements{MayRun: x.running}
+			}
 			x.result = result
 			close(x.done)
 		})

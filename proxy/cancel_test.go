@@ -10,6 +10,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -159,6 +160,16 @@ func TestUnconfirmedCancelIsReported(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	server.want(t, "cancel "+pgKey, "end")
+}
+
+func TestLostResetIsReported(t *testing.T) {
+	r, server := pgRig(t, func(*Service) {})
+	slowPipeline(t, r.dial("db"), server)
+	_, relayed, _ := r.events()
+	relayed[0].Connection.HoldUpstream = func(int) error { return syscall.ECOMM }
+	if got := r.kill(); got != (session.Statements{MayRun: 1}) {
+		t.Errorf("%+v", got)
+	}
 }
 
 // Otherwise a user could put a statement out of the reach of a kill.

@@ -4,8 +4,10 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -19,6 +21,8 @@ import (
 type heldUpstream struct {
 	relay  *relay
 	before traffic // when the hold began
+
+	resetLost atomic.Bool // the gate has dropped the reset of Disconnect, as can happen behind IPsec
 
 	mu sync.Mutex
 	fd int // -1 after Disconnect
@@ -54,6 +58,9 @@ func (h *heldUpstream) Disconnect() (wasOpen bool) {
 	h.use(func(fd int) {
 		wasOpen = trafficOf(fd).open
 		disconnect(fd)
+		if hold := h.relay.record.HoldUpstream; hold != nil {
+			h.resetLost.Store(errors.Is(hold(fd), unix.ECOMM))
+		}
 		unix.Close(fd)
 		h.fd = -1
 	})
