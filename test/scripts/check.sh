@@ -20,7 +20,7 @@ step "rules of the house"
 go test ./test/house
 
 step staticcheck
-go tool staticcheck -tags wine ./...
+go tool staticcheck -tags wine,vm ./...
 
 step "generated files are up to date"
 test/scripts/setup.sh generate
