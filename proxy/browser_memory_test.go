@@ -24,6 +24,7 @@ type stalledBrowser struct {
 	block   bytes.Buffer
 	encoder *hpack.Encoder
 	streams uint32
+	small   bool // its requests have no further cookies
 }
 
 func (r *rig) stalledBrowser(t *testing.T) *stalledBrowser {
@@ -54,7 +55,7 @@ func (b *stalledBrowser) begin(t *testing.T, user, method, path string) {
 	field(":authority", "app.test")
 	field(":path", path)
 	field("cookie", "key="+user)
-	for range 20 {
+	for i := 0; i < 20 && !b.small; i++ {
 		field("cookie", "a="+strings.Repeat("x", 3000))
 	}
 	if method == http.MethodPost {
@@ -128,4 +129,25 @@ func TestUnreadAnswersAreLimitedForEachPerson(t *testing.T) {
 			kit.Eventually(t, "alice is served again", func() bool { return browsers[3].get(t, "alice", path) })
 		})
 	}
+}
+
+// The handler of a small request returns before the client has taken the answer.
+func TestUnreadAnswersToSmallRequestsAreLimited(t *testing.T) {
+	r, _ := webRig(t, eventStream)
+	var browsers []*stalledBrowser
+	served := 0
+	for ; served < 3000; served++ {
+		if served%200 == 0 {
+			browsers = append(browsers, r.stalledBrowser(t))
+			browsers[served/200].small = true
+		}
+		if !browsers[served/200].get(t, "alice", "/") {
+			break
+		}
+	}
+	if served < 1800 || served > 2100 {
+		t.Fatalf("%d requests are served", served)
+	}
+	browsers[0].conn.Close()
+	kit.Eventually(t, "alice is served again", func() bool { return browsers[served/200].get(t, "alice", "/") })
 }

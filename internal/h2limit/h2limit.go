@@ -52,7 +52,8 @@ type Conn struct {
 	open      map[uint32]struct{}
 	newest    uint32 // the ID of the client's last stream
 	handlers  int
-	goingAway bool // the server ignores new streams
+	unsent    []func() // from EndUnflushed, the oldest first
+	goingAway bool     // the server ignores new streams
 }
 
 // New returns a Conn for a connection from which nothing has been read. Each handler must call Begin and End.
@@ -67,15 +68,42 @@ func (c *Conn) Begin() { c.change(func() { c.handlers++ }) }
 // End says that a handler returns. It should have flushed its response.
 func (c *Conn) End() { c.change(func() { c.handlers-- }) }
 
+// EndUnflushed is End for a handler that leaves its response to the server, which saves a frame. The handler counts
+// until a stream has ended, and then sent is called. That can be another stream, because handlers do not know theirs.
+// Sent must not block.
+func (c *Conn) EndUnflushed(sent func()) {
+	c.change(func() {
+		c.handlers--
+		c.unsent = append(c.unsent, sent)
+	})
+}
+
+// Close ends all streams.
+func (c *Conn) Close() error {
+	c.change(func() {
+		clear(c.open)
+		c.goingAway = true
+	})
+	return c.Conn.Close()
+}
+
 func (c *Conn) change(apply func()) {
 	c.mu.Lock()
 	apply()
+	sent := c.unsent[:min(max(-c.unservedLocked(), 0), len(c.unsent))]
+	c.unsent = c.unsent[len(sent):]
 	c.mu.Unlock()
+	for _, f := range sent {
+		f()
+	}
 	select {
 	case c.changed <- struct{}{}:
 	default:
 	}
 }
+
+// unservedLocked returns by how many the open streams outnumber the handlers.
+func (c *Conn) unservedLocked() int { return len(c.open) - c.handlers - len(c.unsent) }
 
 // Read returns at most one part of a frame, so that the server has all earlier streams while a new one waits.
 func (c *Conn) Read(p []byte) (int, error) {
@@ -113,7 +141,7 @@ func (c *Conn) admit(stream uint32) bool {
 	if stream <= c.newest || c.goingAway {
 		return true
 	}
-	if len(c.open)-c.handlers >= maxUnserved {
+	if c.unservedLocked() >= maxUnserved {
 		return false
 	}
 	c.open[stream], c.newest = struct{}{}, stream

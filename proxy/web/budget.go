@@ -16,6 +16,8 @@ const (
 	personBudget = 32 << 20
 	// requestOverhead is the memory of a request without its header and body. Most of it is the stack.
 	requestOverhead = 16 << 10
+	// ordinaryRequest is the memory up to which requests are so alike that h2limit may take one for another.
+	ordinaryRequest = requestOverhead * 3 / 2
 	// fieldOverhead is the memory of a header field without its name and value (RFC 9113, section 6.5.2).
 	fieldOverhead = 32
 )
@@ -65,19 +67,28 @@ func memoryOf(r *http.Request) int {
 	return requestOverhead + 2*header + int(min(max(r.ContentLength, 0), maxHeldBody))
 }
 
-// withinBudget calls respond, unless the request is too much for the budget of the connection's owner.
-func (s *Server) withinBudget(c *conn, w http.ResponseWriter, r *http.Request, respond func()) {
+// withinBudget calls respond, unless the request is too much for the budget of the connection's owner. A request counts
+// until the client has taken its response. The caller must arrange that, and then call give, unless that is nil.
+func (s *Server) withinBudget(c *conn, w http.ResponseWriter, r *http.Request, respond func()) (give func()) {
 	owner := c.owner.Load()
 	if r.ProtoMajor != 2 || c.firstStream.Swap(false) || owner == nil {
 		respond()
-		return
+		return nil
 	}
 	size := memoryOf(r)
 	if !s.budgets.take(*owner, size) {
 		s.Log.Debug("request refused: the user has too many under way", "subject", owner.subject, "host", r.Host)
 		panic(http.ErrAbortHandler) // resets the stream; an answer could wait for the client
 	}
-	defer s.budgets.give(*owner, size)
+	defer func() {
+		if give == nil {
+			s.budgets.give(*owner, size)
+		}
+	}()
 	respond()
-	c.flushResponse(w)
+	if size <= ordinaryRequest && c.streams != nil {
+		return func() { s.budgets.give(*owner, size) }
+	}
+	_ = http.NewResponseController(w).Flush() // waits for a client that does not read; fails if it has gone
+	return nil
 }

@@ -34,7 +34,6 @@ type conn struct {
 	streams     *h2limit.Conn          // nil without HTTP/2
 	owner       atomic.Pointer[person] // nil until a request is authorized
 	firstStream atomic.Bool            // the next HTTP/2 request is the first since the connection was idle
-	ending      atomic.Bool            // see flushResponse
 
 	mu        sync.Mutex // held during writes, and guards the fields below
 	answering bool       // a part of the response to the present HTTP/1.1 request was written

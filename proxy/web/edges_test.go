@@ -4,14 +4,11 @@ package web
 
 import (
 	"crypto/tls"
-	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httptrace"
 	"net/textproto"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,25 +42,4 @@ func TestRefusalWaitsForTheEndOfAnHTTP2Upload(t *testing.T) {
 	if !w.Flushed || rest.Len() > 0 {
 		t.Errorf("flushed: %t; unread: %d", w.Flushed, rest.Len())
 	}
-}
-
-func TestFlushedResponseTakesOneWrite(t *testing.T) {
-	const headers, data = "\x00\x00\x01\x01\x04\x00\x00\x00\x01\x88", "\x00\x00\x01\x00\x00\x00\x00\x00\x01a"
-	const end = "\x00\x00\x00\x00\x01\x00\x00\x00\x01"
-	synctest.Test(t, func(t *testing.T) {
-		client, server := net.Pipe()
-		c := &http2Conn{Conn: server, ending: new(atomic.Bool)}
-		c.ending.Store(true)
-		for _, frames := range [][]string{{headers, data, end}, {headers, data}} {
-			go func() {
-				for _, frame := range frames {
-					_, _ = io.WriteString(c, frame)
-				}
-			}()
-			got := make([]byte, 100)
-			if n, _ := client.Read(got); string(got[:n]) != strings.Join(frames, "") {
-				t.Fatalf("the first write has %q of %q", got[:n], frames)
-			}
-		}
-	})
 }

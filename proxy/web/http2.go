@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/h2limit"
@@ -33,78 +32,55 @@ func enableHTTP2(s *http.Server) {
 // http2Conn is a conn that has negotiated HTTP/2. It hides the TLS: net/http speaks HTTP/2 only on a bare *tls.Conn, or
 // on a connection that seems to have none.
 type http2Conn struct {
-	net.Conn              // the *conn
-	ending   *atomic.Bool // see conn.flushResponse
+	net.Conn // the *conn
 
-	mu    sync.Mutex  // held during writes, and guards the fields below
-	held  []byte      // frames that wait for the next write
-	timer *time.Timer // sends them if none comes; nil before the first
+	mu      sync.Mutex  // held during writes, and guards the fields below
+	headers []byte      // a frame that waits for the next write
+	timer   *time.Timer // sends it if none comes; nil before the first
 }
 
-// Limits on the frames that wait for the rest of their response.
-const (
-	holdDelay = time.Millisecond
-	maxHeld   = 4 << 10
-)
+// headersDelay is the longest time for which the header of a response waits for its body.
+const headersDelay = time.Millisecond
 
-// Write sends the header of a response together with the start of its body, and a small body with its end. The server
-// writes them one by one, which costs system calls and packets.
+// Write sends the header of a response together with the start of its body. The server writes them one by one, which
+// costs a system call and a packet more.
 func (c *http2Conn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	hold := len(c.held)+len(p) <= maxHeld && c.continues(p)
-	if !hold && len(c.held) == 0 {
-		return c.Conn.Write(p)
-	}
-	c.held = append(c.held, p...)
 	switch {
-	case !hold:
+	case len(c.headers) > 0:
 		c.timer.Stop()
-		if err := c.writeHeldLocked(); err != nil {
+		both := append(c.headers, p...)
+		c.headers = both[:0]
+		if _, err := c.Conn.Write(both); err != nil {
 			return 0, err
 		}
+	case !announcesBody(p):
+		return c.Conn.Write(p)
 	case c.timer == nil:
-		c.timer = time.AfterFunc(holdDelay, c.flush)
-	case len(c.held) == len(p):
-		c.timer.Reset(holdDelay)
+		c.headers, c.timer = append(c.headers, p...), time.AfterFunc(headersDelay, c.flush)
+	default:
+		c.headers = append(c.headers, p...)
+		c.timer.Reset(headersDelay)
 	}
 	return len(p), nil
-}
-
-func (c *http2Conn) writeHeldLocked() error {
-	_, err := c.Conn.Write(c.held)
-	c.held = c.held[:0]
-	return err
 }
 
 func (c *http2Conn) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.held) > 0 {
-		c.ending.Store(false)   // the events of a stream should not wait
-		_ = c.writeHeldLocked() // the next write fails, too
+	if len(c.headers) > 0 {
+		_, _ = c.Conn.Write(c.headers) // the next write fails, too
+		c.headers = c.headers[:0]
 	}
 }
 
-// continues reports whether p looks like frames of responses, and more is about to follow the last one (RFC 9113,
-// sections 6.1 and 6.2). A mistake only delays p.
-func (c *http2Conn) continues(p []byte) bool {
-	const frameHeader, typeData, typeHeaders, endStream = 9, 0, 1, 1
-	for len(p) >= frameHeader && (p[3] == typeData || p[3] == typeHeaders) {
-		size := frameHeader + (int(p[0])<<16 | int(p[1])<<8 | int(p[2]))
-		if size >= len(p) {
-			return size == len(p) && p[4]&endStream == 0 && (p[3] == typeHeaders || c.ending.Load())
-		}
-		p = p[size:]
-	}
-	return false
-}
-
-// flushResponse waits for an HTTP/2 client that does not read a complete response. The end of the stream follows in a
-// frame of its own.
-func (c *conn) flushResponse(w http.ResponseWriter) {
-	c.ending.Store(true)
-	_ = http.NewResponseController(w).Flush() // fails if the client has gone
+// announcesBody reports whether p looks like one HEADERS frame without END_STREAM (RFC 9113, section 6.2). A mistake
+// only delays p.
+func announcesBody(p []byte) bool {
+	const frameHeader, typeHeaders, endStream = 9, 1, 1
+	return len(p) > frameHeader && p[3] == typeHeaders && p[4]&endStream == 0 &&
+		int(p[0])<<16|int(p[1])<<8|int(p[2]) == len(p)-frameHeader
 }
 
 // growStack gives a new goroutine the stack that a request needs, in one step. HTTP/2 starts one for each request, and
@@ -121,7 +97,7 @@ func (c *conn) http2() bool { return c.state.NegotiatedProtocol == "h2" }
 // forServer returns the connection as the HTTP server must get it.
 func (c *conn) forServer() net.Conn {
 	if c.http2() {
-		c.streams = h2limit.New(&http2Conn{Conn: c, ending: &c.ending})
+		c.streams = h2limit.New(&http2Conn{Conn: c})
 		return c.streams
 	}
 	return c
@@ -148,5 +124,5 @@ func (c *conn) limit(answer http.HandlerFunc, w http.ResponseWriter, r *http.Req
 	}
 	defer release()
 	answer(w, r)
-	c.flushResponse(w)
+	_ = http.NewResponseController(w).Flush() // waits for a client that does not read; fails if it has gone
 }

@@ -17,15 +17,22 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	c := connOf(r)
 	r.TLS = &c.state
+	var sent func()
 	if c.streams != nil {
 		c.streams.Begin()
-		defer c.streams.End()
+		defer func() {
+			if sent == nil {
+				c.streams.End()
+			} else {
+				c.streams.EndUnflushed(sent)
+			}
+		}()
 	}
 	if s.retired.Load() && r.Header.Get("Upgrade") == "" { // a change of the protocol has a Connection header of its own
 		w.Header().Set("Connection", "close")
 	}
 	user, answer := s.route(c, w, r)
-	s.withinBudget(c, w, r, func() {
+	sent = s.withinBudget(c, w, r, func() {
 		if answer != nil {
 			c.limit(answer, w, r)
 		} else {
