@@ -62,7 +62,7 @@ func (r *relay) stop(why error, done func(told bool)) bool {
 func (r *relay) stopped() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.afterGoodbye != nil
+	return r.flow == nil && r.afterGoodbye != nil // a flow sets it without the lock
 }
 
 // tellStopped tells the client why its connection ends, after both pumps have stopped.

@@ -68,7 +68,10 @@ func (m *meter) isRequest(now time.Duration, n int) bool {
 func (m *meter) isAnswer(now time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	use := !m.heartbeats.FromServer(now) && (m.waiting || m.activity.Both)
+	if m.heartbeats.FromServer(now) {
+		return false
+	}
+	use := m.waiting || m.activity.Both
 	if m.waiting {
 		m.waiting = false
 		m.activity.AddWaiting(-1)

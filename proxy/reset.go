@@ -50,7 +50,7 @@ func (r *relay) resetWhenDelivered(end int) {
 	tcpstate.AwaitDelivery(func() (tcpstate.State, bool) {
 		more := !r.written[end].Load() // first, so that the state includes the last write
 		s := r.stateOf(end)
-		s.Closed = s.Closed || r.aborted()
+		s.Closed = s.Closed || r.aborted() || r.stopped()
 		return s, more
 	})
 	r.abort(r.end.Load())

@@ -75,8 +75,8 @@ func (c copied) broken() bool { return c.remote != nil && !errors.Is(c.remote, o
 // which also stops reads from it. An error of the agent's side has the reason if the session has ended. One of the
 // local side is a *localError.
 func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) error {
-	defer conn.NetConn().Close() // conn.Close would send close_notify
-	resetOnClose(conn, true)
+	defer conn.NetConn().Close()                                                     // conn.Close would send close_notify
+	resetOnClose(conn, tcpstate.Known)                                               // otherwise awaitDelivery cannot wait, and only close_notify is missing
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // fails on a closed connection only
 	defer stop()
 	defer t.watchPause(conn)()
@@ -85,7 +85,9 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 	var closed atomic.Bool // one side has ended its stream in order
 	go func() {
 		read, write := pump(conn, local, &closed)
-		resetOnClose(conn, read != nil || write != nil)
+		if read == nil && write == nil {
+			resetOnClose(conn, false)
+		}
 		sent <- copied{local: read, remote: write}
 	}()
 	go func() {
@@ -177,12 +179,12 @@ func hasBacklog(conn *tls.Conn, local closeWriter) bool {
 }
 
 // receiveRest waits until the program has got what the agent sent before a write failed. That is often the reason.
-// It gives up only on a program that goes on writing, and does not read.
+// It gives up only on a program that goes on writing, which would fail on a direct connection, too.
 func receiveRest(ctx context.Context, received <-chan copied, local io.Reader) copied {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() { // the program may read only after its write is done
-		if _, err := io.CopyN(io.Discard, local, backlogBytes); err != nil {
+		if _, err := io.CopyN(io.Discard, local, 1); err != nil {
 			return
 		}
 		time.AfterFunc(deliverTimeout, cancel)

@@ -3,11 +3,14 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"io"
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 const lastLine = "-ERR max number of clients reached\r\n"
@@ -93,4 +96,18 @@ func TestResetAfterTheProgramHasClosed(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestProgramThatOnlySendsHeartbeatsSeesTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		local, program := io.Pipe()
+		defer program.Close()
+		go func() { _, _ = program.Write([]byte("ping")) }()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		receiveRest(ctx, nil, local)
+		if ctx.Err() != nil {
+			t.Error("the tunnel waits for ever")
+		}
+	})
 }

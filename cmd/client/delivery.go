@@ -75,9 +75,9 @@ func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn)
 			arrived, moved = s.sent-queued, time.Now()
 		}
 		patience := cmp.Or(time.Duration(d.patience.Load()), deliveryPatience)
-		awaitsClose := s.end == io.EOF && s.unanswered > 0 && s.late < backlogBytes
-		// Some services stay open after the end of a stream. Without a command, no exit code depends on their close.
-		if answeredHalfClose || s.endsWithGoodbye(false) || d.commandEnded == nil {
+		awaitsClose := s.end == io.EOF && s.unanswered > 0 && !s.downloads()
+		// Some services stay open after the end of a stream. Without a command, only an upload waits for their close.
+		if answeredHalfClose || s.endsWithGoodbye(false) || d.commandEnded == nil && s.unanswered < backlogBytes {
 			awaitsClose = awaitsClose && time.Since(moved) < progressPause
 		}
 		outstanding := s.busy() || s.sent > 0 && queued > 0 || awaitsClose || s.mayReportProgress()

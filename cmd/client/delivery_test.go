@@ -317,3 +317,17 @@ func (c *closedProgram) Write([]byte) (int, error) {
 
 func (*closedProgram) CloseWrite() error { return nil }
 func (*closedProgram) Close() error      { return nil }
+
+// The agent has the whole upload. The service echoes a part of it, and then fails.
+func TestRunTakesNoEchoForADownload(t *testing.T) {
+	err := runSteps(t, "connect read 500000", func(a *fakeAgent, c *tls.Conn, _ closing) {
+		greet(c)
+		_, _ = io.Copy(io.Discard, c)
+		_, _ = c.Write(make([]byte, 100_000))
+		time.Sleep(3 * writePause) // a slow service
+		a.reset()
+	})
+	if err == nil {
+		t.Error("a loss looks like a normal end")
+	}
+}

@@ -46,6 +46,9 @@ func (s localState) mayReportProgress() bool {
 	return s.end == io.EOF && s.sent >= backlogBytes && s.late < backlogBytes && time.Since(s.heard) < progressPause
 }
 
+// downloads reports whether the service has sent far more since the program's end than an echo of its last bytes.
+func (s localState) downloads() bool { return s.late > backlogBytes+4*s.unanswered }
+
 // endsWithGoodbye reports whether only a last message such as QUIT is unanswered. A server may close without reading it.
 func (s localState) endsWithGoodbye(framed bool) bool {
 	return s.end == io.EOF && s.unanswered <= goodbyeBytes && (framed && s.answered || s.replied && s.unanswered > 0)

@@ -15,7 +15,7 @@ func explainRefusal(service, refusal string, cause error) error {
 	// crypto/tls does not export the type of an alert that it has received.
 	op, ok := errors.AsType[*net.OpError](cause)
 	if ok && op.Op == "remote error" && op.Err.Error() == "tls: expired certificate" {
-		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "your session goes on; connect again",
+		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "connect again",
 			Message: "the agent has ended the connection to " + service + ": it was idle or open for too long, " +
 				"or the agent stops"}
 	}

@@ -6,8 +6,12 @@ package tcpstate
 
 import (
 	"net"
+	"runtime"
 	"time"
 )
+
+// Known says whether this system answers.
+const Known = runtime.GOOS == "linux"
 
 // State is the state of a TCP socket.
 type State struct {

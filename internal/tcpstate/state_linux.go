@@ -24,8 +24,10 @@ func OfDescriptor(fd int) State {
 	}
 	s.Unacknowledged, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) // these fail on listeners only
 	s.Unread, _ = unix.IoctlGetInt(fd, unix.SIOCINQ)
-	if info.Probes > 1 || info.Retransmits > 1 {
-		s.Silence = min(time.Duration(info.Last_ack_recv)*time.Millisecond, s.SinceData)
+	// The counts have eight bits. A peer that does not read is probed only every two minutes.
+	silence := min(time.Duration(info.Last_ack_recv)*time.Millisecond, s.SinceData)
+	if info.Probes > 1 || info.Retransmits > 1 || silence > 5*time.Minute {
+		s.Silence = silence
 	}
 	return s
 }
