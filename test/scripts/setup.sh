@@ -40,6 +40,9 @@ declare -A packages=(
 	[/usr/share/perl5/String/Random.pm]=libstring-random-perl [/usr/lib/python3*/sqlite3/__init__.py]=python3
 	[/usr/lib/*/perl5/*/Unicode/String.pm]=libunicode-string-perl
 	[/usr/share/gitweb/gitweb.cgi]=git [/usr/share/perl5/CGI.pm]=libcgi-pm-perl
+	[/usr/sbin/mosquitto]=mosquitto [mosquitto_sub]=mosquitto-clients [etcd]=etcd-server [etcdctl]=etcd-client
+	[Xtigervnc]=tigervnc-standalone-server [xtigervncviewer]=tigervnc-viewer [xdotool]=xdotool [xclock]=x11-apps
+	[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
 	[spin]=spin [gcc]=gcc [/usr/include/stdio.h]=libc6-dev # Spin's verifiers are C programs
 )
 # Ubuntu has Chromium only as a snap. Google's build works, too.
@@ -62,8 +65,10 @@ for tool in "${!packages[@]}"; do
 	command -v "$tool" >/dev/null 2>&1 || compgen -G "$tool" >/dev/null || missing+=("${packages[$tool]}")
 done
 mysql=/opt/curfew-test-mysql
+tunnels=/opt/curfew-test-tunnels
 if [ "${1:-}" = missing ]; then
 	[ -x "$mysql/bin/mysqld" ] || missing+=(mysql)
+	[ -x "$tunnels/bin/mongod" ] || missing+=(mongodb)
 	echo "${missing[*]}"
 	exit
 fi
@@ -76,10 +81,11 @@ if [ ${#missing[@]} -gt 0 ]; then
 	installable=$(test/scripts/installable.sh "${missing[@]}")
 	read -ra missing <<<"${installable//$'\n'/ }"
 fi
-# Debian has only MariaDB. conda-forge has MySQL, for machines with micromamba. Elsewhere, the tests with MySQL are skipped, or fail in CI.
+# Debian lacks MySQL and MongoDB. conda-forge has them, for machines with micromamba. Elsewhere, their tests are skipped, or fail in CI.
 declare -A conda=() # directory -> packages
 if command -v micromamba >/dev/null && [ "$(id -u)" = 0 ]; then
 	[ -x "$mysql/bin/mysqld" ] || conda[$mysql]="mysql-server=8.4 mysql-client=8.4"
+	[ -x "$tunnels/bin/mongod" ] || conda[$tunnels]="mongodb=8 kubernetes-client=1.34"
 	jupyter=/opt/curfew-test-jupyter
 	[ "${1:-}" != soak ] || [ -x "$jupyter/bin/jupyter-lab" ] || conda[$jupyter]="jupyterlab=4"
 fi
