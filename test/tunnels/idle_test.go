@@ -50,6 +50,7 @@ func TestIdleWithRealPrograms(t *testing.T) {
 	_, screen2 := startDisplay(t)
 
 	recipe := func(prefix string) string { return fromGuide(t, "curfew connect "+prefix) }
+	watcher := "ETCDCTL_DIAL_TIMEOUT=1m " + recipe("grpc")
 	// Heartbeats come faster than by default. gRPC allows no less than its 10 seconds.
 	subscriber := recipe("mqtt -- mosquitto_sub") + " -k 5"
 	mongo := strings.Replace(recipe("mongo"), "?", "?heartbeatFrequencyMS=3000&", 1)
@@ -60,16 +61,16 @@ func TestIdleWithRealPrograms(t *testing.T) {
 		name string
 		play scenario
 	}{
-		{"forgotten gRPC", forgotten(recipe("grpc"), "watch --rev=1 gate", "ajar")},
-		{"working gRPC", working(recipe("grpc"), "watch --rev=1 gate", "ajar")},
+		{"forgotten gRPC", forgotten(watcher, "watch --rev=1 gate", "ajar")},
+		{"working gRPC", working(watcher, "watch --rev=1 gate", "ajar")},
 		{"forgotten MQTT", forgotten(subscriber, "", "ajar")},
-		{"working MQTT", working(recipe("mqtt -- mosquitto_pub")+" -k 5", "open", "")},
+		{"working MQTT", working(recipe("mqtt -- mosquitto_pub")+" -q 1", "open", "")},
 		{"forgotten MongoDB", forgotten(mongo, "list(db.doors.find())", "[]")},
 		{"working MongoDB", working(mongo, "list(db.doors.find())", "[]")},
 		{"forgotten VNC", forgotten("DISPLAY="+screen+" "+recipe("desktop"), "", "Using pixel format")},
 		{"working VNC", working(viewer+" & xargs -L1 xdotool", "mousemove 99 99 click 1", "Using pixel format")},
 		{"forgotten kubectl", forgotten(kubectl+" -w", "", "default")},
-		{"working kubectl", working("while "+kubectl+"; do read a; read a; read a; done", "", "default")},
+		{"working kubectl", working("while "+kubectl+"; do read a; read a; done", "", "default")},
 		{"download", downloadKeepsSession},
 		{"idle_timeout of a service", serviceCutsIdleConnections},
 		{"ignore_activity", ignoredServiceKeepsNoSession},

@@ -89,7 +89,7 @@ func startEtcd(t testing.TB) string {
 // startDisplay starts an X server without files in /tmp. It returns its address for VNC, and the value for DISPLAY.
 func startDisplay(t testing.TB) (address, display string) {
 	address, p := startServer(t, "Xtigervnc", "-rfbport PORT -localhost -SecurityTypes None -AlwaysShared"+
-		" -geometry 320x240 -displayfd 1 -nolisten unix -extension GLX -Log *:stderr:0")
+		" -geometry 320x240 -displayfd 1 -noreset -nolisten unix -extension GLX -Log *:stderr:0")
 	number := regexp.MustCompile(`(?m)^\d+\n`)
 	kit.Eventually(t, "the display has a number", func() bool { return number.MatchString(p.Output()) })
 	return address, ":" + strings.TrimSpace(number.FindString(p.Output()))
