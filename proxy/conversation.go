@@ -53,9 +53,10 @@ func newConversation(c *conn, t wire.Tracker, fromClient, fromUpstream []byte) (
 }
 
 // countsKeepAlives reports whether all data of the client is activity. Only a person can have gone.
-func (c *conn) countsKeepAlives() bool {
-	method := c.session.Method
-	return c.service.CountKeepAlives || method == session.MethodToken || method == session.MethodControl
+func (c *conn) countsKeepAlives() bool { return c.service.CountKeepAlives || !c.ofPerson() }
+
+func (c *conn) ofPerson() bool {
+	return c.session.Method != session.MethodToken && c.session.Method != session.MethodControl
 }
 
 // filter takes a chunk from end i. It leaves in it the payload that goes on now, before all that is due.

@@ -10,7 +10,7 @@ import (
 	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
 )
 
-// meter reports the activity of a connection whose payload the proxy cannot read. It is safe for concurrent use.
+// meter reports the activity of a person's connection whose payload is opaque. It is safe for concurrent use.
 type meter struct {
 	activity *session.Activity
 	clock    session.Clock
@@ -25,7 +25,7 @@ type meter struct {
 // notes returns the functions that the relay calls with the size of each read, for each end.
 func (r *relay) notes() [2]func(int) {
 	a := &r.record.Activity
-	if r.talk != nil {
+	if r.talk != nil || !r.ofPerson() {
 		return [2]func(int){a.NoteClient, a.NoteUpstream}
 	}
 	m := &meter{activity: a, clock: r.proxy.cfg.Clock}

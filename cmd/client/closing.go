@@ -56,23 +56,23 @@ func closeBroken(ctx context.Context, local *localConn, protocol string, why err
 	switch {
 	case protocol == "ssh" && !local.snapshot().answered:
 		_, _ = local.Conn.Write(sshRefusal(why)) // the program may be gone
-		endInOrder(local, deliverTimeout)
+		discardInput(local.Conn, deliverTimeout) // ssh closes when it has read the reason
 	case programsFor(protocol).framed:
-		endInOrder(local, writePause)
+		_ = local.CloseWrite()
+		discardInput(local.Conn, writePause) // unread input would cause a reset
+		return
 	default:
 		awaitDelivery(ctx, local.Conn)
-		resetOnClose(local.Conn, true)
 	}
+	resetOnClose(local.Conn, true)
 }
 
-// endInOrder ends the stream to a program, and reads until that closes or pauses. Unread input would cause a reset.
-func endInOrder(local *localConn, pause time.Duration) {
-	resetOnClose(local.Conn, false)
-	_ = local.CloseWrite()
+// discardInput reads until a program closes or pauses.
+func discardInput(local net.Conn, pause time.Duration) {
 	until := time.Now().Add(deliverTimeout)
 	for buf := make([]byte, 32<<10); time.Now().Before(until); {
 		_ = local.SetReadDeadline(time.Now().Add(pause))
-		if _, err := local.Conn.Read(buf); err != nil {
+		if _, err := local.Read(buf); err != nil {
 			return
 		}
 	}

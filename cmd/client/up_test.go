@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -56,9 +57,16 @@ func startUpFor(t *testing.T, agent *Agent, others, onlyMe bool) *runningUp {
 // echoes reports whether a service answers at a local address.
 func echoes(t *testing.T, addr string) bool {
 	t.Helper()
-	c := dial(t, addr)
+	c, err := net.Dial("tcp", addr)
+	if errors.Is(err, syscall.ECONNRESET) { // a refusal can come that early
+		return false
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	_ = c.SetDeadline(time.Now().Add(kit.Patience))
 	_, _ = c.Write([]byte("x"))
-	_, err := io.ReadFull(c, make([]byte, 1))
+	_, err = io.ReadFull(c, make([]byte, 1))
 	return err == nil
 }
 

@@ -143,7 +143,8 @@ func usersCommands(host, fp string) []commandTest {
 		{"env db -o json", 0, `"PGPORT": "5432"`, ""},
 		{"env vault", 1, "", "curfew login --service vault"},
 		{"env bastion", 1, "", "curfew up"},
-		{"ssh-config", 0, "Host bastion\n    ProxyCommand curfew connect --agent " + host + " --stdio bastion\n", ""},
+		{"ssh-config", 0, "Host bastion bastion." + strings.ReplaceAll(host, ":", "-") +
+			"\n    ProxyCommand curfew connect --agent " + host + " --login --stdio bastion\n", ""},
 		{"ssh-config -o json", 0, `"host": "bastion"`, ""},
 		{"status -o json", 0, `"left_seconds": 5400`, ""},
 		{"login --no-browser -o json", 0, `"subject": "alice"`, ""},

@@ -71,9 +71,9 @@ func (a *app) sshHosts(agent *client.Agent, list []client.Access) ([]sshHost, er
 		return nil, err
 	}
 	hosts := []sshHost{}
-	connect := "curfew connect --agent " + shell.Quote(agent.Address.String()) + " --login --stdio "
 	for _, name := range names {
-		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label(), ProxyCommand: connect + name}
+		connect := "curfew connect --agent " + shell.Quote(agent.Address.String()) + " --login --stdio " + name
+		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label(), ProxyCommand: connect}
 		if owner := owners[name]; owner != agent.Address {
 			h.Host = h.LongHost
 			a.warnf("the name %s leads to %s; for this agent, use: ssh %s", name, owner, h.LongHost)

@@ -47,8 +47,8 @@ give --only-me once. On macOS and Windows, all users of the computer can use the
 The log is ` + client.UpLog + ` in curfew's configuration directory. With --at-login, systemd starts
 this now, and at each login. systemctl --user disable curfew-up undoes that.
 
-If curfew up runs already, this shows its ports. With several agents, run it once for each,
-with --agent. The log of a further one is in the directory of its agent.`,
+If curfew up runs already, this shows its ports. With several agents, run it once for
+each, with --agent. The log of a further one is in the directory of its agent.`,
 		Example: `  curfew up
   curfew up --foreground
   curfew up --at-login

@@ -34,6 +34,7 @@ type lane struct {
 	upstream             *net.TCPListener
 	serverTLS, clientTLS *tls.Config // the first is nil for a plain upstream
 	own, plain, local    string      // addresses of the service
+	failed               bool
 }
 
 func newLanes(t *testing.T) (lanes []*lane) {
@@ -132,6 +133,7 @@ func TestSameAsADirectConnection(t *testing.T) {
 				<-turns
 				if err != nil {
 					t.Errorf("%s, -seed %d, %s: %v\n%v", l.name, seed-uint64(i), s.ending, err, s.steps)
+					l.failed = true
 					return // a late connection would confuse the next script
 				}
 				n++
@@ -149,7 +151,7 @@ func TestSameAsADirectConnection(t *testing.T) {
 		return err
 	})
 	for _, l := range lanes {
-		if l.way == "up" && !t.Failed() {
+		if l.way == "up" && !l.failed {
 			l.checkDown()
 		}
 	}
