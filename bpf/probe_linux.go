@@ -179,7 +179,7 @@ func probeStack(o *Objects, t *Tagger) (string, error) {
 		ms, err = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
 		return err
 	})
-	if err == nil && ms == 0 {
+	if err == nil && ms != 2000 { // see arm in arm.h
 		err = errors.New("the iterator cannot set socket options")
 	}
 	return fmt.Sprintf("keepalive and a user timeout of %d ms shortly before the end", ms), err

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -150,4 +151,33 @@ func TestUnreadAnswersToSmallRequestsAreLimited(t *testing.T) {
 	}
 	browsers[0].conn.Close()
 	kit.Eventually(t, "alice is served again", func() bool { return browsers[served/200].get(t, "alice", "/") })
+}
+
+// A navigation cancels requests while answers wait. Those must not count as streams without a handler.
+func TestCancelledRequestsLeaveTheConnectionUsable(t *testing.T) {
+	var waiting atomic.Int32
+	r, _ := webRig(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/wait" {
+			waiting.Add(1)
+			<-r.Context().Done()
+			waiting.Add(-1)
+		}
+		_, _ = io.WriteString(w, "hello")
+	})
+	b := r.stalledBrowser(t)
+	b.small = true
+	for range 10 {
+		b.get(t, "alice", "/")
+	}
+	var resets bytes.Buffer
+	for range 20 {
+		b.begin(t, "alice", http.MethodGet, "/wait")
+		_ = http2.NewFramer(&resets, nil).WriteRSTStream(2*b.streams-1, http2.ErrCodeCancel)
+	}
+	kit.Eventually(t, "all requests wait", func() bool { return waiting.Load() == 20 })
+	_, _ = b.conn.Write(resets.Bytes())
+	kit.Eventually(t, "all are cancelled", func() bool { return waiting.Load() == 0 })
+	if !b.get(t, "alice", "/") {
+		t.Error("the next request is refused")
+	}
 }

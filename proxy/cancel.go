@@ -109,6 +109,8 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 			}
 			server.Disconnect()
 			if server.resetLost.Load() {
+				r.proxy.log.Warn("statements may still run", "service", r.service.Name, "connection", r.id,
+					"error", "the upstream has not got its reset")
 				result = session.Statements{MayRun: x.running}
 			}
 			x.result = result

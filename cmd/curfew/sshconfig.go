@@ -72,7 +72,7 @@ func (a *app) sshHosts(agent *client.Agent, list []client.Access) ([]sshHost, er
 	}
 	hosts := []sshHost{}
 	for _, name := range names {
-		connect := "curfew connect --agent " + shell.Quote(agent.Address.String()) + " --login --stdio " + name
+		connect := "curfew connect --agent " + shell.Quote(agent.Address.String()) + " --login --stdio " + shell.Quote(name)
 		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label(), ProxyCommand: connect}
 		if owner := owners[name]; owner != agent.Address {
 			h.Host = h.LongHost

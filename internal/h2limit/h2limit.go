@@ -68,9 +68,9 @@ func (c *Conn) Begin() { c.change(func() { c.handlers++ }) }
 // End says that a handler returns. It should have flushed its response.
 func (c *Conn) End() { c.change(func() { c.handlers-- }) }
 
-// EndUnflushed is End for a handler that leaves its response to the server, which saves a frame. The handler counts
-// until a stream has ended, and then sent is called. That can be another stream, because handlers do not know theirs.
-// Sent must not block.
+// EndUnflushed is End for a handler that leaves its response to the server, which saves a frame. Handlers do not know
+// their streams. So the newest such handlers go on counting, as many as there are open streams. Sent is called when
+// this one no longer counts, and must not block.
 func (c *Conn) EndUnflushed(sent func()) {
 	c.change(func() {
 		c.handlers--
@@ -90,7 +90,7 @@ func (c *Conn) Close() error {
 func (c *Conn) change(apply func()) {
 	c.mu.Lock()
 	apply()
-	sent := c.unsent[:min(max(-c.unservedLocked(), 0), len(c.unsent))]
+	sent := c.unsent[:max(len(c.unsent)-len(c.open), 0)]
 	c.unsent = c.unsent[len(sent):]
 	c.mu.Unlock()
 	for _, f := range sent {
@@ -101,9 +101,6 @@ func (c *Conn) change(apply func()) {
 	default:
 	}
 }
-
-// unservedLocked returns by how many the open streams outnumber the handlers.
-func (c *Conn) unservedLocked() int { return len(c.open) - c.handlers - len(c.unsent) }
 
 // Read returns at most one part of a frame, so that the server has all earlier streams while a new one waits.
 func (c *Conn) Read(p []byte) (int, error) {
@@ -141,7 +138,7 @@ func (c *Conn) admit(stream uint32) bool {
 	if stream <= c.newest || c.goingAway {
 		return true
 	}
-	if c.unservedLocked() >= maxUnserved {
+	if len(c.open)-c.handlers-len(c.unsent) >= maxUnserved {
 		return false
 	}
 	c.open[stream], c.newest = struct{}{}, stream

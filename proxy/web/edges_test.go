@@ -9,6 +9,7 @@ import (
 	"net/http/httptrace"
 	"net/textproto"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,5 +42,14 @@ func TestRefusalWaitsForTheEndOfAnHTTP2Upload(t *testing.T) {
 	u.finish(w)
 	if !w.Flushed || rest.Len() > 0 {
 		t.Errorf("flushed: %t; unread: %d", w.Flushed, rest.Len())
+	}
+}
+
+func TestFailedWriteOfTheLastBytesIsALoss(t *testing.T) {
+	u := &upload{status: http.StatusOK, sent: func() {}}
+	u.complete.Store(true)
+	u.wrote(syscall.EPIPE)
+	if !u.abandoned() {
+		t.Error("the success looks complete")
 	}
 }

@@ -157,7 +157,7 @@ func (u *upload) Close() error {
 
 // wrote takes the result of each write to the socket.
 func (u *upload) wrote(err error) {
-	if err != nil && !u.complete.Load() {
+	if err != nil && !u.lastWrite.Load() {
 		u.dropped.Store(true)
 	}
 	if err != nil || u.lastWrite.Load() {
