@@ -5,8 +5,10 @@ package client
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -46,10 +48,27 @@ func (a *Agent) ClaimSSHNames(names []string) (map[string]Address, error) {
 		owners[name] = a.Address
 	}
 	known := KnownAgents(home.dir)
-	for name, owner := range stored {
+	claimed := earlierSSHNames()
+	maps.Copy(claimed, stored)
+	for name, owner := range claimed {
 		if slices.Contains(known, owner) {
 			owners[name] = owner
 		}
 	}
 	return owners, home.writeJSON(sshNamesFile, owners)
+}
+
+var earlierSSHBlock = regexp.MustCompile(`(?m)^Host (\S+)\s+ProxyCommand \S+ connect --agent ["']?([^\s"']+)`)
+
+// earlierSSHNames returns the names in ~/.ssh/config that come from a release without sshNamesFile.
+func earlierSSHNames() map[string]Address {
+	owners := map[string]Address{}
+	home, _ := os.UserHomeDir()
+	config, _ := os.ReadFile(filepath.Join(home, ".ssh", "config")) // without the file, there are none
+	for _, block := range slices.Backward(earlierSSHBlock.FindAllStringSubmatch(string(config), -1)) {
+		if agent, err := ParseAddress(block[2]); err == nil {
+			owners[block[1]] = agent
+		}
+	}
+	return owners
 }

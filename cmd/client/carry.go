@@ -95,6 +95,9 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		received <- copied{local: write, remote: read}
 	}()
 	r := awaitPumps(ctx, sent, received, local)
+	if errors.Is(r.remote, net.ErrClosed) { // by watchPause
+		r.remote = errPause
+	}
 	if !r.broken() && (r.local != nil || unacknowledged(conn) >= backlogBytes) {
 		awaitDelivery(ctx, conn)
 		if s := tcpstate.Of(conn); r.local == nil && s.Closed && s.Unacknowledged >= backlogBytes {
@@ -112,7 +115,10 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 	return nil
 }
 
-var errUploadRefused = errors.New("the service has closed it before the end of the upload")
+var (
+	errUploadRefused = errors.New("the service has closed it before the end of the upload")
+	errPause         = errors.New("the agent was out of reach for longer than the service's pause_timeout")
+)
 
 // localError is a failure on the side of the user's program.
 type localError struct{ error }

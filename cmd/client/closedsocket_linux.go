@@ -27,22 +27,29 @@ var dropFIN = []unix.SockFilter{
 }
 
 // holdClosedSockets puts off that acknowledgement on all new connections of a listener, until releaseClosedSocket.
-// The program's kernel then repeats the FIN. New kernels allow the filter only to root; a delayed acknowledgement still
-// gives 40 ms.
+// The program's kernel then repeats the FIN. New kernels allow the filter only to root; without it, they delay the
+// acknowledgement by 40 ms.
 func holdClosedSockets(l net.Listener) {
 	if tcp, ok := l.(*net.TCPListener); ok {
 		withDescriptor(tcp, func(fd int) {
 			filter := unix.SockFprog{Len: uint16(len(dropFIN)), Filter: &dropFIN[0]}
-			_ = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &filter)
-			_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_QUICKACK, 0)
+			if unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &filter) != nil {
+				growDescriptorTable(fd)
+			}
 		})
+	}
+}
+
+// growDescriptorTable makes room for a burst of connections. Each growth stops Accept for tens of milliseconds.
+func growDescriptorTable(fd int) {
+	if high, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 4000); err == nil {
+		unix.Close(high)
 	}
 }
 
 func releaseClosedSocket(tcp *net.TCPConn) {
 	withDescriptor(tcp, func(fd int) {
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) // fails if there is none
-		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1)
 	})
 }
 

@@ -5,8 +5,10 @@ package client
 import (
 	"context"
 	"net"
+	"strings"
 	"time"
 
+	"github.com/curfew-proxy/curfew/internal/shell"
 	"github.com/curfew-proxy/curfew/internal/sshrefusal"
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
@@ -46,7 +48,7 @@ func awaitDelivery(ctx context.Context, conn net.Conn) {
 //
 // A reset keeps the program from taking the stream for complete. Clients of a framed protocol need none. It would make
 // their write fail, and they would never read why the connection has ended.
-func closeBroken(ctx context.Context, local *localConn, protocol string, why error) {
+func (a *Agent) closeBroken(ctx context.Context, local *localConn, protocol string, why error) {
 	defer local.Close()
 	if _, unexplained := why.(*brokenError); !unexplained { // the user waits for the reason
 		var cancel func()
@@ -55,8 +57,8 @@ func closeBroken(ctx context.Context, local *localConn, protocol string, why err
 	}
 	switch {
 	case protocol == "ssh" && !local.snapshot().answered:
-		_, _ = local.Conn.Write(sshRefusal(why)) // the program may be gone
-		discardInput(local.Conn, deliverTimeout) // ssh closes when it has read the reason
+		_, _ = local.Conn.Write(a.sshRefusal(why)) // the program may be gone
+		discardInput(local.Conn, deliverTimeout)   // ssh closes when it has read the reason
 	case programsFor(protocol).framed:
 		_ = local.CloseWrite()
 		discardInput(local.Conn, writePause) // unread input would cause a reset
@@ -78,4 +80,12 @@ func discardInput(local net.Conn, pause time.Duration) {
 	}
 }
 
-func sshRefusal(why error) []byte { return sshrefusal.Message("curfew: " + describe(why)) }
+// sshRefusal returns the message for an SSH client. If the user has several agents, its hint names this one.
+func (a *Agent) sshRefusal(why error) []byte {
+	text := "curfew: " + describe(why)
+	login := "curfew login " + shell.Quote(a.Address.String())
+	if len(KnownAgents(a.Store.home)) > 1 && !strings.Contains(text, login) {
+		text = strings.ReplaceAll(text, "curfew login", login)
+	}
+	return sshrefusal.Message(text)
+}

@@ -178,16 +178,15 @@ func (f *forwarder) accept(ctx context.Context, service api.Service, l net.Liste
 			time.Sleep(time.Second)
 			continue
 		}
+		checkOwner := ownerCheck(ctx, local, private)
 		f.working.Go(func() {
-			if private {
-				if err := checkOwner(local); err != nil {
-					resetNow(local)
-					if errors.Is(err, errNoSocket) { // such as a test whether the port is open: only for the log
-						err = errors.New(describe(err))
-					}
-					f.report(service.Name, err)
-					return
+			if err := checkOwner(); err != nil {
+				resetNow(local)
+				if errors.Is(err, errNoSocket) { // such as a test whether the port is open: only for the log
+					err = errors.New(describe(err))
 				}
+				f.report(service.Name, err)
+				return
 			}
 			if err := f.connect(ctx, service, local); err != nil && ctx.Err() == nil {
 				f.report(service.Name, err)
@@ -201,7 +200,7 @@ func (f *forwarder) connect(ctx context.Context, service api.Service, local net.
 	defer local.Close()
 	signedIn, err := f.agent.SignedIn()
 	if err != nil {
-		closeBroken(ctx, newLocalConn(local), service.Protocol, err)
+		f.agent.closeBroken(ctx, newLocalConn(local), service.Protocol, err)
 		return err
 	}
 	return newTunnel(signedIn, service, nil).serveOne(ctx, local, new(delivery))

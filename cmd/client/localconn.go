@@ -127,6 +127,6 @@ func (c *localConn) probe() {
 
 // closedByProgram reports whether the program is known to have ended its stream, or closed its socket.
 func (c *localConn) closedByProgram() bool {
-	peer, err := peerOf(c.Conn)
+	peer, err := peerOf(c.Conn)()
 	return c.snapshot().end == io.EOF || peer.closed || errors.Is(err, errNoSocket)
 }

@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -36,14 +38,23 @@ func loginAtTerminal(ctx context.Context, cfg StdioConfig, refusal error) error 
 		}
 		if !waited {
 			fmt.Fprintf(terminal, "curfew: %s\n", clean(refusal.Error()))
-			how := LoginConfig{Agent: cfg.Agent, OpenBrowser: cfg.Login, Progress: terminal}
-			how.Provider = cfg.Agent.lastProvider(ctx)
-			_, err = LoginForService(ctx, how, cfg.Service)
+			err = loginInPassing(ctx, cfg, terminal)
 		}
 		unlock()
 		return err
 	}
 	return ctx.Err()
+}
+
+// loginInPassing signs in, but keeps the default agent of the user's other commands.
+func loginInPassing(ctx context.Context, cfg StdioConfig, progress io.Writer) error {
+	path := filepath.Join(cfg.Agent.Store.home, currentFile)
+	current, unknown := os.ReadFile(path)
+	how := LoginConfig{Agent: cfg.Agent, Provider: cfg.Agent.lastProvider(ctx), OpenBrowser: cfg.Login, Progress: progress}
+	if _, err := LoginForService(ctx, how, cfg.Service); err != nil || unknown != nil {
+		return err
+	}
+	return writeFile(path, current)
 }
 
 // loginHelps reports whether a person's sign-in in a browser can lift a refusal.

@@ -3,10 +3,13 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
+
+	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -19,24 +22,41 @@ type peerSocket struct {
 	closed bool // the program has closed it
 }
 
-func peerOf(local net.Conn) (peerSocket, error) {
+// peerOf looks up the socket of a program at once, and leaves a slow search to result.
+func peerOf(local net.Conn) (result func() (peerSocket, error)) {
 	tcp, ok := local.(*net.TCPConn)
-	if !ok {
-		return peerSocket{}, errors.ErrUnsupported
+	if !ok || !ChecksOwner {
+		return func() (peerSocket, error) { return peerSocket{uid: uint32(os.Geteuid())}, nil }
 	}
+	defer releaseClosedSocket(tcp)
 	return socketOwner(tcp.RemoteAddr().(*net.TCPAddr).AddrPort(), tcp.LocalAddr().(*net.TCPAddr).AddrPort())
 }
 
-// checkOwner returns an error unless a program of this user has made a connection to a local port. If the owner cannot
-// be found, that is an error, too. Without ChecksOwner, it accepts all connections.
-func checkOwner(local net.Conn) error {
-	tcp, ok := local.(*net.TCPConn)
-	if !ok || !ChecksOwner {
-		return nil
+// ownerCheck returns a function that fails unless a program of this user has made a connection to a private port. If
+// the owner cannot be found, that is an error, too. Without ChecksOwner, it accepts all connections.
+//
+// Call it right after Accept, in that goroutine. A new one would wait behind the handshakes of earlier connections,
+// and the kernel soon forgets the owner of a closed socket.
+func ownerCheck(ctx context.Context, local net.Conn, private bool) func() error {
+	if !private {
+		return func() error { return nil }
 	}
+	lookUp := peerOf(local)
+	return func() error {
+		peer, err := lookUp()
+		err = judgeOwner(peer, err)
+		if err == nil && peer.closed {
+			_ = closedPace.Wait(ctx) // if ctx is done, the connection fails
+		}
+		return err
+	}
+}
+
+// closedPace spreads the handshakes for programs that have closed already. A burst would keep Accept from the processors.
+var closedPace = rate.NewLimiter(300, 1)
+
+func judgeOwner(peer peerSocket, err error) error {
 	const hint = "to serve other users and containers, start curfew with --allow-other-users"
-	peer, err := peerOf(tcp)
-	releaseClosedSocket(tcp)
 	switch {
 	case err != nil:
 		return &api.Error{Code: api.CodeForbidden, Cause: err, Hint: hint,

@@ -156,7 +156,7 @@ func TestClosedSocketKeepsItsOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if err := checkOwner(c); (err == nil) != served {
+		if err := ownerCheck(t.Context(), c, true)(); (err == nil) != served {
 			t.Errorf("uid %d: %v", uid, err)
 		}
 		_ = c.SetDeadline(time.Now().Add(kit.Patience))

@@ -17,13 +17,15 @@ import (
 // ChecksOwner says whether local ports can keep other users out on this system.
 const ChecksOwner = true
 
-// socketOwner returns the user of the TCP socket that is connected from one address to another.
-func socketOwner(from, to netip.AddrPort) (peerSocket, error) {
-	if peer, err := ownerByDiag(from, to); err == nil {
-		return peer, nil
+// socketOwner is peerOf for the TCP socket that is connected from one address to another.
+func socketOwner(from, to netip.AddrPort) (result func() (peerSocket, error)) {
+	peer, err := ownerByDiag(from, to)
+	return func() (peerSocket, error) {
+		if err != nil && !peer.closed {
+			peer.uid, err = ownerByProc(from, to) // slower, but some kernels and sandboxes lack sock_diag
+		}
+		return peer, err
 	}
-	uid, err := ownerByProc(from, to) // slower, but some kernels and sandboxes lack sock_diag
-	return peerSocket{uid: uid}, err
 }
 
 // diagID is struct inet_diag_sockid: see sock_diag(7).

@@ -5,7 +5,6 @@
 package client
 
 import (
-	"errors"
 	"net"
 	"net/netip"
 )
@@ -13,7 +12,7 @@ import (
 // ChecksOwner says whether local ports can keep other users out on this system.
 const ChecksOwner = false
 
-func socketOwner(_, _ netip.AddrPort) (peerSocket, error) { return peerSocket{}, errors.ErrUnsupported }
+func socketOwner(_, _ netip.AddrPort) func() (peerSocket, error) { return nil }
 
 func holdClosedSockets(net.Listener) {}
 

@@ -63,7 +63,7 @@ func ConnectStdio(ctx context.Context, cfg StdioConfig) error {
 		err = t.carry(ctx, conn, p)
 	}
 	if err != nil && ctx.Err() == nil && !p.answered.Load() {
-		p.refuseSSH(err)
+		p.refuseSSH(cfg.Agent.sshRefusal(err))
 	}
 	return err
 }
@@ -138,13 +138,13 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 }
 
 // refuseSSH tells an SSH client the reason. With ControlPersist, the user never sees our standard error.
-func (p *pipes) refuseSSH(why error) {
+func (p *pipes) refuseSSH(message []byte) {
 	told := make(chan struct{})
 	go func() {
 		defer close(told)
 		<-p.arrived
 		if sshrefusal.IsClient(p.first) {
-			_, _ = p.Writer.Write(sshRefusal(why))    // it may be gone
+			_, _ = p.Writer.Write(message)            // it may be gone
 			_, _ = p.Reader.Read(make([]byte, 8<<10)) // its offer of algorithms
 		}
 	}()

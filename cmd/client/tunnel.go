@@ -130,14 +130,13 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 			}
 			return fmt.Errorf("accept: %w", err)
 		}
+		checkOwner := ownerCheck(ctx, local, t.checksOwner(l))
 		open.Go(func() {
-			if t.checksOwner(l) {
-				if err := checkOwner(local); err != nil {
-					t.say(errors.New(describe(err)))
-					d.notServed(newLocalConn(local), err)
-					resetNow(local)
-					return
-				}
+			if err := checkOwner(); err != nil {
+				t.say(errors.New(describe(err)))
+				d.notServed(newLocalConn(local), err)
+				resetNow(local)
+				return
 			}
 			err := t.serveOne(ctx, local, d)
 			ended := new(EndedError)
@@ -163,7 +162,7 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 		defer cancel()
 		err = t.explain(explainCtx, err)
 		d.notServed(local, err)
-		closeBroken(ctx, local, t.protocol, err)
+		t.agent.closeBroken(ctx, local, t.protocol, err)
 		return err
 	}
 	carrying, stop := context.WithCancelCause(ctx)
@@ -181,7 +180,7 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 	}
 	d.finished(local, framed, err)
 	if err != nil && !stopped && ctx.Err() == nil {
-		closeBroken(carrying, local, t.protocol, err)
+		t.agent.closeBroken(carrying, local, t.protocol, err)
 	} else if err == nil && !stopped {
 		resetOnClose(socket, false)
 	}

@@ -76,16 +76,16 @@ func (a *app) sshHosts(agent *client.Agent, list []client.Access) ([]sshHost, er
 		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label(), ProxyCommand: connect}
 		if owner := owners[name]; owner != agent.Address {
 			h.Host = h.LongHost
-			a.warnf("the name %s leads to %s; for this agent, use: ssh %s", name, owner, h.LongHost)
+			a.warnf("the name %s is taken by %s; for this agent, use: ssh %s", name, owner, h.LongHost)
 		}
 		hosts = append(hosts, h)
 	}
 	home, err := client.Home()
 	unclaimed := slices.DeleteFunc(client.KnownAgents(home), func(other client.Address) bool {
-		return slices.Contains(slices.Collect(maps.Values(owners)), other)
+		return other == agent.Address || slices.Contains(slices.Collect(maps.Values(owners)), other)
 	})
-	if len(unclaimed) > 0 && len(hosts) > 0 { // earlier releases have not noted their names
-		a.warnf("you also use %s; if ~/.ssh/config has the same names for it, use the long names, such as %s",
+	if len(unclaimed) > 0 && len(hosts) > 0 { // the output of an earlier release can be in any file
+		a.warnf("you also use %s; if your SSH settings have the same names for it, use the long names, such as %s",
 			unclaimed[0], hosts[0].LongHost)
 	}
 	return hosts, err

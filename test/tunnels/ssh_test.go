@@ -3,6 +3,8 @@
 package tunnels
 
 import (
+	"errors"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -103,4 +105,23 @@ func TestTwoGatewaysWithTheSameNames(t *testing.T) {
 	for i := range ports {
 		l.expect(l.ssh(servers[i], ports[i], "true"), 255, "refused")
 	}
+}
+
+// An earlier release has written the SSH settings for production. Staging is the default agent.
+func TestSSHKeepsGatewaysApart(t *testing.T) {
+	t.Parallel()
+	server := peers.OpenSSH(t)
+	box := service("box", server.Addr, "protocol: ssh")
+	production, staging := newSite(t, box, ""), newSite(t, box, "")
+	l := newLaptop(t, production, nil)
+	earlier := "Host box\n    ProxyCommand curfew connect --agent " + production.Gateway + " --stdio box\n"
+	must(t, errors.Join(os.Mkdir(l.home+"/.ssh", 0o700), os.WriteFile(l.home+"/.ssh/config", []byte(earlier), 0o600)))
+	l.login(staging)
+	l.expect(l.curfew("ssh-config"), 0, "box is taken by "+production.Gateway)
+	l.expect(l.command("sh", "-c", "curfew ssh-config --agent "+production.Gateway+" > ~/config"), 0, "")
+
+	production.MustCurfew(t, "kill", "--subject", "alice")
+	l.expect(l.ssh(server, "-M", "-S", l.home+"/s", "-oControlPersist=60", "box", "true"), 255, "login "+production.Gateway)
+	l.expect(l.command("script", "-qec", l.ssh(server, "-n", "box", "echo", "hello").String(), "/dev/null"), 0, "hello")
+	l.expect(l.curfew("status"), 0, " at "+staging.Gateway)
 }
