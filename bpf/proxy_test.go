@@ -67,7 +67,8 @@ func proxyMain() error {
 		a, err := p.do(o)
 		if err != nil {
 			a.Err = err.Error()
-			for _, e := range []error{ErrGone, ErrNotGated, session.ErrTooMany, os.ErrExist, os.ErrDeadlineExceeded, unix.ECONNRESET, unix.ECONNABORTED, unix.EPERM, unix.EINVAL, unix.ECOMM} {
+			for _, e := range []error{ErrGone, ErrNotGated, session.ErrTooMany, os.ErrExist, os.ErrDeadlineExceeded,
+				unix.ECONNRESET, unix.ECONNABORTED, unix.EPERM, unix.EINVAL, unix.ECOMM} {
 				if errors.Is(err, e) {
 					a.Kind = e.Error()
 				}

@@ -75,8 +75,9 @@ func (c copied) broken() bool { return c.remote != nil && !errors.Is(c.remote, o
 // which also stops reads from it. An error of the agent's side has the reason if the session has ended. One of the
 // local side is a *localError.
 func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) error {
-	defer conn.NetConn().Close()                                                     // conn.Close would send close_notify
-	resetOnClose(conn, tcpstate.Known)                                               // otherwise awaitDelivery cannot wait, and only close_notify is missing
+	defer conn.NetConn().Close() // conn.Close would send close_notify
+	// Where awaitDelivery cannot wait, a reset would drop data. There, a cut stream only lacks its close_notify.
+	resetOnClose(conn, tcpstate.Known)
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // fails on a closed connection only
 	defer stop()
 	defer t.watchPause(conn)()

@@ -48,6 +48,7 @@ type delivery struct {
 	mu     sync.Mutex // guards the fields below
 	unseen error      // the first loss that the command could not notice
 	seen   error      // a loss that the command could notice; nil if it has connected again since
+	seenAt time.Time
 }
 
 // await returns when the program has gone, and the connection need not wait any longer: with errDelivered or
@@ -93,10 +94,12 @@ func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn)
 }
 
 // connected notes a new connection. The command may be trying again.
-func (d *delivery) connected() {
+func (d *delivery) connected(accepted time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.seen = nil
+	if !accepted.Before(d.seenAt) {
+		d.seen = nil
+	}
 }
 
 // notServed notes a connection that has failed before anything was read from it.
@@ -129,7 +132,7 @@ func (d *delivery) finished(local *localConn, framed bool, err error) {
 	if gone {
 		d.unseen = cmp.Or(d.unseen, err)
 	} else {
-		d.seen = err
+		d.seen, d.seenAt = err, time.Now()
 	}
 }
 

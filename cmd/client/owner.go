@@ -46,7 +46,9 @@ func ownerCheck(ctx context.Context, local net.Conn, private bool) func() error 
 		peer, err := lookUp()
 		err = judgeOwner(peer, err)
 		if err == nil && peer.closed {
-			_ = closedPace.Wait(ctx) // if ctx is done, the connection fails
+			ctx, cancel := context.WithTimeout(ctx, deliverTimeout)
+			defer cancel()
+			_ = closedPace.Wait(ctx) // returns at once if the queue is longer
 		}
 		return err
 	}

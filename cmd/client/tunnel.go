@@ -131,6 +131,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 			return fmt.Errorf("accept: %w", err)
 		}
 		checkOwner := ownerCheck(ctx, local, t.checksOwner(l))
+		accepted := time.Now()
 		open.Go(func() {
 			if err := checkOwner(); err != nil {
 				t.say(errors.New(describe(err)))
@@ -138,6 +139,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 				resetNow(local)
 				return
 			}
+			d.connected(accepted)
 			err := t.serveOne(ctx, local, d)
 			ended := new(EndedError)
 			switch {
@@ -153,7 +155,6 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 
 func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) error {
 	defer socket.Close()
-	d.connected()
 	local, framed := newLocalConn(socket), programsFor(t.protocol).framed
 	resetOnClose(socket, !framed)
 	conn, err := t.dialToCarry(ctx)

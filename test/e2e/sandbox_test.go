@@ -57,8 +57,9 @@ func TestSandboxFollowsLinksOfSystemFiles(t *testing.T) {
 	dir := publicDir(t)
 	upstream := strings.Replace(startEcho(t).addr, "127.0.0.1", "echo.test", 1)
 	a := harness.Start(t, harness.Config{
-		Services: fmt.Sprintf("  - {name: echo, upstream: '%s', allow: 'true', opa: {url: 'https://opa.test/v1/data/a/b'}}\n", upstream),
-		Wrapper:  []string{"env", "NO_PROXY=*", "unshare", "--mount", "sh", "-ec", linkedEtc, dir},
+		Services: fmt.Sprintf("  - {name: echo, upstream: '%s', allow: 'true', opa: {url: 'https://opa.test/v1/data/a/b'}}\n",
+			upstream),
+		Wrapper: []string{"env", "NO_PROXY=*", "unshare", "--mount", "sh", "-ec", linkedEtc, dir},
 	})
 	hosts := filepath.Join(dir, "names/hosts")
 	err := errors.Join(os.Remove(hosts), os.WriteFile(hosts, []byte("127.0.0.1 echo.test\n"), 0o644), os.Chmod(hosts, 0o644))

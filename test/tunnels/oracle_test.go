@@ -23,8 +23,11 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the seed of the first script")
-	duration  = flag.Duration("duration", 15*time.Second, "how long the oracle begins new scripts")
+	duration  = flag.Duration("duration", 0, "how long the oracle goes on after its first scripts")
 )
+
+// firstScripts is how many scripts each lane plays in any case. That takes about half a minute.
+const firstScripts = 10
 
 // lane plays one script at a time: by one way, to one kind of upstream, over a line of its own.
 type lane struct {
@@ -69,7 +72,8 @@ func newLanes(t *testing.T) (lanes []*lane) {
 func listen(t testing.TB) *net.TCPListener {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false)
-	l, err := config.Listen(t.Context(), "tcp", siteAddress(t))
+	must(t, addSiteIP())
+	l, err := config.Listen(t.Context(), "tcp", siteIP+":0")
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
 	return l.(*net.TCPListener)
@@ -123,7 +127,8 @@ func TestSameAsADirectConnection(t *testing.T) {
 	turns := make(chan struct{}, 8) // more scripts at once would starve other tests
 	for i, l := range lanes {
 		playing.Go(func() {
-			for seed, n := *firstSeed+uint64(i), 0; n == 0 || time.Now().Before(until); seed += uint64(len(lanes)) {
+			seed := *firstSeed + uint64(i)
+			for n := 0; n < firstScripts || time.Now().Before(until); seed += uint64(len(lanes)) {
 				s := newScript(seed)
 				if l.way == "stdio" && s.has(client, reset) {
 					continue

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -44,6 +45,8 @@ func Find(t testing.TB, patterns ...string) string {
 // socket meanwhile.
 func FreePort(t testing.TB) int {
 	t.Helper()
+	syscall.ForkLock.RLock() // a new process would keep the probe's listener open for a moment
+	defer syscall.ForkLock.RUnlock()
 	for range ports {
 		port := firstPort + int(lastPort.Add(1)%ports)
 		if l, err := net.Listen("tcp", fmt.Sprint(":", port)); err == nil {
