@@ -44,6 +44,10 @@ type AgentInfo struct {
 	// CA holds, in PEM, the authorities that issued the agent's certificate, up to the root. It is empty if the agent
 	// does not know the root.
 	CA string `json:"ca,omitempty"`
+	// Cluster is the same for all agents that share their sessions. It is empty for an agent without a cluster.
+	Cluster string `json:"cluster,omitempty"`
+	// SignInAt has the members at which people can sign in, if this one has no provider.
+	SignInAt []CatalogNode `json:"sign_in_at,omitempty"`
 }
 
 // ProviderInfo describes a configured OpenID provider.

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+// PathCatalog answers GET with a Catalog. It needs a live session. Agents of earlier releases have only PathServices.
+const PathCatalog = "/v1/catalog"
+
+// Catalog has the services of all nodes that a session may use, and says how to reach them.
+type Catalog struct {
+	Cluster  string           `json:"cluster,omitempty"` // as in AgentInfo
+	Node     string           `json:"node"`              // the name of the node that has answered
+	Nodes    []CatalogNode    `json:"nodes"`
+	Services []CatalogService `json:"services"`
+}
+
+// CatalogNode describes a member of the cluster to clients.
+type CatalogNode struct {
+	Name string `json:"name"`
+	// Address is the host:port of the node's url. Several nodes have the same one if it is that of a load balancer, or
+	// of the gateway at which people sign in. Direct reaches only this node.
+	Address string `json:"address"`
+	Direct  string `json:"direct,omitempty"`
+	// Fingerprint is that of the certificates which the node shows.
+	Fingerprint Fingerprint `json:"fingerprint"`
+	// Ready is false while the node is stopped, silent or draining.
+	Ready bool `json:"ready"`
+	// Providers and Machines name the ways to sign in at this node.
+	Providers []string `json:"providers,omitempty"`
+	Machines  []string `json:"machines,omitempty"`
+}
+
+// CatalogService is a service with the nodes that serve it. The name of a service that belongs to one node is
+// SERVICE.NODE. An Address without a host is on each of those nodes.
+type CatalogService struct {
+	Service
+	Nodes []string `json:"nodes"`
+}
