@@ -71,6 +71,22 @@ func (c *Cluster) Members() []Member {
 	return list
 }
 
+// Introduce adds a member that this node has only heard of, as Dead or Left, and looks for it from now on. It does
+// nothing if the member is known.
+func (c *Cluster) Introduce(p mesh.Peer, stopped bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.known[p.Name]; ok || p.Name == c.cfg.Name || c.cfg.Removed(p.Name) {
+		return
+	}
+	k := known{addr: p.Addr, state: Dead, since: c.started}
+	if stopped {
+		k.state = Left
+	}
+	c.known[p.Name] = k
+	wake(c.changed)
+}
+
 // Forget removes a member from the list.
 func (c *Cluster) Forget(name string) {
 	c.mu.Lock()

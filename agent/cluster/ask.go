@@ -27,6 +27,7 @@ const (
 
 	askConnections byte = 10 // return live connections
 	askUnstored    byte = 11 // return why an order could not be stored
+	askRecords     byte = 12 // take, compare and return records of members
 )
 
 const (
@@ -66,6 +67,8 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 		return n.cfg.AppKey()
 	case askMembers:
 		return n.answerMembers(body)
+	case askRecords:
+		return n.answerRecords(body)
 	case askUnstored:
 		return n.answerUnstored(body)
 	case askRemove:

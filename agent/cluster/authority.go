@@ -11,6 +11,8 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -59,6 +61,9 @@ func join(ctx context.Context, with joinFunc, token pki.Token, dir string) error
 	defer cancel()
 	err := with(ctx, token, dialJoin, func(authority, addr string) error {
 		if err := NoteBehind(dir); err != nil {
+			return err
+		}
+		if err := os.RemoveAll(filepath.Join(dir, recordsFile)); err != nil {
 			return err
 		}
 		return writePeers(dir, []peer{{ID: authority, Addr: addr}}) // through it the node finds the others
@@ -226,6 +231,16 @@ func (n *Node) promote(ctx context.Context, text string) error {
 
 // reset makes a new root, which no other node knows.
 func (n *Node) reset() error {
+	if err := n.replaceRoot(); err != nil {
+		return err
+	}
+	n.Publish()
+	return n.members.Update()
+}
+
+func (n *Node) replaceRoot() error {
+	n.resetting.Lock()
+	defer n.resetting.Unlock()
 	if err := n.cfg.Identity.NewRoot(); err != nil {
 		return err
 	}
@@ -234,7 +249,10 @@ func (n *Node) reset() error {
 			n.forget(m.Name)
 		}
 	}
-	return n.members.Update()
+	n.signing.Lock()
+	defer n.signing.Unlock()
+	n.records.drop(n.self()) // it has a certificate of the old root
+	return nil
 }
 
 // AskAuthority sends a request of pki.Identity.Renew to an authority. It tries the authorities in random order, because a compromised

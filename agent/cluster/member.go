@@ -36,7 +36,8 @@ const recalledBound = 10 * time.Millisecond
 
 // meta describes a node to all others, in at most gossip.MaxMeta bytes.
 type meta struct {
-	Locks bool `json:"locks,omitempty"` // it knows locks, and the authentication after an end
+	Locks   bool `json:"locks,omitempty"`   // it knows locks, and the authentication after an end
+	Records bool `json:"records,omitempty"` // it knows the records of members
 
 	Name      string `json:"n"`
 	Version   string `json:"v"`
@@ -44,7 +45,7 @@ type meta struct {
 }
 
 func (n *Node) meta() []byte {
-	body, _ := json.Marshal(meta{Locks: true, Name: n.cfg.Name,
+	body, _ := json.Marshal(meta{Locks: true, Records: true, Name: n.cfg.Name,
 		Version: n.cfg.Version[:min(len(n.cfg.Version), 100)], Authority: n.cfg.Identity.Status().Authority}) // never fails
 	return body
 }
@@ -104,16 +105,13 @@ func (n *Node) membersChanged() {
 		n.cfg.Event(api.Event{Type: api.EventNode, Detail: fmt.Sprintf("node %s at %s is %s", n.nameOf(m.Name), m.Addr, m.State)})
 	}
 	n.engine.MembersChanged()
+	n.offersChanged()
 }
 
 // mayAnswer reports whether a member is worth asking. Each upgrade makes a member suspect for a moment.
 func mayAnswer(s replication.MemberState) bool {
 	return s == replication.Alive || s == replication.Suspect
 }
-
-// absentMemory is how long this node remembers a dead or stopped member. After that time all sessions that the
-// member knows have expired.
-const absentMemory = session.MaxLifetime
 
 // tidy calls forgetGone every hour, until ctx is done.
 func (n *Node) tidy(ctx context.Context) error {
@@ -125,21 +123,16 @@ func (n *Node) tidy(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		n.forgetGone(time.Now())
+		n.forgetGone()
 	}
 }
 
-// forgetGone forgets old removals, members that have been absent for long, and the names of nodes that are no members.
-func (n *Node) forgetGone(now time.Time) {
+// forgetGone forgets old removals, and the names of nodes that are no members.
+func (n *Node) forgetGone() {
 	if err := n.cfg.Identity.Expire(); err != nil {
 		n.cfg.Log.Error("old removals not deleted", "error", err)
 	}
 	members := n.members.Members()
-	for _, m := range members {
-		if m.Name != n.self() && (m.State == gossip.Left || m.State == gossip.Dead) && now.Sub(m.Since) > absentMemory {
-			n.forget(m.Name)
-		}
-	}
 	n.namesMu.Lock()
 	defer n.namesMu.Unlock()
 	maps.DeleteFunc(n.names, func(id, _ string) bool {
@@ -149,6 +142,7 @@ func (n *Node) forgetGone(now time.Time) {
 
 // forget forgets a node.
 func (n *Node) forget(id string) {
+	n.records.drop(id)
 	n.members.Forget(id)
 	n.engine.Forget(id)
 	n.namesMu.Lock()

@@ -7,6 +7,7 @@
 //	authority.go  tokens, and changes of the membership
 //	removal.go    removals, also of this node
 //	member.go     names and metadata of members
+//	record.go     what a member says about itself; records.go stores that, publish.go and exchange.go spread it
 //	view.go       the list of nodes for operators
 //	kill.go       kills on all nodes
 //	confirm.go    whether all members have stored an end
@@ -45,8 +46,8 @@ const (
 	leaveTimeout = 2 * time.Second
 )
 
-// Config is what a Node needs. All fields are required but Seeds, StartAlone, ServeRemoved, SCIM and Carrier.
-// Functions are called from many goroutines, and not before Run.
+// Config is what a Node needs. All fields are required but Seeds, StartAlone, ServeRemoved, SCIM, Offer,
+// OffersChanged and Carrier. Functions are called from many goroutines, and not before Run.
 type Config struct {
 	Name, Version string
 	Dir           string // for the file with the other members; only this node may use it
@@ -84,6 +85,11 @@ type Config struct {
 	// SCIM answers AskSCIM of another node.
 	SCIM func(request []byte) ([]byte, error)
 
+	// Offer returns what this node publishes to all members: at most MaxOffer bytes. See Node.Publish.
+	Offer func() []byte
+	// OffersChanged is called when the result of Node.Offers may have changed. It must not block.
+	OffersChanged func()
+
 	StrictAfter    func() time.Duration
 	StrictServices func() []string
 
@@ -112,6 +118,13 @@ type Node struct {
 	duplicateBy atomic.Pointer[string] // the member that has refused this node as a duplicate, or nil
 	refusing    chan struct{}          // has room for one: duplicateBy has changed
 
+	records         *records
+	recordsCompared atomic.Int64  // the session.Instant of the last comparison
+	publishing      chan struct{} // has room for one: the record of this node may have changed
+	signing         sync.Mutex    // held while that record is made
+	resetting       sync.RWMutex  // keeps the members of the old cluster out of the new one
+	stopping        atomic.Bool   // Leave was called
+
 	// For upgrades.
 	standing  Standing      // of the old process
 	rejoined  chan struct{} // closed when AwaitMembers has returned; nil without an old process
@@ -123,6 +136,8 @@ type Node struct {
 	members    *gossip.Cluster
 	engine     *replication.Engine
 	advertised netip.AddrPort
+
+	opened atomic.Bool // the fields above are set
 
 	namesMu sync.Mutex
 	names   map[string]string // of nodes, by ID
@@ -140,7 +155,8 @@ func NewTimebase(id, bootID string, clock session.Clock) *replication.Timebase {
 
 // New returns a Node. Call Join to use the network.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, names: map[string]string{}, refusing: make(chan struct{}, 1)}
+	n := &Node{cfg: cfg, names: map[string]string{}, refusing: make(chan struct{}, 1),
+		records: newRecords(cfg.Dir), publishing: make(chan struct{}, 1)}
 	n.strict = newStrict(strictConfig{
 		after: cfg.StrictAfter, services: cfg.StrictServices, changed: n.suspended,
 		cut: func(ctx context.Context, services []string, reason session.Reason) {
@@ -180,6 +196,11 @@ func (n *Node) open() (err error) {
 	if err != nil {
 		return err
 	}
+	stored, err := n.records.read()
+	if err != nil {
+		n.cfg.Log.Error("records of the members not read: other nodes have them, too", "error", err)
+	}
+	n.learnRecords(stored)
 	var others []string
 	for _, p := range remembered {
 		if !n.IsRemoved(p.Name) {
@@ -192,11 +213,12 @@ func (n *Node) open() (err error) {
 		Peers:   others,
 		Alone:   n.startsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved || n.standing.Ready,
 		Outcome: n.cfg.Outcome, Resolve: n.resolve, Answer: n.answer, Documents: n.documents, Document: n.document,
-		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady,
+		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady, Comparing: n.comparing,
 		Count: func(name string, by int) { n.cfg.Count("engine", name, by) }, Log: n.cfg.Log,
 	})
 	if err == nil {
 		n.engine.MembersChanged() // a kill may come before Run, and must name the stopped members
+		n.opened.Store(true)
 	}
 	return err
 }
@@ -251,8 +273,10 @@ func (m membership) Members() []replication.Member {
 
 // Run serves until ctx is done.
 func (n *Node) Run(ctx context.Context) error {
+	n.offersChanged() // the stored ones
 	group, ctx := errgroup.WithContext(ctx)
-	for _, part := range []func(context.Context) error{n.carrier.Run, n.members.Run, n.engine.Run, n.strict.Run, n.watchRemoval, n.tidy} {
+	for _, part := range []func(context.Context) error{n.carrier.Run, n.members.Run, n.engine.Run, n.strict.Run,
+		n.watchRemoval, n.tidy, n.publish, n.storeRecords} {
 		group.Go(func() error { return part(ctx) })
 	}
 	return group.Wait()
@@ -261,6 +285,8 @@ func (n *Node) Run(ctx context.Context) error {
 // Leave tells the other nodes that this node stops.
 func (n *Node) Leave() {
 	n.cfg.Table.PublishActivity()
+	n.stopping.Store(true)
+	n.Publish()
 	if err := n.members.Leave(leaveTimeout); err != nil {
 		n.cfg.Log.Warn("other nodes may not know that this node stops", "error", err)
 	}

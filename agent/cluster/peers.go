@@ -27,19 +27,32 @@ type peer struct {
 	Stopped bool `json:"stopped,omitempty"`
 }
 
-// remembered returns the members in the file: those that were stopped, and all others.
-func (n *Node) remembered() (others, stopped []mesh.Peer, err error) {
-	path := filepath.Join(n.cfg.Dir, peersFile)
+// WasMember reports whether the cluster directory of a node lists other members.
+func WasMember(dir string) (bool, error) {
+	stored, err := readPeers(dir)
+	return len(stored) > 0, err
+}
+
+func readPeers(dir string) (stored []peer, err error) {
+	path := filepath.Join(dir, peersFile)
 	body, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil, nil
+		return nil, nil
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	var stored []peer
 	if err := json.Unmarshal(body, &stored); err != nil {
-		return nil, nil, fmt.Errorf("%s: %w; if the cluster's other nodes are seeds, the file may be deleted", path, err)
+		return nil, fmt.Errorf("%s: %w; if the cluster's other nodes are seeds, the file may be deleted", path, err)
+	}
+	return stored, nil
+}
+
+// remembered returns the members in the file: those that were stopped, and all others.
+func (n *Node) remembered() (others, stopped []mesh.Peer, err error) {
+	stored, err := readPeers(n.cfg.Dir)
+	if err != nil {
+		return nil, nil, err
 	}
 	for _, p := range stored {
 		list := &others

@@ -14,13 +14,14 @@ import (
 // MaxAnswer is the maximum length of the result of Config.Answer, in bytes.
 const MaxAnswer = maxChunk
 
-// Ask calls Config.Answer of another node, and returns the answer. The request may have 60 KiB. Ask waits for at most 10 seconds.
+// Ask calls Config.Answer of another node, and returns the answer. The request may be as long as an answer, but
+// earlier releases take only 60 KiB. Ask waits for at most 10 seconds.
 func (e *Engine) Ask(ctx context.Context, node string, request []byte) ([]byte, error) {
 	p := e.peer(node)
 	if p == nil {
 		return nil, fmt.Errorf("ask %q: %w", node, errNobody)
 	}
-	if len(request) > maxOpaque {
+	if len(request) > maxChunk {
 		return nil, fmt.Errorf("ask %s: %w", node, errTooLong)
 	}
 	reply := &wire.Opaque{}
@@ -38,7 +39,7 @@ func (e *Engine) serveAsk(ctx context.Context, p *peer, body []byte) (proto.Mess
 	if err := decode(body, m); err != nil {
 		return nil, err
 	}
-	if len(m.Data) > maxOpaque {
+	if len(m.Data) > maxChunk {
 		return nil, fmt.Errorf("request: %w", errTooLong)
 	}
 	answer, err := e.cfg.Answer(ctx, p.name, m.Data)

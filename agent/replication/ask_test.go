@@ -27,7 +27,7 @@ func TestAsk(t *testing.T) {
 		if got, err := e.Ask(t.Context(), "n2", []byte("this")); err != nil || string(got) != "n0 asked this" {
 			t.Errorf("%q, %v", got, err)
 		}
-		for _, bad := range []string{"no", "long", string(bytes.Repeat([]byte("x"), maxOpaque+1))} {
+		for _, bad := range []string{"no", "long", string(bytes.Repeat([]byte("x"), maxChunk+1))} {
 			if got, err := e.Ask(t.Context(), "n2", []byte(bad)); err == nil {
 				t.Errorf("%.10s: %d bytes", bad, len(got))
 			}

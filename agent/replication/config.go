@@ -63,8 +63,8 @@ type Outcome struct {
 	Statements session.Statements // that were running on the connections
 }
 
-// Config configures an Engine. Only Peers and Alone are optional. The engine calls the functions without locks. They must not
-// block, unless their comments allow it.
+// Config configures an Engine. Only Peers, Alone and Comparing are optional. The engine calls the functions without
+// locks. They must not block, unless their comments allow it.
 type Config struct {
 	Clock      session.Clock
 	Timebase   *Timebase // knows this node's Origin
@@ -88,6 +88,10 @@ type Config struct {
 	// also known and forged ones. It may block.
 	Documents func() []Document
 	Document  func(from string, d Document) error
+
+	// Comparing is called before each comparison with a node, which fails with its error. It may block. Due is false for
+	// the regular comparisons with random nodes.
+	Comparing func(ctx context.Context, node string, due bool) error
 
 	// OnSkew is called when the wall clocks of this node and another differ by more than a second, and when that is over.
 	// OnMajority is called when a majority stops answering, and when it answers again. OnReady is called once.

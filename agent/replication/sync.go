@@ -96,9 +96,18 @@ func (e *Engine) partner(now session.Instant, any bool) (partner *peer, next ses
 // syncWith compares sessions with a peer. The timeout is for its first answer.
 func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 	p.mu.Lock()
+	due := p.appeared
 	p.appeared = false // before the comparison, because it can be set again meanwhile
 	p.mu.Unlock()
-	err := e.round(ctx, p, timeout)
+	var err error
+	if e.cfg.Comparing != nil {
+		first, cancel := context.WithTimeout(ctx, timeout)
+		err = e.cfg.Comparing(first, p.name, due)
+		cancel()
+	}
+	if err == nil {
+		err = e.round(ctx, p, timeout)
+	}
 	now := e.cfg.Clock.Boot()
 	switch {
 	case err == nil:

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/curfew-proxy/curfew/gossip/pki"
+)
+
+// MaxOffer is the largest result of Config.Offer, in bytes.
+const MaxOffer = 256 << 10
+
+// maxRecord limits a record, in bytes. Each member has one, and only authorities make members.
+const maxRecord = 2 * MaxOffer
+
+// claims is what a member says about itself.
+type claims struct {
+	Version int64  `json:"version"`
+	Name    string `json:"name"`
+	Addr    string `json:"addr"`
+	Offer   []byte `json:"offer,omitempty"`
+	Stopped bool   `json:"stopped,omitempty"` // in order
+}
+
+// sealed is a record on the disk and between nodes. Its data are claims.
+type sealed struct {
+	pki.Statement
+}
+
+// record has the verified claims of a member. It is never modified.
+type record struct {
+	claims
+	id     string
+	stamp  stamp
+	sealed sealed
+}
+
+// stamp orders the records of one member. The zero stamp stands for no record.
+type stamp struct {
+	Version int64  `json:"v"`
+	Hash    uint64 `json:"h"` // a restored node can use a version twice
+}
+
+func (s stamp) after(other stamp) bool {
+	return cmp.Or(cmp.Compare(s.Version, other.Version), cmp.Compare(s.Hash, other.Hash)) > 0
+}
+
+// seal makes a record of this node.
+func seal(identity *pki.Identity, c claims) (record, error) {
+	data, _ := json.Marshal(c) // strings and numbers: never fails
+	signed, err := identity.SignStatement(data)
+	if err != nil {
+		return record{}, err
+	}
+	return sealed{Statement: signed}.open(identity)
+}
+
+// open verifies a record.
+func (s sealed) open(identity *pki.Identity) (r record, err error) {
+	if s.size() > maxRecord {
+		return r, fmt.Errorf("a record of %d bytes: at most %d are allowed", s.size(), maxRecord)
+	}
+	if r.id, err = identity.Author(s.Statement); err != nil {
+		return r, err
+	}
+	if err := json.Unmarshal(s.Data, &r.claims); err != nil {
+		return r, err
+	}
+	if r.Version <= 0 || len(r.Offer) > MaxOffer || !isAddress(r.Addr) {
+		return r, errors.New("a record with an invalid version, offer or address")
+	}
+	sum := sha256.Sum256(s.Data)
+	r.sealed, r.stamp = s, stamp{Version: r.Version, Hash: binary.BigEndian.Uint64(sum[:])}
+	return r, nil
+}
+
+func (s sealed) size() int { return len(s.Data) + len(s.Certificate) + len(s.Signature) }
+
+func isAddress(text string) bool {
+	_, err := netip.ParseAddrPort(text)
+	return err == nil && len(text) <= 100 // a zone can have any length
+}

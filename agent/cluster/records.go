@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
+)
+
+// recordsFile has the records of all members, this node included.
+const recordsFile = "records.json"
+
+// storeSpacing is the shortest time between two writes for which nobody waits.
+const storeSpacing = time.Second
+
+// records has the latest record of each member. It is safe for concurrent use.
+type records struct {
+	path    string
+	changed chan struct{} // has room for one
+
+	writing sync.Mutex // held for the whole of store
+	stored  int        // the changes that are on the disk
+
+	mu      sync.Mutex
+	byID    map[string]record
+	changes int
+}
+
+func newRecords(dir string) *records {
+	return &records{path: filepath.Join(dir, recordsFile), changed: make(chan struct{}, 1), byID: map[string]record{}}
+}
+
+// get returns the zero record for a member without one.
+func (s *records) get(id string) record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.byID[id]
+}
+
+// put keeps a record if it is the latest of its member, and reports that.
+func (s *records) put(r record) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !r.stamp.after(s.byID[r.id].stamp) {
+		return false
+	}
+	s.byID[r.id] = r
+	s.changes++
+	wake(s.changed)
+	return true
+}
+
+func (s *records) drop(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.byID, id)
+	s.changes++
+	wake(s.changed)
+}
+
+// read returns the content of the file.
+func (s *records) read() (list []sealed, err error) {
+	body, err := os.ReadFile(s.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(body, &list)
+	}
+	return list, err
+}
+
+// store returns when all earlier changes are on the disk.
+func (s *records) store() error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	s.mu.Lock()
+	all, changes := maps.Clone(s.byID), s.changes
+	s.mu.Unlock()
+	if changes == s.stored {
+		return nil
+	}
+	var list []sealed
+	for _, r := range all {
+		list = append(list, r.sealed)
+	}
+	body, _ := json.Marshal(list) // bytes: never fails
+	if err := atomicfile.Write(s.path, body); err != nil {
+		return err
+	}
+	s.stored = changes
+	return nil
+}
+
+// storeRecords writes the records after changes, and when ctx is done.
+func (n *Node) storeRecords(ctx context.Context) error {
+	for last := false; !last; {
+		select {
+		case <-ctx.Done():
+			last = true
+		case <-n.records.changed:
+		}
+		if err := n.records.store(); err != nil {
+			n.cfg.Log.Error("records of the members not stored", "error", err)
+		}
+		pause(ctx, storeSpacing)
+	}
+	return nil
+}
+
+// pause waits for a time, or until ctx is done.
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+func wake(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
