@@ -43,7 +43,7 @@ func (c *conn) destination() netip.AddrPort {
 	if c.via != nil && !c.unnamed() {
 		return c.via.destination
 	}
-	return c.client.LocalAddr().(*net.TCPAddr).AddrPort()
+	return c.local
 }
 
 // readHeader reads the PROXY header of a balancer, if there is one. It then exchanges the connection's slot for one

@@ -66,7 +66,7 @@ func (c *conn) serveBrowser(conn *tls.Conn) {
 func (b *browser) snapshot() *conn {
 	b.state.Lock()
 	defer b.state.Unlock()
-	return &conn{proxy: b.proxy, id: b.id, source: b.source, via: b.via, client: b.client,
+	return &conn{proxy: b.proxy, id: b.id, source: b.source, via: b.via, local: b.local, client: b.client,
 		service: b.service, session: b.session, since: b.since, decision: b.decision, record: b.record}
 }
 

@@ -152,7 +152,7 @@ func (r *relay) runCancel(cancel wire.Cancel, server wire.Server) (cancelled int
 
 // dialSameServer opens another connection to the address of c's upstream. Its name could lead to another server.
 func (c *conn) dialSameServer(ctx context.Context) (wire.Conn, error) {
-	return c.dialAside(ctx, &c.service.Upstream, c.upstream.RemoteAddr().String(), &c.owner)
+	return c.dialAside(ctx, &c.service.Upstream, c.server.String(), &c.owner)
 }
 
 // publish adds the name by which a client cancels statements of c to Proxy.names, until c ends. Call it at most once.

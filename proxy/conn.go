@@ -30,8 +30,9 @@ type conn struct {
 	id     uint64
 	source netip.AddrPort // of the client; behind a balancer, it is not the peer of the socket
 	via    *balanced      // nil unless the peer is a trusted balancer
-	client *net.TCPConn
-	sock   *socket // client's
+	local  netip.AddrPort // of the client's socket
+	client *net.TCPConn   // see detached
+	sock   *socket        // client's
 
 	// The goroutine that serves the connection sets each of these once. For a browser, browser.state guards them.
 	service    *service
@@ -53,13 +54,14 @@ type conn struct {
 	forwarding atomic.Bool  // a client's cancel request for it is being forwarded
 
 	mu       sync.Mutex
-	upstream *net.TCPConn // nil until dialled
-	flow     *flow        // owns both sockets; or nil
-	pumps    *relay       // relays with two goroutines; or nil
-	cancel   func()       // cancels the present dial, or nil
-	cause    *cause       // why it was aborted, or nil
-	started  *relay       // nil until the relay begins
-	browser  bool         // package web relays it
+	upstream *net.TCPConn   // nil until dialled
+	server   netip.AddrPort // the peer of upstream
+	flow     *flow          // owns both sockets; or nil
+	pumps    *relay         // relays with two goroutines; or nil
+	cancel   func()         // cancels the present dial, or nil
+	cause    *cause         // why it was aborted, or nil
+	started  *relay         // nil until the relay begins
+	browser  bool           // package web relays it
 }
 
 // owner names the session and the user of a connection.
@@ -87,6 +89,7 @@ var (
 // accepted serves a new connection of a listener.
 func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 	c := &conn{proxy: p, id: p.lastID.Add(1), client: tcp, service: b.service, since: p.cfg.Clock.Boot()}
+	c.local = addrPortOf(tcp.LocalAddr())
 	c.source = tcp.RemoteAddr().(*net.TCPAddr).AddrPort()
 	c.source = netip.AddrPortFrom(c.source.Addr().Unmap(), c.source.Port())
 	p.live.add(c)
@@ -326,7 +329,8 @@ func (c *conn) dialing(ctx context.Context, timeout time.Duration) (context.Cont
 func (c *conn) dialled(tcp *net.TCPConn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.upstream, c.cancel = tcp, nil; c.cause != nil {
+	c.upstream, c.server, c.cancel = tcp, addrPortOf(tcp.RemoteAddr()), nil
+	if c.cause != nil {
 		reset(tcp)
 	}
 }

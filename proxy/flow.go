@@ -5,6 +5,7 @@ package proxy
 import (
 	"io"
 	"net"
+	"net/netip"
 	"sync"
 	"unsafe"
 
@@ -147,7 +148,8 @@ func (f *flow) socketError(i int) error {
 
 // endError describes the error of a system call on end i.
 func (f *flow) endError(i int, op string, err error) error {
-	return &legError{f.ends[i].leg, opError([]*net.TCPConn{f.client, f.upstream}[i], op, err)}
+	peer := net.TCPAddrFromAddrPort([...]netip.AddrPort{f.source, f.server}[i])
+	return &legError{f.ends[i].leg, &net.OpError{Op: op, Net: "tcp", Addr: peer, Err: err}}
 }
 
 // read moves one chunk from end i to the other.

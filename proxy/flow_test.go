@@ -78,9 +78,9 @@ func TestStalledDestroy(t *testing.T) {
 				r := w.rig(t, endless(failed))
 				c := w.open(r)
 				stall(t, r)
-				victim := r.proxy.live.snapshot()[0].client
+				victim := r.lastSocket(clientEnd)
 				if end == "upstream" {
-					victim = r.proxy.live.snapshot()[0].upstream
+					victim = r.lastSocket(upstreamEnd)
 				}
 				destroy(t, victim)
 				<-failed

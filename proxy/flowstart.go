@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"io"
+	"net"
 
 	"golang.org/x/sys/unix"
 
@@ -20,6 +21,9 @@ func startFlow(l *loop, r *relay) error {
 	f.begin()
 	return nil
 }
+
+// detached takes the place of the closed sockets of a flow, which would keep a tenth of its memory. Its methods fail.
+var detached = new(net.TCPConn)
 
 // detach moves both sockets from the poller of Go to f.
 func (c *conn) detach(f *flow) error {
@@ -43,6 +47,7 @@ func (c *conn) detach(f *flow) error {
 	c.client.Close()
 	c.upstream.Close()
 	c.flow, c.sock = f, nil
+	c.client, c.upstream = detached, detached
 	for _, e := range f.ends { // the legs no longer read or write by themselves
 		if e.tls != nil {
 			e.tls.sock = nil

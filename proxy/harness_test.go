@@ -36,6 +36,8 @@ const patience = 20 * time.Second // bounds waits that end at once unless someth
 
 // fakes stands in for the agent: sessions, policy, gate, observer and clock.
 type fakes struct {
+	last [2]*net.TCPConn // the sockets of the last registration, by end
+
 	mu       sync.Mutex
 	byKey    map[session.Key]session.Session
 	byAddr   map[netip.Addr]session.Session
@@ -121,6 +123,7 @@ func (f *fakes) Register(c *session.Connection, client, upstream *net.TCPConn) (
 	if client == nil || upstream == nil {
 		return nil, errors.New("a socket is missing")
 	}
+	f.last = [2]*net.TCPConn{client, upstream}
 	if c.Since == 0 || c.Since > f.Boot() {
 		return nil, errors.New("it does not say since when policy is known")
 	}
@@ -434,4 +437,10 @@ func openFiles(t testing.TB) map[string]string {
 		}
 	}
 	return files
+}
+
+func (f *fakes) lastSocket(end int) *net.TCPConn {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.last[end]
 }

@@ -229,9 +229,9 @@ func TestDestroyed(t *testing.T) {
 				c := w.open(r)
 				roundTrip(t, c)
 				_, relayed, _ := r.events()
-				victim := r.proxy.live.snapshot()[0].client
+				victim := r.lastSocket(clientEnd)
 				if leg == "upstream" {
-					victim = r.proxy.live.snapshot()[0].upstream
+					victim = r.lastSocket(upstreamEnd)
 				}
 				destroy(t, victim)
 				if _, err := c.Read(make([]byte, 1)); err == nil {
@@ -263,7 +263,7 @@ func TestServiceLimitReason(t *testing.T) {
 	roundTrip(t, r.dial("db"))
 	_, relayed, _ := r.events()
 	kit.Eventually(t, "the limit", func() bool { return r.Boot() >= relayed[0].Connection.Deadline })
-	destroy(t, r.proxy.live.snapshot()[0].client)
+	destroy(t, r.lastSocket(clientEnd))
 	r.wantRelease(1, session.ReasonServiceLimit)
 }
 

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"io"
 	"net"
+	"net/netip"
 	"sync"
 	"syscall"
 
@@ -198,4 +199,9 @@ func consume(bufs [][]byte, n int) [][]byte {
 
 func opError(tcp *net.TCPConn, op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: tcp.LocalAddr(), Addr: tcp.RemoteAddr(), Err: err}
+}
+
+func addrPortOf(a net.Addr) netip.AddrPort {
+	tcp, _ := a.(*net.TCPAddr) // nil has the zero value
+	return tcp.AddrPort()
 }
