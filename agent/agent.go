@@ -15,10 +15,13 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 
+	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/internal/privileged"
 )
 
@@ -50,4 +53,12 @@ func Resuming() bool { return privileged.Resuming() }
 // BPF programs without attaching them. The agent reads the result from out. It changes nothing.
 func CheckUpgrade(o Options, in io.Reader, out io.Writer) error {
 	return privileged.CheckUpgrade(privileged.Options(o), in, out)
+}
+
+// ProxyExitCode returns the status with which the process must exit after an error of RunProxy.
+func ProxyExitCode(err error) int {
+	if errors.Is(err, cluster.ErrUnresolved) {
+		return enforcer.ExitTryAgain
+	}
+	return 1
 }

@@ -26,6 +26,7 @@ type certificates struct {
 	node    *pki.Identity
 	kept    *tls.Certificate // the gateway's certificate from the first release, or nil
 	gateway servercert.Source
+	newRoot bool // the node had no certificate at its start, and has joined no cluster
 }
 
 // openNode opens this node's key and certificates. A node that has none joins a cluster by its token. Without a
@@ -46,18 +47,15 @@ func (c *certificates) openNode(ctx context.Context) error {
 			return err
 		}
 	}
-	if c.initial.Cluster.Enabled() {
-		err := cluster.Enrol(ctx, cluster.Enrolment{Identity: c.node, Dir: dir, Advertise: c.initial.Cluster.Advertise,
-			Host: c.initial.Host, Token: c.initial.Join, Log: c.log})
-		if err != nil {
-			return err
-		}
+	if err := c.enrol(ctx, dir); err != nil {
+		return err
 	}
 	if c.node.Cluster() == "" {
 		if err := legacy.CheckNewCluster(c.initial.State); err != nil && c.initial.Cluster.Enabled() {
 			return err
 		}
 		c.log.Info("new root certificate made", "name", c.initial.Name)
+		c.newRoot = true
 		return c.node.NewRoot()
 	}
 	if !c.usesIssued() || c.node.Gateway() != nil {
@@ -101,13 +99,14 @@ const (
 )
 
 // renew renews the certificates of this node that are due, and uses the new ones, until ctx is done.
-func (c *certificates) renew(ctx context.Context, node *cluster.Node, m *metrics.Metrics) error {
+func (c *certificates) renew(ctx context.Context, node *cluster.Node, m *metrics.Metrics, publish func()) error {
 	var warned time.Time
 	renew := time.After(renewRetry)
 	for {
 		changed := c.node.Changed()
-		if c.usesIssued() {
+		if c.usesIssued() && !c.node.Gateway().Leaf.Equal(c.gateway.Chain()[0]) {
 			c.gateway.Use(c.node.Gateway())
+			publish()
 		}
 		select {
 		case <-ctx.Done():

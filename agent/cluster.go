@@ -55,7 +55,7 @@ func (p *sessionParts) clusterControl() control.Cluster {
 	if p.cluster == nil {
 		return nil
 	}
-	return p.cluster
+	return comparedCluster{p.cluster, p.fleet}
 }
 
 // outcome implements cluster.Config.Outcome. It waits until the connections of sessions that another node has killed are

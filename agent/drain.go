@@ -50,6 +50,7 @@ func (p *proxyProcess) orderDrain(req api.DrainRequest, by api.Caller) (api.Drai
 		order, change = nil, "no longer drains"
 	}
 	if p.draining.set(order) {
+		p.fleet.publish()
 		p.log.Info("drain changed", "draining", !req.Undo, "by", by.Name)
 		p.audit.ClusterChanged(by, "node "+p.initial.Name+" "+change)
 	}

@@ -37,6 +37,8 @@ func (p *proxyProcess) whyNotReady() string {
 		return "draining"
 	case refusal == session.ReasonRemoved || p.cluster.Removal() != nil: // also with serve_removed: it misses kills
 		return "removed"
+	case p.cluster.Waiting() != nil:
+		return "waiting to join"
 	case refusal == session.ReasonNotReady:
 		return "catching up"
 	case p.proxy.Health() != nil && !p.handover.Moved(): // after an upgrade the new process accepts

@@ -70,7 +70,7 @@ func (p *proxyProcess) setUpProxy() error {
 		Pages:    switchedPages{p.pages, p.handover, p.handover.Handler(handover.Pages, p.pages)},
 		Sessions: p.handover, Policy: p.handover, Gate: p.handover, Observer: p.handover,
 		Certificate: p.certs.gateway.Get, Clock: p.clock, Logger: p.log,
-		APIHTTP2: true, URL: func() string { return p.config.Load().URL },
+		Node: p.initial.Name, APIHTTP2: true, URL: func() string { return p.config.Load().URL },
 		TrustedProxy: p.trustsProxy, HealthCheck: p.healthCheck,
 		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated,
 			UnauthenticatedPerSource: l.UnauthenticatedPerSource},
@@ -105,7 +105,13 @@ func (p *proxyProcess) gatewayHandler(signIn http.Handler) http.Handler {
 	admins := &administrators{p.signIn, p.registry, p.authorizer, p.touch}
 	mux.Handle(api.PathAdmin, admins.handler(p.control))
 	mux.Handle("/", identity.LimitForms(signIn))
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := p.cluster.Waiting(); err != nil && revokes(r) { // the order would reach no member
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
 }
 
 // revokes reports whether a request to the gateway can end sessions.

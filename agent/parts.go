@@ -46,6 +46,7 @@ type sessionParts struct {
 	alarm      *hostclock.Alarm
 	table      *session.Table
 	cluster    *cluster.Node // nil: this node is in no cluster
+	fleet      *fleet
 	terminator *terminator.Terminator
 	authorizer *authz.Authorizer
 }
@@ -89,14 +90,17 @@ func (p *proxyProcess) openSessions() error {
 	if p.table, err = session.NewTable(c); err != nil {
 		return err
 	}
+	p.fleet = newFleet(p.environment, &p.certs, &p.draining)
 	if timebase != nil {
 		cc := p.clusterConfig(timebase)
+		cc.Offer, cc.OffersChanged = p.fleet.encodeOffer, p.fleet.changed
 		cc.SCIM = func(request []byte) ([]byte, error) { return p.scim.Answer(request) }
 		cc.Connections = func(query []byte) ([]byte, error) {
 			view := &control.TableView{Table: p.table, Clock: p.clock} // p.view is made after the node has joined
 			return control.AnswerConnections(view, query, replication.MaxAnswer)
 		}
 		p.cluster = cluster.New(cc)
+		p.fleet.node = p.cluster
 	}
 	p.auditSearch = auditSearch{p.initial.Audit.Dir, p.audit, p.cluster}
 	p.setUpTerminator()
@@ -160,6 +164,10 @@ func (p *proxyProcess) restoreSessions() error {
 		return err
 	}
 	for _, s := range sessions {
+		if p.certs.isOfLostCluster(&s) {
+			p.store.DeleteSoon(s.ID)
+			continue
+		}
 		if p.cluster != nil {
 			p.cluster.Recall(&s)
 		}
@@ -192,7 +200,8 @@ func (p *proxyProcess) setUpRevocation() error {
 			return 2 * max(p.initial.Sessions.AbsoluteTimeout, p.config.Load().Sessions.AbsoluteTimeout)
 		},
 		AskProviders: p.askProviders, HasTokens: p.hasTokens, Review: p.authorizer.Review,
-		Issuers: func() map[string]time.Duration { return p.config.Load().issuers() },
+		Issuers:   func() map[string]time.Duration { return p.config.Load().issuers() },
+		Providers: func() revocation.Providers { return p.fleet.Get() }, ProvidersChanged: p.fleet.forRevoker,
 	}
 	if p.cluster != nil {
 		c.Cluster = p.cluster
@@ -238,7 +247,16 @@ func (p *signInParts) askProviders(ctx context.Context, which func(session.ID) b
 // operator implements control.Actor.
 type operator struct {
 	*revocation.Killer
+	cluster       *cluster.Node
 	createSession func(req api.CreateSessionRequest, by api.Caller) (api.CreateSessionResult, error)
+}
+
+// Kill implements control.Actor.
+func (o operator) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (api.KillResult, error) {
+	if err := o.cluster.Waiting(); err != nil {
+		return api.KillResult{}, err
+	}
+	return o.Killer.Kill(ctx, req, by)
 }
 
 // CreateSession implements control.Actor.
@@ -271,16 +289,19 @@ func (p *proxyProcess) setUpHandover() error {
 }
 
 func (p *proxyProcess) setUpControl() error {
-	p.view = &control.TableView{Table: p.table, Clock: p.clock, ConfiguredServices: func() []api.ServiceInfo { return p.config.Load().serviceInfos() }, AgentStatus: p.status}
+	p.view = &control.TableView{Table: p.table, Clock: p.clock, AgentStatus: p.status,
+		ConfiguredServices: func() []api.ServiceInfo { return p.fleet.Get().Services() }}
 	p.killer = revocation.NewKiller(revocation.KillerConfig{Table: p.table, Clock: p.clock, Terminator: p.terminator, Cluster: p.cluster,
 		Describe: p.view.Connection, Record: p.audit.Killed, Announce: p.cluster.Announce,
+		Node: p.initial.Name, ServedBy: func(node string) []string { return p.fleet.Get().ServedBy(node) },
 		Revoker: p.revoker, RecordLock: p.audit.LockChanged, AllNodes: p.cluster.AllNodes, Reauthenticate: p.reauthenticate})
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
-	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.createSession},
+	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.cluster, p.createSession},
 		Audit: p.auditSearch.everywhere, Cluster: p.clusterControl(), Streams: streams,
-		Trials: &trials{p.environment, p.signIn, p.registry, p.authorizer, p.scim, p.revalidation.hint},
+		Trials: &trials{p.environment, p.signIn, p.registry, p.authorizer, p.scim, p.revalidation.hint, p.fleet},
 		Locks:  p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
 		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.runChecks,
-		Around: func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }})
+		FindNode: func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },
+		Around:   func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }})
 	return nil
 }

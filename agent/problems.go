@@ -7,6 +7,7 @@ package agent
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -53,7 +54,7 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 				"if it is gone, restart the agent")
 		}
 	}
-	list = append(list, p.certs.problems()...)
+	list = slices.Concat(list, p.certs.problems(), p.fleet.problems())
 	for _, s := range c.Services {
 		if err := p.audit.UpstreamError(s.Name); err != nil {
 			add(api.AboutUpstream+s.Name, fmt.Sprintf("%s was not reached at the last attempt: %v", s.Upstream, err), api.HintUpstream)

@@ -5,6 +5,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -162,6 +163,7 @@ func (p *proxyProcess) inherit() error {
 	if p.initial, err = readRuntimeConfig(in.Settings); err != nil {
 		return err
 	}
+	p.initial.Join = cmp.Or(p.initial.Join, p.initial.firstWord(p.initial.Cluster.TokenFile))
 	p.config.Store(p.initial)
 	if offset := os.Getenv(settings.WallOffsetEnv); offset != "" {
 		if p.clock.WallOffset, err = time.ParseDuration(offset); err != nil {

@@ -75,7 +75,7 @@ func (p *proxyProcess) use(c *runtimeConfig) error {
 	}
 	var uses []func()
 	for _, prepare := range []func(*runtimeConfig) (use func(), err error){
-		p.certs.prepare, p.prepareProviders, p.prepareMachines, p.preparePolicy, p.prepareSignals,
+		p.certs.prepare, p.fleet.prepare, p.prepareProviders, p.prepareMachines, p.preparePolicy, p.prepareSignals,
 	} {
 		use, err := prepare(c)
 		if err != nil {
@@ -114,7 +114,7 @@ func (p *proxyProcess) prepareProviders(c *runtimeConfig) (use func(), err error
 			all = append(all, removed)
 		}
 		for _, removed := range all {
-			p.log.Warn("provider removed from the configuration: its sessions end", "provider", removed.Name(), "issuer", removed.Issuer())
+			p.log.Warn("provider removed from the configuration: its sessions from this node end", "provider", removed.Name(), "issuer", removed.Issuer())
 			p.revoker.EndOfProvider(removed.Issuer(), p.tokens.SessionsOf(removed), identity.ProviderRemovedEnd())
 		}
 	}, nil

@@ -25,6 +25,7 @@ func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 	active.Renewal = next.Renewal
 	p.config.Store(&active)
 	use()
+	p.fleet.publish()
 	for i, files := range active.AllCertificates() {
 		if pair := next.Renewal.Pairs[i]; !pair.Equal(was.Pairs[i]) {
 			p.recordRenewal(files.Certificate, pair)

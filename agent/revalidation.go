@@ -5,7 +5,6 @@
 package agent
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -24,18 +24,7 @@ type revalidationReport struct {
 	table     *session.Table
 	openID    *openid.Providers
 	providers func() []identity.Provider
-}
-
-// revalidation returns the settings for the sessions of an issuer. Of several providers, the most patient one counts.
-func (r *runtimeConfig) revalidation(issuer string) (most openid.Revalidation) {
-	for _, provider := range r.Providers {
-		own := openid.Revalidation(provider.Revalidate)
-		order := cmp.Or(cmp.Compare(own.Timeout(), most.Timeout()), cmp.Compare(own.Every, most.Every))
-		if provider.Issuer == issuer && order > 0 {
-			most = own
-		}
-	}
-	return most
+	catalog   *catalog.Source
 }
 
 // overdueAfter returns the age from which a confirmation is late. A refresh and its way to this node take some time.
@@ -48,7 +37,7 @@ func overdueAfter(r openid.Revalidation) time.Duration {
 
 // confirmation is identity.Config.Confirmation.
 func (v *revalidationReport) confirmation(s *session.Session) (left time.Duration, overdue bool) {
-	r := v.config.Load().revalidation(s.Identity.Issuer)
+	r := v.catalog.Get().Revalidation(s.Origin.Node, s.Identity.Issuer)
 	age, known := v.table.Unconfirmed(s)
 	if !known || r.Timeout() == 0 {
 		return 0, false
@@ -66,12 +55,12 @@ func (v *revalidationReport) unconfirmed() (unrevocable, ending map[string]uint6
 		return unrevocable, ending
 	}
 	for _, provider := range c.Providers {
-		limits[provider.Issuer] = overdueAfter(c.revalidation(provider.Issuer))
+		limits[provider.Issuer] = overdueAfter(v.catalog.Get().Revalidation("", provider.Issuer))
 	}
 	never, overdue := v.table.CountUnconfirmed(limits)
 	for _, provider := range c.Providers {
 		issuer, n := provider.Issuer, never[provider.Issuer]
-		if c.revalidation(issuer).Timeout() == 0 { // nothing ends a session that is no longer confirmed
+		if v.catalog.Get().Timeout("", issuer) == 0 { // nothing ends a session that is no longer confirmed
 			n += overdue[issuer]
 		} else {
 			ending[provider.Name] = uint64(overdue[issuer])

@@ -64,6 +64,7 @@ func (t *tasks) stop() {
 // run runs all parts. It returns when the process has drained, or with the error of the first part that fails.
 func (p *proxyProcess) run() error {
 	t := p.tasks
+	p.fleet.changed() // the stored offers are known now
 	if p.old != nil {
 		release := p.handover.HoldRequests()
 		t.start(func(ctx context.Context) error { p.cluster.AwaitMembers(ctx); release(); return nil })
@@ -80,7 +81,8 @@ func (p *proxyProcess) run() error {
 	})
 	t.stopDeciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
 		p.revoker.Run, p.signals.Run, p.scim.Run, p.reloads,
-		func(ctx context.Context) error { return p.certs.renew(ctx, p.cluster, p.metrics) })
+		func(ctx context.Context) error { return p.fleet.endRetired(ctx, p.revoker) },
+		func(ctx context.Context) error { return p.certs.renew(ctx, p.cluster, p.metrics, p.fleet.publish) })
 	t.start(p.proxy.Run, p.gateway.Run, p.serveControl, p.serveMetrics, p.handover.Run, p.handovers, p.drain,
 		func(ctx context.Context) error { return p.enforcer.Run(ctx, p.proxy.Probe) })
 	if err := p.enforcer.Ready(); err != nil {
@@ -112,6 +114,7 @@ func (p *proxyProcess) drain(ctx context.Context) error {
 	}
 	defer p.tasks.cancel()
 	p.draining.stop()
+	p.fleet.publish()
 	timeout := p.config.Load().Limits.DrainTimeout
 	p.log.Info("draining", "timeout", timeout)
 	if p.cluster != nil {

@@ -85,6 +85,7 @@ func needRestart(initial, now *runtimeConfig) []string {
 // readAtStart returns the keys of a cluster that are read only at the start.
 func readAtStart(c config.Cluster) config.Cluster {
 	c.StrictAfter = 0
+	c.TokenFile, c.WaitToJoin = "", false // they have no effect on a member
 	return c
 }
 

@@ -55,7 +55,7 @@ func (p *proxyProcess) setUpSCIM() {
 				return names
 			}},
 		Table: p.table, Clock: p.clock, Raise: p.raise, Record: p.recordProvisionerLock,
-		PolicyGroups: func() ([]string, bool) { return p.config.Load().policy().Groups() },
+		PolicyGroups: func() ([]string, bool) { return p.fleet.Get().Groups() },
 	})
 }
 

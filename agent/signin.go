@@ -63,7 +63,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Find:       p.cluster.Find,
 		CheckRules: p.authorizer.CheckRules, Created: p.audit.SessionCreated,
 	})
-	p.revalidation = revalidationReport{p.environment, p.table, p.openID, p.providers}
+	p.revalidation = revalidationReport{p.environment, p.table, p.openID, p.providers, p.fleet.Source}
 	p.wiper, p.tokensLoaded = memory.NewWiper(p.closeIdle), make(chan struct{})
 	p.tokens, err = tokenstore.New(tokenstore.Config{Providers: p.openID, Find: p.findProvider, Sessions: p.registry,
 		People: people{p.table, p.unseen}, Disk: p.store, Key: p.initial.TokenKey,
@@ -85,7 +85,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens,
 		FreshSince: p.table.FreshSince, Ends: p.registry, Clock: p.clock, Log: p.log, Count: p.metrics.Login,
 		UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal, Confirmation: p.revalidation.confirmation,
-		Sites: func() []identity.Site { return p.config.Load().sites(p.initial) }, Continued: p.registry.Continued,
+		Sites: p.fleet.sites, Cluster: p.fleet, Continued: p.registry.Continued,
 		Touch: p.touch, EndUser: p.endUser, IsAdmin: p.isAdmin})
 	return nil
 }

@@ -12,69 +12,66 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// sites translates the web applications for package identity. The gateway's ports are those of the initial
-// configuration.
-func (r *runtimeConfig) sites(initial *runtimeConfig) (list []identity.Site) {
-	var gateway []uint16
-	if u, err := url.Parse(initial.URL); err == nil {
+// portsOf returns the ports that the URLs of a web application can have, and none for other services.
+func (r *runtimeConfig) portsOf(s *config.Service) (ports []uint16) {
+	if s.Protocol != config.ProtocolHTTP {
+		return nil
+	}
+	if s.PublicPort != 0 {
+		ports = append(ports, uint16(s.PublicPort))
+	}
+	for _, addr := range s.Listen {
+		ports = append(ports, addr.Port())
+	}
+	if u, err := url.Parse(r.URL); err == nil {
 		port, _ := strconv.ParseUint(cmp.Or(u.Port(), "443"), 10, 16) // the configuration was checked
-		gateway = append(gateway, uint16(port))
+		ports = append(ports, uint16(port))
 	}
-	for _, addr := range initial.Listen {
-		gateway = append(gateway, addr.Port())
+	for _, addr := range r.Listen {
+		ports = append(ports, addr.Port())
 	}
-	for _, s := range r.Services {
-		if s.Protocol != config.ProtocolHTTP {
-			continue
-		}
-		var ports []uint16
-		if s.PublicPort != 0 {
-			ports = append(ports, uint16(s.PublicPort))
-		}
-		for _, addr := range s.Listen {
-			ports = append(ports, addr.Port())
-		}
-		list = append(list, identity.Site{Service: s.Name, Host: s.Host, Ports: append(ports, gateway...),
-			TrustedOrigins: s.TrustedOrigins})
-	}
-	return list
+	return ports
 }
 
-// isApplication reports whether a service is a web application.
-func (r *runtimeConfig) isApplication(name string) bool {
+// applicationName returns the name that the catalog has for a web application, and "" for other services.
+func (r *runtimeConfig) applicationName(service string) string {
 	for i := range r.Services {
-		if s := &r.Services[i]; s.Name == name {
-			return s.Protocol == config.ProtocolHTTP
+		switch s := &r.Services[i]; {
+		case s.Name != service || s.Protocol != config.ProtocolHTTP:
+		case s.Local:
+			return api.ServiceAt(service, r.Name)
+		default:
+			return service
 		}
 	}
-	return false
+	return ""
 }
 
 // rememberingPolicy is a proxy.Policy that also notes the web applications that sessions use. The note comes before
 // the request is forwarded.
 type rememberingPolicy struct {
 	*authz.Authorizer
-	table         *session.Table
-	isApplication func(service string) bool
+	table  *session.Table
+	config func() *runtimeConfig
 }
 
 // Authorize implements proxy.Policy.
 func (p rememberingPolicy) Authorize(s session.Session, service string, source netip.AddrPort) (string, error) {
 	decision, err := p.Authorizer.Authorize(s, service, source)
-	if err == nil && !slices.Contains(s.Applications, service) && p.isApplication(service) {
-		p.table.NoteApplication(s.ID, service)
+	if name := p.config().applicationName(service); err == nil && name != "" && !slices.Contains(s.Applications, name) {
+		p.table.NoteApplication(s.ID, name)
 	}
 	return decision, err
 }
 
 func (p *proxyProcess) proxyPolicy() rememberingPolicy {
-	return rememberingPolicy{p.authorizer, p.table, func(name string) bool { return p.config.Load().isApplication(name) }}
+	return rememberingPolicy{p.authorizer, p.table, p.config.Load}
 }
 
 func (p *proxyProcess) touch(id session.ID) { p.table.Touch(id, p.clock.Boot()) }

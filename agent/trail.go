@@ -91,12 +91,14 @@ func (s *auditSearch) everywhere(ctx context.Context, q api.AuditQuery) (res api
 	}
 	replies, silent := s.cluster.Audit(query)
 	res.Silent = silent
+	res.KeepNode(q.Node)
 	for _, reply := range replies {
 		var other api.AuditResult
 		if err := json.Unmarshal(reply, &other); err != nil {
 			return res, fmt.Errorf("audit records of another node: %w", err)
 		}
-		res.Records, res.More = append(res.Records, other.Records...), res.More || other.More
+		other.KeepNode(q.Node)
+		res.Records, res.More = append(res.Records, other.Records...), res.More || other.More && len(other.Records) > 0
 	}
 	return newest(res, q.Limit), nil
 }

@@ -167,15 +167,6 @@ func (r *runtimeConfig) idleRules(name string) (timeout time.Duration, ignored b
 	return 0, false
 }
 
-// serviceInfos describes the services to operators.
-func (r *runtimeConfig) serviceInfos() []api.ServiceInfo {
-	list := make([]api.ServiceInfo, len(r.Services))
-	for i, s := range r.Services {
-		list[i] = api.ServiceInfo{Name: s.Name, Protocol: s.Protocol, Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow}
-	}
-	return list
-}
-
 // userServices describes the services to users, without their upstreams. An address without a host is on the agent's host.
 func (r *runtimeConfig) userServices() []api.Service {
 	list := make([]api.Service, len(r.Services))
@@ -222,8 +213,10 @@ func (r *runtimeConfig) gateway() string {
 // certificateHosts returns the names and addresses for a self-made certificate.
 func (r *runtimeConfig) certificateHosts() []string {
 	hosts := []string{"localhost", "127.0.0.1", "::1", r.Name}
-	if host, _, err := net.SplitHostPort(r.gateway()); err == nil {
-		hosts = append(hosts, host)
+	for _, address := range []string{r.gateway(), r.directAddress()} {
+		if host, _, err := net.SplitHostPort(address); err == nil {
+			hosts = append(hosts, host)
+		}
 	}
 	for _, s := range r.Services {
 		if s.Host != "" {

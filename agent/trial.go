@@ -33,6 +33,7 @@ type trials struct {
 	authorizer  *authz.Authorizer
 	scim        *scim.Service
 	refreshHint func(config.Provider) string
+	fleet       *fleet
 }
 
 // BeginTrial implements control.Trials.
@@ -86,7 +87,7 @@ func (ts *trials) checkAccess(c *runtimeConfig, user session.Identity) []api.Che
 	s := session.Session{Identity: user, Facts: session.Facts{Method: session.MethodBrowser}, Created: now,
 		Deadline: now.Add(c.Sessions.AbsoluteTimeout)}
 	var names []string
-	for _, service := range ts.registry.ServicesFor(s, source) {
+	for _, service := range ts.fleet.CatalogFor(s, source).Services {
 		if service.Missing != "" {
 			service.Name += " (after another sign-in)"
 		}

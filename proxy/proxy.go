@@ -81,6 +81,9 @@ type Relayed struct {
 
 // Config of a Proxy.
 type Config struct {
+	// Node is the name of this node. The proxy refuses a tunnel to SERVICE.OTHER-NODE. Optional.
+	Node string
+
 	Services []Service
 	// Gateway has the addresses of the shared port, where the TLS server name selects the service.
 	Gateway []string
@@ -257,6 +260,7 @@ func (p *Proxy) Update(services []Service) error {
 // planLocked returns the routes of services, and the bindings of their addresses.
 func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, error) {
 	r := &routes{services: make(map[string]*service, len(services)), hosts: make(map[string]*service), api: p.cfg.API != nil}
+	r.node = strings.ToLower(p.cfg.Node)
 	bindings := make(map[string]*binding)
 	bind := func(addr string, b *binding) error {
 		if _, taken := bindings[addr]; taken {

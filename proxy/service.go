@@ -92,6 +92,7 @@ type routes struct {
 	services map[string]*service // by name
 	hosts    map[string]*service // by Application.Host
 	api      bool
+	node     string // Config.Node in lower case
 	accounts []CancelAccount
 }
 
@@ -99,13 +100,16 @@ type routes struct {
 // has only its host, except for the tunnel of "curfew connect".
 func (r *routes) lookup(serverName string, tunnel bool) *service {
 	serverName = strings.Map(asciiLower, serverName)
-	if s := r.services[serverName]; s != nil && tunnel {
+	name, node, _ := strings.Cut(serverName, ".")
+	if s := r.services[name]; s != nil && tunnel && (node == "" || node == r.node) {
 		return s
 	}
 	if s := r.hosts[serverName]; s != nil {
 		return s
 	}
-	name, _, _ := strings.Cut(serverName, ".")
+	if tunnel && r.node != "" { // it is meant for another node
+		return nil
+	}
 	if s := r.services[name]; s != nil && s.Application.Host == "" {
 		return s
 	}

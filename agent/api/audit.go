@@ -89,12 +89,15 @@ type AuditQuery struct {
 	Service string    `json:"service,omitempty"`
 	Session string    `json:"session,omitempty"` // an ID, or the beginning of one
 	Limit   int       `json:"limit"`             // the maximum number of records; the newest ones are returned
+	Node    string    `json:"node,omitempty"`
 }
 
 // Matches reports whether q selects a record.
 func (q *AuditQuery) Matches(r *AuditRecord) bool {
 	switch {
 	case r.Time.Before(q.Since), q.Action != "" && r.Action != q.Action, q.Service != "" && r.Service != q.Service:
+		return false
+	case !isNode(r.Node, q.Node):
 		return false
 	case !strings.Contains(strings.ToLower(r.By), strings.ToLower(q.By)):
 		return false

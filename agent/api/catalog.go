@@ -2,6 +2,8 @@
 
 package api
 
+import "strings"
+
 // PathCatalog answers GET with a Catalog. It needs a live session. Agents of earlier releases have only PathServices.
 const PathCatalog = "/v1/catalog"
 
@@ -34,4 +36,16 @@ type CatalogNode struct {
 type CatalogService struct {
 	Service
 	Nodes []string `json:"nodes"`
+}
+
+// AboutSettings is Problem.About for settings that differ between nodes.
+const AboutSettings = "settings"
+
+// ServiceAt returns the name of a service at one node, such as ssh.db1.
+func ServiceAt(service, node string) string { return service + "." + strings.ToLower(node) }
+
+// SplitService is the inverse of ServiceAt. The node is empty for a plain name.
+func SplitService(name string) (service, node string) {
+	service, node, _ = strings.Cut(name, ".")
+	return service, node
 }

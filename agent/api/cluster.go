@@ -34,6 +34,8 @@ type ClusterInfo struct {
 	Removed string `json:"removed,omitempty"`
 	// Duplicate says that other nodes refuse this one because another one has the same key, and what to do. It is usually empty.
 	Duplicate string `json:"duplicate,omitempty"`
+	// Waiting says that this node has not joined yet, and what to do. It is usually empty.
+	Waiting string `json:"waiting,omitempty"`
 	// Warnings are sentences for people.
 	Warnings []string   `json:"warnings,omitempty"`
 	Nodes    []NodeInfo `json:"nodes"`
@@ -86,6 +88,7 @@ type ClusterChange struct {
 	Remove  string `json:"remove,omitempty"`  // the name or ID of a node
 	Promote string `json:"promote,omitempty"` // the node that becomes an authority
 	Reset   bool   `json:"reset,omitempty"`   // make a new root key: all other nodes have to join again
+	Init    bool   `json:"init,omitempty"`    // make a node that waits to join the first one; no effect on a member
 	// Rotate is refused, with advice. The first release sent a new root key to all nodes with it.
 	Rotate bool `json:"rotate,omitempty"`
 }

@@ -20,9 +20,13 @@ type ServiceInfo struct {
 	// Listen has the service's own addresses. If it is empty, clients reach the service at the gateway, by its TLS server name.
 	Listen      []netip.AddrPort `json:"listen,omitempty"`
 	PlainListen []netip.AddrPort `json:"plain_listen,omitempty"`
-	Upstream    string           `json:"upstream"` // host:port
-	Allow       string           `json:"allow"`    // the CEL expression
-	Connections int              `json:"connections"`
+	Upstream    string           `json:"upstream"`    // host:port
+	Allow       string           `json:"allow"`       // the CEL expression
+	Connections int              `json:"connections"` // at this node
+
+	// Nodes serve the service. Remote means that this node is not among them.
+	Nodes  []string `json:"nodes,omitempty"`
+	Remote bool     `json:"remote,omitempty"`
 }
 
 // States of a session.
@@ -147,6 +151,10 @@ type KillRequest struct {
 	LockFor Seconds `json:"lock_for_seconds,omitzero"` // zero: until it is lifted
 	// Issuer makes Subject name exactly one user: the one with this issuer and this subject. No other selector may be set.
 	Issuer string `json:"issuer,omitempty"`
+
+	// Node selects the sessions that are connected to this node, or have used one of its web applications. They end on
+	// all nodes. With Service, only that service counts.
+	Node string `json:"node,omitempty"`
 }
 
 // Selectors returns r with its selectors only.

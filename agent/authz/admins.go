@@ -5,9 +5,7 @@ package authz
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -39,13 +37,13 @@ func compileAdmins(rules []AdminRule) ([]adminRule, error) {
 
 // rolesOf returns the roles that rules give to the user of a session. A rule that fails gives none. Sessions that an operator has created
 // never have a role. Otherwise an administrator who may create sessions could get every other role.
-func rolesOf(rules []adminRule, s *session.Session, source netip.AddrPort, now time.Time) []string {
-	if s.Method == session.MethodControl {
+func rolesOf(rules []adminRule, in Input) []string {
+	if in.Session.Method == session.MethodControl {
 		return nil
 	}
 	var roles []string
 	for _, r := range rules {
-		if ok, err := r.program.Allow(Input{Session: s, Source: source.Addr(), Now: now}); err == nil && ok {
+		if ok, err := r.program.Allow(in); err == nil && ok {
 			roles = append(roles, r.roles...)
 		}
 	}

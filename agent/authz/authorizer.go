@@ -41,7 +41,7 @@ type Policy struct {
 	Rules   map[string]Rule // by service
 	Admins  []AdminRule
 	Engines []opa.Config
-	Node    string // the name of this node in requests to engines
+	Node    string // the name of this node, for rules and engines
 	// Web has the services whose requests go through BeginRequest. Only their rules can see requests.
 	Web map[string]bool
 }
@@ -76,6 +76,7 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+	rules.node = p.Node
 	admins, err := compileAdmins(p.Admins)
 	if err != nil {
 		return nil, err
@@ -111,7 +112,8 @@ func (a *Authorizer) CheckRules(s session.Session, service string, source netip.
 
 // Roles returns what the user of a session may administer from an address.
 func (a *Authorizer) Roles(s session.Session, source netip.AddrPort) []string {
-	return rolesOf(*a.admins.Load(), &s, source, a.Clock.Wall())
+	in := Input{Session: &s, Node: a.rules.Load().node, Source: source.Addr(), Now: a.Clock.Wall()}
+	return rolesOf(*a.admins.Load(), in)
 }
 
 // Stale reports whether policy or the session has changed since the proxy began to authorize a connection. If so, the proxy must

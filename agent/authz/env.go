@@ -33,6 +33,10 @@ type (
 	Service struct {
 		Name string `json:"name"`
 	}
+	// Node is the node that serves a connection.
+	Node struct {
+		Name string `json:"name"`
+	}
 	// Session is the session that a connection belongs to.
 	Session struct {
 		ID       string    `json:"id"`
@@ -59,6 +63,7 @@ var (
 	policyEnv = sync.OnceValues(func() (*cel.Env, error) {
 		return newEnv(
 			cel.Variable("service", cel.ObjectType("authz.Service")),
+			cel.Variable("node", cel.ObjectType("authz.Node")),
 			cel.Variable("source", cel.StringType),
 		)
 	})
@@ -84,7 +89,7 @@ var (
 func newEnv(opts ...cel.EnvOption) (*cel.Env, error) {
 	return bareEnv(append([]cel.EnvOption{
 		ext.NativeTypes(ext.ParseStructTag("json"),
-			reflect.TypeFor[session.Identity](), reflect.TypeFor[Service](),
+			reflect.TypeFor[session.Identity](), reflect.TypeFor[Service](), reflect.TypeFor[Node](),
 			reflect.TypeFor[Session](), reflect.TypeFor[Connection]()),
 		cel.Variable("identity", cel.ObjectType("session.Identity")),
 		cel.Variable("session", cel.ObjectType("authz.Session")),

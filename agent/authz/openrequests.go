@@ -83,7 +83,8 @@ func newRequestPolicy(rules *Set, engines *opa.Engines, before *requestPolicy) *
 
 // checkRule returns nil if the rule of its service allows a request.
 func (p *requestPolicy) checkRule(r *OpenRequest, s *session.Session) error {
-	in := Input{Session: s, Service: r.Service, Source: r.Source.Addr(), Now: p.rules.now(), Request: &r.Request}
+	in := Input{Session: s, Service: r.Service, Source: r.Source.Addr(), Now: p.rules.now(), Request: &r.Request,
+		Node: p.rules.node}
 	return p.rules.rules[r.Service].allow(in)
 }
 

@@ -50,6 +50,7 @@ type Input struct {
 	Now     time.Time  // wall time
 	// Request is a request on the connection. Without one, the policy allows unless it refuses every request.
 	Request *Request
+	Node    string // the name of the node that serves it
 }
 
 // Allow evaluates the policy. With an error, it returns false. An address that is not verified can keep its user out,
@@ -73,6 +74,8 @@ func (p *Program) allow(in Input, user session.Identity) (bool, error) {
 			return sessionVars(in.Session)
 		case "service":
 			return Service{Name: in.Service}
+		case "node":
+			return Node{Name: in.Node}
 		case "source":
 			return addressText(in.Source)
 		case "now":

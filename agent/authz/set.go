@@ -31,6 +31,7 @@ type rule struct {
 type Set struct {
 	rules map[string]rule
 	now   func() time.Time
+	node  string
 }
 
 // NewSet compiles the rules of services, by their names. Now returns the wall clock. The error has the mistakes of all expressions.
@@ -74,7 +75,7 @@ func (s *Set) Reauthorize(sess session.Session, service string, source netip.Add
 
 func (s *Set) authorize(sess session.Session, service string, source netip.AddrPort, live bool) error {
 	r, now := s.rules[service], s.now()
-	if err := r.allow(Input{Session: &sess, Service: service, Source: source.Addr(), Now: now}); err != nil {
+	if err := r.allow(Input{Session: &sess, Service: service, Node: s.node, Source: source.Addr(), Now: now}); err != nil {
 		return err
 	}
 	require := r.require

@@ -15,7 +15,14 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-const lookupTimeout = 2 * time.Second
+const (
+	lookupTimeout = 2 * time.Second
+	// startLookupTimeout ends before the privileged process gives up on the start.
+	startLookupTimeout = 40 * time.Second
+)
+
+// ErrUnresolved means that the name in Config.Advertise has no address, as after a power cut before DNS is back.
+var ErrUnresolved = errors.New("the name of this node does not resolve")
 
 // NeedRestart returns settings that need a restart of the agent, although the configuration is the same: the host name in
 // cluster.advertise has another address now. A nil Node needs no restart.
@@ -44,13 +51,16 @@ func resolveAdvertised(ctx context.Context, hostPort string) ([]netip.AddrPort, 
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, startLookupTimeout)
+	defer cancel()
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err == nil && len(addrs) == 0 {
 		err = errors.New("it has no address")
 	}
 	if err != nil {
 		return nil, &api.Error{Code: api.CodeUnavailable, Message: fmt.Sprintf("cluster.advertise: %s: %v", host, err),
-			Hint: "set cluster: {advertise: ADDRESS:PORT} to an address that the other nodes reach"}
+			Cause: ErrUnresolved,
+			Hint:  "set cluster: {advertise: ADDRESS:PORT} to an address that the other nodes reach"}
 	}
 	list := make([]netip.AddrPort, len(addrs))
 	for i, a := range addrs {

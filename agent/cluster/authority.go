@@ -103,6 +103,9 @@ func (n *Node) admit(_ context.Context, conn *mesh.JoinConn) {
 
 // Token implements control.Cluster.
 func (n *Node) Token(_ context.Context, req api.TokenRequest, by api.Caller) (api.TokenResult, error) {
+	if err := n.Waiting(); err != nil {
+		return api.TokenResult{}, err
+	}
 	token, err := n.cfg.Identity.NewToken([]string{n.advertised.String()}, req.TTL.Duration(), cmp.Or(req.Uses, 1))
 	if err != nil {
 		return api.TokenResult{}, n.explain(err)
@@ -144,6 +147,10 @@ func (n *Node) Change(ctx context.Context, req api.ClusterChange, by api.Caller)
 	var detail string
 	var err error
 	switch {
+	case req.Init && n.Waiting() == nil:
+		return nil
+	case req.Init:
+		detail, err = "this node begins a cluster", n.stopWaiting()
 	case req.Reset:
 		detail, err = "new root: all other nodes have to join again", n.reset()
 	case req.Promote != "":

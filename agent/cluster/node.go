@@ -5,6 +5,7 @@
 //
 //	node.go       Node: its parts, and how it joins, runs and leaves
 //	authority.go  tokens, and changes of the membership
+//	waiting.go    a new node without a token
 //	removal.go    removals, also of this node
 //	member.go     names and metadata of members
 //	record.go     what a member says about itself; records.go stores that, publish.go and exchange.go spread it
@@ -125,6 +126,8 @@ type Node struct {
 	resetting       sync.RWMutex  // keeps the members of the old cluster out of the new one
 	stopping        atomic.Bool   // Leave was called
 
+	waiting atomic.Bool // to join
+
 	// For upgrades.
 	standing  Standing      // of the old process
 	rejoined  chan struct{} // closed when AwaitMembers has returned; nil without an old process
@@ -178,6 +181,9 @@ func (n *Node) Join(ctx context.Context) error {
 }
 
 func (n *Node) open() (err error) {
+	if err := n.readWaiting(); err != nil {
+		return err
+	}
 	if n.carrier = n.cfg.Carrier; n.carrier == nil {
 		if n.carrier, err = n.newMesh(); err != nil {
 			return err

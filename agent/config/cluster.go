@@ -13,7 +13,7 @@ const maxNodeName = 64
 func (d *document) checkCluster(c *Config) {
 	k := c.Cluster
 	if !k.Enabled() {
-		if k.Advertise != "" || len(k.Seeds) > 0 {
+		if k.Advertise != "" || len(k.Seeds) > 0 || k.TokenFile != "" || k.WaitToJoin {
 			d.wrongKey("cluster", "has no listen address, where the other nodes reach this one", "for example listen: 0.0.0.0:7946")
 		}
 		for i, s := range c.Services {

@@ -138,6 +138,10 @@ type Cluster struct {
 	ServeRemoved bool `yaml:"serve_removed"`
 	// StrictAfter is how long a node may be without a majority before the connections of strict services end.
 	StrictAfter time.Duration `yaml:"strict_after" min:"1s"`
+	// TokenFile has the token with which a new node joins.
+	TokenFile string `yaml:"token_file" file:"token"`
+	// WaitToJoin keeps a new node without a token from beginning a cluster of its own. So do Seeds.
+	WaitToJoin bool `yaml:"wait_to_join"`
 }
 
 // Enabled reports whether the node is part of a cluster.
@@ -191,6 +195,9 @@ type Service struct {
 	CountKeepAlives bool `yaml:"count_keepalives"`
 	// IdleTimeout ends a connection without activity; 0: only the session's idle timeout applies.
 	IdleTimeout time.Duration `yaml:"idle_timeout"`
+	// Local means that the service belongs to this node: users know it as NAME.NODE. Otherwise the services of all
+	// nodes with this name are replicas.
+	Local bool `yaml:"local"`
 	// IgnoreActivity means that the service's connections do not keep a session alive.
 	IgnoreActivity bool `yaml:"ignore_activity"`
 	// PauseTimeout is how long a connection outlives a pause of the network.

@@ -19,8 +19,11 @@ func (s *Server) audit(r *http.Request) (any, error) {
 	if q.Action != "" && !slices.Contains(api.AuditActions(), q.Action) { // an empty answer would look as if nothing had happened
 		return nil, badRequest("there is no action "+strconv.Quote(q.Action), "choose one of: "+strings.Join(api.AuditActions(), ", "))
 	}
+	var err error
+	if q.Service, q.Node, err = s.placeOf(q.Service, r.FormValue("node")); err != nil {
+		return nil, err
+	}
 	if text := r.FormValue("since"); text != "" {
-		var err error
 		if q.Since, err = time.Parse(time.RFC3339, text); err != nil {
 			return nil, badRequest("since: want a time such as 2026-03-01T12:00:00Z", "")
 		}

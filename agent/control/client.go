@@ -118,6 +118,7 @@ func (c *Client) Session(ctx context.Context, prefix string) (si api.SessionInfo
 // ConnectionFilter selects connections. Empty fields match all.
 type ConnectionFilter struct {
 	Session, Service, Subject string
+	Node                      string // only for ClusterConnections
 }
 
 // Connections lists live connections, oldest first.
@@ -129,12 +130,15 @@ func (c *Client) Connections(ctx context.Context, f ConnectionFilter) (list []ap
 // Audit returns records of the audit trail.
 func (c *Client) Audit(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
 	v := url.Values{"subject": {q.Subject}, "by": {q.By}, "action": {q.Action}, "service": {q.Service}, "session": {q.Session}, "limit": {strconv.Itoa(q.Limit)}}
+	v.Set("node", q.Node)
 	if !q.Since.IsZero() {
 		v.Set("since", q.Since.Format(time.RFC3339))
 	}
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
-	return res, c.roundTrip(ctx, http.MethodGet, "/v1/audit?"+v.Encode(), nil, &res)
+	err = c.roundTrip(ctx, http.MethodGet, "/v1/audit?"+v.Encode(), nil, &res)
+	res.KeepNode(q.Node)
+	return res, err
 }
 
 // Kill ends sessions.

@@ -66,7 +66,7 @@ func (s *Server) changeCluster(r *http.Request) (any, error) {
 			"if an authority was stolen, run: curfew cluster reset; all other nodes then have to join again")
 	}
 	changes := 0
-	for _, requested := range []bool{req.Remove != "", req.Promote != "", req.Reset} {
+	for _, requested := range []bool{req.Remove != "", req.Promote != "", req.Reset, req.Init} {
 		if requested {
 			changes++
 		}

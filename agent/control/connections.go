@@ -25,6 +25,8 @@ type connectionQuery struct {
 	Text    string     `json:"text,omitempty"` // in lower case
 	Sort    string     `json:"sort,omitempty"`
 	Limit   int        `json:"limit"` // 0: all
+
+	node string // only the asking node looks at it
 }
 
 // connectionAnswer is the answer of a node to a connectionQuery.
@@ -33,13 +35,16 @@ type connectionAnswer struct {
 	Total       int                  `json:"total"`
 }
 
-// connectionQueryOf reads the parameters of a request. Session, service and subject select connections. Filter selects
+// connectionQueryOf reads the parameters of a request. Session, service, node and subject select. Filter selects
 // those with a text in their subject, session, service or source. With sort=traffic, the busiest come first instead of
 // the oldest. Limit is their maximum number.
 func (s *Server) connectionQueryOf(r *http.Request) (q connectionQuery, err error) {
 	q = connectionQuery{Service: r.FormValue("service"), Subject: r.FormValue("subject"),
 		Text: strings.ToLower(r.FormValue("filter")), Sort: r.FormValue("sort")}
 	if q.Limit, err = limitOf(r); err != nil {
+		return q, err
+	}
+	if q.Service, q.node, err = s.placeOf(q.Service, r.FormValue("node")); err != nil {
 		return q, err
 	}
 	if prefix := r.FormValue("session"); prefix != "" {
@@ -58,7 +63,10 @@ func (s *Server) connections(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	found := q.run(s.cfg.View)
+	var found connectionAnswer
+	if q.node == "" || strings.EqualFold(q.node, s.cfg.View.Status().Node) {
+		found = q.run(s.cfg.View)
+	}
 	return part{orEmpty(found.Connections), found.Total}, nil
 }
 
@@ -109,6 +117,9 @@ func (s *Server) clusterConnections(r *http.Request) (any, error) {
 	q = q.bounded()
 	res := api.ClusterConnections{Connections: []api.NodeConnection{}}
 	add := func(node string, found connectionAnswer) {
+		if q.node != "" && !strings.EqualFold(q.node, node) {
+			return
+		}
 		for _, c := range found.Connections {
 			res.Connections = append(res.Connections, api.NodeConnection{ConnectionInfo: c, Node: node})
 		}
@@ -133,6 +144,7 @@ func (s *Server) clusterConnections(r *http.Request) (any, error) {
 		}
 		return err
 	})
+	res.KeepNode(q.node)
 	return res, nil
 }
 
@@ -155,11 +167,12 @@ func AnswerConnections(view View, query []byte, size int) ([]byte, error) {
 func (c *Client) ClusterConnections(ctx context.Context, of ConnectionFilter,
 	f Filter) (api.ClusterConnections, error) {
 	q := url.Values{"session": {of.Session}, "service": {of.Service}, "subject": {of.Subject},
-		"filter": {f.Text}, "sort": {f.Sort}}
+		"filter": {f.Text}, "sort": {f.Sort}, "node": {of.Node}}
 	if f.Limit > 0 {
 		q.Set("limit", strconv.Itoa(f.Limit))
 	}
 	var res api.ClusterConnections
 	err := c.get(ctx, "/v1/cluster/connections", q, &res)
+	res.KeepNode(of.Node)
 	return res, err
 }

@@ -75,7 +75,7 @@ func checkLock(req api.KillRequest) error {
 	case !req.Lock && length != 0:
 		return badRequest("a time for a lock is set, but no lock", "set lock, too")
 	case !req.Lock:
-	case req.All || req.Service != "" || req.Where != "" || count(req.Session, req.Subject, req.Group) != 1:
+	case req.All || count(req.Service, req.Node, req.Where) > 0 || count(req.Session, req.Subject, req.Group) != 1:
 		return badRequest("a lock needs one session, subject or group, and no other selector",
 			"lock each user with: curfew lock --subject NAME --reason TEXT")
 	case length < 0 || length >= session.MaxLifetime:

@@ -38,6 +38,8 @@ type Config struct {
 	Metrics  http.Handler // serves GET /metrics; nil: there are none
 	Log      *slog.Logger
 	Trials   Trials // nil: there are none
+	// FindNode reports whether a member has a name, and whether its release knows api.KillRequest.Node. Optional.
+	FindNode func(name string) (found, current bool)
 	// AskConnections has the other nodes call AnswerConnections, and calls use for one answer after the other. It
 	// returns the names of the nodes without a usable answer, and of those that are too old. Nil: there are none.
 	AskConnections func(ctx context.Context, query []byte,

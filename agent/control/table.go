@@ -24,8 +24,10 @@ type TableView struct {
 func (v *TableView) Services() []api.ServiceInfo {
 	counts := v.Table.ByService()
 	list := v.ConfiguredServices()
-	for i := range list {
-		list[i].Connections = counts[list[i].Name]
+	for i, s := range list {
+		if name, _ := api.SplitService(s.Name); !s.Remote {
+			list[i].Connections = counts[name]
+		}
 	}
 	return list
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"os/exec"
 	"os/signal"
 	"sync/atomic"
 	"time"
@@ -195,6 +196,12 @@ func (s *Supervisor) tearDown() error {
 	return errors.Join(errs...)
 }
 
+// ExitTryAgain is the exit status of a proxy process that waits for a name to resolve (EX_TEMPFAIL). A new process
+// also gets a new sandbox, with the resolver's files that have appeared since.
+const ExitTryAgain = 75
+
+const tryAgainAfter = 2 * time.Second
+
 // keepProxyRunning starts the proxy process again and again until ctx is done. It returns an error if the first one fails before
 // it is ready.
 func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
@@ -216,6 +223,14 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 				s.log.Error("proxy did not stop in order", "error", err)
 			}
 			return nil
+		}
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == ExitTryAgain {
+			s.log.Warn("the proxy process cannot start yet: waiting", "try_again_in", tryAgainAfter)
+			s.tell("STATUS=waiting for the name of this node to resolve")
+			if !sleep(ctx, tryAgainAfter) {
+				return nil
+			}
+			continue
 		}
 		if !s.everReady {
 			return fmt.Errorf("the proxy process does not start: %w", err)

@@ -34,6 +34,7 @@ func (h *Handler) addAPI() {
 		api.PathLoginToken:    {"POST": h.token},
 		api.PathSession:       {"GET": h.session, "DELETE": h.logout},
 		api.PathServices:      {"GET": h.services},
+		api.PathCatalog:       {"GET": h.catalog},
 	} {
 		h.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { h.serve(w, r, byMethod) })
 	}
@@ -110,7 +111,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, byMethod map[str
 
 // servesBrowsers reports whether a request is one that a browser may make with its session cookie.
 func servesBrowsers(r *http.Request) bool {
-	return r.URL.Path == api.PathSession || r.URL.Path == api.PathServices
+	return r.URL.Path == api.PathSession || r.URL.Path == api.PathServices || r.URL.Path == api.PathCatalog
 }
 
 // publicError returns the error for the client. It logs internal errors, and hides them.
@@ -128,6 +129,10 @@ func (h *Handler) info(w http.ResponseWriter, _ *http.Request) {
 	for _, p := range h.cfg.Providers() {
 		_, device := devicesOf(p)
 		info.Providers = append(info.Providers, api.ProviderInfo{Name: p.Name(), Issuer: p.Issuer(), Ready: p.Ready(), Device: device})
+	}
+	info.Cluster = h.cfg.Cluster.ID()
+	if len(info.Providers) == 0 {
+		info.SignInAt = h.cfg.Cluster.Gateways()
 	}
 	writeJSON(w, http.StatusOK, info)
 }
@@ -205,30 +210,6 @@ func (h *Handler) logout(r *http.Request, key session.Key) (int, any, error) {
 	answer.Unconfirmed = err == nil && confirmed != nil && confirmed(r.Context()) != nil
 	answer.Session = h.describe(s)
 	return http.StatusOK, answer, err
-}
-
-func (h *Handler) services(r *http.Request, key session.Key) (int, any, error) {
-	_, services, err := h.servicesOf(r, key)
-	return http.StatusOK, append([]api.Service{}, services...), err // [] and not null if there are none
-}
-
-// servicesOf returns the user of a client key, and the services that the user's live session may use.
-func (h *Handler) servicesOf(r *http.Request, key session.Key) (session.Identity, []api.Service, error) {
-	s, err := h.logins.sessionOf(key)
-	if err != nil {
-		return session.Identity{}, nil, err
-	}
-	if s.Ended != nil {
-		ended := &session.EndedError{ID: s.ID, End: *s.Ended}
-		return session.Identity{}, nil, &api.Error{Code: api.CodeSessionEnded, Message: ended.Error(), Hint: "run `curfew login` again"}
-	}
-	services := slices.Clone(h.cfg.Services.ServicesFor(s, sourceOf(r)))
-	if h.cfg.LastRefusal != nil {
-		for i := range services {
-			services[i].Refusal = h.cfg.LastRefusal(s.ID, services[i].Name)
-		}
-	}
-	return s.Identity, services, nil
 }
 
 // sourceOf returns the client's address. All invalid addresses count as one source.

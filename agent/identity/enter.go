@@ -57,7 +57,7 @@ func (h *Handler) requirementAt(r *http.Request, v *cookieSession, t trip) (requ
 	if !v.live() || t.origin != "" {
 		return requirement{}
 	}
-	site, services := h.siteAt(t.site), h.cfg.Services.ServicesFor(v.Session, sourceOf(r))
+	site, services := h.siteAt(t.site), h.cfg.allServices(v.Session, sourceOf(r))
 	for _, s := range services {
 		if site != nil && s.Name == site.Service && (s.Missing != "" || t.renew && s.Require != nil) {
 			required = newRequirement(s.Name, s.Require.Requirement(), v.Identity, h.logins.now())
@@ -97,7 +97,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, v *cookieSession
 // furtherHosts returns the other applications that need a cookie now: those that the trip names, and those that
 // their pages call. Scripts cannot follow a sign-in.
 func (h *Handler) furtherHosts(r *http.Request, v *cookieSession, t trip) (hosts []string) {
-	sites, services := h.cfg.Sites(), h.cfg.Services.ServicesFor(v.Session, sourceOf(r))
+	sites, services := h.cfg.Sites(), h.cfg.allServices(v.Session, sourceOf(r))
 	inUse := func(s Site) bool {
 		return s.has(t.site) || slices.ContainsFunc(t.further, s.has)
 	}
@@ -106,7 +106,7 @@ func (h *Handler) furtherHosts(r *http.Request, v *cookieSession, t trip) (hosts
 		return site != nil && inUse(*site)
 	}
 	for _, s := range sites {
-		if !s.has(t.site) && (inUse(s) || slices.ContainsFunc(s.TrustedOrigins, pageInUse)) &&
+		if !s.Down && !s.has(t.site) && (inUse(s) || slices.ContainsFunc(s.TrustedOrigins, pageInUse)) &&
 			slices.ContainsFunc(services, func(a api.Service) bool { return a.Name == s.Service }) {
 			hosts = append(hosts, s.hostPort())
 		}

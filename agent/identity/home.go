@@ -9,6 +9,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 // home is the front page of the gateway.
@@ -37,12 +38,28 @@ func (h *Handler) describeHome(content *page.Home, r *http.Request, v *cookieSes
 	if h.cfg.IsAdmin != nil && h.cfg.IsAdmin(v.Session, sourceOf(r)) {
 		content.Admin = api.PathAdmin
 	}
+	h.listServices(content, r, v)
+}
+
+// searchFrom is the number of services from which the front page has a search field.
+const searchFrom = 10
+
+func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSession) {
 	links := map[string]string{}
 	for _, site := range h.cfg.Sites() {
-		links[site.Service] = "https://" + site.hostPort() + "/"
+		links[site.Service] = cmp.Or(links[site.Service], "https://"+site.hostPort()+"/")
 	}
-	for _, s := range h.cfg.Services.ServicesFor(v.Session, sourceOf(r)) {
+	catalog := h.cfg.Cluster.CatalogFor(v.Session, sourceOf(r))
+	content.Query = r.URL.Query().Get("q")
+	content.Search = len(catalog.Services) >= searchFrom || content.Query != ""
+	for _, s := range catalog.Services {
+		if !listing.Matches(content.Query, append([]string{s.Name, s.Protocol, s.Host}, s.Nodes...)...) {
+			continue
+		}
 		listed := page.HomeService{Name: s.Name, Protocol: s.Protocol, URL: links[s.Name]}
+		if len(catalog.Nodes) > 1 {
+			listed.Nodes = listing.FirstFew(s.Nodes, ", ")
+		}
 		switch {
 		case s.Require.Requirement().WithoutAge().Missing(v.Identity, h.logins.now()) != "":
 			listed.Missing = "a second factor"

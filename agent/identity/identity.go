@@ -90,6 +90,9 @@ type Config struct {
 	// should have done so by now. Zero: no such limit. It may be nil.
 	Confirmation func(s *session.Session) (left time.Duration, overdue bool)
 
+	// Cluster knows the other nodes. Nil: there are only the Services and Providers of this one.
+	Cluster Cluster
+
 	// The following fields are for browsers. Each may be nil.
 
 	Sites func() []Site // the web applications of the moment
@@ -102,6 +105,9 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
+	if c.Cluster == nil {
+		c.Cluster = alone{c}
+	}
 	if c.Ends == nil {
 		c.Ends = noEnds{}
 	}

@@ -131,7 +131,7 @@ func (l *logins) checkKept(lg *login, method string) error {
 	if err != nil || old.Ended != nil {
 		return nil
 	}
-	had := requirement{}.keeping(l.cfg.Services.ServicesFor(old, netip.AddrPortFrom(lg.source, 0)), old.Identity)
+	had := requirement{}.keeping(l.cfg.allServices(old, netip.AddrPortFrom(lg.source, 0)), old.Identity)
 	if err := had.check(lg.signIn.Identity, l.now()); err != nil {
 		return &api.Error{Code: api.CodeProviderFailed, Message: err.Error(),
 			Hint: "your present session goes on; extend it in a browser: curfew extend"}

@@ -22,6 +22,7 @@ type Site struct {
 	Ports   []uint16 // that its URLs can have; links use the first
 	// TrustedOrigins are the pages that call it. A browser that signs in to one of them also gets this site's cookie.
 	TrustedOrigins []string
+	Down           bool // none of its nodes answers, so a trip to another site must not lead through it
 }
 
 // hostPort returns the host of links to a site.
@@ -46,14 +47,24 @@ func (h *Handler) siteAt(host string) *Site {
 	return nil
 }
 
-// gatewayHost returns the host of the gateway's own pages, with its port. It is empty without a provider.
+// gatewayHost returns the host at which browsers sign in, with its port: this node's, if it has a provider. It is
+// empty if no node has one.
 func (h *Handler) gatewayHost() string {
-	providers := h.cfg.Providers()
-	if len(providers) == 0 {
-		return ""
+	if providers := h.cfg.Providers(); len(providers) > 0 {
+		u, _ := url.Parse(providers[0].RedirectURL()) // the configuration was checked
+		return u.Host
 	}
-	u, _ := url.Parse(providers[0].RedirectURL()) // the configuration was checked
-	return u.Host
+	if others := h.cfg.Cluster.Gateways(); len(others) > 0 {
+		return strings.TrimSuffix(others[0].Address, ":443")
+	}
+	return ""
+}
+
+// isGateway reports whether browsers can sign in at a host.
+func (h *Handler) isGateway(host string) bool {
+	return host == h.gatewayHost() || slices.ContainsFunc(h.cfg.Cluster.Gateways(), func(n api.CatalogNode) bool {
+		return sameHost("https://"+n.Address, host)
+	})
 }
 
 func sameHost(page, host string) bool {
@@ -92,7 +103,7 @@ func (h *Handler) tripOf(r *http.Request) (trip, error) {
 		further: slices.Compact(q["further"]), provider: q.Get("provider"), renew: q.Has("renew"), step: q.Get("step")}
 	unknown := func(host string) bool { return h.siteAt(host) == nil }
 	if t.site != "" && (unknown(t.site) || !cookie.IsSecret(t.binding)) ||
-		t.origin != "" && t.origin != h.gatewayHost() && unknown(t.origin) ||
+		t.origin != "" && !h.isGateway(t.origin) && unknown(t.origin) ||
 		len(t.further) > len(h.cfg.Sites()) || slices.ContainsFunc(t.further, unknown) {
 		return trip{}, errUnknownSite
 	}

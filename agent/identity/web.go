@@ -123,8 +123,12 @@ func (h *Handler) applicationSessionOf(r *http.Request) *cookieSession {
 // mayEnter reports whether a session may use the application of a request.
 func (h *Handler) mayEnter(r *http.Request, v *cookieSession) bool {
 	site := h.siteAt(r.Host)
-	return site != nil && slices.ContainsFunc(h.cfg.Services.ServicesFor(v.Session, sourceOf(r)),
-		func(s api.Service) bool { return s.Name == site.Service && s.Missing == "" })
+	if site == nil {
+		return false
+	}
+	name, _ := api.SplitService(site.Service)
+	return slices.ContainsFunc(h.cfg.Services.ServicesFor(v.Session, sourceOf(r)),
+		func(s api.Service) bool { return s.Name == name && s.Missing == "" })
 }
 
 func (h *Handler) claimedSession(c cookie.Claim) *cookieSession {

@@ -37,10 +37,12 @@ type Home struct {
 	SignOut  string // the action of the form
 	Admin    string // the link to the dashboard, or empty
 	Services []HomeService
+	Search   bool   // the page has a search field
+	Query    string // its text
 }
 
 // HomeService is a service on the front page. Only web applications have a URL.
-type HomeService struct{ Name, Protocol, URL, Missing string }
+type HomeService struct{ Name, Protocol, URL, Missing, Nodes string }
 
 // WriteHome answers a request with the front page.
 func WriteHome(w http.ResponseWriter, h *Home) {

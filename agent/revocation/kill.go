@@ -8,12 +8,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 )
@@ -55,6 +53,9 @@ type KillerConfig struct {
 	Announce func([]session.Ending) (done func())
 	// Reauthenticate returns the kinds of ends after which people must authenticate again. Optional.
 	Reauthenticate func() []string
+	// Node is the name of this node. ServedBy returns the services of any node. Both are for api.KillRequest.Node.
+	Node     string
+	ServedBy func(node string) []string
 }
 
 // Killer carries out kills of operators. Safe for concurrent use.
@@ -153,6 +154,9 @@ func (k *Killer) raise(req api.KillRequest, end session.End, lock *session.Lock)
 func (k *Killer) findElsewhere(ctx context.Context, req api.KillRequest, end session.End, found int) ([]session.ID, []string) {
 	who := usersOf(req)
 	req.Issuer = ""
+	if req.Node != "" { // older nodes ignore the node, but have no service with this name
+		req.Service = api.ServiceAt(req.Service, req.Node)
+	}
 	ids, silent := k.Cluster.FindSessions(ctx, req, end, found)
 	people, spared := k.Table.Resolve(who)
 	if who.Issuer == "" && len(spared) == 0 {
@@ -248,33 +252,4 @@ func union(a, b []session.ID) []session.ID {
 		}
 	}
 	return a
-}
-
-// selector translates a request. After Select, whereErr returns an error if the expression of the request failed for a session.
-func (k *Killer) selector(req api.KillRequest) (sel session.Selector, whereErr func() error, err error) {
-	sel = session.Selector{All: req.All, ID: req.Session, Subject: req.Subject, Group: req.Group, Service: req.Service,
-		Issuer: req.Issuer}
-	if req.Where == "" {
-		return sel, func() error { return nil }, nil
-	}
-	compiled, err := authz.CompileSelector(req.Where)
-	if err != nil {
-		return sel, nil, &api.Error{Code: api.CodeBadRequest, Message: "where: " + err.Error(), Hint: "docs/reference/policy.md lists what an expression can use"}
-	}
-	now := k.Clock.Wall()
-	var failed []error
-	sel.Where = func(s session.Session, conns []*session.Connection) bool {
-		ok, err := compiled.Match(&s, conns, now)
-		if err != nil {
-			failed = append(failed, fmt.Errorf("session %s: %w", s.ID.Short(), err))
-		}
-		return ok
-	}
-	return sel, func() error {
-		if len(failed) == 0 {
-			return nil
-		}
-		return &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("where: the expression fails for %d sessions, no session was killed: %v", len(failed), failed[0]),
-			Hint: "guard fields that may be missing, as in: has(identity.email) && identity.email == \"...\""}
-	}, nil
 }

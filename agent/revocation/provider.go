@@ -7,29 +7,55 @@ package revocation
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// EndOfProvider ends the given sessions, and those whose users signed in at an issuer, because their provider was removed from the
-// configuration.
+// Providers knows the providers of all nodes. Origin is the ID of the node where a session began.
+type Providers interface {
+	// Timeout returns how long after the provider's last answer a session ends; zero: it does not.
+	Timeout(origin, issuer string) time.Duration
+	// Timeouts returns all values of Timeout.
+	Timeouts() []time.Duration
+	// Retired reports whether origin is no longer a member, and no member has the issuer.
+	Retired(origin, issuer string) bool
+}
+
+// sameProviders implements Providers with Config.Issuers.
+type sameProviders map[string]time.Duration
+
+func (p sameProviders) Timeout(_, issuer string) time.Duration { return p[issuer] }
+func (p sameProviders) Timeouts() []time.Duration              { return slices.Collect(maps.Values(p)) }
+func (sameProviders) Retired(_, _ string) bool                 { return false }
+
+func (r *Revoker) providers() Providers {
+	if r.Providers == nil {
+		return sameProviders(r.Issuers())
+	}
+	return r.Providers()
+}
+
+// EndOfProvider is EndOrphaned for the sessions of one issuer.
 func (r *Revoker) EndOfProvider(issuer string, ids []session.ID, end session.End) {
 	r.endOrphaned(append(ids, r.orphaned(func(s *session.Session) bool { return s.Identity.Issuer == issuer })...), end)
 }
 
-// EndOrphaned ends the given sessions, and those that began at this node and whose provider was removed from the configuration while
-// the agent was down. Other nodes end theirs.
+// EndOrphaned ends the given sessions, and those whose provider was removed from the configuration.
 func (r *Revoker) EndOrphaned(ids []session.ID, end session.End) {
-	r.endOrphaned(append(ids, r.orphaned(r.beganHere)...), end)
+	r.endOrphaned(append(ids, r.orphaned(func(*session.Session) bool { return true })...), end)
 }
 
-// orphaned returns the sessions whose users signed in at an issuer that no configured provider has.
+// orphaned returns the sessions whose users signed in at an issuer that no configured provider has. It leaves out
+// those that began at another member, whose configuration decides about them.
 func (r *Revoker) orphaned(which func(*session.Session) bool) (list []session.ID) {
-	issuers := r.Issuers()
+	issuers, all := r.Issuers(), r.providers()
 	for _, s := range r.sessions(func(s *session.Session) bool {
 		_, configured := issuers[s.Identity.Issuer]
-		return (s.Method == session.MethodBrowser || s.Method == session.MethodDevice) && !configured && which(s)
+		return (s.Method == session.MethodBrowser || s.Method == session.MethodDevice) && !configured && which(s) &&
+			(r.beganHere(s) || all.Retired(s.Origin.Node, s.Identity.Issuer))
 	}) {
 		list = append(list, s.ID)
 	}
@@ -58,15 +84,11 @@ const lastAttempt = 30 * time.Second
 // Run ends sessions about which no provider was asked for too long, until ctx is done.
 func (r *Revoker) Run(ctx context.Context) error {
 	var since map[session.ID]session.Instant // when each overdue session was first found
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(overdueInterval(r.Issuers())):
-		}
+	known := limits{}
+	for r.awaitCheck(ctx) {
 		now, before := r.Clock.Boot(), since
 		since = map[session.ID]session.Instant{}
-		for _, s := range r.overdue(now) {
+		for _, s := range r.overdue(now, known) {
 			since[s.ID] = cmp.Or(before[s.ID], now)
 			if r.HasTokens != nil && r.HasTokens(s.ID) && now.Sub(since[s.ID]) < lastAttempt {
 				continue
@@ -77,33 +99,65 @@ func (r *Revoker) Run(ctx context.Context) error {
 			}
 		}
 	}
+	return nil
 }
 
-// overdueInterval returns how long to wait before the next look. A reload that shortens the limits takes effect after that.
-func overdueInterval(limits map[string]time.Duration) time.Duration {
-	shortest := overdueChecks * time.Minute
-	for _, limit := range limits {
-		if limit > 0 {
-			shortest = min(shortest, limit)
+// awaitCheck waits until the next look is due. It returns false when ctx is done.
+func (r *Revoker) awaitCheck(ctx context.Context) bool {
+	for began := time.Now(); ; {
+		shortest := overdueChecks * time.Minute
+		for _, limit := range r.providers().Timeouts() {
+			if limit > 0 {
+				shortest = min(shortest, limit)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-r.ProvidersChanged:
+		case <-time.After(max(shortest/overdueChecks, time.Second) - time.Since(began)):
+			return true
 		}
 	}
-	return max(shortest/overdueChecks, time.Second)
 }
 
-// overdue returns the live sessions whose provider's last answer is older than it may be.
-func (r *Revoker) overdue(now session.Instant) []session.Session {
-	limits := r.Issuers()
-	for _, limit := range limits {
-		if limit > 0 {
-			return r.sessions(func(s *session.Session) bool {
-				limit := limits[s.Identity.Issuer]
-				if limit == 0 || s.Validated == 0 {
-					return false
-				}
-				at, known := r.Table.Local(s.Origin, s.Validated)
-				return known && now.Sub(at) > limit+limit/overdueChecks
-			})
-		}
+// limits has the timeouts of live sessions. A new timeout counts from when this node first saw it: the node with the
+// tokens needs that long to ask about all its sessions.
+type limits map[signInPlace]limit
+
+type signInPlace struct{ origin, issuer string }
+
+type limit struct {
+	timeout time.Duration
+	since   session.Instant
+}
+
+// overdue returns the live sessions whose provider's last answer is older than it may be. It updates known.
+func (r *Revoker) overdue(now session.Instant, known limits) []session.Session {
+	all, before := r.providers(), maps.Clone(known)
+	clear(known)
+	if len(all.Timeouts()) == 0 {
+		return nil // without a look at all sessions
 	}
-	return nil // without a look at all sessions
+	return r.sessions(func(s *session.Session) bool {
+		if s.Validated == 0 {
+			return false
+		}
+		place := signInPlace{s.Origin.Node, s.Identity.Issuer}
+		l, found := known[place]
+		if !found {
+			l, found = before[place]
+			timeout := all.Timeout(place.origin, place.issuer)
+			if found && timeout != l.timeout {
+				l.since = now
+			}
+			l.timeout = timeout
+			known[place] = l
+		}
+		at, ok := r.Table.Local(s.Origin, s.Validated)
+		if l.since != 0 {
+			at = max(at, l.since)
+		}
+		return ok && l.timeout > 0 && now.Sub(at) > l.timeout+l.timeout/overdueChecks
+	})
 }

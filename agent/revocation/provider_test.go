@@ -36,10 +36,18 @@ func TestOverdue(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if list := r.overdue(clock.Boot()); len(list) != 0 {
+	if list := r.overdue(clock.Boot(), limits{}); len(list) != 0 {
 		t.Errorf("the node that asks still has time: %v", list)
 	}
-	list := r.overdue(clock.Boot().Add(3 * time.Second))
+	tightened := limits{}
+	r.overdue(clock.Boot(), tightened)
+	for place := range tightened {
+		tightened[place] = limit{timeout: 24 * time.Hour}
+	}
+	if list := r.overdue(clock.Boot().Add(3*time.Second), tightened); len(list) != 0 {
+		t.Errorf("a shorter limit ends sessions before their node could ask the provider: %v", list)
+	}
+	list := r.overdue(clock.Boot().Add(3*time.Second), limits{})
 	if len(list) != 1 || list[0].Identity.Subject != "asked about" {
 		t.Errorf("overdue: %v", list)
 	}

@@ -50,6 +50,9 @@ type Config struct {
 	// Issuers returns the issuers of the configured providers, and how long after a provider's last answer its sessions end; zero:
 	// they do not.
 	Issuers func() map[string]time.Duration
+	// Providers returns the providers of all nodes. Nil: all nodes have Issuers. ProvidersChanged is optional, too.
+	Providers        func() Providers
+	ProvidersChanged <-chan struct{}
 }
 
 // Revoker ends sessions by order of providers. It implements providerlogout.Revoker and signals.Sessions. Safe for concurrent use.

@@ -2,7 +2,10 @@
 
 package session
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // A browser has no connection between two requests. So a session remembers the web applications that it has used.
 // The list is not part of a record's hash, because older nodes drop it. A node can therefore lack a name, but the
@@ -48,4 +51,12 @@ func sortedUnion(a, b []string) []string {
 	all := slices.Concat(a, b)
 	slices.Sort(all)
 	return slices.Compact(all)
+}
+
+// hasUsed reports whether the session has used a web application. That of one node is noted as NAME.NODE.
+func (e *entry) hasUsed(application string) bool {
+	return slices.ContainsFunc(e.Applications, func(noted string) bool {
+		name, _, _ := strings.Cut(noted, ".")
+		return name == application
+	})
 }

@@ -2,8 +2,6 @@
 
 package session
 
-import "slices"
-
 // Selector selects sessions. All fields that are set must match. The zero Selector matches nothing.
 type Selector struct {
 	All     bool   // every session
@@ -46,7 +44,7 @@ func (s *resolvedSelector) matches(e *entry) bool {
 		return s.Subject == "" && s.Group == "" && s.Service == ""
 	}
 	return (s.Subject == "" || s.people[e.identity.person]) && (s.Group == "" || e.identity.HasGroup(s.Group)) &&
-		(s.Service == "" || e.hasConnection(s.Service) || slices.Contains(e.Applications, s.Service))
+		(s.Service == "" || e.hasConnection(s.Service) || e.hasUsed(s.Service))
 }
 
 // target returns the users whom Subject, Issuer and Group select.

@@ -66,6 +66,7 @@ cluster. Repeated connections and refusals are summed up.
 	flags.StringVar(&q.Action, "action", "", "only this action")
 	flags.StringVar(&q.Service, "service", "", "only about this service")
 	flags.StringVar(&q.Session, "session", "", "only about this session (its ID or the beginning of it)")
+	flags.StringVar(&q.Node, "node", "", "only records of this node")
 	flags.IntVar(&q.Limit, "limit", 1000, "the maximum number of records; older ones are left out")
 	cmd.AddCommand(a.newAuditVerifyCmd())
 	return cmd

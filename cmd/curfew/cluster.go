@@ -5,6 +5,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 func (a *app) newClusterCmd() *cobra.Command {
@@ -24,11 +27,12 @@ func (a *app) newClusterCmd() *cobra.Command {
 Nodes of a cluster trust each other: each can create and end sessions. Only authorities
 can let nodes in and remove them. The first node is one.`,
 		Example: `  curfew cluster token                  # on an authority
-  curfew agent --join curfew-join-1.…   # on the next one`,
+  curfew setup --join curfew-join-1.…   # on the next one`,
 		Args: noSubcommand,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	cmd.AddCommand(a.newClusterTokenCmd(), a.newClusterRemoveCmd(), a.newClusterPromoteCmd(), a.newClusterResetCmd())
+	cmd.AddCommand(a.newClusterInitCmd())
 	cmd.AddCommand(&cobra.Command{
 		Use: "rotate", Short: "Only for agents of the first release; see curfew cluster reset", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -46,7 +50,9 @@ func (a *app) newClusterTokenCmd() *cobra.Command {
 		Use:   "token",
 		Short: "Make a token that lets another node join",
 		Long: `Make a token that lets another node join. Run this on an authority. The new node joins at
-this one. The token is a secret: it lets anybody join until it is used up or has expired.`,
+this one. The token is a secret: it lets anybody join until it is used up or has expired.
+
+The token goes to standard output, and the command for a new host to standard error.`,
 		Example: `  curfew cluster token
   curfew cluster token --uses 4 --ttl 10m`,
 		Args: cobra.NoArgs,
@@ -67,8 +73,15 @@ this one. The token is a secret: it lets anybody join until it is used up or has
 				return a.printJSON(res)
 			}
 			fmt.Fprintln(a.out, res.Token)
-			_, err = fmt.Fprintf(a.err, "valid for %s until %s; on the other node: curfew agent --join TOKEN\n",
+			token := "TOKEN" // a script that takes the token must not find it in its log
+			if sameOutput(a.out, a.err) {
+				token = res.Token
+			}
+			fmt.Fprintf(a.err, "valid for %s until %s; on the other node: curfew agent --join TOKEN\n",
 				text.Count(req.Uses, "node"), res.Expires.Local().Format(time.DateTime))
+			_, err = fmt.Fprintf(a.err, "or set up a new host, and let everybody who can sign in reach its sshd:\n"+
+				"  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh --allow true\n",
+				shell.Quote(token))
 			return err
 		},
 	}
@@ -77,6 +90,32 @@ this one. The token is a secret: it lets anybody join until it is used up or has
 	cmd.Flags().BoolVar(&replace, "replace", false, "let a node take a known name, as every token does")
 	cmd.Flags().Lookup("replace").Hidden = true
 	return cmd
+}
+
+// sameOutput reports whether two outputs go to one place, such as a terminal.
+func sameOutput(a, b io.Writer) bool {
+	stat := func(w io.Writer) (info os.FileInfo) {
+		if f, ok := w.(*os.File); ok {
+			info, _ = f.Stat() // nil after an error
+		}
+		return info
+	}
+	return os.SameFile(stat(a), stat(b))
+}
+
+func (a *app) newClusterInitCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "init",
+		Short: "Make a node that waits to join the first of a new cluster",
+		Long: `Make a node that waits to join the first of a new cluster. A new node waits if it has
+cluster.seeds or cluster.wait_to_join, and no token. Run this on one node only: kills do
+not cross from one cluster to another. On a member, it changes nothing.`,
+		Example: `  curfew cluster init && curfew cluster token --uses 20`,
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return a.changeCluster(c, api.ClusterChange{Init: true}, "this node is a member of a cluster")
+		},
+	}
 }
 
 func (a *app) newClusterRemoveCmd() *cobra.Command {

@@ -30,7 +30,7 @@ after the list if a node does not answer or is too old.`,
   curfew connections --session 4n6q2x -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if allNodes {
+			if _, node := api.SplitService(f.Service); allNodes || node != "" || f.Node != "" {
 				return a.listClusterConnections(c.Context(), f)
 			}
 			list, err := a.client().Connections(c.Context(), f)
@@ -46,6 +46,7 @@ after the list if a node does not answer or is too old.`,
 	cmd.Flags().StringVar(&f.Session, "session", "", "only those of this session (its ID or the beginning of it)")
 	cmd.Flags().StringVar(&f.Service, "service", "", "only those to this service")
 	cmd.Flags().StringVar(&f.Subject, "subject", "", "only those of this user: "+subjectHelp)
+	cmd.Flags().StringVar(&f.Node, "node", "", "those of this node, in the format of --all-nodes")
 	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "also those of the other nodes of the cluster")
 	return cmd
 }

@@ -30,7 +30,8 @@ process that talks to the network is confined.
 If the agent runs, it tries what its configuration names from inside its sandbox: files,
 the syslog socket, host names and upstreams. The row "agent" says if that was not
 possible. This also lists the problems that curfew status shows: with providers,
-certificates, disks and the cluster.
+certificates, disks and the cluster. It warns of a server on this host that users can
+reach around Curfew.
 
 The exit code is about the host alone. It is 0 if all layers work, 3 if something is
 missing that the agent can do without, and 1 if the agent would refuse to start or the
@@ -119,7 +120,11 @@ func (a *app) examineAgent(ctx context.Context) (list []agent.Finding) {
 	for _, c := range checks {
 		list = append(list, agent.Finding(c))
 	}
-	return list
+	services, err := a.client().Services(ctx)
+	if err != nil {
+		return append(list, notChecked(err))
+	}
+	return append(list, findWaysAround(ctx, services, status.Listen)...)
 }
 
 // notChecked says why there are no results from inside the agent.

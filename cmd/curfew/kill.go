@@ -60,6 +60,7 @@ ends the sessions.`,
   curfew kill 4n6q2x --lock --reason "password leaked"
   curfew kill --service db --where 'connections.exists(c, now - c.opened > duration("8h"))'
   curfew kill --group contractors --dry-run
+  curfew kill --node db1            # everybody who is connected to that host
   curfew kill --all --wait 30s      # other nodes have 30 s to answer
   curfew kill 4n6q2x --no-wait      # do not wait for other nodes
   curfew kill --local --all`,
@@ -92,6 +93,7 @@ func (f *killFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.req.Group, "group", "", "sessions of members of this group")
 	flags.StringVar(&f.req.Service, "service", "",
 		"sessions with a live connection to this service, or that have used this web application")
+	flags.StringVar(&f.req.Node, "node", "", "sessions that use a service of this node; they end on all nodes")
 	flags.StringVar(&f.req.Where, "where", "", "sessions for which this CEL expression is true")
 	flags.BoolVar(&f.req.All, "all", false, "every session")
 	flags.StringVar(&f.req.Reason, "reason", "", "the reason, for users and the audit log")
@@ -112,7 +114,7 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	switch {
 	case req.Empty():
 		return &hinted{err: errors.New("nothing is selected"), code: exitUsage,
-			hint: "name a session, --subject, --group, --service or --where; --all ends every session"}
+			hint: "name a session, --subject, --group, --service, --node or --where; --all ends every session"}
 	case req.All && req.Selectors() != api.KillRequest{All: true}:
 		return usage("--all and another selector contradict each other")
 	}

@@ -84,7 +84,7 @@ func nothingMatched(req api.KillRequest, res api.KillResult) error {
 		return &hinted{err: errors.New("no live session matches"), code: exitError, hint: "list them with: curfew sessions list"}
 	}
 	advice := "repeat the kill when they answer; see: curfew nodes"
-	if req.Group == "" && req.Service == "" && req.Where == "" && !req.DryRun { // silent nodes carry out such a kill later
+	if cmp.Or(req.Group, req.Service, req.Node, req.Where) == "" && !req.DryRun { // silent nodes carry out such a kill later
 		advice = silentAdvice(req, res.Nodes)
 	}
 	return &hinted{err: fmt.Errorf("no live session matches on the nodes that answered; there may be some on %s", silent), code: exitLeft, hint: advice}

@@ -178,6 +178,8 @@ func clusterVerdict(info api.ClusterInfo) error {
 	switch {
 	case info.Removed != "":
 		return hint(errors.New(info.Removed), "to let it join again, run `curfew cluster token` on an authority and start this agent with --join TOKEN")
+	case info.Waiting != "":
+		return errors.New(info.Waiting)
 	case info.Duplicate != "":
 		return errors.New(info.Duplicate)
 	case !info.Ready:

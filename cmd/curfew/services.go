@@ -3,44 +3,68 @@
 package main
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 func (a *app) newServicesCmd() *cobra.Command {
 	return &cobra.Command{
-		Use:   "services",
-		Short: "List the services behind the agent",
-		Long: `List the services behind the agent, with their addresses, upstreams and policies. Clients
-reach a service without an address at the gateway, with its name as the TLS server name.
+		Use:   "services [WORD...]",
+		Short: "List the services of all nodes",
+		Long: `List the services of all nodes, with their addresses, upstreams and policies. With words,
+list only the services that have each in their name, protocol, upstream or nodes.
+CONNECTIONS counts those at this node.
 
-A web application has its own host name there. Users see commands for it, also for curl
-and git, with curfew status SERVICE.`,
+Clients reach a service without an address at the gateway, with its name as the TLS server
+name. A web application has its own host name there. Users see commands for it, also for
+curl and git, with curfew status SERVICE.`,
 		Example: `  curfew services
+  curfew services ssh db1
   curfew services -o json | jq '.[].name'`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
+		RunE: func(c *cobra.Command, words []string) error {
 			list, err := a.client().Services(c.Context())
 			if err != nil {
 				return err
 			}
+			list = slices.DeleteFunc(list, func(s api.ServiceInfo) bool {
+				return !listing.Matches(strings.Join(words, " "), s.Name, s.Protocol, s.Upstream, strings.Join(s.Nodes, " "))
+			})
 			if a.json() {
 				return a.printJSON(list)
 			}
-			t := newTable(a.out, "NAME", "PROTOCOL", "LISTEN", "UPSTREAM", "CONNECTIONS", "ALLOW")
-			for _, s := range list {
-				listen := joinText(s.Listen)
-				if len(s.Listen) == 0 {
-					listen = "gateway"
-				}
-				if len(s.PlainListen) > 0 {
-					listen += ", plain " + joinText(s.PlainListen)
-				}
-				t.row(s.Name, s.Protocol, listen, s.Upstream, strconv.Itoa(s.Connections), strings.Join(strings.Fields(s.Allow), " "))
-			}
-			return t.flush()
+			return a.printServiceInfos(list)
 		},
 	}
+}
+
+func (a *app) printServiceInfos(list []api.ServiceInfo) error {
+	inCluster := slices.ContainsFunc(list, func(s api.ServiceInfo) bool { return s.Remote || len(s.Nodes) > 1 })
+	columns := func(cells ...string) []string { // the last one only in a cluster
+		if inCluster {
+			return cells
+		}
+		return cells[:len(cells)-1]
+	}
+	t := newTable(a.out, columns("NAME", "PROTOCOL", "LISTEN", "UPSTREAM", "CONNECTIONS", "ALLOW", "NODES")...)
+	for _, s := range list {
+		listen, connections := joinText(s.Listen), strconv.Itoa(s.Connections)
+		if len(s.Listen) == 0 {
+			listen = "gateway"
+		}
+		if len(s.PlainListen) > 0 {
+			listen += ", plain " + joinText(s.PlainListen)
+		}
+		if s.Remote {
+			connections = ""
+		}
+		allow := strings.Join(strings.Fields(s.Allow), " ")
+		t.row(columns(s.Name, s.Protocol, listen, s.Upstream, connections, allow, listing.FirstFew(s.Nodes, ", "))...)
+	}
+	return t.flush()
 }

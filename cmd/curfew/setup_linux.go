@@ -29,13 +29,18 @@ type setup struct {
 	advice                openid.Advice // for the provider at issuer
 	asked                 bool          // somebody has answered questions at a terminal
 
+	more      []firstService // from further flags --service
+	name      string         // of this node; empty: the host's
+	token     string         // of a cluster to join
+	advertise string         // with token: this host's address for the other nodes
+
 	path          string // of the configuration
 	force, dryRun bool
 	offline       bool
 }
 
 // firstService is the value of --service.
-type firstService struct{ name, upstream, protocol, listen string }
+type firstService struct{ name, upstream, protocol, listen, host, local string }
 
 // setupResult is the JSON of setup.
 type setupResult struct {
@@ -64,23 +69,39 @@ It ends by offering curfew doctor --sign-in.
 Without a terminal, --issuer, --client-id, --service and --allow are needed. The client
 secret is copied to a file beside the configuration, which only root can read.
 
+With --join, this host joins a cluster instead, and needs no provider: people sign in at
+another node. A service on loopback then belongs to this host, as ssh.HOSTNAME, unless it
+has local=false. Others get the address from which this host reaches the cluster.
+
 An existing configuration is only replaced with --force. After a mistake, nothing is
 written.`,
 		Example: `  sudo curfew setup
   sudo curfew setup --url https://curfew.example.com:8443 \
        --issuer https://login.example.com --client-id curfew --client-secret-file secret \
        --service name=db,upstream=10.0.0.5:5432,protocol=postgres \
-       --allow '"dba" in identity.groups'`,
+       --allow '"dba" in identity.groups'
+  sudo curfew setup --join curfew-join-1.… --allow true \
+       --service name=ssh,upstream=127.0.0.1:22,protocol=ssh`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return a.setUp(c.Context(), &s) },
+		RunE: func(c *cobra.Command, _ []string) error {
+			if c.Flags().Changed("join") && s.token == "" {
+				return usage("--join is empty: want the output of `curfew cluster token`")
+			}
+			return a.setUp(c.Context(), &s)
+		},
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&s.url, "url", "", "how browsers and clients reach this host; default: https://HOSTNAME:8443")
 	flags.StringVar(&s.issuer, "issuer", "", "the issuer URL of the OpenID provider")
 	flags.StringVar(&s.clientID, "client-id", "", "the ID of the client that is registered at the provider")
 	flags.StringVar(&s.secretFile, "client-secret-file", "", "a file with the client's secret; default: a public client")
-	flags.Var(&s.service, "service", "the first service: name=NAME,upstream=HOST:PORT[,protocol=PROTOCOL][,listen=IP:PORT]")
-	flags.StringVar(&s.allow, "allow", "", "who may use the service, in CEL; true: everybody who can sign in")
+	flags.Var(serviceFlag{&s}, "service", "a service, once for each: "+serviceSyntax)
+	flags.StringVar(&s.token, "join", "", "join a cluster with this token; - reads it from standard input")
+	flags.StringVar(&s.name, "name", "", "the name of this node; default: that of the host")
+	for _, ofProvider := range providerFlags {
+		cmd.MarkFlagsMutuallyExclusive("join", ofProvider)
+	}
+	flags.StringVar(&s.allow, "allow", "", "who may use the services, in CEL; true: everybody who can sign in")
 	flags.StringVar(&s.path, "config", defaultConfig, "the file to write")
 	flags.BoolVar(&s.force, "force", false, "replace an existing configuration")
 	flags.BoolVar(&s.dryRun, "dry-run", false, "print the configuration, and change nothing")
@@ -88,24 +109,35 @@ written.`,
 	return cmd
 }
 
-// Set implements pflag.Value.
-func (f *firstService) Set(value string) error {
-	keys := map[string]*string{"name": &f.name, "upstream": &f.upstream, "protocol": &f.protocol, "listen": &f.listen}
-	for _, field := range strings.Split(value, ",") {
+const serviceSyntax = "name=NAME,upstream=HOST:PORT[,protocol=PROTOCOL][,listen=IP:PORT][,host=WEB-HOST][,local=BOOL]"
+
+// serviceFlag implements pflag.Value. A further name begins a further service.
+type serviceFlag struct{ *setup }
+
+func (s serviceFlag) Set(value string) error {
+	if s.service.name != "" && strings.Contains(","+value, ",name=") {
+		s.more = append(s.more, firstService{protocol: config.ProtocolTCP})
+	}
+	f := &s.service
+	if len(s.more) > 0 {
+		f = &s.more[len(s.more)-1]
+	}
+	keys := map[string]*string{"name": &f.name, "upstream": &f.upstream, "protocol": &f.protocol, "listen": &f.listen,
+		"host": &f.host, "local": &f.local}
+	for field := range strings.SplitSeq(value, ",") {
 		key, text, _ := strings.Cut(field, "=")
-		if keys[key] == nil || text == "" {
-			return fmt.Errorf("%q: want name=NAME,upstream=HOST:PORT[,protocol=PROTOCOL][,listen=IP:PORT]", field)
+		if keys[key] == nil || text == "" || key == "local" && text != "true" && text != "false" {
+			return fmt.Errorf("%q: want %s", field, serviceSyntax)
 		}
 		*keys[key] = text
 	}
 	return nil
 }
 
-// String implements pflag.Value.
-func (f *firstService) String() string { return "" }
+func (serviceFlag) String() string { return "" }
+func (serviceFlag) Type() string   { return "service" }
 
-// Type implements pflag.Value.
-func (f *firstService) Type() string { return "service" }
+func (s *setup) services() []firstService { return append([]firstService{s.service}, s.more...) }
 
 func (a *app) setUp(ctx context.Context, s *setup) error {
 	if _, err := os.Stat(s.path); err == nil && !s.force && !s.dryRun {
@@ -119,6 +151,9 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 		if s.secret = string(bytes.TrimSpace(config.DecodeText(secret))); s.secret == "" {
 			return fmt.Errorf("--client-secret-file: %s is empty", s.secretFile)
 		}
+	}
+	if err := s.readToken(); err != nil {
+		return err
 	}
 	if err := a.answer(ctx, s); err != nil {
 		return err
@@ -135,6 +170,9 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 		return err
 	}
 	started, err := a.startService(ctx, s.path)
+	if s.token != "" {
+		return a.reportJoin(s, started, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -32,7 +33,8 @@ type question struct {
 func (a *app) answer(ctx context.Context, s *setup) error {
 	host, _ := os.Hostname() // without a name, there is no default
 	in := bufio.NewReader(os.Stdin)
-	ask := isTerminal(os.Stdin) && (s.issuer == "" || s.clientID == "" || s.service.name == "" || s.service.upstream == "" || s.allow == "")
+	lacksProvider := s.token == "" && (s.issuer == "" || s.clientID == "")
+	ask := isTerminal(os.Stdin) && (lacksProvider || s.service.name == "" || s.service.upstream == "" || s.allow == "")
 	for _, q := range []question{
 		{flag: "url", text: "URL of this host for browsers and clients", answer: &s.url, fallback: "https://" + host + ":8443", check: checkURL},
 		{flag: "issuer", text: "Issuer URL of your OpenID provider", answer: &s.issuer, check: s.online(checkIssuer)},
@@ -44,6 +46,9 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 		{flag: "allow", text: `Who may use it, such as "dba" in identity.groups; true: everybody who can sign in`, answer: &s.allow,
 			check: func(_ context.Context, expr string) error { return compilePolicy(expr) }},
 	} {
+		if s.token != "" && slices.Contains(providerFlags, q.flag) {
+			continue
+		}
 		if ask && q.flag == "client-id" && s.clientID == "" {
 			fmt.Fprintf(a.err, "Register a client at the provider, with the redirect URL %s\n", s.redirectURL())
 		}
@@ -51,7 +56,16 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 			return err
 		}
 	}
+	for i := range s.more {
+		q := question{flag: "service", answer: &s.more[i].upstream, check: s.online(checkUpstream)}
+		if err := a.put(ctx, q, in, false); err != nil {
+			return err
+		}
+	}
 	s.asked = ask
+	if s.token != "" {
+		return nil
+	}
 	s.advice, _ = openid.AdviceFor(ctx, s.issuer, !s.offline) // checkIssuer has reported what is wrong
 	if s.offline {
 		fmt.Fprintln(a.err, "note: with --offline, only the issuer's URL shows the profile; the agent may find another")

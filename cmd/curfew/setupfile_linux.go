@@ -31,6 +31,33 @@ func (s *setup) yaml() string {
 	line("# After a change, run: systemctl reload curfew")
 	line("url: %s", quote(s.url))
 	line("listen: [%s]", quote(s.listen()))
+	if s.name != "" {
+		line("name: %s", quote(s.name))
+	}
+	if s.token == "" {
+		s.providerYAML(line)
+	} else {
+		line("cluster:\n  listen: %s\n  advertise: %s\n  token_file: %s",
+			quote(net.JoinHostPort(s.anyAddress(), clusterPort)), quote(s.advertise), tokenName)
+	}
+	line("services:")
+	for _, f := range s.services() {
+		line("  - name: %s\n    upstream: %s\n    protocol: %s", quote(f.name), quote(f.upstream), quote(f.protocol))
+		if f.listen != "" {
+			line("    listen: [%s]", quote(f.listen))
+		}
+		if f.host != "" {
+			line("    host: %s", quote(f.host))
+		}
+		if s.isLocal(f) {
+			line("    local: true")
+		}
+		line("    allow: %s", quote(s.allow))
+	}
+	return b.String()
+}
+
+func (s *setup) providerYAML(line func(format string, args ...any)) {
 	line("providers:\n  - name: %s\n    issuer: %s\n    client_id: %s", providerName, quote(s.issuer), quote(s.clientID))
 	if s.secret != "" {
 		line("    client_secret_file: %s", secretName)
@@ -42,12 +69,6 @@ func (s *setup) yaml() string {
 	if s.advice.FrontChannel {
 		line("    front_channel_logout: true")
 	}
-	line("services:\n  - name: %s\n    upstream: %s\n    protocol: %s", quote(s.service.name), quote(s.service.upstream), quote(s.service.protocol))
-	if s.service.listen != "" {
-		line("    listen: [%s]", quote(s.service.listen))
-	}
-	line("    allow: %s", quote(s.allow))
-	return b.String()
 }
 
 // quote returns text as a YAML string.
@@ -59,7 +80,7 @@ func (s *setup) listen() string {
 	if err != nil { // checkURL has refused it
 		return ""
 	}
-	address, port := "0.0.0.0", u.Port()
+	address, port := s.anyAddress(), u.Port()
 	if u.Hostname() == "localhost" {
 		address = "127.0.0.1"
 	}
@@ -69,7 +90,7 @@ func (s *setup) listen() string {
 	return net.JoinHostPort(address, port)
 }
 
-// write checks the configuration and, with install, puts it and the client's secret in place. Until then, both are in a temporary
+// write checks the configuration and, with install, puts it and the secret or token in place. Until then, both are in a temporary
 // directory below dir.
 func (s *setup) write(hooks config.Hooks, dir string, install bool) (err error) {
 	staging, err := os.MkdirTemp(dir, ".setup-*")
@@ -77,9 +98,13 @@ func (s *setup) write(hooks config.Hooks, dir string, install bool) (err error) 
 		return hint(err, "run this as root: repeat the command with sudo")
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
-	secret, file := filepath.Join(staging, secretName), filepath.Join(staging, filepath.Base(s.path))
-	if s.secret != "" {
-		if err := os.WriteFile(secret, []byte(s.secret+"\n"), 0o600); err != nil {
+	name, content := secretName, s.secret
+	if s.token != "" {
+		name, content = tokenName, s.token
+	}
+	secret, file := filepath.Join(staging, name), filepath.Join(staging, filepath.Base(s.path))
+	if content != "" {
+		if err := os.WriteFile(secret, []byte(content+"\n"), 0o600); err != nil {
 			return err
 		}
 	}
@@ -89,8 +114,8 @@ func (s *setup) write(hooks config.Hooks, dir string, install bool) (err error) 
 	if err := s.check(file, hooks); err != nil || !install {
 		return err
 	}
-	if s.secret != "" {
-		if err := os.Rename(secret, filepath.Join(dir, secretName)); err != nil {
+	if content != "" {
+		if err := os.Rename(secret, filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,7 @@ import tea "charm.land/bubbletea/v2"
 const helpText = `
  Keys
 
-   tab, 1 to 5    show sessions, connections, nodes, events or locks
+   tab, 1 to 6    show sessions, connections, nodes, events, locks or services
    up, down       select a row; pgup and pgdown move by a screen
    /              filter by name, group, service or address
    enter          show the connections of the selected session or person
@@ -65,7 +65,7 @@ func (m *model) pressInTable(key string) tea.Cmd {
 		m.newest = !m.newest
 	case "tab":
 		m.page, m.filter = (m.page+1)%page(len(pages)), ""
-	case "1", "2", "3", "4", "5":
+	case "1", "2", "3", "4", "5", "6":
 		m.page, m.filter = page(key[0]-'1'), ""
 	case "esc":
 		m.page, m.filter = pageSessions, ""

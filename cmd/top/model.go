@@ -35,6 +35,7 @@ type snapshot struct {
 	connections []api.NodeConnection // only on their page
 	missing     string               // why the connections of some nodes are not among them; or empty
 	locks       []api.Lock           // only on their page
+	services    []api.ServiceInfo    // only on their page
 	total       int                  // sessions or connections that match the filter
 	at          time.Time
 	err         error
@@ -98,6 +99,9 @@ func (m *model) fetchWith(ctx context.Context) tea.Cmd {
 		s.people = byPerson(s.sessions)
 		if agent, ok := m.Agent.(locker); ok && s.err == nil && q.page == pageLocks {
 			s.locks, s.err = agent.Locks(ctx)
+		}
+		if agent, ok := m.Agent.(serviceLister); ok && s.err == nil && q.page == pageServices {
+			s.services, s.err = agent.Services(ctx)
 		}
 		return s
 	}

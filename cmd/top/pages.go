@@ -22,6 +22,7 @@ const (
 	pageNodes
 	pageEvents
 	pageLocks
+	pageServices
 )
 
 var pages = [...]struct {
@@ -33,6 +34,7 @@ var pages = [...]struct {
 	pageNodes:       {"nodes", func(m *model) *table { return m.nodeTable().matching(m.filter) }},
 	pageEvents:      {"events", func(m *model) *table { return m.eventTable().matching(m.filter) }},
 	pageLocks:       {"locks", (*model).lockTable},
+	pageServices:    {"services", (*model).serviceTable},
 }
 
 // table returns the table of the present page.

@@ -163,7 +163,7 @@ func (m *model) statusLine() string {
 	}
 	if t := m.table(); m.filter != "" {
 		line += fmt.Sprintf("   %d match %q", t.total, m.filter)
-	} else if t.total > maxRows {
+	} else if t.total > max(maxRows, len(t.rows)) {
 		line += fmt.Sprintf("   the first %d of %d", maxRows, t.total)
 	}
 	return quiet.Render(line)

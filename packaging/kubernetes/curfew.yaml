@@ -39,7 +39,8 @@ data:
         allow: '"dba" in identity.groups'
 
     # Lets the nodes share sessions and kills; see docs/guides/cluster.md. Without it, each node has sessions of its own.
-    #cluster: {listen: 0.0.0.0:7946}
+    # With wait_to_join, the pod on a new node never begins a cluster of its own.
+    #cluster: {listen: 0.0.0.0:7946, wait_to_join: true}
 ---
 apiVersion: apps/v1
 kind: DaemonSet

@@ -6,7 +6,9 @@ package compat
 
 import (
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
@@ -18,6 +20,22 @@ func TestConnectionsNameOlderNodes(t *testing.T) {
 		res, err := c.Nodes[0].Control.ClusterConnections(t.Context(), control.ConnectionFilter{}, control.Filter{})
 		if err != nil || len(res.Silent) > 0 || !slices.Equal(res.Outdated, []string{c.Nodes[1].Name}) {
 			t.Errorf("%+v, %v", res, err)
+		}
+	})
+}
+
+// An older node ignores the node in a kill, and must not take the other selectors for all of it.
+func TestKillByNodeSparesTheUsersOfOlderNodes(t *testing.T) {
+	each(t, sinceSecond, func(t *testing.T, r release) {
+		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
+		now, old := c.Nodes[0], c.Nodes[1]
+		_, files := now.CreateSession(t, subject, time.Hour)
+		must(connectAt(t, old, files))(t)
+		if kill, result := now.KillJSON(t, "--subject", subject, "--node", now.Name); len(kill.Sessions) > 0 {
+			t.Errorf("a kill of the new node: %+v", result)
+		}
+		if result := now.Curfew(t, "kill", "--node", old.Name); !strings.Contains(result.Stderr, "upgrade it") {
+			t.Errorf("a kill of the old node: %+v", result)
 		}
 	})
 }

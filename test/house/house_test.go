@@ -27,10 +27,11 @@ var ours = map[string][]string{
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 		"internal/shell", "cmd/internal/namesakes",
+		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
-	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes"},
+	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
 		"internal/shell", "internal/sshrefusal", "internal/tcpstate"},
 
@@ -54,7 +55,11 @@ var ours = map[string][]string{
 		"agent/revocation/signals", "agent/rundir", "agent/sandbox", "agent/servercert", "agent/session", "agent/store", "agent/terminator",
 		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
 		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover",
-		"agent/internal/privileged", "agent/internal/settings",
+		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
+	},
+	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
+		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
+		"internal/listing", "internal/loopback",
 	},
 	"agent/internal/privileged": {
 		"agent/internal/settings", "agent/enforcer", "bpf", "agent/audit/trail", "agent/rundir", "agent/atomicfile",
@@ -89,7 +94,7 @@ var ours = map[string][]string{
 	"agent/identity": { // it uses all that it takes to create a session, and to end it
 		"agent/session", "agent/api", "agent/jose", "agent/page", "agent/quota",
 		"agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/registry", "agent/identity/tokenstore",
-		"agent/identity/internal/navigate", "agent/identity/internal/bar", "agent/identity/internal/cookie",
+		"agent/identity/internal/navigate", "agent/identity/internal/bar", "agent/identity/internal/cookie", "internal/listing",
 	},
 	"agent/identity/internal/groups":   {},
 	"agent/identity/internal/navigate": {"agent/page"},
@@ -126,8 +131,10 @@ var ours = map[string][]string{
 	},
 	"proxy/web": {"agent/session", "internal/h2limit"},
 
-	"internal/h2limit": {},
-	"internal/shell":   {},
+	"internal/h2limit":  {},
+	"internal/listing":  {},
+	"internal/loopback": {},
+	"internal/shell":    {},
 
 	"internal/recheck":           {},
 	"internal/sshrefusal":        {},

@@ -4,11 +4,12 @@ import { get } from "./api.js";
 import { loadAudit } from "./audit.js";
 import { isolate } from "./bidi.js";
 import { loadConnections } from "./connections.js";
-import { byID, count, element, fill, notify } from "./dom.js";
+import { byID, element, notify } from "./dom.js";
 import { followEvents } from "./events.js";
 import { loadFigures, showEnforcing } from "./figures.js";
 import { loadLocks } from "./locks.js";
 import { loadNodes } from "./nodes.js";
+import { loadServices } from "./services.js";
 import { countDown, loadSessions } from "./sessions.js";
 
 const interval = 5000; // ms between two updates
@@ -31,12 +32,7 @@ const views = {
   sessions: () => loadSessions(mayKill()),
   locks: () => loadLocks(mayKill()),
   connections: loadConnections,
-  services: async () => {
-    const rows = (await get("services")).map((s) => element("tr", {},
-      element("td", {}, s.name, element("small", {}, s.protocol)), element("td", {}, s.upstream),
-      element("td", {}, element("code", {}, s.allow)), element("td", { className: "number" }, count(s.connections))));
-    fill("services", rows);
-  },
+  services: loadServices,
   nodes: async () => {},
   audit: async () => {}, // a search reads much of the disk: only showView and events start one
   events: async () => {},

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/gossip/pki"
+)
+
+// A node that was told to join must not begin a cluster of its own: kills there would succeed, and reach nobody. It
+// has a root for its gateway's certificate, so that it can answer health checks. But it serves nobody until it has
+// joined, or an operator has made it the first node.
+
+// waitingFile in Config.Dir has the ID of the node that waits. A join gives the node another one.
+const waitingFile = "waiting"
+
+// ExpectJoin notes that this node was told to join, unless it has run in a cluster before. Call it before Enrol.
+func ExpectJoin(identity *pki.Identity, dir string) error {
+	_, err := os.Stat(filepath.Join(dir, homeFile))
+	ran, _ := WasMember(dir) // Join reports a damaged list
+	if identity.Cluster() != "" && (ran || err == nil) {
+		return nil
+	}
+	return atomicfile.Write(filepath.Join(dir, waitingFile), []byte(identity.ID()))
+}
+
+func (n *Node) readWaiting() error {
+	id, err := os.ReadFile(filepath.Join(n.cfg.Dir, waitingFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	n.waiting.Store(string(id) == n.self())
+	if n.waiting.Load() {
+		n.cfg.Log.Warn(errWaiting.Message, "hint", errWaiting.Hint)
+	}
+	return err
+}
+
+var errWaiting = &api.Error{Code: api.CodeUnavailable,
+	Message: "this node waits to join a cluster, and serves nobody",
+	Hint: "restart it with a token from `curfew cluster token` on an authority; " +
+		"only if it is the first node, run: curfew cluster init"}
+
+// Waiting returns an error while this node waits to join. A nil Node never does.
+func (n *Node) Waiting() error {
+	if n != nil && n.waiting.Load() {
+		return errWaiting
+	}
+	return nil
+}
+
+// stopWaiting makes this node the first of a cluster.
+func (n *Node) stopWaiting() error {
+	err := atomicfile.Write(filepath.Join(n.cfg.Dir, waitingFile), nil)
+	n.waiting.Store(err != nil)
+	return err
+}

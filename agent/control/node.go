@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// placeOf returns the service and the node that a request selects. The name of the service can have the node: ssh.db1.
+// An unknown node is an error, because an empty answer would look as if nothing had happened there.
+func (s *Server) placeOf(name, node string) (string, string, error) {
+	service, named := api.SplitService(name)
+	if service != name && (service == "" || named == "") {
+		return "", "", badRequest(fmt.Sprintf("%q is not the name of a service", name), "list them with: curfew services")
+	}
+	if named != "" && node != "" && !strings.EqualFold(named, node) {
+		return "", "", badRequest(fmt.Sprintf("the service %q is not on the node %q", name, node), "leave out the node")
+	}
+	node = cmp.Or(node, named)
+	if found, _ := s.findNode(node); !found {
+		return "", "", badRequest(fmt.Sprintf("there is no node %q", node), "list them with: curfew nodes")
+	}
+	return service, node, nil
+}
+
+// placeKill is placeOf for a kill, which the node itself must understand.
+func (s *Server) placeKill(req *api.KillRequest) (err error) {
+	if req.Service, req.Node, err = s.placeOf(req.Service, req.Node); err != nil {
+		return err
+	}
+	if _, current := s.findNode(req.Node); !current {
+		return badRequest(fmt.Sprintf("the release of the node %q cannot select sessions by their node", req.Node),
+			"upgrade it, or select by --subject or --service")
+	}
+	return nil
+}
+
+func (s *Server) findNode(name string) (found, current bool) {
+	if name == "" || s.cfg.FindNode == nil {
+		return true, true
+	}
+	return s.cfg.FindNode(name)
+}

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/shell"
+)
+
+// enrol joins a cluster if the node has a token that it needs. Dir is the cluster's directory.
+func (c *certificates) enrol(ctx context.Context, dir string) error {
+	k := c.initial.Cluster
+	if !k.Enabled() {
+		return c.checkNoMember(dir)
+	}
+	if c.initial.Join != "" || k.TokenFile != "" || k.WaitToJoin || len(k.Seeds) > 0 {
+		if err := cluster.ExpectJoin(c.node, dir); err != nil {
+			return err
+		}
+	}
+	return cluster.Enrol(ctx, cluster.Enrolment{Identity: c.node, Dir: dir, Advertise: k.Advertise,
+		Host: c.initial.Host, Token: c.initial.Join, Log: c.log})
+}
+
+// checkNoMember keeps a member without the section cluster from serving beyond the reach of kills.
+func (c *certificates) checkNoMember(dir string) error {
+	knowsOthers, err := cluster.WasMember(dir)
+	if err != nil {
+		return err
+	}
+	joined := c.node.Cluster() != "" && !c.node.Status().Authority
+	if !knowsOthers && !joined {
+		return nil
+	}
+	return &api.Error{Code: api.CodeForbidden,
+		Message: "this node is a member of a cluster, but its configuration has no cluster section: kills would not reach it",
+		Hint: "put the section back; to leave for good, and without the cluster's sessions, run `curfew cluster remove " +
+			shell.Args(c.initial.Name) + "` on an authority, and here: rm -r " + shell.Quote(dir)}
+}
+
+// isOfLostCluster reports whether a stored session is from a cluster whose directory was deleted here. Kills in that
+// cluster no longer reach this node.
+func (c *certificates) isOfLostCluster(s *session.Session) bool {
+	return c.newRoot && s.Ended == nil && pki.IsID(s.Origin.Node)
+}

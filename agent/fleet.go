@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+	"github.com/curfew-proxy/curfew/agent/revocation"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// fleet publishes this node's offer, and gives the parts the catalog of all members. It implements identity.Cluster.
+// Without a cluster, the catalog has only this node.
+type fleet struct {
+	*environment
+	*catalog.Source
+	certs    *certificates
+	draining *drainState
+	node     *cluster.Node // nil: this node is in no cluster
+
+	configured atomic.Pointer[catalog.Offer] // the part of the offer that comes from the configuration
+	omitted    atomic.Int64                  // services that do not fit into the offer
+
+	// Each has room for one: the catalog has changed.
+	forRevoker, forRetired chan struct{}
+}
+
+func newFleet(env *environment, certs *certificates, draining *drainState) *fleet {
+	f := &fleet{environment: env, certs: certs, draining: draining,
+		forRevoker: make(chan struct{}, 1), forRetired: make(chan struct{}, 1)}
+	f.Source = catalog.NewSource(f.self, func() []cluster.Offer { return f.node.Offers() })
+	f.configured.Store(env.initial.offer(env.initial))
+	return f
+}
+
+func (f *fleet) self() catalog.Member {
+	o := *f.configured.Load()
+	o.Fingerprint, o.Draining = api.FingerprintOf(f.certs.gateway.Chain()...), f.draining.current() != nil
+	return catalog.Member{ID: f.certs.node.ID(), Name: f.initial.Name, Reachable: true, Offer: &o}
+}
+
+// encodeOffer is cluster.Config.Offer.
+func (f *fleet) encodeOffer() []byte {
+	data, omitted := f.self().Encode(cluster.MaxOffer)
+	f.omitted.Store(int64(omitted))
+	return data
+}
+
+// prepare makes the offer of a new configuration.
+func (f *fleet) prepare(c *runtimeConfig) (use func(), err error) {
+	offer := c.offer(f.initial)
+	return func() {
+		f.configured.Store(offer)
+		f.publish()
+	}, nil
+}
+
+// publish tells all members of a change at this node. It does not block.
+func (f *fleet) publish() {
+	f.changed()
+	f.node.Publish()
+}
+
+// changed is cluster.Config.OffersChanged.
+func (f *fleet) changed() {
+	f.Changed()
+	for _, c := range []chan struct{}{f.forRevoker, f.forRetired} {
+		select {
+		case c <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// retiredPause limits how often changes of the members make a node look at all its sessions.
+const retiredPause = 5 * time.Second
+
+// endRetired ends the sessions of a provider when the last member with it has gone or given it up, until ctx is done.
+func (f *fleet) endRetired(ctx context.Context, revoker *revocation.Revoker) error {
+	var due <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-f.forRetired:
+			if due == nil && f.node != nil {
+				due = time.After(retiredPause)
+			}
+		case <-due:
+			due = nil
+			if f.node.Ready() == nil {
+				revoker.EndOrphaned(nil, identity.ProviderRemovedEnd())
+			}
+		}
+	}
+}
+
+// ID implements identity.Cluster.
+func (f *fleet) ID() string {
+	if f.node == nil {
+		return ""
+	}
+	return f.certs.node.Cluster()
+}
+
+// CatalogFor implements identity.Cluster.
+func (f *fleet) CatalogFor(s session.Session, source netip.AddrPort) api.Catalog {
+	c := f.Get().For(s, source.Addr(), f.clock.Wall())
+	c.Cluster = f.ID()
+	return c
+}
+
+// Gateways implements identity.Cluster.
+func (f *fleet) Gateways() []api.CatalogNode { return f.Get().Gateways() }
+
+// sites is identity.Config.Sites.
+func (f *fleet) sites() (list []identity.Site) {
+	for _, s := range f.Get().Sites() {
+		list = append(list, identity.Site(s))
+	}
+	return list
+}
+
+func (f *fleet) problems() []api.Problem {
+	list := f.Get().Drift()
+	if n := f.omitted.Load(); n > 0 {
+		list = append(list, api.Problem{About: "services", Hint: "move some to another node, or shorten their rules",
+			Text: fmt.Sprintf("other nodes do not list the last %d, because a node publishes at most %d KiB",
+				n, cluster.MaxOffer>>10)})
+	}
+	return list
+}
+
+// comparedCluster is a control.Cluster whose list of nodes also warns of their settings.
+type comparedCluster struct {
+	*cluster.Node
+	fleet *fleet
+}
+
+// Nodes implements control.Cluster.
+func (c comparedCluster) Nodes() api.ClusterInfo {
+	info := c.Node.Nodes()
+	if err := c.Waiting(); err != nil {
+		info.Ready, info.Waiting = false, err.Error()+"; "+hintOf(err)
+	}
+	for _, p := range append(c.fleet.problems(), c.fleet.Get().DoubtfulReplicas()...) {
+		info.Warnings = append(info.Warnings, p.String()+"; "+p.Hint)
+	}
+	return info
+}

@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package catalog puts the offers of all members together: which services the cluster has, where people sign in, and
+// which settings differ. Package cluster carries the offers. The catalog lets nobody in: the node that serves a
+// connection decides about it.
+package catalog
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/loopback"
+)
+
+// Member is a node of the cluster.
+type Member struct {
+	ID, Name  string
+	Reachable bool
+	*Offer    // nil for a member of an earlier release
+}
+
+// Catalog is the cluster at one moment. It is immutable, and safe for concurrent use.
+type Catalog struct {
+	byID    map[string]*Member
+	members []*Member // those with an offer: this node, the reachable ones, and then the others
+	entries []entry   // by name
+	rules   rules
+}
+
+// entry is a service under the name that people use.
+type entry struct {
+	name     string
+	replicas []replica // in the order of the members
+}
+
+type replica struct {
+	*Service
+	member *Member
+}
+
+// newCatalog reuses the compiled rules of an earlier catalog. The first member is this node.
+func newCatalog(members []Member, earlier rules) *Catalog {
+	c := &Catalog{byID: map[string]*Member{}, rules: rules{}}
+	named := map[string]bool{} // a host that was set up again hides its old ID
+	for _, reachable := range []bool{true, false} {
+		for _, m := range members {
+			c.byID[m.ID] = &m
+			name := strings.ToLower(m.Name)
+			if m.Reachable == reachable && m.Offer != nil && hostName.MatchString(name) && !named[name] {
+				c.members, named[name] = append(c.members, &m), true
+			}
+		}
+	}
+	c.entries = entriesOf(c.members)
+	for _, e := range c.entries {
+		for _, r := range e.replicas {
+			c.rules.add(r.Service, earlier)
+		}
+	}
+	return c
+}
+
+func entriesOf(members []*Member) (list []entry) {
+	holders := map[string]int{}
+	for _, m := range members {
+		for _, s := range m.Services {
+			holders[s.Name]++
+		}
+	}
+	byName := map[string][]replica{}
+	for _, m := range members {
+		for i, s := range m.Services {
+			// A shell on one host is never a replica of a shell on another.
+			ownShell := s.Protocol == config.ProtocolSSH && loopback.Is(s.Upstream) && holders[s.Name] > 1
+			name := s.Name
+			if s.Local || ownShell {
+				name = api.ServiceAt(s.Name, m.Name)
+			}
+			byName[name] = append(byName[name], replica{&m.Services[i], m})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		list = append(list, entry{name, byName[name]})
+	}
+	return list
+}
+
+// Self returns this node.
+func (c *Catalog) Self() *Member { return c.members[0] }
+
+// For returns the services that a session may use from an address, and those that it could use after a stronger
+// sign-in. It evaluates the rules of each node, but asks no policy engine.
+func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.Catalog {
+	out := api.Catalog{Node: c.Self().Name, Services: []api.CatalogService{}}
+	for _, m := range c.members {
+		out.Nodes = append(out.Nodes, m.describe())
+	}
+	for _, e := range c.entries {
+		var listed api.CatalogService
+		for _, r := range e.replicas {
+			in := authz.Input{Session: &s, Service: r.Name, Node: r.member.Name, Source: source, Now: now}
+			if !c.rules.allow(r.Service, in) {
+				continue
+			}
+			if listed.Nodes == nil {
+				listed.Service = r.Service.Service
+			}
+			listed.Nodes = append(listed.Nodes, r.member.Name)
+		}
+		if listed.Nodes != nil {
+			listed.Name, listed.Missing = e.name, listed.Require.Requirement().Missing(s.Identity, now)
+			out.Services = append(out.Services, listed)
+		}
+	}
+	return out
+}
+
+func (m *Member) describe() api.CatalogNode {
+	node := api.CatalogNode{Name: m.Name, Address: m.Address, Direct: m.Direct, Fingerprint: m.Fingerprint,
+		Ready: m.Reachable && !m.Draining, Machines: m.Machines}
+	for _, p := range m.Providers {
+		node.Providers = append(node.Providers, p.Name)
+	}
+	return node
+}
+
+// Services describes all services to operators. A service has this node's settings, if this node serves it.
+func (c *Catalog) Services() (list []api.ServiceInfo) {
+	for _, e := range c.entries {
+		first := e.replicas[0]
+		list = append(list, api.ServiceInfo{Name: e.name, Protocol: first.Protocol, Listen: first.Listen,
+			PlainListen: first.PlainListen, Upstream: first.Upstream, Allow: first.Allow,
+			Nodes: e.nodes(), Remote: first.member != c.Self()})
+	}
+	return list
+}
+
+func (e *entry) nodes() (names []string) {
+	for _, r := range e.replicas {
+		names = append(names, r.member.Name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Site is a host of a web application. It has the fields of identity.Site.
+type Site struct {
+	Service        string
+	Host           string
+	Ports          []uint16
+	TrustedOrigins []string
+	Down           bool
+}
+
+// Sites returns the hosts of all web applications. Of several with one name, that of this node is first.
+func (c *Catalog) Sites() []Site {
+	var own, others []Site
+	for _, e := range c.entries {
+		if e.replicas[0].member == c.Self() {
+			own = append(own, e.sites()...)
+		} else {
+			others = append(others, e.sites()...)
+		}
+	}
+	return append(own, others...)
+}
+
+func (e *entry) sites() (list []Site) {
+	for _, r := range e.replicas {
+		if i := slices.IndexFunc(list, func(s Site) bool { return s.Host == r.Host }); i >= 0 {
+			list[i].Ports = slices.Compact(slices.Concat(list[i].Ports, r.Ports))
+		} else if r.Host != "" {
+			list = append(list, Site{e.name, r.Host, r.Ports, r.TrustedOrigins, !r.member.Reachable})
+		}
+	}
+	return list
+}
+
+// ServedBy returns the names of a node's services, as the catalog has them.
+func (c *Catalog) ServedBy(node string) (names []string) {
+	for _, e := range c.entries {
+		if slices.ContainsFunc(e.replicas, func(r replica) bool { return strings.EqualFold(r.member.Name, node) }) {
+			names = append(names, e.name)
+		}
+	}
+	return names
+}
+
+// Find reports whether a member has this name, and whether it is of a release that publishes offers.
+func (c *Catalog) Find(node string) (found, current bool) {
+	for _, m := range c.byID {
+		if strings.EqualFold(m.Name, node) {
+			found, current = true, current || m.Offer != nil
+		}
+	}
+	return found, current
+}
+
+// Groups is authz.Policy.Groups for the policies of all members.
+func (c *Catalog) Groups() (groups []string, all bool) {
+	for _, m := range c.members {
+		if m.AnyGroup {
+			return nil, true
+		}
+		groups = append(groups, m.Groups...)
+	}
+	slices.Sort(groups)
+	return slices.Compact(groups), false
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/loopback"
+)
+
+// maxDrift limits the services that a report names.
+const maxDrift = 10
+
+// Drift reports the settings that should be alike on all members, and are not.
+func (c *Catalog) Drift() (list []api.Problem) {
+	add := func(text string) {
+		list = append(list, api.Problem{About: api.AboutSettings, Text: text,
+			Hint: "make it alike in the nodes' configurations, and run on each: curfew reload"})
+	}
+	for _, section := range slices.Sorted(maps.Keys(c.Self().Settings)) {
+		if v := c.variantsOf(section); len(v) > 1 {
+			add(fmt.Sprintf("the section %q differs between %v", section, v))
+		}
+	}
+	services := 0
+	for _, e := range c.entries {
+		v := variants{}
+		for _, r := range e.replicas {
+			v[r.Rule] = append(v[r.Rule], r.member.Name)
+		}
+		if len(v) == 1 {
+			continue
+		}
+		services++
+		if services <= maxDrift {
+			add(fmt.Sprintf("the rule of the service %s differs between %v", e.name, v))
+		}
+	}
+	if services > maxDrift {
+		add(fmt.Sprintf("the rules of %d more services differ", services-maxDrift))
+	}
+	return list
+}
+
+// variantsOf compares a section. A host that leaves the sign-in to others takes part only if it sets the section.
+func (c *Catalog) variantsOf(section string) variants {
+	v := variants{}
+	hasGateway := slices.ContainsFunc(c.members, func(m *Member) bool { return m.signsIn() })
+	for _, m := range c.members {
+		if hash, known := m.Settings[section]; known && (hash != "" || m.signsIn() || !hasGateway) {
+			v[hash] = append(v[hash], m.Name)
+		}
+	}
+	return v
+}
+
+// variants has the names of nodes, by the hash of their setting.
+type variants map[string][]string
+
+func (v variants) String() string {
+	var groups []string
+	for _, names := range v {
+		groups = append(groups, "("+listing.FirstFew(names, ", ")+")")
+	}
+	return listing.FirstFew(groups, " and ")
+}
+
+// DoubtfulReplicas reports the services that lead to another server on each host, although clients choose any host.
+func (c *Catalog) DoubtfulReplicas() (list []api.Problem) {
+	for _, e := range c.entries {
+		addresses, onHost := map[string]bool{}, false
+		for _, r := range e.replicas {
+			addresses[r.member.Address] = true
+			onHost = onHost || loopback.Is(r.Upstream) && !loopback.Is(r.member.Direct)
+		}
+		if onHost && len(addresses) > 1 && len(list) < maxDrift {
+			list = append(list, api.Problem{About: "service " + e.name,
+				Text: "its upstream is on loopback, and clients may use any of " + listing.FirstFew(e.nodes(), ", "),
+				Hint: "if these are different servers, give the service local: true"})
+		}
+	}
+	return list
+}
+
+// Hash returns a short hash of a part of the configuration. The order of lists and the paths of files do not count.
+// Nor do keys without a value, so a release with a new key has the same hashes.
+func Hash(settings any) string {
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(canonical(reflect.ValueOf(settings)))))
+}
+
+func canonical(v reflect.Value) string {
+	var parts []string
+	switch v.Kind() {
+	case reflect.Pointer:
+		return canonical(v.Elem())
+	case reflect.Slice:
+		for i := range v.Len() {
+			parts = append(parts, canonical(v.Index(i)))
+		}
+	case reflect.Struct:
+		for field, value := range v.Fields() {
+			empty := value.IsZero() || value.Kind() == reflect.Slice && value.Len() == 0
+			if !empty && field.Tag.Get("file") == "" {
+				parts = append(parts, field.Name+":"+canonical(value))
+			}
+		}
+	default:
+		return strconv.Quote(strings.TrimSpace(fmt.Sprint(v)))
+	}
+	slices.Sort(parts)
+	return "{" + strings.Join(parts, ",") + "}"
+}

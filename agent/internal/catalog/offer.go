@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"encoding/json"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// Offer is what a member publishes about itself, in JSON. All members store it, so fields may only be added.
+type Offer struct {
+	Address     string          `json:"address"` // as in api.CatalogNode
+	Direct      string          `json:"direct,omitempty"`
+	Fingerprint api.Fingerprint `json:"fingerprint"`
+	Draining    bool            `json:"draining,omitempty"`
+	Providers   []Provider      `json:"providers,omitempty"`
+	Machines    []string        `json:"machines,omitempty"`
+	Services    []Service       `json:"services,omitempty"`
+	// Settings has a Hash for each section of the configuration that should be alike. It is empty for the default.
+	Settings map[string]string `json:"settings,omitempty"`
+	// Groups and AnyGroup are the results of authz.Policy.Groups.
+	Groups   []string `json:"groups,omitempty"`
+	AnyGroup bool     `json:"any_group,omitempty"`
+}
+
+// Provider is an identity provider of a member, with the settings of revalidate.
+type Provider struct {
+	Name   string      `json:"name"`
+	Issuer string      `json:"issuer"`
+	Every  api.Seconds `json:"every_seconds,omitzero"`
+	Grace  api.Seconds `json:"grace_seconds,omitzero"`
+}
+
+// Service is a service of a member, under the name that its configuration has.
+type Service struct {
+	api.Service
+	Local       bool             `json:"local,omitempty"`
+	Listen      []netip.AddrPort `json:"listen,omitempty"`
+	PlainListen []netip.AddrPort `json:"plain_listen,omitempty"`
+	Upstream    string           `json:"upstream"`
+	Allow       string           `json:"allow"`
+	Rule        string           `json:"rule"` // the Hash of the settings that replicas should share
+
+	// For web applications, as in identity.Site.
+	Ports          []uint16 `json:"ports,omitempty"`
+	TrustedOrigins []string `json:"trusted_origins,omitempty"`
+}
+
+// Encode returns the offer in JSON. If that is longer than size, it leaves out the last services, and counts them.
+func (o Offer) Encode(size int) (data []byte, omitted int) {
+	all := len(o.Services)
+	for {
+		data, _ = json.Marshal(o) // nothing in it can fail to encode
+		if len(data) <= size || len(o.Services) == 0 {
+			return data, all - len(o.Services)
+		}
+		o.Services = o.Services[:len(o.Services)*9/10]
+	}
+}
+
+// Names from other members end up in links, and in the SSH configuration of users.
+var (
+	label    = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`)
+	hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._-]*$`)
+)
+
+// decode returns the offer of another member without its invalid services, or nil if there is no valid offer.
+func decode(data []byte) *Offer {
+	var o Offer
+	if json.Unmarshal(data, &o) != nil || !isAddress(o.Address) || o.Direct != "" && !isAddress(o.Direct) {
+		return nil
+	}
+	o.Services = slices.DeleteFunc(o.Services, func(s Service) bool { return !s.valid() })
+	return &o
+}
+
+func (s *Service) valid() bool {
+	notHTTPS := func(origin string) bool { return !strings.HasPrefix(origin, "https://") }
+	if s.Host != "" && (!hostName.MatchString(s.Host) || len(s.Ports) == 0) {
+		return false
+	}
+	return label.MatchString(s.Name) && !slices.ContainsFunc(s.TrustedOrigins, notHTTPS)
+}
+
+func isAddress(hostPort string) bool {
+	host, port, err := net.SplitHostPort(hostPort)
+	if err != nil {
+		return false
+	}
+	_, err = strconv.ParseUint(port, 10, 16)
+	return err == nil && (hostName.MatchString(host) || net.ParseIP(host) != nil)
+}
+
+// signsIn reports whether people or machines get their sessions at the member.
+func (o *Offer) signsIn() bool { return len(o.Providers)+len(o.Machines) > 0 }

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"net"
+	"strconv"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+)
+
+// offer translates the configuration for package catalog. The addresses are those of the initial configuration.
+func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
+	o := &catalog.Offer{Address: initial.gateway(), Direct: initial.directAddress(), Settings: r.sharedSettings()}
+	o.Groups, o.AnyGroup = r.policy().Groups()
+	for _, p := range r.Providers {
+		o.Providers = append(o.Providers, catalog.Provider{Name: p.Name, Issuer: p.Issuer,
+			Every: api.Seconds(p.Revalidate.Every), Grace: api.Seconds(p.Revalidate.Grace)})
+	}
+	for _, m := range r.Machines {
+		o.Machines = append(o.Machines, m.Name)
+	}
+	for i, forUsers := range r.userServices() {
+		s := &r.Services[i]
+		o.Services = append(o.Services, catalog.Service{Service: forUsers, Local: s.Local,
+			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow, Rule: ruleHash(s),
+			Ports: initial.portsOf(s), TrustedOrigins: s.TrustedOrigins})
+	}
+	return o
+}
+
+// directAddress returns the host:port at which clients reach this node and no other, or "" without a cluster.
+func (r *runtimeConfig) directAddress() string {
+	host, _, err := net.SplitHostPort(r.Cluster.Advertise)
+	if err != nil {
+		return ""
+	}
+	for _, a := range r.Listen {
+		switch {
+		case a.Addr().IsUnspecified():
+			return net.JoinHostPort(host, strconv.Itoa(int(a.Port())))
+		case !a.Addr().IsLoopback() && !a.Addr().IsLinkLocalUnicast():
+			return a.String()
+		}
+	}
+	return r.Listen[0].String()
+}
+
+// sharedSettings returns catalog.Offer.Settings.
+func (r *runtimeConfig) sharedSettings() map[string]string {
+	sections := func(c *config.Config) map[string]any {
+		return map[string]any{"providers": c.Providers, "machines": c.Machines, "admins": c.Admins,
+			"sessions": c.Sessions, "limits": c.Limits}
+	}
+	hashes, defaults := map[string]string{}, sections(config.Default())
+	for name, section := range sections(r.Config) {
+		hashes[name] = catalog.Hash(section)
+		if hashes[name] == catalog.Hash(defaults[name]) {
+			hashes[name] = ""
+		}
+	}
+	return hashes
+}
+
+// ruleHash covers the settings that say who may use a service, and for how long.
+func ruleHash(s *config.Service) string {
+	rule := config.Service{Protocol: s.Protocol, Allow: s.Allow, Require: s.Require, Partition: s.Partition,
+		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins}
+	if s.OPA != nil { // each node may have an engine of its own
+		rule.OPA = &config.OPA{PerRequest: s.OPA.PerRequest}
+	}
+	return catalog.Hash(rule)
+}

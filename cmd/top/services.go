@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package top
+
+import (
+	"context"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/listing"
+)
+
+// serviceLister is an Agent that lists services, as control.Client does.
+type serviceLister interface {
+	Services(ctx context.Context) ([]api.ServiceInfo, error)
+}
+
+func (m *model) serviceTable() *table {
+	t := &table{width: m.width, empty: "there is no service",
+		columns: []column{{"SERVICE", 28}, {"PROTOCOL", 10}, {"UPSTREAM", 22}, {"NODES", 0}}}
+	for _, s := range m.services {
+		nodes := strings.Join(s.Nodes, ", ")
+		if listing.Matches(m.filter, s.Name, s.Protocol, s.Upstream, nodes) {
+			t.add(plain, s.Name, s.Protocol, s.Upstream, nodes)
+		}
+	}
+	t.total = len(t.rows)
+	return t
+}

@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package catalog
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+func logs(t *testing.T, a *harness.Agent, want string) {
+	t.Helper()
+	sso.WaitForText(t, want, func() harness.Result { return harness.Result{Stderr: a.Log()} })
+}
+
+func TestMemberNeverServesTheClustersSessionsAlone(t *testing.T) {
+	t.Parallel()
+	a := first(t, echo(t))
+	b := join(t, a.Agent, echo(t), "")
+	_, alice := a.CreateSession(t, "alice", time.Hour)
+	_ = mustTunnel(t, b.Agent, alice, "echo").Close()
+	for _, m := range []*member{b, a} {
+		m.Stop(t)
+		m.Args = nil
+		m.Configure(t, harness.Config{Services: m.config.Services})
+		m.Launch(t)
+		m.WaitExit(t)
+		logs(t, m.Agent, "has no cluster section")
+
+		if err := os.RemoveAll(filepath.Join(m.State(), "cluster")); err != nil { // as the hint says
+			t.Fatal(err)
+		}
+		for range 2 {
+			m.Run(t)
+			if _, err := tunnel(t, m.Agent, alice, "echo"); err == nil {
+				t.Error("a node that has left serves a session of the cluster")
+			}
+			m.Stop(t)
+		}
+	}
+}
+
+func TestNodeThatWasToldToJoinWaits(t *testing.T) {
+	t.Parallel()
+	hook := strings.Repeat("h", 32)
+	var nodes []*harness.Agent
+	for i, setting := range []string{"wait_to_join: true", "seeds: ['127.0.0.1:1']"} {
+		c := harness.Config{Services: echo(t)}
+		a := harness.Start(t, c)
+		a.Stop(t)
+		if i == 1 { // a new node; the other one has run without a cluster
+			if err := os.RemoveAll(filepath.Join(a.State(), "cluster")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Extra = strings.Replace(clusterYAML(t), "}", ", "+setting+"}", 1) +
+			"webhooks: [{name: siem, token_file: " + sso.SecretFile(t, hook) + "}]"
+		a.Configure(t, c)
+		a.Launch(t)
+		shows(t, a, "waits to join", "status")
+		a.Stop(t)
+		a.Launch(t)
+		shows(t, a, "waits to join", "status")
+		for _, command := range []string{"nodes", "cluster token", "lock --subject alice --reason x", "kill --all"} {
+			if r := a.Curfew(t, strings.Fields(command)...); r.Code == 0 || !strings.Contains(r.Stderr, "waits to join") {
+				t.Errorf("%s: %s: %+v", setting, command, r)
+			}
+		}
+		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
+			TLSClientConfig: &tls.Config{RootCAs: a.Roots(t)}}}
+		for request, want := range map[string]int{"GET /healthz": 200, "GET /readyz": 503, "POST /v1/kill": 503} {
+			method, path, _ := strings.Cut(request, " ")
+			r, _ := http.NewRequest(method, "https://"+a.Gateway+path, strings.NewReader(`{"subject": "alice"}`))
+			r.Header = http.Header{"Authorization": {"Bearer " + hook}, "Content-Type": {"application/json"}}
+			answer, err := client.Do(r)
+			if err != nil || answer.StatusCode != want {
+				t.Fatalf("%s: %s: %v, %v", setting, request, answer, err)
+			}
+			_ = answer.Body.Close()
+		}
+		nodes = append(nodes, a)
+	}
+
+	nodes[0].MustCurfew(t, "cluster", "init")
+	nodes[0].Stop(t)
+	nodes[0].Run(t)
+	nodes[1].Stop(t)
+	nodes[1].Args = []string{"--join", token(t, nodes[0])}
+	nodes[1].Run(t)
+	shows(t, nodes[0], nodes[1].Name, "services")
+}
+
+func TestAgentWaitsForItsName(t *testing.T) {
+	t.Parallel()
+	kit.SkipIfShort(t, "needs root, for an agent")
+	write := func(path, text string) {
+		if err := errors.Join(os.WriteFile(path, []byte(text), 0o644), os.Chmod(path, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	hosts, resolver := filepath.Join(t.TempDir(), "hosts"), filepath.Join(t.TempDir(), "resolv.conf")
+	write(resolver, "nameserver 127.0.0.1\n")
+	write(hosts, "127.0.0.1 node.test\n")
+	a := harness.Start(t, harness.Config{Services: echo(t),
+		Extra: strings.Replace(clusterYAML(t), "}", ", advertise: 'node.test:7946'}", 1),
+		Wrapper: []string{"unshare", "-m", "sh", "-c",
+			`mount --bind "$0" /etc/hosts && mount --bind "$1" /etc/resolv.conf && shift && exec "$@"`, hosts, resolver}})
+	a.Stop(t)
+	write(hosts, "")
+	a.Launch(t)
+	logs(t, a, "cannot start yet")
+	write(hosts, "127.0.0.1 node.test\n")
+	a.WaitReady(t)
+}
+
+// The test runs the line that curfew cluster token prints, on a host whose server listens on all addresses.
+func TestOneCommandAddsAHost(t *testing.T) {
+	t.Parallel()
+	kit.SkipIfShort(t, "needs root, for an agent")
+	hosts := harness.NewNetwork(t, 2)
+	gateway := harness.StartCluster(t, harness.ClusterConfig{Nodes: 1, Net: hosts}).Nodes[0]
+	for _, address := range []string{"0.0.0.0:22", "127.0.0.1:6379"} {
+		l, err := hosts.Hosts[1].Listen(address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		peers.Serve(t, l, peers.Echo)
+	}
+	a := harness.Start(t, harness.Config{Host: hosts.Hosts[1], Services: echo(t)})
+	a.Stop(t)
+	onHost := func(args ...string) (out []byte, err error) {
+		err = hosts.Hosts[1].Do(func() (err error) {
+			out, err = exec.Command(a.Program, args...).CombinedOutput()
+			return err
+		})
+		return out, err
+	}
+
+	if r := gateway.MustCurfew(t, "cluster", "token"); strings.Contains(r.Stderr, "curfew-join") {
+		t.Errorf("a script's log gets the token: %s", r.Stderr)
+	}
+	advice, _ := onHost("--socket", gateway.Socket, "cluster", "token")
+	line := regexp.MustCompile(`setup --join .*`).Find(advice)
+	// The test's agent needs other directories and another user than the package's.
+	written, err := onHost(append(strings.Fields(string(line)), "--dry-run", "--name", a.Name,
+		"--service", "name=cache,upstream=127.0.0.1:6379")...)
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", advice, err, written)
+	}
+	written = fmt.Appendf(written, "state: %s\nrun: %s/run\nuser: nobody\n", a.State(), a.Dir)
+	err = errors.Join(os.WriteFile(a.ConfigPath(), written, 0o600),
+		os.WriteFile(filepath.Join(a.Dir, "join-token"), bytes.Fields(line)[2], 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.Run(t)
+	shows(t, gateway.Agent, "ssh."+a.Name, "services")
+	shows(t, gateway.Agent, "cache."+a.Name, "services")
+	a.Stop(t)
+	a.Run(t) // with the used token
+
+	found, _ := onHost("--socket", a.Socket, "doctor")
+	if ways := regexp.MustCompile(`only way to \w+`).FindAllString(string(found), -1); fmt.Sprint(ways) != "[only way to ssh]" {
+		t.Errorf("doctor:\n%s", found)
+	}
+}
