@@ -89,13 +89,14 @@ func TestApplicationOnAHostWithoutAProvider(t *testing.T) {
 
 	tab.Visit(t, wiki)
 	tab.PassProvider(t, d, "alice")
-	tab.Shows(t, "body", "the wiki")
+	tab.Await(t, "document.body.innerText", "the wiki")
 	if kill, r := d.Agent.KillJSON(t, "--dry-run", "--service", "wiki"); len(kill.Sessions) != 1 {
 		t.Errorf("a kill of the application misses its user: %+v", r)
 	}
 
 	tab.Size(t, 390, 800)
 	tab.Visit(t, home)
+	tab.Await(t, "document.title + document.readyState", "Your services · Curfewcomplete")
 	tab.Shows(t, "ul", "echo", "db9."+host.Name)
 	tab.Holds(t, `!document.body.innerText.includes("secret")`)
 	tab.Screenshot(t, "home-cluster-phone", "light")
@@ -103,7 +104,7 @@ func TestApplicationOnAHostWithoutAProvider(t *testing.T) {
 	tab.Await(t, `document.querySelector("li > a").href + document.body.innerText.includes("db9")`, wiki+"false")
 
 	tab.Visit(t, home+"admin/#services")
-	tab.Shows(t, "#services-shown", "13 of 13")
+	tab.Await(t, `document.getElementById("services-shown").textContent`, "13 of 13")
 	tab.Screenshot(t, "services-phone", "light")
 	tab.Size(t, 1280, 800)
 	tab.Screenshot(t, "services", "light")
@@ -115,5 +116,5 @@ func TestApplicationOnAHostWithoutAProvider(t *testing.T) {
 	shows(t, d.Agent, "left", "nodes")
 	tab.Visit(t, home+".curfew/sign-in?to=/")
 	tab.PassProvider(t, d, "alice")
-	tab.Shows(t, "h1", "Your services")
+	tab.Await(t, `document.querySelector("h1").innerText`, "Your services")
 }
