@@ -41,8 +41,10 @@ func (h *Handler) describeHome(content *page.Home, r *http.Request, v *cookieSes
 	h.listServices(content, r, v)
 }
 
-// searchFrom is the number of services from which the front page has a search field.
-const searchFrom = 10
+const (
+	searchFrom   = 10 // services, from which on the front page has a search field
+	maxForClient = 30 // services without a link that it shows; the buttons are below them
+)
 
 func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSession) {
 	links := map[string]string{}
@@ -52,12 +54,13 @@ func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSes
 	catalog := h.cfg.Cluster.CatalogFor(v.Session, sourceOf(r))
 	content.Query = r.URL.Query().Get("q")
 	content.Search = len(catalog.Services) >= searchFrom || content.Query != ""
+	var forClient []page.HomeService
 	for _, s := range catalog.Services {
 		if !listing.Matches(content.Query, append([]string{s.Name, s.Protocol, s.Host}, s.Nodes...)...) {
 			continue
 		}
 		listed := page.HomeService{Name: s.Name, Protocol: s.Protocol, URL: links[s.Name]}
-		if len(catalog.Nodes) > 1 {
+		if _, named := api.SplitService(s.Name); named == "" && len(catalog.Nodes) > 1 {
 			listed.Nodes = listing.FirstFew(s.Nodes, ", ")
 		}
 		switch {
@@ -66,6 +69,12 @@ func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSes
 		case s.Missing != "":
 			listed.Missing = "a recent sign-in"
 		}
-		content.Services = append(content.Services, listed)
+		if listed.URL != "" {
+			content.Services = append(content.Services, listed)
+		} else {
+			forClient = append(forClient, listed)
+		}
 	}
+	shown := min(len(forClient), maxForClient)
+	content.Services, content.More = append(content.Services, forClient[:shown]...), len(forClient)-shown
 }

@@ -39,6 +39,7 @@ type Home struct {
 	Services []HomeService
 	Search   bool   // the page has a search field
 	Query    string // its text
+	More     int    // services that are left out
 }
 
 // HomeService is a service on the front page. Only web applications have a URL.

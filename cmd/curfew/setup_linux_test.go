@@ -3,11 +3,13 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
 // providerCmd starts an OpenID provider that has only a discovery document. Its URL is in $ISSUER, and its address in $UPSTREAM.
@@ -82,5 +85,30 @@ func TestPackagedExamples(t *testing.T) {
 		if _, err := config.Load(path, configHooks(t.Context(), false)); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestSetupWithATokenNeedsNoProvider(t *testing.T) {
+	dir := t.TempDir()
+	token := pki.Token{Addrs: []string{"127.0.0.1:7946"}, Root: "r", ID: "i", Secret: []byte("s")}.Text()
+	s := &setup{token: token + "\r\n", name: "db1", allow: "true", path: filepath.Join(dir, "curfew.yaml")}
+	for _, value := range []string{"name=ssh,upstream=localhost:22,protocol=ssh", "name=db,upstream=10.0.0.5:1",
+		"name=pool,upstream=127.0.0.1:1,local=false"} {
+		if err := (serviceFlag{s}).Set(value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	hooks := configHooks(t.Context(), false)
+	if err := errors.Join(s.readToken(), s.write(hooks, dir, true)); err != nil {
+		t.Fatal(err)
+	}
+	c, err := config.Load(s.path, hooks) // it refuses a token that others can read
+	if err != nil {
+		t.Fatal(err)
+	}
+	stored, _ := os.ReadFile(c.Cluster.TokenFile)
+	local := []bool{c.Services[0].Local, c.Services[1].Local, c.Services[2].Local}
+	if string(stored) != token+"\n" || len(c.Providers) > 0 || !slices.Equal(local, []bool{true, false, false}) {
+		t.Errorf("token %q, configuration %+v", stored, c)
 	}
 }
