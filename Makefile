@@ -110,6 +110,7 @@ soak: build
 bench-cluster: setup
 	$(GO) test ./test/scale -run '^$$' -bench Cluster -benchtime 1x -timeout 30m -v
 
+	$(GO) test ./test/fleet -run '^$$' -bench Fleet -benchtime 1x
 # Makes the pictures in the documents anew. dist/pictures has screenshots of all views.
 pictures: setup build
 	mkdir -p dist/pictures

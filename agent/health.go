@@ -5,9 +5,12 @@
 package agent
 
 import (
+	"crypto/tls"
 	"net/http"
 	"net/netip"
+	"slices"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -45,6 +48,12 @@ func (p *proxyProcess) whyNotReady() string {
 		return "not accepting"
 	}
 	return ""
+}
+
+// declines is proxy.Config.Declines. The old process of an upgrade no longer knows the state of the node.
+func (p *proxyProcess) declines(hello *tls.ClientHelloInfo, service string) bool {
+	return slices.Contains(hello.SupportedProtos, api.ALPNIfReady) && !p.handover.Moved() &&
+		(p.whyNotReady() != "" || p.cluster.Admit(service) != nil)
 }
 
 func (p *proxyProcess) trustsProxy(a netip.Addr) bool { return p.config.Load().TrustsProxy(a) }

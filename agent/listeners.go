@@ -71,7 +71,7 @@ func (p *proxyProcess) setUpProxy() error {
 		Sessions: p.handover, Policy: p.handover, Gate: p.handover, Observer: p.handover,
 		Certificate: p.certs.gateway.Get, Clock: p.clock, Logger: p.log,
 		Node: p.initial.Name, APIHTTP2: true, URL: func() string { return p.config.Load().URL },
-		TrustedProxy: p.trustsProxy, HealthCheck: p.healthCheck,
+		TrustedProxy: p.trustsProxy, Declines: p.declines, HealthCheck: p.healthCheck,
 		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated,
 			UnauthenticatedPerSource: l.UnauthenticatedPerSource},
 	})

@@ -152,7 +152,12 @@ func (h *handshake) serverConfig() *tls.Config {
 func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	routes := h.conn.proxy.routes.Load()
 	tunnel := slices.Contains(hello.SupportedProtos, alpnCurfew)
-	if h.service = routes.lookup(hello.ServerName, tunnel); h.service != nil {
+	h.service = routes.lookup(hello.ServerName, tunnel)
+	if h.declines(hello) {
+		h.refusal = errCheck
+		return nil, h.refusal
+	}
+	if h.service != nil {
 		h.conn.service = h.service
 		if h.service.protocol.browsers {
 			return h.browserConfig(hello)
@@ -164,6 +169,14 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		return &tls.Config{}, nil // no certificate: crypto/tls sends unrecognized_name
 	}
 	return h.apiConfig(hello), nil
+}
+
+func (h *handshake) declines(hello *tls.ClientHelloInfo) bool {
+	declines, name := h.conn.proxy.cfg.Declines, ""
+	if h.service != nil {
+		name = h.service.Name
+	}
+	return declines != nil && declines(hello, name)
 }
 
 // apiSuites are the cipher suites of TLS 1.2 for the API: those with forward secrecy and authenticated encryption.

@@ -84,6 +84,9 @@ type Config struct {
 	// Node is the name of this node. The proxy refuses a tunnel to SERVICE.OTHER-NODE. Optional.
 	Node string
 
+	// Declines reports whether a client at the gateway should use another node for a service, or for the API if the
+	// name is empty. Optional.
+	Declines func(hello *tls.ClientHelloInfo, service string) bool
 	Services []Service
 	// Gateway has the addresses of the shared port, where the TLS server name selects the service.
 	Gateway []string

@@ -49,3 +49,7 @@ func SplitService(name string) (service, node string) {
 	service, node, _ = strings.Cut(name, ".")
 	return service, node
 }
+
+// ALPNIfReady is offered beside the real protocol by a client that can use another node. A node that drains, or cannot
+// serve now, then refuses the handshake.
+const ALPNIfReady = "curfew-if-ready"

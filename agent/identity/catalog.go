@@ -40,7 +40,13 @@ func (h *Handler) catalog(r *http.Request, key session.Key) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	return http.StatusOK, h.cfg.Cluster.CatalogFor(s, sourceOf(r)), nil
+	c := h.cfg.Cluster.CatalogFor(s, sourceOf(r))
+	for i, service := range c.Services {
+		if name, _ := api.SplitService(service.Name); h.cfg.LastRefusal != nil && slices.Contains(service.Nodes, c.Node) {
+			c.Services[i].Refusal = h.cfg.LastRefusal(s.ID, name)
+		}
+	}
+	return http.StatusOK, c, nil
 }
 
 // services lists only the services of this node, because older clients connect to no other.

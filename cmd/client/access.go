@@ -23,9 +23,13 @@ type Access struct {
 	Local string `json:"local,omitempty"`
 	Ways  []Way  `json:"ways"` // the best is the first
 
-	agent Address
-	other bool // the user has other agents, so commands must name this one
-	files keyPaths
+	// Nodes serve the service. There are none without a cluster.
+	Nodes   []string `json:"nodes,omitempty"`
+	agent   Address
+	node    Address // the gateway port of a node with the service
+	otherCA bool    // CAFile does not cover that node
+	other   bool    // the user has other agents, so commands must name this one
+	files   keyPaths
 }
 
 // Way is one way to reach a service.
@@ -42,7 +46,7 @@ type keyPaths struct {
 }
 
 var (
-	serviceName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
+	serviceName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9_.-]+)?$`)
 	hostAndPort = regexp.MustCompile(`^([A-Za-z0-9.:\[][A-Za-z0-9.:_\[\]-]*)?$`)
 )
 
@@ -64,12 +68,22 @@ func (a *Agent) Access(services []api.Service, up *Up) []Access {
 		files.ca = ""
 	}
 	current, _ := CurrentAgent(a.Store.home)
-	other := current != a.Address || len(KnownAgents(a.Store.home)) > 1
+	v := a.Store.loadCluster()
+	other := current != a.Named() || len(KnownAgents(a.Store.home)) > 1
 	list := make([]Access, len(services))
 	for i, s := range services {
-		list[i] = Access{Service: s, agent: a.Address, other: other, files: files}
+		list[i] = Access{Service: s, agent: a.Named(), other: other, files: files}
+		listed, _ := v.find(s.Name, a.Named())
+		list[i].Nodes, list[i].node = listed.Nodes, a.toService(s.Name)(v)[0]
+		if first, there := v.nodesAt(a.Address), v.nodesAt(list[i].node); first != nil && there != nil {
+			list[i].otherCA = first[0].Fingerprint != there[0].Fingerprint
+		}
 		if up != nil && up.Agent == a.Address {
-			list[i].Local = up.Services[s.Name]
+			name := s.Name
+			if _, node := api.SplitService(name); node == "" {
+				name = v.listedName(name, a.Named())
+			}
+			list[i].Local = up.Services[name]
 		}
 		list[i].Ways = list[i].ways()
 	}
@@ -96,7 +110,7 @@ func (a *Access) ways() []Way {
 		host, port, _ := net.SplitHostPort(a.Local) // of a listener
 		ways = append(ways, p.plain(host, port)...)
 	}
-	if (a.Address != "" || a.Host != "") && p.direct != nil {
+	if (a.Address != "" || a.Host != "") && p.direct != nil && !a.otherCA {
 		host, port := a.direct()
 		ways = append(ways, p.direct(host, port, a.files)...)
 	}
@@ -106,5 +120,5 @@ func (a *Access) ways() []Way {
 // direct returns the service's own address. A web application has its host, and else the port of the gateway.
 func (a *Access) direct() (host, port string) {
 	host, port, _ = net.SplitHostPort(a.Address) // the agent made it
-	return cmp.Or(a.Host, host, a.agent.Host()), cmp.Or(port, a.agent.port)
+	return cmp.Or(a.Host, host, a.node.Host()), cmp.Or(port, a.node.port)
 }

@@ -17,6 +17,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -54,6 +55,10 @@ type Agent struct {
 	cert  *tls.Certificate // the client key of requests; may be nil
 	http  *http.Client
 	log   io.Writer
+
+	member  Address       // see Named; zero: Address
+	route   route         // of requests; nil: to any node
+	reached *atomic.Value // the Address of the last connection for requests
 
 	direct           bool // requests ignore HTTPS_PROXY; set before the first one
 	knowsAuthorities bool // CAFile is up to date, or the log has the reason why not
@@ -99,8 +104,10 @@ func (cfg *Config) meet(ctx context.Context, store *Store) (known, error) {
 	if k.Trust, err = cfg.decide(chain); err != nil {
 		return known{}, err
 	}
-	if err := os.Remove(store.Path(CAFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return known{}, fmt.Errorf("forget the old authorities: %w", err) // completeTrust would use them
+	for _, file := range []string{CAFile, clusterFile} { // both vouch for keys
+		if err := os.Remove(store.Path(file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return known{}, fmt.Errorf("forget the old authorities: %w", err)
+		}
 	}
 	return k, store.writeJSON(agentFile, k)
 }
@@ -144,16 +151,17 @@ func otherFingerprint(addr Address, t Trust) error {
 }
 
 func newAgent(addr Address, trust Trust, store *Store, roots *x509.CertPool, cert *tls.Certificate) *Agent {
-	a := &Agent{Address: addr, Trust: trust, Store: store, roots: roots, cert: cert, log: io.Discard}
+	a := &Agent{Address: addr, Trust: trust, Store: store, roots: roots, cert: cert, log: io.Discard,
+		reached: new(atomic.Value)}
 	a.http = &http.Client{
 		Timeout: answerTimeout,
 		Transport: &http.Transport{
-			DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-				dial := dialTLS
-				if a.direct {
-					dial = dialDirect
+			DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				r := a.route
+				if r == nil {
+					r = a.toNodes(func(api.CatalogNode) bool { return true })
 				}
-				conn, err := dial(ctx, address, trust.tlsConfig(addr, roots, cert), nil)
+				conn, err := a.dial(ctx, r, "", nil)
 				if err != nil {
 					return nil, err // and not a nil *tls.Conn
 				}
@@ -168,9 +176,12 @@ func newAgent(addr Address, trust Trust, store *Store, roots *x509.CertPool, cer
 }
 
 // withCert returns a copy of a that sends requests with a client key.
-func (a *Agent) withCert(cert tls.Certificate) *Agent {
-	b := newAgent(a.Address, a.Trust, a.Store, a.roots, &cert)
-	b.log, b.knowsAuthorities = a.log, a.knowsAuthorities
+func (a *Agent) withCert(cert tls.Certificate) *Agent { return a.clone(&cert) }
+
+// clone returns a copy of a with connections of its own.
+func (a *Agent) clone(cert *tls.Certificate) *Agent {
+	b := newAgent(a.Address, a.Trust, a.Store, a.roots, cert)
+	b.log, b.knowsAuthorities, b.member, b.route = a.log, a.knowsAuthorities, a.member, a.route
 	return b
 }
 
@@ -188,27 +199,13 @@ func (a *Agent) SignedIn() (*Agent, error) {
 	return now.withCert(cert), nil
 }
 
-// Transport sends requests with the client key of the agent. See SignedIn.
-func (a *Agent) Transport() http.RoundTripper { return a.http.Transport }
+// Transport sends requests with the client key of the agent, to the named node only. See SignedIn.
+func (a *Agent) Transport() http.RoundTripper { return a.via(a.toNamed).http.Transport }
 
 // Info returns the description of the agent.
 func (a *Agent) Info(ctx context.Context) (info api.AgentInfo, err error) {
 	err = a.do(ctx, http.MethodGet, api.PathInfo, nil, &info)
 	return info, err
-}
-
-// Services returns the services that the session may use.
-func (a *Agent) Services(ctx context.Context) ([]api.Service, error) {
-	var services []api.Service
-	if err := a.do(ctx, http.MethodGet, api.PathServices, nil, &services); err != nil {
-		return nil, err
-	}
-	for _, s := range services {
-		if err := a.checkService(s); err != nil {
-			return nil, err
-		}
-	}
-	return services, nil
 }
 
 // do sends a request, and stores the answer in out. The error is the *api.Error of the agent, or one with CodeUnreachable if there was

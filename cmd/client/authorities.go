@@ -35,7 +35,7 @@ func (a *Agent) keepAuthorities(ctx context.Context) {
 // trusted by its fingerprint, and otherwise from this system.
 func (a *Agent) authorities(ctx context.Context) ([]byte, error) {
 	if a.Trust.Pin != nil {
-		info, err := a.Info(ctx)
+		info, err := a.via(func(*clusterView) []Address { return []Address{a.Address} }).Info(ctx)
 		if err == nil && info.CA == "" {
 			err = &api.Error{Code: api.CodeNotFound, Message: "the agent does not know the root authority of its certificate; ask the operator to append the root to the file in tls.certificate"}
 		}

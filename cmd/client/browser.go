@@ -14,7 +14,7 @@ import (
 )
 
 // checkPage checks a URL that the agent sent for the user's browser. The scheme must be https, because the system could open files or
-// start programs for others. Own reports whether the page is on the agent's address.
+// start programs for others. Own reports whether the page is on a member's address.
 func (a *Agent) checkPage(page string) (own bool, err error) {
 	u, err := url.Parse(page)
 	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || strings.ContainsFunc(page, func(r rune) bool { return r <= ' ' || r > '~' }) {
@@ -25,7 +25,8 @@ func (a *Agent) checkPage(page string) (own bool, err error) {
 	if port == "" {
 		port = "443"
 	}
-	return strings.ToLower(u.Hostname()) == a.Address.host && port == a.Address.port, nil
+	at := Address{strings.ToLower(u.Hostname()), port}
+	return at == a.Address || a.Store.loadCluster().lists(at), nil
 }
 
 // OpenPage opens a page that the agent sent, with a function such as OpenBrowser. It opens only pages on the agent's address, and

@@ -82,7 +82,7 @@ func dialDirect(ctx context.Context, address string, cfg *tls.Config, wrap func(
 
 // firstOf calls connect for each address, and returns the first connection. It starts with the next address when one has failed or
 // is slow. It closes all other connections. Without a connection, it returns all errors.
-func firstOf(ctx context.Context, addresses []string, connect func(ctx context.Context, address string) (*tls.Conn, error)) (*tls.Conn, error) {
+func firstOf[A any](ctx context.Context, addresses []A, connect func(context.Context, A) (*tls.Conn, error)) (*tls.Conn, error) {
 	type result struct {
 		conn *tls.Conn
 		err  error

@@ -27,7 +27,7 @@ func (a *Access) Env() ([]Variable, error) {
 		}
 		return vars, nil
 	}
-	if p.directEnv != nil && a.Address != "" {
+	if p.directEnv != nil && a.Address != "" && !a.otherCA {
 		host, port := a.direct()
 		return p.directEnv(host, port, a.files), nil
 	}

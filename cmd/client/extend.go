@@ -3,8 +3,8 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -24,17 +24,11 @@ func Extend(ctx context.Context, cfg LoginConfig, device bool) (api.Session, err
 	if err != nil {
 		return api.Session{}, err
 	}
-	info, err := signedIn.Info(ctx)
-	if err != nil {
-		return api.Session{}, err
-	}
 	services, err := signedIn.Services(ctx)
 	if err != nil {
 		return api.Session{}, err
 	}
-	if i := slices.IndexFunc(info.Providers, func(p api.ProviderInfo) bool { return p.Issuer == sess.Identity.Issuer }); i >= 0 {
-		cfg.Provider = info.Providers[i].Name
-	}
+	cfg.Provider = cmp.Or(signedIn.providerOf(ctx, sess.Identity.Issuer), cfg.Provider)
 	cfg.extend, cfg.service = true, demanding(services)
 	if device {
 		return LoginDevice(ctx, cfg)

@@ -108,11 +108,26 @@ func (f *forwarder) refresh(ctx context.Context) {
 		f.say("", describe(err))
 	default:
 		f.say("", "signed in")
+		services = append(services, f.renamed(services)...)
 		f.apply(ctx, services)
 		if err := f.agent.Store.writeJSON(servicesFile, services); err != nil {
 			f.say(servicesFile, err.Error())
 		}
 	}
+}
+
+// renamed returns the services with an open port that the catalog now lists by another name. Their ports stay.
+func (f *forwarder) renamed(listed []api.Service) (list []api.Service) {
+	v := f.agent.Store.loadCluster()
+	for name := range f.open {
+		if slices.ContainsFunc(listed, func(s api.Service) bool { return s.Name == name }) {
+			continue
+		}
+		if s, found := v.find(name, f.agent.Address); found {
+			list = append(list, s.Service)
+		}
+	}
+	return list
 }
 
 // apply opens and closes ports.

@@ -31,12 +31,11 @@ type LoginConfig struct {
 // code to a listener on loopback. The store keeps the old key until the new session exists. Login returns an error if the user does not
 // sign in in time, or ctx is done.
 func Login(ctx context.Context, cfg LoginConfig) (api.Session, error) {
-	key, err := cfg.key()
+	agent, key, err := cfg.begin(ctx)
 	if err != nil {
 		return api.Session{}, err
 	}
-	agent := cfg.Agent.withCert(key.Certificate())
-	agent.direct = cfg.BindAddress // otherwise the agent would admit all users of the proxy
+
 	lb, err := listenLoopback()
 	if err != nil {
 		return api.Session{}, err
@@ -63,6 +62,18 @@ func Login(ctx context.Context, cfg LoginConfig) (api.Session, error) {
 		err = &api.Error{Code: api.CodeLoginInvalid, Message: "nobody signed in in time", Hint: "run `curfew login` again"}
 	}
 	return sess, err
+}
+
+// begin returns the key for the new session, and an agent with that key and the provider.
+func (cfg *LoginConfig) begin(ctx context.Context) (*Agent, *Key, error) {
+	key, err := cfg.key()
+	if err != nil {
+		return nil, nil, err
+	}
+	agent := cfg.Agent.withCert(key.Certificate())
+	agent.direct = cfg.BindAddress // otherwise the agent would admit all users of the proxy
+	agent, err = agent.atProvider(ctx, cfg.Provider)
+	return agent, key, err
 }
 
 // key returns the key for the new session.

@@ -22,12 +22,10 @@ const (
 //
 // An attacker who makes somebody enter a code gets the session of that user. So LoginDevice warns users to enter only their own codes.
 func LoginDevice(ctx context.Context, cfg LoginConfig) (api.Session, error) {
-	key, err := cfg.key()
+	agent, key, err := cfg.begin(ctx)
 	if err != nil {
 		return api.Session{}, err
 	}
-	agent := cfg.Agent.withCert(key.Certificate())
-	agent.direct = cfg.BindAddress // otherwise the agent would admit all users of the proxy
 	var started api.DeviceStarted
 	req := api.DeviceRequest{Provider: cfg.Provider, BindAddress: cfg.BindAddress}
 	if err := agent.do(ctx, http.MethodPost, api.PathLoginDevice, req, &started); err != nil {

@@ -50,7 +50,9 @@ func loginAtTerminal(ctx context.Context, cfg StdioConfig, refusal error) error 
 func loginInPassing(ctx context.Context, cfg StdioConfig, progress io.Writer) error {
 	path := filepath.Join(cfg.Agent.Store.home, currentFile)
 	current, unknown := os.ReadFile(path)
-	how := LoginConfig{Agent: cfg.Agent, Provider: cfg.Agent.lastProvider(ctx), OpenBrowser: cfg.Login, Progress: progress}
+	last, _ := cfg.Agent.Store.LoadSession() // without one, the agent chooses
+	how := LoginConfig{Agent: cfg.Agent, Provider: cfg.Agent.providerOf(ctx, last.Identity.Issuer),
+		OpenBrowser: cfg.Login, Progress: progress}
 	if _, err := LoginForService(ctx, how, cfg.Service); err != nil || unknown != nil {
 		return err
 	}
@@ -67,16 +69,4 @@ func loginHelps(store *Store, refusal error) bool {
 	}
 	e, ok := errors.AsType[*api.Error](refusal)
 	return ok && (e.Code == api.CodeNoCertificate || e.Code == api.CodeStepUp)
-}
-
-// lastProvider returns the name of the provider of the last session, or "".
-func (a *Agent) lastProvider(ctx context.Context) string {
-	last, _ := a.Store.LoadSession()
-	info, _ := a.Info(ctx) // the sign-in meets the same error
-	for _, p := range info.Providers {
-		if p.Issuer == last.Identity.Issuer {
-			return p.Name
-		}
-	}
-	return ""
 }

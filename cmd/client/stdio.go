@@ -7,6 +7,8 @@ import (
 	"context"
 	"crypto/tls"
 	"io"
+	"reflect"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -110,6 +112,7 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 	if err != nil {
 		return nil, nil, err
 	}
+	known := signedIn.Store.loadCluster()
 	asked := make(chan struct{})
 	var refusal error
 	go func() {
@@ -117,15 +120,23 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 		t, refusal = signedIn.openTunnel(ctx, cfg.Service, io.Discard)
 	}()
 	p.taken = 0
-	conn, err = newTunnel(signedIn, api.Service{Name: cfg.Service}, nil).dialToCarry(ctx)
-	if err != nil {
+	// An older agent takes "db.x" for "db".
+	_, early := known.find(cfg.Service, signedIn.Named())
+	early = early || known.Cluster == "" && !strings.Contains(cfg.Service, ".")
+	if early {
+		conn, err = newTunnel(signedIn, api.Service{Name: cfg.Service}, nil).dialToCarry(ctx)
+	}
+	if conn == nil {
 		<-asked
-		return nil, nil, cmp.Or(refusal, err)
+		if refusal == nil && (!early || !reflect.DeepEqual(known, signedIn.Store.loadCluster())) { // it is new, or has moved
+			conn, err = t.dialToCarry(ctx)
+		}
+		return t, conn, cmp.Or(refusal, err)
 	}
 	select {
 	case <-asked:
 	case <-p.arrived:
-		// The agent takes "db.x" for "db". And after a sign-in the bytes go again, which is harmless in SSH.
+		// After a sign-in the bytes go again, which is harmless in SSH.
 		if serviceName.MatchString(cfg.Service) && (cfg.Login == nil || sshrefusal.IsClient(p.first)) {
 			p.taken, _ = conn.Write(p.first) // the next write gets the same error
 		}

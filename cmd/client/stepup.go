@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -29,26 +28,13 @@ func LoginForService(ctx context.Context, cfg LoginConfig, service string) (api.
 	if err != nil {
 		return api.Session{}, err
 	}
-	svc, err := signedIn.service(ctx, service)
+	svc, err := signedIn.Service(ctx, service)
 	if err != nil || svc.Missing == "" {
 		return sess, err
 	}
 	fmt.Fprintf(cfg.Progress, "%s asks for another sign-in: %s.\n", clean(service), clean(svc.Missing))
-	cfg.extend, cfg.service = true, service
+	cfg.extend, cfg.service = true, cfg.Agent.Store.loadCluster().listedName(service, cfg.Agent.Named())
 	return Login(ctx, cfg)
-}
-
-// service returns a service that the session may use, now or after another sign-in. It needs the client key.
-func (a *Agent) service(ctx context.Context, name string) (api.Service, error) {
-	services, err := a.Services(ctx)
-	if err != nil {
-		return api.Service{}, err
-	}
-	i := slices.IndexFunc(services, func(s api.Service) bool { return s.Name == name })
-	if i < 0 {
-		return api.Service{}, a.ExplainPolicy(unknownService(name, services))
-	}
-	return services[i], nil
 }
 
 // stepUp returns an error if a service requires another sign-in.

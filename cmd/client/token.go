@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -112,7 +113,9 @@ func (l *TokenLogin) SignIn(ctx context.Context) (api.Session, error) {
 }
 
 func (l *TokenLogin) signIn(ctx context.Context, token string) (sess api.Session, err error) {
-	agent := l.agent.withCert(l.key.Certificate())
+	agent := l.agent.withCert(l.key.Certificate()).via(l.agent.toNodes(func(n api.CatalogNode) bool {
+		return slices.Contains(n.Machines, l.machine) || l.machine == "" && len(n.Machines) > 0
+	}))
 	if err := agent.do(ctx, http.MethodPost, api.PathLoginToken, api.LoginToken{Token: token, Machine: l.machine}, &sess); err != nil {
 		return api.Session{}, err
 	}

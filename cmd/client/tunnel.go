@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,7 +45,7 @@ func OpenTunnel(ctx context.Context, agent *Agent, service string, log io.Writer
 
 // openTunnel is OpenTunnel for an agent with a client key.
 func (a *Agent) openTunnel(ctx context.Context, service string, log io.Writer) (*Tunnel, error) {
-	svc, err := a.service(ctx, service)
+	svc, err := a.Service(ctx, service)
 	if err != nil {
 		return nil, a.explain(ctx, err)
 	}
@@ -60,21 +59,8 @@ func newTunnel(signedIn *Agent, s api.Service, log io.Writer) *Tunnel {
 	return &Tunnel{agent: signedIn, service: s.Name, protocol: s.Protocol, pause: s.PauseTimeout.Duration(), log: log}
 }
 
-func unknownService(service string, services []api.Service) *api.Error {
-	names := make([]string, len(services))
-	for i, s := range services {
-		names[i] = s.Name
-	}
-	hint := "you may use: " + strings.Join(names, ", ")
-	if len(names) == 0 {
-		hint = "you may use none at the moment; ask the operator"
-	}
-	return &api.Error{Code: api.CodeNotFound, Hint: hint,
-		Message: fmt.Sprintf("there is no service %q, or you may not use it", service)}
-}
-
-// Dial opens a connection to the service, at the agent's own address, which has all services. The first read can fail because the agent refuses the client key: with TLS 1.3, a client learns
-// that only after the handshake.
+// Dial opens a connection to the service, at the gateway port of one of its nodes. The first read can fail because the
+// agent refuses the client key: with TLS 1.3, a client learns that only after the handshake.
 func (t *Tunnel) Dial(ctx context.Context) (*tls.Conn, error) {
 	return t.dial(ctx, func(raw net.Conn) net.Conn { return requireCloseNotify{raw} })
 }
@@ -85,14 +71,7 @@ func (t *Tunnel) dialToCarry(ctx context.Context) (*tls.Conn, error) {
 }
 
 func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
-	cfg := t.agent.Trust.tlsConfig(t.agent.Address, t.agent.roots, t.agent.cert)
-	cfg.ServerName = t.service
-	cfg.NextProtos = []string{ALPN}
-	conn, err := dialTLS(ctx, t.agent.Address.String(), cfg, wrap)
-	if err != nil {
-		return nil, unreachable(t.agent.Address, err)
-	}
-	return conn, nil
+	return t.agent.dial(ctx, t.agent.toService(t.service), t.service, wrap)
 }
 
 // Serve connects each connection from l with the service. It returns nil when ctx is done, and an *EndedError when the session has ended.
@@ -196,10 +175,10 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 // service asks for another sign-in, or it is down or full. Otherwise it returns cause.
 func (t *Tunnel) explain(ctx context.Context, cause error) error {
 	err := t.agent.explain(ctx, cause)
-	if err != cause {
+	if e, ok := errors.AsType[*api.Error](cause); err != cause || ok && e.Code == api.CodeUnreachable && t.agent.InCluster() {
 		return err
 	}
-	svc, err := t.agent.service(ctx, t.service)
+	svc, err := t.agent.via(t.agent.toService(t.service)).Service(ctx, t.service) // only that node knows its refusal
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
 		return &api.Error{Code: api.CodeForbidden, Cause: cause, Message: "policy no longer allows " + t.service,
 			Hint: "your session goes on; ask the operator if you still need it"}

@@ -4,12 +4,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 // access returns how the user reaches each service.
@@ -36,16 +38,19 @@ func (a *app) accessTo(ctx context.Context, host, service string) (client.Access
 	if err := signedInNow(ctx, agent); err != nil {
 		return client.Access{}, err
 	}
-	list, err := a.access(ctx, agent)
+	signedIn, err := agent.SignedIn()
+	if err != nil {
+		return client.Access{}, withExitCode(err)
+	}
+	s, err := signedIn.Service(ctx, service)
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
+		e.Hint += "; `curfew status` lists your services"
+	}
 	if err != nil {
 		return client.Access{}, err
 	}
-	if i := slices.IndexFunc(list, func(s client.Access) bool { return s.Name == service }); i >= 0 {
-		return list[i], nil
-	}
-	return client.Access{}, agent.ExplainPolicy(&api.Error{Code: api.CodeNotFound,
-		Message: fmt.Sprintf("there is no service %q, or you may not use it", service),
-		Hint:    "`curfew status` lists your services"})
+	up, _ := runningUp(ctx, agent) // without an answer, its ports are of no use
+	return agent.Access([]api.Service{s}, up)[0], nil
 }
 
 // signedInNow returns an error with the reason if the user's session has ended.
@@ -57,16 +62,25 @@ func signedInNow(ctx context.Context, agent *client.Agent) error {
 	return withExitCode(err)
 }
 
-// printServices prints the best way to each service.
-func (a *app) printServices(list []client.Access) error {
+// printServices prints the best way to each of the first services.
+func (a *app) printServices(list []client.Access, most int) error {
 	if len(list) == 0 {
 		_, err := fmt.Fprintln(a.out, "you may use no services at the moment")
 		return err
 	}
 	fmt.Fprintln(a.out)
-	t := newTable(a.out, "SERVICE", "HOW TO USE IT")
-	for _, s := range list {
-		t.row(s.Name, s.Ways[0].Line)
+	columns := func(name, nodes, how string) []string {
+		if len(list[0].Nodes) == 0 {
+			return []string{name, how}
+		}
+		return []string{name, nodes, how}
+	}
+	t := newTable(a.out, columns("SERVICE", "NODES", "HOW TO USE IT")...)
+	for _, s := range list[:min(len(list), most)] {
+		t.row(columns(s.Name, listing.FirstFew(s.Nodes, ", "), s.Ways[0].Line)...)
+	}
+	if len(list) > most {
+		t.row(columns(fmt.Sprint(len(list)-most, " more"), "", a.aim("find them with: curfew status --search WORD"))...)
 	}
 	if err := t.flush(); err != nil || !slices.ContainsFunc(list, func(s client.Access) bool { return s.Local == "" && s.Host == "" }) {
 		return err

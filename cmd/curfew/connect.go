@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -99,6 +100,9 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 		return err
 	}
 	a.noteDefaultAgent(f.agent, agent)
+	if long, ok := strings.CutSuffix(service, "."+agent.Address.Label()); ok && f.login && strings.Contains(long, ".") {
+		service = long // see printSSHPatterns
+	}
 	if !f.token.set() { // otherwise the session is renewed in time
 		defer a.warnOfEnd(ctx, agent)()
 	}

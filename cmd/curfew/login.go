@@ -40,8 +40,8 @@ func (a *app) newLoginCmd() *cobra.Command {
 machine, in files for psql, redis-cli and other programs. The default for HOST is the
 agent of your last sign-in, or the one in $` + agentEnv + `.
 
-If you already have a session at this agent, it ends with its connections. To renew it and
-keep the connections, use curfew extend.
+One session opens all nodes of a cluster. If you already have one there, it ends with its
+connections. To renew it and keep them, use curfew extend.
 
 Some services require more: a second factor, or a recent sign-in. --service requests that
 from the provider, and your connections go on.
@@ -126,7 +126,13 @@ func (a *app) login(ctx context.Context, host string, f loginFlags) error {
 		}
 		cfg.Fingerprint = &fp
 	}
-	agent, err := client.Connect(ctx, cfg)
+	var agent *client.Agent
+	if f.extend || f.service != "" || !client.OpenStore(cfg.Home, cfg.Agent).Known() { // programs can use its files
+		agent, err = client.FindMember(ctx, cfg)
+	}
+	if agent == nil && err == nil {
+		agent, err = client.Connect(ctx, cfg)
+	}
 	if err != nil {
 		return err
 	}
@@ -235,6 +241,9 @@ func (a *app) userAgent(ctx context.Context, host string) (*client.Agent, error)
 	cfg, err := a.clientConfig(cmp.Or(host, os.Getenv(agentEnv)))
 	if err != nil {
 		return nil, err
+	}
+	if member, err := client.FindMember(ctx, cfg); member != nil || err != nil {
+		return member, err
 	}
 	if !client.OpenStore(cfg.Home, cfg.Agent).Known() {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("you have never signed in at %s", cfg.Agent),

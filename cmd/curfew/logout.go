@@ -4,11 +4,13 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 func (a *app) newLogoutCmd() *cobra.Command {
@@ -31,12 +33,13 @@ The exit code is 3 if a node of a cluster has not confirmed the end.`,
 			if err != nil {
 				return err
 			}
+			others := a.logoutOfMembers(c.Context(), agent)
 			out, err := client.Logout(c.Context(), agent, provider)
 			if err != nil {
 				return withExitCode(err)
 			}
 			if a.json() {
-				return cmp.Or(a.printJSON(out), logoutVerdict(out))
+				return cmp.Or(a.printJSON(out), logoutVerdict(out), others)
 			}
 			fmt.Fprintf(a.out, "signed out of %s\n", agent.Address)
 			switch {
@@ -51,13 +54,31 @@ The exit code is 3 if a node of a cluster has not confirmed the end.`,
 			if provider {
 				err = a.signOutAtProvider(agent, out.Provider, !noBrowser)
 			}
-			return cmp.Or(err, logoutVerdict(out))
+			return cmp.Or(err, logoutVerdict(out), others)
 		},
 	}
 	agentFlag(cmd, &host)
 	cmd.Flags().BoolVar(&provider, "provider", false, "sign out at the identity provider, too, in your browser")
 	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "with --provider: print the page's address instead of opening it")
 	return cmd
+}
+
+// logoutOfMembers ends the separate sessions that the user has at other members of the agent's cluster.
+func (a *app) logoutOfMembers(ctx context.Context, agent *client.Agent) (failed error) {
+	members, unsure := agent.OtherSessions(ctx)
+	for _, member := range unsure {
+		a.warnf("you may still have a session at %s; end it with `curfew logout --agent %s`",
+			member.Address, shell.Quote(member.Address.String()))
+	}
+	for _, member := range members {
+		out, err := client.Logout(ctx, member, false)
+		if err == nil {
+			fmt.Fprintf(a.err, "also signed out of %s\n", member.Address)
+			err = logoutVerdict(out)
+		}
+		failed = cmp.Or(failed, err)
+	}
+	return failed
 }
 
 // signOutAtProvider opens the page that signs the user out at the provider, or prints its address.

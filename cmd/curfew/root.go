@@ -149,6 +149,6 @@ func (a *app) connectRemote(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.remote = control.NewRemoteClient(signedIn.Address.String(), signedIn.Transport())
+	a.remote = control.NewRemoteClient(signedIn.Named().String(), signedIn.Transport())
 	return nil
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,7 +27,8 @@ in the agent's configuration). Then ssh, scp, rsync, git and editors reach them 
 At a terminal, they open the sign-in when your session has ended.
 
 Each service gets its name, and a long name with that of its agent. If two agents have a
-service with one name, the short name stays with the first, and you get a warning.
+service with one name, the short name stays with the first, and you get a warning. In a
+cluster, a pattern such as ssh.* also covers the hosts that join later.
 
 The exit code is 4 if your session has ended.`,
 		Example: `  curfew ssh-config >> ~/.ssh/config
@@ -58,23 +60,25 @@ type sshHost struct {
 	ProxyCommand string `json:"proxy_command"`
 }
 
+func proxyCommand(agent *client.Agent, service string) string {
+	return "curfew connect --agent " + shell.Quote(agent.Address.String()) + " --login --stdio " + shell.Quote(service)
+}
+
 // sshHosts returns the blocks for the SSH services of an agent. It warns of names that can lead to another agent.
 func (a *app) sshHosts(agent *client.Agent, list []client.Access) ([]sshHost, error) {
-	var names []string
-	for _, s := range list {
-		if s.Protocol == "ssh" {
-			names = append(names, s.Name)
-		}
-	}
-	owners, err := agent.ClaimSSHNames(names)
+	names := sshNames(list)
+	owners, err := agent.ClaimSSHNames(append(sshFamilies(agent, names), names...))
 	if err != nil {
 		return nil, err
 	}
 	hosts := []sshHost{}
 	for _, name := range names {
-		connect := "curfew connect --agent " + shell.Quote(agent.Address.String()) + " --login --stdio " + shell.Quote(name)
-		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label(), ProxyCommand: connect}
-		if owner := owners[name]; owner != agent.Address {
+		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label(), ProxyCommand: proxyCommand(agent, name)}
+		owner := owners[name]
+		if strings.Contains(name, ".") { // the pattern of another agent would come first
+			owner = cmp.Or(owners[sshFamily(name)], owner)
+		}
+		if owner != agent.Address {
 			h.Host = h.LongHost
 			a.warnf("the name %s is taken by %s; for this agent, use: ssh %s", name, owner, h.LongHost)
 		}
@@ -109,5 +113,5 @@ func (a *app) printSSHConfig(agent *client.Agent, list []client.Access) error {
 			return err
 		}
 	}
-	return nil
+	return a.printSSHPatterns(agent, sshNames(list))
 }

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io/fs"
 	"runtime"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,10 +17,11 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 func (a *app) newStatusCmd() *cobra.Command {
-	var host string
+	var host, search string
 	cmd := &cobra.Command{
 		Use:   "status [SERVICE]",
 		Short: "Show your session and how to use your services; on an agent's host, also the agent",
@@ -34,6 +37,7 @@ with the key; the fingerprint of its authority stays. The exit code is 1 if the 
 not ready.`,
 		Example: `  curfew status
   curfew status db
+  curfew status --search "postgres berlin"
   curfew status -o json | jq .session.left_seconds
   sudo curfew status -o json | jq -r .local_agent.fingerprint`,
 		Args: cobra.MaximumNArgs(1),
@@ -41,10 +45,11 @@ not ready.`,
 			if len(args) == 1 {
 				return a.serviceStatus(c.Context(), host, args[0])
 			}
-			return a.status(c.Context(), host)
+			return a.status(c.Context(), host, search)
 		},
 	}
 	agentFlag(cmd, &host)
+	cmd.Flags().StringVar(&search, "search", "", "list all services with these words in their name, protocol or nodes")
 	return cmd
 }
 
@@ -54,10 +59,15 @@ type statusReport struct {
 	Agent    *client.Address `json:"agent,omitempty"`       // the agent that the user is signed in to
 	Session  *api.Session    `json:"session,omitempty"`
 	Services []client.Access `json:"services,omitempty"`
+
+	search string
 }
 
-func (a *app) status(ctx context.Context, host string) error {
-	var report statusReport
+// maxServices is the number of services that the text shows without a search.
+const maxServices = 40
+
+func (a *app) status(ctx context.Context, host, search string) error {
+	report := statusReport{search: search}
 	if host == "" {
 		var err error
 		if report.Local, err = a.localAgent(ctx); err != nil {
@@ -119,6 +129,9 @@ func (a *app) ownSession(ctx context.Context, host string, report *statusReport)
 		return nil
 	}
 	report.Services, err = a.access(ctx, agent)
+	report.Services = slices.DeleteFunc(report.Services, func(s client.Access) bool {
+		return !listing.Matches(report.search, s.Name, s.Protocol, s.Host, strings.Join(s.Nodes, " "))
+	})
 	return err
 }
 
@@ -143,7 +156,14 @@ func (a *app) printStatus(r statusReport) error {
 	}
 	fmt.Fprintf(a.out, "your session %s\n", ends)
 	a.printNotice(*s)
-	return a.printServices(r.Services)
+	switch {
+	case r.search == "":
+		return a.printServices(r.Services, maxServices)
+	case len(r.Services) == 0:
+		_, err := fmt.Fprintln(a.out, "none of your services matches")
+		return err
+	}
+	return a.printServices(r.Services, len(r.Services))
 }
 
 func (a *app) printAgent(st *api.Status) {

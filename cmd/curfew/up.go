@@ -3,12 +3,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -114,7 +116,7 @@ func (a *app) stopUp(ctx context.Context, host string) (stopped bool, err error)
 	}
 	stop := func(ctx context.Context) error { return client.StopUp(ctx, home) }
 	if host != "" {
-		agent, err := a.userAgent(ctx, host)
+		agent, err := a.upAgent(ctx, host)
 		if err != nil {
 			return false, err
 		}
@@ -138,7 +140,7 @@ func runningUp(ctx context.Context, agent *client.Agent) (*client.Up, error) {
 }
 
 func (a *app) upBackground(ctx context.Context, host string, users upUsers) error {
-	agent, err := a.userAgent(ctx, host)
+	agent, err := a.upAgent(ctx, host)
 	if err != nil {
 		return err
 	}
@@ -182,7 +184,7 @@ func (a *app) printUp(up client.Up) error {
 }
 
 func (a *app) upForeground(ctx context.Context, host string, users upUsers) error {
-	agent, err := a.userAgent(ctx, host)
+	agent, err := a.upAgent(ctx, host)
 	if err != nil {
 		return err
 	}
@@ -205,4 +207,21 @@ func (a *app) upForeground(ctx context.Context, host string, users upUsers) erro
 		return hint(err, "see its ports with: curfew up; end it with: curfew down")
 	}
 	return err
+}
+
+// upAgent is userAgent for ports. Those belong to a store, so that each always leads to the same service. A member
+// with a store of its own keeps them.
+func (a *app) upAgent(ctx context.Context, host string) (*client.Agent, error) {
+	cfg, err := a.clientConfig(cmp.Or(host, os.Getenv(agentEnv)))
+	if err != nil {
+		return nil, err
+	}
+	if !client.OpenStore(cfg.Home, cfg.Agent).Known() {
+		member, err := a.userAgent(ctx, host)
+		if err != nil {
+			return nil, err
+		}
+		cfg.Agent = member.Address
+	}
+	return client.Connect(ctx, cfg)
 }

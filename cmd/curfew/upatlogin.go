@@ -31,7 +31,7 @@ func (a *app) upAtLogin(ctx context.Context, host string, users upUsers) error {
 	if runtime.GOOS != "linux" {
 		return hint(errors.New("--at-login needs systemd"), "add `curfew up` to the programs that your system starts at login")
 	}
-	agent, err := a.userAgent(ctx, host)
+	agent, err := a.upAgent(ctx, host)
 	if err != nil {
 		return err
 	}

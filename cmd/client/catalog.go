@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// Services returns the services of all nodes that the session may use.
+func (a *Agent) Services(ctx context.Context) ([]api.Service, error) {
+	v, err := a.fetchCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return v.services(), nil
+}
+
+func (v *clusterView) services() []api.Service {
+	list := make([]api.Service, len(v.Services))
+	for i, s := range v.Services {
+		list[i] = s.Service
+	}
+	return list
+}
+
+// Service returns a service that the session may use, now or after another sign-in. It needs the client key.
+func (a *Agent) Service(ctx context.Context, name string) (api.Service, error) {
+	v, err := a.fetchCatalog(ctx)
+	if err != nil {
+		return api.Service{}, err
+	}
+	s, found := v.find(name, a.Named())
+	if !found {
+		return api.Service{}, a.ExplainPolicy(unknownService(name, v.services()))
+	}
+	return s.Service, nil
+}
+
+// maxSuggested limits the services that a hint names.
+const maxSuggested = 12
+
+func unknownService(service string, services []api.Service) *api.Error {
+	wanted, _ := api.SplitService(service)
+	var names, onNodes []string
+	for _, s := range services {
+		names = append(names, s.Name)
+		if plain, _ := api.SplitService(s.Name); plain == wanted {
+			onNodes = append(onNodes, s.Name)
+		}
+	}
+	if onNodes != nil {
+		names = onNodes
+	}
+	hint := "you may use: " + strings.Join(names[:min(len(names), maxSuggested)], ", ")
+	if len(names) == 0 {
+		hint = "you may use none at the moment; ask the operator"
+	} else if len(names) > maxSuggested {
+		hint += ", and more"
+	}
+	return &api.Error{Code: api.CodeNotFound, Hint: hint,
+		Message: fmt.Sprintf("there is no service %q, or you may not use it", service)}
+}
+
+// fetchCatalog asks for the catalog, and stores it. An agent of an earlier release knows only its own services.
+func (a *Agent) fetchCatalog(ctx context.Context) (*clusterView, error) {
+	v := new(clusterView)
+	err := a.do(ctx, http.MethodGet, api.PathCatalog, nil, &v.Catalog)
+	e, _ := errors.AsType[*api.Error](err)
+	older := e != nil && (e.Code == api.CodeNotFound || e.Code == api.CodeInternal)
+	if older {
+		err = a.do(ctx, http.MethodGet, api.PathServices, nil, &v.Services)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range v.Services {
+		if err := a.checkService(s.Service); err != nil {
+			return nil, err
+		}
+	}
+	if !older {
+		a.remember(v)
+	}
+	return v, nil
+}
+
+// remember stores what the node of the last request has said about its cluster.
+func (a *Agent) remember(v *clusterView) {
+	last := a.Store.loadCluster()
+	answered := map[string]string{}
+	maps.Copy(answered, last.Answered)
+	if at, ok := a.reached.Load().(Address); ok {
+		answered[at.String()] = v.Node
+	}
+	maps.DeleteFunc(answered, func(address, _ string) bool { return v.lists(addressOf(address)) })
+	if len(answered) > 0 {
+		v.Answered = answered
+	}
+	if v.Cluster == "" {
+		v = new(clusterView)
+	}
+	if reflect.DeepEqual(v, last) {
+		return
+	}
+	if err := a.Store.writeJSON(clusterFile, v); err != nil {
+		fmt.Fprintf(a.log, "The nodes of the cluster were not stored: %v.\n", err)
+	}
+}
+
+// atProvider returns a copy of a whose requests go to a node with a provider; with any, if the name is empty.
+func (a *Agent) atProvider(ctx context.Context, name string) (*Agent, error) {
+	info, err := a.Info(ctx)
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnreachable {
+		return nil, err // the sign-in reports all other errors
+	}
+	if len(info.SignInAt) > 0 { // without a session there is no catalog, and the last one can be old
+		v := a.Store.loadCluster()
+		others := v.nodesWhere(func(n api.CatalogNode) bool {
+			return !slices.ContainsFunc(info.SignInAt, func(g api.CatalogNode) bool { return g.Name == n.Name })
+		})
+		for i := range others {
+			others[i].Providers = nil
+		}
+		if at, _ := a.reached.Load().(Address); v.nodesAt(at) == nil {
+			others = append(others, api.CatalogNode{Name: info.Name, Address: at.String()})
+		}
+		v.Cluster, v.Node, v.Nodes = info.Cluster, info.Name, append(info.SignInAt, others...)
+		a.remember(v)
+	}
+	hasProvider := func(p api.ProviderInfo) bool { return name == "" || p.Name == name }
+	return a.via(a.toNodes(func(n api.CatalogNode) bool {
+		if n.Name == info.Name {
+			return slices.ContainsFunc(info.Providers, hasProvider)
+		}
+		return slices.Contains(n.Providers, name) || name == "" && len(n.Providers) > 0
+	})), nil
+}
+
+// providerOf returns the name of the provider with an issuer, or "".
+func (a *Agent) providerOf(ctx context.Context, issuer string) string {
+	gateway, err := a.atProvider(ctx, "")
+	if err != nil {
+		return "" // the sign-in meets the same error
+	}
+	info, _ := gateway.Info(ctx)
+	for _, p := range info.Providers {
+		if p.Issuer == issuer {
+			return p.Name
+		}
+	}
+	return ""
+}

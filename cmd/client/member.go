@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"net/http"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// FindMember returns the agent of cfg as a member of a cluster that the user knows by another address. It returns nil
+// if there is no such cluster, or if the user has a session of its own at this address.
+//
+// A catalog can name any address, so the member itself must prove that it belongs to the cluster: by a certificate of
+// the same root, or because it knows the session.
+func FindMember(ctx context.Context, cfg Config) (*Agent, error) {
+	own := OpenStore(cfg.Home, cfg.Agent)
+	if own.hasKey() || cfg.Forget {
+		return nil, nil
+	}
+	shown := sync.OnceValues(func() ([]*x509.Certificate, error) { return probe(ctx, cfg.Agent) })
+	for _, address := range KnownAgents(cfg.Home) {
+		store := OpenStore(cfg.Home, address)
+		k, err := store.loadAgent()
+		if err != nil || store.loadCluster().Cluster == "" || own.Known() && !store.hasKey() {
+			continue
+		}
+		chain, err := shown()
+		if err != nil && !own.Known() {
+			return nil, err
+		}
+		if err != nil || cfg.Fingerprint != nil && !hasFingerprint(cfg.Agent, chain, *cfg.Fingerprint) {
+			return nil, nil // Connect reports it
+		}
+		a := newAgent(address, k.Trust, store, cfg.Roots, nil)
+		a.member, a.log = cfg.Agent, cmp.Or(cfg.Log, a.log)
+		if cfg.stillTrusts(own, chain) && (a.hasSameRoot(chain) || a.knowsSession(ctx)) {
+			return a, nil
+		}
+	}
+	return nil, nil
+}
+
+func (s *Store) hasKey() bool {
+	_, err := os.Stat(s.Path(KeyFile))
+	return err == nil
+}
+
+// stillTrusts keeps the catalog of another agent from overruling a fingerprint that the user has confirmed.
+func (cfg *Config) stillTrusts(own *Store, chain []*x509.Certificate) bool {
+	k, err := own.loadAgent()
+	return err != nil || k.Trust.verify(cfg.Agent, cfg.Roots, chain) == nil
+}
+
+func (a *Agent) hasSameRoot(chain []*x509.Certificate) bool {
+	have, err := fingerprint(a.member, chain)
+	return err == nil && api.ClusterRoot(chain) != nil && a.Trust.Pin != nil && have == *a.Trust.Pin
+}
+
+func (a *Agent) knowsSession(ctx context.Context) bool {
+	signedIn, err := a.SignedIn()
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	if !a.Store.loadCluster().lists(a.member) { // it may be new
+		first := signedIn.clone(signedIn.cert)
+		first.member = Address{}
+		if v, err := first.fetchCatalog(ctx); err != nil || !v.lists(a.member) {
+			return false
+		}
+	}
+	return signedIn.via(a.toNamed).knowsKey(ctx)
+}
+
+// memberTimeout limits a question about the members, because it can go to an agent that the user has not named.
+const memberTimeout = 4 * time.Second
+
+func (a *Agent) knowsKey(ctx context.Context) bool {
+	return a.do(ctx, http.MethodGet, api.PathSession, nil, new(api.Session)) == nil
+}
+
+// InCluster reports whether the agent was in a cluster when it last listed the user's services.
+func (a *Agent) InCluster() bool { return a.Store.loadCluster().Cluster != "" }
+
+// OtherSessions returns the members at which the user has signed in separately, as earlier releases required. Those in
+// unsure seem to be members, but have not confirmed it.
+func (a *Agent) OtherSessions(ctx context.Context) (members, unsure []*Agent) {
+	key, err := a.Store.LoadKey()
+	if err != nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	for _, address := range KnownAgents(a.Store.home) {
+		store := OpenStore(a.Store.home, address)
+		k, _ := store.loadAgent() // KnownAgents has read it
+		samePin := k.Trust.Pin != nil && a.Trust.Pin != nil && *k.Trust.Pin == *a.Trust.Pin
+		switch other := newAgent(address, k.Trust, store, a.roots, nil); {
+		case address == a.Address || !store.hasKey() || !samePin && !a.Store.loadCluster().lists(address):
+		case other.withCert(key).knowsKey(ctx):
+			members = append(members, other)
+		default:
+			unsure = append(unsure, other)
+		}
+	}
+	return members, unsure
+}

@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// route chooses the addresses for a connection, in the order in which to try them.
+type route func(v *clusterView) []Address
+
+// Named returns the address that the user has named. It can be another member than Address.
+func (a *Agent) Named() Address { return cmp.Or(a.member, a.Address) }
+
+// toNamed is the route to the named address alone.
+func (a *Agent) toNamed(*clusterView) []Address { return []Address{a.Named()} }
+
+// toNodes returns the route to some nodes. If the catalog has none of them, the named address must say why.
+func (a *Agent) toNodes(keep func(api.CatalogNode) bool) route {
+	return func(v *clusterView) []Address {
+		if list := v.addresses(v.nodesWhere(keep), a.Named(), a.Address); len(list) > 0 {
+			return list
+		}
+		return a.toNamed(v)
+	}
+}
+
+// toService returns the route to the nodes of a service.
+func (a *Agent) toService(name string) route {
+	return func(v *clusterView) []Address {
+		s, _ := v.find(name, a.Named())
+		if len(s.Nodes) == 0 {
+			return a.toNamed(v)
+		}
+		return a.toNodes(func(n api.CatalogNode) bool { return slices.Contains(s.Nodes, n.Name) })(v)
+	}
+}
+
+// via returns a copy of a whose requests take a route.
+func (a *Agent) via(r route) *Agent {
+	b := a.clone(a.cert)
+	b.route, b.direct = r, a.direct
+	return b
+}
+
+// attempt is one way to connect.
+type attempt struct {
+	address Address
+	ifReady bool // see api.ALPNIfReady
+}
+
+// dial connects to the first node of a route that answers: to a service, or to the API if that is empty. A node that is
+// not ready gets the connection only if no other takes it. The error is that of the first address. Wrap may be nil.
+func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
+	v := a.Store.loadCluster()
+	addresses := r(v)
+	var attempts []attempt
+	for _, ifReady := range []bool{true, false} {
+		for _, address := range addresses {
+			if !ifReady || len(addresses) > 1 {
+				attempts = append(attempts, attempt{address, ifReady})
+			}
+		}
+	}
+	dial := dialTLS
+	if a.direct {
+		dial = dialDirect
+	}
+	var firstErr error
+	var reached sync.Map // the address of each connection
+	conn, err := firstOf(ctx, attempts, func(ctx context.Context, at attempt) (*tls.Conn, error) {
+		conn, err := dial(ctx, at.address.String(), a.tlsConfig(v, at, service), wrap)
+		if at == (attempt{address: addresses[0]}) {
+			firstErr = err
+		}
+		reached.Store(conn, at.address)
+		return conn, err
+	})
+	if err != nil {
+		return nil, unreachable(addresses[0], cmp.Or(firstErr, err))
+	}
+	if address, _ := reached.Load(conn); service == "" {
+		a.reached.Store(address)
+	}
+	return conn, nil
+}
+
+// tlsConfig trusts each member as it trusts the first one, or by the fingerprint that a trusted one has named for it.
+func (a *Agent) tlsConfig(v *clusterView, at attempt, service string) *tls.Config {
+	cfg := a.Trust.tlsConfig(at.address, a.roots, a.cert)
+	if asFirst := cfg.VerifyConnection; at.address != a.Address {
+		cfg.VerifyConnection = func(s tls.ConnectionState) error {
+			for _, n := range v.nodesAt(at.address) {
+				if (Trust{Pin: &n.Fingerprint}).verify(at.address, nil, s.PeerCertificates) == nil {
+					return nil
+				}
+			}
+			return asFirst(s)
+		}
+	}
+	switch {
+	case service != "":
+		cfg.ServerName, cfg.NextProtos = service, []string{ALPN}
+	case v.Cluster != "": // a service with the name of its host then refuses the request
+		cfg.NextProtos = []string{"http/1.1"}
+	}
+	if at.ifReady {
+		cfg.NextProtos = append(cfg.NextProtos, api.ALPNIfReady)
+	}
+	return cfg
+}

@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+func TestAddressesOfAService(t *testing.T) {
+	node := func(name, address string) api.CatalogNode {
+		return api.CatalogNode{Name: name, Address: address + ":8443", Direct: name + ":8443", Ready: name != "off"}
+	}
+	service := func(name string, nodes ...string) api.CatalogService {
+		return api.CatalogService{Service: api.Service{Name: name}, Nodes: nodes}
+	}
+	v := &clusterView{Answered: map[string]string{"alias:8443": "a"}, Catalog: api.Catalog{
+		Nodes: []api.CatalogNode{node("gw1", "lb"), node("gw2", "lb"), node("a", "a"), node("b", "a"), node("off", "off")},
+		Services: []api.CatalogService{service("db", "gw1", "gw2"), service("ssh.a", "a"), service("ssh.b", "b"),
+			service("pool", "b", "off")},
+	}}
+	for _, c := range []struct{ signedInAt, service, want string }{
+		{"lb", "db", "lb"},
+		{"a", "db", "lb"},
+		{"lb", "db.gw2", "gw2"},
+		{"lb", "ssh.b", "b"}, // its url is that of a
+		{"a", "ssh", "a"},
+		{"lb", "ssh", "lb"},
+		{"alias", "ssh.b", "b"},
+		{"off", "pool", "b off"},
+	} {
+		var got []string
+		for _, a := range (&Agent{Address: addressOf(c.signedInAt)}).toService(c.service)(v) {
+			got = append(got, a.Host())
+		}
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}

@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/cmd/text"
+)
+
+func sshNames(list []client.Access) (names []string) {
+	for _, s := range list {
+		if s.Protocol == "ssh" {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// sshFamily returns the pattern for a service on all hosts of one domain: ssh.* for ssh.db1, and ssh.*.example.com for
+// ssh.db1.example.com.
+func sshFamily(name string) string {
+	service, node := api.SplitService(name)
+	_, domain, _ := strings.Cut(node, ".")
+	return strings.TrimSuffix(service+".*."+domain, ".")
+}
+
+// sshFamilies returns the patterns of some services, or none without a cluster.
+func sshFamilies(agent *client.Agent, names []string) (patterns []string) {
+	if !agent.InCluster() {
+		return nil
+	}
+	for _, name := range names {
+		patterns = append(patterns, sshFamily(name))
+	}
+	slices.Sort(patterns)
+	return slices.Compact(patterns)
+}
+
+// printSSHPatterns prints the blocks for hosts that join later. Their star stands for one label, so ssh.* leaves
+// ssh.github.com alone. ssh gives the name to a shell, so it stands in quotes, and must have none itself.
+func (a *app) printSSHPatterns(agent *client.Agent, names []string) error {
+	patterns := sshFamilies(agent, names)
+	owners, err := agent.ClaimSSHNames(patterns)
+	if err != nil {
+		return err
+	}
+	host := "'%h'"
+	if runtime.GOOS == "windows" { // there is no shell
+		host = `"%h"`
+	}
+	connect := strings.TrimSuffix(proxyCommand(agent, "HOST"), "HOST") + host
+	for _, pattern := range patterns {
+		if owners[pattern] != agent.Address {
+			pattern += "." + agent.Address.Label()
+		}
+		_, err = fmt.Fprintf(a.out, "Host %s !%s \"!*'*\"\n    ProxyCommand %s\n",
+			pattern, strings.Replace(pattern, "*", "*.*", 1), text.Clean(connect))
+	}
+	return err
+}

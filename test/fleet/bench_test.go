@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package fleet
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"flag"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+var agents = flag.Int("agents", 30, "of BenchmarkFleet; each has ten services")
+
+// BenchmarkFleet measures curfew status, and the time from a kill to the last byte on the last host. The peers are the
+// first host alone, and the start of the program.
+func BenchmarkFleet(b *testing.B) {
+	f := newFleet(b, *agents)
+	addHost := func() {
+		f.add(b, "", func() (services string) {
+			upstream := serve(b, func(c net.Conn) {
+				for _, err := c.Write([]byte("x")); err == nil; _, err = c.Write([]byte("x")) {
+					time.Sleep(2 * time.Millisecond)
+				}
+			})
+			for i := range 10 {
+				services += strings.Replace(local(fmt.Sprint("s", i), "tcp", upstream), "'true'",
+					fmt.Sprintf(`'identity.subject != "nobody-%d-%d"'`, len(f.Nodes), i), 1)
+			}
+			return services
+		})
+	}
+	times := map[string][]time.Duration{}
+	const rounds = 21
+	addHost()
+	for range rounds {
+		lastByte, _ := f.timeKill(b)
+		times["alone"] = append(times["alone"], lastByte)
+	}
+	for range *agents - 1 {
+		addHost()
+	}
+	f.signIn(b, f.Nodes[0], nil)
+	for range rounds {
+		lastByte, report := f.timeKill(b)
+		times["last-byte"], times["report"] = append(times["last-byte"], lastByte), append(times["report"], report)
+		for command, want := range map[string]string{"status": "s0.", "version": "curfew"} {
+			began := time.Now()
+			f.says(b, want, command)
+			times[command] = append(times[command], time.Since(began))
+		}
+	}
+	for name, list := range times {
+		slices.Sort(list)
+		b.ReportMetric(list[rounds/2].Seconds()*1000, name+"-median-ms")
+		b.ReportMetric(list[rounds-1].Seconds()*1000, name+"-max-ms")
+	}
+}
+
+// timeKill kills a new session that has a stream on each host.
+func (f *fleet) timeKill(b *testing.B) (lastByte, report time.Duration) {
+	subject := rand.Text()
+	_, creds := f.Nodes[0].CreateSession(b, subject, time.Hour)
+	last := make([]time.Time, len(f.Nodes))
+	var reading sync.WaitGroup
+	for i, n := range f.Nodes {
+		tcp, err := f.dial(n.Gateway)
+		must(b, err)
+		conn, buf := tls.Client(tcp, creds.TLS(b, "s0")), make([]byte, 4096)
+		_, err = conn.Read(buf)
+		must(b, err)
+		reading.Go(func() {
+			defer tcp.Close()
+			for ; err == nil; _, err = conn.Read(buf) {
+				last[i] = time.Now()
+			}
+		})
+	}
+	began := time.Now()
+	result, err := f.Nodes[0].Control.Kill(b.Context(), api.KillRequest{Subject: subject})
+	report = time.Since(began)
+	if err != nil || slices.ContainsFunc(result.Nodes, func(n api.KilledNode) bool { return !n.Verified }) {
+		b.Fatalf("kill: %+v, %v", result.Nodes, err)
+	}
+	reading.Wait()
+	return max(slices.MaxFunc(last, time.Time.Compare).Sub(began), 0), report
+}

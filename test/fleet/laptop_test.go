@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package fleet
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
+)
+
+// addNamed adds a host whose services say their host's number: a replica "any", and a local one "own".
+func (f *fleet) addNamed(t *testing.T, extra string) *harness.Node {
+	number := len(f.Nodes)
+	return f.add(t, extra, func() string {
+		upstream := serve(t, func(c net.Conn) { fmt.Fprint(c, "host ", number) })
+		return local("own", "tcp", upstream) + strings.Replace(local("any", "tcp", upstream), "local: true, ", "", 1)
+	})
+}
+
+// reaches waits until a connection reaches a host. On a busy machine, a slow handshake can lose against the next one.
+func (f *fleet) reaches(t *testing.T, host string, args ...string) {
+	t.Helper()
+	sso.WaitForText(t, host, func() harness.Result {
+		return f.says(t, "host ", append([]string{"connect", "--stdio"}, args...)...)
+	})
+}
+
+func TestClientPassesNodesThatCannotServe(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2)
+	gateway, host := f.addNamed(t, ""), f.addNamed(t, "")
+	f.signIn(t, gateway, nil)
+	f.reaches(t, "host 0", "any")
+	f.reaches(t, "host 1", "any", "--agent", host.Gateway)
+	f.says(t, "host 1", "connect", "--stdio", "any."+host.Name)
+	f.says(t, "host 1", "connect", "--stdio", "own", "--agent", host.Gateway)
+	f.says(t, "you may use: own.", "connect", "--stdio", "own.nowhere")
+	if r := f.says(t, "own."+host.Name, "status", "--search", "OWN "+host.Name); strings.Contains(r.Stdout, gateway.Name) {
+		t.Errorf("the search lists other services: %s", r.Stdout)
+	}
+
+	_, err := gateway.Control.Drain(t.Context(), api.DrainRequest{})
+	must(t, err)
+	tcp, err := f.dial(gateway.Gateway)
+	must(t, err)
+	defer tcp.Close()
+	if tls.Client(tcp, f.alice.Credentials(t).TLS(t, "any", client.ALPN, api.ALPNIfReady)).Handshake() == nil {
+		t.Error("a node that drains takes a client that has a choice")
+	}
+	f.reaches(t, "host 1", "any")
+	f.says(t, "host 0", "connect", "--stdio", "own."+gateway.Name)
+	if r := f.alice.SignIn(t, "extend", "--no-browser"); r.Code != 0 {
+		t.Errorf("extend at the only node with a provider: %+v", r)
+	}
+
+	// An earlier release has a directory and a session for each node.
+	earlier := *f.alice
+	earlier.Agent, earlier.Home = host.Agent, t.TempDir()
+	earlier.MustLogin(t)
+	dir := filepath.Dir(earlier.Credentials(t).CA)
+	must(t, os.Remove(filepath.Join(dir, "cluster.json")))
+	must(t, os.Rename(dir, filepath.Join(f.alice.Home, "curfew", filepath.Base(dir))))
+	f.says(t, "host 0", "connect", "--stdio", "own."+gateway.Name, "--agent", host.Gateway)
+
+	gateway.Stop(t)
+	f.says(t, "host 1", "connect", "--stdio", "any")
+	f.says(t, "does not answer", "connect", "--stdio", "own") // and not the other host
+	f.says(t, "signed out", "logout")
+	if live, err := host.Control.Sessions(t.Context(), "", false); err != nil || len(live) > 0 {
+		t.Errorf("sessions after the logout: %v, %v", live, err)
+	}
+}
+
+func TestOneFingerprintForNodesWithDifferentCertificates(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2)
+	own := selfsigned.Certificate(t, f.Net.Addr(0))
+	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
+	must(t, err)
+	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Certificate[0]})
+	gateway := f.addNamed(t, fmt.Sprintf("tls: {certificate: %s, key: %s}", sso.SecretFile(t, string(cert)),
+		sso.SecretFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))))
+	host := f.addNamed(t, "")
+	for _, at := range f.Nodes { // the host has no provider
+		f.signIn(t, at, cert)
+		f.says(t, "host 0", "connect", "--stdio", "own", "--agent", gateway.Gateway)
+		f.says(t, "host 1", "connect", "--stdio", "own", "--agent", host.Gateway)
+		f.alice.MustLogin(t)
+		f.says(t, "host 1", "connect", "--stdio", "own."+host.Name)
+	}
+}
+
+func TestCatalogCannotClaimAnotherAgent(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2)
+	f.signIn(t, f.addNamed(t, ""), nil)
+	other := harness.Start(t, harness.Config{Host: f.Net.Hosts[1], Gateway: f.Net.Addr(1) + ":8443",
+		Services: local("any", "tcp", "127.0.0.1:1")})
+	status, err := other.Control.Status(t.Context())
+	must(t, err)
+	path := filepath.Join(filepath.Dir(f.alice.Credentials(t).CA), "cluster.json")
+	stored, err := os.ReadFile(path)
+	claim := fmt.Sprintf(`"nodes": [{"name": "x", "address": %q, "fingerprint": %q},`, other.Gateway, status.Fingerprint)
+	must(t, errors.Join(err, os.WriteFile(path, bytes.Replace(stored, []byte(`"nodes": [`), []byte(claim), 1), 0o600)))
+	f.says(t, "you have never signed in", "connect", "--stdio", "any", "--agent", other.Gateway)
+}
