@@ -50,6 +50,26 @@ func (p *sessionParts) joinCluster(ctx context.Context) error {
 	return p.cluster.Join(ctx)
 }
 
+// dropPassedOver deletes the live ones of the stored sessions if this node will serve without the kills that it has
+// missed. Other nodes give back those that have not ended.
+func (p *proxyProcess) dropPassedOver(stored []session.Session) (kept []session.Session) {
+	if !p.cluster.BreaksPromise() {
+		return stored
+	}
+	const what = "start_alone is set, but kills may have passed this node over: " +
+		"its stored sessions are dropped, and it may lack locks"
+	p.log.Warn(what, "hint", "start the other nodes")
+	p.audit.ClusterChanged(api.Caller{Name: "start_alone"}, what)
+	for _, s := range stored {
+		if s.Ended == nil {
+			p.store.DeleteSoon(s.ID)
+		} else {
+			kept = append(kept, s)
+		}
+	}
+	return kept
+}
+
 // clusterControl returns the cluster for the control API, or a nil interface if this node is in no cluster.
 func (p *sessionParts) clusterControl() control.Cluster {
 	if p.cluster == nil {

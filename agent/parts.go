@@ -163,6 +163,7 @@ func (p *proxyProcess) restoreSessions() error {
 	if err != nil {
 		return err
 	}
+	sessions = p.dropPassedOver(sessions)
 	for _, s := range sessions {
 		if p.certs.isOfLostCluster(&s) {
 			p.store.DeleteSoon(s.ID)

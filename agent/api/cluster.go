@@ -67,6 +67,8 @@ type NodeInfo struct {
 	Compared time.Time `json:"compared,omitzero"`
 	// Unacknowledged is the number of messages that it has not acknowledged.
 	Unacknowledged int `json:"unacknowledged,omitempty"`
+	// Passed means that it is stopped, and that orders succeed without it: see KillPassed.
+	Passed bool `json:"passed,omitempty"`
 }
 
 // TokenRequest requests a token with which nodes can join.
@@ -100,6 +102,7 @@ const (
 	KillSilent       = "silent"       // it has not answered
 	KillUnstored     = "unstored"     // it has answered, but its disk has failed: a restart may undo the order there
 	KillSent         = "sent"         // the request did not wait for it
+	KillPassed       = "passed"       // it is stopped, and learns of the order before it serves again
 )
 
 // KilledNode is the result of a kill at one node.
@@ -123,4 +126,12 @@ type KilledNode struct {
 	StatementsCancelled int  `json:"statements_cancelled"`
 	StatementsMayRun    int  `json:"statements_may_run"`
 	StatementsChecked   bool `json:"statements_checked"`
+}
+
+// Settled reports whether the node has acknowledged an order, or will learn of it before it serves.
+func (n KilledNode) Settled() bool { return n.State == KillAcknowledged || n.State == KillPassed }
+
+// Proven reports whether no connection of a kill is left at the node.
+func (n KilledNode) Proven() bool {
+	return n.State == KillPassed || n.State == KillAcknowledged && n.Verified && n.Left == 0
 }

@@ -15,12 +15,14 @@ type KillTotals struct {
 	Verified bool
 	Silent   []string // nodes that did not answer
 	Unproven []string // other nodes without a proof, such as those that the kill did not wait for
+	Passed   []string // stopped nodes that need no proof
 }
 
 // Totals returns the outcome at all nodes.
 func (r KillResult) Totals() KillTotals {
 	var t KillTotals
-	if !slices.ContainsFunc(r.Nodes, func(n KilledNode) bool { return n.State != KillSilent }) { // this node is not listed
+	answered := func(n KilledNode) bool { return n.State != KillSilent && n.State != KillPassed }
+	if !slices.ContainsFunc(r.Nodes, answered) { // this node is not listed
 		t = KillTotals{Destroyed: r.Destroyed, Gone: r.Gone, Left: r.Left}
 	}
 	for _, n := range r.Nodes {
@@ -28,7 +30,9 @@ func (r KillResult) Totals() KillTotals {
 		switch {
 		case n.State == KillSilent:
 			t.Silent = append(t.Silent, n.Name)
-		case n.State != KillAcknowledged || !n.Verified || n.Left > 0:
+		case n.State == KillPassed:
+			t.Passed = append(t.Passed, n.Name)
+		case !n.Proven():
 			t.Unproven = append(t.Unproven, n.Name)
 		}
 	}
@@ -45,6 +49,9 @@ func (k AuditedKill) Totals() KillTotals {
 
 // Proof describes for people what was verified.
 func (t KillTotals) Proof() string {
+	if t.Verified && len(t.Passed) > 0 {
+		return "verified; passed over: " + strings.Join(t.Passed, ", ")
+	}
 	if t.Verified {
 		return "verified"
 	}

@@ -138,4 +138,6 @@ type AuditedLock struct {
 	Lock
 	// Unconfirmed has the nodes that did not answer, or are too old to know locks.
 	Unconfirmed []string `json:"unconfirmed_nodes,omitempty"`
+	// Passed names the stopped nodes, which learn of the change before they serve again.
+	Passed []string `json:"passed_nodes,omitempty"`
 }

@@ -24,6 +24,9 @@ func (r *Recorder) LockChanged(action string, l api.Lock, nodes []api.KilledNode
 	l.Users = l.Users[:min(len(l.Users), maxPerRecord)]
 	changed := &api.AuditedLock{Lock: l}
 	for _, n := range nodes {
+		if n.State == api.KillPassed {
+			changed.Passed = append(changed.Passed, n.Name)
+		}
 		if n.State == api.KillSilent || n.State == api.KillSent || n.State == api.KillUnstored || n.Outdated {
 			changed.Unconfirmed = append(changed.Unconfirmed, n.Name)
 		}
@@ -36,6 +39,9 @@ func (r *Recorder) LockChanged(action string, l api.Lock, nodes []api.KilledNode
 	}
 	if len(changed.Unconfirmed) > 0 {
 		detail += ", NOT CONFIRMED by " + strings.Join(changed.Unconfirmed, ", ")
+	}
+	if len(changed.Passed) > 0 {
+		detail += "; passed over: " + strings.Join(changed.Passed, ", ")
 	}
 	err := r.addNow([]api.AuditRecord{r.dated(user.record(api.AuditRecord{
 		Action: action, By: by.Name, Source: by.Source, Reason: reason, Message: detail, Lock: changed}))})

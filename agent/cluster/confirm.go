@@ -19,12 +19,10 @@ import (
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
-// An end is final when every member has stored it. A majority is not enough: stopped nodes do not count for one, and
-// start_alone needs none.
+// An end is final when every member has stored it, or has promised to catch up: see promise.go.
 //
-// This node may not know every member. It has never seen one that was stopped before this node joined. So it asks all
-// members which members they know, after they have stored the end. A node that joins later learns of the end before it
-// serves.
+// This node may not have heard of a new member yet. So it asks all members which members they know, after they have
+// stored the end. A node that joins later learns of the end before it serves.
 
 // maxUnknown limits the members that one node can report, because a compromised node can invent them.
 const maxUnknown = 64
@@ -40,8 +38,10 @@ func (n *Node) Confirming() (wait func(context.Context) error) {
 		ctx, cancel := context.WithTimeout(ctx, replication.KillTimeout)
 		defer cancel()
 		var names []string
-		for _, p := range n.unconfirmed(ctx, since, n.engine.Confirm) {
-			names = append(names, p.Name)
+		for _, p := range n.unconfirmed(ctx, since, n.engine.Confirm, nil) {
+			if !p.passed {
+				names = append(names, p.Name)
+			}
 		}
 		if len(names) > 0 {
 			return unconfirmedError(names)
@@ -58,20 +58,30 @@ func (e unconfirmedError) Error() string { return "not confirmed by " + strings.
 // Nodes returns the names.
 func (e unconfirmedError) Nodes() []string { return e }
 
-// unconfirmed returns the members that may not have stored the ends since an instant. Zero means that nothing has ended.
-// Confirm is a method of the engine.
+// unconfirmed adds to a list the members that may not have stored the ends since an instant. Zero means that nothing has
+// ended. It marks those that the order passes over. Confirm is a method of the engine.
 func (n *Node) unconfirmed(ctx context.Context, since session.Instant,
-	confirm func(context.Context, session.Instant) []string) (list []peer) {
-	var ids []string
+	confirm func(context.Context, session.Instant) []string, list []peer) []peer {
 	nodes := n.engine.Nodes() // first, so that a node which appears meanwhile is unconfirmed or unknown
 	if since != 0 {
-		ids = confirm(ctx, since)
+		list = n.withNodes(list, confirm(ctx, since))
 	}
-	if len(ids) == 0 {
-		list, ids = n.unknownMembers(ctx, nodes)
+	if slices.ContainsFunc(list, func(p peer) bool { return !n.wouldPass(p.ID) }) {
+		return list
 	}
+	if len(list) > 0 {
+		n.passOver(ctx, nodes, list)
+	}
+	unknown, silent := n.unknownMembers(ctx, nodes)
+	return append(n.withNodes(list, silent), unknown...)
+}
+
+// withNodes adds the nodes that a list does not have yet.
+func (n *Node) withNodes(list []peer, ids []string) []peer {
 	for _, id := range ids {
-		list = append(list, peer{ID: id, Name: n.nameOf(id)})
+		if !slices.ContainsFunc(list, func(p peer) bool { return p.ID == id }) {
+			list = append(list, peer{ID: id, Name: n.nameOf(id)})
+		}
 	}
 	return list
 }

@@ -146,6 +146,9 @@ func (n *Node) isBehind() bool {
 func (n *Node) startsAlone(running int) bool {
 	if len(n.members.Members()) == 1 {
 		n.caughtUp() // there is nobody to ask
+		n.catchUp.done.Store(true)
+	} else if n.hasPromised() && !n.cfg.StartAlone {
+		return false
 	}
 	return (n.cfg.StartAlone || running == 0) && !n.isBehind()
 }

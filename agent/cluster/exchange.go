@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -29,11 +30,14 @@ type recordsRequest struct {
 	Give   []sealed `json:"give,omitempty"`
 	Digest []byte   `json:"digest,omitempty"` // of the asking node's index
 	Want   []string `json:"want,omitempty"`
+	Stamps []string `json:"stamps,omitempty"` // return the index of these members
+	Store  bool     `json:"store,omitempty"`  // answer when all records are on the disk
 }
 
 type recordsReply struct {
 	Index   map[string]stamp `json:"index,omitempty"`   // of all members, if the digest differs
 	Records []sealed         `json:"records,omitempty"` // of the wanted ones, as many as fit
+	knowledge
 }
 
 func (n *Node) askRecords(ctx context.Context, id string, req recordsRequest) (reply recordsReply, err error) {
@@ -53,7 +57,13 @@ func (n *Node) answerRecords(body []byte) ([]byte, error) {
 	if n.learnRecords(req.Give) {
 		n.offersChanged()
 	}
-	var reply recordsReply
+	reply := recordsReply{knowledge: n.knowledge(), Index: map[string]stamp{}}
+	if req.Store && n.records.store() != nil { // storeRecords reports that
+		reply.Witness = false
+	}
+	for _, id := range req.Stamps {
+		reply.Index[id] = n.records.get(id).stamp
+	}
 	if req.Digest != nil {
 		if index, digest := n.index(); !bytes.Equal(digest, req.Digest) {
 			reply.Index = index
@@ -81,35 +91,37 @@ func (n *Node) index() (map[string]stamp, []byte) {
 }
 
 // comparing is replication.Config.Comparing.
-func (n *Node) comparing(ctx context.Context, id string, due bool) error {
+func (n *Node) comparing(ctx context.Context, id string, due bool) (done func(), err error) {
 	now := n.cfg.Clock.Boot()
-	if !due && n.engine.Ready() && now.Sub(session.Instant(n.recordsCompared.Load())) < compareRecordsEvery {
-		return nil
+	if !due && n.catchUp.done.Load() && now.Sub(session.Instant(n.recordsCompared.Load())) < compareRecordsEvery {
+		return func() {}, nil
 	}
 	n.recordsCompared.Store(int64(now))
-	return n.compareRecords(ctx, id)
+	if err := n.compareRecords(ctx, id); err != nil {
+		return nil, err
+	}
+	return n.announceReturn(ctx, id)
 }
 
 // compareRecords fetches the records and members that this node lacks, and gives the other node the record of this one.
 func (n *Node) compareRecords(ctx context.Context, id string) error {
-	n.ownRecord()
-	_, digest := n.index()
+	index, digest := n.index()
 	reply, err := n.askRecords(ctx, id, recordsRequest{Digest: digest})
 	if isUnknownRequest(err) {
 		return n.fetchMembers(ctx, id)
 	}
-	if err != nil || reply.Index == nil {
+	if err == nil && reply.Index != nil {
+		index = reply.Index
+		err = errors.Join(n.fetchRecords(ctx, id, index), n.fetchMembers(ctx, id))
+	}
+	if err != nil {
 		return err
 	}
-	if err := n.fetchRecords(ctx, id, reply.Index); err != nil {
-		return err
+	n.fetched.Store(true)
+	if own := n.ownRecord(); own.stamp.after(index[n.self()]) {
+		_, err = n.askRecords(ctx, id, recordsRequest{Give: []sealed{own.sealed}})
 	}
-	if own := n.ownRecord(); own.stamp.after(reply.Index[n.self()]) {
-		if _, err := n.askRecords(ctx, id, recordsRequest{Give: []sealed{own.sealed}}); err != nil {
-			return err
-		}
-	}
-	return n.fetchMembers(ctx, id)
+	return err
 }
 
 // fetchRecords fetches the records that are later in the index of another node.

@@ -52,6 +52,7 @@ func (n *Node) Reconsider(ctx context.Context, match session.Match) (silent []st
 		panic("encode a question: " + err.Error()) // nothing in it can fail to encode
 	}
 	_, silent = n.engine.Resolve(ctx, body)
+	silent = slices.DeleteFunc(silent, n.wouldPass)
 	for i, id := range silent {
 		silent[i] = n.nameOf(id)
 	}
@@ -91,8 +92,7 @@ func killTimeout(req api.KillRequest, sessions int) time.Duration {
 // KilledNodes implements revocation.KillCluster: it returns the outcome of a kill at each node, this one first. If no session matched,
 // it returns only the nodes that did not answer, because they may have sessions that match, and those whose disk has failed.
 //
-// A member that has not stored the kill is always in the result, also a stopped one: it may start later, and meet only
-// nodes that have missed the kill, too.
+// A member that has not stored the kill is always in the result, also one that the kill passes over.
 func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.KillResult, began session.Instant, silent []string) []api.KilledNode {
 	if n == nil {
 		return nil
@@ -113,14 +113,10 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 		outcomes = n.engine.Kill(ctx, res.Sessions)
 	}
 	missing := n.silentNodes(silent, outcomes, !req.NoWait)
-	if len(missing) == 0 && !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
-		missing = n.unconfirmed(ctx, began, n.engine.ConfirmCutoffs)
+	if !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
+		missing = n.unconfirmed(ctx, began, n.engine.ConfirmCutoffs, missing)
 	} else if began != 0 && !req.NoWait { // the kill is incomplete, but the other nodes must not seem to have stored it
-		for _, id := range n.engine.ConfirmCutoffs(ctx, began) {
-			if !slices.ContainsFunc(missing, func(p peer) bool { return p.ID == id }) {
-				missing = append(missing, peer{ID: id, Name: n.nameOf(id)})
-			}
-		}
+		missing = n.withNodes(missing, n.engine.ConfirmCutoffs(ctx, began))
 	}
 	return append(list, n.killedElsewhere(outcomes, missing, diskErrors())...)
 }
@@ -129,7 +125,9 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 func (n *Node) killedElsewhere(outcomes []replication.NodeKill, missing []peer, diskErrors map[string]string) (list []api.KilledNode) {
 	describeMissing := func(node *api.KilledNode, p peer) {
 		node.State, node.Stopped = api.KillSilent, p.Stopped
-		if text := diskErrors[p.ID]; text != "" && !p.Stopped {
+		if p.passed {
+			node.State, node.Stopped = api.KillPassed, true
+		} else if text := diskErrors[p.ID]; text != "" && !p.Stopped {
 			node.State, node.Error = api.KillUnstored, text
 		}
 	}
@@ -149,7 +147,7 @@ func (n *Node) killedElsewhere(outcomes []replication.NodeKill, missing []peer, 
 	return list
 }
 
-func isUnreported(k replication.NodeKill) bool { return k.Silent }
+func isUnreported(k replication.NodeKill) bool { return k.Silent && mayAnswer(k.State) }
 
 // killedAt describes the outcome of a kill at a node that has stored it.
 func (n *Node) killedAt(k replication.NodeKill) api.KilledNode {

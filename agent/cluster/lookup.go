@@ -31,6 +31,9 @@ func (n *Node) admission() (reason session.Reason, hint string, err error) {
 	if err := n.refusesAll(); err != nil {
 		return session.ReasonRemoved, "sign in at another node; to let this one join again: " + rejoinHint, err
 	}
+	if n.stopping.Load() {
+		return session.ReasonNotReady, "sign in at another node", errors.New("this node is stopping")
+	}
 	if !n.engine.Ready() {
 		return session.ReasonNotReady, "sign in at another node, or wait; see: curfew nodes", errNotReady
 	}

@@ -98,6 +98,7 @@ func (n *Node) membersChanged() {
 	n.states = map[string]gossip.State{}
 	for _, m := range n.members.Members() {
 		n.states[m.Name] = m.State
+		n.voidPromise(m)
 		if m.Name == n.self() || before[m.Name] == m.State {
 			continue
 		}

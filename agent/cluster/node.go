@@ -12,6 +12,7 @@
 //	view.go       the list of nodes for operators
 //	kill.go       kills on all nodes
 //	confirm.go    whether all members have stored an end
+//	promise.go    why orders need not wait for a stopped member; catchup.go has its return
 //	unstored.go   members whose disk has failed
 //	copy.go       nodes that were copied from another one
 //	forward.go    sign-ins that began at another node
@@ -128,6 +129,9 @@ type Node struct {
 
 	waiting atomic.Bool // to join
 
+	fetched atomic.Bool // another node has said which record of this one it has
+	catchUp catchUp
+
 	// For upgrades.
 	standing  Standing      // of the old process
 	rejoined  chan struct{} // closed when AwaitMembers has returned; nil without an old process
@@ -159,7 +163,8 @@ func NewTimebase(id, bootID string, clock session.Clock) *replication.Timebase {
 // New returns a Node. Call Join to use the network.
 func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, names: map[string]string{}, refusing: make(chan struct{}, 1),
-		records: newRecords(cfg.Dir), publishing: make(chan struct{}, 1)}
+		records: newRecords(cfg.Dir), publishing: make(chan struct{}, 1),
+		catchUp: catchUp{compared: map[string]knowledge{}}}
 	n.strict = newStrict(strictConfig{
 		after: cfg.StrictAfter, services: cfg.StrictServices, changed: n.suspended,
 		cut: func(ctx context.Context, services []string, reason session.Reason) {
@@ -202,11 +207,9 @@ func (n *Node) open() (err error) {
 	if err != nil {
 		return err
 	}
-	stored, err := n.records.read()
-	if err != nil {
-		n.cfg.Log.Error("records of the members not read: other nodes have them, too", "error", err)
+	if err := n.loadRecords(); err != nil {
+		return err
 	}
-	n.learnRecords(stored)
 	var others []string
 	for _, p := range remembered {
 		if !n.IsRemoved(p.Name) {
@@ -219,7 +222,7 @@ func (n *Node) open() (err error) {
 		Peers:   others,
 		Alone:   n.startsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved || n.standing.Ready,
 		Outcome: n.cfg.Outcome, Resolve: n.resolve, Answer: n.answer, Documents: n.documents, Document: n.document,
-		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady, Comparing: n.comparing,
+		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady, Comparing: n.comparing, CaughtUp: n.hasCaughtUp,
 		Count: func(name string, by int) { n.cfg.Count("engine", name, by) }, Log: n.cfg.Log,
 	})
 	if err == nil {
@@ -288,11 +291,10 @@ func (n *Node) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// Leave tells the other nodes that this node stops.
+// Leave tells the other nodes that this node stops. Call it after the last connection; the node admits no more.
 func (n *Node) Leave() {
 	n.cfg.Table.PublishActivity()
-	n.stopping.Store(true)
-	n.Publish()
+	n.announceStop()
 	if err := n.members.Leave(leaveTimeout); err != nil {
 		n.cfg.Log.Warn("other nodes may not know that this node stops", "error", err)
 	}

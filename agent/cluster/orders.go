@@ -31,6 +31,9 @@ func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
 		i := slices.IndexFunc(list, func(k api.KilledNode) bool { return k.Name == name })
 		if i < 0 {
 			stored := api.KilledNode{Name: name, State: api.KillAcknowledged, Verified: true, StatementsChecked: true}
+			if n.wouldPass(m.Name) { // Confirming does not name these
+				stored = api.KilledNode{Name: name, State: api.KillPassed, Stopped: true}
+			}
 			if i = len(list); m.Name == n.self() {
 				i = 0
 			}

@@ -25,6 +25,8 @@ type peer struct {
 	Addr string `json:"addr"`
 	// Stopped is set for a member that was stopped in order. It still has its sessions, so kills must name it.
 	Stopped bool `json:"stopped,omitempty"`
+
+	passed bool // an order need not wait for it
 }
 
 // WasMember reports whether the cluster directory of a node lists other members.

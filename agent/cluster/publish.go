@@ -68,8 +68,14 @@ func (n *Node) ownRecord() record {
 	n.signing.Lock()
 	defer n.signing.Unlock()
 	last := n.records.get(n.self())
+	if last.Passable && n.stopping.Load() || !n.fetched.Load() && !n.engine.Ready() {
+		return last // its last word; or the others may have a promise that a restore has undone here
+	}
 	c := claims{Version: last.Version, Name: n.cfg.Name, Addr: n.advertised.String(), Offer: n.offer(),
 		Stopped: n.stopping.Load()}
+	if !n.catchUp.done.Load() {
+		c.Promise = last.Promise
+	}
 	if reflect.DeepEqual(c, last.claims) {
 		return last
 	}

@@ -27,11 +27,17 @@ type claims struct {
 	Addr    string `json:"addr"`
 	Offer   []byte `json:"offer,omitempty"`
 	Stopped bool   `json:"stopped,omitempty"` // in order
+
+	// Promise has the IDs of all members at a stop, until this one has caught up after it. See promise.go.
+	Promise  []string `json:"promise,omitempty"`
+	Passable bool     `json:"passable,omitempty"` // it has served nobody since the promise
 }
 
 // sealed is a record on the disk and between nodes. Its data are claims.
 type sealed struct {
 	pki.Statement
+	// Void withdraws Passable. Any node may set it, because it only makes orders wait.
+	Void bool `json:"void,omitempty"`
 }
 
 // record has the verified claims of a member. It is never modified.
@@ -41,6 +47,8 @@ type record struct {
 	stamp  stamp
 	sealed sealed
 }
+
+func (r record) passable() bool { return r.Passable && !r.sealed.Void }
 
 // stamp orders the records of one member. The zero stamp stands for no record.
 type stamp struct {
@@ -77,7 +85,10 @@ func (s sealed) open(identity *pki.Identity) (r record, err error) {
 		return r, errors.New("a record with an invalid version, offer or address")
 	}
 	sum := sha256.Sum256(s.Data)
-	r.sealed, r.stamp = s, stamp{Version: r.Version, Hash: binary.BigEndian.Uint64(sum[:])}
+	r.sealed, r.stamp = s, stamp{Version: r.Version, Hash: binary.BigEndian.Uint64(sum[:]) &^ 1}
+	if s.Void {
+		r.stamp.Hash++ // so it replaces the same record without the mark
+	}
 	return r, nil
 }
 

@@ -79,15 +79,18 @@ func (s *records) read() (list []sealed, err error) {
 	return list, err
 }
 
-// store returns when all earlier changes are on the disk.
-func (s *records) store() error {
+// store returns when all earlier changes are on the disk. It puts further records only once they are there, too.
+func (s *records) store(further ...record) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	s.mu.Lock()
 	all, changes := maps.Clone(s.byID), s.changes
 	s.mu.Unlock()
-	if changes == s.stored {
+	if changes == s.stored && len(further) == 0 {
 		return nil
+	}
+	for _, r := range further {
+		all[r.id] = r
 	}
 	var list []sealed
 	for _, r := range all {
@@ -97,7 +100,28 @@ func (s *records) store() error {
 	if err := atomicfile.Write(s.path, body); err != nil {
 		return err
 	}
+	dir, err := os.Open(filepath.Dir(s.path))
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(dir.Sync(), dir.Close()); err != nil { // the host may lose power next
+		return err
+	}
 	s.stored = changes
+	for _, r := range further {
+		s.put(r)
+	}
+	return nil
+}
+
+// loadRecords reads the stored records. Without them this node may have forgotten a promise, like a restored one.
+func (n *Node) loadRecords() error {
+	stored, err := n.records.read()
+	if err != nil {
+		n.cfg.Log.Error("records of the members not read: this node waits for those of another one", "error", err)
+		return NoteBehind(n.cfg.Dir)
+	}
+	n.learnRecords(stored)
 	return nil
 }
 

@@ -46,7 +46,7 @@ func (n *Node) Silent() (names []string) {
 		return nil
 	}
 	for _, m := range n.members.Members() {
-		if m.State == gossip.Dead {
+		if m.State == gossip.Dead && !n.records.get(m.Name).passable() {
 			names = append(names, n.nameOf(m.Name))
 		}
 	}

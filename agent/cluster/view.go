@@ -77,6 +77,7 @@ func (n *Node) Nodes() api.ClusterInfo {
 	}
 	for _, x := range members {
 		node := n.info(x, engine[x.Name])
+		node.Passed = n.wouldPass(x.Name)
 		if s, ok := statuses[x.Name]; ok {
 			node.Ready, node.Expires, node.Overdue = s.Ready, s.Expires, s.Overdue
 			node.Role = roleOf(s.Authority)
@@ -88,11 +89,7 @@ func (n *Node) Nodes() api.ClusterInfo {
 	}
 	info.Nodes = append(info.Nodes, n.removedNodes()...)
 	if info.Removed == "" {
-		info.Warnings = warnings(info)
-	}
-	if !n.engine.Ready() && n.isBehind() {
-		info.Warnings = append(info.Warnings, "this node has just joined or was restored, so start_alone has no effect: "+
-			"start another node, or remove all that are lost")
+		info.Warnings = append(warnings(info), n.catchUpWarnings()...)
 	}
 	return info
 }
@@ -153,7 +150,7 @@ func warnings(info api.ClusterInfo) (list []string) {
 		if x.Role == api.RoleAuthority && x.State == api.NodeAlive {
 			authorities++
 		}
-		if x.State == api.NodeLeft {
+		if x.State == api.NodeLeft && !x.Passed {
 			list = append(list, fmt.Sprintf("%s is stopped, and kills exit with 3 until it runs again; "+
 				"if it is gone for good: curfew cluster remove %s", x.Name, shorten(x.ID)))
 		}

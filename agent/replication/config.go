@@ -63,8 +63,8 @@ type Outcome struct {
 	Statements session.Statements // that were running on the connections
 }
 
-// Config configures an Engine. Only Peers, Alone and Comparing are optional. The engine calls the functions without
-// locks. They must not block, unless their comments allow it.
+// Config configures an Engine. Only Peers, Alone, Comparing and CaughtUp are optional. The engine calls the functions
+// without locks. They must not block, unless their comments allow it.
 type Config struct {
 	Clock      session.Clock
 	Timebase   *Timebase // knows this node's Origin
@@ -90,8 +90,10 @@ type Config struct {
 	Document  func(from string, d Document) error
 
 	// Comparing is called before each comparison with a node, which fails with its error. It may block. Due is false for
-	// the regular comparisons with random nodes.
-	Comparing func(ctx context.Context, node string, due bool) error
+	// the regular comparisons with random nodes. The engine calls done if the comparison was complete.
+	Comparing func(ctx context.Context, node string, due bool) (done func(), err error)
+	// CaughtUp is a further condition for Engine.Ready. It is asked after comparisons and removals.
+	CaughtUp func() bool
 
 	// OnSkew is called when the wall clocks of this node and another differ by more than a second, and when that is over.
 	// OnMajority is called when a majority stops answering, and when it answers again. OnReady is called once.
@@ -109,6 +111,12 @@ func (c *Config) validate() error {
 		return errors.New("replication: Clock, Timebase, Table, Network and Membership are required")
 	case !validNode(c.Timebase.Self().Node):
 		return errors.New("replication: the timebase's node needs a name of 1 to 64 bytes")
+	}
+	if c.Comparing == nil {
+		c.Comparing = func(context.Context, string, bool) (func(), error) { return func() {}, nil }
+	}
+	if c.CaughtUp == nil {
+		c.CaughtUp = func() bool { return true }
 	}
 	return nil
 }

@@ -218,7 +218,7 @@ func (e *Engine) Forget(node string) {
 }
 
 // Ready reports whether this node may accept clients. After a start it must first compare its sessions with half of the other
-// nodes, but at most four. Then it knows each kill that a majority has acknowledged.
+// nodes, but at most four. Config.CaughtUp can ask for more.
 func (e *Engine) Ready() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -237,6 +237,9 @@ func (e *Engine) becomeReady() {
 		}
 	}
 	if compared < min((e.quorum.others()+1)/2, maxComparisons) {
+		return
+	}
+	if !e.cfg.CaughtUp() {
 		return
 	}
 	e.mu.Lock()

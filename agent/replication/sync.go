@@ -99,12 +99,9 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 	due := p.appeared
 	p.appeared = false // before the comparison, because it can be set again meanwhile
 	p.mu.Unlock()
-	var err error
-	if e.cfg.Comparing != nil {
-		first, cancel := context.WithTimeout(ctx, timeout)
-		err = e.cfg.Comparing(first, p.name, due)
-		cancel()
-	}
+	first, cancel := context.WithTimeout(ctx, timeout)
+	done, err := e.cfg.Comparing(first, p.name, due)
+	cancel()
 	if err == nil {
 		err = e.round(ctx, p, timeout)
 	}
@@ -112,6 +109,7 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 	switch {
 	case err == nil:
 		e.cfg.Count(CountRounds, 1)
+		done()
 		p.roundCompleted(now)
 		e.becomeReady()
 	case ctx.Err() != nil:
@@ -130,6 +128,15 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 		p.roundFailed()
 		wake(e.retryWake)
 	}
+}
+
+// Compare compares sessions with a node now. After that, the node has all that this one had.
+func (e *Engine) Compare(ctx context.Context, node string) error {
+	p := e.peer(node)
+	if p == nil {
+		return errNobody
+	}
+	return e.round(ctx, p, digestTimeout)
 }
 
 // round compares everything with a peer once. It returns errLeft if this node could not apply some items.

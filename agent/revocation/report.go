@@ -38,7 +38,7 @@ func (r *report) complete(ctx context.Context) {
 	r.ended, _ = r.Table.EndedBy(r.end) // collect reports the disk
 	r.elsewhere, r.silent = r.findElsewhere(ctx, r.req, r.end, len(r.ended))
 	r.collect(ctx)
-	unconfirmed := func(n api.KilledNode) bool { return n.State != api.KillAcknowledged }
+	unconfirmed := func(n api.KilledNode) bool { return !n.Settled() }
 	incomplete := slices.ContainsFunc(r.result.Nodes, unconfirmed)
 	if id, err := session.ParseID(r.req.Session); err == nil && incomplete {
 		r.Table.EndExtensions(id)

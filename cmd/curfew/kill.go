@@ -46,7 +46,7 @@ The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
   1  no live session matches
   3  something may be left: a connection could not be ended, the check was not possible,
-     a database statement may still run, a node did not answer or is stopped, or the
+     a database statement may still run, a node did not answer, or the
      agent was not reached or has refused the kill
 With --no-wait, the exit code is about this node alone.
 

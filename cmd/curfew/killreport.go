@@ -149,6 +149,10 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 	}
 	t := newTable(a.out, "NODE", "STATE", "AFTER", "DESTROYED", "GONE", "LEFT", "TOOK", "CHECK")
 	for _, n := range nodes {
+		if n.State == api.KillPassed {
+			t.row(n.Name, n.State, "", "", "", "", "", "stopped; catches up before it serves")
+			continue
+		}
 		unreported := n.State == api.KillUnstored && n.Took == 0
 		if n.State == api.KillSent || n.State == api.KillSilent || unreported { // zeros would mean no connections
 			t.row(n.Name, n.State, orNone(n.Acknowledged), "", "", "", "", cmp.Or(n.Error, "unknown"))

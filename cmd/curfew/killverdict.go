@@ -121,7 +121,7 @@ func nodesVerdict(req api.KillRequest, nodes []api.KilledNode) error {
 	}
 	var unproven []string
 	for _, n := range nodes {
-		if n.State != api.KillSent && (n.State != api.KillAcknowledged || n.Left > 0 || !n.Verified) {
+		if n.State != api.KillSent && !n.Proven() {
 			unproven = append(unproven, n.Name)
 		}
 	}

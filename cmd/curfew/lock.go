@@ -36,7 +36,7 @@ under the name stays locked out under any other name.
 
 The exit code is one of:
   0  every node has stored the lock, and nothing is left
-  3  something may be left; a node did not answer, is stopped or is too old to know locks;
+  3  something may be left; a node did not answer or is too old to know locks;
      or the agent was not reached or has refused the lock`,
 		Example: `  curfew lock --subject alice@example.com --reason "laptop stolen"
   curfew lock --group contractors --for 7d --reason "contract ended"`,
@@ -129,6 +129,9 @@ func (a *app) printUnlock(res api.UnlockResult) error {
 	}
 	for _, l := range res.Remaining[:min(len(res.Remaining), maxListed)] {
 		fmt.Fprintf(a.out, "lock %s on %s stays\n", text.Clean(l.ID), text.Clean(l.Target()))
+	}
+	if passed := nodesIn(res.Nodes, api.KillPassed); passed != "" {
+		fmt.Fprintf(a.out, "passed over: %s\n", text.Clean(passed))
 	}
 	if res.Unrecorded != "" {
 		a.warnf("the audit trail does not have this unlock: %s", res.Unrecorded)

@@ -28,7 +28,7 @@ func (a *app) newNodesCmd() *cobra.Command {
              another node since its start, or it was removed
   suspect    it has stopped answering
   dead       it has not answered for some time
-  left       it was stopped in order; kills exit with 3 until it runs again or is removed
+  left       it was stopped in order; a warning says if kills exit with 3 because of it
   removed    by an operator, within the last day
 
 CERTIFICATE is the day on which the certificate of the node expires. It is renewed every

@@ -51,7 +51,7 @@ func (k killed) verdict() string {
 	}
 	for _, n := range r.Nodes {
 		destroyed += n.Destroyed
-		if n.State != api.KillAcknowledged || !n.Verified || n.Left > 0 {
+		if !n.Proven() {
 			unconfirmed = append(unconfirmed, n.Name)
 		}
 	}

@@ -74,7 +74,7 @@ func (m *model) pressInUnlock(key tea.KeyPressMsg) tea.Cmd {
 			return unlocked(fmt.Sprintf("%s: not unlocked: %v", l.Target(), err))
 		}
 		for _, n := range res.Nodes {
-			if n.State != api.KillAcknowledged {
+			if !n.Settled() {
 				return unlocked(fmt.Sprintf("%s: lock lifted here, but NOT CONFIRMED by %s", l.Target(), n.Name))
 			}
 		}

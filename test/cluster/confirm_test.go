@@ -112,28 +112,30 @@ func TestOtherEndsWaitForAllNodes(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t, harness.ClusterConfig{Nodes: 2})
 	first, second := o.nodes[0], o.nodes[1]
-	check := func(round string, wantCode int, wantSuccess bool) {
-		if res := o.signIn(t, first, "alice"+round)("logout"); res.Code != wantCode {
-			t.Errorf("%s, logout: want status %d: %+v", round, wantCode, res)
-		}
-		for _, r := range []harness.Request{
-			{Method: http.MethodPost, Path: api.PathKill, ContentType: "application/json", Body: `{"subject":"bob"}`},
-			{Method: http.MethodPost, Path: api.PathSCIM + "hr/Users", ContentType: "application/scim+json",
-				Body: `{"userName":"bob","externalId":"bob","active":false}`},
-		} {
-			r.Token = secret
-			status, body := first.Do(t, r)
-			if wantSuccess && status >= 300 || !wantSuccess && status != http.StatusServiceUnavailable {
-				t.Errorf("%s, %s: %d %s", round, r.Path, status, body)
-			}
-		}
-		if list := first.MustCurfew(t, "sessions").Stdout; strings.Contains(list, "alice") {
-			t.Errorf("%s: the session has not ended here:\n%s", round, list)
+	o.checkOtherEnds(t, "-together", 0, true)
+	second.stop(t, first)
+	o.checkOtherEnds(t, "-stopped", 3, false)
+}
+
+func (o *office) checkOtherEnds(t *testing.T, round string, wantCode int, wantSuccess bool) {
+	first := o.nodes[0]
+	if res := o.signIn(t, first, "alice"+round)("logout"); res.Code != wantCode {
+		t.Errorf("%s, logout: want status %d: %+v", round, wantCode, res)
+	}
+	for _, r := range []harness.Request{
+		{Method: http.MethodPost, Path: api.PathKill, ContentType: "application/json", Body: `{"subject":"bob"}`},
+		{Method: http.MethodPost, Path: api.PathSCIM + "hr/Users", ContentType: "application/scim+json",
+			Body: `{"userName":"bob","externalId":"bob","active":false}`},
+	} {
+		r.Token = secret
+		status, body := first.Do(t, r)
+		if wantSuccess && status >= 300 || !wantSuccess && status != http.StatusServiceUnavailable {
+			t.Errorf("%s, %s: %d %s", round, r.Path, status, body)
 		}
 	}
-	check("-together", 0, true)
-	second.stop(t, first)
-	check("-stopped", 3, false)
+	if list := first.MustCurfew(t, "sessions").Stdout; strings.Contains(list, "alice") {
+		t.Errorf("%s: the session has not ended here:\n%s", round, list)
+	}
 }
 
 // Connections cannot take the last file descriptors. Root and administrators can still kill.

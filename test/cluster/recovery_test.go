@@ -103,7 +103,7 @@ func TestHintsWhenOneOfTwoNodesIsLost(t *testing.T) {
 // The only authority is lost for good. The hints lead from a kill that exits with 3 to one that exits with 0.
 func TestHintsWhenTheOnlyAuthorityIsLost(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, harness.ClusterConfig{Nodes: 3})
+	r := newRig(t, harness.ClusterConfig{Nodes: 3, Cluster: ", start_alone: true"}) // so orders wait for a stopped node
 	lost, heir, other := r.nodes[0], r.nodes[1], r.nodes[2]
 	heir.CreateSession(t, "alice", time.Hour)
 	_, creds := heir.CreateSession(t, "bob", time.Hour)

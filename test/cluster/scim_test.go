@@ -50,7 +50,7 @@ func (o *office) tryToken(t *testing.T, n *node, user string) harness.Result {
 
 func TestADeactivationHoldsOnAllNodesUntilReactivation(t *testing.T) {
 	t.Parallel()
-	o := newOffice(t, harness.ClusterConfig{Nodes: 3})
+	o := newOffice(t, harness.ClusterConfig{Nodes: 3, Cluster: ", start_alone: true"}) // so orders wait for a stopped node
 	first, second, away := o.nodes[0], o.nodes[1], o.nodes[2]
 	lockedOut := func(when string) {
 		t.Helper()

@@ -5,7 +5,9 @@
 package cluster
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -40,7 +42,7 @@ func (n *node) killNames(t *testing.T, stopped *node, args ...string) harness.Re
 	return res
 }
 
-// A stopped node has not stored a kill, and may later meet only nodes that have missed it, too. So no kill exits with 0 or
+// One of two nodes is stopped. It has not stored a kill, and has promised nothing. So no kill exits with 0 or
 // 1 until that node is back: not after a restart of the killing node, and not at a node that has never seen it.
 func TestKillNamesStoppedNodes(t *testing.T) {
 	t.Parallel()
@@ -123,4 +125,45 @@ func TestStartAloneDoesNotCountForANewMember(t *testing.T) {
 	first.Run(t)
 	r.waitJoined(t)
 	r.refused(t, creds)
+}
+
+// Orders pass over one stopped node of three, and name it. If start_alone forces it to serve, it drops its sessions.
+func TestOrdersPassOverAStoppedNode(t *testing.T) {
+	t.Parallel()
+	o := newOffice(t, harness.ClusterConfig{Nodes: 3, Cluster: ", start_alone: false"})
+	first, second, off := o.nodes[0], o.nodes[1], o.nodes[2]
+	_, creds := off.CreateSession(t, "alice", time.Hour)
+	off.stop(t, first, second)
+	for _, args := range [][]string{
+		{"kill", "--subject", "alice"}, {"lock", "--subject", "eve", "--reason", "test"},
+		{"unlock", "--subject", "eve", "--reason", "test"},
+		{"audit", "--action", "kill"}, {"audit", "--action", "lock"},
+	} {
+		res := first.Curfew(t, args...)
+		if res.Code != 0 && args[0] != "audit" || !strings.Contains(res.Stdout, "passed") ||
+			!strings.Contains(res.Stdout, off.Name) {
+			t.Errorf("curfew %v: %+v", args, res)
+		}
+	}
+	if res := first.Curfew(t, "kill", "--group", "nobody"); res.Code != 1 {
+		t.Errorf("a kill that matches nothing: %+v", res)
+	}
+	if res := first.Curfew(t, "nodes"); strings.Contains(res.Stdout, "exit with 3") {
+		t.Errorf("curfew nodes: %+v", res)
+	}
+	o.checkOtherEnds(t, "-passed", 0, true)
+
+	first.Stop(t)
+	second.Stop(t)
+	config, err := os.ReadFile(off.ConfigPath())
+	if err == nil {
+		err = os.WriteFile(off.ConfigPath(), bytes.Replace(config, []byte("alone: false"), []byte("alone: true"), 1), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	off.Run(t)
+	if _, err := off.open(t, creds, 0); err == nil || !strings.Contains(off.Log(), "may lack locks") {
+		t.Errorf("want a refusal of the killed session, and a warning: %v\n%s", err, off.Log())
+	}
 }

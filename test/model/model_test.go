@@ -6,6 +6,7 @@ package model
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"flag"
 	"os"
@@ -20,8 +21,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
-
-const source = "sessions.pml"
 
 // These texts in the output of pan name the broken promise. The numbers are those in sessions.pml.
 const (
@@ -43,6 +42,7 @@ var (
 // run is one verification.
 type run struct {
 	name  string
+	model string // the file; empty: sessions.pml
 	size  []string
 	more  []string
 	claim string // an ltl property to verify instead of the assertions
@@ -114,7 +114,7 @@ var (
 
 func (r run) verify(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
+	dir, source := t.TempDir(), cmp.Or(r.model, "sessions.pml")
 	model, err := os.ReadFile(source)
 	if err != nil {
 		t.Fatal(err)

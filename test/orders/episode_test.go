@@ -43,6 +43,8 @@ var actions = map[string]struct {
 	"webhook":    {2, (*episode).webhook},
 	"log out":    {1, (*episode).logOutAtProvider},
 	"partition":  {2, (*episode).partition},
+	"switch off": {2, (*episode).switchOff},
+	"replace":    {1, (*episode).replaceAuthority},
 	"restart":    {1, (*episode).restart},
 	"upgrade":    {1, (*episode).upgrade},
 }

@@ -3,8 +3,11 @@
 package orders
 
 import (
+	"cmp"
+	"errors"
 	"path/filepath"
 
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 )
 
@@ -33,6 +36,47 @@ func (e *episode) partition(s step) error {
 		return e.lockByCommand(s)
 	}
 	return e.killByCommand(s)
+}
+
+// switchOff stops the last node for an order, which must succeed.
+func (e *episode) switchOff(s step) error { return e.orderWithoutLast(s, func() {}) }
+
+// replaceAuthority is switchOff, but before the last node returns, the authority is removed and joins as a new member.
+func (e *episode) replaceAuthority(s step) error {
+	return e.orderWithoutLast(s, func() {
+		old, next := e.at(step{}, "is removed, and joins again"), e.Nodes[1]
+		old.MustCurfew(e.t, "cluster", "promote", next.Name)
+		e.hangUp(func(r route) bool { return r.node == old })
+		next.MustCurfew(e.t, "cluster", "remove", old.Name)
+		harness.Eventually(e.t, "the node to learn of its removal", func() error {
+			if info, err := old.Control.Nodes(e.t.Context()); err != nil || info.Removed == "" {
+				return cmp.Or(err, errors.New("it is a member"))
+			}
+			return nil
+		})
+		old.Stop(e.t)
+		old.Args = []string{"--join", (&harness.Cluster{Nodes: e.Nodes[1:]}).Token(e.t)}
+		old.Run(e.t)
+		old.Args = nil
+		e.WaitJoined(e.t, old, next)
+		next.MustCurfew(e.t, "cluster", "promote", old.Name)
+	})
+}
+
+func (e *episode) orderWithoutLast(s step, then func()) error {
+	last := len(e.Nodes) - 1
+	if last == 0 {
+		return errSkipped
+	}
+	off := e.at(step{node: last}, "is switched off")
+	e.hangUp(func(r route) bool { return r.node == off })
+	off.Stop(e.t)
+	s.node %= last
+	err := pick([]func(step) error{e.lockByCommand, e.killByCommand, e.killByCommand}, s.how)(s)
+	then()
+	off.Run(e.t)
+	e.waitJoined()
+	return err
 }
 
 func (e *episode) restart(s step) error {

@@ -68,7 +68,7 @@ function what(r) {
  */
 function totals(kill) {
   const nodes = kill.nodes ?? [];
-  const answered = nodes.filter((n) => n.state !== "silent");
+  const answered = nodes.filter((n) => n.state !== "silent" && n.state !== "passed");
   const sum = (field) => (answered.length ? nodes : [kill]).reduce((total, n) => total + n[field], 0);
   const silent = nodes.filter((n) => n.state === "silent").map((n) => n.name);
   const unproven = answered.filter((n) => n.state !== "acknowledged" || !n.verified || n.left).map((n) => n.name);
@@ -76,7 +76,9 @@ function totals(kill) {
   if (silent.length) doubts.push(`no answer from ${silent.join(", ")}`);
   if (unproven.length) doubts.push(`not proven on ${unproven.join(", ")}`);
   const verified = kill.verified && !sum("left") && doubts.length === 1 && !statements(kill).mayRun;
-  return { destroyed: sum("destroyed"), proof: verified ? "verified" : doubts.join("; ") };
+  const passed = nodes.filter((n) => n.state === "passed").map((n) => n.name);
+  const proof = passed.length ? `verified; passed over: ${passed.join(", ")}` : "verified";
+  return { destroyed: sum("destroyed"), proof: verified ? proof : doubts.join("; ") };
 }
 
 byID("audit-person").addEventListener("input", () => {

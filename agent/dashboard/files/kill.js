@@ -51,7 +51,8 @@ export function outcome(result) {
 
 function endOf(result) {
   const nodes = result.nodes?.length ? result.nodes : [{ ...result, name: "this node", state: "acknowledged" }];
-  const unproven = nodes.filter((n) => n.state !== "acknowledged" || !n.verified || n.left > 0).map((n) => n.name);
+  const running = nodes.filter((n) => n.state !== "passed");
+  const unproven = running.filter((n) => n.state !== "acknowledged" || !n.verified || n.left > 0).map((n) => n.name);
   const destroyed = nodes.reduce((sum, n) => sum + n.destroyed, 0);
   const ended = `${plural((result.sessions || []).length, "session")} ended: ${plural(destroyed, "connection")} destroyed in ${took(result.took_seconds)}`;
   const { suffix, mayRun } = statements(result);

@@ -111,7 +111,7 @@ function askToLift(lock, name) {
   ask("unlock", "Not unlocked", async () => {
     /** @type {{nodes?: {name: string, state: string}[]}} */
     const result = await post("unlock", { id: lock.id, reason: input("unlock-reason").value });
-    const silent = (result.nodes ?? []).filter((n) => n.state !== "acknowledged").map((n) => n.name);
+    const silent = (result.nodes ?? []).filter((n) => !["acknowledged", "passed"].includes(n.state)).map((n) => n.name);
     const lifted = `The lock on ${name} is lifted`;
     return { text: silent.length ? `${lifted}, but not yet on ${silent.join(", ")}.` : `${lifted}.`, bad: silent.length > 0 };
   });

@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/curfew-proxy/curfew/gossip"
+)
+
+// knowledge says what a comparison with a node is worth.
+type knowledge struct {
+	Witness bool `json:"witness,omitempty"` // it has all that it has ever acknowledged
+	Current bool `json:"current,omitempty"` // it has all confirmed orders, and the next ones wait for it
+}
+
+func (n *Node) knowledge() knowledge {
+	done := n.catchUp.done.Load()
+	witness := done || !n.isBehind()
+	return knowledge{Witness: witness, Current: witness && (done || !n.hasPromised()) && !n.stopping.Load()}
+}
+
+func (n *Node) hasPromised() bool { return n.records.get(n.self()).Promise != nil }
+
+// catchUp is the progress of a node after its start.
+type catchUp struct {
+	done atomic.Bool
+
+	mu       sync.Mutex
+	compared map[string]knowledge // by ID
+}
+
+// announceReturn has another node store that this one runs. Call done after the comparison that follows.
+func (n *Node) announceReturn(ctx context.Context, id string) (done func(), err error) {
+	if n.catchUp.done.Load() {
+		return func() {}, nil
+	}
+	reply, err := n.askRecords(ctx, id, recordsRequest{Stamps: []string{n.self()}, Store: true})
+	if isUnknownRequest(err) {
+		reply.Current, err = true, nil // no order passes an earlier release over
+	}
+	own := n.records.get(n.self())
+	reply.Witness = reply.Witness && !own.Passable && reply.Index[own.id] == own.stamp
+	return func() {
+		n.catchUp.mu.Lock()
+		defer n.catchUp.mu.Unlock()
+		n.catchUp.compared[id] = reply.knowledge
+	}, err
+}
+
+// hasCaughtUp is replication.Config.CaughtUp. A node must keep its promise. One that has joined or was restored needs a
+// node that is current. A comparison with all members is always enough, so operators can remove those that are lost.
+func (n *Node) hasCaughtUp() bool {
+	if n.catchUp.done.Load() {
+		return true
+	}
+	n.catchUp.mu.Lock()
+	compared := maps.Clone(n.catchUp.compared)
+	n.catchUp.mu.Unlock()
+	informed := !n.isBehind()
+	for _, k := range compared {
+		informed = informed || k.Current
+	}
+	passable := n.records.get(n.self()).majority(func(id string) bool { return !compared[id].Witness })
+	more := slices.ContainsFunc(n.members.Members(), func(m gossip.Member) bool {
+		_, ok := compared[m.Name]
+		return !ok && m.Name != n.self()
+	})
+	if more && (passable || !informed) {
+		return false
+	}
+	n.catchUp.done.Store(true)
+	n.Publish()
+	return true
+}
+
+// BreaksPromise reports whether start_alone makes this node serve although orders may have passed it over. The caller
+// must then drop the stored sessions that are live. It may be called before Join, and returns false for a nil Node.
+func (n *Node) BreaksPromise() bool {
+	if n == nil || !n.cfg.StartAlone {
+		return false
+	}
+	stored, _ := n.records.read() // see loadRecords
+	return slices.ContainsFunc(stored, func(s sealed) bool {
+		r, err := s.open(n.cfg.Identity)
+		return err == nil && r.id == n.self() && r.Promise != nil
+	})
+}
+
+// catchUpWarnings tells operators what this node waits for.
+func (n *Node) catchUpWarnings() []string {
+	switch {
+	case n.catchUp.done.Load():
+	case n.isBehind():
+		return []string{"this node has just joined or was restored, so start_alone has no effect: " +
+			"start another node, or remove all that are lost"}
+	case n.hasPromised() && n.engine.Ready():
+		return []string{"this node serves because of start_alone, but may lack kills and locks: start the other nodes"}
+	case n.hasPromised():
+		return []string{"kills may have passed this node over, so it waits for half of the members: " +
+			"start them, or remove all that are lost"}
+	}
+	return nil
+}
