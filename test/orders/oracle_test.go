@@ -54,3 +54,15 @@ func testOrders(t *testing.T, nodes int) {
 	}
 	t.Logf("%d episodes: %v", next-*seed, played)
 }
+
+// The random episodes of a short run may lack these steps.
+func TestAnAgentIsSwitchedOff(t *testing.T) {
+	t.Parallel()
+	e := startSite(t, 3).play([]step{
+		{action: "sign in", node: 2}, {action: "sign in", who: 1}, {action: "sign in", who: 2},
+		{action: "upgrade", node: 2}, {action: "switch off", how: 4}, {action: "replace"}, {action: "unlock"},
+	})
+	if e.err != nil {
+		t.Errorf("%s\n=> %v", strings.Join(e.story, "\n"), e.err)
+	}
+}
