@@ -19,7 +19,7 @@ type Statement struct {
 }
 
 func (s Statement) digest() []byte {
-	sum := sha256.Sum256(append([]byte("curfew statement 1\n"), s.Data...))
+	sum := sha256.Sum256(append([]byte("curfew-statement-1\n"), s.Data...))
 	return sum[:]
 }
 

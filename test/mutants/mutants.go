@@ -48,7 +48,7 @@ var basics = []mutant{
 	{"a changed credential requires no new sign-in", "agent/session/fresh.go",
 		"return s.Identity.AuthTime.Unix() < w.Fresh", "return s.Identity.AuthTime.Unix() < -w.Fresh", inTable},
 	{"no anti-entropy", "agent/replication/sync.go",
-		"err := e.round(ctx, p, timeout)", "var err error", inSimulation},
+		"err = e.round(ctx, p, timeout)", "err = nil", inSimulation},
 	{"missed cutoffs are not requested", "agent/replication/cutoffs.go",
 		"if theirs == nil {", "if theirs == nil || ours != nil {", []string{"./agent/replication", "-run", "Cutoff"}},
 	{"a node is ready before anti-entropy", "agent/replication/engine.go",

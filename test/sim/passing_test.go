@@ -62,7 +62,10 @@ func (h *host) has(id session.ID) bool {
 func TestPassedHostsWaitForTheKill(t *testing.T) {
 	inFleet(t, 5, func(f *fleet) {
 		id, off := f.signIn(f.hosts[0]), slices.Clone(f.hosts[:2])
+		f.stop(f.hosts[3:]...) // so the others remember few running nodes
 		f.stop(off...)
+		f.start(f.hosts[3:]...)
+		f.settle()
 		f.wantKill(f.hosts[2], id, true)
 		off = append(off, f.join())
 		f.split(off...)
