@@ -38,6 +38,7 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 		AppKey:         func() ([]byte, error) { return p.appTokens.PublicKey() },
 		StrictAfter:    func() time.Duration { return p.config.Load().Cluster.StrictAfter },
 		StrictServices: func() []string { return p.config.Load().strictServices() },
+		OnlyStrict:     func() bool { return p.config.Load().onlyStrict() },
 		NodeTagOf:      identity.NodeTagOf, Unreachable: identity.WriteNodeUnreachable,
 	}
 }

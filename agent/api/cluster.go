@@ -67,8 +67,10 @@ type NodeInfo struct {
 	Compared time.Time `json:"compared,omitzero"`
 	// Unacknowledged is the number of messages that it has not acknowledged.
 	Unacknowledged int `json:"unacknowledged,omitempty"`
-	// Passed means that it is stopped, and that orders succeed without it: see KillPassed.
+	// Passed means that it serves nobody, and that orders succeed without it: see KillPassed.
 	Passed bool `json:"passed,omitempty"`
+	// Leased means that all its services are strict, and that this node can pass it over after a long silence.
+	Leased bool `json:"leased,omitempty"`
 }
 
 // TokenRequest requests a token with which nodes can join.
@@ -102,7 +104,7 @@ const (
 	KillSilent       = "silent"       // it has not answered
 	KillUnstored     = "unstored"     // it has answered, but its disk has failed: a restart may undo the order there
 	KillSent         = "sent"         // the request did not wait for it
-	KillPassed       = "passed"       // it is stopped, and learns of the order before it serves again
+	KillPassed       = "passed"       // it serves nobody, and learns of the order before it serves again
 )
 
 // KilledNode is the result of a kill at one node.

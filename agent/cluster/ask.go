@@ -28,6 +28,7 @@ const (
 	askConnections byte = 10 // return live connections
 	askUnstored    byte = 11 // return why an order could not be stored
 	askRecords     byte = 12 // take, compare and return records of members
+	askGrant       byte = 13 // renew the lease of the asking node
 )
 
 const (
@@ -69,6 +70,8 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 		return n.answerMembers(body)
 	case askRecords:
 		return n.answerRecords(body)
+	case askGrant:
+		return nil, n.answerGrant(from, body)
 	case askUnstored:
 		return n.answerUnstored(body)
 	case askRemove:

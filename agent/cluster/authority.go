@@ -63,8 +63,10 @@ func join(ctx context.Context, with joinFunc, token pki.Token, dir string) error
 		if err := NoteBehind(dir); err != nil {
 			return err
 		}
-		if err := os.RemoveAll(filepath.Join(dir, recordsFile)); err != nil {
-			return err
+		for _, file := range []string{recordsFile, leaseFile} {
+			if err := os.RemoveAll(filepath.Join(dir, file)); err != nil {
+				return err
+			}
 		}
 		return writePeers(dir, []peer{{ID: authority, Addr: addr}}) // through it the node finds the others
 	})

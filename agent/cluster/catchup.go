@@ -18,10 +18,16 @@ type knowledge struct {
 	Current bool `json:"current,omitempty"` // it has all confirmed orders, and the next ones wait for it
 }
 
+// knowledge is not current for a new member that the lease does not name yet: an order that passes this node over
+// might not know of that member.
 func (n *Node) knowledge() knowledge {
-	done := n.catchUp.done.Load()
-	witness := done || !n.isBehind()
-	return knowledge{Witness: witness, Current: witness && (done || !n.hasPromised()) && !n.stopping.Load()}
+	return knowledge{Witness: n.isWitness(), Current: n.hasAllOrders() && n.lease.names(n.memberIDs())}
+}
+
+func (n *Node) isWitness() bool { return n.catchUp.done.Load() || !n.isBehind() }
+
+func (n *Node) hasAllOrders() bool {
+	return n.isWitness() && (n.catchUp.done.Load() || !n.hasPromised()) && !n.stopping.Load() && n.lease.holds(1)
 }
 
 func (n *Node) hasPromised() bool { return n.records.get(n.self()).Promise != nil }
@@ -84,8 +90,9 @@ func (n *Node) BreaksPromise() bool {
 	if n == nil || !n.cfg.StartAlone {
 		return false
 	}
-	stored, _ := n.records.read() // see loadRecords
-	return slices.ContainsFunc(stored, func(s sealed) bool {
+	stored, _ := n.records.read()    // see loadRecords
+	bound, _ := readTerms(n.cfg.Dir) // see loadLease
+	return len(bound) > 0 || slices.ContainsFunc(stored, func(s sealed) bool {
 		r, err := s.open(n.cfg.Identity)
 		return err == nil && r.id == n.self() && r.Promise != nil
 	})

@@ -37,6 +37,7 @@ type recordsRequest struct {
 type recordsReply struct {
 	Index   map[string]stamp `json:"index,omitempty"`   // of all members, if the digest differs
 	Records []sealed         `json:"records,omitempty"` // of the wanted ones, as many as fit
+	Lapsed  map[string]terms `json:"lapsed,omitempty"`  // see testify
 	knowledge
 }
 
@@ -57,12 +58,12 @@ func (n *Node) answerRecords(body []byte) ([]byte, error) {
 	if n.learnRecords(req.Give) {
 		n.offersChanged()
 	}
-	reply := recordsReply{knowledge: n.knowledge(), Index: map[string]stamp{}}
+	reply := recordsReply{knowledge: n.knowledge(), Index: map[string]stamp{}, Lapsed: map[string]terms{}}
 	if req.Store && n.records.store() != nil { // storeRecords reports that
 		reply.Witness = false
 	}
 	for _, id := range req.Stamps {
-		reply.Index[id] = n.records.get(id).stamp
+		reply.Index[id], reply.Lapsed[id] = n.records.get(id).stamp, n.testify(id)
 	}
 	if req.Digest != nil {
 		if index, digest := n.index(); !bytes.Equal(digest, req.Digest) {

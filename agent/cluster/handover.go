@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
@@ -30,6 +31,7 @@ type Standing struct {
 	Reached     []string      // the IDs of the nodes that are not known to be down
 	NoMajority  time.Duration // since a majority last answered; zero: one does
 	DuplicateBy string
+	Grants      map[string]session.Instant // of the lease, by ID
 }
 
 // Advertised returns the address of this node for others.
@@ -50,7 +52,7 @@ func (n *Node) Withdraw() (s Standing) {
 		}
 	}
 	n.withdrawn.Store(true)
-	s.Ready = n.engine.Ready()
+	s.Ready, s.Grants = n.engine.Ready(), n.lease.times()
 	for _, x := range n.engine.Nodes() {
 		if mayAnswer(x.State) && x.Name != n.self() {
 			s.Reached = append(s.Reached, x.Name)

@@ -118,6 +118,9 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	} else if began != 0 && !req.NoWait { // the kill is incomplete, but the other nodes must not seem to have stored it
 		missing = n.withNodes(missing, n.engine.ConfirmCutoffs(ctx, began))
 	}
+	for i, p := range missing { // it may have sessions that no other node knows, and only a cutoff finds those
+		missing[i].passed = p.passed && (!p.lapsed || req.Plain() || req.Issuer != "" || req.Lock)
+	}
 	return append(list, n.killedElsewhere(outcomes, missing, diskErrors())...)
 }
 
@@ -126,7 +129,7 @@ func (n *Node) killedElsewhere(outcomes []replication.NodeKill, missing []peer, 
 	describeMissing := func(node *api.KilledNode, p peer) {
 		node.State, node.Stopped = api.KillSilent, p.Stopped
 		if p.passed {
-			node.State, node.Stopped = api.KillPassed, true
+			node.State = api.KillPassed
 		} else if text := diskErrors[p.ID]; text != "" && !p.Stopped {
 			node.State, node.Error = api.KillUnstored, text
 		}

@@ -37,6 +37,9 @@ func (n *Node) admission() (reason session.Reason, hint string, err error) {
 	if !n.engine.Ready() {
 		return session.ReasonNotReady, "sign in at another node, or wait; see: curfew nodes", errNotReady
 	}
+	if n.leaseOver(1) {
+		return session.ReasonNoMajority, "start the other nodes, or remove all that are lost; see: curfew nodes", errNoLease
+	}
 	return "", "", nil
 }
 

@@ -102,6 +102,9 @@ func (n *Node) membersChanged() {
 		if m.Name == n.self() || before[m.Name] == m.State {
 			continue
 		}
+		if m.State == gossip.Alive {
+			n.witness.forget(m.Name)
+		}
 		n.cfg.Log.Info("member", "name", n.nameOf(m.Name), "id", m.Name, "addr", m.Addr, "state", m.State)
 		n.cfg.Event(api.Event{Type: api.EventNode, Detail: fmt.Sprintf("node %s at %s is %s", n.nameOf(m.Name), m.Addr, m.State)})
 	}
@@ -146,6 +149,7 @@ func (n *Node) forget(id string) {
 	n.records.drop(id)
 	n.members.Forget(id)
 	n.engine.Forget(id)
+	n.witness.forget(id)
 	n.namesMu.Lock()
 	delete(n.names, id)
 	n.namesMu.Unlock()

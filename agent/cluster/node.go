@@ -13,6 +13,7 @@
 //	kill.go       kills on all nodes
 //	confirm.go    whether all members have stored an end
 //	promise.go    why orders need not wait for a stopped member; catchup.go has its return
+//	lease.go      why they need not wait for a silent strict one; renewal.go and witness.go have the two sides
 //	unstored.go   members whose disk has failed
 //	copy.go       nodes that were copied from another one
 //	forward.go    sign-ins that began at another node
@@ -95,6 +96,8 @@ type Config struct {
 	StrictAfter    func() time.Duration
 	StrictServices func() []string
 
+	// OnlyStrict reports whether all services are strict, so that this node can take a lease. Optional.
+	OnlyStrict func() bool
 	// Carrier connects the nodes. Nil: QUIC on Listen.
 	Carrier Carrier
 
@@ -132,6 +135,9 @@ type Node struct {
 	fetched atomic.Bool // another node has said which record of this one it has
 	catchUp catchUp
 
+	lease   *lease
+	leasing chan struct{} // has room for one: the members or the configuration have changed
+	witness witness
 	// For upgrades.
 	standing  Standing      // of the old process
 	rejoined  chan struct{} // closed when AwaitMembers has returned; nil without an old process
@@ -165,6 +171,8 @@ func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, names: map[string]string{}, refusing: make(chan struct{}, 1),
 		records: newRecords(cfg.Dir), publishing: make(chan struct{}, 1),
 		catchUp: catchUp{compared: map[string]knowledge{}}}
+	n.lease = &lease{self: n.self(), clock: cfg.Clock, grants: map[string]grant{}}
+	n.leasing, n.witness.last = make(chan struct{}, 1), map[string]renewal{}
 	n.strict = newStrict(strictConfig{
 		after: cfg.StrictAfter, services: cfg.StrictServices, changed: n.suspended,
 		cut: func(ctx context.Context, services []string, reason session.Reason) {
@@ -207,7 +215,7 @@ func (n *Node) open() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := n.loadRecords(); err != nil {
+	if err := errors.Join(n.loadRecords(), n.loadLease()); err != nil {
 		return err
 	}
 	var others []string
@@ -285,7 +293,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.offersChanged() // the stored ones
 	group, ctx := errgroup.WithContext(ctx)
 	for _, part := range []func(context.Context) error{n.carrier.Run, n.members.Run, n.engine.Run, n.strict.Run,
-		n.watchRemoval, n.tidy, n.publish, n.storeRecords} {
+		n.watchRemoval, n.tidy, n.publish, n.storeRecords, n.keepLease} {
 		group.Go(func() error { return part(ctx) })
 	}
 	return group.Wait()

@@ -32,7 +32,7 @@ func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
 		if i < 0 {
 			stored := api.KilledNode{Name: name, State: api.KillAcknowledged, Verified: true, StatementsChecked: true}
 			if n.wouldPass(m.Name) { // Confirming does not name these
-				stored = api.KilledNode{Name: name, State: api.KillPassed, Stopped: true}
+				stored = api.KilledNode{Name: name, State: api.KillPassed, Stopped: n.records.get(m.Name).Stopped}
 			}
 			if i = len(list); m.Name == n.self() {
 				i = 0

@@ -27,6 +27,7 @@ type peer struct {
 	Stopped bool `json:"stopped,omitempty"`
 
 	passed bool // an order need not wait for it
+	lapsed bool // because of its lease, and not of a promise
 }
 
 // WasMember reports whether the cluster directory of a node lists other members.

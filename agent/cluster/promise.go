@@ -22,8 +22,7 @@ import (
 //  3. The member returns by giving other nodes a new record, and afterwards comparing sessions with them. It serves when
 //     the rest of the list is no majority. So it either learns the order, or the order waits for it.
 //
-// A silent member is never passed over, even with only strict services. It may hang with open connections, and it may
-// have sessions that no other node knows.
+// lease.go has the rules for a silent member.
 
 const (
 	minPromising = 3 // members; one of two is no majority
@@ -32,7 +31,7 @@ const (
 
 // announceStop publishes that this node stops, with a promise if it can make one.
 func (n *Node) announceStop() {
-	current := n.Ready() == nil && n.knowledge().Current
+	current := n.Ready() == nil && n.hasAllOrders()
 	n.stopping.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
@@ -122,28 +121,37 @@ func (n *Node) passOver(ctx context.Context, nodes []replication.Node, missing [
 	}
 	seen := n.stampsAt(ctx, others, ids)
 	for i, p := range missing {
-		r := promises[p.ID]
-		unknown := slices.ContainsFunc(r.Promise, func(id string) bool { return !known[id] && !n.IsRemoved(id) })
-		missing[i].passed = r.passable() && !unknown && r.majority(func(id string) bool {
-			return seen[id][p.ID] == r.stamp || id == n.self() && n.knowledge().Witness
+		r, lapsed := promises[p.ID], n.testify(p.ID)
+		voters, agrees := lapsed.Members, func(id string) bool { return seen[id].Lapsed[p.ID].equal(lapsed) }
+		if r.passable() {
+			voters, agrees = r.Promise, func(id string) bool { return seen[id].Index[p.ID] == r.stamp }
+			missing[i].Stopped = true
+		}
+		unknown := slices.ContainsFunc(voters, func(id string) bool { return !known[id] && !n.IsRemoved(id) })
+		missing[i].lapsed = !r.passable()
+		missing[i].passed = !unknown && isMajority(voters, p.ID, func(id string) bool {
+			return agrees(id) || id == n.self() && n.isWitness()
 		})
 	}
 }
 
-// majority reports whether a condition holds for a majority of the members in a promise. Its author never counts.
-func (r record) majority(holds func(id string) bool) bool {
+// majority is isMajority for the members in a promise.
+func (r record) majority(holds func(id string) bool) bool { return isMajority(r.Promise, r.id, holds) }
+
+// isMajority reports whether a condition holds for a majority of a list of members. The list's author never counts.
+func isMajority(members []string, author string, holds func(id string) bool) bool {
 	count := 0
-	for _, id := range r.Promise {
-		if id != r.id && holds(id) {
+	for _, id := range members {
+		if id != author && holds(id) {
 			count++
 		}
 	}
-	return 2*count > len(r.Promise)
+	return 2*count > len(members)
 }
 
-// stampsAt asks nodes for their stamps of some members. It returns the answers of witnesses, by ID.
-func (n *Node) stampsAt(ctx context.Context, nodes, members []string) map[string]map[string]stamp {
-	seen := map[string]map[string]stamp{}
+// stampsAt asks nodes for their stamps and testimonies about some members. It returns the answers of witnesses, by ID.
+func (n *Node) stampsAt(ctx context.Context, nodes, members []string) map[string]recordsReply {
+	seen := map[string]recordsReply{}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, id := range nodes {
@@ -151,7 +159,7 @@ func (n *Node) stampsAt(ctx context.Context, nodes, members []string) map[string
 			if reply, err := n.askRecords(ctx, id, recordsRequest{Stamps: members}); err == nil && reply.Witness {
 				mu.Lock()
 				defer mu.Unlock()
-				seen[id] = reply.Index
+				seen[id] = reply
 			}
 		})
 	}
@@ -161,10 +169,14 @@ func (n *Node) stampsAt(ctx context.Context, nodes, members []string) map[string
 
 // wouldPass reports whether orders pass a member over, as long as all reachable ones answer.
 func (n *Node) wouldPass(id string) bool {
-	r := n.records.get(id)
-	if !r.passable() {
+	voters := n.testify(id).Members
+	if r := n.records.get(id); r.passable() {
+		voters = r.Promise
+	}
+	if voters == nil {
 		return false
 	}
 	running := append(n.Reachable(), n.self())
-	return !slices.Contains(running, id) && r.majority(func(id string) bool { return slices.Contains(running, id) })
+	runs := func(id string) bool { return slices.Contains(running, id) }
+	return !runs(id) && isMajority(voters, id, runs)
 }

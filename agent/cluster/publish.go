@@ -32,6 +32,7 @@ func (n *Node) Offers() (list []Offer) {
 }
 
 func (n *Node) offersChanged() {
+	wake(n.leasing)
 	if n.cfg.OffersChanged != nil {
 		n.cfg.OffersChanged()
 	}
@@ -41,6 +42,7 @@ func (n *Node) offersChanged() {
 func (n *Node) Publish() {
 	if n != nil {
 		wake(n.publishing)
+		wake(n.leasing)
 	}
 }
 

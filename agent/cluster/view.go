@@ -77,6 +77,7 @@ func (n *Node) Nodes() api.ClusterInfo {
 	}
 	for _, x := range members {
 		node := n.info(x, engine[x.Name])
+		_, node.Leased = n.leaseOf(x.Name)
 		node.Passed = n.wouldPass(x.Name)
 		if s, ok := statuses[x.Name]; ok {
 			node.Ready, node.Expires, node.Overdue = s.Ready, s.Expires, s.Overdue

@@ -40,7 +40,8 @@ func (r *report) complete(ctx context.Context) {
 	r.collect(ctx)
 	unconfirmed := func(n api.KilledNode) bool { return !n.Settled() }
 	incomplete := slices.ContainsFunc(r.result.Nodes, unconfirmed)
-	if id, err := session.ParseID(r.req.Session); err == nil && incomplete {
+	passed := slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool { return n.State == api.KillPassed })
+	if id, err := session.ParseID(r.req.Session); err == nil && (incomplete || passed) {
 		r.Table.EndExtensions(id)
 	}
 	if r.req.NoWait || r.err != nil || incomplete {

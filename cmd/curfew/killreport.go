@@ -150,7 +150,11 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 	t := newTable(a.out, "NODE", "STATE", "AFTER", "DESTROYED", "GONE", "LEFT", "TOOK", "CHECK")
 	for _, n := range nodes {
 		if n.State == api.KillPassed {
-			t.row(n.Name, n.State, "", "", "", "", "", "stopped; catches up before it serves")
+			why := "strict, and its time is over"
+			if n.Stopped {
+				why = "stopped"
+			}
+			t.row(n.Name, n.State, "", "", "", "", "", why+"; catches up before it serves")
 			continue
 		}
 		unreported := n.State == api.KillUnstored && n.Took == 0

@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // stop stops a node in order, and waits until the others have seen that.
@@ -166,4 +169,43 @@ func TestOrdersPassOverAStoppedNode(t *testing.T) {
 	if _, err := off.open(t, creds, 0); err == nil || !strings.Contains(off.Log(), "may lack locks") {
 		t.Errorf("want a refusal of the killed session, and a warning: %v\n%s", err, off.Log())
 	}
+}
+
+func TestKillPassesOverASilentStrictNode(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 3, Service: ", partition: strict", Cluster: ", strict_after: 6s"})
+	first, silent := r.nodes[0], r.nodes[2]
+	othersSee := func(what string, ok func(api.NodeInfo) bool) {
+		for _, witness := range r.nodes[:2] {
+			kit.Eventually(t, what, func() bool {
+				info, _ := witness.Control.Nodes(t.Context())
+				return slices.ContainsFunc(info.Nodes, func(n api.NodeInfo) bool { return n.Name == silent.Name && ok(n) })
+			})
+		}
+	}
+	_, creds := first.CreateSession(t, "alice", time.Hour)
+	othersSee("the lease", func(n api.NodeInfo) bool { return n.Leased })
+	held, upgraded := silent.mustOpen(t, creds, 0), first.mustOpen(t, creds, 0)
+	first.MustCurfew(t, "upgrade", "--run", filepath.Join(first.Dir, "run"))
+	r.waitJoined(t)
+	othersSee("the lease", func(n api.NodeInfo) bool { return n.Leased })
+
+	if err := netfault.Cut(r.Net, 2); err != nil {
+		t.Fatal(err)
+	}
+	held.mustEnd(t)
+	othersSee("the end of its time", func(n api.NodeInfo) bool { return n.Passed })
+	if !upgraded.live() {
+		t.Error("an upgrade has cost a node its lease")
+	}
+	kill, res := first.KillJSON(t, "--subject", "alice", "--wait", harness.Timeout.String())
+	if res.Code != 0 || !slices.Equal(kill.Totals().Passed, []string{silent.Name}) {
+		t.Errorf("kill: %+v", res)
+	}
+	if err := netfault.Mend(r.Net, 2); err != nil {
+		t.Fatal(err)
+	}
+	r.refused(t, creds)
+	silent.WaitReady(t)
+	r.refused(t, creds)
 }

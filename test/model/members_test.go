@@ -36,3 +36,20 @@ func TestOrdersPassOverStoppedMembers(t *testing.T) {
 		t.Run(r.name, r.verify)
 	}
 }
+
+func TestOrdersPassOverSilentMembers(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
+	reload, replaced := []string{"NODES=2", "OLD=3", "NEW=0"}, []string{"NODES=3", "OLD=3", "NEW=6"}
+	runs := []run{{name: "no longer strict", size: reload}, {name: "a node is replaced", size: replaced}}
+	if *large {
+		runs = append(runs, run{name: "two join", size: []string{"NODES=4", "OLD=3", "NEW=15"}})
+	}
+	for _, fault := range []string{"TERMS_NOT_STORED", "ONE_WITNESS", "TESTIFY_BEFORE_STORE", "GRANT_WITHOUT_COMPARISON",
+		"OLD_TERMS_DROPPED"} {
+		runs = append(runs, run{name: fault, size: reload, more: []string{fault}, broke: afterExit})
+	}
+	for _, r := range runs {
+		r.model = "lease.pml"
+		t.Run(r.name, r.verify)
+	}
+}

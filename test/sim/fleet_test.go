@@ -46,6 +46,8 @@ type host struct {
 	store           *store
 	offer           atomic.Value // a string
 	alone           bool         // it has start_alone
+	strict          atomic.Bool  // all its services are
+	cut             atomic.Bool  // it has ended the connections to all services
 	table           *session.Table
 	link            *memnet.Node
 	end             func()
@@ -153,8 +155,11 @@ func (f *fleet) build(h *host) (node *cluster.Node) {
 		Outcome: func(context.Context, []replication.EndedSession) (replication.Outcome, error) {
 			return replication.Outcome{Verified: true}, nil
 		},
-		Cut:         func(context.Context, func(string) bool, session.Reason) {},
-		StrictAfter: func() time.Duration { return time.Minute }, StrictServices: func() []string { return nil },
+		Cut: func(_ context.Context, all func(string) bool, _ session.Reason) {
+			h.cut.CompareAndSwap(false, all("any"))
+		},
+		OnlyStrict:  h.strict.Load,
+		StrictAfter: func() time.Duration { return 4 * time.Second }, StrictServices: func() []string { return nil },
 	})
 	sessions, _ := h.store.read()
 	for _, s := range sessions {
