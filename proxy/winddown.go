@@ -8,8 +8,8 @@ import (
 	"sync"
 )
 
-// WindDown goes on accepting connections until none is left, or ctx is done. Then it closes the listeners. It returns
-// an error if ctx was done first. Meanwhile, connections to web applications are closed when they are idle.
+// WindDown goes on accepting connections until none is left, or ctx is done. Then it closes the listeners. If ctx was
+// done first, it resets the rest, and returns an error. Meanwhile, it closes idle connections to web applications.
 //
 // Unlike Drain, it leaves no long time in which clients are refused. The caller should end Run right after it.
 func (p *Proxy) WindDown(ctx context.Context) error {
@@ -20,6 +20,8 @@ func (p *Proxy) WindDown(ctx context.Context) error {
 	defer p.Close()
 	browsers.Go(func() { p.web.WindDown(ctx) })
 	if err := p.live.waitEmpty(ctx); err != nil {
+		p.Close()
+		defer p.live.abortAll()
 		return fmt.Errorf("%d connections still open: %w", p.live.len(), err)
 	}
 	return nil

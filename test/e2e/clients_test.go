@@ -22,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -213,7 +214,7 @@ func (d *desk) tick(t *testing.T, u *user) *runningClient {
 	local := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	tunnel := u.Command(t, "connect", "web", "--listen", local)
 	p := peers.Start(t, tunnel)
-	p.WaitDial(t, local)
+	kit.Eventually(t, "the port", func() bool { return strings.Contains(p.Output(), local) }) // a probe would be counted
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
 	t.Cleanup(cancel)
 	ws, _, err := websocket.Dial(ctx, "ws://"+local, nil)
