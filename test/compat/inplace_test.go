@@ -4,6 +4,7 @@ package compat
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -73,5 +74,32 @@ func TestUpgradeInPlaceNeedsBothSides(t *testing.T) {
 			}
 			check(t, echo(conn))
 		}
+	})
+}
+
+func TestRollingUpgradeInPlace(t *testing.T) {
+	each(t, sinceThird, func(t *testing.T, r release) {
+		programs, replace := make([]string, 3), make([]func(string), 3)
+		for i := range programs {
+			programs[i], replace[i] = installed(t, r.program(t))
+		}
+		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Programs: programs})
+		_, files := c.Nodes[0].CreateSession(t, subject, time.Hour)
+		var conns []net.Conn
+		for i, n := range c.Nodes {
+			conns = append(conns, must(connectAt(t, n, files))(t))
+			replace[i](harness.Binary(t))
+			n.MustCurfew(t, "upgrade", "--run", filepath.Join(n.Dir, "run"))
+			c.WaitJoined(t, c.Nodes...)
+			user := fmt.Sprint("user", i)
+			_, short := n.CreateSession(t, user, time.Hour)
+			killEverywhere(t, c, c.Nodes[(i+1)%3], user, short)
+		}
+		for _, conn := range conns {
+			check(t, echo(conn))
+		}
+		c.Nodes[2].Stop(t) // with a connection in the release's process
+		harness.Eventually(t, "the stop", func() error { return contains(c.Nodes[0].Curfew(t, "nodes").Stdout, "left") })
+		c.Nodes[0].MustCurfew(t, "kill", "--subject", subject, "--wait", harness.Timeout.String())
 	})
 }
