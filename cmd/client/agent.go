@@ -57,7 +57,7 @@ type Agent struct {
 	log   io.Writer
 
 	member  Address       // see Named; zero: Address
-	route   route         // of requests; nil: to any node
+	route   *route        // of requests; nil: to any node
 	reached *atomic.Value // the Address of the last connection for requests
 
 	direct           bool // requests ignore HTTPS_PROXY; set before the first one
@@ -157,9 +157,9 @@ func newAgent(addr Address, trust Trust, store *Store, roots *x509.CertPool, cer
 		Timeout: answerTimeout,
 		Transport: &http.Transport{
 			DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				r := a.route
-				if r == nil {
-					r = a.toNodes(func(api.CatalogNode) bool { return true })
+				r := a.toNodes(func(api.CatalogNode) bool { return true })
+				if a.route != nil {
+					r = *a.route
 				}
 				conn, err := a.dial(ctx, r, "", nil)
 				if err != nil {

@@ -71,8 +71,8 @@ func (v *clusterView) lists(a Address) bool {
 // can mean one replica of db.
 func (v *clusterView) listedName(name string, named Address) string {
 	plain, node := api.SplitService(name)
-	for _, n := range v.nodesAt(named) {
-		if s, ok := v.listed(api.ServiceAt(name, n.Name)); ok && node == "" {
+	if there := v.nodesAt(named); len(there) == 1 { // a load balancer would choose any host
+		if s, ok := v.listed(api.ServiceAt(name, there[0].Name)); ok && node == "" {
 			return s.Name
 		}
 	}
@@ -89,6 +89,8 @@ func (v *clusterView) find(name string, named Address) (api.CatalogService, bool
 	if _, node := api.SplitService(name); s.Name != name {
 		s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), func(n string) bool { return strings.ToLower(n) != node })
 		s.Name, found = name, found && (node == "" || len(s.Nodes) > 0)
+	} else if node == "" && s.Protocol == "ssh" && v.nodesAt(named) == nil {
+		s.Nodes = nil // the named host is not in the catalog, and a shell on another one is no substitute
 	}
 	return s, found
 }

@@ -105,6 +105,8 @@ func (a *Agent) OtherSessions(ctx context.Context) (members, unsure []*Agent) {
 		samePin := k.Trust.Pin != nil && a.Trust.Pin != nil && *k.Trust.Pin == *a.Trust.Pin
 		switch other := newAgent(address, k.Trust, store, a.roots, nil); {
 		case address == a.Address || !store.hasKey() || !samePin && !a.Store.loadCluster().lists(address):
+		case samePin && other.at(a.Named()).hasSession(ctx): // so its own node may be off
+			members = append(members, other.at(a.Named()))
 		case other.withCert(key).knowsKey(ctx):
 			members = append(members, other)
 		default:
@@ -112,4 +114,14 @@ func (a *Agent) OtherSessions(ctx context.Context) (members, unsure []*Agent) {
 		}
 	}
 	return members, unsure
+}
+
+// at returns a copy of a whose requests go to another member.
+func (a *Agent) at(member Address) *Agent {
+	return a.via(func(*clusterView) []Address { return []Address{member} })
+}
+
+func (a *Agent) hasSession(ctx context.Context) bool {
+	signedIn, err := a.SignedIn()
+	return err == nil && signedIn.knowsKey(ctx)
 }

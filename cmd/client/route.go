@@ -46,7 +46,7 @@ func (a *Agent) toService(name string) route {
 // via returns a copy of a whose requests take a route.
 func (a *Agent) via(r route) *Agent {
 	b := a.clone(a.cert)
-	b.route, b.direct = r, a.direct
+	b.route, b.direct = &r, a.direct
 	return b
 }
 

@@ -21,6 +21,8 @@ func TestAddressesOfAService(t *testing.T) {
 		Services: []api.CatalogService{service("db", "gw1", "gw2"), service("ssh.a", "a"), service("ssh.b", "b"),
 			service("pool", "b", "off")},
 	}}
+	v.Services = append(v.Services, service("shell", "b"))
+	v.Services[4].Protocol = "ssh"
 	for _, c := range []struct{ signedInAt, service, want string }{
 		{"lb", "db", "lb"},
 		{"a", "db", "lb"},
@@ -30,6 +32,8 @@ func TestAddressesOfAService(t *testing.T) {
 		{"lb", "ssh", "lb"},
 		{"alias", "ssh.b", "b"},
 		{"off", "pool", "b off"},
+		{"a", "shell", "b"},
+		{"removed", "shell", "removed"},
 	} {
 		var got []string
 		for _, a := range (&Agent{Address: addressOf(c.signedInAt)}).toService(c.service)(v) {
@@ -38,5 +42,15 @@ func TestAddressesOfAService(t *testing.T) {
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
+	}
+}
+
+func TestPlainNameMeansNoHostBehindALoadBalancer(t *testing.T) {
+	v := &clusterView{Catalog: api.Catalog{
+		Nodes:    []api.CatalogNode{{Name: "a", Address: "lb:8443"}, {Name: "b", Address: "lb:8443"}},
+		Services: []api.CatalogService{{Service: api.Service{Name: "ssh.a"}, Nodes: []string{"a"}}},
+	}}
+	if s, found := v.find("ssh", addressOf("lb")); found {
+		t.Errorf("found %+v", s)
 	}
 }

@@ -69,13 +69,7 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 		t.Errorf("extend at the only node with a provider: %+v", r)
 	}
 
-	// An earlier release has a directory and a session for each node.
-	earlier := *f.alice
-	earlier.Agent, earlier.Home = host.Agent, t.TempDir()
-	earlier.MustLogin(t)
-	dir := filepath.Dir(earlier.Credentials(t).CA)
-	must(t, os.Remove(filepath.Join(dir, "cluster.json")))
-	must(t, os.Rename(dir, filepath.Join(f.alice.Home, "curfew", filepath.Base(dir))))
+	f.signInSeparately(t, host)
 	f.says(t, "host 0", "connect", "--stdio", "own."+gateway.Name, "--agent", host.Gateway)
 
 	gateway.Stop(t)
@@ -119,4 +113,27 @@ func TestCatalogCannotClaimAnotherAgent(t *testing.T) {
 	claim := fmt.Sprintf(`"nodes": [{"name": "x", "address": %q, "fingerprint": %q},`, other.Gateway, status.Fingerprint)
 	must(t, errors.Join(err, os.WriteFile(path, bytes.Replace(stored, []byte(`"nodes": [`), []byte(claim), 1), 0o600)))
 	f.says(t, "you have never signed in", "connect", "--stdio", "any", "--agent", other.Gateway)
+}
+
+// signInSeparately adds a directory and a session for one node, as an earlier release does.
+func (f *fleet) signInSeparately(t *testing.T, host *harness.Node) {
+	earlier := *f.alice
+	earlier.Agent, earlier.Home = host.Agent, t.TempDir()
+	earlier.MustLogin(t)
+	dir := filepath.Dir(earlier.Credentials(t).CA)
+	must(t, os.Remove(filepath.Join(dir, "cluster.json")))
+	must(t, os.Rename(dir, filepath.Join(f.alice.Home, "curfew", filepath.Base(dir))))
+}
+
+func TestLogoutEndsTheSeparateSessionOfAHostThatIsOff(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2)
+	gateway, host := f.addNamed(t, ""), f.addNamed(t, "")
+	f.signIn(t, gateway, nil)
+	f.signInSeparately(t, host)
+	host.Stop(t)
+	f.says(t, "also signed out", "logout")
+	if live, err := gateway.Control.Sessions(t.Context(), "", false); err != nil || len(live) > 0 {
+		t.Errorf("sessions after the logout: %v, %v", live, err)
+	}
 }

@@ -68,10 +68,13 @@ func newCatalog(members []Member, earlier rules) *Catalog {
 }
 
 func entriesOf(members []*Member) (list []entry) {
-	holders := map[string]int{}
+	holders, local := map[string]int{}, map[string]int{}
 	for _, m := range members {
 		for _, s := range m.Services {
 			holders[s.Name]++
+			if s.Local {
+				local[s.Name]++
+			}
 		}
 	}
 	byName := map[string][]replica{}
@@ -79,8 +82,10 @@ func entriesOf(members []*Member) (list []entry) {
 		for i, s := range m.Services {
 			// A shell on one host is never a replica of a shell on another.
 			ownShell := s.Protocol == config.ProtocolSSH && loopback.Is(s.Upstream) && holders[s.Name] > 1
+			// At a host with a local db, a plain db means that one. So the name cannot also stand for the gateway's.
+			amongLocal := s.Host == "" && local[s.Name] > 0 && holders[s.Name] == local[s.Name]+1
 			name := s.Name
-			if s.Local || ownShell {
+			if s.Local || ownShell || amongLocal {
 				name = api.ServiceAt(s.Name, m.Name)
 			}
 			byName[name] = append(byName[name], replica{&m.Services[i], m})

@@ -110,3 +110,11 @@ func FuzzOffer(f *testing.F) {
 		c.Drift()
 	})
 }
+
+func TestNameOfALocalServiceIsNotListedForAnother(t *testing.T) {
+	c := newCatalog([]Member{member("gw", offered("db", "tcp", "x:1", "true", false)),
+		member("db1", offered("db", "tcp", "localhost:1", "true", true))}, nil)
+	if got := fmt.Sprint(c.ServedBy("gw"), c.ServedBy("db1")); got != "[db.gw] [db.db1]" {
+		t.Errorf("got %s", got)
+	}
+}
