@@ -5,14 +5,23 @@
 package agent
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
+
+// seenTokenFile has the hash of the token that cluster.token_file had at the last start.
+const seenTokenFile = "seen-token"
 
 // enrol joins a cluster if the node has a token that it needs. Dir is the cluster's directory.
 func (c *certificates) enrol(ctx context.Context, dir string) error {
@@ -25,8 +34,23 @@ func (c *certificates) enrol(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	return cluster.Enrol(ctx, cluster.Enrolment{Identity: c.node, Dir: dir, Advertise: k.Advertise,
-		Host: c.initial.Host, Token: c.initial.Join, Log: c.log})
+	// The file stays in place, so its token counts only once. Otherwise it would undo a later join or reset.
+	fromFile, mark := c.initial.firstWord(k.TokenFile), filepath.Join(dir, seenTokenFile)
+	hash := fmt.Appendf(nil, "%x\n", sha256.Sum256([]byte(fromFile)))
+	seen, _ := os.ReadFile(mark)
+	token := c.initial.Join
+	if token == fromFile && bytes.Equal(seen, hash) && c.node.Cluster() != "" {
+		token = ""
+	}
+	err := cluster.Enrol(ctx, cluster.Enrolment{Identity: c.node, Dir: dir, Advertise: k.Advertise,
+		Host: c.initial.Host, Token: token, Log: c.log})
+	if err != nil || token == "" || fromFile == "" {
+		return err
+	}
+	if err := atomicfile.Write(mark, hash); err != nil { // the agent must start on a full disk
+		c.log.Warn("the use of cluster.token_file is not noted: delete that key from the configuration", "error", err)
+	}
+	return nil
 }
 
 // checkNoMember keeps a member without the section cluster from serving beyond the reach of kills.

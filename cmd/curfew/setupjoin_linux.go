@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -58,14 +59,25 @@ func (s *setup) readToken() error {
 
 // anyAddress returns the address on which this host listens.
 func (s *setup) anyAddress() string {
-	if a, err := netip.ParseAddrPort(s.advertise); err == nil && a.Addr().Is6() {
+	if a, err := netip.ParseAddrPort(s.advertise); err == nil && (a.Addr().Is6() || strings.Contains(s.url, "[")) {
 		return "::"
 	}
 	return "0.0.0.0"
 }
 
 func (s *setup) isLocal(f firstService) bool {
-	return f.local == "true" || f.local == "" && s.token != "" && loopback.Is(f.upstream)
+	return f.local == "true" || f.local == "" && s.token != "" && isOnThisHost(f.upstream)
+}
+
+// isOnThisHost reports whether a host:port has this host's name, or one of its addresses.
+func isOnThisHost(upstream string) bool {
+	host, _, _ := net.SplitHostPort(upstream) // the check of the configuration reports errors
+	name, _ := os.Hostname()
+	own, _ := net.InterfaceAddrs()
+	return loopback.Is(upstream) || strings.EqualFold(host, name) || slices.ContainsFunc(own, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(net.ParseIP(host))
+	})
 }
 
 // joinResult is the JSON of setup --join.

@@ -134,8 +134,9 @@ func TestOneCommandAddsAHost(t *testing.T) {
 	t.Parallel()
 	kit.SkipIfShort(t, "needs root, for an agent")
 	hosts := harness.NewNetwork(t, 2)
-	gateway := harness.StartCluster(t, harness.ClusterConfig{Nodes: 1, Net: hosts}).Nodes[0]
-	for _, address := range []string{"0.0.0.0:22", "127.0.0.1:6379"} {
+	first := harness.StartCluster(t, harness.ClusterConfig{Nodes: 1, Net: hosts})
+	gateway := first.Nodes[0]
+	for _, address := range []string{"0.0.0.0:22", "127.0.0.1:6379", hosts.Addr(1) + ":80"} {
 		l, err := hosts.Hosts[1].Listen(address)
 		if err != nil {
 			t.Fatal(err)
@@ -159,7 +160,7 @@ func TestOneCommandAddsAHost(t *testing.T) {
 	line := regexp.MustCompile(`setup --join .*`).Find(advice)
 	// The test's agent needs other directories and another user than the package's.
 	written, err := onHost(append(strings.Fields(string(line)), "--dry-run", "--name", a.Name,
-		"--service", "name=cache,upstream=127.0.0.1:6379")...)
+		"--service", "name=cache,upstream=127.0.0.1:6379", "--service", "name=own,upstream="+hosts.Addr(1)+":80")...)
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", advice, err, written)
 	}
@@ -172,11 +173,22 @@ func TestOneCommandAddsAHost(t *testing.T) {
 	a.Run(t)
 	shows(t, gateway.Agent, "ssh."+a.Name, "services")
 	shows(t, gateway.Agent, "cache."+a.Name, "services")
+	shows(t, gateway.Agent, "own."+a.Name, "services")
 	a.Stop(t)
 	a.Run(t) // with the used token
 
 	found, _ := onHost("--socket", a.Socket, "doctor")
-	if ways := regexp.MustCompile(`only way to \w+`).FindAllString(string(found), -1); fmt.Sprint(ways) != "[only way to ssh]" {
+	ways := regexp.MustCompile(`only way to \w+`).FindAllString(string(found), -1)
+	if fmt.Sprint(ways) != "[only way to own only way to ssh]" {
 		t.Errorf("doctor:\n%s", found)
+	}
+
+	// The token file does not undo a join to another cluster.
+	a.Stop(t)
+	gateway.MustCurfew(t, "cluster", "reset", "--yes")
+	for _, a.Args = range [][]string{{"--join", first.Token(t)}, nil} {
+		a.Run(t)
+		shows(t, gateway.Agent, "ssh."+a.Name, "services")
+		a.Stop(t)
 	}
 }
