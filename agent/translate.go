@@ -190,7 +190,9 @@ func (r *runtimeConfig) strictServices() (list []string) {
 	return list
 }
 
-func (r *runtimeConfig) onlyStrict() bool { return len(r.strictServices()) == len(r.Services) }
+func (r *runtimeConfig) onlyStrict() bool {
+	return len(r.Services) > 0 && len(r.strictServices()) == len(r.Services)
+}
 
 // auditReceivers translates the systems that also get audit records for package forward.
 func (r *runtimeConfig) auditReceivers(log *slog.Logger) forward.Config {

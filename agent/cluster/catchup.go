@@ -3,9 +3,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -108,8 +110,15 @@ func (n *Node) catchUpWarnings() []string {
 	case n.hasPromised() && n.engine.Ready():
 		return []string{"this node serves because of start_alone, but may lack kills and locks: start the other nodes"}
 	case n.hasPromised():
-		return []string{"kills may have passed this node over, so it waits for half of the members: " +
-			"start them, or remove all that are lost"}
+		running := append(n.Reachable(), n.self())
+		var absent []string
+		for _, id := range n.memberIDs() {
+			if !slices.Contains(running, id) {
+				absent = append(absent, n.nameOf(id))
+			}
+		}
+		return []string{"kills may have passed this node over, so it waits for half of the members at its stop, or else " +
+			"for all: start them, or remove all that are lost; absent: " + cmp.Or(strings.Join(absent, ", "), "none")}
 	}
 	return nil
 }

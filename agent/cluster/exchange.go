@@ -172,8 +172,12 @@ func (n *Node) learnRecords(list []sealed) (news bool) {
 	return news
 }
 
-// fetchMembers learns the members without a record from another node. They run an earlier release.
+// fetchMembers learns the members without a record from another node. They run an earlier release. Only a new or
+// restored node does so, because a stolen one could invent them.
 func (n *Node) fetchMembers(ctx context.Context, from string) error {
+	if n.isWitness() {
+		return nil
+	}
 	cluster, room := n.cfg.Identity.Cluster(), maxHearsay
 	var known []string
 	for _, m := range n.members.Members() {

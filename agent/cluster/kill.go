@@ -52,11 +52,31 @@ func (n *Node) Reconsider(ctx context.Context, match session.Match) (silent []st
 		panic("encode a question: " + err.Error()) // nothing in it can fail to encode
 	}
 	_, silent = n.engine.Resolve(ctx, body)
-	silent = slices.DeleteFunc(silent, n.wouldPass)
+	for _, id := range n.memberIDs() { // the engine does not ask those that have left
+		if n.records.get(id).Stopped && !slices.Contains(silent, id) && n.signedInAt(id, match) {
+			silent = append(silent, id)
+		}
+	}
+	silent = slices.DeleteFunc(silent, func(id string) bool { // only the node of a sign-in can ask the provider
+		return n.records.get(id).passable() && n.wouldPass(id) && !n.signedInAt(id, match)
+	})
 	for i, id := range silent {
 		silent[i] = n.nameOf(id)
 	}
 	return silent
+}
+
+// signedInAt reports whether a live session of the users in a match may have begun at a member. It counts those
+// whose origin is no member, because a node that joins gets a new ID.
+func (n *Node) signedInAt(id string, match session.Match) bool {
+	people, _ := n.cfg.Table.Resolve(match)
+	members := n.memberIDs()
+	where := func(s session.Session, _ []*session.Connection) bool {
+		isUser := func(i session.Identity) bool { return i.Issuer == s.Identity.Issuer && i.Subject == s.Identity.Subject }
+		return (match.Matches(&s) || slices.ContainsFunc(people, isUser)) &&
+			(s.Origin.Node == id || !slices.Contains(members, s.Origin.Node))
+	}
+	return len(n.cfg.Table.SelectIDs(session.Selector{Where: where})) > 0
 }
 
 // FindSessions implements revocation.KillCluster: it asks the other nodes for the sessions that a request matches there, and returns

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/replication"
@@ -25,22 +26,31 @@ import (
 // lease.go has the rules for a silent member.
 
 const (
-	minPromising = 3 // members; one of two is no majority
-	handOnPause  = 20 * time.Millisecond
+	minPromising  = 3 // members; one of two is no majority
+	handOnPeers   = 3
+	handOnTimeout = 4 * time.Second
+	handOnPause   = 20 * time.Millisecond
 )
 
 // announceStop publishes that this node stops, with a promise if it can make one.
 func (n *Node) announceStop() {
 	current := n.Ready() == nil && n.hasAllOrders()
 	n.stopping.Store(true)
-	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), handOnTimeout)
 	defer cancel()
-	if members := n.promiseTo(); current && members != nil && n.handOn(ctx) {
+	n.Publish() // nodes that stop together must not wait for each other
+	if members := n.promiseTo(); current && members != nil && n.handOn(ctx) && n.couldReturn(members) {
 		if err := n.promise(members); err != nil {
 			n.cfg.Log.Error("the stop is not stored: kills wait for this node until it runs again", "error", err)
 		}
 	}
 	n.spread(context.Background(), n.ownRecord())
+}
+
+// couldReturn reports whether enough members run to keep a promise. If not, a plain restart would never serve again.
+func (n *Node) couldReturn(members []string) bool {
+	running := n.Reachable()
+	return !isMajority(members, n.self(), func(id string) bool { return !slices.Contains(running, id) })
 }
 
 // promiseTo returns the members for a promise, or nil if this node makes none.
@@ -67,19 +77,36 @@ func (n *Node) handOn(ctx context.Context) bool {
 		if len(staying) == 0 {
 			return false
 		}
-		if n.cfg.Table.Connections() == 0 && n.handOnTo(ctx, staying[rand.N(len(staying))].Name) {
+		if n.cfg.Table.Connections() == 0 && n.handOnToAny(ctx, staying) {
 			return true
 		}
-		n.Publish() // nodes that stop together must not wait for each other
 	}
 	return false
 }
 
-func (n *Node) handOnTo(ctx context.Context, id string) bool {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout/2) // so that there is time for another node
+// handOnToAny tries several nodes at once, because one may have failed a moment ago.
+func (n *Node) handOnToAny(ctx context.Context, staying []gossip.Member) bool {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if n.engine.Compare(ctx, id) != nil {
-		return false
+	var trying sync.WaitGroup
+	var taken atomic.Bool
+	for _, i := range rand.Perm(len(staying))[:min(len(staying), handOnPeers)] {
+		trying.Go(func() {
+			if n.handOnTo(ctx, staying[i].Name) {
+				taken.Store(true)
+				cancel()
+			}
+		})
+	}
+	trying.Wait()
+	return taken.Load()
+}
+
+func (n *Node) handOnTo(ctx context.Context, id string) bool {
+	for ; n.engine.Compare(ctx, id) != nil; pause(ctx, handOnPause) { // it can be busy with another comparison
+		if ctx.Err() != nil || n.records.get(id).Stopped {
+			return false
+		}
 	}
 	reply, err := n.askRecords(ctx, id, recordsRequest{})
 	return err == nil && reply.Current

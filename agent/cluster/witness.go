@@ -42,7 +42,8 @@ func (n *Node) answerGrant(from string, body []byte) error {
 	if err := json.Unmarshal(body, &r); err != nil {
 		return fmt.Errorf("request for a grant: %w", err)
 	}
-	if r.Yours != n.records.get(n.self()).stamp || !n.isWitness() {
+	newcomer := r.Terms.Members != nil && !slices.Contains(r.Terms.Members, n.self()) // it waits for terms that name it
+	if r.Yours != n.records.get(n.self()).stamp || !n.isWitness() && !newcomer {
 		return errors.New("this node grants nothing before the records and sessions are compared")
 	}
 	n.witness.mu.Lock()

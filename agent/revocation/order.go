@@ -35,6 +35,9 @@ func (r *Revoker) endByID(who session.Match, end session.End) error {
 	who.ID = s.ID
 	if people, _ := r.Table.Resolve(who); err == nil && (who.Matches(&s) || matchesAs(who, people, &s)) {
 		_, err = r.Table.End(s.ID, end) // the table tells the other nodes
+		if r.Cluster != nil {           // the order can pass over a node that has extended the session
+			r.Table.EndExtensions(s.ID)
+		}
 	}
 	return unlessEnded(err)
 }

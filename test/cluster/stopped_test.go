@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -187,7 +188,10 @@ func TestKillPassesOverASilentStrictNode(t *testing.T) {
 	othersSee("the lease", func(n api.NodeInfo) bool { return n.Leased })
 	held, upgraded := silent.mustOpen(t, creds, 0), first.mustOpen(t, creds, 0)
 	first.MustCurfew(t, "upgrade", "--run", filepath.Join(first.Dir, "run"))
-	r.waitJoined(t)
+	kit.Eventually(t, "the new process to see the node", func() bool { // it then forgets an earlier lease
+		_, log, _ := strings.Cut(first.Log(), "sessions taken over")
+		return regexp.MustCompile("name=" + silent.Name + " .* state=alive").MatchString(log)
+	})
 	othersSee("the lease", func(n api.NodeInfo) bool { return n.Leased })
 
 	if err := netfault.Cut(r.Net, 2); err != nil {

@@ -6,7 +6,9 @@ import (
 	"cmp"
 	"errors"
 	"path/filepath"
+	"slices"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 )
@@ -71,6 +73,15 @@ func (e *episode) orderWithoutLast(s step, then func()) error {
 	off := e.at(step{node: last}, "is switched off")
 	e.hangUp(func(r route) bool { return r.node == off })
 	off.Stop(e.t)
+	for _, n := range e.Nodes[:last] {
+		harness.Eventually(e.t, "the stop to be known", func() error {
+			info, err := n.Control.Nodes(e.t.Context())
+			if err != nil || !slices.ContainsFunc(info.Nodes, func(m api.NodeInfo) bool { return m.Passed }) {
+				return cmp.Or(err, errors.New("no node is passed over"))
+			}
+			return nil
+		})
+	}
 	s.node %= last
 	err := pick([]func(step) error{e.lockByCommand, e.killByCommand, e.killByCommand}, s.how)(s)
 	then()

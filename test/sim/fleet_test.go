@@ -158,6 +158,7 @@ func (f *fleet) build(h *host) (node *cluster.Node) {
 		Cut: func(_ context.Context, all func(string) bool, _ session.Reason) {
 			h.cut.CompareAndSwap(false, all("any"))
 		},
+		Reconsider:  func(context.Context, session.Match) ([]session.ID, error) { return nil, nil },
 		OnlyStrict:  h.strict.Load,
 		StrictAfter: func() time.Duration { return 4 * time.Second }, StrictServices: func() []string { return nil },
 	})

@@ -122,3 +122,13 @@ func TestLeasesAtRandom(t *testing.T) {
 		}
 	})
 }
+
+func TestLeasesLetHostsJoinWhileOneIsDead(t *testing.T) {
+	inFleet(t, 3, func(f *fleet) {
+		f.setStrict(true, f.hosts...)
+		f.hosts[2].crash()
+		f.settle()
+		f.start(f.join(), f.join())
+		f.settle()
+	})
+}

@@ -62,9 +62,9 @@ func (h *host) has(id session.ID) bool {
 func TestPassedHostsWaitForTheKill(t *testing.T) {
 	inFleet(t, 5, func(f *fleet) {
 		id, off := f.signIn(f.hosts[0]), slices.Clone(f.hosts[:2])
-		f.stop(f.hosts[3:]...) // so the others remember few running nodes
+		f.stop(f.hosts[4]) // so the others remember few running nodes
 		f.stop(off...)
-		f.start(f.hosts[3:]...)
+		f.start(f.hosts[4])
 		f.settle()
 		f.wantKill(f.hosts[2], id, true)
 		off = append(off, f.join())
@@ -207,4 +207,41 @@ func (f *fleet) trouble(rng *rand.Rand) {
 	default:
 		f.split()
 	}
+}
+
+func TestPassingDoesNotBlockARestartWhileMostAreOff(t *testing.T) {
+	inFleet(t, 5, func(f *fleet) {
+		f.stop(f.hosts[2:]...)
+		f.stop(f.hosts[0])
+		f.start(f.hosts[0])
+		f.settle()
+	})
+}
+
+func TestPassingSurvivesACrashJustBeforeTheStop(t *testing.T) {
+	inFleet(t, 3, func(f *fleet) {
+		for range 8 {
+			f.split(f.hosts[1])
+			f.stop(f.hosts[2])
+			f.split()
+			f.settle()
+			time.Sleep(10 * time.Second) // until the record has spread
+			f.wantKill(f.hosts[0], f.signIn(f.hosts[0]), true)
+			f.start(f.hosts[2])
+			f.settle()
+		}
+	})
+}
+
+func TestPassingDoesNotCoverAQuestionToTheProvider(t *testing.T) {
+	inFleet(t, 3, func(f *fleet) {
+		f.signIn(f.hosts[2])
+		f.stop(f.hosts[2])
+		for subject, want := range map[string]int{"user": 1, "another": 0} {
+			silent := f.hosts[0].Reconsider(f.t.Context(), session.Match{Issuer: "https://idp", Subject: subject})
+			if len(silent) != want {
+				f.t.Errorf("%s: silent nodes %v, want %d", subject, silent, want)
+			}
+		}
+	})
 }
