@@ -19,7 +19,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-var agents = flag.Int("agents", 30, "of BenchmarkFleet; each has ten services")
+var (
+	agents = flag.Int("agents", 30, "of BenchmarkFleet; each has ten services")
+	gap    = flag.Duration("gap", 2*time.Millisecond, "between the bytes of each stream in BenchmarkFleet")
+)
 
 // BenchmarkFleet measures curfew status, and the time from a kill to the last byte on the last host. The peers are the
 // first host alone, and the start of the program.
@@ -29,7 +32,7 @@ func BenchmarkFleet(b *testing.B) {
 		f.add(b, "", func() (services string) {
 			upstream := serve(b, func(c net.Conn) {
 				for _, err := c.Write([]byte("x")); err == nil; _, err = c.Write([]byte("x")) {
-					time.Sleep(2 * time.Millisecond)
+					time.Sleep(*gap)
 				}
 			})
 			for i := range 10 {
