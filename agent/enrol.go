@@ -39,12 +39,10 @@ func (c *certificates) enrol(ctx context.Context, dir string) error {
 	hash := fmt.Appendf(nil, "%x\n", sha256.Sum256([]byte(fromFile)))
 	seen, _ := os.ReadFile(mark)
 	token := c.initial.Join
-	if token == fromFile && bytes.Equal(seen, hash) && c.node.Cluster() != "" {
-		token = ""
-	}
+	used := token == fromFile && bytes.Equal(seen, hash) && c.node.Cluster() != ""
 	err := cluster.Enrol(ctx, cluster.Enrolment{Identity: c.node, Dir: dir, Advertise: k.Advertise,
-		Host: c.initial.Host, Token: token, Log: c.log})
-	if err != nil || token == "" || fromFile == "" {
+		Host: c.initial.Host, Token: token, TokenUsed: used, Log: c.log})
+	if err != nil || used || token == "" || fromFile == "" {
 		return err
 	}
 	if err := atomicfile.Write(mark, hash); err != nil { // the agent must start on a full disk

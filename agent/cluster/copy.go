@@ -64,6 +64,8 @@ type Enrolment struct {
 	Host           Host
 	Token          string // may be empty
 	Log            *slog.Logger
+	// TokenUsed means that only a copy of this node may still join with Token.
+	TokenUsed bool
 }
 
 // Enrol makes sure that the key of this node is its own, and joins a cluster by the token if necessary. A copy of another
@@ -81,7 +83,7 @@ func Enrol(ctx context.Context, e Enrolment) error {
 	}
 	if why := was.whyCopy(now); was != (home{}) && why != "" && e.Identity.Cluster() != "" {
 		err = e.replaceCopiedKey(ctx, why, path)
-	} else if e.Token != "" {
+	} else if e.Token != "" && !e.TokenUsed {
 		err = JoinByToken(ctx, e.Identity, e.Dir, e.Token, e.Log)
 	}
 	if err != nil || was == now {

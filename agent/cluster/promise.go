@@ -102,14 +102,17 @@ func (n *Node) handOnToAny(ctx context.Context, staying []gossip.Member) bool {
 	return taken.Load()
 }
 
+// handOnTo repeats, because the node can be busy with another comparison, or still catch up.
 func (n *Node) handOnTo(ctx context.Context, id string) bool {
-	for ; n.engine.Compare(ctx, id) != nil; pause(ctx, handOnPause) { // it can be busy with another comparison
-		if ctx.Err() != nil || n.records.get(id).Stopped {
-			return false
+	for ; ctx.Err() == nil && !n.records.get(id).Stopped; pause(ctx, handOnPause) {
+		if n.engine.Compare(ctx, id) != nil {
+			continue
+		}
+		if reply, err := n.askRecords(ctx, id, recordsRequest{}); err == nil && reply.Current {
+			return true
 		}
 	}
-	reply, err := n.askRecords(ctx, id, recordsRequest{})
-	return err == nil && reply.Current
+	return false
 }
 
 func (n *Node) promise(members []string) error {

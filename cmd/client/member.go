@@ -84,6 +84,8 @@ func (a *Agent) knowsSession(ctx context.Context) bool {
 const memberTimeout = 4 * time.Second
 
 func (a *Agent) knowsKey(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
 	return a.do(ctx, http.MethodGet, api.PathSession, nil, new(api.Session)) == nil
 }
 
@@ -97,8 +99,6 @@ func (a *Agent) OtherSessions(ctx context.Context) (members, unsure []*Agent) {
 	if err != nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
-	defer cancel()
 	for _, address := range KnownAgents(a.Store.home) {
 		store := OpenStore(a.Store.home, address)
 		k, _ := store.loadAgent() // KnownAgents has read it

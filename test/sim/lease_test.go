@@ -24,6 +24,17 @@ func (f *fleet) setStrict(strict bool, hosts ...*host) {
 	time.Sleep(3 * time.Second)
 }
 
+// waitLapsed also waits until all other hosts take the silent ones for dead. One that misses the gossip needs longer.
+func (f *fleet) waitLapsed(silent ...*host) {
+	time.Sleep(longSilence)
+	for _, h := range f.hosts {
+		f.wait(h.name+" has given up the silent hosts", func() bool {
+			return slices.Contains(silent, h) || len(h.Reachable()) == len(f.hosts)-len(silent)-1
+		})
+	}
+	time.Sleep(time.Second) // the engine follows
+}
+
 func TestLeaseOfASilentHostRunsOut(t *testing.T) {
 	inFleet(t, 3, func(f *fleet) {
 		a, silent := f.hosts[0], f.hosts[2]
@@ -32,7 +43,7 @@ func TestLeaseOfASilentHostRunsOut(t *testing.T) {
 		f.split(silent)
 		time.Sleep(12 * time.Second)
 		f.wantKill(a, early, false)
-		time.Sleep(longSilence)
+		f.waitLapsed(silent)
 		f.wantKill(a, id, true)
 		if !silent.cut.Load() {
 			f.t.Error("the host has kept its connections")
@@ -104,7 +115,7 @@ func TestLeasesAtRandom(t *testing.T) {
 			newcomer := f.join()
 			f.split(append(side, newcomer)...)
 			f.start(newcomer)
-			time.Sleep(longSilence)
+			f.waitLapsed(append(side, newcomer)...)
 			f.wantKill(killer, id, true)
 			final = append(final, id)
 			for range 8 {
