@@ -50,7 +50,7 @@ func TestOnlyMembersMakeRecords(t *testing.T) {
 	})
 }
 
-// An order names a member that only another node knows. Such members spread, but only up to a limit.
+// An order names a member that only another node knows. Only a new node learns such members, up to a limit.
 func TestMembersWithoutARecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, first, second, _ := rigWithRecords(t)
@@ -60,8 +60,19 @@ func TestMembersWithoutARecord(t *testing.T) {
 		if err := first.Confirming()(t.Context()); err == nil || !strings.Contains(err.Error(), "old") {
 			t.Errorf("an order does not wait: %v", err)
 		}
+		compared := func() bool { return first.compareRecords(t.Context(), second.self()) == nil }
+		r.wait("a comparison", compared)
+		if got := len(first.Offers()); got != 2 {
+			t.Errorf("an established node has %d other members", got)
+		}
+		r.wait("the end of the start", first.catchUp.done.Load)
+		synctest.Wait()
+		first.catchUp.done.Store(false)
+		if err := NoteBehind(first.cfg.Dir); err != nil {
+			t.Fatal(err)
+		}
 		for range 2 {
-			r.wait("a comparison", func() bool { return first.compareRecords(t.Context(), second.self()) == nil })
+			r.wait("a comparison", compared)
 		}
 		if got := len(first.Offers()); got < maxHearsay || got >= 2*maxHearsay {
 			t.Errorf("%d members", got)
