@@ -71,8 +71,8 @@ func (v *clusterView) lists(a Address) bool {
 // can mean one replica of db.
 func (v *clusterView) listedName(name string, named Address) string {
 	plain, node := api.SplitService(name)
-	if there := v.nodesAt(named); len(there) == 1 { // a load balancer would choose any host
-		if s, ok := v.listed(api.ServiceAt(name, there[0].Name)); ok && node == "" {
+	for _, n := range v.nodesAt(named) {
+		if s, ok := v.listed(api.ServiceAt(name, n.Name)); ok && node == "" {
 			return s.Name
 		}
 	}

@@ -45,12 +45,12 @@ func TestAddressesOfAService(t *testing.T) {
 	}
 }
 
-func TestPlainNameMeansNoHostBehindALoadBalancer(t *testing.T) {
+func TestPlainNameIsLeftToALoadBalancer(t *testing.T) {
 	v := &clusterView{Catalog: api.Catalog{
 		Nodes:    []api.CatalogNode{{Name: "a", Address: "lb:8443"}, {Name: "b", Address: "lb:8443"}},
 		Services: []api.CatalogService{{Service: api.Service{Name: "ssh.a"}, Nodes: []string{"a"}}},
 	}}
-	if s, found := v.find("ssh", addressOf("lb")); found {
-		t.Errorf("found %+v", s)
+	if s, found := v.find("ssh", addressOf("lb")); !found || s.Name != "ssh" || len(s.Nodes) > 0 {
+		t.Errorf("got %+v, %v", s, found)
 	}
 }
