@@ -3,6 +3,7 @@
 package client
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -139,11 +140,21 @@ func (v *clusterView) addresses(nodes []api.CatalogNode, preferred ...Address) [
 // balanced reports whether a node shares its address only with wanted nodes that have the same services. That is a
 // load balancer, which the client must not bypass.
 func (v *clusterView) balanced(node api.CatalogNode, wanted map[string]bool) bool {
-	group := v.nodesAt(addressOf(node.Address))
+	group, own := v.nodesAt(addressOf(node.Address)), v.plainNames(node.Name)
 	differs := func(other api.CatalogNode) bool {
-		return !wanted[other.Name] || slices.ContainsFunc(v.Services, func(s api.CatalogService) bool {
-			return slices.Contains(s.Nodes, node.Name) != slices.Contains(s.Nodes, other.Name)
-		})
+		return !wanted[other.Name] || !maps.Equal(own, v.plainNames(other.Name))
 	}
 	return len(group) > 1 && !slices.ContainsFunc(group, differs)
+}
+
+// plainNames returns the names that a node's services have in its configuration.
+func (v *clusterView) plainNames(node string) map[string]bool {
+	names := map[string]bool{}
+	for _, s := range v.Services {
+		if slices.Contains(s.Nodes, node) {
+			plain, _ := api.SplitService(s.Name)
+			names[plain] = true
+		}
+	}
+	return names
 }

@@ -54,3 +54,14 @@ func TestPlainNameIsLeftToALoadBalancer(t *testing.T) {
 		t.Errorf("got %+v, %v", s, found)
 	}
 }
+
+func TestOwnShellsDoNotLeadAroundALoadBalancer(t *testing.T) {
+	v := new(clusterView)
+	for _, n := range []string{"a", "b"} {
+		v.Nodes = append(v.Nodes, api.CatalogNode{Name: n, Address: "lb:8443", Direct: n + ":8443"})
+		v.Services = append(v.Services, api.CatalogService{Service: api.Service{Name: "ssh." + n}, Nodes: []string{n}})
+	}
+	if got := v.addresses(v.Nodes); len(got) != 1 || got[0].Host() != "lb" {
+		t.Errorf("got %v", got)
+	}
+}
