@@ -114,7 +114,8 @@ func (p *proxyProcess) prepareProviders(c *runtimeConfig) (use func(), err error
 			all = append(all, removed)
 		}
 		for _, removed := range all {
-			p.log.Warn("provider removed from the configuration: its sessions from this node end", "provider", removed.Name(), "issuer", removed.Issuer())
+			p.log.Warn("provider removed from the configuration: its sessions from this node end",
+				"provider", removed.Name(), "issuer", removed.Issuer())
 			p.revoker.EndOfProvider(removed.Issuer(), p.tokens.SessionsOf(removed), identity.ProviderRemovedEnd())
 		}
 	}, nil

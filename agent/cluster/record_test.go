@@ -33,7 +33,8 @@ func TestOnlyMembersMakeRecords(t *testing.T) {
 		later := claims{Version: math.MaxInt64, Addr: "10.0.0.9:1"}
 		own, err := seal(thief.cfg.Identity, later)
 		foreign, err2 := seal(newRig(t, 1).nodes[0].cfg.Identity, later)
-		if err := errors.Join(err, err2, first.Change(t.Context(), api.ClusterChange{Remove: thief.self()}, api.Caller{})); err != nil {
+		removal := api.ClusterChange{Remove: thief.self()}
+		if err := errors.Join(err, err2, first.Change(t.Context(), removal, api.Caller{})); err != nil {
 			t.Fatal(err)
 		}
 		forged := own.sealed

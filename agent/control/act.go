@@ -43,7 +43,8 @@ func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
 	case len(req.Reason) > maxReason:
 		return nil, errLongReason
 	case req.Empty():
-		return nil, badRequest("nothing is selected", "name a session, --subject, --group, --service, --node or --where; --all kills everything")
+		return nil, badRequest("nothing is selected",
+			"name a session, --subject, --group, --service, --node or --where; --all kills everything")
 	case req.All && req.Selectors() != api.KillRequest{All: true}:
 		return nil, badRequest("all and another selector contradict each other", "drop one of them")
 	case req.Session != "":

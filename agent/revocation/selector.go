@@ -27,7 +27,8 @@ func (k *Killer) selector(req api.KillRequest) (sel session.Selector, whereErr f
 	}
 	compiled, err := authz.CompileSelector(req.Where)
 	if err != nil {
-		return sel, nil, &api.Error{Code: api.CodeBadRequest, Message: "where: " + err.Error(), Hint: "docs/reference/policy.md lists what an expression can use"}
+		return sel, nil, &api.Error{Code: api.CodeBadRequest, Message: "where: " + err.Error(),
+			Hint: "docs/reference/policy.md lists what an expression can use"}
 	}
 	now, usesNode := k.Clock.Wall(), sel.Where
 	var failed []error
@@ -45,7 +46,9 @@ func (k *Killer) selector(req api.KillRequest) (sel session.Selector, whereErr f
 		if len(failed) == 0 {
 			return nil
 		}
-		return &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("where: the expression fails for %d sessions, no session was killed: %v", len(failed), failed[0]),
+		return &api.Error{Code: api.CodeBadRequest,
+			Message: fmt.Sprintf("where: the expression fails for %d sessions, no session was killed: %v",
+				len(failed), failed[0]),
 			Hint: "guard fields that may be missing, as in: has(identity.email) && identity.email == \"...\""}
 	}, nil
 }

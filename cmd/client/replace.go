@@ -26,7 +26,8 @@ func (a *Agent) keep(ctx context.Context, key *Key, sess api.Session) error {
 	if err := a.Store.SaveLogin(key, sess); err != nil {
 		return err
 	}
-	_, _ = a.fetchCatalog(ctx)                                          // so that this node may fail from now on; each command fetches it again
+	// With the catalog, the client can use other nodes. After an error, the next command fetches it.
+	_, _ = a.fetchCatalog(ctx)
 	if at := a.reached.Load(); !a.knowsAuthorities && at == a.Address { // they may have changed since the last sign-in
 		a.keepAuthorities(ctx)
 	}

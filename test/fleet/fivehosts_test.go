@@ -102,7 +102,8 @@ func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
 	}
 	last.Stop(t)
 	sso.WaitForText(t, "left", func() harness.Result { return db.Curfew(t, "nodes") })
-	if r := db.MustCurfew(t, "kill", "--subject", "alice", "--wait", harness.Timeout.String()); !strings.Contains(r.Stdout, last.Name) {
+	wait := harness.Timeout.String()
+	if r := db.MustCurfew(t, "kill", "--subject", "alice", "--wait", wait); !strings.Contains(r.Stdout, last.Name) {
 		t.Errorf("the report does not name the host that is off: %+v", r)
 	}
 	for _, p := range working {
