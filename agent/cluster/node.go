@@ -227,7 +227,7 @@ func (n *Node) open() (err error) {
 	n.engine, err = replication.New(replication.Config{
 		Clock: n.cfg.Clock, Timebase: n.cfg.Timebase, Table: n.cfg.Table,
 		Network: patientNetwork{n.members}, Membership: membership{n.members},
-		Peers:   others,
+		Peers: others, Removed: n.IsRemoved,
 		Alone:   n.startsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved || n.standing.Ready,
 		Outcome: n.cfg.Outcome, Resolve: n.resolve, Answer: n.answer, Documents: n.documents, Document: n.document,
 		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady, Comparing: n.comparing, CaughtUp: n.hasCaughtUp,

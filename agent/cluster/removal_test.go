@@ -191,3 +191,26 @@ func TestRemovalReachesAllOfALargeCluster(t *testing.T) {
 		}
 	})
 }
+
+// A question to a node, a message from it or its record can be under way while the node is removed.
+func TestLateTrafficBringsNoRemovedNodeBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 3)
+		n, out := r.nodes[0], r.nodes[2].self()
+		r.wait("all nodes to answer", func() bool { return n.engine.Majority().Reachable == 3 })
+		if err := n.Change(t.Context(), api.ClusterChange{Remove: out}, api.Caller{}); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), askTimeout)
+		defer cancel()
+		if _, err := n.ask(ctx, out, askStatus, nil); err == nil {
+			t.Error("the removed node has answered")
+		}
+		n.engine.Receive(out, nil)
+		n.introduce(peer{ID: out, Name: "node2", Addr: "10.0.0.3:1"})
+		n.engine.MembersChanged()
+		if err := n.Confirming()(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -76,6 +76,9 @@ type Config struct {
 	// comparing its sessions with another node.
 	Peers []string
 	Alone bool
+	// Removed reports whether a node was removed from the cluster. It must say so before Engine.Forget is called, and
+	// must not call the engine.
+	Removed func(node string) bool
 
 	// Outcome waits until the connections of sessions have been destroyed that another node has ended.
 	Outcome func(context.Context, []EndedSession) (Outcome, error)
@@ -114,6 +117,9 @@ func (c *Config) validate() error {
 	}
 	if c.Comparing == nil {
 		c.Comparing = func(context.Context, string, bool) (func(), error) { return func() {}, nil }
+	}
+	if c.Removed == nil {
+		c.Removed = func(string) bool { return false }
 	}
 	if c.CaughtUp == nil {
 		c.CaughtUp = func() bool { return true }

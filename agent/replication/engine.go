@@ -108,8 +108,8 @@ func (e *Engine) Run(ctx context.Context) error {
 	return nil
 }
 
-// peer returns the peer with a name, and creates it if necessary. It returns nil for this node itself, and if there are too many
-// peers.
+// peer returns the peer with a name, and creates it if necessary. It returns nil for this node itself, and if there are
+// too many peers. A late message or question does not bring back a removed node, for which all kills would wait.
 func (e *Engine) peer(name string) *peer {
 	if name == e.self.Node || !validNode(name) {
 		return nil
@@ -117,7 +117,7 @@ func (e *Engine) peer(name string) *peer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	p := e.peers[name]
-	if p == nil && len(e.peers) < maxPeers {
+	if p == nil && len(e.peers) < maxPeers && !e.cfg.Removed(name) {
 		p = newPeer(name)
 		e.peers[name] = p
 	}

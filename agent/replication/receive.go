@@ -13,7 +13,7 @@ func (e *Engine) Receive(from string, data []byte) {
 	e.cfg.Count(CountReceived, 1)
 	p := e.peer(from)
 	if p == nil {
-		return // from this node itself
+		return // from this node itself, or from a removed one
 	}
 	kind, body, err := openMessage(data, maxMessage)
 	if err == nil {
