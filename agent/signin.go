@@ -61,7 +61,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Settings: p.registrySettings, IsAdmin: p.isAdmin,
 		Ready:      func() error { return errors.Join(p.terminator.ApplyLocalKills(), p.cluster.Ready()) },
 		Find:       p.cluster.Find,
-		CutOff:     func() bool { return len(p.cluster.Silent()) > 0 },
+		AfterEnd:   p.cluster.CoverExtensions,
 		CheckRules: p.authorizer.CheckRules, Created: p.audit.SessionCreated,
 	})
 	p.revalidation = revalidationReport{p.environment, p.table, p.openID, p.providers, p.fleet.Source}

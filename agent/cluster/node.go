@@ -23,6 +23,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"hash/fnv"
@@ -355,8 +356,8 @@ func (n *Node) Ended(e session.Ending) {
 	}
 }
 
-// Raise revokes sessions on all nodes. It sets the cutoff's origin.
+// Raise revokes sessions on all nodes. A cutoff without an origin gets that of this node.
 func (n *Node) Raise(w session.Cutoff) ([]session.Ending, error) {
-	w.Origin = n.Origin()
+	w.Origin = cmp.Or(w.Origin, n.Origin())
 	return n.engine.Raise(w)
 }

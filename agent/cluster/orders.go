@@ -20,6 +20,20 @@ func (n *Node) RaiseKill(req api.KillRequest, end session.End) ([]session.Ending
 		Before: session.OriginTime(n.cfg.Clock.Boot()), End: end})
 }
 
+// CoverExtensions makes all nodes end the extensions of an ended session, if a member may miss the end itself. Call it
+// before the wait of Confirming. It does nothing for a nil Node.
+func (n *Node) CoverExtensions(id session.ID) error {
+	if n == nil || len(n.Silent()) == 0 && !slices.ContainsFunc(n.memberIDs(), n.isOverdue) {
+		return nil
+	}
+	w, ok := n.cfg.Table.ExtensionsCutoff(id)
+	if !ok {
+		return nil
+	}
+	_, err := n.Raise(w)
+	return err
+}
+
 // AllNodes completes the result of KilledNodes: the members that it leaves out have stored the order, and had no
 // session to end. It marks the nodes of releases that know neither locks nor the authentication after a kill.
 func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {

@@ -36,10 +36,18 @@ func (r *Revoker) endByID(who session.Match, end session.End) error {
 	if people, _ := r.Table.Resolve(who); err == nil && (who.Matches(&s) || matchesAs(who, people, &s)) {
 		_, err = r.Table.End(s.ID, end) // the table tells the other nodes
 		if r.Cluster != nil {           // the order can pass over a node that has extended the session
-			r.Table.EndExtensions(s.ID)
+			return errors.Join(unlessEnded(err), r.endExtensions(s.ID))
 		}
 	}
 	return unlessEnded(err)
+}
+
+// endExtensions makes all nodes end the extensions of an ended session.
+func (r *Revoker) endExtensions(id session.ID) error {
+	if w, ok := r.Table.ExtensionsCutoff(id); ok {
+		return r.raise(w)
+	}
+	return nil
 }
 
 // matchesAs reports whether a session matches, with one of some people in the place of the names in who.

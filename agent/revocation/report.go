@@ -38,13 +38,10 @@ func (r *report) complete(ctx context.Context) {
 	r.ended, _ = r.Table.EndedBy(r.end) // collect reports the disk
 	r.elsewhere, r.silent = r.findElsewhere(ctx, r.req, r.end, len(r.ended))
 	r.collect(ctx)
-	unconfirmed := func(n api.KilledNode) bool { return !n.Settled() }
-	incomplete := slices.ContainsFunc(r.result.Nodes, unconfirmed)
-	passed := slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool { return n.State == api.KillPassed })
-	if id, err := session.ParseID(r.req.Session); err == nil && (incomplete || passed) {
-		r.Table.EndExtensions(id)
+	if r.req.Session != "" {
+		r.coverExtensions(ctx)
 	}
-	if r.req.NoWait || r.err != nil || incomplete {
+	if r.req.NoWait || r.err != nil || r.incomplete() {
 		return
 	}
 	// All nodes have the order now. It may have ended sessions and extensions that were too new for this node.
@@ -53,6 +50,27 @@ func (r *report) complete(ctx context.Context) {
 	if missed := union(slices.Clip(listed), more)[len(listed):]; len(missed)+len(silent) > 0 {
 		r.elsewhere, r.silent = append(r.elsewhere, missed...), silent
 		r.collect(ctx)
+	}
+}
+
+func (r *report) incomplete() bool {
+	return slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool { return !n.Settled() })
+}
+
+// coverExtensions is for a kill by ID. A node that does not have the kill may have extended the session.
+func (r *report) coverExtensions(ctx context.Context) {
+	passed := slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool { return n.State == api.KillPassed })
+	s, _, err := r.Table.Get(r.req.Session) // it can be a prefix
+	if err != nil || !passed && !r.incomplete() {
+		return
+	}
+	if r.Revoker == nil {
+		r.Table.EndExtensions(s.ID)
+		return
+	}
+	r.storeErr = errors.Join(r.storeErr, r.Revoker.endExtensions(s.ID))
+	if !r.incomplete() {
+		r.collect(ctx) // a node is passed over only when a majority has this cutoff, too
 	}
 }
 

@@ -81,3 +81,31 @@ func TestTheLockInAHintSparesTheSameSubjectAtAnotherProvider(t *testing.T) {
 		t.Errorf("%+v", k.Locks())
 	}
 }
+
+// passingCluster passes a node over, and notes the cutoffs that its last proof has covered.
+type passingCluster struct {
+	alone
+	table  *session.Table
+	proved []session.Cutoff
+}
+
+func (c *passingCluster) KilledNodes(context.Context, api.KillRequest, api.KillResult, session.Instant,
+	[]string) []api.KilledNode {
+	c.proved = c.table.Cutoffs()
+	return []api.KilledNode{{Name: "silent", State: api.KillPassed}}
+}
+
+func TestKillByIDProvesTheEndOfExtensionsForAPassedNode(t *testing.T) {
+	k := newKiller(t)
+	s, err := k.signIn(frank)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cluster := &passingCluster{table: k.Table}
+	k.Cluster = cluster
+	k.mustKill(t, api.KillRequest{Session: s.ID.Short()})
+	want, _ := k.Table.ExtensionsCutoff(s.ID)
+	if !slices.ContainsFunc(cluster.proved, func(w session.Cutoff) bool { return w.Issuer == want.Issuer }) {
+		t.Errorf("the proof has covered only %+v", cluster.proved)
+	}
+}

@@ -81,7 +81,7 @@ func (t *Table) putLocked(w *storedCutoff) (now *storedCutoff, news bool) {
 	return w, true
 }
 
-// isNote reports whether a cutoff is of a kind that a table makes by itself, and not for a caller.
+// isNote reports whether a cutoff is of a kind that a table can make by itself.
 func (w *storedCutoff) isNote() bool {
 	return is[markRule](w) || is[namesRule](w) || is[extensionRule](w)
 }

@@ -38,12 +38,20 @@ func (t *Table) predecessorsLocked(id ID, limit int) (list []ID) {
 	return list
 }
 
-// endExtensionsLocked applies an end of a session that was extended, if that end covers extensions.
+// extensionsCutoff returns the cutoff for an end of a session, or nil if that end does not cover extensions.
+func extensionsCutoff(e *entry, user *Identity, end *End) *storedCutoff {
+	if !end.coversExtensions() || user.Subject == "" {
+		return nil
+	}
+	m := meaning{extensionRule{e.id}, userTarget(user), true}
+	return m.with(Cutoff{Origin: e.origin(), Before: max(e.ends, 1), Keep: ReauthenticateFor,
+		Fresh: FreshFrom(end.At), End: *end})
+}
+
+// endExtensionsLocked applies an end of a session that was extended.
 func (t *Table) endExtensionsLocked(e *entry, user *Identity, end *End) {
-	if end.coversExtensions() && user.Subject != "" {
-		m := meaning{extensionRule{e.id}, userTarget(user), true}
-		t.keepLocked(m.with(Cutoff{Origin: e.origin(), Before: max(e.ends, 1), Keep: ReauthenticateFor,
-			Fresh: FreshFrom(end.At), End: *end}))
+	if w := extensionsCutoff(e, user, end); w != nil {
+		t.keepLocked(w)
 	}
 }
 
@@ -77,12 +85,22 @@ func (t *Table) linkLocked(e *entry) {
 	}
 }
 
-// EndExtensions makes all nodes end the extensions of a killed session. Call it if a node has not confirmed the kill:
-// when it is back, the session may be past its deadline, and nodes exchange no such records.
-func (t *Table) EndExtensions(id ID) {
+// ExtensionsCutoff returns the cutoff that ends all extensions of a killed session. Raise it on all nodes if one may
+// miss the kill: when it is back, the session may be past its deadline, and nodes exchange no such records.
+func (t *Table) ExtensionsCutoff(id ID) (_ Cutoff, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.byID[id]; e != nil && e.identity != nil {
-		t.endExtensionsLocked(e, &e.identity.Identity, e.ended)
+		if w := extensionsCutoff(e, &e.identity.Identity, e.ended); w != nil {
+			return w.Cutoff, true
+		}
+	}
+	return Cutoff{}, false
+}
+
+// EndExtensions raises the ExtensionsCutoff in this table. Other nodes get it with their next comparison.
+func (t *Table) EndExtensions(id ID) {
+	if w, ok := t.ExtensionsCutoff(id); ok {
+		_, _, _ = t.Raise(w) // it is in force also if the disk fails
 	}
 }

@@ -24,7 +24,7 @@ func (t *Table) RaiseAndTell(w Cutoff, tell func()) (news bool, endings []Ending
 	}
 	defer t.forgetCutoffs()
 	t.mu.Lock()
-	if decoded.isNote() { // there can be many, and the node that made one can make it again
+	if is[markRule](decoded) || is[namesRule](decoded) { // there can be many, and the node that made one can make it again
 		news = t.keepLocked(decoded)
 		t.mu.Unlock()
 		return news, nil, nil

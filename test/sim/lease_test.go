@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -141,5 +142,36 @@ func TestLeasesLetHostsJoinWhileOneIsDead(t *testing.T) {
 		f.settle()
 		f.start(f.join(), f.join())
 		f.settle()
+	})
+}
+
+// The node of a logout dies at once. When the silent host is back, the old session is past its deadline.
+func TestPassedHostLosesItsExtension(t *testing.T) {
+	inFleet(t, 3, func(f *fleet) {
+		a, witness, silent := f.hosts[0], f.hosts[1], f.hosts[2]
+		f.setStrict(true, silent)
+		s := session.Session{Key: session.Key{1}, Identity: session.Identity{Issuer: "https://idp", Subject: "user"}}
+		old, err := silent.table.Create(s, 5*time.Minute)
+		f.must(err)
+		time.Sleep(time.Second)
+		f.split(silent)
+		s.Supersedes = old.ID
+		extension, err := silent.table.Create(s, time.Hour)
+		f.must(err)
+		f.waitLapsed(silent)
+
+		confirmed := a.Confirming()
+		_, err = a.table.End(old.ID, session.End{Reason: session.ReasonLogout})
+		f.must(errors.Join(err, a.CoverExtensions(old.ID), confirmed(f.t.Context())))
+		a.crash()
+		cutoff, _ := a.table.ExtensionsCutoff(old.ID)
+		_, stored := witness.store.read()
+		if !slices.ContainsFunc(stored, func(w session.Cutoff) bool { return w.Issuer == cutoff.Issuer }) {
+			f.t.Error("the logout was confirmed before the witness had stored the cutoff")
+		}
+		time.Sleep(6 * time.Minute)
+		f.split()
+		f.wait("the host serves", silent.serves)
+		f.nobodyAdmits(time.Second, extension.ID)
 	})
 }

@@ -71,8 +71,8 @@ type Config struct {
 	CheckRules func(s session.Session, service string, source netip.AddrPort) error
 	// Created records a new session. By names the issuer or the operator who let the user in.
 	Created func(s session.Session, by string, source netip.Addr)
-	// CutOff reports whether a node is silent, so that it may have extended a session unnoticed. It may be nil.
-	CutOff func() bool
+	// AfterEnd makes an end reach the nodes that may have extended the session unnoticed. It may be nil.
+	AfterEnd func(session.ID) error
 	// IsAdmin reports whether a session has a role. Such people pass the limits in Settings. It may be nil.
 	IsAdmin func(s session.Session, source netip.AddrPort) bool
 }
@@ -267,12 +267,12 @@ func (r *Registry) ByAddr(addr netip.Addr) (session.Session, error) { return r.T
 // End ends a session. It returns nil if the session has ended already.
 func (r *Registry) End(_ context.Context, id session.ID, end session.End) error {
 	_, err := r.Table.End(id, end)
-	if r.CutOff != nil && r.CutOff() {
-		r.Table.EndExtensions(id)
-	}
 	var ended *session.EndedError
 	if errors.As(err, &ended) {
-		return nil
+		err = nil
+	}
+	if r.AfterEnd != nil {
+		err = errors.Join(err, r.AfterEnd(id))
 	}
 	return err
 }
