@@ -22,6 +22,7 @@ import (
 var (
 	agents = flag.Int("agents", 30, "of BenchmarkFleet; each has ten services")
 	gap    = flag.Duration("gap", 2*time.Millisecond, "between the bytes of each stream in BenchmarkFleet")
+	age    = flag.Duration("age", time.Second, "of the streams in BenchmarkFleet at the kill")
 )
 
 // BenchmarkFleet measures curfew status, and the time from a kill to the last byte on the last host. The peers are the
@@ -88,6 +89,7 @@ func (f *fleet) timeKill(b *testing.B) (lastByte, report time.Duration) {
 			}
 		})
 	}
+	time.Sleep(*age)
 	began := time.Now()
 	result, err := f.Nodes[0].Control.Kill(b.Context(), api.KillRequest{Subject: subject})
 	report = time.Since(began)
