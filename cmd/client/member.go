@@ -52,6 +52,12 @@ func (s *Store) hasKey() bool {
 	return err == nil
 }
 
+// mayHaveSession reports whether the stored session is not known to be over.
+func (s *Store) mayHaveSession() bool {
+	sess, err := s.LoadSession()
+	return err != nil || sess.Ended == nil && time.Now().Before(sess.Deadline)
+}
+
 // stillTrusts keeps the catalog of another agent from overruling a fingerprint that the user has confirmed.
 func (cfg *Config) stillTrusts(own *Store, chain []*x509.Certificate) bool {
 	k, err := own.loadAgent()
@@ -109,7 +115,7 @@ func (a *Agent) OtherSessions(ctx context.Context) (members, unsure []*Agent) {
 			members = append(members, other.at(a.Named()))
 		case other.withCert(key).knowsKey(ctx):
 			members = append(members, other)
-		default:
+		case store.mayHaveSession():
 			unsure = append(unsure, other)
 		}
 	}

@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -69,6 +70,8 @@ func (a *app) logoutOfMembers(ctx context.Context, agent *client.Agent) (failed 
 	for _, member := range unsure {
 		a.warnf("you may still have a session at %s; end it with `curfew logout --agent %s`",
 			member.Address, shell.Quote(member.Address.String()))
+		failed = &hinted{err: errors.New("a node with a separate session has not answered"), code: exitLeft,
+			hint: "sign out there when it is back, or ask an operator to kill your sessions"}
 	}
 	for _, member := range members {
 		out, err := client.Logout(ctx, member, false)
