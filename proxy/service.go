@@ -101,6 +101,9 @@ type routes struct {
 func (r *routes) lookup(serverName string, tunnel bool) *service {
 	serverName = strings.Map(asciiLower, serverName)
 	name, node, _ := strings.Cut(serverName, ".")
+	if tunnel {
+		name = strings.TrimPrefix(name, "_") // the client writes _ssh.db1, which earlier releases do not take for ssh
+	}
 	if s := r.services[name]; s != nil && tunnel && (node == "" || node == r.node) {
 		return s
 	}

@@ -21,15 +21,7 @@ func (a *Agent) Services(ctx context.Context) ([]api.Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v.services(), nil
-}
-
-func (v *clusterView) services() []api.Service {
-	list := make([]api.Service, len(v.Services))
-	for i, s := range v.Services {
-		list[i] = s.Service
-	}
-	return list
+	return v.services(a.Named()), nil
 }
 
 // Service returns a service that the session may use, now or after another sign-in. It needs the client key.
@@ -38,9 +30,9 @@ func (a *Agent) Service(ctx context.Context, name string) (api.Service, error) {
 	if err != nil {
 		return api.Service{}, err
 	}
-	s, found := v.find(name, a.Named())
+	s, found := v.find(strings.ToLower(name), a.Named())
 	if !found {
-		return api.Service{}, a.ExplainPolicy(unknownService(name, v.services()))
+		return api.Service{}, a.ExplainPolicy(unknownService(name, v.services(a.Named())))
 	}
 	return s.Service, nil
 }
@@ -104,6 +96,13 @@ func (a *Agent) remember(v *clusterView) {
 	maps.DeleteFunc(answered, func(address, _ string) bool { return v.lists(addressOf(address)) })
 	if len(answered) > 0 {
 		v.Answered = answered
+	}
+	v.Meanings = map[string]meaning{}
+	maps.Copy(v.Meanings, last.Meanings)
+	v.bindNames(a.Address)
+	v.bindNames(a.Named())
+	if len(v.Meanings) == 0 {
+		v.Meanings = nil // as after reading the file
 	}
 	if v.Cluster == "" {
 		v = new(clusterView)

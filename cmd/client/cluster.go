@@ -19,6 +19,8 @@ type clusterView struct {
 	api.Catalog
 	// Answered has the node that last answered at an address which no node names, such as another host name.
 	Answered map[string]string `json:"answered,omitempty"`
+	// Meanings has what plain names have meant, by ADDRESS/NAME: see names.go.
+	Meanings map[string]meaning `json:"meanings,omitempty"`
 }
 
 func (s *Store) loadCluster() *clusterView {
@@ -47,6 +49,10 @@ func (v *clusterView) nodesWhere(keep func(api.CatalogNode) bool) (list []api.Ca
 	return list
 }
 
+func (v *clusterView) nodesOf(s api.CatalogService) []api.CatalogNode {
+	return v.nodesWhere(func(n api.CatalogNode) bool { return slices.Contains(s.Nodes, n.Name) })
+}
+
 // nodesAt returns the nodes that can answer at an address: several behind a load balancer, and none if it is unknown.
 func (v *clusterView) nodesAt(a Address) []api.CatalogNode {
 	if own := v.nodesWhere(func(n api.CatalogNode) bool { return strings.EqualFold(n.Direct, a.String()) }); own != nil {
@@ -66,43 +72,6 @@ func (v *clusterView) lists(a Address) bool {
 	return slices.ContainsFunc(v.Nodes, func(n api.CatalogNode) bool {
 		return strings.EqualFold(n.Address, a.String()) || strings.EqualFold(n.Direct, a.String())
 	})
-}
-
-// listedName returns the name in the catalog for one that a user gives. At db1, a plain ssh means ssh.db1. And db.gw1
-// can mean one replica of db.
-func (v *clusterView) listedName(name string, named Address) string {
-	plain, node := api.SplitService(name)
-	for _, n := range v.nodesAt(named) {
-		if s, ok := v.listed(api.ServiceAt(name, n.Name)); ok && node == "" {
-			return s.Name
-		}
-	}
-	if _, ok := v.listed(name); ok {
-		return name
-	}
-	return plain
-}
-
-// find returns the service that a name means for a user who has named an address. Its Nodes are those that may serve
-// the user. Without any, only that address may.
-func (v *clusterView) find(name string, named Address) (api.CatalogService, bool) {
-	s, found := v.listed(v.listedName(name, named))
-	if _, node := api.SplitService(name); s.Name != name {
-		s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), func(n string) bool { return strings.ToLower(n) != node })
-		s.Name, found = name, found && (node == "" || len(s.Nodes) > 0)
-	} else if node == "" && s.Protocol == "ssh" && v.nodesAt(named) == nil {
-		s.Nodes = nil // the named host is not in the catalog, and a shell on another one is no substitute
-	}
-	return s, found
-}
-
-func (v *clusterView) listed(name string) (api.CatalogService, bool) {
-	for _, s := range v.Services {
-		if s.Name == name {
-			return s, true
-		}
-	}
-	return api.CatalogService{}, false
 }
 
 // maxAddresses limits the addresses that one connection tries.
@@ -135,6 +104,22 @@ func (v *clusterView) addresses(nodes []api.CatalogNode, preferred ...Address) [
 	}
 	all := append(ready, others...)
 	return all[:min(len(all), maxAddresses)]
+}
+
+// sharedAddresses returns the addresses of a service's nodes at which other nodes can answer, too, but only with a
+// refusal. They are the last resort, because users may not reach the nodes directly.
+func (v *clusterView) sharedAddresses(s api.CatalogService) (list []Address) {
+	mistakes := func(n api.CatalogNode) bool { return !slices.Contains(s.Nodes, n.Name) && v.plainNames(n.Name)[s.Name] }
+	for _, n := range v.nodesOf(s) {
+		a := addressOf(n.Address)
+		if a.IsZero() || slices.Contains(list, a) {
+			continue
+		}
+		if there := v.nodesAt(a); len(there) > 1 && !slices.ContainsFunc(there, mistakes) {
+			list = append(list, a)
+		}
+	}
+	return list[:min(len(list), maxAddresses)]
 }
 
 // balanced reports whether a node shares its address only with wanted nodes that have the same services. That is a

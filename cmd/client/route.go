@@ -36,10 +36,19 @@ func (a *Agent) toNodes(keep func(api.CatalogNode) bool) route {
 func (a *Agent) toService(name string) route {
 	return func(v *clusterView) []Address {
 		s, _ := v.find(name, a.Named())
-		if len(s.Nodes) == 0 {
+		var list []Address
+		if len(s.Nodes) > 0 {
+			list = v.addresses(v.nodesOf(s), a.Named(), a.Address)
+		}
+		for _, shared := range v.sharedAddresses(s) {
+			if !slices.Contains(list, shared) {
+				list = append(list, shared)
+			}
+		}
+		if len(list) == 0 {
 			return a.toNamed(v)
 		}
-		return a.toNodes(func(n api.CatalogNode) bool { return slices.Contains(s.Nodes, n.Name) })(v)
+		return list
 	}
 }
 
@@ -60,6 +69,9 @@ type attempt struct {
 // not ready gets the connection only if no other takes it. The error is that of the first address. Wrap may be nil.
 func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
 	v := a.Store.loadCluster()
+	if _, found := v.find(service, a.Named()); !found && v.Meanings[meaningKey(a.Named(), service)] == meansElsewhere {
+		return nil, unknownService(service, v.services(a.Named())) // the named host may have its own by now
+	}
 	addresses := r(v)
 	var attempts []attempt
 	for _, ifReady := range []bool{true, false} {
@@ -107,7 +119,7 @@ func (a *Agent) tlsConfig(v *clusterView, at attempt, service string) *tls.Confi
 	}
 	switch {
 	case service != "":
-		cfg.ServerName, cfg.NextProtos = service, []string{ALPN}
+		cfg.ServerName, cfg.NextProtos = serverName(service), []string{ALPN}
 	case v.Cluster != "": // a service with the name of its host then refuses the request
 		cfg.NextProtos = []string{"http/1.1"}
 	}
@@ -115,4 +127,13 @@ func (a *Agent) tlsConfig(v *clusterView, at attempt, service string) *tls.Confi
 		cfg.NextProtos = append(cfg.NextProtos, api.ALPNIfReady)
 	}
 	return cfg
+}
+
+// serverName returns the TLS server name of a tunnel. A node of an earlier release can answer at a load balancer. It
+// would take ssh.db1 for its own ssh, but refuses _ssh.db1.
+func serverName(service string) string {
+	if _, node := api.SplitService(service); node != "" {
+		return "_" + service
+	}
+	return service
 }

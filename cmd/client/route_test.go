@@ -26,7 +26,7 @@ func TestAddressesOfAService(t *testing.T) {
 	for _, c := range []struct{ signedInAt, service, want string }{
 		{"lb", "db", "lb"},
 		{"a", "db", "lb"},
-		{"lb", "db.gw2", "gw2"},
+		{"lb", "db.gw2", "gw2 lb"},
 		{"lb", "ssh.b", "b"}, // its url is that of a
 		{"a", "ssh", "a"},
 		{"lb", "ssh", "lb"},

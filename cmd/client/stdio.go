@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"io"
 	"reflect"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -120,9 +119,8 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 		t, refusal = signedIn.openTunnel(ctx, cfg.Service, io.Discard)
 	}()
 	p.taken = 0
-	// An older agent takes "db.x" for "db".
 	_, early := known.find(cfg.Service, signedIn.Named())
-	early = early || known.Cluster == "" && !strings.Contains(cfg.Service, ".")
+	early = early || known.Cluster == ""
 	if early {
 		conn, err = newTunnel(signedIn, api.Service{Name: cfg.Service}, nil).dialToCarry(ctx)
 	}

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,8 @@ func LoginForService(ctx context.Context, cfg LoginConfig, service string) (api.
 		return sess, err
 	}
 	fmt.Fprintf(cfg.Progress, "%s asks for another sign-in: %s.\n", clean(service), clean(svc.Missing))
-	cfg.extend, cfg.service = true, cfg.Agent.Store.loadCluster().listedName(service, cfg.Agent.Named())
+	listed := cfg.Agent.Store.loadCluster().listedName(service, cfg.Agent.Named())
+	cfg.extend, cfg.service = true, cmp.Or(listed, service)
 	return Login(ctx, cfg)
 }
 

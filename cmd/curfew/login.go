@@ -130,6 +130,9 @@ func (a *app) login(ctx context.Context, host string, f loginFlags) error {
 	if f.extend || f.service != "" || !client.OpenStore(cfg.Home, cfg.Agent).Known() { // programs can use its files
 		agent, err = client.FindMember(ctx, cfg)
 	}
+	if agent != nil {
+		fmt.Fprintf(a.err, "%s is in the cluster of %s, so one session serves both.\n", cfg.Agent, agent.Address)
+	}
 	if agent == nil && err == nil {
 		agent, err = client.Connect(ctx, cfg)
 	}

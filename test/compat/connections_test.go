@@ -5,6 +5,7 @@
 package compat
 
 import (
+	"crypto/tls"
 	"slices"
 	"strings"
 	"testing"
@@ -36,6 +37,22 @@ func TestKillByNodeSparesTheUsersOfOlderNodes(t *testing.T) {
 		}
 		if result := now.Curfew(t, "kill", "--node", old.Name); !strings.Contains(result.Stderr, "upgrade it") {
 			t.Errorf("a kill of the old node: %+v", result)
+		}
+	})
+}
+
+// At a load balancer, a tunnel for one node can arrive at any other.
+func TestOlderNodeRefusesATunnelToAnotherNode(t *testing.T) {
+	each(t, sinceSecond, func(t *testing.T, r release) {
+		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
+		_, files := c.Nodes[0].CreateSession(t, subject, time.Hour)
+		for i, n := range c.Nodes {
+			tcp := must(n.Host.Dial("", n.Gateway, harness.Timeout))(t)
+			conn := tls.Client(tcp, files.TLS(t, "_echo."+c.Nodes[0].Name, "curfew"))
+			defer conn.Close()
+			if err := conn.Handshake(); (err == nil) != (i == 0) {
+				t.Errorf("the handshake with node %d: %v", i, err)
+			}
 		}
 	})
 }

@@ -49,6 +49,7 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 	f.reaches(t, "host 0", "any")
 	f.reaches(t, "host 1", "any", "--agent", host.Gateway)
 	f.says(t, "host 1", "connect", "--stdio", "any."+host.Name)
+	f.says(t, "host 1", "connect", "--stdio", "OWN."+strings.ToUpper(host.Name))
 	f.says(t, "host 1", "connect", "--stdio", "own", "--agent", host.Gateway)
 	f.says(t, "you may use: own.", "connect", "--stdio", "own.nowhere")
 	if r := f.says(t, "own."+host.Name, "status", "--search", "OWN "+host.Name); strings.Contains(r.Stdout, gateway.Name) {
@@ -81,16 +82,21 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 	}
 }
 
-func TestOneFingerprintForNodesWithDifferentCertificates(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 2)
+// ownCertificate returns a tls section for the first host, and its certificate.
+func (f *fleet) ownCertificate(t *testing.T) (section string, cert []byte) {
 	own := selfsigned.Certificate(t, f.Net.Addr(0))
 	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
 	must(t, err)
-	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Certificate[0]})
-	gateway := f.addNamed(t, fmt.Sprintf("tls: {certificate: %s, key: %s}", sso.SecretFile(t, string(cert)),
-		sso.SecretFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))))
-	host := f.addNamed(t, "")
+	cert = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Certificate[0]})
+	return fmt.Sprintf("tls: {certificate: %s, key: %s}", sso.SecretFile(t, string(cert)),
+		sso.SecretFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))), cert
+}
+
+func TestOneFingerprintForNodesWithDifferentCertificates(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2)
+	section, cert := f.ownCertificate(t)
+	gateway, host := f.addNamed(t, section), f.addNamed(t, "")
 	for _, at := range f.Nodes { // the host has no provider
 		f.signIn(t, at, cert)
 		f.says(t, "host 0", "connect", "--stdio", "own", "--agent", gateway.Gateway)
@@ -135,5 +141,20 @@ func TestLogoutEndsTheSeparateSessionOfAHostThatIsOff(t *testing.T) {
 	f.says(t, "also signed out", "logout")
 	if live, err := gateway.Control.Sessions(t.Context(), "", false); err != nil || len(live) > 0 {
 		t.Errorf("sessions after the logout: %v, %v", live, err)
+	}
+}
+
+// With certificates of their own, nodes have no root in common. Only the catalog then says that the host is a member.
+func TestLogoutFailsForASeparateSessionThatItCannotEnd(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3)
+	section, cert := f.ownCertificate(t)
+	gateway, host := f.addNamed(t, section), f.addNamed(t, "")
+	f.addNamed(t, "") // so the host is passed over
+	f.signIn(t, gateway, cert)
+	f.signInSeparately(t, host)
+	host.Stop(t)
+	if r := f.says(t, "you may still have a session", "logout"); r.Code != 3 {
+		t.Errorf("%+v", r)
 	}
 }

@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// A plain name such as db means the named host's own service, db.db1, or else the db of other nodes. These are different
+// servers, and ports and scripts rely on the name. So the client keeps the first meaning when the catalog changes.
+type meaning string
+
+const (
+	meansOwn       meaning = "own"
+	meansElsewhere meaning = "elsewhere"
+)
+
+// maxMeanings limits what an agent can make the client store.
+const maxMeanings = 4096
+
+func meaningKey(named Address, name string) string { return named.String() + "/" + name }
+
+// bindNames notes what the plain names mean for a user who names an address.
+func (v *clusterView) bindNames(named Address) {
+	there := v.nodesAt(named)
+	if there == nil {
+		return
+	}
+	for _, s := range v.Services {
+		plain, node := api.SplitService(s.Name)
+		key := meaningKey(named, plain)
+		served := slices.ContainsFunc(there, func(n api.CatalogNode) bool { return slices.Contains(s.Nodes, n.Name) })
+		switch {
+		case node == "" && served: // both meanings are one service
+			delete(v.Meanings, key)
+		case v.Meanings[key] != "" || len(v.Meanings) >= maxMeanings:
+		case served:
+			v.Meanings[key] = meansOwn
+		case node == "" && v.listedName(plain, named) == plain:
+			v.Meanings[key] = meansElsewhere
+		}
+	}
+}
+
+// listedName returns the name in the catalog for one that a user gives, or "" if its meaning is gone. A name such as
+// db.gw1 can mean one replica of db.
+func (v *clusterView) listedName(name string, named Address) string {
+	plain, node := api.SplitService(name)
+	if node != "" {
+		if _, ok := v.listed(name); ok {
+			return name
+		}
+		return plain
+	}
+	means := v.Meanings[meaningKey(named, name)]
+	for _, n := range v.nodesAt(named) {
+		if s, ok := v.listed(api.ServiceAt(name, n.Name)); ok && means != meansElsewhere {
+			return s.Name
+		}
+	}
+	if means == meansOwn {
+		return ""
+	}
+	return name
+}
+
+// find returns the service that a name means for a user who has named an address. Its Nodes are those that may serve
+// the user. Without any, only that address may.
+func (v *clusterView) find(name string, named Address) (api.CatalogService, bool) {
+	s, found := v.listed(v.listedName(name, named))
+	if _, node := api.SplitService(name); s.Name != name {
+		s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), func(n string) bool { return strings.ToLower(n) != node })
+		s.Name, found = name, found && (node == "" || len(s.Nodes) > 0)
+	} else if node == "" && s.Protocol == "ssh" && v.nodesAt(named) == nil {
+		s.Nodes = nil // the named host is not in the catalog, and a shell on another one is no substitute
+	}
+	return s, found
+}
+
+func (v *clusterView) listed(name string) (api.CatalogService, bool) {
+	for _, s := range v.Services {
+		if s.Name == name {
+			return s, true
+		}
+	}
+	return api.CatalogService{}, false
+}
+
+// services returns all services under names that lead to them from an address. If the plain name of replicas means
+// another service there, it lists each replica.
+func (v *clusterView) services(named Address) []api.Service {
+	list := make([]api.Service, 0, len(v.Services))
+	for _, s := range v.Services {
+		if v.listedName(s.Name, named) == s.Name {
+			list = append(list, s.Service)
+			continue
+		}
+		for _, node := range s.Nodes {
+			replica := s.Service
+			replica.Name = api.ServiceAt(s.Name, node)
+			if serviceName.MatchString(replica.Name) { // see checkService
+				list = append(list, replica)
+			}
+		}
+	}
+	return list
+}

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// catalogOf makes a catalog from entries such as "db@gw1,gw2". Each node has its name as its address.
+func catalogOf(entries string) *clusterView {
+	v := &clusterView{Catalog: api.Catalog{Cluster: "c"}}
+	for entry := range strings.FieldsSeq(entries) {
+		name, nodes, _ := strings.Cut(entry, "@")
+		s := api.CatalogService{Service: api.Service{Name: name}, Nodes: strings.Split(nodes, ",")}
+		v.Services = append(v.Services, s)
+		for _, n := range s.Nodes {
+			if !v.lists(addressOf(n)) {
+				v.Nodes = append(v.Nodes, api.CatalogNode{Name: n, Address: n + ":8443", Direct: n + ":8443", Ready: true})
+			}
+		}
+	}
+	return v
+}
+
+// The user has signed in at h, and sees one catalog after the other.
+func TestPlainNameKeepsItsServer(t *testing.T) {
+	for _, c := range []struct{ name, first, then, reaches, lists string }{
+		{"replicas appear", "db.h@h", "db@a,b db.h@h", "h", "db.a db.b db.h"},
+		{"replicas were always there", "db@a,b db.h@h", "db@a,b db.h@h", "h", "db.a db.b db.h"},
+		{"the host is removed", "db.a@a db.h@h", "db@a", "", "db.a"},
+		{"the host gives its own up", "db.a@a db.h@h", "db@a x@h", "", "db.a x"},
+		{"the host gets its own beside replicas", "db@a,b x@h", "db@a,b db.h@h", "a b", "db db.h"},
+		{"the host gets its own beside one", "db@a x@h", "db.a@a db.h@h", "", "db.a db.h"},
+		{"its own becomes a replica", "db.h@h", "db@a,h", "h a", "db"},
+		{"a replica becomes its own", "db@a,h", "db.a@a db.h@h", "h", "db.a db.h"},
+		{"gateways are replaced", "db@h", "db@a,b", "a b", "db"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			h := addressOf("h")
+			a := newAgent(h, Trust{}, OpenStore(t.TempDir(), h), nil, nil)
+			a.remember(catalogOf(c.first))
+			a.remember(catalogOf(c.then))
+			v := a.Store.loadCluster()
+			var reaches, lists []string
+			if _, found := v.find("db", h); found {
+				for _, address := range a.toService("db")(v) {
+					if v.lists(address) {
+						reaches = append(reaches, address.Host())
+					}
+				}
+			}
+			for _, s := range v.services(h) {
+				lists = append(lists, s.Name)
+			}
+			if strings.Join(reaches, " ") != c.reaches || strings.Join(lists, " ") != c.lists {
+				t.Errorf("db reaches %v, and the list has %v", reaches, lists)
+			}
+		})
+	}
+}
+
+func TestOpenTunnelDoesNotMoveToANewLocalService(t *testing.T) {
+	h := addressOf("localhost")
+	a := newAgent(h, Trust{}, OpenStore(t.TempDir(), h), nil, nil)
+	a.remember(catalogOf("db@a x@localhost"))
+	tunnel := newTunnel(a, api.Service{Name: "db"}, nil)
+	a.remember(catalogOf("db.a@a db.localhost@localhost"))
+	_, err := tunnel.Dial(t.Context())
+	if e, ok := errors.AsType[*api.Error](err); !ok || e.Code != api.CodeNotFound {
+		t.Errorf("got %v", err)
+	}
+}
+
+// Package test/compat shows that earlier releases refuse such a name.
+func TestTunnelToOneNodeHasAMarkedServerName(t *testing.T) {
+	a := &Agent{Address: addressOf("h")}
+	for service, want := range map[string]string{"db": "db", "db.h": "_db.h"} {
+		if got := a.tlsConfig(new(clusterView), attempt{address: a.Address}, service).ServerName; got != want {
+			t.Errorf("%s has the server name %s", service, got)
+		}
+	}
+}
