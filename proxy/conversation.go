@@ -20,10 +20,12 @@ import (
 //	  '--> held --the tracker takes them--> due --next--> the other end
 type conversation struct {
 	conn       *conn
-	keepAlives bool           // are activity
-	backlog    [2]atomic.Bool // see holds
-	stalled    atomic.Bool    // the answer waits for the client to read
-	crossed    atomic.Bool    // a request or an answer was on its way at hangUp, so the server may owe no further one
+	keepAlives bool                  // are activity
+	person     bool                  // has the session
+	meter      atomic.Pointer[meter] // reports a person's activity once the payload is opaque
+	backlog    [2]atomic.Bool        // see holds
+	stalled    atomic.Bool           // the answer waits for the client to read
+	crossed    atomic.Bool           // a request or an answer was on its way at hangUp, so the server may owe no further one
 
 	mu       sync.Mutex
 	released sync.Cond // waiting has ended, or bytes are due
@@ -38,7 +40,7 @@ type conversation struct {
 
 // newConversation begins with the bytes that the start-up has left unread.
 func newConversation(c *conn, t wire.Tracker, fromClient, fromUpstream []byte) (*conversation, error) {
-	v := &conversation{conn: c, tracker: t, keepAlives: c.countsKeepAlives()}
+	v := &conversation{conn: c, tracker: t, keepAlives: c.countsKeepAlives(), person: c.ofPerson()}
 	v.released.L = &v.mu
 	a := &c.record.Activity
 	a.Follow(true)
@@ -57,6 +59,24 @@ func (c *conn) countsKeepAlives() bool { return c.service.CountKeepAlives || !c.
 
 func (c *conn) ofPerson() bool {
 	return c.session.Method != session.MethodToken && c.session.Method != session.MethodControl
+}
+
+// noteClient notes a read of n bytes from the client.
+func (v *conversation) noteClient(n int) {
+	if m := v.meter.Load(); m != nil {
+		m.fromClient(n)
+	} else {
+		v.conn.record.Activity.NoteClient(n)
+	}
+}
+
+// noteUpstream notes a read of n bytes from the upstream.
+func (v *conversation) noteUpstream(n int) {
+	if m := v.meter.Load(); m != nil {
+		m.fromUpstream(n)
+	} else {
+		v.conn.record.Activity.NoteUpstream(n)
+	}
 }
 
 // filter takes a chunk from end i. It leaves in it the payload that goes on now, before all that is due.
@@ -155,9 +175,20 @@ func (v *conversation) updateLocked() {
 		a.SetPending(state == wire.Busy && !v.finished && !v.stalled.Load())
 	} else if !v.opaque {
 		v.opaque = true
-		a.Follow(false)
+		v.useRulesOfTCP()
 	}
 	v.updateBacklogLocked()
+}
+
+// useRulesOfTCP judges the activity by sizes and times from now on.
+func (v *conversation) useRulesOfTCP() {
+	if !v.person {
+		v.conn.record.Activity.Follow(false)
+		return
+	}
+	m := newMeter(v.conn, v.keepAlives)
+	m.takeOverRequest()
+	v.meter.Store(m)
 }
 
 func (v *conversation) updateBacklogLocked() {

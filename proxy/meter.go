@@ -22,18 +22,36 @@ type meter struct {
 	waiting    bool                // the client's last use has no answer yet
 }
 
+// newMeter takes over the activity of a connection. KeepAlives says whether heartbeats are activity.
+func newMeter(c *conn, keepAlives bool) *meter {
+	m := &meter{activity: &c.record.Activity, clock: c.proxy.cfg.Clock}
+	if !keepAlives {
+		m.heartbeats = new(heartbeat.Detector)
+	}
+	m.activity.Follow(!keepAlives)
+	return m
+}
+
 // notes returns the functions that the relay calls with the size of each read, for each end.
 func (r *relay) notes() [2]func(int) {
-	a := &r.record.Activity
-	if r.talk != nil || !r.ofPerson() {
+	switch a := &r.record.Activity; {
+	case r.talk != nil:
+		return [2]func(int){r.talk.noteClient, r.talk.noteUpstream}
+	case !r.ofPerson():
 		return [2]func(int){a.NoteClient, a.NoteUpstream}
 	}
-	m := &meter{activity: a, clock: r.proxy.cfg.Clock}
-	if !r.countsKeepAlives() {
-		m.heartbeats = new(heartbeat.Detector)
-		a.Follow(true)
-	}
+	m := newMeter(r.conn, r.countsKeepAlives())
 	return [2]func(int){m.fromClient, m.fromUpstream}
+}
+
+// takeOverRequest makes a request that a tracker has seen wait like one that the meter has seen. Call it before any
+// other method.
+func (m *meter) takeOverRequest() {
+	if m.heartbeats != nil && m.activity.Pending() {
+		m.waiting = true
+		m.activity.AddWaiting(1)
+		m.activity.SetPending(false)
+	}
 }
 
 func (m *meter) fromClient(n int) {

@@ -29,7 +29,7 @@ func (p *trackedPumps) up() error {
 				return err
 			}
 		}
-		if err := p.relayChunk(clientEnd, p.clientLeg, p.record.Activity.NoteClient); err != nil {
+		if err := p.relayChunk(clientEnd, p.clientLeg); err != nil {
 			return err
 		}
 	}
@@ -38,7 +38,7 @@ func (p *trackedPumps) up() error {
 func (p *trackedPumps) down() error {
 	err := p.send(upstreamEnd, nil)
 	for err == nil {
-		err = p.relayChunk(upstreamEnd, p.upstreamLeg, p.record.Activity.NoteUpstream)
+		err = p.relayChunk(upstreamEnd, p.upstreamLeg)
 	}
 	if (err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF)) && p.talk.serverEnded() {
 		return io.EOF
@@ -46,7 +46,7 @@ func (p *trackedPumps) down() error {
 	return err
 }
 
-func (p *trackedPumps) relayChunk(i int, src leg, note func(int)) error {
+func (p *trackedPumps) relayChunk(i int, src leg) error {
 	c, err := src.read()
 	if err == io.EOF {
 		return err
@@ -54,7 +54,7 @@ func (p *trackedPumps) relayChunk(i int, src leg, note func(int)) error {
 	if err != nil {
 		return &legError{src, err}
 	}
-	note(c.payload())
+	p.note[i](c.payload())
 	return p.send(i, c)
 }
 
