@@ -20,13 +20,14 @@ const prefaceTimeout = 2 * time.Second
 // upstreamProtocols returns the protocols to offer to an upstream with TLS (RFC 7301). It must get the one that the
 // client speaks. A program on a local port has negotiated none, so its first bytes tell HTTP/2 from the others.
 func (s *startup) upstreamProtocols() ([]string, error) {
-	all := s.service.ALPN
 	switch {
 	case s.service.Upstream.TLS == nil:
 		return nil, nil
 	case s.negotiated != "" && !s.tunnel:
 		return []string{s.negotiated}, nil
-	case !slices.Contains(all, alpnHTTP2):
+	}
+	all := slices.DeleteFunc(slices.Clone(s.service.ALPN), isNoProtocol)
+	if !slices.Contains(all, alpnHTTP2) {
 		return all, nil
 	}
 	s.setDeadline(time.Now().Add(prefaceTimeout))
@@ -37,5 +38,8 @@ func (s *startup) upstreamProtocols() ([]string, error) {
 	case err != nil && err != io.EOF && !errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(name string) bool { return name == alpnHTTP2 }), nil
+	return slices.DeleteFunc(all, func(name string) bool { return name == alpnHTTP2 }), nil
 }
+
+// isNoProtocol reports whether TLS cannot carry a name. Releases accept such a name, and no client can negotiate it.
+func isNoProtocol(name string) bool { return name == "" || len(name) > 255 }

@@ -24,7 +24,7 @@ func TestUpstreamWithTLSGetsTheClientsProtocol(t *testing.T) {
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Proto) })}
 	go func() { _ = app.ServeTLS(upstream, "", "") }() // until Close
 	defer app.Close()
-	site := newSite(t, service("api", upstream.Addr().String(), trust, "alpn: [h2, http/1.1]"), "")
+	site := newSite(t, service("api", upstream.Addr().String(), trust, "alpn: [h2, http/1.1, '']"), "")
 	l := newLaptop(t, site, nil)
 	for _, url := range []string{"https://" + site.Gateway, "http://" + l.up()["api"]} {
 		for want, http2 := range map[string]bool{"HTTP/1.1": false, "HTTP/2.0": true} {
