@@ -55,7 +55,7 @@ var connectionColumns = []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OPE
 
 func connectionCells(c api.ConnectionInfo, names namesakes.Index) []string {
 	return []string{c.Session.Short(), names.User(c), c.Service, c.Source.String(),
-		c.Upstream.Tuple.Remote.String(), text.Ago(c.Opened), text.Ago(c.LastActive),
+		address(c.Upstream.Tuple.Remote), text.Ago(c.Opened), text.Ago(c.LastActive),
 		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream)}
 }
 
