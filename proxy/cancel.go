@@ -108,9 +108,7 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 				result.MayRun = 0
 			}
 			server.Disconnect()
-			if server.resetLost.Load() {
-				r.proxy.log.Warn("statements may still run", "service", r.service.Name, "connection", r.id,
-					"error", "the upstream has not got its reset")
+			if !r.repeatLostReset() {
 				result = session.Statements{MayRun: x.running}
 			}
 			x.result = result

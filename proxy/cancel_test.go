@@ -166,7 +166,11 @@ func TestLostResetIsReported(t *testing.T) {
 	r, server := pgRig(t, func(*Service) {})
 	slowPipeline(t, r.dial("db"), server)
 	_, relayed, _ := r.events()
-	relayed[0].Connection.HoldUpstream = func(int) error { return syscall.ECOMM }
+	record := relayed[0].Connection
+	record.HoldUpstream = func(int) error { return syscall.ECOMM }
+	taken := listenTCP(t, "127.0.0.1:0") // so the reset cannot be repeated
+	defer taken.Close()
+	record.SetSockets(session.Socket{}, session.Socket{Tuple: session.Tuple{Local: addrPortOf(taken.Addr())}})
 	if got := r.kill(); got != (session.Statements{MayRun: 1}) {
 		t.Errorf("%+v", got)
 	}

@@ -15,7 +15,7 @@
 //	protocol.go, postgres.go, mysql.go    connect the packages below internal, which speak the protocols
 //	link.go                               a leg as a stream, for their start-up
 //	conversation.go                       shows them the payload, and reports activity
-//	meter.go                              reports the activity of other protocols
+//	meter.go                              reports the activity of payload that it cannot read
 //	cancel.go                             stops running statements when a connection ends
 //	browser.go, browserhello.go           give browsers and HTTP programs to package web
 //	browserdial.go, browserupstream.go    their upstream connections
@@ -29,6 +29,7 @@
 //	  splice.go                           in the kernel, if both legs are plain and the protocol is not followed
 //	  leg.go, pumps.go, socket.go         two goroutines, for all other legs
 //	reset.go, tcpinfo.go                  peers that reset their connections, or are out of reach
+//	lostreset.go                          repeats a reset that the gate has dropped
 //	tls13.go, stdtls.go, nestedtls.go     legs with TLS: our own record layer, or crypto/tls
 //	chunk.go                              buffers
 package proxy

@@ -359,9 +359,13 @@ func (f *flow) fail(err error) {
 
 // shut closes both sockets, and ends the relay.
 func (f *flow) shut(reset bool) {
-	shared := f.cancelAtEnd() || f.afterGoodbye != nil
+	cancelling := f.cancelAtEnd()
+	shared := cancelling || f.afterGoodbye != nil
 	f.mu.Lock()
 	f.closed = true
+	if !cancelling && (reset || f.afterGoodbye != nil) {
+		f.resetUpstream(f.ends[upstreamEnd].fd)
+	}
 	for i := range f.ends {
 		if reset || i == upstreamEnd && f.afterGoodbye != nil { // what the client has sent may be incomplete, and must not look complete
 			_ = unix.SetsockoptLinger(f.ends[i].fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})

@@ -4,10 +4,8 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -21,8 +19,6 @@ import (
 type heldUpstream struct {
 	relay  *relay
 	before traffic // when the hold began
-
-	resetLost atomic.Bool // the gate has dropped the reset of Disconnect, as can happen behind IPsec
 
 	mu sync.Mutex
 	fd int // -1 after Disconnect
@@ -57,10 +53,7 @@ func (h *heldUpstream) Dial(ctx context.Context) (wire.Conn, error) {
 func (h *heldUpstream) Disconnect() (wasOpen bool) {
 	h.use(func(fd int) {
 		wasOpen = trafficOf(fd).open
-		disconnect(fd)
-		if hold := h.relay.record.HoldUpstream; hold != nil {
-			h.resetLost.Store(errors.Is(hold(fd), unix.ECOMM))
-		}
+		h.relay.resetUpstream(fd)
 		unix.Close(fd)
 		h.fd = -1
 	})

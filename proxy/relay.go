@@ -23,6 +23,7 @@ type relay struct {
 	cancellation           cancellation
 	afterGoodbye           *afterGoodbye  // the client is told why the connection ends; or nil
 	clientEnded            atomic.Bool    // the client's stream has ended or is broken; used by pumps only
+	resetLost              atomic.Bool    // see lostreset.go
 	written                [2]atomic.Bool // by end: the relay has written all that it has for that end
 	note                   [2]func(int)   // by end: gets the size of each read
 }
@@ -146,8 +147,8 @@ func (r *relay) finish() {
 		end = outside
 	}
 	r.mu.Unlock()
-	limit := r.record.Deadline
-	if end.reason == session.ReasonDestroyed && limit != 0 && r.proxy.cfg.Clock.Boot() >= limit {
+	limit, destroyed := r.record.Deadline, end.reason == session.ReasonDestroyed
+	if destroyed && limit != 0 && r.proxy.cfg.Clock.Boot() >= limit {
 		end = &cause{session.ReasonServiceLimit, end.err}
 	}
 	switch w := r.afterGoodbye; {
@@ -156,11 +157,14 @@ func (r *relay) finish() {
 	case w != nil:
 		w.deliver()
 	}
-	r.cancelAtEnd()
+	if cancelling := r.cancelAtEnd(); destroyed && !cancelling {
+		r.resetPumpedUpstream()
+	}
 	r.close()
 	r.cancellation.wait()
 	growStack() // not before the waits, in which thousands of connections can be
 	r.release(end.reason, end.err)
 	r.cancellation.work.Wait()
+	r.repeatLostReset()
 	r.leave()
 }

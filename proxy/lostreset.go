@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"errors"
+	"net"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Behind the host's IPsec, the gate drops the reset of a socket with unacknowledged data: see bpf/gate.h. The upstream
+// would keep its half of the connection, with a shell or a blocked command. So the proxy connects once more from the
+// same port. The upstream answers with an acknowledgement of the old connection, and this host resets that (RFC 9293,
+// section 3.5.1). The new connection has no payload. It succeeds only when the old one is gone.
+
+// resetUpstream resets the upstream's socket, and notes whether the gate has dropped that reset. It does not block.
+func (r *relay) resetUpstream(fd int) {
+	disconnect(fd)
+	if hold := r.record.HoldUpstream; hold != nil && errors.Is(hold(fd), unix.ECOMM) {
+		r.resetLost.Store(true)
+	}
+}
+
+// resetPumpedUpstream is resetUpstream for a relay with pumps. It does nothing if a flow has taken the socket.
+func (r *relay) resetPumpedUpstream() {
+	if raw, err := r.upstream.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { r.resetUpstream(int(fd)) }) // fails on a closed socket only
+	}
+}
+
+// repeatLostReset resets the upstream's half if the gate has dropped the reset. It returns false if the upstream may
+// still have that half.
+func (r *relay) repeatLostReset() (gone bool) {
+	if !r.resetLost.Swap(false) {
+		return true
+	}
+	_, old := r.record.Sockets()
+	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(old.Tuple.Local), Timeout: session.CancelTimeout}
+	dialer.SetMultipathTCP(false)
+	again, err := dialer.Dial("tcp", r.server.String())
+	if err != nil {
+		r.proxy.log.Warn("the upstream may not have got its reset", "session", r.record.Session(),
+			"service", r.service.Name, "connection", r.id, "error", err)
+		return false
+	}
+	again.Close()
+	return true
+}

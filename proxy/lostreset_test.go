@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"errors"
+	"io"
+	"net"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// droppingGate drops the first reset to a server, as the gate does behind IPsec. A filter at the server plays that.
+type droppingGate struct {
+	*fakes
+	server syscall.RawConn
+}
+
+func (g *droppingGate) Register(record *session.Connection, client, upstream *net.TCPConn) (
+	func(session.Reason, error), error) {
+	record.SetSockets(session.Socket{}, session.Socket{Tuple: session.Tuple{Local: addrPortOf(upstream.LocalAddr())}})
+	record.HoldUpstream = func(int) error {
+		_ = g.server.Control(func(fd uintptr) { // the test notices a failure
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0)
+		})
+		return unix.ECOMM
+	}
+	return g.fakes.Register(record, client, upstream)
+}
+
+func (g *droppingGate) shut(t *testing.T, server *net.TCPConn) {
+	t.Helper()
+	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	raw, err := server.SyscallConn()
+	if err == nil {
+		g.server = raw
+		_ = raw.Control(func(fd uintptr) { // the socket is open
+			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
+		})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestLostResetIsRepeated(t *testing.T) {
+	for name, version := range tlsVersions {
+		t.Run(name, func(t *testing.T) {
+			noLeaks(t)
+			l, gate := listenTCP(t, "127.0.0.1:0"), new(droppingGate)
+			defer l.Close()
+			_ = l.SetDeadline(time.Now().Add(patience))
+			accept := func() *net.TCPConn {
+				server, err := l.AcceptTCP()
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { server.Close() })
+				_ = errors.Join(server.SetKeepAlive(false), server.SetDeadline(time.Now().Add(patience)))
+				return server
+			}
+			r := newRig(t, func(r *rig, c *Config) {
+				gate.fakes, c.Gate = r.fakes, gate
+				c.Services = []Service{{Name: "db", TLS12: true, Listen: []string{r.addr("db")},
+					Upstream: Upstream{Address: l.Addr().String()}}}
+			})
+			client, server := r.dialVersion("db", version), accept()
+			exchange(t, client, "upload", "")
+			exchange(t, server, "", "upload")
+
+			gate.shut(t, server)
+			_, relayed, _ := r.events()
+			relayed[0].Connection.Relay.Abort()
+			if _, err := server.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+				t.Fatalf("the server reads %v, want a reset", err)
+			}
+			if payload, err := io.ReadAll(accept()); len(payload) > 0 || err != nil {
+				t.Errorf("the second connection has %q, %v", payload, err)
+			}
+		})
+	}
+}
