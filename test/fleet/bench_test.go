@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"flag"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -17,11 +18,12 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 var (
 	agents = flag.Int("agents", 30, "of BenchmarkFleet; each has ten services")
-	gap    = flag.Duration("gap", 2*time.Millisecond, "between the bytes of each stream in BenchmarkFleet")
+	gap    = flag.Duration("gap", 10*time.Millisecond, "between the bytes of each stream in BenchmarkFleet")
 	age    = flag.Duration("age", time.Second, "of the streams in BenchmarkFleet at the kill")
 )
 
@@ -47,16 +49,17 @@ func BenchmarkFleet(b *testing.B) {
 	const rounds = 21
 	addHost()
 	for range rounds {
-		lastByte, _ := f.timeKill(b)
-		times["alone"] = append(times["alone"], lastByte)
+		times["alone"] = append(times["alone"], f.timeKill(b).lastByte)
 	}
 	for range *agents - 1 {
 		addHost()
 	}
 	f.signIn(b, f.Nodes[0], nil)
 	for range rounds {
-		lastByte, report := f.timeKill(b)
-		times["last-byte"], times["report"] = append(times["last-byte"], lastByte), append(times["report"], report)
+		took := f.timeKill(b)
+		times["last-gate"] = append(times["last-gate"], took.gate)
+		times["last-byte"] = append(times["last-byte"], took.lastByte)
+		times["report"] = append(times["report"], took.report)
 		for command, want := range map[string]string{"status": "s0.", "version": "curfew"} {
 			began := time.Now()
 			f.says(b, want, command)
@@ -70,32 +73,45 @@ func BenchmarkFleet(b *testing.B) {
 	}
 }
 
+// killTimes count from the request, and are those of the slowest host.
+type killTimes struct {
+	gate     time.Duration // by the agents' own records; no payload passes afterwards
+	lastByte time.Duration // by the clients' kernel; it belongs to the goodbye
+	report   time.Duration
+}
+
 // timeKill kills a new session that has a stream on each host.
-func (f *fleet) timeKill(b *testing.B) (lastByte, report time.Duration) {
+func (f *fleet) timeKill(b *testing.B) (took killTimes) {
 	subject := rand.Text()
 	_, creds := f.Nodes[0].CreateSession(b, subject, time.Hour)
-	last := make([]time.Time, len(f.Nodes))
+	var sockets []net.Conn
 	var reading sync.WaitGroup
-	for i, n := range f.Nodes {
+	for _, n := range f.Nodes {
 		tcp, err := f.dial(n.Gateway)
 		must(b, err)
-		conn, buf := tls.Client(tcp, creds.TLS(b, "s0")), make([]byte, 4096)
-		_, err = conn.Read(buf)
+		defer tcp.Close()
+		conn := tls.Client(tcp, creds.TLS(b, "s0"))
+		_, err = conn.Read(make([]byte, 1))
 		must(b, err)
-		reading.Go(func() {
-			defer tcp.Close()
-			for ; err == nil; _, err = conn.Read(buf) {
-				last[i] = time.Now()
-			}
-		})
+		sockets = append(sockets, tcp)
+		reading.Go(func() { _, _ = io.Copy(io.Discard, conn) }) // until the kill
 	}
 	time.Sleep(*age)
 	began := time.Now()
 	result, err := f.Nodes[0].Control.Kill(b.Context(), api.KillRequest{Subject: subject})
-	report = time.Since(began)
+	took.report = time.Since(began)
 	if err != nil || slices.ContainsFunc(result.Nodes, func(n api.KilledNode) bool { return !n.Verified }) {
 		b.Fatalf("kill: %+v, %v", result.Nodes, err)
 	}
 	reading.Wait()
-	return max(slices.MaxFunc(last, time.Time.Compare).Sub(began), 0), report
+	// The time of a read would not do: while the agents store the kill, this process waits long for a core.
+	for i, n := range f.Nodes {
+		silence := tcpstate.Of(sockets[i]).SinceData
+		took.lastByte = max(took.lastByte, time.Since(began)-silence)
+		status, err := n.Control.Status(b.Context())
+		must(b, err)
+		end := status.Kills[len(status.Kills)-1]
+		took.gate = max(took.gate, end.Time.Sub(began)-end.Took.Duration())
+	}
+	return took
 }
