@@ -82,7 +82,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		return err
 	}
 	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.certs.gateway.Authorities,
-		NodeTag: p.cluster.NodeTag(), Confirming: p.cluster.Confirming,
+		NodeTag: p.cluster.NodeTag(), Confirming: p.cluster.Confirming, EndExtensions: p.table.EndExtensions,
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens,
 		FreshSince: p.table.FreshSince, Ends: p.registry, Clock: p.clock, Log: p.log, Count: p.metrics.Login,
 		UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal, Confirmation: p.revalidation.confirmation,

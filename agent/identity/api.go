@@ -3,7 +3,6 @@
 package identity
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -202,12 +201,9 @@ func (h *Handler) session(_ *http.Request, key session.Key) (int, any, error) {
 
 func (h *Handler) logout(r *http.Request, key session.Key) (int, any, error) {
 	q := r.URL.Query()
-	var confirmed func(context.Context) error
-	if h.cfg.Confirming != nil && q.Get("replaced") != "true" {
-		confirmed = h.cfg.Confirming()
-	}
-	s, answer, err := h.logins.logout(r.Context(), key, q.Get("provider") == "true", q.Get("replaced") == "true")
-	answer.Unconfirmed = err == nil && confirmed != nil && confirmed(r.Context()) != nil
+	confirmed, replaced := h.confirming(), q.Get("replaced") == "true"
+	s, answer, err := h.logins.logout(r.Context(), key, q.Get("provider") == "true", replaced)
+	answer.Unconfirmed = err == nil && !replaced && !confirmed(r.Context(), s.ID)
 	answer.Session = h.describe(s)
 	return http.StatusOK, answer, err
 }

@@ -84,6 +84,8 @@ type Config struct {
 	UserRefused func(user session.Identity, source netip.Addr, event, message string)
 	// Confirming is called before a sign-out. Its result waits until all nodes have stored the end. It may be nil.
 	Confirming func() (wait func(context.Context) error)
+	// EndExtensions is session.Table.EndExtensions, for a sign-out that a node has not confirmed. It may be nil.
+	EndExtensions func(session.ID)
 	// LastRefusal returns the value of api.Service.Refusal for a session. It may be nil.
 	LastRefusal func(id session.ID, service string) string
 	// Confirmation returns the time until a session ends unless its provider confirms it, and whether the provider

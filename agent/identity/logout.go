@@ -34,17 +34,18 @@ func (l *logins) logout(ctx context.Context, key session.Key, atProvider, replac
 	defer cancel()
 	// The tokens are taken before the session ends. Otherwise they are revoked in the background, and the user does not learn the result.
 	grant, held := l.cfg.Tokens.Take(s.ID)
+	end := session.End{Reason: session.ReasonLogout, At: l.now()}
+	if replaced {
+		end.Reason = session.ReasonSuperseded
+	}
+	// Also if the session has ended here: a node that is cut off may have extended it.
+	if err := l.cfg.Sessions.End(ctx, s.ID, end); err != nil {
+		if held {
+			l.cfg.Tokens.Put(grant)
+		}
+		return s, answer, fmt.Errorf("end session: %w", err)
+	}
 	if s.Ended == nil {
-		end := session.End{Reason: session.ReasonLogout, At: l.now()}
-		if replaced {
-			end.Reason = session.ReasonSuperseded
-		}
-		if err := l.cfg.Sessions.End(ctx, s.ID, end); err != nil {
-			if held {
-				l.cfg.Tokens.Put(grant)
-			}
-			return s, answer, fmt.Errorf("end session: %w", err)
-		}
 		l.cfg.Count(EventLogout)
 		l.cfg.Log.Info("signed out", "session", s.ID, "subject", s.Identity.Subject)
 		s.Ended = &end
@@ -62,6 +63,21 @@ func (l *logins) logout(ctx context.Context, key session.Key, atProvider, replac
 	answer.Revoked, answer.Irrevocable = err == nil, errors.Is(err, openid.ErrCannotRevoke)
 	answer.Shared = errors.Is(err, tokenstore.ErrShared)
 	return s, answer, nil
+}
+
+// confirming is called before a sign-out. Its result waits, and reports whether all nodes have stored the end.
+func (h *Handler) confirming() (confirmed func(context.Context, session.ID) bool) {
+	if h.cfg.Confirming == nil {
+		return func(context.Context, session.ID) bool { return true }
+	}
+	wait := h.cfg.Confirming()
+	return func(ctx context.Context, id session.ID) bool {
+		err := wait(ctx)
+		if err != nil && h.cfg.EndExtensions != nil { // the node may not have counted as silent at the end
+			h.cfg.EndExtensions(id)
+		}
+		return err == nil
+	}
 }
 
 // sessionOf returns the newest session of a client key, live or ended.

@@ -25,12 +25,6 @@ func (h *Handler) signOut(w http.ResponseWriter, r *http.Request, v *cookieSessi
 			"that needs a session, and the button on the gateway's front page", again)
 	case v == nil:
 		page.WriteLinks(w, http.StatusOK, "Not signed in", "this browser has no session", again)
-	case v.Ended != nil: // also after a sign-out at an application: that cuts its connection, and the browser asks again
-		message := "your session has ended: " + v.Ended.Explain()
-		if h.cfg.Confirming != nil && h.cfg.Confirming()(r.Context()) != nil {
-			message = unconfirmedSignOut
-		}
-		page.WriteLinks(w, http.StatusOK, "Signed out", message, again)
 	case !isDeliberate(r):
 		page.WriteLinks(w, http.StatusOK, "Do you want to sign out?", "that ends all applications in this browser",
 			[]page.Link{{Text: "Sign out", URL: pathSignOut}})
@@ -40,7 +34,9 @@ func (h *Handler) signOut(w http.ResponseWriter, r *http.Request, v *cookieSessi
 			h.writeErrorPage(w, r, err)
 			return
 		}
-		cookie.SetSession(w, "")
+		if v.live() { // the cookie of an ended session stays, so that the user can try again
+			cookie.SetSession(w, "")
+		}
 		page.WriteLinks(w, http.StatusOK, "Signed out", message, again)
 	}
 }
@@ -55,28 +51,35 @@ func isDeliberate(r *http.Request) bool {
 
 // endSessions ends the session of a browser, or all of the user. It returns a sentence that says what was done.
 func (h *Handler) endSessions(ctx context.Context, v *cookieSession, everywhere bool) (string, error) {
-	confirmed := func(context.Context) error { return nil }
-	if h.cfg.Confirming != nil {
-		confirmed = h.cfg.Confirming()
-	}
+	confirmed := h.confirming()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*jose.Timeout) // the connection ends with the session
 	defer cancel()
+	end := session.End{Reason: session.ReasonLogout, At: h.logins.now()}
 	message := "your session in this browser has ended, in all applications"
 	if v.ownHost {
 		message = "your session at this host has ended; other applications have sessions of their own"
 	}
-	if everywhere {
+	switch {
+	case v.Ended != nil: // also after a sign-out at an application: that cuts its connection, and the browser asks again
+		message = "your session has ended: " + v.Ended.Explain()
+		// A node that is cut off may have extended it. Its key may belong to a later session by now.
+		if err := h.cfg.Sessions.End(ctx, v.ID, end); err != nil {
+			return "", err
+		}
+	case everywhere:
 		message = "all your sessions have ended, also in other browsers and in terminals"
 		who := session.Match{Issuer: v.Identity.Issuer, Subject: v.Identity.Subject}
 		h.logins.dropMatching(who)
-		if err := h.cfg.EndUser(ctx, who, session.End{Reason: session.ReasonLogout, At: h.logins.now()}); err != nil {
+		if err := h.cfg.EndUser(ctx, who, end); err != nil {
 			return "", err
 		}
 		h.cfg.Count(EventLogout)
-	} else if _, _, err := h.logins.logout(ctx, v.Key, false, false); err != nil {
-		return "", err
+	default:
+		if _, _, err := h.logins.logout(ctx, v.Key, false, false); err != nil {
+			return "", err
+		}
 	}
-	if confirmed(ctx) != nil {
+	if !confirmed(ctx, v.ID) {
 		message = unconfirmedSignOut
 	}
 	return message, nil

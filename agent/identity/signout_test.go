@@ -3,9 +3,12 @@
 package identity
 
 import (
+	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -35,5 +38,33 @@ func TestEndedSessionCannotSignOutEverywhereWithALateBody(t *testing.T) {
 	r.ServeHTTP(w, req)
 	if live := r.live("alice"); len(live) != 1 || w.Code != http.StatusUnauthorized {
 		t.Errorf("status %d, and %d sessions are left", w.Code, len(live))
+	}
+}
+
+// A node that is cut off may have extended the session: before it timed out here, or before that node counts as silent.
+func TestSignOutCoversExtensionsAtOtherNodes(t *testing.T) {
+	for _, tc := range []struct{ inBrowser, timedOut bool }{{true, true}, {false, true}, {true, false}, {false, false}} {
+		r := newWebRig(t, 0)
+		b := r.browser()
+		b.signIn(wiki+"/", "alice").is(t, wiki+"/")
+		s, _ := r.table.ByID(r.live("alice")[0])
+		if tc.timedOut {
+			r.table.EndNow([]session.ID{s.ID}, session.End{Reason: session.ReasonIdle})
+		} else {
+			r.Handler.cfg.EndExtensions = r.table.EndExtensions
+			r.Handler.cfg.Confirming = func() func(context.Context) error {
+				return func(context.Context) error { return errors.New("not confirmed") }
+			}
+		}
+		req := httptest.NewRequest("POST", gatewayURL+pathSignOut, nil)
+		req.AddCookie(&http.Cookie{Name: cookie.Session, Value: b.sessionCookie(applicationOf(req))})
+		if tc.inBrowser {
+			r.ServeHTTP(httptest.NewRecorder(), req)
+		} else if _, _, err := r.Handler.logout(req, s.Key); err != nil {
+			t.Fatal(err)
+		}
+		if w, _ := r.table.ExtensionsCutoff(s.ID); !slices.Contains(r.table.Cutoffs(), w) {
+			t.Errorf("%+v: no cutoff ends the extensions", tc)
+		}
 	}
 }

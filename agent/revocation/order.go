@@ -32,14 +32,19 @@ func (r *Revoker) carryOut(who session.Match, as session.Cutoff) (_ int, err err
 
 func (r *Revoker) endByID(who session.Match, end session.End) error {
 	s, _, err := r.Table.Continued(who.ID) // an application can name a session that was extended since
-	who.ID = s.ID
-	if people, _ := r.Table.Resolve(who); err == nil && (who.Matches(&s) || matchesAs(who, people, &s)) {
-		_, err = r.Table.End(s.ID, end) // the table tells the other nodes
-		if r.Cluster != nil {           // the order can pass over a node that has extended the session
-			return errors.Join(unlessEnded(err), r.endExtensions(s.ID))
-		}
+	if errors.Is(err, session.ErrNotFound) {
+		return nil
 	}
-	return unlessEnded(err)
+	who.ID = s.ID
+	if people, _ := r.Table.Resolve(who); !who.Matches(&s) && !matchesAs(who, people, &s) {
+		return nil
+	}
+	_, err = r.Table.End(s.ID, end) // the table tells the other nodes
+	if r.Cluster == nil {
+		return unlessEnded(err)
+	}
+	// The order can pass over a node that has extended the session, also one that has ended here.
+	return errors.Join(unlessEnded(err), r.endExtensions(s.ID))
 }
 
 // endExtensions makes all nodes end the extensions of an ended session.

@@ -64,6 +64,9 @@ func (r *report) coverExtensions(ctx context.Context) {
 	if err != nil || !passed && !r.incomplete() {
 		return
 	}
+	if s.Ended != nil && r.req.Selectors() == (api.KillRequest{Session: r.req.Session}) {
+		_, _ = r.Table.End(s.ID, r.end) // it may have ended before the kill, which then has passed it by
+	}
 	if r.Revoker == nil {
 		r.Table.EndExtensions(s.ID)
 		return

@@ -4,6 +4,7 @@ package revocation
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 
@@ -107,5 +108,28 @@ func TestKillByIDProvesTheEndOfExtensionsForAPassedNode(t *testing.T) {
 	want, _ := k.Table.ExtensionsCutoff(s.ID)
 	if !slices.ContainsFunc(cluster.proved, func(w session.Cutoff) bool { return w.Issuer == want.Issuer }) {
 		t.Errorf("the proof has covered only %+v", cluster.proved)
+	}
+}
+
+// A node that is cut off may have extended the session before it timed out here.
+func TestOrderByIDCoversTheExtensionsOfAnEndedSession(t *testing.T) {
+	for name, order := range map[string]func(*Killer, session.ID) error{
+		"kill": func(k *Killer, id session.ID) error {
+			_, err := k.Kill(t.Context(), api.KillRequest{Session: id.Short()}, api.Caller{})
+			return err
+		},
+		"webhook": func(k *Killer, id session.ID) error {
+			_, err := k.Revoker.End(t.Context(), session.Match{ID: id}, session.End{Reason: session.ReasonKilled})
+			return err
+		},
+	} {
+		k := newKiller(t)
+		k.Cluster = &passingCluster{table: k.Table}
+		s, err := k.signIn(frank)
+		k.Table.EndNow([]session.ID{s.ID}, session.End{Reason: session.ReasonIdle})
+		err = errors.Join(err, order(k, s.ID))
+		if _, ok := k.Table.ExtensionsCutoff(s.ID); err != nil || !ok {
+			t.Errorf("%s: there is no cutoff: %v", name, err)
+		}
 	}
 }

@@ -10,10 +10,17 @@ import (
 )
 
 // End ends one session, as EndAll does. It returns ErrNotFound, or an *EndedError if the session had ended already.
+// A kill or a logout then still counts for its extensions, and other nodes get the end again.
 func (t *Table) End(id ID, end End) (Ending, error) {
+	if end.At.IsZero() {
+		end.At = t.cfg.Clock.Wall()
+	}
 	endings, err := t.EndAll([]ID{id}, end)
 	if len(endings) == 1 {
 		return endings[0], err
+	}
+	if end.coversExtensions() {
+		t.endAgain(id, &end)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

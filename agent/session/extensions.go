@@ -2,7 +2,10 @@
 
 package session
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // extensionRule ends all extensions of a session. One node can end a session while another extends it. The first node
 // that learns of both makes this cutoff.
@@ -14,7 +17,9 @@ func (r extensionRule) ends(t *Table, _ *Cutoff, s *Session) bool {
 	if e := t.byID[r.of]; e != nil && !e.key.IsZero() && e.key != s.Key {
 		return false
 	}
-	return slices.Contains(t.predecessorsLocked(s.Supersedes, maxTakeovers), r.of)
+	// Nodes on both sides of a partition can extend one session. The results have the same first predecessor.
+	ended, line := t.predecessorsLocked(r.of, maxTakeovers), t.predecessorsLocked(s.Supersedes, maxTakeovers)
+	return slices.Contains(line, r.of) || len(ended) > 0 && slices.Contains(line, ended[len(ended)-1])
 }
 
 func (extensionRule) forgetAt(t *Table, w *Cutoff) Instant { return t.hourAfterLocked(w) }
@@ -85,17 +90,60 @@ func (t *Table) linkLocked(e *entry) {
 	}
 }
 
-// ExtensionsCutoff returns the cutoff that ends all extensions of a killed session. Raise it on all nodes if one may
-// miss the kill: when it is back, the session may be past its deadline, and nodes exchange no such records.
-func (t *Table) ExtensionsCutoff(id ID) (_ Cutoff, ok bool) {
+// endAgain applies a kill or a logout to a session that has ended already. A node that is cut off may have extended it
+// before a timeout here, or may have missed the first order. A repeated order keeps the time of the first one, so an
+// old key or cookie cannot make its user authenticate again and again.
+func (t *Table) endAgain(id ID, end *End) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	e := t.latestWithUserLocked(id)
+	if e == nil || e.ended == nil {
+		t.mu.Unlock()
+		return
+	}
+	if w := t.keptExtensionsCutoffLocked(e); w != nil {
+		w.unsaved = true // so Raise tells the other nodes again
+	} else if !e.ended.coversExtensions() {
+		t.endExtensionsLocked(e, &e.identity.Identity, end)
+	}
+	t.mu.Unlock()
+	t.changed(e.id)
+}
+
+// latestWithUserLocked is latestLocked for an ID. It returns nil for an unknown session, and for a tombstone.
+func (t *Table) latestWithUserLocked(id ID) *entry {
 	if e := t.byID[id]; e != nil && e.identity != nil {
-		if w := extensionsCutoff(e, &e.identity.Identity, e.ended); w != nil {
-			return w.Cutoff, true
+		return t.latestLocked(e)
+	}
+	return nil
+}
+
+// keptExtensionsCutoffLocked returns the table's cutoff for the extensions of a session, or nil.
+func (t *Table) keptExtensionsCutoffLocked(e *entry) *storedCutoff {
+	for w := range t.cutoffs.of(&e.identity.Identity, "") {
+		if w.rule == (extensionRule{e.id}) {
+			return w
 		}
 	}
-	return Cutoff{}, false
+	return nil
+}
+
+// ExtensionsCutoff returns the cutoff that ends all extensions of a session, after a kill or a logout. Raise it on all
+// nodes if one may miss that order: when it is back, the session may be past its deadline, and nodes exchange no such
+// records.
+func (t *Table) ExtensionsCutoff(id ID) (w Cutoff, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.latestWithUserLocked(id)
+	if e == nil {
+		return w, false
+	}
+	found := cmp.Or(t.keptExtensionsCutoffLocked(e), extensionsCutoff(e, &e.identity.Identity, e.ended))
+	if found == nil {
+		return w, false
+	}
+	w = found.Cutoff
+	w.Learned = 0 // meaningless on other hosts
+	return w, true
 }
 
 // EndExtensions raises the ExtensionsCutoff in this table. Other nodes get it with their next comparison.

@@ -95,3 +95,48 @@ func TestEndAppliesIfItsSuccessorNeverComes(t *testing.T) {
 		}
 	})
 }
+
+// The node that is away has extended a session. Here it was extended, too, or has timed out.
+func TestLogoutReachesAnExtensionThatOnlyAnotherNodeKnows(t *testing.T) {
+	for _, extended := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			here, away := newHarness(t), newHarness(t)
+			old := away.mustSignIn(t, 1, erin())
+			_, mergeErr := here.Merge(away.Records([]ID{old.ID}))
+			next := Session{Key: old.Key, Identity: erin(), Facts: Facts{Supersedes: old.ID}}
+			extension, err := away.Create(next, time.Hour)
+			time.Sleep(time.Second)
+			if extended {
+				_, extendErr := here.Create(next, time.Hour)
+				err = errors.Join(err, extendErr)
+			} else {
+				here.EndNow([]ID{old.ID}, End{Reason: ReasonIdle})
+			}
+			_, _ = here.End(old.ID, End{Reason: ReasonLogout})
+			here.EndExtensions(old.ID)
+			_, returnErr := here.Merge(away.Records([]ID{extension.ID}))
+			if err := errors.Join(mergeErr, err, returnErr); err != nil || here.Count() != 0 {
+				t.Errorf("extended here: %t: %d sessions live: %v", extended, here.Count(), err)
+			}
+		})
+	}
+}
+
+func TestRepeatedLogoutIsToldAgainWithItsFirstTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, told := newHarness(t), 0
+		id := h.mustSignIn(t, 1, erin()).ID
+		first := time.Now()
+		for range 2 {
+			_, _ = h.End(id, End{Reason: ReasonLogout})
+			w, _ := h.ExtensionsCutoff(id)
+			if _, _, err := h.RaiseAndTell(w, func() { told++ }); err != nil || !w.End.At.Equal(first) {
+				t.Errorf("%+v: %v", w, err)
+			}
+			time.Sleep(time.Minute)
+		}
+		if told != 2 {
+			t.Errorf("other nodes were told %d times", told)
+		}
+	})
+}
