@@ -132,7 +132,7 @@ func (f *fleet) sites() (list []identity.Site) {
 }
 
 func (f *fleet) problems() []api.Problem {
-	list := f.Get().Drift()
+	list := append(f.Get().SharedNames(), f.Get().Drift()...)
 	if n := f.omitted.Load(); n > 0 {
 		list = append(list, api.Problem{About: "services", Hint: "move some to another node, or shorten their rules",
 			Text: fmt.Sprintf("other nodes do not list the last %d, because a node publishes at most %d KiB",

@@ -76,6 +76,8 @@ func join(ctx context.Context, with joinFunc, token pki.Token, dir string) error
 	advice := "check that the address in the token is reached from here by UDP, and make a fresh token: curfew cluster token"
 	if errors.Is(err, pki.ErrToken) {
 		advice = "make another one, with: curfew cluster token"
+	} else if errors.Is(err, pki.ErrNameTaken) {
+		advice = "the token is still unused; a node without a name in its configuration has that of its host"
 	}
 	return &api.Error{Code: api.CodeUnavailable, Message: "join the cluster: " + err.Error(), Hint: advice, Cause: err}
 }
@@ -89,8 +91,8 @@ func dialJoin(ctx context.Context, addr string, verify func([]*x509.Certificate)
 }
 
 // admit is mesh.Config.Join: it admits a node that has a token.
-func (n *Node) admit(_ context.Context, conn *mesh.JoinConn) {
-	name, id, err := n.cfg.Identity.Admit(conn)
+func (n *Node) admit(ctx context.Context, conn *mesh.JoinConn) {
+	name, id, err := n.cfg.Identity.AdmitIf(conn, func(name string) error { return n.checkName(ctx, name) })
 	if err != nil {
 		n.cfg.Log.Warn("a node could not join", "name", name, "from", conn.RemoteAddr(), "error", err)
 		n.cfg.Count("pki", "join_refused", 1)
@@ -101,6 +103,25 @@ func (n *Node) admit(_ context.Context, conn *mesh.JoinConn) {
 	n.cfg.Log.Info("a node has joined", "name", name, "id", id, "from", conn.RemoteAddr())
 	n.cfg.Count("pki", "joined", 1)
 	n.cfg.Changed(api.Caller{}, fmt.Sprintf("node %s has joined from %v", name, conn.RemoteAddr()))
+}
+
+// checkName returns pki.ErrNameTaken if a member with a name answers. A host that was set up again can still be listed
+// as alive under its old ID.
+func (n *Node) checkName(ctx context.Context, name string) error {
+	if strings.EqualFold(name, n.cfg.Name) {
+		return pki.ErrNameTaken
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	for _, id := range n.Reachable() {
+		if !strings.EqualFold(name, n.nameOf(id)) {
+			continue
+		}
+		if _, err := n.ask(ctx, id, askStatus, nil); err == nil {
+			return pki.ErrNameTaken
+		}
+	}
+	return nil
 }
 
 // Token implements control.Cluster.

@@ -125,6 +125,9 @@ func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) e
 	if err == nil {
 		err = join(ctx, e.Identity.JoinAsCopy, token, e.Dir)
 	}
+	if errors.Is(err, pki.ErrNameTaken) { // the token was good
+		return err
+	}
 	if err != nil {
 		refusal.Message, refusal.Cause = refusal.Message+"; "+err.Error(), err
 		return refusal

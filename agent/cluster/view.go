@@ -147,7 +147,8 @@ func warnings(info api.ClusterInfo) (list []string) {
 		if x.State == api.NodeRemoved {
 			continue
 		}
-		byName[x.Name] = append(byName[x.Name], x.ID)
+		name := strings.ToLower(x.Name)
+		byName[name] = append(byName[name], x.ID)
 		if x.Role == api.RoleAuthority && x.State == api.NodeAlive {
 			authorities++
 		}

@@ -90,8 +90,8 @@ type joinResult struct {
 // reportJoin prints the result of setup --join. The agent starts only if it has joined.
 func (a *app) reportJoin(s *setup, started bool, startErr error) error {
 	if startErr != nil {
-		return hint(startErr, "see: journalctl -u curfew; check that UDP port %s is open, "+
-			"and repeat this with --force and a new token", clusterPort)
+		return hint(startErr, "see: journalctl -u curfew; check that UDP port %s is open, and that no member has "+
+			"this host's name (or give --name); repeat this with --force and a new token", clusterPort)
 	}
 	host, _ := os.Hostname() // the check of the configuration has needed it
 	r := joinResult{Config: s.path, Started: started}

@@ -32,6 +32,11 @@ const (
 // ErrToken means that a token is unknown here, used up or expired.
 var ErrToken = errors.New("the token is used up, has expired, or was made by another authority")
 
+// ErrNameTaken means that another member runs under the name of the node that joins. Earlier releases only print the
+// text, so it says what to do.
+var ErrNameTaken = errors.New("a running member has this node's name: " +
+	"set another name in the configuration, or repeat the setup with --name")
+
 // Token is a secret with which nodes can join the cluster.
 type Token struct {
 	Addrs  []string `json:"a"` // host:port of the authority that made it
@@ -126,12 +131,17 @@ type welcome struct {
 
 // Admit answers the request of a node to join, and returns the name and the ID of the node.
 func (i *Identity) Admit(conn io.ReadWriter) (name, id string, err error) {
+	return i.AdmitIf(conn, func(string) error { return nil })
+}
+
+// AdmitIf is Admit, and calls check for a node with a valid token. After an error of check, the token stays unused.
+func (i *Identity) AdmitIf(conn io.ReadWriter, check func(name string) error) (name, id string, err error) {
 	var h hello
 	if err := json.NewDecoder(io.LimitReader(conn, maxHello)).Decode(&h); err != nil {
 		return "", "", fmt.Errorf("read request to join: %w", err)
 	}
 	var w welcome
-	if name, id, err = i.admit(h, &w); err != nil {
+	if name, id, err = i.admit(h, &w, check); err != nil {
 		w = welcome{Error: err.Error()}
 	}
 	if sendErr := json.NewEncoder(conn).Encode(w); err == nil && sendErr != nil {
@@ -140,12 +150,19 @@ func (i *Identity) Admit(conn io.ReadWriter) (name, id string, err error) {
 	return name, id, err
 }
 
-func (i *Identity) admit(h hello, w *welcome) (name, id string, err error) {
+func (i *Identity) admit(h hello, w *welcome, check func(name string) error) (name, id string, err error) {
 	csr, err := parseRequest(h.Request.Node)
 	if err != nil {
 		return "", "", err
 	}
 	name, id = csr.Subject.CommonName, idOf(csr.RawSubjectPublicKeyInfo)
+	trial := *i.load() // a stranger must neither learn names nor make this node ask others
+	if err := trial.redeem(h.Token, h.Secret, id, i.cfg.Now()); err != nil {
+		return name, id, err
+	}
+	if err := check(name); err != nil {
+		return name, id, err
+	}
 	err = i.change(func(s *state) (*removals, error) { return nil, s.redeem(h.Token, h.Secret, id, i.cfg.Now()) })
 	if err != nil {
 		return name, id, err
@@ -229,6 +246,8 @@ func (i *Identity) joinAt(ctx context.Context, t Token, addr string, next *state
 		return false, fmt.Errorf("ask to join: %w", err)
 	case w.Error == ErrToken.Error():
 		return true, ErrToken
+	case w.Error == ErrNameTaken.Error():
+		return true, ErrNameTaken
 	case w.Error != "" || w.Answer.Node.Certificate == nil:
 		return true, fmt.Errorf("ask to join: %s", cmp.Or(w.Error, "the answer has no certificate"))
 	}

@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
@@ -18,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -190,5 +193,32 @@ func TestOneCommandAddsAHost(t *testing.T) {
 		a.Run(t)
 		shows(t, gateway.Agent, "ssh."+a.Name, "services")
 		a.Stop(t)
+	}
+}
+
+func TestNameOfARunningMemberIsRefused(t *testing.T) {
+	t.Parallel()
+	a := first(t, echo(t))
+	b := join(t, a.Agent, echo(t), "")
+	// Two agents with one name cannot run on one host, so the test asks to join.
+	secret, dir := token(t, a.Agent), t.TempDir()
+	if err := os.Chmod(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{a.Name, strings.ToUpper(b.Name)} {
+		identity, err := pki.Open(pki.Config{Dir: dir, Name: name, Hosts: func() []string { return nil }})
+		if err == nil {
+			err = cluster.JoinByToken(t.Context(), identity, dir, secret, slog.New(slog.DiscardHandler))
+		}
+		if !errors.Is(err, pki.ErrNameTaken) {
+			t.Fatalf("%s: %v", name, err)
+		}
+	}
+
+	b.Kill(t) // the authority still lists it as alive
+	harness.Start(t, harness.Config{Name: b.Name, Services: echo(t), Extra: clusterYAML(t),
+		Args: []string{"--join", secret}})
+	for _, command := range []string{"nodes", "status"} {
+		shows(t, a.Agent, "several hosts are called "+b.Name, command)
 	}
 }

@@ -32,12 +32,16 @@ type Catalog struct {
 	members []*Member // those with an offer: this node, the reachable ones, and then the others
 	entries []entry   // by name
 	rules   rules
+	// namesakes has the members of each name, in lower case: at most one for a host, and first the one in members.
+	namesakes map[string][]*Member
 }
 
 // entry is a service under the name that people use.
 type entry struct {
 	name     string
 	replicas []replica // in the order of the members
+	// ambiguous means that the name has that of a node, and several hosts have this name. Users do not get it.
+	ambiguous bool
 }
 
 type replica struct {
@@ -47,18 +51,16 @@ type replica struct {
 
 // newCatalog reuses the compiled rules of an earlier catalog. The first member is this node.
 func newCatalog(members []Member, earlier rules) *Catalog {
-	c := &Catalog{byID: map[string]*Member{}, rules: rules{}}
-	named := map[string]bool{} // a host that was set up again hides its old ID
+	c := &Catalog{byID: map[string]*Member{}, rules: rules{}, namesakes: map[string][]*Member{}}
 	for _, reachable := range []bool{true, false} {
 		for _, m := range members {
 			c.byID[m.ID] = &m
-			name := strings.ToLower(m.Name)
-			if m.Reachable == reachable && m.Offer != nil && hostName.MatchString(name) && !named[name] {
-				c.members, named[name] = append(c.members, &m), true
+			if m.Reachable == reachable && m.Offer != nil && hostName.MatchString(m.Name) {
+				c.add(&m)
 			}
 		}
 	}
-	c.entries = entriesOf(c.members)
+	c.entries = c.makeEntries()
 	for _, e := range c.entries {
 		for _, r := range e.replicas {
 			c.rules.add(r.Service, earlier)
@@ -67,9 +69,9 @@ func newCatalog(members []Member, earlier rules) *Catalog {
 	return c
 }
 
-func entriesOf(members []*Member) (list []entry) {
+func (c *Catalog) makeEntries() (list []entry) {
 	holders, local := map[string]int{}, map[string]int{}
-	for _, m := range members {
+	for _, m := range slices.Concat(slices.Collect(maps.Values(c.namesakes))...) {
 		for _, s := range m.Services {
 			holders[s.Name]++
 			if s.Local {
@@ -77,8 +79,8 @@ func entriesOf(members []*Member) (list []entry) {
 			}
 		}
 	}
-	byName := map[string][]replica{}
-	for _, m := range members {
+	byName, ambiguous := map[string][]replica{}, map[string]bool{}
+	for _, m := range c.members {
 		for i, s := range m.Services {
 			// A shell on one host is never a replica of a shell on another.
 			ownShell := s.Protocol == config.ProtocolSSH && loopback.Is(s.Upstream) && holders[s.Name] > 1
@@ -87,12 +89,13 @@ func entriesOf(members []*Member) (list []entry) {
 			name := s.Name
 			if s.Local || ownShell || amongLocal {
 				name = api.ServiceAt(s.Name, m.Name)
+				ambiguous[name] = len(c.namesakes[strings.ToLower(m.Name)]) > 1
 			}
 			byName[name] = append(byName[name], replica{&m.Services[i], m})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		list = append(list, entry{name, byName[name]})
+		list = append(list, entry{name, byName[name], ambiguous[name]})
 	}
 	return list
 }
@@ -111,7 +114,7 @@ func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.C
 		var listed api.CatalogService
 		for _, r := range e.replicas {
 			in := authz.Input{Session: &s, Service: r.Name, Node: r.member.Name, Source: source, Now: now}
-			if !c.rules.allow(r.Service, in) {
+			if e.ambiguous || !c.rules.allow(r.Service, in) {
 				continue
 			}
 			if listed.Nodes == nil {

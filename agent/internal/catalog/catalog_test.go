@@ -118,3 +118,17 @@ func TestNameOfALocalServiceIsNotListedForAnother(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestNameOfTwoHostsLeadsToNeither(t *testing.T) {
+	services := []Service{offered("db", "tcp", "localhost:1", "true", true),
+		offered("ssh", "ssh", "localhost:22", "true", false), offered("wiki", "tcp", "x:1", "true", false)}
+	for _, running := range [][2]bool{{true, true}, {true, false}, {false, true}} {
+		one, other := member("db1", services...), member("DB1", services...)
+		one.Reachable, other.Reachable, other.Address = running[0], running[1], "other:8443"
+		c := newCatalog([]Member{member("gw"), one, other}, nil)
+		got := c.For(session.Session{}, netip.IPv6Loopback(), time.Now()).Services
+		if len(got) != 1 || got[0].Name != "wiki" || len(c.SharedNames()) != 1 {
+			t.Errorf("running %v: users get %+v, and operators %v", running, got, c.SharedNames())
+		}
+	}
+}
