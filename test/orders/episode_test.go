@@ -18,6 +18,7 @@ import (
 type step struct {
 	action                 string
 	node, who, how, detail int
+	order                  int // that is given while a node is away
 }
 
 // errSkipped means that a step does not apply, such as an unlock without a lock.
@@ -43,7 +44,8 @@ var actions = map[string]struct {
 	"webhook":    {2, (*episode).webhook},
 	"log out":    {1, (*episode).logOutAtProvider},
 	"partition":  {2, (*episode).partition},
-	"switch off": {2, (*episode).switchOff},
+	"rejoin":     {1, (*episode).replaceMember},
+	"switch off": {3, (*episode).switchOff},
 	"replace":    {1, (*episode).replaceAuthority},
 	"restart":    {1, (*episode).restart},
 	"upgrade":    {1, (*episode).upgrade},
@@ -56,7 +58,7 @@ func randomSteps(seed uint64, n int) (steps []step) {
 	}
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range n {
-		steps = append(steps, step{pick(lots, r.Int()), r.Int(), r.Int(), r.Int(), r.Int()})
+		steps = append(steps, step{pick(lots, r.Int()), r.Int(), r.Int(), r.Int(), r.Int(), r.Int()})
 	}
 	return steps
 }

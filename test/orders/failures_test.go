@@ -46,23 +46,70 @@ func (e *episode) switchOff(s step) error { return e.orderWithoutLast(s, func() 
 // replaceAuthority is switchOff, but before the last node returns, the authority is removed and joins as a new member.
 func (e *episode) replaceAuthority(s step) error {
 	return e.orderWithoutLast(s, func() {
-		old, next := e.at(step{}, "is removed, and joins again"), e.Nodes[1]
+		old, next := e.Nodes[0], e.Nodes[1]
 		old.MustCurfew(e.t, "cluster", "promote", next.Name)
-		e.hangUp(func(r route) bool { return r.node == old })
-		next.MustCurfew(e.t, "cluster", "remove", old.Name)
-		harness.Eventually(e.t, "the node to learn of its removal", func() error {
-			if info, err := old.Control.Nodes(e.t.Context()); err != nil || info.Removed == "" {
-				return cmp.Or(err, errors.New("it is a member"))
-			}
-			return nil
-		})
-		old.Stop(e.t)
-		old.Args = []string{"--join", (&harness.Cluster{Nodes: e.Nodes[1:]}).Token(e.t)}
-		old.Run(e.t)
-		old.Args = nil
+		e.remove(0, next)
+		e.join(0, next)
 		e.WaitJoined(e.t, old, next)
 		next.MustCurfew(e.t, "cluster", "promote", old.Name)
 	})
+}
+
+// replaceMember removes the last node. After an order, it joins as a new member, with the sessions that it had.
+func (e *episode) replaceMember(s step) error {
+	last := len(e.Nodes) - 1
+	if last == 0 {
+		return errSkipped
+	}
+	e.remove(last, e.Nodes[0])
+	err := e.orderBefore(last, s)
+	e.join(last, e.Nodes[0])
+	e.waitJoined()
+	return err
+}
+
+// remove removes a node, and stops it.
+func (e *episode) remove(node int, authority *harness.Node) {
+	n := e.at(step{node: node}, "is removed")
+	e.hangUp(func(r route) bool { return r.node == n })
+	authority.MustCurfew(e.t, "cluster", "remove", n.Name)
+	harness.Eventually(e.t, "the node to learn of its removal", func() error {
+		if info, err := n.Control.Nodes(e.t.Context()); err != nil || info.Removed == "" {
+			return cmp.Or(err, errors.New("it is a member"))
+		}
+		return nil
+	})
+	n.Stop(e.t)
+}
+
+func (e *episode) join(node int, authority *harness.Node) {
+	n := e.at(step{node: node}, "joins")
+	n.Args = []string{"--join", (&harness.Cluster{Nodes: []*harness.Node{authority}}).Token(e.t)}
+	n.Run(e.t)
+	n.Args = nil
+}
+
+// Kinds of orders, for step.order.
+const (
+	byKill = iota
+	byLock
+	bySignOut
+	byDeactivation
+	byWebhook
+	byProvider
+	byLocalKill
+)
+
+// orderBefore gives an order of any kind at one of the nodes before the last.
+func (e *episode) orderBefore(last int, s step) error {
+	s.node %= last
+	err := pick([]func(step) error{byKill: e.killByCommand, byLock: e.lockByCommand, bySignOut: e.signOut,
+		byDeactivation: e.deactivate, byWebhook: e.webhook, byProvider: e.logOutAtProvider,
+		byLocalKill: e.killLocally}, s.order)(s)
+	if err == errSkipped { // the node has left all the same
+		return nil
+	}
+	return err
 }
 
 func (e *episode) orderWithoutLast(s step, then func()) error {
@@ -82,8 +129,7 @@ func (e *episode) orderWithoutLast(s step, then func()) error {
 			return nil
 		})
 	}
-	s.node %= last
-	err := pick([]func(step) error{e.lockByCommand, e.killByCommand, e.killByCommand}, s.how)(s)
+	err := e.orderBefore(last, s)
 	then()
 	off.Run(e.t)
 	e.waitJoined()

@@ -60,7 +60,8 @@ func TestAnAgentIsSwitchedOff(t *testing.T) {
 	t.Parallel()
 	e := startSite(t, 3).play([]step{
 		{action: "sign in", node: 2}, {action: "sign in", who: 1}, {action: "sign in", who: 2},
-		{action: "upgrade", node: 2}, {action: "switch off", how: 4}, {action: "replace"}, {action: "unlock"},
+		{action: "upgrade", node: 2}, {action: "switch off", order: byKill, how: 4},
+		{action: "replace", order: byLock}, {action: "unlock"}, {action: "rejoin", order: bySignOut},
 	})
 	if e.err != nil {
 		t.Errorf("%s\n=> %v", strings.Join(e.story, "\n"), e.err)
