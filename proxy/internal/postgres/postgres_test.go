@@ -63,6 +63,10 @@ var cases = map[string]wiretest.Case{
 	"batch with a copy": {
 		Turns: turns(">"+extended+empty("dc")+extended+sync+simple, server("12GC12CZ")), State: busy, Running: 1, Use: work,
 	},
+	"query behind bad copy data": {
+		Turns: turns(">"+simple, server("G"), ">"+empty("d")+simple, server("EZ")), State: wire.Unknown, Running: 1,
+		Use: work,
+	},
 	"prepare waits":       {Turns: turns(">" + parse("", "table a") + empty("DH")), State: busy, Use: work},
 	"failed copy":         {Turns: turns(">"+extended+sync, server("12GE"), ">"+empty("dcS"), server("Z")), Use: work},
 	"replication":         {Turns: turns(">"+query("START_REPLICATION"), server("Wd"), ">"+empty("d"))},

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"hash/maphash"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
@@ -39,7 +40,7 @@ type tracker struct {
 	// A COPY ignores the Syncs that it reads. If it fails first, the server answers them after all.
 	syncInCopy bool // such a Sync was sent on this connection
 	unanswered bool // the last request needs an answer before its ReadyForQuery, and none has come
-	lost       bool // the server has completed a statement that was not counted
+	lost       bool // the server has completed, or may run, a statement that was not counted
 
 	keepAlives [4]uint64 // hashes of the names of the last prepared keep-alives
 	boundUse   wire.Use  // of the statement of the last Bind
@@ -140,6 +141,8 @@ func (t *tracker) request(typ byte) {
 	if t.skipping && typ != 'S' {
 		return
 	}
+	// A COPY ends the connection at a request. But if it has failed before, the server runs the request afterwards.
+	t.lost = t.lost || t.copy == copyIn && strings.IndexByte("QFPBEDC", typ) >= 0
 	switch typ {
 	case 'S': // Sync
 		t.syncInCopy = t.syncInCopy || t.copy == copyIn
