@@ -68,24 +68,31 @@ func mysqlOracle(t *testing.T, f *fixture) trackerOracle {
 	admin.play(mysqlSchema)
 	o := trackerOracle{view: "SELECT concat('blocked_clients:', count(*)) FROM information_schema.processlist " +
 		"WHERE user = 'alice' AND info IS NOT NULL"}
-	for _, options := range []uint64{
+	for i, options := range []uint64{
 		0, myDeprecateEOF | mySessionTrack, myLessMetadata | myMariaDB, myLessMetadata | myDeprecateEOF,
 	} {
 		for _, steps := range mysqlScripts {
-			play := func(t *testing.T, c *client, block bool) {
-				conn := logInToMySQL(t, c, options)
-				if options&myLessMetadata != 0 && f.name == "mysql" {
-					conn.play([]string{"SET resultset_metadata = NONE"})
+			for n := 1; n < len(steps); n++ {
+				if n < len(steps)-1 && n%2 == i/2 { // to save time, an early stop gets one set with EOF and one without
+					continue
 				}
-				conn.play(steps[1:])
-				if block {
-					conn.write(0, "\x03DO SLEEP(600)")
-				}
+				o.scripts = append(o.scripts, script{name: fmt.Sprintf("%s, step %d, options %x", steps[0], n, options),
+					play: func(t *testing.T, c *client, block bool) { playMySQL(t, c, options, steps[1:n+1], block) }})
 			}
-			o.scripts = append(o.scripts, script{name: fmt.Sprintf("%s, options %x", steps[0], options), play: play})
 		}
 	}
 	return o
+}
+
+func playMySQL(t *testing.T, c *client, options uint64, steps []string, block bool) {
+	conn := logInToMySQL(t, c, options)
+	if options&myLessMetadata != 0 && c.fixture.name == "mysql" {
+		conn.play([]string{"SET resultset_metadata = NONE"})
+	}
+	conn.play(steps)
+	if block {
+		conn.write(0, "\x03DO SLEEP(600)")
+	}
 }
 
 type mysqlConn struct {

@@ -4,7 +4,7 @@ package databases
 
 import (
 	"fmt"
-	"slices"
+	"io"
 	"strings"
 	"testing"
 )
@@ -35,26 +35,68 @@ var lostRedisScripts = []string{
 	"CLIENT REPLY OFF; UNSUBSCRIBE; CLIENT REPLY ON",
 }
 
-func redisOracle(*testing.T, *fixture) trackerOracle {
+// These steps end a script, and wait for the server.
+const (
+	redisProbe = "; EVAL return[[finished]] 0" // a kill reports a script that seems to have no reply
+	redisWait  = "; <finished\r\n"
+	// An unknown command gets its error also in a transaction, a subscription, or before AUTH.
+	redisUnknown     = "; unheard"
+	redisWaitUnknown = "; <unheard"
+)
+
+func redisOracle(t *testing.T, f *fixture) trackerOracle {
 	o := trackerOracle{view: "INFO clients"}
 	for _, version := range []int{2, 3} {
-		for i, steps := range slices.Concat(redisScripts, lostRedisScripts) {
-			steps = fmt.Sprintf("HELLO %d AUTH default $password; <modules; %s", version, steps)
-			o.scripts = append(o.scripts, script{name: steps, lost: i >= len(redisScripts),
-				play: func(t *testing.T, c *client, block bool) { playRedis(t, c, steps, block) }})
+		hello := fmt.Sprintf("HELLO %d AUTH default $password; <modules", version)
+		for _, all := range redisScripts {
+			steps := hello
+			for step := range strings.SplitSeq(all, "; ") {
+				steps += "; " + step
+				// The server says which end fits here. With replies turned off, nobody can see that a command is over.
+				if strings.Contains(askRedis(t, f, steps+redisProbe), "finished\r\n") {
+					o.scripts = append(o.scripts, redisScript(steps, script{}))
+				} else if strings.Contains(askRedis(t, f, steps+redisUnknown), "unheard") {
+					o.scripts = append(o.scripts, redisScript(steps, script{held: true}))
+				}
+			}
+		}
+		for _, steps := range lostRedisScripts {
+			o.scripts = append(o.scripts, redisScript(hello+"; "+steps, script{lost: true}))
 		}
 	}
 	return o
 }
 
-func playRedis(t *testing.T, c *client, steps string, block bool) {
-	steps += "; EVAL return[[finished]] 0" // a kill reports a script that seems to have no reply
-	if block {
-		steps += "; BLPOP never 0"
+// redisScript completes a script with its steps.
+func redisScript(steps string, s script) script {
+	s.name = steps
+	s.play = func(t *testing.T, c *client, block bool) {
+		end := redisProbe + redisWait
+		if s.held {
+			end = redisUnknown + redisWaitUnknown
+		} else if block {
+			end = redisProbe + "; BLPOP never 0" + redisWait
+		}
+		conn := c.dial(t)
+		conn.startTLS(c)
+		playRedis(t, c, conn, steps+end)
 	}
-	steps = strings.ReplaceAll(steps, "$password", c.account.Password) + "; <finished\r\n"
-	conn, pipeline := c.dial(t), ""
-	conn.startTLS(c)
+	return s
+}
+
+// askRedis plays steps without Curfew, and returns the replies after their last wait.
+func askRedis(t *testing.T, f *fixture, steps string) string {
+	c := f.directClient()
+	conn := c.dial(t)
+	defer conn.Close()
+	playRedis(t, c, conn, steps+"; PING; RESET; QUIT; <") // QUIT closes only after a reply
+	replies, err := io.ReadAll(conn)
+	conn.check(err)
+	return string(replies)
+}
+
+func playRedis(t *testing.T, c *client, conn *rawConn, steps string) {
+	steps, pipeline := strings.ReplaceAll(steps, "$password", c.account.Password), ""
 	for step := range strings.SplitSeq(steps, "; ") {
 		switch {
 		case strings.HasPrefix(step, "!"):

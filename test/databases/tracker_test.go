@@ -20,12 +20,15 @@ type trackerOracle struct {
 	view    string // prints "blocked_clients:N" if the server runs N statements of the scripts
 }
 
-// script is what a client does on one connection.
+// script is what a client does on one connection. Only a kill shows what a tracker thinks, and it ends the connection.
+// So a list of statements makes one script for each statement, which stops after it.
 type script struct {
 	name string
 	// play returns when the server has answered all. With block, a statement that never ends follows in a pipeline.
 	play func(t *testing.T, c *client, block bool)
 	lost bool // no tracker can follow it
+	runs bool // it stops within a statement
+	held bool // the server would not run another statement now, so it is not played with block
 }
 
 // scriptsPerKill is how many cancels a service runs at once.
@@ -38,7 +41,8 @@ func testTracker(t *testing.T, f *fixture) {
 		"mysql": mysqlOracle, "postgres": postgresOracle, "redis": redisOracle,
 	}[f.protocol](t, f)
 	for _, block := range []bool{false, true} {
-		for batch := range slices.Chunk(o.scripts, scriptsPerKill) {
+		scripts := slices.DeleteFunc(slices.Clone(o.scripts), func(s script) bool { return block && (s.held || s.runs) })
+		for batch := range slices.Chunk(scripts, scriptsPerKill) {
 			if t.Run(fmt.Sprint("block=", block), func(t *testing.T) { o.compare(t, f, block, batch...) }) {
 				continue
 			}
@@ -58,7 +62,7 @@ func (o trackerOracle) compare(t *testing.T, f *fixture, block bool, scripts ...
 	for _, s := range scripts {
 		t.Log(s.name)
 		s.play(t, c, block)
-		if block {
+		if block || s.runs {
 			running++
 		}
 		if s.lost {
@@ -72,7 +76,7 @@ func (o trackerOracle) compare(t *testing.T, f *fixture, block bool, scripts ...
 		t.Errorf("the server runs %d statements, and %d connections cannot be followed; the kill says %q",
 			running, lost, kill.Statements())
 	}
-	if block {
+	if running > 0 {
 		f.admin().waitAnswer(t, o.view, "blocked_clients:0")
 	}
 }
