@@ -35,7 +35,7 @@ type forwarder struct {
 
 	allowOthers bool // all ports serve all users of this computer
 
-	open    map[string]net.Listener // by service; only run and its callees use it
+	open    map[string]*servicePort // by service; only run and its callees use it
 	said    map[string]string       // the last message about each service; only run and its callees use it
 	working sync.WaitGroup          // listeners and connections
 
@@ -46,9 +46,15 @@ type forwarder struct {
 	recent map[string]time.Time // the messages of the last minute
 }
 
+// servicePort is the open port of a service.
+type servicePort struct {
+	net.Listener
+	service atomic.Pointer[api.Service] // as the agent has last described it
+}
+
 // start opens the ports of the last known services, and asks the agent for the present ones.
 func (f *forwarder) start(ctx context.Context) {
-	f.open, f.said, f.recent = map[string]net.Listener{}, map[string]string{}, map[string]time.Time{}
+	f.open, f.said, f.recent = map[string]*servicePort{}, map[string]string{}, map[string]time.Time{}
 	f.updates = make(chan chan<- struct{})
 	f.current.Store(&Up{Agent: f.agent.Address, Services: map[string]string{}})
 	var last []api.Service
@@ -130,12 +136,13 @@ func (f *forwarder) renamed(listed []api.Service) (list []api.Service) {
 	return list
 }
 
-// apply opens and closes ports.
+// apply opens and closes ports. New connections of an open port get the present settings of its service.
 func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 	wanted := map[string]bool{}
 	for _, s := range services {
 		wanted[s.Name] = true
-		if f.open[s.Name] != nil {
+		if port := f.open[s.Name]; port != nil {
+			port.service.Store(&s)
 			continue
 		}
 		l, err := f.ports.listen(s.Name)
@@ -143,13 +150,15 @@ func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 			f.say(s.Name, describe(err))
 			continue
 		}
-		f.open[s.Name] = l
+		port := &servicePort{Listener: l}
+		port.service.Store(&s)
+		f.open[s.Name] = port
 		f.say(s.Name, s.Name+" is at "+l.Addr().String())
 		private := f.private(s.Name)
 		if private {
 			holdClosedSockets(l)
 		}
-		f.working.Go(func() { f.accept(ctx, s, l, private) })
+		f.working.Go(func() { f.accept(ctx, port, private) })
 	}
 	for name, l := range f.open {
 		if !wanted[name] {
@@ -182,9 +191,10 @@ func (f *forwarder) say(service, message string) {
 	}
 }
 
-func (f *forwarder) accept(ctx context.Context, service api.Service, l net.Listener, private bool) {
+func (f *forwarder) accept(ctx context.Context, port *servicePort, private bool) {
 	for {
-		local, err := l.Accept()
+		local, err := port.Accept()
+		service := *port.service.Load()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}

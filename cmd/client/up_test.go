@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -250,5 +251,39 @@ func TestPortsAreFixed(t *testing.T) {
 	}
 	if l, err := ports.listen("test-ports-are-fixed"); err == nil {
 		t.Errorf("another port was chosen because the first is in use: %s", l.Addr())
+	}
+}
+
+// The operator changes a service while curfew up runs, and while it does not. Only SSH clients read why they are refused.
+func TestUpLearnsAChangedService(t *testing.T) {
+	a, _ := newFakeAgent(t, "127.0.0.1:0")
+	a.serve = func(*tls.Conn) { a.reset() }
+	setProtocol := func(protocol string) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.services = []api.Service{{Name: "db", Protocol: protocol}}
+	}
+	speaksSSH := func(u *runningUp) bool {
+		up, err := RunningUp(t.Context(), u.home) // it asks the agent
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, err := net.Dial("tcp", up.Services["db"])
+		if err != nil { // the reset can come that early
+			return false
+		}
+		defer c.Close()
+		n, _ := c.Read(make([]byte, 1))
+		return n > 0
+	}
+	setProtocol("tcp")
+	agent := signedIn(t, a)
+	u := startUp(t, agent)
+	setProtocol("ssh")
+	kit.Eventually(t, "the running one uses the new protocol", func() bool { return speaksSSH(u) })
+	_ = StopUp(t.Context(), u.home) // the last connection may still be open
+	setProtocol("tcp")
+	if speaksSSH(startUp(t, agent)) {
+		t.Error("the next one uses the stored protocol")
 	}
 }
