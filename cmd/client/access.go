@@ -79,11 +79,7 @@ func (a *Agent) Access(services []api.Service, up *Up) []Access {
 			list[i].otherCA = first[0].Fingerprint != there[0].Fingerprint
 		}
 		if up != nil && up.Agent == a.Address {
-			name := s.Name
-			if _, node := api.SplitService(name); node == "" {
-				name = v.listedName(name, a.Named())
-			}
-			list[i].Local = up.Services[name]
+			list[i].Local = up.Services[v.nameAt(up.Agent, s.Name, a.Named())]
 		}
 		list[i].Ways = list[i].ways()
 	}

@@ -80,6 +80,30 @@ func (v *clusterView) find(name string, named Address) (api.CatalogService, bool
 	return s, found
 }
 
+// nameAt translates a name that a user gives with the address named. The result means the same service, or one of its
+// replicas, with the address other. It is "" if there is no such name.
+func (v *clusterView) nameAt(other Address, name string, named Address) string {
+	if _, node := api.SplitService(name); node != "" {
+		return name
+	}
+	if listed := v.listedName(name, named); listed != name || other == named {
+		return listed
+	}
+	wanted, _ := v.find(name, named)
+	if len(wanted.Nodes) == 0 {
+		return ""
+	}
+	if there, _ := v.find(name, other); slices.Equal(there.Nodes, wanted.Nodes) {
+		return name
+	}
+	for _, n := range v.nodesAt(named) {
+		if slices.Contains(wanted.Nodes, n.Name) {
+			return api.ServiceAt(name, n.Name)
+		}
+	}
+	return api.ServiceAt(name, wanted.Nodes[0])
+}
+
 func (v *clusterView) listed(name string) (api.CatalogService, bool) {
 	for _, s := range v.Services {
 		if s.Name == name {

@@ -84,3 +84,23 @@ func TestTunnelToOneNodeHasAMarkedServerName(t *testing.T) {
 		}
 	}
 }
+
+// curfew up runs for gw, and each of its ports has its name as its address. The user asks for db with --agent.
+func TestLocalPortLeadsToTheServiceOfTheNamedAgent(t *testing.T) {
+	for _, c := range []struct{ catalog, named, want string }{
+		{"db@a,b db.gw@gw", "gw", "db.gw"},
+		{"db@a,b db.gw@gw", "b", "db.b"},
+		{"db@a,b db.gw@gw x@c", "c", "db.a"},
+		{"db@a,b x@gw", "b", "db"},
+		{"db@b,gw db.a@a", "a", "db.a"},
+	} {
+		gw := addressOf("gw")
+		a := newAgent(gw, Trust{}, OpenStore(t.TempDir(), gw), nil, nil)
+		a.member = addressOf(c.named)
+		a.remember(catalogOf(c.catalog))
+		up := &Up{Agent: gw, Services: map[string]string{"db": "db", "db.a": "db.a", "db.b": "db.b", "db.gw": "db.gw"}}
+		if got := a.Access([]api.Service{{Name: "db"}}, up)[0].Local; got != c.want {
+			t.Errorf("%+v: got the port of %q", c, got)
+		}
+	}
+}
