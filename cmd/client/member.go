@@ -52,12 +52,6 @@ func (s *Store) hasKey() bool {
 	return err == nil
 }
 
-// mayHaveSession reports whether the stored session is not known to be over.
-func (s *Store) mayHaveSession() bool {
-	sess, err := s.LoadSession()
-	return err != nil || sess.Ended == nil && time.Now().Before(sess.Deadline)
-}
-
 // stillTrusts keeps the catalog of another agent from overruling a fingerprint that the user has confirmed.
 func (cfg *Config) stillTrusts(own *Store, chain []*x509.Certificate) bool {
 	k, err := own.loadAgent()
@@ -97,37 +91,3 @@ func (a *Agent) knowsKey(ctx context.Context) bool {
 
 // InCluster reports whether the agent was in a cluster when it last listed the user's services.
 func (a *Agent) InCluster() bool { return a.Store.loadCluster().Cluster != "" }
-
-// OtherSessions returns the members at which the user has signed in separately, as earlier releases required. Those in
-// unsure seem to be members, but have not confirmed it.
-func (a *Agent) OtherSessions(ctx context.Context) (members, unsure []*Agent) {
-	key, err := a.Store.LoadKey()
-	if err != nil {
-		return nil, nil
-	}
-	for _, address := range KnownAgents(a.Store.home) {
-		store := OpenStore(a.Store.home, address)
-		k, _ := store.loadAgent() // KnownAgents has read it
-		samePin := k.Trust.Pin != nil && a.Trust.Pin != nil && *k.Trust.Pin == *a.Trust.Pin
-		switch other := newAgent(address, k.Trust, store, a.roots, nil); {
-		case address == a.Address || !store.hasKey() || !samePin && !a.Store.loadCluster().lists(address):
-		case samePin && other.at(a.Named()).hasSession(ctx): // so its own node may be off
-			members = append(members, other.at(a.Named()))
-		case other.withCert(key).knowsKey(ctx):
-			members = append(members, other)
-		case store.mayHaveSession():
-			unsure = append(unsure, other)
-		}
-	}
-	return members, unsure
-}
-
-// at returns a copy of a whose requests go to another member.
-func (a *Agent) at(member Address) *Agent {
-	return a.via(func(*clusterView) []Address { return []Address{member} })
-}
-
-func (a *Agent) hasSession(ctx context.Context) bool {
-	signedIn, err := a.SignedIn()
-	return err == nil && signedIn.knowsKey(ctx)
-}

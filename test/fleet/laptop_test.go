@@ -158,3 +158,20 @@ func TestLogoutFailsForASeparateSessionThatItCannotEnd(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+// An earlier release has signed in at both nodes, and has stored no catalog.
+func TestLogoutAsTheFirstCommandEndsASeparateSession(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2)
+	section, cert := f.ownCertificate(t)
+	gateway, host := f.addNamed(t, section), f.addNamed(t, "")
+	f.signIn(t, gateway, cert)
+	must(t, os.Remove(filepath.Join(filepath.Dir(f.alice.Credentials(t).CA), "cluster.json")))
+	f.signInSeparately(t, host)
+	if r := f.says(t, "also signed out", "logout"); r.Code != 0 {
+		t.Errorf("%+v", r)
+	}
+	if live, err := host.Control.Sessions(t.Context(), "", false); err != nil || len(live) > 0 {
+		t.Errorf("sessions after the logout: %v, %v", live, err)
+	}
+}
