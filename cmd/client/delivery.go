@@ -42,8 +42,9 @@ var (
 // delivery follows the connections of one local port. The zero value is for a port without a command. It is safe for
 // concurrent use.
 type delivery struct {
-	commandEnded chan struct{} // closed when the command has ended; nil without a command
-	patience     atomic.Int64  // a time.Duration; 0: deliveryPatience
+	commandEnded chan struct{}   // closed when the command has ended; nil without a command
+	stopping     <-chan struct{} // without a command: closed when the user closes the port
+	patience     atomic.Int64    // a time.Duration; 0: deliveryPatience
 
 	mu     sync.Mutex // guards the fields below
 	unseen error      // the first loss that the command could not notice
@@ -57,6 +58,7 @@ func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn)
 	select {
 	case <-local.deaf:
 	case <-d.commandEnded:
+	case <-d.stopping:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -102,9 +104,14 @@ func (d *delivery) connected(accepted time.Time) {
 	}
 }
 
+// counts reports whether the user will be told if a connection that ends now has lost data.
+func (d *delivery) counts(local *localConn) bool {
+	return (d.commandEnded != nil || isClosed(d.stopping)) && !local.cut.Load()
+}
+
 // notServed notes a connection that has failed before anything was read from it.
 func (d *delivery) notServed(local *localConn, err error) {
-	if d.commandEnded != nil {
+	if d.counts(local) {
 		local.probe()
 		d.finished(local, false, err)
 	}
@@ -115,11 +122,11 @@ func (d *delivery) finished(local *localConn, framed bool, err error) {
 	s := local.snapshot()
 	broken, _ := errors.AsType[*brokenError](err)
 	switch {
-	case d.commandEnded == nil:
+	case !d.counts(local):
 		return
 	case err == nil && s.end != nil && s.end != io.EOF && s.unanswered >= backlogBytes:
 		err = errLocalReset
-	case errors.Is(err, errUnconfirmed), broken != nil && broken.backlog:
+	case errors.Is(err, errUnconfirmed), errors.Is(err, errStopLimit) && s.sent > 0, broken != nil && broken.backlog:
 	case err == nil, s.endsWithGoodbye(framed):
 		return
 	case s.mayReportProgress(): // the service may not have been done
@@ -154,43 +161,4 @@ func isClosed(c <-chan struct{}) bool {
 	default:
 		return false
 	}
-}
-
-// errDrained means that a listener has returned all connections of its command.
-var errDrained = errors.New("the command has ended")
-
-// commandListener is the port of a command. The command can end before its connections are accepted. So the listener
-// then connects to itself, and accepts until that connection, the marker, comes out of the queue.
-type commandListener struct {
-	net.Listener
-	commandEnded <-chan struct{}
-	marker       func() (net.Conn, error) // connects at the first call
-}
-
-func newCommandListener(l net.Listener, commandEnded <-chan struct{}) *commandListener {
-	return &commandListener{l, commandEnded, sync.OnceValues(func() (net.Conn, error) {
-		return net.DialTimeout("tcp", l.Addr().String(), dialTimeout)
-	})}
-}
-
-// drain makes Accept return errDrained after the connections that wait. The command must have ended.
-func (l *commandListener) drain() {
-	if marker, err := l.marker(); err == nil {
-		_ = marker.Close() // it stays in the queue
-	} else {
-		_ = l.Close() // Accept fails
-	}
-}
-
-func (l *commandListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil || !isClosed(l.commandEnded) {
-		return c, err
-	}
-	if marker, err := l.marker(); err == nil && marker.LocalAddr().String() == c.RemoteAddr().String() {
-		_ = c.Close() // it has no data
-		_ = l.Close()
-		return nil, errDrained
-	}
-	return c, nil
 }

@@ -42,14 +42,16 @@ type forwarder struct {
 	updates chan chan<- struct{} // requests to run for a refresh; run closes each when its refresh is done
 	current atomic.Pointer[Up]   // the open ports
 
-	mu     sync.Mutex           // guards recent
+	mu     sync.Mutex           // guards the fields below
 	recent map[string]time.Time // the messages of the last minute
+	lost   error                // ErrUndelivered for each such port
 }
 
 // servicePort is the open port of a service.
 type servicePort struct {
-	net.Listener
-	service atomic.Pointer[api.Service] // as the agent has last described it
+	*drainingListener
+	service  atomic.Pointer[api.Service] // as the agent has last described it
+	delivery delivery
 }
 
 // start opens the ports of the last known services, and asks the agent for the present ones.
@@ -64,8 +66,9 @@ func (f *forwarder) start(ctx context.Context) {
 	f.refresh(ctx)
 }
 
-// run follows the services of the user until ctx is done. Then it closes all ports and connections.
-func (f *forwarder) run(ctx context.Context) {
+// run follows the services of the user until ctx is done. Then it closes all ports and connections as Tunnel.Serve
+// does. The error is ErrUndelivered.
+func (f *forwarder) run(ctx context.Context) error {
 	f.working.Go(func() {
 		for seen := f.agent.Store.observe(); seen.wait(ctx, servicesPoll); {
 			seen = f.agent.Store.observe()
@@ -78,11 +81,12 @@ func (f *forwarder) run(ctx context.Context) {
 			f.refresh(ctx)
 			close(done)
 		case <-ctx.Done():
-			for _, l := range f.open {
-				_ = l.Close()
+			f.current.Store(&Up{Agent: f.agent.Address, Services: map[string]string{}})
+			for _, port := range f.open {
+				f.working.Go(port.drain)
 			}
 			f.working.Wait()
-			return
+			return f.lost
 		}
 	}
 }
@@ -150,7 +154,8 @@ func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 			f.say(s.Name, describe(err))
 			continue
 		}
-		port := &servicePort{Listener: l}
+		port := &servicePort{drainingListener: newDrainingListener(l, ctx.Done())}
+		port.delivery.stopping = ctx.Done()
 		port.service.Store(&s)
 		f.open[s.Name] = port
 		f.say(s.Name, s.Name+" is at "+l.Addr().String())
@@ -158,7 +163,7 @@ func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 		if private {
 			holdClosedSockets(l)
 		}
-		f.working.Go(func() { f.accept(ctx, port, private) })
+		f.working.Go(func() { f.serve(ctx, port, private) })
 	}
 	for name, l := range f.open {
 		if !wanted[name] {
@@ -191,11 +196,24 @@ func (f *forwarder) say(service, message string) {
 	}
 }
 
+// serve returns when a port is closed, and its connections have ended.
+func (f *forwarder) serve(ctx context.Context, port *servicePort, private bool) {
+	lingering, cancel := linger(ctx)
+	defer cancel()
+	defer context.AfterFunc(lingering, func() { _ = port.Close() })()
+	f.accept(lingering, port, private)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.lost = errors.Join(f.lost, port.delivery.undelivered(port.service.Load().Name))
+}
+
 func (f *forwarder) accept(ctx context.Context, port *servicePort, private bool) {
+	var open sync.WaitGroup
+	defer open.Wait()
 	for {
 		local, err := port.Accept()
 		service := *port.service.Load()
-		if errors.Is(err, net.ErrClosed) {
+		if errors.Is(err, net.ErrClosed) || errors.Is(err, errDrained) {
 			return
 		}
 		if err != nil { // such as too many open files
@@ -204,8 +222,9 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort, private bool)
 			continue
 		}
 		checkOwner := ownerCheck(ctx, local, private)
-		f.working.Go(func() {
+		open.Go(func() {
 			if err := checkOwner(); err != nil {
+				port.delivery.notServed(newLocalConn(local), err)
 				resetNow(local)
 				if errors.Is(err, errNoSocket) { // such as a test whether the port is open: only for the log
 					err = errors.New(describe(err))
@@ -213,7 +232,7 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort, private bool)
 				f.report(service.Name, err)
 				return
 			}
-			if err := f.connect(ctx, service, local); err != nil && ctx.Err() == nil {
+			if err := f.connect(ctx, service, local, &port.delivery); err != nil && !isClosed(port.ended) {
 				f.report(service.Name, err)
 			}
 		})
@@ -221,14 +240,16 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort, private bool)
 }
 
 // connect connects a local connection with a service, until one of the two ends. It closes local.
-func (f *forwarder) connect(ctx context.Context, service api.Service, local net.Conn) error {
+func (f *forwarder) connect(ctx context.Context, service api.Service, local net.Conn, d *delivery) error {
 	defer local.Close()
 	signedIn, err := f.agent.SignedIn()
 	if err != nil {
-		f.agent.closeBroken(ctx, newLocalConn(local), service.Protocol, err)
+		refused := newLocalConn(local)
+		d.notServed(refused, err)
+		f.agent.closeBroken(ctx, refused, service.Protocol, err)
 		return err
 	}
-	return newTunnel(signedIn, service, nil).serveOne(ctx, local, new(delivery))
+	return newTunnel(signedIn, service, nil).serveOne(ctx, local, d)
 }
 
 // report tells the user why a connection ended or was refused. Other errors only go to the log, for example if the service has closed the

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 type localConn struct {
 	net.Conn
 	deaf chan struct{} // closed when a write has failed
+	cut  atomic.Bool   // the user has closed the port while the program held the connection
 
 	writing sync.Mutex // held until the state has the result of a write
 
@@ -129,4 +131,10 @@ func (c *localConn) probe() {
 func (c *localConn) closedByProgram() bool {
 	peer, err := peerOf(c.Conn)()
 	return c.snapshot().end == io.EOF || peer.closed || errors.Is(err, errNoSocket)
+}
+
+// heldByProgram reports whether the program is known to have its socket still open.
+func (c *localConn) heldByProgram() bool {
+	peer, err := peerOf(c.Conn)()
+	return ChecksOwner && err == nil && !peer.closed
 }

@@ -48,7 +48,7 @@ func (t *Tunnel) Run(ctx context.Context, c Command) error {
 		holdClosedSockets(l)
 	}
 	d := &delivery{commandEnded: make(chan struct{})}
-	port := newCommandListener(l, d.commandEnded)
+	port := newDrainingListener(l, d.commandEnded)
 	serving, stop := context.WithCancel(ctx)
 	defer stop()
 	served := make(chan error, 1)

@@ -74,13 +74,23 @@ func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn) (*tls.C
 	return t.agent.dial(ctx, t.agent.toService(t.service), t.service, wrap)
 }
 
-// Serve connects each connection from l with the service. It returns nil when ctx is done, and an *EndedError when the session has ended.
-// It closes l, and waits for the connections. On loopback, it serves only this user: see ChecksOwner and AllowOtherUsers.
+// Serve connects each connection from l with the service. It returns an *EndedError when the session has ended. It
+// closes l, and waits for the connections. On loopback, it serves only this user: see ChecksOwner and AllowOtherUsers.
+//
+// When ctx is done, connections that their programs have closed get ten more seconds to deliver their data. Serve then
+// returns nil or ErrUndelivered.
 func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 	if t.checksOwner(l) {
 		holdClosedSockets(l)
 	}
-	return t.serve(ctx, l, new(delivery))
+	d, port := &delivery{stopping: ctx.Done()}, newDrainingListener(l, ctx.Done())
+	defer context.AfterFunc(ctx, port.drain)()
+	lingering, cancel := linger(ctx)
+	defer cancel()
+	if err := t.serve(lingering, port, d); err != nil {
+		return err
+	}
+	return d.undelivered(t.service)
 }
 
 func (t *Tunnel) checksOwner(l net.Listener) bool { return !t.AllowOtherUsers && !OnNetwork(l) }
@@ -96,7 +106,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 	for {
 		local, err := l.Accept()
 		if err != nil {
-			stopped := ctx.Err() != nil || errors.Is(err, errDrained)
+			stopped := ctx.Err() != nil || errors.Is(err, errDrained) || isClosed(d.stopping)
 			if !stopped {
 				cancel(err)
 			}
@@ -125,6 +135,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 			case errors.As(err, &ended):
 				over.CompareAndSwap(nil, ended)
 				cancel(ended)
+			case isClosed(d.stopping): // Serve returns a loss
 			case err != nil && !errors.Is(err, ctx.Err()): // a command can end before the reason is known
 				t.say(err)
 			}
@@ -136,12 +147,14 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 	defer socket.Close()
 	local, framed := newLocalConn(socket), programsFor(t.protocol).framed
 	resetOnClose(socket, !framed)
+	ctx, release := d.cutIfHeld(ctx, local)
+	defer release()
 	conn, err := t.dialToCarry(ctx)
 	if err != nil {
 		explainCtx, cancel := context.WithTimeout(ctx, explainTimeout)
 		defer cancel()
 		err = t.explain(explainCtx, err)
-		d.notServed(local, err)
+		d.notServed(local, orStopLimit(ctx, err))
 		t.agent.closeBroken(ctx, local, t.protocol, err)
 		return err
 	}
@@ -158,7 +171,7 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) err
 	if _, own := err.(*localError); own || errors.Is(err, errDelivered) { // the program knows its own errors
 		err = nil
 	}
-	d.finished(local, framed, err)
+	d.finished(local, framed, orStopLimit(ctx, err))
 	if err != nil && !stopped && ctx.Err() == nil {
 		t.agent.closeBroken(carrying, local, t.protocol, err)
 	} else if err == nil && !stopped {

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -17,6 +18,8 @@ const updateTimeout = time.Second
 
 // ErrUp means that `curfew up` runs already.
 var ErrUp = errors.New("curfew up runs already")
+
+var errStopUp = errors.New("stopped by another process")
 
 // UpConfig says what `curfew up` does.
 type UpConfig struct {
@@ -34,9 +37,12 @@ type UpConfig struct {
 
 // RunUp keeps a local port open for each service that the user may use, and warns the user before the session ends. It returns when ctx
 // is done, or somebody calls StopUp. It returns ErrUp if another process of the user does that for this agent.
+//
+// The ports close as that of Tunnel.Serve does. After StopUp, only that returns ErrUndelivered: systemd would start a
+// process again that has failed.
 func RunUp(ctx context.Context, cfg UpConfig) error {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	// StopUp returns when stopped is closed. The lock must be free then, so that another process can start at once.
 	stopped := make(chan struct{})
 	var working sync.WaitGroup
@@ -67,11 +73,21 @@ func RunUp(ctx context.Context, cfg UpConfig) error {
 		f.update(ctx)
 		return f.describe()
 	}
-	working.Go(func() { answerUp(l, describeNow, stop, stopped) })
+	var lost error // set before stopped is closed
+	stopNow := func() error {
+		stop(errStopUp)
+		<-stopped
+		return lost
+	}
+	working.Go(func() { answerUp(l, describeNow, stopNow) })
 	working.Go(func() { Watch(ctx, cfg.Agent, func(w Warning) { cfg.Notify(w.String()) }) })
 	if err = cfg.Ready(f.describe()); err != nil {
-		stop()
+		stop(err)
 	}
-	f.run(ctx)
-	return err
+	lost = f.run(ctx)
+	if lost != nil && errors.Is(context.Cause(ctx), errStopUp) {
+		cfg.Log(lost.Error())
+		return err
+	}
+	return cmp.Or(err, lost)
 }

@@ -59,17 +59,17 @@ func (a *Agent) RunningUp(ctx context.Context) (Up, error) {
 }
 
 // StopUp ends the `curfew up` of this agent, and returns when its ports are closed. The error is fs.ErrNotExist if none
-// runs.
+// runs. It can also be ErrUndelivered.
 func (a *Agent) StopUp(ctx context.Context) error {
 	_, dir, err := a.findUp(ctx)
 	if err == nil {
-		_, err = askUp(ctx, dir, upStop)
+		err = stopUpIn(ctx, dir)
 	}
 	return err
 }
 
 // StopUp ends the user's `curfew up` for all agents, and returns when the ports are closed. The error is fs.ErrNotExist
-// if none runs.
+// if none runs. It can also be ErrUndelivered.
 func StopUp(ctx context.Context, home string) error {
 	dirs := []string{home}
 	for _, agent := range KnownAgents(home) {
@@ -78,7 +78,7 @@ func StopUp(ctx context.Context, home string) error {
 	results := make([]error, len(dirs))
 	var stopping sync.WaitGroup
 	for i, dir := range dirs {
-		stopping.Go(func() { _, results[i] = askUp(ctx, dir, upStop) })
+		stopping.Go(func() { results[i] = stopUpIn(ctx, dir) })
 	}
 	stopping.Wait()
 	results = slices.DeleteFunc(results, func(err error) bool { return errors.Is(err, fs.ErrNotExist) })

@@ -23,7 +23,7 @@ const upSocket = "up.sock"
 // Requests on upSocket, each a line.
 const (
 	upDescribe = "describe" // the answer is an Up in JSON
-	upStop     = "stop"     // the connection is closed when all has ended
+	upStop     = "stop"     // the connection is closed when all has ended; only a loss has an answer
 )
 
 // upVersion is the version of the requests and answers. An answer without one has version 1. Later versions must name
@@ -35,6 +35,8 @@ type upAnswer struct {
 	*Up
 	Version int    `json:"version"`
 	Error   string `json:"error,omitempty"`
+	// Undelivered is the text of an ErrUndelivered.
+	Undelivered string `json:"undelivered,omitempty"`
 }
 
 // upTimeout limits a request on upSocket.
@@ -61,8 +63,8 @@ func listenUp(home string) (net.Listener, error) {
 	return l, nil
 }
 
-// answerUp answers requests until l is closed and stopped is closed.
-func answerUp(l net.Listener, describe func() Up, stop func(), stopped <-chan struct{}) {
+// answerUp answers requests until l is closed. Stop must return when all has ended, with nil or ErrUndelivered.
+func answerUp(l net.Listener, describe func() Up, stop func() error) {
 	var answering sync.WaitGroup
 	defer answering.Wait()
 	for {
@@ -77,8 +79,10 @@ func answerUp(l net.Listener, describe func() Up, stop func(), stopped <-chan st
 			case upDescribe + "\n":
 				_ = json.NewEncoder(conn).Encode(upAnswer{Up: new(describe()), Version: upVersion}) // the other process may be gone
 			case upStop + "\n":
-				stop()
-				<-stopped
+				if lost := stop(); lost != nil {
+					_ = conn.SetDeadline(time.Now().Add(upTimeout))
+					_ = json.NewEncoder(conn).Encode(upAnswer{Version: upVersion, Undelivered: lost.Error()})
+				}
 			default:
 				_ = json.NewEncoder(conn).Encode(upAnswer{Version: upVersion,
 					Error: "the running `curfew up` does not know this request of a newer Curfew: run curfew down, then curfew up"})
@@ -104,6 +108,22 @@ func askUp(ctx context.Context, home, request string) ([]byte, error) {
 	}
 	return answer, nil
 }
+
+// stopUpIn ends the `curfew up` with its socket in a directory.
+func stopUpIn(ctx context.Context, dir string) error {
+	answer, err := askUp(ctx, dir, upStop)
+	var decoded upAnswer
+	if json.Unmarshal(answer, &decoded) == nil && decoded.Undelivered != "" {
+		return undeliveredError(decoded.Undelivered)
+	}
+	return err
+}
+
+// undeliveredError is the ErrUndelivered of another process.
+type undeliveredError string
+
+func (e undeliveredError) Error() string { return string(e) }
+func (undeliveredError) Unwrap() error   { return ErrUndelivered }
 
 // RunningUp returns what the user's first `curfew up` does. The error is fs.ErrNotExist if none runs.
 func RunningUp(ctx context.Context, home string) (Up, error) {

@@ -43,7 +43,7 @@ another address serves everybody who reaches it.
 The connections end with your session. You are warned 10 minutes and 1 minute before. When
 the end cuts or refuses a connection, the reason is printed, and the exit code is 4.
 Otherwise, the exit code is that of the command. But it is 1 if the command has succeeded,
-and what it sent may not have arrived.
+and what it sent may not have arrived. Ctrl-C closes a port as curfew down does.
 
 The port of a web application speaks plain HTTP. It serves programs such as curl and git,
 and no browsers.
@@ -191,5 +191,6 @@ func (a *app) serveTunnel(ctx context.Context, tunnel *client.Tunnel, service, l
 		_ = l.Close() // the user does not know the port
 		return err
 	}
+	defer a.noteSlowStop(ctx.Done())()
 	return withExitCode(tunnel.Serve(ctx, l))
 }

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,7 +25,7 @@ import (
 const (
 	upStartTimeout = time.Minute // the agent may not answer
 	upAskTimeout   = 2 * time.Second
-	upStopTimeout  = 15 * time.Second
+	upStopTimeout  = 25 * time.Second // connections deliver for ten, and then explain a failure
 )
 
 func (a *app) newUpCmd() *cobra.Command {
@@ -82,16 +83,19 @@ func (a *app) newDownCmd() *cobra.Command {
 		Use:   "down",
 		Short: "Close the ports of curfew up, and their connections",
 		Long: `End curfew up: close its ports and their connections. Your session goes on. If none runs,
-this does nothing.`,
+this does nothing.
+
+Data of programs that have closed their connections still gets up to 10 seconds to arrive.
+The exit code is 1 if some may not have arrived. The ports are closed then, too.`,
 		Example: `  curfew down`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			stopped, err := a.stopUp(c.Context(), host)
+			stopped, failed := a.stopUp(c.Context(), host)
+			var err error
 			switch {
-			case err != nil:
-				return err
+			case failed != nil && !stopped:
 			case a.json():
-				return a.printJSON(struct {
+				err = a.printJSON(struct {
 					Stopped bool `json:"stopped"`
 				}{stopped})
 			case !stopped:
@@ -99,14 +103,15 @@ this does nothing.`,
 			default:
 				_, err = fmt.Fprintln(a.out, "the ports are closed")
 			}
-			return err
+			return cmp.Or(failed, err)
 		},
 	}
 	cmd.Flags().StringVar(&host, "agent", "", "close only the ports of this agent; default: those of all")
 	return cmd
 }
 
-// stopUp ends the `curfew up` of an agent, or those of all if host is empty. It reports whether one ran.
+// stopUp ends the `curfew up` of an agent, or those of all if host is empty. It reports whether one ran, also
+// with client.ErrUndelivered.
 func (a *app) stopUp(ctx context.Context, host string) (stopped bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, upStopTimeout)
 	defer cancel()
@@ -122,10 +127,40 @@ func (a *app) stopUp(ctx context.Context, host string) (stopped bool, err error)
 		}
 		stop = agent.StopUp
 	}
+	defer a.noteSlowStop(nil)()
 	if err = stop(ctx); errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
+	if errors.Is(err, client.ErrUndelivered) {
+		return true, hint(err, "check at the service what has arrived, and send the rest again")
+	}
 	return err == nil, err
+}
+
+// slowStop is the time after which the user is told why ports take long to close.
+const slowStop = 3 * time.Second
+
+// noteSlowStop prints that note, unless done is called first. The stop begins when begun is closed; now, if it is nil.
+func (a *app) noteSlowStop(begun <-chan struct{}) (done func()) {
+	ended := make(chan struct{})
+	var noting sync.WaitGroup
+	noting.Go(func() {
+		if begun != nil {
+			select {
+			case <-begun:
+			case <-ended:
+			}
+		}
+		select {
+		case <-time.After(slowStop):
+			fmt.Fprintln(a.err, "note: still delivering what programs have sent; this takes up to 10 seconds")
+		case <-ended:
+		}
+	})
+	return func() {
+		close(ended)
+		noting.Wait()
+	}
 }
 
 // runningUp returns what the `curfew up` of an agent does, or nil if it does not run.
@@ -194,6 +229,7 @@ func (a *app) upForeground(ctx context.Context, host string, users upUsers) erro
 	}
 	logger := log.New(a.err, "", log.LstdFlags)
 	show := func(message string) { logger.Print(text.Clean(message)) }
+	defer a.noteSlowStop(ctx.Done())()
 	err = client.RunUp(ctx, client.UpConfig{Home: home, Agent: agent, Ready: a.printUp,
 		AllowOtherUsers: users.others, OnlyMe: users.onlyMe, Log: show,
 		Notify: func(message string) {

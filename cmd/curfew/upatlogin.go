@@ -40,7 +40,9 @@ func (a *app) upAtLogin(ctx context.Context, host string, users upUsers) error {
 		return err
 	}
 	unit := filepath.Base(path)
-	if _, err := a.stopUp(ctx, agent.Address.String()); err != nil {
+	if _, err := a.stopUp(ctx, agent.Address.String()); errors.Is(err, client.ErrUndelivered) {
+		a.warnf("%v", err)
+	} else if err != nil {
 		return err
 	}
 	for _, args := range [][]string{{"daemon-reload"}, {"enable", unit}, {"restart", unit}} {
