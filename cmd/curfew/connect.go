@@ -11,7 +11,6 @@ import (
 	"net"
 	"os"
 	"os/signal"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -95,14 +94,17 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 	if err := f.token.check(); err != nil {
 		return err
 	}
+	if f.login {
+		var err error
+		if f.agent, service, err = a.sshTarget(f.agent, service); err != nil {
+			return err
+		}
+	}
 	agent, err := a.userAgent(ctx, f.agent)
 	if err != nil {
 		return err
 	}
 	a.noteDefaultAgent(f.agent, agent)
-	if long, ok := strings.CutSuffix(service, "."+agent.Address.Label()); ok && f.login && strings.Contains(long, ".") {
-		service = long // see printSSHPatterns
-	}
 	if !f.token.set() { // otherwise the session is renewed in time
 		defer a.warnOfEnd(ctx, agent)()
 	}

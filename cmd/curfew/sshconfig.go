@@ -58,6 +58,22 @@ type sshHost struct {
 	Host         string `json:"host"` // the short name, unless another agent has it
 	LongHost     string `json:"long_host"`
 	ProxyCommand string `json:"proxy_command"`
+
+	shortCommand string // for Host
+}
+
+// blocks returns the text for ~/.ssh/config.
+func (h sshHost) blocks() string {
+	block := func(names, command string) string {
+		return "Host " + names + "\n    ProxyCommand " + text.Clean(command) + "\n"
+	}
+	switch {
+	case h.Host == h.LongHost:
+		return block(h.LongHost, h.ProxyCommand)
+	case h.shortCommand == h.ProxyCommand:
+		return block(h.Host+" "+h.LongHost, h.ProxyCommand)
+	}
+	return block(h.Host, h.shortCommand) + block(h.LongHost, h.ProxyCommand)
 }
 
 func proxyCommand(agent *client.Agent, service string) string {
@@ -74,9 +90,13 @@ func (a *app) sshHosts(agent *client.Agent, list []client.Access) ([]sshHost, er
 	hosts := []sshHost{}
 	for _, name := range names {
 		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label(), ProxyCommand: proxyCommand(agent, name)}
+		h.shortCommand = h.ProxyCommand
 		owner := owners[name]
-		if strings.Contains(name, ".") { // the pattern of another agent would come first
-			owner = cmp.Or(owners[sshFamily(name)], owner)
+		if strings.Contains(name, ".") {
+			h.ProxyCommand = proxyCommand(agent, h.LongHost) // name can be the long name of another agent
+			if owner == agent.Address {                      // the pattern of another agent would come first
+				owner = cmp.Or(owners[sshFamily(name)], owner)
+			}
 		}
 		if owner != agent.Address {
 			h.Host = h.LongHost
@@ -108,8 +128,7 @@ func (a *app) printSSHConfig(agent *client.Agent, list []client.Access) error {
 			Hint: "the operator marks them with protocol: ssh in the agent's configuration"}
 	}
 	for _, h := range hosts {
-		names := strings.Join(slices.Compact([]string{h.Host, h.LongHost}), " ")
-		if _, err := fmt.Fprintf(a.out, "Host %s\n    ProxyCommand %s\n", names, text.Clean(h.ProxyCommand)); err != nil {
+		if _, err := fmt.Fprint(a.out, h.blocks()); err != nil {
 			return err
 		}
 	}

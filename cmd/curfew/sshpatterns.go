@@ -3,7 +3,9 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -63,4 +65,17 @@ func (a *app) printSSHPatterns(agent *client.Agent, names []string) error {
 			pattern, strings.Replace(pattern, "*", "*.*", 1), text.Clean(connect))
 	}
 	return err
+}
+
+// sshTarget returns the value of --agent and the service for a host name that ssh has given to a ProxyCommand.
+func (a *app) sshTarget(agentFlag, host string) (agent, service string, err error) {
+	cfg, err := a.clientConfig(cmp.Or(agentFlag, os.Getenv(agentEnv)))
+	if err != nil {
+		return "", "", err
+	}
+	target, service := client.SSHTarget(cfg.Home, cfg.Agent, host)
+	if target == cfg.Agent {
+		return agentFlag, service, nil
+	}
+	return target.String(), service, a.running.Flags().Set("agent", target.String()) // for hints
 }
