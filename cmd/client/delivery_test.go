@@ -331,3 +331,15 @@ func TestRunTakesNoEchoForADownload(t *testing.T) {
 		t.Error("a loss looks like a normal end")
 	}
 }
+
+// A connection can wait for its turn while a later one fails. Only a connection made after a loss is another try.
+func TestPacedConnectionDoesNotClearALaterLoss(t *testing.T) {
+	failed := time.Now()
+	for delay, wantError := range map[time.Duration]bool{-time.Second: true, time.Second: false} {
+		d := &delivery{seen: errUnconfirmed, seenAt: failed}
+		d.connected(failed.Add(delay))
+		if err := d.loss("db"); (err != nil) != wantError {
+			t.Errorf("accepted %v after the loss: %v", delay, err)
+		}
+	}
+}

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -185,5 +187,34 @@ func TestCgroupOfALogin(t *testing.T) {
 	id := cgroupOf(binary.NativeEndian.AppendUint64(attributes, stat.Ino))
 	if !hasCgroup(own, id) || hasCgroup(other, id) || hasCgroup(own, cgroupOf(attributes)) {
 		t.Errorf("cgroup %d, inode %d", id, stat.Ino)
+	}
+}
+
+// Connections of closed programs take turns, but skip a queue that is too long.
+func TestPaceOfClosedConnectionsIsBounded(t *testing.T) {
+	kit.SkipIfShort(t, "needs root")
+	if !reportsClosedOwners() {
+		t.Skip("this kernel does not report the user of a closed socket")
+	}
+	defer func(old *rate.Limiter) { closedPace = old }(closedPace)
+	closedPace = rate.NewLimiter(rate.Every(time.Hour), 1)
+	l, err := listenLocal(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	holdClosedSockets(l)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer time.AfterFunc(kit.Patience, cancel).Stop() // a deadline would bound the wait, too
+	for range 2 {
+		sendAndClose(t, l.Addr().String(), []byte("hello"))
+		c, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if err := ownerCheck(ctx, c, true)(); err != nil || ctx.Err() != nil || closedPace.Tokens() >= 1 {
+			t.Fatalf("check: %v; wait: %v; %f turns are left", err, ctx.Err(), closedPace.Tokens())
+		}
 	}
 }
