@@ -30,6 +30,8 @@ const (
 	haproxy = "haproxy"
 	nginx   = "nginx"
 	ssh     = "ssh"
+
+	otherBuild = "other build" // of -beside
 )
 
 // allSubjects returns all subjects. beside is another build of curfew, or empty.
@@ -45,7 +47,7 @@ func allSubjects(beside string) []subject {
 		return all
 	}
 	other := agent{enforcement: config.EnforceKernel, program: beside}
-	return slices.Insert(all, 1, subject{name: "other build", start: other.start, ours: true})
+	return slices.Insert(all, 1, subject{name: otherBuild, start: other.start, ours: true})
 }
 
 // peersTerminateTLS reports whether HAProxy and nginx can terminate a protocol's TLS. PostgreSQL begins it within the

@@ -47,9 +47,13 @@ func (r results) ratios(subjects []subject, m metric) (ratios []float64) {
 			best = v
 		}
 	}
-	ours := r[curfew][m.name]
-	for round := range min(len(ours), len(best)) {
-		ratios = append(ratios, ours[round]/best[round])
+	return divide(r[curfew][m.name], best)
+}
+
+// divide returns the ratio of each round that both lists have.
+func divide(ours, theirs []float64) (ratios []float64) {
+	for round := range min(len(ours), len(theirs)) {
+		ratios = append(ratios, ours[round]/theirs[round])
 	}
 	return ratios
 }
@@ -78,7 +82,7 @@ func printTables(w io.Writer, loads []load, subjects []subject, r results) {
 }
 
 // row returns the cells of a row: the name, the median of each subject, the ratio with its spread, and the goal. A goal
-// for the value itself has the spread of the value.
+// for the value itself has the spread of the value. Without peers, the ratio is to the other build.
 func (r results) row(subjects []subject, m metric) []string {
 	cells := []string{m.name}
 	for _, s := range subjects {
@@ -87,12 +91,16 @@ func (r results) row(subjects []subject, m metric) []string {
 	if ours := r[curfew][m.name]; m.most != 0 && ours != nil {
 		return append(cells, spread(ours), verdict(median(ours), m.most, false))
 	}
-	ratios := r.ratios(subjects, m)
-	if ratios == nil {
-		return append(cells, "", "")
+	if ratios := r.ratios(subjects, m); ratios != nil {
+		return append(cells, describeRatios(ratios), verdict(median(ratios), m.goal, m.more))
 	}
-	return append(cells, fmt.Sprintf("ratio %.2f %s", median(ratios), spread(ratios)), verdict(median(ratios), m.goal, m.more))
+	if ratios := divide(r[curfew][m.name], r[otherBuild][m.name]); ratios != nil { // the goals are about peers
+		return append(cells, describeRatios(ratios), "")
+	}
+	return append(cells, "", "")
 }
+
+func describeRatios(v []float64) string { return fmt.Sprintf("ratio %.2f %s", median(v), spread(v)) }
 
 // figure formats a value with three significant digits, and without an exponent.
 func figure(v float64) string {

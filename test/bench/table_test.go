@@ -32,6 +32,15 @@ func TestRowComparesEachRoundWithTheBetterPeer(t *testing.T) {
 	}
 }
 
+func TestRowWithoutPeersComparesTheBuilds(t *testing.T) {
+	subjects := []subject{{name: curfew, ours: true}, {name: otherBuild, ours: true}}
+	r := results{curfew: {"x": {10, 30, 16}}, otherBuild: {"x": {20, 40, 20}}}
+	got := strings.Join(r.row(subjects, metric{name: "x", goal: 0.7}), "|")
+	if want := "x|16|20|ratio 0.75 (0.50 to 0.80)|"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestTablesNeedNotHaveAllSubjects(t *testing.T) {
 	for _, s := range allSubjects("other") {
 		r := make(results)
