@@ -49,17 +49,16 @@ func BenchmarkFleet(b *testing.B) {
 	const rounds = 21
 	addHost()
 	for range rounds {
-		times["alone"] = append(times["alone"], f.timeKill(b).lastByte)
+		lastByte, _ := f.timeKill(b)
+		times["alone"] = append(times["alone"], lastByte)
 	}
 	for range *agents - 1 {
 		addHost()
 	}
 	f.signIn(b, f.Nodes[0], nil)
 	for range rounds {
-		took := f.timeKill(b)
-		times["last-gate"] = append(times["last-gate"], took.gate)
-		times["last-byte"] = append(times["last-byte"], took.lastByte)
-		times["report"] = append(times["report"], took.report)
+		lastByte, report := f.timeKill(b)
+		times["last-byte"], times["report"] = append(times["last-byte"], lastByte), append(times["report"], report)
 		for command, want := range map[string]string{"status": "s0.", "version": "curfew"} {
 			began := time.Now()
 			f.says(b, want, command)
@@ -73,15 +72,8 @@ func BenchmarkFleet(b *testing.B) {
 	}
 }
 
-// killTimes count from the request, and are those of the slowest host.
-type killTimes struct {
-	gate     time.Duration // by the agents' own records; no payload passes afterwards
-	lastByte time.Duration // by the clients' kernel; it belongs to the goodbye
-	report   time.Duration
-}
-
-// timeKill kills a new session that has a stream on each host.
-func (f *fleet) timeKill(b *testing.B) (took killTimes) {
+// timeKill kills a new session that has a stream on each host. The last byte of a stream belongs to its goodbye.
+func (f *fleet) timeKill(b *testing.B) (lastByte, report time.Duration) {
 	subject := rand.Text()
 	_, creds := f.Nodes[0].CreateSession(b, subject, time.Hour)
 	var sockets []net.Conn
@@ -99,19 +91,15 @@ func (f *fleet) timeKill(b *testing.B) (took killTimes) {
 	time.Sleep(*age)
 	began := time.Now()
 	result, err := f.Nodes[0].Control.Kill(b.Context(), api.KillRequest{Subject: subject})
-	took.report = time.Since(began)
+	report = time.Since(began)
 	if err != nil || slices.ContainsFunc(result.Nodes, func(n api.KilledNode) bool { return !n.Verified }) {
 		b.Fatalf("kill: %+v, %v", result.Nodes, err)
 	}
 	reading.Wait()
 	// The time of a read would not do: while the agents store the kill, this process waits long for a core.
-	for i, n := range f.Nodes {
-		silence := tcpstate.Of(sockets[i]).SinceData
-		took.lastByte = max(took.lastByte, time.Since(began)-silence)
-		status, err := n.Control.Status(b.Context())
-		must(b, err)
-		end := status.Kills[len(status.Kills)-1]
-		took.gate = max(took.gate, end.Time.Sub(began)-end.Took.Duration())
+	for _, tcp := range sockets {
+		silence := tcpstate.Of(tcp).SinceData
+		lastByte = max(lastByte, time.Since(began)-silence)
 	}
-	return took
+	return lastByte, report
 }
