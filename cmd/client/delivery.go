@@ -34,6 +34,9 @@ const backlogBytes = tcpstate.Backlog
 // goodbyeBytes is enough for a last message and the end of a program's own TLS.
 const goodbyeBytes = 256
 
+// closeNotifyBytes is the length of the record that ends a stream in TLS 1.3. It is no data of the program.
+const closeNotifyBytes = 24
+
 var (
 	errDelivered   = errors.New("nothing is left to deliver")
 	errUnconfirmed = errors.New("the service has neither answered the last bytes nor closed the connection")
@@ -74,6 +77,9 @@ func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn)
 			return ctx.Err()
 		}
 		s, queued := local.snapshot(), unacknowledged(remote)
+		if s.end == io.EOF {
+			queued = max(queued-closeNotifyBytes, 0)
+		}
 		if s.sent-queued != arrived {
 			arrived, moved = s.sent-queued, time.Now()
 		}

@@ -81,7 +81,7 @@ func (f *forwarder) run(ctx context.Context) error {
 			f.refresh(ctx)
 			close(done)
 		case <-ctx.Done():
-			f.current.Store(&Up{Agent: f.agent.Address, Services: map[string]string{}})
+			f.current.Store(&Up{Agent: f.agent.Address, Services: map[string]string{}, Closing: true})
 			for _, port := range f.open {
 				f.working.Go(port.drain)
 			}

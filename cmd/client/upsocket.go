@@ -48,6 +48,8 @@ type Up struct {
 	Services map[string]string `json:"services"` // the local host:port of each service
 	// Private has the services whose ports serve only this user. All users of this computer can use the others.
 	Private []string `json:"private,omitempty"`
+	// Closing means that the ports are closed, and the process ends when it has delivered the last data.
+	Closing bool `json:"closing,omitempty"`
 }
 
 // listenUp opens the socket. The caller must have the lock, so that another socket is one that a killed process has left.

@@ -11,6 +11,7 @@ import (
 	"log"
 	"maps"
 	"os"
+	"os/signal"
 	"slices"
 	"sync"
 	"time"
@@ -140,20 +141,24 @@ func (a *app) stopUp(ctx context.Context, host string) (stopped bool, err error)
 // slowStop is the time after which the user is told why ports take long to close.
 const slowStop = 3 * time.Second
 
-// noteSlowStop prints that note, unless done is called first. The stop begins when begun is closed; now, if it is nil.
+// noteSlowStop prints that note, unless done is called first. The stop begins now if begun is nil. Otherwise it begins
+// when a signal closes begun, and a further Ctrl-C ends the program.
 func (a *app) noteSlowStop(begun <-chan struct{}) (done func()) {
 	ended := make(chan struct{})
 	var noting sync.WaitGroup
 	noting.Go(func() {
+		note := "note: still delivering what programs have sent; this takes up to 10 seconds"
 		if begun != nil {
 			select {
 			case <-begun:
+				signal.Reset(os.Interrupt)
+				note += "; Ctrl-C gives up"
 			case <-ended:
 			}
 		}
 		select {
 		case <-time.After(slowStop):
-			fmt.Fprintln(a.err, "note: still delivering what programs have sent; this takes up to 10 seconds")
+			fmt.Fprintln(a.err, note)
 		case <-ended:
 		}
 	})
@@ -179,13 +184,16 @@ func (a *app) upBackground(ctx context.Context, host string, users upUsers) erro
 	if err != nil {
 		return err
 	}
-	if up, err := runningUp(ctx, agent); err != nil {
-		return err
-	} else if up != nil {
-		return a.showRunningUp(*up, users)
-	}
 	ctx, cancel := context.WithTimeout(ctx, upStartTimeout)
 	defer cancel()
+	switch running, err := runningUp(ctx, agent); {
+	case err != nil:
+		return err
+	case running != nil && running.Closing:
+		_ = agent.StopUp(ctx) // only waits: the command that has stopped it reports a loss
+	case running != nil:
+		return a.showRunningUp(*running, users)
+	}
 	up, err := agent.StartUp(ctx, users.arguments(agent.Address)...)
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -49,4 +50,57 @@ func TestDownDeliversOrFails(t *testing.T) {
 		!strings.Contains(r.Stderr, "syslog may not have received") {
 		t.Errorf("down without a network: %+v", r)
 	}
+}
+
+// The end of the tunnel's own stream is no data of the program.
+func TestDownWithoutANetworkReportsNoAnsweredRequest(t *testing.T) {
+	t.Parallel()
+	l, line := laptopWithEcho(t)
+	c := l.open(l.up()["echo"])
+	must(t, echo(c))
+	defer line.Pause()()
+	must(t, c.Close())
+	l.expect(l.curfew("down"), 0, "the ports are closed")
+}
+
+func laptopWithEcho(t *testing.T) (*laptop, *netfault.Line) {
+	upstream, line := listen(t), netfault.NewLine(t, 0)
+	peers.Serve(t, upstream, func(c net.Conn) { _, _ = io.Copy(c, c) })
+	return newLaptop(t, newSite(t, service("echo", upstream.Addr().String()), ""), line), line
+}
+
+// slowlyClosingUp returns a curfew up that has got Ctrl-C, and cannot deliver a program's data until resume is called.
+func slowlyClosingUp(t *testing.T) (l *laptop, up *peers.Process, interrupt, resume func()) {
+	l, line := laptopWithEcho(t)
+	cmd := l.curfew("up", "--foreground")
+	up = l.start(cmd)
+	kit.Eventually(t, "the port is open", func() bool { return portInLog.MatchString(up.Output()) })
+	c := l.open(portInLog.FindStringSubmatch(up.Output())[2])
+	must(t, echo(c))
+	resume = line.Pause()
+	_, err := io.WriteString(c, "hello")
+	must(t, errors.Join(err, c.Close()))
+	interrupt = func() { must(t, cmd.Process.Signal(os.Interrupt)) }
+	interrupt()
+	l.awaitOutput(up, "Ctrl-C gives up", kit.Patience)
+	return l, up, interrupt, resume
+}
+
+func TestSecondInterruptGivesUp(t *testing.T) {
+	t.Parallel()
+	_, up, interrupt, resume := slowlyClosingUp(t)
+	defer resume()
+	interrupt()
+	<-up.Exited()
+	if strings.Contains(up.Output(), "took too long") {
+		t.Errorf("it has waited for its limit: %s", up.Output())
+	}
+}
+
+func TestUpWaitsForOneThatCloses(t *testing.T) {
+	t.Parallel()
+	l, _, _, resume := slowlyClosingUp(t)
+	t.Cleanup(func() { l.run(l.curfew("down")) })
+	resume()
+	l.expect(l.curfew("up"), 0, "echo")
 }
