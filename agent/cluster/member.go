@@ -106,7 +106,12 @@ func (n *Node) membersChanged() {
 			n.witness.forget(m.Name)
 		}
 		n.cfg.Log.Info("member", "name", n.nameOf(m.Name), "id", m.Name, "addr", m.Addr, "state", m.State)
-		n.cfg.Event(api.Event{Type: api.EventNode, Detail: fmt.Sprintf("node %s at %s is %s", n.nameOf(m.Name), m.Addr, m.State)})
+		state := "is " + string(m.State)
+		if m.State == gossip.Left {
+			state = "has left"
+		}
+		detail := fmt.Sprintf("node %s at %s %s", n.nameOf(m.Name), m.Addr, state)
+		n.cfg.Event(api.Event{Type: api.EventNode, Detail: detail})
 	}
 	n.engine.MembersChanged()
 	n.offersChanged()

@@ -3,13 +3,13 @@
 import { get } from "./api.js";
 import { byID, count, element, fill, plural } from "./dom.js";
 
-// loadNodes shows the nodes, and returns the present members. It returns none if this node is in no cluster.
+// loadNodes shows the nodes, and returns the members, also stopped ones. It returns none if this node is in no cluster.
 export async function loadNodes() {
   const cluster = await get("cluster").catch((error) => {
     if (error.status !== 503) throw error;
     return { nodes: [] };
   });
-  const members = cluster.nodes.filter((n) => n.state !== "left" && n.state !== "removed");
+  const members = cluster.nodes.filter((n) => n.state !== "removed");
   const alone = element("tr", {}, element("td", { className: "empty", colSpan: 6 }, "This node is in no cluster."));
   fill("nodes", cluster.nodes.length ? cluster.nodes.map(row) : [alone]);
   byID("cluster").hidden = members.length < 2;
@@ -22,7 +22,7 @@ export async function loadNodes() {
 }
 
 const healthy = (n) => n.state === "alive" && n.ready;
-const stateOf = (n) => (n.state === "alive" ? (n.ready ? "enforcing" : "not ready") : { suspect: "no answer", dead: "no answer" }[n.state] || n.state);
+const stateOf = (n) => (n.state === "alive" ? (n.ready ? "enforcing" : "not ready") : { suspect: "no answer", dead: "no answer", left: "stopped" }[n.state] || n.state);
 
 function row(n) {
   const gone = n.state === "left" || n.state === "removed";
