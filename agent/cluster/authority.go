@@ -206,15 +206,30 @@ func (n *Node) find(text string) (string, error) {
 	case len(ids) == 0:
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %s", text), Hint: "list them with: curfew nodes"}
 	case len(ids) > 1:
-		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("%d nodes are called %s", len(ids), text), Hint: "give the ID: " + strings.Join(ids, " or ")}
+		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("%d nodes are called %s", len(ids), text),
+			Hint: "give the ID: " + n.describeIDs(ids)}
 	case ids[0] == n.self():
 		return "", &api.Error{Code: api.CodeBadRequest, Message: "this is the node itself", Hint: "run this on another authority; to leave for a while, stop the agent"}
 	}
 	return ids[0], nil
 }
 
+// describeIDs tells namesakes apart. A host that was set up again has the same address as before.
+func (n *Node) describeIDs(ids []string) string {
+	running := append(n.Reachable(), n.self())
+	list := make([]string, len(ids))
+	for i, id := range ids {
+		state := "does not answer"
+		if slices.Contains(running, id) {
+			state = "runs"
+		}
+		list[i] = id + " (" + state + ")"
+	}
+	return strings.Join(list, " or ")
+}
+
 func isCalled(id, name, text string) bool {
-	return name == text || len(text) >= shortID && strings.HasPrefix(id, text)
+	return strings.EqualFold(name, text) || len(text) >= shortID && strings.HasPrefix(id, text)
 }
 
 // findElsewhere is find for members that only other nodes know. A kill names those, too.

@@ -167,12 +167,22 @@ func compared(n api.NodeInfo) string {
 	return text.Ago(n.Compared)
 }
 
+// uniqueName returns the name of a node, or its short ID if another member has that name.
+func uniqueName(n api.NodeInfo, all []api.NodeInfo) string {
+	for _, other := range all {
+		if other.ID != n.ID && other.State != api.NodeRemoved && strings.EqualFold(other.Name, n.Name) {
+			return n.ID[:min(shortID, len(n.ID))]
+		}
+	}
+	return n.Name
+}
+
 // clusterVerdict returns an error if a node does not answer, or this node is not ready.
 func clusterVerdict(info api.ClusterInfo) error {
 	var absent []string
 	for _, n := range info.Nodes {
 		if n.State == api.NodeDead || n.State == api.NodeSuspect {
-			absent = append(absent, n.Name)
+			absent = append(absent, uniqueName(n, info.Nodes))
 		}
 	}
 	switch {

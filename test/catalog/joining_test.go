@@ -221,4 +221,8 @@ func TestNameOfARunningMemberIsRefused(t *testing.T) {
 	for _, command := range []string{"nodes", "status"} {
 		shows(t, a.Agent, "several hosts are called "+b.Name, command)
 	}
+	r := a.Curfew(t, "cluster", "remove", strings.ToUpper(b.Name))
+	if !strings.Contains(r.Stderr, "2 nodes are called") || !strings.Contains(r.Stderr, " (runs)") {
+		t.Errorf("cluster remove does not tell the namesakes apart: %+v", r)
+	}
 }
