@@ -83,6 +83,8 @@ func TestLongSSHNameReachesItsOwnAgent(t *testing.T) {
 			"bastion.db2.eu.example.com":   "eu.example.com",
 			"bastion.db1.example.com":      "prod.example.com",
 			"bastion.new.example.com":      "prod.example.com",
+			"bastion.new.prod.example.com": "prod.example.com",
+			"bastion.new.eu.example.com":   "eu.example.com",
 		} {
 			cmd := exec.Command(ssh, "-F", file, host)
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // at a terminal, curfew would open the sign-in

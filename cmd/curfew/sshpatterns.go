@@ -57,10 +57,14 @@ func (a *app) printSSHPatterns(agent *client.Agent, names []string) error {
 		host = `"%h"`
 	}
 	connect := strings.TrimSuffix(proxyCommand(agent, "HOST"), "HOST") + host
+	var own []string
 	for _, pattern := range patterns {
-		if owners[pattern] != agent.Address {
-			pattern += "." + agent.Address.Label()
+		if owners[pattern] == agent.Address {
+			own = append(own, pattern)
 		}
+		own = append(own, pattern+"."+agent.Address.Label())
+	}
+	for _, pattern := range own {
 		_, err = fmt.Fprintf(a.out, "Host %s !%s \"!*'*\"\n    ProxyCommand %s\n",
 			pattern, strings.Replace(pattern, "*", "*.*", 1), text.Clean(connect))
 	}
