@@ -31,7 +31,8 @@ func explainRefusal(service, refusal string, cause error) error {
 	case api.RefusalSessionFull:
 		e.Code, e.Message, e.Hint = api.CodeTooMany, "your session has too many connections", "close some of them"
 	default: // an older agent, or another node of the cluster
-		e.Message = "the agent cannot serve " + service + " now: the upstream may be down, or a limit may be reached"
+		e.Message = "the agent cannot serve " + service + " now: the upstream may be down, a limit may be reached, " +
+			"or the node may be cut off from its cluster"
 		e.Hint = "try again later; the agent's log has the reason"
 	}
 	return e

@@ -129,7 +129,8 @@ func (s *setup) check(file string, hooks config.Hooks) error {
 		for _, p := range problems {
 			p.File = s.path
 		}
-		return hint(fmt.Errorf("the configuration would not work:\n%w", problems), "nothing was written; correct this, and run `curfew setup` again")
+		return hint(fmt.Errorf("the configuration would not work:\n%w", problems),
+			"nothing was written; correct this, and repeat the command")
 	}
 	return err
 }
