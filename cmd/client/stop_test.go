@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"runtime"
 	"testing"
 	"time"
 
@@ -135,4 +136,20 @@ func TestStopEndsHeldConnectionsAtOnce(t *testing.T) {
 			return err != nil
 		})
 	})
+}
+
+func TestDownNoticesThatUpHasDiedDuringTheDelivery(t *testing.T) {
+	home := t.TempDir()
+	l, err := listenUp(home)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	go answerUp(l, nil, func() error {
+		runtime.Goexit() // closes the connection, as the end of the process does
+		return nil
+	})
+	if err := StopUp(t.Context(), home); !errors.Is(err, ErrUndelivered) {
+		t.Errorf("a loss looks like a normal end: %v", err)
+	}
 }

@@ -4,6 +4,7 @@ package client
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,7 +24,7 @@ const upSocket = "up.sock"
 // Requests on upSocket, each a line.
 const (
 	upDescribe = "describe" // the answer is an Up in JSON
-	upStop     = "stop"     // the connection is closed when all has ended; only a loss has an answer
+	upStop     = "stop"     // one answer at once, and one when all has ended; earlier releases only close
 )
 
 // upVersion is the version of the requests and answers. An answer without one has version 1. Later versions must name
@@ -81,16 +82,24 @@ func answerUp(l net.Listener, describe func() Up, stop func() error) {
 			case upDescribe + "\n":
 				_ = json.NewEncoder(conn).Encode(upAnswer{Up: new(describe()), Version: upVersion}) // the other process may be gone
 			case upStop + "\n":
-				if lost := stop(); lost != nil {
-					_ = conn.SetDeadline(time.Now().Add(upTimeout))
-					_ = json.NewEncoder(conn).Encode(upAnswer{Version: upVersion, Undelivered: lost.Error()})
-				}
+				answerStop(conn, stop)
 			default:
 				_ = json.NewEncoder(conn).Encode(upAnswer{Version: upVersion,
 					Error: "the running `curfew up` does not know this request of a newer Curfew: run curfew down, then curfew up"})
 			}
 		})
 	}
+}
+
+// answerStop answers upStop. The other process may be gone, so errors do not matter.
+func answerStop(conn net.Conn, stop func() error) {
+	answers, answer := json.NewEncoder(conn), upAnswer{Version: upVersion}
+	_ = answers.Encode(answer)
+	if lost := stop(); lost != nil {
+		answer.Undelivered = lost.Error()
+	}
+	_ = conn.SetDeadline(time.Now().Add(upTimeout))
+	_ = answers.Encode(answer)
 }
 
 // askUp sends a request to a running `curfew up`, and returns the answer. The error is fs.ErrNotExist if none runs.
@@ -114,11 +123,18 @@ func askUp(ctx context.Context, home, request string) ([]byte, error) {
 // stopUpIn ends the `curfew up` with its socket in a directory.
 func stopUpIn(ctx context.Context, dir string) error {
 	answer, err := askUp(ctx, dir, upStop)
-	var decoded upAnswer
-	if json.Unmarshal(answer, &decoded) == nil && decoded.Undelivered != "" {
-		return undeliveredError(decoded.Undelivered)
+	if err != nil || len(answer) == 0 {
+		return err
 	}
-	return err
+	_, second, _ := bytes.Cut(answer, []byte("\n"))
+	var last upAnswer
+	if json.Unmarshal(second, &last) != nil {
+		return fmt.Errorf("services %w: curfew up was ended during the delivery", ErrUndelivered)
+	}
+	if last.Undelivered != "" {
+		return undeliveredError(last.Undelivered)
+	}
+	return nil
 }
 
 // undeliveredError is the ErrUndelivered of another process.

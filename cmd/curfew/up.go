@@ -190,7 +190,11 @@ func (a *app) upBackground(ctx context.Context, host string, users upUsers) erro
 	case err != nil:
 		return err
 	case running != nil && running.Closing:
-		_ = agent.StopUp(ctx) // only waits: the command that has stopped it reports a loss
+		if err := agent.StopUp(ctx); ctx.Err() != nil { // it only waits
+			return ctx.Err()
+		} else if errors.Is(err, client.ErrUndelivered) {
+			a.warnf("%v", err)
+		}
 	case running != nil:
 		return a.showRunningUp(*running, users)
 	}

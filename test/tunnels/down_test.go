@@ -101,6 +101,7 @@ func TestUpWaitsForOneThatCloses(t *testing.T) {
 	t.Parallel()
 	l, _, _, resume := slowlyClosingUp(t)
 	t.Cleanup(func() { l.run(l.curfew("down")) })
-	resume()
-	l.expect(l.curfew("up"), 0, "echo")
+	next := l.start(l.curfew("up"))
+	resume() // the data arrives with a later retransmission
+	l.awaitOutput(next, "echo", kit.Patience)
 }
