@@ -71,7 +71,7 @@ func (m *model) nodeTable() *table {
 			style, state = plain, "enforcing"
 		case n.State == api.NodeAlive:
 			style, state = warning, "not ready"
-		case !isMember(n):
+		case n.State == api.NodeLeft || n.State == api.NodeRemoved:
 			style = quiet
 		}
 		t.add(style, n.Name, state, n.Role, fmt.Sprint(n.Sessions), fmt.Sprint(n.Connections), n.Address, n.Version)
@@ -80,8 +80,6 @@ func (m *model) nodeTable() *table {
 }
 
 func enforces(n api.NodeInfo) bool { return n.State == api.NodeAlive && n.Ready }
-
-func isMember(n api.NodeInfo) bool { return n.State != api.NodeLeft && n.State != api.NodeRemoved }
 
 // eventTable has the newest event first.
 func (m *model) eventTable() *table {

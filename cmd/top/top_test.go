@@ -184,7 +184,7 @@ func TestPages(t *testing.T) {
 		s.press("esc")
 		s.check(t, "rates of sessions on a narrow screen", "RATE", "14m       3.0MiB/s")
 		s.press("3")
-		s.check(t, "nodes", "1 of 2 nodes enforcing", "gw-2", "dead")
+		s.check(t, "nodes", "1 of 3 nodes enforcing", "gw-2", "dead")
 		for _, name := range []string{"erin", "frank"} {
 			s.Update(api.Event{Type: api.EventSessionEnded, Subject: name, Reason: session.ReasonKilled, By: "carol"})
 		}

@@ -11,6 +11,7 @@ import (
 	tea "charm.land/bubbletea/v2"
 	"charm.land/lipgloss/v2"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -59,13 +60,15 @@ func (m *model) fit(lines []string) string {
 
 // state says whether the agent and its cluster enforce.
 func (m *model) state() string {
-	members, enforcing := 0, 0
+	members, enforcing, passed := 0, 0, 0
 	for _, n := range m.cluster.Nodes {
-		if isMember(n) {
+		if n.State != api.NodeRemoved {
 			members++
 		}
 		if enforces(n) {
 			enforcing++
+		} else if n.State == api.NodeLeft && n.Passed {
+			passed++
 		}
 	}
 	nodes := fmt.Sprintf("%d of %d nodes enforcing", enforcing, members)
@@ -74,7 +77,7 @@ func (m *model) state() string {
 		return bad.Render("no answer: " + text.Clean(m.err.Error()))
 	case m.status.Enforcement != "kernel":
 		return warning.Render("enforcing in user space only")
-	case enforcing < members:
+	case enforcing+passed < members:
 		return warning.Render(nodes)
 	case members > 1:
 		return good.Render(nodes)

@@ -52,8 +52,9 @@ function showProblems(problems) {
 // showEnforcing adds to the figures how many nodes of the cluster enforce.
 export function showEnforcing(nodes) {
   const enforcing = nodes.filter((n) => n.state === "alive" && n.ready).length;
+  const passed = nodes.filter((n) => n.state === "left" && n.passed).length; // stopped, and kills need not wait for them
   const clocks = Math.max(...nodes.map((n) => n.clock_error_seconds || 0));
   byID("figure-health").textContent = `${enforcing} of ${plural(nodes.length, "node")}`;
-  byID("figure-health").className = enforcing === nodes.length ? "good" : "warn";
+  byID("figure-health").className = enforcing + passed === nodes.length ? "good" : "warn";
   byID("detail-health").textContent = clocks ? `clocks agree within ${(clocks * 1000).toFixed(1)} ms` : "enforcing";
 }
