@@ -216,11 +216,11 @@ func (n *Node) find(text string) (string, error) {
 
 // describeIDs tells namesakes apart. A host that was set up again has the same address as before.
 func (n *Node) describeIDs(ids []string) string {
-	running := append(n.Reachable(), n.self())
+	answered := n.statuses()
 	list := make([]string, len(ids))
 	for i, id := range ids {
 		state := "does not answer"
-		if slices.Contains(running, id) {
+		if _, ok := answered[id]; ok {
 			state = "runs"
 		}
 		list[i] = id + " (" + state + ")"

@@ -15,10 +15,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
@@ -216,13 +218,18 @@ func TestNameOfARunningMemberIsRefused(t *testing.T) {
 	}
 
 	b.Kill(t) // the authority still lists it as alive
-	harness.Start(t, harness.Config{Name: b.Name, Services: echo(t), Extra: clusterYAML(t),
+	again := harness.Start(t, harness.Config{Name: b.Name, Services: echo(t), Extra: clusterYAML(t),
 		Args: []string{"--join", secret}})
 	for _, command := range []string{"nodes", "status"} {
 		shows(t, a.Agent, "several hosts are called "+b.Name, command)
 	}
 	r := a.Curfew(t, "cluster", "remove", strings.ToUpper(b.Name))
-	if !strings.Contains(r.Stderr, "2 nodes are called") || !strings.Contains(r.Stderr, " (runs)") {
+	info, err := again.Control.Nodes(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	self := info.Nodes[slices.IndexFunc(info.Nodes, func(n api.NodeInfo) bool { return n.Self })]
+	if !strings.Contains(r.Stderr, self.ID+" (runs)") || !strings.Contains(r.Stderr, " (does not answer)") {
 		t.Errorf("cluster remove does not tell the namesakes apart: %+v", r)
 	}
 }
