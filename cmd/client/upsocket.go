@@ -129,7 +129,7 @@ func stopUpIn(ctx context.Context, dir string) error {
 	_, second, _ := bytes.Cut(answer, []byte("\n"))
 	var last upAnswer
 	if json.Unmarshal(second, &last) != nil {
-		return fmt.Errorf("services %w: curfew up was ended during the delivery", ErrUndelivered)
+		return fmt.Errorf("services %w: the process of their ports was ended during the delivery", ErrUndelivered)
 	}
 	if last.Undelivered != "" {
 		return undeliveredError(last.Undelivered)

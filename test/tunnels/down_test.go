@@ -101,7 +101,12 @@ func TestUpWaitsForOneThatCloses(t *testing.T) {
 	t.Parallel()
 	l, _, _, resume := slowlyClosingUp(t)
 	t.Cleanup(func() { l.run(l.curfew("down")) })
-	next := l.start(l.curfew("up"))
+	cmd := l.curfew("up")
+	next := l.start(cmd)
 	resume() // the data arrives with a later retransmission
-	l.awaitOutput(next, "echo", kit.Patience)
+	l.awaitOutput(next, "ADDRESS", kit.Patience)
+	<-next.Exited()
+	if !cmd.ProcessState.Success() {
+		t.Errorf("curfew up has failed: %s", next.Output())
+	}
 }
