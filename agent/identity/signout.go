@@ -25,11 +25,11 @@ func (h *Handler) signOut(w http.ResponseWriter, r *http.Request, v *cookieSessi
 			"that needs a session, and the button on the gateway's front page", again)
 	case v == nil:
 		page.WriteLinks(w, http.StatusOK, "Not signed in", "this browser has no session", again)
-	case !isDeliberate(r):
+	case v.live() && !isDeliberate(r):
 		page.WriteLinks(w, http.StatusOK, "Do you want to sign out?", "that ends all applications in this browser",
 			[]page.Link{{Text: "Sign out", URL: pathSignOut}})
 	default:
-		message, err := h.endSessions(r.Context(), v, everywhere)
+		message, err := h.endSessions(r, v, everywhere)
 		if err != nil {
 			h.writeErrorPage(w, r, err)
 			return
@@ -50,9 +50,9 @@ func isDeliberate(r *http.Request) bool {
 }
 
 // endSessions ends the session of a browser, or all of the user. It returns a sentence that says what was done.
-func (h *Handler) endSessions(ctx context.Context, v *cookieSession, everywhere bool) (string, error) {
+func (h *Handler) endSessions(r *http.Request, v *cookieSession, everywhere bool) (string, error) {
 	confirmed := h.confirming()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*jose.Timeout) // the connection ends with the session
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 3*jose.Timeout) // the end cuts the request
 	defer cancel()
 	end := session.End{Reason: session.ReasonLogout, At: h.logins.now()}
 	message := "your session in this browser has ended, in all applications"
@@ -62,6 +62,9 @@ func (h *Handler) endSessions(ctx context.Context, v *cookieSession, everywhere 
 	switch {
 	case v.Ended != nil: // also after a sign-out at an application: that cuts its connection, and the browser asks again
 		message = "your session has ended: " + v.Ended.Explain()
+		if !isDeliberate(r) { // such as the redirect from that application
+			break
+		}
 		// A node that is cut off may have extended it. Its key may belong to a later session by now.
 		if err := h.cfg.Sessions.End(ctx, v.ID, end); err != nil {
 			return "", err
