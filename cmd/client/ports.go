@@ -17,11 +17,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// Local ports of services are between these: below the ports that systems give to outgoing connections.
-const (
-	firstPort = 20000
-	portCount = 10000
-)
+// Services get one of portCount local ports from firstPort on. Systems give higher ones to outgoing connections.
+const portCount = 10000
+
+var firstPort = 20000 // a variable for tests
 
 // portsFile has the port of each service that ever had one, also of other agents.
 const portsFile = "ports.json"

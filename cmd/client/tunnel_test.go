@@ -303,6 +303,8 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(7)
 	}
+	// A service's name gives its port. The tests of cmd/curfew run at the same time, and also have a service db.
+	firstPort -= portCount
 	os.Exit(m.Run())
 }
 

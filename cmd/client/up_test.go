@@ -190,7 +190,8 @@ func TestPortsFollowTheServices(t *testing.T) {
 		t.Fatal(err)
 	}
 	log := &lines{}
-	f := &forwarder{agent: agent, ports: ports, log: func(s string) { fmt.Fprintln(log, s) }}
+	say := func(s string) { fmt.Fprintln(log, s) }
+	f := &forwarder{agent: agent, ports: ports, log: say, refuse: say}
 	ctx, cancel := context.WithCancel(t.Context())
 	f.start(ctx)
 	defer f.run(ctx)
