@@ -148,6 +148,9 @@ type Service struct {
 	Refusal string `json:"refusal,omitempty"`
 	// PauseTimeout is how long a connection outlives a pause of the network; zero: 30 minutes.
 	PauseTimeout Seconds `json:"pause_timeout_seconds,omitzero"`
+	// Accounts has the server's accounts that the session may use without a password. It is nil if the service has
+	// none, and a pointer, so that services can be compared. See AccountNames.
+	Accounts *[]string `json:"accounts,omitempty"`
 }
 
 // Values of Service.Refusal.
