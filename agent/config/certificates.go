@@ -40,8 +40,8 @@ func (t TLS) Read() (servercert.Pair, error) {
 	d := newDocument("", "")
 	pair := servercert.Pair{Certificate: d.readFile("certificate", t.Certificate, false),
 		Key: d.readFile("key", t.Key, true)}
-	if len(d.problems) > 0 {
-		return servercert.Pair{}, errors.New(d.problems[0].Message)
+	if err := d.firstProblem(); err != nil {
+		return servercert.Pair{}, err
 	}
 	return pair, nil
 }

@@ -203,6 +203,13 @@ type Service struct {
 	// PauseTimeout is how long a connection outlives a pause of the network.
 	PauseTimeout time.Duration `yaml:"pause_timeout" min:"1s"`
 
+	// Accounts are those of the server as which the agent logs users in. Without any, users log in themselves.
+	Accounts []Account `yaml:"accounts"`
+	// AuthorityFile has the key that signs the certificates of accounts. Only the privileged process reads it.
+	AuthorityFile string `yaml:"authority_file" file:"authority"`
+	// GatewayAddresses are the networks from which sshd sees the nodes. Certificates work only from there.
+	GatewayAddresses []netip.Prefix `yaml:"gateway_addresses"`
+
 	// The fields below are for web applications.
 
 	// PublicPort is the port in the application's URLs, if that is neither the gateway's nor one of Listen; or 0.

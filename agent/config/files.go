@@ -26,9 +26,13 @@ const hasModes = runtime.GOOS != "windows"
 // tooOpen are the permissions that a file with a secret must not have: any for other users, and writing for the group.
 const tooOpen = 0o027
 
-// Files returns the names of all files that c names, sorted.
+// Files returns the names of the files that c names and the proxy process needs, sorted. It leaves out authorities.
 func (c *Config) Files() (list []string) {
-	c.eachFile(func(_, _ string, path reflect.Value) { list = append(list, path.String()) })
+	c.eachFile(func(_, content string, path reflect.Value) {
+		if content != contentAuthority {
+			list = append(list, path.String())
+		}
+	})
 	slices.Sort(list)
 	return list
 }
@@ -63,6 +67,7 @@ func (d *document) checkFiles(c *Config, hooks Hooks) {
 		}
 	})
 	d.checkCertificateFiles(c)
+	d.checkAuthorities(c, hooks)
 	for i, p := range c.Providers {
 		d.checkPair(fmt.Sprintf("providers[%d]", i), p.Certificate, p.Key)
 	}

@@ -251,6 +251,7 @@ func (d *document) checkService(key string, s *Service, c *Config, hooks Hooks) 
 		d.wrong(key+".idle_timeout", "it is shorter than 1s", "write a time such as 15m, or 0s for no limit")
 	}
 	d.checkDatabase(key, s)
+	d.checkAccounts(key, s, hooks)
 	d.checkWebApplication(key, s)
 	d.checkWebSettings(key, s)
 	compile := hooks.Compile

@@ -70,6 +70,9 @@ type Connection struct {
 	Activity Activity
 	// Passive says that opening the connection is not activity. Browsers open connections by themselves.
 	Passive bool
+	// Accounts has the server's account that the connection uses, or for SSH all that it may use. It is empty if the
+	// user logs in with a credential of their own.
+	Accounts []string
 
 	number      uint64 // of the session in the kernel; Table.Attach sets it
 	session     atomic.Pointer[ID]

@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/internal/authority"
+	"github.com/curfew-proxy/curfew/internal/loopback"
+)
+
+// Account is an account at the server of a service. The agent logs its users in.
+type Account struct {
+	Name  string `yaml:"name" required:"true"`
+	Allow string `yaml:"allow" required:"true"` // CEL; the rule of the service must hold, too
+	// PasswordFile has the proof of the account. Without it, the proof is a certificate of the service's authority.
+	PasswordFile string `yaml:"password_file" file:"password"`
+}
+
+// Limits of accounts: OpenSSH's for the principals of a certificate, and PostgreSQL's for a name in bytes.
+const (
+	MaxAccounts    = 256
+	MaxAccountName = 63
+)
+
+// SignerSocket is the socket in Config.Run at which the proxy process asks for certificates.
+const SignerSocket = "sign.sock"
+
+// contentAuthority is the tag of a file that the proxy process must never get.
+const contentAuthority = "authority"
+
+// CertificateAccounts returns the names of the accounts without a password.
+func (s *Service) CertificateAccounts() (names []string) {
+	for _, a := range s.Accounts {
+		if a.PasswordFile == "" {
+			names = append(names, a.Name)
+		}
+	}
+	return names
+}
+
+// ReadAuthority reads AuthorityFile.
+func (s *Service) ReadAuthority() (*authority.Authority, error) {
+	content, err := readSecret(s.AuthorityFile)
+	if err != nil {
+		return nil, err
+	}
+	a, err := authority.Parse(content)
+	if err != nil {
+		return nil, fmt.Errorf("%s is no authority: %w", s.AuthorityFile, err)
+	}
+	return a, nil
+}
+
+// ReadPassword returns the password in a file. It refuses the files that Load refuses.
+func ReadPassword(path string) (string, error) {
+	content, err := readSecret(path)
+	if err != nil {
+		return "", err
+	}
+	d := newDocument("", "")
+	d.checkPassword("password_file", path, content)
+	return PasswordIn(content), d.firstProblem()
+}
+
+// readSecret is document.readFile for a file that may have changed since Load.
+func readSecret(path string) ([]byte, error) {
+	if fi, err := os.Stat(path); err == nil && !fi.Mode().IsRegular() { // opening a pipe would block
+		return nil, errors.New(path + " is not a regular file")
+	}
+	d := newDocument("", "")
+	content := d.readFile("file", path, true)
+	return content, d.firstProblem()
+}
+
+func (d *document) firstProblem() error {
+	if len(d.problems) == 0 {
+		return nil
+	}
+	return errors.New(d.problems[0].Message)
+}
+
+// accountName has only characters that mean nothing in a shell, in a certificate's subject, or within quotes in SQL.
+var accountName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.@-]*$`)
+
+// checkAccounts checks the keys of a service that are about accounts.
+func (d *document) checkAccounts(key string, s *Service, hooks Hooks) {
+	for i, a := range s.Accounts {
+		key := fmt.Sprintf("%s.accounts[%d]", key, i)
+		if a.Name != "" && (!accountName.MatchString(a.Name) || len(a.Name) > MaxAccountName) {
+			d.wrong(key+".name", fmt.Sprintf("%q cannot be the name of an account", a.Name),
+				fmt.Sprintf("use up to %d letters, digits and _ . @ -", MaxAccountName))
+		}
+		if a.Allow != "" {
+			d.checkPolicy(key+".allow", hooks.Compile(a.Allow))
+		}
+		if a.PasswordFile != "" && s.Protocol == ProtocolSSH {
+			d.wrongKey(key+".password_file", "SSH is encrypted end to end, so the agent cannot give a password",
+				"delete the key: the account then gets a certificate")
+		}
+	}
+	d.checkUnique(key+".accounts", "account", len(s.Accounts), func(i int) string { return s.Accounts[i].Name })
+	if len(s.Accounts) > 0 {
+		d.checkWayToAccounts(key, s)
+	}
+	d.checkAuthorityKeys(key, s)
+}
+
+// checkWayToAccounts refuses the settings with which the agent cannot log in, or cannot do so safely.
+func (d *document) checkWayToAccounts(key string, s *Service) {
+	database := slices.Contains([]string{ProtocolPostgres, ProtocolMySQL, ProtocolRedis}, s.Protocol)
+	switch {
+	case !database && s.Protocol != ProtocolSSH:
+		d.wrongKey(key+".accounts", "the agent cannot log in with protocol: "+s.Protocol,
+			"set protocol: postgres, mysql, redis or ssh, or delete the key")
+	case len(s.Accounts) > MaxAccounts:
+		d.wrongKey(key+".accounts", fmt.Sprintf("there are more than %d", MaxAccounts), "let people share accounts")
+	case s.Passthrough:
+		d.wrongKey(key+".passthrough", "the agent cannot log in to accounts through a client's own TLS", "delete the line")
+	case len(s.PlainListen) > 0:
+		d.wrongKey(key+".plain_listen", "with accounts, a source address alone would open the server", "delete the key")
+	case !database, s.UpstreamTLS != nil:
+	case len(s.CertificateAccounts()) > 0:
+		d.wrongKey(key+".accounts", "a certificate needs TLS to the server", "add upstream_tls: {ca: FILE}")
+	case !loopback.Is(s.Upstream):
+		d.wrongKey(key+".accounts", "a password needs TLS, unless the server is on loopback", "add upstream_tls: {ca: FILE}")
+	}
+}
+
+// checkAuthorityKeys checks that authority_file and gateway_addresses are there exactly if they are used.
+func (d *document) checkAuthorityKeys(key string, s *Service) {
+	signs := len(s.CertificateAccounts()) > 0
+	switch {
+	case signs && s.AuthorityFile == "":
+		d.wrongKey(key+".accounts", "an account without password_file needs the service's authority_file",
+			"make one with: curfew authority create FILE")
+	case !signs && s.AuthorityFile != "":
+		d.wrongKey(key+".authority_file", "no account uses it", "add accounts without password_file, or delete the line")
+	}
+	switch forSSH := signs && s.Protocol == ProtocolSSH; {
+	case forSSH && len(s.GatewayAddresses) == 0:
+		d.wrongKey(key+".accounts", "SSH needs gateway_addresses, so that a certificate works from no other host",
+			"list the addresses from which sshd sees the nodes; for sshd on this host: gateway_addresses: [127.0.0.1]")
+	case !forSSH && len(s.GatewayAddresses) > 0:
+		d.wrongKey(key+".gateway_addresses", "it is only for accounts with protocol: ssh", "delete the key")
+	}
+	for i, network := range s.GatewayAddresses {
+		if network.Bits() == 0 {
+			d.warnOf(fmt.Sprintf("%s.gateway_addresses[%d]", key, i),
+				fmt.Sprintf("with %s, users can take their certificates around Curfew", network), "list only the nodes")
+		}
+	}
+}
+
+// checkAuthorities checks that each authority serves one service, and stays out of reach of the proxy process.
+func (d *document) checkAuthorities(c *Config, hooks Hooks) {
+	const create = "make one with: curfew authority create FILE"
+	serviceOf := map[string]string{} // by fingerprint
+	for i := range c.Services {
+		s, key := &c.Services[i], fmt.Sprintf("services[%d].authority_file", i)
+		if s.AuthorityFile == "" || d.bad[key] || d.unchecked[key] {
+			continue
+		}
+		a, err := s.ReadAuthority()
+		if err != nil {
+			d.wrong(key, err.Error(), create)
+			continue
+		}
+		if other, shared := serviceOf[a.Fingerprint()]; shared {
+			d.wrong(key, "the service "+other+" has the same authority, so a certificate for one would open both", create)
+		}
+		serviceOf[a.Fingerprint()] = s.Name
+		d.checkOutOfReach(key, s.AuthorityFile, c, hooks)
+	}
+	if len(serviceOf) > 0 && len(filepath.Join(c.Run, SignerSocket)) > maxSocketPath {
+		d.wrong("run", "the path is too long for the socket that accounts need", "choose a shorter one")
+	}
+}
+
+func (d *document) checkOutOfReach(key, path string, c *Config, hooks Hooks) {
+	if within(c.State, path) {
+		d.wrong(key, path+" is in the state directory, which belongs to the proxy's user", "move it to /etc/curfew")
+	}
+	if hooks.LookupUser != nil {
+		if uid, gid, err := hooks.LookupUser(c.User); err == nil && readableBy(path, uid, gid) {
+			d.wrong(key, "the proxy's user can read "+path, "run chown root "+path+" && chmod 0600 "+path)
+		}
+	}
+	secret, _ := os.ReadFile(path) // ReadAuthority has read it
+	c.eachFile(func(other, content string, file reflect.Value) {
+		if content != contentAuthority && hasContent(file.String(), secret) {
+			d.wrong(other, file.String()+" has the key of an authority, which the proxy process must not get",
+				"name another file; the server's own authority belongs in upstream_tls")
+		}
+	})
+}
+
+func hasContent(path string, want []byte) bool {
+	if fi, err := os.Stat(path); err != nil || fi.Size() != int64(len(want)) || !fi.Mode().IsRegular() {
+		return false
+	}
+	content, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(content, want)
+}
