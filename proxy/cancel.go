@@ -150,7 +150,11 @@ func (r *relay) runCancel(cancel wire.Cancel, server wire.Server) (cancelled int
 
 // dialSameServer opens another connection to the address of c's upstream. Its name could lead to another server.
 func (c *conn) dialSameServer(ctx context.Context) (wire.Conn, error) {
-	return c.dialAside(ctx, &c.service.Upstream, c.server.String(), &c.owner)
+	server, err := c.dialAside(ctx, &c.service.Upstream, c.server.String(), &c.owner)
+	if err == nil && len(c.service.Accounts) > 0 {
+		server.Present(c.certificateForCancel)
+	}
+	return server, err
 }
 
 // publish adds the name by which a client cancels statements of c to Proxy.names, until c ends. Call it at most once.

@@ -46,6 +46,8 @@ type conn struct {
 	slot       *quota.Slot[*conn] // nil once the session is found
 	counted    bool               // in service.active
 	decision   string
+	grants     []session.Grant // of a service with accounts; nil after the start-up
+	account    string          // the one that the proxy logs in to, or ""
 	since      session.Instant // before the session and the policy were read that decision depends on
 	record     *session.Connection
 	relay      session.Relay // ends a browser's connection; nil: conn itself
@@ -186,7 +188,12 @@ func (c *conn) authorize() error {
 
 func (c *conn) checkPolicy() (err error) {
 	c.owner = ownerOf(c.session)
-	if c.decision, err = c.proxy.cfg.Policy.Authorize(*c.session, c.service.Name, c.source); err != nil {
+	if len(c.service.Accounts) > 0 {
+		err = c.checkGrants()
+	} else {
+		c.decision, err = c.proxy.cfg.Policy.Authorize(*c.session, c.service.Name, c.source)
+	}
+	if err != nil {
 		return orReason(session.ReasonDenied, err)
 	}
 	return nil
@@ -228,7 +235,7 @@ func (c *conn) register() (func(session.Reason, error), error) {
 	clock := c.proxy.cfg.Clock
 	c.record = session.NewConnection(c.session.ID)
 	c.record.ID, c.record.Service, c.record.Source = c.id, c.service.Name, c.source
-	c.record.Opened, c.record.Since = clock.Wall(), c.since
+	c.record.Opened, c.record.Since, c.record.Accounts = clock.Wall(), c.since, c.accountsInUse()
 	if c.record.Relay = c.relay; c.relay == nil {
 		c.record.Relay, c.record.Activity.LastPayload = c, c.lastPayload
 	} else { // package web says what is activity

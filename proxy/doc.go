@@ -14,6 +14,7 @@
 //	handshake.go, keys.go                 TLS with any client key
 //	protocol.go, postgres.go, mysql.go    connect the packages below internal, which speak the protocols
 //	link.go                               a leg as a stream, for their start-up
+//	account.go, accounttrial.go           the accounts as which the proxy logs users in
 //	conversation.go                       shows them the payload, and reports activity
 //	meter.go                              reports the activity of payload that it cannot read
 //	cancel.go                             stops running statements when a connection ends

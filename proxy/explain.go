@@ -36,6 +36,9 @@ func describe(r Refused) wire.Notice {
 	if errors.As(r.Err, &ended) {
 		return newNotice("your session has ended: "+ended.End.Explain(), signInAgain)
 	}
+	if n, ok := describeAccount(r); ok {
+		return n
+	}
 	switch r.Reason {
 	case session.ReasonNoCertificate:
 		return newNotice("this service asks for TLS with a client certificate", `Sign in with "curfew login".`)

@@ -22,6 +22,9 @@ type link struct {
 	owner    *conn     // whose abort makes I/O fail; nil for a connection of the proxy's own
 	upstream *Upstream // nil for a link to a client
 	alpn     []string  // the protocols that StartTLS offers to the upstream; nil: those of Upstream.TLS
+
+	certificate func() *tls.Certificate // see Present; may be nil
+	presented   bool                    // the upstream has got that certificate
 }
 
 // newUpstreamLink returns a link without TLS, with the deadline of ctx.
@@ -40,7 +43,7 @@ func (l *link) Peek(n int) ([]byte, error) {
 	for len(l.unread) < n {
 		c, err := l.leg.read()
 		if err != nil {
-			return nil, err
+			return nil, l.noteDistrust(err)
 		}
 		for _, s := range c.spans {
 			l.unread = append(l.unread, c.mem[s.off:s.off+s.n]...)
@@ -67,10 +70,41 @@ func (l *link) Read(p []byte) (int, error) {
 }
 
 func (l *link) Write(p []byte) (int, error) {
-	if err := writeBytes(l.leg, p); err != nil {
-		return 0, err
+	err := writeBytes(l.leg, p)
+	if err == nil {
+		return len(p), nil
 	}
-	return len(p), nil
+	if l.presented { // with TLS 1.3, the upstream's alert comes after the handshake
+		if _, why := l.Peek(len(l.unread) + 1); errors.Is(why, wire.ErrDistrust) {
+			err = why
+		}
+	}
+	return 0, err
+}
+
+// Present implements wire.Conn.
+func (l *link) Present(certificate func() *tls.Certificate) { l.certificate = certificate }
+
+// presentCertificate is tls.Config.GetClientCertificate.
+func (l *link) presentCertificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	certificate := l.certificate()
+	l.presented = certificate != nil
+	if l.presented {
+		return certificate, nil
+	}
+	if own := l.upstream.TLS; own != nil && len(own.Certificates) > 0 {
+		return &own.Certificates[0], nil
+	}
+	return &tls.Certificate{}, nil
+}
+
+// noteDistrust marks an alert that the upstream has sent after the certificate of an account.
+func (l *link) noteDistrust(err error) error {
+	op, ok := errors.AsType[*net.OpError](err)
+	if l.presented && (errors.Is(err, errAlert) || ok && op.Op == "remote error") {
+		return fmt.Errorf("%w: %w", wire.ErrDistrust, err)
+	}
+	return err
 }
 
 // SetDeadline does nothing after the owner was aborted.
@@ -92,7 +126,7 @@ func (l *link) StartTLS() (tls.ConnectionState, error) {
 	}
 	state, err := l.dialTLS()
 	if err != nil {
-		err = fmt.Errorf("%w: %w", wire.ErrServerTLS, err)
+		err = fmt.Errorf("%w: %w", wire.ErrServerTLS, l.noteDistrust(err))
 	}
 	return state, err
 }
@@ -110,6 +144,9 @@ func (l *link) dialTLS() (state tls.ConnectionState, err error) {
 	}
 	if l.alpn != nil {
 		config.NextProtos = l.alpn
+	}
+	if l.certificate != nil {
+		config.GetClientCertificate = l.presentCertificate
 	}
 	var s secrets
 	config.KeyLogWriter, config.DynamicRecordSizingDisabled = &s, true

@@ -16,11 +16,19 @@ func mysqlHandlers(s *service) func(*conn) wire.Handler {
 	if s.CancelUser != "" {
 		config.KillAccount = s.killAccount
 	}
-	shared := mysql.NewService(config)
+	if before := s.routes.Load(); before != nil && before.services[s.Name] != nil {
+		config.Before = before.services[s.Name].mysql
+	}
+	s.mysql = mysql.NewService(config)
 	return func(c *conn) wire.Handler {
 		dial := func(ctx context.Context) (wire.Conn, error) { return c.dialAside(ctx, to, to.Address, nil) }
-		return &mysql.Handler{Service: shared, Aliases: mysqlAliases{c}, DialSpare: dial}
+		return &mysql.Handler{Service: s.mysql, Aliases: mysqlAliases{c}, DialSpare: dial, OwnAccount: c.accountForKill}
 	}
+}
+
+// accountForKill is mysql.Handler.OwnAccount.
+func (c *conn) accountForKill(ctx context.Context) (*wire.Account, error) {
+	return c.proxy.credentials(ctx, c.service, c.account, nil)
 }
 
 // killAccount returns the account of the last reload, because a connection can be older than the password.

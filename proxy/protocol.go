@@ -29,6 +29,8 @@ type protocol struct {
 	keepAlives func() wire.Tracker
 	// refusal returns the message that refuses a client, for a protocol without handlers. It may be nil.
 	refusal func(text string) []byte
+	// tryAccount logs in without a client. It is nil if the proxy does not log in to accounts.
+	tryAccount func(*service, wire.Trial) error
 	// browsers means that package web relays the connections.
 	browsers bool
 }
@@ -36,11 +38,13 @@ type protocol struct {
 // protocols maps the name of a protocol in the configuration to what the proxy knows about it.
 // Only the init functions of this package write it.
 var protocols = map[string]*protocol{
-	ProtocolTCP:      {},
-	ProtocolSSH:      {keepAlives: func() wire.Tracker { return &ssh.Tracker{} }, refusal: sshrefusal.Message},
-	ProtocolPostgres: {alpn: []string{postgres.ALPN}, handlers: forAnyService(newPostgres)},
-	ProtocolMySQL:    {handlers: mysqlHandlers},
-	ProtocolRedis:    {handlers: forAnyService(func(*conn) wire.Handler { return redis.Handler{} })},
+	ProtocolTCP: {},
+	ProtocolSSH: {keepAlives: func() wire.Tracker { return &ssh.Tracker{} }, refusal: sshrefusal.Message},
+	ProtocolPostgres: {alpn: []string{postgres.ALPN}, handlers: forAnyService(newPostgres),
+		tryAccount: func(_ *service, t wire.Trial) error { return postgres.Try(t) }},
+	ProtocolMySQL: {handlers: mysqlHandlers, tryAccount: func(s *service, t wire.Trial) error { return s.mysql.Try(t) }},
+	ProtocolRedis: {handlers: forAnyService(func(*conn) wire.Handler { return redis.Handler{} }),
+		tryAccount: func(_ *service, t wire.Trial) error { return redis.Try(t) }},
 }
 
 func forAnyService(newHandler func(*conn) wire.Handler) func(*service) func(*conn) wire.Handler {

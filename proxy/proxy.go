@@ -69,6 +69,7 @@ type Refused struct {
 	Reason   session.Reason
 	Err      error
 	Decision string // see Policy
+	Account  string // that was chosen, or ""
 }
 
 // Relayed describes a relayed connection.
@@ -77,6 +78,7 @@ type Relayed struct {
 	Session    session.Session
 	Plain      bool   // the session was found by the source address of the client, not by its key
 	Decision   string // see Policy
+	UpstreamID uint32 // of the connection in the logs of a MySQL server with accounts, or 0
 }
 
 // Config of a Proxy.
@@ -110,6 +112,9 @@ type Config struct {
 	Gate     Gate
 	Observer Observer
 	Pages    web.Pages // signs browsers in; nil if no service has ProtocolHTTP
+	// Accounts and Signer may be nil if no service has accounts.
+	Accounts AccountPolicy
+	Signer   Signer
 	// Certificate returns the certificate that the proxy shows to clients.
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	// Clock dates connections and their service limits.

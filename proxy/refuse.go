@@ -51,7 +51,7 @@ func (s *startup) fail(err error) {
 
 // refusal describes the refusal or the end of the connection.
 func (c *conn) refusal(why error) Refused {
-	r := Refused{Source: c.source, Session: c.session, Reason: session.ReasonOf(why), Err: why}
+	r := Refused{Source: c.source, Session: c.session, Reason: session.ReasonOf(why), Err: why, Account: c.account}
 	if c.service != nil {
 		r.Service = c.service.Name
 	}

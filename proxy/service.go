@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/curfew-proxy/curfew/proxy/internal/mysql"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
@@ -33,6 +34,8 @@ type Service struct {
 	CancelUser, CancelPassword string // the account with which statements on MySQL are cancelled; may be empty
 	Passthrough                bool   // a database client's own TLS goes to the upstream unread; not with Upstream.TLS
 	CountKeepAlives            bool   // keep-alives are activity in people's sessions, too
+
+	Accounts []Account // empty: users log in at the upstream themselves
 }
 
 // Upstream says how to reach a service.
@@ -53,6 +56,9 @@ type service struct {
 	routes     *atomic.Pointer[routes]  // of the proxy
 	newHandler func(*conn) wire.Handler // nil if the protocol has none
 	cancels    chan struct{}            // has an element for each cancel under way
+
+	accountNames []string
+	mysql        *mysql.Service // nil for other protocols
 }
 
 func newService(s Service, active *atomic.Int64, routes *atomic.Pointer[routes]) *service {
@@ -66,6 +72,9 @@ func newService(s Service, active *atomic.Int64, routes *atomic.Pointer[routes])
 	}
 	svc := &service{Service: s, protocol: protocols[cmp.Or(s.Protocol, ProtocolTCP)], active: active, minTLS: tls.VersionTLS13}
 	svc.routes, svc.cancels = routes, make(chan struct{}, maxCancels)
+	for _, a := range s.Accounts {
+		svc.accountNames = append(svc.accountNames, a.Name)
+	}
 	if svc.protocol.handlers != nil {
 		svc.newHandler = svc.protocol.handlers(svc)
 	}

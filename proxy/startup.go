@@ -115,6 +115,8 @@ func (s *startup) startProtocol() (wire.Tracker, error) {
 		Admit:  s.admitWith,
 		Alive:  func() error { _, err := s.find(); return err },
 
+		Accounts: s.service.accountNames, Account: s.chooseAccount,
+
 		ServerTLS: to.TLS != nil, Passthrough: s.service.Passthrough && to.TLS == nil, Timeout: to.Timeout,
 	})
 }
@@ -130,7 +132,12 @@ func (s *startup) admitWith(upstream wire.Conn) (err error) {
 	if s.uncount != nil {
 		s.uncount()
 	}
-	s.proxy.cfg.Observer.Relayed(Relayed{Connection: s.record, Session: *s.session, Plain: s.plain, Decision: s.decision})
+	r := Relayed{Connection: s.record, Session: *s.session, Plain: s.plain, Decision: s.decision}
+	if h, ok := s.handler.(interface{ UpstreamID() uint32 }); ok && s.account != "" {
+		r.UpstreamID = h.UpstreamID()
+	}
+	s.proxy.cfg.Observer.Relayed(r)
+	s.grants = nil
 	return nil
 }
 
@@ -141,11 +148,11 @@ func withReason(err error) error {
 		return err
 	case errors.Is(err, syscall.ECONNABORTED):
 		return session.Refuse(session.ReasonDestroyed, err)
-	case errors.Is(err, wire.ErrServerTLS):
+	case errors.Is(err, wire.ErrServerTLS), errors.Is(err, wire.ErrDistrust):
 		return upstreamRefusal(session.ReasonUpstreamTLS, err)
 	case errors.Is(err, wire.ErrServer):
 		return upstreamRefusal(session.ReasonUpstreamRefused, err)
-	case errors.Is(err, wire.ErrLogin):
+	case errors.Is(err, wire.ErrLogin), errors.As(err, new(*wire.AccountError)):
 		return session.Refuse(session.ReasonUpstreamLogin, err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
 		return session.Refuse(session.ReasonClientClosed, err)

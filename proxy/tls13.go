@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -152,6 +153,8 @@ func splitInner(inner []byte) (typ byte, data []byte) {
 	return inner[i], inner[:i]
 }
 
+var errAlert = errors.New("an alert from the peer")
+
 // control handles a record without payload.
 func (l *tls13Leg) control(typ byte, data []byte) error {
 	if l.useless++; l.useless > maxUseless {
@@ -165,7 +168,7 @@ func (l *tls13Leg) control(typ byte, data []byte) error {
 		case alertUserCanceled:
 			return nil
 		}
-		return fmt.Errorf("tls: alert %d from the peer", data[1])
+		return fmt.Errorf("%w: %w", errAlert, tls.AlertError(data[1]))
 	case typ == typeHandshake && len(data) > 0:
 		l.hand = append(l.hand, data...)
 		return l.messages()

@@ -21,6 +21,7 @@ const (
 	sha256Password = "sha256_password"
 	ed25519        = "client_ed25519"
 	parsec         = "parsec"
+	clearPassword  = "mysql_clear_password"
 
 	// noPlugin is that of no account. So the server asks the client again, with the account's plugin and its own salt.
 	noPlugin = "curfew_ask_again"
@@ -30,7 +31,7 @@ const (
 var proofSizes = map[string]int{nativePassword: 20, cachingSHA2: 32, ed25519: 64, parsec: 96}
 
 // clearTextPlugins send a password or a token as it is.
-var clearTextPlugins = []string{"mysql_clear_password", "dialog", "authentication_openid_connect_client"}
+var clearTextPlugins = []string{clearPassword, "dialog", "authentication_openid_connect_client"}
 
 // keyRequests has the plugins that send the password itself: as it is with TLS, and otherwise encrypted with the
 // server's RSA key. The value is the packet that asks for that key.

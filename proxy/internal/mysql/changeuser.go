@@ -34,6 +34,9 @@ func (t *tracker) beginChange(p []byte) wire.Step {
 		return s
 	}
 	c, err := parseChangeUser(body, t.response.capabilities, t.collation)
+	if t.victim.account != nil {
+		err = deny(wire.FixedAccount)
+	}
 	if err == nil && !t.service.beginChange() {
 		err = deny("too many changes of user are under way or were interrupted. Connect again.")
 	}

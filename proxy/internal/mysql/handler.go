@@ -29,6 +29,8 @@ type Handler struct {
 	Aliases Aliases
 	// DialSpare opens a connection to the server for a client that is not known yet.
 	DialSpare func(context.Context) (wire.Conn, error)
+	// OwnAccount returns the account that the connection has logged in to, with a new proof.
+	OwnAccount func(context.Context) (*wire.Account, error)
 
 	shown     *greeting // what the client was greeted with; nil before that
 	spare     *spare
@@ -100,7 +102,18 @@ func (h *Handler) Start(s *wire.Setup) (_ wire.Tracker, err error) {
 	if err := h.logIn(s, srv, c, withTLS); err != nil {
 		return nil, err
 	}
+	if len(s.Accounts) > 0 {
+		return &accountGuard{tracker: h.tracker}, nil
+	}
 	return h.tracker, nil
+}
+
+// UpstreamID returns the ID of the connection at the server. It is valid from the call of wire.Setup.Admit on.
+func (h *Handler) UpstreamID() uint32 {
+	if h.tracker == nil {
+		return 0
+	}
+	return h.tracker.victim.id
 }
 
 var errPassthrough = errors.New("with passthrough, the server of the connection is not known")
@@ -165,16 +178,12 @@ func (h *Handler) logIn(s *wire.Setup, srv *server, c credentials, withTLS bool)
 	if err := s.Alive(); err != nil {
 		return err
 	}
-	srv.auth.clientTLS, srv.auth.foreignSalt = h.clientTLS, !bytes.Equal(h.shown.salt, srv.greeting.salt)
-	if withTLS && !h.clientTLS {
-		ownKey() // the first call is too slow for the relay
-	}
-	_ = srv.SetDeadline(time.Now().Add(s.Timeout))
 	database := c.takeUnusualDatabase()
-	if err := srv.respond(c, withTLS); err != nil {
-		return err
+	authenticate := h.authenticate
+	if len(s.Accounts) > 0 {
+		authenticate = h.authenticateAs
 	}
-	ok, err := h.authenticate(s, srv)
+	ok, err := authenticate(s, srv, c, withTLS)
 	if err != nil {
 		return err
 	}
@@ -185,8 +194,11 @@ func (h *Handler) logIn(s *wire.Setup, srv *server, c credentials, withTLS bool)
 		}
 	}
 	h.tracker = newTracker(h.Service, h.Aliases, srv, c)
-	if h.Service.cfg.KillAccount != nil {
-		if h.tracker.victim.server, err = srv.identify(c.capabilities); err != nil {
+	if len(s.Accounts) > 0 {
+		h.tracker.victim.account = h.OwnAccount
+	}
+	if h.tracker.canKill() {
+		if h.tracker.victim.server, err = srv.queryValue(identityQuery, c.capabilities); err != nil {
 			return fmt.Errorf("identify the server: %w", err)
 		}
 	}
@@ -201,7 +213,15 @@ func (h *Handler) logIn(s *wire.Setup, srv *server, c credentials, withTLS bool)
 }
 
 // authenticate relays proofs until the server accepts the client. It returns the server's OK without sending it.
-func (h *Handler) authenticate(s *wire.Setup, srv *server) (ok []byte, err error) {
+func (h *Handler) authenticate(s *wire.Setup, srv *server, c credentials, withTLS bool) (ok []byte, err error) {
+	srv.auth.clientTLS, srv.auth.foreignSalt = h.clientTLS, !bytes.Equal(h.shown.salt, srv.greeting.salt)
+	if withTLS && !h.clientTLS {
+		ownKey() // the first call is too slow for the relay
+	}
+	_ = srv.SetDeadline(time.Now().Add(s.Timeout))
+	if err := srv.respond(c, withTLS); err != nil {
+		return nil, err
+	}
 	var proof []byte
 	for {
 		_ = srv.SetDeadline(time.Now().Add(serverTimeout))

@@ -23,6 +23,7 @@ type victim struct {
 	server  string // the result of identityQuery, or ""
 	withTLS bool
 	since   time.Time
+	account func(context.Context) (*wire.Account, error) // Handler.OwnAccount; nil if the user has logged in
 }
 
 const (
@@ -58,10 +59,13 @@ func (t *tracker) Running() (int, wire.Cancel) {
 	return n, t.cancel(n)
 }
 
+// canKill reports whether there is an account for KILL. Each account may end its own connections.
+func (t *tracker) canKill() bool { return t.service.cfg.KillAccount != nil || t.victim.account != nil }
+
 // cancel returns the function that stops the n statements of the connection.
 func (t *tracker) cancel(n int) wire.Cancel {
 	switch {
-	case t.service.cfg.KillAccount == nil:
+	case !t.canKill():
 		return wire.CannotCancel(errNoAccount)
 	case t.victim.server == "":
 		return wire.CannotCancel(errUnknown)
@@ -94,14 +98,21 @@ type killer struct {
 	started time.Time // the server has run since then at least
 }
 
+type killerKey struct{ server, user string }
+
 // kill ends a connection on its own server. On another one, its ID would name somebody else's connection.
 func (s *Service) kill(ctx context.Context, at wire.Server, v victim) error {
-	k := s.useKiller(v.server)
-	defer s.releaseKiller(v.server, k)
+	a, err := s.killAccount(ctx, v)
+	if err != nil {
+		return err
+	}
+	key := killerKey{v.server, a.Name}
+	k := s.useKiller(key)
+	defer s.releaseKiller(key, k)
 	k.turn.Lock()
 	defer k.turn.Unlock()
 	for k.db == nil {
-		if err := k.logIn(ctx, s.killConfig(at, v), v.server); err != nil {
+		if err := s.logInKiller(ctx, k, a, at, v); err != nil {
 			if k.close(); errorNumber(err) != tooManyConnections {
 				return err
 			}
@@ -115,29 +126,37 @@ func (s *Service) kill(ctx context.Context, at wire.Server, v victim) error {
 	if slack := time.Second + time.Since(v.since)/1000; k.started.Sub(v.since) > slack { // whole seconds, and drift
 		return errors.New("the server has restarted, and counts its IDs anew")
 	}
-	_, err := k.conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.id))
+	_, err = k.conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.id))
 	if err != nil && errorNumber(err) == 0 {
 		k.close()
 	}
 	return err
 }
 
-func (s *Service) useKiller(server string) *killer {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.killers[server] == nil {
-		s.killers[server] = &killer{}
+func (s *Service) killAccount(ctx context.Context, v victim) (*wire.Account, error) {
+	if s.cfg.KillAccount == nil {
+		return v.account(ctx)
 	}
-	s.killers[server].users++
-	return s.killers[server]
+	user, password := s.cfg.KillAccount()
+	return &wire.Account{Name: user, Password: password}, nil
 }
 
-func (s *Service) releaseKiller(server string, k *killer) {
+func (s *Service) useKiller(key killerKey) *killer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.killers[key] == nil {
+		s.killers[key] = &killer{}
+	}
+	s.killers[key].users++
+	return s.killers[key]
+}
+
+func (s *Service) releaseKiller(key killerKey, k *killer) {
 	s.mu.Lock()
 	k.users--
 	last := k.users == 0
 	if last {
-		delete(s.killers, server)
+		delete(s.killers, key)
 	}
 	s.mu.Unlock()
 	if last {
@@ -145,11 +164,33 @@ func (s *Service) releaseKiller(server string, k *killer) {
 	}
 }
 
-func (s *Service) killConfig(at wire.Server, v victim) *driver.Config {
+// logInKiller is k.logIn as an account. The driver hides alerts, so each broken login counts as a refused certificate.
+func (s *Service) logInKiller(ctx context.Context, k *killer, a *wire.Account, at wire.Server, v victim) (err error) {
+	c := s.killConfig(a, at, v)
+	if a.Certificate == nil {
+		return k.logIn(ctx, c, v.server)
+	}
+	done, err := s.trust.begin()
+	if err != nil {
+		return err
+	}
+	presented := false
+	c.TLS = c.TLS.Clone()
+	c.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		presented = true
+		return a.Certificate, nil
+	}
+	err = k.logIn(ctx, c, v.server)
+	done(k.conn != nil, presented && k.conn == nil && errorNumber(err) == 0 && ctx.Err() == nil)
+	return err
+}
+
+func (s *Service) killConfig(a *wire.Account, at wire.Server, v victim) *driver.Config {
 	c := driver.NewConfig()
-	c.User, c.Passwd = s.cfg.KillAccount()
+	c.User, c.Passwd = a.Name, a.Password
 	c.TLS, c.Logger = s.cfg.TLS, &driver.NopLogger{}
-	if c.TLS == nil && v.withTLS { // the server may insist on TLS; only upstream_tls says how to check it
+	c.AllowCleartextPasswords = c.TLS != nil // the tokens of clouds need that
+	if c.TLS == nil && v.withTLS {           // the server may insist on TLS; only upstream_tls says how to check it
 		c.TLS = &tls.Config{InsecureSkipVerify: true}
 	}
 	c.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {

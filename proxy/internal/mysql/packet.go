@@ -7,6 +7,7 @@
 //	service.go                what the connections of a service share; greetings for strangers
 //	handler.go, server.go     the login: the client's side, and the server's
 //	auth.go, changeuser.go    the exchange of proofs, for a login and for COM_CHANGE_USER
+//	account.go, trust.go      the proxy's own login to an account; trial.go tries it without a client
 //	tracker.go, response.go   commands, and their responses
 //	kill.go, alias.go         the proxy's cancel, and a client's
 package mysql

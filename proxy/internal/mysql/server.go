@@ -90,6 +90,11 @@ const (
 	abandonTimeout = 5 * time.Second
 )
 
+// ownCredentials are for a login without a client. They lack a user.
+var ownCredentials = credentials{
+	capabilities: clientMySQL | clientProtocol41 | clientSecureConnection, collation: utf8mb4,
+}
+
 // abandon takes a login to its end without the client, and closes the connection.
 //
 // A server counts interrupted and malformed logins by host, and after max_connect_errors it refuses the gateway and so
@@ -98,10 +103,8 @@ func (s *server) abandon(withTLS bool) {
 	defer s.Close()
 	_ = s.SetDeadline(time.Now().Add(abandonTimeout))
 	if s.phase == greeted {
-		nobody := credentials{
-			capabilities: clientMySQL | clientProtocol41 | clientSecureConnection,
-			collation:    utf8mb4, user: abandonedUser, plugin: s.greeting.plugin,
-		}
+		nobody := ownCredentials
+		nobody.user, nobody.plugin = abandonedUser, s.greeting.plugin
 		_ = s.respond(nobody, withTLS && s.greeting.capabilities.has(clientSSL)) // errors show in s.phase, here and below
 	}
 	for steps := 0; s.phase == authenticating && steps < maxAuthSteps; steps++ {
@@ -132,13 +135,14 @@ func (s *server) use(database string) ([]byte, error) {
 const identityQuery = "SELECT CAST(CONCAT_WS(' ', @@hostname, @@port, @@server_id, @@datadir " +
 	"/*!50700 , @@server_uuid */) AS BINARY) LIMIT 1"
 
-// identify runs identityQuery after a login. It returns "" if the server refuses, as it does for an expired password.
-func (s *server) identify(agreed capabilities) (identity string, err error) {
+// queryValue runs a query for one value after a login. It returns "" if the server refuses, as it does for an expired
+// password.
+func (s *server) queryValue(query string, agreed capabilities) (value string, err error) {
 	command := []byte{comQuery}
 	if agreed.has(clientQueryAttributes) {
 		command = append(command, noAttributes...)
 	}
-	if err := new(sequence).write(s, append(command, identityQuery...)); err != nil {
+	if err := new(sequence).write(s, append(command, query...)); err != nil {
 		return "", err
 	}
 	r := response{capabilities: agreed, expects: resultStart}
@@ -151,10 +155,10 @@ func (s *server) identify(agreed capabilities) (identity string, err error) {
 			if len(body) > 0 && body[0] == errPacket {
 				return "", nil
 			}
-			return identity, nil
+			return value, nil
 		}
 		f := fields{rest: body}
-		identity = string(f.bytes(f.length())) // the last packet before the end is the row
+		value = string(f.bytes(f.length())) // the last packet before the end is the row
 	}
 	return "", errors.New("too many packets for one row")
 }

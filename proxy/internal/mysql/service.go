@@ -35,25 +35,36 @@ type Config struct {
 	TLS *tls.Config
 	// NamesUser says that each connection begins with a header that names its user. So no client can use a spare.
 	NamesUser bool
-	// KillAccount returns the present account for KILL. If it is nil, statements cannot be cancelled.
+	// KillAccount returns the present account for KILL. If it is nil, only the statements of connections with an
+	// account can be cancelled.
 	KillAccount func() (user, password string)
+	// Before is the Service that this one replaces after a reload, or nil.
+	Before *Service
 }
 
 // Service has what the connections to one server share. It is safe for concurrent use.
 type Service struct {
-	cfg Config
+	cfg   Config
+	trust *trust
 
 	mu       sync.Mutex
-	last     *greeting          // nil until the server has answered
-	spares   int                // all, also those that are being opened or abandoned
-	unused   []*spare           // those whose clients have gone
-	changing int                // COM_CHANGE_USER exchanges under way
-	broken   int                // those that were interrupted or malformed, since the last login
-	killers  map[string]*killer // by the identity of the server
+	last     *greeting             // nil until the server has answered
+	spares   int                   // all, also those that are being opened or abandoned
+	unused   []*spare              // those whose clients have gone
+	changing int                   // COM_CHANGE_USER exchanges under way
+	broken   int                   // those that were interrupted or malformed, since the last login
+	killers  map[killerKey]*killer // by the identity of the server, and the user
 }
 
 // NewService returns a Service. It opens no connection.
-func NewService(c Config) *Service { return &Service{cfg: c, killers: map[string]*killer{}} }
+func NewService(c Config) *Service {
+	s := &Service{cfg: c, trust: newTrust(), killers: map[killerKey]*killer{}}
+	if c.Before != nil { // the server's count of errors goes on
+		s.trust, s.cfg.Before = c.Before.trust, nil
+		s.trust.tryAgain()
+	}
+	return s
+}
 
 type spare struct {
 	*server

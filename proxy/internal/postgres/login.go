@@ -63,7 +63,7 @@ func (l *login) begin(startup []byte) error {
 	if err := exchange(l.client, &pgproto3.AuthenticationCleartextPassword{}, 'p', &password); err != nil {
 		return err
 	}
-	err = l.authenticate(password.Password)
+	err = l.authenticate(password.Password, true)
 	if unread, _ := l.server.Peek(0); errors.Is(err, errOtherMessage) && unread[0] == 'E' {
 		return nil // the relay carries the server's own error
 	}
@@ -93,16 +93,18 @@ func (l *login) readOffer() (*pgproto3.AuthenticationSASL, error) {
 	return nil, fmt.Errorf("%w: %w", wire.ErrServer, err)
 }
 
-// authenticate makes SCRAM with channel binding, and checks that the server knows the password, too.
-func (l *login) authenticate(password string) error {
+// authenticate makes SCRAM, with channel binding if bind is set, and checks that the server knows the password, too.
+func (l *login) authenticate(password string, bind bool) error {
 	client, err := scram.SHA256.NewClient("", password, "") // the server takes the user from the StartupMessage
 	if err != nil {
 		client, _ = scram.SHA256.NewClientUnprepped("", password, "") // as the server does where SASLprep fails
 	}
 	client = client.WithMinIterations(1)
 	mechanism, talk := scramPlain, client.NewConversation()
-	if binding, err := scram.NewTLSServerEndpointBinding(l.serverTLS); err == nil { // not defined for all certificates
-		mechanism, talk = scramPlus, client.NewConversationWithChannelBinding(binding)
+	if bind {
+		if binding, err := scram.NewTLSServerEndpointBinding(l.serverTLS); err == nil { // not defined for all certificates
+			mechanism, talk = scramPlus, client.NewConversationWithChannelBinding(binding)
+		}
 	}
 	first, err := talk.Step("")
 	if err != nil {

@@ -70,6 +70,9 @@ func (h *Handler) next(client wire.Stream, keepGSS bool) (preamble, error) {
 
 // Start implements wire.Handler.
 func (h *Handler) Start(s *wire.Setup) (wire.Tracker, error) {
+	if len(s.Accounts) > 0 {
+		return h.startAs(s)
+	}
 	server, err := s.Dial()
 	if err != nil {
 		return nil, err

@@ -22,6 +22,9 @@ func (Handler) BeforeTLS(wire.Stream) error { return nil }
 
 // Start implements wire.Handler.
 func (Handler) Start(s *wire.Setup) (wire.Tracker, error) {
+	if len(s.Accounts) > 0 {
+		return startAs(s)
+	}
 	server, err := s.Dial()
 	if err != nil {
 		return nil, err

@@ -19,6 +19,7 @@ const (
 // shares the number of the next one, whose reply shows that both are over.
 type tracker struct {
 	serverTLS bool
+	guard     *guard // nil without an account
 	replies   replies
 	modes
 
@@ -39,6 +40,12 @@ type tracker struct {
 // FromClient implements wire.Tracker.
 func (t *tracker) FromClient(p []byte) (s wire.Step) {
 	for s.Pass < len(p) && !t.opaque {
+		if t.guard != nil && t.arguments == 0 && t.skip == 0 {
+			if step, taken := t.guardCommand(p[s.Pass:]); taken {
+				step.Pass, step.Use = s.Pass, max(step.Use, s.Use)
+				return step
+			}
+		}
 		n := min(len(p)-s.Pass, t.skip)
 		if t.skip -= n; n == 0 {
 			if n = t.element(p[s.Pass:]); n == 0 {
@@ -52,6 +59,9 @@ func (t *tracker) FromClient(p []byte) (s wire.Step) {
 		if t.arguments == 0 && t.skip == 0 {
 			t.complete()
 		}
+	}
+	if t.opaque && t.guard != nil {
+		return wire.Step{Err: errUnreadable}
 	}
 	if t.opaque {
 		s.Pass = len(p)

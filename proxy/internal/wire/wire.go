@@ -27,6 +27,8 @@ type Conn interface {
 	Stream
 	// StartTLS makes a handshake. All further bytes are encrypted.
 	StartTLS() (tls.ConnectionState, error)
+	// Present makes StartTLS call certificate if the server asks for one. For nil, the upstream's own settings apply.
+	Present(certificate func() *tls.Certificate)
 }
 
 // Handler takes one client from its first byte to the relay. One goroutine at a time may use it.
@@ -50,6 +52,11 @@ type Setup struct {
 	Admit func(server Conn) error
 	// Alive returns an error if the session has ended. After Admit, the kernel sees to that.
 	Alive func() error
+
+	// Accounts has the names of all accounts of the service. If it is empty, users log in themselves.
+	Accounts []string
+	// Account chooses the account for the user name that the client has sent. For "", that is the first allowed one.
+	Account func(asked string) (*Account, error)
 
 	ServerTLS   bool          // the server must be reached with TLS
 	Passthrough bool          // a client's own encryption and compression go to the server unread

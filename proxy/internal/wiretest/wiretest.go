@@ -151,6 +151,9 @@ func (c *Conn) StartTLS() (tls.ConnectionState, error) {
 	return tls.ConnectionState{}, nil
 }
 
+// Present implements wire.Conn.
+func (*Conn) Present(func() *tls.Certificate) {}
+
 // SetDeadline implements net.Conn.
 func (*Conn) SetDeadline(time.Time) error { return nil }
 

@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// Account is an account at the server of a service, as which the proxy logs users in.
+type Account struct {
+	Name string
+	// Password returns the present password. If it is nil, the proof is a certificate.
+	Password func() string
+}
+
+// AccountPolicy takes the place of Policy for services with accounts. Grants returns the accounts that a session may
+// use, in their configured order: at least one, or an error as from Policy.Authorize.
+type AccountPolicy interface {
+	Grants(s session.Session, service string, source netip.AddrPort) (_ []session.Grant, decision string, err error)
+}
+
+// Signer returns a short-lived certificate for an account, with its key. The user is nil for a cancel, which can come
+// after the end of the session, and of the account. Implementations are safe for concurrent use.
+type Signer interface {
+	Certificate(ctx context.Context, service, account string, user *session.Session) (*tls.Certificate, error)
+}
+
+// cancelSignTimeout is how long a cancel waits for a certificate. Most servers take one without.
+const cancelSignTimeout = time.Second
+
+// checkGrants is checkPolicy for a service with accounts. An account that was chosen must still be among the grants.
+func (c *conn) checkGrants() (err error) {
+	c.grants, c.decision, err = c.proxy.cfg.Accounts.Grants(*c.session, c.service.Name, c.source)
+	if err != nil || c.account == "" {
+		return err
+	}
+	i := slices.Index(c.granted(), c.account)
+	if i < 0 {
+		return fmt.Errorf("%w: %s", session.ErrAccountLost, c.account)
+	}
+	c.decision = c.grants[i].Decision
+	return nil
+}
+
+func (c *conn) granted() (names []string) {
+	for _, g := range c.grants {
+		names = append(names, g.Account)
+	}
+	return names
+}
+
+// accountsInUse returns the value of session.Connection.Accounts. An SSH client chooses its account unseen.
+func (c *conn) accountsInUse() []string {
+	if c.account != "" {
+		return []string{c.account}
+	}
+	return c.granted()
+}
+
+// chooseAccount implements wire.Setup.Account.
+func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
+	mine := c.granted()
+	i := slices.Index(mine, asked)
+	if asked == "" || len(mine) == 1 && !slices.Contains(c.service.accountNames, asked) {
+		i = 0
+	}
+	if i < 0 {
+		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
+			Message: fmt.Sprintf("you may not use %s as %.64q", c.service.Name, asked),
+			Hint:    "Your accounts: " + strings.Join(mine, ", ") + "."})
+	}
+	c.account, c.decision = mine[i], c.grants[i].Decision
+	if _, err := c.find(); err != nil { // the client may have waited until after a kill
+		return nil, err
+	}
+	ctx, cancel := c.dialing(context.Background(), c.service.Upstream.Timeout)
+	defer cancel()
+	return c.proxy.credentials(ctx, c.service, c.account, c.session)
+}
+
+// credentials returns an account with its proof. The user is as for a Signer.
+func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *session.Session) (*wire.Account, error) {
+	i := slices.Index(s.accountNames, name)
+	if i < 0 { // a reload has come between the service and its policy
+		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
+			Message: "the accounts of " + s.Name + " have just changed", Hint: "Connect again."})
+	}
+	a := &wire.Account{Name: name}
+	if user != nil {
+		a.Holder = session.Holder(user.Identity.Verified().Label(), user.ID)
+	}
+	if password := s.Accounts[i].Password; password != nil {
+		a.Password = password()
+		return a, nil
+	}
+	var err error
+	if a.Certificate, err = p.cfg.Signer.Certificate(ctx, s.Name, name, user); err != nil {
+		return nil, session.Refuse(session.ReasonUpstreamLogin, fmt.Errorf("%w: %w",
+			&wire.AccountError{Message: "the agent has no certificate for " + name, Hint: "Tell the operator."}, err))
+	}
+	return a, nil
+}
+
+// certificateForCancel returns a new certificate for the account of c, because its own has expired. It may be nil.
+func (c *conn) certificateForCancel() *tls.Certificate {
+	name := c.account
+	if name == "" { // a client's cancel request, for a connection at another node
+		name = c.service.accountNames[0]
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), cancelSignTimeout)
+	defer cancel()
+	a, err := c.proxy.credentials(ctx, c.service, name, nil)
+	if err != nil {
+		c.proxy.log.Warn("a cancel goes without a certificate", "service", c.service.Name, "error", err)
+		return nil
+	}
+	return a.Certificate
+}
+
+// describeAccount returns the notice for a refusal that is about an account.
+func describeAccount(r Refused) (_ wire.Notice, ok bool) {
+	if e, ok := errors.AsType[*wire.AccountError](r.Err); ok {
+		return newNotice(e.Message, e.Hint), true
+	}
+	switch {
+	case errors.Is(r.Err, wire.ErrDistrust):
+		return newNotice("the server of "+r.Service+" does not trust Curfew's authority", "Tell the operator."), true
+	case errors.Is(r.Err, session.ErrAccountLost) && r.Reason == session.ReasonPolicy:
+		return newNotice("policy no longer gives you this account of "+r.Service, ""), true
+	case errors.Is(r.Err, session.ErrAccountLost):
+		return newNotice("you have just lost an account of "+r.Service, "Connect again in two minutes."), true
+	}
+	return wire.Notice{}, false
+}

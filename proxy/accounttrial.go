@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// TryAccount logs in at the server of a database as an account, in the name of a user, and looks for settings there that
+// leave a way around the proxy. After an error, remedy says what to change, if the protocol knows. Ctx must have a
+// deadline.
+func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *session.Session) (remedy string, err error) {
+	s := p.routes.Load().services[service]
+	if s == nil || s.protocol.tryAccount == nil {
+		return "", fmt.Errorf("%s is no database", service)
+	}
+	a, err := p.credentials(ctx, s, account, user)
+	if err != nil {
+		return "", err
+	}
+	dial := func() (wire.Conn, error) { return dialForTrial(ctx, &s.Upstream) }
+	err = s.protocol.tryAccount(s, wire.Trial{Account: a, Dial: dial, ServerTLS: s.Upstream.TLS != nil})
+	if around, ok := errors.AsType[*wire.WayAround](err); ok {
+		remedy = around.Remedy
+	}
+	return remedy, err
+}
+
+// dialForTrial opens a connection whose PROXY header names the proxy as the client.
+func dialForTrial(ctx context.Context, to *Upstream) (wire.Conn, error) {
+	tcp, err := dialTCP(ctx, to.Address, leaveReserve)
+	if err != nil {
+		return nil, err
+	}
+	l, err := newUpstreamLink(ctx, tcp, to, nil)
+	if err == nil && to.ProxyProtocol {
+		err = proxyheader.Header{Source: addrPortOf(tcp.LocalAddr()), Destination: addrPortOf(tcp.RemoteAddr())}.Write(tcp)
+	}
+	if err != nil {
+		tcp.Close()
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() { tcp.Close() }) // the protocols set deadlines of their own
+	return l, nil
+}

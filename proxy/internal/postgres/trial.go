@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package postgres
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// trialStartup names the database that nearly every server has. The server checks the login first.
+var trialStartup = startupFields{pgproto3.ProtocolVersion30, map[string]string{"database": "postgres"}}
+
+// Try logs in as an account. Then it asks whether the server has another way in for that account, with and without TLS.
+func Try(t wire.Trial) error {
+	if err := tryLogin(t); err != nil {
+		return err
+	}
+	for _, withTLS := range []bool{false, true} {
+		way := map[bool]string{false: "without TLS", true: "with TLS"}[withTLS]
+		switch method := methodWithoutProof(t, withTLS); {
+		case method == pgproto3.AuthTypeOk:
+			return &wire.WayAround{Finding: "the server lets " + t.Account.Name + " in " + way + ", and asks for no proof",
+				Remedy: "remove the line with trust from pg_hba.conf"}
+		case method > 0 && t.Account.Certificate != nil:
+			return &wire.WayAround{Finding: "the server takes a password for " + t.Account.Name + " " + way +
+				", and users can set one", Remedy: "put the lines with cert and reject first in pg_hba.conf"}
+		}
+	}
+	return nil
+}
+
+func tryLogin(t wire.Trial) error {
+	server, err := t.Dial()
+	if err != nil {
+		return err
+	}
+	defer server.Close()
+	if err := logInAs(t.Account, trialStartup, server, t.ServerTLS, io.Discard); err != nil {
+		return err
+	}
+	var e pgproto3.ErrorResponse
+	if receive(server, 'E', &e) == nil {
+		return fmt.Errorf("%w: %s", wire.ErrServer, e.Message)
+	}
+	_ = send(server, &pgproto3.Terminate{}) // only for the server's log
+	return nil
+}
+
+// methodWithoutProof returns how the server would authenticate a client without a certificate, or -1 if it refuses.
+func methodWithoutProof(t wire.Trial, withTLS bool) int {
+	server, err := t.Dial()
+	if err != nil {
+		return -1
+	}
+	defer server.Close()
+	if withTLS {
+		_, err = requireTLS(server)
+	}
+	if err != nil || trialStartup.sendAs(t.Account, server) != nil {
+		return -1
+	}
+	answer, err := peekMessage(server)
+	if err != nil {
+		return -1
+	}
+	return methodOf(answer)
+}

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import (
+	"crypto/tls"
+	"errors"
+)
+
+// Account is what the proxy logs in as. It has either a password or a certificate.
+type Account struct {
+	Name        string
+	Holder      string // the person and the session, for the server's log; it needs no quotes
+	Password    string
+	Certificate *tls.Certificate
+}
+
+// ErrDistrust is wrapped by the errors of a Conn whose server has refused the certificate of an Account.
+var ErrDistrust = errors.New("it does not accept the certificate of the service's authority")
+
+// FixedAccount is what a client reads that tries to leave its account.
+const FixedAccount = "this connection cannot change its account. Connect again."
+
+// AccountError is a refusal about an account, which the user reads as it is.
+type AccountError struct{ Message, Hint string }
+
+func (e *AccountError) Error() string { return e.Message }
+
+// Refused says that the server does not let the proxy in.
+func (a *Account) Refused(why string) error {
+	return &AccountError{"the server refuses Curfew's login as " + a.Name + ": " + why, "Tell the operator."}
+}
+
+// Trial is what a protocol needs to log in without a client, and to look for ways around the proxy.
+type Trial struct {
+	Account   *Account
+	Dial      func() (Conn, error) // without TLS, and with a deadline
+	ServerTLS bool
+}
+
+// WayAround is the result of a Trial whose login works, but whose server also lets users in without the proxy.
+type WayAround struct{ Finding, Remedy string }
+
+func (w *WayAround) Error() string { return w.Finding }
