@@ -24,7 +24,7 @@ import (
 
 // sandboxPaths returns the paths of c that the proxy process opens. The privileged process reads the others for it.
 func sandboxPaths(c *config.Config) sandbox.Paths {
-	paths := sandbox.Paths{Writable: c.State, Readable: c.Audit.Dir}
+	paths := sandbox.Paths{Writable: c.State, Readable: c.Audit.Dir, Sockets: c.Run}
 	if u, err := url.Parse(c.Audit.Syslog); err == nil && u.Scheme == "unix" {
 		paths.Socket = u.Path
 	}

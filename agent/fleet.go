@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -132,7 +133,7 @@ func (f *fleet) sites() (list []identity.Site) {
 }
 
 func (f *fleet) problems() []api.Problem {
-	list := append(f.Get().SharedNames(), f.Get().Drift()...)
+	list := slices.Concat(f.Get().SharedNames(), f.Get().Drift(), f.Get().SharedAuthorities())
 	if n := f.omitted.Load(); n > 0 {
 		list = append(list, api.Problem{About: "services", Hint: "move some to another node, or shorten their rules",
 			Text: fmt.Sprintf("other nodes do not list the last %d, because a node publishes at most %d KiB",

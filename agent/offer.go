@@ -28,7 +28,8 @@ func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 		s := &r.Services[i]
 		o.Services = append(o.Services, catalog.Service{Service: forUsers, Local: s.Local,
 			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow, Rule: ruleHash(s),
-			Ports: initial.portsOf(s), TrustedOrigins: s.TrustedOrigins})
+			Ports: initial.portsOf(s), TrustedOrigins: s.TrustedOrigins,
+			AccountRules: accountRules(s), Authority: r.Authorities[s.Name]})
 	}
 	return o
 }
@@ -69,7 +70,7 @@ func (r *runtimeConfig) sharedSettings() map[string]string {
 // ruleHash covers the settings that say who may use a service, and for how long.
 func ruleHash(s *config.Service) string {
 	rule := config.Service{Protocol: s.Protocol, Allow: s.Allow, Require: s.Require, Partition: s.Partition,
-		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins}
+		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins, Accounts: s.Accounts}
 	if s.OPA != nil { // each node may have an engine of its own
 		rule.OPA = &config.OPA{PerRequest: s.OPA.PerRequest}
 	}

@@ -301,7 +301,7 @@ func (p *proxyProcess) setUpControl() error {
 		Audit: p.auditSearch.everywhere, Cluster: p.clusterControl(), Streams: streams,
 		Trials: &trials{p.environment, p.signIn, p.registry, p.authorizer, p.scim, p.revalidation.hint, p.fleet},
 		Locks:  p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
-		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.runChecks,
+		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.allChecks,
 		FindNode: func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },
 		Around:   func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }})
 	return nil

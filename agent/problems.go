@@ -55,6 +55,9 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 		}
 	}
 	list = slices.Concat(list, p.certs.problems(), p.fleet.problems())
+	for _, text := range c.Certificates().PasswordProblems {
+		add("password_file", text, "correct the file; the agent uses it within seconds")
+	}
 	for _, s := range c.Services {
 		if err := p.audit.UpstreamError(s.Name); err != nil {
 			add(api.AboutUpstream+s.Name, fmt.Sprintf("%s was not reached at the last attempt: %v", s.Upstream, err), api.HintUpstream)

@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/signer"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -49,6 +50,7 @@ type proxyProcess struct {
 	revalidation revalidationReport
 	auditSearch  auditSearch
 	draining     drainState
+	sshAccounts  sshAccounts
 
 	released bool // the session file and the cluster are closed: another process has them
 }
@@ -68,6 +70,7 @@ type inherited struct {
 	controlSocket *os.File
 	enforcer      *enforcer.Client
 	trail         *trail.Client
+	signer        *signer.Client
 	kernel        *bpf.Tagger // nil with enforcement in user space
 }
 
@@ -171,6 +174,7 @@ func (p *proxyProcess) inherit() error {
 		}
 		p.log.Warn("the wall clock is set wrong, for a test", "offset", p.clock.WallOffset)
 	}
+	p.signer = signer.NewClient(p.initial.Run, p.clock)
 	if p.initial.Enforcement == config.EnforceUserspace {
 		return nil
 	}

@@ -87,6 +87,7 @@ func (p *proxyProcess) use(c *runtimeConfig) error {
 		return fmt.Errorf("services: %w", err)
 	}
 	p.config.Store(c)
+	p.signer.Forget()
 	for _, use := range uses {
 		use()
 	}

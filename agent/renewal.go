@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/servercert"
 )
 
-// renew uses the certificates of next, which differs from the active configuration in nothing else.
+// renew uses the certificates and passwords of next, which differs from the active configuration in nothing else.
 func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 	use, err := p.certs.prepare(next)
 	if err != nil {
@@ -22,6 +22,7 @@ func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 	}
 	active := *p.config.Load()
 	was := active.Certificates()
+	p.recordPasswords(&active, next)
 	active.Renewal = next.Renewal
 	p.config.Store(&active)
 	use()
@@ -37,6 +38,21 @@ func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 		}
 	}
 	return r.Accept("")
+}
+
+// recordPasswords logs the changes of passwords. A timer can bring a new token every few minutes, so the audit trail
+// does not get them.
+func (p *proxyProcess) recordPasswords(old, next *runtimeConfig) {
+	for path, password := range next.Renewal.Passwords {
+		if password != old.Password(path) {
+			p.log.Info("password renewed", "file", path)
+		}
+	}
+	for _, problem := range next.Renewal.PasswordProblems {
+		if !slices.Contains(old.Certificates().PasswordProblems, problem) {
+			p.log.Warn("password not renewed", "error", problem)
+		}
+	}
 }
 
 func (p *proxyProcess) recordRenewal(path string, pair servercert.Pair) {

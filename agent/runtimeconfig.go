@@ -49,6 +49,11 @@ func changedKeys(old, now *runtimeConfig) (keys []string) {
 			keys = append(keys, is.Type().Field(i).Tag.Get("yaml"))
 		}
 	}
+	for service, fingerprint := range now.Authorities {
+		if before, had := old.Authorities[service]; had && before != fingerprint {
+			return append(keys, "files")
+		}
+	}
 	for path, content := range now.FileContents {
 		if before, had := old.FileContents[path]; had && !bytes.Equal(before, content) {
 			return append(keys, "files")

@@ -62,7 +62,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Ready:      func() error { return errors.Join(p.terminator.ApplyLocalKills(), p.cluster.Ready()) },
 		Find:       p.cluster.Find,
 		AfterEnd:   p.cluster.CoverExtensions,
-		CheckRules: p.authorizer.CheckRules, Created: p.audit.SessionCreated,
+		CheckRules: p.authorizer.CheckRules, Accounts: p.authorizer.AccountsByRules, Created: p.audit.SessionCreated,
 	})
 	p.revalidation = revalidationReport{p.environment, p.table, p.openID, p.providers, p.fleet.Source}
 	p.wiper, p.tokensLoaded = memory.NewWiper(p.closeIdle), make(chan struct{})
@@ -81,13 +81,14 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	if p.appTokens, err = apptoken.New(p.initial.URL, p.clock.Wall); err != nil {
 		return err
 	}
+	p.sshAccounts = sshAccounts{p.environment, p.signer, p.authorizer, p.cluster.Admit}
 	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.certs.gateway.Authorities,
 		NodeTag: p.cluster.NodeTag(), Confirming: p.cluster.Confirming, EndExtensions: p.table.EndExtensions,
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens,
 		FreshSince: p.table.FreshSince, Ends: p.registry, Clock: p.clock, Log: p.log, Count: p.metrics.Login,
 		UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal, Confirmation: p.revalidation.confirmation,
 		Sites: p.fleet.sites, Cluster: p.fleet, Continued: p.registry.Continued,
-		Touch: p.touch, EndUser: p.endUser, IsAdmin: p.isAdmin})
+		SignSSH: p.sshAccounts.signFor, Touch: p.touch, EndUser: p.endUser, IsAdmin: p.isAdmin})
 	return nil
 }
 

@@ -5,6 +5,7 @@
 package agent
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -126,7 +127,7 @@ func (r *runtimeConfig) policy() authz.Policy {
 		p.Admins = append(p.Admins, authz.AdminRule(a))
 	}
 	for _, s := range r.Services {
-		p.Rules[s.Name] = authz.Rule{Allow: s.Allow, Require: session.Requirement(s.Require)}
+		p.Rules[s.Name] = authz.Rule{Allow: s.Allow, Require: session.Requirement(s.Require), Accounts: accountRules(&s)}
 		p.Web[s.Name] = s.Protocol == config.ProtocolHTTP
 		if o := s.OPA; o != nil {
 			p.Engines = append(p.Engines, opa.Config{Service: s.Name, URL: o.URL, Timeout: o.Timeout, Cache: o.Cache,
@@ -134,6 +135,27 @@ func (r *runtimeConfig) policy() authz.Policy {
 		}
 	}
 	return p
+}
+
+func accountRules(s *config.Service) (list []authz.AccountRule) {
+	for _, a := range s.Accounts {
+		list = append(list, authz.AccountRule{Name: a.Name, Allow: a.Allow})
+	}
+	return list
+}
+
+// accounts translates the accounts of a service of c for package proxy. A connection can be older than its password,
+// and than the configuration.
+func (e *environment) accounts(c *runtimeConfig, s *config.Service) (list []proxy.Account) {
+	for _, a := range s.Accounts {
+		account := proxy.Account{Name: a.Name}
+		if path := a.PasswordFile; path != "" {
+			first := c.Password(path)
+			account.Password = func() string { return cmp.Or(e.config.Load().Password(path), first) }
+		}
+		list = append(list, account)
+	}
+	return list
 }
 
 // registry translates the settings of new sessions for package registry.
@@ -173,6 +195,9 @@ func (r *runtimeConfig) userServices() []api.Service {
 	for i, s := range r.Services {
 		list[i] = api.Service{Name: s.Name, Protocol: s.Protocol, Host: s.Host, Require: api.RequireOf(session.Requirement(s.Require))}
 		list[i].PauseTimeout = api.Seconds(s.PauseTimeout)
+		if len(s.Accounts) > 0 {
+			list[i].Accounts = &[]string{} // each session has its own
+		}
 		if len(s.Listen) > 0 {
 			list[i].Address = fmt.Sprintf(":%d", s.Listen[0].Port())
 		}

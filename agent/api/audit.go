@@ -23,12 +23,14 @@ const (
 	AuditLock       = "lock"       // an administrator locked a user or a group out
 	AuditUnlock     = "unlock"     // an administrator lifted locks
 	AuditGap        = "gap"        // earlier records could not be written
+
+	AuditCertificate = "certificate" // the privileged process has signed a certificate for an account
 )
 
 // AuditActions lists all actions.
 func AuditActions() []string {
 	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy,
-		AuditCluster, AuditGap, AuditLock, AuditUnlock}
+		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why.
@@ -63,6 +65,11 @@ type AuditRecord struct {
 	Email    string `json:"email,omitempty"`
 	// Repeats is set if the record sums up several connections or refusals.
 	Repeats AuditedRepeats `json:"repeats,omitzero"`
+
+	// Account is the server's account. For SSH it has all that the user could choose, with commas between them.
+	Account string `json:"account,omitempty"`
+	// UpstreamConnection is the ID of the connection in the logs of a MySQL server with accounts.
+	UpstreamConnection uint32 `json:"upstream_connection,omitempty"`
 }
 
 // AuditedRepeats sums up connections or refusals that have no record of their own. The other fields of the record

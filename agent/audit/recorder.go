@@ -175,7 +175,7 @@ func (r *Recorder) Refused(c proxy.Refused) {
 		e.Detail = strings.TrimPrefix(why, string(c.Reason)+": ")
 	}
 	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditRefusal, Session: e.Session, Service: e.Service, Source: e.Source,
-		Reason: string(e.Reason), Message: e.Detail, Decision: e.Decision}), occurrence{})
+		Reason: string(e.Reason), Message: e.Detail, Decision: e.Decision, Account: c.Account}), occurrence{})
 	if !r.sampled(refusalKind{c.Reason, c.Session == nil}) {
 		return
 	}
@@ -202,17 +202,27 @@ func (r *Recorder) Relayed(opened proxy.Relayed) {
 	if opened.Plain {
 		attrs = append(attrs, "admitted_by", "source address")
 	}
+	if len(c.Accounts) > 0 {
+		attrs = append(attrs, "account", accountsOf(c))
+	}
 	attrs = WithDecision(attrs, opened.Decision)
 	r.Log.Info("connection opened", attrs...)
 	r.Metrics.ConnectionOpened(c.Service)
 	r.upstreams.failed.Delete(c.Service)
 	user := namesOf(&opened.Session.Identity)
 	r.users.remember(c, user)
-	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditConnection, Session: c.Session(), Service: c.Service,
-		Source: c.Source, Decision: opened.Decision}), occurrence{})
+	record := user.record(api.AuditRecord{Action: api.AuditConnection, Session: c.Session(), Service: c.Service,
+		Source: c.Source, Decision: opened.Decision, Account: accountsOf(c), UpstreamConnection: opened.UpstreamID})
+	if opened.UpstreamID != 0 { // only this record leads from the server's log to the person
+		r.add(record)
+	} else {
+		r.addRepeated(record, occurrence{})
+	}
 	r.Publish(user.event(api.Event{Type: api.EventConnectionOpened, Session: c.Session(), Service: c.Service, Source: c.Source,
 		Decision: opened.Decision}))
 }
+
+func accountsOf(c *session.Connection) string { return strings.Join(c.Accounts, ",") }
 
 // Adopted counts a connection that an earlier process has recorded, and whose end this one will record.
 func (r *Recorder) Adopted(c *session.Connection) {
@@ -247,7 +257,7 @@ func (r *Recorder) ConnectionClosed(c *session.Connection, reason session.Reason
 		user = r.userOf(c.Session())
 	}
 	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditClose, Session: c.Session(), Service: c.Service, Source: c.Source,
-		Reason: string(reason)}), occurrence{fromClient: up, fromUpstream: down})
+		Reason: string(reason), Account: accountsOf(c)}), occurrence{fromClient: up, fromUpstream: down})
 	r.Publish(user.event(api.Event{Type: api.EventConnectionClosed, Session: c.Session(), Service: c.Service,
 		Source: c.Source, Reason: reason}))
 }

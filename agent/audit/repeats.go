@@ -32,6 +32,7 @@ type seriesKey struct {
 	action, reason, variant      string
 	session                      session.ID
 	issuer, subject, by, service string
+	account                      string
 	source                       netip.Addr
 }
 
@@ -47,7 +48,7 @@ func keyOf(r *api.AuditRecord, variant string) (key seriesKey, stranger bool) {
 		return key, true
 	}
 	key.session, key.issuer, key.subject, key.by = r.Session, r.Issuer, r.Subject, r.By
-	key.service, key.source = r.Service, r.Source.Addr()
+	key.service, key.account, key.source = r.Service, r.Account, r.Source.Addr()
 	if reason := session.Reason(r.Reason); r.Action == api.AuditClose &&
 		(reason == session.ReasonClientClosed || reason == session.ReasonUpstreamClosed) {
 		key.action, key.reason = api.AuditConnection, "" // one sum has the connections and their ordinary ends

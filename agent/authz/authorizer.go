@@ -4,6 +4,7 @@ package authz
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -54,6 +55,7 @@ type Authorizer struct {
 	admins  atomic.Pointer[[]adminRule]
 	engines atomic.Pointer[opa.Engines]
 	changes changes
+	issued  issued
 
 	requests   atomic.Pointer[requestPolicy]
 	open       openRequests
@@ -185,10 +187,6 @@ type liveConnection struct {
 	*session.Connection
 }
 
-func (c *liveConnection) question() opa.Question {
-	return opa.Question{Session: c.session, Service: c.Service, Source: c.Source}
-}
-
 func (a *Authorizer) liveConnections(sel session.Selector) (list []liveConnection) {
 	for _, e := range a.Table.Select(sel, false) {
 		for _, c := range e.Conns {
@@ -203,7 +201,7 @@ func (a *Authorizer) review(ctx context.Context, list []liveConnection) {
 	round := a.engines.Load().Round()
 	var undecided []liveConnection
 	for _, c := range list {
-		if err := a.rules.Load().Reauthorize(c.session, c.Service, c.Source); err != nil {
+		if err := a.recheckRules(c); err != nil {
 			a.disallow(ctx, c, "", err)
 		} else if round.Has(c.Service) {
 			undecided = append(undecided, c)
@@ -213,7 +211,7 @@ func (a *Authorizer) review(ctx context.Context, list []liveConnection) {
 	group.SetLimit(reviewsAtOnce)
 	for _, c := range undecided {
 		group.Go(func() error {
-			decision, err := round.Ask(ctx, c.question())
+			decision, err := a.askAgain(ctx, round, c)
 			if err != nil && ctx.Err() == nil { // when ctx is done, the error says nothing about the connection
 				a.disallow(ctx, c, decision, err)
 			}
@@ -221,6 +219,31 @@ func (a *Authorizer) review(ctx context.Context, list []liveConnection) {
 		})
 	}
 	_ = group.Wait() // no function returns an error
+}
+
+func (a *Authorizer) recheckRules(c liveConnection) error {
+	if err := a.rules.Load().Reauthorize(c.session, c.Service, c.Source); err != nil {
+		return err
+	}
+	held := a.heldBy(c)
+	if len(held) == 0 {
+		return nil
+	}
+	return checkHeld(held, a.AccountsByRules(c.session, c.Service, c.Source))
+}
+
+// askAgain asks the engine about each account of a connection, or about the connection if it has none.
+func (a *Authorizer) askAgain(ctx context.Context, round *opa.Round, c liveConnection) (decision string, err error) {
+	q, held := opa.Question{Session: c.session, Service: c.Service, Source: c.Source}, a.heldBy(c)
+	if len(held) == 0 {
+		return round.Ask(ctx, q)
+	}
+	for _, q.Account = range held {
+		if decision, err = round.Ask(ctx, q); err != nil {
+			return decision, fmt.Errorf("%w: %s: %w", session.ErrAccountLost, q.Account, err)
+		}
+	}
+	return decision, nil
 }
 
 // disallow ends a connection that policy no longer allows.

@@ -15,6 +15,9 @@ func (p Policy) Groups() (names []string, all bool) {
 	var expressions []string
 	for _, r := range p.Rules {
 		expressions = append(expressions, r.Allow)
+		for _, a := range r.Accounts {
+			expressions = append(expressions, a.Allow)
+		}
 	}
 	for _, r := range p.Admins {
 		expressions = append(expressions, r.Allow)

@@ -20,11 +20,15 @@ var (
 type Rule struct {
 	Allow   string              // an expression; see Compile
 	Require session.Requirement // how users must be authenticated
+
+	Accounts []AccountRule // empty: users log in at the server themselves
 }
 
 type rule struct {
 	program *Program
 	require session.Requirement
+
+	accounts []accountRule
 }
 
 // Set has the rules of all services. It is immutable, and safe for concurrent use.
@@ -54,7 +58,11 @@ func newSet(rules map[string]Rule, web map[string]bool, now func() time.Time) (*
 			errs = append(errs, fmt.Errorf("policy of service %q: %w", service, err))
 			continue
 		}
-		s.rules[service] = rule{p, r.Require}
+		accounts, err := compileAccounts(r.Accounts, plain)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("policy of service %q: %w", service, err))
+		}
+		s.rules[service] = rule{p, r.Require, accounts}
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err

@@ -34,6 +34,8 @@ func (h *Handler) addAPI() {
 		api.PathSession:       {"GET": h.session, "DELETE": h.logout},
 		api.PathServices:      {"GET": h.services},
 		api.PathCatalog:       {"GET": h.catalog},
+
+		api.PathSSHCertificate: {"POST": h.sshCertificate},
 	} {
 		h.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { h.serve(w, r, byMethod) })
 	}
@@ -271,11 +273,12 @@ func writeError(w http.ResponseWriter, e *api.Error) { writeJSON(w, statusOf(e.C
 
 func statusOf(code string) int {
 	switch code {
-	case api.CodeBadRequest, api.CodeChooseProvider, api.CodeChooseMachine:
+	case api.CodeBadRequest, api.CodeChooseProvider, api.CodeChooseMachine, api.CodeNoAccounts:
 		return http.StatusBadRequest
 	case api.CodeNoCertificate:
 		return http.StatusUnauthorized
-	case api.CodeForbidden, api.CodeLoginInvalid, api.CodeSessionEnded, api.CodeProviderFailed, api.CodeTokenRefused, api.CodeTokenUsed:
+	case api.CodeForbidden, api.CodeLoginInvalid, api.CodeSessionEnded, api.CodeProviderFailed, api.CodeTokenRefused, api.CodeTokenUsed,
+		api.CodeStepUp:
 		return http.StatusForbidden
 	case api.CodeNotFound, api.CodeUnknownKey:
 		return http.StatusNotFound

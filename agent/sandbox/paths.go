@@ -20,6 +20,7 @@ type Paths struct {
 	Writable string // a directory
 	Readable string // a directory
 	Socket   string // a Unix socket to connect to, or empty; this also allows the others below its directory
+	Sockets  string // a directory with further sockets to connect to, or empty
 }
 
 // readable are the directories for name resolution, time zones and the system's certificates.
@@ -55,6 +56,9 @@ func (p Paths) rules() []landlock.Rule {
 		allow(ll.AccessFSReadFile, fs.FileMode.IsRegular, files...),
 		landlock.RWFiles("/dev/null"),
 		landlock.RWDirs(p.Writable),
+	}
+	if p.Sockets != "" {
+		rules = append(rules, allow(ll.AccessFSResolveUnix, fs.FileMode.IsDir, p.Sockets))
 	}
 	if p.Socket != "" {
 		rules = append(rules, allow(ll.AccessFSResolveUnix, fs.FileMode.IsDir, targetDir(p.Socket)))

@@ -26,7 +26,7 @@ var ours = map[string][]string{
 		"agent", "cmd/client", "cmd/top", "agent/audit/trail", "agent/terminator", "agent/rundir", // what the commands call
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
-		"internal/shell", "cmd/internal/namesakes",
+		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
@@ -42,6 +42,10 @@ var ours = map[string][]string{
 	"internal/demoprovider": {},
 	"internal/network":      {},
 
+	"cmd/internal/serversetup": {"agent/config", "internal/authority"},
+	"internal/authority":       {},
+	"agent/internal/signer":    {"agent/api", "agent/config", "agent/session", "internal/authority"},
+
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
 	"cmd/internal/logbuffer":  {},
 	"cmd/internal/namesakes":  {"agent/api"},
@@ -56,6 +60,7 @@ var ours = map[string][]string{
 		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
 		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover",
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
+		"agent/internal/signer",
 	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
@@ -63,14 +68,14 @@ var ours = map[string][]string{
 	},
 	"agent/internal/privileged": {
 		"agent/internal/settings", "agent/enforcer", "bpf", "agent/audit/trail", "agent/rundir", "agent/atomicfile",
-		"agent/api", "agent/internal/legacy", "agent/config", "agent/servercert",
+		"agent/api", "agent/internal/legacy", "agent/config", "agent/servercert", "agent/internal/signer",
 		"agent/authz", "agent/jose", // they check the configuration
 		"agent/cluster", "agent/memory", // a type and a constant for the proxy process
 	},
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
 
 	"agent/audit":              {"agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
-	"agent/authz":              {"agent/session", "agent/authz/opa"},
+	"agent/authz":              {"internal/authority", "agent/session", "agent/authz/opa"},
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
 	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki"},
 	"agent/control":            {"agent/session", "agent/api"},
@@ -156,7 +161,7 @@ var ours = map[string][]string{
 	"agent/api":        {"agent/session"},
 	"agent/atomicfile": {},
 	"agent/config": {"agent/internal/textfile", "agent/internal/spelling", "agent/identity/openid", "agent/servercert", // its checks
-		"internal/tcpstate"},
+		"internal/tcpstate", "internal/authority", "internal/loopback"},
 	// the limits of its HTTP client; it reads the trail
 	"agent/audit/forward": {"agent/api", "agent/atomicfile", "agent/jose", "agent/audit/trail"},
 	"agent/audit/trail":   {"agent/api", "agent/session", "agent/atomicfile"},
@@ -176,7 +181,7 @@ var ours = map[string][]string{
 // asRoot has the packages of the privileged process. They may not import the packages in facingStrangers, or those
 // below them, whatever ours says.
 var (
-	asRoot          = []string{"agent/internal/privileged", "agent/enforcer", "bpf"}
+	asRoot          = []string{"agent/internal/privileged", "agent/enforcer", "bpf", "agent/internal/signer"}
 	facingStrangers = []string{"proxy", "gossip", "agent/identity", "agent/gateway", "agent/revocation", "agent/control"}
 )
 
@@ -197,6 +202,7 @@ var libraries = map[string][]string{
 	"github.com/jackc/":                 {"proxy/internal/postgres"},
 	"github.com/pires/":                 {"proxy/internal/proxyheader"},
 	"github.com/xdg-go/":                {"proxy/internal/postgres"},
+	"golang.org/x/crypto/":              {"internal/authority", "agent"},
 	"github.com/go-sql-driver/":         {"proxy/internal/mysql"},
 	"cel.dev/":                          {"agent/authz"},
 	"github.com/goccy/go-yaml":          {"agent/config"},

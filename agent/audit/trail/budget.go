@@ -20,6 +20,7 @@ const (
 	classConnection              // connections and their ends
 	classRefusal                 // of known users
 	classStranger                // other refusals
+	classSignature               // of certificates; only the privileged process writes these
 	classes
 )
 
@@ -38,6 +39,7 @@ var budgets = [classes]struct {
 	classConnection: {"connections", 0.60, false},
 	classRefusal:    {"refusals of users", 0.05, false},
 	classStranger:   {"refusals of strangers", 0.10, false},
+	classSignature:  {"certificates", 0.20, false},
 }
 
 // burst is the part of a share that can be used at once. The rest becomes available evenly over Config.Keep. So a

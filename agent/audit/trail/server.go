@@ -69,12 +69,15 @@ type server struct {
 	unanswered []batch
 	records    int              // in unanswered
 	due        <-chan time.Time // the end of the window; nil if all is answered
+
+	lostSignatures lostSignatures
 }
 
-// message is a message of a proxy process.
+// message is a message of a proxy process, or the record of a signature.
 type message struct {
-	from *source
+	from *source // nil for a signature
 	text []byte
+	node string // of a signature
 }
 
 // batch is messages that have arrived together, and their entries.
@@ -96,7 +99,9 @@ func (s *server) run(messages <-chan message) {
 		if err := s.answer(); err != nil {
 			lost.Do(func() { s.log.Warn("audit trail", "complete", false, "error", err) })
 		}
+		s.noteLostSignatures(gapInterval)
 	}
+	defer s.noteLostSignatures(0)
 	defer answer()
 	for tidy(); ; {
 		select {
@@ -138,7 +143,12 @@ func (s *server) answer() (err error) {
 	deadline := time.Now().Add(answerTimeout)
 	for _, b := range s.unanswered {
 		for i, m := range b.messages {
-			if err = cmp.Or(err, b.entries[i].err); m.from.ended.Load() {
+			err = cmp.Or(err, b.entries[i].err)
+			if m.from == nil && b.entries[i].err != nil {
+				s.lostSignatures.count++
+				s.lostSignatures.node = m.node
+			}
+			if m.from == nil || m.from.ended.Load() {
 				continue
 			}
 			if m.from != last {
@@ -162,11 +172,11 @@ func (from *source) receive(messages chan<- message) {
 			time.Sleep(eofPause)
 		case err != nil:
 			return
-		case n > versionAt && m[versionAt] > messageVersion, n > classAt && class(m[classAt]) >= classes:
+		case n > versionAt && m[versionAt] > messageVersion, n > classAt && class(m[classAt]) >= classSignature:
 			_ = conn.SetWriteDeadline(time.Now().Add(answerTimeout)) // fails on a closed connection only
 			_, _ = conn.Write(answerTo(m, errNewerMessage))
 		case n > headerSize:
-			messages <- message{from, bytes.Clone(m[:n])}
+			messages <- message{from: from, text: bytes.Clone(m[:n])}
 		}
 	}
 }

@@ -18,6 +18,7 @@ type Question struct {
 	Service string
 	Source  netip.AddrPort // of the client; requests have only its address
 	Request *Request       // nil: the question is about a connection
+	Account string         // of the server; empty if the service has none
 }
 
 // Request is an HTTP request to a web application.
@@ -35,6 +36,7 @@ type input struct {
 	Source   string      `json:"source"`
 	Time     time.Time   `json:"time,omitzero"`
 	Node     string      `json:"node"`
+	Account  string      `json:"account,omitempty"`
 	Request  *Request    `json:"request,omitempty"`
 }
 
@@ -73,6 +75,7 @@ func newInput(q Question, node string, now time.Time) input {
 		Source:  q.Source.Addr().Unmap().WithZone("").String(), // as in CEL
 		Time:    now.UTC(),
 		Node:    node,
+		Account: q.Account,
 		Request: q.Request,
 	}
 }

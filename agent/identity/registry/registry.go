@@ -69,6 +69,8 @@ type Config struct {
 	Find func(session.Key) bool
 	// CheckRules asks policy whether a session may use a service, without outside policy engines.
 	CheckRules func(s session.Session, service string, source netip.AddrPort) error
+	// Accounts returns the accounts of a service that the rules give to a session. It may be nil if no service has any.
+	Accounts func(s session.Session, service string, source netip.AddrPort) []string
 	// Created records a new session. By names the issuer or the operator who let the user in.
 	Created func(s session.Session, by string, source netip.Addr)
 	// AfterEnd makes an end reach the nodes that may have extended the session unnoticed. It may be nil.
@@ -297,7 +299,10 @@ func (r *Registry) ServicesFor(s session.Session, source netip.AddrPort) []api.S
 		if errors.As(err, &refusal) && refusal.Reason == session.ReasonStepUp {
 			service.Missing, err = refusal.Err.Error(), nil
 		}
-		if err == nil {
+		if service.Accounts != nil {
+			service.Accounts = new(r.Accounts(s, service.Name, source))
+		}
+		if err == nil && (service.Accounts == nil || len(*service.Accounts) > 0) {
 			list = append(list, service)
 		}
 	}

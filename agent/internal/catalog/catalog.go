@@ -114,11 +114,12 @@ func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.C
 		var listed api.CatalogService
 		for _, r := range e.replicas {
 			in := authz.Input{Session: &s, Service: r.Name, Node: r.member.Name, Source: source, Now: now}
-			if e.ambiguous || !c.rules.allow(r.Service, in) {
+			service, allowed := c.rules.describe(r.Service, in)
+			if e.ambiguous || !allowed {
 				continue
 			}
-			if listed.Nodes == nil {
-				listed.Service = r.Service.Service
+			if listed.Nodes == nil || listed.Accounts == nil && service.Accounts != nil { // a port must then be private
+				listed.Service = service
 			}
 			listed.Nodes = append(listed.Nodes, r.member.Name)
 		}

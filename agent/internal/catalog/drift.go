@@ -90,6 +90,26 @@ func (c *Catalog) DoubtfulReplicas() (list []api.Problem) {
 	return list
 }
 
+// SharedAuthorities reports the services that are no replicas, and have one authority. A node checks only its own.
+func (c *Catalog) SharedAuthorities() (list []api.Problem) {
+	services := map[string][]string{} // by fingerprint
+	for _, e := range c.entries {
+		for _, r := range e.replicas {
+			if r.Authority != "" && !slices.Contains(services[r.Authority], e.name) {
+				services[r.Authority] = append(services[r.Authority], e.name)
+			}
+		}
+	}
+	for _, fingerprint := range slices.Sorted(maps.Keys(services)) {
+		if names := services[fingerprint]; len(names) > 1 && len(list) < maxDrift {
+			list = append(list, api.Problem{About: "authority",
+				Text: listing.FirstFew(names, ", ") + " have the same one, so a certificate for one opens the others",
+				Hint: "give each its own, from: curfew authority create FILE"})
+		}
+	}
+	return list
+}
+
 // Hash returns a short hash of a part of the configuration. The order of lists and the paths of files do not count.
 // Nor do keys without a value, so a release with a new key has the same hashes.
 func Hash(settings any) string {

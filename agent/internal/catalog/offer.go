@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
 )
 
 // Offer is what a member publishes about itself, in JSON. All members store it, so fields may only be added.
@@ -47,6 +48,9 @@ type Service struct {
 	Upstream    string           `json:"upstream"`
 	Allow       string           `json:"allow"`
 	Rule        string           `json:"rule"` // the Hash of the settings that replicas should share
+
+	AccountRules []authz.AccountRule `json:"account_rules,omitempty"`
+	Authority    string              `json:"authority,omitempty"` // its fingerprint
 
 	// For web applications, as in identity.Site.
 	Ports          []uint16 `json:"ports,omitempty"`

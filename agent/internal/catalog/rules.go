@@ -5,6 +5,7 @@ package catalog
 import (
 	"sync"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 )
 
@@ -26,16 +27,39 @@ func (k ruleKey) compile() (*authz.Program, error) {
 }
 
 func (r rules) add(s *Service, earlier rules) {
-	key := keyOf(s)
-	r[key] = earlier[key]
-	if r[key] == nil {
-		r[key] = sync.OnceValues(key.compile)
+	keys := []ruleKey{keyOf(s)}
+	for _, a := range s.AccountRules {
+		keys = append(keys, ruleKey{allow: a.Allow})
+	}
+	for _, key := range keys {
+		r[key] = earlier[key]
+		if r[key] == nil {
+			r[key] = sync.OnceValues(key.compile)
+		}
 	}
 }
 
-// allow reports whether a service is listed for a session.
-func (r rules) allow(s *Service, in authz.Input) bool {
-	program, err := r[keyOf(s)]()
+// describe returns a service with the accounts of a session, and whether it is listed for that session.
+func (r rules) describe(s *Service, in authz.Input) (_ api.Service, listed bool) {
+	if !r.allow(keyOf(s), in) {
+		return api.Service{}, false
+	}
+	forUser := s.Service
+	if len(s.AccountRules) == 0 {
+		return forUser, true
+	}
+	var names []string
+	for _, a := range s.AccountRules {
+		if r.allow(ruleKey{allow: a.Allow}, in) {
+			names = append(names, a.Name)
+		}
+	}
+	forUser.Accounts = &names
+	return forUser, names != nil
+}
+
+func (r rules) allow(key ruleKey, in authz.Input) bool {
+	program, err := r[key]()
 	if err != nil {
 		return true // a rule of a later release, which only its node can evaluate
 	}

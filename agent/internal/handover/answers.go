@@ -72,6 +72,11 @@ func (r *relay) answer(f *frame) error {
 			name, err := s.cfg.Policy.Authorize(q.Session, q.Service, q.Source)
 			r.reply(id, decision{name, faultOf(err)}, err)
 		})
+	case kindGrants:
+		return later(r, f, func(q question) {
+			grants, name, err := s.cfg.Authorizer.Grants(q.Session, q.Service, q.Source)
+			r.reply(id, granted{grants, name, faultOf(err)}, err)
+		})
 	case kindCookie:
 		return later(r, f, func(m httpRequest) {
 			key, err := s.keyOf(&m)

@@ -53,6 +53,7 @@ const (
 	kindFinishRequest                   // the ID of a request
 	kindHTTP                            // httpRequest -> httpResponse
 	kindCookie                          // httpRequest -> session.Key, which is zero without a session
+	kindGrants                          // question -> granted
 )
 
 // To an old process.
@@ -99,13 +100,15 @@ type connection struct {
 	Cancels          bool // its relay is a session.Canceller
 	Announced        bool // a proxy.Observer has heard of it
 	Activity         activity
+	Accounts         []string
 }
 
 func describe(c *session.Connection) connection {
 	_, cancels := c.Relay.(session.Canceller)
 	return connection{ID: c.ID, Session: c.Session(), Service: c.Service, Source: c.Source, Client: c.Client,
 		Upstream: c.Upstream, Further: c.Upstreams()[1:], Opened: c.Opened, Deadline: c.Deadline, Since: c.Since,
-		Passive: c.Passive, Both: c.Activity.Both, Cancels: cancels, Activity: activity{State: c.Activity.State()}}
+		Passive: c.Passive, Both: c.Activity.Both, Cancels: cancels, Activity: activity{State: c.Activity.State()},
+		Accounts: c.Accounts}
 }
 
 // activity is what changes about a connection.
@@ -137,6 +140,12 @@ type decision struct {
 	Err *fault
 }
 
+type granted struct {
+	Grants   []session.Grant
+	Decision string
+	Err      *fault
+}
+
 type registered struct {
 	Client, Upstream session.Socket
 	Deadline         session.Instant
@@ -154,6 +163,7 @@ type relayed struct {
 	Session    session.Session
 	Plain      bool
 	Decision   string
+	UpstreamID uint32
 }
 
 type refused struct {
@@ -207,7 +217,7 @@ type fault struct {
 
 // sentinels may only grow at the end.
 var sentinels = []error{session.ErrUnknownKey, session.ErrTooMany, session.ErrNotFound, session.ErrAddressShared,
-	session.ErrStale, session.ErrRequestDenied, session.ErrUnverifiedEmail}
+	session.ErrStale, session.ErrRequestDenied, session.ErrUnverifiedEmail, session.ErrAccountLost}
 
 func faultOf(err error) *fault {
 	if err == nil {

@@ -40,6 +40,7 @@ func newStandIn(r *relay, m *connection) *standIn {
 	v := c.record
 	v.ID, v.Service, v.Source, v.Client, v.Upstream = m.ID, m.Service, m.Source, m.Client, m.Upstream
 	v.Opened, v.Deadline, v.Since, v.Passive, v.Relay = m.Opened.Local(), m.Deadline, m.Since, m.Passive, c
+	v.Accounts = m.Accounts
 	if v.Activity.Both = m.Both; m.Cancels { // the others are browsers, whose payload says nothing
 		v.Activity.LastPayload = func(leg session.Leg) session.Instant {
 			return session.Instant(c.payload[leg-session.ClientLeg].Load())
@@ -95,7 +96,7 @@ func (c *standIn) announce(m relayed) {
 	if !c.announced {
 		c.announced = true
 		c.relay.owner.cfg.Observer.Relayed(proxy.Relayed{Connection: c.record, Session: m.Session, Plain: m.Plain,
-			Decision: m.Decision})
+			Decision: m.Decision, UpstreamID: m.UpstreamID})
 	}
 }
 

@@ -146,6 +146,20 @@ func (s *Switch) Authorize(user session.Session, service string, source netip.Ad
 	return a.ID, a.Err.err()
 }
 
+// Grants implements proxy.AccountPolicy.
+func (s *Switch) Grants(user session.Session, service string, source netip.AddrPort) ([]session.Grant, string, error) {
+	if !s.Moved() {
+		if grants, id, err := s.cfg.Authorizer.Grants(user, service, source); s.settled(err) {
+			return grants, id, err
+		}
+	}
+	var a granted
+	if err := s.next.Load().call(kindGrants, question{user, service, source}, &a); err != nil {
+		return nil, "", err
+	}
+	return a.Grants, a.Decision, a.Err.err()
+}
+
 // Register implements proxy.Gate.
 func (s *Switch) Register(c *session.Connection, client, server *net.TCPConn) (func(session.Reason, error), error) {
 	var release func(session.Reason, error)
@@ -223,7 +237,7 @@ func (s *Switch) Refused(r proxy.Refused) {
 // Relayed implements proxy.Observer. The process that has registered the connection reports it.
 func (s *Switch) Relayed(r proxy.Relayed) {
 	if next := s.next.Load(); next != nil && next.hasRegistered(r.Connection) {
-		next.tell(kindRelayed, relayed{r.Connection.ID, r.Session, r.Plain, r.Decision})
+		next.tell(kindRelayed, relayed{r.Connection.ID, r.Session, r.Plain, r.Decision, r.UpstreamID})
 	} else {
 		s.cfg.Observer.Relayed(r)
 	}

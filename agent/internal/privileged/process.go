@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
+	"github.com/curfew-proxy/curfew/agent/internal/signer"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/bpf"
 )
@@ -106,7 +107,7 @@ func (e *process) claimRunDir() error {
 	return err
 }
 
-// openTrail begins to write the records of the proxy process.
+// openTrail begins to write the records of the proxy process, and of the signer.
 func (e *process) openTrail(l ownLimits) error {
 	writer, err := trail.Open(trail.Config{Dir: e.AuditDir, GID: int(e.GID), Keep: l.AuditKeep, MaxSize: l.AuditSize})
 	if errors.Is(err, syscall.EROFS) {
@@ -120,6 +121,8 @@ func (e *process) openTrail(l ownLimits) error {
 	e.loader = &settingsLoader{options: e.options, initial: e.config(), trail: writer}
 	e.loader.options.Join = e.Join
 	e.trail = trail.NewService(writer, e.options.Log)
+	e.loader.signer = signer.NewServer(signer.ServerConfig{RunDir: e.Run, UID: e.UID, GID: e.GID, Node: e.Name,
+		Record: e.trail.AddSignature})
 	return e.trail.Add(e.records.server)
 }
 
@@ -163,6 +166,7 @@ func (r recordsPair) close() error { return errors.Join(r.server.Close(), r.clie
 // close closes what is open, when the agent ends.
 func (e *process) close() {
 	if e.trail != nil {
+		e.loader.signer.Close()
 		if err := e.trail.Close(); err != nil {
 			e.options.Log.Error("audit trail", "error", err)
 		}

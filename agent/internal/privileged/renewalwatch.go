@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,9 +21,9 @@ import (
 // renewalPatience is how long the files of a certificate may be unusable before the status says so.
 const renewalPatience = 10 * time.Second
 
-// renewalWatch looks for renewed certificates in the privileged process. It reads the files that the settings in use
-// name, and never the configuration file. It compares contents, so it does not matter how a tool replaces the files.
-// All that must outlast an upgrade is in the settings. Only one goroutine may use it.
+// renewalWatch looks for renewed certificates and passwords in the privileged process. It reads the files that the
+// settings in use name, and never the configuration file. It compares contents, so it does not matter how a tool
+// replaces the files. All that must outlast an upgrade is in the settings. Only one goroutine may use it.
 type renewalWatch struct {
 	log *slog.Logger
 	now func() time.Time
@@ -31,6 +32,8 @@ type renewalWatch struct {
 	files   []config.TLS
 	inUse   settings.Renewal
 	changes map[config.TLS]*fileChange // of the files that differ from those in use
+
+	passwordChanges map[string]*passwordChange // the same, by path
 }
 
 // fileChange is what the watch remembers of a pair between two looks.
@@ -52,7 +55,9 @@ func (w *renewalWatch) refresh(source *enforcer.Settings) []byte {
 				"the files of %s have changed, but the old certificate stays in use: %v", files.Certificate, err))
 		}
 	}
-	if slices.EqualFunc(next.Pairs, w.inUse.Pairs, servercert.Pair.Equal) && slices.Equal(next.Problems, w.inUse.Problems) {
+	next.Passwords, next.PasswordProblems = w.lookAtPasswords()
+	if slices.EqualFunc(next.Pairs, w.inUse.Pairs, servercert.Pair.Equal) && slices.Equal(next.Problems, w.inUse.Problems) &&
+		maps.Equal(next.Passwords, w.inUse.Passwords) && slices.Equal(next.PasswordProblems, w.inUse.PasswordProblems) {
 		return nil
 	}
 	content, err := withRenewal(source.Content, next)
@@ -71,8 +76,9 @@ func (w *renewalWatch) follow(source *enforcer.Settings) {
 		return
 	}
 	w.files, w.inUse = r.AllCertificates(), r.Certificates()
+	w.inUse.Passwords = passwordsOf(&r)
 	if r.Renewal == nil || w.changes == nil { // a reload has read all files
-		w.changes = map[config.TLS]*fileChange{}
+		w.changes, w.passwordChanges = map[config.TLS]*fileChange{}, map[string]*passwordChange{}
 	}
 }
 

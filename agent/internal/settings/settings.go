@@ -35,13 +35,19 @@ type Proxy struct {
 	Host cluster.Host `json:"host"`
 	// Renewal is nil in the settings of a start, a reload or an upgrade.
 	Renewal *Renewal `json:"renewal,omitempty"`
+	// Authorities has the fingerprint of each service's authority. The keys stay in the privileged process.
+	Authorities map[string]string `json:"authorities,omitempty"`
 }
 
-// Renewal has the operator's certificates as the privileged process has found them since the last reload. They are
-// apart from Proxy.FileContents, because other keys can name the same files, and those wait for a reload.
+// Renewal has the operator's certificates and the passwords of accounts, as the privileged process has found them since
+// the last reload. They are apart from Proxy.FileContents, because other keys can name the same files, and those wait
+// for a reload.
 type Renewal struct {
 	Pairs    []servercert.Pair `json:"pairs"`    // one for each of Config.AllCertificates
 	Problems []string          `json:"problems"` // why changed files are not in use
+
+	Passwords        map[string]string `json:"passwords,omitempty"` // by path
+	PasswordProblems []string          `json:"password_problems,omitempty"`
 }
 
 // version is the version of Proxy in JSON.
@@ -83,6 +89,14 @@ func Read(f *os.File) (*Proxy, error) {
 
 // HasTokens reports whether the proxy process handles tokens of providers or machines.
 func (r *Proxy) HasTokens() bool { return len(r.Providers)+len(r.Machines) > 0 }
+
+// Password returns the password of an account that is to be used, by the path of its file.
+func (r *Proxy) Password(path string) string {
+	if r.Renewal != nil && r.Renewal.Passwords[path] != "" {
+		return r.Renewal.Passwords[path]
+	}
+	return config.PasswordIn(r.FileContents[path])
+}
 
 // Certificates returns the operator's certificates that are to be used.
 func (r *Proxy) Certificates() (current Renewal) {

@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// loginsAtOnce stays below the unauthenticated connections from which sshd drops new ones.
+const loginsAtOnce = 8
+
+// doctor is the user in the certificates of checks.
+var doctor = &session.Session{Identity: session.Identity{Subject: "doctor", Issuer: session.MethodControl}}
+
+// allChecks is control.Config.Checks.
+func (p *proxyProcess) allChecks(ctx context.Context) []api.Check {
+	accounts := make(chan []api.Check)
+	go func() { accounts <- p.checkAccounts(ctx) }()
+	return append(p.runChecks(ctx), <-accounts...)
+}
+
+// checkAccounts logs in as each account.
+func (p *proxyProcess) checkAccounts(ctx context.Context) []api.Check {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	services := p.config.Load().Services
+	checks := make([][]api.Check, len(services))
+	var all sync.WaitGroup
+	for i, s := range services {
+		checks[i] = make([]api.Check, len(s.Accounts))
+		turns := make(chan struct{}, loginsAtOnce) // for each service, because its server may hang
+		for j, a := range s.Accounts {
+			all.Go(func() {
+				turns <- struct{}{}
+				checks[i][j] = p.checkAccount(ctx, &s, a)
+				<-turns
+			})
+		}
+	}
+	all.Wait()
+	return slices.Concat(checks...)
+}
+
+func (p *proxyProcess) checkAccount(ctx context.Context, s *config.Service, a config.Account) api.Check {
+	c := api.Check{Name: "account " + s.Name + "/" + a.Name}
+	var remedy string
+	var err error
+	if s.Protocol == config.ProtocolSSH {
+		remedy, err = p.sshAccounts.try(ctx, s, a.Name, doctor)
+	} else {
+		remedy, err = p.proxy.TryAccount(ctx, s.Name, a.Name, doctor)
+	}
+	switch {
+	case err != nil && a.PasswordFile != "":
+		c.Detail, c.Hint = err.Error(), cmp.Or(remedy, "check the account at the server, and "+a.PasswordFile)
+	case err != nil:
+		c.Detail = err.Error()
+		c.Hint = cmp.Or(remedy, "compare the server's clock and settings") + "; see: curfew authority show " + s.Name
+	case a.PasswordFile != "":
+		c.OK, c.Detail = true, "logs in with a password"
+	default:
+		c.OK, c.Detail = true, "logs in with a certificate"
+	}
+	return c
+}

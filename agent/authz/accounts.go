@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package authz
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/curfew-proxy/curfew/agent/authz/opa"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// accountsAtOnce limits the requests to a policy engine about the accounts of one connection.
+const accountsAtOnce = 8
+
+var errNoAccount = errors.New("the rule of no account allows it")
+
+// AccountRule says who may use an account of a service's server.
+type AccountRule struct {
+	Name  string `json:"name"`
+	Allow string `json:"allow"` // an expression; see Compile
+}
+
+type accountRule struct {
+	name    string
+	program *Program
+}
+
+func compileAccounts(rules []AccountRule, compiled programs) (list []accountRule, err error) {
+	for _, r := range rules {
+		p, err := compiled.compile(r.Allow, Compile)
+		if err != nil {
+			return nil, fmt.Errorf("account %q: %w", r.Name, err)
+		}
+		list = append(list, accountRule{r.Name, p})
+	}
+	return list, nil
+}
+
+// AccountsByRules returns the accounts of a service whose own rules allow a session, in their order. It does not wait.
+func (a *Authorizer) AccountsByRules(s session.Session, service string, source netip.AddrPort) (names []string) {
+	set := a.rules.Load()
+	in := Input{Session: &s, Service: service, Node: set.node, Source: source.Addr(), Now: set.now()}
+	for _, r := range set.rules[service].accounts {
+		if allowed, _ := r.program.Allow(in); allowed { // false after an error
+			names = append(names, r.name)
+		}
+	}
+	return names
+}
+
+// Grants implements proxy.AccountPolicy. It is Authorize for a service with accounts.
+func (a *Authorizer) Grants(s session.Session, service string, source netip.AddrPort) ([]session.Grant, string, error) {
+	grants, decision, err := a.grants(s, service, source)
+	if err == nil {
+		err = checkHeld(a.issued.validAt(a.Clock.Boot(), s.Key, service), accountsIn(grants))
+	}
+	if err != nil {
+		return nil, decision, err
+	}
+	return grants, "", nil
+}
+
+// Issue returns the accounts for a certificate that the user will hold, and remembers them.
+func (a *Authorizer) Issue(s session.Session, service string, source netip.AddrPort) ([]string, error) {
+	grants, _, err := a.grants(s, service, source)
+	if err != nil {
+		return nil, err
+	}
+	accounts := accountsIn(grants)
+	a.issued.note(a.Clock.Boot(), s.Key, service, accounts, func(key session.Key) bool {
+		_, err := a.Table.ByKey(key)
+		return err == nil
+	})
+	return accounts, nil
+}
+
+// grants returns at least one grant, or a refusal. It asks the engine about each account that the rules allow.
+func (a *Authorizer) grants(s session.Session, service string, source netip.AddrPort) ([]session.Grant, string, error) {
+	if err := a.CheckRules(s, service, source); err != nil {
+		return nil, "", err
+	}
+	accounts := a.AccountsByRules(s, service, source)
+	if len(accounts) == 0 {
+		return nil, "", session.Refuse(session.ReasonDenied, errNoAccount)
+	}
+	decisions, refusals := make([]string, len(accounts)), make([]error, len(accounts))
+	if engines := a.engines.Load(); engines.Has(service) {
+		var group errgroup.Group
+		group.SetLimit(accountsAtOnce)
+		for i, name := range accounts {
+			group.Go(func() error {
+				decisions[i], refusals[i] = engines.Ask(opa.Question{Session: s, Service: service, Source: source, Account: name})
+				return nil
+			})
+		}
+		_ = group.Wait() // no function returns an error
+	}
+	var grants []session.Grant
+	for i, name := range accounts {
+		if refusals[i] == nil {
+			grants = append(grants, session.Grant{Account: name, Decision: decisions[i]})
+		}
+	}
+	if grants == nil {
+		return nil, decisions[0], refusals[0]
+	}
+	return grants, "", nil
+}
+
+func accountsIn(grants []session.Grant) (names []string) {
+	for _, g := range grants {
+		names = append(names, g.Account)
+	}
+	return names
+}
+
+// heldBy returns all accounts that a live connection can be logged in to.
+func (a *Authorizer) heldBy(c liveConnection) []string {
+	held := slices.Concat(c.Accounts, a.issued.validAt(c.Since, c.session.Key, c.Service))
+	slices.Sort(held)
+	return slices.Compact(held)
+}
+
+// checkHeld returns a refusal unless all held accounts are allowed.
+func checkHeld(held, allowed []string) error {
+	for _, name := range held {
+		if !slices.Contains(allowed, name) {
+			return session.Refuse(session.ReasonDenied, fmt.Errorf("%w: %s", session.ErrAccountLost, name))
+		}
+	}
+	return nil
+}

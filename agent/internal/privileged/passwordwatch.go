@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package privileged
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
+)
+
+// passwordChange is what a renewalWatch remembers of a password's file between two looks.
+type passwordChange struct {
+	since time.Time
+	last  string
+}
+
+// passwordsOf returns the passwords of all accounts, by path.
+func passwordsOf(r *settings.Proxy) map[string]string {
+	passwords := map[string]string{}
+	for _, s := range r.Services {
+		for _, a := range s.Accounts {
+			if a.PasswordFile != "" {
+				passwords[a.PasswordFile] = r.Password(a.PasswordFile)
+			}
+		}
+	}
+	return passwords
+}
+
+// lookAtPasswords returns the passwords to use. A new one counts if it was the same at the last look, because its file
+// can be half written. The problems are about the files that have been unusable for renewalPatience.
+func (w *renewalWatch) lookAtPasswords() (passwords map[string]string, problems []string) {
+	passwords = maps.Clone(w.inUse.Passwords)
+	for _, path := range slices.Sorted(maps.Keys(passwords)) {
+		found, err := config.ReadPassword(path)
+		if err == nil && found == passwords[path] {
+			delete(w.passwordChanges, path)
+			continue
+		}
+		change := w.passwordChanges[path]
+		if change == nil {
+			change = &passwordChange{since: w.now()}
+			w.passwordChanges[path] = change
+		}
+		switch {
+		case err == nil && found == change.last:
+			passwords[path] = found
+		case err != nil && w.now().Sub(change.since) >= renewalPatience:
+			problems = append(problems, fmt.Sprintf("the old password stays in use: %v", err))
+		}
+		change.last = found
+	}
+	return passwords, problems
+}

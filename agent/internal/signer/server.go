@@ -1,0 +1,229 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package signer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"math/rand/v2"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/authority"
+)
+
+// Limits of the server. They leave the processor and the descriptors to kills, whatever the proxy process does.
+const (
+	requestsPerSecond = 500
+	requestsAtOnce    = 16
+	requestTimeout    = 2 * time.Second
+)
+
+// Services has the services that have an authority, by name.
+type Services map[string]service
+
+type service struct {
+	*config.Service
+	authority *authority.Authority
+}
+
+// Load reads the authorities of a configuration. With an error, it still returns those that it could read.
+func Load(c *config.Config) (Services, error) {
+	all := Services{}
+	var errs []error
+	for i := range c.Services {
+		s := &c.Services[i]
+		if s.AuthorityFile == "" {
+			continue
+		}
+		if a, err := s.ReadAuthority(); err != nil {
+			errs = append(errs, fmt.Errorf("service %s: %w", s.Name, err))
+		} else {
+			all[s.Name] = service{s, a}
+		}
+	}
+	return all, errors.Join(errs...)
+}
+
+// Fingerprints returns the fingerprint of each service's authority.
+func (all Services) Fingerprints() map[string]string {
+	prints := map[string]string{}
+	for name, s := range all {
+		prints[name] = s.authority.Fingerprint()
+	}
+	return prints
+}
+
+// ServerConfig configures a Server.
+type ServerConfig struct {
+	RunDir   string
+	UID, GID uint32 // of the proxy process
+	Node     string
+	Record   func(api.AuditRecord) // is called before a certificate is sent
+}
+
+// Server signs certificates for the children of this process. Only one goroutine may call its methods.
+type Server struct {
+	cfg      ServerConfig
+	services atomic.Pointer[Services]
+	stop     func() // nil while there is no socket
+}
+
+// NewServer returns a Server without services. The caller must call Close.
+func NewServer(c ServerConfig) *Server { return &Server{cfg: c} }
+
+// Use replaces the services, until undo is called. The socket is made when the first service has an authority.
+func (s *Server) Use(all Services) (undo func(), err error) {
+	before := s.services.Swap(&all)
+	undo = func() {
+		if before != nil {
+			s.services.Store(before)
+		}
+	}
+	if len(all) == 0 || s.stop != nil {
+		return undo, nil
+	}
+	l, err := s.listen()
+	if err != nil {
+		undo()
+		return nil, fmt.Errorf("the socket for certificates: %w", err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var serving sync.WaitGroup
+	serving.Go(func() { s.serve(ctx, l) })
+	s.stop = func() {
+		cancel()
+		_ = l.Close() // nothing waits to be sent
+		serving.Wait()
+	}
+	return undo, nil
+}
+
+// Close removes the socket, and waits for the requests under way.
+func (s *Server) Close() {
+	if s.stop != nil {
+		s.stop()
+		s.stop = nil
+	}
+}
+
+func (s *Server) listen() (*net.UnixListener, error) {
+	path := SocketPath(s.cfg.RunDir)
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	l, err := net.ListenUnix("unixpacket", &net.UnixAddr{Name: path})
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(os.Chmod(path, 0o600), os.Chown(path, int(s.cfg.UID), int(s.cfg.GID))); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}
+
+func (s *Server) serve(ctx context.Context, l *net.UnixListener) {
+	var requests errgroup.Group
+	requests.SetLimit(requestsAtOnce)
+	for limit := rate.NewLimiter(requestsPerSecond, requestsAtOnce); limit.Wait(ctx) == nil; {
+		if conn, err := l.AcceptUnix(); err == nil {
+			requests.Go(func() error { return s.answer(conn) })
+		}
+	}
+	_ = requests.Wait() // the errors are those of clients that have gone
+}
+
+func (s *Server) answer(conn *net.UnixConn) error {
+	defer conn.Close()
+	if !isChild(conn) {
+		return nil
+	}
+	_ = conn.SetDeadline(time.Now().Add(requestTimeout)) // fails on a closed connection only
+	message := make([]byte, maxMessage)
+	n, err := conn.Read(message)
+	if err != nil {
+		return err
+	}
+	certificate, err := s.sign(message[:n])
+	answer := append([]byte{answerSigned}, certificate...)
+	if err != nil {
+		answer = append([]byte{answerRefused}, err.Error()...)
+	}
+	_, err = conn.Write(answer)
+	return err
+}
+
+// isChild reports whether this process has started the peer. Another agent on the host can have the same user.
+func isChild(conn *net.UnixConn) bool {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return false
+	}
+	var peer *unix.Ucred
+	_ = raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
+	return err == nil && peer != nil &&
+		unix.Waitid(unix.P_PID, int(peer.Pid), new(unix.Siginfo), unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == nil
+}
+
+// sign returns the certificate for a request, and records it.
+func (s *Server) sign(message []byte) (certificate []byte, err error) {
+	r, err := decode(message)
+	if err != nil {
+		return nil, err
+	}
+	service, ok := (*s.services.Load())[r.Service]
+	if !ok {
+		return nil, fmt.Errorf("the service %q has no authority", r.Service)
+	}
+	c := authority.Content{Key: r.Key, Serial: 1 + rand.Uint64N(math.MaxInt64), Signed: time.Now()}
+	if c.Accounts, err = service.accountsFor(&r); err != nil {
+		return nil, err
+	}
+	if service.Protocol != config.ProtocolMySQL { // MySQL compares the whole subject
+		c.Holder = session.Holder(r.Name, r.Session)
+	}
+	if service.Protocol == config.ProtocolSSH {
+		certificate, err = service.authority.SignSSH(c, service.GatewayAddresses)
+	} else {
+		certificate, err = service.authority.SignX509(c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.cfg.Record(api.AuditRecord{Time: c.Signed, Node: s.cfg.Node, Action: api.AuditCertificate, Service: r.Service,
+		Account: strings.Join(c.Accounts, ","), Session: r.Session, Issuer: r.Issuer, Subject: r.Subject,
+		UserName: r.Name, Message: fmt.Sprintf("serial %d", c.Serial)})
+	return certificate, nil
+}
+
+// accountsFor returns the accounts of a request's certificate. All are configured, and have no password.
+func (s service) accountsFor(r *Request) ([]string, error) {
+	configured := s.CertificateAccounts()
+	unlisted := slices.IndexFunc(r.Accounts, func(name string) bool { return !slices.Contains(configured, name) })
+	switch {
+	case len(r.Accounts) > 0 && unlisted < 0:
+		return r.Accounts, nil
+	case r.Cancel && s.Protocol != config.ProtocolSSH && len(configured) > 0:
+		return configured[:1], nil
+	case unlisted < 0:
+		return nil, errors.New("the request names no account")
+	}
+	return nil, fmt.Errorf("%s has no account %q with a certificate", s.Name, r.Accounts[unlisted])
+}

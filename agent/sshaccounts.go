@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/crypto/ssh"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/signer"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// sshAccounts gets the certificates with which SSH clients log in to accounts.
+type sshAccounts struct {
+	*environment
+	signer     *signer.Client
+	authorizer *authz.Authorizer
+	admit      func(service string) error // refuses while this node must not serve a service
+}
+
+// signFor is identity.Config.SignSSH.
+func (a *sshAccounts) signFor(ctx context.Context, s session.Session, key crypto.PublicKey, service string,
+	source netip.AddrPort) (api.SSHCertificate, error) {
+	name, err := a.findService(service)
+	if err != nil {
+		return api.SSHCertificate{}, err
+	}
+	public, ok := key.(*ecdsa.PublicKey)
+	if !ok || public.Curve != elliptic.P256() {
+		return api.SSHCertificate{}, &api.Error{Code: api.CodeBadRequest,
+			Message: "a certificate for SSH needs a session with a P-256 key", Hint: "sign in with `curfew login`"}
+	}
+	if err := a.admit(name); err != nil {
+		return api.SSHCertificate{}, &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Hint: "try again later"}
+	}
+	accounts, err := a.authorizer.Issue(s, name, source)
+	if session.ReasonOf(err) == session.ReasonStepUp {
+		return api.SSHCertificate{}, &api.Error{Code: api.CodeStepUp, Message: service + " asks for a stronger or newer sign-in",
+			Hint: "run `curfew login --service " + service + "`"}
+	} else if err != nil {
+		a.log.Debug("no certificate for SSH", "session", s.ID, "service", name, "error", err)
+		return api.SSHCertificate{}, &api.Error{Code: api.CodeForbidden, Message: "policy gives you no account of " + service,
+			Hint: "ask the operator for one"}
+	}
+	certificate, err := a.sign(ctx, signer.Request{Service: name, Accounts: accounts, Key: public, User: signer.UserOf(&s)})
+	if err != nil {
+		a.log.Warn("no certificate for SSH", "session", s.ID, "service", name, "error", err)
+		return api.SSHCertificate{}, &api.Error{Code: api.CodeUnavailable, Message: "the agent has no certificate for " + service,
+			Hint: "try again, and then tell the operator"}
+	}
+	return api.SSHCertificate{Certificate: strings.TrimSpace(string(ssh.MarshalAuthorizedKey(certificate))),
+		Accounts: accounts, Expires: time.Unix(int64(certificate.ValidBefore), 0).UTC()}, nil
+}
+
+// findService returns the configured name of a service with accounts for SSH.
+func (a *sshAccounts) findService(service string) (name string, err error) {
+	c := a.config.Load()
+	name, node := api.SplitService(service)
+	i := slices.IndexFunc(c.Services, func(s config.Service) bool { return s.Name == name })
+	switch {
+	case i < 0, node != "" && !strings.EqualFold(node, c.Name):
+		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("this node has no service %.128q", service),
+			Hint: "see your services with: curfew status"}
+	case c.Services[i].Protocol != config.ProtocolSSH, len(c.Services[i].Accounts) == 0:
+		return "", &api.Error{Code: api.CodeNoAccounts, Message: service + " has no accounts for SSH"}
+	}
+	return name, nil
+}
+
+func (a *sshAccounts) sign(ctx context.Context, r signer.Request) (*ssh.Certificate, error) {
+	signed, err := a.signer.Sign(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	parsed, err := ssh.ParsePublicKey(signed)
+	certificate, ok := parsed.(*ssh.Certificate)
+	if !ok {
+		return nil, errors.Join(errors.New("the answer is no certificate for SSH"), err)
+	}
+	return certificate, nil
+}
+
+// try is proxy.Proxy.TryAccount for SSH. It opens no channel, so nothing runs on the server.
+func (a *sshAccounts) try(ctx context.Context, s *config.Service, account string, user *session.Session) (remedy string, err error) {
+	proof, err := a.ownProof(ctx, signer.Request{Service: s.Name, Accounts: []string{account}, User: signer.UserOf(user)})
+	if err != nil {
+		return "", err
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", s.Upstream)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	offered := []string{"none"} // unless the server asks for more
+	client, _, _, err := ssh.NewClientConn(conn, s.Upstream, &ssh.ClientConfig{User: account, Auth: []ssh.AuthMethod{proof},
+		HostKeyCallback: ssh.InsecureIgnoreHostKey(), // the proof is of no use to another server
+		AuthCallback: func(c *ssh.ClientAuthContext) (ssh.AuthMethod, error) {
+			offered = slices.Clone(c.AllowedMethods)
+			return nil, nil
+		}})
+	if err != nil {
+		return "", fmt.Errorf("the server refuses the certificate from %v: %w", conn.LocalAddr(), err)
+	}
+	defer client.Close()
+	if others := slices.DeleteFunc(offered, func(method string) bool { return method == "publickey" }); len(others) > 0 {
+		return "turn that off in sshd_config", fmt.Errorf("the server also lets %s in by %s", account, strings.Join(others, ", "))
+	}
+	return "", nil
+}
+
+// ownProof makes a key, and gets a certificate for it.
+func (a *sshAccounts) ownProof(ctx context.Context, r signer.Request) (ssh.AuthMethod, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	r.Key = &key.PublicKey
+	certificate, err := a.sign(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	plain, err := ssh.NewSignerFromKey(key)
+	if err != nil {
+		return nil, err
+	}
+	certified, err := ssh.NewCertSigner(certificate, plain)
+	return ssh.PublicKeys(certified), err
+}
