@@ -113,7 +113,7 @@ func auditedWho(r *api.AuditRecord) string {
 }
 
 func auditedWhat(r *api.AuditRecord) string {
-	parts := []string{r.Reason, r.Message}
+	parts := []string{auditedAccount(r), r.Reason, r.Message}
 	if k := r.Kill; k != nil {
 		t := k.Totals()
 		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(max(k.Ended, len(k.Sessions)), "session"),
@@ -126,6 +126,16 @@ func auditedWhat(r *api.AuditRecord) string {
 		}
 	}
 	return strings.Join(nonEmpty(parts), ": ")
+}
+
+func auditedAccount(r *api.AuditRecord) string {
+	switch {
+	case r.UpstreamConnection != 0:
+		return fmt.Sprintf("as %s, connection %d at the server", r.Account, r.UpstreamConnection)
+	case r.Account != "":
+		return "as " + r.Account
+	}
+	return ""
 }
 
 func nonEmpty(texts []string) (list []string) {

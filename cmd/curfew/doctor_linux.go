@@ -31,7 +31,8 @@ If the agent runs, it tries what its configuration names from inside its sandbox
 the syslog socket, host names and upstreams. The row "agent" says if that was not
 possible. This also lists the problems that curfew status shows: with providers,
 certificates, disks and the cluster. It warns of a server on this host that users can
-reach around Curfew.
+reach around Curfew. It logs in as each account, and names the settings of its server that
+leave a way around.
 
 The exit code is about the host alone. It is 0 if all layers work, 3 if something is
 missing that the agent can do without, and 1 if the agent would refuse to start or the

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/cmd/internal/serversetup"
+	"github.com/curfew-proxy/curfew/internal/authority"
+)
+
+func (a *app) newAuthorityCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "authority",
+		Short: "Let a server trust Curfew's logins to its accounts",
+		Long: `Work with the authority that signs the certificates of a service's accounts. Each service
+needs its own. See docs/guides/accounts.md.`,
+		Example: `  sudo curfew authority create /etc/curfew/db.authority
+  sudo curfew authority show db`,
+		Args: noSubcommand,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	cmd.AddCommand(a.newAuthorityCreateCmd(), a.newAuthorityShowCmd())
+	return cmd
+}
+
+func (a *app) newAuthorityCreateCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "create FILE",
+		Short: "Make the file for a service's authority_file",
+		Long: `Make an authority: a private key and its certificate. Keep the file secret, because it opens
+the service's accounts. This never replaces a file.`,
+		Example: `  sudo curfew authority create /etc/curfew/db.authority`,
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(_ *cobra.Command, args []string) error { return a.createAuthority(args[0]) },
+	}
+}
+
+func (a *app) createAuthority(path string) error {
+	content, err := authority.Create()
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		return hint(fmt.Errorf("%s exists, and servers may trust it", path), "choose another name")
+	} else if err != nil {
+		return hint(err, "run this as root, with a file in a directory that exists")
+	}
+	_, err = f.Write(content)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	if a.json() {
+		return a.printJSON(struct {
+			File string `json:"file"`
+		}{path})
+	}
+	_, err = fmt.Fprintf(a.out, "made %s\nName it in a service's authority_file, and then run: curfew authority show SERVICE\n", path)
+	return err
+}
+
+func (a *app) newAuthorityShowCmd() *cobra.Command {
+	var configPath, serverPath string
+	cmd := &cobra.Command{
+		Use:   "show SERVICE",
+		Short: "Print what the server of a service needs to trust its authority",
+		Long: `Print the public part of a service's authority, and the settings with which its server
+accepts the service's accounts by certificate and in no other way. This reads the
+configuration file, so it works before a reload. It prints no secret.`,
+		Example: `  sudo curfew authority show db
+  sudo curfew authority show db -o json | jq -r '.parts[0].content' > curfew-db.crt`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			hooks := configHooks(c.Context(), true)
+			hooks.Held, hooks.Credentials = nil, serviceCredentials
+			loaded, err := config.Load(configPath, hooks)
+			if err != nil {
+				return err
+			}
+			return a.showAuthority(loaded, args[0], serverPath)
+		},
+	}
+	cmd.Flags().StringVar(&configPath, "config", defaultConfig, "the configuration file")
+	cmd.Flags().StringVar(&serverPath, "path", "", "the server's file with the public part; default: beside its settings")
+	return cmd
+}
+
+func (a *app) showAuthority(c *config.Config, name, serverPath string) error {
+	services := slices.DeleteFunc(c.Services, func(s config.Service) bool { return s.AuthorityFile == "" })
+	i := slices.IndexFunc(services, func(s config.Service) bool { return s.Name == name })
+	if i < 0 {
+		return hint(fmt.Errorf("the configuration has no service %q with an authority_file", name),
+			"give the service accounts and authority_file, as docs/guides/accounts.md shows")
+	}
+	setup, err := serversetup.For(&services[i], serverPath)
+	if err != nil {
+		return err
+	}
+	if a.json() {
+		return a.printJSON(setup)
+	}
+	var parts []string
+	for _, p := range setup.Parts {
+		parts = append(parts, "# "+strings.ReplaceAll(p.Instruction, "\n", "\n# ")+"\n"+p.Content)
+	}
+	_, err = fmt.Fprintf(a.out, "%s\n# %s\n", strings.Join(parts, "\n"), setup.Last)
+	return err
+}

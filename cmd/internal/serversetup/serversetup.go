@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package serversetup writes down the settings with which a server trusts the authority of a service. It changes nothing.
+package serversetup
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/authority"
+)
+
+// Setup is all that a server needs.
+type Setup struct {
+	Service  string `json:"service"`
+	Protocol string `json:"protocol"`
+	Path     string `json:"path"` // of the public part on the server
+	Parts    []Part `json:"parts"`
+	Last     string `json:"last_step"`
+}
+
+// Part is text for one place on the server.
+type Part struct {
+	Name        string `json:"name"`
+	Instruction string `json:"instruction"`
+	Content     string `json:"content"`
+}
+
+// server is what differs between protocols.
+type server struct {
+	path   string // with %s for the service
+	parts  func(path string, accounts []string) []Part
+	reload string
+}
+
+var servers = map[string]server{
+	config.ProtocolPostgres: {"/etc/postgresql/curfew-%s.crt", postgres, "Reload the server"},
+	config.ProtocolMySQL:    {"/etc/mysql/curfew-%s.pem", mysql, "Restart the server"},
+	config.ProtocolRedis:    {"/etc/redis/curfew-%s.crt", redis, "Restart the server"},
+	config.ProtocolSSH:      {"/etc/ssh/curfew-%s.pub", sshd, "Reload sshd"},
+}
+
+// plainPath needs no quotes in any of the servers' files.
+var plainPath = regexp.MustCompile(`^[A-Za-z0-9_.@+/-]+$`)
+
+// For returns the setup for a service with an authority that package config has checked. Path may be empty.
+func For(s *config.Service, path string) (Setup, error) {
+	server := servers[s.Protocol]
+	path = cmp.Or(path, fmt.Sprintf(server.path, s.Name))
+	if !plainPath.MatchString(path) {
+		return Setup{}, fmt.Errorf("%q cannot stand in a server's settings: use letters, digits and _ . @ + / -", path)
+	}
+	a, err := s.ReadAuthority()
+	if err != nil {
+		return Setup{}, err
+	}
+	public := Part{"authority", "On the server, add this to " + path + ". Everybody may read that file.", a.Certificate()}
+	if s.Protocol == config.ProtocolSSH {
+		public.Content = a.SSHKey()
+	}
+	return Setup{Service: s.Name, Protocol: s.Protocol, Path: path,
+		Parts: append([]Part{public}, server.parts(path, s.CertificateAccounts())...),
+		Last:  server.reload + ". Then run here: curfew reload && curfew doctor"}, nil
+}
+
+// each returns a line for each account. Package config allows only names that need no escapes within quotes.
+func each(accounts []string, line string) string {
+	var all strings.Builder
+	for _, name := range accounts {
+		all.WriteString(strings.ReplaceAll(line, "ACCOUNT", name) + "\n")
+	}
+	return all.String()
+}
+
+func postgres(path string, accounts []string) []Part {
+	const ifMissing = "DO $$ BEGIN %s; EXCEPTION WHEN duplicate_object THEN NULL; END $$;"
+	names := `"` + strings.Join(accounts, `","`) + `"`
+	return []Part{
+		{"postgresql.conf", "In postgresql.conf, beside the server's own certificate and ssl = on:",
+			"ssl_ca_file = '" + path + "'\nlog_connections = on\n"},
+		{"pg_hba.conf", "As the first lines of pg_hba.conf. Without the second, users can set a password and log in with it.",
+			"hostssl all " + names + " all cert\nhost    all " + names + " all reject\n"},
+		{"sql", "As a superuser, create the accounts that are missing. Then grant them what they need.",
+			each(accounts, fmt.Sprintf(ifMissing, `CREATE ROLE "ACCOUNT" LOGIN`))},
+		{"pgbouncer.ini", "Only if the upstream is PgBouncer: in pgbouncer.ini, in place of all PostgreSQL settings above.\n" +
+			"PgBouncer then needs its own login at PostgreSQL.",
+			"auth_type = cert\nclient_tls_sslmode = verify-full\nclient_tls_ca_file = " + path + "\n"},
+		{"userlist.txt", "Only for PgBouncer: in its auth_file, unless the accounts are there.", each(accounts, `"ACCOUNT" ""`)},
+	}
+}
+
+func mysql(path string, accounts []string) []Part {
+	return []Part{
+		{"my.cnf", "In my.cnf, beside the server's own ssl_cert and ssl_key:", "[mysqld]\nssl_ca = " + path + "\n"},
+		{"sql", "As root, create the accounts, and remove their passwords. Then grant them what they need.",
+			each(accounts, "CREATE USER IF NOT EXISTS 'ACCOUNT';\nALTER USER 'ACCOUNT' IDENTIFIED BY '' "+
+				"REQUIRE SUBJECT '/CN=ACCOUNT' AND ISSUER '/CN="+authority.Name+"';")},
+	}
+}
+
+func redis(path string, accounts []string) []Part {
+	return []Part{{"redis.conf", "In redis.conf or valkey.conf, beside the server's tls-port and its own certificate.\n" +
+		"These users can only read: add what they need. Without tls-auth-clients-user, a server needs password_file.",
+		"tls-ca-cert-file " + path + "\ntls-auth-clients yes\ntls-auth-clients-user CN\nuser default off\n" +
+			each(accounts, "user ACCOUNT on ~* +@read +@connection -@admin +acl|whoami")}}
+}
+
+func sshd(path string, accounts []string) []Part {
+	return []Part{{"sshd_config", "At the end of sshd_config. These accounts then take no other key and no password,\n" +
+		"so keep another one for emergencies.",
+		"Match User " + strings.Join(accounts, ",") + "\n" +
+			"    TrustedUserCAKeys " + path + "\n" +
+			"    AuthorizedKeysFile none\n" +
+			"    PasswordAuthentication no\n" +
+			"    KbdInteractiveAuthentication no\n"}}
+}
