@@ -25,6 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/internal/signer"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // sshAccounts gets the certificates with which SSH clients log in to accounts.
@@ -53,7 +54,7 @@ func (a *sshAccounts) signFor(ctx context.Context, s session.Session, key crypto
 	accounts, err := a.authorizer.Issue(s, name, source)
 	if session.ReasonOf(err) == session.ReasonStepUp {
 		return api.SSHCertificate{}, &api.Error{Code: api.CodeStepUp, Message: service + " asks for a stronger or newer sign-in",
-			Hint: "run `curfew login --service " + service + "`"}
+			Hint: "run `curfew login --service " + shell.Quote(service) + "`"}
 	} else if err != nil {
 		a.log.Debug("no certificate for SSH", "session", s.ID, "service", name, "error", err)
 		return api.SSHCertificate{}, &api.Error{Code: api.CodeForbidden, Message: "policy gives you no account of " + service,

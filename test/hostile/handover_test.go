@@ -45,7 +45,11 @@ func sleeperMain() error {
 	for ; ; time.Sleep(10 * time.Millisecond) {
 		if name, err := os.Readlink(order); err == nil {
 			holdOn()
-			report := fmt.Sprint(retiredAttacks[name]())
+			attack := retiredAttacks[name]
+			if attack == nil {
+				attack = signerAttacks[name]
+			}
+			report := fmt.Sprint(attack())
 			err := errors.Join(os.WriteFile(order+".new", []byte(report), 0o600), os.Rename(order+".new", order))
 			if err != nil {
 				return err
@@ -144,6 +148,15 @@ type compromised struct {
 
 func compromise(t *testing.T) *compromised {
 	t.Helper()
+	c := compromiseNewest(t, "")
+	c.run(t, "upgrade")
+	c.new = c.connect(t, "bob")
+	return c
+}
+
+// compromiseNewest returns an agent with further services, whose only proxy process is the sleeper.
+func compromiseNewest(t *testing.T, services string) *compromised {
+	t.Helper()
 	program := filepath.Join(t.TempDir(), "curfew")
 	point := func(to string) {
 		if err := errors.Join(os.Symlink(to, program+".new"), os.Rename(program+".new", program)); err != nil {
@@ -154,7 +167,7 @@ func compromise(t *testing.T) *compromised {
 	c := &compromised{addr: fmt.Sprint("127.0.0.1:", peers.FreePort(t))}
 	c.config = harness.Config{Program: program,
 		Services: fmt.Sprintf("  - {name: echo, listen: ['%s'], upstream: '%s', allow: 'true'}\n",
-			c.addr, peers.StartEcho(t))}
+			c.addr, peers.StartEcho(t)) + services}
 	c.Agent = harness.Start(t, c.config)
 	c.Program = harness.Binary(t)
 	self, err := os.ReadFile("/proc/self/exe")
@@ -172,8 +185,6 @@ func compromise(t *testing.T) *compromised {
 	c.run(t, "upgrade")
 	c.sleeper, c.old = c.ProxyPID(t), c.connect(t, "alice")
 	point(c.Program)
-	c.run(t, "upgrade")
-	c.new = c.connect(t, "bob")
 	return c
 }
 

@@ -102,6 +102,9 @@ func (c *Client) Sign(ctx context.Context, r Request) ([]byte, error) {
 		return certificate.([]byte), nil
 	}
 	answer := g.flight.DoChan(string(hash[:]), func() (any, error) {
+		if certificate, ok := g.certificates.Load(hash); ok { // another flight has just ended
+			return certificate, nil
+		}
 		certificate, err := c.ask(message, r.Cancel)
 		if err == nil {
 			g.certificates.Store(hash, certificate)
