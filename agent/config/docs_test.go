@@ -5,6 +5,7 @@ package config
 import (
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -88,8 +89,8 @@ func TestIdentityExamplesLoad(t *testing.T) {
 }
 
 func TestDatabaseExamplesLoad(t *testing.T) {
-	list := blocks(t, "guides/databases.md")
-	if len(list) != 3 {
+	list := append(blocks(t, "guides/databases.md"), blocks(t, "guides/accounts.md")...)
+	if len(list) != 6 {
 		t.Errorf("%d examples found", len(list))
 	}
 	hooks := Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}
@@ -173,6 +174,11 @@ func compareShown(t *testing.T, d *document, key string, shown, def reflect.Valu
 		}
 		if child == "services[0].cancel_as" { // only the service with MySQL can have it
 			child, s = "services[2].cancel_as", reflect.ValueOf(&CancelAs{})
+		}
+		if slices.Contains([]string{"accounts", "authority_file", "gateway_addresses"}, name) { // likewise for SSH
+			if child = "services[3]." + name; d.keys[child] != nil {
+				continue
+			}
 		}
 		if d.keys[child] == nil && d.keys[strings.Replace(child, "[0]", "[1]", 1)] == nil { // some services have other keys
 			t.Errorf("docs/reference/configuration.md does not have %s", child)
