@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/shell"
@@ -30,6 +32,7 @@ type Access struct {
 	otherCA bool    // CAFile does not cover that node
 	other   bool    // the user has other agents, so commands must name this one
 	files   keyPaths
+	sshHost string // the name in the output of `curfew ssh-config`
 }
 
 // Way is one way to reach a service.
@@ -47,6 +50,7 @@ type keyPaths struct {
 
 var (
 	serviceName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9_.-]+)?$`)
+	accountName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+ -]*$`)
 	hostAndPort = regexp.MustCompile(`^([A-Za-z0-9.:\[][A-Za-z0-9.:_\[\]-]*)?$`)
 )
 
@@ -72,7 +76,10 @@ func (a *Agent) Access(services []api.Service, up *Up) []Access {
 	other := current != a.Named() || len(KnownAgents(a.Store.home)) > 1
 	list := make([]Access, len(services))
 	for i, s := range services {
-		list[i] = Access{Service: s, agent: a.Named(), other: other, files: files}
+		list[i] = Access{Service: s, agent: a.Named(), other: other, files: files, sshHost: s.Name}
+		if other { // the short name can belong to another agent
+			list[i].sshHost += "." + a.Address.Label()
+		}
 		listed, _ := v.find(s.Name, a.Named())
 		list[i].Nodes, list[i].node = listed.Nodes, a.toService(s.Name)(v)[0]
 		if first, there := v.nodesAt(a.Address), v.nodesAt(list[i].node); first != nil && there != nil {
@@ -97,6 +104,10 @@ func (a *Access) ways() []Way {
 	if a.Missing != "" {
 		return []Way{{"curfew", login + " --service " + a.Name}}
 	}
+	account := a.Account()
+	if a.Protocol == "ssh" && a.Accounts != nil { // the other ways lack the certificate
+		return []Way{{"ssh", "ssh " + Quote(strings.TrimPrefix(account+"@"+a.sshHost, "@"))}}
+	}
 	p := programsFor(a.Protocol)
 	var ways []Way
 	if a.Host != "" {
@@ -110,7 +121,22 @@ func (a *Access) ways() []Way {
 		host, port := a.direct()
 		ways = append(ways, p.direct(host, port, a.files)...)
 	}
-	return append(ways, p.connect(connect, a.Name))
+	ways = append(ways, p.connect(connect, a.Name))
+	if account != "" && p.asAccount != nil {
+		for i := range ways {
+			ways[i].Line = p.asAccount(ways[i], account)
+		}
+	}
+	return ways
+}
+
+// Account returns the account that commands name, or "". It is the first one whose name no program can take for an
+// option, a token or another line. It can contain spaces.
+func (a *Access) Account() string {
+	if i := slices.IndexFunc(a.AccountNames(), accountName.MatchString); i >= 0 {
+		return a.AccountNames()[i]
+	}
+	return ""
 }
 
 // direct returns the service's own address. A web application has its host, and else the port of the gateway.

@@ -61,7 +61,13 @@ psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full 
 		"web":          {api.Service{Protocol: "http", Host: "wiki.example.com"}, up, "https://wiki.example.com:8443/"},
 		"web, 443":     {api.Service{Protocol: "http", Host: "wiki.example.com", Address: ":443"}, nil, "https://wiki.example.com/"},
 		"step-up":      {api.Service{Protocol: "postgres", Missing: "mfa"}, up, "curfew login --service x"},
-		"newer agent":  {api.Service{Protocol: "mongodb"}, up, "127.0.0.1:23456\ncurfew connect x\n"},
+		"postgres account": {api.Service{Protocol: "postgres", Accounts: &[]string{"-c", "$(id)", "a b"}}, up,
+			`psql "host=127.0.0.1 port=23456 sslmode=disable" -U "a b"` + "\njdbc:postgresql://127.0.0.1:23456/?sslmode=disable&user=a+b\n"},
+		"mysql account": {api.Service{Protocol: "mysql", Accounts: &[]string{"reader"}}, nil,
+			"curfew connect x -- mariadb --host={host} --port={port} --skip-ssl -u reader\n"},
+		"ssh account":     {api.Service{Protocol: "ssh", Accounts: &[]string{"deploy"}}, up, "ssh deploy@x\n"},
+		"hostile account": {api.Service{Protocol: "ssh", Accounts: &[]string{"-oProxyCommand=id", "a\n"}}, up, "ssh x\n"},
+		"newer agent":     {api.Service{Protocol: "mongodb"}, up, "127.0.0.1:23456\ncurfew connect x\n"},
 	} {
 		tc.service.Name = "x"
 		var got strings.Builder

@@ -35,6 +35,7 @@ type fakeAgent struct {
 	broken   bool          // sign-outs fail
 	token    string        // that is taken
 	keys     []session.Key // that tokens came with
+	noSSH    string        // the code with which SSH certificates are refused
 	serve    func(*tls.Conn)
 	sni      []string
 	open     []*tls.Conn
@@ -62,6 +63,7 @@ func newFakeAgent(t *testing.T, addr string) (a *fakeAgent, stop func()) {
 	mux.HandleFunc("DELETE "+api.PathSession, a.deleteSession)
 	mux.HandleFunc("GET "+api.PathServices, a.getServices)
 	mux.HandleFunc("POST "+api.PathLoginToken, a.postToken)
+	mux.HandleFunc("POST "+api.PathSSHCertificate, a.postSSHCertificate)
 	server := &http.Server{Handler: mux}
 	var running sync.WaitGroup
 	running.Go(func() { _ = server.Serve(web) })
@@ -151,6 +153,25 @@ func (a *fakeAgent) postToken(w http.ResponseWriter, r *http.Request) {
 	}
 	a.session.ID, a.session.Method = session.NewID(), "token"
 	answer(w, http.StatusCreated, a.session)
+}
+
+func (a *fakeAgent) postSSHCertificate(w http.ResponseWriter, r *http.Request) {
+	var req api.SSHCertificateRequest
+	_ = json.NewDecoder(r.Body).Decode(&req) // the certificate shows it
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.noSSH != "" {
+		answer(w, http.StatusNotFound, api.Error{Code: a.noSSH, Message: "refused"})
+		return
+	}
+	answer(w, http.StatusOK, api.SSHCertificate{Certificate: "certificate for " + req.Service})
+}
+
+// offer replaces the services.
+func (a *fakeAgent) offer(services ...api.Service) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.services = services
 }
 
 func (a *fakeAgent) deleteSession(w http.ResponseWriter, r *http.Request) {

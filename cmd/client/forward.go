@@ -52,6 +52,8 @@ type servicePort struct {
 	*drainingListener
 	service  atomic.Pointer[api.Service] // as the agent has last described it
 	delivery delivery
+	private  bool // it serves only this user, also without portLogsIn
+	shared   sharedPort
 }
 
 // start opens the ports of the last known services, and asks the agent for the present ones.
@@ -142,40 +144,31 @@ func (f *forwarder) renamed(listed []api.Service) (list []api.Service) {
 
 // apply opens and closes ports. New connections of an open port get the present settings of its service.
 func (f *forwarder) apply(ctx context.Context, services []api.Service) {
+	now := Up{Agent: f.agent.Address, Services: map[string]string{}}
 	wanted := map[string]bool{}
 	for _, s := range services {
 		wanted[s.Name] = true
-		if port := f.open[s.Name]; port != nil {
+		switch port := f.open[s.Name]; {
+		case portLogsIn(s) && !checksOwner && !f.allowOthers:
+			now.Withheld = append(now.Withheld, s.Name)
+			f.say(s.Name, describe(uncheckedPort(s.Name)))
+			if f.closePort(s.Name) { // programs have used it so far
+				f.refuse(describe(uncheckedPort(s.Name)))
+			}
+		case port != nil:
 			port.service.Store(&s)
-			continue
+		default:
+			f.openPort(ctx, s)
 		}
-		l, err := f.ports.listen(s.Name)
-		if err != nil {
-			f.say(s.Name, describe(err))
-			continue
-		}
-		port := &servicePort{drainingListener: newDrainingListener(l, ctx.Done())}
-		port.delivery.stopping = ctx.Done()
-		port.service.Store(&s)
-		f.open[s.Name] = port
-		f.say(s.Name, s.Name+" is at "+l.Addr().String())
-		private := f.private(s.Name)
-		if private {
-			holdClosedSockets(l)
-		}
-		f.working.Go(func() { f.serve(ctx, port, private) })
 	}
-	for name, l := range f.open {
+	for name, port := range f.open {
 		if !wanted[name] {
-			_ = l.Close()
-			delete(f.open, name)
+			f.closePort(name)
 			f.say(name, "you may no longer use "+name+": its port is closed")
+			continue
 		}
-	}
-	now := Up{Agent: f.agent.Address, Services: map[string]string{}}
-	for name, l := range f.open {
-		now.Services[name] = l.Addr().String()
-		if f.private(name) {
+		now.Services[name] = port.Addr().String()
+		if f.private(port, *port.service.Load()) {
 			now.Private = append(now.Private, name)
 		}
 	}
@@ -183,9 +176,36 @@ func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 	f.current.Store(&now)
 }
 
-// private reports whether the port of a service serves only this user.
-func (f *forwarder) private(service string) bool {
-	return ChecksOwner && !f.allowOthers && f.ports.private[f.ports.key(service)]
+func (f *forwarder) openPort(ctx context.Context, s api.Service) {
+	l, err := f.ports.listen(s.Name)
+	if err != nil {
+		f.say(s.Name, describe(err))
+		return
+	}
+	port := &servicePort{drainingListener: newDrainingListener(l, ctx.Done()), private: f.ports.private[f.ports.key(s.Name)]}
+	port.delivery.stopping = ctx.Done()
+	port.service.Store(&s)
+	f.open[s.Name] = port
+	f.say(s.Name, s.Name+" is at "+l.Addr().String())
+	if f.private(port, s) {
+		holdClosedSockets(l)
+	}
+	f.working.Go(func() { f.serve(ctx, port) })
+}
+
+// closePort reports whether the service had an open port. Its connections go on.
+func (f *forwarder) closePort(service string) bool {
+	port, open := f.open[service]
+	if open {
+		_ = port.Close()
+		delete(f.open, service)
+	}
+	return open
+}
+
+// private reports whether a port serves only this user while its service is as described.
+func (f *forwarder) private(port *servicePort, s api.Service) bool {
+	return checksOwner && !f.allowOthers && (port.private || portLogsIn(s))
 }
 
 // say logs a message about a service, unless it is the last one about it.
@@ -197,17 +217,17 @@ func (f *forwarder) say(service, message string) {
 }
 
 // serve returns when a port is closed, and its connections have ended.
-func (f *forwarder) serve(ctx context.Context, port *servicePort, private bool) {
+func (f *forwarder) serve(ctx context.Context, port *servicePort) {
 	lingering, cancel := linger(ctx)
 	defer cancel()
 	defer context.AfterFunc(lingering, func() { _ = port.Close() })()
-	f.accept(lingering, port, private)
+	f.accept(lingering, port)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lost = errors.Join(f.lost, port.delivery.undelivered(port.service.Load().Name))
 }
 
-func (f *forwarder) accept(ctx context.Context, port *servicePort, private bool) {
+func (f *forwarder) accept(ctx context.Context, port *servicePort) {
 	var open sync.WaitGroup
 	defer open.Wait()
 	for {
@@ -221,7 +241,9 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort, private bool)
 			time.Sleep(time.Second)
 			continue
 		}
+		private := f.private(port, service)
 		checkOwner := ownerCheck(ctx, local, private)
+		admit := port.shared.admission(ctx, local, !f.allowOthers && !private)
 		open.Go(func() {
 			if err := checkOwner(); err != nil {
 				port.delivery.notServed(newLocalConn(local), err)
@@ -232,7 +254,7 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort, private bool)
 				f.report(service.Name, err)
 				return
 			}
-			if err := f.connect(ctx, service, local, &port.delivery); err != nil && !isClosed(port.ended) {
+			if err := f.connect(ctx, service, local, &port.delivery, admit); err != nil && !isClosed(port.ended) {
 				f.report(service.Name, err)
 			}
 		})
@@ -240,7 +262,7 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort, private bool)
 }
 
 // connect connects a local connection with a service, until one of the two ends. It closes local.
-func (f *forwarder) connect(ctx context.Context, service api.Service, local net.Conn, d *delivery) error {
+func (f *forwarder) connect(ctx context.Context, service api.Service, local net.Conn, d *delivery, admit admission) error {
 	defer local.Close()
 	signedIn, err := f.agent.SignedIn()
 	if err != nil {
@@ -249,7 +271,7 @@ func (f *forwarder) connect(ctx context.Context, service api.Service, local net.
 		f.agent.closeBroken(ctx, refused, service.Protocol, err)
 		return err
 	}
-	return newTunnel(signedIn, service, nil).serveOne(ctx, local, d)
+	return newTunnel(signedIn, service, nil).serveOne(ctx, local, d, admit)
 }
 
 // report tells the user why a connection ended or was refused. Other errors only go to the log, for example if the service has closed the
@@ -301,6 +323,6 @@ func describe(err error) string {
 // describe returns the open ports.
 func (f *forwarder) describe() Up {
 	up := *f.current.Load()
-	up.Services, up.Private = maps.Clone(up.Services), slices.Clone(up.Private)
+	up.Services, up.Private, up.Withheld = maps.Clone(up.Services), slices.Clone(up.Private), slices.Clone(up.Withheld)
 	return up
 }

@@ -94,6 +94,11 @@ func (s *Store) SaveLogin(k *Key, sess api.Session) error {
 		return err
 	}
 	defer s.lockKey()()
+	if old, err := s.LoadKey(); err != nil || !bytes.Equal(old.Certificate[0], k.cert.Raw) {
+		if err := s.removeSSHFiles(); err != nil {
+			return err
+		}
+	}
 	for _, f := range files {
 		if err := s.write(f.Name, f.Data); err != nil {
 			return err
@@ -185,7 +190,7 @@ func (s *Store) WipeKey() error {
 			return fmt.Errorf("wipe client key: %w", err)
 		}
 	}
-	return nil
+	return s.removeSSHFiles()
 }
 
 // CurrentAgent returns the address of the agent of the last sign-in.

@@ -15,6 +15,34 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
+// loginFailedFile is written when a sign-in of OpenTunnelAtTerminal has not helped. For loginPause, no other one opens.
+const (
+	loginFailedFile = "login.failed"
+	loginPause      = 5 * time.Second
+)
+
+// OpenTunnelAtTerminal is OpenTunnel for a command that ssh runs before its ProxyCommand. A person at a terminal signs
+// in if the service needs that. If the sign-in fails, the log says why, and the ProxyCommand opens no second one.
+func OpenTunnelAtTerminal(ctx context.Context, agent *Agent, service string, browser func(string) error) (*Tunnel, error) {
+	t, refusal := OpenTunnel(ctx, agent, service, io.Discard)
+	if refusal == nil {
+		return t, nil
+	}
+	err := loginAtTerminal(ctx, StdioConfig{Agent: agent, Service: service, Login: browser}, refusal)
+	switch err {
+	case refusal:
+		return nil, refusal
+	case nil:
+		t, err = OpenTunnel(ctx, agent, service, io.Discard)
+	default:
+		fmt.Fprintf(agent.log, "curfew: %s\n", clean(describe(err)))
+	}
+	if err != nil && ctx.Err() == nil {
+		_ = agent.Store.write(loginFailedFile, nil) // at worst, a second sign-in opens
+	}
+	return t, err
+}
+
 // loginAtTerminal signs the user in if that helps against a refusal, and if somebody can see it. Otherwise it returns
 // the refusal. It writes to the terminal itself, because ssh can hide standard error.
 func loginAtTerminal(ctx context.Context, cfg StdioConfig, refusal error) error {
@@ -62,6 +90,9 @@ func loginInPassing(ctx context.Context, cfg StdioConfig, progress io.Writer) er
 // loginHelps reports whether a person's sign-in in a browser can lift a refusal.
 func loginHelps(store *Store, refusal error) bool {
 	if last, err := store.LoadSession(); err == nil && last.Method == session.MethodToken {
+		return false
+	}
+	if failed, err := os.Stat(store.Path(loginFailedFile)); err == nil && time.Since(failed.ModTime()).Abs() < loginPause {
 		return false
 	}
 	if ended, ok := errors.AsType[*EndedError](refusal); ok {

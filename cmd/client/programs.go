@@ -19,13 +19,15 @@ type program struct {
 	env       func(host, port string) []Variable                 // with an address without TLS; nil: none
 	directEnv func(host, port string, files keyPaths) []Variable // with TLS and the user's key; nil: not possible
 
+	asAccount func(w Way, account string) string // the line of a way with a user name; nil: it takes none
+
 	framed bool // the protocol marks the end of each message, so programs notice one that is cut short
 }
 
 // programs has the programs for each protocol.
 var programs = map[string]program{
-	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres, directEnv: directEnvPostgres, framed: true},
-	"mysql":    {plain: plainMySQL, direct: directMySQL, connect: connectWith(plainMySQL), env: envMySQL, framed: true},
+	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres, directEnv: directEnvPostgres, asAccount: withUser(" -U "), framed: true},
+	"mysql":    {plain: plainMySQL, direct: directMySQL, connect: connectWith(plainMySQL), env: envMySQL, asAccount: withUser(" -u "), framed: true},
 	"redis":    {plain: plainRedis, direct: directRedis, connect: connectWith(plainRedis), env: envRedis, framed: true},
 	"http":     {plain: plainHTTP, direct: directHTTP, connect: connectWith(plainHTTP)},
 	"ssh":      {plain: plainSSH, connect: connectSSH},
@@ -45,6 +47,16 @@ func connectWith(plain func(host, port string) []Way) func(connect, service stri
 	return func(connect, service string) Way {
 		w := plain("{host}", "{port}")[0]
 		return Way{w.Program, connect + " " + service + " -- " + w.Line}
+	}
+}
+
+// withUser returns program.asAccount for programs that take the user name with a flag.
+func withUser(flag string) func(Way, string) string {
+	return func(w Way, account string) string {
+		if w.Program == "JDBC" { // each URL has parameters already
+			return w.Line + "&" + query([][2]string{{"user", account}})
+		}
+		return w.Line + flag + Quote(account)
 	}
 }
 

@@ -44,7 +44,7 @@ func (t *Tunnel) Run(ctx context.Context, c Command) error {
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	if t.checksOwner(l) {
+	if t.Private(l) {
 		holdClosedSockets(l)
 	}
 	d := &delivery{commandEnded: make(chan struct{})}

@@ -31,6 +31,8 @@ type Tunnel struct {
 	patience time.Duration // of Run with a service that takes no data; 0: deliveryPatience
 	log      io.Writer
 	logMu    sync.Mutex // guards log
+
+	hasAccounts, portLogsIn bool // when the tunnel was opened
 }
 
 // OpenTunnel returns a tunnel to a service. Log gets messages for the user about connections that fail. The error is an *EndedError if
@@ -56,7 +58,8 @@ func (a *Agent) openTunnel(ctx context.Context, service string, log io.Writer) (
 }
 
 func newTunnel(signedIn *Agent, s api.Service, log io.Writer) *Tunnel {
-	return &Tunnel{agent: signedIn, service: s.Name, protocol: s.Protocol, pause: s.PauseTimeout.Duration(), log: log}
+	return &Tunnel{agent: signedIn, service: s.Name, protocol: s.Protocol, pause: s.PauseTimeout.Duration(), log: log,
+		hasAccounts: s.Accounts != nil, portLogsIn: portLogsIn(s)}
 }
 
 // Dial opens a connection to the service, at the gateway port of one of its nodes. The first read can fail because the
@@ -70,17 +73,26 @@ func (t *Tunnel) dialToCarry(ctx context.Context) (*tls.Conn, error) {
 	return t.dial(ctx, func(raw net.Conn) net.Conn { return patientConn{requireCloseNotify{raw}} })
 }
 
+// dialIf is dialToCarry for a connection that must be admitted first.
+func (t *Tunnel) dialIf(ctx context.Context, admit admission) (*tls.Conn, error) {
+	if err := admit(ctx, t); err != nil {
+		return nil, err
+	}
+	return t.dialToCarry(ctx)
+}
+
 func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
 	return t.agent.dial(ctx, t.agent.toService(t.service), t.service, wrap)
 }
 
 // Serve connects each connection from l with the service. It returns an *EndedError when the session has ended. It
 // closes l, and waits for the connections. On loopback, it serves only this user: see ChecksOwner and AllowOtherUsers.
+// For a database with accounts, it does so on every address.
 //
 // When ctx is done, connections that their programs have closed get ten more seconds to deliver their data. Serve then
 // returns nil or ErrUndelivered.
 func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
-	if t.checksOwner(l) {
+	if t.Private(l) {
 		holdClosedSockets(l)
 	}
 	d, port := &delivery{stopping: ctx.Done()}, newDrainingListener(l, ctx.Done())
@@ -93,7 +105,10 @@ func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error {
 	return d.undelivered(t.service)
 }
 
-func (t *Tunnel) checksOwner(l net.Listener) bool { return !t.AllowOtherUsers && !OnNetwork(l) }
+// Private reports whether Serve lets only this user use a listener.
+func (t *Tunnel) Private(l net.Listener) bool {
+	return checksOwner && !t.AllowOtherUsers && (t.portLogsIn || !OnNetwork(l))
+}
 
 // serve is Serve. After errDrained from l, it lets the connections finish.
 func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
@@ -103,6 +118,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 	defer stop()
 	var open sync.WaitGroup
 	var over atomic.Pointer[EndedError]
+	var shared sharedPort
 	for {
 		local, err := l.Accept()
 		if err != nil {
@@ -119,7 +135,8 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 			}
 			return fmt.Errorf("accept: %w", err)
 		}
-		checkOwner := ownerCheck(ctx, local, t.checksOwner(l))
+		checkOwner := ownerCheck(ctx, local, t.Private(l))
+		admit := shared.admission(ctx, local, !t.AllowOtherUsers && !t.Private(l))
 		accepted := time.Now()
 		open.Go(func() {
 			if err := checkOwner(); err != nil {
@@ -129,7 +146,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 				return
 			}
 			d.connected(accepted)
-			err := t.serveOne(ctx, local, d)
+			err := t.serveOne(ctx, local, d, admit)
 			ended := new(EndedError)
 			switch {
 			case errors.As(err, &ended):
@@ -143,13 +160,13 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 	}
 }
 
-func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery) error {
+func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, admit admission) error {
 	defer socket.Close()
 	local, framed := newLocalConn(socket), programsFor(t.protocol).framed
 	resetOnClose(socket, !framed)
 	ctx, release := d.cutIfHeld(ctx, local)
 	defer release()
-	conn, err := t.dialToCarry(ctx)
+	conn, err := t.dialIf(ctx, admit)
 	if err != nil {
 		explainCtx, cancel := context.WithTimeout(ctx, explainTimeout)
 		defer cancel()

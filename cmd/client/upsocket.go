@@ -49,6 +49,8 @@ type Up struct {
 	Services map[string]string `json:"services"` // the local host:port of each service
 	// Private has the services whose ports serve only this user. All users of this computer can use the others.
 	Private []string `json:"private,omitempty"`
+	// Withheld has the databases with accounts that get no port, because this system could not keep other users out.
+	Withheld []string `json:"withheld,omitempty"`
 	// Closing means that the ports are closed, and the process ends when it has delivered the last data.
 	Closing bool `json:"closing,omitempty"`
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
@@ -69,24 +70,40 @@ func (a *app) printServices(list []client.Access, most int) error {
 		return err
 	}
 	fmt.Fprintln(a.out)
-	columns := func(name, nodes, how string) []string {
-		if len(list[0].Nodes) == 0 {
-			return []string{name, how}
+	hasAccounts := slices.ContainsFunc(list, func(s client.Access) bool { return s.Accounts != nil })
+	columns := func(name, nodes, accounts, how string) []string {
+		cells := []string{name}
+		if len(list[0].Nodes) > 0 {
+			cells = append(cells, nodes)
 		}
-		return []string{name, nodes, how}
+		if hasAccounts {
+			cells = append(cells, accounts)
+		}
+		return append(cells, how)
 	}
-	t := newTable(a.out, columns("SERVICE", "NODES", "HOW TO USE IT")...)
+	t := newTable(a.out, columns("SERVICE", "NODES", "ACCOUNTS", "HOW TO USE IT")...)
 	for _, s := range list[:min(len(list), most)] {
-		t.row(columns(s.Name, listing.FirstFew(s.Nodes, ", "), s.Ways[0].Line)...)
+		t.row(columns(s.Name, listing.FirstFew(s.Nodes, ", "), listing.FirstFew(s.AccountNames(), ", "), s.Ways[0].Line)...)
 	}
 	if len(list) > most {
-		t.row(columns(fmt.Sprint(len(list)-most, " more"), "", a.aim("find them with: curfew status --search WORD"))...)
+		t.row(columns(fmt.Sprint(len(list)-most, " more"), "", "", a.aim("find them with: curfew status --search WORD"))...)
 	}
-	if err := t.flush(); err != nil || !slices.ContainsFunc(list, func(s client.Access) bool { return s.Local == "" && s.Host == "" }) {
+	if err := t.flush(); err != nil {
 		return err
+	}
+	a.noteSSHConfig(list...)
+	if !slices.ContainsFunc(list, func(s client.Access) bool { return s.Local == "" && s.Host == "" }) {
+		return nil
 	}
 	_, err := fmt.Fprintln(a.out, a.aim("\nTo open a local port for each service, for DBeaver and other programs: curfew up"))
 	return err
+}
+
+// noteSSHConfig says what the commands for SSH services with accounts need.
+func (a *app) noteSSHConfig(list ...client.Access) {
+	if slices.ContainsFunc(sshServices(list), func(s client.Access) bool { return s.Accounts != nil }) {
+		fmt.Fprintln(a.out, a.aim("\nBefore the first ssh, add the output of `curfew ssh-config` to ~/.ssh/config."))
+	}
 }
 
 // serviceStatus prints all ways to a service.
@@ -102,8 +119,15 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 	for _, w := range s.Ways {
 		t.row(w.Program, w.Line)
 	}
-	if err := t.flush(); err != nil || s.Missing == "" {
+	if err := t.flush(); err != nil {
 		return err
+	}
+	if len(s.AccountNames()) > 0 {
+		fmt.Fprintf(a.out, "\nYour accounts, which need no password: %s\n", text.Clean(strings.Join(s.AccountNames(), ", ")))
+	}
+	a.noteSSHConfig(s)
+	if s.Missing == "" {
+		return nil
 	}
 	_, err = fmt.Fprintf(a.out, "%s asks for another sign-in: %s\n", text.Clean(s.Name), text.Clean(s.Missing))
 	return err

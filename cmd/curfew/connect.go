@@ -39,6 +39,9 @@ On Linux, a port on loopback serves only your own programs, unless you give
 --allow-other-users. On macOS and Windows, all users of the computer can use it. A port on
 another address serves everybody who reaches it.
 
+A database with accounts needs no password, so others get to its port only with
+--allow-other-users, on any address. On macOS and Windows, it gets no port without that.
+
 The connections end with your session. You are warned 10 minutes and 1 minute before. When
 the end cuts or refuses a connection, the reason is printed, and the exit code is 4.
 Otherwise, the exit code is that of the command. But it is 1 if the command has succeeded,
@@ -130,6 +133,9 @@ func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags
 		return withExitCode(err)
 	}
 	tunnel.AllowOtherUsers = f.others
+	if err := tunnel.CheckPort(); err != nil {
+		return err
+	}
 	if len(command) > 0 {
 		if !client.ChecksOwner && !f.others {
 			fmt.Fprintln(a.err, "note:", uncheckedNotice)
@@ -179,7 +185,7 @@ func (a *app) serveTunnel(ctx context.Context, tunnel *client.Tunnel, service, l
 		return hint(err, "choose another address with --listen, such as 127.0.0.1:0")
 	}
 	if !tunnel.AllowOtherUsers {
-		a.noteSharedListener(l)
+		a.noteSharedListener(l, tunnel)
 	}
 	if a.json() {
 		err = a.printJSON(struct {

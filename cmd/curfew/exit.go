@@ -21,6 +21,9 @@ const (
 	exitRestart = 5 // an upgrade needs a restart
 )
 
+// errQuiet makes a command fail without a message.
+var errQuiet = errors.New("failed")
+
 // hinted is an error with a hint and an exit code.
 type hinted struct {
 	err  error
@@ -60,6 +63,9 @@ func (a *app) report(err error) int {
 	if errors.As(err, &h) {
 		code = cmp.Or(h.code, exitError)
 		advice = cmp.Or(h.hint, advice)
+	}
+	if errors.Is(err, errQuiet) {
+		return code
 	}
 	fmt.Fprintf(a.err, "error: %s\n", text.CleanLines(err.Error()))
 	if advice != "" {

@@ -32,7 +32,7 @@ var (
 	mention = regexp.MustCompile(`^curfew (up (runs|has|does) |\w+ (shows|lists|will) |checks |tries |login yourself|` +
 		`(browser|binding|application|session|host|stream|client|bar|removal)\b|connect( --agent VALUE)?$)`)
 	// safeValue matches the expressions that may go into a command: quoted ones, IDs, durations and names of services.
-	safeValue = regexp.MustCompile(`^(shell\.(Quote|Args)|shorten)\(|\.Short\(\)$|` +
+	safeValue = regexp.MustCompile(`^(shell\.(Quote|Args)|quoteForMatch|shorten)\(|\.Short\(\)$|` +
 		`^(l\.ID|rest\.ID|have\.String\(\)|now\.AbsoluteTimeout|(s|svc)\.Name|r\.Service)$`)
 	formatVerb = regexp.MustCompile(`%[-+#.\d]*[a-z]`)
 	pageValue  = regexp.MustCompile(`\$\{.*?\}|\{\{.*?\}\}`)

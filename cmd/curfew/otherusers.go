@@ -47,7 +47,7 @@ func (u upUsers) arguments(agent client.Address) []string {
 func (u upUsers) metBy(up client.Up) bool {
 	switch {
 	case u.others:
-		return len(up.Services) > 0 && len(up.Private) == 0
+		return len(up.Services) > 0 && len(up.Private) == 0 && len(up.Withheld) == 0
 	case u.onlyMe:
 		return len(up.Services) > 0 && len(up.Private) == len(up.Services)
 	}
@@ -69,9 +69,21 @@ func (a *app) noteSharedPorts(up client.Up) {
 	}
 }
 
+// noteWithheldPorts tells the user which services get no port from `curfew up`, and why.
+func (a *app) noteWithheldPorts(up client.Up) {
+	if len(up.Withheld) > 0 {
+		fmt.Fprintf(a.err, "note: no port for %s: without a password, other users could log in there as you\n"+
+			"hint: if you trust all users of this computer, run: curfew down && curfew up --allow-other-users%s\n",
+			text.Clean(strings.Join(up.Withheld, ", ")), option("agent", a.given("agent")))
+	}
+}
+
 // noteSharedListener tells the user if the port of `curfew connect` cannot keep others out.
-func (a *app) noteSharedListener(l net.Listener) {
+func (a *app) noteSharedListener(l net.Listener, tunnel *client.Tunnel) {
 	switch {
+	case client.OnNetwork(l) && tunnel.Private(l):
+		fmt.Fprintf(a.err, "note: the service needs no password, so %s serves only your own programs; "+
+			"--allow-other-users lets everybody log in as you\n", l.Addr())
 	case client.OnNetwork(l):
 		fmt.Fprintf(a.err, "note: %s is not on loopback: everybody who reaches it can use your session\n", l.Addr())
 	case !client.ChecksOwner:

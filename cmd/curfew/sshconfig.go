@@ -30,6 +30,9 @@ Each service gets its name, and a long name with that of its agent. If two agent
 service with one name, the short name stays with the first, and you get a warning. In a
 cluster, a pattern such as ssh.* also covers the hosts that join later.
 
+If a service has accounts, ssh logs in with your session, and needs no key of yours. If
+you have one account there, it is the default user. Run this again when accounts change.
+
 The exit code is 4 if your session has ended.`,
 		Example: `  curfew ssh-config >> ~/.ssh/config
   curfew ssh-config -o json | jq -r '.[].host'`,
@@ -58,8 +61,11 @@ type sshHost struct {
 	Host         string `json:"host"` // the short name, unless another agent has it
 	LongHost     string `json:"long_host"`
 	ProxyCommand string `json:"proxy_command"`
+	// Login is nil if the service has no accounts.
+	Login *sshLogin `json:"login,omitempty"`
 
 	shortCommand string // for Host
+	inPattern    bool   // the Match block of a pattern covers both names
 }
 
 // blocks returns the text for ~/.ssh/config.
@@ -76,6 +82,14 @@ func (h sshHost) blocks() string {
 	return block(h.Host, h.shortCommand) + block(h.LongHost, h.ProxyCommand)
 }
 
+// match returns the Match block for ~/.ssh/config, if the host needs its own.
+func (h sshHost) match() string {
+	if h.inPattern {
+		return ""
+	}
+	return h.Login.block("originalhost", slices.Compact([]string{h.Host, h.LongHost})...)
+}
+
 func proxyCommand(agent *client.Agent, service string) string {
 	return "curfew connect --agent " + shell.Quote(agent.Address.String()) + " --login --stdio " + shell.Quote(service)
 }
@@ -88,11 +102,13 @@ func (a *app) sshHosts(agent *client.Agent, list []client.Access) ([]sshHost, er
 		return nil, err
 	}
 	hosts := []sshHost{}
-	for _, name := range names {
+	for _, s := range sshServices(list) {
+		name := s.Name
 		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label(), ProxyCommand: proxyCommand(agent, name)}
-		h.shortCommand = h.ProxyCommand
+		h.shortCommand, h.Login = h.ProxyCommand, newSSHLogin(agent, name, s)
 		owner := owners[name]
 		if strings.Contains(name, ".") {
+			h.inPattern, h.Login = true, newSSHLogin(agent, h.LongHost, s)
 			h.ProxyCommand = proxyCommand(agent, h.LongHost) // name can be the long name of another agent
 			if owner == agent.Address {                      // the pattern of another agent would come first
 				owner = cmp.Or(owners[sshFamily(name)], owner)
@@ -128,9 +144,9 @@ func (a *app) printSSHConfig(agent *client.Agent, list []client.Access) error {
 			Hint: "the operator marks them with protocol: ssh in the agent's configuration"}
 	}
 	for _, h := range hosts {
-		if _, err := fmt.Fprint(a.out, h.blocks()); err != nil {
+		if _, err := fmt.Fprint(a.out, h.match(), h.blocks()); err != nil {
 			return err
 		}
 	}
-	return a.printSSHPatterns(agent, sshNames(list))
+	return a.printSSHPatterns(agent, list)
 }

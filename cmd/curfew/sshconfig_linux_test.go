@@ -4,10 +4,13 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -19,6 +22,7 @@ import (
 )
 
 // sshConfigOf stores an agent as a sign-in does, and returns the output of curfew ssh-config for its services.
+// A service with accounts is written as ACCOUNT,ACCOUNT@NAME.
 func sshConfigOf(t *testing.T, home, host string, services ...string) string {
 	t.Helper()
 	address, err := client.ParseAddress(host)
@@ -29,8 +33,11 @@ func sshConfigOf(t *testing.T, home, host string, services ...string) string {
 	var list []client.Access
 	for _, name := range services {
 		s := api.Service{Name: name, Protocol: "ssh"}
+		if accounts, rest, found := strings.Cut(name, "@"); found {
+			s.Name, s.Accounts = rest, new(strings.Split(accounts, ","))
+		}
 		list = append(list, client.Access{Service: s})
-		if _, node := api.SplitService(name); node != "" {
+		if _, node := api.SplitService(s.Name); node != "" {
 			catalog.Cluster = host
 			catalog.Services = append(catalog.Services, api.CatalogService{Service: s, Nodes: []string{node}})
 		}
@@ -94,5 +101,61 @@ func TestLongSSHNameReachesItsOwnAgent(t *testing.T) {
 			}
 		}
 		slices.Reverse(agents)
+	}
+}
+
+// fakeCurfew notes its arguments, and has a certificate for each host except ssh.plain.
+const fakeCurfew = `#!/bin/sh
+printf '%s\n' "$5" >>"$0.hosts"
+test "$5" != ssh.plain
+`
+
+func TestSSHUsesTheSessionOnlyWithAccounts(t *testing.T) {
+	ssh, dir := peers.Find(t, "ssh"), t.TempDir()
+	home, file := filepath.Join(dir, `My "100%" Files`, "curfew"), filepath.Join(dir, "config")
+	t.Setenv("HOME", dir)
+	t.Setenv("XDG_CONFIG_HOME", dir)
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	t.Setenv("SHELL", "/bin/sh")
+	t.Chdir(dir)
+	text := sshConfigOf(t, home, "[::1]:1", "deploy@prod", "a,b@two", "x\nProxyJump y@odd", "old", "ops@ssh.db1", "ssh.plain")
+	if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), os.WriteFile("curfew", []byte(fakeCurfew), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	for _, tc := range []struct {
+		target, asked, user string // user is empty for the default
+		certificate         bool
+	}{
+		{"prod", "prod", "deploy", true},
+		{"other@prod", "prod", "other", true},
+		{"prod.--1-1", "prod", "deploy", true},
+		{"two", "two", "", true},
+		{"odd", "odd", "", true},
+		{"old", "", "", false},
+		{"ssh.db1", "ssh.db1", "ops", true},
+		{"ssh.later.--1-1", "ssh.later.--1-1", "ops", true},
+		{"ssh.plain", "ssh.plain", "", false},
+		{"ssh.github.com", "", "", false},
+		{"shell", "ssh.$(touch x);`id`", "ops", true},
+		{"quote", "", "", false},
+	} {
+		// ssh refuses such names on its command line, but only since 2023.
+		hostile := map[string][]string{"shell": {"-o", `HostName="` + tc.asked + `"`}, "quote": {"-o", `HostName="ssh.';touch x;'"`}}
+		settings := func(config string) string {
+			out, err := exec.Command(ssh, append(hostile[tc.target], "-G", "-F", config, tc.target)...).CombinedOutput()
+			if err != nil {
+				t.Fatalf("%s: %v\n%s\n%s", tc.target, err, out, text)
+			}
+			return "\n" + string(out)
+		}
+		_ = os.Remove("curfew.hosts") // it can be missing
+		got := settings(file)
+		user := cmp.Or(tc.user, regexp.MustCompile(`\nuser (.*)`).FindStringSubmatch(settings("none"))[1])
+		asked, _ := os.ReadFile("curfew.hosts")
+		_, injected := os.Stat("x")
+		if strings.TrimSpace(string(asked)) != tc.asked || injected == nil || !strings.Contains(got, "\nuser "+user+"\n") ||
+			strings.Contains(got, `My "100%%" Files`) != tc.certificate || strings.Contains(got, "id_ed25519") == tc.certificate {
+			t.Errorf("%+v: curfew got %q; settings:%s", tc, asked, got)
+		}
 	}
 }

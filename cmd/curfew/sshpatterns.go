@@ -15,11 +15,13 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
+func sshServices(list []client.Access) []client.Access {
+	return slices.DeleteFunc(slices.Clone(list), func(s client.Access) bool { return s.Protocol != "ssh" })
+}
+
 func sshNames(list []client.Access) (names []string) {
-	for _, s := range list {
-		if s.Protocol == "ssh" {
-			names = append(names, s.Name)
-		}
+	for _, s := range sshServices(list) {
+		names = append(names, s.Name)
 	}
 	return names
 }
@@ -46,8 +48,8 @@ func sshFamilies(agent *client.Agent, names []string) (patterns []string) {
 
 // printSSHPatterns prints the blocks for hosts that join later. Their star stands for one label, so ssh.* leaves
 // ssh.github.com alone. ssh gives the name to a shell, so it stands in quotes, and must have none itself.
-func (a *app) printSSHPatterns(agent *client.Agent, names []string) error {
-	patterns := sshFamilies(agent, names)
+func (a *app) printSSHPatterns(agent *client.Agent, list []client.Access) error {
+	patterns := sshFamilies(agent, sshNames(list))
 	owners, err := agent.ClaimSSHNames(patterns)
 	if err != nil {
 		return err
@@ -57,16 +59,18 @@ func (a *app) printSSHPatterns(agent *client.Agent, names []string) error {
 		host = `"%h"`
 	}
 	connect := strings.TrimSuffix(proxyCommand(agent, "HOST"), "HOST") + host
-	var own []string
-	for _, pattern := range patterns {
-		if owners[pattern] == agent.Address {
-			own = append(own, pattern)
+	for _, family := range patterns {
+		members := slices.DeleteFunc(sshServices(list), func(s client.Access) bool { return sshFamily(s.Name) != family })
+		login := newSSHLogin(agent, "%h", members...)
+		own := []string{family, family + "." + agent.Address.Label()}
+		if owners[family] != agent.Address {
+			own = own[1:]
 		}
-		own = append(own, pattern+"."+agent.Address.Label())
-	}
-	for _, pattern := range own {
-		_, err = fmt.Fprintf(a.out, "Host %s !%s \"!*'*\"\n    ProxyCommand %s\n",
-			pattern, strings.Replace(pattern, "*", "*.*", 1), text.Clean(connect))
+		for _, pattern := range own {
+			deeper := "!" + strings.Replace(pattern, "*", "*.*", 1)
+			_, err = fmt.Fprintf(a.out, "%sHost %s %s \"!*'*\"\n    ProxyCommand %s\n",
+				login.patternBlock(pattern, deeper), pattern, deeper, text.Clean(connect))
+		}
 	}
 	return err
 }

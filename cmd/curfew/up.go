@@ -48,6 +48,9 @@ On Linux, the ports serve only your own programs, unless you give --allow-other-
 Ports from a version without this check stay open to all users, with a note, until you
 give --only-me once. On macOS and Windows, all users of the computer can use the ports.
 
+A database with accounts needs no password, so others get to its port only with
+--allow-other-users. On macOS and Windows, it gets no port without that.
+
 The log is ` + client.UpLog + ` in curfew's configuration directory. With --at-login, systemd starts
 this now, and at each login. systemctl --user disable curfew-up undoes that.
 
@@ -216,10 +219,11 @@ func (a *app) showRunningUp(up client.Up, users upUsers) error {
 
 func (a *app) printUp(up client.Up) error {
 	a.noteSharedPorts(up)
+	a.noteWithheldPorts(up)
 	if a.json() {
 		return a.printJSON(up)
 	}
-	if len(up.Services) == 0 {
+	if len(up.Services)+len(up.Withheld) == 0 {
 		_, err := fmt.Fprintln(a.out, "no ports are open yet: you are not signed in, or may use no services")
 		return err
 	}
