@@ -66,7 +66,8 @@ func startAgent(t *testing.T) *harness.Agent {
 			provider.Issuer, client.PasswordFile(t)),
 		Services: fmt.Sprintf(`  - {name: echo, upstream: %q, allow: 'true'}
   - {name: db, protocol: postgres, listen: ["127.0.0.1:%d"], upstream: %q, allow: 'true'}
-`, peers.StartEcho(t), peers.FreePort(t), peers.Postgres(t))})
+  - {name: vault, protocol: redis, upstream: %[1]q, allow: 'true', accounts: [{name: app, allow: 'true', password_file: %[4]q}]}
+`, peers.StartEcho(t), peers.FreePort(t), peers.Postgres(t), client.PasswordFile(t))})
 }
 
 func (u *user) beforeLogin(t *testing.T) {
@@ -93,6 +94,8 @@ func (u *user) connect(t *testing.T) {
 	process{peers.Start(t, cmd)}.expect(t, 0, data)
 	u.expect(t, 7, "at 127.0.0.1", program, "connect", "echo", "--", "cmd", "/c", "echo at {host}& exit 7")
 	u.expect(t, 0, "windows/", program, "connect", "echo", "--", program, "version")
+	u.expect(t, 1, "--allow-other-users", program, "connect", "vault", "--", program, "version")
+	u.expect(t, 0, "windows/", program, "connect", "vault", "--allow-other-users", "--", program, "version")
 }
 
 func (u *user) up(t *testing.T) {
@@ -103,6 +106,7 @@ func (u *user) up(t *testing.T) {
 	u.db, u.echo = ports[1], ports[2]
 	u.dialEcho(t)
 	u.expect(t, 0, "runs already", program, "up")
+	u.expect(t, 0, "no port for vault", program, "up")
 	u.expect(t, 1, "runs already", program, "up", "--foreground")
 	u.expect(t, 1, "shell:startup", program, "up", "--at-login")
 }

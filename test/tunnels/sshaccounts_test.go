@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tunnels
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// accountServer is an sshd that knows the accounts root and daemon.
+type accountServer struct {
+	*peers.Process
+	name, addr, dir string
+}
+
+func newAccountServer(t *testing.T, name string) *accountServer {
+	s := &accountServer{name: name, addr: fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t)), dir: t.TempDir()}
+	must(t, exec.Command(harness.Binary(t), "authority", "create", s.dir+"/authority").Run())
+	return s
+}
+
+// service returns the line for the agent's configuration.
+func (s *accountServer) service() string {
+	return service(s.name, s.addr, "protocol: ssh", "authority_file: "+s.dir+"/authority", "gateway_addresses: [127.0.0.1/32]",
+		"accounts: [{name: root, allow: 'true'}, {name: daemon, allow: 'true'}, {name: bin, allow: 'false'}]")
+}
+
+// start runs sshd with the settings from curfew authority show. Before those, it accepted the key of authorizedKeys.
+func (s *accountServer) start(t *testing.T, site *harness.Agent, authorizedKeys string) {
+	var shown struct {
+		Parts []struct{ Name, Content string }
+	}
+	r := site.MustCurfew(t, "authority", "show", s.name, "--config", site.ConfigPath(), "--path", s.dir+"/ca.pub", "-o", "json")
+	must(t, json.Unmarshal([]byte(r.Stdout), &shown))
+	parts := map[string]string{}
+	for _, p := range shown.Parts {
+		parts[p.Name] = p.Content
+	}
+	// Debian's sshd_config includes further settings at its top, as here.
+	config := fmt.Sprintf("Include %[1]s/curfew.conf\nListenAddress %[2]s\nHostKey %[1]s/host\nAuthorizedKeysFile %[3]s\n"+
+		"StrictModes no\nUsePAM no\nPidFile none\nSetEnv HOME=%[1]s\nSubsystem sftp internal-sftp\n", s.dir, s.addr, authorizedKeys)
+	for file, content := range map[string]string{"ca.pub": parts["authority"], "curfew.conf": parts["sshd_config"], "config": config} {
+		must(t, os.WriteFile(filepath.Join(s.dir, file), []byte(content), 0o600))
+	}
+	must(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/host").Run())
+	cmd := exec.Command(peers.Find(t, "/usr/sbin/sshd"), "-D", "-e", "-f", s.dir+"/config")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID} // its users' processes end with it
+	s.Process = peers.Start(t, cmd)
+	s.WaitDial(t, s.addr)
+}
+
+// at returns the arguments with which ssh goes to the server's own port.
+func (s *accountServer) at() string {
+	host, port, _ := net.SplitHostPort(s.addr)
+	return "-p " + port + " root@" + host
+}
+
+// accountSite has two services with accounts, and box, which has none.
+type accountSite struct {
+	*laptop
+	prod, staging *accountServer
+	box           *peers.SSH
+}
+
+func newAccountSite(t *testing.T) *accountSite {
+	kit.SkipIfShort(t, "needs root, for an agent")
+	s := &accountSite{prod: newAccountServer(t, "prod"), staging: newAccountServer(t, "staging"), box: peers.OpenSSH(t)}
+	site := newSite(t, s.prod.service()+s.staging.service()+service("box", s.box.Addr, "protocol: ssh"), "")
+	s.prod.start(t, site, s.box.Key+".pub")
+	s.staging.start(t, site, s.box.Key+".pub")
+	s.laptop = &laptop{t: t, site: site, home: filepath.Join(t.TempDir(), "My Files")}
+	must(t, os.Mkdir(s.home, 0o700))
+	s.login(site)
+	settings := "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nBatchMode yes\n"
+	must(t, os.WriteFile(s.home+"/plain", []byte(settings), 0o600))
+	must(t, os.WriteFile(s.home+"/config", []byte(settings), 0o600))
+	s.addSSHConfig()
+	return s
+}
+
+// sh returns a command line for a shell in the laptop's home directory.
+func (s *accountSite) sh(line string) *exec.Cmd {
+	cmd := s.command("sh", "-c", line)
+	cmd.Dir = s.home
+	return cmd
+}
+
+// steal copies the key and a new certificate for prod. It returns an ssh command that uses only the copy.
+func (s *accountSite) steal() string {
+	s.expect(s.sh("curfew ssh-certificate prod && cp -r curfew copy && cp copy/*/key.pem* copy/*/ssh/prod-cert.pub ."), 0, "root")
+	return "ssh -F plain -oIdentitiesOnly=yes -i key.pem -oCertificateFile=prod-cert.pub "
+}
+
+const denied = "Permission denied (publickey)"
+
+func TestSSHLogsInWithTheSessionAlone(t *testing.T) {
+	t.Parallel()
+	s := newAccountSite(t)
+	s.expect(s.curfew("status"), 0, "ssh root@prod")
+	for line, want := range map[string]string{
+		"ssh -F config root@prod id -un":                                            "root",
+		"scp -F config root@prod:/etc/passwd a && cat a":                            "root:",
+		"echo pwd | sftp -F config -b - root@prod":                                  "working directory",
+		"rsync -e 'ssh -F config' root@prod:/etc/passwd b && cat b":                 "root:",
+		"seq 4 | xargs -P4 -n1 ssh -nF config root@prod echo | wc -l":               "4",
+		"ssh -F config -i " + s.box.Key + " box echo own key":                       "own key",
+		"curfew ssh-certificate --match box >out 2>&1; echo $? and $(wc -c <out) .": "1 and 0 .",
+		"ssh-agent sh -c 'for k in $(seq 7); do ssh-keygen -qN \"\" -t ed25519 -f k$k; ssh-add -q k$k; done; " +
+			"ssh -F config root@prod echo many keys'": "many keys",
+	} {
+		s.expect(s.sh(line), 0, want)
+	}
+	if log := s.prod.Output(); !strings.Contains(log, "alice") || !strings.Contains(log, s.session.ID.Short()) {
+		t.Errorf("the server's log lacks the person or the session:\n%s", log)
+	}
+	stolen := s.steal()
+	s.expect(s.sh(stolen+s.prod.at()+" true"), 0, "") // on the gateway's host, until it expires
+	for _, line := range []string{
+		"ssh -F config bin@prod true",
+		"ssh -F plain -i " + s.box.Key + " " + s.prod.at() + " true",
+		stolen + "-oProxyCommand='curfew connect --stdio staging' root@staging true",
+		stolen + "-b 127.0.0.2 " + s.prod.at() + " true",
+	} {
+		s.expect(s.sh(line), 255, denied)
+	}
+}
+
+// master starts a ControlMaster, and returns a function that waits for its end.
+func (s *accountSite) master() (awaitEnd func()) {
+	p := s.start(s.sh("exec ssh -F config -MNS socket root@prod"))
+	kit.Eventually(s.t, "the master listens", func() bool { return s.run(s.sh("ssh -F plain -S socket -O check x")).Code == 0 })
+	s.expect(s.sh("ssh -F config -S socket -oProxyCommand=false root@prod echo shared"), 0, "shared")
+	return func() {
+		kit.Eventually(s.t, "the master ends", func() bool {
+			select {
+			case <-p.Exited():
+				return true
+			default:
+				return false
+			}
+		})
+	}
+}
+
+func TestSSHLosesAnAccount(t *testing.T) {
+	t.Parallel()
+	s := newAccountSite(t)
+	awaitEnd, stolen := s.master(), s.steal()
+	config, err := os.ReadFile(s.site.ConfigPath())
+	must(t, err)
+	without := strings.Replace(string(config), "root, allow: 'true'", "root, allow: 'false'", 1)
+	must(t, os.WriteFile(s.site.ConfigPath(), []byte(without), 0o600))
+	s.site.MustCurfew(t, "reload")
+	awaitEnd()
+	s.expect(s.sh(stolen+"-oProxyCommand='curfew connect --stdio prod' root@prod true"), 255, "")
+	s.expect(s.sh("ssh -F config root@prod true"), 255, "")
+	s.expect(s.sh("ssh -F config root@staging true"), 0, "")
+}
+
+func TestSSHAccountsEndWithTheSession(t *testing.T) {
+	t.Parallel()
+	s := newAccountSite(t)
+	awaitEnd, stolen := s.master(), s.steal()
+	s.site.MustCurfew(t, "kill", "--subject", "alice", "--reason", "laptop stolen")
+	awaitEnd()
+	// The client wipes the key when it learns of the end, so the thief restores it each time.
+	const restore = "rm -r curfew; cp -r copy curfew; "
+	s.expect(s.sh(restore+stolen+"-oProxyCommand='curfew connect --stdio prod' root@prod true"), 255, "laptop stolen")
+	s.expect(s.sh(restore+"curfew ssh-certificate prod"), 4, "laptop stolen")
+	s.expect(s.sh(restore+"ssh -F config -MS socket -oControlPersist=60 root@prod true"), 255, "laptop stolen")
+	s.expect(s.sh("find curfew -name '*.pub' -o -name key.pem | wc -l | grep -x 0"), 0, "")
+
+	const ssh = "ssh -nF config root@prod echo hello"
+	r := s.run(s.sh("script -qec '" + ssh + " & " + ssh + " & " + ssh + "; wait' /dev/null"))
+	if strings.Count(r.Stdout, "hello") != 3 || strings.Count(r.Stdout, "Your browser opens") != 1 {
+		t.Errorf("want three commands and one sign-in: %+v", r)
+	}
+
+	s.site.MustCurfew(t, "kill", "--subject", "alice")
+	s.site.MustCurfew(t, "lock", "--subject", "alice", "--reason", "on leave")
+	r = s.run(s.sh("script -qec '" + ssh + "' /dev/null"))
+	if r.Code != 255 || !strings.Contains(r.Stdout, "locked") || strings.Count(r.Stdout, "Your browser opens") != 1 {
+		t.Errorf("want one sign-in, and why it has failed: %+v", r)
+	}
+}
