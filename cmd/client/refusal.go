@@ -9,9 +9,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// explainRefusal replaces the TLS alerts that the agent sends if a service is down or full, or if the time of a
-// connection is up. Refusal is api.Service.Refusal. It returns other errors as they are.
-func explainRefusal(service, refusal string, cause error) error {
+// explainRefusal replaces the TLS alerts that the agent sends if a service is down or full, if the time of a
+// connection is up, or if an account is lost. Now describes the service, or is zero. Other errors stay as they are.
+func explainRefusal(service string, now api.Service, cause error) error {
 	// crypto/tls does not export the type of an alert that it has received.
 	op, ok := errors.AsType[*net.OpError](cause)
 	if ok && op.Op == "remote error" && op.Err.Error() == "tls: expired certificate" {
@@ -19,11 +19,16 @@ func explainRefusal(service, refusal string, cause error) error {
 			Message: "the agent has ended the connection to " + service + ": it was idle or open for too long, " +
 				"or the agent stops"}
 	}
+	if ok && op.Op == "remote error" && op.Err.Error() == "tls: access denied" && now.Protocol == "ssh" && now.Accounts != nil {
+		return &api.Error{Code: api.CodeForbidden, Cause: cause,
+			Message: "policy refuses " + service + "; it also does while your last certificate has an account that you have lost",
+			Hint:    "for your other accounts, wait two minutes, or run `curfew login`"}
+	}
 	if !ok || op.Op != "remote error" || op.Err.Error() != "tls: internal error" {
 		return cause
 	}
 	e := &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "try again later, or tell the operator"}
-	switch refusal {
+	switch now.Refusal {
 	case api.RefusalUpstream:
 		e.Message = "the upstream of " + service + " cannot be reached"
 	case api.RefusalServiceFull:

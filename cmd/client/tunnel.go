@@ -218,7 +218,7 @@ func (t *Tunnel) explain(ctx context.Context, cause error) error {
 			return errors.Join(cause, asks)
 		}
 	}
-	return explainRefusal(t.service, svc.Refusal, cause)
+	return explainRefusal(t.service, svc, cause)
 }
 
 func (t *Tunnel) say(err error) {

@@ -108,18 +108,19 @@ func TestSSHLogsInWithTheSessionAlone(t *testing.T) {
 	t.Parallel()
 	s := newAccountSite(t)
 	s.expect(s.curfew("status"), 0, "ssh root@prod")
-	for line, want := range map[string]string{
-		"ssh -F config root@prod id -un":                                            "root",
-		"scp -F config root@prod:/etc/passwd a && cat a":                            "root:",
-		"echo pwd | sftp -F config -b - root@prod":                                  "working directory",
-		"rsync -e 'ssh -F config' root@prod:/etc/passwd b && cat b":                 "root:",
-		"seq 4 | xargs -P4 -n1 ssh -nF config root@prod echo | wc -l":               "4",
-		"ssh -F config -i " + s.box.Key + " box echo own key":                       "own key",
-		"curfew ssh-certificate --match box >out 2>&1; echo $? and $(wc -c <out) .": "1 and 0 .",
-		"ssh-agent sh -c 'for k in $(seq 7); do ssh-keygen -qN \"\" -t ed25519 -f k$k; ssh-add -q k$k; done; " +
-			"ssh -F config root@prod echo many keys'": "many keys",
+	for _, line := range []string{
+		"ssh -F config root@prod true",
+		"scp -F config root@prod:/etc/passwd a",
+		"echo pwd | sftp -F config -b - root@prod",
+		"rsync -e 'ssh -F config' root@prod:/etc/passwd b",
+		`git init -q r && git -c core.sshCommand='ssh -F config' ls-remote "root@prod:$PWD/r"`,
+		"seq 4 | xargs -P4 -n1 ssh -nF config root@prod echo",
+		"ssh -F config -i " + s.box.Key + " box true",
+		"! curfew ssh-certificate --match box >out 2>&1 && ! test -s out",
+		`ssh-agent sh -ec 'for k in $(seq 7); do ssh-keygen -qN "" -t ed25519 -f k$k; ssh-add -q k$k; done
+			ssh -F config root@prod true'`,
 	} {
-		s.expect(s.sh(line), 0, want)
+		s.expect(s.sh(line), 0, "")
 	}
 	if log := s.prod.Output(); !strings.Contains(log, "alice") || !strings.Contains(log, s.session.ID.Short()) {
 		t.Errorf("the server's log lacks the person or the session:\n%s", log)
@@ -163,9 +164,11 @@ func TestSSHLosesAnAccount(t *testing.T) {
 	must(t, os.WriteFile(s.site.ConfigPath(), []byte(without), 0o600))
 	s.site.MustCurfew(t, "reload")
 	awaitEnd()
-	s.expect(s.sh(stolen+"-oProxyCommand='curfew connect --stdio prod' root@prod true"), 255, "")
-	s.expect(s.sh("ssh -F config root@prod true"), 255, "")
+	s.expect(s.sh(stolen+"-oProxyCommand='curfew connect --stdio prod' root@prod true"), 255, "account that you have lost")
 	s.expect(s.sh("ssh -F config root@staging true"), 0, "")
+	s.login(s.site) // no certificate is for the new key
+	s.expect(s.sh("ssh -F config root@prod true"), 255, denied)
+	s.expect(s.sh("curfew ssh-config | cat plain - >config; ssh -vF config prod true"), 1, `as 'daemon'`) // it has no shell
 }
 
 func TestSSHAccountsEndWithTheSession(t *testing.T) {

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package fleet
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
+)
+
+// Each host has an account with its own name, so a certificate shows which host has signed it.
+func TestSSHCertificateComesFromItsHost(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2)
+	add := func(account string) *harness.Node {
+		authority := filepath.Join(t.TempDir(), "authority")
+		must(t, exec.Command(harness.Binary(t), "authority", "create", authority).Run())
+		return f.add(t, "", func() string {
+			return strings.Replace(local("ssh", "ssh", "127.0.0.1:22"), "}", ", authority_file: "+authority+
+				", gateway_addresses: [127.0.0.1/32], accounts: [{name: "+account+", allow: 'true'}]}", 1)
+		})
+	}
+	gateway := add("first")
+	f.signIn(t, gateway, nil)
+	config := filepath.Join(t.TempDir(), "config")
+	must(t, os.WriteFile(config, []byte(f.says(t, `Match host "ssh.*,`, "ssh-config").Stdout), 0o600))
+	later := add("second")
+	f.settle(t)
+	expect := func(n *harness.Node, account string) {
+		t.Helper()
+		ssh := f.start(t, "ssh", "-F", config, "-G", "ssh."+n.Name)
+		kit.Eventually(t, "ssh has read its settings", func() bool { return exited(ssh) })
+		file := regexp.MustCompile(`certificatefile (.*)`).FindStringSubmatch(ssh.Output())
+		if file == nil {
+			t.Fatalf("%s has no certificate: %s", n.Name, ssh.Output())
+		}
+		path := strings.Replace(file[1], "%h", "ssh."+n.Name, 1)
+		if shown, err := exec.Command("ssh-keygen", "-Lf", path).Output(); !strings.Contains(string(shown), " "+account+"\n") {
+			t.Errorf("the certificate for %s: %v\n%s", n.Name, err, shown)
+		}
+		must(t, os.Remove(path))
+	}
+	expect(gateway, "first")
+	expect(later, "second")
+	gateway.Stop(t)
+	expect(later, "second")
+}
