@@ -26,12 +26,14 @@ type program struct {
 
 // programs has the programs for each protocol.
 var programs = map[string]program{
-	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres, directEnv: directEnvPostgres, asAccount: withUser(" -U "), framed: true},
-	"mysql":    {plain: plainMySQL, direct: directMySQL, connect: connectWith(plainMySQL), env: envMySQL, asAccount: withUser(" -u "), framed: true},
-	"redis":    {plain: plainRedis, direct: directRedis, connect: connectWith(plainRedis), env: envRedis, framed: true},
-	"http":     {plain: plainHTTP, direct: directHTTP, connect: connectWith(plainHTTP)},
-	"ssh":      {plain: plainSSH, connect: connectSSH},
-	"tcp":      {plain: plainTCP, connect: connectTCP},
+	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres, directEnv: directEnvPostgres,
+		asAccount: withUser(" -U "), framed: true},
+	"mysql": {plain: plainMySQL, direct: directMySQL, connect: connectWith(plainMySQL), env: envMySQL,
+		asAccount: withUser(" -u "), framed: true},
+	"redis": {plain: plainRedis, direct: directRedis, connect: connectWith(plainRedis), env: envRedis, framed: true},
+	"http":  {plain: plainHTTP, direct: directHTTP, connect: connectWith(plainHTTP)},
+	"ssh":   {plain: plainSSH, connect: connectSSH},
+	"tcp":   {plain: plainTCP, connect: connectTCP},
 }
 
 // programsFor returns the programs for a protocol. A newer agent can have protocols that this client does not know.

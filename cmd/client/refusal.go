@@ -14,17 +14,18 @@ import (
 func explainRefusal(service string, now api.Service, cause error) error {
 	// crypto/tls does not export the type of an alert that it has received.
 	op, ok := errors.AsType[*net.OpError](cause)
-	if ok && op.Op == "remote error" && op.Err.Error() == "tls: expired certificate" {
+	alert := func(text string) bool { return ok && op.Op == "remote error" && op.Err.Error() == "tls: "+text }
+	if alert("expired certificate") {
 		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "connect again",
 			Message: "the agent has ended the connection to " + service + ": it was idle or open for too long, " +
 				"or the agent stops"}
 	}
-	if ok && op.Op == "remote error" && op.Err.Error() == "tls: access denied" && now.Protocol == "ssh" && now.Accounts != nil {
+	if alert("access denied") && now.Protocol == "ssh" && now.Accounts != nil {
 		return &api.Error{Code: api.CodeForbidden, Cause: cause,
-			Message: "policy refuses " + service + "; it also does while your last certificate has an account that you have lost",
+			Message: "policy refuses " + service + ": a recent certificate may have an account that you have lost",
 			Hint:    "for your other accounts, wait two minutes, or run `curfew login`"}
 	}
-	if !ok || op.Op != "remote error" || op.Err.Error() != "tls: internal error" {
+	if !alert("internal error") {
 		return cause
 	}
 	e := &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "try again later, or tell the operator"}

@@ -67,7 +67,8 @@ func (a *app) sshCertificate(ctx context.Context, host, service string) error {
 	line := fmt.Sprintf("the certificate for %s is in %s", strings.Join(cert.Accounts, ", "), report.CertificateFile)
 	var result error
 	if errors.Is(err, client.ErrNoAccounts) {
-		report, line, result = sshCertificateReport{Service: service}, service+" has no accounts: ssh uses your own keys", errQuiet
+		report, result = sshCertificateReport{Service: service}, errQuiet
+		line = service + " has no accounts: ssh uses your own keys"
 	} else if err != nil {
 		return withExitCode(err)
 	}
