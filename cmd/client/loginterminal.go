@@ -22,11 +22,12 @@ const (
 )
 
 // OpenTunnelAtTerminal is OpenTunnel for a command that ssh runs before its ProxyCommand. A person at a terminal signs
-// in if the service needs that. If the sign-in fails, the log says why, and the ProxyCommand opens no second one.
+// in if the service needs that, unless browser is nil. If the sign-in fails, the log says why, and the ProxyCommand
+// opens no second one.
 func OpenTunnelAtTerminal(ctx context.Context, agent *Agent, service string, browser func(string) error) (*Tunnel, error) {
 	t, refusal := OpenTunnel(ctx, agent, service, io.Discard)
-	if refusal == nil {
-		return t, nil
+	if refusal == nil || browser == nil {
+		return t, refusal
 	}
 	err := loginAtTerminal(ctx, StdioConfig{Agent: agent, Service: service, Login: browser}, refusal)
 	switch err {

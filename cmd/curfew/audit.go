@@ -21,6 +21,7 @@ import (
 const defaultTrail = "/var/lib/curfew/audit"
 
 func (a *app) newAuditCmd() *cobra.Command {
+	actions := api.AuditActions()
 	var q api.AuditQuery
 	var since string
 	cmd := &cobra.Command{
@@ -32,7 +33,7 @@ cluster. Repeated connections and refusals are summed up.
 
 ` + timeflag.SinceHelp + `
 --action is one of:
-  ` + strings.Join(api.AuditActions(), ", ") + ".",
+  ` + strings.Join(actions[:len(actions)/2], ", ") + ",\n  " + strings.Join(actions[len(actions)/2:], ", ") + ".",
 		Example: `  curfew audit --since 7d --action kill
   curfew audit --since 2026-03-01 --subject alice
   curfew audit --by carol -o json | jq -r '.records[].kill.sessions[]?.subject'`,

@@ -36,8 +36,8 @@ func (a *app) newAuthorityCreateCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "create FILE",
 		Short: "Make the file for a service's authority_file",
-		Long: `Make an authority: a private key and its certificate. Keep the file secret, because it opens
-the service's accounts. This never replaces a file.`,
+		Long: `Make an authority: a private key and its certificate. Keep the file secret, because it
+opens the service's accounts. This never replaces a file.`,
 		Example: `  sudo curfew authority create /etc/curfew/db.authority`,
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(_ *cobra.Command, args []string) error { return a.createAuthority(args[0]) },

@@ -19,7 +19,7 @@ import (
 
 func (a *app) newSSHCertificateCmd() *cobra.Command {
 	var host string
-	var match bool
+	var match, login bool
 	cmd := &cobra.Command{
 		Use:   "ssh-certificate SERVICE",
 		Short: "Get the certificate with which ssh logs in at a service",
@@ -34,14 +34,20 @@ It is 4 if your session has ended.`,
 		Args: oneService,
 		RunE: func(c *cobra.Command, args []string) error {
 			name := strings.ToLower(args[0])
-			if match {
-				return a.sshCertificateForMatch(c.Context(), host, name)
+			switch {
+			case match && login:
+				return a.sshCertificateForMatch(c.Context(), host, name, client.OpenBrowser)
+			case match:
+				return a.sshCertificateForMatch(c.Context(), host, name, nil)
+			case login:
+				return usage("--login needs --match")
 			}
 			return a.sshCertificate(c.Context(), host, name)
 		},
 	}
 	agentFlag(cmd, &host)
-	cmd.Flags().BoolVar(&match, "match", false, "for ssh's Match exec: print only errors, and sign in at a terminal")
+	cmd.Flags().BoolVar(&match, "match", false, "for ssh's Match exec: print only errors")
+	cmd.Flags().BoolVar(&login, "login", false, "with --match: at a terminal, sign in if the service needs that")
 	return cmd
 }
 
@@ -82,7 +88,7 @@ func (a *app) sshCertificate(ctx context.Context, host, service string) error {
 
 // sshCertificateForMatch takes a host name from ssh, as the ProxyCommand does. That runs afterwards and reports all
 // that keeps the user from the service, so only the errors of the certificate itself are printed here.
-func (a *app) sshCertificateForMatch(ctx context.Context, agentFlag, host string) error {
+func (a *app) sshCertificateForMatch(ctx context.Context, agentFlag, host string, browser func(string) error) error {
 	target, service, err := a.sshTarget(agentFlag, host)
 	if err != nil || target != agentFlag { // the files in this Match block are not those of the other agent
 		return errQuiet
@@ -91,7 +97,7 @@ func (a *app) sshCertificateForMatch(ctx context.Context, agentFlag, host string
 	if err != nil {
 		return errQuiet
 	}
-	tunnel, err := client.OpenTunnelAtTerminal(ctx, agent, service, client.OpenBrowser)
+	tunnel, err := client.OpenTunnelAtTerminal(ctx, agent, service, browser)
 	if err != nil {
 		return withExitCode(errors.Join(errQuiet, err))
 	}

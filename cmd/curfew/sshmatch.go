@@ -38,7 +38,7 @@ func newSSHLogin(agent *client.Agent, host string, services ...client.Access) *s
 	path := func(file string) string { return literal.Replace(filepath.ToSlash(file)) }
 	l := &sshLogin{
 		MatchExec: "curfew ssh-certificate --agent " + quoteForMatch(literal.Replace(agent.Address.String())) +
-			" --match " + quoteForMatch(host),
+			" --login --match " + quoteForMatch(host),
 		IdentityFile:    path(agent.Store.Path(client.KeyFile)),
 		CertificateFile: strings.Replace(path(agent.Store.SSHCertificatePath("\x00")), "\x00", host, 1),
 	}
