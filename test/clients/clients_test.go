@@ -82,7 +82,7 @@ func TestClientsShowWhy(t *testing.T) {
 			ran++
 			defer keepRowIfSkipped(t, &table, c.name)
 			shown := c.run(t, d)
-			fmt.Fprintf(&table, "| %s | %s | `%s` |\n", c.name, c.connect, shown)
+			fmt.Fprintf(&table, "| %s | %s | `%s` |\n", c.name, c.connect, shortened.Replace(shown))
 		})
 	}
 	t.Run("Chromium", func(t *testing.T) {
@@ -94,6 +94,10 @@ func TestClientsShowWhy(t *testing.T) {
 		checkTable(t, table.String())
 	}
 }
+
+// shortened replaces the two texts that nearly all rows have. The document spells them out.
+var shortened = strings.NewReplacer(`your session has ended: an operator ended it (killed): "`+reason+`"`, "REASON",
+	`Sign in again with "curfew login".`, "HINT")
 
 // driverNotes are what the driver of MariaDB adds if its pool has connected again, and was refused, before the program uses it.
 var driverNotes = regexp.MustCompile(`\(conn=\d+\) | Current charset is .*`)

@@ -122,10 +122,9 @@ func askForMore() error {
 		return fmt.Errorf("the certificate is for %s until %v", subject, c.NotAfter)
 	}
 	// It cannot use up the budget of these records to get signatures without one.
-	if _, err := unix.Write(keptRecords, append(make([]byte, 8), "\x01\x05{\"message\":\"forged\"}"...)); err != nil {
-		return err
-	}
-	return nil
+	forged, _ := json.Marshal(api.AuditRecord{Time: time.Now(), Action: api.AuditConnection, Message: "forged"})
+	_, err = unix.Write(keptRecords, slices.Concat(make([]byte, 8), []byte{1, 5}, forged))
+	return err
 }
 
 // floodSigner asks as fast as it can, and holds connections without asking, for a minute at most.

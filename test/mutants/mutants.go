@@ -27,7 +27,8 @@ var (
 )
 
 var mutants = slices.Concat(basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
-	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, roleMutants())
+	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
+	roleMutants())
 
 var basics = []mutant{
 	// The session table and the cluster protocol.

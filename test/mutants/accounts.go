@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+func inPackage(path, test string) []string { return []string{path, "-run", test} }
+
+// accountMutants has the promises that people get only their accounts, and that only root has an authority's key.
+var accountMutants = []mutant{
+	{"accounts: the proxy process gets the authority", "agent/config/files.go",
+		"if content != contentAuthority {", `if content != "" {`, inPackage("./test/hostile", "KeyStays")},
+	{"accounts: the signer takes any name", "agent/internal/signer/server.go",
+		"len(r.Accounts) > 0 && unlisted < 0:", "len(r.Accounts) > 0:", inPackage("./test/hostile", "SignerGives")},
+	{"accounts: the signer serves any process", "agent/internal/signer/server.go",
+		"if !isChild(conn) {", "if false {", inPackage("./test/hostile", "SignerGives")},
+	{"accounts: the signer has no rate", "agent/internal/signer/server.go",
+		"rate.NewLimiter(requestsPerSecond,", "rate.NewLimiter(rate.Inf,", inPackage("./test/hostile", "FloodOfTheSigner")},
+	{"accounts: the proxy process can use the budget of signatures", "agent/audit/trail/server.go",
+		">= classSignature:", ">= classes:", inPackage("./test/hostile", "SignerGives")},
+	{"accounts: a connection outlives its account", "agent/authz/authorizer.go",
+		"return checkHeld(held, a.AccountsByRules(c.session, c.Service, c.Source))", "return nil",
+		inPackage("./agent/authz", "LostAccount")},
+	{"accounts: a lost tracker passes COM_CHANGE_USER", "proxy/internal/mysql/account.go",
+		"if changesUser && s.Pass > 0 {", "if changesUser && s.Pass < 0 {", inPackage("./proxy/internal/mysql", "ChangeOfUser")},
+	{"accounts: RESET reaches Redis", "proxy/internal/redis/guard.go",
+		`!is("hello") && !is("reset") &&`, `!is("hello") &&`, inPackage("./proxy/internal/redis", "NobodyLeaves")},
+}
