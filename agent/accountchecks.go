@@ -55,7 +55,7 @@ func (p *proxyProcess) checkAccount(ctx context.Context, s *config.Service, a co
 	var remedy string
 	var err error
 	if s.Protocol == config.ProtocolSSH {
-		remedy, err = p.sshAccounts.try(ctx, s, a.Name, doctor)
+		remedy, err = p.sshAccounts.try(ctx, p.proxy, s, a.Name, doctor)
 	} else {
 		remedy, err = p.proxy.TryAccount(ctx, s.Name, a.Name, doctor)
 	}

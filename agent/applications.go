@@ -28,12 +28,10 @@ func application(s config.Service) web.Application {
 	}
 }
 
-// services returns the services of a configuration. It connects accounts with their passwords, and web
-// applications with policy and the signer of tokens.
+// services returns the services of a configuration. It connects the web applications with policy and the signer.
 func (p *proxyProcess) services(c *runtimeConfig) ([]proxy.Service, error) {
 	list, err := c.proxyServices()
 	for i, s := range list {
-		list[i].Accounts = p.accounts(c, &c.Services[i])
 		if s.Protocol != proxy.ProtocolHTTP {
 			continue
 		}

@@ -6,6 +6,7 @@ package agent
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,7 +23,9 @@ func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 	}
 	active := *p.config.Load()
 	was := active.Certificates()
-	p.recordPasswords(&active, next)
+	if err := p.renewPasswords(&active, next); err != nil {
+		return r.Refuse(err)
+	}
 	active.Renewal = next.Renewal
 	p.config.Store(&active)
 	use()
@@ -40,19 +43,29 @@ func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 	return r.Accept("")
 }
 
-// recordPasswords logs the changes of passwords. A timer can bring a new token every few minutes, so the audit trail
-// does not get them.
-func (p *proxyProcess) recordPasswords(old, next *runtimeConfig) {
-	for path, password := range next.Renewal.Passwords {
-		if password != old.Password(path) {
-			p.log.Info("password renewed", "file", path)
-		}
-	}
+// renewPasswords uses the changed passwords of accounts. A timer can bring a new token every few minutes, so only the
+// log gets them, and not the audit trail.
+func (p *proxyProcess) renewPasswords(old, next *runtimeConfig) error {
 	for _, problem := range next.Renewal.PasswordProblems {
 		if !slices.Contains(old.Certificates().PasswordProblems, problem) {
 			p.log.Warn("password not renewed", "error", problem)
 		}
 	}
+	changed := slices.DeleteFunc(slices.Sorted(maps.Keys(next.Renewal.Passwords)), func(path string) bool {
+		return next.Password(path) == old.Password(path)
+	})
+	if len(changed) == 0 {
+		return nil
+	}
+	services, err := p.services(next)
+	if err == nil {
+		err = p.proxy.Update(services)
+	}
+	if err == nil {
+		p.handover.Reconfigured()
+		p.log.Info("passwords renewed", "files", changed)
+	}
+	return err
 }
 
 func (p *proxyProcess) recordRenewal(path string, pair servercert.Pair) {

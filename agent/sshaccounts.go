@@ -12,7 +12,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -26,6 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/signer"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/proxy"
 )
 
 // sshAccounts gets the certificates with which SSH clients log in to accounts.
@@ -99,17 +99,17 @@ func (a *sshAccounts) sign(ctx context.Context, r signer.Request) (*ssh.Certific
 }
 
 // try is proxy.Proxy.TryAccount for SSH. It opens no channel, so nothing runs on the server.
-func (a *sshAccounts) try(ctx context.Context, s *config.Service, account string, user *session.Session) (remedy string, err error) {
+func (a *sshAccounts) try(ctx context.Context, via *proxy.Proxy, s *config.Service, account string,
+	user *session.Session) (remedy string, err error) {
 	proof, err := a.ownProof(ctx, signer.Request{Service: s.Name, Accounts: []string{account}, User: signer.UserOf(user)})
 	if err != nil {
 		return "", err
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", s.Upstream)
+	conn, err := via.DialUpstream(ctx, s.Name)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	offered := []string{"none"} // unless the server asks for more
 	client, _, _, err := ssh.NewClientConn(conn, s.Upstream, &ssh.ClientConfig{User: account, Auth: []ssh.AuthMethod{proof},
 		HostKeyCallback: ssh.InsecureIgnoreHostKey(), // the proof is of no use to another server

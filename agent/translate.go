@@ -5,7 +5,6 @@
 package agent
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -42,6 +41,9 @@ func (r *runtimeConfig) proxyServices() ([]proxy.Service, error) {
 			Application: application(s),
 			Upstream:    proxy.Upstream{Address: s.Upstream, TLS: upstreamTLS, ProxyProtocol: s.ProxyProtocol, Timeout: s.DialTimeout},
 			Passthrough: s.Passthrough, CountKeepAlives: s.CountKeepAlives, PauseTimeout: s.PauseTimeout,
+		}
+		for _, a := range s.Accounts {
+			list[i].Accounts = append(list[i].Accounts, proxy.Account{Name: a.Name, Password: r.Password(a.PasswordFile)})
 		}
 		if a := s.CancelAs; a != nil {
 			list[i].CancelUser, list[i].CancelPassword = a.User, config.PasswordIn(r.FileContents[a.PasswordFile])
@@ -140,20 +142,6 @@ func (r *runtimeConfig) policy() authz.Policy {
 func accountRules(s *config.Service) (list []authz.AccountRule) {
 	for _, a := range s.Accounts {
 		list = append(list, authz.AccountRule{Name: a.Name, Allow: a.Allow})
-	}
-	return list
-}
-
-// accounts translates the accounts of a service of c for package proxy. A connection can be older than its password,
-// and than the configuration.
-func (e *environment) accounts(c *runtimeConfig, s *config.Service) (list []proxy.Account) {
-	for _, a := range s.Accounts {
-		account := proxy.Account{Name: a.Name}
-		if path := a.PasswordFile; path != "" {
-			first := c.Password(path)
-			account.Password = func() string { return cmp.Or(e.config.Load().Password(path), first) }
-		}
-		list = append(list, account)
 	}
 	return list
 }

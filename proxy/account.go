@@ -18,9 +18,8 @@ import (
 
 // Account is an account at the server of a service, as which the proxy logs users in.
 type Account struct {
-	Name string
-	// Password returns the present password. If it is nil, the proof is a certificate.
-	Password func() string
+	Name     string
+	Password string // empty: the proof is a certificate
 }
 
 // AccountPolicy takes the place of Policy for services with accounts. Grants returns the accounts that a session may
@@ -37,6 +36,10 @@ type Signer interface {
 
 // cancelSignTimeout is how long a cancel waits for a certificate. Most servers take one without.
 const cancelSignTimeout = time.Second
+
+// alpnSharedPort is offered by a tunnel whose local port serves all users of a computer, although its owner has not
+// asked for that. Only a client that does not yet know of the service's accounts has such a port.
+const alpnSharedPort = "curfew-shared-port"
 
 // checkGrants is checkPolicy for a service with accounts. An account that was chosen must still be among the grants.
 func (c *conn) checkGrants() (err error) {
@@ -69,6 +72,11 @@ func (c *conn) accountsInUse() []string {
 
 // chooseAccount implements wire.Setup.Account.
 func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
+	if c.sharedPort {
+		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
+			Message: c.service.Name + " needs no password now, and other users can reach this local port",
+			Hint:    "Stop the curfew command that has the port, and start it again."})
+	}
 	mine := c.granted()
 	i := slices.Index(mine, asked)
 	if asked == "" || len(mine) == 1 && !slices.Contains(c.service.accountNames, asked) {
@@ -99,8 +107,7 @@ func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *
 	if user != nil {
 		a.Holder = session.Holder(user.Identity.Verified().Label(), user.ID)
 	}
-	if password := s.Accounts[i].Password; password != nil {
-		a.Password = password()
+	if a.Password = s.presentPassword(s.Accounts[i]); a.Password != "" {
 		return a, nil
 	}
 	var err error
@@ -109,6 +116,31 @@ func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *
 			&wire.AccountError{Message: "the agent has no certificate for " + name, Hint: "Tell the operator."}, err))
 	}
 	return a, nil
+}
+
+// presentPassword returns the last known password of an account, or "". A connection can be much older than that.
+func (s *service) presentPassword(a Account) string {
+	same := func(c CancelAccount) bool {
+		return c.OfUsers && c.User == a.Name && c.Service == s.Name && c.Upstream == s.Upstream.Address
+	}
+	r := s.routes.Load()
+	for _, list := range [][]CancelAccount{r.accounts, r.formerAccounts} {
+		if i := slices.IndexFunc(list, same); i >= 0 {
+			return list[i].Password
+		}
+	}
+	return a.Password
+}
+
+// cancelAccounts returns the entries of a service for routes.accounts.
+func cancelAccounts(s *Service) (list []CancelAccount) {
+	if s.CancelUser != "" {
+		list = append(list, CancelAccount{s.Name, s.Upstream.Address, s.CancelUser, s.CancelPassword, false})
+	}
+	for _, a := range s.Accounts {
+		list = append(list, CancelAccount{s.Name, s.Upstream.Address, a.Name, a.Password, true})
+	}
+	return list
 }
 
 // certificateForCancel returns a new certificate for the account of c, because its own has expired. It may be nil.

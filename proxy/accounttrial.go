@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
@@ -30,6 +31,20 @@ func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *s
 		remedy = around.Remedy
 	}
 	return remedy, err
+}
+
+// DialUpstream connects to the server of a service without a handler, as for a client. Ctx must have a deadline, and its
+// end closes the connection.
+func (p *Proxy) DialUpstream(ctx context.Context, service string) (net.Conn, error) {
+	s := p.routes.Load().services[service]
+	if s == nil {
+		return nil, fmt.Errorf("there is no service %s", service)
+	}
+	conn, err := dialForTrial(ctx, &s.Upstream)
+	if err == nil && s.Upstream.TLS != nil {
+		_, err = conn.StartTLS()
+	}
+	return conn, err
 }
 
 // dialForTrial opens a connection whose PROXY header names the proxy as the client.

@@ -55,7 +55,10 @@ func (p *Proxy) countLocked(service string) *atomic.Int64 {
 }
 
 // CancelAccount is the account with which statements are cancelled at the upstream of a service.
-type CancelAccount struct{ Service, Upstream, User, Password string }
+type CancelAccount struct {
+	Service, Upstream, User, Password string
+	OfUsers                           bool // it is one of Service.Accounts, and only for its own connections
+}
 
 // CancelAccounts returns the accounts of the present services. Callers must not change them.
 func (p *Proxy) CancelAccounts() []CancelAccount { return p.routes.Load().accounts }
@@ -65,7 +68,7 @@ func (p *Proxy) UseCancelAccounts(accounts []CancelAccount) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := *p.routes.Load()
-	r.accounts = accounts
+	r.accounts, r.formerAccounts = accounts, r.accounts
 	p.routes.Store(&r)
 }
 

@@ -269,6 +269,9 @@ func (p *Proxy) Update(services []Service) error {
 func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, error) {
 	r := &routes{services: make(map[string]*service, len(services)), hosts: make(map[string]*service), api: p.cfg.API != nil}
 	r.node = strings.ToLower(p.cfg.Node)
+	if before := p.routes.Load(); before != nil {
+		r.formerAccounts = before.accounts
+	}
 	bindings := make(map[string]*binding)
 	bind := func(addr string, b *binding) error {
 		if _, taken := bindings[addr]; taken {
@@ -283,9 +286,7 @@ func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, er
 		if s.Application.Host != "" {
 			r.hosts[s.Application.Host] = svc
 		}
-		if s.CancelUser != "" {
-			r.accounts = append(r.accounts, CancelAccount{s.Name, s.Upstream.Address, s.CancelUser, s.CancelPassword})
-		}
+		r.accounts = append(r.accounts, cancelAccounts(&s)...)
 		for _, addr := range s.Listen {
 			if err := bind(addr, &binding{kind: dedicated, service: svc}); err != nil {
 				return nil, nil, fmt.Errorf("service %s: listen: %w", s.Name, err)

@@ -103,6 +103,8 @@ type routes struct {
 	api      bool
 	node     string // Config.Node in lower case
 	accounts []CancelAccount
+	// formerAccounts are those before the last change, which may have removed an account whose statements still run.
+	formerAccounts []CancelAccount
 }
 
 // lookup returns the service for its host, or for the server name NAME or NAME.anything. It returns nil if there is none. A web application

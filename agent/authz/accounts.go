@@ -57,7 +57,8 @@ func (a *Authorizer) AccountsByRules(s session.Session, service string, source n
 func (a *Authorizer) Grants(s session.Session, service string, source netip.AddrPort) ([]session.Grant, string, error) {
 	grants, decision, err := a.grants(s, service, source)
 	if err == nil {
-		err = checkHeld(a.issued.validAt(a.Clock.Boot(), s.Key, service), accountsIn(grants))
+		mine := accountsIn(grants)
+		err = checkHeld(a.alsoCertified(s, service, mine, a.Clock.Boot(), true), mine)
 	}
 	if err != nil {
 		return nil, decision, err
@@ -72,7 +73,7 @@ func (a *Authorizer) Issue(s session.Session, service string, source netip.AddrP
 		return nil, err
 	}
 	accounts := accountsIn(grants)
-	a.issued.note(a.Clock.Boot(), s.Key, service, accounts, func(key session.Key) bool {
+	a.issued.note(a.Clock.Boot(), holderOf(s, service), s.Key, source, accounts, func(key session.Key) bool {
 		_, err := a.Table.ByKey(key)
 		return err == nil
 	})
@@ -121,9 +122,32 @@ func accountsIn(grants []session.Grant) (names []string) {
 
 // heldBy returns all accounts that a live connection can be logged in to.
 func (a *Authorizer) heldBy(c liveConnection) []string {
-	held := slices.Concat(c.Accounts, a.issued.validAt(c.Since, c.session.Key, c.Service))
-	slices.Sort(held)
-	return slices.Compact(held)
+	return slices.Concat(c.Accounts, a.alsoCertified(c.session, c.Service, c.Accounts, c.Since, false))
+}
+
+// alsoCertified returns the accounts besides known for which a session's user has had a certificate since an instant.
+// A certificate works through the tunnel of any session. But one of another session counts only if that session has
+// lost the account, because a person's sessions can have different ones. With ofEnded, it also counts if that session
+// has ended.
+func (a *Authorizer) alsoCertified(s session.Session, service string, known []string, since session.Instant,
+	ofEnded bool) (accounts []string) {
+	for _, c := range a.issued.validSince(since, holderOf(s, service), known) {
+		counts := c.key == s.Key
+		if !counts {
+			other, err := a.Table.ByKey(c.key)
+			counts = err != nil && ofEnded || err == nil && !a.surelyHas(other, service, c)
+		}
+		if counts && !slices.Contains(accounts, c.account) {
+			accounts = append(accounts, c.account)
+		}
+	}
+	return accounts
+}
+
+// surelyHas reports whether a session still has the account of its certificate. It asks no policy engine.
+func (a *Authorizer) surelyHas(s session.Session, service string, c certificate) bool {
+	return !a.engines.Load().Has(service) && a.rules.Load().Reauthorize(s, service, c.source) == nil &&
+		slices.Contains(a.AccountsByRules(s, service, c.source), c.account)
 }
 
 // checkHeld returns a refusal unless all held accounts are allowed.

@@ -4,6 +4,7 @@ package authz
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 	"testing"
@@ -41,8 +42,8 @@ func TestCertificateOutlivesNoLostAccount(t *testing.T) {
 	if _, _, err := a.Grants(user, "ssh", from); !errors.Is(err, session.ErrAccountLost) {
 		t.Errorf("a new connection, while the certificate is valid: %v", err)
 	}
-	if _, _, err := a.Grants(session.Session{Key: session.Key{2}}, "ssh", from); err != nil {
-		t.Errorf("another session: %v", err)
+	if _, _, err := a.Grants(session.Session{Identity: session.Identity{Subject: "bob"}}, "ssh", from); err != nil {
+		t.Errorf("another person: %v", err)
 	}
 
 	clock.now = clock.now.Add(certificateLife + time.Second)
@@ -54,15 +55,54 @@ func TestCertificateOutlivesNoLostAccount(t *testing.T) {
 	}
 }
 
+func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
+	clock, from := &countingClock{}, netip.AddrPort{}
+	table, err := session.NewTable(session.TableConfig{Clock: clock})
+	if err != nil {
+		t.Fatal(err)
+	}
+	signIn := func(key byte, amr ...string) session.Session {
+		s, err := table.Create(session.Session{Key: session.Key{key},
+			Identity: session.Identity{Issuer: "sso", Subject: "alice", AMR: amr}}, time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	strong, weak := signIn(1, "otp"), signIn(2)
+	open := liveConnection{weak, &session.Connection{Service: "ssh", Accounts: []string{"reader"}, Since: clock.Boot()}}
+	a := NewAuthorizer(AuthorizerConfig{Clock: clock, Table: table})
+	check := func(when string, connects, goesOn bool) {
+		t.Helper()
+		_, _, refusal := a.Grants(weak, "ssh", from)
+		if end := a.recheckRules(open); (refusal == nil) != connects || (end == nil) != goesOn {
+			t.Errorf("%s: a new connection: %v; an open one: %v", when, refusal, end)
+		}
+	}
+	const withOTP = `"otp" in identity.amr`
+	withOwnerRule(t, a, withOTP)
+	if _, err := a.Issue(strong, "ssh", from); err != nil {
+		t.Fatal(err)
+	}
+	check("the other session has the account", true, true)
+	withOwnerRule(t, a, "false")
+	check("it has lost the account", false, false)
+	withOwnerRule(t, a, withOTP)
+	if _, err := table.End(strong.ID, session.End{Reason: session.ReasonLogout}); err != nil {
+		t.Fatal(err)
+	}
+	check("it has ended", false, true)
+}
+
 func TestIssuedForgetsOnlyEndedSessions(t *testing.T) {
 	var i issued
 	live := func(key session.Key) bool { return key == session.Key{1} }
 	for key := range byte(3) {
-		i.note(1, session.Key{key}, "ssh", []string{"a"}, live)
+		i.note(1, holder{subject: fmt.Sprint(key)}, session.Key{key}, netip.AddrPort{}, []string{"a"}, live)
 	}
-	i.note(session.Instant(0).Add(time.Hour), session.Key{9}, "ssh", []string{"a"}, live)
-	if len(i.ends) != 2 || i.validAt(1, session.Key{1}, "ssh") == nil {
-		t.Errorf("it remembers %v", i.ends)
+	i.note(session.Instant(0).Add(time.Hour), holder{}, session.Key{9}, netip.AddrPort{}, []string{"a"}, live)
+	if len(i.last) != 2 || len(i.validSince(1, holder{subject: "1"}, nil)) != 1 {
+		t.Errorf("it remembers %v", i.last)
 	}
 }
 

@@ -53,7 +53,6 @@ type servicePort struct {
 	service  atomic.Pointer[api.Service] // as the agent has last described it
 	delivery delivery
 	private  bool // it serves only this user, also without portLogsIn
-	shared   sharedPort
 }
 
 // start opens the ports of the last known services, and asks the agent for the present ones.
@@ -243,7 +242,7 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort) {
 		}
 		private := f.private(port, service)
 		checkOwner := ownerCheck(ctx, local, private)
-		admit := port.shared.admission(ctx, local, !f.allowOthers && !private)
+		marks := portMarks(private, f.allowOthers)
 		open.Go(func() {
 			if err := checkOwner(); err != nil {
 				port.delivery.notServed(newLocalConn(local), err)
@@ -254,7 +253,7 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort) {
 				f.report(service.Name, err)
 				return
 			}
-			if err := f.connect(ctx, service, local, &port.delivery, admit); err != nil && !isClosed(port.ended) {
+			if err := f.connect(ctx, service, local, &port.delivery, marks); err != nil && !isClosed(port.ended) {
 				f.report(service.Name, err)
 			}
 		})
@@ -262,7 +261,7 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort) {
 }
 
 // connect connects a local connection with a service, until one of the two ends. It closes local.
-func (f *forwarder) connect(ctx context.Context, service api.Service, local net.Conn, d *delivery, admit admission) error {
+func (f *forwarder) connect(ctx context.Context, service api.Service, local net.Conn, d *delivery, marks []string) error {
 	defer local.Close()
 	signedIn, err := f.agent.SignedIn()
 	if err != nil {
@@ -271,7 +270,7 @@ func (f *forwarder) connect(ctx context.Context, service api.Service, local net.
 		f.agent.closeBroken(ctx, refused, service.Protocol, err)
 		return err
 	}
-	return newTunnel(signedIn, service, nil).serveOne(ctx, local, d, admit)
+	return newTunnel(signedIn, service, nil).serveOne(ctx, local, d, marks...)
 }
 
 // report tells the user why a connection ended or was refused. Other errors only go to the log, for example if the service has closed the

@@ -23,7 +23,7 @@ func explainRefusal(service string, now api.Service, cause error) error {
 	if alert("access denied") && now.Protocol == "ssh" && now.Accounts != nil {
 		return &api.Error{Code: api.CodeForbidden, Cause: cause,
 			Message: "policy refuses " + service + ": a recent certificate may have an account that you have lost",
-			Hint:    "for your other accounts, wait two minutes, or run `curfew login`"}
+			Hint:    "for your other accounts, wait two minutes"}
 	}
 	if !alert("internal error") {
 		return cause

@@ -67,7 +67,9 @@ type attempt struct {
 
 // dial connects to the first node of a route that answers: to a service, or to the API if that is empty. A node that is
 // not ready gets the connection only if no other takes it. The error is that of the first address. Wrap may be nil.
-func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
+// Marks are further names for ALPN, which tell the node something.
+func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net.Conn) net.Conn,
+	marks ...string) (*tls.Conn, error) {
 	v := a.Store.loadCluster()
 	if _, found := v.find(service, a.Named()); !found && v.Meanings[meaningKey(a.Named(), service)] == meansElsewhere {
 		return nil, unknownService(service, v.services(a.Named())) // the named host may have its own by now
@@ -88,7 +90,9 @@ func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net
 	var firstErr error
 	var reached sync.Map // the address of each connection
 	conn, err := firstOf(ctx, attempts, func(ctx context.Context, at attempt) (*tls.Conn, error) {
-		conn, err := dial(ctx, at.address.String(), a.tlsConfig(v, at, service), wrap)
+		cfg := a.tlsConfig(v, at, service)
+		cfg.NextProtos = append(cfg.NextProtos, marks...)
+		conn, err := dial(ctx, at.address.String(), cfg, wrap)
 		if at == (attempt{address: addresses[0]}) {
 			firstErr = err
 		}

@@ -2,15 +2,7 @@
 
 package client
 
-import (
-	"context"
-	"fmt"
-	"net"
-	"sync"
-	"time"
-
-	"github.com/curfew-proxy/curfew/agent/api"
-)
+import "github.com/curfew-proxy/curfew/agent/api"
 
 // checksOwner is ChecksOwner, as a variable for tests.
 var checksOwner = ChecksOwner
@@ -36,65 +28,15 @@ func (t *Tunnel) CheckPort() error {
 	return nil
 }
 
-// descriptionLifetime is the longest time for which a sharedPort serves others after its service has gained accounts.
-const descriptionLifetime = 2 * time.Second
+// alpnSharedPort is offered beside ALPN for a port that serves other users although the user has not asked for that: it
+// is from an older version, is not on loopback, or the system lacks ChecksOwner. Its service can have gained accounts
+// since the client has last asked. The agent then refuses the connection.
+const alpnSharedPort = "curfew-shared-port"
 
-// sharedPort guards a port that serves other users although the user has not asked for that: it is from an older
-// version, is not on loopback, or the system lacks ChecksOwner. Its service can gain accounts at any time.
-type sharedPort struct {
-	mu     sync.Mutex // guards the fields below
-	asked  time.Time
-	answer func() (api.Service, error)
-}
-
-// admission returns an error if a local connection must not use a tunnel.
-type admission func(context.Context, *Tunnel) error
-
-func admitAll(context.Context, *Tunnel) error { return nil }
-
-// admission returns the check for a new connection. Call it right after Accept, as ownerCheck.
-func (p *sharedPort) admission(ctx context.Context, local net.Conn, shared bool) admission {
-	if !shared {
-		return admitAll
+// portMarks returns the marks for the connections of a local port.
+func portMarks(private, allowOthers bool) []string {
+	if private || allowOthers {
+		return nil
 	}
-	checkOwner := ownerCheck(ctx, local, checksOwner)
-	return func(ctx context.Context, t *Tunnel) error {
-		if t.protocol == "ssh" || t.protocol == "http" { // their ports never log in
-			return nil
-		}
-		service, err := p.describe(ctx, t)
-		switch {
-		case err != nil || !portLogsIn(service):
-			return err
-		case !checksOwner:
-			err = uncheckedPort(t.service)
-		default:
-			err = checkOwner()
-		}
-		if err == nil {
-			return nil
-		}
-		return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("the service has accounts now; %s", describe(err))}
-	}
-}
-
-// describe asks a node of the tunnel's service about it. Connections share an answer, but no later one gets an error.
-func (p *sharedPort) describe(ctx context.Context, t *Tunnel) (api.Service, error) {
-	p.mu.Lock()
-	if time.Since(p.asked) > descriptionLifetime {
-		p.asked, p.answer = time.Now(), sync.OnceValues(func() (api.Service, error) {
-			node := t.agent.via(t.agent.toService(t.service))
-			defer node.http.CloseIdleConnections()
-			return node.Service(ctx, t.service)
-		})
-	}
-	answer := p.answer
-	p.mu.Unlock()
-	service, err := answer()
-	if err != nil {
-		p.mu.Lock()
-		p.asked = time.Time{}
-		p.mu.Unlock()
-	}
-	return service, err
+	return []string{alpnSharedPort}
 }

@@ -94,9 +94,8 @@ func TestSharedPortsBecomePrivateWithAccounts(t *testing.T) {
 	}
 	a.offer(dbWithAccounts)
 	for _, addr := range ports {
-		kit.Eventually(t, "others are refused", func() bool { return !echoesForOthers(t, addr) })
-		if !echoes(t, addr) {
-			t.Errorf("%s refuses its user", addr)
+		if echoesForOthers(t, addr) {
+			t.Errorf("%s serves others by the old description", addr)
 		}
 	}
 	u := restartUp()

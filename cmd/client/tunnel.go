@@ -69,20 +69,12 @@ func (t *Tunnel) Dial(ctx context.Context) (*tls.Conn, error) {
 }
 
 // dialToCarry is Dial for a connection without write deadlines.
-func (t *Tunnel) dialToCarry(ctx context.Context) (*tls.Conn, error) {
-	return t.dial(ctx, func(raw net.Conn) net.Conn { return patientConn{requireCloseNotify{raw}} })
+func (t *Tunnel) dialToCarry(ctx context.Context, marks ...string) (*tls.Conn, error) {
+	return t.dial(ctx, func(raw net.Conn) net.Conn { return patientConn{requireCloseNotify{raw}} }, marks...)
 }
 
-// dialIf is dialToCarry for a connection that must be admitted first.
-func (t *Tunnel) dialIf(ctx context.Context, admit admission) (*tls.Conn, error) {
-	if err := admit(ctx, t); err != nil {
-		return nil, err
-	}
-	return t.dialToCarry(ctx)
-}
-
-func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
-	return t.agent.dial(ctx, t.agent.toService(t.service), t.service, wrap)
+func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, marks ...string) (*tls.Conn, error) {
+	return t.agent.dial(ctx, t.agent.toService(t.service), t.service, wrap, marks...)
 }
 
 // Serve connects each connection from l with the service. It returns an *EndedError when the session has ended. It
@@ -118,7 +110,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 	defer stop()
 	var open sync.WaitGroup
 	var over atomic.Pointer[EndedError]
-	var shared sharedPort
+	marks := portMarks(t.Private(l), t.AllowOtherUsers)
 	for {
 		local, err := l.Accept()
 		if err != nil {
@@ -136,7 +128,6 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 			return fmt.Errorf("accept: %w", err)
 		}
 		checkOwner := ownerCheck(ctx, local, t.Private(l))
-		admit := shared.admission(ctx, local, !t.AllowOtherUsers && !t.Private(l))
 		accepted := time.Now()
 		open.Go(func() {
 			if err := checkOwner(); err != nil {
@@ -146,7 +137,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 				return
 			}
 			d.connected(accepted)
-			err := t.serveOne(ctx, local, d, admit)
+			err := t.serveOne(ctx, local, d, marks...)
 			ended := new(EndedError)
 			switch {
 			case errors.As(err, &ended):
@@ -160,13 +151,13 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 	}
 }
 
-func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, admit admission) error {
+func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, marks ...string) error {
 	defer socket.Close()
 	local, framed := newLocalConn(socket), programsFor(t.protocol).framed
 	resetOnClose(socket, !framed)
 	ctx, release := d.cutIfHeld(ctx, local)
 	defer release()
-	conn, err := t.dialIf(ctx, admit)
+	conn, err := t.dialToCarry(ctx, marks...)
 	if err != nil {
 		explainCtx, cancel := context.WithTimeout(ctx, explainTimeout)
 		defer cancel()

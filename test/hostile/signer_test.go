@@ -100,6 +100,7 @@ func askForMore() error {
 		"the account of another service": signRequest("shell", "mallory", 0, "reader"),
 		"one unlisted principal":         signRequest("shell", "mallory", 0, "deploy", "root"),
 		"no principals":                  signRequest("shell", "mallory", 0),
+		"an unlisted one, for a cancel":  signRequest("db", "mallory", 1, "postgres"),
 		"no principals, for a cancel":    signRequest("shell", "mallory", 1),
 		"a service without an authority": signRequest("echo", "mallory", 0, "reader"),
 		"a short request":                valid[:len(valid)-1],
@@ -109,7 +110,7 @@ func askForMore() error {
 			return fmt.Errorf("the signer accepts %s", name)
 		}
 	}
-	der, err := askSigner(socket, signRequest("db", "x,CN=postgres\n", 1, "postgres"))
+	der, err := askSigner(socket, signRequest("db", "x,CN=postgres\n", 0, "reader"))
 	if err != nil {
 		return err
 	}

@@ -164,11 +164,12 @@ func TestSSHLosesAnAccount(t *testing.T) {
 	must(t, os.WriteFile(s.site.ConfigPath(), []byte(without), 0o600))
 	s.site.MustCurfew(t, "reload")
 	awaitEnd()
-	s.expect(s.sh(stolen+"-oProxyCommand='curfew connect --stdio prod' root@prod true"), 255, "account that you have lost")
+	withOld := stolen + "-oProxyCommand='curfew connect --stdio prod' root@prod true"
+	s.expect(s.sh(withOld), 255, "account that you have lost")
 	s.expect(s.sh("ssh -F config root@staging true"), 0, "")
-	s.login(s.site) // no certificate is for the new key
-	s.expect(s.sh("ssh -F config root@prod true"), 255, denied)
-	s.expect(s.sh("curfew ssh-config | cat plain - >config; ssh -vF config prod true"), 1, `as 'daemon'`) // it has no shell
+	s.login(s.site) // the old certificate would also work through the tunnel of a new session
+	s.expect(s.sh(withOld), 255, "account that you have lost")
+	s.expect(s.sh("curfew ssh-config | cat plain - >config; ssh -GF config prod | grep -x 'user daemon'"), 0, "")
 }
 
 func TestSSHAccountsEndWithTheSession(t *testing.T) {

@@ -121,17 +121,21 @@ func (e *process) openTrail(l ownLimits) error {
 	e.loader = &settingsLoader{options: e.options, initial: e.config(), trail: writer}
 	e.loader.options.Join = e.Join
 	e.trail = trail.NewService(writer, e.options.Log)
-	e.loader.signer = signer.NewServer(signer.ServerConfig{RunDir: e.Run, UID: e.UID, GID: e.GID, Node: e.Name,
-		Record: e.trail.AddSignature})
+	e.loader.keys = &authorities{signingServer: signer.NewServer(signer.ServerConfig{
+		RunDir: e.Run, UID: e.UID, GID: e.GID, Node: e.Name, Record: e.trail.AddSignature})}
 	return e.trail.Add(e.records.server)
 }
 
 func (e *process) enforcerConfig(l ownLimits) enforcer.Config {
+	watch := &renewalWatch{log: e.options.Log, now: time.Now}
 	c := enforcer.Config{
 		BPF:  bpf.Config{Instance: instance(e.config())},
 		Args: e.options.ProxyArgs, UID: e.UID, GID: e.GID,
 		Load: e.loader.load, OnReload: e.loader.recordReload,
-		Refresh: (&renewalWatch{log: e.options.Log, now: time.Now}).refresh,
+		Refresh: func(inUse *enforcer.Settings) []byte {
+			e.loader.keys.follow(inUse)
+			return watch.refresh(inUse)
+		},
 		Control: e.socket.Listener, Records: e.records.client,
 		DrainTimeout: l.DrainTimeout + drainMargin, // the settings lack it if an older program has passed them on
 		Userspace:    e.Enforcement == config.EnforceUserspace,
@@ -166,7 +170,7 @@ func (r recordsPair) close() error { return errors.Join(r.server.Close(), r.clie
 // close closes what is open, when the agent ends.
 func (e *process) close() {
 	if e.trail != nil {
-		e.loader.signer.Close()
+		e.loader.keys.Close()
 		if err := e.trail.Close(); err != nil {
 			e.options.Log.Error("audit trail", "error", err)
 		}

@@ -61,7 +61,7 @@ func Resuming() bool { return os.Getenv(resumeEnv) != "" }
 
 // replace executes the new program. It returns only if not even the old one can be executed.
 func (e *process) replace(r *enforcer.Replacement) error {
-	e.loader.signer.Close()
+	e.loader.keys.Close()
 	if err := e.trail.Pause(); err != nil {
 		e.options.Log.Error("audit trail", "error", err)
 	}
@@ -222,7 +222,7 @@ func (in *inheritance) open(o Options) (e *process, err error) {
 	if err := e.openTrail(in.Limits); err != nil {
 		return nil, err
 	}
-	if err := e.loader.resumeSigner(in.Enforcer.Settings); err != nil {
+	if err := e.loader.keys.resume(in.Enforcer.Settings); err != nil {
 		o.Log.Error("accounts get no certificates until a reload", "error", err)
 	}
 	switch os.Getenv(faultEnv) {

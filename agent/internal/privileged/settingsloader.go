@@ -7,7 +7,6 @@ package privileged
 import (
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -32,14 +31,10 @@ type settingsLoader struct {
 	warnings atomic.Pointer[[]string]  // of the last load
 	limits   atomic.Pointer[ownLimits] // of the last load
 	trail    *trail.Writer             // gets its limits from each configuration that is accepted
-
-	// signer gets the authorities before the proxy process gets their settings. It is nil in the check of an upgrade.
-	signer     *signer.Server
-	undoSigner func() // of the last load, if the proxy process refuses it; may be nil
+	keys     *authorities              // nil in the check of an upgrade
 }
 
 func (l *settingsLoader) load() (enforcer.Settings, error) {
-	l.undoSigner = nil
 	var warnings []string
 	c, err := LoadConfig(l.options.ConfigPath, func(p *config.Problem) {
 		l.options.Log.Warn("doubtful configuration", "warning", p.Error())
@@ -59,43 +54,26 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 	if r.TokenKey, err = rundir.TokenKey(c.Run, settings.TokenKeySize); err != nil {
 		return enforcer.Settings{}, err
 	}
-	if r.Authorities, err = l.loadAuthorities(c); err != nil {
+	services, err := signer.Load(c)
+	if err != nil {
 		return enforcer.Settings{}, err
 	}
+	r.Authorities = services.Fingerprints()
 	content, err := json.Marshal(r)
+	if err == nil && l.keys != nil {
+		err = l.keys.offer(services, content)
+	}
 	return enforcer.Settings{Content: content, Env: proxyEnv(r.HasTokens()), MaxAge: c.Limits.OldProcessAge,
 		DrainTimeout: c.Limits.DrainTimeout + drainMargin}, err
-}
-
-// loadAuthorities gives the keys to the signer, and returns their fingerprints.
-func (l *settingsLoader) loadAuthorities(c *config.Config) (map[string]string, error) {
-	services, err := signer.Load(c)
-	if err == nil && l.signer != nil {
-		l.undoSigner, err = l.signer.Use(services)
-	}
-	return services.Fingerprints(), err
-}
-
-// resumeSigner gives the signer the authorities that the settings in use name, after an upgrade.
-func (l *settingsLoader) resumeSigner(inUse enforcer.Settings) error {
-	r := settings.Proxy{Config: &config.Config{}}
-	if err := json.Unmarshal(inUse.Content, &r); err != nil {
-		return err
-	}
-	services, unread := signer.Load(r.Config)
-	_, err := l.signer.Use(services)
-	return errors.Join(unread, err)
 }
 
 // recordReload applies the limits of the audit trail, and writes the outcome of a reload for curfew reload.
 // The enforcer has called load before.
 func (l *settingsLoader) recordReload(r enforcer.ReloadResult) {
+	l.keys.decide(r.Err == nil)
 	record := rundir.ReloadRecord{Began: r.Began, Note: r.Note, Warnings: strings.Join(*l.warnings.Load(), "\n")}
 	if r.Err != nil {
 		record.Error = r.Err.Error()
-		if l.undoSigner != nil {
-			l.undoSigner()
-		}
 	} else {
 		c := l.limits.Load()
 		l.trail.SetLimits(c.AuditKeep, c.AuditSize)

@@ -33,8 +33,7 @@ type Request struct {
 	Accounts []string
 	Key      *ecdsa.PublicKey // on P-256
 	User
-	// Cancel says that the certificate is for stopping statements. If its account is no longer configured, it gets
-	// another one: PgBouncer and Redis accept any.
+	// Cancel says that the certificate is for stopping statements, which also happens when a reload removes its account.
 	Cancel bool
 }
 

@@ -81,29 +81,35 @@ type ServerConfig struct {
 
 // Server signs certificates for the children of this process. Only one goroutine may call its methods.
 type Server struct {
-	cfg      ServerConfig
-	services atomic.Pointer[Services]
-	stop     func() // nil while there is no socket
+	cfg   ServerConfig
+	inUse atomic.Pointer[configuration]
+	stop  func() // nil while there is no socket
+}
+
+// cancelGrace is how long after a reload the server still signs for cancels by the configuration before.
+const cancelGrace = 10 * time.Second
+
+type configuration struct {
+	services, before Services
+	since            time.Time
 }
 
 // NewServer returns a Server without services. The caller must call Close.
 func NewServer(c ServerConfig) *Server { return &Server{cfg: c} }
 
-// Use replaces the services, until undo is called. The socket is made when the first service has an authority.
-func (s *Server) Use(all Services) (undo func(), err error) {
-	before := s.services.Swap(&all)
-	undo = func() {
-		if before != nil {
-			s.services.Store(before)
-		}
+// Use replaces the services. The socket is made when the first service has an authority.
+func (s *Server) Use(all Services) error {
+	next := &configuration{services: all, since: time.Now()}
+	if old := s.inUse.Load(); old != nil {
+		next.before = old.services
 	}
+	s.inUse.Store(next)
 	if len(all) == 0 || s.stop != nil {
-		return undo, nil
+		return nil
 	}
 	l, err := s.listen()
-	if err != nil {
-		undo()
-		return nil, fmt.Errorf("the socket for certificates: %w", err)
+	if err != nil { // so nobody can ask for these services
+		return fmt.Errorf("the socket for certificates: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
@@ -113,7 +119,7 @@ func (s *Server) Use(all Services) (undo func(), err error) {
 		_ = l.Close() // nothing waits to be sent
 		serving.Wait()
 	}
-	return undo, nil
+	return nil
 }
 
 // Close removes the socket, and waits for the requests under way.
@@ -188,14 +194,11 @@ func (s *Server) sign(message []byte) (certificate []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	service, ok := (*s.services.Load())[r.Service]
-	if !ok {
-		return nil, fmt.Errorf("the service %q has no authority", r.Service)
-	}
-	c := authority.Content{Key: r.Key, Serial: 1 + rand.Uint64N(math.MaxInt64), Signed: time.Now()}
-	if c.Accounts, err = service.accountsFor(&r); err != nil {
+	service, err := s.inUse.Load().serviceFor(&r)
+	if err != nil {
 		return nil, err
 	}
+	c := authority.Content{Key: r.Key, Accounts: r.Accounts, Serial: 1 + rand.Uint64N(math.MaxInt64), Signed: time.Now()}
 	if service.Protocol != config.ProtocolMySQL { // MySQL compares the whole subject
 		c.Holder = session.Holder(r.Name, r.Session)
 	}
@@ -213,17 +216,27 @@ func (s *Server) sign(message []byte) (certificate []byte, err error) {
 	return certificate, nil
 }
 
-// accountsFor returns the accounts of a request's certificate. All are configured, and have no password.
-func (s service) accountsFor(r *Request) ([]string, error) {
-	configured := s.CertificateAccounts()
-	unlisted := slices.IndexFunc(r.Accounts, func(name string) bool { return !slices.Contains(configured, name) })
-	switch {
-	case len(r.Accounts) > 0 && unlisted < 0:
-		return r.Accounts, nil
-	case r.Cancel && s.Protocol != config.ProtocolSSH && len(configured) > 0:
-		return configured[:1], nil
-	case unlisted < 0:
-		return nil, errors.New("the request names no account")
+func (c *configuration) serviceFor(r *Request) (service, error) {
+	s, err := c.services.find(r)
+	if err != nil && r.Cancel && time.Since(c.since) < cancelGrace {
+		if s, unknown := c.before.find(r); unknown == nil && s.Protocol != config.ProtocolSSH {
+			return s, nil
+		}
 	}
-	return nil, fmt.Errorf("%s has no account %q with a certificate", s.Name, r.Accounts[unlisted])
+	return s, err
+}
+
+// find returns the service of a request, if all its accounts are configured there, and have no password.
+func (all Services) find(r *Request) (service, error) {
+	s, ok := all[r.Service]
+	if !ok {
+		return s, fmt.Errorf("the service %q has no authority", r.Service)
+	}
+	configured := s.CertificateAccounts()
+	for _, name := range r.Accounts {
+		if !slices.Contains(configured, name) {
+			return s, fmt.Errorf("%s has no account %q with a certificate", s.Name, name)
+		}
+	}
+	return s, nil
 }

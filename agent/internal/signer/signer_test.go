@@ -17,6 +17,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/crypto/ssh"
@@ -42,7 +43,7 @@ func testServer(records *atomic.Int32) *Server {
 			GatewayAddresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/28")}},
 			must(authority.Parse(must(authority.Create())))}
 	}
-	s.services.Store(&all)
+	s.inUse.Store(&configuration{services: all})
 	return s
 }
 
@@ -71,6 +72,22 @@ func TestCertificatesSayWhoAndHowLong(t *testing.T) {
 			t.Errorf("after %v: %v", after, err)
 		}
 	}
+}
+
+func TestCancelOutlastsItsAccountBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, login := testServer(new(atomic.Int32)), request("mysql", "a")
+		cancel := slices.Concat(login[:1], []byte{1}, login[2:])
+		if err := s.Use(nil); err != nil {
+			t.Fatal(err)
+		}
+		_, loginErr := s.sign(login)
+		_, cancelErr := s.sign(cancel)
+		time.Sleep(cancelGrace)
+		if _, lateErr := s.sign(cancel); loginErr == nil || cancelErr != nil || lateErr == nil {
+			t.Errorf("a login: %v; a cancel: %v; later: %v", loginErr, cancelErr, lateErr)
+		}
+	})
 }
 
 func FuzzRequest(f *testing.F) {
