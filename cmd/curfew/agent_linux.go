@@ -44,9 +44,7 @@ func (a *app) newAgentCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Run the agent",
-		Long: `Run the agent in the foreground. It starts as root and becomes two processes. The
-privileged one enforces the end of sessions. The unprivileged one, in its own cgroup,
-talks to the network.
+		Long: `Run the agent in the foreground. Start it as root.
 
 SIGTERM lets connections end by themselves for the configured drain timeout, then
 ends them; a second one does so at once. After a change of the configuration, run

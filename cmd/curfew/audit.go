@@ -27,9 +27,8 @@ func (a *app) newAuditCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "audit",
 		Short: "Search the audit trail: who did what, when and why",
-		Long: `Search the audit trail of all nodes, oldest record first. It has every sign-in,
-connection, refusal, end of a session, kill, lock, and change of configuration or
-cluster. Repeated connections and refusals are summed up.
+		Long: `Search the audit trail of all nodes, oldest record first. Repeated connections and
+refusals are summed up.
 
 ` + timeflag.SinceHelp + `
 --action is one of:
@@ -153,8 +152,8 @@ func (a *app) newAuditVerifyCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify",
 		Short: "Check that no record of this host was changed, removed or moved",
-		Long: `Check the audit trail of this host. Each record has the hash of the one before it, so
-this finds a record that was changed, removed, added or moved, and says where.
+		Long: `Check the audit trail of this host. This finds a record that was changed, removed, added
+or moved, and says where.
 
 The hash of the last record covers all records before it. Keep a copy of it on another
 host: then you also notice if somebody replaces the whole trail. The exit code is 1 if

@@ -23,9 +23,7 @@ func (a *app) newClusterCmd() *cobra.Command {
 		Use:   "cluster",
 		Short: "Change the members of the cluster",
 		Long: `Change the members of the cluster. List its nodes with: curfew nodes.
-
-Nodes of a cluster trust each other: each can create and end sessions. Only authorities
-can let nodes in and remove them. The first node is one.`,
+See docs/guides/cluster.md.`,
 		Example: `  curfew cluster token                  # on an authority
   curfew setup --join curfew-join-1.…   # on the next one`,
 		Args: noSubcommand,
@@ -107,9 +105,8 @@ func (a *app) newClusterInitCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "init",
 		Short: "Make a node that waits to join the first of a new cluster",
-		Long: `Make a node that waits to join the first of a new cluster. A new node waits if it has
-cluster.seeds or cluster.wait_to_join, and no token. Run this on one node only: kills do
-not cross from one cluster to another. On a member, it changes nothing.`,
+		Long: `Make a node that waits to join the first of a new cluster. Run this on one node only:
+kills do not cross from one cluster to another. On a member, it changes nothing.`,
 		Example: `  curfew cluster init && curfew cluster token --uses 20`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -122,13 +119,11 @@ func (a *app) newClusterRemoveCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster for good",
-		Long: `Remove a node from the cluster for good. Run this on an authority. The other nodes end
-their links to it at once, and refuse its key from then on. The node itself learns of
-this as soon as it reaches another one. It then ends its connections and refuses new
-ones, unless its configuration has cluster: {serve_removed: true}.
+		Long: `Remove a node from the cluster for good. Run this on an authority. NODE is a name, an ID,
+or the first 8 digits of an ID.
 
-NODE is a name, an ID, or the first 8 digits of an ID. A removed node can join again with
-a new token. It gets a new key and a new ID then.`,
+The node ends its connections when it learns of this.
+See docs/guides/cluster.md#removing-a-node.`,
 		Example: `  curfew cluster remove node3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -153,9 +148,9 @@ func (a *app) newClusterPromoteCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "promote NODE",
 		Short: "Make a node an authority",
-		Long: `Make a node an authority: it gets the root key of the cluster. Authorities let nodes in,
-remove them, and renew certificates. Have two or three, so that the loss of one does no
-harm, but not more: whoever steals an authority can let other nodes in.`,
+		Long: `Make a node an authority: it gets the root key of the cluster. Have two or three, so that
+the loss of one does no harm. Do not have more, because the thief of an authority can let
+other nodes in.`,
 		Example: `  curfew cluster promote node2`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

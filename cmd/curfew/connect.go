@@ -35,20 +35,12 @@ func (a *app) newConnectCmd() *cobra.Command {
 ProxyCommand), or for one command. In the arguments of the command, {host} and {port}
 stand for the local port. $CURFEW_HOST and $CURFEW_PORT have the same values.
 
-On Linux, a port on loopback serves only your own programs, unless you give
---allow-other-users. On macOS and Windows, all users of the computer can use it. A port on
-another address serves everybody who reaches it.
+On macOS and Windows, all users of the computer can use the port. A port outside loopback
+serves everybody who reaches it. See docs/guides/clients.md#who-can-use-a-local-port.
 
-A database with accounts needs no password, so others get to its port only with
---allow-other-users, on any address. On macOS and Windows, it gets no port without that.
-
-The connections end with your session. You are warned 10 minutes and 1 minute before. When
-the end cuts or refuses a connection, the reason is printed, and the exit code is 4.
-Otherwise, the exit code is that of the command. But it is 1 if the command has succeeded,
-and what it sent may not have arrived. Ctrl-C closes a port as curfew down does.
-
-The port of a web application speaks plain HTTP. It serves programs such as curl and git,
-and no browsers.
+The connections end with your session. If the end cuts or refuses a connection, the exit
+code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
+and what it sent may not have arrived.
 
 For a port that stays open when you sign out and in, see curfew up.
 
@@ -56,7 +48,6 @@ With --token-file, a machine signs in first, and again when the token is renewed
 		Example: `  curfew connect db --listen 127.0.0.1:15432
   curfew connect db -- psql "host={host} port={port} user=alice"
   curfew connect wiki -- curl http://{host}:{port}/
-  curfew connect db --token-file /var/run/secrets/curfew/token --listen 127.0.0.1:15432
   ssh -o ProxyCommand="curfew connect --stdio bastion" bastion`,
 		Args: func(c *cobra.Command, args []string) error {
 			if n := c.ArgsLenAtDash(); n >= 0 {

@@ -21,8 +21,7 @@ func (a *app) newConnectionsCmd() *cobra.Command {
 		Use:   "connections",
 		Short: "List the live connections of this node, oldest first",
 		Long: `List the live connections of this node, oldest first. SENT and RECEIVED
-count the bytes of the client. With -o json, the output has the addresses and socket
-cookies of both sides.
+count the bytes of the client.
 
 With --all-nodes, it lists the oldest 1,000 connections of the whole cluster. It fails
 after the list if a node does not answer or is too old.`,

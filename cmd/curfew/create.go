@@ -32,9 +32,8 @@ func (a *app) newSessionsCreateCmd() *cobra.Command {
 		Long: `Create a session without a sign-in: for machines, and for when the provider is down. The
 new key never leaves this host. The agent gets only its hash.
 
-The directory then has cert.pem, key.pem and ca.pem, for psql, redis-cli and other
-programs, and the key as key.pk8 and client.p12 for Java. The audit log names the operator
-who creates a session.`,
+The directory gets the same files as from curfew login: see
+docs/guides/clients.md#without-a-local-port. The audit trail names the operator.`,
 		Example: `  curfew sessions create --subject backup --group ops --ttl 1h --out /etc/backup
   psql "host=db.example.com sslmode=verify-full sslcert=/etc/backup/cert.pem \
         sslkey=/etc/backup/key.pem sslrootcert=/etc/backup/ca.pem"`,

@@ -22,30 +22,22 @@ func (a *app) newDoctorCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Test what this host can enforce",
-		Long: `Test what this host can enforce. This tries each of the four layers on loopback
-connections: to destroy sockets, to find them with a BPF iterator, the gate that stops
-the packets of ended sessions, and the timers of the network stack. It also shows how the
-process that talks to the network is confined.
+		Long: `Test what this host can enforce. This tries each of the four layers of enforcement on
+loopback connections, and shows how the proxy process is confined.
 
 If the agent runs, it tries what its configuration names from inside its sandbox: files,
-the syslog socket, host names and upstreams. The row "agent" says if that was not
-possible. This also lists the problems that curfew status shows: with providers,
-certificates, disks and the cluster. It warns of a server on this host that users can
-reach around Curfew. It logs in as each account, and names the settings of its server that
-leave a way around.
+the syslog socket, host names and upstreams. It logs in as each account. The output warns
+of servers and settings that let users bypass Curfew, and lists the problems that
+curfew status shows.
 
 The exit code is about the host alone. It is 0 if all layers work, 3 if something is
 missing that the agent can do without, and 1 if the agent would refuse to start or the
 host is too slow for the tests. It needs root.
 
-With --sign-in, this tests an identity provider instead, through the running agent. Open
-the link that it prints in any browser, and sign in; the provider should then ask a second
-time. No session is made. It shows the user's names and groups, and the services and roles
-that they give. It tests a refresh, and whether the provider authenticates again when
-asked. It says how long a disabled user would keep access. The exit code is 3 if there is
-a gap, and 1 if the sign-in fails.`,
+With --sign-in, this tests an identity provider instead, through the running agent. The
+exit code is 3 if there is a gap, and 1 if the sign-in fails.
+See docs/guides/providers.md.`,
 		Example: `  sudo curfew doctor
-  sudo curfew doctor -o json
   sudo curfew doctor --sign-in`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

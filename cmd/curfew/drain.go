@@ -30,8 +30,8 @@ ends, and the node still serves clients that come. Run the command again to see 
 connections that are left. The drain lasts until --undo, or until the agent or its
 proxy process restarts, as after kill --local --all.
 
-With --wait, the command returns when no connection is left. The exit code is 3 if some
-are left after --timeout, and 1 if the drain is undone meanwhile.
+With --wait, the exit code is 3 if connections are left after --timeout, and 1 if the
+drain is undone meanwhile.
 
 With --agent, name the node, not the load balancer. It needs the roles cluster and view.`,
 		Example: `  curfew drain

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -20,13 +19,11 @@ func (a *app) newEventsCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Print events: sign-ins, connections, ends, kills",
-		Long: `Print recent events, and with --follow also new ones: sign-ins, connections, the reasons
-why these were refused or ended, and kills. The agent keeps the last events in memory. If
-this command is too slow, it prints how many events it has missed. With -o json, each
-event is one line.
+		Long: `Print recent events: sign-ins, connections, the reasons why these were refused or ended,
+and kills. The agent keeps the last events in memory. If this command is too slow, it
+prints how many events it has missed. With -o json, each event is one line.
 
-` + timeflag.SinceHelp + `
-A plain number is the sequence number of an event.`,
+--since takes a time as in curfew audit, or the sequence number of an event.`,
 		Example: `  curfew events --follow
   curfew events --follow -o json | jq 'select(.type == "connection-refused")'`,
 		Args: cobra.NoArgs,

@@ -17,11 +17,10 @@ func (a *app) newExtendCmd() *cobra.Command {
 		Use:   "extend",
 		Short: "Renew your session, and keep its connections",
 		Long: `Renew your session: your browser opens, and you sign in again at the same provider. The
-new session has its own time limit. Connections go on, and nothing is cut.
+new session has its own time limit. Connections go on.
 
 If your session has already ended, the exit code is 4: run curfew login.`,
 		Example: `  curfew extend
-  curfew extend --no-browser
   curfew extend -o json | jq .left_seconds`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

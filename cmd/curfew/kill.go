@@ -29,18 +29,11 @@ func (a *app) newKillCmd() *cobra.Command {
 		Short: "End sessions now, with all their connections, and prove it",
 		Long: `End sessions now: refuse new connections, destroy both sockets of every live one, then
 list the sockets to prove it. SESSION is an ID or the beginning of one. With several
-selectors, only sessions that match all of them end. --all ends every session.
+selectors, only sessions that match all of them end.
 
-People must then authenticate again at their provider. The output warns if that cannot be
-checked, and of machines, which need only a new token. --lock also refuses every new
-session of the user or the group, as curfew lock does.
-
-Running database statements are cancelled. The output says how many were, and how many
-may still run.
-
-In a cluster, the sessions end on every node, and each node reports what it destroyed.
-The output names nodes that do not answer or are stopped. These end the sessions when they
-come back and meet a node that knows of the kill.
+The sessions end on every node, and their running database statements are cancelled.
+People must then authenticate again at their provider. Machines need only a new token.
+See docs/guides/kills.md.
 
 The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
@@ -50,19 +43,14 @@ The exit code is one of:
      agent was not reached or has refused the kill
 With --no-wait, the exit code is about this node alone.
 
-With --local, root ends sessions on this host without the agent, for when the agent hangs.
---local --all also kills the agent's process that talks to the network, in case an
-attacker controls it; the agent starts a new one. --local does not check statements.
-It also exits with 0 if no connection matched: it leaves a note, from which the agent
-ends the sessions.`,
+--local is for when the agent hangs, and needs root. --local --all also kills the proxy
+process, in case an attacker controls it; the agent starts a new one. --local does not
+check statements, and exits with 0 even if no connection matched.`,
 		Example: `  curfew kill 4n6q2x
   curfew kill --subject alice --reason "laptop stolen"
   curfew kill 4n6q2x --lock --reason "password leaked"
-  curfew kill --service db --where 'connections.exists(c, now - c.opened > duration("8h"))'
   curfew kill --group contractors --dry-run
   curfew kill --node db1            # everybody who is connected to that host
-  curfew kill --all --wait 30s      # other nodes have 30 s to answer
-  curfew kill 4n6q2x --no-wait      # do not wait for other nodes
   curfew kill --local --all`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

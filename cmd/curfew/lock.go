@@ -30,9 +30,7 @@ func (a *app) newLockCmd() *cobra.Command {
 		Use:   "lock (--subject NAME | --group NAME) --reason TEXT",
 		Short: "End the sessions of a user or a group, and refuse new ones",
 		Long: `End the sessions of a user or a group as kill does, and refuse every new one until
-curfew unlock: also with the right password, with a machine's token, and from
-curfew sessions create. The user need not be signed in. A user whom the agent has seen
-under the name stays locked out under any other name.
+curfew unlock. The user need not be signed in, and a rename does not escape the lock.
 
 The exit code is one of:
   0  every node has stored the lock, and nothing is left
@@ -84,8 +82,7 @@ func (a *app) newUnlockCmd() *cobra.Command {
 		Use:   "unlock (LOCK | --subject NAME | --group NAME)",
 		Short: "Lift locks",
 		Long: `Lift a lock by its ID, or all locks on a user or a group that this node knows. Sessions
-do not come back, and people must authenticate again. Root can do this on any node, also
-while it reaches no other.
+do not come back, and people must authenticate again.
 
 The exit code is one of:
   0  every node has lifted the locks
@@ -164,9 +161,8 @@ func (a *app) newLocksCmd() *cobra.Command {
 		Short: "List the locks in force, oldest first",
 		Long: `List the locks in force, oldest first. SUBJECTS are the users who stay locked out under
 any name. A lock without them holds for its name or group.`,
-		Example: `  curfew locks
-  curfew locks -o json`,
-		Args: cobra.NoArgs,
+		Example: `  curfew locks`,
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			list, err := a.client().Locks(c.Context())
 			if err != nil {

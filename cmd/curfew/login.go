@@ -43,28 +43,18 @@ agent of your last sign-in, or the one in $` + agentEnv + `.
 One session opens all nodes of a cluster. If you already have one there, it ends with its
 connections. To renew it and keep them, use curfew extend.
 
-Some services require more: a second factor, or a recent sign-in. --service requests that
-from the provider, and your connections go on.
+With --device, enter only a code from your own login: the code of a stranger signs the
+stranger in under your name.
 
-On a machine without a browser, --device shows an address and a code, which you enter in a
-browser elsewhere. Enter only a code from your own login: the code of a stranger signs the
-stranger in under your name. Agents allow this only if it is configured.
+At the first sign-in, you compare the agent's fingerprint with the one from the operator,
+unless this system trusts its certificate.
 
-Machines, such as pods and CI jobs, sign in with a token from their platform. The agent's
-configuration says which tokens it accepts. The session ends when the token expires. With
---watch, curfew keeps running and signs in again when the file changes, and connections go
-on.
-
-At the first sign-in, this system must trust the agent's certificate, or you compare its
-fingerprint with the one from the operator. Later, a changed key is refused, unless the
-same authority has issued its certificate for this host.`,
+See docs/guides/identity.md, and for tokens docs/guides/machines.md.`,
 		Example: `  curfew login db.example.com
   curfew login db.example.com --fingerprint sha256:4f1c...
-  curfew login --no-browser
   curfew login --service db
   curfew login --device
-  curfew login db.example.com --token-file /var/run/secrets/curfew/token --watch
-  curfew login db.example.com --token-env CURFEW_TOKEN -o json`,
+  curfew login db.example.com --token-file /var/run/secrets/curfew/token --watch`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.login(c.Context(), cmp.Or(strings.Join(args, ""), os.Getenv(agentEnv)), f)

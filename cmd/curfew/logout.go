@@ -26,7 +26,6 @@ signs out at the identity provider, and perhaps of other applications.
 
 The exit code is 3 if a node of a cluster has not confirmed the end.`,
 		Example: `  curfew logout
-  curfew logout --agent db.example.com
   curfew logout --provider`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

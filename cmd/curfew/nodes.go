@@ -31,9 +31,7 @@ func (a *app) newNodesCmd() *cobra.Command {
   left       it was stopped in order; a warning says if kills exit with 3 because of it
   removed    by an operator, within the last day
 
-CERTIFICATE is the day on which the certificate of the node expires. It is renewed every
-week. Below the list are warnings: nodes that disagree about the members of the cluster,
-names that two nodes share, and certificates that are not renewed.
+CERTIFICATE is the day on which the certificate of the node expires.
 
 With --links, the list shows the links between this node and the others. WALL is how far
 the wall clock of a node is ahead. CLOCK is the largest error when deadlines are converted

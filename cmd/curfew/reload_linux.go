@@ -26,14 +26,11 @@ func (a *app) newReloadCmd() *cobra.Command {
 This waits until the new configuration is in use, and lists the changed keys that need a
 restart.
 
-If anything in the new configuration is wrong, the old one stays in use, the errors are
-printed and the exit code is 1. This needs root.
-
-If this host has several agents, choose one with --socket or --run.`,
-		Example: `  curfew config check /etc/curfew/curfew.yaml && curfew reload
-  systemctl reload curfew      # the same, for the service`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return a.reload(c.Context(), run) },
+After a mistake, the old configuration stays in use, and the exit code is 1.
+This needs root.`,
+		Example: `  curfew config check /etc/curfew/curfew.yaml && curfew reload`,
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.reload(c.Context(), run) },
 	}
 	cmd.Flags().StringVar(&run, "run", defaultRun, "the agent's run directory")
 	return cmd

@@ -19,11 +19,7 @@ func (a *app) newServicesCmd() *cobra.Command {
 		Short: "List the services of all nodes",
 		Long: `List the services of all nodes, with their addresses, upstreams and policies. With words,
 list only the services that have each in their name, protocol, upstream or nodes.
-CONNECTIONS counts those at this node.
-
-Clients reach a service without an address at the gateway, with its name as the TLS server
-name. A web application has its own host name there. Users see commands for it, also for
-curl and git, with curfew status SERVICE.`,
+CONNECTIONS counts those at this node.`,
 		Example: `  curfew services
   curfew services ssh db1
   curfew services -o json | jq '.[].name'`,

@@ -24,8 +24,7 @@ func (a *app) newSessionsCmd() *cobra.Command {
 		Short: "List, show and create sessions",
 		Long:  `A session is one sign-in of one identity. Without a command, this lists the live ones.`,
 		Example: `  curfew sessions
-  curfew sessions show 4n6q2x
-  curfew sessions create --subject backup --group ops --ttl 1h --out /etc/backup`,
+  curfew sessions show 4n6q2x`,
 		Args: noSubcommand,
 		RunE: func(c *cobra.Command, _ []string) error { return a.listSessions(c, f) },
 	}
@@ -105,12 +104,11 @@ func stateText(s api.SessionInfo) string {
 
 func (a *app) newSessionsShowCmd() *cobra.Command {
 	return &cobra.Command{
-		Use:   "show SESSION",
-		Short: "Show one session and its connections",
-		Long:  `Show one session and its live connections. SESSION is its ID or the beginning of it.`,
-		Example: `  curfew sessions show 4n6q2x
-  curfew sessions show 4n6q2x -o json`,
-		Args: cobra.ExactArgs(1),
+		Use:     "show SESSION",
+		Short:   "Show one session and its connections",
+		Long:    `Show one session and its live connections. SESSION is its ID or the beginning of it.`,
+		Example: `  curfew sessions show 4n6q2x`,
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			s, err := a.client().Session(c.Context(), args[0])
 			if err != nil {

@@ -64,7 +64,6 @@ func (a *app) newSetupCmd() *cobra.Command {
 		Long: `Write the configuration of this host, and start the agent. This asks for the OpenID
 provider and the first service, or takes them from flags. It checks that this host can
 reach both, says what to register at the provider, and starts the service of systemd.
-It ends by offering curfew doctor --sign-in.
 
 Without a terminal, --issuer, --client-id, --service and --allow are needed. The client
 secret is copied to a file beside the configuration, which only root can read.
@@ -73,8 +72,7 @@ With --join, this host joins a cluster instead, and needs no provider: people si
 another node. A service on loopback then belongs to this host, as ssh.HOSTNAME, unless it
 has local=false. Others get the address from which this host reaches the cluster.
 
-An existing configuration is only replaced with --force. After a mistake, nothing is
-written.`,
+After a mistake, nothing is written.`,
 		Example: `  sudo curfew setup
   sudo curfew setup --url https://curfew.example.com:8443 \
        --issuer https://login.example.com --client-id curfew --client-secret-file secret \

@@ -26,12 +26,9 @@ func (a *app) newSSHConfigCmd() *cobra.Command {
 in the agent's configuration). Then ssh, scp, rsync, git and editors reach them by name.
 At a terminal, they open the sign-in when your session has ended.
 
-Each service gets its name, and a long name with that of its agent. If two agents have a
-service with one name, the short name stays with the first, and you get a warning. In a
-cluster, a pattern such as ssh.* also covers the hosts that join later.
-
-If a service has accounts, ssh logs in with your session, and needs no key of yours. If
-you have one account there, it is the default user. Run this again when accounts change.
+Each service gets its name, and a long name with that of its agent. In a cluster, a
+pattern such as ssh.* also covers the hosts that join later. Run this again when accounts
+change.
 
 The exit code is 4 if your session has ended.`,
 		Example: `  curfew ssh-config >> ~/.ssh/config

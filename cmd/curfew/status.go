@@ -32,9 +32,7 @@ all ways to that service, also the URL for Java programs (JDBC).
 If your session has ended, this prints the reason, and the exit code is 4.
 
 On the host of an agent, root also sees the status of the agent, and its fingerprint,
-which users compare at their first sign-in. With a certificate of your own, that changes
-with the key; the fingerprint of its authority stays. The exit code is 1 if the agent is
-not ready.`,
+which users compare at their first sign-in. The exit code is 1 if the agent is not ready.`,
 		Example: `  curfew status
   curfew status db
   curfew status --search "postgres berlin"

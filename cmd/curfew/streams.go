@@ -18,11 +18,11 @@ func (a *app) newStreamsCmd() *cobra.Command {
 		Use:   "streams",
 		Short: "Manage streams of security events",
 		Long: `Manage the streams in which transmitters send security events to this agent (OpenID
-Shared Signals). NAME is the transmitter's name in the configuration.`,
-		Example: `  curfew streams create corp
-  curfew streams verify corp f67e39a0a4d34d56b3aa1bc4cff0069f`,
-		Args: noSubcommand,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+Shared Signals). NAME is the transmitter's name in the configuration. The agent sends
+each request, with the credentials in that configuration.`,
+		Example: `  curfew streams create corp`,
+		Args:    noSubcommand,
+		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	cmd.AddCommand(
 		a.streamsCmd(api.StreamsList, "list NAME", "List the streams that a transmitter has for this agent", `  curfew streams list corp`),
@@ -45,7 +45,7 @@ func (a *app) streamsCmd(do, use, short, example string) *cobra.Command {
 	req := api.StreamsRequest{Do: do}
 	cmd := &cobra.Command{
 		Use: use, Short: short, Example: example, Args: cobra.ExactArgs(len(strings.Fields(use)) - 1),
-		Long: short + ".\nThe agent sends the request, with the credentials in its own configuration.",
+		Long: short + ".",
 		RunE: func(c *cobra.Command, args []string) error {
 			if req.Transmitter = args[0]; len(args) > 1 {
 				req.Stream = args[1]

@@ -25,9 +25,7 @@ their rates, nodes, events and locks. Tab goes to the next page, / filters, and 
 all keys.
 
 k ends the selected session, and can lock its user out. It first shows what would end,
-and asks. u lifts the selected lock.
-
-With --once, it prints one screen and ends.`,
+and asks. u lifts the selected lock.`,
 		Example: `  curfew top
   curfew top --read-only --agent curfew.example.com
   curfew top --once | head -3`,

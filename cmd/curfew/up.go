@@ -37,28 +37,21 @@ func (a *app) newUpCmd() *cobra.Command {
 		Use:   "up",
 		Short: "Keep a local port open for each of your services",
 		Long: `Keep a local port open for each service that you may use, in the background. The port of a
-service never changes, so you configure DBeaver and other programs once. The port of a web
-application is for programs such as curl and git; browsers do not use it.
+service never changes.
 
 The ports stay open when you sign out. Without a session, connections end at once, and a
-notification says why. After the next sign-in, they work again. You are also warned 10
-minutes and 1 minute before your session ends.
+notification says why. After the next sign-in, they work again.
 
-On Linux, the ports serve only your own programs, unless you give --allow-other-users.
-Ports from a version without this check stay open to all users, with a note, until you
-give --only-me once. On macOS and Windows, all users of the computer can use the ports.
+On macOS and Windows, all users of the computer can use the ports. On Linux, ports from
+older versions stay open to all users until you give --only-me once.
+See docs/guides/clients.md#who-can-use-a-local-port.
 
-A database with accounts needs no password, so others get to its port only with
---allow-other-users. On macOS and Windows, it gets no port without that.
-
-The log is ` + client.UpLog + ` in curfew's configuration directory. With --at-login, systemd starts
-this now, and at each login. systemctl --user disable curfew-up undoes that.
+The log is ` + client.UpLog + ` in curfew's configuration directory. To undo --at-login, run
+systemctl --user disable curfew-up.
 
 If curfew up runs already, this shows its ports. With several agents, run it once for
 each, with --agent. The log of a further one is in the directory of its agent.`,
 		Example: `  curfew up
-  curfew up --foreground
-  curfew up --at-login
   curfew up -o json | jq -r .services.db`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -89,8 +82,8 @@ func (a *app) newDownCmd() *cobra.Command {
 		Long: `End curfew up: close its ports and their connections. Your session goes on. If none runs,
 this does nothing.
 
-Data of programs that have closed their connections still gets up to 10 seconds to arrive.
-The exit code is 1 if some may not have arrived. The ports are closed then, too.`,
+The exit code is 1 if data that a program has sent may not have arrived. The ports are
+closed then, too.`,
 		Example: `  curfew down`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

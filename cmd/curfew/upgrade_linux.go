@@ -23,14 +23,11 @@ func (a *app) newUpgradeCmd() *cobra.Command {
 		Use:   "upgrade",
 		Short: "Make the agent use its new program, without cutting connections",
 		Long: `Make the agent of this host execute the program file from which it was started. Install
-the new version there first. Live connections go on in the old process, where kills and
-deadlines still end them: see curfew status. The configuration is read again, with most
-keys that a reload cannot apply. This needs root.
+the new version there first. Live connections go on in the old process. The configuration
+is read again. This needs root. See docs/guides/upgrade.md.
 
 Exit codes: 0 done. 1 it has failed, and the message says what runs now. 5 nothing has
-changed, and only a restart can start this version.
-
-If this host has several agents, choose one with --socket or --run.`,
+changed, and only a restart can start this version.`,
 		Example: `  install curfew /usr/local/bin/curfew && curfew upgrade`,
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return a.upgrade(c.Context(), run) },
