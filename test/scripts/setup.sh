@@ -66,9 +66,13 @@ for tool in "${!packages[@]}"; do
 done
 mysql=/opt/curfew-test-mysql
 tunnels=/opt/curfew-test-tunnels
+redis=/opt/curfew-test-redis
+valkey=/opt/curfew-test-valkey # its package conflicts with that of Redis
 if [ "${1:-}" = missing ]; then
 	[ -x "$mysql/bin/mysqld" ] || missing+=(mysql)
 	[ -x "$tunnels/bin/mongod" ] || missing+=(mongodb)
+	[ -x "$redis/bin/redis-server" ] || missing+=(redis-8)
+	[ -x "$valkey/bin/valkey-server" ] || missing+=(valkey)
 	echo "${missing[*]}"
 	exit
 fi
@@ -81,11 +85,14 @@ if [ ${#missing[@]} -gt 0 ]; then
 	installable=$(test/scripts/installable.sh "${missing[@]}")
 	read -ra missing <<<"${installable//$'\n'/ }"
 fi
-# Debian lacks MySQL and MongoDB. conda-forge has them, for machines with micromamba. Elsewhere, their tests are skipped, or fail in CI.
+# Debian lacks MySQL, MongoDB, and a Redis or Valkey that takes its user from a certificate. conda-forge has them, for
+# machines with micromamba. Elsewhere, their tests are skipped, or fail in CI.
 declare -A conda=() # directory -> packages
 if command -v micromamba >/dev/null && [ "$(id -u)" = 0 ]; then
 	[ -x "$mysql/bin/mysqld" ] || conda[$mysql]="mysql-server=8.4 mysql-client=8.4"
 	[ -x "$tunnels/bin/mongod" ] || conda[$tunnels]="mongodb=8 kubernetes-client=1.34"
+	[ -x "$redis/bin/redis-server" ] || conda[$redis]="redis-server=8.8"
+	[ -x "$valkey/bin/valkey-server" ] || conda[$valkey]="valkey-server=9.1"
 	jupyter=/opt/curfew-test-jupyter
 	[ "${1:-}" != soak ] || [ -x "$jupyter/bin/jupyter-lab" ] || conda[$jupyter]="jupyterlab=4"
 fi
