@@ -81,6 +81,15 @@ func (d serverDir) write(t testing.TB, name, content string) string {
 	return d.file(name)
 }
 
+func (d serverDir) read(t testing.TB, name string) string {
+	t.Helper()
+	content, err := os.ReadFile(d.file(name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(content)
+}
+
 // certificate returns the files of a new certificate for 127.0.0.1.
 func (d serverDir) certificate(t testing.TB) (cert, key, ca string) {
 	t.Helper()

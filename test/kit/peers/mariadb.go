@@ -4,6 +4,7 @@ package peers
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"testing"
 )
@@ -44,20 +45,32 @@ func accountsSQL(killPrivilege string) string {
 
 func startMariaDB(t testing.TB, dir serverDir, initSQL string, args ...string) string {
 	t.Helper()
-	dir.initialize(t, Find(t, "mariadb-install-db"), "--no-defaults", "--skip-test-db",
-		"--auth-root-authentication-method=normal", "--datadir="+dir.file("data"), "--tmpdir="+dir.path)
-	return startMysqld(t, dir, Find(t, "mariadbd", "/usr/sbin/mariadbd"), initSQL, args)
+	return startMysqld(t, dir, initializeMariaDB(t, dir), initSQL, args)
 }
 
-// startMysqld starts MariaDB or MySQL on an initialized directory. Each server has its own directory for temporary
-// tables, because it empties that when it starts.
+// initializeMariaDB creates the server's data, and returns its program.
+func initializeMariaDB(t testing.TB, dir serverDir) string {
+	t.Helper()
+	dir.initialize(t, Find(t, "mariadb-install-db"), "--no-defaults", "--skip-test-db",
+		"--auth-root-authentication-method=normal", "--datadir="+dir.file("data"), "--tmpdir="+dir.path)
+	return Find(t, "mariadbd", "/usr/sbin/mariadbd")
+}
+
+// startMysqld starts MariaDB or MySQL on an initialized directory.
 func startMysqld(t testing.TB, dir serverDir, program, initSQL string, args []string) string {
 	t.Helper()
 	port := FreePort(t)
-	p := Start(t, dir.command(program, append([]string{"--no-defaults", "--datadir=" + dir.file("data"),
-		"--tmpdir=" + dir.path, "--socket=" + dir.file("s"), "--port=" + strconv.Itoa(port), "--bind-address=127.0.0.1",
-		"--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=8M", "--skip-name-resolve",
-		"--init-file=" + dir.write(t, "users.sql", initSQL)}, args...)...))
+	p := Start(t, dir.command(program, slices.Concat([]string{"--no-defaults", "--bind-address=127.0.0.1",
+		"--skip-name-resolve"}, mysqldArgs(t, dir, port, initSQL), args)...))
 	p.WaitDial(t, loopback(port)) // it listens when it is ready
 	return loopback(port)
+}
+
+// mysqldArgs returns the arguments that all servers have. Each has its own directory for temporary tables, because it
+// empties that when it starts.
+func mysqldArgs(t testing.TB, dir serverDir, port int, initSQL string) []string {
+	t.Helper()
+	return []string{"--datadir=" + dir.file("data"), "--tmpdir=" + dir.path, "--socket=" + dir.file("s"),
+		"--port=" + strconv.Itoa(port), "--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=8M",
+		"--init-file=" + dir.write(t, "users.sql", initSQL)}
 }

@@ -46,8 +46,14 @@ func SecureMySQL(t testing.TB) Database {
 
 func startMySQL(t testing.TB, dir serverDir, initSQL string, args ...string) string {
 	t.Helper()
+	return startMysqld(t, dir, initializeMySQL(t, dir), initSQL, append(args, "--mysqlx=OFF"))
+}
+
+// initializeMySQL creates the server's data, and returns its program.
+func initializeMySQL(t testing.TB, dir serverDir) string {
+	t.Helper()
 	mysqld := filepath.Join(MySQLPrograms, "mysqld")
 	dir.initialize(t, mysqld, "--no-defaults", "--datadir="+dir.file("data"), "--tmpdir="+dir.path,
 		"--innodb-buffer-pool-size=8M", "--initialize-insecure")
-	return startMysqld(t, dir, mysqld, initSQL, append(args, "--mysqlx=OFF"))
+	return mysqld
 }

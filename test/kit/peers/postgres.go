@@ -23,15 +23,38 @@ func Postgres(t testing.TB) string {
 // PostgresAt is Postgres on an IPv4 address of a test network. The server trusts all hosts of that network.
 func PostgresAt(t testing.TB, ip string) string {
 	t.Helper()
-	return startPostgres(t, newServerDir(t, "postgres"), ip, "trust")
+	addr, _ := startPostgres(t, newServerDir(t, "postgres"), ip, "trust")
+	return addr
 }
 
 // SecurePostgres starts PostgreSQL as a Database, with SCRAM.
 func SecurePostgres(t testing.TB) Database {
 	t.Helper()
-	dir := newServerDir(t, "postgres")
+	db, _ := startSecurePostgres(t, newServerDir(t, "postgres"))
+	return db
+}
+
+// TrustingPostgres is SecurePostgres with the settings for an authority.
+func TrustingPostgres(t testing.TB, show Show) *Trusting {
+	t.Helper()
+	s, parts := newTrusting(t, "postgres", show)
+	db, p := startSecurePostgres(t, s.dir)
+	s.Database, s.AdminAddr = db, db.Addr
+	s.reload = func(t testing.TB) { p.hangUp(t, "received SIGHUP") }
+	runPSQL(t, s.dir, db.Addr, parts.get(t, "sql"))
+	s.Edit(t, "data/postgresql.conf", func(old string) string { return old + parts.get(t, "postgresql.conf") })
+	s.Edit(t, HBAFile, func(old string) string { return parts.get(t, "pg_hba.conf") + old })
+	return s
+}
+
+// HBAFile has the rules of TrustingPostgres for logins. See Trusting.Edit.
+const HBAFile = "data/pg_hba.conf"
+
+func startSecurePostgres(t testing.TB, dir serverDir) (Database, *Process) {
+	t.Helper()
 	cert, key, ca := dir.certificate(t)
-	addr := startPostgres(t, dir, "127.0.0.1", "scram-sha-256", "--ssl=on", "--ssl_cert_file="+cert, "--ssl_key_file="+key)
+	addr, p := startPostgres(t, dir, "127.0.0.1", "scram-sha-256",
+		"--ssl=on", "--ssl_cert_file="+cert, "--ssl_key_file="+key)
 	sql := ""
 	for _, a := range []Account{Alice, Bob, Admin} {
 		sql += fmt.Sprintf("CREATE USER %s PASSWORD '%s';\n", a.User, a.Password)
@@ -39,18 +62,24 @@ func SecurePostgres(t testing.TB) Database {
 	sql += fmt.Sprintf(`ALTER USER %s SUPERUSER; CREATE DATABASE shop OWNER %s;
 \connect shop
 CREATE SCHEMA scratch AUTHORIZATION %[2]s;`, Admin.User, Alice.User)
+	runPSQL(t, dir, addr, sql)
+	return Database{addr, addr, ca}, p
+}
+
+// runPSQL runs a script as the superuser.
+func runPSQL(t testing.TB, dir serverDir, addr, sql string) {
+	t.Helper()
 	_, port, _ := net.SplitHostPort(addr) // startPostgres has joined it
 	dir.run(t, Find(t, "psql"), "-X", "-v", "ON_ERROR_STOP=1", "-h", dir.path, "-p", port, "-f", dir.write(t, "users.sql", sql))
-	return Database{addr, addr, ca}
 }
 
 // startPostgres starts a server that authenticates TCP clients with a method of pg_hba.conf.
-func startPostgres(t testing.TB, dir serverDir, ip, method string, args ...string) string {
+func startPostgres(t testing.TB, dir serverDir, ip, method string, args ...string) (string, *Process) {
 	t.Helper()
 	bin := filepath.Dir(Find(t, "/usr/lib/postgresql/*/bin/postgres"))
 	dir.initialize(t, filepath.Join(bin, "initdb"), "--no-sync", "--locale=C.UTF-8", "-A", "trust", "-U", "postgres",
 		"-D", dir.file("data"))
-	dir.write(t, "data/pg_hba.conf", "local all all trust\nhost all,replication all samenet "+method+"\n")
+	dir.write(t, HBAFile, "local all all trust\nhost all,replication all samenet "+method+"\n")
 	port := FreePort(t)
 	addr := fmt.Sprintf("%s:%d", ip, port)
 	server := dir.command(filepath.Join(bin, "postgres"), append([]string{"-D", dir.file("data"), "-F", "-k", dir.path,
@@ -69,7 +98,7 @@ func startPostgres(t testing.TB, dir serverDir, ip, method string, args ...strin
 		_ = server.Process.Signal(syscall.SIGQUIT) // it may have exited
 		<-p.Exited()
 	})
-	return addr
+	return addr, p
 }
 
 func credential(t testing.TB, name string) *syscall.Credential {

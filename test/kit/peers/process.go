@@ -135,4 +135,14 @@ func (p *Process) WaitDial(t testing.TB, addr string) {
 	t.Fatalf("%s does not listen on %s after %v", p.Path, addr, timeout)
 }
 
+// hangUp sends SIGHUP, and waits until the process has printed a text once more.
+func (p *Process) hangUp(t testing.TB, text string) {
+	t.Helper()
+	before := strings.Count(p.Output(), text)
+	if err := p.Process.Signal(syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	kit.Eventually(t, text, func() bool { return strings.Count(p.Output(), text) > before })
+}
+
 func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
