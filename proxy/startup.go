@@ -73,14 +73,16 @@ func (s *startup) run(b *binding) (err error) {
 	}
 	_, _ = s.toClient.SetDeadline(time.Time{}), s.toUpstream.SetDeadline(time.Time{}) // fail on closed sockets only
 	if tracker != nil {
-		s.talk, err = newConversation(s.conn, tracker, s.toClient.unread, s.toUpstream.unread)
+		if s.talk, err = newConversation(s.conn, tracker, s.toClient.unread, s.toUpstream.unread); err != nil {
+			return orReason(session.ReasonRelayError, err) // as for the same bytes a moment later
+		}
 	} else if first := s.toClient.unread; len(first) > 0 {
 		s.record.Activity.BytesFromClient.Add(uint64(len(first)))
 		if _, err := s.toUpstream.Write(first); err != nil {
 			return upstreamRefusal(session.ReasonUpstreamRefused, err)
 		}
 	}
-	return err
+	return nil
 }
 
 // startOpaque connects a client whose protocol has no handler. The tracker may be nil.

@@ -20,8 +20,9 @@ type guard struct {
 
 var (
 	errIncomplete = errors.New("the command is incomplete")
-	errUnreadable = errors.New("with an account, a command must be RESP, or a line that begins with a plain word")
-	errNoAnswer   = errors.New("a login command came while its reply could not be put in order")
+	errUnreadable = &wire.AccountError{Message: "with an account, a command must be RESP, or begin with a plain word",
+		Hint: "Use a client that speaks RESP."}
+	errNoAnswer = errors.New("a login command came while its reply could not be put in order")
 )
 
 // guardCommand looks at the command that begins in p. It returns false if the tracker should go on with it.
