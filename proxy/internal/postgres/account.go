@@ -182,13 +182,20 @@ func (l *login) answerAs(a *wire.Account, request []byte) error {
 // passedOn has the classes of errors that clients act on: an unknown database, a full server, one that starts or stops.
 var passedOn = []string{"3D", "53", "57"}
 
+// poolerLacksDatabase recognizes PgBouncer's error for an unknown database, which has no code of its own. It comes
+// after a successful login.
+func poolerLacksDatabase(e *pgproto3.ErrorResponse) bool {
+	return strings.HasPrefix(e.Message, "no such database: ")
+}
+
 // refusal returns the error for an ErrorResponse in a login, or nil if the client should get it as it is.
 func refusal(a *wire.Account, message []byte) error {
 	var e pgproto3.ErrorResponse
 	if err := e.Decode(message[headerSize:]); err != nil {
 		return fmt.Errorf("%w: %w", wire.ErrServer, err)
 	}
-	if slices.ContainsFunc(passedOn, func(class string) bool { return strings.HasPrefix(e.Code, class) }) {
+	inClass := func(class string) bool { return strings.HasPrefix(e.Code, class) }
+	if slices.ContainsFunc(passedOn, inClass) || poolerLacksDatabase(&e) {
 		return nil
 	}
 	return a.Refused(e.Message)

@@ -43,7 +43,7 @@ func tryLogin(t wire.Trial) error {
 		return err
 	}
 	var e pgproto3.ErrorResponse
-	if receive(server, 'E', &e) == nil {
+	if receive(server, 'E', &e) == nil && !poolerLacksDatabase(&e) {
 		return fmt.Errorf("%w: %s", wire.ErrServer, e.Message)
 	}
 	_ = send(server, &pgproto3.Terminate{}) // only for the server's log
