@@ -94,7 +94,9 @@ func postgres(path string, accounts []string) []Part {
 
 func mysql(path string, accounts []string) []Part {
 	return []Part{
-		{"my.cnf", "In my.cnf, beside the server's own ssl_cert and ssl_key:", "[mysqld]\nssl_ca = " + path + "\n"},
+		{"my.cnf", "In my.cnf, beside the server's own ssl_cert and ssl_key.\n" +
+			"Add the authorities of ssl_cert to the file, too. Without them, MySQL refuses ALTER INSTANCE RELOAD TLS.",
+			"[mysqld]\nssl_ca = " + path + "\n"},
 		{"sql", "As root, create the accounts, and remove their passwords. Then grant them what they need.",
 			each(accounts, "CREATE USER IF NOT EXISTS 'ACCOUNT';\nALTER USER 'ACCOUNT' IDENTIFIED BY '' "+
 				"REQUIRE SUBJECT '/CN=ACCOUNT' AND ISSUER '/CN="+authority.Name+"';")},
