@@ -81,6 +81,9 @@ func (a agent) configure(s setup, gateway, addr, issuer string) (string, error) 
 	if s.protocol == "http" {
 		more = ", host: " + webHost
 	}
+	if s.accountAddr != "" {
+		more = ", " + upstreamTLS(s)
+	}
 	config := fmt.Sprintf(`name: curfew-bench-%d
 listen: [%[2]q]
 url: https://%[2]s
@@ -95,6 +98,9 @@ providers:
 services:
   - {name: %s, protocol: %s, listen: [%q], upstream: %q, allow: 'true'%s}
 `, os.Getpid(), gateway, s.dir, a.enforcement, issuer, service, s.protocol, addr, s.upstream, more)
+	if s.accountAddr != "" {
+		config += accountService(s)
+	}
 	if !s.tunnel { // curfew up trusts the certificate that the agent makes
 		config += fmt.Sprintf("tls: {certificate: %s, key: %s}\n", s.pki.serverCert, s.pki.serverKey)
 	}

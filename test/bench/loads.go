@@ -15,6 +15,8 @@ type load struct {
 	protocol string   // of the agent's service
 	tunnel   bool     // see setup
 	metrics  []metric
+	// thisBuild leaves out the build of -beside, which may be older than the feature.
+	thisBuild bool
 	// upstream starts the server behind the subject, and notes its address in the setup.
 	upstream func(context.Context, *setup) (stop func(), err error)
 	take     func(*trial) error
@@ -24,7 +26,9 @@ func (l load) String() string { return l.name }
 
 // subjectsAmong returns the subjects that take the load.
 func (l load) subjectsAmong(all []subject) []subject {
-	return slices.DeleteFunc(slices.Clone(all), func(s subject) bool { return !s.ours && !slices.Contains(l.peers, s.name) })
+	return slices.DeleteFunc(slices.Clone(all), func(s subject) bool {
+		return !s.ours && !slices.Contains(l.peers, s.name) || l.thisBuild && s.name == otherBuild
+	})
 }
 
 // method is printed above all tables.
@@ -57,6 +61,10 @@ var loads = []load{
 	{name: "postgres", about: "pgbench with 8 clients; the agent terminates TLS and has protocol: postgres.\n" +
 		"The peers can only pass TLS on, so PostgreSQL does that work for them (with P-256), outside their CPU time",
 		peers: proxies, protocol: "postgres", upstream: startPostgres, take: takePostgres, metrics: pgbenchMetrics()},
+	{name: "accounts", about: "pgbench -S -C with 8 clients: a certificate account, and the client's own SCRAM login.\n" +
+		"Both go through one agent with upstream_tls. The server has the settings of curfew authority show",
+		protocol: "postgres", thisBuild: true, upstream: startPostgresWithAccount, take: takeAccounts,
+		metrics: accountMetrics},
 	{name: "tunnel", about: "curfew up and the agent, beside ssh -L and sshd with AES-128-GCM; CPU time of both ends",
 		peers: []string{ssh}, protocol: "tcp", tunnel: true, upstream: startEcho, take: takeTunnel, metrics: tunnelMetrics()},
 	{name: "rest", about: "a single agent with one session and no connections",

@@ -75,6 +75,11 @@ func (p *postgres) create(ctx context.Context, pki *pki) error {
 
 // startPostgres starts a server with the tables of pgbench.
 func startPostgres(ctx context.Context, s *setup) (stop func(), err error) {
+	return startPostgresWith(ctx, s, "--ssl_ca_file=ca.crt")
+}
+
+// startPostgresWith takes further arguments of the server. They must let the user postgres in without TLS.
+func startPostgresWith(ctx context.Context, s *setup, args ...string) (stop func(), err error) {
 	p, err := findPostgres(s.runDir)
 	if err != nil {
 		return nil, err
@@ -89,9 +94,9 @@ func startPostgres(ctx context.Context, s *setup) (stop func(), err error) {
 	if s.upstream, err = freeAddr(); err != nil {
 		return nil, err
 	}
-	server, err := launch(ctx, s.dir, p.asOwner(exec.Command(filepath.Join(p.bin, "postgres"), "-D", p.data, "-F", "-k", "",
-		"-h", "127.0.0.1", "-p", portOf(s.upstream), "--ssl=on", "--ssl_ca_file=ca.crt",
-		"--autovacuum=off")), syscall.SIGINT)
+	args = append(args, "-D", p.data, "-F", "-k", "", "-h", "127.0.0.1", "-p", portOf(s.upstream), "--ssl=on",
+		"--autovacuum=off")
+	server, err := launch(ctx, s.dir, p.asOwner(exec.Command(filepath.Join(p.bin, "postgres"), args...)), syscall.SIGINT)
 	if err != nil {
 		return nil, err
 	}
@@ -138,32 +143,40 @@ func pgbenchMetrics() (list []metric) {
 }
 
 func takePostgres(t *trial) error {
+	for _, run := range pgbenchRuns {
+		if err := t.takePgbench(run.name, t.addr, "", run.reconnects); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// takePgbench fills the two rows that begin with name. login has further parts of the connection string.
+func (t *trial) takePgbench(name, addr, login string, reconnects bool) error {
 	p, err := findPostgres(t.runDir)
 	if err != nil {
 		return err
 	}
-	to := conninfo(t.addr, fmt.Sprintf("sslmode=verify-ca sslcert=%s sslkey=%s sslrootcert=%s",
-		t.pki.clientCert, t.pki.clientKey, t.pki.caFile))
-	for _, run := range pgbenchRuns {
-		args := []string{"-S", "-n", "-c", "8", "-j", "2", "-T", strconv.Itoa(max(1, int(t.sizes.pgbench.Seconds())))}
-		costOf := t.costOf
-		if run.reconnects {
-			args, costOf = append(args, "-C"), t.costOfConnections
-		}
-		var report string
-		took, err := costOf(func() (err error) {
-			report, err = p.pgbench(t.ctx, to, args...)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		count, rate, err := parsePgbenchReport(report)
-		if err != nil {
-			return err
-		}
-		t.values[run.name+pgbenchRateName], t.values[run.name+pgbenchCPUName] = rate, perUnit(took.cpu, count)
+	to := conninfo(addr, fmt.Sprintf("sslmode=verify-ca sslcert=%s sslkey=%s sslrootcert=%s %s",
+		t.pki.clientCert, t.pki.clientKey, t.pki.caFile, login))
+	args := []string{"-S", "-n", "-c", "8", "-j", "2", "-T", strconv.Itoa(max(1, int(t.sizes.pgbench.Seconds())))}
+	costOf := t.costOf
+	if reconnects {
+		args, costOf = append(args, "-C"), t.costOfConnections
 	}
+	var report string
+	took, err := costOf(func() (err error) {
+		report, err = p.pgbench(t.ctx, to, args...)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	count, rate, err := parsePgbenchReport(report)
+	if err != nil {
+		return err
+	}
+	t.values[name+pgbenchRateName], t.values[name+pgbenchCPUName] = rate, perUnit(took.cpu, count)
 	return nil
 }
 

@@ -24,6 +24,8 @@ type setup struct {
 	tunnel   bool   // clients connect to a local port, without TLS
 	upstream string
 	auth     string // the server that nginx asks about web requests
+	// accountAddr is the address of a second service, which has an account. Both then have upstream_tls.
+	accountAddr string
 }
 
 // trial is one load on one subject, in one round.
