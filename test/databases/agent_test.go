@@ -26,6 +26,7 @@ import (
 type agent struct {
 	*harness.Agent
 	fixture *fixture
+	config  harness.Config             // without the services
 	listen  map[string]string          // the own address of each service
 	sign    func(claims string) string // makes a token for "curfew login"
 }
@@ -44,20 +45,41 @@ func (f *fixture) startAgent(t *testing.T, config harness.Config, services ...se
 		"\nmachines: [{name: ci, issuer: 'https://idp.example', audience: gateway, subjects: ['*'], jwks_uri: %q}]", keys.URL)
 	for _, s := range services {
 		a.listen[s.name] = freeAddr(t)
-		config.Services += f.serviceYAML(t, s, a.listen[s.name])
 	}
-	a.Agent = harness.Start(t, config)
+	a.config = config
+	a.Agent = harness.Start(t, a.configWith(t, services))
 	return a
+}
+
+func (a *agent) configWith(t *testing.T, services []service) harness.Config {
+	config := a.config
+	for _, s := range services {
+		config.Services += a.fixture.serviceYAML(t, s, a.listen[s.name])
+	}
+	return config
+}
+
+// reload gives the agent's services new settings.
+func (a *agent) reload(t *testing.T, services ...service) {
+	t.Helper()
+	a.Configure(t, a.configWith(t, services))
+	a.MustCurfew(t, "reload", "--run", filepath.Join(a.Dir, "run"))
 }
 
 func (f *fixture) serviceYAML(t *testing.T, s service, listen string) string {
 	upstream, more := f.db.Addr, s.extra
 	if s.tls {
 		upstream = f.db.TLSAddr
-		more += fmt.Sprintf(", upstream_tls: {ca: %q}", f.db.CA)
+		more += fmt.Sprintf(", upstream_tls: {ca: %q, server_name: localhost}", f.db.CA)
+	}
+	if s.authority != "" {
+		more += fmt.Sprintf(", authority_file: %q", s.authority)
+	}
+	if s.accounts != "" {
+		more += ", accounts: [" + s.accounts + "]"
 	}
 	upstream = cmp.Or(s.upstream, upstream)
-	if f.protocol == "mysql" && !s.noCancelAs {
+	if f.protocol == "mysql" && !s.noCancelAs && s.accounts == "" {
 		more += fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Canceller.User, peers.Canceller.PasswordFile(t))
 	}
 	return fmt.Sprintf("  - {name: %s, listen: [%q], protocol: %s, upstream: %q, proxy_protocol: %t, allow: 'true'%s}\n",
@@ -67,12 +89,20 @@ func (f *fixture) serviceYAML(t *testing.T, s service, listen string) string {
 // newClient returns a client with a new session of a machine.
 func (a *agent) newClient(t *testing.T, at cell) *client {
 	t.Helper()
+	return a.newClientOf(t, at, rand.Text())
+}
+
+// newClientOf is newClient for a subject.
+func (a *agent) newClientOf(t *testing.T, at cell, subject string) *client {
+	t.Helper()
 	home, now := t.TempDir(), time.Now()
 	login := a.userCommand(t, home, "login", "--accept-new", "--token-env", "TOKEN", "-o", "json")
 	login.Env = append(login.Env, "TOKEN="+a.sign(fmt.Sprintf(
 		`{"iss": "https://idp.example", "aud": "gateway", "sub": %q, "iat": %d, "exp": %d}`,
-		rand.Text(), now.Unix(), now.Add(time.Hour).Unix())))
-	return a.signIn(t, at, home, login)
+		subject, now.Unix(), now.Add(time.Hour).Unix())))
+	c := a.signIn(t, at, home, login)
+	c.subject = subject
+	return c
 }
 
 // signIn runs "curfew login", and returns a client with its session.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -29,10 +28,12 @@ type client struct {
 	keys       string // directory with the session's key files; empty if the program needs none
 	agent      *agent // nil for a direct client
 	session    string
+	subject    string // of a machine's session
 	home       string // of the user
 }
 
-func (c *client) setAddr(addr string) { c.host, c.port, _ = net.SplitHostPort(addr) } // the fixture has joined it
+// setAddr takes HOST:PORT, or the path of a Unix socket. That has no port.
+func (c *client) setAddr(addr string) { c.host, c.port, _ = strings.Cut(addr, ":") }
 
 func (c *client) keyFile(name string) string { return filepath.Join(c.keys, name) }
 

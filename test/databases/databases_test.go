@@ -4,6 +4,8 @@
 // and TLS, and the clients have their default settings.
 //
 // Subtests are named SERVER/CHECK/WAY-SERVICE, as in: go test -run TestDatabases/pgbouncer/Kill/up-tls
+//
+// TestAccounts has servers where Curfew logs the clients in. Its subtests are named SERVER/CHECK.
 package databases
 
 import (
@@ -55,7 +57,7 @@ var checks = []struct {
 }
 
 func TestDatabases(t *testing.T) {
-	java := &javaClasses{dir: t.TempDir()}
+	java := &javaClasses{source: "programs/QueryTimeout.java", dir: t.TempDir()}
 	for _, s := range servers {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()

@@ -57,6 +57,8 @@ type service struct {
 	name                           string
 	tls, proxyProtocol, noCancelAs bool
 	upstream                       string // in place of the server
+	authority                      string // path of the file
+	accounts                       string // YAML of the list's elements
 	extra                          string // more YAML; begins with a comma
 }
 
@@ -80,6 +82,8 @@ type fixture struct {
 	services []service
 	agent    *agent
 	java     *javaClasses
+	// adminAddr is set if peers.Admin logs in at an address of its own.
+	adminAddr string
 }
 
 func newFixture(t *testing.T, s server) *fixture {
@@ -123,6 +127,11 @@ func (f *fixture) directClient() *client {
 
 // admin returns a direct client that may do everything.
 func (f *fixture) admin() *client {
+	if f.adminAddr != "" {
+		c := f.directClient().as(peers.Admin)
+		c.setAddr(f.adminAddr)
+		return c
+	}
 	if f.protocol == "redis" { // it has one user
 		return f.directClient()
 	}

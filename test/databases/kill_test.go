@@ -22,12 +22,19 @@ const (
 // reason, and that the kill and its records tell the truth: either the write was cancelled, or it commits.
 func killDuringWrite(t *testing.T, c *client, at *agent) (api.KillResult, harness.Result) {
 	t.Helper()
+	return killDuringWriteAfter(t, c, at, func() {})
+}
+
+// killDuringWriteAfter is killDuringWrite with an event between the beginning of the write and the kill.
+func killDuringWriteAfter(t *testing.T, c *client, at *agent, event func()) (api.KillResult, harness.Result) {
+	t.Helper()
 	cancelled, mayRun := 1, 0
 	if c.service.noCancelAs {
 		cancelled, mayRun = 0, 1
 	}
 	release := c.blockWrites(t)
 	p := c.beginWrite(t)
+	event()
 	c.coolCache(t) // for the account of cancel_as
 	kill, res := at.KillJSON(t, c.session, "--reason", killReason)
 	release(mayRun)

@@ -3,6 +3,7 @@
 package databases
 
 import (
+	"cmp"
 	"fmt"
 	"os/exec"
 )
@@ -26,15 +27,17 @@ var postgresDialect = &dialect{
 	writers: "SELECT 'blocked_clients:' || count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'DO %'",
 }
 
-func psql(c *client, statements ...string) *exec.Cmd {
-	dsn := fmt.Sprintf("host=%s port=%s user=%s dbname=shop", c.host, c.port, c.account.User)
-	if c.serverName != "" {
-		dsn += fmt.Sprintf(" host=%s hostaddr=%s", c.serverName, c.host) // in place of a DNS entry
-	}
+// postgresDSN returns a connection string without the password. No DNS server knows its host.
+func postgresDSN(c *client) string {
+	dsn := fmt.Sprintf("host=%s port=%s user=%s dbname=shop", cmp.Or(c.serverName, c.host), c.port, c.account.User)
 	if c.keys != "" {
 		dsn += fmt.Sprintf(" sslcert=%s sslkey=%s sslrootcert=%s", c.keyFile("cert.pem"), c.keyFile("key.pem"), c.keyFile("ca.pem"))
 	}
-	args := []string{"-XAtq", dsn}
+	return dsn
+}
+
+func psql(c *client, statements ...string) *exec.Cmd {
+	args := []string{"-XAtqw", postgresDSN(c) + " hostaddr=" + c.host}
 	for _, s := range statements {
 		args = append(args, "-c", s)
 	}

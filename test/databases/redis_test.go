@@ -5,6 +5,8 @@ package databases
 import (
 	"os/exec"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // In Redis, an empty list is the lock: BLMOVE waits for an element.
@@ -26,13 +28,22 @@ var redisDialect = &dialect{
 // redisCLI takes one statement as arguments, and several on its standard input.
 func redisCLI(c *client, statements ...string) *exec.Cmd {
 	args := []string{"-h", c.host, "-p", c.port}
+	if c.port == "" {
+		args = []string{"-s", c.host}
+	}
+	if c.account.User != "" && c.account.User != peers.Alice.User { // Alice has the default user
+		args = append(args, "--user", c.account.User)
+	}
 	if c.keys != "" {
 		args = append(args, "--tls", "--cert", c.keyFile("cert.pem"), "--key", c.keyFile("key.pem"), "--cacert", c.keyFile("ca.pem"))
 	}
 	if c.serverName != "" {
 		args = append(args, "--sni", c.serverName)
 	}
-	cmd := command("redis-cli", args, "REDISCLI_AUTH="+c.account.Password)
+	cmd := command("redis-cli", args)
+	if c.account.Password != "" {
+		cmd.Env = append(cmd.Env, "REDISCLI_AUTH="+c.account.Password)
+	}
 	if len(statements) == 1 {
 		cmd.Args = append(cmd.Args, strings.Fields(statements[0])...)
 	} else if len(statements) > 1 {
