@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -36,18 +38,31 @@ func (p *proxyProcess) checkAccounts(ctx context.Context) []api.Check {
 	checks := make([][]api.Check, len(services))
 	var all sync.WaitGroup
 	for i, s := range services {
-		checks[i] = make([]api.Check, len(s.Accounts))
-		turns := make(chan struct{}, loginsAtOnce) // for each service, because its server may hang
-		for j, a := range s.Accounts {
-			all.Go(func() {
-				turns <- struct{}{}
-				checks[i][j] = p.checkAccount(ctx, &s, a)
-				<-turns
-			})
-		}
+		all.Go(func() { checks[i] = p.checkAccountsOf(ctx, &s) })
 	}
 	all.Wait()
 	return slices.Concat(checks...)
+}
+
+// checkAccountsOf begins with the first account that has a certificate, as proxy.Proxy.TryAccount asks.
+func (p *proxyProcess) checkAccountsOf(ctx context.Context, s *config.Service) []api.Check {
+	checks := make([]api.Check, len(s.Accounts))
+	first := slices.IndexFunc(s.Accounts, func(a config.Account) bool { return a.PasswordFile == "" })
+	if first >= 0 {
+		checks[first] = p.checkAccount(ctx, s, s.Accounts[first])
+	}
+	var others errgroup.Group
+	others.SetLimit(loginsAtOnce)
+	for i, a := range s.Accounts {
+		if i != first {
+			others.Go(func() error {
+				checks[i] = p.checkAccount(ctx, s, a)
+				return nil
+			})
+		}
+	}
+	_ = others.Wait() // no function returns an error
+	return checks
 }
 
 func (p *proxyProcess) checkAccount(ctx context.Context, s *config.Service, a config.Account) api.Check {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
@@ -15,7 +16,7 @@ import (
 
 // TryAccount logs in at the server of a database as an account, in the name of a user, and looks for settings there that
 // leave a way around the proxy. After an error, remedy says what to change, if the protocol knows. Ctx must have a
-// deadline.
+// deadline. Try the first account with a certificate before the others: only it ends a pause after a refused authority.
 func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *session.Session) (remedy string, err error) {
 	s := p.routes.Load().services[service]
 	if s == nil || s.protocol.tryAccount == nil {
@@ -26,7 +27,9 @@ func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *s
 		return "", err
 	}
 	dial := func() (wire.Conn, error) { return dialForTrial(ctx, &s.Upstream) }
-	err = s.protocol.tryAccount(s, wire.Trial{Account: a, Dial: dial, ServerTLS: s.Upstream.TLS != nil})
+	first := slices.IndexFunc(s.Accounts, func(a Account) bool { return a.Password == "" })
+	err = s.protocol.tryAccount(s, wire.Trial{Account: a, Dial: dial, ServerTLS: s.Upstream.TLS != nil,
+		First: first >= 0 && s.Accounts[first].Name == account})
 	if around, ok := errors.AsType[*wire.WayAround](err); ok {
 		remedy = around.Remedy
 	}

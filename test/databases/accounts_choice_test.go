@@ -115,6 +115,23 @@ func testChangeUserIsRefused(t *testing.T, f *accountFixture) {
 	}
 }
 
+// testUploadHidesNoCommand has an upload whose packet is out of order. MariaDB would take its body for commands.
+func testUploadHidesNoCommand(t *testing.T, f *accountFixture) {
+	f.admin().mustRun(t, "SET GLOBAL local_infile = 1", "CREATE TABLE loaded (n int)")
+	defer f.admin().mustRun(t, "DROP TABLE loaded")
+	const hidden = "\x03INSERT INTO loaded VALUES (666)"
+	conn := logInToMySQL(t, f.dbas[0].asking(owner), 0)
+	conn.play([]string{myLoad})
+	conn.write(0, "\x03"+myLoad)
+	conn.read()
+	conn.write(9, "\x01\x00\x00\x63"+string(binary.LittleEndian.AppendUint32(nil, uint32(len(hidden))))+hidden)
+	_, _ = io.WriteString(conn, "\x01\x00\x00\x00\x01") // COM_QUIT, if the connection is still open
+	_, _ = io.Copy(io.Discard, conn)
+	if got := f.admin().mustRun(t, "SELECT sum(n) FROM loaded"); got != "3" {
+		t.Errorf("the table has the sum %s, want that of the first upload", got)
+	}
+}
+
 // redisCommand encodes a command as clients do.
 func redisCommand(line string) string {
 	words := strings.Fields(line)

@@ -34,7 +34,7 @@ var passwordUsers = map[string][]passwordUser{
 	},
 	"mariadb": {{"native", "CREATE USER %s IDENTIFIED BY '%s'; GRANT ALL ON shop.* TO %[1]s", true}},
 	"redis": {
-		{"acl", "ACL SETUSER %s on ~* +@all >%s", true},
+		{"acl", "ACL SETUSER %s on ~* +@all -@admin >%s", true},
 		{"default", "ACL SETUSER %s >%s", true},
 	},
 }
@@ -97,7 +97,11 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 		// The client's own password is right, and must not reach the server.
 		c := a.newClient(t, cell{ownPort, wrong}).as(peers.Account{User: name, Password: stored})
 		c.wantRefusal(t, "the server refuses Curfew's login as "+name)
-		a.wantFindings(t, map[string]string{"tls/" + name: "", "wrong/" + name: "refuses"})
+		findings := map[string]string{"tls/" + name: "", "wrong/" + name: "refuses"}
+		if f.protocol == "redis" {
+			findings["tls/default"] = "CONFIG"
+		}
+		a.wantFindings(t, findings)
 	})
 	t.Run("ChangedFileCutsNothing", func(t *testing.T) {
 		c := a.newClient(t, cell{ownPort, withTLS}).asking(name)

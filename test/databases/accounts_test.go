@@ -46,6 +46,7 @@ var accountChecks = []struct {
 	{"UnknownDatabaseIsTheUsersError", "mysql mariadb postgres pgbouncer", testUnknownDatabaseIsTheUsersError},
 	{"SecondUserParameterGivesNoAccount", "postgres pgbouncer", testSecondUserParameterGivesNoAccount},
 	{"ChangeUserIsRefused", "mysql mariadb", testChangeUserIsRefused},
+	{"UploadHidesNoCommand", "mysql mariadb", testUploadHidesNoCommand},
 	{"RedisKeepsTheAccount", "redis valkey", testRedisKeepsTheAccount},
 	{"OwnPasswordFailsAtTheServer", "", testOwnPasswordFailsAtTheServer},
 	{"StolenLaptopOpensNothing", "", testStolenLaptopOpensNothing},

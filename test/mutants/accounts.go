@@ -20,8 +20,8 @@ var accountMutants = []mutant{
 	{"accounts: a connection outlives its account", "agent/authz/authorizer.go",
 		"return checkHeld(held, a.AccountsByRules(c.session, c.Service, c.Source))", "return nil",
 		inPackage("./agent/authz", "LostAccount")},
-	{"accounts: a lost tracker passes COM_CHANGE_USER", "proxy/internal/mysql/account.go",
-		"if changesUser && s.Pass > 0 {", "if changesUser && s.Pass < 0 {", inPackage("./proxy/internal/mysql", "ChangeOfUser")},
+	{"accounts: a lost tracker passes COM_CHANGE_USER", "proxy/internal/mysql/tracker.go",
+		"if t.lost && t.hasAccount() {", "if false {", inPackage("./proxy/internal/mysql", "ChangeOfUser")},
 	{"accounts: RESET reaches Redis", "proxy/internal/redis/guard.go",
 		`!is("hello") && !is("reset") &&`, `!is("hello") &&`, inPackage("./proxy/internal/redis", "NobodyLeaves")},
 }

@@ -9,7 +9,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -119,35 +118,4 @@ func (a *auth) proofOf(password string) (_ []byte, known bool) {
 		return once[:], true
 	}
 	return nil, false
-}
-
-// accountGuard is the tracker of a connection with an account. The tracker itself refuses COM_CHANGE_USER, but a client
-// can make it lose its way. So the guard follows only the headers, and ends the connection if such a command would pass.
-type accountGuard struct {
-	*tracker
-	left  int  // bytes of the client's present packet to come
-	wraps bool // its next packet has the number 0 without beginning a command, as in a long upload
-}
-
-var errLeavesAccount = errors.New("the client tries to change its account")
-
-// FromClient implements wire.Tracker.
-func (g *accountGuard) FromClient(p []byte) wire.Step {
-	left, wraps, changesUser := g.left, g.wraps, false
-	if left == 0 {
-		if len(p) < headerSize || len(p) == headerSize && bodySize(p) > 0 {
-			return wire.Step{}
-		}
-		size, number := bodySize(p), p[3]
-		changesUser = number == 0 && !g.wraps && size > 0 && p[headerSize] == comChangeUser
-		left, wraps = headerSize+size, number == math.MaxUint8 && size > 0
-	}
-	s := g.tracker.FromClient(p[:min(len(p), left)])
-	if changesUser && s.Pass > 0 {
-		return wire.Step{Err: errLeavesAccount}
-	}
-	if taken := s.Pass + s.Drop; taken > 0 {
-		g.left, g.wraps = left-taken, wraps
-	}
-	return s
 }

@@ -5,6 +5,7 @@ package mysql
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,45 +18,48 @@ import (
 )
 
 func guarded() wire.Tracker {
-	t := trackerWith(0)
+	t := trackerWith(clientLocalFiles)
 	t.victim.account = func(context.Context) (*wire.Account, error) { return nil, errors.ErrUnsupported }
-	return &accountGuard{tracker: t}
+	return t
 }
 
 func TestChangeOfUserNeverPasses(t *testing.T) {
-	const change, load, askForFile = "\x11root\x00\x00\x00", "\x03LOAD DATA LOCAL INFILE", "\xfbfile"
+	const change = "\x11root\x00\x00\x00"
+	load, askForFile := ask("\x03LOAD DATA LOCAL INFILE"), answer("\xfbfile")
+	hidden := "\x01\x00\x00\x63" + packets(0, change) // MariaDB skips two headers that are out of order
+	upTo255 := ">" + packets(2, slices.Repeat([]string{"a"}, 254)...)
 	for name, c := range map[string]struct {
-		before []string
-		ends   bool
+		turns []string
+		ends  bool
 	}{
-		"at once":                          {},
-		"after the tracker has given up":   {turns(">" + packets(0, "")), true},
-		"after a packet out of order":      {turns(">" + packets(7, "\x0e")), true},
-		"while the tracker sees an upload": {turns(ask(load), answer(askForFile)), true},
+		"at once":                        {turns(ask(change)), false},
+		"after the tracker has given up": {turns(">"+packets(0, ""), ask(change)), true},
+		"in an upload":                   {turns(load, askForFile, ask(change)), true},
+		"where its numbers wrap":         {turns(load, askForFile, upTo255, ask(change)), true},
+		"in a packet out of order":       {turns(load, askForFile, ">"+packets(9, hidden)), true},
+		"in a command before the upload": {turns(load, ask("\x03"+hidden), askForFile), true},
 	} {
 		for _, size := range []int{1, 3, 1 << 20} {
 			r := &wiretest.Relay{Tracker: guarded()}
-			for _, turn := range append(c.before, ask(change)) {
+			for _, turn := range c.turns {
 				r.Send(turn, size)
 			}
 			told := strings.Contains(string(r.ToClient), wire.FixedAccount)
-			if strings.Contains(string(r.ToServer), "\x11") || (r.Err != nil) != c.ends || told == c.ends {
+			if strings.Contains(string(r.ToServer), change) || (r.Err != nil) != c.ends || told == c.ends {
 				t.Errorf("%s, in pieces of %d: the server gets %q, the client %q: %v", name, size, r.ToServer, r.ToClient, r.Err)
 			}
 		}
 	}
-	// The numbers of a long upload wrap, and its data can be anything.
-	r, upload := &wiretest.Relay{Tracker: guarded()}, packets(2, strings.Split(strings.Repeat(change+",", 600), ",")...)
-	for _, turn := range turns(ask(load), answer(askForFile), ">"+upload) {
-		r.Send(turn, 1000)
-	}
-	if r.Err != nil || !strings.HasSuffix(string(r.ToServer), upload) {
-		t.Errorf("an upload: %v", r.Err)
-	}
 }
 
-func TestGuardChangesNothingElse(t *testing.T) {
-	wiretest.Run(t, func() wire.Tracker { return &accountGuard{tracker: trackerWith(0)} }, cases)
+func TestLongUploadPassesWithAnAccount(t *testing.T) {
+	r, upload := &wiretest.Relay{Tracker: guarded()}, packets(2, strings.Split(strings.Repeat("row,", 600), ",")...)
+	for _, turn := range turns(ask("\x03LOAD DATA LOCAL INFILE"), answer("\xfbfile"), ">"+upload) {
+		r.Send(turn, 7)
+	}
+	if r.Err != nil || !strings.HasSuffix(string(r.ToServer), upload) {
+		t.Error(r.Err)
+	}
 }
 
 func FuzzGuard(f *testing.F) { wiretest.Fuzz(f, guarded, cases) }

@@ -34,7 +34,7 @@ func (t *tracker) beginChange(p []byte) wire.Step {
 		return s
 	}
 	c, err := parseChangeUser(body, t.response.capabilities, t.collation)
-	if t.victim.account != nil {
+	if t.hasAccount() {
 		err = deny(wire.FixedAccount)
 	}
 	if err == nil && !t.service.beginChange() {

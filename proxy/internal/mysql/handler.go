@@ -102,9 +102,6 @@ func (h *Handler) Start(s *wire.Setup) (_ wire.Tracker, err error) {
 	if err := h.logIn(s, srv, c, withTLS); err != nil {
 		return nil, err
 	}
-	if len(s.Accounts) > 0 {
-		return &accountGuard{tracker: h.tracker}, nil
-	}
 	return h.tracker, nil
 }
 

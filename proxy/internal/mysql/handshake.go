@@ -17,6 +17,7 @@ const (
 	clientMySQL            capabilities = 1 << 0 // MariaDB clears it if the upper half is in use
 	clientConnectWithDB    capabilities = 1 << 3
 	clientCompress         capabilities = 1<<5 | clientZstd
+	clientLocalFiles       capabilities = 1 << 7
 	clientProtocol41       capabilities = 1 << 9
 	clientSSL              capabilities = 1 << 11
 	clientSecureConnection capabilities = 1 << 15

@@ -44,12 +44,7 @@ var (
 
 // Running implements wire.Tracker. KILL CONNECTION also stops the statements that wait behind the running one.
 func (t *tracker) Running() (int, wire.Cancel) {
-	n := 0
-	for i := range t.count {
-		if code := t.queue[(t.head+i)%maxPipeline].code; responseTo(code) == resultStart || code == comStmtFetch {
-			n++
-		}
-	}
+	n := t.statements()
 	switch {
 	case t.lost:
 		return max(n, 1), wire.Unsure(t.cancel(n))
@@ -59,8 +54,18 @@ func (t *tracker) Running() (int, wire.Cancel) {
 	return n, t.cancel(n)
 }
 
+// statements counts those in the queue.
+func (t *tracker) statements() (n int) {
+	for i := range t.count {
+		if code := t.queue[(t.head+i)%maxPipeline].code; responseTo(code) == resultStart || code == comStmtFetch {
+			n++
+		}
+	}
+	return n
+}
+
 // canKill reports whether there is an account for KILL. Each account may end its own connections.
-func (t *tracker) canKill() bool { return t.service.cfg.KillAccount != nil || t.victim.account != nil }
+func (t *tracker) canKill() bool { return t.service.cfg.KillAccount != nil || t.hasAccount() }
 
 // cancel returns the function that stops the n statements of the connection.
 func (t *tracker) cancel(n int) wire.Cancel {

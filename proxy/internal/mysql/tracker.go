@@ -36,8 +36,9 @@ type tracker struct {
 
 	clientLeft   int // bytes of the client's present packet to come
 	clientUse    wire.Use
-	clientGoesOn bool // its next packet continues this one
-	clientAsks   bool // its command has a response
+	clientNext   sequence // the number of its next packet, unless that begins a command
+	clientGoesOn bool     // its next packet continues this one
+	clientAsks   bool     // its command has a response
 
 	start        [headerSize + responseAhead]byte // of the server's present packet
 	have         int                              // bytes of that packet so far
@@ -61,8 +62,21 @@ func newTracker(s *Service, aliases Aliases, srv *server, c credentials) *tracke
 	}
 }
 
+// errLostAccount ends a connection with an account on which the tracker could miss a COM_CHANGE_USER.
+var errLostAccount = &wire.AccountError{Message: "the packets of this connection are out of order", Hint: "Connect again."}
+
 // FromClient implements wire.Tracker.
 func (t *tracker) FromClient(p []byte) wire.Step {
+	s := t.stepClient(p)
+	if t.lost && t.hasAccount() {
+		return wire.Step{Err: errLostAccount}
+	}
+	return s
+}
+
+func (t *tracker) hasAccount() bool { return t.victim.account != nil }
+
+func (t *tracker) stepClient(p []byte) wire.Step {
 	switch {
 	case t.lost:
 		return wire.Step{Pass: len(p)}
@@ -72,19 +86,36 @@ func (t *tracker) FromClient(p []byte) wire.Step {
 	case t.changing:
 		return t.proofFromClient(p)
 	case t.clientGoesOn, t.response.upload:
-		if t.clientAsks && t.count > 0 {
-			t.queue[(t.head+t.count-1)%maxPipeline].next = sequence(p[3] + 1)
-		}
-		t.response.upload = t.response.upload && (t.clientGoesOn || bodySize(p) > 0)
-		t.beginPacket(p, wire.Work)
+		return t.continueCommand(p)
 	default:
 		return t.beginCommand(p)
 	}
 	return t.passClient(p)
 }
 
+// continueCommand handles a further packet of a long command or of an upload. P has at least its header.
+func (t *tracker) continueCommand(p []byte) wire.Step {
+	size, number := bodySize(p), sequence(p[3])
+	couldBeCommand := t.hasAccount() && number == 0 && size > 0 // if the server has given the upload up
+	switch {
+	case couldBeCommand && len(p) == headerSize:
+		return wire.Step{}
+	case number != t.clientNext, // MariaDB then reads the packet's body as commands
+		couldBeCommand && p[headerSize] == comChangeUser:
+		t.lost = true
+		return wire.Step{Pass: len(p)}
+	}
+	if t.clientAsks && t.count > 0 {
+		t.queue[(t.head+t.count-1)%maxPipeline].next = number + 1
+	}
+	t.response.upload = t.response.upload && (t.clientGoesOn || size > 0)
+	t.beginPacket(p, wire.Work)
+	return t.passClient(p)
+}
+
 func (t *tracker) beginPacket(p []byte, use wire.Use) {
 	t.clientLeft, t.clientGoesOn, t.clientUse = headerSize+bodySize(p), bodySize(p) == maxBody, use
+	t.clientNext = sequence(p[3] + 1)
 }
 
 func (t *tracker) passClient(p []byte) wire.Step {
@@ -108,7 +139,8 @@ func (t *tracker) beginCommand(p []byte) wire.Step {
 	case size == 0, p[3] != 0, body[0] == comClone:
 		t.lost = true
 		return wire.Step{Pass: len(p)}
-	case t.count == maxPipeline, t.count > 0 && body[0] == comChangeUser:
+	case t.count == maxPipeline, t.count > 0 && body[0] == comChangeUser,
+		t.hasAccount() && t.mayAskForFile(): // the server would take the command for the upload
 		return wire.Step{Wait: true}
 	case body[0] == comChangeUser:
 		return t.beginChange(p)
@@ -125,6 +157,10 @@ func (t *tracker) beginCommand(p []byte) wire.Step {
 	}
 	t.beginPacket(p, use)
 	return t.passClient(p)
+}
+
+func (t *tracker) mayAskForFile() bool {
+	return t.response.capabilities.has(clientLocalFiles) && t.statements() > 0
 }
 
 func (t *tracker) isKeepAlive(body []byte) bool {
@@ -223,7 +259,12 @@ func (t *tracker) serverPacket(start []byte, size int) {
 	}
 	t.queue[t.head].next = sequence(t.start[3] + 1)
 	if !continued {
+		uploading := t.response.upload
 		t.response.packet(start, size)
+		if t.response.upload && !uploading {
+			t.clientNext = t.queue[t.head].next
+			t.lost = t.count > 1 || !t.clientAsks // the server reads a later command as the upload
+		}
 	}
 	if t.response.expects == nothing {
 		t.pop()

@@ -3,6 +3,7 @@
 package mysql
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -61,19 +62,21 @@ var cases = map[string]wiretest.Case{
 		Turns: turns(query + strings.Repeat(query[1:], maxPipeline)),
 		State: busy, Running: maxPipeline, Use: work, Held: query[1:],
 	},
-	"open cursor":         {Turns: turns(ask("\x17\x07\x00\x00\x00\x01"), answer("\x01", column, eofCursor)), Use: work},
-	"procedure's cursor":  {Turns: turns(query, answer("\x01", column, eofCursor)), State: busy, Running: 1, Use: work},
-	"misjudged end":       {Turns: turns(query, query, answer(ok, ok)), State: wire.Unknown, Running: 1, Use: work},
-	"closed statement":    {Turns: turns(ask("\x16select a"), answer(prepared7, column, eof), ask("\x19\x07\x00\x00\x00"))},
-	"upload":              {Turns: turns(query, answer("\xfbf"), ">"+packets(255, "a", changeUser)), Running: 1, Use: work},
-	"uploaded":            {Turns: turns(query, answer("\xfbf"), ">"+packets(2, "a", "")), State: busy, Running: 1, Use: work},
-	"binary log":          {Turns: turns(ask("\x12"), answer(ok, ok)), Use: wire.Push},
-	"behind a dump":       {Turns: turns(ask("\x12"), query, answer(denied)), State: busy, Running: 1, Use: wire.Push},
-	"ping":                {Turns: turns(ask("\x0e"))},
-	"keep-alive":          {Turns: turns(ask("\x03/* ping */ SELECT 1"), answer("\x01", column, eof, "\x011", eof))},
-	"prepared keep-alive": {Turns: turns(ask("\x16select 1"), answer(prepared7, column, eof), execute7), Running: 1},
-	"unknown packet":      {Turns: turns(">" + packets(3, "a")), State: wire.Unknown, Running: 1},
-	"change of user":      {Turns: turns(ask(changeUser), answer(string(fastAuthOK), ok), ask("\x0e"))},
+	"open cursor":          {Turns: turns(ask("\x17\x07\x00\x00\x00\x01"), answer("\x01", column, eofCursor)), Use: work},
+	"procedure's cursor":   {Turns: turns(query, answer("\x01", column, eofCursor)), State: busy, Running: 1, Use: work},
+	"misjudged end":        {Turns: turns(query, query, answer(ok, ok)), State: wire.Unknown, Running: 1, Use: work},
+	"closed statement":     {Turns: turns(ask("\x16select a"), answer(prepared7, column, eof), ask("\x19\x07\x00\x00\x00"))},
+	"upload":               {Turns: turns(query, answer("\xfbf"), ">"+packets(2, slices.Repeat([]string{changeUser}, 300)...)), Running: 1, Use: work},
+	"upload out of order":  {Turns: turns(query, answer("\xfbf"), ">"+packets(9, "a")), State: wire.Unknown, Running: 1},
+	"command as an upload": {Turns: turns(query, query, answer("\xfbf")), State: wire.Unknown, Running: 2, Use: work},
+	"uploaded":             {Turns: turns(query, answer("\xfbf"), ">"+packets(2, "a", "")), State: busy, Running: 1, Use: work},
+	"binary log":           {Turns: turns(ask("\x12"), answer(ok, ok)), Use: wire.Push},
+	"behind a dump":        {Turns: turns(ask("\x12"), query, answer(denied)), State: busy, Running: 1, Use: wire.Push},
+	"ping":                 {Turns: turns(ask("\x0e"))},
+	"keep-alive":           {Turns: turns(ask("\x03/* ping */ SELECT 1"), answer("\x01", column, eof, "\x011", eof))},
+	"prepared keep-alive":  {Turns: turns(ask("\x16select 1"), answer(prepared7, column, eof), execute7), Running: 1},
+	"unknown packet":       {Turns: turns(">" + packets(3, "a")), State: wire.Unknown, Running: 1},
+	"change of user":       {Turns: turns(ask(changeUser), answer(string(fastAuthOK), ok), ask("\x0e"))},
 }
 
 func TestTracker(t *testing.T) {

@@ -16,7 +16,9 @@ func (s *Service) Try(t wire.Trial) error {
 		return &wire.WayAround{Finding: "the server lets " + name + " in without a certificate or a password",
 			Remedy: "give the user REQUIRE SUBJECT and ISSUER, or a password; remove anonymous users"}
 	}
-	s.trust.tryAgain()
+	if t.First {
+		s.trust.tryAgain()
+	}
 	definition, err := s.definitionOf(t.Account, t)
 	exact := strings.Contains(definition, "SUBJECT '") && strings.Contains(definition, "ISSUER '")
 	if err == nil && t.Account.Certificate != nil && definition != "" && !exact {

@@ -90,6 +90,9 @@ func logInAs(a *wire.Account, server wire.Conn, withTLS bool) error {
 	case a.Certificate != nil && (replies[0] == defaultUser || strings.HasPrefix(replies[0], "-NOAUTH")):
 		return a.Refused("it does not take the certificate for that user")
 	}
+	if quote := strings.IndexAny(replies[0], "'`"); quote >= 0 && a.Password != "" { // an error can repeat the arguments
+		replies[0] = replies[0][:quote]
+	}
 	return a.Refused(strings.TrimPrefix(replies[0], "-"))
 }
 
@@ -142,7 +145,8 @@ func appendCommand(b []byte, words []string) []byte {
 	return b
 }
 
-// Try logs in as an account. Then it checks that neither the account nor the default user takes any password.
+// Try logs in as an account. Then it checks that neither the account nor the default user takes any password, and that
+// the account cannot read the server's passwords.
 func Try(t wire.Trial) error {
 	server, err := t.Dial()
 	if err != nil {
@@ -162,5 +166,10 @@ func Try(t wire.Trial) error {
 				Remedy: "remove nopass from the server's users, and set: user default off"}
 		}
 	}
-	return nil
+	replies, err := ask(server, []string{"CONFIG", "GET", "requirepass"}) // the last command: its reply can be longer
+	if err == nil && strings.HasPrefix(replies[0], "*") {
+		return &wire.WayAround{Finding: "the account may use CONFIG, so its users can read and set the server's password",
+			Remedy: "use an ACL user with -@admin, or disable the command with: rename-command CONFIG \"\""}
+	}
+	return err
 }

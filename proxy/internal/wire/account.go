@@ -36,6 +36,8 @@ type Trial struct {
 	Account   *Account
 	Dial      func() (Conn, error) // without TLS, and with a deadline
 	ServerTLS bool
+	// First says that this is the first account with a certificate. Its trial comes before those of the others.
+	First bool
 }
 
 // WayAround is the result of a Trial whose login works, but whose server also lets users in without the proxy.
