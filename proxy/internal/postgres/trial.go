@@ -24,7 +24,7 @@ func Try(t wire.Trial) error {
 		switch method := methodWithoutProof(t, withTLS); {
 		case method == pgproto3.AuthTypeOk:
 			return &wire.WayAround{Finding: "the server lets " + t.Account.Name + " in " + way + ", and asks for no proof",
-				Remedy: "remove the line with trust from pg_hba.conf"}
+				Remedy: "remove trust from pg_hba.conf, or from PgBouncer's auth_type"}
 		case method > 0 && t.Account.Certificate != nil:
 			return &wire.WayAround{Finding: "the server takes a password for " + t.Account.Name + " " + way +
 				", and users can set one", Remedy: "put the lines with cert and reject first in pg_hba.conf"}
@@ -61,6 +61,13 @@ func methodWithoutProof(t wire.Trial, withTLS bool) int {
 		_, err = requireTLS(server)
 	}
 	if err != nil || trialStartup.sendAs(t.Account, server) != nil {
+		return -1
+	}
+	var e pgproto3.ErrorResponse
+	if receive(server, 'E', &e) == nil {
+		if poolerLacksDatabase(&e) {
+			return pgproto3.AuthTypeOk
+		}
 		return -1
 	}
 	answer, err := peekMessage(server)
