@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/servercert"
+	"github.com/curfew-proxy/curfew/proxy"
 )
 
 // renew uses the certificates and passwords of next, which differs from the active configuration in nothing else.
@@ -57,15 +58,14 @@ func (p *proxyProcess) renewPasswords(old, next *runtimeConfig) error {
 	if len(changed) == 0 {
 		return nil
 	}
-	services, err := p.services(next)
-	if err == nil {
-		err = p.proxy.Update(services)
+	services, err := next.proxyServices()
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		p.handover.Reconfigured()
-		p.log.Info("passwords renewed", "files", changed)
-	}
-	return err
+	p.proxy.UseCancelAccounts(proxy.CancelAccountsOf(services))
+	p.handover.Reconfigured()
+	p.log.Info("passwords renewed", "files", changed)
+	return nil
 }
 
 func (p *proxyProcess) recordRenewal(path string, pair servercert.Pair) {

@@ -121,7 +121,7 @@ func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *
 // presentPassword returns the last known password of an account, or "". A connection can be much older than that.
 func (s *service) presentPassword(a Account) string {
 	same := func(c CancelAccount) bool {
-		return c.OfUsers && c.User == a.Name && c.Service == s.Name && c.Upstream == s.Upstream.Address
+		return c.AccountOf == s.Name && c.User == a.Name && c.Upstream == s.Upstream.Address
 	}
 	r := s.routes.Load()
 	for _, list := range [][]CancelAccount{r.accounts, r.formerAccounts} {
@@ -132,13 +132,15 @@ func (s *service) presentPassword(a Account) string {
 	return a.Password
 }
 
-// cancelAccounts returns the entries of a service for routes.accounts.
-func cancelAccounts(s *Service) (list []CancelAccount) {
-	if s.CancelUser != "" {
-		list = append(list, CancelAccount{s.Name, s.Upstream.Address, s.CancelUser, s.CancelPassword, false})
-	}
-	for _, a := range s.Accounts {
-		list = append(list, CancelAccount{s.Name, s.Upstream.Address, a.Name, a.Password, true})
+// CancelAccountsOf returns the value for Proxy.UseCancelAccounts. New logins use its passwords, too.
+func CancelAccountsOf(services []Service) (list []CancelAccount) {
+	for _, s := range services {
+		if s.CancelUser != "" {
+			list = append(list, CancelAccount{s.Name, s.Upstream.Address, s.CancelUser, s.CancelPassword, ""})
+		}
+		for _, a := range s.Accounts {
+			list = append(list, CancelAccount{"", s.Upstream.Address, a.Name, a.Password, s.Name})
+		}
 	}
 	return list
 }

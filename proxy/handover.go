@@ -57,7 +57,9 @@ func (p *Proxy) countLocked(service string) *atomic.Int64 {
 // CancelAccount is the account with which statements are cancelled at the upstream of a service.
 type CancelAccount struct {
 	Service, Upstream, User, Password string
-	OfUsers                           bool // it is one of Service.Accounts, and only for its own connections
+	// AccountOf takes the place of Service for one of Service.Accounts, which stops only its own statements. So a process
+	// of an earlier release does not take it for the account of all.
+	AccountOf string
 }
 
 // CancelAccounts returns the accounts of the present services. Callers must not change them.

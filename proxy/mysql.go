@@ -34,7 +34,7 @@ func (c *conn) accountForKill(ctx context.Context) (*wire.Account, error) {
 // killAccount returns the account of the last reload, because a connection can be older than the password.
 func (s *service) killAccount() (user, password string) {
 	for _, now := range s.routes.Load().accounts {
-		if !now.OfUsers && now.Service == s.Name && now.Upstream == s.Upstream.Address {
+		if now.Service == s.Name && now.Upstream == s.Upstream.Address {
 			return now.User, now.Password
 		}
 	}

@@ -269,6 +269,7 @@ func (p *Proxy) Update(services []Service) error {
 func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, error) {
 	r := &routes{services: make(map[string]*service, len(services)), hosts: make(map[string]*service), api: p.cfg.API != nil}
 	r.node = strings.ToLower(p.cfg.Node)
+	r.accounts = CancelAccountsOf(services)
 	if before := p.routes.Load(); before != nil {
 		r.formerAccounts = before.accounts
 	}
@@ -286,7 +287,6 @@ func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, er
 		if s.Application.Host != "" {
 			r.hosts[s.Application.Host] = svc
 		}
-		r.accounts = append(r.accounts, cancelAccounts(&s)...)
 		for _, addr := range s.Listen {
 			if err := bind(addr, &binding{kind: dedicated, service: svc}); err != nil {
 				return nil, nil, fmt.Errorf("service %s: listen: %w", s.Name, err)

@@ -58,7 +58,7 @@ func (a *Authorizer) Grants(s session.Session, service string, source netip.Addr
 	grants, decision, err := a.grants(s, service, source)
 	if err == nil {
 		mine := accountsIn(grants)
-		err = checkHeld(a.alsoCertified(s, service, mine, a.Clock.Boot(), true), mine)
+		err = checkHeld(a.alsoCertified(s, service, mine, a.Clock.Boot(), a.lostAnyhow), mine)
 	}
 	if err != nil {
 		return nil, decision, err
@@ -122,32 +122,37 @@ func accountsIn(grants []session.Grant) (names []string) {
 
 // heldBy returns all accounts that a live connection can be logged in to.
 func (a *Authorizer) heldBy(c liveConnection) []string {
-	return slices.Concat(c.Accounts, a.alsoCertified(c.session, c.Service, c.Accounts, c.Since, false))
+	return slices.Concat(c.Accounts, a.alsoCertified(c.session, c.Service, c.Accounts, c.Since, a.lostByRules))
 }
 
 // alsoCertified returns the accounts besides known for which a session's user has had a certificate since an instant.
 // A certificate works through the tunnel of any session. But one of another session counts only if that session has
-// lost the account, because a person's sessions can have different ones. With ofEnded, it also counts if that session
-// has ended.
+// lost the account, because a person's sessions can have different ones.
 func (a *Authorizer) alsoCertified(s session.Session, service string, known []string, since session.Instant,
-	ofEnded bool) (accounts []string) {
+	lost func(service string, c certificate) bool) (accounts []string) {
 	for _, c := range a.issued.validSince(since, holderOf(s, service), known) {
-		counts := c.key == s.Key
-		if !counts {
-			other, err := a.Table.ByKey(c.key)
-			counts = err != nil && ofEnded || err == nil && !a.surelyHas(other, service, c)
-		}
-		if counts && !slices.Contains(accounts, c.account) {
+		if !slices.Contains(accounts, c.account) && (c.key == s.Key || lost(service, c)) {
 			accounts = append(accounts, c.account)
 		}
 	}
 	return accounts
 }
 
-// surelyHas reports whether a session still has the account of its certificate. It asks no policy engine.
-func (a *Authorizer) surelyHas(s session.Session, service string, c certificate) bool {
-	return !a.engines.Load().Has(service) && a.rules.Load().Reauthorize(s, service, c.source) == nil &&
-		slices.Contains(a.AccountsByRules(s, service, c.source), c.account)
+// lostByRules reports whether the session of a certificate is live, and the rules no longer give it the account. That
+// ends open connections, which the logout of another session must not.
+func (a *Authorizer) lostByRules(service string, c certificate) bool {
+	s, err := a.Table.ByKey(c.key)
+	return err == nil && (a.rules.Load().Reauthorize(s, service, c.source) != nil ||
+		!slices.Contains(a.AccountsByRules(s, service, c.source), c.account))
+}
+
+// lostAnyhow is lostByRules for a new connection. It also counts the end of the session, and asks the engine.
+func (a *Authorizer) lostAnyhow(service string, c certificate) bool {
+	s, err := a.Table.ByKey(c.key)
+	if err == nil {
+		_, err = a.engines.Load().Ask(opa.Question{Session: s, Service: service, Source: c.source, Account: c.account})
+	}
+	return err != nil || a.lostByRules(service, c)
 }
 
 // checkHeld returns a refusal unless all held accounts are allowed.

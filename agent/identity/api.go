@@ -277,8 +277,8 @@ func statusOf(code string) int {
 		return http.StatusBadRequest
 	case api.CodeNoCertificate:
 		return http.StatusUnauthorized
-	case api.CodeForbidden, api.CodeLoginInvalid, api.CodeSessionEnded, api.CodeProviderFailed, api.CodeTokenRefused, api.CodeTokenUsed,
-		api.CodeStepUp:
+	case api.CodeForbidden, api.CodeLoginInvalid, api.CodeSessionEnded, api.CodeProviderFailed, api.CodeTokenRefused,
+		api.CodeTokenUsed, api.CodeStepUp:
 		return http.StatusForbidden
 	case api.CodeNotFound, api.CodeUnknownKey:
 		return http.StatusNotFound

@@ -26,8 +26,8 @@ type program struct {
 
 // programs has the programs for each protocol.
 var programs = map[string]program{
-	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres, directEnv: directEnvPostgres,
-		asAccount: withUser(" -U "), framed: true},
+	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres,
+		directEnv: directEnvPostgres, asAccount: withUser(" -U "), framed: true},
 	"mysql": {plain: plainMySQL, direct: directMySQL, connect: connectWith(plainMySQL), env: envMySQL,
 		asAccount: withUser(" -u "), framed: true},
 	"redis": {plain: plainRedis, direct: directRedis, connect: connectWith(plainRedis), env: envRedis, framed: true},

@@ -64,7 +64,8 @@ func (a *app) createAuthority(path string) error {
 			File string `json:"file"`
 		}{path})
 	}
-	_, err = fmt.Fprintf(a.out, "made %s\nName it in a service's authority_file, and then run: curfew authority show SERVICE\n", path)
+	const next = "Name it in a service's authority_file, and then run: curfew authority show SERVICE"
+	_, err = fmt.Fprintf(a.out, "made %s\n%s\n", path, next)
 	return err
 }
 

@@ -74,7 +74,7 @@ func Parse(file []byte) (*Authority, error) {
 	}
 	key, ok := pair.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok || !pair.Leaf.IsCA || pair.Leaf.Subject.String() != "CN="+Name {
-		return nil, errors.New("Curfew has not made it")
+		return nil, errors.New("it is not a file that Curfew has made")
 	}
 	signer, err := ssh.NewSignerFromKey(key)
 	if err != nil {

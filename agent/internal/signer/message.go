@@ -37,7 +37,7 @@ type Request struct {
 	Cancel bool
 }
 
-// User is who asks. Only the proxy process vouches for it.
+// User names the person in a certificate and its record. Only the proxy process vouches for these names.
 type User struct {
 	Session               session.ID
 	Name, Issuer, Subject string

@@ -96,12 +96,7 @@ func (t *tracker) stepClient(p []byte) wire.Step {
 // continueCommand handles a further packet of a long command or of an upload. P has at least its header.
 func (t *tracker) continueCommand(p []byte) wire.Step {
 	size, number := bodySize(p), sequence(p[3])
-	couldBeCommand := t.hasAccount() && number == 0 && size > 0 // if the server has given the upload up
-	switch {
-	case couldBeCommand && len(p) == headerSize:
-		return wire.Step{}
-	case number != t.clientNext, // MariaDB then reads the packet's body as commands
-		couldBeCommand && p[headerSize] == comChangeUser:
+	if number != t.clientNext { // MariaDB then reads the packet's body as commands
 		t.lost = true
 		return wire.Step{Pass: len(p)}
 	}

@@ -51,6 +51,8 @@ func trackerWith(c capabilities) *tracker {
 func withEOF() wire.Tracker    { return trackerWith(0) }
 func withoutEOF() wire.Tracker { return trackerWith(clientDeprecateEOF | clientQueryAttributes) }
 
+var longUpload = ">" + packets(2, slices.Repeat([]string{changeUser}, 300)...)
+
 var cases = map[string]wiretest.Case{
 	"rows flow":    {Turns: turns(query, answer("\x01", column, eof, "\x00", "\xfb")), State: busy, Running: 1, Use: work},
 	"result":       {Turns: turns(query, answer("\x01", column, eof, "\x01a", eof)), Use: work},
@@ -66,7 +68,7 @@ var cases = map[string]wiretest.Case{
 	"procedure's cursor":   {Turns: turns(query, answer("\x01", column, eofCursor)), State: busy, Running: 1, Use: work},
 	"misjudged end":        {Turns: turns(query, query, answer(ok, ok)), State: wire.Unknown, Running: 1, Use: work},
 	"closed statement":     {Turns: turns(ask("\x16select a"), answer(prepared7, column, eof), ask("\x19\x07\x00\x00\x00"))},
-	"upload":               {Turns: turns(query, answer("\xfbf"), ">"+packets(2, slices.Repeat([]string{changeUser}, 300)...)), Running: 1, Use: work},
+	"upload":               {Turns: turns(query, answer("\xfbf"), longUpload), Running: 1, Use: work},
 	"upload out of order":  {Turns: turns(query, answer("\xfbf"), ">"+packets(9, "a")), State: wire.Unknown, Running: 1},
 	"command as an upload": {Turns: turns(query, query, answer("\xfbf")), State: wire.Unknown, Running: 2, Use: work},
 	"uploaded":             {Turns: turns(query, answer("\xfbf"), ">"+packets(2, "a", "")), State: busy, Running: 1, Use: work},

@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"sync/atomic"
+	"testing"
+)
+
+// A connection keeps its service for a week. Its cancel needs the last password, also if a reload removes the account.
+func TestCancelHasTheLastPassword(t *testing.T) {
+	db := func(accounts ...Account) []Service {
+		return []Service{{Name: "db", Protocol: ProtocolMySQL, CancelUser: "killer", CancelPassword: "own", Accounts: accounts}}
+	}
+	var p Proxy
+	p.routes.Store(&routes{})
+	old := newService(db(Account{"reader", "first"})[0], new(atomic.Int64), &p.routes)
+	p.UseCancelAccounts(CancelAccountsOf(db(Account{"reader", "token"})))
+	renewed := old.presentPassword(old.Accounts[0])
+	p.UseCancelAccounts(CancelAccountsOf([]Service{{Name: "db", Accounts: []Account{{"other", "x"}}}}))
+	if removed := old.presentPassword(old.Accounts[0]); renewed != "token" || removed != "token" {
+		t.Errorf("after a renewal: %q; after its removal: %q", renewed, removed)
+	}
+	if user, _ := old.killAccount(); user != "killer" {
+		t.Errorf("without cancel_as in the new settings, statements of all users are stopped as %q", user)
+	}
+}
