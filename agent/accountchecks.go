@@ -7,6 +7,8 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
+	"net"
 	"slices"
 	"sync"
 
@@ -74,12 +76,14 @@ func (p *proxyProcess) checkAccount(ctx context.Context, s *config.Service, a co
 	} else {
 		remedy, err = p.proxy.TryAccount(ctx, s.Name, a.Name, doctor)
 	}
-	switch {
+	switch op, _ := errors.AsType[*net.OpError](err); {
+	case op != nil && op.Op == "dial":
+		c.Detail, c.Hint = err.Error(), api.HintUpstream
 	case err != nil && a.PasswordFile != "":
 		c.Detail, c.Hint = err.Error(), cmp.Or(remedy, "check the account at the server, and "+a.PasswordFile)
 	case err != nil:
-		c.Detail = err.Error()
-		c.Hint = cmp.Or(remedy, "compare the server's clock and settings") + "; see: curfew authority show " + s.Name
+		remedy = cmp.Or(remedy, "check the account, the settings and the clock at the server")
+		c.Detail, c.Hint = err.Error(), remedy+"; see: curfew authority show "+s.Name
 	case a.PasswordFile != "":
 		c.OK, c.Detail = true, "logs in with a password"
 	default:

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit"
 )
 
 // leastFree is the part of a disk that should be free.
@@ -59,7 +60,9 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 		add("password_file", text, "correct the file; the agent uses it within seconds")
 	}
 	for _, s := range c.Services {
-		if err := p.audit.UpstreamError(s.Name); err != nil {
+		if err := p.audit.UpstreamError(s.Name); errors.Is(err, audit.ErrLogin) {
+			add(api.AboutUpstream+s.Name, err.Error(), "try each account with: curfew doctor")
+		} else if err != nil {
 			add(api.AboutUpstream+s.Name, fmt.Sprintf("%s was not reached at the last attempt: %v", s.Upstream, err), api.HintUpstream)
 		}
 	}

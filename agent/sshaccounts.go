@@ -12,6 +12,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -118,11 +119,16 @@ func (a *sshAccounts) try(ctx context.Context, via *proxy.Proxy, s *config.Servi
 			return nil, nil
 		}})
 	if err != nil {
-		return "", fmt.Errorf("the server refuses the certificate from %v: %w", conn.LocalAddr(), err)
+		from := conn.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
+		if !slices.ContainsFunc(s.GatewayAddresses, func(p netip.Prefix) bool { return p.Contains(from) }) {
+			remedy = fmt.Sprintf("add %v to gateway_addresses, unless sshd sees another address", from)
+		}
+		return remedy, fmt.Errorf("the server refuses the certificate: %w", err)
 	}
 	defer client.Close()
 	if others := slices.DeleteFunc(offered, func(method string) bool { return method == "publickey" }); len(others) > 0 {
-		return "turn that off in sshd_config", fmt.Errorf("the server also lets %s in by %s", account, strings.Join(others, ", "))
+		return "turn that off in sshd_config",
+			fmt.Errorf("the login works, but the server also lets %s in by %s", account, strings.Join(others, ", "))
 	}
 	return "", nil
 }

@@ -37,9 +37,9 @@ type Signer interface {
 // cancelSignTimeout is how long a cancel waits for a certificate. Most servers take one without.
 const cancelSignTimeout = time.Second
 
-// alpnSharedPort is offered by a tunnel whose local port serves all users of a computer, although its owner has not
-// asked for that. Only a client that does not yet know of the service's accounts has such a port.
-const alpnSharedPort = "curfew-shared-port"
+// alpnAccounts is offered by a tunnel whose local port serves only its owner, or whoever the owner has chosen. Without
+// it, the client is of an earlier release, or does not yet know that the port would be a complete credential.
+const alpnAccounts = "curfew-accounts"
 
 // checkGrants is checkPolicy for a service with accounts. An account that was chosen must still be among the grants.
 func (c *conn) checkGrants() (err error) {
@@ -74,8 +74,8 @@ func (c *conn) accountsInUse() []string {
 func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 	if c.sharedPort {
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
-			Message: c.service.Name + " needs no password now, and other users can reach this local port",
-			Hint:    "Stop the curfew command that has the port, and start it again."})
+			Message: c.service.Name + " needs no password, and other users may reach this local port",
+			Hint:    "Stop curfew on this computer, upgrade it if it is older than the agent, and start it again."})
 	}
 	mine := c.granted()
 	i := slices.Index(mine, asked)

@@ -41,7 +41,7 @@ type conn struct {
 	plain      bool               // the session was found by the source address, without a key
 	handler    wire.Handler       // of the client's protocol; nil if that has none, or is not known yet
 	tunnel     bool               // the client is "curfew connect"
-	sharedPort bool               // see alpnSharedPort
+	sharedPort bool               // the tunnel may serve other users: see alpnAccounts
 	negotiated string             // with the client, by ALPN
 	keyless    bool               // the client has completed TLS without a certificate
 	slot       *quota.Slot[*conn] // nil once the session is found

@@ -153,7 +153,7 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	routes := h.conn.proxy.routes.Load()
 	tunnel := slices.Contains(hello.SupportedProtos, alpnCurfew)
 	h.service = routes.lookup(hello.ServerName, tunnel)
-	h.conn.sharedPort = slices.Contains(hello.SupportedProtos, alpnSharedPort)
+	h.conn.sharedPort = tunnel && !slices.Contains(hello.SupportedProtos, alpnAccounts)
 	if h.declines(hello) {
 		h.refusal = errCheck
 		return nil, h.refusal

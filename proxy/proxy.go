@@ -70,6 +70,8 @@ type Refused struct {
 	Err      error
 	Decision string // see Policy
 	Account  string // that was chosen, or ""
+	// LoginFailed says that the proxy could not log in to Account, which only an operator can mend.
+	LoginFailed bool
 }
 
 // Relayed describes a relayed connection.

@@ -3,9 +3,11 @@
 package proxy
 
 import (
+	"errors"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 const (
@@ -52,6 +54,8 @@ func (s *startup) fail(err error) {
 // refusal describes the refusal or the end of the connection.
 func (c *conn) refusal(why error) Refused {
 	r := Refused{Source: c.source, Session: c.session, Reason: session.ReasonOf(why), Err: why, Account: c.account}
+	r.LoginFailed = c.account != "" && (errors.Is(why, wire.ErrDistrust) ||
+		r.Reason == session.ReasonUpstreamLogin && errors.As(why, new(*wire.AccountError)))
 	if c.service != nil {
 		r.Service = c.service.Name
 	}

@@ -6,6 +6,7 @@ package audit
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -39,6 +40,9 @@ const (
 	maxRecentRefusals = 4096
 )
 
+// ErrLogin is wrapped by an UpstreamError if the upstream was reached, but the login to an account has failed.
+var ErrLogin = errors.New("the last login has failed, as")
+
 func (u *upstreams) note(c proxy.Refused) {
 	why := ""
 	switch c.Reason {
@@ -50,6 +54,9 @@ func (u *upstreams) note(c proxy.Refused) {
 		if errors.Is(c.Err, session.ErrTooMany) {
 			why = api.RefusalSessionFull
 		}
+	}
+	if c.LoginFailed {
+		u.failed.Store(c.Service, fmt.Errorf("%w %s: %w", ErrLogin, c.Account, c.Err))
 	}
 	if c.Session == nil {
 		return

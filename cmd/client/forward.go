@@ -242,7 +242,7 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort) {
 		}
 		private := f.private(port, service)
 		checkOwner := ownerCheck(ctx, local, private)
-		marks := portMarks(private, f.allowOthers)
+		shared := sharingOf(private, f.allowOthers)
 		open.Go(func() {
 			if err := checkOwner(); err != nil {
 				port.delivery.notServed(newLocalConn(local), err)
@@ -253,7 +253,7 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort) {
 				f.report(service.Name, err)
 				return
 			}
-			if err := f.connect(ctx, service, local, &port.delivery, marks); err != nil && !isClosed(port.ended) {
+			if err := f.connect(ctx, service, local, &port.delivery, shared); err != nil && !isClosed(port.ended) {
 				f.report(service.Name, err)
 			}
 		})
@@ -261,7 +261,7 @@ func (f *forwarder) accept(ctx context.Context, port *servicePort) {
 }
 
 // connect connects a local connection with a service, until one of the two ends. It closes local.
-func (f *forwarder) connect(ctx context.Context, service api.Service, local net.Conn, d *delivery, marks []string) error {
+func (f *forwarder) connect(ctx context.Context, service api.Service, local net.Conn, d *delivery, shared sharing) error {
 	defer local.Close()
 	signedIn, err := f.agent.SignedIn()
 	if err != nil {
@@ -270,7 +270,7 @@ func (f *forwarder) connect(ctx context.Context, service api.Service, local net.
 		f.agent.closeBroken(ctx, refused, service.Protocol, err)
 		return err
 	}
-	return newTunnel(signedIn, service, nil).serveOne(ctx, local, d, marks...)
+	return newTunnel(signedIn, service, nil).serveOne(ctx, local, d, shared)
 }
 
 // report tells the user why a connection ended or was refused. Other errors only go to the log, for example if the service has closed the

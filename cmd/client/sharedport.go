@@ -28,15 +28,14 @@ func (t *Tunnel) CheckPort() error {
 	return nil
 }
 
-// alpnSharedPort is offered beside ALPN for a port that serves other users although the user has not asked for that: it
-// is from an older version, is not on loopback, or the system lacks ChecksOwner. Its service can have gained accounts
-// since the client has last asked. The agent then refuses the connection.
-const alpnSharedPort = "curfew-shared-port"
+// alpnAccounts is offered beside ALPN by a tunnel that may log in to a database's account. A shared port leaves it out,
+// because its service can have gained accounts since the client has last asked. So do clients of earlier releases.
+const alpnAccounts = "curfew-accounts"
 
-// portMarks returns the marks for the connections of a local port.
-func portMarks(private, allowOthers bool) []string {
-	if private || allowOthers {
-		return nil
-	}
-	return []string{alpnSharedPort}
-}
+// sharing says whether a tunnel is for a port that serves other users although the user has not asked for that: it is
+// from an older version, is not on loopback, or the system lacks ChecksOwner.
+type sharing bool
+
+const notShared sharing = false
+
+func sharingOf(private, allowOthers bool) sharing { return sharing(!private && !allowOthers) }

@@ -18,7 +18,7 @@ import (
 // Stdio connects in and out with the service. It returns nil when both have ended their streams, and an *EndedError if
 // the session has ended. ConnectStdio is faster than OpenTunnel and Stdio.
 func (t *Tunnel) Stdio(ctx context.Context, in io.Reader, out io.Writer) error {
-	conn, err := t.dialToCarry(ctx)
+	conn, err := t.dialToCarry(ctx, notShared)
 	if err != nil {
 		return err
 	}
@@ -122,12 +122,12 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 	_, early := known.find(cfg.Service, signedIn.Named())
 	early = early || known.Cluster == ""
 	if early {
-		conn, err = newTunnel(signedIn, api.Service{Name: cfg.Service}, nil).dialToCarry(ctx)
+		conn, err = newTunnel(signedIn, api.Service{Name: cfg.Service}, nil).dialToCarry(ctx, notShared)
 	}
 	if conn == nil {
 		<-asked
 		if refusal == nil && (!early || !reflect.DeepEqual(known, signedIn.Store.loadCluster())) { // it is new, or has moved
-			conn, err = t.dialToCarry(ctx)
+			conn, err = t.dialToCarry(ctx, notShared)
 		}
 		return t, conn, cmp.Or(refusal, err)
 	}

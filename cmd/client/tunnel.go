@@ -65,15 +65,19 @@ func newTunnel(signedIn *Agent, s api.Service, log io.Writer) *Tunnel {
 // Dial opens a connection to the service, at the gateway port of one of its nodes. The first read can fail because the
 // agent refuses the client key: with TLS 1.3, a client learns that only after the handshake.
 func (t *Tunnel) Dial(ctx context.Context) (*tls.Conn, error) {
-	return t.dial(ctx, func(raw net.Conn) net.Conn { return requireCloseNotify{raw} })
+	return t.dial(ctx, func(raw net.Conn) net.Conn { return requireCloseNotify{raw} }, notShared)
 }
 
 // dialToCarry is Dial for a connection without write deadlines.
-func (t *Tunnel) dialToCarry(ctx context.Context, marks ...string) (*tls.Conn, error) {
-	return t.dial(ctx, func(raw net.Conn) net.Conn { return patientConn{requireCloseNotify{raw}} }, marks...)
+func (t *Tunnel) dialToCarry(ctx context.Context, shared sharing) (*tls.Conn, error) {
+	return t.dial(ctx, func(raw net.Conn) net.Conn { return patientConn{requireCloseNotify{raw}} }, shared)
 }
 
-func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, marks ...string) (*tls.Conn, error) {
+func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, shared sharing) (*tls.Conn, error) {
+	marks := []string{alpnAccounts}
+	if shared {
+		marks = nil
+	}
 	return t.agent.dial(ctx, t.agent.toService(t.service), t.service, wrap, marks...)
 }
 
@@ -110,7 +114,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 	defer stop()
 	var open sync.WaitGroup
 	var over atomic.Pointer[EndedError]
-	marks := portMarks(t.Private(l), t.AllowOtherUsers)
+	shared := sharingOf(t.Private(l), t.AllowOtherUsers)
 	for {
 		local, err := l.Accept()
 		if err != nil {
@@ -137,7 +141,7 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 				return
 			}
 			d.connected(accepted)
-			err := t.serveOne(ctx, local, d, marks...)
+			err := t.serveOne(ctx, local, d, shared)
 			ended := new(EndedError)
 			switch {
 			case errors.As(err, &ended):
@@ -151,13 +155,13 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 	}
 }
 
-func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, marks ...string) error {
+func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, shared sharing) error {
 	defer socket.Close()
 	local, framed := newLocalConn(socket), programsFor(t.protocol).framed
 	resetOnClose(socket, !framed)
 	ctx, release := d.cutIfHeld(ctx, local)
 	defer release()
-	conn, err := t.dialToCarry(ctx, marks...)
+	conn, err := t.dialToCarry(ctx, shared)
 	if err != nil {
 		explainCtx, cancel := context.WithTimeout(ctx, explainTimeout)
 		defer cancel()

@@ -111,7 +111,7 @@ func (a *app) showAuthority(c *config.Config, name, serverPath string) error {
 	}
 	var parts []string
 	for _, p := range setup.Parts {
-		parts = append(parts, "# "+strings.ReplaceAll(p.Instruction, "\n", "\n# ")+"\n"+p.Content)
+		parts = append(parts, p.String())
 	}
 	_, err = fmt.Fprintf(a.out, "%s\n# %s\n", strings.Join(parts, "\n"), setup.Last)
 	return err

@@ -67,8 +67,12 @@ type sshHost struct {
 
 // blocks returns the text for ~/.ssh/config.
 func (h sshHost) blocks() string {
+	user := ""
+	if h.inPattern && h.Login != nil && h.Login.User != "" { // the hosts of a pattern can have different ones
+		user = `    User "` + h.Login.User + "\"\n"
+	}
 	block := func(names, command string) string {
-		return "Host " + names + "\n    ProxyCommand " + text.Clean(command) + "\n"
+		return "Host " + names + "\n    ProxyCommand " + text.Clean(command) + "\n" + user
 	}
 	switch {
 	case h.Host == h.LongHost:

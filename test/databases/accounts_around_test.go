@@ -3,9 +3,12 @@
 package databases
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -72,10 +75,7 @@ func testOwnPasswordFailsAtTheServer(t *testing.T, f *accountFixture) {
 func testStolenLaptopOpensNothing(t *testing.T, f *accountFixture) {
 	laptop := f.agent.newStaff(t, cell{localPort, f.trusted}, dba).asking(owner)
 	laptop.wantAccount(t, owner) // so that the copy has all that a connection leaves behind
-	loot := t.TempDir()
-	if out, err := command("cp", []string{"-aT", laptop.home, loot}).CombinedOutput(); err != nil {
-		t.Fatalf("cp: %v: %s", err, out)
-	}
+	loot := copyOfHome(t, laptop.home)
 	wantNoCertificateFor(t, loot, owner)
 	clients := []*client{laptop}
 	for _, at := range f.cells() {
@@ -97,6 +97,45 @@ func testStolenLaptopOpensNothing(t *testing.T, f *accountFixture) {
 	connect := start(t, f.agent.userCommand(t, loot, "connect", "--stdio", f.trusted.name))
 	if got := connect.finish(t); connect.ProcessState.Success() {
 		t.Errorf("curfew connect works after the kill: %q", got)
+	}
+}
+
+// copyOfHome leaves out the temporary files of "curfew up", which it renames at any time.
+func copyOfHome(t *testing.T, home string) string {
+	t.Helper()
+	dir := t.TempDir()
+	err := fs.WalkDir(os.DirFS(home), ".", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+		case entry.IsDir():
+			err = os.MkdirAll(filepath.Join(dir, path), 0o700)
+		case entry.Type().IsRegular() && !strings.HasPrefix(entry.Name(), ".new-"):
+			writeFile(t, filepath.Join(dir, path), readFile(t, filepath.Join(home, path)))
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// testOlderClientIsRefused has the tunnel of a release that would open the port to all users of a computer.
+func testOlderClientIsRefused(t *testing.T, f *accountFixture) {
+	c := f.interns[0]
+	pair, err := tls.LoadX509KeyPair(c.keyFile("cert.pem"), c.keyFile("key.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	tunnel, err := tls.Dial("tcp", f.agent.Gateway, &tls.Config{Certificates: []tls.Certificate{pair},
+		ServerName: f.trusted.name, NextProtos: []string{"curfew"}, InsecureSkipVerify: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tunnel.Close()
+	_, _ = io.WriteString(tunnel, redisCommand("ACL WHOAMI")+redisCommand("QUIT")) // the read fails, too
+	if got, _ := io.ReadAll(tunnel); !strings.Contains(string(got), "other users may reach this local port") {
+		t.Errorf("%q", got)
 	}
 }
 

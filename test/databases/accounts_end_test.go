@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/opa"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 var outlive = flag.Bool("outlive", false, "let certificates expire before the kills of TestAccounts; it takes minutes")
@@ -34,6 +35,12 @@ func testKillCancels(t *testing.T, f *accountFixture) {
 			time.Sleep(lifetime + 5*time.Second)
 		}
 	})
+}
+
+func testKillPassesAUselessCancelAs(t *testing.T, f *accountFixture) {
+	s := f.trusted
+	s.extra = fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Alice.User, peers.Alice.PasswordFile(t))
+	wantKillCancels(t, f.startAgent(t, harness.Config{}, s).newStaff(t, cell{ownPort, s}, dba).asking(owner), func() {})
 }
 
 func testLosingAnAccountEndsItsConnections(t *testing.T, f *accountFixture) {

@@ -97,6 +97,9 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 		// The client's own password is right, and must not reach the server.
 		c := a.newClient(t, cell{ownPort, wrong}).as(peers.Account{User: name, Password: stored})
 		c.wantRefusal(t, "the server refuses Curfew's login as "+name)
+		if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "the last login has failed, as "+name) {
+			t.Errorf("status: %+v", status)
+		}
 		findings := map[string]string{"tls/" + name: "", "wrong/" + name: "refuses"}
 		if f.protocol == "redis" {
 			findings["tls/default"] = "CONFIG"

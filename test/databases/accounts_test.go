@@ -50,7 +50,9 @@ var accountChecks = []struct {
 	{"RedisKeepsTheAccount", "redis valkey", testRedisKeepsTheAccount},
 	{"OwnPasswordFailsAtTheServer", "", testOwnPasswordFailsAtTheServer},
 	{"StolenLaptopOpensNothing", "", testStolenLaptopOpensNothing},
+	{"OlderClientIsRefused", "redis", testOlderClientIsRefused},
 	{"KillCancels", "", testKillCancels},
+	{"KillPassesAUselessCancelAs", "mariadb", testKillPassesAUselessCancelAs},
 	{"LosingAnAccountEndsItsConnections", "", testLosingAnAccountEndsItsConnections},
 	{"OPADecidesForEachAccount", "postgres", testOPADecidesForEachAccount},
 	{"RotationCutsNothing", "mysql pgbouncer", testRotationCutsNothing}, // their cancels need a certificate

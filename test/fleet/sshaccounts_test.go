@@ -50,6 +50,10 @@ func TestSSHCertificateComesFromItsHost(t *testing.T) {
 	}
 	expect(gateway, "first")
 	expect(later, "second")
+	both := f.says(t, "ssh."+later.Name, "ssh-config").Stdout
+	if !strings.Contains(both, `User "first"`) || !strings.Contains(both, `User "second"`) {
+		t.Errorf("a host lacks its default user:\n%s", both)
+	}
 	gateway.Stop(t)
 	expect(later, "second")
 }

@@ -23,7 +23,7 @@ declare -A packages=(
 	[/usr/sbin/pgbouncer]=pgbouncer [/usr/sbin/haproxy]=haproxy
 	[redis-server]=redis-server [redis-cli]=redis-tools
 	[mariadb]=mariadb-client [/usr/sbin/mariadbd]=mariadb-server
-	[ssh]=openssh-client [/usr/sbin/sshd]=openssh-server
+	[ssh]=openssh-client [/usr/sbin/sshd]=openssh-server [rsync]=rsync
 	[/usr/sbin/ip]=iproute2 [/usr/sbin/nft]=nftables [ss]=iproute2 [setpriv]=util-linux
 	[fsfreeze]=util-linux [mkfs.ext4]=e2fsprogs [git]=git
 	[dbus-daemon]=dbus [openssl]=openssl [python3]=python3-minimal [npm]=npm [node]=nodejs

@@ -98,7 +98,8 @@ func (s *accountSite) sh(line string) *exec.Cmd {
 
 // steal copies the key and a new certificate for prod. It returns an ssh command that uses only the copy.
 func (s *accountSite) steal() string {
-	s.expect(s.sh("curfew ssh-certificate prod && cp -r curfew copy && cp copy/*/key.pem* copy/*/ssh/prod-cert.pub ."), 0, "root")
+	const copyAll = "rsync -r --exclude '.new-*' curfew/ copy" // a tunnel renames such files at any time
+	s.expect(s.sh("curfew ssh-certificate prod && "+copyAll+" && cp copy/*/key.pem* copy/*/ssh/prod-cert.pub ."), 0, "root")
 	return "ssh -F plain -oIdentitiesOnly=yes -i key.pem -oCertificateFile=prod-cert.pub "
 }
 

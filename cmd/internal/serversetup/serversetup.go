@@ -29,10 +29,19 @@ type Part struct {
 	Content     string `json:"content"`
 }
 
+// commentMarks has the marks of the parts in which # begins no comment.
+var commentMarks = map[string]string{"sql": "-- ", "userlist.txt": "; "}
+
+// String returns the content below the instruction, as a comment. So both can be pasted together.
+func (p Part) String() string {
+	mark := cmp.Or(commentMarks[p.Name], "# ")
+	return mark + strings.ReplaceAll(p.Instruction, "\n", "\n"+mark) + "\n" + p.Content
+}
+
 // server is what differs between protocols.
 type server struct {
 	path   string // with %s for the service
-	parts  func(path string, accounts []string) []Part
+	parts  func(path string, s *config.Service) []Part
 	reload string
 }
 
@@ -62,7 +71,7 @@ func For(s *config.Service, path string) (Setup, error) {
 		public.Content = a.SSHKey()
 	}
 	return Setup{Service: s.Name, Protocol: s.Protocol, Path: path,
-		Parts: append([]Part{public}, server.parts(path, s.CertificateAccounts())...),
+		Parts: append([]Part{public}, server.parts(path, s)...),
 		Last:  server.reload + ". Then run here: curfew reload && curfew doctor"}, nil
 }
 
@@ -75,7 +84,8 @@ func each(accounts []string, line string) string {
 	return all.String()
 }
 
-func postgres(path string, accounts []string) []Part {
+func postgres(path string, s *config.Service) []Part {
+	accounts := s.CertificateAccounts()
 	const ifMissing = "DO $$ BEGIN %s; EXCEPTION WHEN duplicate_object THEN NULL; END $$;"
 	names := `"` + strings.Join(accounts, `","`) + `"`
 	return []Part{
@@ -86,34 +96,39 @@ func postgres(path string, accounts []string) []Part {
 		{"sql", "As a superuser, create the accounts that are missing. Then grant them what they need.",
 			each(accounts, fmt.Sprintf(ifMissing, `CREATE ROLE "ACCOUNT" LOGIN`))},
 		{"pgbouncer.ini", "Only if the upstream is PgBouncer: in pgbouncer.ini, in place of all PostgreSQL settings above.\n" +
-			"PgBouncer then needs its own login at PostgreSQL.",
+			"PgBouncer then needs its own login at PostgreSQL, and refuses accounts with password_file.",
 			"auth_type = cert\nclient_tls_sslmode = verify-full\nclient_tls_ca_file = " + path + "\n"},
 		{"userlist.txt", "Only for PgBouncer: in its auth_file, unless the accounts are there.", each(accounts, `"ACCOUNT" ""`)},
 	}
 }
 
-func mysql(path string, accounts []string) []Part {
+func mysql(path string, s *config.Service) []Part {
 	return []Part{
 		{"my.cnf", "In my.cnf, beside the server's own ssl_cert and ssl_key.\n" +
 			"Add the authorities of ssl_cert to the file, too. Without them, MySQL refuses ALTER INSTANCE RELOAD TLS.",
 			"[mysqld]\nssl_ca = " + path + "\n"},
 		{"sql", "As root, create the accounts, and remove their passwords. Then grant them what they need.",
-			each(accounts, "CREATE USER IF NOT EXISTS 'ACCOUNT';\nALTER USER 'ACCOUNT' IDENTIFIED BY '' "+
+			each(s.CertificateAccounts(), "CREATE USER IF NOT EXISTS 'ACCOUNT';\nALTER USER 'ACCOUNT' IDENTIFIED BY '' "+
 				"REQUIRE SUBJECT '/CN=ACCOUNT' AND ISSUER '/CN="+authority.Name+"';")},
 	}
 }
 
-func redis(path string, accounts []string) []Part {
+func redis(path string, s *config.Service) []Part {
+	accounts, needsCertificate := s.CertificateAccounts(), "yes"
+	if len(accounts) < len(s.Accounts) { // those with a password show none
+		needsCertificate = "optional"
+	}
 	return []Part{{"redis.conf", "In redis.conf or valkey.conf, beside the server's tls-port and its own certificate.\n" +
-		"These users can only read: add what they need. Without tls-auth-clients-user, a server needs password_file.",
-		"tls-ca-cert-file " + path + "\ntls-auth-clients yes\ntls-auth-clients-user CN\nuser default off\n" +
+		"These users can only read: add what they need. Redis 7 lacks tls-auth-clients-user, and needs password_file.",
+		"tls-ca-cert-file " + path + "\ntls-auth-clients " + needsCertificate + "\n" +
+			"tls-auth-clients-user CN\nuser default off\n" +
 			each(accounts, "user ACCOUNT on ~* +@read +@connection -@admin +acl|whoami")}}
 }
 
-func sshd(path string, accounts []string) []Part {
+func sshd(path string, s *config.Service) []Part {
 	return []Part{{"sshd_config", "At the end of sshd_config. These accounts then take no other key and no password,\n" +
 		"so keep another one for emergencies.",
-		"Match User " + strings.Join(accounts, ",") + "\n" +
+		"Match User " + strings.Join(s.CertificateAccounts(), ",") + "\n" +
 			"    TrustedUserCAKeys " + path + "\n" +
 			"    AuthorizedKeysFile none\n" +
 			"    PasswordAuthentication no\n" +

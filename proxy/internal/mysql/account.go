@@ -36,7 +36,7 @@ func (h *Handler) authenticateAs(s *wire.Setup, srv *server, c credentials, with
 }
 
 // loginErrors are the numbers with which servers refuse an account or its proof.
-var loginErrors = []uint16{accessDenied.number, 1698, 1862, 3118, 3159, 3955, 4151}
+var loginErrors = []uint16{accessDenied.number, 1524, 1698, 1862, 3118, 3159, 3955, 4151}
 
 // logInAs logs in on a connection that was greeted, with the other settings of c. It returns the server's OK.
 func (s *Service) logInAs(a *wire.Account, srv *server, c credentials, withTLS bool) (ok []byte, err error) {

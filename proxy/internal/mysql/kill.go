@@ -106,11 +106,23 @@ type killer struct {
 type killerKey struct{ server, user string }
 
 // kill ends a connection on its own server. On another one, its ID would name somebody else's connection.
-func (s *Service) kill(ctx context.Context, at wire.Server, v victim) error {
-	a, err := s.killAccount(ctx, v)
+// It tries the service's account for that, and then the connection's own.
+func (s *Service) kill(ctx context.Context, at wire.Server, v victim) (err error) {
+	if s.cfg.KillAccount != nil {
+		user, password := s.cfg.KillAccount()
+		err = s.killAs(ctx, &wire.Account{Name: user, Password: password}, at, v)
+		if err == nil || errorNumber(err) == noSuchThread || v.account == nil {
+			return err
+		}
+	}
+	own, err := v.account(ctx)
 	if err != nil {
 		return err
 	}
+	return s.killAs(ctx, own, at, v)
+}
+
+func (s *Service) killAs(ctx context.Context, a *wire.Account, at wire.Server, v victim) error {
 	key := killerKey{v.server, a.Name}
 	k := s.useKiller(key)
 	defer s.releaseKiller(key, k)
@@ -131,19 +143,11 @@ func (s *Service) kill(ctx context.Context, at wire.Server, v victim) error {
 	if slack := time.Second + time.Since(v.since)/1000; k.started.Sub(v.since) > slack { // whole seconds, and drift
 		return errors.New("the server has restarted, and counts its IDs anew")
 	}
-	_, err = k.conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.id))
+	_, err := k.conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.id))
 	if err != nil && errorNumber(err) == 0 {
 		k.close()
 	}
 	return err
-}
-
-func (s *Service) killAccount(ctx context.Context, v victim) (*wire.Account, error) {
-	if s.cfg.KillAccount == nil {
-		return v.account(ctx)
-	}
-	user, password := s.cfg.KillAccount()
-	return &wire.Account{Name: user, Password: password}, nil
 }
 
 func (s *Service) useKiller(key killerKey) *killer {

@@ -43,4 +43,4 @@ type Trial struct {
 // WayAround is the result of a Trial whose login works, but whose server also lets users in without the proxy.
 type WayAround struct{ Finding, Remedy string }
 
-func (w *WayAround) Error() string { return w.Finding }
+func (w *WayAround) Error() string { return "the login works, but " + w.Finding }
