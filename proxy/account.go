@@ -37,8 +37,8 @@ type Signer interface {
 // cancelSignTimeout is how long a cancel waits for a certificate. Most servers take one without.
 const cancelSignTimeout = time.Second
 
-// alpnAccounts is offered by a tunnel whose local port serves only its owner, or whoever the owner has chosen. Without
-// it, the client is of an earlier release, or does not yet know that the port would be a complete credential.
+// alpnAccounts is api.ALPNAccounts. Without it, a tunnel's client is of an earlier release, or does not yet know that
+// its local port would be a complete credential.
 const alpnAccounts = "curfew-accounts"
 
 // checkGrants is checkPolicy for a service with accounts. An account that was chosen must still be among the grants.

@@ -8,6 +8,10 @@ import "time"
 // session, and a node that serves the service.
 const PathSSHCertificate = "/v1/ssh-certificate"
 
+// ALPNAccounts is offered beside the real protocol by a tunnel that no other user of the computer can reach, unless its
+// owner has asked for that. A database with accounts refuses all other tunnels.
+const ALPNAccounts = "curfew-accounts"
+
 // CodeNoAccounts says that a service has no accounts, so that users log in at its server themselves.
 const CodeNoAccounts = "no-accounts"
 

@@ -120,9 +120,9 @@ func accountsIn(grants []session.Grant) (names []string) {
 	return names
 }
 
-// heldBy returns all accounts that a live connection can be logged in to.
-func (a *Authorizer) heldBy(c liveConnection) []string {
-	return slices.Concat(c.Accounts, a.alsoCertified(c.session, c.Service, c.Accounts, c.Since, a.lostByRules))
+// heldBy returns all accounts that a live connection can be logged in to. Lost is as for alsoCertified.
+func (a *Authorizer) heldBy(c liveConnection, lost func(service string, c certificate) bool) []string {
+	return slices.Concat(c.Accounts, a.alsoCertified(c.session, c.Service, c.Accounts, c.Since, lost))
 }
 
 // alsoCertified returns the accounts besides known for which a session's user has had a certificate since an instant.
@@ -150,9 +150,14 @@ func (a *Authorizer) lostByRules(service string, c certificate) bool {
 func (a *Authorizer) lostAnyhow(service string, c certificate) bool {
 	s, err := a.Table.ByKey(c.key)
 	if err == nil {
-		_, err = a.engines.Load().Ask(opa.Question{Session: s, Service: service, Source: c.source, Account: c.account})
+		_, err = a.engines.Load().Ask(c.question(s, service))
 	}
 	return err != nil || a.lostByRules(service, c)
+}
+
+// question asks an engine whether the session of a certificate still has its account.
+func (c certificate) question(s session.Session, service string) opa.Question {
+	return opa.Question{Session: s, Service: service, Source: c.source, Account: c.account}
 }
 
 // checkHeld returns a refusal unless all held accounts are allowed.

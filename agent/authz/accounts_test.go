@@ -1,15 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build linux
+
 package authz
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/authz/opa"
+	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -55,8 +64,8 @@ func TestCertificateOutlivesNoLostAccount(t *testing.T) {
 	}
 }
 
-func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
-	clock, from := &countingClock{}, netip.AddrPort{}
+// twoSessions returns a session of alice with a second factor, and a connection of one without.
+func twoSessions(t *testing.T, clock session.Clock) (_ *Authorizer, strong session.Session, open liveConnection) {
 	table, err := session.NewTable(session.TableConfig{Clock: clock})
 	if err != nil {
 		t.Fatal(err)
@@ -69,9 +78,13 @@ func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
 		}
 		return s
 	}
-	strong, weak := signIn(1, "otp"), signIn(2)
-	open := liveConnection{weak, &session.Connection{Service: "ssh", Accounts: []string{"reader"}, Since: clock.Boot()}}
-	a := NewAuthorizer(AuthorizerConfig{Clock: clock, Table: table})
+	open = liveConnection{signIn(2), &session.Connection{Service: "ssh", Accounts: []string{"reader"}, Since: clock.Boot()}}
+	return NewAuthorizer(AuthorizerConfig{Clock: clock, Table: table, Count: func(_, _ string) {}}), signIn(1, "otp"), open
+}
+
+func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
+	a, strong, open := twoSessions(t, &countingClock{})
+	weak, from := open.session, open.Source
 	check := func(when string, connects, goesOn bool) {
 		t.Helper()
 		_, _, refusal := a.Grants(weak, "ssh", from)
@@ -88,10 +101,39 @@ func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
 	withOwnerRule(t, a, "false")
 	check("it has lost the account", false, false)
 	withOwnerRule(t, a, withOTP)
-	if _, err := table.End(strong.ID, session.End{Reason: session.ReasonLogout}); err != nil {
+	if _, err := a.Table.End(strong.ID, session.End{Reason: session.ReasonLogout}); err != nil {
 		t.Fatal(err)
 	}
 	check("it has ended", false, true)
+}
+
+func TestEngineIsAskedAboutTheCertificateOfAnotherSession(t *testing.T) {
+	var withdrawn atomic.Bool
+	engine := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		input, _ := io.ReadAll(r.Body)
+		has := func(text string) bool { return bytes.Contains(input, []byte(text)) }
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintf(w, `{"result": %t}`, has(`"reader"`) || has(`"otp"`) && !withdrawn.Load())
+	}))
+	defer engine.Close()
+	a, strong, open := twoSessions(t, hostclock.Clock{})
+	use, err := a.Prepare(Policy{Engines: []opa.Config{{Service: "ssh", URL: engine.URL, Timeout: 10 * time.Second}},
+		Rules: map[string]Rule{"ssh": {Allow: "true", Accounts: []AccountRule{{"owner", "true"}, {"reader", "true"}}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	use()
+	if accounts, err := a.Issue(strong, "ssh", open.Source); len(accounts) != 2 {
+		t.Fatal(accounts, err)
+	}
+	for _, lost := range []bool{false, true} {
+		withdrawn.Store(lost)
+		_, _, refusal := a.Grants(open.session, "ssh", open.Source)
+		_, end := a.askAgain(t.Context(), a.engines.Load().Round(), open)
+		if (refusal != nil) != lost || (end != nil) != lost {
+			t.Errorf("lost: %t; a new connection: %v; an open one: %v", lost, refusal, end)
+		}
+	}
 }
 
 func TestIssuedForgetsOnlyEndedSessions(t *testing.T) {

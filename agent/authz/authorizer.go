@@ -225,7 +225,7 @@ func (a *Authorizer) recheckRules(c liveConnection) error {
 	if err := a.rules.Load().Reauthorize(c.session, c.Service, c.Source); err != nil {
 		return err
 	}
-	held := a.heldBy(c)
+	held := a.heldBy(c, a.lostByRules)
 	if len(held) == 0 {
 		return nil
 	}
@@ -234,7 +234,15 @@ func (a *Authorizer) recheckRules(c liveConnection) error {
 
 // askAgain asks the engine about each account of a connection, or about the connection if it has none.
 func (a *Authorizer) askAgain(ctx context.Context, round *opa.Round, c liveConnection) (decision string, err error) {
-	q, held := opa.Question{Session: c.session, Service: c.Service, Source: c.Source}, a.heldBy(c)
+	q := opa.Question{Session: c.session, Service: c.Service, Source: c.Source}
+	held := a.heldBy(c, func(service string, other certificate) bool {
+		s, err := a.Table.ByKey(other.key)
+		if err != nil {
+			return false // as in lostByRules
+		}
+		_, err = round.Ask(ctx, other.question(s, service))
+		return err != nil
+	})
 	if len(held) == 0 {
 		return round.Ask(ctx, q)
 	}

@@ -86,7 +86,7 @@ func (a *fakeAgent) accept(l net.Listener, web *webListener, running *sync.WaitG
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		logsIn := func(s api.Service) bool { return s.Name == hello.ServerName && portLogsIn(s) }
-		if !slices.Contains(hello.SupportedProtos, alpnAccounts) && slices.ContainsFunc(a.services, logsIn) {
+		if !slices.Contains(hello.SupportedProtos, api.ALPNAccounts) && slices.ContainsFunc(a.services, logsIn) {
 			return nil, errors.New("a shared port")
 		}
 		return nil, nil

@@ -28,12 +28,9 @@ func (t *Tunnel) CheckPort() error {
 	return nil
 }
 
-// alpnAccounts is offered beside ALPN by a tunnel that may log in to a database's account. A shared port leaves it out,
-// because its service can have gained accounts since the client has last asked. So do clients of earlier releases.
-const alpnAccounts = "curfew-accounts"
-
 // sharing says whether a tunnel is for a port that serves other users although the user has not asked for that: it is
-// from an older version, is not on loopback, or the system lacks ChecksOwner.
+// from an older version, is not on loopback, or the system lacks ChecksOwner. Such a tunnel leaves out
+// api.ALPNAccounts, because its service can have gained accounts since the client has last asked.
 type sharing bool
 
 const notShared sharing = false

@@ -74,7 +74,7 @@ func (t *Tunnel) dialToCarry(ctx context.Context, shared sharing) (*tls.Conn, er
 }
 
 func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, shared sharing) (*tls.Conn, error) {
-	marks := []string{alpnAccounts}
+	marks := []string{api.ALPNAccounts}
 	if shared {
 		marks = nil
 	}

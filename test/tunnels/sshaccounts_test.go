@@ -4,6 +4,7 @@ package tunnels
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -103,6 +105,8 @@ func (s *accountSite) steal() string {
 	return "ssh -F plain -oIdentitiesOnly=yes -i key.pem -oCertificateFile=prod-cert.pub "
 }
 
+var outlive = flag.Bool("outlive", false, "also wait two minutes, until a stolen certificate for SSH has expired")
+
 const denied = "Permission denied (publickey)"
 
 func TestSSHLogsInWithTheSessionAlone(t *testing.T) {
@@ -135,6 +139,11 @@ func TestSSHLogsInWithTheSessionAlone(t *testing.T) {
 		stolen + "-b 127.0.0.2 " + s.prod.at() + " true",
 	} {
 		s.expect(s.sh(line), 255, denied)
+	}
+	if *outlive {
+		time.Sleep(2 * time.Minute)
+		s.expect(s.sh(stolen+s.prod.at()+" true"), 255, denied)
+		s.expect(s.sh("ssh -F config root@prod true"), 0, "")
 	}
 }
 

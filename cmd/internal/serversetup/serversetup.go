@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/config"
@@ -118,10 +119,14 @@ func redis(path string, s *config.Service) []Part {
 	if len(accounts) < len(s.Accounts) { // those with a password show none
 		needsCertificate = "optional"
 	}
+	noDefault := "user default off\n"
+	if slices.ContainsFunc(s.Accounts, func(a config.Account) bool { return a.Name == "default" }) {
+		noDefault = ""
+	}
 	return []Part{{"redis.conf", "In redis.conf or valkey.conf, beside the server's tls-port and its own certificate.\n" +
 		"These users can only read: add what they need. Redis 7 lacks tls-auth-clients-user, and needs password_file.",
 		"tls-ca-cert-file " + path + "\ntls-auth-clients " + needsCertificate + "\n" +
-			"tls-auth-clients-user CN\nuser default off\n" +
+			"tls-auth-clients-user CN\n" + noDefault +
 			each(accounts, "user ACCOUNT on ~* +@read +@connection -@admin +acl|whoami")}}
 }
 

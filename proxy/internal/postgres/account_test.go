@@ -36,17 +36,18 @@ func TestLoginAsAnAccount(t *testing.T) {
 		tls            bool
 		fails          string
 	}{
-		"no proof":              {client: alice, server: ok},
-		"a newer version":       {client: startupWith(v3|9999, "user\x00a\x00\x00"), server: message('v', "x") + ok},
-		"clear text inside TLS": {client: alice, server: "S" + request("\x03") + ok, tls: true},
-		"a full server":         {client: alice, server: message('E', "C53300\x00Mfull\x00\x00")},
-		"clear text":            {client: alice, server: request("\x03"), fails: "needs upstream_tls"},
-		"MD5":                   {client: alice, server: request("\x05salt"), fails: "asks for MD5"},
-		"Kerberos":              {client: alice, server: request("\x07"), fails: "unknown method 7"},
-		"a refusal":             {client: alice, server: message('E', "C28000\x00Mno\x00\x00"), fails: "login as reader: no"},
-		"two users":             {client: startupWith(v3, "user\x00a\x00user\x00b\x00\x00"), fails: "two users"},
-		"a user behind the end": {client: startupWith(v3, "user\x00a\x00\x00\x00user\x00b\x00\x00"), fails: "not the"},
-		"protocol 2":            {client: startupWith(2<<16, "user\x00a\x00\x00"), fails: "not the"},
+		"no proof":                   {client: alice, server: ok},
+		"a newer version":            {client: startupWith(v3|9999, "user\x00a\x00\x00"), server: message('v', "x") + ok},
+		"clear text inside TLS":      {client: alice, server: "S" + request("\x03") + ok, tls: true},
+		"a full server":              {client: alice, server: message('E', "C53300\x00Mfull\x00\x00")},
+		"the client's own parameter": {client: alice, server: message('E', "C08P01\x00Munsupported startup parameter\x00\x00")},
+		"clear text":                 {client: alice, server: request("\x03"), fails: "needs upstream_tls"},
+		"MD5":                        {client: alice, server: request("\x05salt"), fails: "asks for MD5"},
+		"Kerberos":                   {client: alice, server: request("\x07"), fails: "unknown method 7"},
+		"a refusal":                  {client: alice, server: message('E', "C28000\x00Mno\x00\x00"), fails: "login as reader: no"},
+		"two users":                  {client: startupWith(v3, "user\x00a\x00user\x00b\x00\x00"), fails: "two users"},
+		"a user behind the end":      {client: startupWith(v3, "user\x00a\x00\x00\x00user\x00b\x00\x00"), fails: "not the"},
+		"protocol 2":                 {client: startupWith(2<<16, "user\x00a\x00\x00"), fails: "not the"},
 	} {
 		client, server, err := startAs(c.client, c.server, c.tls)
 		if (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
