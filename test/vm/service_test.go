@@ -3,8 +3,10 @@
 package vm
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"syscall"
@@ -64,6 +66,29 @@ func TestReload(t *testing.T) {
 	must(t, "systemctl", "reload", "curfew")
 	if err := roundTrip(conn); err != nil || mainPID(t) != pid {
 		t.Errorf("reloads harmed the service: %v\n%s", err, journal())
+	}
+}
+
+// The proxy process asks for the certificate before it dials, so the test needs no database.
+func TestSignerWorksInTheUnit(t *testing.T) {
+	const authority = "/etc/curfew/cache.authority"
+	must(t, "curfew", "authority", "create", authority)
+	configure(t, "  - {name: cache, protocol: redis, listen: ['127.0.0.1:7002'], upstream: '127.0.0.1:1', upstream_tls: {},\n"+
+		"     allow: 'true', authority_file: "+authority+", accounts: [{name: reader, allow: 'true'}]}\n")
+	t.Cleanup(func() {
+		configure(t, "")
+		must(t, "systemctl", "reload", "curfew")
+		must(t, "rm", authority)
+	})
+	must(t, "systemctl", "reload", "curfew")
+	conn, err := tls.Dial("tcp", "127.0.0.1:7002", signIn(t, "alice", time.Hour).TLS(t, "cache"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_, _ = io.WriteString(conn, "PING\r\n") // the read fails, too
+	if got, _ := io.ReadAll(conn); !strings.Contains(string(got), "cannot be reached") {
+		t.Errorf("%q\n%s", got, journal())
 	}
 }
 
