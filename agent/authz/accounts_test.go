@@ -107,31 +107,38 @@ func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
 	check("it has ended", false, true)
 }
 
+// An account needs both its rule and the engine, for the session of the certificate and for that of the connection.
 func TestEngineIsAskedAboutTheCertificateOfAnotherSession(t *testing.T) {
-	var withdrawn atomic.Bool
+	const strongOnly, weakOnly, both = `"otp" in identity.amr`, `!("otp" in identity.amr)`, "true"
+	var allowed atomic.Value // by the engine
 	engine := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		input, _ := io.ReadAll(r.Body)
 		has := func(text string) bool { return bytes.Contains(input, []byte(text)) }
 		w.Header().Set("Content-Type", "application/json")
-		fmt.Fprintf(w, `{"result": %t}`, has(`"reader"`) || has(`"otp"`) && !withdrawn.Load())
+		fmt.Fprintf(w, `{"result": %t}`, has(`"reader"`) || has(`"otp"`) == (allowed.Load() == strongOnly))
 	}))
 	defer engine.Close()
 	a, strong, open := twoSessions(t, hostclock.Clock{})
-	use, err := a.Prepare(Policy{Engines: []opa.Config{{Service: "ssh", URL: engine.URL, Timeout: 10 * time.Second}},
-		Rules: map[string]Rule{"ssh": {Allow: "true", Accounts: []AccountRule{{"owner", "true"}, {"reader", "true"}}}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	use()
-	if accounts, err := a.Issue(strong, "ssh", open.Source); len(accounts) != 2 {
-		t.Fatal(accounts, err)
-	}
-	for _, lost := range []bool{false, true} {
-		withdrawn.Store(lost)
+	for i, c := range []struct {
+		rule, engine string
+		lost         bool
+	}{{both, strongOnly, false}, {weakOnly, strongOnly, true}, {strongOnly, weakOnly, true}, {both, weakOnly, false}} {
+		allowed.Store(c.engine)
+		use, err := a.Prepare(Policy{Engines: []opa.Config{{Service: "ssh", URL: engine.URL, Timeout: 10 * time.Second}},
+			Rules: map[string]Rule{"ssh": {Allow: "true", Accounts: []AccountRule{{"owner", c.rule}, {"reader", "true"}}}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		use()
+		if i == 0 {
+			if accounts, err := a.Issue(strong, "ssh", open.Source); len(accounts) != 2 {
+				t.Fatal(accounts, err)
+			}
+		}
 		_, _, refusal := a.Grants(open.session, "ssh", open.Source)
 		_, end := a.askAgain(t.Context(), a.engines.Load().Round(), open)
-		if (refusal != nil) != lost || (end != nil) != lost {
-			t.Errorf("lost: %t; a new connection: %v; an open one: %v", lost, refusal, end)
+		if (refusal != nil) != c.lost || (end != nil) != c.lost {
+			t.Errorf("%+v: a new connection: %v; an open one: %v", c, refusal, end)
 		}
 	}
 }

@@ -241,10 +241,13 @@ func (a *Authorizer) askAgain(ctx context.Context, round *opa.Round, c liveConne
 			return false // as in lostByRules
 		}
 		_, err = round.Ask(ctx, other.question(s, service))
-		return err != nil
+		return err != nil || a.lostByRules(service, other)
 	})
 	if len(held) == 0 {
 		return round.Ask(ctx, q)
+	}
+	if err := checkHeld(held, a.AccountsByRules(c.session, c.Service, c.Source)); err != nil {
+		return "", err
 	}
 	for _, q.Account = range held {
 		if decision, err = round.Ask(ctx, q); err != nil {

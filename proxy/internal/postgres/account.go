@@ -130,7 +130,7 @@ func logInAs(a *wire.Account, m startupFields, server wire.Conn, withTLS bool, c
 		case err != nil:
 			return fmt.Errorf("%w: %w", wire.ErrServer, err)
 		case b[0] == 'E':
-			return m.refusal(a, b)
+			return refusal(a, b)
 		case b[0] == 'v': // NegotiateProtocolVersion
 			_, err = client.Write(b)
 			server.Discard(len(b))
@@ -189,14 +189,14 @@ func poolerLacksDatabase(e *pgproto3.ErrorResponse) bool {
 }
 
 // refusal returns the error for an ErrorResponse in a login, or nil if the client should get it as it is.
-func (m startupFields) refusal(a *wire.Account, message []byte) error {
+func refusal(a *wire.Account, message []byte) error {
 	var e pgproto3.ErrorResponse
 	if err := e.Decode(message[headerSize:]); err != nil {
 		return fmt.Errorf("%w: %w", wire.ErrServer, err)
 	}
 	inClass := func(class string) bool { return strings.HasPrefix(e.Code, class) }
-	_, replicates := m.parameters["replication"] // pg_hba.conf has lines of its own for that
-	ownChoice := replicates || poolerLacksDatabase(&e) || strings.HasPrefix(e.Message, "unsupported startup parameter")
+	ownChoice := poolerLacksDatabase(&e) || strings.HasPrefix(e.Message, "unsupported startup parameter") ||
+		strings.Contains(e.Message, "replication connection") // pg_hba.conf has lines of its own for that
 	if ownChoice || slices.ContainsFunc(passedOn, inClass) {
 		return nil
 	}

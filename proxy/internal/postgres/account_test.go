@@ -39,6 +39,7 @@ func TestLoginAsAnAccount(t *testing.T) {
 		"no proof":                   {client: alice, server: ok},
 		"a newer version":            {client: startupWith(v3|9999, "user\x00a\x00\x00"), server: message('v', "x") + ok},
 		"clear text inside TLS":      {client: alice, server: "S" + request("\x03") + ok, tls: true},
+		"replication":                {client: alice, server: message('E', "C28000\x00Mno entry for replication connection\x00\x00")},
 		"a full server":              {client: alice, server: message('E', "C53300\x00Mfull\x00\x00")},
 		"the client's own parameter": {client: alice, server: message('E', "C08P01\x00Munsupported startup parameter\x00\x00")},
 		"clear text":                 {client: alice, server: request("\x03"), fails: "needs upstream_tls"},
