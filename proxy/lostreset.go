@@ -5,6 +5,8 @@ package proxy
 import (
 	"errors"
 	"net"
+	"net/netip"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -38,9 +40,7 @@ func (r *relay) repeatLostReset() (gone bool) {
 		return true
 	}
 	_, old := r.record.Sockets()
-	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(old.Tuple.Local), Timeout: session.CancelTimeout}
-	dialer.SetMultipathTCP(false)
-	again, err := dialer.Dial("tcp", r.server.String())
+	again, err := dialFrom(old.Tuple.Local, r.server)
 	if err != nil {
 		r.proxy.log.Warn("the upstream may not have got its reset", "session", r.record.Session(),
 			"service", r.service.Name, "connection", r.id, "error", err)
@@ -48,4 +48,26 @@ func (r *relay) repeatLostReset() (gone bool) {
 	}
 	again.Close()
 	return true
+}
+
+// dialFrom connects from a port that the kernel has chosen before. Connections to other peers can have that port, too,
+// and then bind fails. So it lets connect choose again, from a range of one port. Linux before 6.3 has no such ranges.
+func dialFrom(local, server netip.AddrPort) (net.Conn, error) {
+	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(local.Addr(), 0)),
+		Timeout: session.CancelTimeout}
+	dialer.SetMultipathTCP(false)
+	dialer.Control = func(_, _ string, socket syscall.RawConn) (err error) {
+		port := int(local.Port())
+		_ = socket.Control(func(fd uintptr) { // the socket is open
+			err = errors.Join(unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1),
+				unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_LOCAL_PORT_RANGE, port<<16|port))
+		})
+		return err
+	}
+	conn, err := dialer.Dial("tcp", server.String())
+	if errors.Is(err, unix.ENOPROTOOPT) {
+		dialer.LocalAddr, dialer.Control = net.TCPAddrFromAddrPort(local), nil
+		return dialer.Dial("tcp", server.String())
+	}
+	return conn, err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"syscall"
 	"testing"
 	"time"
@@ -48,6 +49,27 @@ func (g *droppingGate) shut(t *testing.T, server *net.TCPConn) {
 	}
 }
 
+// sharePort opens a connection to another peer from a port that is in use, as happens on a busy host.
+func sharePort(t *testing.T, local netip.AddrPort) {
+	t.Helper()
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	if _, err := unix.GetsockoptInt(fd, unix.SOL_IP, unix.IP_LOCAL_PORT_RANGE); err != nil {
+		t.Log("this kernel cannot connect from a shared port")
+		return
+	}
+	other := listenTCP(t, "127.0.0.1:0")
+	t.Cleanup(func() { other.Close() })
+	conn, err := dialFrom(local, addrPortOf(other.Addr()))
+	if err != nil || addrPortOf(conn.LocalAddr()) != local {
+		t.Fatalf("no second connection from %v: %v", local, err)
+	}
+	t.Cleanup(func() { conn.Close() })
+}
+
 func TestLostResetIsRepeated(t *testing.T) {
 	for name, version := range tlsVersions {
 		t.Run(name, func(t *testing.T) {
@@ -73,6 +95,7 @@ func TestLostResetIsRepeated(t *testing.T) {
 			exchange(t, client, "upload", "")
 			exchange(t, server, "", "upload")
 
+			sharePort(t, addrPortOf(server.RemoteAddr()))
 			gate.shut(t, server)
 			_, relayed, _ := r.events()
 			relayed[0].Connection.Relay.Abort()
