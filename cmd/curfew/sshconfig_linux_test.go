@@ -106,8 +106,8 @@ func TestLongSSHNameReachesItsOwnAgent(t *testing.T) {
 
 // fakeCurfew notes its arguments, and has a certificate for each host except ssh.plain.
 const fakeCurfew = `#!/bin/sh
-printf '%s\n' "$5" >>"$0.hosts"
-test "$5" != ssh.plain
+printf '%s\n' "$6" >>"$0.hosts"
+test "$6" != ssh.plain
 `
 
 func TestSSHUsesTheSessionOnlyWithAccounts(t *testing.T) {

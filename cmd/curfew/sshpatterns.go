@@ -66,10 +66,17 @@ func (a *app) printSSHPatterns(agent *client.Agent, list []client.Access) error 
 		if owners[family] != agent.Address {
 			own = own[1:]
 		}
+		var matched []string // db.* covers the long name db.gateway, which has a Match block already
+		for _, s := range members {
+			if !strings.Contains(s.Name, ".") {
+				matched = append(matched, "!"+s.Name+"."+agent.Address.Label())
+			}
+		}
 		for _, pattern := range own {
 			deeper := "!" + strings.Replace(pattern, "*", "*.*", 1)
 			_, err = fmt.Fprintf(a.out, "%sHost %s %s \"!*'*\"\n    ProxyCommand %s\n",
-				login.patternBlock(pattern, deeper), pattern, deeper, text.Clean(connect))
+				login.patternBlock(append([]string{pattern, deeper}, matched...)...),
+				pattern, deeper, text.Clean(connect))
 		}
 	}
 	return err
