@@ -138,6 +138,25 @@ func (a *Authorizer) alsoCertified(s session.Session, service string, known []st
 	return accounts
 }
 
+// sharingCertificates returns the other sessions whose tunnels can carry the certificates of some sessions.
+func (a *Authorizer) sharingCertificates(ids []session.ID) (others []session.ID) {
+	keys := map[session.Key]bool{}
+	for _, id := range ids {
+		if s, err := a.Table.ByID(id); err == nil {
+			keys[s.Key] = true
+		}
+	}
+	users := a.issued.usersOf(keys)
+	if len(users) == 0 {
+		return nil
+	}
+	where := func(s session.Session, _ []*session.Connection) bool { return !keys[s.Key] && users[holderOf(s, "")] }
+	for _, e := range a.Table.Select(session.Selector{Where: where}, false) {
+		others = append(others, e.Session.ID)
+	}
+	return others
+}
+
 // lostByRules reports whether the session of a certificate is live, and the rules no longer give it the account. That
 // ends open connections, which the logout of another session must not.
 func (a *Authorizer) lostByRules(service string, c certificate) bool {

@@ -6,9 +6,11 @@ package authz
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -78,7 +80,9 @@ func twoSessions(t *testing.T, clock session.Clock) (_ *Authorizer, strong sessi
 		}
 		return s
 	}
-	open = liveConnection{signIn(2), &session.Connection{Service: "ssh", Accounts: []string{"reader"}, Since: clock.Boot()}}
+	open.session = signIn(2)
+	open.Connection = session.NewConnection(open.session.ID)
+	open.Service, open.Accounts, open.Since = "ssh", []string{"reader"}, clock.Boot()
 	return NewAuthorizer(AuthorizerConfig{Clock: clock, Table: table, Count: func(_, _ string) {}}), signIn(1, "otp"), open
 }
 
@@ -105,6 +109,25 @@ func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("it has ended", false, true)
+}
+
+func TestReviewOfASessionReachesTheTunnelsThatCanCarryItsCertificate(t *testing.T) {
+	a, strong, open := twoSessions(t, &countingClock{})
+	var ended error
+	a.Log = slog.New(slog.DiscardHandler)
+	a.Cut = func(_ context.Context, _ *session.Connection, why error) { ended = why }
+	withOwnerRule(t, a, `"otp" in identity.amr`)
+	_, _, attached := a.Table.Attach(open.Connection)
+	_, issued := a.Issue(strong, "ssh", open.Source)
+	if a.Review(t.Context(), strong.ID); errors.Join(attached, issued, ended) != nil {
+		t.Fatal(attached, issued, ended)
+	}
+	if err := a.Table.Validate(strong.ID, open.session.Identity); err != nil {
+		t.Fatal(err)
+	}
+	if a.Review(t.Context(), strong.ID); !errors.Is(ended, session.ErrAccountLost) {
+		t.Errorf("after the other session has lost the account: %v", ended)
+	}
 }
 
 // An account needs both its rule and the engine, for the session of the certificate and for that of the connection.

@@ -167,6 +167,7 @@ func (a *Authorizer) Review(ctx context.Context, ids ...session.ID) {
 	if len(ids) == 0 {
 		return
 	}
+	ids = slices.Concat(ids, a.sharingCertificates(ids))
 	a.changes.note(a.Clock.Boot(), ids...)
 	var list []liveConnection
 	keys := map[session.Key]bool{}
@@ -232,7 +233,8 @@ func (a *Authorizer) recheckRules(c liveConnection) error {
 	return checkHeld(held, a.AccountsByRules(c.session, c.Service, c.Source))
 }
 
-// askAgain asks the engine about each account of a connection, or about the connection if it has none.
+// askAgain asks the engine about each account of a connection, or about the connection if it has none. An account that
+// only the engine shows to be lost for another session is held against the rules, too.
 func (a *Authorizer) askAgain(ctx context.Context, round *opa.Round, c liveConnection) (decision string, err error) {
 	q := opa.Question{Session: c.session, Service: c.Service, Source: c.Source}
 	held := a.heldBy(c, func(service string, other certificate) bool {
