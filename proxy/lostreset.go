@@ -51,11 +51,15 @@ func (r *relay) repeatLostReset() (gone bool) {
 }
 
 // dialFrom connects from a port that the kernel has chosen before. Connections to other peers can have that port, too,
-// and then bind fails. So it lets connect choose again, from a range of one port. Linux before 6.3 has no such ranges.
+// and then bind fails. Then it lets connect choose again, from a range of one port. Linux before 6.3 has no such ranges.
 func dialFrom(local, server netip.AddrPort) (net.Conn, error) {
-	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(local.Addr(), 0)),
-		Timeout: session.CancelTimeout}
+	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(local), Timeout: session.CancelTimeout}
 	dialer.SetMultipathTCP(false)
+	conn, inUse := dialer.Dial("tcp", server.String())
+	if !errors.Is(inUse, unix.EADDRINUSE) {
+		return conn, inUse
+	}
+	dialer.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(local.Addr(), 0))
 	dialer.Control = func(_, _ string, socket syscall.RawConn) (err error) {
 		port := int(local.Port())
 		_ = socket.Control(func(fd uintptr) { // the socket is open
@@ -65,9 +69,9 @@ func dialFrom(local, server netip.AddrPort) (net.Conn, error) {
 		return err
 	}
 	conn, err := dialer.Dial("tcp", server.String())
-	if errors.Is(err, unix.ENOPROTOOPT) {
-		dialer.LocalAddr, dialer.Control = net.TCPAddrFromAddrPort(local), nil
-		return dialer.Dial("tcp", server.String())
+	if err == nil && addrPortOf(conn.LocalAddr()).Port() != local.Port() { // it is outside of ip_local_port_range
+		conn.Close()
+		return nil, inUse
 	}
 	return conn, err
 }

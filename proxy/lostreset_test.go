@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -106,5 +107,23 @@ func TestLostResetIsRepeated(t *testing.T) {
 				t.Errorf("the second connection has %q, %v", payload, err)
 			}
 		})
+	}
+}
+
+// The kernel ignores a range outside of ip_local_port_range, which can change while a connection is open.
+func TestDialFromUsesNoOtherPort(t *testing.T) {
+	server := listenTCP(t, "127.0.0.1:0")
+	defer server.Close()
+	var taken net.Listener
+	for port := 1100; taken == nil && port < 1200; port++ {
+		taken, _ = net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+	}
+	if taken == nil {
+		t.Fatal("no free port")
+	}
+	defer taken.Close()
+	if conn, err := dialFrom(addrPortOf(taken.Addr()), addrPortOf(server.Addr())); err == nil {
+		t.Errorf("it connects from %v instead of %v", conn.LocalAddr(), taken.Addr())
+		conn.Close()
 	}
 }
