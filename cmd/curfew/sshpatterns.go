@@ -67,10 +67,8 @@ func (a *app) printSSHPatterns(agent *client.Agent, list []client.Access) error 
 			own = own[1:]
 		}
 		var matched []string // db.* covers the long name db.gateway, which has a Match block already
-		for _, s := range members {
-			if !strings.Contains(s.Name, ".") {
-				matched = append(matched, "!"+s.Name+"."+agent.Address.Label())
-			}
+		if name, _, _ := strings.Cut(family, "."); slices.Contains(sshNames(list), name) {
+			matched = []string{"!" + name + "." + agent.Address.Label()}
 		}
 		for _, pattern := range own {
 			deeper := "!" + strings.Replace(pattern, "*", "*.*", 1)
