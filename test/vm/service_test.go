@@ -86,7 +86,8 @@ func TestSignerWorksInTheUnit(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_, _ = io.WriteString(conn, "PING\r\n") // the read fails, too
+	_ = conn.SetDeadline(time.Now().Add(2 * time.Minute)) // fails on a closed connection only
+	_, _ = io.WriteString(conn, "PING\r\n")               // the read fails, too
 	if got, _ := io.ReadAll(conn); !strings.Contains(string(got), "cannot be reached") {
 		t.Errorf("%q\n%s", got, journal())
 	}
