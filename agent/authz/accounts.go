@@ -138,23 +138,24 @@ func (a *Authorizer) alsoCertified(s session.Session, service string, known []st
 	return accounts
 }
 
-// sharingCertificates returns the other sessions whose tunnels can carry the certificates of some sessions.
-func (a *Authorizer) sharingCertificates(ids []session.ID) (others []session.ID) {
-	keys := map[session.Key]bool{}
-	for _, id := range ids {
-		if s, err := a.Table.ByID(id); err == nil {
-			keys[s.Key] = true
-		}
-	}
-	users := a.issued.usersOf(keys)
-	if len(users) == 0 {
+// carriers returns the connections of other sessions that can have used the certificates of some keys. Those that are
+// being set up become Stale.
+func (a *Authorizer) carriers(keys map[session.Key]bool) (list []liveConnection) {
+	holders, users := a.issued.holdersOf(keys), map[holder]bool{}
+	if len(holders) == 0 {
 		return nil
 	}
-	where := func(s session.Session, _ []*session.Connection) bool { return !keys[s.Key] && users[holderOf(s, "")] }
-	for _, e := range a.Table.Select(session.Selector{Where: where}, false) {
-		others = append(others, e.Session.ID)
+	for h := range holders {
+		users[holder{issuer: h.issuer, subject: h.subject}] = true
 	}
-	return others
+	others := session.Selector{Where: func(s session.Session, _ []*session.Connection) bool {
+		return users[holderOf(s, "")] && !keys[s.Key]
+	}}
+	for _, id := range a.Table.SelectIDs(others) {
+		a.changes.note(a.Clock.Boot(), id)
+		list = append(list, a.liveConnections(session.Selector{ID: id.String()})...)
+	}
+	return slices.DeleteFunc(list, func(c liveConnection) bool { return !holders[holderOf(c.session, c.Service)] })
 }
 
 // lostByRules reports whether the session of a certificate is live, and the rules no longer give it the account. That

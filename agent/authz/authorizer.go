@@ -162,12 +162,11 @@ func (a *Authorizer) ReviewAll(ctx context.Context) {
 	askEngines(ctx)
 }
 
-// Review is ReviewAll for the connections of some sessions.
+// Review is ReviewAll for the connections of some sessions, and for those that can have used their certificates.
 func (a *Authorizer) Review(ctx context.Context, ids ...session.ID) {
 	if len(ids) == 0 {
 		return
 	}
-	ids = slices.Concat(ids, a.sharingCertificates(ids))
 	a.changes.note(a.Clock.Boot(), ids...)
 	var list []liveConnection
 	keys := map[session.Key]bool{}
@@ -178,7 +177,7 @@ func (a *Authorizer) Review(ctx context.Context, ids ...session.ID) {
 		}
 	}
 	askEngines := a.reviewRequests(keys)
-	a.review(ctx, list)
+	a.review(ctx, append(list, a.carriers(keys)...))
 	askEngines(ctx)
 }
 

@@ -100,17 +100,17 @@ func (i *issued) validSince(at session.Instant, h holder, except []string) []cer
 	return slices.DeleteFunc(i.listLocked(h, except), func(c certificate) bool { return c.end <= at })
 }
 
-// usersOf returns the users who have got a certificate for one of some keys, as holders without a service.
-func (i *issued) usersOf(keys map[session.Key]bool) map[holder]bool {
+// holdersOf returns who has got a certificate for one of some keys.
+func (i *issued) holdersOf(keys map[session.Key]bool) map[holder]bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	users := map[holder]bool{}
+	holders := map[holder]bool{}
 	for h := range i.last {
 		if slices.ContainsFunc(i.listLocked(h, nil), func(c certificate) bool { return keys[c.key] }) {
-			users[holder{issuer: h.issuer, subject: h.subject}] = true
+			holders[h] = true
 		}
 	}
-	return users
+	return holders
 }
 
 func (i *issued) listLocked(h holder, except []string) (list []certificate) {
