@@ -50,16 +50,13 @@ func (r *relay) repeatLostReset() (gone bool) {
 	return true
 }
 
-// dialFrom connects from a port that the kernel has chosen before. Connections to other peers can have that port, too,
-// and then bind fails. Then it lets connect choose again, from a range of one port. Linux before 6.3 has no such ranges.
+// dialFrom connects from a port that the kernel has chosen before. Connections to other peers can have that port, too.
+// Then bind fails, and a bound port is closed to them. So it lets connect choose again, from a range of one port. It
+// binds only if the kernel has no such ranges (before 6.3), or ignores one that is outside of ip_local_port_range.
 func dialFrom(local, server netip.AddrPort) (net.Conn, error) {
-	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(local), Timeout: session.CancelTimeout}
+	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(local.Addr(), 0)),
+		Timeout: session.CancelTimeout}
 	dialer.SetMultipathTCP(false)
-	conn, inUse := dialer.Dial("tcp", server.String())
-	if !errors.Is(inUse, unix.EADDRINUSE) {
-		return conn, inUse
-	}
-	dialer.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(local.Addr(), 0))
 	dialer.Control = func(_, _ string, socket syscall.RawConn) (err error) {
 		port := int(local.Port())
 		_ = socket.Control(func(fd uintptr) { // the socket is open
@@ -69,9 +66,11 @@ func dialFrom(local, server netip.AddrPort) (net.Conn, error) {
 		return err
 	}
 	conn, err := dialer.Dial("tcp", server.String())
-	if err == nil && addrPortOf(conn.LocalAddr()).Port() != local.Port() { // it is outside of ip_local_port_range
+	if err == nil && addrPortOf(conn.LocalAddr()).Port() != local.Port() {
 		conn.Close()
-		return nil, inUse
+	} else if !errors.Is(err, unix.ENOPROTOOPT) {
+		return conn, err
 	}
-	return conn, err
+	dialer.LocalAddr, dialer.Control = net.TCPAddrFromAddrPort(local), nil
+	return dialer.Dial("tcp", server.String())
 }
