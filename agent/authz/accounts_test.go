@@ -119,13 +119,15 @@ func TestReviewOfASessionReachesTheTunnelsThatCanCarryItsCertificate(t *testing.
 	withOwnerRule(t, a, `"otp" in identity.amr`)
 	_, _, attached := a.Table.Attach(open.Connection)
 	_, issued := a.Issue(strong, "ssh", open.Source)
-	if a.Review(t.Context(), strong.ID); errors.Join(attached, issued, ended) != nil {
+	a.Review(t.Context(), strong.ID)
+	if errors.Join(attached, issued, ended) != nil {
 		t.Fatal(attached, issued, ended)
 	}
 	if err := a.Table.Validate(strong.ID, open.session.Identity); err != nil {
 		t.Fatal(err)
 	}
-	if a.Review(t.Context(), strong.ID); !errors.Is(ended, session.ErrAccountLost) {
+	a.Review(t.Context(), strong.ID)
+	if !errors.Is(ended, session.ErrAccountLost) {
 		t.Errorf("after the other session has lost the account: %v", ended)
 	}
 }
