@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -52,10 +53,11 @@ func (r *relay) repeatLostReset() (gone bool) {
 
 // dialFrom connects from a port that the kernel has chosen before. Connections to other peers can have that port, too.
 // Then bind fails, and a bound port is closed to them. So it lets connect choose again, from a range of one port. It
-// binds only if the kernel has no such ranges (before 6.3), or ignores one that is outside of ip_local_port_range.
+// binds only if that fails: Linux before 6.3 has no such ranges, and connect leaves out the ports that are reserved,
+// bound at another address, or outside of ip_local_port_range.
 func dialFrom(local, server netip.AddrPort) (net.Conn, error) {
 	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(local.Addr(), 0)),
-		Timeout: session.CancelTimeout}
+		Deadline: time.Now().Add(session.CancelTimeout)}
 	dialer.SetMultipathTCP(false)
 	dialer.Control = func(_, _ string, socket syscall.RawConn) (err error) {
 		port := int(local.Port())
@@ -68,7 +70,7 @@ func dialFrom(local, server netip.AddrPort) (net.Conn, error) {
 	conn, err := dialer.Dial("tcp", server.String())
 	if err == nil && addrPortOf(conn.LocalAddr()).Port() != local.Port() {
 		conn.Close()
-	} else if !errors.Is(err, unix.ENOPROTOOPT) {
+	} else if !errors.Is(err, unix.ENOPROTOOPT) && !errors.Is(err, unix.EADDRNOTAVAIL) {
 		return conn, err
 	}
 	dialer.LocalAddr, dialer.Control = net.TCPAddrFromAddrPort(local), nil

@@ -127,3 +127,21 @@ func TestDialFromUsesNoOtherPort(t *testing.T) {
 		conn.Close()
 	}
 }
+
+// connect chooses no port that a socket has bound, even at another address.
+func TestDialFromAPortThatIsBoundElsewhere(t *testing.T) {
+	server := listenTCP(t, "127.0.0.1:0")
+	defer server.Close()
+	other := listenTCP(t, "127.0.0.2:0")
+	defer other.Close()
+	local := netip.AddrPortFrom(netip.MustParseAddr("127.83.0.3"), addrPortOf(other.Addr()).Port()) // no other test's
+	conn, err := dialFrom(local, addrPortOf(server.Addr()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if got := addrPortOf(conn.LocalAddr()); got != local {
+		t.Errorf("it connects from %v instead of %v", got, local)
+	}
+	_ = conn.(*net.TCPConn).SetLinger(0) // no TIME_WAIT keeps the port from a later run
+}
