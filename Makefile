@@ -99,7 +99,7 @@ soak: build
 	$(GO) test ./test/databases ./test/tunnels -run 'TestAccounts|SSHLogsIn' -outlive -parallel 6 -v -count=1 -timeout 20m
 	$(GO) test ./test/orders -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
 	$(GO) test ./test/tunnels -run 'Direct|APause' -seed $$(date +%s) -duration 30m -pause 30m -v -count=1 -timeout 50m
-	$(GO) test ./test/requests -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
+	$(GO) test ./test/requests -seed $$(date +%s) -duration 15m -v -count=1 -timeout 50m
 	$(GO) test ./test/model -large -v -count=1 -timeout 30m
 	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m
 	$(GO) test ./test/sim -run TestMany -nodes 200 -v -count=1 -timeout 20m

@@ -29,14 +29,18 @@ var doctor = &session.Session{Identity: session.Identity{Subject: "doctor", Issu
 func (p *proxyProcess) allChecks(ctx context.Context) []api.Check {
 	accounts := make(chan []api.Check)
 	go func() { accounts <- p.checkAccounts(ctx) }()
-	return append(p.runChecks(ctx), <-accounts...)
+	checks := append(checksOf(p.config.Load().Config), p.connectorChecks()...)
+	return append(runChecks(ctx, checks), <-accounts...)
 }
 
 // checkAccounts logs in as each account.
 func (p *proxyProcess) checkAccounts(ctx context.Context) []api.Check {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	services := p.config.Load().Services
+	var services []config.Service
+	for _, s := range p.config.Load().Services {
+		services = append(services, p.sampleOf(s)...)
+	}
 	checks := make([][]api.Check, len(services))
 	var all sync.WaitGroup
 	for i, s := range services {

@@ -28,20 +28,29 @@ func application(s config.Service) web.Application {
 	}
 }
 
-// services returns the services of a configuration. It connects the web applications with policy and the signer.
+// services returns the services of a configuration.
 func (p *proxyProcess) services(c *runtimeConfig) ([]proxy.Service, error) {
 	list, err := c.proxyServices()
 	for i, s := range list {
-		if s.Protocol != proxy.ProtocolHTTP {
-			continue
-		}
-		app := &list[i].Application
-		app.Admit = func(r web.Request) (func(), error) { return p.admitRequest(s.Name, r) }
-		app.Sign = func(user *session.Session, size int) (string, error) {
-			return p.appTokens.TokenWithin(user, "https://"+s.Application.Host, size)
+		if rule := c.Services[i]; rule.Connectors != nil {
+			list[i].At = p.serviceAt(rule, s)
+		} else {
+			list[i] = p.withApplication(s)
 		}
 	}
 	return list, err
+}
+
+// withApplication connects a web application with policy and the signer. It leaves other services as they are.
+func (p *proxyProcess) withApplication(s proxy.Service) proxy.Service {
+	if s.Protocol == proxy.ProtocolHTTP {
+		name, origin := s.Name, "https://"+s.Application.Host
+		s.Application.Admit = func(r web.Request) (func(), error) { return p.admitRequest(name, r) }
+		s.Application.Sign = func(user *session.Session, size int) (string, error) {
+			return p.appTokens.TokenWithin(user, origin, size)
+		}
+	}
+	return s
 }
 
 // admitRequest is web.Application.Admit.

@@ -41,10 +41,9 @@ type check struct {
 }
 
 // runChecks tries what the configuration names, for curfew doctor. Root outside the sandbox would get other results.
-func (e *environment) runChecks(ctx context.Context) []api.Check {
+func runChecks(ctx context.Context, checks []check) []api.Check {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	checks := checksOf(e.config.Load().Config)
 	results := make([]api.Check, len(checks))
 	var all sync.WaitGroup
 	for i, c := range checks {
@@ -74,7 +73,9 @@ func checksOf(c *config.Config) []check {
 		checks = append(checks, check{"name " + host, host, "check the name, and /etc/resolv.conf", tryLookup})
 	}
 	for _, s := range c.Services {
-		checks = append(checks, check{api.AboutUpstream + s.Name, s.Upstream, api.HintUpstream, tryDial("tcp")})
+		if s.Connectors == nil {
+			checks = append(checks, check{api.AboutUpstream + s.Name, s.Upstream, api.HintUpstream, tryDial("tcp")})
+		}
 	}
 	return checks
 }

@@ -30,7 +30,8 @@ type fleet struct {
 	node     *cluster.Node // nil: this node is in no cluster
 
 	configured atomic.Pointer[catalog.Offer] // the part of the offer that comes from the configuration
-	omitted    atomic.Int64                  // services that do not fit into the offer
+	omitted    atomic.Int64                  // services and connectors that do not fit into the offer
+	connectors atomic.Pointer[[]catalog.Connector]
 
 	// Each has room for one: the catalog has changed.
 	forRevoker, forRetired chan struct{}
@@ -41,11 +42,13 @@ func newFleet(env *environment, certs *certificates, draining *drainState) *flee
 		forRevoker: make(chan struct{}, 1), forRetired: make(chan struct{}, 1)}
 	f.Source = catalog.NewSource(f.self, func() []cluster.Offer { return f.node.Offers() })
 	f.configured.Store(env.initial.offer(env.initial))
+	f.connectors.Store(new([]catalog.Connector))
 	return f
 }
 
 func (f *fleet) self() catalog.Member {
 	o := *f.configured.Load()
+	o.Connectors = *f.connectors.Load()
 	o.Fingerprint, o.Draining = api.FingerprintOf(f.certs.gateway.Chain()...), f.draining.current() != nil
 	return catalog.Member{ID: f.certs.node.ID(), Name: f.initial.Name, Reachable: true, Offer: &o}
 }
@@ -133,8 +136,14 @@ func (f *fleet) sites() (list []identity.Site) {
 }
 
 func (f *fleet) problems() []api.Problem {
-	list := slices.Concat(f.Get().SharedNames(), f.Get().Drift(), f.Get().SharedAuthorities())
-	if n := f.omitted.Load(); n > 0 {
+	list := slices.Concat(f.Get().SharedNames(), f.Get().DisputedConnectors(), f.Get().Drift(), f.Get().SharedAuthorities())
+	n, connectors := int(f.omitted.Load()), len(*f.connectors.Load())
+	if min(n, connectors) > 0 {
+		list = append(list, api.Problem{About: "connectors", Hint: "let more of them share a token, or shorten their labels",
+			Text: fmt.Sprintf("other nodes do not learn of %d from this one, because a node publishes at most %d KiB",
+				min(n, connectors), cluster.MaxOffer>>10)})
+	}
+	if n -= connectors; n > 0 {
 		list = append(list, api.Problem{About: "services", Hint: "move some to another node, or shorten their rules",
 			Text: fmt.Sprintf("other nodes do not list the last %d, because a node publishes at most %d KiB",
 				n, cluster.MaxOffer>>10)})

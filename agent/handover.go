@@ -109,6 +109,7 @@ func (p *proxyProcess) retire(ctx context.Context, c *handover.Commitment) error
 	if err := c.Complete(func() any { return finalState{p.proxy.Retire(), p.events.All()} }); err != nil {
 		return fmt.Errorf("hand over: %w", err)
 	}
+	p.hub.Retire()
 	p.log.Info("sessions handed over: this process only relays", "connections", p.proxy.Connections())
 	p.tasks.start(p.finishRetiring)
 	return p.handover.Relay(ctx)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // healthCheck returns the answer to a request for /healthz or /readyz, and status 0 for all other requests.
@@ -52,8 +53,9 @@ func (p *proxyProcess) whyNotReady() string {
 
 // declines is proxy.Config.Declines. The old process of an upgrade no longer knows the state of the node.
 func (p *proxyProcess) declines(hello *tls.ClientHelloInfo, service string) bool {
+	connector := servicename.Host(service)
 	return slices.Contains(hello.SupportedProtos, api.ALPNIfReady) && !p.handover.Moved() &&
-		(p.whyNotReady() != "" || p.cluster.Admit(service) != nil)
+		(p.whyNotReady() != "" || p.cluster.Admit(service) != nil || connector != "" && !p.hub.Ready(connector))
 }
 
 func (p *proxyProcess) trustsProxy(a netip.Addr) bool { return p.config.Load().TrustsProxy(a) }

@@ -26,7 +26,11 @@ func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 	}
 	for i, forUsers := range r.userServices() {
 		s := &r.Services[i]
-		o.Services = append(o.Services, catalog.Service{Service: forUsers, Local: s.Local,
+		list := &o.Services
+		if s.Connectors != nil {
+			list = &o.ForConnectors
+		}
+		*list = append(*list, catalog.Service{Service: forUsers, Local: s.Local, Connectors: s.Connectors,
 			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow, Rule: ruleHash(s),
 			Ports: initial.portsOf(s), TrustedOrigins: s.TrustedOrigins,
 			AccountRules: accountRules(s), Authority: r.Authorities[s.Name]})
@@ -71,6 +75,7 @@ func (r *runtimeConfig) sharedSettings() map[string]string {
 func ruleHash(s *config.Service) string {
 	rule := config.Service{Protocol: s.Protocol, Allow: s.Allow, Require: s.Require, Partition: s.Partition,
 		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins, Accounts: s.Accounts}
+	rule.Connectors = s.Connectors
 	if s.OPA != nil { // each node may have an engine of its own
 		rule.OPA = &config.OPA{PerRequest: s.OPA.PerRequest}
 	}

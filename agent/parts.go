@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
+	"github.com/curfew-proxy/curfew/agent/internal/hub"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/revocation"
@@ -47,6 +48,7 @@ type sessionParts struct {
 	table      *session.Table
 	cluster    *cluster.Node // nil: this node is in no cluster
 	fleet      *fleet
+	hub        *hub.Hub
 	terminator *terminator.Terminator
 	authorizer *authz.Authorizer
 }
@@ -59,7 +61,8 @@ func (p *proxyProcess) openSessions() error {
 	}
 	p.events = control.NewEvents(eventsKept)
 	p.metrics = metrics.New(p.version, metrics.Sources{Sessions: func() int { return p.table.Count() },
-		State: p.state, Gate: p.gateCounters, Enforcer: p.enforcerCounters, Unrevocable: p.revalidation.unrevocable})
+		State: p.state, Gate: p.gateCounters, Enforcer: p.enforcerCounters, Unrevocable: p.revalidation.unrevocable,
+		Connectors: p.countConnectors})
 	if err := p.setUpAudit(); err != nil {
 		return err
 	}
@@ -99,9 +102,12 @@ func (p *proxyProcess) openSessions() error {
 			view := &control.TableView{Table: p.table, Clock: p.clock} // p.view is made after the node has joined
 			return control.AnswerConnections(view, query, replication.MaxAnswer)
 		}
+		cc.SignConnector = func(request []byte) ([]byte, error) { return p.hub.Sign(request) }
+		cc.Revoked = func() { p.hub.ApplyRemovals() }
 		p.cluster = cluster.New(cc)
 		p.fleet.node = p.cluster
 	}
+	p.hub = p.newHub()
 	p.auditSearch = auditSearch{p.initial.Audit.Dir, p.audit, p.cluster}
 	p.setUpTerminator()
 	if p.old != nil {
@@ -181,7 +187,8 @@ func (p *proxyProcess) restoreSessions() error {
 }
 
 func (p *proxyProcess) setUpPolicy() error {
-	p.authorizer = authz.NewAuthorizer(authz.AuthorizerConfig{Table: p.table, Clock: p.clock, Log: p.log, Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut})
+	p.authorizer = authz.NewAuthorizer(authz.AuthorizerConfig{Table: p.table, Clock: p.clock, Log: p.log,
+		Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut, Labels: p.hub.Labels})
 	return useNow(p.authorizer.Prepare(p.initial.policy()))
 }
 
@@ -284,7 +291,7 @@ func (p *proxyProcess) setUpHandover() error {
 	p.handover = handover.New(handover.Config{Version: p.version, Clock: p.clock, Log: p.log, Kernel: p.kernel,
 		MaxAge: func() time.Duration { return p.config.Load().Limits.OldProcessAge },
 		Table:  p.table, Terminator: p.terminator, Authorizer: p.authorizer, Sessions: p.registry, Policy: p.proxyPolicy(),
-		Observer: p.audit, Proxy: func() *proxy.Proxy { return p.proxy },
+		Observer: p.audit, Proxy: func() *proxy.Proxy { return p.proxy }, Lend: p.lendSpare,
 		KeyOf: func(r *http.Request) (session.Key, bool) { return p.pages.KeyOf(r) }})
 	return nil
 }
@@ -301,8 +308,9 @@ func (p *proxyProcess) setUpControl() error {
 		Audit: p.auditSearch.everywhere, Cluster: p.clusterControl(), Streams: streams,
 		Trials: &trials{p.environment, p.signIn, p.registry, p.authorizer, p.scim, p.revalidation.hint, p.fleet},
 		Locks:  p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
-		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.allChecks,
-		FindNode: func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },
-		Around:   func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }})
+		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.allChecks, Connectors: p.connectors(),
+		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
+		FindNode:      func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },
+		Around:        func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }})
 	return nil
 }

@@ -134,6 +134,7 @@ func (p *proxyProcess) lastSteps(ctx context.Context) []step {
 			{"join the cluster", func() error { return p.joinCluster(ctx) }}, // a local kill can make a cutoff for it
 			{"set up revocation", p.loadOrders},
 			{"open listeners", p.setUpProxy},
+			{"load the connectors", p.loadConnectors},
 			{"reach the providers", p.reachProviders},
 		}
 	}
@@ -142,6 +143,7 @@ func (p *proxyProcess) lastSteps(ctx context.Context) []step {
 		{"reach the providers", p.reachProviders},
 		{"wait for the commit", p.awaitCommit},
 		{"open the state directory", p.resumeState},
+		{"load the connectors", p.loadConnectors},
 		{"take over the connections", p.takeOver},
 	}
 }

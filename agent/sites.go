@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // portsOf returns the ports that the URLs of a web application can have, and none for other services.
@@ -43,7 +44,7 @@ func (r *runtimeConfig) portsOf(s *config.Service) (ports []uint16) {
 func (r *runtimeConfig) applicationName(service string) string {
 	for i := range r.Services {
 		switch s := &r.Services[i]; {
-		case s.Name != service || s.Protocol != config.ProtocolHTTP:
+		case s.Name != servicename.Plain(service) || s.Protocol != config.ProtocolHTTP:
 		case s.Local:
 			return api.ServiceAt(service, r.Name)
 		default:

@@ -71,11 +71,14 @@ func (a *sshAccounts) signFor(ctx context.Context, s session.Session, key crypto
 		Accounts: accounts, Expires: time.Unix(int64(certificate.ValidBefore), 0).UTC()}, nil
 }
 
-// findService returns the configured name of a service with accounts for SSH.
+// findService returns the name under which this node serves a service with accounts for SSH.
 func (a *sshAccounts) findService(service string) (name string, err error) {
 	c := a.config.Load()
 	name, node := api.SplitService(service)
 	i := slices.IndexFunc(c.Services, func(s config.Service) bool { return s.Name == name })
+	if i >= 0 && c.Services[i].Connectors != nil { // policy refuses an unknown connector
+		name, node = api.ServiceAt(name, node), ""
+	}
 	switch {
 	case i < 0, node != "" && !strings.EqualFold(node, c.Name):
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("this node has no service %.128q", service),
@@ -120,7 +123,9 @@ func (a *sshAccounts) try(ctx context.Context, via *proxy.Proxy, s *config.Servi
 		}})
 	if err != nil {
 		from := conn.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
-		if !slices.ContainsFunc(s.GatewayAddresses, func(p netip.Prefix) bool { return p.Contains(from) }) {
+		if s.Connectors != nil {
+			remedy = "check sshd's settings, and that gateway_addresses has the address from which it sees the connector"
+		} else if !slices.ContainsFunc(s.GatewayAddresses, func(p netip.Prefix) bool { return p.Contains(from) }) {
 			remedy = fmt.Sprintf("add %v to gateway_addresses, unless sshd sees another address", from)
 		}
 		return remedy, fmt.Errorf("the server refuses the certificate: %w", err)

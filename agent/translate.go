@@ -24,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -129,7 +130,8 @@ func (r *runtimeConfig) policy() authz.Policy {
 		p.Admins = append(p.Admins, authz.AdminRule(a))
 	}
 	for _, s := range r.Services {
-		p.Rules[s.Name] = authz.Rule{Allow: s.Allow, Require: session.Requirement(s.Require), Accounts: accountRules(&s)}
+		p.Rules[s.Name] = authz.Rule{Allow: s.Allow, Require: session.Requirement(s.Require), Accounts: accountRules(&s),
+			Connectors: s.Connectors}
 		p.Web[s.Name] = s.Protocol == config.ProtocolHTTP
 		if o := s.OPA; o != nil {
 			p.Engines = append(p.Engines, opa.Config{Service: s.Name, URL: o.URL, Timeout: o.Timeout, Cache: o.Cache,
@@ -160,7 +162,7 @@ func (r *runtimeConfig) registry(now time.Time) registry.Settings {
 // connectionLimits translates the limits of a service's connections for package terminator.
 func (r *runtimeConfig) connectionLimits(name string) (maxDuration time.Duration, countUpstream bool) {
 	for _, s := range r.Services {
-		if s.Name == name {
+		if s.Name == servicename.Plain(name) {
 			return s.AbsoluteTimeout, s.IdleCounts == config.IdleCountsBoth
 		}
 	}
@@ -170,7 +172,7 @@ func (r *runtimeConfig) connectionLimits(name string) (maxDuration time.Duration
 // idleRules translates the idle settings of a service for package terminator.
 func (r *runtimeConfig) idleRules(name string) (timeout time.Duration, ignored bool) {
 	for i := range r.Services {
-		if s := &r.Services[i]; s.Name == name {
+		if s := &r.Services[i]; s.Name == servicename.Plain(name) {
 			return s.IdleTimeout, s.IgnoreActivity
 		}
 	}
@@ -237,7 +239,7 @@ func (r *runtimeConfig) certificateHosts() []string {
 	}
 	for _, s := range r.Services {
 		if s.Host != "" {
-			hosts = append(hosts, s.Host)
+			hosts = append(hosts, s.CertificateHost())
 		}
 	}
 	for _, a := range r.Listen {

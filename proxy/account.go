@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -121,7 +122,7 @@ func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *
 // presentPassword returns the last known password of an account, or "". A connection can be much older than that.
 func (s *service) presentPassword(a Account) string {
 	same := func(c CancelAccount) bool {
-		return c.AccountOf == s.Name && c.User == a.Name && c.Upstream == s.Upstream.Address
+		return c.AccountOf == servicename.Plain(s.Name) && c.User == a.Name && c.Upstream == s.Upstream.Address
 	}
 	r := s.routes.Load()
 	for _, list := range [][]CancelAccount{r.accounts, r.formerAccounts} {

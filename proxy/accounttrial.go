@@ -26,7 +26,7 @@ func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *s
 	if err != nil {
 		return "", err
 	}
-	dial := func() (wire.Conn, error) { return dialForTrial(ctx, &s.Upstream) }
+	dial := func() (wire.Conn, error) { return p.dialForTrial(ctx, s) }
 	first := slices.IndexFunc(s.Accounts, func(a Account) bool { return a.Password == "" })
 	err = s.protocol.tryAccount(s, wire.Trial{Account: a, Dial: dial, ServerTLS: s.Upstream.TLS != nil,
 		First: first >= 0 && s.Accounts[first].Name == account})
@@ -43,7 +43,7 @@ func (p *Proxy) DialUpstream(ctx context.Context, service string) (net.Conn, err
 	if s == nil {
 		return nil, fmt.Errorf("there is no service %s", service)
 	}
-	conn, err := dialForTrial(ctx, &s.Upstream)
+	conn, err := p.dialForTrial(ctx, s)
 	if err == nil && s.Upstream.TLS != nil {
 		_, err = conn.StartTLS()
 	}
@@ -51,19 +51,18 @@ func (p *Proxy) DialUpstream(ctx context.Context, service string) (net.Conn, err
 }
 
 // dialForTrial opens a connection whose PROXY header names the proxy as the client.
-func dialForTrial(ctx context.Context, to *Upstream) (wire.Conn, error) {
-	tcp, err := dialTCP(ctx, to.Address, leaveReserve)
+func (p *Proxy) dialForTrial(ctx context.Context, s *service) (wire.Conn, error) {
+	l, err := p.dialUpstream(ctx, s, nil, leaveReserve)
 	if err != nil {
 		return nil, err
 	}
-	l, err := newUpstreamLink(ctx, tcp, to, nil)
-	if err == nil && to.ProxyProtocol {
-		err = proxyheader.Header{Source: addrPortOf(tcp.LocalAddr()), Destination: addrPortOf(tcp.RemoteAddr())}.Write(tcp)
+	if s.Upstream.ProxyProtocol {
+		err = proxyheader.Header{Source: addrPortOf(l.LocalAddr()), Destination: addrPortOf(l.RemoteAddr())}.Write(l)
 	}
 	if err != nil {
-		tcp.Close()
+		l.Close()
 		return nil, err
 	}
-	context.AfterFunc(ctx, func() { tcp.Close() }) // the protocols set deadlines of their own
+	context.AfterFunc(ctx, func() { l.Close() }) // the protocols set deadlines of their own
 	return l, nil
 }

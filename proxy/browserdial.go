@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy/web"
@@ -36,24 +37,28 @@ func (b *browser) Dial(open context.Context, relay session.Relay) (net.Conn, err
 
 // dialFor opens and registers an upstream connection. The connection gives back the place, also after an error.
 func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
-	tcp, err := c.connect(ctx)
+	l, err := c.connect(ctx)
 	if err != nil {
 		b.givePlace()
 		return nil, err
 	}
 	release, err := b.admitUpstream(ctx, c)
 	if err != nil {
-		tcp.Close()
+		l.Close()
 		b.givePlace()
 		return nil, err
 	}
-	up := &upstreamConn{Conn: tcp, tcp: tcp, activity: &b.registered.Load().Activity}
+	_ = l.SetDeadline(time.Time{}) // fails on a closed socket only
+	up := &upstreamConn{Conn: c.upstream, tcp: c.upstream, activity: &b.registered.Load().Activity}
+	if l.route != nil {
+		up.Conn, up.viaConnector = newConnectorStream(l), true
+	}
 	up.closed = func() {
 		release()
 		b.forget(up)
 	}
 	if config := c.service.Upstream.TLS; config != nil {
-		conn := tls.Client(tcp, config)
+		conn := tls.Client(up.Conn, config)
 		if err := conn.HandshakeContext(ctx); err != nil {
 			up.Close()
 			return nil, upstreamRefusal(session.ReasonUpstreamTLS, err)

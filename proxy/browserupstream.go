@@ -26,6 +26,8 @@ type upstreamConn struct {
 	once     sync.Once
 	inUse    sync.RWMutex // reads and writes hold it for reading, so that Close can wait for their errors
 	writing  sync.Mutex   // held until a write has noted its error
+	// viaConnector means that only close_notify ends the stream, so no reset can look like its end.
+	viaConnector bool
 
 	mu                sync.Mutex
 	readErr, writeErr error  // the first of each
@@ -38,7 +40,7 @@ func (u *upstreamConn) Read(p []byte) (int, error) {
 	u.inUse.RLock()
 	defer u.inUse.RUnlock()
 	n, err := u.Conn.Read(p)
-	if err == io.EOF && u.writeSawReset() {
+	if err == io.EOF && !u.viaConnector && u.writeSawReset() {
 		err = syscall.ECONNRESET
 	}
 	u.activity.NoteUpstream(n)

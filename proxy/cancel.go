@@ -150,7 +150,7 @@ func (r *relay) runCancel(cancel wire.Cancel, server wire.Server) (cancelled int
 
 // dialSameServer opens another connection to the address of c's upstream. Its name could lead to another server.
 func (c *conn) dialSameServer(ctx context.Context) (wire.Conn, error) {
-	server, err := c.dialAside(ctx, &c.service.Upstream, c.server.String(), &c.owner)
+	server, err := c.dialAside(ctx, c.service, c, &c.owner)
 	if err == nil && len(c.service.Accounts) > 0 {
 		server.Present(c.certificateForCancel)
 	}

@@ -57,14 +57,15 @@ type conn struct {
 	forwarding atomic.Bool  // a client's cancel request for it is being forwarded
 
 	mu       sync.Mutex
-	upstream *net.TCPConn   // nil until dialled
-	server   netip.AddrPort // the peer of upstream
-	flow     *flow          // owns both sockets; or nil
-	pumps    *relay         // relays with two goroutines; or nil
-	cancel   func()         // cancels the present dial, or nil
-	cause    *cause         // why it was aborted, or nil
-	started  *relay         // nil until the relay begins
-	browser  bool           // package web relays it
+	upstream *net.TCPConn    // nil until dialled
+	server   netip.AddrPort  // the peer of upstream
+	route    *ConnectorRoute // behind that peer, if it is a connector
+	flow     *flow           // owns both sockets; or nil
+	pumps    *relay          // relays with two goroutines; or nil
+	cancel   func()          // cancels the present dial, or nil
+	cause    *cause          // why it was aborted, or nil
+	started  *relay          // nil until the relay begins
+	browser  bool            // package web relays it
 }
 
 // owner names the session and the user of a connection.
@@ -334,9 +335,11 @@ func (c *conn) dialing(ctx context.Context, timeout time.Duration) (context.Cont
 }
 
 // dialled adds the socket of the upstream.
-func (c *conn) dialled(tcp *net.TCPConn) {
+func (c *conn) dialled(l *link) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	tcp := l.Conn.(*net.TCPConn)
+	l.owner, c.route = c, l.route
 	c.upstream, c.server, c.cancel = tcp, addrPortOf(tcp.RemoteAddr()), nil
 	if c.cause != nil {
 		reset(tcp)

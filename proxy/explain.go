@@ -28,6 +28,7 @@ var noticeKinds = map[session.Reason]wire.Kind{
 	session.ReasonTooMany:         wire.TooMany,
 	session.ReasonUpstreamRefused: wire.Unreachable,
 	session.ReasonUpstreamTimeout: wire.Unreachable,
+	session.ReasonConnectorAway:   wire.Unreachable,
 	session.ReasonUpstreamTLS:     wire.Unreachable,
 }
 
@@ -55,6 +56,10 @@ func describe(r Refused) wire.Notice {
 		return newNotice("too many connections", "")
 	case session.ReasonUpstreamRefused, session.ReasonUpstreamTimeout, session.ReasonUpstreamTLS:
 		return newNotice("the upstream of "+r.Service+" cannot be reached", "")
+	case session.ReasonConnectorAway:
+		return newNotice("the connector of "+r.Service+" is away", "Its host may be off. Try again later.")
+	case session.ReasonConnectorRemoved:
+		return newNotice("the connector of "+r.Service+" was removed", "")
 	case session.ReasonServiceLimit:
 		return newNotice("connections to "+r.Service+" may not last longer", "Connect again.")
 	case session.ReasonServiceIdle:

@@ -300,12 +300,15 @@ func (f *flow) end(i int) error {
 	}
 	f.setCause(c)
 	defer f.written[1-i].Store(true)
+	toConnector := i == clientEnd && f.service.connector != ""
 	if w.cut && (w.reset || dst.tls == nil || f.talk.hasStatements()) {
 		go f.resetWhenDelivered(1 - i) // this ends the flow
 		return nil
 	}
-	if err := unix.Shutdown(dst.fd, unix.SHUT_WR); err != nil {
-		return f.endError(1-i, "shutdown", err)
+	if w.cut || !toConnector { // as in socket.afterCloseNotify
+		if err := unix.Shutdown(dst.fd, unix.SHUT_WR); err != nil {
+			return f.endError(1-i, "shutdown", err)
+		}
 	}
 	w.done = true
 	return nil

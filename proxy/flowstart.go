@@ -83,7 +83,7 @@ func dup(l leg) (fd int, err error) {
 }
 
 func socketOf(l leg) *socket {
-	switch l := l.(type) {
+	switch l := outermost(l).(type) {
 	case *tls13Leg:
 		return l.sock
 	case *plainLeg:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -27,10 +28,11 @@ const (
 // handshake. Then the client has proved that it has the key, and the proxy can choose the alert for a refusal: crypto/tls always sends
 // bad_certificate. With TLS 1.2, the lookup is part of the handshake. Otherwise a refused client would believe that it is connected.
 type handshake struct {
-	conn    *conn
-	service *service // nil until the TLS server name has selected it
-	secrets secrets
-	refusal error // the error of a callback, or nil
+	conn      *conn
+	service   *service // nil until the TLS server name has selected it
+	secrets   secrets
+	connector bool  // the client is one
+	refusal   error // the error of a callback, or nil
 }
 
 // handshake returns the client's leg of a TLS connection, and finds its session. With a leg and an error, the error can be sent to the
@@ -57,7 +59,7 @@ func (c *conn) handshake(in *recordConn, b *binding) (leg, error) {
 		}
 		return nil, in.refusal(err)
 	}
-	if c.unnamed() && (h.service == nil || h.service.protocol.browsers) {
+	if c.unnamed() && !h.connector && (h.service == nil || h.service.protocol.browsers) {
 		return nil, c.serveUnnamed(conn, in)
 	}
 	return h.finish(conn, in, b)
@@ -67,6 +69,9 @@ func (c *conn) handshake(in *recordConn, b *binding) (leg, error) {
 func (h *handshake) finish(conn *tls.Conn, in *recordConn, b *binding) (leg, error) {
 	c := h.conn
 	c.setDeadline(time.Time{})
+	if h.connector {
+		return nil, h.serveConnector(conn, in)
+	}
 	if h.service == nil {
 		c.handOver(conn)
 		return nil, nil
@@ -150,6 +155,11 @@ func (h *handshake) serverConfig() *tls.Config {
 
 // route implements tls.Config.GetConfigForClient for the shared port.
 func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	if p := h.conn.proxy; p.cfg.Connectors != nil && slices.Contains(hello.SupportedProtos, dialout.ALPN) {
+		config, err := p.connectorConfig(hello, &h.secrets)
+		h.connector, h.refusal = true, err
+		return config, err
+	}
 	routes := h.conn.proxy.routes.Load()
 	tunnel := slices.Contains(hello.SupportedProtos, alpnCurfew)
 	h.service = routes.lookup(hello.ServerName, tunnel)
@@ -250,7 +260,7 @@ func alertFor(reason session.Reason, err error) uint8 {
 	case reason == session.ReasonNoCertificate:
 		return alertCertificateRequired
 	case reason == session.ReasonDenied, reason == session.ReasonPolicy, reason == session.ReasonStepUp,
-		reason == reasonNoProxyHeader:
+		reason == reasonNoProxyHeader, reason == session.ReasonConnectorRemoved:
 		return alertAccessDenied
 	case reason == session.ReasonServiceLimit, reason == session.ReasonServiceIdle, reason == session.ReasonDrain:
 		return alertCertificateExpired // the time of the connection is up

@@ -3,7 +3,6 @@
 package proxy
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -19,24 +18,17 @@ type link struct {
 	net.Conn // the TCP connection, for addresses and Close
 	leg      leg
 	unread   []byte
-	owner    *conn     // whose abort makes I/O fail; nil for a connection of the proxy's own
-	upstream *Upstream // nil for a link to a client
-	alpn     []string  // the protocols that StartTLS offers to the upstream; nil: those of Upstream.TLS
+	owner    *conn           // whose abort makes I/O fail; nil for a connection of the proxy's own
+	upstream *Upstream       // nil for a link to a client
+	alpn     []string        // the protocols that StartTLS offers to the upstream; nil: those of Upstream.TLS
+	route    *ConnectorRoute // nil unless a connector reaches the upstream
 
 	certificate func() *tls.Certificate // see Present; may be nil
 	presented   bool                    // the upstream has got that certificate
 }
 
-// newUpstreamLink returns a link without TLS, with the deadline of ctx.
-func newUpstreamLink(ctx context.Context, tcp *net.TCPConn, to *Upstream, owner *conn) (*link, error) {
-	sock, err := newSocket(tcp)
-	if err != nil {
-		return nil, err
-	}
-	l := &link{Conn: tcp, leg: &plainLeg{sock: sock}, owner: owner, upstream: to}
-	until, _ := ctx.Deadline()
-	return l, l.SetDeadline(until)
-}
+// NetConn returns the socket.
+func (l *link) NetConn() net.Conn { return l.Conn }
 
 // Peek implements wire.Stream.
 func (l *link) Peek(n int) ([]byte, error) {
@@ -66,6 +58,9 @@ func (l *link) Read(p []byte) (int, error) {
 	b, err := l.Peek(1)
 	n := copy(p, b)
 	l.Discard(n)
+	if len(l.unread) == 0 {
+		l.unread = nil // the link may now wait for long
+	}
 	return n, err
 }
 
@@ -148,8 +143,16 @@ func (l *link) dialTLS() (state tls.ConnectionState, err error) {
 	if l.certificate != nil {
 		config.GetClientCertificate = l.presentCertificate
 	}
+	config.DynamicRecordSizingDisabled = true
+	if l.route != nil {
+		under := &legConn{Conn: l.Conn, leg: l.leg}
+		conn := tls.Client(under, config)
+		l.leg = &nestedLeg{stdLeg: stdLeg{conn: conn}, under: under, upstream: true}
+		err := conn.Handshake()
+		return conn.ConnectionState(), err
+	}
 	var s secrets
-	config.KeyLogWriter, config.DynamicRecordSizingDisabled = &s, true
+	config.KeyLogWriter = &s
 	in := newRecordConn(socketOf(l.leg))
 	conn := tls.Client(in, config)
 	if err := conn.Handshake(); err != nil {
@@ -169,7 +172,7 @@ func (l *link) acceptTLS() (tls.ConnectionState, error) {
 		GetCertificate: l.owner.proxy.cfg.Certificate, NextProtos: l.owner.service.protocol.alpn,
 		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 	})
-	l.leg, l.unread = &nestedLeg{stdLeg{conn: conn}, under}, nil
+	l.leg, l.unread = &nestedLeg{stdLeg: stdLeg{conn: conn}, under: under}, nil
 	err := conn.Handshake()
 	if err != nil && err != io.EOF {
 		err = fmt.Errorf("TLS in the tunnel (a client that checks the database's certificate needs passthrough): %w", err)

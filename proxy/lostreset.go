@@ -40,6 +40,9 @@ func (r *relay) repeatLostReset() (gone bool) {
 	if !r.resetLost.Swap(false) {
 		return true
 	}
+	if r.service.connector != "" { // it accepts no connection; its next keepalive probe gets the reset
+		return false
+	}
 	_, old := r.record.Sockets()
 	again, err := dialFrom(old.Tuple.Local, r.server)
 	if err != nil {

@@ -5,6 +5,7 @@ package proxy
 import (
 	"context"
 
+	"github.com/curfew-proxy/curfew/internal/servicename"
 	"github.com/curfew-proxy/curfew/proxy/internal/mysql"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
@@ -21,7 +22,7 @@ func mysqlHandlers(s *service) func(*conn) wire.Handler {
 	}
 	s.mysql = mysql.NewService(config)
 	return func(c *conn) wire.Handler {
-		dial := func(ctx context.Context) (wire.Conn, error) { return c.dialAside(ctx, to, to.Address, nil) }
+		dial := func(ctx context.Context) (wire.Conn, error) { return c.dialAside(ctx, s, nil, nil) }
 		return &mysql.Handler{Service: s.mysql, Aliases: mysqlAliases{c}, DialSpare: dial, OwnAccount: c.accountForKill}
 	}
 }
@@ -34,7 +35,7 @@ func (c *conn) accountForKill(ctx context.Context) (*wire.Account, error) {
 // killAccount returns the account of the last reload, because a connection can be older than the password.
 func (s *service) killAccount() (user, password string) {
 	for _, now := range s.routes.Load().accounts {
-		if now.Service == s.Name && now.Upstream == s.Upstream.Address {
+		if now.Service == servicename.Plain(s.Name) && now.Upstream == s.Upstream.Address {
 			return now.User, now.Password
 		}
 	}

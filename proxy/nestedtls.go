@@ -5,14 +5,17 @@ package proxy
 import (
 	"io"
 	"net"
+	"sync/atomic"
 	"time"
 )
 
-// nestedLeg is TLS inside another leg: a database client on a local port has asked for it. Unlike other legs, it holds
-// a chunk while it waits, because crypto/tls may already have the next record.
+// nestedLeg is TLS inside another leg: a database client on a local port has asked for it, or the upstream is behind a
+// connector. Unlike other legs, it holds a chunk while it waits, because crypto/tls may already have the next record.
 type nestedLeg struct {
 	stdLeg
-	under *legConn
+	under    *legConn
+	upstream bool
+	notified bool // the upstream has sent close_notify
 }
 
 func (l *nestedLeg) read() (*chunk, error) {
@@ -23,8 +26,16 @@ func (l *nestedLeg) read() (*chunk, error) {
 		return c, nil
 	}
 	c.free()
-	if err == io.EOF { // closing a socket with unread input would reset it
-		_, _ = l.under.Read(make([]byte, 1))
+	readEnd := func() { _, _ = l.under.Read(make([]byte, 1)) } // closing a socket with unread input would reset it
+	switch {
+	case err != io.EOF:
+	case !l.upstream:
+		readEnd()
+	case l.under.ended.Load() && !l.notified:
+		err = errTruncated
+	case !l.notified:
+		l.notified = true
+		go readEnd() // a server can keep its socket open after close_notify; closing ours ends this read
 	}
 	return nil, err
 }
@@ -36,7 +47,7 @@ func (l *nestedLeg) closeWrite() error {
 	return l.under.leg.closeWrite()
 }
 
-// truncate ends the outer leg in order. The client sees the cut, because its own TLS has no close_notify.
+// truncate ends the outer leg in order. The peer sees the cut, because its own TLS has no close_notify.
 func (l *nestedLeg) truncate() error { return l.under.leg.closeWrite() }
 
 // outermost returns the leg that is next to the socket.
@@ -51,9 +62,10 @@ func outermost(l leg) leg {
 type legConn struct {
 	net.Conn // the TCP connection
 	leg      leg
-	head     []byte // for the next Read
-	chunk    *chunk // has the memory of head; or nil
-	span     int    // the next one of chunk
+	head     []byte      // for the next Read
+	chunk    *chunk      // has the memory of head; or nil
+	span     int         // the next one of chunk
+	ended    atomic.Bool // leg has returned io.EOF
 }
 
 func (c *legConn) Read(p []byte) (n int, err error) {
@@ -64,6 +76,7 @@ func (c *legConn) Read(p []byte) (n int, err error) {
 		}
 		if c.chunk == nil {
 			if c.chunk, err = c.leg.read(); err != nil {
+				c.ended.Store(err == io.EOF)
 				return 0, err
 			}
 			c.span = 0

@@ -117,6 +117,8 @@ type Config struct {
 	// Accounts and Signer may be nil if no service has accounts.
 	Accounts AccountPolicy
 	Signer   Signer
+	// Connectors may be nil if no service has At.
+	Connectors Connectors
 	// Certificate returns the certificate that the proxy shows to clients.
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	// Clock dates connections and their service limits.
@@ -150,6 +152,8 @@ type Proxy struct {
 	counts    map[string]*atomic.Int64 // relayed connections by service; Update keeps them
 	group     *errgroup.Group          // nil unless running
 	closed    bool
+
+	connectors []string // see SetConnectors
 }
 
 // New returns a Proxy with open listeners. The caller must call Run or Close.
@@ -284,11 +288,12 @@ func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, er
 		return nil
 	}
 	for _, s := range services {
-		svc := newService(s, p.countLocked(s.Name), &p.routes)
-		r.services[s.Name] = svc
-		if s.Application.Host != "" {
-			r.hosts[s.Application.Host] = svc
+		if s.At != nil {
+			r.forConnectors = append(r.forConnectors, s)
+			continue
 		}
+		svc := newService(s, p.countLocked(s.Name), &p.routes)
+		r.add(svc)
 		for _, addr := range s.Listen {
 			if err := bind(addr, &binding{kind: dedicated, service: svc}); err != nil {
 				return nil, nil, fmt.Errorf("service %s: listen: %w", s.Name, err)
@@ -300,6 +305,7 @@ func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, er
 			}
 		}
 	}
+	p.addConnectorsLocked(r, nil)
 	for _, addr := range p.cfg.Gateway {
 		if err := bind(addr, &binding{kind: shared}); err != nil {
 			return nil, nil, fmt.Errorf("gateway: %w", err)

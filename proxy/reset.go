@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"errors"
+	"sync"
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
@@ -46,14 +47,34 @@ func (c *conn) aborted() bool {
 
 // resetWhenDelivered resets both legs when the peer at one end has all that the relay has for it. It blocks until then,
 // or until the relay ends in another way. The cause must be set.
+//
+// A connector takes a reset for the end of a session, and drops what it holds. So it gets a FIN, and resets by itself
+// when its server has everything. A database's statements must not wait for that.
 func (r *relay) resetWhenDelivered(end int) {
+	viaConnector := end == upstreamEnd && r.service.connector != "" && r.service.newHandler == nil
+	shut := sync.OnceFunc(r.shutUpstream)
 	tcpstate.AwaitDelivery(func() (tcpstate.State, bool) {
 		more := !r.written[end].Load() // first, so that the state includes the last write
 		s := r.stateOf(end)
 		s.Closed = s.Closed || r.aborted() || r.stopped()
+		if viaConnector && !more && !s.Closed {
+			shut()
+			more, s.PeerFull = true, true // its server may be blocked in a write
+		}
 		return s, more
 	})
 	r.abort(r.end.Load())
+}
+
+// shutUpstream sends a FIN to the upstream, or else resets both legs.
+func (r *relay) shutUpstream() {
+	fd, err := r.dupUpstream()
+	if err != nil {
+		r.abort(r.end.Load())
+		return
+	}
+	_ = syscall.Shutdown(fd, syscall.SHUT_WR) // fails if the connection is over
+	syscall.Close(fd)
 }
 
 // broke handles an error of the flow.

@@ -36,6 +36,10 @@ type Service struct {
 	CountKeepAlives            bool   // keep-alives are activity in people's sessions, too
 
 	Accounts []Account // empty: users log in at the upstream themselves
+
+	// At returns the service NAME.CONNECTOR, unless that connector lacks it. If At is set, only those services exist, and
+	// have no listeners of their own. See Proxy.SetConnectors.
+	At func(connector string) (Service, bool)
 }
 
 // Upstream says how to reach a service.
@@ -57,6 +61,7 @@ type service struct {
 	newHandler func(*conn) wire.Handler // nil if the protocol has none
 	cancels    chan struct{}            // has an element for each cancel under way
 
+	connector    string // that reaches the upstream, or ""
 	accountNames []string
 	mysql        *mysql.Service // nil for other protocols
 }
@@ -105,6 +110,15 @@ type routes struct {
 	accounts []CancelAccount
 	// formerAccounts are those before the last change, which may have removed an account whose statements still run.
 	formerAccounts []CancelAccount
+	forConnectors  []Service
+}
+
+// add is for routes that are not in use yet.
+func (r *routes) add(s *service) {
+	r.services[s.Name] = s
+	if s.Application.Host != "" {
+		r.hosts[s.Application.Host] = s
+	}
 }
 
 // lookup returns the service for its host, or for the server name NAME or NAME.anything. It returns nil if there is none. A web application
@@ -119,6 +133,9 @@ func (r *routes) lookup(serverName string, tunnel bool) *service {
 		return s
 	}
 	if s := r.hosts[serverName]; s != nil {
+		return s
+	}
+	if s := r.ofConnector(name, node); s != nil && (tunnel && node == s.connector || !tunnel && s.Application.Host == "") {
 		return s
 	}
 	if tunnel && r.node != "" { // it is meant for another node

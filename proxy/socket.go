@@ -20,6 +20,8 @@ import (
 type socket struct {
 	tcp *net.TCPConn
 	raw syscall.RawConn
+	// toConnector means that a FIN ends both directions: see package dialout.
+	toConnector bool
 
 	reader struct {
 		bulk  bool   // the last read was large, so the next one gets a bulk chunk
@@ -128,6 +130,14 @@ func (s *socket) settled(op string) bool {
 		r.n, r.err = 0, opError(s.tcp, op, r.err)
 	}
 	return true
+}
+
+// afterCloseNotify closes the socket for writing, unless the peer would take that for more than the end of a stream.
+func (s *socket) afterCloseNotify() error {
+	if s.toConnector {
+		return nil
+	}
+	return s.tcp.CloseWrite()
 }
 
 // send writes bufs. It changes them.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -72,11 +71,24 @@ func (s *startup) run(b *binding) (err error) {
 		return withReason(err)
 	}
 	_, _ = s.toClient.SetDeadline(time.Time{}), s.toUpstream.SetDeadline(time.Time{}) // fail on closed sockets only
-	if tracker != nil {
-		if s.talk, err = newConversation(s.conn, tracker, s.toClient.unread, s.toUpstream.unread); err != nil {
-			return orReason(session.ReasonRelayError, err) // as for the same bytes a moment later
+	if tracker == nil {
+		return s.forwardUnread()
+	}
+	if s.talk, err = newConversation(s.conn, tracker, s.toClient.unread, s.toUpstream.unread); err != nil {
+		return orReason(session.ReasonRelayError, err) // as for the same bytes a moment later
+	}
+	return nil
+}
+
+// forwardUnread relays the payload that the start-up has read. A server's greeting can come with a connector's answer.
+func (s *startup) forwardUnread() error {
+	if first := s.toUpstream.unread; len(first) > 0 {
+		s.record.Activity.BytesFromUpstream.Add(uint64(len(first)))
+		if _, err := s.toClient.Write(first); err != nil {
+			return session.Refuse(session.ReasonClientClosed, err)
 		}
-	} else if first := s.toClient.unread; len(first) > 0 {
+	}
+	if first := s.toClient.unread; len(first) > 0 {
 		s.record.Activity.BytesFromClient.Add(uint64(len(first)))
 		if _, err := s.toUpstream.Write(first); err != nil {
 			return upstreamRefusal(session.ReasonUpstreamRefused, err)
@@ -126,8 +138,7 @@ func (s *startup) startProtocol() (wire.Tracker, error) {
 // admitWith implements wire.Setup.Admit.
 func (s *startup) admitWith(upstream wire.Conn) (err error) {
 	s.toUpstream = upstream.(*link)
-	s.toUpstream.owner = s.conn
-	s.dialled(s.toUpstream.Conn.(*net.TCPConn))
+	s.dialled(s.toUpstream)
 	if s.release, err = s.admit(); err != nil {
 		return err
 	}

@@ -180,7 +180,7 @@ func (l *stdLeg) closeWrite() error {
 	if err := l.conn.CloseWrite(); err != nil {
 		return err
 	}
-	return l.in.sock.tcp.CloseWrite()
+	return l.in.sock.afterCloseNotify()
 }
 
 func (l *stdLeg) truncate() error { return l.in.sock.tcp.CloseWrite() }

@@ -292,7 +292,7 @@ func (l *tls13Leg) write(c *chunk) error {
 func (l *tls13Leg) closeWrite() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.endLocked(l.closing())
+	return l.endLocked(l.closing(), l.sock.afterCloseNotify)
 }
 
 // truncate ends the writing side without close_notify.
@@ -300,7 +300,7 @@ func (l *tls13Leg) truncate() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
-	return l.endLocked(nil)
+	return l.sock.tcp.CloseWrite()
 }
 
 // alert ends the writing side with a fatal alert.
@@ -308,14 +308,14 @@ func (l *tls13Leg) alert(description uint8) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.due = description
-	return l.endLocked(l.pendingAlert())
+	return l.endLocked(l.pendingAlert(), l.sock.tcp.CloseWrite)
 }
 
-func (l *tls13Leg) endLocked(record []byte) error {
+func (l *tls13Leg) endLocked(record []byte, shut func() error) error {
 	if record != nil {
 		if err := l.sock.send(record); err != nil {
 			return err
 		}
 	}
-	return l.sock.tcp.CloseWrite()
+	return shut()
 }

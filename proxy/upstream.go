@@ -18,53 +18,79 @@ import (
 func (c *conn) dial() (*link, error) {
 	ctx, cancel := c.dialing(context.Background(), c.service.Upstream.Timeout)
 	defer cancel()
-	tcp, err := c.connect(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return newUpstreamLink(ctx, tcp, &c.service.Upstream, c)
+	return c.connect(ctx)
 }
 
-// dialAside opens a connection of the proxy's own for c, which the end of c does not touch. It has the deadline of ctx.
+// dialUpstream returns a link to the upstream of a service, without TLS and with the deadline of ctx. If same is not
+// nil, it leads to the server of that connection: a name could lead to another one. Control is as for dialTCP.
+func (p *Proxy) dialUpstream(ctx context.Context, s *service, same *conn, control dialControl) (l *link, err error) {
+	switch {
+	case s.connector != "" && same != nil:
+		l, err = p.dialConnector(ctx, s, *same.route)
+	case s.connector != "":
+		l, err = p.dialConnector(ctx, s, ConnectorRoute{})
+	case same != nil:
+		l, err = dialDirect(ctx, same.server.String(), control)
+	default:
+		l, err = dialDirect(ctx, s.Upstream.Address, control)
+	}
+	if err != nil {
+		return nil, err
+	}
+	until, _ := ctx.Deadline()
+	l.upstream = &s.Upstream
+	return l, l.SetDeadline(until) // fails on a closed socket only
+}
+
+func dialDirect(ctx context.Context, address string, control dialControl) (*link, error) {
+	tcp, err := dialTCP(ctx, address, control)
+	if err != nil {
+		return nil, err
+	}
+	sock, err := newSocket(tcp) // fails on a closed socket only
+	return &link{Conn: tcp, leg: &plainLeg{sock: sock}}, err
+}
+
+// dialAside opens a connection of the proxy's own for c, which the end of c does not touch. Same is as for dialUpstream.
 // The owner is for the PROXY header, and may be nil.
-func (c *conn) dialAside(ctx context.Context, to *Upstream, address string, o *owner) (wire.Conn, error) {
-	tcp, err := dialTCP(ctx, address, nil) // a cancel is part of a kill, and may use the reserve
+func (c *conn) dialAside(ctx context.Context, s *service, same *conn, o *owner) (wire.Conn, error) {
+	l, err := c.proxy.dialUpstream(ctx, s, same, nil) // a cancel is part of a kill, and may use the reserve
 	if err != nil {
 		return nil, err
 	}
-	l, err := newUpstreamLink(ctx, tcp, to, nil)
-	if err == nil && to.ProxyProtocol {
-		err = writeProxyHeader(tcp, c, o)
-	}
-	if err != nil {
-		tcp.Close()
-		return nil, err
+	if s.Upstream.ProxyProtocol {
+		if err := writeProxyHeader(l, c, o); err != nil {
+			l.Close()
+			return nil, err
+		}
 	}
 	return l, nil
 }
 
-// connect opens the TCP connection to the upstream, and sends the PROXY header.
-func (c *conn) connect(ctx context.Context) (*net.TCPConn, error) {
-	to := &c.service.Upstream
-	tcp, err := dialTCP(ctx, to.Address, leaveReserve)
+// connect opens the connection to the upstream, and sends the PROXY header. The link has the deadline of ctx.
+func (c *conn) connect(ctx context.Context) (*link, error) {
+	l, err := c.proxy.dialUpstream(ctx, c.service, nil, leaveReserve)
 	if errors.Is(err, quota.ErrReserved) {
 		return nil, session.Refuse(session.ReasonTooMany, quota.ErrReserved)
 	}
 	if err != nil {
 		return nil, upstreamRefusal(session.ReasonUpstreamRefused, err)
 	}
-	c.dialled(tcp)
-	if to.ProxyProtocol {
-		if err := writeProxyHeader(tcp, c, new(ownerOf(c.session))); err != nil {
-			tcp.Close()
+	c.dialled(l)
+	if c.service.Upstream.ProxyProtocol {
+		if err := writeProxyHeader(l, c, new(ownerOf(c.session))); err != nil {
+			l.Close()
 			return nil, upstreamRefusal(session.ReasonUpstreamRefused, fmt.Errorf("PROXY header: %w", err))
 		}
 	}
-	return tcp, nil
+	return l, nil
 }
 
 // upstreamRefusal adds a reason to err, which is ReasonUpstreamTimeout after a timeout.
 func upstreamRefusal(reason session.Reason, err error) error {
+	if session.ReasonOf(err) == session.ReasonConnectorAway {
+		return err
+	}
 	var ne net.Error
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) ||
 		errors.As(err, &ne) && ne.Timeout() {

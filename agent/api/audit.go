@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Actions in the audit trail.
@@ -102,7 +103,8 @@ type AuditQuery struct {
 // Matches reports whether q selects a record.
 func (q *AuditQuery) Matches(r *AuditRecord) bool {
 	switch {
-	case r.Time.Before(q.Since), q.Action != "" && r.Action != q.Action, q.Service != "" && r.Service != q.Service:
+	case r.Time.Before(q.Since), q.Action != "" && r.Action != q.Action,
+		q.Service != "" && !servicename.Matches(r.Service, q.Service):
 		return false
 	case !isNode(r.Node, q.Node):
 		return false

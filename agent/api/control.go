@@ -27,6 +27,8 @@ type ServiceInfo struct {
 	// Nodes serve the service. Remote means that this node is not among them.
 	Nodes  []string `json:"nodes,omitempty"`
 	Remote bool     `json:"remote,omitempty"`
+	// Connector is the name of the connector that reaches Upstream, or empty.
+	Connector string `json:"connector,omitempty"`
 }
 
 // States of a session.

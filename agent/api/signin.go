@@ -151,11 +151,15 @@ type Service struct {
 	// Accounts has the server's accounts that the session may use without a password. It is nil if the service has
 	// none, and a pointer, so that services can be compared. See AccountNames.
 	Accounts *[]string `json:"accounts,omitempty"`
+	// Connector is the name of the connector that reaches the upstream, or empty. Away means that no node has it now.
+	Connector string `json:"connector,omitempty"`
+	Away      bool   `json:"away,omitempty"`
 }
 
 // Values of Service.Refusal.
 const (
 	RefusalUpstream    = "upstream-unreachable"
+	RefusalAway        = "connector-away"
 	RefusalServiceFull = "service-full" // the service is at its limit of connections
 	RefusalSessionFull = "session-full" // the session is at its limit of connections
 )

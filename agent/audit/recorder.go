@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -208,7 +209,7 @@ func (r *Recorder) Relayed(opened proxy.Relayed) {
 	attrs = WithDecision(attrs, opened.Decision)
 	r.Log.Info("connection opened", attrs...)
 	r.Metrics.ConnectionOpened(c.Service)
-	r.upstreams.failed.Delete(c.Service)
+	r.upstreams.failed.Delete(servicename.Plain(c.Service))
 	user := namesOf(&opened.Session.Identity)
 	r.users.remember(c, user)
 	record := user.record(api.AuditRecord{Action: api.AuditConnection, Session: c.Session(), Service: c.Service,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -44,11 +45,13 @@ const (
 var ErrLogin = errors.New("the last login has failed, as")
 
 func (u *upstreams) note(c proxy.Refused) {
-	why := ""
+	why, service := "", servicename.Plain(c.Service)
 	switch c.Reason {
 	case session.ReasonUpstreamRefused, session.ReasonUpstreamTimeout, session.ReasonUpstreamTLS:
-		u.failed.Store(c.Service, c.Err)
+		u.failed.Store(service, c.Err)
 		why = api.RefusalUpstream
+	case session.ReasonConnectorAway:
+		why = api.RefusalAway
 	case session.ReasonTooMany:
 		why = api.RefusalServiceFull
 		if errors.Is(c.Err, session.ErrTooMany) {
@@ -56,7 +59,7 @@ func (u *upstreams) note(c proxy.Refused) {
 		}
 	}
 	if c.LoginFailed {
-		u.failed.Store(c.Service, fmt.Errorf("%w %s: %w", ErrLogin, c.Account, c.Err))
+		u.failed.Store(service, fmt.Errorf("%w %s: %w", ErrLogin, c.Account, c.Err))
 	}
 	if c.Session == nil {
 		return

@@ -43,9 +43,8 @@ func compileAccounts(rules []AccountRule, compiled programs) (list []accountRule
 
 // AccountsByRules returns the accounts of a service whose own rules allow a session, in their order. It does not wait.
 func (a *Authorizer) AccountsByRules(s session.Session, service string, source netip.AddrPort) (names []string) {
-	set := a.rules.Load()
-	in := Input{Session: &s, Service: service, Node: set.node, Source: source.Addr(), Now: set.now()}
-	for _, r := range set.rules[service].accounts {
+	rule, in := a.rules.Load().find(&s, service, source)
+	for _, r := range rule.accounts {
 		if allowed, _ := r.program.Allow(in); allowed { // false after an error
 			names = append(names, r.name)
 		}

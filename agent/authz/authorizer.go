@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // reviewsAtOnce limits the requests to policy engines about live connections. It is lower than an engine's own limit, so
@@ -35,6 +36,8 @@ type AuthorizerConfig struct {
 	Count func(service, outcome string)
 	// Cut ends a connection of a session that goes on, and tells the client why.
 	Cut func(ctx context.Context, c *session.Connection, why error)
+	// Labels returns those of a connector, if this node knows it. It may be nil without rules for connectors.
+	Labels func(connector string) (labels map[string]string, known bool)
 }
 
 // Policy has the rules of the services, and their policy engines.
@@ -78,7 +81,7 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	rules.node = p.Node
+	rules.node, rules.labels = p.Node, a.Labels
 	admins, err := compileAdmins(p.Admins)
 	if err != nil {
 		return nil, err
@@ -87,6 +90,7 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+	engines.Labels = a.Labels
 	return func() {
 		a.requests.Store(newRequestPolicy(rules, engines, a.requests.Load())) // first: rules may rely on it
 		a.rules.Store(rules)
@@ -160,6 +164,17 @@ func (a *Authorizer) ReviewAll(ctx context.Context) {
 	askEngines := a.reviewRequests(nil)
 	a.review(ctx, a.liveConnections(session.Selector{All: true}))
 	askEngines(ctx)
+}
+
+// ReviewConnectors ends the connections of the connectors that this node no longer knows. It asks no policy engine.
+func (a *Authorizer) ReviewConnectors(ctx context.Context) {
+	a.changes.note(a.Clock.Boot())
+	for _, c := range a.liveConnections(session.Selector{All: true}) {
+		name := servicename.Host(c.Service)
+		if _, known := a.Labels(name); name != "" && !known {
+			a.Cut(ctx, c.Connection, session.Refuse(session.ReasonConnectorRemoved, nil))
+		}
+	}
 }
 
 // Review is ReviewAll for the connections of some sessions, and for those that can have used their certificates.

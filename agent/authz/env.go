@@ -37,6 +37,11 @@ type (
 	Node struct {
 		Name string `json:"name"`
 	}
+	// Connector is the connector that reaches the upstream. It is empty for other services.
+	Connector struct {
+		Name   string            `json:"name"`
+		Labels map[string]string `json:"labels"`
+	}
 	// Session is the session that a connection belongs to.
 	Session struct {
 		ID       string    `json:"id"`
@@ -64,6 +69,7 @@ var (
 		return newEnv(
 			cel.Variable("service", cel.ObjectType("authz.Service")),
 			cel.Variable("node", cel.ObjectType("authz.Node")),
+			cel.Variable("connector", cel.ObjectType("authz.Connector")),
 			cel.Variable("source", cel.StringType),
 		)
 	})
@@ -90,7 +96,7 @@ func newEnv(opts ...cel.EnvOption) (*cel.Env, error) {
 	return bareEnv(append([]cel.EnvOption{
 		ext.NativeTypes(ext.ParseStructTag("json"),
 			reflect.TypeFor[session.Identity](), reflect.TypeFor[Service](), reflect.TypeFor[Node](),
-			reflect.TypeFor[Session](), reflect.TypeFor[Connection]()),
+			reflect.TypeFor[Session](), reflect.TypeFor[Connection](), reflect.TypeFor[Connector]()),
 		cel.Variable("identity", cel.ObjectType("session.Identity")),
 		cel.Variable("session", cel.ObjectType("authz.Session")),
 		cel.Variable("now", cel.TimestampType),

@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // OpenRequest is a request to a web application that is under way. A websocket or a stream stays one until it ends.
@@ -21,6 +22,9 @@ type OpenRequest struct {
 	Source  netip.AddrPort
 	End     func() // ends the request, and no other; must not block
 }
+
+// rule returns the name of the service in the policy.
+func (r *OpenRequest) rule() string { return servicename.Plain(r.Service) }
 
 // openRequests has all requests that are under way, because a reload can add a rule about any of them. The zero value
 // is ready; safe for concurrent use.
@@ -83,9 +87,9 @@ func newRequestPolicy(rules *Set, engines *opa.Engines, before *requestPolicy) *
 
 // checkRule returns nil if the rule of its service allows a request.
 func (p *requestPolicy) checkRule(r *OpenRequest, s *session.Session) error {
-	in := Input{Session: s, Service: r.Service, Source: r.Source.Addr(), Now: p.rules.now(), Request: &r.Request,
-		Node: p.rules.node}
-	return p.rules.rules[r.Service].allow(in)
+	rule, in := p.rules.find(s, r.Service, r.Source)
+	in.Request = &r.Request
+	return rule.allow(in)
 }
 
 // question returns what the engine of its service is asked about a request.
@@ -102,7 +106,7 @@ func (p *requestPolicy) question(r *OpenRequest, s session.Session) (q opa.Quest
 func (a *Authorizer) BeginRequest(r *OpenRequest) error {
 	a.open.add(r) // first: a change after this is followed by a review that finds the request
 	p := a.requests.Load()
-	if _, checked := p.checked[r.Service]; !checked {
+	if _, checked := p.checked[r.rule()]; !checked {
 		return nil
 	}
 	decision, err := a.decideRequest(p, r)
@@ -135,7 +139,7 @@ func (a *Authorizer) decideRequest(p *requestPolicy, r *OpenRequest) (decision s
 		return "", err
 	}
 	q, err := p.question(r, s)
-	if err != nil || q.Request == nil && p.checked[r.Service] { // Authorize has asked about the connection
+	if err != nil || q.Request == nil && p.checked[r.rule()] { // Authorize has asked about the connection
 		return "", err
 	}
 	return p.engines.Ask(q)
@@ -146,7 +150,7 @@ func (a *Authorizer) decideRequest(p *requestPolicy, r *OpenRequest) (decision s
 func (a *Authorizer) reviewRequests(keys map[session.Key]bool) (askEngines func(context.Context)) {
 	p := a.requests.Load()
 	undecided := map[*OpenRequest]opa.Question{}
-	selected := func(r *OpenRequest) bool { return p.checked[r.Service] && (keys == nil || keys[r.Key]) }
+	selected := func(r *OpenRequest) bool { return p.checked[r.rule()] && (keys == nil || keys[r.Key]) }
 	for _, r := range a.open.matching(selected) {
 		s, err := a.Table.ByKey(r.Key)
 		if err != nil || p.rules.Reauthorize(s, r.Service, r.Source) != nil {

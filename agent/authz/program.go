@@ -3,6 +3,7 @@
 package authz
 
 import (
+	"cmp"
 	"errors"
 	"net/netip"
 	"strings"
@@ -51,6 +52,8 @@ type Input struct {
 	// Request is a request on the connection. Without one, the policy allows unless it refuses every request.
 	Request *Request
 	Node    string // the name of the node that serves it
+	// Connector reaches the upstream. It is nil for other services.
+	Connector *Connector
 }
 
 // Allow evaluates the policy. With an error, it returns false. An address that is not verified can keep its user out,
@@ -76,6 +79,8 @@ func (p *Program) allow(in Input, user session.Identity) (bool, error) {
 			return Service{Name: in.Service}
 		case "node":
 			return Node{Name: in.Node}
+		case "connector":
+			return *cmp.Or(in.Connector, &Connector{})
 		case "source":
 			return addressText(in.Source)
 		case "now":

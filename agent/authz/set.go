@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 var (
@@ -22,20 +24,24 @@ type Rule struct {
 	Require session.Requirement // how users must be authenticated
 
 	Accounts []AccountRule // empty: users log in at the server themselves
+	// Connectors has the labels of the connectors with this service, which is then called NAME.CONNECTOR. Nil: none.
+	Connectors map[string]string
 }
 
 type rule struct {
 	program *Program
 	require session.Requirement
 
-	accounts []accountRule
+	accounts   []accountRule
+	connectors map[string]string
 }
 
 // Set has the rules of all services. It is immutable, and safe for concurrent use.
 type Set struct {
-	rules map[string]rule
-	now   func() time.Time
-	node  string
+	rules  map[string]rule
+	now    func() time.Time
+	node   string
+	labels func(connector string) (map[string]string, bool) // may be nil
 }
 
 // NewSet compiles the rules of services, by their names. Now returns the wall clock. The error has the mistakes of all expressions.
@@ -62,7 +68,7 @@ func newSet(rules map[string]Rule, web map[string]bool, now func() time.Time) (*
 		if err != nil {
 			errs = append(errs, fmt.Errorf("policy of service %q: %w", service, err))
 		}
-		s.rules[service] = rule{p, r.Require, accounts}
+		s.rules[service] = rule{p, r.Require, accounts, r.Connectors}
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -81,16 +87,32 @@ func (s *Set) Reauthorize(sess session.Session, service string, source netip.Add
 	return s.authorize(sess, service, source, true)
 }
 
+// find returns the rule of a service, and its input. Without such a service, the rule refuses everybody.
+func (s *Set) find(sess *session.Session, service string, source netip.AddrPort) (rule, Input) {
+	in := Input{Session: sess, Service: servicename.Plain(service), Node: s.node, Source: source.Addr(), Now: s.now()}
+	r, name := s.rules[in.Service], servicename.Host(service)
+	if r.connectors == nil || s.labels == nil {
+		in.Service = service
+		return s.rules[service], in
+	}
+	labels, known := s.labels(name)
+	if !known || !dialout.Labels(labels).Include(r.connectors) {
+		return rule{}, in
+	}
+	in.Connector = &Connector{name, labels}
+	return r, in
+}
+
 func (s *Set) authorize(sess session.Session, service string, source netip.AddrPort, live bool) error {
-	r, now := s.rules[service], s.now()
-	if err := r.allow(Input{Session: &sess, Service: service, Node: s.node, Source: source.Addr(), Now: now}); err != nil {
+	r, in := s.find(&sess, service, source)
+	if err := r.allow(in); err != nil {
 		return err
 	}
 	require := r.require
 	if live {
 		require = require.WithoutAge()
 	}
-	if missing := require.Missing(sess.Identity, now); missing != "" {
+	if missing := require.Missing(sess.Identity, in.Now); missing != "" {
 		return session.Refuse(session.ReasonStepUp, errors.New(missing))
 	}
 	return nil

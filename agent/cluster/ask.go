@@ -29,6 +29,7 @@ const (
 	askUnstored    byte = 11 // return why an order could not be stored
 	askRecords     byte = 12 // take, compare and return records of members
 	askGrant       byte = 13 // renew the lease of the asking node
+	askConnector   byte = 14 // issue a certificate to a connector
 )
 
 const (
@@ -72,9 +73,12 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 		return n.answerRecords(body)
 	case askGrant:
 		return nil, n.answerGrant(from, body)
+	case askConnector:
+		return n.signConnector(body)
 	case askUnstored:
 		return n.answerUnstored(body)
 	case askRemove:
+		defer n.revoked() // also if anti-entropy has brought the removal a moment ago
 		return nil, n.learnRemovals(body)
 	case askSCIM:
 		if n.cfg.SCIM != nil {

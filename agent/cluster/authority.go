@@ -279,6 +279,7 @@ func (n *Node) reset() error {
 	if err := n.replaceRoot(); err != nil {
 		return err
 	}
+	n.revoked()
 	n.Publish()
 	return n.members.Update()
 }
@@ -303,6 +304,10 @@ func (n *Node) replaceRoot() error {
 // AskAuthority sends a request of pki.Identity.Renew to an authority. It tries the authorities in random order, because a compromised
 // member could pretend to be one. It returns an error for a nil Node.
 func (n *Node) AskAuthority(ctx context.Context, request []byte) ([]byte, error) {
+	return n.askAuthority(ctx, askSign, request)
+}
+
+func (n *Node) askAuthority(ctx context.Context, what byte, request []byte) ([]byte, error) {
 	err := errors.New("no authority of the cluster answers")
 	if n == nil {
 		return nil, err
@@ -311,7 +316,7 @@ func (n *Node) AskAuthority(ctx context.Context, request []byte) ([]byte, error)
 	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	for _, m := range list {
 		attempt, cancel := context.WithTimeout(ctx, askTimeout)
-		reply, askErr := n.ask(attempt, m.Name, askSign, request)
+		reply, askErr := n.ask(attempt, m.Name, what, request)
 		cancel()
 		if askErr == nil {
 			return reply, nil

@@ -7,6 +7,7 @@
 //	authority.go  tokens, and changes of the membership
 //	waiting.go    a new node without a token
 //	removal.go    removals, also of this node
+//	connectors.go certificates and removals of connectors
 //	member.go     names and metadata of members
 //	record.go     what a member says about itself; records.go stores that, publish.go and exchange.go spread it
 //	view.go       the list of nodes for operators
@@ -43,6 +44,7 @@ import (
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 const (
@@ -88,6 +90,10 @@ type Config struct {
 	Connections func(query []byte) ([]byte, error)
 	// SCIM answers AskSCIM of another node.
 	SCIM func(request []byte) ([]byte, error)
+	// SignConnector answers Node.SignConnector at an authority. Optional.
+	SignConnector func(request []byte) ([]byte, error)
+	// Revoked applies the removals of connectors, and a new root, before this node confirms them. Optional.
+	Revoked func()
 
 	// Offer returns what this node publishes to all members: at most MaxOffer bytes. See Node.Publish.
 	Offer func() []byte
@@ -177,7 +183,7 @@ func New(cfg Config) *Node {
 	n.strict = newStrict(strictConfig{
 		after: cfg.StrictAfter, services: cfg.StrictServices, changed: n.suspended,
 		cut: func(ctx context.Context, services []string, reason session.Reason) {
-			cfg.Cut(ctx, func(s string) bool { return slices.Contains(services, s) }, reason)
+			cfg.Cut(ctx, func(s string) bool { return slices.Contains(services, servicename.Plain(s)) }, reason)
 		},
 	})
 	cfg.Table.SetIdleGrace(idleGrace)

@@ -92,7 +92,14 @@ func (n *Node) refused(reason string) {
 // learnRemovals stores removals of other nodes, and forgets the removed nodes.
 func (n *Node) learnRemovals(data []byte) error {
 	news, err := n.cfg.Identity.AcceptRemovals(data)
+	if len(news) > 0 {
+		n.revoked()
+	}
 	for _, r := range news {
+		if text := n.describeRevocation(r); text != "" {
+			n.cfg.Changed(api.Caller{}, text)
+			continue
+		}
 		if r.Node == n.self() {
 			continue // see watchRemoval
 		}

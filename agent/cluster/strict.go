@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // strict suspends strict services while no majority of the cluster answers, because other nodes may have ended sessions. Safe for
@@ -62,7 +63,7 @@ func (s *strict) admit(service string) error {
 	s.mu.Lock()
 	refuses := s.refuses
 	s.mu.Unlock()
-	if refuses && slices.Contains(s.services(), service) {
+	if refuses && slices.Contains(s.services(), servicename.Plain(service)) {
 		return session.Refuse(session.ReasonNoMajority, errNoMajority)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -132,8 +133,8 @@ func (n *Node) disagreement(members []gossip.Member, alive []string) (names []st
 
 // removedNodes lists nodes that were removed lately.
 func (n *Node) removedNodes() (list []api.NodeInfo) {
-	for _, r := range n.cfg.Identity.RemovedSince(n.cfg.Clock.Wall().Add(-showRemoved), maxRemoved) {
-		if r.Node != n.self() {
+	for _, r := range n.cfg.Identity.RemovedSince(n.cfg.Clock.Wall().Add(-showRemoved), math.MaxInt) {
+		if len(list) < maxRemoved && r.Node != n.self() && n.describeRevocation(r) == "" {
 			list = append(list, api.NodeInfo{ID: r.Node, Name: r.Name, State: api.NodeRemoved, Since: time.Unix(r.At, 0)})
 		}
 	}

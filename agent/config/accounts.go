@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/internal/authority"
+	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/internal/loopback"
 )
 
@@ -129,7 +130,7 @@ func (d *document) checkWayToAccounts(key string, s *Service) {
 	case !database, s.UpstreamTLS != nil:
 	case len(s.CertificateAccounts()) > 0:
 		d.wrongKey(key+".accounts", "a certificate needs TLS to the server", "add upstream_tls: {ca: FILE}")
-	case !loopback.Is(s.Upstream):
+	case !loopback.Is(s.Upstream) && dialout.Network(s.Upstream) == "tcp":
 		d.wrongKey(key+".accounts", "a password needs TLS, unless the server is on loopback", "add upstream_tls: {ca: FILE}")
 	}
 }

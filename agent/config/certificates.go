@@ -105,6 +105,6 @@ func (d *document) warnOfUncoveredHosts(c *Config, source *servercert.Source) {
 		check("tls.certificate", c.GatewayHost())
 	}
 	for i, s := range c.Services {
-		check(fmt.Sprintf("services[%d].host", i), s.Host)
+		check(fmt.Sprintf("services[%d].host", i), ForConnector(s.Host, "example"))
 	}
 }

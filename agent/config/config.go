@@ -198,6 +198,9 @@ type Service struct {
 	// Local means that the service belongs to this node: users know it as NAME.NODE. Otherwise the services of all
 	// nodes with this name are replicas.
 	Local bool `yaml:"local"`
+	// Connectors has labels. The service exists at each connector with all of them, as NAME.CONNECTOR, and that connector
+	// dials Upstream, which can then be the path of a Unix socket. Nil: this node dials it.
+	Connectors map[string]string `yaml:"connectors"`
 	// IgnoreActivity means that the service's connections do not keep a session alive.
 	IgnoreActivity bool `yaml:"ignore_activity"`
 	// PauseTimeout is how long a connection outlives a pause of the network.

@@ -86,6 +86,8 @@ func (d *document) decodeEmpty(key string, v reflect.Value) {
 		d.wrong(key, "there is no value", "give one or delete the line")
 	case v.Type() == reflect.TypeFor[*UpstreamTLS]():
 		d.wrong(key, "an empty section could mean TLS or no TLS", upstreamTLSHint)
+	case strings.HasSuffix(key, ".connectors"):
+		d.wrong(key, "an empty section could mean all connectors or none", "give labels, write {} for all, or delete the line")
 	case v.Type() == reflect.TypeFor[*[]string]():
 		d.wrong(key, "an empty list could mean none or the default", "give a list, write [] for none, or delete the line")
 	case slices.Contains(allowLists, key[strings.LastIndexByte(key, '.')+1:]):

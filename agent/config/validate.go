@@ -50,6 +50,7 @@ func (d *document) validate(c *Config, hooks Hooks) {
 			d.checkPolicy(fmt.Sprintf("admins[%d].allow", i), hooks.Compile(a.Allow))
 		}
 	}
+	d.checkConnectorServices(c)
 	d.checkUnique("services", "service", len(c.Services), func(i int) string { return c.Services[i].Name })
 	d.checkHosts(c)
 	d.checkListeners(c)
@@ -236,7 +237,7 @@ func (d *document) checkService(key string, s *Service, c *Config, hooks Hooks) 
 		d.wrong(key+".name", fmt.Sprintf("%q cannot be a name: clients send it as the TLS server name", s.Name), labelHint)
 	}
 	if s.Upstream != "" { // otherwise it is reported as missing
-		d.checkHostPort(key+".upstream", s.Upstream, cmp.Or(usualPorts[s.Protocol], "8080"))
+		d.checkUpstream(key+".upstream", s.Upstream, cmp.Or(usualPorts[s.Protocol], "8080"), s.Connectors != nil)
 	}
 	if len(s.PlainListen) > 0 && !c.BindAddress.Enabled {
 		d.wrongKey(key+".plain_listen", "plain listeners are switched off", "set bind_address: {enabled: true}, after reading what it means")

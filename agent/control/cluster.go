@@ -23,10 +23,12 @@ func (s *Server) inCluster(serve handler) handler {
 	if s.cfg.Cluster != nil {
 		return serve
 	}
-	return func(*http.Request) (any, error) {
-		return nil, &api.Error{Code: api.CodeUnavailable, Message: "this node is in no cluster",
-			Hint: "set cluster: {listen: 0.0.0.0:7946} in the configuration and restart the agent; or join one with: curfew agent --join TOKEN"}
-	}
+	return noCluster
+}
+
+func noCluster(*http.Request) (any, error) {
+	return nil, &api.Error{Code: api.CodeUnavailable, Message: "this node is in no cluster",
+		Hint: "set cluster: {listen: 0.0.0.0:7946} in the configuration and restart the agent; or join one with: curfew agent --join TOKEN"}
 }
 
 // nodes lists the nodes by name, this one first.

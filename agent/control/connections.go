@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // connectionQuery selects and orders connections. Nodes send it to each other in JSON.
@@ -80,7 +81,8 @@ func (q connectionQuery) run(view View) connectionAnswer {
 		}
 	}
 	list := slices.DeleteFunc(view.Connections(), func(c api.ConnectionInfo) bool {
-		return !q.Session.IsZero() && c.Session != q.Session || q.Service != "" && c.Service != q.Service ||
+		return !q.Session.IsZero() && c.Session != q.Session ||
+			q.Service != "" && !servicename.Matches(c.Service, q.Service) ||
 			q.Subject != "" && c.Subject != q.Subject && !theirs[c.Session] ||
 			q.Text != "" && !strings.Contains(
 				strings.ToLower(fmt.Sprintln(c.Subject, c.User, c.Session, c.Service, c.Source)), q.Text)

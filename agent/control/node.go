@@ -12,6 +12,7 @@ import (
 
 // placeOf returns the service and the node that a request selects. The name of the service can have the node: ssh.db1.
 // An unknown node is an error, because an empty answer would look as if nothing had happened there.
+// The service of a connector keeps its whole name, and has no node.
 func (s *Server) placeOf(name, node string) (string, string, error) {
 	service, named := api.SplitService(name)
 	if service != name && (service == "" || named == "") {
@@ -21,16 +22,28 @@ func (s *Server) placeOf(name, node string) (string, string, error) {
 		return "", "", badRequest(fmt.Sprintf("the service %q is not on the node %q", name, node), "leave out the node")
 	}
 	node = cmp.Or(node, named)
-	if found, _ := s.findNode(node); !found {
-		return "", "", badRequest(fmt.Sprintf("there is no node %q", node), "list them with: curfew nodes")
+	isNode, _ := s.findNode(node)
+	switch known, served := s.findConnector(node, service); {
+	case isNode:
+		return service, node, nil
+	case served, known && service != "": // the audit trail also has connectors that are forgotten
+		return api.ServiceAt(service, node), "", nil
+	case known:
+		return "", "", badRequest(fmt.Sprintf("%q is a connector, not a node", node),
+			"name one of its services, as in --service "+api.ServiceAt("ssh", node))
 	}
-	return service, node, nil
+	return "", "", badRequest(fmt.Sprintf("there is no node %q", node), "list them with: curfew nodes")
 }
 
 // placeKill is placeOf for a kill, which the node itself must understand.
 func (s *Server) placeKill(req *api.KillRequest) (err error) {
 	if req.Service, req.Node, err = s.placeOf(req.Service, req.Node); err != nil {
 		return err
+	}
+	if service, name := api.SplitService(req.Service); name != "" {
+		if known, _ := s.findConnector(name, service); !known {
+			return badRequest(fmt.Sprintf("there is no node or connector %q", name), "list them with: curfew services")
+		}
 	}
 	if _, current := s.findNode(req.Node); !current {
 		return badRequest(fmt.Sprintf("the release of the node %q cannot select sessions by their node", req.Node),
@@ -44,4 +57,11 @@ func (s *Server) findNode(name string) (found, current bool) {
 		return true, true
 	}
 	return s.cfg.FindNode(name)
+}
+
+func (s *Server) findConnector(name, service string) (known, served bool) {
+	if name == "" || s.cfg.FindConnector == nil {
+		return false, false
+	}
+	return s.cfg.FindConnector(strings.ToLower(name), service)
 }

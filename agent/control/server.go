@@ -40,6 +40,10 @@ type Config struct {
 	Trials   Trials // nil: there are none
 	// FindNode reports whether a member has a name, and whether its release knows api.KillRequest.Node. Optional.
 	FindNode func(name string) (found, current bool)
+	// Connectors is nil if this node is in no cluster.
+	Connectors Connectors
+	// FindConnector reports whether a connector has a name, and whether a service is one for connectors. Optional.
+	FindConnector func(name, service string) (known, served bool)
 	// AskConnections has the other nodes call AnswerConnections, and calls use for one answer after the other. It
 	// returns the names of the nodes without a usable answer, and of those that are too old. Nil: there are none.
 	AskConnections func(ctx context.Context, query []byte,

@@ -25,7 +25,9 @@ func (v *TableView) Services() []api.ServiceInfo {
 	counts := v.Table.ByService()
 	list := v.ConfiguredServices()
 	for i, s := range list {
-		if name, _ := api.SplitService(s.Name); !s.Remote {
+		if name, _ := api.SplitService(s.Name); s.Connector != "" {
+			list[i].Connections = counts[s.Name]
+		} else if !s.Remote {
 			list[i].Connections = counts[name]
 		}
 	}

@@ -99,6 +99,9 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 		message, hint = "this application asks for a stronger or newer sign-in", ""
 	case session.ReasonTooMany:
 		status, message, hint = http.StatusServiceUnavailable, "this application has too many connections", "try again later"
+	case session.ReasonConnectorAway:
+		status, message = http.StatusBadGateway, "the connector of this application is away"
+		hint = "its host may be off; try again later"
 	case session.ReasonDenied, session.ReasonPolicy:
 		if errors.Is(why, session.ErrRequestDenied) {
 			message = "policy does not allow you this request: this method, this path, or a path of this form"

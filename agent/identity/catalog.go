@@ -42,7 +42,11 @@ func (h *Handler) catalog(r *http.Request, key session.Key) (int, any, error) {
 	}
 	c := h.cfg.Cluster.CatalogFor(s, sourceOf(r))
 	for i, service := range c.Services {
-		if name, _ := api.SplitService(service.Name); h.cfg.LastRefusal != nil && slices.Contains(service.Nodes, c.Node) {
+		name, _ := api.SplitService(service.Name)
+		if service.Connector != "" {
+			name = service.Name
+		}
+		if h.cfg.LastRefusal != nil && slices.Contains(service.Nodes, c.Node) {
 			c.Services[i].Refusal = h.cfg.LastRefusal(s.ID, name)
 		}
 	}

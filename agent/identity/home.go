@@ -63,6 +63,9 @@ func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSes
 		if _, named := api.SplitService(s.Name); named == "" && len(catalog.Nodes) > 1 {
 			listed.Nodes = listing.FirstFew(s.Nodes, ", ")
 		}
+		if s.Away {
+			listed.Nodes = "a host that is away"
+		}
 		switch {
 		case s.Require.Requirement().WithoutAge().Missing(v.Identity, h.logins.now()) != "":
 			listed.Missing = "a second factor"

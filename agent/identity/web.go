@@ -126,9 +126,11 @@ func (h *Handler) mayEnter(r *http.Request, v *cookieSession) bool {
 	if site == nil {
 		return false
 	}
-	name, _ := api.SplitService(site.Service)
-	return slices.ContainsFunc(h.cfg.Services.ServicesFor(v.Session, sourceOf(r)),
-		func(s api.Service) bool { return s.Name == name && s.Missing == "" })
+	name, host := api.SplitService(site.Service)
+	own := func(s api.Service) bool { return s.Name == name && s.Missing == "" }
+	ofConnector := func(s api.Service) bool { return s.Name == site.Service && s.Connector != "" && s.Missing == "" }
+	return slices.ContainsFunc(h.cfg.Services.ServicesFor(v.Session, sourceOf(r)), own) ||
+		host != "" && slices.ContainsFunc(h.cfg.allServices(v.Session, sourceOf(r)), ofConnector)
 }
 
 func (h *Handler) claimedSession(c cookie.Claim) *cookieSession {

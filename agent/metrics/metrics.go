@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 const namespace = "curfew"
@@ -49,6 +50,8 @@ type Sources struct {
 	Enforcer func() (sweeps, swept, missed uint64)
 	// Unrevocable returns the numbers of sessions that their providers cannot end, by provider. It may be nil.
 	Unrevocable func() map[string]uint64
+	// Connectors returns the numbers of connectors by state. It may be nil.
+	Connectors func() map[string]uint64
 }
 
 // fastBuckets are for durations from microseconds to seconds.
@@ -108,6 +111,14 @@ func (m *Metrics) gauges(version string, src Sources) {
 			read: src.Unrevocable,
 		})
 	}
+	if src.Connectors != nil {
+		add(m, &labelled{
+			desc: prometheus.NewDesc(namespace+"_connectors",
+				"Names of connectors that this node knows, by state: connected or away.", []string{"state"}, nil),
+			kind: prometheus.GaugeValue,
+			read: src.Connectors,
+		})
+	}
 	m.enforcer("sweeps_total", "Sweeps: passes of the privileged process over all sockets, to find those of ended sessions.", func() uint64 { n, _, _ := src.Enforcer(); return n })
 	m.enforcer("sockets_swept_total", "Sockets of ended sessions that a sweep destroyed, because the first layer had missed them.", func() uint64 { _, n, _ := src.Enforcer(); return n })
 	m.enforcer("heartbeats_missing_total", "Missing heartbeats of the proxy process. After each, the privileged process sweeps at once.", func() uint64 { _, _, n := src.Enforcer(); return n })
@@ -153,11 +164,12 @@ func (m *Metrics) Handler() http.Handler {
 
 // ConnectionOpened counts a new relayed connection.
 func (m *Metrics) ConnectionOpened(service string) {
-	m.connections.WithLabelValues(service).Inc()
+	m.connections.WithLabelValues(servicename.Plain(service)).Inc()
 }
 
 // ConnectionClosed counts the end of a relayed connection, and its payload in bytes.
 func (m *Metrics) ConnectionClosed(service string, reason session.Reason, fromClient, fromUpstream uint64) {
+	service = servicename.Plain(service) // thousands of connectors must not make thousands of series
 	m.connections.WithLabelValues(service).Dec()
 	m.connectionsTotal.WithLabelValues(service, string(reason)).Inc()
 	m.bytes.WithLabelValues(service, "client").Add(float64(fromClient))
@@ -166,7 +178,7 @@ func (m *Metrics) ConnectionClosed(service string, reason session.Reason, fromCl
 
 // Refused counts a refused connection. The service may be empty.
 func (m *Metrics) Refused(service string, reason session.Reason) {
-	m.refused.WithLabelValues(service, string(reason)).Inc()
+	m.refused.WithLabelValues(servicename.Plain(service), string(reason)).Inc()
 }
 
 // SessionEnded counts the end of a session.

@@ -4,7 +4,8 @@ package session
 
 import (
 	"slices"
-	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // A browser has no connection between two requests. So a session remembers the web applications that it has used.
@@ -56,7 +57,6 @@ func sortedUnion(a, b []string) []string {
 // hasUsed reports whether the session has used a web application. That of one node is noted as NAME.NODE.
 func (e *entry) hasUsed(application string) bool {
 	return slices.ContainsFunc(e.Applications, func(noted string) bool {
-		name, _, _ := strings.Cut(noted, ".")
-		return name == application
+		return servicename.Matches(noted, application)
 	})
 }

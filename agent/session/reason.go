@@ -54,6 +54,13 @@ const (
 	ReasonInternal        Reason = "internal-error"    // a bug; see the log
 )
 
+// Reasons that are about connectors.
+const (
+	ReasonConnectorAway    Reason = "connector-away"    // it has no connection to this node
+	ReasonConnectorRemoved Reason = "connector-removed" // by an operator, or forgotten
+	ReasonConnectorRefused Reason = "connector-refused" // its own connection: for its token, certificate or name
+)
+
 // Timeout reports whether this is the reason of a timeout.
 func (r Reason) Timeout() bool { return r == ReasonAbsolute || r == ReasonIdle }
 

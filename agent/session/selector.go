@@ -2,6 +2,10 @@
 
 package session
 
+import (
+	"github.com/curfew-proxy/curfew/internal/servicename"
+)
+
 // Selector selects sessions. All fields that are set must match. The zero Selector matches nothing.
 type Selector struct {
 	All     bool   // every session
@@ -57,7 +61,7 @@ func (s Selector) target() target {
 
 func (e *entry) hasConnection(service string) bool {
 	for c := range e.conns {
-		if c.Service == service {
+		if servicename.Matches(c.Service, service) {
 			return true
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"sync"
+
+	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
 )
 
 // errDrained means that a listener has returned all connections that were made before its end.
@@ -21,7 +23,7 @@ type drainingListener struct {
 
 func newDrainingListener(l net.Listener, ended <-chan struct{}) *drainingListener {
 	return &drainingListener{l, ended, sync.OnceValues(func() (net.Conn, error) {
-		return net.DialTimeout("tcp", l.Addr().String(), dialTimeout)
+		return net.DialTimeout("tcp", l.Addr().String(), dialer.Timeout)
 	})}
 }
 

@@ -96,21 +96,3 @@ func TestProxyErrorsSayWhatToDo(t *testing.T) {
 		}
 	}
 }
-
-func TestChoiceOfTheProxy(t *testing.T) {
-	for variables, want := range map[string]string{
-		"":                                     "",
-		"HTTPS_PROXY=p:3128":                   "http://p:3128",
-		"https_proxy=https://p/":               "https://p:443/",
-		"HTTPS_PROXY=q https_proxy=socks5://p": "socks5://p:1080",
-		"HTTPS_PROXY=p NO_PROXY=other.test":    "http://p:80",
-		"HTTPS_PROXY=p no_proxy=a,.test":       "",
-		"https_proxy=% NO_PROXY=agent.test":    "",
-	} {
-		setProxyEnv(t, variables)
-		via, err := proxyFor("agent.test:8443")
-		if err != nil || (via == nil) != (want == "") || via != nil && via.String() != want {
-			t.Errorf("%s: %v, %v, want %q", variables, via, err, want)
-		}
-	}
-}

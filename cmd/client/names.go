@@ -34,6 +34,7 @@ func (v *clusterView) bindNames(named Address) {
 		key := meaningKey(named, plain)
 		served := slices.ContainsFunc(there, func(n api.CatalogNode) bool { return slices.Contains(s.Nodes, n.Name) })
 		switch {
+		case s.Connector != "": // no plain name means it
 		case node == "" && served: // both meanings are one service
 			delete(v.Meanings, key)
 		case v.Meanings[key] != "" || len(v.Meanings) >= maxMeanings:

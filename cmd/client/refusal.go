@@ -29,7 +29,12 @@ func explainRefusal(service string, now api.Service, cause error) error {
 		return cause
 	}
 	e := &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "try again later, or tell the operator"}
+	if now.Away {
+		now.Refusal = api.RefusalAway
+	}
 	switch now.Refusal {
+	case api.RefusalAway:
+		e.Message = "the connector of " + service + " is away: its host may be off"
 	case api.RefusalUpstream:
 		e.Message = "the upstream of " + service + " cannot be reached"
 	case api.RefusalServiceFull:

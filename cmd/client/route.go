@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
 )
 
 // route chooses the addresses for a connection, in the order in which to try them.
@@ -83,16 +84,16 @@ func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net
 			}
 		}
 	}
-	dial := dialTLS
+	connect := dialer.TLS
 	if a.direct {
-		dial = dialDirect
+		connect = dialer.Direct
 	}
 	var firstErr error
 	var reached sync.Map // the address of each connection
-	conn, err := firstOf(ctx, attempts, func(ctx context.Context, at attempt) (*tls.Conn, error) {
+	conn, err := dialer.FirstOf(ctx, attempts, func(ctx context.Context, at attempt) (*tls.Conn, error) {
 		cfg := a.tlsConfig(v, at, service)
 		cfg.NextProtos = append(cfg.NextProtos, marks...)
-		conn, err := dial(ctx, at.address.String(), cfg, wrap)
+		conn, err := connect(ctx, at.address.String(), cfg, wrap)
 		if at == (attempt{address: addresses[0]}) {
 			firstErr = err
 		}

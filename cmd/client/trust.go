@@ -12,14 +12,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
-
-// dialTimeout limits a connection to the agent with its TLS handshake.
-const dialTimeout = 10 * time.Second
 
 // Trust says how the client recognises an agent. Only the user can change it, or the trusted agent by a renewal.
 type Trust struct {
@@ -121,7 +118,7 @@ func (t Trust) tlsConfig(addr Address, roots *x509.CertPool, cert *tls.Certifica
 // probe returns the certificate chain of an agent without checking it. It sends no request.
 func probe(ctx context.Context, addr Address) ([]*x509.Certificate, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: addr.Host(), InsecureSkipVerify: true}
-	conn, err := dialTLS(ctx, addr.String(), cfg, nil)
+	conn, err := dialer.TLS(ctx, addr.String(), cfg, nil)
 	if err != nil {
 		return nil, unreachable(addr, err)
 	}

@@ -32,7 +32,7 @@ type Tunnel struct {
 	log      io.Writer
 	logMu    sync.Mutex // guards log
 
-	hasAccounts, portLogsIn bool // when the tunnel was opened
+	hasAccounts, portLogsIn, ofConnector bool // when the tunnel was opened
 }
 
 // OpenTunnel returns a tunnel to a service. Log gets messages for the user about connections that fail. The error is an *EndedError if
@@ -59,7 +59,7 @@ func (a *Agent) openTunnel(ctx context.Context, service string, log io.Writer) (
 
 func newTunnel(signedIn *Agent, s api.Service, log io.Writer) *Tunnel {
 	return &Tunnel{agent: signedIn, service: s.Name, protocol: s.Protocol, pause: s.PauseTimeout.Duration(), log: log,
-		hasAccounts: s.Accounts != nil, portLogsIn: portLogsIn(s)}
+		hasAccounts: s.Accounts != nil, portLogsIn: portLogsIn(s), ofConnector: s.Connector != ""}
 }
 
 // Dial opens a connection to the service, at the gateway port of one of its nodes. The first read can fail because the
@@ -205,7 +205,11 @@ func (t *Tunnel) explain(ctx context.Context, cause error) error {
 	}
 	svc, err := t.agent.via(t.agent.toService(t.service)).Service(ctx, t.service) // only that node knows its refusal
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
-		return &api.Error{Code: api.CodeForbidden, Cause: cause, Message: "policy no longer allows " + t.service,
+		message := "policy no longer allows " + t.service
+		if t.ofConnector {
+			message += ", or its connector was removed"
+		}
+		return &api.Error{Code: api.CodeForbidden, Cause: cause, Message: message,
 			Hint: "your session goes on; ask the operator if you still need it"}
 	}
 	if err == nil {

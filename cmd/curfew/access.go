@@ -83,7 +83,11 @@ func (a *app) printServices(list []client.Access, most int) error {
 	}
 	t := newTable(a.out, columns("SERVICE", "NODES", "ACCOUNTS", "HOW TO USE IT")...)
 	for _, s := range list[:min(len(list), most)] {
-		t.row(columns(s.Name, listing.FirstFew(s.Nodes, ", "), listing.FirstFew(s.AccountNames(), ", "), s.Ways[0].Line)...)
+		nodes := listing.FirstFew(s.Nodes, ", ")
+		if s.Away {
+			nodes = "(away)"
+		}
+		t.row(columns(s.Name, nodes, listing.FirstFew(s.AccountNames(), ", "), s.Ways[0].Line)...)
 	}
 	if len(list) > most {
 		t.row(columns(fmt.Sprint(len(list)-most, " more"), "", "", a.aim("find them with: curfew status --search WORD"))...)
@@ -126,6 +130,9 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 		fmt.Fprintf(a.out, "\nYour accounts, which need no password: %s\n", text.Clean(strings.Join(s.AccountNames(), ", ")))
 	}
 	a.noteSSHConfig(s)
+	if s.Away {
+		fmt.Fprintln(a.out, "\nIts connector is away: the host may be off.")
+	}
 	if s.Missing == "" {
 		return nil
 	}

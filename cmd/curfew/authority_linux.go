@@ -15,6 +15,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/internal/serversetup"
 	"github.com/curfew-proxy/curfew/internal/authority"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 func (a *app) newAuthorityCmd() *cobra.Command {
@@ -97,12 +99,22 @@ configuration file, so it works before a reload. It prints no secret.`,
 
 func (a *app) showAuthority(c *config.Config, name, serverPath string) error {
 	services := slices.DeleteFunc(c.Services, func(s config.Service) bool { return s.AuthorityFile == "" })
-	i := slices.IndexFunc(services, func(s config.Service) bool { return s.Name == name })
+	i := slices.IndexFunc(services, func(s config.Service) bool {
+		return s.Name == name || s.Connectors != nil && s.Name == servicename.Plain(name)
+	})
 	if i < 0 {
 		return hint(fmt.Errorf("the configuration has no service %q with an authority_file", name),
 			"give the service accounts and authority_file, as docs/guides/accounts.md shows")
 	}
-	setup, err := serversetup.For(&services[i], serverPath)
+	service := services[i]
+	if service.Connectors != nil {
+		if dialout.CheckName(servicename.Host(name)) != nil {
+			return hint(fmt.Errorf("each connector of %s has its own settings", service.Name),
+				"add the name of one, as in: curfew authority show %s.web17", service.Name)
+		}
+		service = service.At(servicename.Host(name))
+	}
+	setup, err := serversetup.For(&service, serverPath)
 	if err != nil {
 		return err
 	}

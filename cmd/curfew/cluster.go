@@ -30,7 +30,7 @@ See docs/guides/cluster.md.`,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	cmd.AddCommand(a.newClusterTokenCmd(), a.newClusterRemoveCmd(), a.newClusterPromoteCmd(), a.newClusterResetCmd())
-	cmd.AddCommand(a.newClusterInitCmd())
+	cmd.AddCommand(a.newClusterInitCmd(), a.newClusterWithdrawCmd())
 	cmd.AddCommand(&cobra.Command{
 		Use: "rotate", Short: "Only for agents of the first release; see curfew cluster reset", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -43,6 +43,8 @@ See docs/guides/cluster.md.`,
 func (a *app) newClusterTokenCmd() *cobra.Command {
 	var req api.TokenRequest
 	var replace bool
+	var connector string
+	var labels []string
 	ttl := time.Hour
 	cmd := &cobra.Command{
 		Use:   "token",
@@ -52,42 +54,59 @@ this one. The token is a secret: it lets anybody join until it is used up or has
 
 The token goes to standard output, and the command for a new host to standard error.`,
 		Example: `  curfew cluster token
-  curfew cluster token --uses 4 --ttl 10m`,
+  curfew cluster token --uses 4 --ttl 10m
+  curfew cluster token --connector 'web*' --label env=prod --ttl 720h`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if ttl <= 0 || req.Uses < 1 {
 				return usage("--ttl and --uses must be above zero")
 			}
 			req.TTL = api.Seconds(ttl)
-			res, err := a.client().ClusterToken(c.Context(), req)
-			if err != nil {
-				return err
+			if c.Flags().Changed("connector") {
+				if !c.Flags().Changed("uses") {
+					req.Uses = 0
+				}
+				return a.connectorToken(c.Context(),
+					api.ConnectorTokenRequest{Name: connector, TTL: req.TTL, Uses: req.Uses}, labels)
 			}
-			if replace {
-				fmt.Fprintln(a.err,
-					a.aim("note: the node gets a new ID; if curfew nodes lists its old one, run: curfew cluster remove ID"))
+			if len(labels) > 0 {
+				return usage("--label is for connectors: add --connector NAME")
 			}
-			if a.json() {
-				return a.printJSON(res)
-			}
-			fmt.Fprintln(a.out, res.Token)
-			token := "TOKEN" // a script that takes the token must not find it in its log
-			if sameOutput(a.out, a.err) {
-				token = res.Token
-			}
-			fmt.Fprintf(a.err, "valid for %s until %s; on the other node: curfew agent --join TOKEN\n",
-				text.Count(req.Uses, "node"), res.Expires.Local().Format(time.DateTime))
-			_, err = fmt.Fprintf(a.err, "or set up a new host, and let everybody who can sign in reach its sshd:\n"+
-				"  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh --allow true\n",
-				shell.Quote(token))
-			return err
+			return a.memberToken(c, req, replace)
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttl, "how long the token is valid")
-	cmd.Flags().IntVar(&req.Uses, "uses", 1, "how many nodes may join with it")
+	cmd.Flags().IntVar(&req.Uses, "uses", 1, "how many nodes may join with it; connectors: 1,000 unless given")
+	cmd.Flags().StringVar(&connector, "connector", "", "make it for connectors with this name; * stands for any characters")
+	cmd.Flags().StringSliceVar(&labels, "label", nil, "a KEY=VALUE of those connectors; repeatable")
 	cmd.Flags().BoolVar(&replace, "replace", false, "let a node take a known name, as every token does")
 	cmd.Flags().Lookup("replace").Hidden = true
 	return cmd
+}
+
+func (a *app) memberToken(c *cobra.Command, req api.TokenRequest, replace bool) error {
+	res, err := a.client().ClusterToken(c.Context(), req)
+	if err != nil {
+		return err
+	}
+	if replace {
+		fmt.Fprintln(a.err,
+			a.aim("note: the node gets a new ID; if curfew nodes lists its old one, run: curfew cluster remove ID"))
+	}
+	if a.json() {
+		return a.printJSON(res)
+	}
+	fmt.Fprintln(a.out, res.Token)
+	token := "TOKEN" // a script that takes the token must not find it in its log
+	if sameOutput(a.out, a.err) {
+		token = res.Token
+	}
+	fmt.Fprintf(a.err, "valid for %s until %s; on the other node: curfew agent --join TOKEN\n",
+		text.Count(req.Uses, "node"), res.Expires.Local().Format(time.DateTime))
+	_, err = fmt.Fprintf(a.err, "or set up a new host, and let everybody who can sign in reach its sshd:\n"+
+		"  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh --allow true\n",
+		shell.Quote(token))
+	return err
 }
 
 // sameOutput reports whether two outputs go to one place, such as a terminal.
@@ -116,11 +135,12 @@ kills do not cross from one cluster to another. On a member, it changes nothing.
 }
 
 func (a *app) newClusterRemoveCmd() *cobra.Command {
-	return &cobra.Command{
+	var connector bool
+	cmd := &cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster for good",
 		Long: `Remove a node from the cluster for good. Run this on an authority. NODE is a name, an ID,
-or the first 8 digits of an ID.
+the first 8 digits of an ID, or the name of a connector.
 
 The node ends its connections when it learns of this.
 See docs/guides/cluster.md#removing-a-node.`,
@@ -130,6 +150,13 @@ See docs/guides/cluster.md#removing-a-node.`,
 			before, err := a.client().Nodes(c.Context())
 			if err != nil {
 				return err
+			}
+			isNode := slices.ContainsFunc(before.Nodes, func(n api.NodeInfo) bool {
+				return n.State != api.NodeRemoved && (strings.EqualFold(n.Name, args[0]) ||
+					len(args[0]) >= 8 && strings.HasPrefix(n.ID, args[0]))
+			})
+			if k := a.findConnector(c.Context(), args[0]); connector || k.Name != "" && !isNode {
+				return a.removeConnector(c.Context(), args[0], k.Token)
 			}
 			if err := a.changeCluster(c, api.ClusterChange{Remove: args[0]}, text.Clean(args[0])+" is removed"); err != nil {
 				return err
@@ -142,6 +169,8 @@ See docs/guides/cluster.md#removing-a-node.`,
 			return nil
 		},
 	}
+	cmd.Flags().BoolVar(&connector, "connector", false, "NODE is a connector, also one that is no longer listed")
+	return cmd
 }
 
 func (a *app) newClusterPromoteCmd() *cobra.Command {

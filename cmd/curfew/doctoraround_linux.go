@@ -31,7 +31,7 @@ func findWaysAround(ctx context.Context, services []api.ServiceInfo, own []netip
 	list := make([]agent.Finding, len(services))
 	var trying sync.WaitGroup
 	for i, s := range services {
-		if s.Remote {
+		if s.Remote || s.Connector != "" {
 			continue
 		}
 		trying.Go(func() {

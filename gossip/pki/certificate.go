@@ -132,11 +132,10 @@ func verifyNode(chain []*x509.Certificate, root *x509.Certificate, now time.Time
 // verifyAuthority checks that a chain belongs to an authority, and ends in the root with this hash. It returns the ID of the
 // authority, and the root.
 func verifyAuthority(chain []*x509.Certificate, hash string, now time.Time) (id string, root *x509.Certificate, err error) {
-	if len(chain) != 2 || hashOf(chain[1]) != hash {
-		return "", nil, errors.New("the node that answered belongs to another cluster")
+	if id, err = VerifyMember(chain, hash, now); err != nil {
+		return "", nil, err
 	}
-	id, err = verifyNode(chain, chain[1], now)
-	if err == nil && !slices.Contains(chain[0].Subject.OrganizationalUnit, unitAuthority) {
+	if !slices.Contains(chain[0].Subject.OrganizationalUnit, unitAuthority) {
 		err = errors.New("the node that answered is not an authority")
 	}
 	return id, chain[1], err

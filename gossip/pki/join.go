@@ -60,6 +60,9 @@ func ParseToken(text string) (t Token, err error) {
 	if m := anyToken.FindStringSubmatch(encoded); !ok && m != nil {
 		return Token{}, fmt.Errorf("the token has version %s, from a newer Curfew: upgrade this node", m[1])
 	}
+	if strings.HasPrefix(encoded, "curfew-connector-") {
+		return Token{}, errors.New("this token is for a connector, not for a member of the cluster")
+	}
 	body, err := base64.RawURLEncoding.DecodeString(encoded)
 	if !ok || err != nil || json.Unmarshal(body, &t) != nil || len(t.Addrs) == 0 || t.Root == "" || t.ID == "" || len(t.Secret) == 0 {
 		return Token{}, errors.New("this is not a token, or a part of it is missing")

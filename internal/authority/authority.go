@@ -45,13 +45,8 @@ func Create() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: Name},
-		NotBefore: time.Now().Add(-24 * time.Hour),
-		NotAfter:  time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // no end: RFC 5280, section 4.1.2.5
-		KeyUsage:  x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
-	}
-	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	own := template(time.Now().Add(-24 * time.Hour))
+	certificate, err := x509.CreateCertificate(rand.Reader, own, own, key.Public(), key)
 	if err != nil {
 		return nil, err
 	}
@@ -60,6 +55,15 @@ func Create() ([]byte, error) {
 		return nil, err
 	}
 	return append(encodePEM("PRIVATE KEY", private), encodePEM("CERTIFICATE", certificate)...), nil
+}
+
+func template(from time.Time) *x509.Certificate {
+	return &x509.Certificate{
+		Subject:   pkix.Name{CommonName: Name},
+		NotBefore: from,
+		NotAfter:  time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // no end: RFC 5280, section 4.1.2.5
+		KeyUsage:  x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
+	}
 }
 
 func encodePEM(kind string, der []byte) []byte {

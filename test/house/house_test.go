@@ -19,6 +19,9 @@ import (
 
 const module = "github.com/curfew-proxy/curfew/"
 
+// everywhere is the one package that all others may import.
+const everywhere = "internal/servicename"
+
 // ours lists the packages of this module that each package may import. Imports point down: cmd, agent, its parts, session. If a part imports
 // another part, a comment gives the reason. Test helpers below test/ may import everything.
 var ours = map[string][]string{
@@ -28,12 +31,20 @@ var ours = map[string][]string{
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
+		"cmd/internal/connector", "internal/dialout",
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
 	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
-		"internal/shell", "internal/sshrefusal", "internal/tcpstate"},
+		"internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer"},
+
+	"cmd/internal/connector": {"agent/api", "agent/atomicfile", "cmd/internal/dialer", "gossip/pki", "internal/dialout",
+		"internal/tcpstate"},
+	"cmd/internal/dialer": {"agent/api"},
+	"internal/dialout":    {"gossip/pki"},
+	"agent/internal/hub": {"agent/api", "agent/atomicfile", "agent/session", "gossip/pki", "internal/dialout",
+		"agent/internal/catalog", "proxy"}, // it publishes to the first, and dials for the second
 
 	"cmd/internal/demo": {
 		"internal/demoprovider", "internal/network", "internal/shell", "cmd/client",
@@ -44,7 +55,7 @@ var ours = map[string][]string{
 
 	"cmd/internal/serversetup": {"agent/config", "internal/authority"},
 	"internal/authority":       {},
-	"agent/internal/signer":    {"agent/api", "agent/config", "agent/session", "internal/authority"},
+	"agent/internal/signer":    {"agent/api", "agent/config", "agent/session", "internal/authority", "internal/dialout"},
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
 	"cmd/internal/logbuffer":  {},
@@ -60,11 +71,11 @@ var ours = map[string][]string{
 		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
 		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover",
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
-		"agent/internal/signer",
+		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate",
 	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
-		"internal/listing", "internal/loopback",
+		"internal/listing", "internal/loopback", "internal/dialout",
 	},
 	"agent/internal/privileged": {
 		"agent/internal/settings", "agent/enforcer", "bpf", "agent/audit/trail", "agent/rundir", "agent/atomicfile",
@@ -75,9 +86,9 @@ var ours = map[string][]string{
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
 
 	"agent/audit":              {"agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
-	"agent/authz":              {"internal/authority", "agent/session", "agent/authz/opa"},
+	"agent/authz":              {"internal/authority", "agent/session", "agent/authz/opa", "internal/dialout"},
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
-	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki"},
+	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf"},
 	"agent/gateway":            {"agent/quota", "internal/h2limit"},
@@ -131,7 +142,7 @@ var ours = map[string][]string{
 	"bpf": {"agent/session"},
 	"proxy": {
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
-		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate",
+		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
 	"proxy/web": {"agent/session", "internal/h2limit"},
@@ -141,6 +152,7 @@ var ours = map[string][]string{
 	"internal/loopback": {},
 	"internal/shell":    {},
 
+	everywhere:                   {},
 	"internal/recheck":           {},
 	"internal/sshrefusal":        {},
 	"internal/tcpstate":          {"internal/recheck"},
@@ -161,7 +173,7 @@ var ours = map[string][]string{
 	"agent/api":        {"agent/session"},
 	"agent/atomicfile": {},
 	"agent/config": {"agent/internal/textfile", "agent/internal/spelling", "agent/identity/openid", "agent/servercert", // its checks
-		"internal/tcpstate", "internal/authority", "internal/loopback"},
+		"internal/tcpstate", "internal/authority", "internal/loopback", "internal/dialout"},
 	// the limits of its HTTP client; it reads the trail
 	"agent/audit/forward": {"agent/api", "agent/atomicfile", "agent/jose", "agent/audit/trail"},
 	"agent/audit/trail":   {"agent/api", "agent/session", "agent/atomicfile"},
@@ -291,7 +303,7 @@ func breaks(name, path string) string {
 		if slices.Contains(asRoot, name) && slices.ContainsFunc(facingStrangers, within) {
 			return "code that runs as root may not import code that faces strangers"
 		}
-		if slices.Contains(ours[name], other) {
+		if slices.Contains(ours[name], other) || other == everywhere {
 			return ""
 		}
 		if len(ours[name]) == 0 {

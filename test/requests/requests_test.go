@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -51,6 +52,22 @@ func TestRequestsArriveAsWithoutCurfew(t *testing.T) {
 	app := startApplication(t)
 	agent := harness.Start(t, harness.Config{Program: *program, Extra: harness.SlowHandshakes,
 		Services: fmt.Sprintf("  - {name: app, protocol: http, host: %s, upstream: %q, allow: 'true'}\n", host, app.addr)})
+	compare(t, app, agent, *scripts)
+}
+
+func TestRequestsArriveThroughAConnector(t *testing.T) {
+	app := startApplication(t)
+	name, domain, _ := strings.Cut(host, ".")
+	agent := harness.Start(t, harness.Config{Extra: harness.SlowHandshakes + harness.OwnCluster(t), Services: fmt.Sprintf(
+		"  - {name: web, protocol: http, host: '{connector}.%s', connectors: {}, upstream: %q, allow: 'true'}\n",
+		domain, app.addr)})
+	(&harness.Connector{Token: agent.ConnectorToken(t, name), Allow: []string{app.addr}}).Start(t)
+	agent.WaitConnector(t, name)
+	compare(t, app, agent, 1+*scripts/3)
+}
+
+// compare plays scripts directly and through an agent.
+func compare(t *testing.T, app *application, agent *harness.Agent, scripts uint64) {
 	_, keys := agent.CreateSession(t, "alice", *duration+time.Hour)
 	at := site{app, agent.Gateway, map[string]*tls.Config{}}
 	for _, way := range []string{"http/1.1", "h2"} {
@@ -60,7 +77,7 @@ func TestRequestsArriveAsWithoutCurfew(t *testing.T) {
 	var failures atomic.Int32
 	players.SetLimit(atOnce)
 	n, start := uint64(0), time.Now()
-	for ; failures.Load() < maxFailures && (time.Since(start) < *duration || *duration == 0 && n < *scripts); n++ {
+	for ; failures.Load() < maxFailures && (time.Since(start) < *duration || *duration == 0 && n < scripts); n++ {
 		s := newScript(*seed + n)
 		players.Go(func() error {
 			want := at.play(s, direct)

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,6 +25,7 @@ import (
 var (
 	firstSeed = flag.Uint64("seed", 1, "the seed of the first script")
 	duration  = flag.Duration("duration", 0, "how long the oracle goes on after its first scripts")
+	onlyLanes = flag.String("lanes", "", "play only in the lanes whose names have this text, such as connector")
 )
 
 // firstScripts is how many scripts each lane plays in any case. That takes about half a minute.
@@ -33,6 +35,7 @@ const firstScripts = 10
 type lane struct {
 	*laptop
 	name, way            string // the name is that of its service
+	connector            string // that reaches the upstream, or ""
 	roundTrip            time.Duration
 	upstream             *net.TCPListener
 	serverTLS, clientTLS *tls.Config // the first is nil for a plain upstream
@@ -40,33 +43,54 @@ type lane struct {
 	failed               bool
 }
 
+// connectorWays are the ways that also have lanes through a connector. It runs at the far end of the lane's line.
+var connectorWays = []string{"gateway", "stdio", "up"}
+
 func newLanes(t *testing.T) (lanes []*lane) {
 	serverTLS, trust := upstreamTLS(t)
 	var services string
-	for _, way := range slices.Sorted(maps.Keys(ways)) {
+	all := slices.Sorted(maps.Keys(ways))
+	if *program == "" { // earlier releases have none
+		all = append(all, connectorWays...)
+	}
+	for n, way := range all {
 		for i, kind := range []string{"plain-0ms", "tls-0ms", "plain-40ms", "tls-40ms"} {
 			l := &lane{name: way + "-" + kind, way: way, roundTrip: time.Duration(i/2) * 40 * time.Millisecond,
 				own: siteAddress(t), plain: siteAddress(t), upstream: listen(t)}
-			keys := []string{"listen: [" + l.own + "]", "plain_listen: [" + l.plain + "]", `tls_min: "1.2"`}
+			name, keys := l.name, []string{"listen: [" + l.own + "]", "plain_listen: [" + l.plain + "]", `tls_min: "1.2"`}
+			if n >= len(ways) {
+				l.connector, l.roundTrip = l.name, l.roundTrip/2 // the data crosses the line three times
+				name, keys = fmt.Sprint("connector", len(lanes)), []string{"connectors: {lane: " + l.connector + "}"}
+				l.name = name + "." + l.connector
+			}
 			if i%2 == 1 {
 				l.serverTLS, keys = serverTLS, append(keys, trust)
 			}
-			services += service(l.name, l.upstream.Addr().String(), keys...)
+			services += service(name, l.upstream.Addr().String(), keys...)
 			lanes = append(lanes, l)
 		}
 	}
-	site := newSite(t, services, "")
+	site := newSite(t, services, harness.OwnCluster(t))
 	for _, l := range lanes {
-		l.laptop = newLaptop(t, site, netfault.NewLine(t, l.roundTrip))
-		l.clientTLS = l.tlsConfig(l.name)
-		switch l.way {
-		case "up":
-			l.local = l.up()[l.name]
-		case "plain":
-			site.CreateSession(t, l.name, 12*time.Hour, "--bind-address", l.line.FarIP.String())
-		}
+		l.connectTo(t, site)
 	}
 	return lanes
+}
+
+func (l *lane) connectTo(t *testing.T, site *harness.Agent) {
+	l.laptop = newLaptop(t, site, netfault.NewLine(t, l.roundTrip))
+	l.clientTLS = l.tlsConfig(l.name)
+	if l.connector != "" {
+		token := site.ConnectorToken(t, l.connector, "--label", "lane="+l.connector)
+		(&harness.Connector{Token: token, Allow: []string{l.upstream.Addr().String()}, Host: l.line.Far}).Start(t)
+		site.WaitConnector(t, l.connector)
+	}
+	switch l.way {
+	case "up":
+		l.local = l.up()[l.name]
+	case "plain":
+		site.CreateSession(t, l.name, 12*time.Hour, "--bind-address", l.line.FarIP.String())
+	}
 }
 
 func listen(t testing.TB) *net.TCPListener {
@@ -126,6 +150,9 @@ func TestSameAsADirectConnection(t *testing.T) {
 	until := time.Now().Add(*duration)
 	turns := make(chan struct{}, 8) // more scripts at once would starve other tests
 	for i, l := range lanes {
+		if !strings.Contains(l.name, *onlyLanes) {
+			continue
+		}
 		playing.Go(func() {
 			seed := *firstSeed + uint64(i)
 			for n := 0; n < firstScripts || time.Now().Before(until); seed += uint64(len(lanes)) {

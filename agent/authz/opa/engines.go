@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Config of the engine of a service.
@@ -25,6 +26,9 @@ type Config struct {
 
 // Engines has the engines of all services, with a cache for each. It is safe for concurrent use.
 type Engines struct {
+	// Labels returns those of a connector. Set it before the first question about a service of one.
+	Labels func(connector string) (labels map[string]string, known bool)
+
 	node   string
 	clock  session.Clock
 	byName map[string]*engine
@@ -51,21 +55,23 @@ func New(list []Config, node string, clock session.Clock, count func(service, ou
 }
 
 // Has reports whether the service has an engine.
-func (es *Engines) Has(service string) bool { return es.byName[service] != nil }
+func (es *Engines) Has(service string) bool { return es.engineOf(service) != nil }
+
+func (es *Engines) engineOf(service string) *engine { return es.byName[servicename.Plain(service)] }
 
 // PerRequest reports whether the service has an engine that decides about requests.
 func (es *Engines) PerRequest(service string) bool {
-	return es.Has(service) && es.byName[service].perRequest
+	return es.Has(service) && es.engineOf(service).perRequest
 }
 
 // Ask returns nil if the engine allows a new connection, or if the service has no engine. Otherwise it returns a *session.Refusal with
 // ReasonDenied. Decision is the ID of the decision in the engine's log; it may be empty. Ask waits at most for the timeout of the engine.
 func (es *Engines) Ask(q Question) (decision string, err error) {
-	e := es.byName[q.Service]
+	e := es.engineOf(q.Service)
 	if !e.decides(q) {
 		return "", nil
 	}
-	a, err := e.decide(newInput(q, es.node, es.clock.Wall()), &e.flight, 0, false)
+	a, err := e.decide(es.input(q), &e.flight, 0, false)
 	return a.decision, refusal(a, err)
 }
 

@@ -6,10 +6,12 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/netip"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Question describes a connection to an engine.
@@ -38,6 +40,13 @@ type input struct {
 	Node     string      `json:"node"`
 	Account  string      `json:"account,omitempty"`
 	Request  *Request    `json:"request,omitempty"`
+
+	Connector *connector `json:"connector,omitempty"`
+}
+
+type connector struct {
+	Name   string            `json:"name"`
+	Labels map[string]string `json:"labels"`
 }
 
 type identity struct {
@@ -56,6 +65,16 @@ type sessionPart struct {
 	Method   string    `json:"method"`
 	Created  time.Time `json:"created"`
 	Deadline time.Time `json:"deadline,omitzero"`
+}
+
+func (es *Engines) input(q Question) input {
+	in := newInput(q, es.node, es.clock.Wall())
+	if name := servicename.Host(q.Service); name != "" && es.Labels != nil {
+		labels, _ := es.Labels(name) // the rules refuse an unknown one
+		in.Service, in.Connector = servicename.Plain(q.Service), &connector{name, map[string]string{}}
+		maps.Copy(in.Connector.Labels, labels)
+	}
+	return in
 }
 
 func newInput(q Question, node string, now time.Time) input {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Round asks engines again about live connections, after something has changed. It uses no answers from before its start.
@@ -44,7 +45,7 @@ func (es *Engines) Round() *Round {
 
 // Ask is Engines.Ask for a live connection. It can take three times the timeout of the engine, unless ctx is done.
 func (r *Round) Ask(ctx context.Context, q Question) (decision string, err error) {
-	e := r.engine(q.Service)
+	e := r.engine(servicename.Plain(q.Service))
 	if e == nil || !e.decides(q) {
 		return "", nil
 	}
@@ -77,7 +78,7 @@ func (r *Round) try(e *engineState, q Question) (answer, error) {
 	if e.lost() {
 		return answer{}, &failure{OutcomeTimeout, fmt.Errorf("it has not answered for twice its timeout, %s", e.timeout)}
 	}
-	return e.decide(newInput(q, r.node, r.clock.Wall()), &e.flight, r.since, true)
+	return e.decide(r.input(q), &e.flight, r.since, true)
 }
 
 // recovery records the result of a request. Without a decision, it returns how long to wait for the engine.

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/internal/loopback"
 )
 
@@ -34,6 +35,10 @@ type Catalog struct {
 	rules   rules
 	// namesakes has the members of each name, in lower case: at most one for a host, and first the one in members.
 	namesakes map[string][]*Member
+
+	connectors map[string][]sighting // by name, in the order of the members
+	hubs       []dialout.Member
+	hostNames  map[string]bool // the TLS server names that no connector may get
 }
 
 // entry is a service under the name that people use.
@@ -46,7 +51,8 @@ type entry struct {
 
 type replica struct {
 	*Service
-	member *Member
+	member    *Member
+	connector *Connector // or nil
 }
 
 // newCatalog reuses the compiled rules of an earlier catalog. The first member is this node.
@@ -60,10 +66,11 @@ func newCatalog(members []Member, earlier rules) *Catalog {
 			}
 		}
 	}
+	c.addConnectors()
 	c.entries = c.makeEntries()
-	for _, e := range c.entries {
-		for _, r := range e.replicas {
-			c.rules.add(r.Service, earlier)
+	for _, m := range c.members {
+		for _, s := range slices.Concat(m.Services, m.ForConnectors) {
+			c.rules.add(&s, earlier)
 		}
 	}
 	return c
@@ -91,9 +98,10 @@ func (c *Catalog) makeEntries() (list []entry) {
 				name = api.ServiceAt(s.Name, m.Name)
 				ambiguous[name] = len(c.namesakes[strings.ToLower(m.Name)]) > 1
 			}
-			byName[name] = append(byName[name], replica{&m.Services[i], m})
+			byName[name] = append(byName[name], replica{&m.Services[i], m, nil})
 		}
 	}
+	c.addConnectorServices(byName, ambiguous)
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		list = append(list, entry{name, byName[name], ambiguous[name]})
 	}
@@ -110,11 +118,11 @@ func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.C
 	for _, m := range c.members {
 		out.Nodes = append(out.Nodes, m.describe())
 	}
+	describe := c.rules.describer(authz.Input{Session: &s, Source: source, Now: now})
 	for _, e := range c.entries {
 		var listed api.CatalogService
 		for _, r := range e.replicas {
-			in := authz.Input{Session: &s, Service: r.Name, Node: r.member.Name, Source: source, Now: now}
-			service, allowed := c.rules.describe(r.Service, in)
+			service, allowed := describe(r)
 			if e.ambiguous || !allowed {
 				continue
 			}
@@ -125,6 +133,7 @@ func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.C
 		}
 		if listed.Nodes != nil {
 			listed.Name, listed.Missing = e.name, listed.Require.Requirement().Missing(s.Identity, now)
+			listed.Connector, listed.Away = e.connector()
 			out.Services = append(out.Services, listed)
 		}
 	}
@@ -144,9 +153,10 @@ func (m *Member) describe() api.CatalogNode {
 func (c *Catalog) Services() (list []api.ServiceInfo) {
 	for _, e := range c.entries {
 		first := e.replicas[0]
+		connector, _ := e.connector()
 		list = append(list, api.ServiceInfo{Name: e.name, Protocol: first.Protocol, Listen: first.Listen,
 			PlainListen: first.PlainListen, Upstream: first.Upstream, Allow: first.Allow,
-			Nodes: e.nodes(), Remote: first.member != c.Self()})
+			Nodes: e.nodes(), Remote: first.member != c.Self(), Connector: connector})
 	}
 	return list
 }
@@ -183,10 +193,10 @@ func (c *Catalog) Sites() []Site {
 
 func (e *entry) sites() (list []Site) {
 	for _, r := range e.replicas {
-		if i := slices.IndexFunc(list, func(s Site) bool { return s.Host == r.Host }); i >= 0 {
+		if i := slices.IndexFunc(list, func(s Site) bool { return s.Host == r.host() }); i >= 0 {
 			list[i].Ports = slices.Compact(slices.Concat(list[i].Ports, r.Ports))
 		} else if r.Host != "" {
-			list = append(list, Site{e.name, r.Host, r.Ports, r.TrustedOrigins, !r.member.Reachable})
+			list = append(list, Site{e.name, r.host(), r.Ports, r.TrustedOrigins, !r.member.Reachable})
 		}
 	}
 	return list

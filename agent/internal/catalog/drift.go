@@ -31,7 +31,7 @@ func (c *Catalog) Drift() (list []api.Problem) {
 		}
 	}
 	services := 0
-	for _, e := range c.entries {
+	for _, e := range c.configured() {
 		v := variants{}
 		for _, r := range e.replicas {
 			v[r.Rule] = append(v[r.Rule], r.member.Name)
@@ -46,6 +46,21 @@ func (c *Catalog) Drift() (list []api.Problem) {
 	}
 	if services > maxDrift {
 		add(fmt.Sprintf("the rules of %d more services differ", services-maxDrift))
+	}
+	return list
+}
+
+// configured returns the entries, with only one for each service of connectors.
+func (c *Catalog) configured() []entry {
+	list := slices.DeleteFunc(slices.Clone(c.entries), func(e entry) bool { return e.replicas[0].connector != nil })
+	byName := map[string][]replica{}
+	for _, m := range c.members {
+		for i, s := range m.ForConnectors {
+			byName[s.Name] = append(byName[s.Name], replica{&m.ForConnectors[i], m, nil})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		list = append(list, entry{name: api.ServiceAt(name, "*"), replicas: byName[name]})
 	}
 	return list
 }
@@ -79,7 +94,7 @@ func (c *Catalog) DoubtfulReplicas() (list []api.Problem) {
 		addresses, onHost := map[string]bool{}, false
 		for _, r := range e.replicas {
 			addresses[r.member.Address] = true
-			onHost = onHost || loopback.Is(r.Upstream) && !loopback.Is(r.member.Direct)
+			onHost = onHost || r.connector == nil && loopback.Is(r.Upstream) && !loopback.Is(r.member.Direct)
 		}
 		if onHost && len(addresses) > 1 && len(list) < maxDrift {
 			list = append(list, api.Problem{About: "service " + e.name,
@@ -93,7 +108,7 @@ func (c *Catalog) DoubtfulReplicas() (list []api.Problem) {
 // SharedAuthorities reports the services that are no replicas, and have one authority. A node checks only its own.
 func (c *Catalog) SharedAuthorities() (list []api.Problem) {
 	services := map[string][]string{} // by fingerprint
-	for _, e := range c.entries {
+	for _, e := range c.configured() {
 		for _, r := range e.replicas {
 			if r.Authority != "" && !slices.Contains(services[r.Authority], e.name) {
 				services[r.Authority] = append(services[r.Authority], e.name)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config"
 )
 
 // Offer is what a member publishes about itself, in JSON. All members store it, so fields may only be added.
@@ -29,6 +30,9 @@ type Offer struct {
 	// Groups and AnyGroup are the results of authz.Policy.Groups.
 	Groups   []string `json:"groups,omitempty"`
 	AnyGroup bool     `json:"any_group,omitempty"`
+	// ForConnectors has the services that exist once for each of the Connectors with their labels.
+	ForConnectors []Service   `json:"for_connectors,omitempty"`
+	Connectors    []Connector `json:"connectors,omitempty"`
 }
 
 // Provider is an identity provider of a member, with the settings of revalidate.
@@ -50,22 +54,30 @@ type Service struct {
 	Rule        string           `json:"rule"` // the Hash of the settings that replicas should share
 
 	AccountRules []authz.AccountRule `json:"account_rules,omitempty"`
-	Authority    string              `json:"authority,omitempty"` // its fingerprint
+	Authority    string              `json:"authority,omitempty"`  // its fingerprint
+	Connectors   map[string]string   `json:"connectors,omitempty"` // their labels
 
 	// For web applications, as in identity.Site.
 	Ports          []uint16 `json:"ports,omitempty"`
 	TrustedOrigins []string `json:"trusted_origins,omitempty"`
 }
 
-// Encode returns the offer in JSON. If that is longer than size, it leaves out the last services, and counts them.
+// Encode returns the offer in JSON. If that is longer than size, it leaves out the last connectors, and then the
+// last services. It counts both.
 func (o Offer) Encode(size int) (data []byte, omitted int) {
-	all := len(o.Services)
+	count := func() int { return len(o.Services) + len(o.Connectors) }
+	all := count()
+	o.Connectors = packConnectors(o.Connectors)
 	for {
 		data, _ = json.Marshal(o) // nothing in it can fail to encode
-		if len(data) <= size || len(o.Services) == 0 {
-			return data, all - len(o.Services)
+		switch {
+		case len(data) <= size || count() == 0:
+			return data, all - count()
+		case len(o.Connectors) > 0:
+			o.Connectors = o.Connectors[:len(o.Connectors)*9/10]
+		default:
+			o.Services = o.Services[:len(o.Services)*9/10]
 		}
-		o.Services = o.Services[:len(o.Services)*9/10]
 	}
 }
 
@@ -82,6 +94,12 @@ func decode(data []byte) *Offer {
 		return nil
 	}
 	o.Services = slices.DeleteFunc(o.Services, func(s Service) bool { return !s.valid() })
+	o.ForConnectors = slices.DeleteFunc(o.ForConnectors[:min(len(o.ForConnectors), config.MaxConnectorServices)],
+		func(s Service) bool {
+			s.Host = config.ForConnector(s.Host, "x")
+			return !s.valid()
+		})
+	o.Connectors = unpackConnectors(o.Connectors)
 	return &o
 }
 

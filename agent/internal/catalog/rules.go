@@ -3,6 +3,8 @@
 package catalog
 
 import (
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -37,6 +39,37 @@ func (r rules) add(s *Service, earlier rules) {
 			r[key] = sync.OnceValues(key.compile)
 		}
 	}
+}
+
+// describer returns describe for the replicas of one list. It evaluates a rule that cannot read the connector once for
+// all connectors.
+func (r rules) describer(user authz.Input) func(replica) (_ api.Service, listed bool) {
+	type result struct {
+		service api.Service
+		listed  bool
+	}
+	known := map[*Service]result{}
+	return func(at replica) (api.Service, bool) {
+		res, ok := known[at.Service]
+		if !ok {
+			in := user
+			in.Service, in.Node = at.Name, at.member.Name
+			if at.connector != nil {
+				in.Connector = &authz.Connector{Name: at.connector.Name, Labels: at.connector.Labels}
+			}
+			res.service, res.listed = r.describe(at.Service, in)
+			if at.connector != nil && !at.mayReadConnector() {
+				known[at.Service] = res
+			}
+		}
+		res.service.Host = at.host()
+		return res.service, res.listed
+	}
+}
+
+func (s *Service) mayReadConnector() bool {
+	names := func(a authz.AccountRule) bool { return strings.Contains(a.Allow, "connector") }
+	return strings.Contains(s.Allow, "connector") || slices.ContainsFunc(s.AccountRules, names)
 }
 
 // describe returns a service with the accounts of a session, and whether it is listed for that session.

@@ -77,6 +77,8 @@ func (r *relay) answer(f *frame) error {
 			grants, name, err := s.cfg.Authorizer.Grants(q.Session, q.Service, q.Source)
 			r.reply(id, granted{grants, name, faultOf(err)}, err)
 		})
+	case kindSpare:
+		return later(r, f, func(m spareWanted) { r.lend(id, m) })
 	case kindCookie:
 		return later(r, f, func(m httpRequest) {
 			key, err := s.keyOf(&m)

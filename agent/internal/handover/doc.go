@@ -20,5 +20,6 @@
 //	give.go, successor.go    the old process
 //	take.go, relay.go        the new process
 //	standin.go, answers.go   its stand-ins, and its answers to old processes
+//	spare.go                 lends them the connections of connectors
 //	link.go, messages.go     what they send each other; see enforcer.HandoverVersion
 package handover

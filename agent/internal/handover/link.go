@@ -270,6 +270,9 @@ func (l *link) ask(k kind, value any, replied func(*frame), sockets ...syscall.C
 	return forget, nil
 }
 
+// withSocket is a reply that comes with a socket.
+type withSocket interface{ takeSocket(*frame) error }
+
 // call waits for the reply to a call, and decodes it.
 func (l *link) call(ctx context.Context, k kind, value, into any, sockets ...syscall.Conn) error {
 	for {
@@ -278,18 +281,31 @@ func (l *link) call(ctx context.Context, k kind, value, into any, sockets ...sys
 			return err
 		}
 		if f.kind == kindReply {
-			return f.decode(into)
+			return decodeReply(f, into)
 		}
+		f.close()
 		time.Sleep(againPause)
 	}
 }
 
+func decodeReply(f *frame, into any) error {
+	defer f.close()
+	err := f.decode(into)
+	if reply, ok := into.(withSocket); ok && err == nil {
+		return reply.takeSocket(f)
+	}
+	return err
+}
+
+// callOnce returns the first reply, which the caller must close.
 func (l *link) callOnce(ctx context.Context, k kind, value any, sockets []syscall.Conn) (*frame, error) {
-	replies := make(chan *frame, 1)
+	replies, gone := make(chan *frame), make(chan struct{})
+	defer close(gone)
 	forget, err := l.ask(k, value, func(f *frame) {
 		select {
-		case replies <- &frame{kind: f.kind, body: f.body}:
-		default:
+		case replies <- &frame{kind: f.kind, body: f.body, files: f.files}:
+			f.files = nil
+		case <-gone: // the caller takes the reply at once, or returns
 		}
 	}, sockets...)
 	if err != nil {
@@ -318,8 +334,8 @@ func (l *link) begin(id uint64, limit int) bool {
 }
 
 // finish replies to a call from begin, unless detach has done so. A nil value makes the peer repeat the call.
-func (l *link) finish(id uint64, value any) {
-	f, err := newFrame(kindReply, id, value)
+func (l *link) finish(id uint64, value any, sockets ...syscall.Conn) {
+	f, err := newFrame(kindReply, id, value, sockets...)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
@@ -329,5 +345,7 @@ func (l *link) finish(id uint64, value any) {
 			f.kind = kindAgain
 		}
 		_ = l.queueLocked(f) // the reader notices
+	} else {
+		f.close()
 	}
 }

@@ -54,6 +54,7 @@ const (
 	kindHTTP                            // httpRequest -> httpResponse
 	kindCookie                          // httpRequest -> session.Key, which is zero without a session
 	kindGrants                          // question -> granted
+	kindSpare                           // spareWanted -> spareLent, with the socket
 )
 
 // To an old process.

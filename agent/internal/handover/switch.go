@@ -44,6 +44,8 @@ type Config struct {
 	Observer   Observer
 	KeyOf      func(*http.Request) (session.Key, bool) // web.Pages.KeyOf
 	Proxy      func() *proxy.Proxy                     // that uses the Switch
+	// Lend returns the socket of a connector, and its instance: see hub.Hub.Lend. It may be nil.
+	Lend func(ctx context.Context, connector, instance string) (*net.TCPConn, string, error)
 }
 
 // Switch stands between the proxy and all that decides about its connections. It leads to the parts of this process,

@@ -22,6 +22,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // SocketPath returns the path of the server's socket.
@@ -29,7 +30,7 @@ func SocketPath(runDir string) string { return filepath.Join(runDir, config.Sign
 
 // Request asks for a certificate.
 type Request struct {
-	Service  string
+	Service  string // with a connector: SERVICE.CONNECTOR
 	Accounts []string
 	Key      *ecdsa.PublicKey // on P-256
 	User
@@ -48,8 +49,9 @@ func UserOf(s *session.Session) User {
 	return User{s.ID, s.Identity.Verified().Label(), s.Identity.Issuer, s.Identity.Subject}
 }
 
-// A request is a header, and an account for each of header.Accounts. Texts are filled up with zero bytes. The answer is
-// answerSigned and the certificate, or answerRefused and the reason.
+// A request is a header, and an account for each of header.Accounts. The name of a connector can follow, in the form of an
+// account. Texts are filled up with zero bytes. The answer is answerSigned and the certificate, or answerRefused and
+// the reason.
 type (
 	header struct {
 		Version               uint8
@@ -80,13 +82,17 @@ func (r *Request) encode() ([]byte, error) {
 		return nil, errKeyType
 	}
 	copy(h.Key[:], point)
-	copy(h.Service[:], r.Service)
+	copy(h.Service[:], servicename.Plain(r.Service))
 	copy(h.Name[:], r.Name)
 	copy(h.Issuer[:], r.Issuer)
 	copy(h.Subject[:], r.Subject)
 	accounts := make([]account, len(r.Accounts))
 	for i, name := range r.Accounts {
 		copy(accounts[i][:], name)
+	}
+	if connector := servicename.Host(r.Service); connector != "" {
+		accounts = append(accounts, account{})
+		copy(accounts[len(r.Accounts)][:], connector)
 	}
 	b, err := binary.Append(nil, binary.LittleEndian, &h)
 	if err != nil {
@@ -98,15 +104,19 @@ func (r *Request) encode() ([]byte, error) {
 func decode(message []byte) (r Request, err error) {
 	var h header
 	n, err := binary.Decode(message, binary.LittleEndian, &h)
+	end := n + int(h.Accounts)*len(account{})
 	switch {
 	case len(message) > 0 && message[0] != version:
 		return r, errors.New("the request is from another version of Curfew: restart the agent")
-	case err != nil, h.Accounts > config.MaxAccounts, len(message) != n+int(h.Accounts)*len(account{}):
+	case err != nil, h.Accounts > config.MaxAccounts, len(message) != end && len(message) != end+len(account{}):
 		return r, fmt.Errorf("a request of %d bytes", len(message))
 	}
 	r = Request{Service: text(h.Service[:]), Cancel: h.Cancel,
 		User: User{h.Session, text(h.Name[:]), text(h.Issuer[:]), text(h.Subject[:])}}
-	for rest := message[n:]; len(rest) > 0; rest = rest[len(account{}):] {
+	if len(message) > end {
+		r.Service += "." + text(message[end:])
+	}
+	for rest := message[n:end]; len(rest) > 0; rest = rest[len(account{}):] {
 		r.Accounts = append(r.Accounts, text(rest[:len(account{})]))
 	}
 	if r.Key, err = ecdsa.ParseUncompressedPublicKey(elliptic.P256(), h.Key[:]); err != nil {

@@ -27,6 +27,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/authority"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Limits of the server. They leave the processor and the descriptors to kills, whatever the proxy process does.
@@ -202,18 +204,34 @@ func (s *Server) sign(message []byte) (certificate []byte, err error) {
 	if service.Protocol != config.ProtocolMySQL { // MySQL compares the whole subject
 		c.Holder = session.Holder(r.Name, r.Session)
 	}
-	if service.Protocol == config.ProtocolSSH {
-		certificate, err = service.authority.SignSSH(c, service.GatewayAddresses)
-	} else {
-		certificate, err = service.authority.SignX509(c)
-	}
-	if err != nil {
+	if certificate, err = service.sign(c, servicename.Host(r.Service)); err != nil {
 		return nil, err
 	}
 	s.cfg.Record(api.AuditRecord{Time: c.Signed, Node: s.cfg.Node, Action: api.AuditCertificate, Service: r.Service,
 		Account: strings.Join(c.Accounts, ","), Session: r.Session, Issuer: r.Issuer, Subject: r.Subject,
 		UserName: r.Name, Message: fmt.Sprintf("serial %d", c.Serial)})
 	return certificate, nil
+}
+
+// sign returns a certificate. With the name of a connector, it opens only that host.
+func (s service) sign(c authority.Content, connector string) (_ []byte, err error) {
+	a := s.authority
+	switch {
+	case connector == "":
+	case s.Protocol == config.ProtocolSSH:
+		c.Accounts = slices.Clone(c.Accounts)
+		for i, name := range c.Accounts {
+			c.Accounts[i] = authority.Principal(name, connector)
+		}
+	default:
+		if a, err = a.For(connector); err != nil {
+			return nil, err
+		}
+	}
+	if s.Protocol == config.ProtocolSSH {
+		return a.SignSSH(c, s.GatewayAddresses)
+	}
+	return a.SignX509(c)
 }
 
 func (c *configuration) serviceFor(r *Request) (service, error) {
@@ -228,7 +246,12 @@ func (c *configuration) serviceFor(r *Request) (service, error) {
 
 // find returns the service of a request, if all its accounts are configured there, and have no password.
 func (all Services) find(r *Request) (service, error) {
-	s, ok := all[r.Service]
+	s, ok := all[servicename.Plain(r.Service)]
+	if ok && s.Connectors != nil {
+		ok = dialout.CheckName(servicename.Host(r.Service)) == nil
+	} else if ok {
+		ok = r.Service == s.Name
+	}
 	if !ok {
 		return s, fmt.Errorf("the service %q has no authority", r.Service)
 	}

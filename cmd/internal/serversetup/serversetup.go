@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/authority"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Setup is all that a server needs.
@@ -59,11 +60,14 @@ var plainPath = regexp.MustCompile(`^[A-Za-z0-9_.@+/-]+$`)
 // For returns the setup for a service with an authority that package config has checked. Path may be empty.
 func For(s *config.Service, path string) (Setup, error) {
 	server := servers[s.Protocol]
-	path = cmp.Or(path, fmt.Sprintf(server.path, s.Name))
+	path = cmp.Or(path, fmt.Sprintf(server.path, servicename.Plain(s.Name)))
 	if !plainPath.MatchString(path) {
 		return Setup{}, fmt.Errorf("%q cannot stand in a server's settings: use letters, digits and _ . @ + / -", path)
 	}
 	a, err := s.ReadAuthority()
+	if connector := servicename.Host(s.Name); err == nil && connector != "" && s.Protocol != config.ProtocolSSH {
+		a, err = a.For(connector)
+	}
 	if err != nil {
 		return Setup{}, err
 	}
@@ -131,10 +135,15 @@ func redis(path string, s *config.Service) []Part {
 }
 
 func sshd(path string, s *config.Service) []Part {
+	principals := ""
+	if connector := servicename.Host(s.Name); connector != "" {
+		principals = "    AuthorizedPrincipalsCommand /bin/echo " + authority.Principal("%u", connector) + "\n" +
+			"    AuthorizedPrincipalsCommandUser nobody\n"
+	}
 	return []Part{{"sshd_config", "At the end of sshd_config. These accounts then take no other key and no password,\n" +
 		"so keep another one for emergencies.",
 		"Match User " + strings.Join(s.CertificateAccounts(), ",") + "\n" +
-			"    TrustedUserCAKeys " + path + "\n" +
+			"    TrustedUserCAKeys " + path + "\n" + principals +
 			"    AuthorizedKeysFile none\n" +
 			"    PasswordAuthentication no\n" +
 			"    KbdInteractiveAuthentication no\n"}}

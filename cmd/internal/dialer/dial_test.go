@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package client
+package dialer
 
 import (
 	"context"
@@ -38,13 +38,13 @@ func TestDialSkipsLostNodes(t *testing.T) {
 		{"lost good", nextAddress, true},
 		{"lost refuses lost good", 2 * nextAddress, true},
 		{"refuses refuses", 0, false},
-		{"refuses lost", dialTimeout, false},
+		{"refuses lost", Timeout, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), dialTimeout)
+			ctx, cancel := context.WithTimeout(t.Context(), Timeout)
 			defer cancel()
 			began := time.Now()
-			conn, err := firstOf(ctx, strings.Fields(tc.addresses), connect)
+			conn, err := FirstOf(ctx, strings.Fields(tc.addresses), connect)
 			if took := time.Since(began); (conn != nil) != tc.ok || (err == nil) != tc.ok || took != tc.takes {
 				t.Errorf("%q: %v after %v, want %v after %v", tc.addresses, err, took, tc.ok, tc.takes)
 			}

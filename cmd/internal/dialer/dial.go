@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package client
+// Package dialer opens the TLS connections of clients and connectors to an agent, directly or through HTTPS_PROXY. It does
+// not decide whom to trust.
+package dialer
 
 import (
 	"context"
@@ -12,20 +14,23 @@ import (
 	"time"
 )
 
+// Timeout limits a connection to the agent with its TLS handshake.
+const Timeout = 10 * time.Second
+
 // nextAddress is how long an address may take before the next one is tried, too.
 const nextAddress = 300 * time.Millisecond
 
-// dialTLS connects to a host:port, through the proxy of the environment if there is one, and completes the TLS
+// TLS connects to a host:port, through the proxy of the environment if there is one, and completes the TLS
 // handshake. Wrap may be nil.
-func dialTLS(ctx context.Context, address string, cfg *tls.Config, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
+func TLS(ctx context.Context, address string, cfg *tls.Config, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
 	via, err := proxyFor(address)
 	if err != nil {
 		return nil, err
 	}
 	if via == nil {
-		return dialDirect(ctx, address, cfg, wrap)
+		return Direct(ctx, address, cfg, wrap)
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	raw, err := dialProxy(ctx, via, address)
 	if err != nil {
@@ -51,10 +56,10 @@ func handshake(ctx context.Context, raw net.Conn, cfg *tls.Config, wrap func(net
 	return conn, nil
 }
 
-// dialDirect is dialTLS without a proxy. If the host has several addresses, it tries all of them, and returns the first
+// Direct is TLS without a proxy. If the host has several addresses, it tries all of them, and returns the first
 // connection that works: one of them can be that of a lost node.
-func dialDirect(ctx context.Context, address string, cfg *tls.Config, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+func Direct(ctx context.Context, address string, cfg *tls.Config, wrap func(net.Conn) net.Conn) (*tls.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -67,7 +72,7 @@ func dialDirect(ctx context.Context, address string, cfg *tls.Config, wrap func(
 	for i, ip := range ips {
 		ips[i] = net.JoinHostPort(ip, port)
 	}
-	return firstOf(ctx, ips, func(ctx context.Context, address string) (*tls.Conn, error) {
+	return FirstOf(ctx, ips, func(ctx context.Context, address string) (*tls.Conn, error) {
 		raw, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 		if err != nil {
 			return nil, err
@@ -80,9 +85,9 @@ func dialDirect(ctx context.Context, address string, cfg *tls.Config, wrap func(
 	})
 }
 
-// firstOf calls connect for each address, and returns the first connection. It starts with the next address when one has failed or
+// FirstOf calls connect for each address, and returns the first connection. It starts with the next address when one has failed or
 // is slow. It closes all other connections. Without a connection, it returns all errors.
-func firstOf[A any](ctx context.Context, addresses []A, connect func(context.Context, A) (*tls.Conn, error)) (*tls.Conn, error) {
+func FirstOf[A any](ctx context.Context, addresses []A, connect func(context.Context, A) (*tls.Conn, error)) (*tls.Conn, error) {
 	type result struct {
 		conn *tls.Conn
 		err  error

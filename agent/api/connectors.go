@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import "time"
+
+// ConnectorInfo describes the connectors with one name.
+type ConnectorInfo struct {
+	Name     string            `json:"name"`
+	Labels   map[string]string `json:"labels,omitempty"`
+	Token    string            `json:"token_id"`           // with which the first of them has joined
+	Services []string          `json:"services,omitempty"` // by their names in the configuration
+	Nodes    []string          `json:"nodes,omitempty"`    // the members to which it is connected
+	// AwaySince is when it has left the last member. It is zero while there are Nodes.
+	AwaySince time.Time `json:"away_since,omitzero"`
+}
+
+// ConnectorTokenRequest requests a token with which connectors can join.
+type ConnectorTokenRequest struct {
+	Name   string            `json:"name"` // a star stands for any characters
+	Labels map[string]string `json:"labels,omitempty"`
+	TTL    Seconds           `json:"ttl_seconds"` // zero: an hour
+	Uses   int               `json:"uses"`        // with a star: how many names it gives at a time; zero: 1,000
+}
+
+// ConnectorTokenResult is the answer to a ConnectorTokenRequest. The ID is no secret.
+type ConnectorTokenResult struct {
+	TokenResult
+	ID string `json:"id"`
+}
+
+// ConnectorRevocation removes connectors, or withdraws a token. Exactly one field is set.
+type ConnectorRevocation struct {
+	Name  string `json:"name,omitempty"`
+	Token string `json:"token,omitempty"` // its text or its ID
+}
+
+// ConnectorRevocationResult is the answer to a ConnectorRevocation.
+type ConnectorRevocationResult struct {
+	// Silent has the members that have not confirmed it. They learn of it when they next reach another one.
+	Silent []string `json:"silent,omitempty"`
+}

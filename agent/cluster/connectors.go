@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+)
+
+// Connectors are no members. The cluster only carries their requests for certificates, and their removals.
+
+// SignConnector calls Config.SignConnector at an authority, which can be this node.
+func (n *Node) SignConnector(ctx context.Context, request []byte) ([]byte, error) {
+	if n.cfg.Identity.Status().Authority {
+		return n.signConnector(request)
+	}
+	return n.askAuthority(ctx, askConnector, request)
+}
+
+func (n *Node) signConnector(request []byte) ([]byte, error) {
+	if n.cfg.SignConnector == nil {
+		return nil, errUnknownRequest
+	}
+	if err := n.CheckAuthority(); err != nil {
+		return nil, err
+	}
+	return n.cfg.SignConnector(request)
+}
+
+// CheckAuthority returns an error unless this node is an authority that has caught up, and so knows all removals.
+func (n *Node) CheckAuthority() error {
+	if !n.cfg.Identity.Status().Authority {
+		return n.explain(pki.ErrNotAuthority)
+	}
+	return n.Ready()
+}
+
+// Revoke makes a removal for a connector or a token. It returns the names of the members that may still serve without
+// it. They learn of it by anti-entropy.
+func (n *Node) Revoke(id, name string) (silent []string, err error) {
+	if err := n.Waiting(); err != nil {
+		return nil, err
+	}
+	record, err := n.cfg.Identity.Remove(id, name)
+	if record == nil {
+		return nil, n.explain(err)
+	}
+	n.revoked()
+	confirmed, members := n.askAll(askRemove, record), n.members.Members()
+	confirmed[n.self()] = nil
+	for _, m := range members {
+		_, stored := confirmed[m.Name]
+		passed := n.records.get(m.Name).passable() && 2*len(confirmed) > len(members)
+		if !stored && !passed {
+			silent = append(silent, n.nameOf(m.Name))
+		}
+	}
+	slices.Sort(silent)
+	return silent, err // the removal is not stored here
+}
+
+func (n *Node) revoked() {
+	if n.cfg.Revoked != nil {
+		n.cfg.Revoked()
+	}
+}
+
+// describeRevocation returns the text for the removal of a connector or a token, and "" for that of a node.
+func (n *Node) describeRevocation(r pki.Removal) string {
+	switch {
+	case dialout.GenerationOf(r) != 0:
+		return fmt.Sprintf("connector %s was removed by %s", r.Name, r.By)
+	case dialout.IsTokenID(n.cfg.Identity.Cluster(), r.Node):
+		return fmt.Sprintf("token %s was withdrawn by %s", r.Node, r.By)
+	}
+	return ""
+}

@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"errors"
+	"net"
+	"path/filepath"
+
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+	"github.com/curfew-proxy/curfew/agent/internal/hub"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/proxy"
+)
+
+// newHub returns the part that holds the connectors. Without a cluster it stays empty. Some functions use parts that are
+// made later: it calls them from Load on.
+func (p *proxyProcess) newHub() *hub.Hub {
+	return hub.New(hub.Config{Dir: filepath.Join(p.initial.State, clusterDir), Identity: p.certs.node, Cluster: p.cluster,
+		Catalog: p.fleet.Get, Now: p.clock.Wall, Log: p.log.With("part", "connectors"),
+		Publish: p.publishConnectors, Record: p.audit.ClusterChanged, Borrow: p.borrowSpare})
+}
+
+func (p *sessionParts) loadConnectors() error {
+	p.hub.Load()
+	return nil
+}
+
+// connectors returns the hub for the proxy and the control API, or a nil interface if this node is in no cluster.
+func (p *sessionParts) connectors() interface {
+	proxy.Connectors
+	control.Connectors
+} {
+	if p.cluster == nil {
+		return nil
+	}
+	return p.hub
+}
+
+// publishConnectors is hub.Config.Publish. The proxy comes first, so that it serves all that the catalog lists.
+func (p *proxyProcess) publishConnectors(roster []catalog.Connector, lost bool) {
+	names := make([]string, len(roster))
+	for i, c := range roster {
+		names[i] = c.Name
+	}
+	p.proxy.SetConnectors(names)
+	p.fleet.connectors.Store(&roster)
+	p.fleet.publish()
+	if lost {
+		p.authorizer.ReviewConnectors(p.tasks.ctx)
+	}
+}
+
+// serviceAt returns proxy.Service.At for a service and its translation.
+func (p *proxyProcess) serviceAt(rule config.Service, translated proxy.Service) func(string) (proxy.Service, bool) {
+	return func(connector string) (proxy.Service, bool) {
+		labels, known := p.hub.Labels(connector)
+		if !known || !dialout.Labels(labels).Include(rule.Connectors) {
+			return proxy.Service{}, false
+		}
+		at, s := rule.At(connector), translated
+		s.Name, s.Application.Host = at.Name, at.Host
+		if s.Upstream.TLS != nil {
+			s.Upstream.TLS = s.Upstream.TLS.Clone()
+			s.Upstream.TLS.ServerName = at.UpstreamTLS.ServerName
+		}
+		return p.withApplication(s), !p.fleet.Get().Shadows(at.Name, at.Host)
+	}
+}
+
+// lendSpare is handover.Config.Lend.
+func (p *sessionParts) lendSpare(ctx context.Context, name, instance string) (*net.TCPConn, string, error) {
+	s, err := p.hub.Lend(ctx, name, instance)
+	return tcpstate.Socket(s.Conn), s.Instance, err
+}
+
+// borrowSpare is hub.Config.Borrow. The newest process has admitted the connector, so its key is enough here.
+func (p *listeningParts) borrowSpare(ctx context.Context, name, instance string) (hub.Spare, error) {
+	tcp, instance, err := p.handover.Borrow(ctx, name, instance)
+	if err != nil {
+		return hub.Spare{}, err
+	}
+	conn, leaf, err := p.proxy.ResumeConnector(ctx, tcp)
+	if err == nil && (leaf == nil || hub.InstanceOf(leaf) != instance) {
+		err = errors.New("it has shown another key")
+	}
+	if err != nil {
+		tcp.Close()
+	}
+	return hub.Spare{Conn: conn, Instance: instance}, err
+}
+
+// countConnectors is metrics.Sources.Connectors.
+func (p *sessionParts) countConnectors() map[string]uint64 {
+	counts := map[string]uint64{"connected": 0, "away": 0}
+	for _, c := range *p.fleet.connectors.Load() {
+		if c.AwaySince.IsZero() {
+			counts["connected"]++
+		} else {
+			counts["away"]++
+		}
+	}
+	return counts
+}

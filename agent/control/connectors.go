@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// Connectors shows, admits and removes the connectors of the cluster. Its errors are like those of an Actor.
+// Implementations are safe for concurrent use.
+type Connectors interface {
+	List() []api.ConnectorInfo
+	Token(req api.ConnectorTokenRequest, by api.Caller) (api.ConnectorTokenResult, error)
+	// Revoke returns when every member that answers has ended the connections of a removed connector.
+	Revoke(req api.ConnectorRevocation, by api.Caller) (api.ConnectorRevocationResult, error)
+}
+
+func (s *Server) withConnectors(serve handler) handler {
+	if s.cfg.Connectors == nil {
+		return noCluster
+	}
+	return serve
+}
+
+func (s *Server) connectors(*http.Request) (any, error) { return orEmpty(s.cfg.Connectors.List()), nil }
+
+func (s *Server) connectorToken(r *http.Request) (any, error) {
+	var req api.ConnectorTokenRequest
+	if err := readJSON(r, &req); err != nil {
+		return nil, err
+	}
+	return s.cfg.Connectors.Token(req, callerOf(r).Caller)
+}
+
+func (s *Server) revokeConnector(r *http.Request) (any, error) {
+	var req api.ConnectorRevocation
+	if err := readJSON(r, &req); err != nil {
+		return nil, err
+	}
+	return s.cfg.Connectors.Revoke(req, callerOf(r).Caller)
+}
+
+// Connectors lists the connectors of the cluster by name.
+func (c *Client) Connectors(ctx context.Context) (list []api.ConnectorInfo, err error) {
+	return list, c.get(ctx, "/v1/connectors", nil, &list)
+}
+
+// ConnectorToken returns a token with which connectors can join.
+func (c *Client) ConnectorToken(ctx context.Context,
+	req api.ConnectorTokenRequest) (res api.ConnectorTokenResult, err error) {
+	return res, c.post(ctx, "/v1/connectors/token", req, &res)
+}
+
+// RevokeConnector removes the connectors with a name, or withdraws a token.
+func (c *Client) RevokeConnector(ctx context.Context,
+	req api.ConnectorRevocation) (res api.ConnectorRevocationResult, err error) {
+	return res, c.post(ctx, "/v1/connectors/revoke", req, &res)
+}

@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+)
+
+// A member publishes its services for connectors once, and its connectors once. Each node multiplies the two.
+
+// Connector is the name of one or more connectors that a member knows. An offer has thousands, so the keys are short.
+type Connector struct {
+	Name      string    `json:"n"`
+	Holder    string    `json:"h"` // see dialout.Claims
+	AwaySince time.Time `json:"a,omitzero"`
+	// An offer leaves these two out if the connector before has the same token.
+	Token  string         `json:"t,omitempty"`
+	Labels dialout.Labels `json:"l,omitempty"`
+}
+
+func packConnectors(list []Connector) []Connector {
+	list = slices.Clone(list)
+	slices.SortStableFunc(list, func(a, b Connector) int { return cmp.Compare(a.Token, b.Token) })
+	for i := len(list) - 1; i > 0; i-- {
+		if list[i].Token == list[i-1].Token {
+			list[i].Token, list[i].Labels = "", nil
+		}
+	}
+	return list
+}
+
+func unpackConnectors(list []Connector) []Connector {
+	for i := 1; i < len(list); i++ {
+		if list[i].Token == "" {
+			list[i].Token, list[i].Labels = list[i-1].Token, list[i-1].Labels
+		}
+	}
+	return slices.DeleteFunc(list, func(c Connector) bool { return dialout.CheckName(c.Name) != nil })
+}
+
+// sighting is a connector as one member knows it.
+type sighting struct {
+	*Connector
+	member *Member
+}
+
+func (s sighting) connected() bool { return s.member.Reachable && s.AwaySince.IsZero() }
+
+// addConnectors fills the fields about connectors. The list of a silent member may lack removals, so it counts only if
+// no other member accepts connectors.
+func (c *Catalog) addConnectors() {
+	c.connectors, c.hostNames = map[string][]sighting{}, map[string]bool{}
+	served := slices.ContainsFunc(c.members, func(m *Member) bool { return m.Reachable && len(m.ForConnectors) > 0 })
+	for _, m := range c.members {
+		if len(m.ForConnectors) > 0 && len(c.hubs) < dialout.MaxMembers {
+			c.hubs = append(c.hubs, dialout.Member{ID: m.ID, Name: m.Name, Direct: m.Direct, Address: m.Address})
+		}
+		for i, k := range m.Connectors {
+			if m.Reachable || !served {
+				c.connectors[k.Name] = append(c.connectors[k.Name], sighting{&m.Connectors[i], m})
+			}
+		}
+		for _, address := range []string{m.Address, m.Direct} {
+			host, _, _ := net.SplitHostPort(strings.ToLower(address)) // empty after an error
+			labels := strings.Split(host, ".")
+			c.hostNames[host], c.hostNames[strings.Join(labels[:min(len(labels), 2)], ".")] = true, true
+		}
+		for _, s := range m.Services {
+			c.hostNames[s.Host] = true
+		}
+	}
+	slices.SortFunc(c.hubs, func(a, b dialout.Member) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// addConnectorServices adds the replicas that connectors give.
+func (c *Catalog) addConnectorServices(byName map[string][]replica, ambiguous map[string]bool) {
+	for name, seen := range c.connectors {
+		for _, k := range seen {
+			for i, s := range k.member.ForConnectors {
+				r, listed := replica{&k.member.ForConnectors[i], k.member, k.Connector}, api.ServiceAt(s.Name, name)
+				if k.Labels.Include(s.Connectors) && !c.Shadows(listed, r.host()) {
+					byName[listed] = append(byName[listed], r)
+					ambiguous[listed] = disputed(seen)
+				}
+			}
+		}
+	}
+}
+
+// disputed reports whether members know different hosts by one name. Two authorities can admit both at the same moment.
+func disputed(seen []sighting) bool {
+	return slices.ContainsFunc(seen, func(s sighting) bool { return s.Holder != seen[0].Holder })
+}
+
+// connector returns the name of the connector of a service, or "". Away means that it is connected to none of its nodes.
+func (e *entry) connector() (name string, away bool) {
+	if e.replicas[0].connector == nil {
+		return "", false
+	}
+	connected := func(r replica) bool { return sighting{r.connector, r.member}.connected() }
+	return e.replicas[0].connector.Name, !slices.ContainsFunc(e.replicas, connected)
+}
+
+// host returns that of a web application, or "".
+func (r replica) host() string {
+	if r.connector == nil {
+		return r.Host
+	}
+	return config.ForConnector(r.Host, r.connector.Name)
+}
+
+// Shadows reports whether a connector's service would take the place of a member, a gateway or a web application. A
+// connector can choose a part of its name. Host may be empty.
+func (c *Catalog) Shadows(service, host string) bool {
+	_, name := api.SplitService(service)
+	return c.namesakes[name] != nil || c.hostNames[service] || host != "" && c.hostNames[host]
+}
+
+// Hubs returns the members that accept connectors. The caller must not modify them.
+func (c *Catalog) Hubs() []dialout.Member { return c.hubs }
+
+// CheckConnector returns an error if a name belongs to a member, or to another holder at another member.
+func (c *Catalog) CheckConnector(name, holder string) error {
+	if found, _ := c.Find(name); found {
+		return fmt.Errorf("a member of the cluster is called %s; give the connector another name", name)
+	}
+	for _, s := range c.connectors[name] {
+		if s.Holder != holder && s.member != c.Self() {
+			return NameTaken(name)
+		}
+	}
+	return nil
+}
+
+// NameTaken returns the error for a connector whose name has another holder.
+func NameTaken(name string) error {
+	return fmt.Errorf("the name %s belongs to another host, or has other labels; if that connector is gone, "+
+		"run on an authority: curfew cluster remove %[1]s", name)
+}
+
+// FindConnector reports whether a member knows a connector, and whether a member has a service for connectors.
+func (c *Catalog) FindConnector(name, service string) (known, served bool) {
+	return c.connectors[name] != nil, slices.ContainsFunc(c.members, func(m *Member) bool {
+		return slices.ContainsFunc(m.ForConnectors, func(s Service) bool { return s.Name == service })
+	})
+}
+
+// Connectors describes all connectors to operators, by name.
+func (c *Catalog) Connectors() (list []api.ConnectorInfo) {
+	services := map[string][]string{}
+	for _, e := range c.entries {
+		if r := e.replicas[0]; r.connector != nil && !e.ambiguous {
+			services[r.connector.Name] = append(services[r.connector.Name], r.Name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.connectors)) {
+		first := c.connectors[name][0]
+		info := api.ConnectorInfo{Name: name, Labels: first.Labels, Token: first.Token, Services: services[name]}
+		for _, s := range c.connectors[name] {
+			if s.connected() {
+				info.Nodes = append(info.Nodes, s.member.Name)
+			} else if s.AwaySince.After(info.AwaySince) {
+				info.AwaySince = s.AwaySince
+			}
+		}
+		if info.Nodes != nil {
+			info.AwaySince = time.Time{}
+		}
+		slices.Sort(info.Nodes)
+		list = append(list, info)
+	}
+	return list
+}
+
+// DisputedConnectors reports the names of connectors that other hosts have, too.
+func (c *Catalog) DisputedConnectors() (list []api.Problem) {
+	for _, name := range slices.Sorted(maps.Keys(c.connectors)) {
+		if (disputed(c.connectors[name]) || c.namesakes[name] != nil) && len(list) < maxDrift {
+			list = append(list, api.Problem{About: "names",
+				Text: "several hosts are called " + name + ", so users get no service of that connector",
+				Hint: "let each join under a name of its own, after: curfew cluster remove --connector " + name})
+		}
+	}
+	return list
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/proxy"
+)
+
+// standInAfter is how long a connector may take to answer while a stand-in waits.
+const standInAfter = 2 * time.Second
+
+// Dial implements proxy.Connectors. No payload precedes the answer, so a failed request can be repeated.
+func (h *Hub) Dial(ctx context.Context, d proxy.ConnectorDial) (net.Conn, proxy.ConnectorRoute, error) {
+	failed := map[string]bool{}
+	wants := func(instance string) bool { return !failed[instance] && cmp.Or(d.Route.Instance, instance) == instance }
+	for {
+		s, err := h.take(ctx, d.Connector, wants, d.Route.Instance != "")
+		if errors.Is(err, errRetired) {
+			s, err = h.cfg.Borrow(ctx, d.Connector, d.Route.Instance)
+		}
+		if err != nil {
+			return nil, d.Route, refusal(d.Connector, err)
+		}
+		hasStandIn := h.hasSpare(d.Connector, func(other string) bool { return other != s.Instance && wants(other) })
+		answer, err := open(ctx, s, d, hasStandIn)
+		if err == nil && answer.Error == "" {
+			return s.Conn, proxy.ConnectorRoute{Instance: s.Instance, Server: answer.Server}, nil
+		}
+		s.Close()
+		switch {
+		case err == nil && !hasStandIn:
+			return nil, d.Route, fmt.Errorf("connector %s: %.200q", d.Connector, answer.Error)
+		case err == nil:
+			failed[s.Instance] = true
+		case errors.Is(err, context.DeadlineExceeded):
+			failed[s.Instance] = true
+			h.dropInstance(d.Connector, s.Instance)
+		}
+		if ctx.Err() != nil {
+			return nil, d.Route, refusal(d.Connector, errors.New("it does not answer"))
+		}
+	}
+}
+
+func refusal(name string, err error) error {
+	return session.Refuse(session.ReasonConnectorAway, fmt.Errorf("connector %s: %w", name, err))
+}
+
+// open asks a connector for an upstream. Ctx must have a deadline.
+func open(ctx context.Context, s Spare, d proxy.ConnectorDial, hasStandIn bool) (a dialout.Answer, err error) {
+	until, _ := ctx.Deadline()
+	timeout := time.Until(until)
+	if hasStandIn {
+		timeout = min(timeout/2, standInAfter)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	stop := context.AfterFunc(ctx, func() { s.Close() })
+	// The connector gives up first, so that a silent upstream does not look like a silent connector.
+	err = dialout.Send(s, dialout.Request{Action: dialout.ActionOpen, Upstream: d.Upstream, Server: d.Route.Server,
+		Timeout: timeout * 4 / 5, Pause: d.Pause, Database: d.Database})
+	if err == nil {
+		err = dialout.Receive(s, dialout.MaxFromConnector, &a)
+	}
+	if !stop() {
+		err = ctx.Err()
+	}
+	return a, err
+}
+
+// dropInstance closes the spares of a connector that does not answer. If it runs, it brings new ones.
+func (h *Hub) dropInstance(name, instance string) {
+	h.mu.Lock()
+	host := h.hosts[name]
+	h.mu.Unlock()
+	if host != nil {
+		h.drop(host, func(s *spare) bool { return s.Instance == instance })
+	}
+}
+
+// Lend returns a spare for an old process, which has no listeners but still cancels statements. The state of TLS cannot
+// move, so the connector begins a new handshake on the socket. An empty instance stands for any.
+func (h *Hub) Lend(ctx context.Context, name, instance string) (Spare, error) {
+	s, err := h.take(ctx, name, func(other string) bool { return cmp.Or(instance, other) == other }, instance != "")
+	if err != nil {
+		return s, err
+	}
+	defer context.AfterFunc(ctx, func() { s.Close() })()
+	if err := dialout.Send(s, dialout.Request{Action: dialout.ActionHandshake}); err != nil {
+		s.Close()
+		return Spare{}, err
+	}
+	return s, nil
+}

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package hub is a member's side of connectors: it admits them, remembers them, and holds their spare connections. It
+// knows no session and no service. Package dialout has the protocol.
+//
+//	accept.go    a new connection of a connector
+//	spares.go    the connections that wait, and the dials that wait for them
+//	dial.go      turns a spare into an upstream connection
+//	roster.go    the connectors that this member knows
+//	sign.go      their certificates, at an authority
+//	operate.go   tokens and removals, for operators
+package hub
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+)
+
+// Cluster is implemented by cluster.Node.
+type Cluster interface {
+	CheckAuthority() error
+	SignConnector(ctx context.Context, request []byte) ([]byte, error)
+	Revoke(id, name string) (silent []string, err error)
+}
+
+// Config configures a Hub. All fields are required.
+type Config struct {
+	Dir      string // for the roster
+	Identity *pki.Identity
+	Cluster  Cluster
+	Catalog  func() *catalog.Catalog
+	Now      func() time.Time // the wall clock
+	Log      *slog.Logger
+
+	// Publish gets the roster after a change. Lost says that a connector was removed or forgotten. Calls do not overlap.
+	Publish func(roster []catalog.Connector, lost bool)
+	// Record adds a change to the audit trail. By is the operator, or empty.
+	Record func(by api.Caller, change string)
+	// Borrow gets a connection from the newest process, after Retire: see Lend.
+	Borrow func(ctx context.Context, name, instance string) (Spare, error)
+}
+
+// Hub is safe for concurrent use.
+type Hub struct {
+	cfg     Config
+	joins   *rate.Limiter
+	asking  chan struct{} // has an element for each request to an authority
+	changed chan struct{} // has room for one: the roster has changed
+	retired chan struct{} // closed by Retire
+
+	publishing sync.Mutex // held for the whole of sweep
+
+	mu       sync.Mutex
+	hosts    map[string]*host       // by name
+	spares   int                    // of all hosts
+	dirty    bool                   // the roster is not published
+	cluster  string                 // to which the hosts belong
+	removals map[string]pki.Removal // the last one of each name
+}
+
+// New returns a Hub without connectors. Call Load before Run.
+func New(c Config) *Hub {
+	return &Hub{cfg: c, joins: rate.NewLimiter(joinsPerSecond, defaultNames), changed: make(chan struct{}, 1),
+		asking: make(chan struct{}, maxAsking), retired: make(chan struct{}), hosts: map[string]*host{}}
+}
+
+// sweepEvery also limits how often connectors can make this member store and publish its roster.
+const sweepEvery = time.Second
+
+// Run keeps the roster up to date, until ctx is done. Without connectors it sleeps.
+func (h *Hub) Run(ctx context.Context) error {
+	defer h.sweep()
+	var members []dialout.Member
+	for {
+		if h.sweep() == 0 {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-h.changed:
+				continue
+			}
+		}
+		if now := h.cfg.Catalog().Hubs(); !slices.Equal(now, members) {
+			members = now
+			redial(h.takeOutdated(members))
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(sweepEvery):
+		}
+	}
+}
+
+// Retire sends the connectors to the next process, once this one has no listeners. Dial then borrows from that process.
+func (h *Hub) Retire() {
+	h.mu.Lock()
+	close(h.retired)
+	var all []*spare
+	for _, host := range h.hosts {
+		all = append(all, h.takeAllLocked(host, func(*spare) bool { return true })...)
+	}
+	h.mu.Unlock()
+	redial(all)
+}
+
+func (h *Hub) isRetired() bool {
+	select {
+	case <-h.retired:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hub
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/internal/dialout"
+)
+
+// Limits of spares. Each name may have dialout.Spares of them, whatever the others have.
+const (
+	maxSparesOfName = 256
+	maxSpares       = maxNames * dialout.Spares
+)
+
+var (
+	errAway    = errors.New("away")
+	errRetired = errors.New("another process has the connectors")
+)
+
+// Spare is a connection of a connector that waits for a request.
+type Spare struct {
+	net.Conn
+	Instance string // see InstanceOf
+}
+
+// spare is a Spare with a goroutine that notices its end.
+type spare struct {
+	Spare
+	expires time.Time        // with the connector's certificate
+	members []dialout.Member // as in its Welcome
+	read    chan error       // gets the result of that goroutine
+}
+
+// waiter is a dial that needs a spare.
+type waiter struct {
+	wants func(instance string) bool
+	got   chan *spare // has room for one
+}
+
+// checkRoom returns the number of names, and an error if a connector may bring no further spare.
+func (h *Hub) checkRoom(c dialout.Claims) (names int, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.hosts), h.checkRoomLocked(c)
+}
+
+func (h *Hub) checkRoomLocked(c dialout.Claims) error {
+	switch host := h.hosts[c.Name]; {
+	case host == nil, host.Holder != c.Holder, h.isRemovedLocked(c):
+		return errRemoved
+	case len(host.spares) >= maxSparesOfName, len(host.spares) >= dialout.Spares && h.spares >= maxSpares:
+		return errors.New("the member has enough connections of " + c.Name)
+	}
+	return nil
+}
+
+// keep takes over a spare.
+func (h *Hub) keep(c dialout.Claims, s *spare, source netip.AddrPort) {
+	s.read = make(chan error, 1)
+	h.mu.Lock()
+	if h.isRetired() || h.checkRoomLocked(c) != nil {
+		h.mu.Unlock()
+		s.Close()
+		return
+	}
+	host := h.hosts[c.Name]
+	returned := !host.AwaySince.IsZero()
+	if returned {
+		host.AwaySince = time.Time{}
+		h.changedLocked()
+	}
+	go h.watch(host, s) // on a new stack: that of the handshake is large
+	if i := slices.IndexFunc(host.waiting, func(w *waiter) bool { return w.wants(s.Instance) }); i >= 0 {
+		host.waiting[i].got <- s
+		host.waiting, host.expected = slices.Delete(host.waiting, i, i+1), time.Now().Add(afterUse)
+	} else {
+		host.spares = append(host.spares, s)
+		h.spares++
+	}
+	h.mu.Unlock()
+	if returned {
+		h.cfg.Log.Info("connector connected", "connector", c.Name, "source", source)
+	}
+}
+
+// watch drops a spare when the connector closes it, or sends anything.
+func (h *Hub) watch(host *host, s *spare) {
+	_, err := s.Read(make([]byte, 1))
+	s.read <- err
+	h.drop(host, func(other *spare) bool { return other == s })
+}
+
+// drop closes some spares that still wait.
+func (h *Hub) drop(host *host, which func(*spare) bool) {
+	h.mu.Lock()
+	lost := h.takeAllLocked(host, which)
+	if len(lost) > 0 {
+		host.expected = time.Now().Add(afterLoss)
+	}
+	h.mu.Unlock()
+	closeAll(lost)
+}
+
+// claim ends the watch of a spare that was taken. It closes a broken one, and returns false.
+func (s *spare) claim() bool {
+	_ = s.SetReadDeadline(time.Unix(1, 0)) // after an error the read fails, too
+	if errors.Is(<-s.read, os.ErrDeadlineExceeded) && s.SetReadDeadline(time.Time{}) == nil {
+		return true
+	}
+	s.Close()
+	return false
+}
+
+func (h *Hub) takeAllLocked(host *host, which func(*spare) bool) (taken []*spare) {
+	host.spares = slices.DeleteFunc(host.spares, func(s *spare) bool {
+		take := which(s)
+		if take {
+			taken = append(taken, s)
+		}
+		return take
+	})
+	h.spares -= len(taken)
+	return taken
+}
+
+// take returns a spare of a wanted instance. It waits while the connector is expected. An urgent dial passes the others.
+func (h *Hub) take(ctx context.Context, name string, wants func(instance string) bool, urgent bool) (Spare, error) {
+	for {
+		w := &waiter{wants, make(chan *spare, 1)}
+		host := h.enqueue(name, w, urgent)
+		if host == nil {
+			return Spare{}, errAway
+		}
+		s, err := h.await(ctx, host, w)
+		if err != nil {
+			return Spare{}, err
+		}
+		if s.claim() {
+			return s.Spare, nil
+		}
+	}
+}
+
+// enqueue serves a waiter at once if it can. It chooses a random instance, and its newest spare: older ones can be from
+// before a reboot.
+func (h *Hub) enqueue(name string, w *waiter, urgent bool) *host {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	host := h.hosts[name]
+	if host == nil {
+		return nil
+	}
+	newest, instances := map[string]*spare{}, []string{}
+	for _, s := range slices.Backward(host.spares) {
+		if newest[s.Instance] == nil && w.wants(s.Instance) {
+			newest[s.Instance], instances = s, append(instances, s.Instance)
+		}
+	}
+	switch {
+	case len(instances) > 0:
+		chosen := newest[instances[rand.IntN(len(instances))]]
+		w.got <- h.takeAllLocked(host, func(s *spare) bool { return s == chosen })[0]
+		host.expected = time.Now().Add(afterUse)
+	case urgent:
+		host.waiting = slices.Insert(host.waiting, 0, w)
+	default:
+		host.waiting = append(host.waiting, w)
+	}
+	return host
+}
+
+func (h *Hub) await(ctx context.Context, host *host, w *waiter) (*spare, error) {
+	for {
+		h.mu.Lock()
+		left := time.Until(host.expected)
+		over := left <= 0 || ctx.Err() != nil || h.isRetired()
+		if over {
+			host.waiting = slices.DeleteFunc(host.waiting, func(other *waiter) bool { return other == w })
+		}
+		h.mu.Unlock()
+		switch {
+		case len(w.got) > 0:
+			return <-w.got, nil
+		case over && h.isRetired():
+			return nil, errRetired
+		case over:
+			return nil, errAway
+		}
+		select {
+		case s := <-w.got:
+			return s, nil
+		case <-time.After(left):
+		case <-ctx.Done():
+		case <-h.retired:
+		}
+	}
+}
+
+// hasSpare reports whether a wanted instance has a spare now.
+func (h *Hub) hasSpare(name string, wants func(instance string) bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	host := h.hosts[name]
+	return host != nil && slices.ContainsFunc(host.spares, func(s *spare) bool { return wants(s.Instance) })
+}
+
+// Ready reports whether a dial to a connector would not wait.
+func (h *Hub) Ready(name string) bool { return h.hasSpare(name, func(string) bool { return true }) }
+
+// takeOutdated takes the newest spare of each connector that has not heard of these members.
+func (h *Hub) takeOutdated(members []dialout.Member) (taken []*spare) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, host := range h.hosts {
+		newest := map[string]*spare{}
+		for _, s := range host.spares {
+			newest[s.Instance] = s
+		}
+		taken = append(taken, h.takeAllLocked(host, func(s *spare) bool {
+			return newest[s.Instance] == s && !slices.Equal(s.members, members)
+		})...)
+	}
+	return taken
+}
+
+// redial gives up spares, and asks their connectors for new ones.
+func redial(list []*spare) {
+	until := time.Now().Add(time.Second) // for all together: the message fits into a healthy socket
+	for _, s := range list {
+		if s.SetWriteDeadline(until) == nil {
+			_ = dialout.Send(s, dialout.Request{Action: dialout.ActionRedial}) // otherwise it returns sooner
+		}
+	}
+	closeAll(list)
+}
+
+func closeAll(list []*spare) {
+	for _, s := range list {
+		s.Close()
+	}
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/listing"
+)
+
+func (a *app) newConnectorsCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:     "connectors [WORD...]",
+		Short:   "List the connectors of the cluster",
+		Long:    `List the connectors of the cluster. With words, list only the rows that have each.`,
+		Example: `  curfew connectors env=prod away`,
+		RunE: func(c *cobra.Command, words []string) error {
+			list, err := a.client().Connectors(c.Context())
+			if err != nil {
+				return err
+			}
+			list = slices.DeleteFunc(list, func(k api.ConnectorInfo) bool {
+				return !listing.Matches(strings.Join(words, " "), connectorCells(k)...)
+			})
+			if a.json() {
+				return a.printJSON(list)
+			}
+			t := newTable(a.out, "NAME", "STATE", "LABELS", "SERVICES", "NODES", "TOKEN")
+			for _, k := range list {
+				t.row(connectorCells(k)...)
+			}
+			return t.flush()
+		},
+	}
+}
+
+func connectorCells(k api.ConnectorInfo) []string {
+	state := "connected"
+	if len(k.Nodes) == 0 {
+		state = "away"
+	}
+	if !k.AwaySince.IsZero() {
+		state += ", left " + text.Ago(k.AwaySince)
+	}
+	return []string{k.Name, state, dialout.Labels(k.Labels).String(), strings.Join(k.Services, ", "),
+		listing.FirstFew(k.Nodes, ", "), k.Token}
+}
+
+// connectorToken is curfew cluster token with --connector.
+func (a *app) connectorToken(ctx context.Context, req api.ConnectorTokenRequest, labels []string) error {
+	req.Labels = map[string]string{}
+	for _, label := range labels {
+		key, value, ok := strings.Cut(label, "=")
+		if _, twice := req.Labels[key]; twice || !ok {
+			return usage("--label %q: want KEY=VALUE, and each key once", label)
+		}
+		req.Labels[key] = value
+	}
+	res, err := a.client().ConnectorToken(ctx, req)
+	if err != nil {
+		return err
+	}
+	if a.json() {
+		return a.printJSON(res)
+	}
+	fmt.Fprintln(a.out, res.Token)
+	_, err = fmt.Fprintf(a.err, "valid until %s; on the host: curfew connector --join TOKEN --allow 127.0.0.1:22\n%s\n",
+		res.Expires.Local().Format(time.DateTime), a.aim("to end it sooner: curfew cluster withdraw "+res.ID))
+	return err
+}
+
+func (a *app) newClusterWithdrawCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "withdraw TOKEN",
+		Short: "Let no more connectors join with a token",
+		Long: `Let no more connectors join with a token. Run this on an authority, with the token or its
+ID. Connectors that have joined stay.`,
+		Example: `  curfew cluster withdraw 5f0c9a1e7b3d42c68a91e0d4b7f2c356`,
+		Args:    cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.revokeConnector(c.Context(), api.ConnectorRevocation{Token: args[0]}, "the token is withdrawn")
+		},
+	}
+}
+
+// findConnector returns the connector with a name, or a zero value. Agents of earlier releases have none.
+func (a *app) findConnector(ctx context.Context, name string) api.ConnectorInfo {
+	list, _ := a.client().Connectors(ctx) // the removal of a node then reports the name as unknown
+	for _, k := range list {
+		if strings.EqualFold(k.Name, name) {
+			return k
+		}
+	}
+	return api.ConnectorInfo{}
+}
+
+// removeConnector removes all connectors with a name. Token is the ID of theirs, if that is known.
+func (a *app) removeConnector(ctx context.Context, name, token string) error {
+	err := a.revokeConnector(ctx, api.ConnectorRevocation{Name: name}, "connector "+text.Clean(name)+" is removed")
+	if err == nil && token != "" {
+		fmt.Fprintln(a.err, a.aim("if it was stolen with its token, also run: curfew cluster withdraw "+text.Clean(token)))
+	}
+	return err
+}
+
+func (a *app) revokeConnector(ctx context.Context, req api.ConnectorRevocation, done string) error {
+	res, err := a.client().RevokeConnector(ctx, req)
+	switch {
+	case err != nil:
+		return err
+	case a.json():
+		err = a.printJSON(res)
+	case len(res.Silent) == 0:
+		_, err = fmt.Fprintln(a.out, done)
+	}
+	if len(res.Silent) > 0 {
+		return &hinted{code: exitLeft, hint: "they learn of it when they reach another member; see: curfew nodes",
+			err: fmt.Errorf("%s, but these members have not confirmed it: %s", done, strings.Join(res.Silent, ", "))}
+	}
+	return err
+}

@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+// Package connector is the program that dials out to the members of a cluster, and connects them to local servers. It
+// has no privileges, no listener, no sessions and no policy. Package dialout has the protocol.
+//
+//	identity.go   its key and certificate, and their file
+//	enrol.go      joining and renewing
+//	greet.go      the handshake with a member
+//	members.go    which members it dials
+//	spare.go      the connections that wait at one member
+//	upstreams.go  the servers that it may reach
+//	relay.go      one user's connection; resets.go notices the end of its session
+package connector
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// Config configures a connector.
+type Config struct {
+	Dir   string   // for its state
+	Token string   // may be empty after the first start
+	Name  string   // for a token with a pattern; empty: the first label of the host's name
+	Allow []string // the upstreams that members may ask for
+	Log   *slog.Logger
+}
+
+// connector is one running connector.
+type connector struct {
+	log       *slog.Logger
+	identity  *identity
+	upstreams *upstreams
+	resets    *resets
+
+	ctx  context.Context // of Run
+	fail context.CancelCauseFunc
+	work sync.WaitGroup
+
+	mu      sync.Mutex
+	members map[string]*member   // by ID
+	warned  map[string]time.Time // by the text of a warning
+}
+
+// Run joins the cluster if need be, and serves until ctx is done. It then resets all connections. It returns an error if
+// it is refused for good, and otherwise keeps trying.
+func Run(ctx context.Context, cfg Config) error {
+	identity, err := openIdentity(cfg.Dir)
+	if err != nil {
+		return err
+	}
+	defer identity.close()
+	c := &connector{log: cfg.Log, identity: identity, upstreams: newUpstreams(cfg.Allow),
+		members: map[string]*member{}, warned: map[string]time.Time{}}
+	if c.resets, err = newResets(); err != nil {
+		return err
+	}
+	c.ctx, c.fail = context.WithCancelCause(ctx)
+	c.work.Go(func() { c.resets.run(c.ctx) })
+	if err := c.enrol(cfg.Token, cfg.Name); err != nil {
+		c.fail(err)
+	} else {
+		c.work.Go(c.findMembers)
+		c.work.Go(c.renew)
+	}
+	c.work.Wait()
+	if err := context.Cause(c.ctx); !errors.Is(err, context.Cause(ctx)) {
+		return err
+	}
+	return nil
+}
+
+// warn logs a failure that can repeat: as a warning once a minute, and otherwise for debugging.
+func (c *connector) warn(text string, err error, attrs ...any) {
+	c.mu.Lock()
+	due := time.Since(c.warned[text]) > time.Minute
+	if due {
+		c.warned[text] = time.Now()
+	}
+	c.mu.Unlock()
+	level := slog.LevelDebug
+	if due && c.ctx.Err() == nil {
+		level = slog.LevelWarn
+	}
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		attrs = append(attrs, "hint", e.Hint)
+	}
+	c.log.Log(c.ctx, level, text, append(attrs, "error", err)...)
+}
+
+// Limits of the pause after a failure.
+const (
+	minBackoff = 200 * time.Millisecond
+	maxBackoff = 5 * time.Second
+)
+
+func longer(backoff time.Duration) time.Duration { return min(max(2*backoff, minBackoff), maxBackoff) }
+
+// pause waits for a random time up to limit, so that many connectors do not act at once. It returns false if ctx is done.
+func pause(ctx context.Context, limit time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(rand.N(limit + 1)):
+	}
+	return ctx.Err() == nil
+}

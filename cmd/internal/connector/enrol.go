@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package connector
+
+import (
+	"cmp"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/dialout"
+)
+
+const newTokenHint = "give it a new token, from an authority: curfew cluster token --connector NAME"
+
+var errRemoved = problem(errors.New("this connector was removed from its cluster"), newTokenHint)
+
+func problem(err error, hint string) error {
+	return &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Hint: hint, Cause: err}
+}
+
+// enrol joins with a token, unless the connector has a good certificate of that cluster. So the token may stay in its
+// configuration. After a removal, it joins only with another token.
+func (c *connector) enrol(text, name string) error {
+	s := c.identity.now.Load()
+	valid := s.leaf != nil && time.Now().Before(s.leaf.NotAfter)
+	switch {
+	case text == "" && valid:
+		return nil
+	case text == "":
+		return problem(errors.New(c.identity.dir.Name()+" has no valid certificate, and there is no token"), newTokenHint)
+	}
+	t, err := dialout.ParseToken(text)
+	if err != nil {
+		return problem(err, "give the whole output of: curfew cluster token --connector NAME")
+	}
+	if !valid || s.Cluster != t.Root {
+		return c.join(t, name)
+	}
+	if err := c.identity.change(func(s *state) { s.Addresses = t.Addresses }); err != nil {
+		return err
+	}
+	if s.claims.Token != t.Grant.ID && c.wasRemoved() {
+		if err := c.identity.makeKey(); err != nil { // a thief may have the old one
+			return err
+		}
+		return c.join(t, name)
+	}
+	own := s.claims
+	if cmp.Or(name, own.Name) != own.Name || t.Grant.Allows(own.Name) != nil || !maps.Equal(t.Grant.Labels, own.Labels) {
+		c.log.Warn("the connector keeps its name and labels, until it is removed and gets a new token",
+			"name", own.Name, "labels", own.Labels.String())
+	}
+	return nil
+}
+
+// wasRemoved asks a member. Without an answer, the connector learns it later, and exits.
+func (c *connector) wasRemoved() bool {
+	s := c.identity.now.Load()
+	w, _, _ := c.ask(s, dialout.Hello{})
+	return s.isRemovedBy(w.Removals)
+}
+
+func (c *connector) join(t dialout.Token, name string) error {
+	if name == "" && t.Grant.IsPattern() {
+		host, _ := os.Hostname() // Allows refuses an empty name
+		name, _, _ = strings.Cut(strings.ToLower(host), ".")
+	}
+	name = cmp.Or(name, t.Grant.Name)
+	if err := t.Grant.Allows(name); err != nil {
+		return problem(err, "set a name that fits, with --name or in the connector's file")
+	}
+	own := c.identity.now.Load()
+	key, err := x509.MarshalPKIXPublicKey(&own.key.PublicKey)
+	if err != nil {
+		return err
+	}
+	next := state{Key: own.Key, Cluster: t.Root, Addresses: t.Addresses, Distrusted: own.Distrusted}
+	for backoff := time.Duration(0); pause(c.ctx, backoff); backoff = longer(backoff) {
+		w, root, err := c.ask(&next, dialout.Hello{Join: &dialout.Join{Token: t.Text(), Name: name, Key: key}})
+		switch {
+		case err == nil && w.Certificate != nil:
+			next.Certificate, next.Root = w.Certificate, root.Raw
+			c.log.Info("joined", "name", name, "labels", t.Grant.Labels.String())
+			return c.identity.change(func(s *state) { *s = next })
+		case w.Final:
+			return problem(fmt.Errorf("the cluster refuses the connector: %w", err), "see docs/guides/connectors.md")
+		}
+		c.warn("not joined yet", err, "addresses", t.Addresses)
+	}
+	return nil
+}
+
+// renewCheck is the longest time between two looks at the certificate.
+const renewCheck = 10 * time.Minute
+
+// renew keeps the certificate valid, until the connector stops.
+func (c *connector) renew() {
+	for wait := time.Duration(0); pause(c.ctx, wait); wait = renewCheck {
+		s := c.identity.now.Load()
+		if time.Now().After(s.leaf.NotAfter) {
+			c.fail(problem(errors.New("the certificate of this connector has expired"), newTokenHint))
+			return
+		}
+		if time.Now().Before(dialout.RenewalTime(s.leaf)) {
+			continue
+		}
+		w, _, err := c.ask(s, dialout.Hello{Renew: true})
+		if err == nil && w.Certificate != nil {
+			err = c.identity.change(func(s *state) { s.Certificate = w.Certificate })
+		}
+		if err != nil {
+			c.warn("certificate not renewed yet", err, "expires", s.leaf.NotAfter)
+		}
+	}
+}

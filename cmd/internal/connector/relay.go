@@ -1,0 +1,202 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package connector
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
+)
+
+const (
+	bufferSize = 32 << 10
+	// lastMessageTime is how long a short message may take that has arrived just before a reset.
+	lastMessageTime = 250 * time.Millisecond
+)
+
+var errClientGone = errors.New("the member has closed the connection")
+
+// memberConn is the socket below the TLS to a member. It tells a FIN from close_notify.
+type memberConn struct{ net.Conn }
+
+func (c memberConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if err == io.EOF {
+		err = errClientGone
+	}
+	return n, err
+}
+
+// SetWriteDeadline does nothing. crypto/tls would give a slow client only five seconds to make room for close_notify.
+func (memberConn) SetWriteDeadline(time.Time) error { return nil }
+
+// NetConn is for package tcpstate.
+func (c memberConn) NetConn() net.Conn { return c.Conn }
+
+// relay moves one connection between a member and a server. Package dialout says how the member ends its stream. Both
+// sockets are reset unless both streams are complete, also if the process dies.
+type relay struct {
+	member  *tls.Conn
+	server  stream
+	request dialout.Request
+
+	open     atomic.Int32 // streams that are not complete
+	answered atomic.Bool  // the server's stream is complete
+	drained  atomic.Bool  // nothing more will be written to the member
+
+	// The kernel reports a reset once. If a write gets that error, reads get an end of the stream.
+	writing  sync.Mutex // held during a write to the server
+	writeErr error
+}
+
+func newRelay(member *tls.Conn, server stream, request dialout.Request) *relay {
+	r := &relay{member: member, server: server, request: request}
+	r.open.Store(2)
+	return r
+}
+
+// run answers the request, and relays until the end. Its error is one of this host.
+func (r *relay) run(ctx context.Context, resets *resets) error {
+	defer r.close()
+	defer context.AfterFunc(ctx, r.close)()
+	for _, tcp := range r.sockets() {
+		_, _ = tcp.SetLinger(0), tcpstate.KeepAlive(tcp) // fail on a closed socket only
+	}
+	states := func() []tcpstate.State { return []tcpstate.State{tcpstate.Of(r.member), tcpstate.Of(r.server)} }
+	defer tcpstate.WatchPause(r.request.Pause, states, r.close)()
+	stop, err := resets.watch(tcpstate.Socket(r.member), r.sessionEnded)
+	defer stop()
+	if err != nil || dialout.Send(r.member, dialout.Answer{Server: r.server.RemoteAddr().String()}) != nil {
+		return err
+	}
+	var other sync.WaitGroup
+	other.Go(r.toMember)
+	r.toServer()
+	other.Wait()
+	return nil
+}
+
+func (r *relay) sockets() []*net.TCPConn {
+	if tcp := tcpstate.Socket(r.server); tcp != nil {
+		return []*net.TCPConn{tcp, tcpstate.Socket(r.member)}
+	}
+	return []*net.TCPConn{tcpstate.Socket(r.member)}
+}
+
+func (r *relay) close() {
+	r.server.Close()
+	closeNow(r.member)
+}
+
+// sessionEnded handles a reset of the member. What waits for the server is dropped.
+func (r *relay) sessionEnded() {
+	switch {
+	case r.answered.Load() && resetFollowedFIN(tcpstate.Socket(r.member)):
+		// The connection was complete, and the member's kernel has forgotten it before a slow server has read all.
+	case tcpstate.Of(r.member).Unread >= tcpstate.Backlog || tcpstate.Of(r.server).PeerFull:
+		r.close()
+	default:
+		time.AfterFunc(lastMessageTime, r.close) // toServer is usually faster
+	}
+}
+
+// complete notes a complete stream. After the second one, it closes both sockets in order.
+func (r *relay) complete() {
+	if r.open.Add(-1) == 0 {
+		for _, tcp := range r.sockets() {
+			_ = tcp.SetLinger(-1) // fails on a closed socket only
+		}
+		r.close()
+	}
+}
+
+func (r *relay) toServer() {
+	readErr, writeErr := pump(r.writeServer, r.member)
+	if readErr == io.EOF || r.request.Database && r.isFIN(readErr) {
+		if writeErr = r.server.CloseWrite(); writeErr == nil {
+			r.complete()
+			_, readErr = r.member.NetConn().Read(make([]byte, 1)) // waits for a FIN
+		}
+		if r.isFIN(readErr) && writeErr == nil && (r.request.Database || r.answered.Load()) {
+			return // toMember goes on
+		}
+	}
+	switch {
+	case writeErr != nil:
+		r.resetMember()
+	case r.isFIN(readErr):
+		tcpstate.AwaitDelivery(func() (tcpstate.State, bool) { return tcpstate.Of(r.server), false })
+	}
+	r.close()
+}
+
+// isFIN reports whether a read from the member has met a FIN, and not a reset that a write has met before.
+func (r *relay) isFIN(err error) bool {
+	return errors.Is(err, errClientGone) && !tcpstate.Of(r.member).Closed
+}
+
+func (r *relay) writeServer(p []byte) (n int, err error) {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	n, r.writeErr = r.server.Write(p)
+	return n, r.writeErr
+}
+
+// writeSawReset reports whether the end of the server's stream was a reset.
+func (r *relay) writeSawReset() bool {
+	if !tcpstate.Of(r.server).Closed {
+		return false
+	}
+	r.writing.Lock() // no write blocks on such a socket
+	defer r.writing.Unlock()
+	return errors.Is(r.writeErr, syscall.ECONNRESET)
+}
+
+func (r *relay) toMember() {
+	readErr, writeErr := pump(r.member.Write, r.server)
+	if readErr == io.EOF && !r.writeSawReset() {
+		r.answered.Store(true)
+		readErr, writeErr = nil, r.member.CloseWrite()
+	}
+	r.drained.Store(true)
+	switch {
+	case readErr != nil:
+		r.resetMember()
+	case writeErr == nil:
+		r.complete()
+	}
+}
+
+// resetMember passes on a reset of the server, after the server's last bytes.
+func (r *relay) resetMember() {
+	tcpstate.AwaitDelivery(func() (tcpstate.State, bool) {
+		more := !r.drained.Load() // first, so that the state includes the last write
+		return tcpstate.Of(r.member), more
+	})
+	r.close()
+}
+
+// pump copies until one of the errors is set.
+func pump(write func([]byte) (int, error), from io.Reader) (readErr, writeErr error) {
+	buffer := make([]byte, bufferSize)
+	for readErr == nil {
+		var n int
+		if n, readErr = from.Read(buffer); n > 0 {
+			if _, err := write(buffer[:n]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return readErr, nil
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package connector
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/internal/dialout"
+)
+
+// cancelWindow is how long after its last connection a server can still get a cancel.
+const cancelWindow = time.Minute
+
+// stream is a TCP or a Unix connection.
+type stream interface {
+	net.Conn
+	CloseWrite() error
+}
+
+// upstreams dials the allowed addresses, and no others. It is safe for concurrent use.
+type upstreams struct {
+	allowed []string
+
+	mu    sync.Mutex
+	inUse map[server]int
+}
+
+// server is an address to which an allowed name has led.
+type server struct{ upstream, address string }
+
+func newUpstreams(allowed []string) *upstreams {
+	return &upstreams{allowed: allowed, inUse: map[server]int{}}
+}
+
+// dial connects to the upstream of a request. The caller must call release when the connection has ended.
+func (u *upstreams) dial(ctx context.Context, r dialout.Request) (_ stream, release func(), err error) {
+	network, address := dialout.Network(r.Upstream), r.Upstream
+	if network == "tcp" {
+		address = cmp.Or(r.Server, address)
+	}
+	if !slices.Contains(u.allowed, r.Upstream) || address != r.Upstream && u.count(server{r.Upstream, address}, 0) == 0 {
+		return nil, nil, fmt.Errorf("the connector does not allow %.128s", address)
+	}
+	conn, err := (&net.Dialer{Timeout: r.Timeout}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, nil, err
+	}
+	s := server{r.Upstream, conn.RemoteAddr().String()}
+	u.count(s, 1)
+	return conn.(stream), func() { time.AfterFunc(cancelWindow, func() { u.count(s, -1) }) }, nil
+}
+
+// count adds n to the connections of a server, and returns their number.
+func (u *upstreams) count(s server, n int) int {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.inUse[s] += n
+	if u.inUse[s] == 0 {
+		delete(u.inUse, s)
+	}
+	return u.inUse[s]
+}

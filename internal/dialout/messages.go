@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package dialout is what connectors and members agree on: messages, tokens, certificates and removals. It opens no
+// connection, and keeps no state.
+//
+// A connector dials a member's gateway port with TLS 1.3. Both show certificates of the cluster's authority. The
+// connection then waits at the member as a spare, until it carries one user's connection:
+//
+//	connector                 member
+//	Hello          ----->
+//	               <-----     Welcome
+//	               <-----     Request, at any later time
+//	Answer         ----->
+//	payload        <---->     payload
+//
+// The member ends its payload in one of three ways:
+//
+//	close_notify   the stream is complete; the other direction goes on
+//	FIN            the client has gone: deliver what has arrived, and then reset the server
+//	RST            the session has ended: drop what waits for the server, and reset it
+package dialout
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/curfew-proxy/curfew/gossip/pki"
+)
+
+// ALPN names version 1 of the protocol. Its messages are JSON, and may only gain fields.
+const ALPN = "curfew-connector"
+
+// ALPNMember and an ID are offered beside ALPN. Other members behind the same load balancer refuse the handshake.
+const ALPNMember = "curfew-member-"
+
+// Limits of the protocol.
+const (
+	MaxFromConnector = 8 << 10  // bytes of a message
+	MaxFromMember    = 64 << 10 // bytes of a message
+	MaxMembers       = 64       // that a connector dials
+	// Spares is how many connections a connector keeps at each member while it is at rest.
+	Spares = 3
+	// SpreadEach times Welcome.Connectors is the time over which connectors spread their return to a member.
+	SpreadEach = 8 * time.Millisecond
+)
+
+// Hello is the first message of a connector.
+type Hello struct {
+	Spare   bool     `json:"spare,omitempty"`   // otherwise the connection ends after the Welcome
+	Join    *Join    `json:"join,omitempty"`    // in place of a certificate
+	Renew   bool     `json:"renew,omitempty"`   // its certificate
+	Members []string `json:"members,omitempty"` // the IDs of those that it dials
+}
+
+// Join asks for the first certificate.
+type Join struct {
+	Token string `json:"token"`
+	Name  string `json:"name"`
+	Key   []byte `json:"key"` // a SubjectPublicKeyInfo
+}
+
+// Welcome answers a Hello.
+type Welcome struct {
+	Error       string        `json:"error,omitempty"`
+	Final       bool          `json:"final,omitempty"`       // a repeated Join would get the same Error
+	Certificate []byte        `json:"certificate,omitempty"` // after Join and Renew
+	Members     []Member      `json:"members,omitempty"`     // those that accept connectors
+	Removals    []pki.Removal `json:"removals,omitempty"`    // of Hello.Members, and of the connector itself
+	Connectors  int           `json:"connectors,omitempty"`  // how many the member knows
+}
+
+// Member is a node that accepts connectors.
+type Member struct {
+	ID      string `json:"id"`
+	Name    string `json:"name"`
+	Direct  string `json:"direct"`  // its own host:port
+	Address string `json:"address"` // that of its url, which can be a load balancer's
+}
+
+// Action is what a Request asks for.
+type Action string
+
+// The actions. Only ActionOpen has an Answer.
+const (
+	ActionOpen Action = "open" // connect to an upstream
+	// ActionRedial asks for another spare in place of this one, without hurry. Its Welcome has news, or comes from a new
+	// process.
+	ActionRedial Action = "redial"
+	// ActionHandshake begins TLS anew on the same socket, which an old process of the member gets. Its first message is
+	// the next Request.
+	ActionHandshake Action = "handshake"
+)
+
+// Request uses a spare.
+type Request struct {
+	Action   Action        `json:"action"`
+	Upstream string        `json:"upstream,omitempty"` // a host:port, or the path of a Unix socket
+	Server   string        `json:"server,omitempty"`   // from an earlier Answer: a cancel must reach the same one
+	Timeout  time.Duration `json:"timeout,omitempty"`  // of the dial
+	Pause    time.Duration `json:"pause,omitempty"`    // how long a peer may be out of reach
+	// Database makes a FIN end the stream to the server in order. The member can then wait for a statement's end.
+	Database bool `json:"database,omitempty"`
+}
+
+// Answer says whether the upstream was reached.
+type Answer struct {
+	Error  string `json:"error,omitempty"`
+	Server string `json:"server,omitempty"` // the address to which the upstream's name has led
+}
+
+// Send writes a message: its length in four bytes, and its JSON.
+func Send(w io.Writer, message any) error {
+	body, err := json.Marshal(message)
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...))
+	return err
+}
+
+// Receive reads a message of at most limit bytes, and not a byte more.
+func Receive(r io.Reader, limit uint32, into any) error {
+	var head [4]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return err
+	}
+	size := binary.BigEndian.Uint32(head[:])
+	if size > limit {
+		return fmt.Errorf("a message of %d bytes: the limit is %d", size, limit)
+	}
+	body := make([]byte, size)
+	if _, err := io.ReadFull(r, body); err != nil {
+		return err
+	}
+	return json.Unmarshal(body, into)
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package harness
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// OwnCluster is for Config.Extra. It makes an agent the first node of a cluster, which connectors can join.
+func OwnCluster(t testing.TB) string {
+	return fmt.Sprintf("\ncluster: {listen: \"127.0.0.1:%d\"}\n", peers.FreePort(t))
+}
+
+// ConnectorToken makes a token for a name. More are further arguments.
+func (a *Agent) ConnectorToken(t testing.TB, name string, more ...string) string {
+	t.Helper()
+	return strings.TrimSpace(a.MustCurfew(t, append([]string{"cluster", "token", "--connector", name}, more...)...).Stdout)
+}
+
+// Connector is a curfew connector that runs as nobody. Only Allow is required.
+type Connector struct {
+	Token, Name string
+	Allow       []string
+	Env         []string
+	Host        *network.Host // nil: that of the test
+	Dir         string        // of its state; Start makes one if it is empty
+
+	*peers.Process
+}
+
+// Start starts the connector, also again. It does not wait. The end of the test stops it.
+func (c *Connector) Start(t testing.TB) *Connector {
+	t.Helper()
+	const nobody = 65534
+	program, err := os.Open(Binary(t)) // that user may not enter its directory
+	if err == nil && c.Dir == "" {
+		c.Dir, err = os.MkdirTemp("", "curfew-test-")
+		t.Cleanup(func() { os.RemoveAll(c.Dir) })
+	}
+	if err := errors.Join(err, os.Chown(c.Dir, nobody, nobody)); err != nil {
+		t.Fatal(err)
+	}
+	defer program.Close()
+	cmd := exec.Command("/proc/self/fd/3", "connector", "--join", c.Token, "--name", c.Name, "--state", c.Dir,
+		"--allow", strings.Join(c.Allow, ","), "--log-format", "text")
+	cmd.ExtraFiles, cmd.Env = []*os.File{program}, append([]string{}, c.Env...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+	c.Process = (&Agent{host: c.Host}).start(t, cmd)
+	return c
+}
+
+// PID returns the ID of the connector's process.
+func (c *Connector) PID() int { return c.Cmd.Process.Pid }
+
+// WaitConnector waits until connectors with these names are connected to the agent.
+func (a *Agent) WaitConnector(t testing.TB, names ...string) {
+	t.Helper()
+	Eventually(t, "connectors at "+a.Name, func() error {
+		list, err := a.Control.Connectors(t.Context())
+		for _, name := range names {
+			here := func(c api.ConnectorInfo) bool { return c.Name == name && slices.Contains(c.Nodes, a.Name) }
+			if err == nil && !slices.ContainsFunc(list, here) {
+				err = errors.New(name + " is missing")
+			}
+		}
+		return err
+	})
+}
