@@ -13,11 +13,14 @@ esac
 if ! id curfew >/dev/null 2>&1; then
 	useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin --comment "Curfew proxy process" curfew
 fi
-if [ ! -e "$config" ]; then
+if [ ! -e "$config" ] && [ ! -e /etc/curfew/connector.yaml ]; then
 	echo "curfew: to configure and start it, run: curfew setup"
 fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
+if systemctl is-active --quiet curfew-connector; then # a restart could cut the ssh connection that runs this upgrade
+	echo "curfew: the old connector still runs; to replace it and cut its connections: systemctl restart curfew-connector"
+fi
 systemctl is-active --quiet curfew || exit 0
 
 # An upgrade. A configuration that the new version refuses must not stop the service.

@@ -5,7 +5,8 @@
 set -e
 if [ "$1" = purge ]; then
 	rm -rf /etc/curfew /var/lib/curfew /run/curfew /etc/systemd/system/curfew.service.d
-	rm -f /etc/systemd/system/*.wants/curfew.service
+	rm -rf /var/lib/curfew-connector /var/lib/private/curfew-connector /etc/systemd/system/curfew-connector.service.d
+	rm -f /etc/systemd/system/*.wants/curfew.service /etc/systemd/system/*.wants/curfew-connector.service
 	rm -rf /sys/fs/bpf/curfew # an agent that was killed leaves its pins
 	if id curfew >/dev/null 2>&1; then
 		userdel curfew

@@ -8,5 +8,5 @@ remove | 0) ;;
 *) exit 0 ;;
 esac
 if [ -d /run/systemd/system ]; then
-	systemctl stop curfew
+	systemctl stop curfew curfew-connector
 fi

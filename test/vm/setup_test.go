@@ -3,12 +3,14 @@
 package vm
 
 import (
+	"crypto/tls"
 	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 const gatewayConfig = `name: gateway
@@ -18,7 +20,9 @@ state: /var/lib/gateway/state
 run: /run/gateway
 enforcement: userspace
 cluster: {listen: 127.0.0.1:9946}
-services: [{name: echo, upstream: 127.0.0.1:7001, allow: 'true'}]
+services:
+  - {name: echo, upstream: 127.0.0.1:7001, allow: 'true'}
+  - {name: far, upstream: 127.0.0.1:7001, allow: 'true', connectors: {}}
 `
 
 // The line that another node prints makes this host a member. The test is late, because the host stays one.
@@ -38,5 +42,28 @@ func TestOneCommandJoinsAfterReboot(t *testing.T) {
 			err = errors.New(out)
 		}
 		return err
+	})
+	t.Run("the unit of a connector", func(t *testing.T) { testConnectorUnit(t, socket) })
+}
+
+// testConnectorUnit leaves the connector running, for TestPurge.
+func testConnectorUnit(t *testing.T, socket string) {
+	token, _, _ := strings.Cut(must(t, "curfew", socket, "cluster", "token", "--connector", "*"), "\n")
+	file := "join: " + token + "\nallow: [" + upstreamAddr + "]\n"
+	if err := os.WriteFile("/etc/curfew/connector.yaml", []byte(file), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	must(t, "systemctl", "enable", "--now", "curfew-connector")
+	startUpstream(t)
+	t.Setenv("CURFEW_SOCKET", strings.TrimPrefix(socket, "--socket="))
+	config := signIn(t, "alice", time.Hour).TLS(t, "far.guest", "curfew")
+	eventually(t, "a stream through the connector", func() error {
+		conn, err := tls.Dial("tcp", "127.0.0.1:9443", config)
+		if err != nil {
+			log, _ := run("journalctl", "-u", "curfew-connector", "-n", "10", "-o", "cat") // only informative
+			return errors.Join(err, errors.New(log))
+		}
+		defer conn.Close()
+		return roundTrip(conn)
 	})
 }
