@@ -17,7 +17,7 @@
 # make wine         the Windows program under Wine, against a real agent (minutes)
 # make pictures     the pictures in the documents
 # make bench        speed beside HAProxy, nginx, ssh -L and ss -K, as ratios in one run (half an hour)
-# make bench-cluster  five agents with 100,000 sessions, and thirty hosts (minutes)
+# make bench-cluster  five agents with 100,000 sessions, thirty hosts, and 1,000 connectors (minutes)
 
 GO ?= go
 VERSION ?= $(shell packaging/version.sh)
@@ -111,6 +111,7 @@ soak: build
 bench-cluster: setup
 	$(GO) test ./test/scale -run '^$$' -bench Cluster -benchtime 1x -timeout 30m -v
 	$(GO) test ./test/fleet -run '^$$' -bench Fleet -benchtime 1x
+	$(GO) test ./test/connectors -run '^$$' -bench . -benchtime 1x -timeout 20m
 
 # Makes the pictures in the documents anew. dist/pictures has screenshots of all views.
 pictures: setup build

@@ -63,6 +63,12 @@ func (a agent) start(ctx context.Context, s setup, t *target) error {
 	if err := checkWipesTokens(p.cmd.Process.Pid); err != nil {
 		return err
 	}
+	if s.connector {
+		t.addr = gateway
+		if err := startConnector(ctx, s, operator, t); err != nil {
+			return err
+		}
+	}
 	switch {
 	case s.tunnel:
 		return startUp(ctx, s, gateway, t)
@@ -84,6 +90,7 @@ func (a agent) configure(s setup, gateway, addr, issuer string) (string, error) 
 	if s.accountAddr != "" {
 		more = ", " + upstreamTLS(s)
 	}
+	way, forWay := s.wayToUpstream(addr)
 	config := fmt.Sprintf(`name: curfew-bench-%d
 listen: [%[2]q]
 url: https://%[2]s
@@ -96,11 +103,12 @@ limits: {unauthenticated: 1024, unauthenticated_per_source: 1024, drain_timeout:
 providers:
   - {name: bench, issuer: %q, client_id: curfew, client_secret_file: secret}
 services:
-  - {name: %s, protocol: %s, listen: [%q], upstream: %q, allow: 'true'%s}
-`, os.Getpid(), gateway, s.dir, a.enforcement, issuer, service, s.protocol, addr, s.upstream, more)
+  - {name: %s, protocol: %s, %s, upstream: %q, allow: 'true'%s}
+`, os.Getpid(), gateway, s.dir, a.enforcement, issuer, service, s.protocol, way, s.upstream, more)
 	if s.accountAddr != "" {
 		config += accountService(s)
 	}
+	config += forWay
 	if !s.tunnel { // curfew up trusts the certificate that the agent makes
 		config += fmt.Sprintf("tls: {certificate: %s, key: %s}\n", s.pki.serverCert, s.pki.serverKey)
 	}

@@ -9,12 +9,13 @@ import (
 
 // load is one kind of work for the subjects, with its rows in the table.
 type load struct {
-	name     string
-	about    string   // printed above the rows
-	peers    []string // the subjects that do the same job, besides ours
-	protocol string   // of the agent's service
-	tunnel   bool     // see setup
-	metrics  []metric
+	name      string
+	about     string   // printed above the rows
+	peers     []string // the subjects that do the same job, besides ours
+	protocol  string   // of the agent's service
+	tunnel    bool     // see setup
+	connector bool     // see setup
+	metrics   []metric
 	// thisBuild leaves out the build of -beside, which may be older than the feature.
 	thisBuild bool
 	// upstream starts the server behind the subject, and notes its address in the setup.
@@ -66,7 +67,14 @@ var loads = []load{
 		protocol: "postgres", thisBuild: true, upstream: startPostgresWithAccount, take: takeAccounts,
 		metrics: accountMetrics},
 	{name: "tunnel", about: "curfew up and the agent, beside ssh -L and sshd with AES-128-GCM; CPU time of both ends",
-		peers: []string{ssh}, protocol: "tcp", tunnel: true, upstream: startEcho, take: takeTunnel, metrics: tunnelMetrics()},
+		peers: []string{ssh}, protocol: "tcp", tunnel: true, upstream: startEcho,
+		take: takeTunnel("tunnel: "), metrics: tunnelMetrics("tunnel: ", 0)},
+	{name: "connector", about: "the agent and a connector, beside sshd and ssh -R. Only the agent's clients use TLS",
+		peers: []string{ssh}, protocol: "tcp", connector: true, thisBuild: true, upstream: startEcho,
+		take: takeTunnel("connector: "), metrics: tunnelMetrics("connector: ", 1)},
+	{name: "whole-way", about: "curfew up, the agent and a connector, beside ssh -L, sshd and ssh -R",
+		peers: []string{ssh}, protocol: "tcp", tunnel: true, connector: true, thisBuild: true, upstream: startEcho,
+		take: takeTunnel("whole way: "), metrics: tunnelMetrics("whole way: ", 1)},
 	{name: "rest", about: "a single agent with one session and no connections",
 		protocol: "tcp", upstream: startEcho, take: takeRest,
 		metrics: []metric{{name: restName, most: 0.3}}},

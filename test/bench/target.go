@@ -20,6 +20,7 @@ import (
 // target is a running subject. Its CPU time and memory are those of all its processes and their descendants.
 type target struct {
 	addr      string        // where clients connect
+	plain     bool          // they do so without TLS
 	cookie    string        // of a browser that has signed in
 	defers    time.Duration // how long it may put off the work for a connection
 	processes []*process

@@ -16,14 +16,15 @@ import (
 
 // setup has what a subject needs to start.
 type setup struct {
-	runDir   string // for files of the whole run
-	dir      string // for files of one trial
-	program  string // the build of curfew
-	pki      *pki
-	protocol string // of the service
-	tunnel   bool   // clients connect to a local port, without TLS
-	upstream string
-	auth     string // the server that nginx asks about web requests
+	runDir    string // for files of the whole run
+	dir       string // for files of one trial
+	program   string // the build of curfew
+	pki       *pki
+	protocol  string // of the service
+	tunnel    bool   // clients connect to a local port, without TLS
+	connector bool   // the host of the upstream dials out
+	upstream  string
+	auth      string // the server that nginx asks about web requests
 	// accountAddr is the address of a second service, which has an account. Both then have upstream_tls.
 	accountAddr string
 }
@@ -84,7 +85,7 @@ func measure(ctx context.Context, o options, l load, subject subject, s setup, i
 		return err
 	}
 	defer os.RemoveAll(s.dir)
-	s.protocol, s.tunnel = l.protocol, l.tunnel
+	s.protocol, s.tunnel, s.connector = l.protocol, l.tunnel, l.connector
 	stopUpstream, err := l.upstream(ctx, &s)
 	if err != nil {
 		return fmt.Errorf("start the upstream: %w", err)
@@ -139,10 +140,14 @@ func startPerf(ctx context.Context, file string, t *trial) (stop func(), err err
 
 // client returns a client of the subject.
 func (t *trial) client() *client {
-	if t.tunnel {
+	if t.plain {
 		return &client{addr: t.addr}
 	}
-	return &client{addr: t.addr, config: t.pki.clientConfig()}
+	config := t.pki.clientConfig()
+	if t.connector {
+		config.ServerName = t.serviceName()
+	}
+	return &client{addr: t.addr, config: config}
 }
 
 // cost is the CPU time of the target and the elapsed time.

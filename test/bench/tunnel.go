@@ -25,17 +25,18 @@ func startUp(ctx context.Context, s setup, gateway string, t *target) error {
 	if err != nil {
 		return err
 	}
-	port := fmt.Appendf(nil, `{"%s/%s": %s}`, gateway, service, portOf(addr))
+	port := fmt.Appendf(nil, `{"%s/%s": %s}`, gateway, s.serviceName(), portOf(addr))
 	if err := os.WriteFile(filepath.Join(home, "curfew", "ports.json"), port, 0o600); err != nil {
 		return err
 	}
+	t.plain = true
 	// --only-me makes the port what a new one is by default.
 	cmd := exec.Command(s.program, "up", "--foreground", "--only-me", "--agent", gateway)
 	cmd.Env = []string{"HOME=" + home, "XDG_CONFIG_HOME=" + home, "DBUS_SESSION_BUS_ADDRESS=unix:path=/none"}
 	return t.listen(ctx, s.dir, addr, cmd)
 }
 
-// startSSH starts sshd, and ssh -L with the cipher that the agent uses. It is faster than OpenSSH's default.
+// startSSH starts sshd, ssh -R in place of a connector, and ssh -L in place of curfew up.
 func startSSH(ctx context.Context, s setup, t *target) error {
 	for _, key := range []string{"host", "client"} {
 		keygen := exec.CommandContext(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(s.dir, key))
@@ -43,15 +44,28 @@ func startSSH(ctx context.Context, s setup, t *target) error {
 			return err
 		}
 	}
-	addrs, err := freeAddrs(2)
+	addrs, err := freeAddrs(3)
 	if err != nil {
 		return err
 	}
-	server, local := addrs[0], addrs[1]
+	server, remote, local := addrs[0], addrs[1], addrs[2]
 	if err := startSSHD(ctx, s.dir, server, t); err != nil {
 		return err
 	}
-	return t.listen(ctx, s.dir, local, exec.Command("ssh", "-F", "none", "-N", "-L", local+":"+s.upstream,
+	t.addr, t.plain = s.upstream, true
+	if s.connector {
+		err = forward(ctx, s, server, "-R", remote, t)
+	}
+	if s.tunnel && err == nil {
+		err = forward(ctx, s, server, "-L", local, t)
+	}
+	return err
+}
+
+// forward puts a port of ssh in front of the target's address. It has the agent's cipher, which is faster than OpenSSH's
+// default.
+func forward(ctx context.Context, s setup, server, option, port string, t *target) error {
+	return t.listen(ctx, s.dir, port, exec.Command("ssh", "-F", "none", "-N", option, port+":"+t.addr,
 		"-c", "aes128-gcm@openssh.com", "-i", filepath.Join(s.dir, "client"), "-p", portOf(server),
 		"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "-o", "IdentitiesOnly=yes",
 		"-o", "IdentityAgent=none", "-o", "BatchMode=yes", "-o", "ExitOnForwardFailure=yes", "127.0.0.1"))
@@ -79,20 +93,26 @@ PidFile none
 	return t.listen(ctx, dir, addr, cmd)
 }
 
-const tunnelPrefix = "tunnel: "
-
 // tunnelConns are the numbers of connections for requests through a tunnel.
 var tunnelConns = []int{1, 32}
 
-// tunnelMetrics are those of requests and bulk transfers, without goals.
-func tunnelMetrics() (list []metric) {
+// tunnelMetrics are those of requests and bulk transfers. The goal is for their rates.
+func tunnelMetrics(prefix string, goal float64) (list []metric) {
 	for _, m := range append(requestMetrics(tunnelConns), bulkMetrics...) {
-		list = append(list, metric{name: tunnelPrefix + m.name, more: m.more})
+		row := metric{name: prefix + m.name, more: m.more}
+		if m.more {
+			row.goal = goal
+		}
+		list = append(list, row)
 	}
 	return list
 }
 
-func takeTunnel(t *trial) error {
+func takeTunnel(prefix string) func(*trial) error {
+	return func(t *trial) error { return takeHalf(t, prefix) }
+}
+
+func takeHalf(t *trial, prefix string) error {
 	half := *t
 	half.sizes.requests, half.sizes.bulkMiB = t.sizes.requests/2, max(1, t.sizes.bulkMiB/2)
 	half.values = make(map[string]float64)
@@ -103,7 +123,7 @@ func takeTunnel(t *trial) error {
 		return err
 	}
 	for name, v := range half.values {
-		t.values[tunnelPrefix+name] = v
+		t.values[prefix+name] = v
 	}
 	return nil
 }
