@@ -43,6 +43,9 @@ var allowed = map[string][]string{
 	"GET /metrics":           {rootOnly},
 
 	"GET /v1/cluster/connections": {api.AdminView},
+	"GET /v1/connectors":          {api.AdminView},
+	"POST /v1/connectors/token":   {api.AdminCluster},
+	"POST /v1/connectors/revoke":  {api.AdminCluster},
 }
 
 // refusals is a Recorder, and Locks without any.

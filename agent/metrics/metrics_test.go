@@ -25,6 +25,7 @@ func scrape(t *testing.T, m *Metrics) (status int, text string) {
 
 func sources() Sources {
 	return Sources{
+		Connectors:  func() map[string]uint64 { return map[string]uint64{"away": 1} },
 		Unrevocable: func() map[string]uint64 { return map[string]uint64{"corp": 1} },
 		Sessions:    func() int { return 7 },
 		Gate:        func() map[string]uint64 { return map[string]uint64{"session-over": 3} },

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/authority"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 func (a *app) newAuthorityCmd() *cobra.Command {
@@ -110,7 +111,7 @@ func (a *app) showAuthority(c *config.Config, name, serverPath string) error {
 	if service.Connectors != nil {
 		if dialout.CheckName(servicename.Host(name)) != nil {
 			return hint(fmt.Errorf("each connector of %s has its own settings", service.Name),
-				"add the name of one, as in: curfew authority show %s.web17", service.Name)
+				"add the name of one, as in: curfew authority show %s", shell.Quote(service.Name+".web17"))
 		}
 		service = service.At(servicename.Host(name))
 	}

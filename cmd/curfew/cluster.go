@@ -156,7 +156,7 @@ See docs/guides/cluster.md#removing-a-node.`,
 					len(args[0]) >= 8 && strings.HasPrefix(n.ID, args[0]))
 			})
 			if k := a.findConnector(c.Context(), args[0]); connector || k.Name != "" && !isNode {
-				return a.removeConnector(c.Context(), args[0], k.Token)
+				return a.removeConnector(c.Context(), args[0], text.Clean(k.Token))
 			}
 			if err := a.changeCluster(c, api.ClusterChange{Remove: args[0]}, text.Clean(args[0])+" is removed"); err != nil {
 				return err

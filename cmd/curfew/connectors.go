@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 func (a *app) newConnectorsCmd() *cobra.Command {
@@ -74,7 +75,7 @@ func (a *app) connectorToken(ctx context.Context, req api.ConnectorTokenRequest,
 	}
 	fmt.Fprintln(a.out, res.Token)
 	_, err = fmt.Fprintf(a.err, "valid until %s; on the host: curfew connector --join TOKEN --allow 127.0.0.1:22\n%s\n",
-		res.Expires.Local().Format(time.DateTime), a.aim("to end it sooner: curfew cluster withdraw "+res.ID))
+		res.Expires.Local().Format(time.DateTime), a.aim("to end it sooner: curfew cluster withdraw "+shell.Quote(res.ID)))
 	return err
 }
 
@@ -107,7 +108,7 @@ func (a *app) findConnector(ctx context.Context, name string) api.ConnectorInfo 
 func (a *app) removeConnector(ctx context.Context, name, token string) error {
 	err := a.revokeConnector(ctx, api.ConnectorRevocation{Name: name}, "connector "+text.Clean(name)+" is removed")
 	if err == nil && token != "" {
-		fmt.Fprintln(a.err, a.aim("if it was stolen with its token, also run: curfew cluster withdraw "+text.Clean(token)))
+		fmt.Fprintln(a.err, a.aim("if it was stolen with its token, also run: curfew cluster withdraw "+shell.Quote(token)))
 	}
 	return err
 }

@@ -25,7 +25,7 @@ func (a *Authority) For(connector string) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	raw, err := hkdf.Key(sha256.New, secret, nil, "curfew connector "+connector, 32)
+	raw, err := hkdf.Key(sha256.New, secret, nil, "authority of connector "+connector, 32)
 	if err != nil {
 		return nil, err
 	}

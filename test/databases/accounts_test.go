@@ -120,6 +120,7 @@ type accountFixture struct {
 	trusting  *peers.Trusting
 	trusted   service // its authority is the one that the server trusts
 	untrusted service
+	connector string // for which show prints the settings, or ""
 	// dbas and interns have a client for each way to the trusted service. No check ends their sessions.
 	dbas, interns []*client
 }
@@ -165,17 +166,22 @@ func newAuthority(t *testing.T) string {
 func (f *accountFixture) show(t *testing.T, authority, path string) peers.Parts {
 	t.Helper()
 	config := filepath.Join(t.TempDir(), "curfew.yaml")
+	name, way := "db", `listen: ["127.0.0.1:8444"]`
+	if f.connector != "" {
+		name, way = "db."+f.connector, "connectors: {}"
+	}
 	writeFile(t, config, fmt.Sprintf(`listen: ["127.0.0.1:8443"]
 url: https://127.0.0.1:8443
 user: nobody
+cluster: {listen: "127.0.0.1:7946"}
 services:
-  - {name: db, protocol: %s, listen: ["127.0.0.1:8444"], upstream: "127.0.0.1:1", upstream_tls: {server_name: localhost},
+  - {name: db, protocol: %s, %s, upstream: "127.0.0.1:1", upstream_tls: {server_name: localhost},
      allow: true, authority_file: %q, accounts: [%s]}
-`, f.protocol, authority, bothAccounts))
+`, f.protocol, way, authority, bothAccounts))
 	var shown struct {
 		Parts []struct{ Name, Content string }
 	}
-	out := curfewOutput(t, "authority", "show", "db", "--config", config, "--path", path, "-o", "json")
+	out := curfewOutput(t, "authority", "show", name, "--config", config, "--path", path, "-o", "json")
 	if err := json.Unmarshal(out, &shown); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -48,6 +48,7 @@ var checks = []struct {
 	{"KillInPipeline", "postgres", testKillInPipeline},
 	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},
 	{"KillOnAFullServer", "mysql", testKillOnAFullServer},
+	{"ThroughAConnector", "", testThroughAConnector},
 	{"Tracker", "", testTracker},
 	{"ChangeUser", "mysql", inEachCell(testChangeUser)},
 	{"OwnTLS", "postgres mysql", testOwnTLS},

@@ -75,7 +75,7 @@ var ours = map[string][]string{
 	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
-		"internal/listing", "internal/loopback", "internal/dialout",
+		"internal/listing", "internal/loopback", "internal/dialout", "internal/shell",
 	},
 	"agent/internal/privileged": {
 		"agent/internal/settings", "agent/enforcer", "bpf", "agent/audit/trail", "agent/rundir", "agent/atomicfile",

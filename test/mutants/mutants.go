@@ -28,6 +28,7 @@ var (
 
 var mutants = slices.Concat(basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
 	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
+	connectorMutants,
 	roleMutants())
 
 var basics = []mutant{

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // A member publishes its services for connectors once, and its connectors once. Each node multiplies the two.
@@ -145,7 +146,7 @@ func (c *Catalog) CheckConnector(name, holder string) error {
 // NameTaken returns the error for a connector whose name has another holder.
 func NameTaken(name string) error {
 	return fmt.Errorf("the name %s belongs to another host, or has other labels; if that connector is gone, "+
-		"run on an authority: curfew cluster remove %[1]s", name)
+		"run on an authority: curfew cluster remove %s", name, shell.Quote(name))
 }
 
 // FindConnector reports whether a member knows a connector, and whether a member has a service for connectors.
@@ -188,7 +189,8 @@ func (c *Catalog) DisputedConnectors() (list []api.Problem) {
 		if (disputed(c.connectors[name]) || c.namesakes[name] != nil) && len(list) < maxDrift {
 			list = append(list, api.Problem{About: "names",
 				Text: "several hosts are called " + name + ", so users get no service of that connector",
-				Hint: "let each join under a name of its own, after: curfew cluster remove --connector " + name})
+				Hint: "let each join under a name of its own, after: " +
+					"curfew cluster remove --connector " + shell.Quote(name)})
 		}
 	}
 	return list

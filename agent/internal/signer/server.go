@@ -250,7 +250,7 @@ func (all Services) find(r *Request) (service, error) {
 	if ok && s.Connectors != nil {
 		ok = dialout.CheckName(servicename.Host(r.Service)) == nil
 	} else if ok {
-		ok = r.Service == s.Name
+		ok = r.Service == servicename.Plain(r.Service)
 	}
 	if !ok {
 		return s, fmt.Errorf("the service %q has no authority", r.Service)

@@ -12,6 +12,7 @@
 //	spare.go      the connections that wait at one member
 //	upstreams.go  the servers that it may reach
 //	relay.go      one user's connection; resets.go notices the end of its session
+//	memberconn.go copies its payload
 package connector
 
 import (

@@ -54,7 +54,7 @@ func (s *state) dialMember(ctx context.Context, address, id string) (conn *tls.C
 	config := s.tlsConfig(id)
 	config.ServerName, _, _ = net.SplitHostPort(address) // for balancers; the dial reports an error
 	for range balancerTries {
-		conn, err = dialer.TLS(ctx, address, config, func(raw net.Conn) net.Conn { return memberConn{raw} })
+		conn, err = dialer.TLS(ctx, address, config, func(raw net.Conn) net.Conn { return &memberConn{Conn: raw} })
 		if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "remote error" {
 			break
 		}

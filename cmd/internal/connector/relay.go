@@ -19,30 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
-const (
-	bufferSize = 32 << 10
-	// lastMessageTime is how long a short message may take that has arrived just before a reset.
-	lastMessageTime = 250 * time.Millisecond
-)
-
-var errClientGone = errors.New("the member has closed the connection")
-
-// memberConn is the socket below the TLS to a member. It tells a FIN from close_notify.
-type memberConn struct{ net.Conn }
-
-func (c memberConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	if err == io.EOF {
-		err = errClientGone
-	}
-	return n, err
-}
-
-// SetWriteDeadline does nothing. crypto/tls would give a slow client only five seconds to make room for close_notify.
-func (memberConn) SetWriteDeadline(time.Time) error { return nil }
-
-// NetConn is for package tcpstate.
-func (c memberConn) NetConn() net.Conn { return c.Conn }
+// lastMessageTime is how long a short message may take that has arrived just before a reset.
+const lastMessageTime = 250 * time.Millisecond
 
 // relay moves one connection between a member and a server. Package dialout says how the member ends its stream. Both
 // sockets are reset unless both streams are complete, also if the process dies.
@@ -51,9 +29,10 @@ type relay struct {
 	server  stream
 	request dialout.Request
 
-	open     atomic.Int32 // streams that are not complete
-	answered atomic.Bool  // the server's stream is complete
-	drained  atomic.Bool  // nothing more will be written to the member
+	open      atomic.Int32 // streams that are not complete
+	answered  atomic.Bool  // the server's stream is complete
+	drained   atomic.Bool  // nothing more will be written to the member
+	unwritten atomic.Int32 // bytes of the present write to the server
 
 	// The kernel reports a reset once. If a write gets that error, reads get an end of the stream.
 	writing  sync.Mutex // held during a write to the server
@@ -104,7 +83,7 @@ func (r *relay) sessionEnded() {
 	switch {
 	case r.answered.Load() && resetFollowedFIN(tcpstate.Socket(r.member)):
 		// The connection was complete, and the member's kernel has forgotten it before a slow server has read all.
-	case tcpstate.Of(r.member).Unread >= tcpstate.Backlog || tcpstate.Of(r.server).PeerFull:
+	case tcpstate.Of(r.member).Unread+int(r.unwritten.Load()) >= tcpstate.Backlog, tcpstate.Of(r.server).PeerFull:
 		r.close()
 	default:
 		time.AfterFunc(lastMessageTime, r.close) // toServer is usually faster
@@ -122,7 +101,7 @@ func (r *relay) complete() {
 }
 
 func (r *relay) toServer() {
-	readErr, writeErr := pump(r.writeServer, r.member)
+	readErr, writeErr := copyFromMember(r, r.member)
 	if readErr == io.EOF || r.request.Database && r.isFIN(readErr) {
 		if writeErr = r.server.CloseWrite(); writeErr == nil {
 			r.complete()
@@ -146,7 +125,10 @@ func (r *relay) isFIN(err error) bool {
 	return errors.Is(err, errClientGone) && !tcpstate.Of(r.member).Closed
 }
 
-func (r *relay) writeServer(p []byte) (n int, err error) {
+// Write writes to the server.
+func (r *relay) Write(p []byte) (n int, err error) {
+	r.unwritten.Store(int32(len(p)))
+	defer r.unwritten.Store(0)
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	n, r.writeErr = r.server.Write(p)
@@ -164,7 +146,7 @@ func (r *relay) writeSawReset() bool {
 }
 
 func (r *relay) toMember() {
-	readErr, writeErr := pump(r.member.Write, r.server)
+	readErr, writeErr := copyToMember(r.member, r.server)
 	if readErr == io.EOF && !r.writeSawReset() {
 		r.answered.Store(true)
 		readErr, writeErr = nil, r.member.CloseWrite()
@@ -185,18 +167,4 @@ func (r *relay) resetMember() {
 		return tcpstate.Of(r.member), more
 	})
 	r.close()
-}
-
-// pump copies until one of the errors is set.
-func pump(write func([]byte) (int, error), from io.Reader) (readErr, writeErr error) {
-	buffer := make([]byte, bufferSize)
-	for readErr == nil {
-		var n int
-		if n, readErr = from.Read(buffer); n > 0 {
-			if _, err := write(buffer[:n]); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return readErr, nil
 }

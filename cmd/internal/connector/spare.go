@@ -19,11 +19,13 @@ import (
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
-// Each spare that is used gets replaced by two, so that a burst of connections soon finds enough. The extra ones expire.
+// Each spare that is used gets replaced by two, and the last one by many, so that a burst of connections soon finds
+// enough. The extra ones expire.
 const (
-	maxExtras = 32
-	extraLife = time.Minute
-	maxSpread = time.Minute
+	burstExtras = 16
+	maxExtras   = 32
+	extraLife   = time.Minute
+	maxSpread   = time.Minute
 )
 
 // spareProbes keep firewalls open, and notice a lost member within half a minute.
@@ -45,6 +47,7 @@ type member struct {
 	reached atomic.Pointer[string] // the address that has worked last
 	up      atomic.Bool            // the last dial has worked
 	spread  atomic.Int64           // a time.Duration: see dialout.SpreadEach
+	spares  atomic.Int64
 	relays  atomic.Int64
 	extras  chan struct{} // has an element for each extra spare
 }
@@ -74,15 +77,21 @@ func (m *member) keepSpare() {
 	}
 }
 
-func (m *member) addExtra() {
-	select {
-	case m.extras <- struct{}{}:
-		m.work.Go(func() {
-			for m.offerSpare(time.Now().Add(extraLife)) == nil {
-			}
-			<-m.extras
-		})
-	default:
+func (m *member) addExtras() {
+	n := 1
+	if m.spares.Load() == 0 {
+		n = burstExtras
+	}
+	for range n {
+		select {
+		case m.extras <- struct{}{}:
+			m.work.Go(func() {
+				for m.offerSpare(time.Now().Add(extraLife)) == nil {
+				}
+				<-m.extras
+			})
+		default:
+		}
 	}
 }
 
@@ -97,13 +106,16 @@ func (m *member) offerSpare(until time.Time) error {
 	_, _ = socket.SetKeepAliveConfig(spareProbes), socket.SetDeadline(until) // the read fails, too
 	for {
 		var r dialout.Request
-		switch err = dialout.Receive(conn, dialout.MaxFromMember, &r); {
+		m.spares.Add(1)
+		err = dialout.Receive(conn, dialout.MaxFromMember, &r)
+		m.spares.Add(-1)
+		switch {
 		case err != nil:
 			err = errClosed
 		case r.Action == dialout.ActionOpen:
 			_ = socket.SetDeadline(time.Time{}) // the answer fails, too
 			m.work.Go(func() { m.serve(conn, r) })
-			m.addExtra()
+			m.addExtras()
 			return nil
 		case r.Action == dialout.ActionHandshake:
 			_ = socket.SetDeadline(time.Now().Add(welcomeTimeout)) // the read fails, too

@@ -30,7 +30,7 @@ func (a *Agent) ConnectorToken(t testing.TB, name string, more ...string) string
 	return strings.TrimSpace(a.MustCurfew(t, append([]string{"cluster", "token", "--connector", name}, more...)...).Stdout)
 }
 
-// Connector is a curfew connector that runs as nobody. Only Allow is required.
+// Connector is a curfew connector that runs without privileges. Only Allow is required.
 type Connector struct {
 	Token, Name string
 	Allow       []string
@@ -44,20 +44,20 @@ type Connector struct {
 // Start starts the connector, also again. It does not wait. The end of the test stops it.
 func (c *Connector) Start(t testing.TB) *Connector {
 	t.Helper()
-	const nobody = 65534
+	const user = 28444                 // not nobody: the limit on the threads of an agent counts all of its user
 	program, err := os.Open(Binary(t)) // that user may not enter its directory
 	if err == nil && c.Dir == "" {
 		c.Dir, err = os.MkdirTemp("", "curfew-test-")
 		t.Cleanup(func() { os.RemoveAll(c.Dir) })
 	}
-	if err := errors.Join(err, os.Chown(c.Dir, nobody, nobody)); err != nil {
+	if err := errors.Join(err, os.Chown(c.Dir, user, user)); err != nil {
 		t.Fatal(err)
 	}
 	defer program.Close()
 	cmd := exec.Command("/proc/self/fd/3", "connector", "--join", c.Token, "--name", c.Name, "--state", c.Dir,
 		"--allow", strings.Join(c.Allow, ","), "--log-format", "text")
 	cmd.ExtraFiles, cmd.Env = []*os.File{program}, append([]string{}, c.Env...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user}}
 	c.Process = (&Agent{host: c.Host}).start(t, cmd)
 	return c
 }

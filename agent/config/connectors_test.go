@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const inCluster = "cluster: {listen: '127.0.0.1:7946'}\n"
+
+func TestServicesWithConnectors(t *testing.T) {
+	const tcp, web = "connectors: {}, upstream: 'a:1', ", "connectors: {}, upstream: 'a:1', protocol: http, host: "
+	for services, want := range map[string]string{
+		"connectors: {tier: 1}, upstream: /run/a.sock":               "",
+		web + "'a-{connector}.test';" + web + "'b-{connector}.test'": "",
+		web + "'{connector}.a.test';" + web + "'{connector}.test'":   "",
+		web + "'a-{connector}.test';" + web + "'{connector}-b.test'": "the same host name",
+		web + "a.test":                                              "a host name of its own",
+		web + "'a.{connector}.test'":                                "a host name of its own",
+		tcp + "listen: [':1']":                                      "one port",
+		tcp + "local: true":                                         "belongs to each connector",
+		"upstream: /run/a.sock":                                     "want host:port",
+		"connectors: ~, upstream: 'a:1'":                            "all connectors or none",
+		"connectors: {env: ''}, upstream: 'a:1'":                    "cannot be a label",
+		"connectors: {}, upstream: 'unix:/a.sock'":                  "nor an absolute path",
+		"connectors: {}, upstream: /a.sock, upstream_tls: {}":       "server_name",
+		"upstream: 'a:1', protocol: http, host: '{connector}.test'": "only for services with connectors",
+	} {
+		text := inCluster + "services:\n"
+		for i, keys := range strings.Split(services, ";") {
+			text += fmt.Sprintf("  - {name: s%d, allow: true, %s}\n", i, keys)
+		}
+		if _, err := parseText(text); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", services, err, want)
+		}
+	}
+}
+
+func TestConnectorExamplesLoad(t *testing.T) {
+	examples := blocks(t, "guides/connectors.md")
+	if _, err := parseText(inCluster + examples[0]); err != nil {
+		t.Error(err)
+	}
+	if _, err := parseText(examples[0]); !strings.Contains(fmt.Sprint(err), "connectors join a cluster") {
+		t.Errorf("without a cluster: %v", err)
+	}
+	c, err := LoadConnector(write(t, "connector.yaml", "\ufeff"+crlf(examples[1]), 0o600))
+	if err != nil || c.Name != "web17" || !slices.Equal(c.Allow, []string{"127.0.0.1:22", "/run/postgresql/.s.PGSQL.5432"}) {
+		t.Errorf("%+v, %v", c, err)
+	}
+	for text, want := range map[string]string{"alow: []": "allow", "allow: [db]": "port is missing", "name: A_": "lower-case"} {
+		if _, err := LoadConnector(write(t, "connector.yaml", text, 0o600)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+	}
+}

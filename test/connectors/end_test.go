@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package connectors
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// closedHost accepts no connection from outside. It has a connector called web17, sshd, PostgreSQL and a listener.
+type closedHost struct {
+	*member
+	line     *netfault.Line
+	sshd     *peers.SSH
+	postgres string
+	raw      *net.TCPListener
+}
+
+func newClosedHost(t *testing.T) *closedHost {
+	h := &closedHost{line: netfault.NewLine(t, 0)}
+	must(t, h.line.Far.Do(func() error {
+		h.sshd, h.postgres = peers.OpenSSH(t), peers.Postgres(t)
+		return exec.Command("nft", `add table inet t; add chain inet t in { type filter hook input priority 0; };`+
+			`add rule inet t in iifname != "lo" tcp flags & (syn | ack) == syn drop`).Run()
+	}))
+	var err error
+	h.raw, err = h.line.Far.Listen("0.0.0.0:7000")
+	must(t, err)
+	t.Cleanup(func() { h.raw.Close() })
+	if _, err := net.DialTimeout("tcp", h.line.FarIP.String()+":7000", 300*time.Millisecond); err == nil {
+		t.Fatal("the host accepts connections")
+	}
+	h.member = newSite(t, service("ssh", h.sshd.Addr, "protocol: ssh")+service("db", h.postgres, "protocol: postgres")+
+		service("raw", "127.0.0.1:7000"))
+	h.connect("web17", harness.Connector{Host: h.line.Far, Allow: []string{h.sshd.Addr, h.postgres, "127.0.0.1:7000"}})
+	return h
+}
+
+// pair returns both ends of a connection to the listener.
+func (h *closedHost) pair(user harness.Credentials) (client, server net.Conn) {
+	client, err := h.dial(user, "raw.web17")
+	must(h.t, errors.Join(err, h.raw.SetDeadline(time.Now().Add(kit.Patience))))
+	server, err = h.raw.Accept()
+	must(h.t, err)
+	h.t.Cleanup(func() { server.Close() })
+	must(h.t, server.SetDeadline(time.Now().Add(kit.Patience)))
+	return client, server
+}
+
+// startClients logs in with ssh and psql. Both then print a line now and then.
+func (h *closedHost) startClients(user harness.Credentials) []*peers.Process {
+	host, port, _ := net.SplitHostPort(h.Gateway)
+	psql := exec.Command("psql", "-XAt", fmt.Sprintf("host=db.web17 hostaddr=%s port=%s user=postgres sslmode=require "+
+		"sslcert=%s sslkey=%s", host, port, user.Cert, user.Key))
+	psql.Stdin = strings.NewReader(`SELECT 'tick' \watch 0.2`)
+	ssh := h.sshd.Command(h.t, []string{"openssl s_client -quiet -connect", h.Gateway, "-servername ssh.web17",
+		"-cert", user.Cert, "-key", user.Key}, "while echo tick; do sleep 0.2; done")
+	clients := []*peers.Process{peers.Start(h.t, psql), peers.Start(h.t, ssh)}
+	for _, p := range clients {
+		prints(h.t, p, "tick")
+	}
+	return clients
+}
+
+// serverSockets returns the connections that the servers have.
+func (h *closedHost) serverSockets() (out []byte) {
+	must(h.t, h.line.Far.Do(func() (err error) {
+		out, err = exec.Command("ss", "-Htn", "state", "established", "src", "127.0.0.1").Output()
+		return err
+	}))
+	return out
+}
+
+// exchangeTimes sends the time all the time. When the connection ends, it reports the last time that the peer has sent.
+func exchangeTimes(t testing.TB, conn net.Conn) <-chan time.Time {
+	last := make(chan time.Time, 1)
+	go func() {
+		for binary.Write(conn, binary.BigEndian, time.Now().UnixNano()) == nil {
+			time.Sleep(2 * time.Millisecond)
+		}
+	}()
+	var sent int64
+	go func() {
+		var err error
+		for err == nil {
+			err = binary.Read(conn, binary.BigEndian, &sent)
+		}
+		if sent == 0 || errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("the last time is %d, and the error %v", sent, err)
+		}
+		last <- time.Unix(0, sent)
+	}()
+	return last
+}
+
+// checkEnd opens connections of a user, and calls end. No byte may pass after the instant that it returns.
+func (h *closedHost) checkEnd(user harness.Credentials, end func() time.Time) {
+	client, server := h.pair(user)
+	streams := []<-chan time.Time{exchangeTimes(h.t, client), exchangeTimes(h.t, server)}
+	uploader, slow := h.pair(user)
+	go func() { _, _ = uploader.Write(make([]byte, 64<<20)) }()
+	clients := h.startClients(user)
+	kit.Eventually(h.t, "all buffers are full", func() bool { return tcpstate.Of(uploader).PeerFull })
+	ended := end()
+	arrived := tcpstate.Of(slow).Unread
+
+	for _, last := range streams {
+		if late := (<-last).Sub(ended); late > 0 {
+			h.t.Errorf("bytes have passed that were sent %v after the end", late)
+		}
+	}
+	for _, p := range clients {
+		exits(h.t, p)
+	}
+	kit.Eventually(h.t, "the servers see the end", func() bool { return len(h.serverSockets()) == 0 })
+	if n, err := io.Copy(io.Discard, slow); int(n) > arrived || !errors.Is(err, syscall.ECONNRESET) {
+		h.t.Errorf("a slow server had %d bytes at the end, and has read %d and the error %v", arrived, n, err)
+	}
+}
+
+func TestNothingPassesAfterAKill(t *testing.T) {
+	t.Parallel()
+	h := newClosedHost(t)
+	h.checkEnd(h.alice, func() time.Time {
+		if kill, r := h.KillJSON(t, "--service", "db.web17"); !kill.Verified || kill.Destroyed != 4 {
+			t.Errorf("%+v", r)
+		}
+		return time.Now()
+	})
+
+	_, bob := h.CreateSession(t, "bob", time.Hour)
+	client, server := h.pair(bob)
+	go peers.Echo(server)
+	must(t, echo(client))
+	defer h.line.Pause()()
+	if kill, r := h.KillJSON(t, "--subject", "bob"); r.Code != 0 || !kill.Verified || kill.Destroyed != 1 {
+		t.Errorf("with a connector that is off: %+v", r)
+	}
+}
+
+func TestNothingPassesAfterADeadlineWithTheProxyStopped(t *testing.T) {
+	t.Parallel()
+	h := newClosedHost(t)
+	s, bob := h.CreateSession(t, "bob", 20*time.Second)
+	pid := h.ProxyPID(t)
+	h.checkEnd(bob, func() time.Time {
+		time.Sleep(time.Until(s.Deadline) - time.Second) // not sooner, or the agent would replace the process
+		harness.Signal(t, pid, syscall.SIGSTOP)
+		time.Sleep(time.Until(s.Deadline))
+		return s.Deadline
+	})
+}

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package databases
+
+import (
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// at returns the service that users have at a connector.
+func (s service) at(connector string) service {
+	s.name += "." + connector
+	return s
+}
+
+// startWithConnectors starts an agent whose services all go through connectors.
+func (f *fixture) startWithConnectors(t *testing.T, names []string, services ...service) *agent {
+	t.Helper()
+	config := harness.Config{Extra: harness.OwnCluster(t) + harness.SlowHandshakes}
+	allow := []string{f.db.Addr, f.db.TLSAddr}
+	for _, s := range services {
+		config.Services += strings.Replace(f.serviceYAML(t, s, ""), `listen: [""]`, "connectors: {}", 1)
+		if s.upstream != "" {
+			allow = append(allow, s.upstream)
+		}
+	}
+	a := f.startAgent(t, config)
+	for _, name := range names {
+		(&harness.Connector{Token: a.ConnectorToken(t, name), Allow: allow}).Start(t)
+		for _, s := range services {
+			a.listen[s.at(name).name] = "" // for its local port
+		}
+	}
+	a.WaitConnector(t, names...)
+	return a
+}
+
+// testThroughAConnector has two connectors with one name, so a cancel must find the right one.
+func testThroughAConnector(t *testing.T, f *fixture) {
+	_, port, _ := net.SplitHostPort(f.db.Addr)
+	byName, last := service{name: "named", upstream: "localhost:" + port}, f.services[len(f.services)-1]
+	a := f.startWithConnectors(t, []string{"far", "far"}, byName, last)
+	c := a.newClient(t, cell{localPort, byName.at("far")})
+	testInterrupt(t, c)
+	testKill(t, c)
+	wantKillCancels(t, a.newClient(t, cell{localPort, last.at("far")}), func() {
+		a.MustCurfew(t, "upgrade", "--run", filepath.Join(a.Dir, "run"))
+	})
+}
+
+// A second connector leads to the same server, as that of a thief can.
+func TestCertificateForOneConnectorOpensNoOther(t *testing.T) {
+	for _, s := range accountServers {
+		if s.name != "postgres" && s.name != "mariadb" && s.name != "valkey" {
+			continue
+		}
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			f := &accountFixture{fixture: &fixture{server: server{name: s.name, dialect: s.dialect}}, connector: "db1"}
+			db := service{name: "db", tls: true, accounts: bothAccounts, authority: newAuthority(t)}
+			server := s.start(t, func(path string) peers.Parts { return f.show(t, db.authority, path) })
+			f.db, f.adminAddr = server.Database, server.AdminAddr
+			f.admin().mustRun(t, slices.Concat(f.schema, grants[f.protocol])...)
+			a := f.startWithConnectors(t, []string{"db1", "db2"}, db)
+			a.newStaff(t, cell{localPort, db.at("db1")}, intern).wantAccount(t, reader)
+			a.newStaff(t, cell{localPort, db.at("db2")}, intern).wantRefusal(t, "does not trust Curfew's authority")
+		})
+	}
+}

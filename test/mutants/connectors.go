@@ -1,0 +1,22 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// connectorMutants has the promises that a connector is only its own host, and changes nothing about an end.
+var connectorMutants = []mutant{
+	{"connectors: a slow server gets its backlog after a kill", "cmd/internal/connector/relay.go",
+		"r.sessionEnded)", "func() {})", inPackage("./test/connectors", "AfterAKill")},
+	{"connectors: any address is allowed", "cmd/internal/connector/upstreams.go",
+		"!slices.Contains(u.allowed, r.Upstream)", `slices.Contains(u.allowed, "")`,
+		inPackage("./test/connectors", "OnlyWhatItAllows")},
+	{"connectors: a second host gets a name", "agent/internal/hub/roster.go",
+		"known != nil && known.Holder != c.Holder", "false", inPackage("./test/connectors", "ATokenGives")},
+	{"connectors: a removal cuts nothing", "agent/connectors.go",
+		"if lost {", "if false {", inPackage("./test/connectors", "RemovalEnds")},
+	{"connectors: an old process cannot cancel", "agent/parts.go",
+		"Lend: p.lendSpare", "Lend: nil", inPackage("./test/databases", "TestDatabases/postgres/ThroughAConnector")},
+	{"connectors: all databases have one authority", "internal/authority/connector.go",
+		`"authority of connector "+connector`, `""`, inPackage("./test/databases", "OneConnector/postgres")},
+	{"connectors: all hosts have one principal", "internal/authority/connector.go",
+		`account + "@" + connector`, "account", inPackage("./test/tunnels", "OneConnector")},
+}
