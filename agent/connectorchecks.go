@@ -15,6 +15,8 @@ import (
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
+const hintConnector = "check the server, and that the connector allows this address"
+
 // connectorsTried is at how many connectors curfew doctor tries a service.
 const connectorsTried = 3
 
@@ -46,7 +48,7 @@ func (p *proxyProcess) connectorChecks() (checks []check) {
 		}
 		for _, s := range sample {
 			checks = append(checks, check{api.AboutUpstream + s.Name, s.Upstream,
-				"check the server, and that the connector allows this address", p.tryConnector(servicename.Host(s.Name))})
+				hintConnector, p.tryConnector(servicename.Host(s.Name))})
 		}
 	}
 	return checks

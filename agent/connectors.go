@@ -74,6 +74,12 @@ func (p *proxyProcess) serviceAt(rule config.Service, translated proxy.Service) 
 	}
 }
 
+// isConnector is cluster.Config.IsConnector.
+func (p *sessionParts) isConnector(name string) bool {
+	known, _ := p.fleet.Get().FindConnector(name, "")
+	return known
+}
+
 // lendSpare is handover.Config.Lend.
 func (p *sessionParts) lendSpare(ctx context.Context, name, instance string) (*net.TCPConn, string, error) {
 	s, err := p.hub.Lend(ctx, name, instance)

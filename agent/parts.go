@@ -103,6 +103,7 @@ func (p *proxyProcess) openSessions() error {
 			return control.AnswerConnections(view, query, replication.MaxAnswer)
 		}
 		cc.SignConnector = func(request []byte) ([]byte, error) { return p.hub.Sign(request) }
+		cc.IsConnector = p.isConnector
 		cc.Revoked = func() { p.hub.ApplyRemovals() }
 		p.cluster = cluster.New(cc)
 		p.fleet.node = p.cluster

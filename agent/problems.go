@@ -62,6 +62,8 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 	for _, s := range c.Services {
 		if err := p.audit.UpstreamError(s.Name); errors.Is(err, audit.ErrLogin) {
 			add(api.AboutUpstream+s.Name, err.Error(), "try each account with: curfew doctor")
+		} else if err != nil && s.Connectors != nil {
+			add(api.AboutUpstream+s.Name, "the last attempt has failed: "+err.Error(), hintConnector)
 		} else if err != nil {
 			add(api.AboutUpstream+s.Name, fmt.Sprintf("%s was not reached at the last attempt: %v", s.Upstream, err), api.HintUpstream)
 		}

@@ -29,10 +29,12 @@ type ConnectorTokenResult struct {
 	ID string `json:"id"`
 }
 
-// ConnectorRevocation removes connectors, or withdraws a token. Exactly one field is set.
+// ConnectorRevocation removes connectors, or withdraws a token. Either Name or Token is set.
 type ConnectorRevocation struct {
 	Name  string `json:"name,omitempty"`
 	Token string `json:"token,omitempty"` // its text or its ID
+	// WithConnectors also removes all that have joined with Token, listed or not.
+	WithConnectors bool `json:"with_connectors,omitempty"`
 }
 
 // ConnectorRevocationResult is the answer to a ConnectorRevocation.

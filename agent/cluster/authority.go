@@ -111,6 +111,9 @@ func (n *Node) checkName(ctx context.Context, name string) error {
 	if strings.EqualFold(name, n.cfg.Name) {
 		return pki.ErrNameTaken
 	}
+	if n.cfg.IsConnector != nil && n.cfg.IsConnector(strings.ToLower(name)) {
+		return errors.New("a connector has this node's name: remove that, or set another name")
+	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	for _, id := range n.Reachable() {
@@ -256,6 +259,7 @@ func (n *Node) remove(text string) error {
 		return err
 	}
 	n.forget(id)
+	n.revoked()
 	n.askAll(askRemove, record)
 	return err // the removal is not stored
 }

@@ -6,12 +6,17 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
 // Connectors are no members. The cluster only carries their requests for certificates, and their removals.
+
+// maxRevocations leaves room for the removals of nodes.
+const maxRevocations = 18_000
 
 // SignConnector calls Config.SignConnector at an authority, which can be this node.
 func (n *Node) SignConnector(ctx context.Context, request []byte) ([]byte, error) {
@@ -44,6 +49,10 @@ func (n *Node) CheckAuthority() error {
 func (n *Node) Revoke(id, name string) (silent []string, err error) {
 	if err := n.Waiting(); err != nil {
 		return nil, err
+	}
+	if len(n.cfg.Identity.RemovedSince(time.Time{}, maxRevocations)) == maxRevocations {
+		return nil, &api.Error{Code: api.CodeTooMany, Hint: "withhold its services by labels or policy",
+			Message: fmt.Sprintf("the cluster has had %d removals in 180 days, which is its limit", maxRevocations)}
 	}
 	record, err := n.cfg.Identity.Remove(id, name)
 	if record == nil {

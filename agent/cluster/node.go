@@ -92,8 +92,10 @@ type Config struct {
 	SCIM func(request []byte) ([]byte, error)
 	// SignConnector answers Node.SignConnector at an authority. Optional.
 	SignConnector func(request []byte) ([]byte, error)
-	// Revoked applies the removals of connectors, and a new root, before this node confirms them. Optional.
+	// Revoked applies removals and a new root to the connectors, before this node confirms them. Optional.
 	Revoked func()
+	// IsConnector reports whether a connector has a name, so that no member may join under it. Optional.
+	IsConnector func(name string) bool
 
 	// Offer returns what this node publishes to all members: at most MaxOffer bytes. See Node.Publish.
 	Offer func() []byte

@@ -3,7 +3,9 @@
 package config
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"reflect"
 
 	"github.com/curfew-proxy/curfew/internal/dialout"
@@ -22,6 +24,9 @@ func LoadConnector(path string) (c Connector, err error) {
 	if err != nil {
 		return c, Problems{{File: path, Message: err.Error()}}
 	}
+	if len(bytes.TrimSpace(text)) == 0 {
+		return c, nil // the flags may have everything
+	}
 	d := newDocument(path, string(text))
 	if top := d.parse(); top != nil {
 		d.decode("", top, reflect.ValueOf(&c).Elem())
@@ -31,6 +36,12 @@ func LoadConnector(path string) (c Connector, err error) {
 	}
 	for i, upstream := range c.Allow {
 		d.checkUpstream(fmt.Sprintf("allow[%d]", i), upstream, "22", true)
+	}
+	if info, err := os.Stat(path); err == nil && c.Join != "" && hasModes && info.Mode().Perm()&0o004 != 0 {
+		d.wrongKey("join", "all users of this host can read the token", "run chmod 0600 "+path)
+	}
+	for _, p := range d.problems {
+		p.Excerpt = "" // it can have the token
 	}
 	return c, d.problems.sorted()
 }

@@ -51,6 +51,10 @@ func TestConnectorExamplesLoad(t *testing.T) {
 	if err != nil || c.Name != "web17" || !slices.Equal(c.Allow, []string{"127.0.0.1:22", "/run/postgresql/.s.PGSQL.5432"}) {
 		t.Errorf("%+v, %v", c, err)
 	}
+	_, err = LoadConnector(write(t, "connector.yaml", "join: s3cret", 0o644))
+	if text := fmt.Sprint(err); !strings.Contains(text, "chmod 0600") || strings.Contains(text, "s3cret") {
+		t.Errorf("a token that all can read: %s", text)
+	}
 	for text, want := range map[string]string{"alow: []": "allow", "allow: [db]": "port is missing", "name: A_": "lower-case"} {
 		if _, err := LoadConnector(write(t, "connector.yaml", text, 0o600)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)

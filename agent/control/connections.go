@@ -45,7 +45,7 @@ func (s *Server) connectionQueryOf(r *http.Request) (q connectionQuery, err erro
 	if q.Limit, err = limitOf(r); err != nil {
 		return q, err
 	}
-	if q.Service, q.node, err = s.placeOf(q.Service, r.FormValue("node")); err != nil {
+	if q.Service, q.node, err = s.placeLive(q.Service, r.FormValue("node")); err != nil {
 		return q, err
 	}
 	if prefix := r.FormValue("session"); prefix != "" {

@@ -19,14 +19,17 @@ func (s *Server) placeOf(name, node string) (string, string, error) {
 		return "", "", badRequest(fmt.Sprintf("%q is not the name of a service", name), "list them with: curfew services")
 	}
 	if named != "" && node != "" && !strings.EqualFold(named, node) {
-		return "", "", badRequest(fmt.Sprintf("the service %q is not on the node %q", name, node), "leave out the node")
+		return "", "", badRequest(fmt.Sprintf("the service %q names another host than %q", name, node), "leave out the node")
 	}
 	node = cmp.Or(node, named)
 	isNode, _ := s.findNode(node)
 	switch known, served := s.findConnector(node, service); {
+	case isNode && known && served:
+		return "", "", badRequest(fmt.Sprintf("both a node and a connector are called %q", node),
+			"leave out the host, and see: curfew status")
 	case isNode:
 		return service, node, nil
-	case served, known && service != "": // the audit trail also has connectors that are forgotten
+	case served && named != "", known && service != "": // sessions and the audit trail outlast a connector
 		return api.ServiceAt(service, node), "", nil
 	case known:
 		return "", "", badRequest(fmt.Sprintf("%q is a connector, not a node", node),
@@ -35,15 +38,20 @@ func (s *Server) placeOf(name, node string) (string, string, error) {
 	return "", "", badRequest(fmt.Sprintf("there is no node %q", node), "list them with: curfew nodes")
 }
 
+// placeLive is placeOf for live connections, which only known connectors have.
+func (s *Server) placeLive(name, node string) (string, string, error) {
+	name, node, err := s.placeOf(name, node)
+	service, connector := api.SplitService(name)
+	if known, _ := s.findConnector(connector, service); connector != "" && !known {
+		err = badRequest(fmt.Sprintf("there is no node or connector %q", connector), "list them with: curfew services")
+	}
+	return name, node, err
+}
+
 // placeKill is placeOf for a kill, which the node itself must understand.
 func (s *Server) placeKill(req *api.KillRequest) (err error) {
 	if req.Service, req.Node, err = s.placeOf(req.Service, req.Node); err != nil {
 		return err
-	}
-	if service, name := api.SplitService(req.Service); name != "" {
-		if known, _ := s.findConnector(name, service); !known {
-			return badRequest(fmt.Sprintf("there is no node or connector %q", name), "list them with: curfew services")
-		}
 	}
 	if _, current := s.findNode(req.Node); !current {
 		return badRequest(fmt.Sprintf("the release of the node %q cannot select sessions by their node", req.Node),

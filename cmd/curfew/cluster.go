@@ -155,8 +155,13 @@ See docs/guides/cluster.md#removing-a-node.`,
 				return n.State != api.NodeRemoved && (strings.EqualFold(n.Name, args[0]) ||
 					len(args[0]) >= 8 && strings.HasPrefix(n.ID, args[0]))
 			})
-			if k := a.findConnector(c.Context(), args[0]); connector || k.Name != "" && !isNode {
-				return a.removeConnector(c.Context(), args[0], text.Clean(k.Token))
+			switch k := a.findConnector(c.Context(), args[0]); {
+			case isNode && connector && k.Name == "":
+				return usage("%s is a node: leave out --connector", args[0])
+			case isNode && !connector && k.Name != "":
+				return usage("both a node and a connector are called %s: give the node's ID, or --connector", args[0])
+			case connector || k.Name != "":
+				return a.removeConnector(c.Context(), args[0], k)
 			}
 			if err := a.changeCluster(c, api.ClusterChange{Remove: args[0]}, text.Clean(args[0])+" is removed"); err != nil {
 				return err
@@ -202,6 +207,12 @@ Clients that know the gateway by its fingerprint ask their users to confirm the 
   curfew cluster token --uses 4    # for the other nodes`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if list, _ := a.client().Connectors(c.Context()); len(list) > 0 { // earlier releases have none
+				fmt.Fprintln(a.err, "These connectors will trust the old root until you restart them with a new token:")
+				for _, k := range list {
+					fmt.Fprintln(a.err, " ", text.Clean(k.Name))
+				}
+			}
 			if !sure {
 				fmt.Fprint(a.err, "All other nodes will have to join again. Make a new root key? [yes/no] ")
 				if !saysYes() {

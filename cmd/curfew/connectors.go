@@ -50,7 +50,7 @@ func connectorCells(k api.ConnectorInfo) []string {
 		state = "away"
 	}
 	if !k.AwaySince.IsZero() {
-		state += ", left " + text.Ago(k.AwaySince)
+		state += ", seen " + text.Ago(k.AwaySince)
 	}
 	return []string{k.Name, state, dialout.Labels(k.Labels).String(), strings.Join(k.Services, ", "),
 		listing.FirstFew(k.Nodes, ", "), k.Token}
@@ -80,17 +80,24 @@ func (a *app) connectorToken(ctx context.Context, req api.ConnectorTokenRequest,
 }
 
 func (a *app) newClusterWithdrawCmd() *cobra.Command {
-	return &cobra.Command{
+	var remove bool
+	cmd := &cobra.Command{
 		Use:   "withdraw TOKEN",
 		Short: "Let no more connectors join with a token",
 		Long: `Let no more connectors join with a token. Run this on an authority, with the token or its
-ID. Connectors that have joined stay.`,
+ID.`,
 		Example: `  curfew cluster withdraw 5f0c9a1e7b3d42c68a91e0d4b7f2c356`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.revokeConnector(c.Context(), api.ConnectorRevocation{Token: args[0]}, "the token is withdrawn")
+			done := "the token is withdrawn; connectors that have joined stay"
+			if remove {
+				done = "the token is withdrawn, and its connectors are removed"
+			}
+			return a.revokeConnector(c.Context(), api.ConnectorRevocation{Token: args[0], WithConnectors: remove}, done)
 		},
 	}
+	cmd.Flags().BoolVar(&remove, "remove", false, "also remove all connectors that have joined with it")
+	return cmd
 }
 
 // findConnector returns the connector with a name, or a zero value. Agents of earlier releases have none.
@@ -104,11 +111,16 @@ func (a *app) findConnector(ctx context.Context, name string) api.ConnectorInfo 
 	return api.ConnectorInfo{}
 }
 
-// removeConnector removes all connectors with a name. Token is the ID of theirs, if that is known.
-func (a *app) removeConnector(ctx context.Context, name, token string) error {
-	err := a.revokeConnector(ctx, api.ConnectorRevocation{Name: name}, "connector "+text.Clean(name)+" is removed")
-	if err == nil && token != "" {
-		fmt.Fprintln(a.err, a.aim("if it was stolen with its token, also run: curfew cluster withdraw "+shell.Quote(token)))
+// removeConnector removes all connectors with a name. Listed is the result of findConnector.
+func (a *app) removeConnector(ctx context.Context, name string, listed api.ConnectorInfo) error {
+	req := api.ConnectorRevocation{Name: name}
+	if listed.Name == "" {
+		return a.revokeConnector(ctx, req,
+			"no connector "+text.Clean(name)+" is listed; any earlier certificate of that name is now refused")
+	}
+	err := a.revokeConnector(ctx, req, "connector "+text.Clean(name)+" is removed")
+	if err == nil {
+		fmt.Fprintln(a.err, a.aim("if its token was stolen, too, see: curfew cluster withdraw --help"))
 	}
 	return err
 }

@@ -40,6 +40,14 @@ func GenerationOf(r pki.Removal) Generation {
 	return Generation(g)
 }
 
+// AllOf returns the name in the removal of all connectors that have joined with a token. No connector has such a name.
+func AllOf(tokenID string) string { return "with the token " + tokenID }
+
+// RemovedBy reports whether a removal refuses a connector. It does not check the signature.
+func (c Claims) RemovedBy(r pki.Removal) bool {
+	return r.Name == c.Name && GenerationOf(r) > c.Generation || r.Name == AllOf(c.Token) && GenerationOf(r) > 0
+}
+
 // NewTokenID returns an ID for a token of a cluster. It ends with a checksum, so that a mistyped one is an error.
 func NewTokenID(cluster string) string {
 	var random [8]byte

@@ -48,7 +48,7 @@ func TestServicesAndOrdersKnowTheirNodes(t *testing.T) {
 		{"audit --service ssh." + a.Name, "alice", "bob"},
 		{"audit --node nowhere", "there is no node", "alice"},
 		{"kill --node nowhere", "there is no node", "alice"},
-		{"kill --service ssh." + a.Name + " --node " + b.Name, "is not on the node", "alice"},
+		{"kill --service ssh." + a.Name + " --node " + b.Name, "names another host", "alice"},
 		{"kill --lock --reason x --subject alice --node " + b.Name, "no other selector", "alice"},
 		{"kill --subject alice --node " + b.Name, "no live session", "destroyed"},
 	} {

@@ -52,6 +52,10 @@ func TestConnectorsOutliveTheirFirstMember(t *testing.T) {
 	second.WaitConnector(t, "a")
 	first.MustCurfew(t, "cluster", "promote", second.Name)
 	token := first.ConnectorToken(t, "b")
+	first.config.Services = direct(up) // as a thief would, so that the list of members does not change at the removal
+	first.Configure(t, first.config)
+	first.order("reload")
+	prints(t, early.Process, "has no service with connectors")
 	second.MustCurfew(t, "cluster", "remove", first.Name)
 	kit.Eventually(t, "the connector distrusts the removed member", func() bool {
 		state, _ := os.ReadFile(filepath.Join(early.Dir, "connector.json"))

@@ -78,7 +78,8 @@ func TestLabelsAndPolicyChooseTheHosts(t *testing.T) {
 	a, b := m.open("prod.a"), m.open("prod.b")
 	m.says("prod.b", "connections", "--service", "prod")
 	m.says("prod.b", "audit", "--service", "prod.b")
-	m.says("no node or connector", "kill", "--service", "prod.d")
+	m.says("no node or connector", "connections", "--service", "prod.d")
+	m.says("no node", "audit", "--service", "prod", "--node", "d")
 	if out := m.MustCurfew(t, "connections", "--service", "prod.a").Stdout; strings.Contains(out, "prod.b") {
 		t.Error(out)
 	}
@@ -135,7 +136,7 @@ func TestUsersReadThatAConnectorIsAway(t *testing.T) {
 	}
 	stop(t, c)
 	m.lists("cache.a(away) wiki.a(away)")
-	m.says("away, left", "connectors")
+	m.says("away, seen", "connectors")
 	conn, err := m.dial(m.alice, "cache.a")
 	must(t, err)
 	fmt.Fprint(conn, "PING\r\n")

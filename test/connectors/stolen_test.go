@@ -101,11 +101,11 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 	}
 	fleet := m.ConnectorToken(t, "web*", "--label", "env=dev", "--uses", "2")
 	join(fleet, "web1")
-	join(fleet, "web2")
+	web2 := join(fleet, "web2")
 	m.WaitConnector(t, "web1", "web2")
 	failsWith(t, join(fleet, "web1"), "belongs to another host")
 	failsWith(t, join(m.ConnectorToken(t, "web1"), ""), "belongs to another host")
-	failsWith(t, join(fleet, "web3"), "all its 2 names")
+	failsWith(t, join(fleet, "web3"), "its limit of names, 2")
 	failsWith(t, join(m.ConnectorToken(t, "*"), m.Name), "a member of the cluster is called")
 	failsWith(t, join(m.MustCurfew(t, "cluster", "token").Stdout, ""), "for a member")
 	_, w := m.greet(selfsigned.Certificate(t, "x"), dialout.Hello{Join: &dialout.Join{Token: fleet, Name: "db1"}})
@@ -120,7 +120,13 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 	m.says("nor the ID of one", "cluster", "withdraw", strings.Repeat("0", 32))
 	m.MustCurfew(t, "cluster", "withdraw", forged.Grant.ID)
 	failsWith(t, join(fleet, "web5"), "withdrawn")
-	must(t, m.try("echo.web1"))
+	conn := m.open("echo.web1")
+	m.MustCurfew(t, "cluster", "withdraw", "--remove", fleet)
+	if _, w := m.greet(keyOf(t, web2), dialout.Hello{Renew: true}); echo(conn) == nil || w.Certificate != nil {
+		t.Errorf("the connectors of the token go on: %+v", w)
+	}
+	failsWith(t, web2, "was removed")
+	m.says("no connector wbe1 is listed", "cluster", "remove", "--connector", "wbe1")
 }
 
 func TestRemovalEndsAConnectorEverywhere(t *testing.T) {

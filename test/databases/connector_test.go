@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
@@ -20,7 +21,7 @@ func (s service) at(connector string) service {
 }
 
 // startWithConnectors starts an agent whose services all go through connectors.
-func (f *fixture) startWithConnectors(t *testing.T, names []string, services ...service) *agent {
+func (f *fixture) startWithConnectors(t *testing.T, names []string, services ...service) (*agent, []*harness.Connector) {
 	t.Helper()
 	config := harness.Config{Extra: harness.OwnCluster(t) + harness.SlowHandshakes}
 	allow := []string{f.db.Addr, f.db.TLSAddr}
@@ -31,27 +32,36 @@ func (f *fixture) startWithConnectors(t *testing.T, names []string, services ...
 		}
 	}
 	a := f.startAgent(t, config)
+	var connectors []*harness.Connector
 	for _, name := range names {
-		(&harness.Connector{Token: a.ConnectorToken(t, name), Allow: allow}).Start(t)
+		connectors = append(connectors, (&harness.Connector{Token: a.ConnectorToken(t, name), Allow: allow}).Start(t))
 		for _, s := range services {
 			a.listen[s.at(name).name] = "" // for its local port
 		}
 	}
 	a.WaitConnector(t, names...)
-	return a
+	return a, connectors
 }
 
 // testThroughAConnector has two connectors with one name, so a cancel must find the right one.
 func testThroughAConnector(t *testing.T, f *fixture) {
 	_, port, _ := net.SplitHostPort(f.db.Addr)
 	byName, last := service{name: "named", upstream: "localhost:" + port}, f.services[len(f.services)-1]
-	a := f.startWithConnectors(t, []string{"far", "far"}, byName, last)
+	a, connectors := f.startWithConnectors(t, []string{"far", "far"}, byName, last)
 	c := a.newClient(t, cell{localPort, byName.at("far")})
 	testInterrupt(t, c)
 	testKill(t, c)
 	wantKillCancels(t, a.newClient(t, cell{localPort, last.at("far")}), func() {
 		a.MustCurfew(t, "upgrade", "--run", filepath.Join(a.Dir, "run"))
 	})
+
+	c, release := a.newClient(t, cell{localPort, last.at("far")}), f.blockWrites(t)
+	c.beginWrite(t)
+	for _, connector := range connectors { // no later kill could reach the statement
+		harness.Signal(t, connector.PID(), syscall.SIGTERM)
+	}
+	f.waitNoWriter(t)
+	release(0)
 }
 
 // A second connector leads to the same server, as that of a thief can.
@@ -67,7 +77,7 @@ func TestCertificateForOneConnectorOpensNoOther(t *testing.T) {
 			server := s.start(t, func(path string) peers.Parts { return f.show(t, db.authority, path) })
 			f.db, f.adminAddr = server.Database, server.AdminAddr
 			f.admin().mustRun(t, slices.Concat(f.schema, grants[f.protocol])...)
-			a := f.startWithConnectors(t, []string{"db1", "db2"}, db)
+			a, _ := f.startWithConnectors(t, []string{"db1", "db2"}, db)
 			a.newStaff(t, cell{localPort, db.at("db1")}, intern).wantAccount(t, reader)
 			a.newStaff(t, cell{localPort, db.at("db2")}, intern).wantRefusal(t, "does not trust Curfew's authority")
 		})

@@ -127,6 +127,12 @@ func (c *Catalog) Shadows(service, host string) bool {
 	return c.namesakes[name] != nil || c.hostNames[service] || host != "" && c.hostNames[host]
 }
 
+// ShadowsLike reports whether Shadows has the same results in both catalogs.
+func (c *Catalog) ShadowsLike(other *Catalog) bool {
+	return maps.Equal(c.hostNames, other.hostNames) &&
+		maps.EqualFunc(c.namesakes, other.namesakes, func(_, _ []*Member) bool { return true })
+}
+
 // Hubs returns the members that accept connectors. The caller must not modify them.
 func (c *Catalog) Hubs() []dialout.Member { return c.hubs }
 

@@ -40,6 +40,7 @@ func (h *Hub) Accept(conn net.Conn, leaf *x509.Certificate, source netip.AddrPor
 	if err := dialout.Receive(conn, dialout.MaxFromConnector, &hello); err != nil {
 		return nil, err
 	}
+	news := h.news.Load()
 	var w dialout.Welcome
 	var claims dialout.Claims
 	if hello.Join != nil {
@@ -53,7 +54,7 @@ func (h *Hub) Accept(conn net.Conn, leaf *x509.Certificate, source netip.AddrPor
 	if err := errors.Join(err, dialout.Send(conn, w)); err != nil || hello.Join != nil || !hello.Spare {
 		return nil, err
 	}
-	s := &spare{Spare: Spare{conn, InstanceOf(leaf)}, expires: leaf.NotAfter, members: w.Members}
+	s := &spare{Spare: Spare{conn, InstanceOf(leaf)}, expires: leaf.NotAfter, news: news}
 	return func() { h.keep(claims, s, source) }, nil
 }
 
@@ -71,8 +72,7 @@ func (h *Hub) welcome(ctx context.Context, hello dialout.Hello, leaf *x509.Certi
 	if claims, err = dialout.Verify(leaf, h.cfg.Identity.Root(), h.cfg.Now()); err != nil {
 		return claims, err
 	}
-	if generation, removal := h.generationOf(claims.Name); claims.Generation < generation {
-		w.Removals = append(w.Removals, removal)
+	if w.Removals = h.removalsOf(claims); w.Removals != nil {
 		return claims, fmt.Errorf("%s: %w", claims.Name, errRemoved)
 	}
 	for _, id := range hello.Members[:min(len(hello.Members), dialout.MaxMembers)] {

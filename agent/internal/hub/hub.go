@@ -7,6 +7,7 @@
 //	spares.go    the connections that wait, and the dials that wait for them
 //	dial.go      turns a spare into an upstream connection
 //	roster.go    the connectors that this member knows
+//	removals.go  those that it refuses
 //	sign.go      their certificates, at an authority
 //	operate.go   tokens and removals, for operators
 package hub
@@ -16,6 +17,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -23,7 +25,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
 // Cluster is implemented by cluster.Node.
@@ -53,24 +54,26 @@ type Config struct {
 // Hub is safe for concurrent use.
 type Hub struct {
 	cfg     Config
-	joins   *rate.Limiter
+	news    atomic.Int64  // counts the changes and removals of members, which connectors must hear of
 	asking  chan struct{} // has an element for each request to an authority
 	changed chan struct{} // has room for one: the roster has changed
 	retired chan struct{} // closed by Retire
 
 	publishing sync.Mutex // held for the whole of sweep
 
-	mu       sync.Mutex
-	hosts    map[string]*host       // by name
-	spares   int                    // of all hosts
-	dirty    bool                   // the roster is not published
-	cluster  string                 // to which the hosts belong
-	removals map[string]pki.Removal // the last one of each name
+	mu           sync.Mutex
+	hosts        map[string]*host         // by name
+	spares       int                      // of all hosts
+	dirty        bool                     // the roster is not published
+	cluster      string                   // to which the hosts belong
+	removals     map[string]pki.Removal   // the last one of each name
+	removedNodes map[string]bool          // by ID
+	joins        map[string]*rate.Limiter // by token
 }
 
 // New returns a Hub without connectors. Call Load before Run.
 func New(c Config) *Hub {
-	return &Hub{cfg: c, joins: rate.NewLimiter(joinsPerSecond, defaultNames), changed: make(chan struct{}, 1),
+	return &Hub{cfg: c, joins: map[string]*rate.Limiter{}, changed: make(chan struct{}, 1),
 		asking: make(chan struct{}, maxAsking), retired: make(chan struct{}), hosts: map[string]*host{}}
 }
 
@@ -80,8 +83,15 @@ const sweepEvery = time.Second
 // Run keeps the roster up to date, until ctx is done. Without connectors it sleeps.
 func (h *Hub) Run(ctx context.Context) error {
 	defer h.sweep()
-	var members []dialout.Member
+	before, told := h.cfg.Catalog(), h.news.Load()
 	for {
+		now := h.cfg.Catalog()
+		h.follow(before, now)
+		before = now
+		if news := h.news.Load(); news != told {
+			told = news
+			redial(h.takeOutdated(news))
+		}
 		if h.sweep() == 0 {
 			select {
 			case <-ctx.Done():
@@ -90,15 +100,23 @@ func (h *Hub) Run(ctx context.Context) error {
 				continue
 			}
 		}
-		if now := h.cfg.Catalog().Hubs(); !slices.Equal(now, members) {
-			members = now
-			redial(h.takeOutdated(members))
-		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(sweepEvery):
 		}
+	}
+}
+
+// follow notes the changes of the catalog that matter to connectors, or to their services.
+func (h *Hub) follow(before, now *catalog.Catalog) {
+	if !slices.Equal(now.Hubs(), before.Hubs()) {
+		h.news.Add(1)
+	}
+	if !now.ShadowsLike(before) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.dirty = h.dirty || len(h.hosts) > 0
 	}
 }
 

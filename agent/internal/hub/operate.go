@@ -26,7 +26,7 @@ func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.Conne
 	ttl, cluster := cmp.Or(req.TTL.Duration(), time.Hour), h.cfg.Identity.Cluster()
 	g := dialout.Grant{ID: dialout.NewTokenID(cluster), Name: req.Name, Labels: req.Labels,
 		MaxNames: cmp.Or(req.Uses, defaultNames), Expires: h.cfg.Now().Add(ttl).Unix()}
-	g.Generation, _ = h.generationOf(req.Name)
+	g.Generation = h.generationOf(req.Name)
 	switch err := g.Check(); {
 	case err != nil:
 		return res, badRequest(err.Error(), "for example: curfew cluster token --connector 'web*' --label env=prod")
@@ -79,13 +79,15 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 	case name == "" && !dialout.IsTokenID(h.cfg.Identity.Cluster(), id):
 		return res, badRequest("this is neither a token for connectors of this cluster, nor the ID of one",
 			"find the ID with: curfew audit --action cluster")
+	case name == "" && req.WithConnectors: // this also refuses each further join
+		name, change = dialout.AllOf(id), "token "+id+" is withdrawn, and its connectors are removed"
+		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Now()))
 	case name == "":
 		name, change = "token", "token "+id+" is withdrawn"
 	case dialout.CheckName(name) != nil:
 		return res, badRequest(dialout.CheckName(name).Error(), "list them with: curfew connectors")
 	default:
-		generation, _ := h.generationOf(name)
-		id = dialout.RemovalID(name, generation.Next(h.cfg.Now()))
+		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Now()))
 	}
 	if res.Silent, err = h.cfg.Cluster.Revoke(id, name); err != nil {
 		return res, err

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
-	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
@@ -36,7 +34,8 @@ const (
 // entry is what a member stores about the connectors with one name.
 type entry struct {
 	dialout.Claims
-	AwaySince time.Time `json:"away_since,omitzero"`
+	AwaySince   time.Time `json:"away_since,omitzero"`
+	OtherTokens []string  `json:"other_tokens,omitempty"` // of stand-ins
 }
 
 // stored is the content of rosterFile.
@@ -76,57 +75,31 @@ func (h *Hub) Load() {
 	h.ApplyRemovals()
 }
 
-// ApplyRemovals drops the connectors that were removed, or belong to an earlier root. It returns after Config.Publish.
-func (h *Hub) ApplyRemovals() {
-	h.publishing.Lock()
-	last := map[string]pki.Removal{}
-	for _, r := range h.cfg.Identity.RemovedSince(time.Time{}, math.MaxInt) {
-		if dialout.GenerationOf(r) > dialout.GenerationOf(last[r.Name]) {
-			last[r.Name] = r
-		}
-	}
-	h.mu.Lock()
-	h.removals = last
-	h.mu.Unlock()
-	h.publishing.Unlock()
-	h.sweep()
-}
-
-// generationOf returns the present generation of a name, and the removal that has begun it.
-func (h *Hub) generationOf(name string) (dialout.Generation, pki.Removal) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return dialout.GenerationOf(h.removals[name]), h.removals[name]
-}
-
-func (h *Hub) isRemovedLocked(c dialout.Claims) bool {
-	r, ok := h.removals[c.Name]
-	return ok && c.Generation < dialout.GenerationOf(r)
-}
-
-var errRemoved = errors.New("the connector was removed from the cluster")
-
 // enter adds a connector to the roster, unless its name is taken or a limit is reached.
 func (h *Hub) enter(c dialout.Claims) error {
 	conflict := h.cfg.Catalog().CheckConnector(c.Name, c.Holder)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch known := h.hosts[c.Name]; {
-	case h.isRemovedLocked(c):
+	case h.removalsOfLocked(c) != nil:
 		return errRemoved
 	case known != nil && known.Holder != c.Holder:
 		return catalog.NameTaken(c.Name)
 	case known != nil:
 		known.Generation = min(known.Generation, c.Generation) // so that a removal misses no stand-in
+		if c.Token != known.Token && !slices.Contains(known.OtherTokens, c.Token) {
+			known.OtherTokens = append(known.OtherTokens, c.Token)
+			h.changedLocked()
+		}
 		return nil
 	case conflict != nil:
 		return conflict
 	case len(h.hosts) >= maxNames:
 		return fmt.Errorf("the member knows %d connectors, which is its limit", maxNames)
 	case h.namesOfLocked(c.Token) >= c.MaxNames:
-		return fmt.Errorf("the token has given all its %d names; make another one", c.MaxNames)
+		return fmt.Errorf("the token has reached its limit of names, %d; make another one", c.MaxNames)
 	}
-	h.hosts[c.Name] = &host{entry: entry{c, h.cfg.Now()}}
+	h.hosts[c.Name] = &host{entry: entry{Claims: c, AwaySince: h.cfg.Now()}}
 	h.changedLocked()
 	return nil
 }
@@ -168,7 +141,7 @@ func (h *Hub) sweep() int {
 	before := len(h.hosts)
 	for name, host := range h.hosts {
 		away := !host.AwaySince.IsZero()
-		gone := cluster != h.cluster || h.isRemovedLocked(host.Claims) || away && now.Sub(host.AwaySince) > forgetAfter
+		gone := cluster != h.cluster || h.isRemovedLocked(host.entry) || away && now.Sub(host.AwaySince) > forgetAfter
 		invalid = append(invalid, h.takeAllLocked(host, func(s *spare) bool { return gone || now.After(s.expires) })...)
 		if gone {
 			delete(h.hosts, name)

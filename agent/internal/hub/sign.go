@@ -8,16 +8,19 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
 const (
-	// joinsPerSecond limits the records that the holder of a token can add to the audit trail.
-	joinsPerSecond = 20
+	// joinEvery limits the records that the holder of a token can add to the audit trail, after its first joins.
+	joinEvery = 10 * time.Second
 	// maxAsking limits the requests that strangers can put on the links between nodes, which also carry kills.
 	maxAsking = 4
 )
@@ -89,13 +92,13 @@ func (h *Hub) join(authority *dialout.Authority, j *dialout.Join, source netip.A
 	if err := grant.Allows(j.Name); err != nil {
 		return nil, err
 	}
-	generation, _ := h.generationOf(j.Name)
+	generation, joins := h.generationOf(j.Name), h.joinsOf(grant)
 	switch _, withdrawn := h.cfg.Identity.Removal(grant.ID); {
-	case withdrawn:
+	case withdrawn, h.generationOf(dialout.AllOf(grant.ID)) > 0:
 		return nil, errors.New("the token was withdrawn")
 	case !grant.IsPattern() && grant.Generation < generation:
 		return nil, fmt.Errorf("the token is older than the removal of %s", j.Name)
-	case !h.joins.Allow():
+	case joins.Tokens() < 1:
 		return nil, errBusy
 	}
 	claims := grant.ClaimsFor(j.Name, j.Key, generation)
@@ -106,8 +109,20 @@ func (h *Hub) join(authority *dialout.Authority, j *dialout.Join, source netip.A
 	if err := h.enter(claims); err != nil { // this reserves the name
 		return nil, err
 	}
+	joins.Reserve() // only now, so that a refused host does not hold up the others
 	h.cfg.Record(api.Caller{}, fmt.Sprintf("connector %s has joined from %v, with the token %s", j.Name, source, grant.ID))
 	return certificate, nil
+}
+
+// joinsOf returns the limit of a token. It forgets the limits of tokens that were not used lately.
+func (h *Hub) joinsOf(g dialout.Grant) *rate.Limiter {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.joins[g.ID] == nil {
+		maps.DeleteFunc(h.joins, func(_ string, l *rate.Limiter) bool { return l.Tokens() >= float64(l.Burst()) })
+		h.joins[g.ID] = rate.NewLimiter(rate.Every(joinEvery), max(g.MaxNames, defaultNames))
+	}
+	return h.joins[g.ID]
 }
 
 func (h *Hub) renew(authority *dialout.Authority, der []byte) ([]byte, error) {
@@ -119,7 +134,7 @@ func (h *Hub) renew(authority *dialout.Authority, der []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if generation, _ := h.generationOf(claims.Name); claims.Generation < generation {
+	if h.removalsOf(claims) != nil {
 		return nil, errRemoved
 	}
 	return authority.Issue(claims, leaf.RawSubjectPublicKeyInfo, h.cfg.Now())

@@ -35,9 +35,9 @@ type Spare struct {
 // spare is a Spare with a goroutine that notices its end.
 type spare struct {
 	Spare
-	expires time.Time        // with the connector's certificate
-	members []dialout.Member // as in its Welcome
-	read    chan error       // gets the result of that goroutine
+	expires time.Time  // with the connector's certificate
+	news    int64      // Hub.news before its Welcome
+	read    chan error // gets the result of that goroutine
 }
 
 // waiter is a dial that needs a spare.
@@ -55,7 +55,7 @@ func (h *Hub) checkRoom(c dialout.Claims) (names int, err error) {
 
 func (h *Hub) checkRoomLocked(c dialout.Claims) error {
 	switch host := h.hosts[c.Name]; {
-	case host == nil, host.Holder != c.Holder, h.isRemovedLocked(c):
+	case host == nil, host.Holder != c.Holder, h.removalsOfLocked(c) != nil:
 		return errRemoved
 	case len(host.spares) >= maxSparesOfName, len(host.spares) >= dialout.Spares && h.spares >= maxSpares:
 		return errors.New("the member has enough connections of " + c.Name)
@@ -67,7 +67,7 @@ func (h *Hub) checkRoomLocked(c dialout.Claims) error {
 func (h *Hub) keep(c dialout.Claims, s *spare, source netip.AddrPort) {
 	s.read = make(chan error, 1)
 	h.mu.Lock()
-	if h.isRetired() || h.checkRoomLocked(c) != nil {
+	if h.isRetired() || s.news != h.news.Load() || h.checkRoomLocked(c) != nil {
 		h.mu.Unlock()
 		s.Close()
 		return
@@ -216,8 +216,8 @@ func (h *Hub) hasSpare(name string, wants func(instance string) bool) bool {
 // Ready reports whether a dial to a connector would not wait.
 func (h *Hub) Ready(name string) bool { return h.hasSpare(name, func(string) bool { return true }) }
 
-// takeOutdated takes the newest spare of each connector that has not heard of these members.
-func (h *Hub) takeOutdated(members []dialout.Member) (taken []*spare) {
+// takeOutdated takes the newest spare of each connector that has not heard the news.
+func (h *Hub) takeOutdated(news int64) (taken []*spare) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, host := range h.hosts {
@@ -226,7 +226,7 @@ func (h *Hub) takeOutdated(members []dialout.Member) (taken []*spare) {
 			newest[s.Instance] = s
 		}
 		taken = append(taken, h.takeAllLocked(host, func(s *spare) bool {
-			return newest[s.Instance] == s && !slices.Equal(s.members, members)
+			return newest[s.Instance] == s && s.news < news
 		})...)
 	}
 	return taken
@@ -237,7 +237,7 @@ func redial(list []*spare) {
 	until := time.Now().Add(time.Second) // for all together: the message fits into a healthy socket
 	for _, s := range list {
 		if s.SetWriteDeadline(until) == nil {
-			_ = dialout.Send(s, dialout.Request{Action: dialout.ActionRedial}) // otherwise it returns sooner
+			_ = dialout.Send(s, dialout.Request{Action: dialout.ActionRedial}) // after an error, the connector redials at once
 		}
 	}
 	closeAll(list)

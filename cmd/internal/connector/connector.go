@@ -13,6 +13,7 @@
 //	upstreams.go  the servers that it may reach
 //	relay.go      one user's connection; resets.go notices the end of its session
 //	memberconn.go copies its payload
+//	stop.go       an orderly stop
 package connector
 
 import (
@@ -41,8 +42,9 @@ type connector struct {
 	identity  *identity
 	upstreams *upstreams
 	resets    *resets
+	stopper   *stopper
 
-	ctx  context.Context // of Run
+	ctx  context.Context // done when the connector has stopped or failed
 	fail context.CancelCauseFunc
 	work sync.WaitGroup
 
@@ -59,21 +61,26 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer identity.close()
-	c := &connector{log: cfg.Log, identity: identity, upstreams: newUpstreams(cfg.Allow),
+	c := &connector{log: cfg.Log, identity: identity, upstreams: newUpstreams(cfg.Allow), stopper: newStopper(),
 		members: map[string]*member{}, warned: map[string]time.Time{}}
 	if c.resets, err = newResets(); err != nil {
 		return err
 	}
-	c.ctx, c.fail = context.WithCancelCause(ctx)
+	c.ctx, c.fail = context.WithCancelCause(context.WithoutCancel(ctx))
+	defer context.AfterFunc(ctx, func() {
+		c.stopper.stop()
+		c.fail(nil)
+	})()
 	c.work.Go(func() { c.resets.run(c.ctx) })
 	if err := c.enrol(cfg.Token, cfg.Name); err != nil {
 		c.fail(err)
 	} else {
 		c.work.Go(c.findMembers)
+		c.work.Go(c.checkMembers)
 		c.work.Go(c.renew)
 	}
 	c.work.Wait()
-	if err := context.Cause(c.ctx); !errors.Is(err, context.Cause(ctx)) {
+	if err := context.Cause(c.ctx); err != context.Canceled {
 		return err
 	}
 	return nil

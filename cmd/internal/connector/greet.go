@@ -35,7 +35,8 @@ func (s *state) tlsConfig(id string) *tls.Config {
 			shown, err := pki.VerifyMember(c.PeerCertificates, s.Cluster, time.Now())
 			switch {
 			case err != nil:
-				return err
+				return problem(err, "check the clocks, and that nothing on the way terminates TLS; "+
+					"after a reset of the cluster, restart the connector with a new token")
 			case slices.Contains(s.Distrusted, shown):
 				return errors.New("the node that answered was removed from the cluster")
 			case id != "" && shown != id:
@@ -88,8 +89,11 @@ func (c *connector) ask(s *state, hello dialout.Hello) (dialout.Welcome, *x509.C
 	for _, m := range s.Members {
 		addresses = append(addresses, m.Address, m.Direct)
 	}
-	slices.Sort(addresses)
-	addresses = slices.Compact(addresses)
+	return c.askAt(addresses, s, hello)
+}
+
+func (c *connector) askAt(addresses []string, s *state, hello dialout.Hello) (dialout.Welcome, *x509.Certificate, error) {
+	addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
 	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
 	conn, err := dialer.FirstOf(c.ctx, addresses, func(ctx context.Context, address string) (*tls.Conn, error) {
 		return s.dialMember(ctx, address, "")

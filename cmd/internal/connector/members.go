@@ -16,28 +16,39 @@ import (
 )
 
 // Each Welcome lists the members. One member may be stolen, so its word alone takes no other from the connector: that
-// needs a removal with the root's signature, or a long silence.
+// needs a removal with the root's signature, or a long silence. It can give wrong addresses for a member that is down. So
+// the connector also asks at the addresses of its token, now and then.
 
 const (
 	unlistedPatience = 24 * time.Hour
+	checkEvery       = 10 * time.Minute // on average
 	maxDistrusted    = 1000
 )
 
 // findMembers dials the stored members. While none of them answers, it asks at all known addresses for others.
 func (c *connector) findMembers() {
-	c.learn(dialout.Welcome{Members: c.identity.now.Load().Members})
+	c.learn(dialout.Welcome{Members: c.identity.now.Load().Members}, "")
 	for backoff := time.Duration(0); pause(c.ctx, 2*backoff); backoff = longer(backoff) {
 		if c.isConnected() {
 			continue
 		}
 		w, _, err := c.ask(c.identity.now.Load(), dialout.Hello{})
-		c.learn(w)
+		c.learn(w, "")
 		if err == nil && len(w.Members) == 0 {
 			err = errors.New("no member has a service with connectors")
 		}
 		if err != nil {
 			c.warn("not connected", err)
 		}
+	}
+}
+
+// checkMembers asks at the addresses of the token, until the connector stops.
+func (c *connector) checkMembers() {
+	for pause(c.ctx, 2*checkEvery) {
+		s := c.identity.now.Load()
+		w, _, _ := c.askAt(s.Addresses, s, dialout.Hello{}) // findMembers reports failures
+		c.learn(w, "")
 	}
 }
 
@@ -49,12 +60,12 @@ func (c *connector) isConnected() bool {
 
 func (s *state) isRemovedBy(removals []pki.Removal) bool {
 	return slices.ContainsFunc(removals, func(r pki.Removal) bool {
-		return r.Name == s.claims.Name && dialout.GenerationOf(r) > s.claims.Generation && r.Verify(s.root) == nil
+		return s.claims.RemovedBy(r) && r.Verify(s.root) == nil
 	})
 }
 
-// learn applies the removals and the members in a Welcome, and stores them.
-func (c *connector) learn(w dialout.Welcome) {
+// learn applies the removals and the members in a Welcome, and stores them. From is the ID of its author, or "".
+func (c *connector) learn(w dialout.Welcome, from string) {
 	if c.identity.now.Load().isRemovedBy(w.Removals) {
 		c.fail(errRemoved)
 		return
@@ -69,7 +80,7 @@ func (c *connector) learn(w dialout.Welcome) {
 			}
 		}
 		if len(w.Members) > 0 {
-			c.followLocked(w.Members, s.Distrusted)
+			c.followLocked(w.Members, s.Distrusted, from)
 		}
 		s.Members = nil
 		for _, id := range slices.Sorted(maps.Keys(c.members)) {
@@ -82,7 +93,7 @@ func (c *connector) learn(w dialout.Welcome) {
 }
 
 // followLocked begins to dial new members, and gives up those that are neither listed nor reached.
-func (c *connector) followLocked(list []dialout.Member, distrusted []string) {
+func (c *connector) followLocked(list []dialout.Member, distrusted []string, from string) {
 	for id, m := range c.members {
 		listed := slices.ContainsFunc(list, func(l dialout.Member) bool { return l.ID == id })
 		if m.up.Load() {
@@ -93,6 +104,7 @@ func (c *connector) followLocked(list []dialout.Member, distrusted []string) {
 	}
 	for _, l := range list {
 		switch m := c.members[l.ID]; {
+		case m != nil && m.up.Load() && l.ID != from: // a member that answers speaks for itself
 		case m != nil:
 			m.listed.Store(&l)
 		case pki.IsID(l.ID) && !slices.Contains(distrusted, l.ID) && len(c.members) < dialout.MaxMembers:

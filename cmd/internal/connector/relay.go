@@ -48,7 +48,7 @@ func newRelay(member *tls.Conn, server stream, request dialout.Request) *relay {
 // run answers the request, and relays until the end. Its error is one of this host.
 func (r *relay) run(ctx context.Context, resets *resets) error {
 	defer r.close()
-	defer context.AfterFunc(ctx, r.close)()
+	defer context.AfterFunc(ctx, r.cut)()
 	for _, tcp := range r.sockets() {
 		_, _ = tcp.SetLinger(0), tcpstate.KeepAlive(tcp) // fail on a closed socket only
 	}
@@ -76,6 +76,17 @@ func (r *relay) sockets() []*net.TCPConn {
 func (r *relay) close() {
 	r.server.Close()
 	closeNow(r.member)
+}
+
+// cut is close by the connector's own decision. A database's socket stays open a little longer, because a pooler
+// ignores the cancel for a client that has gone.
+func (r *relay) cut() {
+	if r.request.Database {
+		if held, err := r.server.File(); err == nil {
+			time.AfterFunc(cancelTime, func() { held.Close() })
+		}
+	}
+	r.close()
 }
 
 // sessionEnded handles a reset of the member. What waits for the server is dropped.

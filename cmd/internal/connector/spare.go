@@ -104,31 +104,24 @@ func (m *member) offerSpare(until time.Time) error {
 	socket := tcpstate.Socket(conn)
 	defer context.AfterFunc(m.ctx, func() { socket.Close() })()
 	_, _ = socket.SetKeepAliveConfig(spareProbes), socket.SetDeadline(until) // the read fails, too
-	for {
-		var r dialout.Request
-		m.spares.Add(1)
-		err = dialout.Receive(conn, dialout.MaxFromMember, &r)
-		m.spares.Add(-1)
-		switch {
-		case err != nil:
-			err = errClosed
-		case r.Action == dialout.ActionOpen:
-			_ = socket.SetDeadline(time.Time{}) // the answer fails, too
-			m.work.Go(func() { m.serve(conn, r) })
-			m.addExtras()
-			return nil
-		case r.Action == dialout.ActionHandshake:
-			_ = socket.SetDeadline(time.Now().Add(welcomeTimeout)) // the read fails, too
-			conn = tls.Client(conn.NetConn(), m.identity.now.Load().tlsConfig(m.listed.Load().ID))
-			continue
-		case r.Action == dialout.ActionRedial:
-			err = errRedial
-		default:
-			err = fmt.Errorf("the member asks for %.40q: upgrade this connector", r.Action)
-		}
-		socket.Close()
-		return err
+	var r dialout.Request
+	m.spares.Add(1)
+	err = dialout.Receive(conn, dialout.MaxFromMember, &r)
+	m.spares.Add(-1)
+	switch {
+	case err != nil:
+		err = errClosed
+	case r.Action == dialout.ActionOpen, r.Action == dialout.ActionHandshake:
+		m.work.Go(func() { m.serve(conn, r) })
+		m.addExtras()
+		return nil
+	case r.Action == dialout.ActionRedial:
+		err = errRedial
+	default:
+		err = fmt.Errorf("the member asks for %.40q: upgrade this connector", r.Action)
 	}
+	socket.Close()
+	return err
 }
 
 // connect returns a connection that the member has accepted as a spare.
@@ -155,7 +148,7 @@ func (m *member) connect() (*tls.Conn, error) {
 			m.log.Info("connected", "name", s.claims.Name, "member", listed.Name, "address", *m.reached.Load())
 		}
 	}
-	m.learn(w)
+	m.learn(w, listed.ID)
 	return conn, err
 }
 
@@ -164,14 +157,24 @@ func (m *member) serve(conn *tls.Conn, r dialout.Request) {
 	m.relays.Add(1)
 	defer m.relays.Add(-1)
 	defer closeNow(conn)
-	server, release, err := m.upstreams.dial(m.ctx, r)
+	if r.Action == dialout.ActionHandshake {
+		_ = conn.SetDeadline(time.Now().Add(welcomeTimeout)) // the read fails, too
+		conn = tls.Client(conn.NetConn(), m.identity.now.Load().tlsConfig(m.listed.Load().ID))
+		if dialout.Receive(conn, dialout.MaxFromMember, &r) != nil || r.Action != dialout.ActionOpen {
+			return
+		}
+	}
+	_ = conn.SetDeadline(time.Time{}) // the answer fails, too
+	ctx, done := m.stopper.begin(m.ctx, r)
+	defer done()
+	server, release, err := m.upstreams.dial(ctx, r)
 	if err != nil {
 		m.warn("upstream not reached", err, "member", m.listed.Load().Name)
 		_ = dialout.Send(conn, dialout.Answer{Error: err.Error()}) // nothing follows
 		return
 	}
 	defer release()
-	if err := newRelay(conn, server, r).run(m.ctx, m.resets); err != nil {
+	if err := newRelay(conn, server, r).run(ctx, m.resets); err != nil {
 		m.warn("connection not relayed", err)
 	}
 }

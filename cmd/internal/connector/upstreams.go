@@ -5,12 +5,15 @@
 package connector
 
 import (
+	"os"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/dialout"
@@ -23,6 +26,7 @@ const cancelWindow = time.Minute
 type stream interface {
 	net.Conn
 	CloseWrite() error
+	File() (*os.File, error)
 }
 
 // upstreams dials the allowed addresses, and no others. It is safe for concurrent use.
@@ -49,13 +53,25 @@ func (u *upstreams) dial(ctx context.Context, r dialout.Request) (_ stream, rele
 	if !slices.Contains(u.allowed, r.Upstream) || address != r.Upstream && u.count(server{r.Upstream, address}, 0) == 0 {
 		return nil, nil, fmt.Errorf("the connector does not allow %.128s", address)
 	}
-	conn, err := (&net.Dialer{Timeout: r.Timeout}).DialContext(ctx, network, address)
+	conn, err := dialPatiently(ctx, network, address, r.Timeout)
 	if err != nil {
 		return nil, nil, err
 	}
 	s := server{r.Upstream, conn.RemoteAddr().String()}
 	u.count(s, 1)
 	return conn.(stream), func() { time.AfterFunc(cancelWindow, func() { u.count(s, -1) }) }, nil
+}
+
+// dialPatiently also waits for a Unix socket whose backlog is full, as a blocking client does.
+func dialPatiently(ctx context.Context, network, address string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		if !errors.Is(err, syscall.EAGAIN) || !pause(ctx, 20*time.Millisecond) {
+			return conn, err
+		}
+	}
 }
 
 // count adds n to the connections of a server, and returns their number.

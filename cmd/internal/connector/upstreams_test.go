@@ -5,10 +5,15 @@
 package connector
 
 import (
+	"fmt"
 	"net"
+	"os"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -22,12 +27,36 @@ func TestACancelReachesOnlyAServerInUse(t *testing.T) {
 		upstream, server string
 		ok               bool
 	}{{other, "", false}, {name, allowed, false}, {name, "", true}, {name, allowed, true}, {name, other, false}} {
-		conn, _, err := u.dial(t.Context(), dialout.Request{Upstream: step.upstream, Server: step.server})
+		conn, _, err := u.dial(t.Context(), dialout.Request{Upstream: step.upstream, Server: step.server, Timeout: kit.Patience})
 		if (err == nil) != step.ok {
 			t.Errorf("%+v: %v", step, err)
 		}
 		if err == nil {
 			conn.Close()
 		}
+	}
+}
+
+func TestADialWaitsForAFullUnixSocket(t *testing.T) {
+	path := fmt.Sprint("@curfew-test-", os.Getpid())
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	raw, _ := l.SyscallConn()
+	_ = raw.Control(func(fd uintptr) { _ = syscall.Listen(int(fd), 0) })
+	go func() { // a slow server
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			conn.Close()
+			time.Sleep(20 * time.Millisecond)
+		}
+	}()
+	for range 5 {
+		conn, err := dialPatiently(t.Context(), "unix", path, kit.Patience)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Close()
 	}
 }
