@@ -27,7 +27,7 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 	return cluster.Config{
 		Name: c.Name, Version: p.version, Dir: filepath.Join(c.State, clusterDir),
 		Listen: c.Cluster.Listen, Advertise: c.Cluster.Advertise, Seeds: c.Cluster.Seeds,
-		StartAlone: c.Cluster.StartAlone, ServeRemoved: c.Cluster.ServeRemoved,
+		StartAlone: c.Cluster.StartAlone, ServeRemoved: c.Cluster.ServeRemoved, Size: c.Cluster.Size,
 		Identity: p.certs.node, Timebase: timebase, Table: p.table, Clock: p.clock, Log: p.log.With("part", "cluster"),
 		Count: p.metrics.Cluster, Event: p.audit.Publish, Changed: p.audit.ClusterChanged,
 		Match: func(req api.KillRequest) ([]session.ID, error) { return p.killer.Match(req) },

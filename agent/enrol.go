@@ -23,11 +23,15 @@ import (
 // seenTokenFile has the hash of the token that cluster.token_file had at the last start.
 const seenTokenFile = "seen-token"
 
-// enrol joins a cluster if the node has a token that it needs. Dir is the cluster's directory.
+// enrol joins a cluster if the node has a secret, or a token that it needs. Dir is the cluster's directory.
 func (c *certificates) enrol(ctx context.Context, dir string) error {
 	k := c.initial.Cluster
 	if !k.Enabled() {
 		return c.checkNoMember(dir)
+	}
+	if k.SecretFile != "" {
+		return cluster.Enrol(ctx, cluster.Enrolment{Identity: c.node, Dir: dir, Advertise: k.Advertise,
+			Host: c.initial.Host, Secret: c.initial.firstWord(k.SecretFile), Log: c.log})
 	}
 	if c.initial.Join != "" || k.TokenFile != "" || k.WaitToJoin || len(k.Seeds) > 0 {
 		if err := cluster.ExpectJoin(c.node, dir); err != nil {

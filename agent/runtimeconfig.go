@@ -71,6 +71,7 @@ func needRestart(initial, now *runtimeConfig) []string {
 	}{
 		{"listen", initial.Listen, now.Listen}, {"url", initial.URL, now.URL},
 		{"metrics", initial.Metrics, now.Metrics}, {"cluster", readAtStart(initial.Cluster), readAtStart(now.Cluster)},
+		{"cluster.secret_file", initial.firstWord(initial.Cluster.SecretFile), now.firstWord(now.Cluster.SecretFile)},
 		{"limits", limitsAtStart(initial.Limits), limitsAtStart(now.Limits)},
 		{"audit.syslog", initial.Audit.Syslog, now.Audit.Syslog}, {"audit.webhook", initial.Audit.Webhook, now.Audit.Webhook},
 		{"audit.syslog_ca_file", initial.Audit.SyslogCAFile, now.Audit.SyslogCAFile},

@@ -175,6 +175,8 @@ func (n *Node) Change(ctx context.Context, req api.ClusterChange, by api.Caller)
 	switch {
 	case req.Init && n.Waiting() == nil:
 		return nil
+	case n.cfg.Size > 0 && (req.Init || req.Reset):
+		return errHasSecret
 	case req.Init:
 		detail, err = "this node begins a cluster", n.stopWaiting()
 	case req.Reset:

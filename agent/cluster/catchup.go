@@ -73,6 +73,9 @@ func (n *Node) hasCaughtUp() bool {
 	for _, k := range compared {
 		informed = informed || k.Current
 	}
+	if !informed && !n.metAll(compared) {
+		return false
+	}
 	passable := n.records.get(n.self()).majority(func(id string) bool { return !compared[id].Witness })
 	more := slices.ContainsFunc(n.members.Members(), func(m gossip.Member) bool {
 		_, ok := compared[m.Name]
@@ -103,7 +106,7 @@ func (n *Node) BreaksPromise() bool {
 // catchUpWarnings tells operators what this node waits for.
 func (n *Node) catchUpWarnings() []string {
 	switch {
-	case n.catchUp.done.Load():
+	case n.catchUp.done.Load(), n.forming() != nil:
 	case n.isBehind():
 		return []string{"this node has just joined or was restored, so start_alone has no effect: " +
 			"start another node, or remove all that are lost"}

@@ -66,6 +66,8 @@ type Enrolment struct {
 	Log            *slog.Logger
 	// TokenUsed means that only a copy of this node may still join with Token.
 	TokenUsed bool
+	// Secret, if not empty, takes the place of Token. Config.Size must then be set.
+	Secret string
 }
 
 // Enrol makes sure that the key of this node is its own, and joins a cluster by the token if necessary. A copy of another
@@ -81,7 +83,11 @@ func Enrol(ctx context.Context, e Enrolment) error {
 	if err != nil {
 		return err
 	}
-	if why := was.whyCopy(now); was != (home{}) && why != "" && e.Identity.Cluster() != "" {
+	why := was.whyCopy(now)
+	copied := was != (home{}) && why != "" && e.Identity.Cluster() != ""
+	if e.Secret != "" {
+		err = e.joinBySecret(copied)
+	} else if copied {
 		err = e.replaceCopiedKey(ctx, why, path)
 	} else if e.Token != "" && !e.TokenUsed {
 		err = JoinByToken(ctx, e.Identity, e.Dir, e.Token, e.Log)
@@ -149,7 +155,7 @@ func (n *Node) isBehind() bool {
 // startsAlone reports whether this node serves without a comparison. Running is the number of other members that were
 // not stopped when it last ran.
 func (n *Node) startsAlone(running int) bool {
-	if len(n.members.Members()) == 1 {
+	if len(n.members.Members()) == 1 && n.forming() == nil {
 		n.caughtUp() // there is nobody to ask
 		n.catchUp.done.Store(true)
 	} else if n.hasPromised() && !n.cfg.StartAlone {

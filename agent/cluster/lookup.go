@@ -22,8 +22,8 @@ var errNotReady = errors.New("this node has not compared its sessions with anoth
 // admission returns an error while this node may not know of all kills, so that no session must count here. It is the
 // one check for connections, sign-ins and administrators.
 func (n *Node) admission() (reason session.Reason, hint string, err error) {
-	if err := n.Waiting(); err != nil {
-		return session.ReasonNotReady, errWaiting.Hint, err
+	if err, ok := errors.AsType[*api.Error](n.Waiting()); ok {
+		return session.ReasonNotReady, err.Hint, err
 	}
 	if err := n.duplicate(); err != nil {
 		return session.ReasonRemoved, n.duplicateHint(), err

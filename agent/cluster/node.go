@@ -5,7 +5,7 @@
 //
 //	node.go       Node: its parts, and how it joins, runs and leaves
 //	authority.go  tokens, and changes of the membership
-//	waiting.go    a new node without a token
+//	waiting.go    a new node without a token; secret.go has nodes that need none
 //	removal.go    removals, also of this node
 //	connectors.go certificates and removals of connectors
 //	member.go     names and metadata of members
@@ -62,6 +62,7 @@ type Config struct {
 	Seeds         []string // see gossip.Config
 	StartAlone    bool     // after a restart, serve before comparing sessions with another node
 	ServeRemoved  bool     // go on serving after this node was removed from the cluster
+	Size          int      // the number of nodes with Enrolment.Secret; 0: there is no secret
 
 	Identity *pki.Identity
 	Timebase *replication.Timebase
@@ -302,7 +303,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.offersChanged() // the stored ones
 	group, ctx := errgroup.WithContext(ctx)
 	for _, part := range []func(context.Context) error{n.carrier.Run, n.members.Run, n.engine.Run, n.strict.Run,
-		n.watchRemoval, n.tidy, n.publish, n.storeRecords, n.keepLease} {
+		n.watchRemoval, n.tidy, n.publish, n.storeRecords, n.keepLease, n.replaceNamesakes} {
 		group.Go(func() error { return part(ctx) })
 	}
 	return group.Wait()

@@ -49,10 +49,13 @@ var errWaiting = &api.Error{Code: api.CodeUnavailable,
 
 // Waiting returns an error while this node waits to join. A nil Node never does.
 func (n *Node) Waiting() error {
-	if n != nil && n.waiting.Load() {
+	if n == nil {
+		return nil
+	}
+	if n.waiting.Load() {
 		return errWaiting
 	}
-	return nil
+	return n.forming()
 }
 
 // stopWaiting makes this node the first of a cluster.

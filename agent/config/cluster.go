@@ -10,10 +10,19 @@ import (
 // maxNodeName is the maximum length of the name of a node in a cluster.
 const maxNodeName = 64
 
+// minClusterSecret is the minimum length of a cluster's secret. Each client can test guesses against the root.
+const minClusterSecret = 32
+
+// Variables with the defaults of name and of the host in cluster.advertise, for nodes that share one file.
+const (
+	nameEnv    = "CURFEW_NODE_NAME"
+	addressEnv = "CURFEW_NODE_ADDRESS"
+)
+
 func (d *document) checkCluster(c *Config) {
 	k := c.Cluster
 	if !k.Enabled() {
-		if k.Advertise != "" || len(k.Seeds) > 0 || k.TokenFile != "" || k.WaitToJoin {
+		if k.Advertise != "" || len(k.Seeds) > 0 || k.TokenFile != "" || k.WaitToJoin || k.SecretFile != "" || k.Size != 0 {
 			d.wrongKey("cluster", "has no listen address, where the other nodes reach this one", "for example listen: 0.0.0.0:7946")
 		}
 		for i, s := range c.Services {
@@ -26,6 +35,7 @@ func (d *document) checkCluster(c *Config) {
 	if len(c.Name) > maxNodeName {
 		d.wrong("name", fmt.Sprintf("has %d characters", len(c.Name)), fmt.Sprintf("nodes of a cluster have at most %d", maxNodeName))
 	}
+	d.checkFormation(k)
 	d.checkHostPort("cluster.advertise", k.Advertise, "7946")
 	for i, seed := range k.Seeds {
 		key := fmt.Sprintf("cluster.seeds[%d]", i)
@@ -37,5 +47,26 @@ func (d *document) checkCluster(c *Config) {
 			continue
 		}
 		d.checkHostPort(key, seed, "7946")
+	}
+}
+
+// checkFormation checks the keys of a cluster that forms by a secret.
+func (d *document) checkFormation(k Cluster) {
+	const key = "cluster.secret_file"
+	switch {
+	case k.SecretFile == "" && k.Size != 0:
+		d.wrongKey("cluster.size", "has no effect without secret_file", "set secret_file, or delete the line")
+	case k.SecretFile == "":
+	case k.Size < 2:
+		d.wrongKey(key, "needs a size of at least 2", "set size to the number of nodes with this secret")
+	case len(k.Seeds) == 0:
+		d.wrongKey(key, "needs seeds, to find the other nodes", "for example seeds: [gateways.example.com:7946]")
+	}
+}
+
+func (d *document) checkClusterSecret(key, path string, content []byte) {
+	if words := strings.Fields(string(content)); len(words) != 1 || len(words[0]) < minClusterSecret {
+		d.wrong(key, fmt.Sprintf("%s must have one word of at least %d random characters", path, minClusterSecret),
+			"openssl rand -hex 32 makes one")
 	}
 }

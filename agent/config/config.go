@@ -142,6 +142,10 @@ type Cluster struct {
 	TokenFile string `yaml:"token_file" file:"token"`
 	// WaitToJoin keeps a new node without a token from beginning a cluster of its own. So do Seeds.
 	WaitToJoin bool `yaml:"wait_to_join"`
+	// SecretFile has a secret with which nodes form a cluster. Each of them is an authority, and ignores tokens.
+	SecretFile string `yaml:"secret_file" file:"cluster-secret"`
+	// Size is the number of nodes with that secret. A new cluster serves when all have met.
+	Size int `yaml:"size"`
 }
 
 // Enabled reports whether the node is part of a cluster.

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 	"net/netip"
@@ -77,6 +78,7 @@ func (o *OPA) setDefaults() {
 
 // complete fills in the defaults that depend on the host or on other keys.
 func (c *Config) complete() {
+	c.Name = cmp.Or(c.Name, os.Getenv(nameEnv))
 	if c.Name == "" {
 		c.Name, _ = os.Hostname() // empty if unknown: then name is reported as missing
 	}
@@ -90,7 +92,7 @@ func (c *Config) complete() {
 		c.ControlSocket = filepath.Join(c.Run, "control.sock")
 	}
 	if l := c.Cluster.Listen; l.IsValid() && c.Cluster.Advertise == "" {
-		host := c.Name
+		host := cmp.Or(os.Getenv(addressEnv), c.Name)
 		if !l.Addr().IsUnspecified() {
 			host = l.Addr().String()
 		}

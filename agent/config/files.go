@@ -112,6 +112,8 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 		}
 	case "password":
 		d.checkPassword(key, path, b)
+	case "cluster-secret":
+		d.checkClusterSecret(key, path, b)
 	case "tokens":
 		d.checkTokens(key, path, bytes.Fields(b), minBearerToken)
 	case "token":

@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/gossip"
+)
+
+// Nodes with one secret form a cluster without an operator. Each derives the root from the secret, so each is an
+// authority, and none is the first. Two rules replace the operator:
+//
+//  1. A node with a new key serves when it has caught up with a member that is current, or else with Config.Size nodes,
+//     itself included. That is all of them, so no other cluster with this secret serves.
+//  2. A node removes a member with its own name that does not run. The platform starts a name only once at a time.
+
+const replaceInterval = time.Second
+
+var errHasSecret = &api.Error{Code: api.CodeForbidden,
+	Message: "this node forms its cluster by cluster.secret_file",
+	Hint:    "for a new root, restart all nodes with a new secret; to begin with fewer nodes, lower cluster.size"}
+
+// joinBySecret gives this node a key in the cluster of the secret, unless it has one of its own.
+func (e Enrolment) joinBySecret(copied bool) error {
+	return e.Identity.JoinBySecret(e.Secret, copied, func() error {
+		e.Log.Info("joining by the cluster's secret, with a new key", "moved", copied)
+		if err := NoteBehind(e.Dir); err != nil {
+			return err
+		}
+		for _, file := range []string{recordsFile, leaseFile, peersFile} { // the seeds lead to the others
+			if err := os.RemoveAll(filepath.Join(e.Dir, file)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// forming returns an error while rule 1 keeps this node from serving.
+func (n *Node) forming() error {
+	if n.cfg.Size == 0 || n.isWitness() {
+		return nil
+	}
+	return &api.Error{Code: api.CodeUnavailable, Message: errWaiting.Message,
+		Hint: fmt.Sprintf("it needs a member that serves, or all %d nodes of cluster.size: check that they run, have the "+
+			"same secret, and reach cluster.seeds by UDP", n.cfg.Size)}
+}
+
+// metAll reports whether this node has compared its sessions with enough members to begin a cluster.
+func (n *Node) metAll(compared map[string]knowledge) bool {
+	names := map[string]bool{strings.ToLower(n.cfg.Name): true}
+	for _, m := range n.members.Members() {
+		if _, ok := compared[m.Name]; ok {
+			names[strings.ToLower(n.nameOf(m.Name))] = true
+		}
+	}
+	return len(names) >= n.cfg.Size
+}
+
+// replaceNamesakes applies rule 2 until ctx is done.
+func (n *Node) replaceNamesakes(ctx context.Context) error {
+	// A namesake that has answered runs beside this node. If it falls silent, it may still serve.
+	answered := map[string]bool{}
+	for ; n.cfg.Size > 0 && ctx.Err() == nil; pause(ctx, replaceInterval) {
+		for _, m := range n.members.Members() {
+			if m.Name == n.self() || !strings.EqualFold(n.nameOf(m.Name), n.cfg.Name) {
+				continue
+			}
+			switch {
+			case m.State == gossip.Left || m.State == gossip.Dead && !answered[m.Name]:
+				n.replace(ctx, m.Name)
+				delete(answered, m.Name)
+			case !answered[m.Name] && n.answers(ctx, m.Name):
+				answered[m.Name] = true
+			}
+		}
+	}
+	return nil
+}
+
+func (n *Node) answers(ctx context.Context, id string) bool {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	_, err := n.ask(ctx, id, askStatus, nil)
+	return err == nil
+}
+
+// replace removes a namesake, unless it runs, or this node is the one that is gone or cut off.
+func (n *Node) replace(ctx context.Context, id string) {
+	if n.Removal() != nil || n.stopping.Load() || n.withdrawn.Load() || len(n.Reachable()) == 0 {
+		return
+	}
+	if n.answers(ctx, id) || ctx.Err() != nil {
+		return
+	}
+	if err := n.remove(id); err != nil {
+		n.cfg.Log.Error("the earlier node of this name is not removed", "id", id, "error", err)
+		return
+	}
+	n.cfg.Log.Warn("the earlier node of this name is removed", "id", id)
+	n.cfg.Changed(api.Caller{}, fmt.Sprintf("node %s (%s) is removed: this node replaces it", n.cfg.Name, shorten(id)))
+}
