@@ -30,10 +30,13 @@ func (a *app) newSessionsCreateCmd() *cobra.Command {
 		Use:   "create",
 		Short: "Create a session without a sign-in",
 		Long: `Create a session without a sign-in: for machines, and for when the provider is down. The
-new key never leaves this host. The agent gets only its hash.
+agent gets only the hash of the new key.
 
 The directory gets the same files as from curfew login: see
-docs/guides/clients.md#without-a-local-port. The audit trail names the operator.`,
+docs/guides/clients.md#without-a-local-port. The audit trail names the operator.
+
+With --out -, the files go to standard output as a tar archive, and the rest to standard
+error. Use that to fetch them from a container.`,
 		Example: `  curfew sessions create --subject backup --group ops --ttl 1h --out /etc/backup
   psql "host=db.example.com sslmode=verify-full sslcert=/etc/backup/cert.pem \
         sslkey=/etc/backup/key.pem sslrootcert=/etc/backup/ca.pem"`,
@@ -47,7 +50,7 @@ docs/guides/clients.md#without-a-local-port. The audit trail names the operator.
 	flags.DurationVar(&f.ttl, "ttl", time.Hour, "time until it ends")
 	flags.DurationVar(&f.idle, "idle", 0, "end it after this time without activity; 0: never")
 	flags.StringArrayVar(&f.bind, "bind-address", nil, "admit connections from this address to plain listeners; may be repeated")
-	flags.StringVar(&f.out, "out", "", "the directory for the files; it is created if it is missing")
+	flags.StringVar(&f.out, "out", "", "the directory for the files; it is created if it is missing; -: standard output")
 	_ = cmd.MarkFlagRequired("subject") // fails for unknown flags only
 	_ = cmd.MarkFlagRequired("out")
 	return cmd
@@ -65,15 +68,19 @@ func (a *app) createSession(ctx context.Context, f createFlags) error {
 	if err != nil {
 		return err
 	}
+	req := api.CreateSessionRequest{
+		Subject: f.subject, Name: f.name, Groups: f.groups, Key: key.ID(),
+		TTL: api.Seconds(f.ttl), Idle: api.Seconds(f.idle), BindAddrs: bind,
+	}
+	if f.out == "-" {
+		return a.createArchive(ctx, req, key)
+	}
 	// The key is written first, because a session without its key is useless.
 	files, err := writeKey(f.out, key)
 	if err != nil {
 		return err
 	}
-	res, err := a.client().CreateSession(ctx, api.CreateSessionRequest{
-		Subject: f.subject, Name: f.name, Groups: f.groups, Key: key.ID(),
-		TTL: api.Seconds(f.ttl), Idle: api.Seconds(f.idle), BindAddrs: bind,
-	})
+	res, err := a.client().CreateSession(ctx, req)
 	if err != nil {
 		return errors.Join(err, files.remove())
 	}
@@ -82,13 +89,40 @@ func (a *app) createSession(ctx context.Context, f createFlags) error {
 			return hint(err, "the session exists: end it with: curfew kill %s", res.Session.ID.Short())
 		}
 	}
+	return a.printCreated(res, f.subject, files.paths)
+}
+
+// createArchive creates a session, and writes its files to standard output.
+func (a *app) createArchive(ctx context.Context, req api.CreateSessionRequest, key *client.Key) error {
+	if isDevice(a.out) {
+		return usage("--out - writes a tar archive: send it to a pipe or a file, and run kubectl exec without -t")
+	}
+	files, err := key.Files()
+	if err != nil {
+		return err
+	}
+	res, err := a.client().CreateSession(ctx, req)
+	if err != nil {
+		return err
+	}
+	if res.CA != "" {
+		files = append(files, client.KeyData{Name: client.CAFile, Data: []byte(res.CA)})
+	}
+	if err := writeArchive(a.out, files); err != nil {
+		return hint(err, "the session exists: end it with: curfew kill %s", res.Session.ID.Short())
+	}
+	a.out = a.err // nothing may follow the archive
+	return a.printCreated(res, req.Subject, nil)
+}
+
+func (a *app) printCreated(res api.CreateSessionResult, subject string, paths []string) error {
 	if a.json() {
 		return a.printJSON(res.Session)
 	}
 	s := res.Session
-	fmt.Fprintf(a.out, "session %s of %s %s\n", s.ID.Short(), text.Clean(f.subject), limits{idle: s.IdleTimeout.Duration(), left: s.Left.Duration(), deadline: s.Deadline})
+	fmt.Fprintf(a.out, "session %s of %s %s\n", s.ID.Short(), text.Clean(subject), limits{idle: s.IdleTimeout.Duration(), left: s.Left.Duration(), deadline: s.Deadline})
 	fmt.Fprintf(a.out, "gateway %s\n", text.Clean(res.Gateway))
-	for _, path := range files.paths {
+	for _, path := range paths {
 		fmt.Fprintf(a.out, "wrote %s\n", path)
 	}
 	if res.CA == "" {

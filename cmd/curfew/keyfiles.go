@@ -3,11 +3,14 @@
 package main
 
 import (
+	"archive/tar"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
 )
@@ -35,11 +38,7 @@ func writeKey(dir string, key *client.Key) (*keyFiles, error) {
 	}
 	f := &keyFiles{dir: dir}
 	for _, file := range files {
-		mode := fs.FileMode(0o600)
-		if file.Name == client.CertFile {
-			mode = 0o644
-		}
-		if err := f.write(file.Name, file.Data, mode); err != nil {
+		if err := f.write(file.Name, file.Data, keyFileMode(file.Name)); err != nil {
 			return nil, errors.Join(err, f.remove())
 		}
 	}
@@ -64,4 +63,37 @@ func (f *keyFiles) remove() error {
 		errs = append(errs, os.Remove(path))
 	}
 	return errors.Join(errs...)
+}
+
+func keyFileMode(name string) fs.FileMode {
+	if name == client.CertFile || name == client.CAFile {
+		return 0o644
+	}
+	return 0o600
+}
+
+// writeArchive writes the files of a session in the tar format.
+func writeArchive(w io.Writer, files []client.KeyData) error {
+	archive := tar.NewWriter(w)
+	for _, file := range files {
+		err := archive.WriteHeader(&tar.Header{Name: file.Name, Size: int64(len(file.Data)),
+			Mode: int64(keyFileMode(file.Name)), ModTime: time.Now().Truncate(time.Second)})
+		if err == nil {
+			_, err = archive.Write(file.Data)
+		}
+		if err != nil {
+			return fmt.Errorf("write the archive: %w", err)
+		}
+	}
+	return archive.Close()
+}
+
+// isDevice reports whether w is a terminal or a similar device, where a key would be shown or lost.
+func isDevice(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,7 +57,9 @@ func (a *app) reload(ctx context.Context, run string) error {
 		for _, key := range result.NeedsRestart {
 			fmt.Fprintf(a.out, "needs a restart: %s\n", text.Clean(key))
 		}
-		if len(result.NeedsRestart) > 0 {
+		if len(result.NeedsRestart) > 0 && inPod() {
+			fmt.Fprintln(a.err, "hint: restart the pods with `kubectl rollout restart`, which cuts their connections")
+		} else if len(result.NeedsRestart) > 0 {
 			fmt.Fprintln(a.err, a.aim("hint: try `curfew upgrade` first: it applies most such keys, and cuts no connection"))
 		}
 		if result.Advice != "" {
@@ -68,3 +71,6 @@ func (a *app) reload(ctx context.Context, run string) error {
 	}
 	return err
 }
+
+// inPod reports whether this process runs in Kubernetes, which sets the variable in each container.
+func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }

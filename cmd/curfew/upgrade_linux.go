@@ -65,6 +65,10 @@ func upgradeError(r *rundir.UpgradeResult) error {
 	case rundir.Upgraded:
 		return nil
 	case rundir.Incompatible:
+		if inPod() {
+			return &hinted{err: why, code: exitRestart,
+				hint: "nothing has changed; cut all connections with: kubectl rollout restart"}
+		}
 		return &hinted{err: why, code: exitRestart,
 			hint: "nothing has changed; to use the new version, cut all connections with: systemctl restart curfew"}
 	case rundir.HalfDone:
