@@ -39,8 +39,25 @@ data:
         allow: '"dba" in identity.groups'
 
     # Lets the nodes share sessions and kills; see docs/guides/cluster.md. Without it, each node has sessions of its own.
-    # With wait_to_join, the pod on a new node never begins a cluster of its own.
-    #cluster: {listen: 0.0.0.0:7946, wait_to_join: true}
+    # Set size to the number of Linux nodes. cluster-secret is a key of the secret "curfew".
+    #cluster: {listen: 0.0.0.0:7947, seeds: [curfew-agents:7947], secret_file: cluster-secret, size: 3}
+
+    # For Prometheus. There is no sign-in: everybody who reaches this port of a node can read them.
+    #metrics: 0.0.0.0:9464
+    #metrics_public: true
+---
+# The agents find each other by this name.
+apiVersion: v1
+kind: Service
+metadata:
+  name: curfew-agents
+  namespace: curfew
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: curfew}
+  ports:
+    - {name: cluster, port: 7947, protocol: UDP}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -62,6 +79,7 @@ spec:
       # A user namespace would take away the capabilities over the node's network and over BPF.
       hostUsers: true
       priorityClassName: system-node-critical
+      nodeSelector: {kubernetes.io/os: linux}
       tolerations:
         - operator: Exists # every node, also those of the control plane
       automountServiceAccountToken: false # the agent does not use the Kubernetes API
@@ -71,8 +89,12 @@ spec:
       containers:
         - name: curfew
           image: registry.example.com/curfew:1.0
+          ports:
+            - {name: metrics, containerPort: 9464} # that of "metrics" in the configuration
           env:
-            - name: CURFEW_JOIN # a token of curfew cluster token, for nodes that are not in the cluster yet
+            - name: CURFEW_NODE_ADDRESS # for the other agents; a node's name need not resolve
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: CURFEW_JOIN # a token of curfew cluster token, for new nodes of a cluster without secret_file
               valueFrom: {secretKeyRef: {name: curfew-join, key: token, optional: true}}
           securityContext:
             privileged: false

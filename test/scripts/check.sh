@@ -51,6 +51,9 @@ step "lockfiles name no registry"
 step "alert rules"
 promtool check rules --lint-fatal packaging/alerts.yaml
 
+step "the Helm chart"
+test/scripts/chart.sh
+
 step "the client builds for darwin and windows"
 for os in darwin windows; do # with -trimpath, make packages can use what this compiles
 	GOOS=$os CGO_ENABLED=0 go vet -trimpath ./cmd/... ./agent/api/...

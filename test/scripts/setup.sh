@@ -11,6 +11,7 @@
 #	setup.sh packages   also tools that check packages for other systems
 #	setup.sh vm         also tools for virtual machines and the container image
 #	setup.sh vm-arm64   also tools for the arm64 machine
+#	setup.sh kubernetes also the tools of vm, and Kubernetes and Helm from conda-forge
 #	setup.sh soak       also JupyterLab, from conda-forge
 #	setup.sh wine       also Wine, for the Windows program
 #	setup.sh missing    installs nothing, and prints what make test lacks
@@ -54,11 +55,12 @@ bench) packages+=([/usr/sbin/nginx]=nginx [/usr/lib/nginx/modules/ngx_stream_mod
 	[/usr/lib/postgresql/*/bin/pgbench]=postgresql [redis-benchmark]=redis-tools) ;;
 packages) packages+=([qemu-aarch64-static]=qemu-user-static) ;;
 wine) packages+=([wine]=wine [/usr/lib/wine/wine64]=wine64 [x86_64-w64-mingw32-ld]=binutils-mingw-w64-x86-64) ;;
-vm) packages+=([qemu-system-x86_64]=qemu-system-x86 [debootstrap]=debootstrap [busybox]=busybox-static [cpio]=cpio [depmod]=kmod [mke2fs]=e2fsprogs [xz]=xz-utils [podman]=podman) ;;
+vm | kubernetes) packages+=([qemu-system-x86_64]=qemu-system-x86 [debootstrap]=debootstrap [busybox]=busybox-static [cpio]=cpio [depmod]=kmod [mke2fs]=e2fsprogs [xz]=xz-utils [podman]=podman) ;;
 vm-arm64) packages+=([qemu-system-aarch64]=qemu-system-arm [cpio]=cpio [depmod]=kmod) ;;
 esac
 case "${1:-}" in
 packages | vm) packages+=([rpm]=rpm [jq]=jq [bsdtar]=libarchive-tools) ;; # for versions.sh
+kubernetes) packages+=([/usr/sbin/dnsmasq]=dnsmasq-base [jq]=jq [curl]=curl) ;;
 esac
 missing=()
 for tool in "${!packages[@]}"; do
@@ -95,6 +97,10 @@ if command -v micromamba >/dev/null && [ "$(id -u)" = 0 ]; then
 	[ -x "$valkey/bin/valkey-server" ] || conda[$valkey]="valkey-server=9.1"
 	jupyter=/opt/curfew-test-jupyter
 	[ "${1:-}" != soak ] || [ -x "$jupyter/bin/jupyter-lab" ] || conda[$jupyter]="jupyterlab=4"
+	helm=/opt/curfew-test-helm kubernetes=/opt/curfew-test-kubernetes
+	[[ ${1:-} != @(generate|kubernetes) ]] || [ -x "$helm/bin/helm" ] || conda[$helm]="kubernetes-helm=4"
+	[ "${1:-}" != kubernetes ] || [ -x "$kubernetes/bin/kubelet" ] ||
+		conda[$kubernetes]="kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd coredns"
 fi
 
 install=(apt-get install -y --no-install-recommends "${missing[@]}")

@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# Checks that the Helm chart renders, and that it names bad values. "make kubernetes" installs it.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+PATH=/opt/curfew-test-helm/bin:$PATH
+if ! command -v helm >/dev/null; then
+	echo "chart: NOT TESTED: install Helm, or micromamba for setup.sh" >&2
+	[ -z "${CI:-}" ]
+	exit
+fi
+chart=(packaging/helm/curfew --kube-version 1.30.0 --set image=curfew:1)
+gateway=gateway.enabled=true,gateway.config.url=https://curfew.test
+connector='connector.enabled=true,connector.allow={db:5432}'
+monitor=gateway.metrics.enabled=true,gateway.podMonitor.enabled=true,gateway.podMonitor.labels.release=prometheus
+
+fail() { echo "chart: $*" >&2; exit 1; }
+render() { helm template curfew "${chart[@]}" --set "$1"; }
+
+makes() { # VALUES KINDS
+	local kinds
+	kinds=$(render "$1" | sed -n 's/^kind: //p' | sort -u | paste -sd ' ')
+	[ "$kinds" = "$2" ] || fail "$1 makes: $kinds; want: $2"
+}
+
+refuses() { # VALUES TEXT
+	local output
+	! output=$(render "$1" 2>&1) || fail "$1 is accepted"
+	[[ $output == *"$2"* ]] || fail "$1: the error lacks \"$2\": $output"
+}
+
+privileges() { sed -n '/securityContext:/,/seLinuxOptions:/{/^ *#/d;s/ #.*//;p}'; }
+
+helm lint --strict --quiet "${chart[@]}" --set "$gateway,$connector,$monitor"
+makes "$connector" "Deployment PodDisruptionBudget"
+makes "$gateway" "ConfigMap PodDisruptionBudget Secret Service StatefulSet"
+own=$gateway,$monitor,gateway.clusterSecret=own
+makes "$own" "ConfigMap PodDisruptionBudget PodMonitor Service StatefulSet"
+diff <(render "$own") <(render "$own") || fail "the same values give different manifests"
+diff <(render "$gateway" | privileges) <(privileges <packaging/kubernetes/curfew.yaml) ||
+	fail "the gateways' privileges are not those of the DaemonSet"
+
+refuses gateway.enabled=false "nothing to install"
+refuses "$gateway,image=" "set image"
+refuses gateway.enabled=true "set gateway.config.url"
+refuses "$gateway,gateway.replicas=1" replicas
+refuses "$gateway,gateway.replcas=3" replcas
+refuses "$gateway,gateway.config.name=one" "delete gateway.config.name"
+refuses "$gateway,gateway.config.cluster.size=2" "delete gateway.config.cluster.size"
+refuses "$gateway,gateway.podMonitor.enabled=true" "needs gateway.metrics.enabled"
+refuses connector.enabled=true "set connector.allow"
+refuses "$connector,connector.allow={db}" "not HOST:PORT"
