@@ -14,6 +14,7 @@
 # make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (three hours)
 # make mutants      removes one promise at a time from the code: a test must notice (up to an hour)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12, and on arm64 (minutes)
+# make kubernetes   the commands of the Kubernetes guide, on a real cluster in virtual machines (root, micromamba)
 # make wine         the Windows program under Wine, against a real agent (minutes)
 # make pictures     the pictures in the documents
 # make bench        speed beside HAProxy, nginx, ssh -L and ss -K, as ratios in one run (half an hour)
@@ -24,7 +25,7 @@ VERSION ?= $(shell packaging/version.sh)
 BIN ?= bin
 LDFLAGS := -X main.version=$(VERSION)
 
-.PHONY: all build packages image demo setup quick test test-race soak pictures mutants vm wine bench bench-cluster check generate clean
+.PHONY: all build packages image demo setup quick test test-race soak pictures mutants vm kubernetes wine bench bench-cluster check generate clean
 
 all: build
 
@@ -80,6 +81,9 @@ KERNELS ?= 6.1 6.12
 vm:
 	test/vm/vm.sh $(KERNELS)
 	test/vm/arm64.sh
+
+kubernetes:
+	test/vm/kubernetes.sh
 
 wine:
 	test/scripts/setup.sh wine

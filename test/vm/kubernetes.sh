@@ -1,0 +1,251 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# Runs the commands of docs/guides/kubernetes.md on a real cluster with two nodes, as root. It needs neither KVM nor a
+# registry. After a failure, the logs are in dist/kubernetes.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+repository=$PWD guide=$PWD/docs/guides/kubernetes.md tools=/opt/curfew-test-kubernetes/bin
+
+# build_images writes two versions of the product, and the image that holds the namespaces of a pod.
+build_images() {
+	local version pod=(podman --root "$work/podman" --runroot "$work/podman-run" --storage-driver vfs)
+	for version in 1.1 1.0; do
+		VERSION=$version.0 CLIENTS='' packaging/build.sh --image amd64 >/dev/null
+		cp dist/*.oci.tar "$work/share/curfew:$version.tar"
+	done
+	cp dist/amd64/* "$(command -v busybox)" "$work/bin/"
+	tar -C "$work" -c bin/busybox | "${pod[@]}" import -q -c 'CMD ["/bin/busybox", "sleep", "30d"]' - sandbox >/dev/null
+	"${pod[@]}" save -q --format oci-archive -o "$work/sandbox.tar" sandbox
+	mv "$work/sandbox.tar" "$work/share/sandbox:1.tar"
+}
+
+# The script runs itself again in new namespaces. When that ends, the kernel ends all of its processes.
+if [ "${1:-}" != --inside ]; then
+	test/scripts/setup.sh kubernetes
+	[ -x "$tools/kubelet" ] || { echo "kubernetes: run this as root, with micromamba in PATH" >&2; exit 1; }
+	work=$(mktemp -d)
+	trap 'jobs -p | xargs -r kill -KILL; wait; rm -rf "$work"' EXIT
+	trap 'exit 130' INT TERM
+	chmod 711 "$work" # for PostgreSQL
+	mkdir -m 700 "$work"/{share,logs,home}
+	mkdir "$work/bin"
+	. test/vm/image.sh
+	kernel=$(package 6.12)
+	use_image kubernetes "${kernel:?apt has no cloud kernel 6.12}" trixie containerd,runc,containernetworking-plugins,iptables
+	build_images
+	env -i work="$work" image="$image" HOME="$work/home" PATH="$work/bin:$tools:/opt/curfew-test-helm/bin:$PATH" \
+		setpriv --pdeathsig KILL unshare --net --ipc --pid --mount-proc --kill-child test/vm/kubernetes.sh --inside &
+	wait $!
+	exit
+fi
+. test/vm/kubecluster.sh
+export BROWSER="curfew-demo browser" PGUSER=postgres PGPASSWORD=secret
+
+keep_logs() {
+	local namespace pod
+	set +e
+	kubectl get pods -A -o wide
+	kubectl describe pods -A >"$work/logs/pods.txt"
+	kubectl get pods -A --no-headers | while read -r namespace pod _; do
+		timeout 20 kubectl -n "$namespace" logs "$pod" >"$work/logs/$pod.log" 2>&1
+	done
+	cp -r "$work/logs" "$repository/dist/kubernetes"
+	echo "kubernetes: FAILED; the logs are in dist/kubernetes" >&2
+}
+
+# fill_in replaces the examples that a reader replaces, too. Nobody is there to confirm a fingerprint.
+fill_in() {
+	sed -E 's/registry\.example\.com/localhost/; s/curfew\.example\.com/curfew.test/; s/\bdba\b/demo/
+		s|https://login\.example\.com|http://127.0.0.1:9000|; s/(replicas|size): 3/\1: 2/; s/^curfew login .*/& --accept-new/'
+}
+
+# block prints the block of the guide that has a name after its language.
+block() { # NAME
+	sed -n "/^\`\`\`[a-z]* $1\$/,/^\`\`\`/{/^\`\`\`/!p}" "$guide" | fill_in | grep . || fail "the guide has no block $1"
+}
+
+play() { # NAME [SED-SCRIPT]
+	local commands
+	say "$1"
+	commands=$(block "$1" | sed "${2:-}")
+	timeout 900 bash -euxo pipefail -c "$commands"
+	echo "$1" >>"$work/played"
+}
+
+expect() { [ "$2" = "$3" ] || fail "$1: got \"$2\", want \"$3\""; }
+at() { kubectl -n curfew exec "$1" -- curfew "${@:2}"; }
+fingerprint() { at "$1" status -o json | jq -er '.. | .fingerprint? // empty'; }
+query() { curfew connect "$1" -- psql "host={host} port={port} sslmode=disable" -Atc "$2"; }
+sleeping() { [ "$(psql -h "$host" -Atc "select count(*) from pg_stat_activity where wait_event = 'PgSleep'")" = "$1" ]; }
+node_of() { kubectl -n curfew get pod "$1" -o 'jsonpath={.spec.nodeName}'; }
+pod_on() { kubectl -n curfew get pods --field-selector "spec.nodeName=$1" -o name; }
+balanced() { [ "$(ip route show "$balancer" | grep -c nexthop)" = 2 ]; }
+
+two_authorities() { # POD VERSION
+	at "$1" nodes -o json | jq -e --arg version "$2" '[.nodes[] | select(.state != "removed")] | debug |
+		length == 2 and all(.ready and .role == "authority" and .version == $version)'
+}
+
+# one_cluster waits until both gateways serve, and checks that clients know them as before.
+one_cluster() { # VERSION
+	local pod
+	for pod in curfew-gateway-{0,1}; do
+		eventually two_authorities "$pod" "$1"
+		known=${known:-$(fingerprint "$pod")}
+		expect "the fingerprint of $pod" "$(fingerprint "$pod")" "$known"
+	done
+	eventually balanced
+}
+
+# start_servers starts the provider, and PostgreSQL behind the Service db.prod. It also adds two volumes, which are empty
+# on each new node.
+start_servers() {
+	local n bin as=(setpriv --reuid postgres --regid postgres --clear-groups env -C /)
+	bin=$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1)
+	background provider curfew-demo serve --redirect-url https://curfew.test:8443/callback/sso
+	install -d -o postgres "$work/db"
+	install -o postgres <(echo "$PGPASSWORD") "$work/password"
+	"${as[@]}" "$bin/initdb" --no-sync -A scram-sha-256 --pwfile "$work/password" "$work/db" >/dev/null
+	echo 'host all all 10.0.0.0/8 scram-sha-256' >>"$work/db/pg_hba.conf"
+	background postgres "${as[@]}" "$bin/postgres" -D "$work/db" -h "$host" -k ''
+	kubectl create namespace prod
+	kubectl -n prod create -f - <<-END
+		---
+		{apiVersion: v1, kind: Service, metadata: {name: db}, spec: {ports: [{port: 5432}]}}
+		---
+		{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: db, labels: {kubernetes.io/service-name: db}},
+		 addressType: IPv4, ports: [{port: 5432}], endpoints: [{addresses: [$host]}]}
+	END
+	for n in 1 2; do
+		kubectl create -f - <<-END
+			---
+			{apiVersion: v1, kind: PersistentVolume, metadata: {name: volume$n},
+			 spec: {capacity: {storage: 4Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /srv/volume$n}}}
+		END
+	done
+}
+
+test_install() {
+	echo demo >client-secret
+	block values >values.yaml
+	play install
+	one_cluster 1.0.0
+	play login
+	curl -fsS "http://${host}1:9464/metrics" | grep -c ^curfew_
+	! helm -n curfew template curfew packaging/helm/curfew -f values.yaml -s templates/secret.yaml |
+		kubectl replace -f - 2>refusal || fail "helm template has replaced the cluster's secret"
+	grep immutable refusal
+	play session
+	psql "host=orders hostaddr=$balancer port=8443 sslmode=verify-ca sslrootcert=backup/ca.pem \
+		sslcert=backup/cert.pem sslkey=backup/key.pem" -c 'select 1'
+}
+
+test_connector() {
+	block service >>values.yaml
+	play token
+	one_cluster 1.0.0
+	play connector
+	eventually query db.east 'select 1'
+	[[ $(query db.east 'select inet_client_addr()') == 10.81.* ]] || fail "the connection is not from a connector's pod"
+}
+
+test_kill() {
+	local service
+	local -A clients=()
+	for service in orders db.east; do
+		query "$service" 'select pg_sleep(900)' >"$service.out" 2>&1 &
+		clients[$service]=$!
+	done
+	eventually sleeping ${#clients[@]}
+	play kill | tee kill.out
+	expect "destroyed connections from the client's address" "$(grep -c " $host:.*destroyed" kill.out)" ${#clients[@]}
+	eventually sleeping 0
+	for service in "${!clients[@]}"; do
+		! wait "${clients[$service]}" || fail "$service: psql has succeeded"
+		grep "laptop stolen" "$service.out"
+		! query "$service" 'select 1' || fail "$service admits the killed session"
+	done
+	play login 's/ --accept-new//'
+}
+
+session_works() {
+	query orders 'select 1'
+	eventually query db.east 'select 1'
+}
+
+test_new_image() {
+	sed -i 's/curfew:1.0/curfew:1.1/' values.yaml
+	play upgrade
+	one_cluster 1.1.0
+	session_works
+}
+
+# test_replace loses the node of the first gateway, and its volume.
+test_replace() {
+	local lost status=0
+	lost=$(node_of curfew-gateway-0)
+	at curfew-gateway-0 lock --subject mallory --reason "has left"
+	power_off "$lost"
+	at curfew-gateway-1 kill --subject backup || status=$?
+	expect "the status of a kill without $lost" "$status" 3
+	play replace "s/node1/$lost/"
+	add_nodes node3
+	eventually kubectl -n curfew wait --for 'jsonpath={.spec.nodeName}=node3' pod/curfew-gateway-0
+	one_cluster 1.1.0
+	at curfew-gateway-0 locks | grep mallory
+	session_works
+}
+
+test_uninstall() {
+	local node
+	play uninstall
+	for node in $(kubectl get nodes -o 'jsonpath={.items[*].metadata.name}'); do
+		expect "what is left on $node" "$(guest "$node" 'pgrep -a curfew; find /sys/fs/bpf -type f -path "*curfew*"')" ""
+	done
+}
+
+# test_daemonset also has a node with Windows. The rollout would never end with a pod for it.
+test_daemonset() {
+	local lost pod
+	lost=$(kubectl get nodes -o 'jsonpath={.items[0].metadata.name}')
+	kubectl create -f - <<<'{"apiVersion": "v1", "kind": "Node",
+		"metadata": {"name": "windows", "labels": {"kubernetes.io/os": "windows"}}}'
+	fill_in <packaging/kubernetes/curfew.yaml | sed -E 's/#(cluster|metrics)/\1/' >curfew.yaml
+	ip route replace "$balancer" via "${host}3"
+	guest node3 ip address add "$balancer" dev lo
+	play daemonset
+	pod=$(pod_on node3)
+	eventually two_authorities "$pod" 1.0.0
+	curl -fsS "http://${host}3:9464/metrics" | grep -c ^curfew_
+	known=$(fingerprint "$(pod_on "$lost")")
+	power_off "$lost"
+	kubectl -n curfew delete "$pod"
+	eventually kubectl -n curfew wait --for 'jsonpath={.status.phase}=Running' pods --field-selector spec.nodeName=node3
+	pod=$(pod_on node3)
+	eventually at "$pod" sessions
+	play remove "s|POD|$pod|; s/node2/$lost/"
+	eventually kubectl -n curfew wait --for condition=Ready "$pod"
+	expect "the fingerprint" "$(fingerprint "$pod")" "$known"
+}
+
+trap keep_logs EXIT
+say "the cluster"
+start_network
+start_control_plane
+start_servers
+make_share
+add_nodes node1 node2
+cd "$HOME"
+ln -s "$repository/packaging" .
+test_install
+test_connector
+test_kill
+test_new_image
+test_replace
+test_kill
+test_uninstall
+test_daemonset
+expect "the blocks that were played" "$(sort -u "$work/played")" "$(sed -n 's/^```sh //p' "$guide" | sort)"
+trap - EXIT
+say passed
