@@ -60,7 +60,7 @@ vm-arm64) packages+=([qemu-system-aarch64]=qemu-system-arm [cpio]=cpio [depmod]=
 esac
 case "${1:-}" in
 packages | vm) packages+=([rpm]=rpm [jq]=jq [bsdtar]=libarchive-tools) ;; # for versions.sh
-kubernetes) packages+=([/usr/sbin/dnsmasq]=dnsmasq-base [jq]=jq [curl]=curl) ;;
+kubernetes) packages+=([jq]=jq [curl]=curl) ;;
 esac
 missing=()
 for tool in "${!packages[@]}"; do

@@ -9,7 +9,7 @@
 : "${work:?}" "${image:?}" "${tools:?}"
 host=10.80.0.1 balancer=10.83.0.1
 declare -A machines=() # node -> process of QEMU
-export KUBECONFIG=$work/share/kubeconfig
+export KUBECONFIG=$work/kubeconfig
 
 say() { printf '== %s (after %d s)\n' "$*" "$SECONDS"; }
 fail() { echo "kubernetes: $*" >&2; exit 1; }
@@ -29,12 +29,12 @@ eventually() { # COMMAND...
 }
 
 guest() { # NODE ARGUMENT...
-	ssh -q -F none -i "$image/key" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o ConnectTimeout=30 \
+	ssh -q -F none -i "$image/key" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o ConnectTimeout=120 \
 		-l root "$host${1#node}" "${@:2}"
 }
 
 start_network() {
-	local n leases=()
+	local n
 	ip link set lo up
 	ip link add switch up type bridge
 	ip address add "$host/24" dev switch
@@ -43,9 +43,7 @@ start_network() {
 		ip tuntap add "node$n" mode tap
 		ip link set "node$n" up master switch
 		ip route add "10.81.$n.0/24" via "$host$n"
-		leases+=("--dhcp-host=02:00:00:00:00:0$n,$host$n")
 	done
-	background dhcp dnsmasq -d -C /dev/null --port=0 --leasefile-ro --dhcp-range=10.80.0.0,static,infinite "${leases[@]}"
 	printf '127.0.0.1 localhost\n%s curfew.test\n' "$balancer" >"$work/hosts"
 	mount --bind "$work/hosts" /etc/hosts
 }
@@ -101,36 +99,53 @@ balance() {
 	done
 }
 
-# make_share writes the second disk of all nodes.
-make_share() {
-	cp "$tools"/{kubelet,kube-proxy} test/vm/kubenode.sh "$work/share/"
-	mke2fs -q -t ext4 -O ^has_journal -d "$work/share" "$work/share.disk" 1G >/dev/null
+# make_disk writes the disk of which each node gets a copy. The nodes' containerd unpacks the images of $work/images
+# here, where it is not emulated.
+make_disk() {
+	local root=$work/root archive containerd
+	cp --sparse=always "$image/disk" "$work/node.disk"
+	mount --mkdir -o loop "$work/node.disk" "$root"
+	cp "$tools"/{kubelet,kube-proxy} "$KUBECONFIG" test/vm/kubenode.sh "$root/opt/"
+	printf '[Unit]\nWants=ssh.service dbus.service\n[Service]\nExecStart=/opt/kubenode.sh %%H %s\nStandardOutput=tty\n' \
+		"$host" >"$root/etc/systemd/system/kubenode.service"
+	# With only one network card, a node needs no udev.
+	SYSTEMD_LOG_LEVEL=err chroot "$root" systemctl -q mask systemd-{udevd,udev-trigger,journal-catalog-update}.service \
+		ldconfig.service systemd-udevd-{control,kernel}.socket timers.target dev-{hugepages,mqueue}.mount
+	rm "$root"/usr/lib/systemd/system-generators/*
+	echo 'UsePAM no' >"$root/etc/ssh/sshd_config.d/fast.conf"
+
+	mount -t proc proc "$root/proc"
+	printf 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n' >"$root/etc/containerd/config.toml"
+	chroot "$root" containerd >"$work/logs/import.log" 2>&1 &
+	containerd=$!
+	eventually chroot "$root" ctr version
+	for archive in "$work"/images/*; do
+		chroot "$root" ctr -n k8s.io images import --index-name "localhost/$(basename "$archive" .tar)" - <"$archive"
+	done
+	kill "$containerd"
+	wait "$containerd"
+	umount -R "$root"
 }
 
 boot_node() { # NODE
-	cp --sparse=always "$image/disk" "$work/$1.disk"
-	# Newer processors are slower to emulate.
+	# These options and the old processor make the emulation faster.
+	local fast="mitigations=off norandmaps init_on_alloc=0 apparmor=0 audit=0 nowatchdog"
+	local patient="systemd.default_timeout_start_sec=600 systemd.service_watchdogs=no"
+	cp --sparse=always "$work/node.disk" "$work/$1.disk"
 	background "$1" qemu-system-x86_64 -accel tcg -cpu Westmere -m 2048 -nodefaults -display none -serial stdio \
 		-uuid "00000000-0000-4000-8000-00000000000${1#node}" -kernel "$image/vmlinuz" -initrd "$image/initrd" \
-		-append "console=ttyS0 quiet net.ifnames=0 mitigations=off systemd.hostname=$1 systemd.mask=containerd.service" \
-		-drive "file=$work/$1.disk,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci \
-		-drive "file=$work/share.disk,format=raw,if=virtio,readonly=on" -netdev "tap,id=n,ifname=$1,script=no,downscript=no" \
+		-append "console=ttyS0 quiet $fast $patient systemd.hostname=$1 systemd.unit=kubenode.service" \
+		-drive "file=$work/$1.disk,format=raw,if=virtio,cache=unsafe" -netdev "tap,id=n,ifname=$1,script=no,downscript=no" \
 		-device "virtio-net-pci,netdev=n,mac=02:00:00:00:00:0${1#node},romfile="
 	machines[$1]=$!
 }
 
 # add_nodes returns when the nodes are ready. Port 9000 of their loopback leads to the provider.
 add_nodes() { # NODE...
-	local node pid setups=()
+	local node
 	for node; do boot_node "$node"; done
-	for node; do
-		eventually guest "$node" true
-		background "$node" guest "$node" -N -R 9000:127.0.0.1:9000
-		guest "$node" "mount -r /dev/vdb /mnt && /mnt/kubenode.sh ${node#node} $host" </dev/null &
-		setups+=($!)
-	done
-	for pid in "${setups[@]}"; do wait "$pid"; done
 	eventually kubectl wait --for condition=Ready node "$@"
+	for node; do background "$node" guest "$node" -N -R 9000:127.0.0.1:9000; done
 }
 
 power_off() { kill -KILL "${machines[$1]}"; }

@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Makes a virtual machine a node of the cluster in kubecluster.sh. It runs in the guest, with its files in /mnt.
+# Makes a virtual machine a node of the cluster in kubecluster.sh. It runs at its boot, with its files in /opt.
 #
-#	kubenode.sh NUMBER DNS-SERVER
+#	kubenode.sh NODE HOST-ADDRESS
 set -euo pipefail
-[ -f /mnt/kubelet ] || { echo "this runs only in the virtual machines of: make kubernetes" >&2; exit 2; }
-modprobe -a br_netfilter overlay
+[ "$0" = /opt/kubenode.sh ] || { echo "this runs only in the virtual machines of: make kubernetes" >&2; exit 2; }
+modprobe -a virtio_net overlay
+ip address add "$2${1#node}/24" dev eth0
+ip link set eth0 up
+ip route add default via "$2"
 sysctl -q net.ipv4.ip_forward=1
 rm -f /etc/resolv.conf
 echo "nameserver $2" >/etc/resolv.conf
@@ -15,7 +18,7 @@ mkdir -m 777 /srv/volume{1,2} # the mode of common provisioners
 
 cat >/etc/cni/net.d/ptp.conflist <<END
 {"cniVersion": "1.0.0", "name": "ptp", "plugins": [{"type": "ptp",
-  "ipam": {"type": "host-local", "subnet": "10.81.$1.0/24", "routes": [{"dst": "0.0.0.0/0"}]}}]}
+  "ipam": {"type": "host-local", "subnet": "10.81.${1#node}.0/24", "routes": [{"dst": "0.0.0.0/0"}]}}]}
 END
 cat >/etc/containerd/config.toml <<END
 version = 2
@@ -38,11 +41,11 @@ evictionHard: {nodefs.available: 1Mi}
 # For a slow processor.
 configMapAndSecretChangeDetectionStrategy: Get
 localStorageCapacityIsolation: false
+makeIPTablesUtilChains: false
+runtimeRequestTimeout: 10m
 END
 
-systemd-run -q -u runtime -p Type=notify -p Delegate=yes -p LimitNOFILE=1048576 -p TimeoutStartSec=300 containerd
-for archive in /mnt/*.tar; do
-	ctr -n k8s.io images import --index-name "localhost/$(basename "$archive" .tar)" "$archive" >/dev/null
-done
-systemd-run -q -u kubelet /mnt/kubelet --kubeconfig=/mnt/kubeconfig --config=/etc/kubelet.yaml --housekeeping-interval=50s
-systemd-run -q -u kube-proxy /mnt/kube-proxy --kubeconfig=/mnt/kubeconfig --cluster-cidr=10.81.0.0/16
+systemctl set-environment GOGC=400
+systemctl start containerd
+systemd-run -q -u kubelet /opt/kubelet --kubeconfig=/opt/kubeconfig --config=/etc/kubelet.yaml --housekeeping-interval=50s
+systemd-run -q -u kube-proxy /opt/kube-proxy --kubeconfig=/opt/kubeconfig --cluster-cidr=10.81.0.0/16 --iptables-sync-period=1h

@@ -12,12 +12,12 @@ build_images() {
 	local version pod=(podman --root "$work/podman" --runroot "$work/podman-run" --storage-driver vfs)
 	for version in 1.1 1.0; do
 		VERSION=$version.0 CLIENTS='' packaging/build.sh --image amd64 >/dev/null
-		cp dist/*.oci.tar "$work/share/curfew:$version.tar"
+		cp dist/*.oci.tar "$work/images/curfew:$version.tar"
 	done
 	cp dist/amd64/* "$(command -v busybox)" "$work/bin/"
 	tar -C "$work" -c bin/busybox | "${pod[@]}" import -q -c 'CMD ["/bin/busybox", "sleep", "30d"]' - sandbox >/dev/null
 	"${pod[@]}" save -q --format oci-archive -o "$work/sandbox.tar" sandbox
-	mv "$work/sandbox.tar" "$work/share/sandbox:1.tar"
+	mv "$work/sandbox.tar" "$work/images/sandbox:1.tar"
 }
 
 # The script runs itself again in new namespaces. When that ends, the kernel ends all of its processes.
@@ -28,7 +28,7 @@ if [ "${1:-}" != --inside ]; then
 	trap 'jobs -p | xargs -r kill -KILL; wait; rm -rf "$work"' EXIT
 	trap 'exit 130' INT TERM
 	chmod 711 "$work" # for PostgreSQL
-	mkdir -m 700 "$work"/{share,logs,home}
+	mkdir -m 700 "$work"/{images,logs,home}
 	mkdir "$work/bin"
 	. test/vm/image.sh
 	kernel=$(package 6.12)
@@ -54,10 +54,12 @@ keep_logs() {
 	echo "kubernetes: FAILED; the logs are in dist/kubernetes" >&2
 }
 
-# fill_in replaces the examples that a reader replaces, too. Nobody is there to confirm a fingerprint.
+# fill_in replaces the examples that a reader replaces, too. Nobody is there to confirm a fingerprint, and the nodes
+# are slow.
 fill_in() {
 	sed -E 's/registry\.example\.com/localhost/; s/curfew\.example\.com/curfew.test/; s/\bdba\b/demo/
-		s|https://login\.example\.com|http://127.0.0.1:9000|; s/(replicas|size): 3/\1: 2/; s/^curfew login .*/& --accept-new/'
+		s|https://login\.example\.com|http://127.0.0.1:9000|; s/(replicas|size): 3/\1: 2/; s/^curfew login .*/& --accept-new/
+		s/ --wait/& --timeout 14m/'
 }
 
 # block prints the block of the guide that has a name after its language.
@@ -75,7 +77,7 @@ play() { # NAME [SED-SCRIPT]
 
 expect() { [ "$2" = "$3" ] || fail "$1: got \"$2\", want \"$3\""; }
 at() { kubectl -n curfew exec "$1" -- curfew "${@:2}"; }
-fingerprint() { at "$1" status -o json | jq -er '.. | .fingerprint? // empty'; }
+fingerprint() { kubectl -n curfew logs "$1" | grep -o '"fingerprint":"[^"]*"' | tail -n 1; }
 query() { curfew connect "$1" -- psql "host={host} port={port} sslmode=disable" -Atc "$2"; }
 sleeping() { [ "$(psql -h "$host" -Atc "select count(*) from pg_stat_activity where wait_event = 'PgSleep'")" = "$1" ]; }
 node_of() { kubectl -n curfew get pod "$1" -o 'jsonpath={.spec.nodeName}'; }
@@ -90,8 +92,8 @@ two_authorities() { # POD VERSION
 # one_cluster waits until both gateways serve, and checks that clients know them as before.
 one_cluster() { # VERSION
 	local pod
+	eventually two_authorities curfew-gateway-1 "$1"
 	for pod in curfew-gateway-{0,1}; do
-		eventually two_authorities "$pod" "$1"
 		known=${known:-$(fingerprint "$pod")}
 		expect "the fingerprint of $pod" "$(fingerprint "$pod")" "$known"
 	done
@@ -234,7 +236,7 @@ say "the cluster"
 start_network
 start_control_plane
 start_servers
-make_share
+make_disk
 add_nodes node1 node2
 cd "$HOME"
 ln -s "$repository/packaging" .

@@ -74,7 +74,7 @@ spec:
             timeoutSeconds: 5
           livenessProbe:
             httpGet: {path: /healthz, port: gateway, scheme: HTTPS}
-            initialDelaySeconds: 60
+            initialDelaySeconds: 180
             periodSeconds: 30
             timeoutSeconds: 10
           volumeMounts:
