@@ -129,7 +129,7 @@ make_disk() {
 
 boot_node() { # NODE
 	# These options and the old processor make the emulation faster.
-	local fast="mitigations=off norandmaps init_on_alloc=0 apparmor=0 audit=0 nowatchdog"
+	local fast="mitigations=off norandmaps init_on_alloc=0 audit=0 nowatchdog"
 	local patient="systemd.default_timeout_start_sec=600 systemd.service_watchdogs=no"
 	cp --sparse=always "$work/node.disk" "$work/$1.disk"
 	background "$1" qemu-system-x86_64 -accel tcg -cpu Westmere -m 2048 -nodefaults -display none -serial stdio \

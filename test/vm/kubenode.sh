@@ -6,7 +6,7 @@
 #	kubenode.sh NODE HOST-ADDRESS
 set -euo pipefail
 [ "$0" = /opt/kubenode.sh ] || { echo "this runs only in the virtual machines of: make kubernetes" >&2; exit 2; }
-modprobe -a virtio_net overlay
+modprobe -a virtio_net overlay nf_conntrack
 ip address add "$2${1#node}/24" dev eth0
 ip link set eth0 up
 ip route add default via "$2"

@@ -59,7 +59,7 @@ keep_logs() {
 fill_in() {
 	sed -E 's/registry\.example\.com/localhost/; s/curfew\.example\.com/curfew.test/; s/\bdba\b/demo/
 		s|https://login\.example\.com|http://127.0.0.1:9000|; s/(replicas|size): 3/\1: 2/; s/^curfew login .*/& --accept-new/
-		s/ --wait/& --timeout 14m/'
+		s/ --wait/& --timeout 14m/; s/curfew kill .*/& --wait 1m/'
 }
 
 # block prints the block of the guide that has a name after its language.
