@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -167,6 +168,11 @@ func TestReloadCommandReportsTheOutcome(t *testing.T) {
 	r.Configure(t, harness.Config{Services: old + service("more", second, r.echo.addr, ""), Extra: fmt.Sprintf("metrics: 127.0.0.1:%d", peers.FreePort(t))})
 	if got := run(); got.Code != 0 || !strings.HasSuffix(got.Stdout, " is in use\nchanged: services\nneeds a restart: metrics\n") {
 		t.Errorf("accepted: %+v", got)
+	}
+	inPod := exec.Command(r.Program, "reload", "--run", r.Dir+"/run")
+	inPod.Env = []string{"KUBERNETES_SERVICE_HOST=127.0.0.1"}
+	if out, err := inPod.CombinedOutput(); err != nil || !strings.Contains(string(out), "hint: restart the pods") {
+		t.Errorf("in a pod: %v: %s", err, out)
 	}
 	c, err := net.Dial("tcp", second)
 	if err != nil {

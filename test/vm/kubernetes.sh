@@ -160,8 +160,9 @@ test_kill() {
 		clients[$service]=$!
 	done
 	eventually sleeping ${#clients[@]}
-	play kill | tee kill.out
-	expect "destroyed connections from the client's address" "$(grep -c " $host:.*destroyed" kill.out)" ${#clients[@]}
+	expect "connections from the client's address" \
+		"$(at curfew-gateway-0 connections --all-nodes | grep -c " $host:")" ${#clients[@]}
+	play kill
 	eventually sleeping 0
 	for service in "${!clients[@]}"; do
 		! wait "${clients[$service]}" || fail "$service: psql has succeeded"
