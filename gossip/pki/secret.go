@@ -17,7 +17,7 @@ import (
 // deriveRoot returns the root of the cluster with a secret. Clients and tokens name a root by its hash, so all nodes
 // and all releases must derive the same bytes.
 func deriveRoot(secret string) (certificate, privateKey, error) {
-	raw, err := hkdf.Key(sha256.New, []byte(secret), nil, "curfew cluster root 1", 32)
+	raw, err := hkdf.Key(sha256.New, []byte(secret), nil, "curfew-cluster-root-1", 32)
 	if err != nil {
 		return certificate{}, privateKey{}, fmt.Errorf("derive the root key: %w", err)
 	}

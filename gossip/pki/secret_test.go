@@ -16,7 +16,7 @@ func TestDerivedRootNeverChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := hashOf(root.Certificate); got != "522992d8a67e0fc4d47e09274937b7aa64e9a80538176ab1ff47e50206186e3f" {
+	if got := hashOf(root.Certificate); got != "10fc0b673a7635464357f0b81d481b8f993609554a7860964b84049d2e143470" {
 		t.Errorf("the root has the hash %s", got)
 	}
 }

@@ -78,8 +78,8 @@ play() { # NAME [SED-SCRIPT]
 expect() { [ "$2" = "$3" ] || fail "$1: got \"$2\", want \"$3\""; }
 at() { kubectl -n curfew exec "$1" -- curfew "${@:2}"; }
 fingerprint() { kubectl -n curfew logs "$1" | grep -o '"fingerprint":"[^"]*"' | tail -n 1; }
-query() { curfew connect "$1" -- psql "host={host} port={port} sslmode=disable" -Atc "$2"; }
-sleeping() { [ "$(psql -h "$host" -Atc "select count(*) from pg_stat_activity where wait_event = 'PgSleep'")" = "$1" ]; }
+query() { curfew connect "$1" -- psql "host={host} port={port} sslmode=disable" -Atc "${@:2}"; }
+held() { [ "$(psql -h "$host" -Atc "select count(*) from pg_stat_activity where query = 'select 42'")" = "$1" ]; }
 node_of() { kubectl -n curfew get pod "$1" -o 'jsonpath={.spec.nodeName}'; }
 pod_on() { kubectl -n curfew get pods --field-selector "spec.nodeName=$1" -o name; }
 balanced() { [ "$(ip route show "$balancer" | grep -c nexthop)" = 2 ]; }
@@ -152,18 +152,21 @@ test_connector() {
 	[[ $(query db.east 'select inet_client_addr()') == 10.81.* ]] || fail "the connection is not from a connector's pod"
 }
 
+# test_kill ends idle connections: an emulated node can be too slow to confirm the cancel of a statement.
 test_kill() {
 	local service
 	local -A clients=()
+	touch hold
 	for service in orders db.east; do
-		query "$service" 'select pg_sleep(900)' >"$service.out" 2>&1 &
+		query "$service" 'select 42' -c '\! while [ -e hold ]; do sleep 1; done' -c 'select 1' >"$service.out" 2>&1 &
 		clients[$service]=$!
 	done
-	eventually sleeping ${#clients[@]}
+	eventually held ${#clients[@]}
 	expect "connections from the client's address" \
 		"$(at curfew-gateway-0 connections --all-nodes | grep -c " $host:")" ${#clients[@]}
 	play kill
-	eventually sleeping 0
+	eventually held 0
+	rm hold
 	for service in "${!clients[@]}"; do
 		! wait "${clients[$service]}" || fail "$service: psql has succeeded"
 		grep "laptop stolen" "$service.out"
