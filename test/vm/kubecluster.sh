@@ -120,7 +120,7 @@ make_disk() {
 	containerd=$!
 	eventually chroot "$root" ctr version
 	for archive in "$work"/images/*; do
-		chroot "$root" ctr -n k8s.io images import --index-name "localhost/$(basename "$archive" .tar)" - <"$archive"
+		chroot "$root" ctr -n k8s.io images import --index-name "localhost/${archive##*/}" - <"$archive"
 	done
 	kill "$containerd"
 	wait "$containerd"

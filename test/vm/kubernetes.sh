@@ -12,12 +12,12 @@ build_images() {
 	local version pod=(podman --root "$work/podman" --runroot "$work/podman-run" --storage-driver vfs)
 	for version in 1.1 1.0; do
 		VERSION=$version.0 CLIENTS='' packaging/build.sh --image amd64 >/dev/null
-		cp dist/*.oci.tar "$work/images/curfew:$version.tar"
+		cp dist/*.oci.tar "$work/images/curfew:$version"
 	done
 	cp dist/amd64/* "$(command -v busybox)" "$work/bin/"
 	tar -C "$work" -c bin/busybox | "${pod[@]}" import -q -c 'CMD ["/bin/busybox", "sleep", "30d"]' - sandbox >/dev/null
 	"${pod[@]}" save -q --format oci-archive -o "$work/sandbox.tar" sandbox
-	mv "$work/sandbox.tar" "$work/images/sandbox:1.tar"
+	mv "$work/sandbox.tar" "$work/images/sandbox:1"
 }
 
 # The script runs itself again in new namespaces. When that ends, the kernel ends all of its processes.
@@ -218,8 +218,6 @@ test_daemonset() {
 	kubectl create -f - <<<'{"apiVersion": "v1", "kind": "Node",
 		"metadata": {"name": "windows", "labels": {"kubernetes.io/os": "windows"}}}'
 	fill_in <packaging/kubernetes/curfew.yaml | sed -E 's/#(cluster|metrics)/\1/' >curfew.yaml
-	ip route replace "$balancer" via "${host}3"
-	guest node3 ip address add "$balancer" dev lo
 	play daemonset
 	pod=$(pod_on node3)
 	eventually two_authorities "$pod" 1.0.0
