@@ -29,7 +29,7 @@ func (n *Node) admission() (reason session.Reason, hint string, err error) {
 		return session.ReasonRemoved, n.duplicateHint(), err
 	}
 	if err := n.refusesAll(); err != nil {
-		return session.ReasonRemoved, "sign in at another node; to let this one join again: " + rejoinHint, err
+		return session.ReasonRemoved, "sign in at another node; to let this one join again: " + n.rejoinHint(), err
 	}
 	if n.stopping.Load() {
 		return session.ReasonNotReady, "sign in at another node", errors.New("this node is stopping")

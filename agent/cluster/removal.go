@@ -18,7 +18,12 @@ import (
 // documentRemovals is the kind of the documents that carry removals.
 const documentRemovals = 1
 
-const rejoinHint = "run `curfew cluster token` on an authority, and start this agent with --join TOKEN"
+func (n *Node) rejoinHint() string {
+	if n.cfg.Size > 0 {
+		return "restart this agent"
+	}
+	return "run `curfew cluster token` on an authority, and start this agent with --join TOKEN"
+}
 
 // IsRemoved reports whether another node was removed from the cluster. It returns false for a nil Node.
 func (n *Node) IsRemoved(id string) bool {
@@ -119,7 +124,8 @@ func (n *Node) watchRemoval(ctx context.Context) error {
 		removal := n.Removal()
 		var again <-chan time.Time
 		if removal != nil && !reported {
-			n.cfg.Log.Error("this node was removed from its cluster", "error", removal, "serves", n.cfg.ServeRemoved, "hint", rejoinHint)
+			n.cfg.Log.Error("this node was removed from its cluster", "error", removal, "serves", n.cfg.ServeRemoved,
+				"hint", n.rejoinHint())
 			n.cfg.Changed(api.Caller{}, "this node: "+removal.Error())
 		}
 		reported = removal != nil

@@ -19,7 +19,8 @@ import (
 //
 //  1. A node with a new key serves when it has caught up with a member that is current, or else with Config.Size nodes,
 //     itself included. That is all of them, so no other cluster with this secret serves.
-//  2. A node removes a member with its own name that does not run. The platform starts a name only once at a time.
+//  2. A node that has caught up removes a member with its own name that does not run. The platform starts a name only
+//     once at a time. Before that, the member may be the last witness of an order, so only an operator may remove it.
 
 const replaceInterval = time.Second
 
@@ -50,7 +51,7 @@ func (n *Node) forming() error {
 	}
 	return &api.Error{Code: api.CodeUnavailable, Message: errWaiting.Message,
 		Hint: fmt.Sprintf("it needs a member that serves, or all %d nodes of cluster.size: check that they run, have the "+
-			"same secret, and reach cluster.seeds by UDP", n.cfg.Size)}
+			"same secret, and reach cluster.seeds by UDP; remove members that are lost", n.cfg.Size)}
 }
 
 // metAll reports whether this node has compared its sessions with enough members to begin a cluster.
@@ -64,11 +65,17 @@ func (n *Node) metAll(compared map[string]knowledge) bool {
 	return len(names) >= n.cfg.Size
 }
 
-// replaceNamesakes applies rule 2 until ctx is done.
+// replaceNamesakes applies rule 2 until ctx is done. It ends the process of a node that was removed while it was off.
 func (n *Node) replaceNamesakes(ctx context.Context) error {
 	// A namesake that has answered runs beside this node. If it falls silent, it may still serve.
 	answered := map[string]bool{}
 	for ; n.cfg.Size > 0 && ctx.Err() == nil; pause(ctx, replaceInterval) {
+		if !n.catchUp.done.Load() {
+			if err := n.Removal(); err != nil {
+				return fmt.Errorf("starting again with a new key: %w", err)
+			}
+			continue
+		}
 		for _, m := range n.members.Members() {
 			if m.Name == n.self() || !strings.EqualFold(n.nameOf(m.Name), n.cfg.Name) {
 				continue

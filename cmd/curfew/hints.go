@@ -4,6 +4,7 @@ package main
 
 import (
 	"cmp"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,6 +21,9 @@ var suggestion = regexp.MustCompile("(there with|on that node)?(: |`)" +
 // aim makes the commands in a hint reach the same agent as the running command. Agents cannot do that for their own
 // hints, because they do not know how the user has named them.
 func (a *app) aim(hint string) string {
+	if inPod() {
+		hint = strings.ReplaceAll(hint, "journalctl -u curfew", "kubectl logs POD")
+	}
 	return suggestion.ReplaceAllStringFunc(hint, func(match string) string {
 		parts := suggestion.FindStringSubmatch(match)
 		elsewhere, before, command, after := parts[1], parts[2], parts[3], parts[4]
@@ -33,6 +37,9 @@ func (a *app) aim(hint string) string {
 		return before + command[:end] + a.targetFor(strings.Fields(command)[1:]) + command[end:] + after
 	})
 }
+
+// inPod reports whether this process runs in Kubernetes, which sets the variable in each container.
+func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
 
 // targetFor returns what a suggested command needs to reach the agent of the running one, with a space before it.
 func (a *app) targetFor(words []string) string {

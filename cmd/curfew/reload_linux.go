@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -71,6 +70,3 @@ func (a *app) reload(ctx context.Context, run string) error {
 	}
 	return err
 }
-
-// inPod reports whether this process runs in Kubernetes, which sets the variable in each container.
-func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }

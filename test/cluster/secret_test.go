@@ -124,7 +124,7 @@ func TestSecretFormsOnlyOneCluster(t *testing.T) {
 	}
 	id := r.form(t, r.nodes...)
 	r.nodes[0].MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left")
-	r.nodes[2].Stop(t)
+	r.nodes[2].Kill(t) // so no order can pass it over
 	for _, n := range r.nodes[:2] {
 		n.Stop(t)
 		n.emptyVolume(t)
@@ -139,6 +139,47 @@ func TestSecretFormsOnlyOneCluster(t *testing.T) {
 	if res := r.nodes[0].MustCurfew(t, "locks"); !strings.Contains(res.Stdout, "mallory") {
 		t.Errorf("the lock is lost: %+v", res)
 	}
+}
+
+// The only node with its volume was passed over by a kill. Its session must not come back by itself.
+func TestSecretLeavesLostWitnessesToTheOperator(t *testing.T) {
+	t.Parallel()
+	r := newSecretRig(t)
+	r.form(t, r.nodes...)
+	lost, passed := r.nodes[:2], r.nodes[2]
+	passed.CreateSession(t, "bob", time.Hour)
+	passed.Stop(t)
+	lost[0].MustCurfew(t, "kill", "--subject", "bob")
+	for _, n := range lost {
+		n.Kill(t)
+		n.emptyVolume(t)
+	}
+	for _, n := range r.nodes {
+		n.Launch(t)
+	}
+	var dead []string
+	harness.Eventually(t, "two members that have been dead for a while, beside their successors", func() error {
+		info, err := passed.Control.Nodes(t.Context())
+		if info.Ready {
+			t.Fatalf("the node serves without the kill: %+v", info)
+		}
+		dead = nil
+		for _, m := range info.Nodes {
+			if m.State == api.NodeDead {
+				dead = append(dead, m.ID)
+			} else if !m.Self && (m.Compared.IsZero() || time.Since(m.Since) < 5*time.Second) {
+				return fmt.Errorf("%+v", m)
+			}
+		}
+		if len(info.Nodes) != 5 || len(dead) != 2 {
+			return fmt.Errorf("%+v, %v", info, err)
+		}
+		return nil
+	})
+	for _, id := range dead {
+		passed.MustCurfew(t, "cluster", "remove", id)
+	}
+	r.form(t)
 }
 
 func TestSecretReplacesEachNode(t *testing.T) {
@@ -167,6 +208,9 @@ func TestSecretReplacesEachNode(t *testing.T) {
 		return nil
 	})
 	removed.Stop(t)
+	r.form(t, removed)
+	removed.Stop(t)
+	lost.MustCurfew(t, "cluster", "remove", removed.Name) // now while it is off
 	r.form(t, removed)
 
 	streams := r.openAll(t, alice, 10*time.Millisecond) // with the root from the beginning

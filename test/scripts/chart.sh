@@ -40,6 +40,10 @@ makes "$own" "ConfigMap PodDisruptionBudget PodMonitor Service StatefulSet"
 diff <(render "$own") <(render "$own") || fail "the same values give different manifests"
 diff <(render "$gateway" | privileges) <(privileges <packaging/kubernetes/curfew.yaml) ||
 	fail "the gateways' privileges are not those of the DaemonSet"
+for port in "" 9443; do
+	[[ $(render "$gateway${port:+:$port},gateway.nodeSelector=null,gateway.podAnnotations=null") == *"port: ${port:-443}"* ]] ||
+		fail "the Service lacks the port of the url"
+done
 
 refuses gateway.enabled=false "nothing to install"
 refuses "$gateway,image=" "set image"
@@ -49,5 +53,7 @@ refuses "$gateway,gateway.replcas=3" replcas
 refuses "$gateway,gateway.config.name=one" "delete gateway.config.name"
 refuses "$gateway,gateway.config.cluster.size=2" "delete gateway.config.cluster.size"
 refuses "$gateway,gateway.podMonitor.enabled=true" "needs gateway.metrics.enabled"
+refuses "$gateway,gateway.config.cluster.serve_removed=true" "delete gateway.config.cluster.serve_removed"
+refuses "$gateway,gateway.service.type=ClusterIP,gateway.service.nodePort=30000" "needs the type"
 refuses connector.enabled=true "set connector.allow"
 refuses "$connector,connector.allow={db}" "not HOST:PORT"

@@ -54,7 +54,7 @@ type connector struct {
 }
 
 // Run joins the cluster if need be, and serves until ctx is done. It then resets all connections. It returns an error if
-// it is refused for good, and otherwise keeps trying.
+// it cannot join or is refused for good, and otherwise keeps trying.
 func Run(ctx context.Context, cfg Config) error {
 	identity, err := openIdentity(cfg.Dir)
 	if err != nil {

@@ -20,6 +20,9 @@ import (
 
 const newTokenHint = "give it a new token, from an authority: curfew cluster token --connector NAME"
 
+// joinPatience is how long a connector tries to join. A service manager then sees the failure, and starts it again.
+const joinPatience = 20 * time.Second
+
 var errRemoved = problem(errors.New("this connector was removed from its cluster"), newTokenHint)
 
 func problem(err error, hint string) error {
@@ -83,6 +86,7 @@ func (c *connector) join(t dialout.Token, name string) error {
 		return err
 	}
 	next := state{Key: own.Key, Cluster: t.Root, Addresses: t.Addresses, Distrusted: own.Distrusted}
+	began := time.Now()
 	for backoff := time.Duration(0); pause(c.ctx, backoff); backoff = longer(backoff) {
 		w, root, err := c.ask(&next, dialout.Hello{Join: &dialout.Join{Token: t.Text(), Name: name, Key: key}})
 		switch {
@@ -92,6 +96,9 @@ func (c *connector) join(t dialout.Token, name string) error {
 			return c.identity.change(func(s *state) { *s = next })
 		case w.Final:
 			return problem(fmt.Errorf("the cluster refuses the connector: %w", err), "see docs/guides/connectors.md")
+		case time.Since(began) > joinPatience:
+			return problem(fmt.Errorf("join the cluster: %w", err),
+				"check that this host reaches one of "+strings.Join(t.Addresses, ", ")+", and that an authority runs")
 		}
 		c.warn("not joined yet", err, "addresses", t.Addresses)
 	}

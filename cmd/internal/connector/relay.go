@@ -79,9 +79,9 @@ func (r *relay) close() {
 }
 
 // cut is close by the connector's own decision. A database's socket stays open a little longer, because a pooler
-// ignores the cancel for a client that has gone.
+// ignores the cancel for a client that has gone. Not with unsent bytes, which could begin a statement after the cancel.
 func (r *relay) cut() {
-	if r.request.Database {
+	if r.request.Database && tcpstate.Of(r.server).Unacknowledged == 0 {
 		if held, err := r.server.File(); err == nil {
 			time.AfterFunc(cancelTime, func() { held.Close() })
 		}

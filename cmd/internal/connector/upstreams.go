@@ -5,12 +5,12 @@
 package connector
 
 import (
-	"os"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"syscall"

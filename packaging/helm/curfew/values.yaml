@@ -25,10 +25,10 @@ gateway:
   clusterDomain: cluster.local
   service:
     type: LoadBalancer # or NodePort, ClusterIP
-    port: 8443 # that of url
+    port: 0 # 0: that of url
     nodePort: 0 # 0: any
     annotations: {}
-    loadBalancerSourceRanges: []
+    loadBalancerSourceRanges: [] # they do not guard the nodes' own port
   storage: # for sessions, locks and the audit trail; Kubernetes refuses later changes here
     size: 4Gi
     className: "" # default: that of the cluster

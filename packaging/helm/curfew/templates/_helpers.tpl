@@ -19,7 +19,7 @@ labels:
 {{- $part := get (first .).Values (last .) -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") $part.nodeSelector | toJson }}
+nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") (default dict $part.nodeSelector) | toJson }}
 {{- range $key, $value := pick $part "affinity" "tolerations" "priorityClassName" }}
 {{- if $value }}
 {{ $key }}: {{ toJson $value }}

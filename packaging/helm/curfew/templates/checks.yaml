@@ -18,8 +18,15 @@
   {{- range keys (pick $g.config "name" "listen" "metrics" "metrics_public" "state" "run" "user" "control_socket") }}
     {{- fail (printf "delete gateway.config.%s: the chart sets it; values.yaml has the ports" .) }}
   {{- end }}
-  {{- range keys (pick (default dict $g.config.cluster) "listen" "advertise" "seeds" "size" "secret_file" "token_file") }}
+  {{- range keys (pick (default dict $g.config.cluster) "listen" "advertise" "seeds" "size" "secret_file" "token_file"
+    "serve_removed") }}
     {{- fail (printf "delete gateway.config.cluster.%s: the chart forms the cluster" .) }}
+  {{- end }}
+  {{- if and $g.service.nodePort (eq $g.service.type "ClusterIP") }}
+    {{- fail "gateway.service.nodePort needs the type NodePort or LoadBalancer" }}
+  {{- end }}
+  {{- if and $g.service.loadBalancerSourceRanges (ne $g.service.type "LoadBalancer") }}
+    {{- fail "gateway.service.loadBalancerSourceRanges needs the type LoadBalancer" }}
   {{- end }}
   {{- if and $g.podMonitor.enabled (not $g.metrics.enabled) }}
     {{- fail "gateway.podMonitor needs gateway.metrics.enabled" }}

@@ -9,8 +9,8 @@ metadata:
   {{- include "curfew.metadata" $part | nindent 2 }}
 spec:
   replicas: {{ $c.replicas }}
-  # A connector has no port for a probe. One with a bad token exits in this time, and the old pods stay.
-  minReadySeconds: 15
+  # A connector has no port for a probe. One that cannot join exits in this time, and the old pods stay.
+  minReadySeconds: 45
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 100%}
   selector:

@@ -29,7 +29,7 @@ spec:
       labels:
         {{- include "curfew.selector" $part | nindent 8 }}
       {{- $restart := dict "checksum/config" (include "curfew.config" . | sha256sum) }}
-      annotations: {{ merge (ternary $restart dict $g.restartOnChange) $g.podAnnotations | toJson }}
+      annotations: {{ merge (ternary $restart dict $g.restartOnChange) (default dict $g.podAnnotations) | toJson }}
     spec:
       {{- include "curfew.pod" $part | nindent 6 }}
       # packaging/kubernetes/curfew.yaml has the reason for each privilege and each directory of the node.

@@ -20,7 +20,8 @@ spec:
     {{- include "curfew.selector" $part | nindent 4 }}
   ports:
     - name: gateway
-      port: {{ $service.port }}
+      {{- $ofURL := regexFind ":[0-9]+/?$" (toString .Values.gateway.config.url) | trimAll ":/" }}
+      port: {{ coalesce $service.port $ofURL 443 }}
       targetPort: gateway
       {{- with $service.nodePort }}
       nodePort: {{ . }}
