@@ -28,7 +28,8 @@ func (s *Server) inCluster(serve handler) handler {
 
 func noCluster(*http.Request) (any, error) {
 	return nil, &api.Error{Code: api.CodeUnavailable, Message: "this node is in no cluster",
-		Hint: "set cluster: {listen: 0.0.0.0:7946} in the configuration and restart the agent; or join one with: curfew agent --join TOKEN"}
+		Hint: "set cluster: {listen: 0.0.0.0:7946} in the configuration and restart the agent; " +
+			"or join one with: curfew agent --join TOKEN"}
 }
 
 // nodes lists the nodes by name, this one first.

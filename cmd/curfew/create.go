@@ -120,7 +120,8 @@ func (a *app) printCreated(res api.CreateSessionResult, subject string, paths []
 		return a.printJSON(res.Session)
 	}
 	s := res.Session
-	fmt.Fprintf(a.out, "session %s of %s %s\n", s.ID.Short(), text.Clean(subject), limits{idle: s.IdleTimeout.Duration(), left: s.Left.Duration(), deadline: s.Deadline})
+	fmt.Fprintf(a.out, "session %s of %s %s\n", s.ID.Short(), text.Clean(subject),
+		limits{idle: s.IdleTimeout.Duration(), left: s.Left.Duration(), deadline: s.Deadline})
 	fmt.Fprintf(a.out, "gateway %s\n", text.Clean(res.Gateway))
 	for _, path := range paths {
 		fmt.Fprintf(a.out, "wrote %s\n", path)

@@ -85,7 +85,8 @@ func Direct(ctx context.Context, address string, cfg *tls.Config, wrap func(net.
 	})
 }
 
-// FirstOf calls connect for each address, and returns the first connection. It starts with the next address when one has failed or
+// FirstOf calls connect for each address, and returns the first connection.
+// It starts with the next address when one has failed or
 // is slow. It closes all other connections. Without a connection, it returns all errors.
 func FirstOf[A any](ctx context.Context, addresses []A, connect func(context.Context, A) (*tls.Conn, error)) (*tls.Conn, error) {
 	type result struct {
