@@ -18,10 +18,13 @@ import (
 //	stop the client's bytes, keep the upstream's socket -> order the goodbye -> cancel -> reset the upstream's socket
 //
 // If the client has broken the connection and the cancel fails, the connection stays with its session until the server
-// has finished. A kill then still reports the statements.
+// has finished. If its connector is away, it stays until that has returned and carried the cancel. A kill meanwhile
+// still reports the statements.
 
 // maxCancels limits the cancels of one service at the same time.
 const maxCancels = 32
+
+var errOtherCancels = errors.New("the upstream does not answer other cancels")
 
 // cancellation is the cancel at the end of a relay.
 type cancellation struct {
@@ -116,14 +119,25 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 		})
 	}
 	failed := session.Statements{MayRun: x.running}
-	late := time.AfterFunc(session.CancelTimeout, func() { report(failed) })
+	began := time.Now()
+	late := time.AfterFunc(session.CancelTimeout, func() {
+		if r.service.connector != "" { // the cancel may wait for its return
+			<-patient.Done()
+		}
+		report(failed)
+	})
 	x.work.Go(func() {
+		defer hurry()
 		defer late.Stop()
 		<-ordered.Done()
 		cancelled, err := r.runCancel(cancel, server)
+		for attempt := 0; r.awaitConnector(patient, err, attempt); attempt++ {
+			cancelled, err = r.runCancel(cancel, server)
+		}
 		attrs := []any{"session", r.record.Session(), "service", r.service.Name, "connection", r.id}
 		if err != nil {
-			r.proxy.log.Warn("statements may still run", append(attrs, "statements", x.running, "error", err)...)
+			r.proxy.log.Warn("statements may still run",
+				append(attrs, "statements", x.running, "after", time.Since(began), "error", err)...)
 			report(failed)
 			return
 		}
@@ -141,11 +155,41 @@ func (r *relay) runCancel(cancel wire.Cancel, server wire.Server) (cancelled int
 	case r.service.cancels <- struct{}{}:
 		defer func() { <-r.service.cancels }()
 	case <-time.After(timeout):
-		return 0, errors.New("the upstream does not answer other cancels")
+		return 0, errOtherCancels
 	}
 	ctx, stop := context.WithTimeout(context.Background(), timeout)
 	defer stop()
 	return cancel(ctx, server)
+}
+
+// Pauses between the looks for a connector that a cancel needs. They grow with each attempt that fails.
+const (
+	connectorPoll    = 500 * time.Millisecond
+	maxConnectorPoll = time.Minute
+)
+
+// awaitConnector waits until a cancel that has not reached its connector can be repeated. It returns false after any
+// other result of the cancel, and when ctx is done.
+func (r *relay) awaitConnector(ctx context.Context, result error, attempt int) bool {
+	unsent := result == errOtherCancels || session.ReasonOf(result) == session.ReasonConnectorAway
+	if r.service.connector == "" || !unsent || ctx.Err() != nil {
+		return false
+	}
+	if attempt == 0 {
+		r.talk.setStalled(true) // no answer can come, so the session may become idle
+		r.proxy.log.Warn("a cancel waits for its connector", "session", r.record.Session(), "service", r.service.Name,
+			"connection", r.id, "error", result)
+	}
+	for pause := min(connectorPoll*time.Duration(1+attempt*attempt), maxConnectorPoll); ; {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(pause):
+		}
+		if !r.proxy.cfg.Connectors.Away(r.service.connector, *r.route) {
+			return true
+		}
+	}
 }
 
 // dialSameServer opens another connection to the address of c's upstream. Its name could lead to another server.

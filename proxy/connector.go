@@ -28,6 +28,8 @@ type Connectors interface {
 	Accept(conn net.Conn, leaf *x509.Certificate, source netip.AddrPort) (keep func(), err error)
 	// Dial returns a connection from Accept or Proxy.ResumeConnector, which now leads to an upstream.
 	Dial(context.Context, ConnectorDial) (net.Conn, ConnectorRoute, error)
+	// Away reports whether a dial with a route is known to fail now. It does not block.
+	Away(connector string, route ConnectorRoute) bool
 }
 
 // ConnectorDial asks a connector for an upstream.

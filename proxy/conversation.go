@@ -250,11 +250,17 @@ func (v *conversation) hangUp() {
 
 // serverEnded notes the end of the server's stream, and reports whether that is complete without close_notify. MySQL
 // sends none, and clients of databases notice a message that is cut short.
-func (v *conversation) serverEnded() (complete bool) {
+//
+// Cut says that the stream on the socket lacks close_notify. A connector always sends that for its server. Without it,
+// the connector or the way to it is lost, and the server goes on with its statements.
+func (v *conversation) serverEnded(cut bool) (complete bool) {
 	if v.conn.handler == nil {
 		return false
 	}
 	v.hangUp() // a database reads nothing after it has ended its stream
+	if cut && v.conn.service.connector != "" && v.hasStatements() {
+		return false
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.finished = true

@@ -227,7 +227,7 @@ func (f *flow) forward(i int, c *chunk) error {
 			c.free()
 			return err
 		}
-		if w.ended && !(w.cut && w.reset) && i == upstreamEnd && f.talk.serverEnded() {
+		if w.ended && !(w.cut && w.reset) && i == upstreamEnd && f.talk.serverEnded(w.cut) {
 			w.cut = false
 		}
 		if w.ended && f.talk.holds(i) {

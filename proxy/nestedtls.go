@@ -58,6 +58,12 @@ func outermost(l leg) leg {
 	return l
 }
 
+// outerLegEnded reports whether l is inside another leg whose stream is complete.
+func outerLegEnded(l leg) bool {
+	nested, ok := l.(*nestedLeg)
+	return ok && nested.under.ended.Load()
+}
+
 // legConn is a leg as a net.Conn for crypto/tls.
 type legConn struct {
 	net.Conn // the TCP connection

@@ -40,7 +40,8 @@ func (p *trackedPumps) down() error {
 	for err == nil {
 		err = p.relayChunk(upstreamEnd, p.upstreamLeg)
 	}
-	if (err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF)) && p.talk.serverEnded() {
+	cut := errors.Is(err, io.ErrUnexpectedEOF)
+	if (err == io.EOF || cut) && p.talk.serverEnded(cut && !outerLegEnded(p.upstreamLeg)) {
 		return io.EOF
 	}
 	return err

@@ -5,12 +5,10 @@ package connectors
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -64,10 +62,7 @@ func (h *closedHost) pair(user harness.Credentials) (client, server net.Conn) {
 
 // startClients logs in with ssh and psql. Both then print a line now and then.
 func (h *closedHost) startClients(user harness.Credentials) []*peers.Process {
-	host, port, _ := net.SplitHostPort(h.Gateway)
-	psql := exec.Command("psql", "-XAt", fmt.Sprintf("host=db.web17 hostaddr=%s port=%s user=postgres sslmode=require "+
-		"sslcert=%s sslkey=%s", host, port, user.Cert, user.Key))
-	psql.Stdin = strings.NewReader(`SELECT 'tick' \watch 0.2`)
+	psql := h.psql(user, "db.web17", "user=postgres", `SELECT 'tick' \watch 0.2`)
 	ssh := h.sshd.Command(h.t, []string{"openssl s_client -quiet -connect", h.Gateway, "-servername ssh.web17",
 		"-cert", user.Cert, "-key", user.Key}, "while echo tick; do sleep 0.2; done")
 	clients := []*peers.Process{peers.Start(h.t, psql), peers.Start(h.t, ssh)}

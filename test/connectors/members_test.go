@@ -3,11 +3,8 @@
 package connectors
 
 import (
-	"bufio"
 	"crypto/tls"
 	"io"
-	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -69,32 +66,15 @@ func TestConnectorsOutliveTheirFirstMember(t *testing.T) {
 	must(t, second.try("echo.a"))
 }
 
-// The proxy allows only the balancer, and ends a tunnel at the first FIN, as Squid does.
 func TestThroughAProxyAndABalancer(t *testing.T) {
 	t.Parallel()
 	up := peers.StartEcho(t)
 	const balancer = "gateway.curfew.test:443"
 	first := newMember(t, harness.Config{Services: service("echo", up), URL: "https://gateway.curfew.test"})
 	members := []*member{first, first.add()}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
 	var turn atomic.Uint32
-	peers.Serve(t, l, func(client net.Conn) {
-		if r, err := http.ReadRequest(bufio.NewReader(client)); err != nil || r.RequestURI != balancer {
-			return
-		}
-		server, err := net.Dial("tcp", members[turn.Add(1)%2].Gateway)
-		if err != nil {
-			return
-		}
-		_, _ = io.WriteString(client, "HTTP/1.1 200 OK\r\n\r\n")
-		go func() {
-			_, _ = io.Copy(server, client)
-			server.Close()
-		}()
-		_, _ = io.Copy(client, server)
-	})
-	first.connect("a", harness.Connector{Allow: []string{up}, Env: []string{"HTTPS_PROXY=http://" + l.Addr().String()}})
+	proxy := harness.HTTPSProxy(t, balancer, func() string { return members[turn.Add(1)%2].Gateway })
+	first.connect("a", harness.Connector{Allow: []string{up}, Env: []string{proxy}})
 	for _, m := range members {
 		m.WaitConnector(t, "a")
 		for range 10 {

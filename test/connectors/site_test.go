@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -133,6 +134,15 @@ func echo(c net.Conn) error {
 		_, err = io.ReadFull(c, make([]byte, 1))
 	}
 	return err
+}
+
+// psql returns a command that runs a script at the gateway's port. Login has further parameters of libpq.
+func (m *member) psql(user harness.Credentials, service, login, script string) *exec.Cmd {
+	host, port, _ := net.SplitHostPort(m.Gateway)
+	cmd := exec.Command("psql", "-XAt", fmt.Sprintf("host=%s hostaddr=%s port=%s sslmode=require sslcert=%s sslkey=%s %s",
+		service, host, port, user.Cert, user.Key, login))
+	cmd.Stdin = strings.NewReader(script)
+	return cmd
 }
 
 // says waits until a command prints a text.

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -55,12 +56,35 @@ func testThroughAConnector(t *testing.T, f *fixture) {
 		a.MustCurfew(t, "upgrade", "--run", filepath.Join(a.Dir, "run"))
 	})
 
+	if f.name != "pgbouncer" { // it ignores the cancel for a client that has gone
+		wantCancelAfterACrash(t, a.newClient(t, cell{localPort, byName.at("far")}), connectors)
+	}
+
 	c, release := a.newClient(t, cell{localPort, last.at("far")}), f.blockWrites(t)
 	c.beginWrite(t)
 	for _, connector := range connectors { // no later kill could reach the statement
 		harness.Signal(t, connector.PID(), syscall.SIGTERM)
 	}
 	f.waitNoWriter(t)
+	release(0)
+}
+
+// wantCancelAfterACrash kills the connectors during a write, and starts them again when its cancel has failed.
+func wantCancelAfterACrash(t *testing.T, c *client, connectors []*harness.Connector) {
+	release := c.blockWrites(t)
+	c.beginWrite(t)
+	for _, connector := range connectors {
+		harness.Signal(t, connector.PID(), syscall.SIGKILL)
+		<-connector.Exited()
+	}
+	if c.protocol != "redis" { // it ends a blocked command with its connection
+		kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(c.agent.Log(), "a cancel waits") })
+	}
+	for _, connector := range connectors {
+		connector.Start(t)
+		kit.Eventually(t, "its return", func() bool { return strings.Contains(connector.Output(), "connected") })
+	}
+	c.waitNoWriter(t)
 	release(0)
 }
 

@@ -51,6 +51,11 @@ func (h *Hub) Dial(ctx context.Context, d proxy.ConnectorDial) (net.Conn, proxy.
 	}
 }
 
+// Away implements proxy.Connectors. After Retire, only a dial can tell.
+func (h *Hub) Away(name string, route proxy.ConnectorRoute) bool {
+	return !h.isRetired() && !h.hasSpare(name, func(instance string) bool { return instance == route.Instance })
+}
+
 func refusal(name string, err error) error {
 	return session.Refuse(session.ReasonConnectorAway, fmt.Errorf("connector %s: %w", name, err))
 }

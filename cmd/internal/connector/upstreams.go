@@ -46,14 +46,16 @@ func newUpstreams(allowed []string) *upstreams {
 
 // dial connects to the upstream of a request. The caller must call release when the connection has ended.
 func (u *upstreams) dial(ctx context.Context, r dialout.Request) (_ stream, release func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
 	network, address := dialout.Network(r.Upstream), r.Upstream
 	if network == "tcp" {
 		address = cmp.Or(r.Server, address)
 	}
-	if !slices.Contains(u.allowed, r.Upstream) || address != r.Upstream && u.count(server{r.Upstream, address}, 0) == 0 {
+	if !slices.Contains(u.allowed, r.Upstream) || !u.leadsTo(ctx, server{r.Upstream, address}) {
 		return nil, nil, fmt.Errorf("the connector does not allow %.128s", address)
 	}
-	conn, err := dialPatiently(ctx, network, address, r.Timeout)
+	conn, err := dialPatiently(ctx, network, address)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -62,10 +64,19 @@ func (u *upstreams) dial(ctx context.Context, r dialout.Request) (_ stream, rele
 	return conn.(stream), func() { time.AfterFunc(cancelWindow, func() { u.count(s, -1) }) }, nil
 }
 
+// leadsTo reports whether an upstream has lately led to an address, or does so now. A cancel can be for a connection
+// from before a restart.
+func (u *upstreams) leadsTo(ctx context.Context, s server) bool {
+	if s.address == s.upstream || u.count(s, 0) > 0 {
+		return true
+	}
+	host, port, _ := net.SplitHostPort(s.upstream) // after these errors, nothing matches
+	ips, _ := net.DefaultResolver.LookupIPAddr(ctx, host)
+	return slices.ContainsFunc(ips, func(ip net.IPAddr) bool { return net.JoinHostPort(ip.String(), port) == s.address })
+}
+
 // dialPatiently also waits for a Unix socket whose backlog is full, as a blocking client does.
-func dialPatiently(ctx context.Context, network, address string, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+func dialPatiently(ctx context.Context, network, address string) (net.Conn, error) {
 	for {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		if !errors.Is(err, syscall.EAGAIN) || !pause(ctx, 20*time.Millisecond) {

@@ -18,15 +18,17 @@ import (
 )
 
 // A stolen member can ask for anything.
-func TestACancelReachesOnlyAServerInUse(t *testing.T) {
+func TestACancelReachesOnlyAServerOfItsUpstream(t *testing.T) {
 	allowed, other := peers.StartEcho(t), peers.StartEcho(t)
 	_, port, _ := net.SplitHostPort(allowed)
 	name := "localhost:" + port
-	u := newUpstreams([]string{name})
+	const moved = "localhost:1" // has led to the other server
+	u := newUpstreams([]string{name, moved})
+	u.count(server{moved, other}, 1)
 	for _, step := range []struct {
 		upstream, server string
 		ok               bool
-	}{{other, "", false}, {name, allowed, false}, {name, "", true}, {name, allowed, true}, {name, other, false}} {
+	}{{other, "", false}, {name, allowed, true}, {name, "", true}, {name, other, false}, {moved, other, true}} {
 		conn, _, err := u.dial(t.Context(), dialout.Request{Upstream: step.upstream, Server: step.server, Timeout: kit.Patience})
 		if (err == nil) != step.ok {
 			t.Errorf("%+v: %v", step, err)
@@ -53,7 +55,7 @@ func TestADialWaitsForAFullUnixSocket(t *testing.T) {
 		}
 	}()
 	for range 5 {
-		conn, err := dialPatiently(t.Context(), "unix", path, kit.Patience)
+		conn, err := dialPatiently(t.Context(), "unix", path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,8 +5,12 @@
 package harness
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"slices"
@@ -78,4 +82,29 @@ func (a *Agent) WaitConnector(t testing.TB, names ...string) {
 		}
 		return err
 	})
+}
+
+// HTTPSProxy starts a proxy that allows only one address, and connects to the result of target in its place. It returns
+// an element of Connector.Env. As Squid does, it ends a tunnel at the first FIN, and turns a reset into a FIN.
+func HTTPSProxy(t testing.TB, allowed string, target func() string) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	peers.Serve(t, l, func(client net.Conn) {
+		if r, err := http.ReadRequest(bufio.NewReader(client)); err != nil || r.RequestURI != allowed {
+			return
+		}
+		server, err := net.Dial("tcp", target())
+		if err != nil {
+			return
+		}
+		_, _ = io.WriteString(client, "HTTP/1.1 200 OK\r\n\r\n")
+		go func() {
+			_, _ = io.Copy(server, client)
+			server.Close()
+		}()
+		_, _ = io.Copy(client, server)
+	})
+	return "HTTPS_PROXY=http://" + l.Addr().String()
 }
