@@ -18,8 +18,7 @@ import (
 //	stop the client's bytes, keep the upstream's socket -> order the goodbye -> cancel -> reset the upstream's socket
 //
 // If the client has broken the connection and the cancel fails, the connection stays with its session until the server
-// has finished. If its connector is away, it stays until that has returned and carried the cancel. A kill meanwhile
-// still reports the statements.
+// has finished. A kill then still reports the statements. See also lostconnector.go.
 
 // maxCancels limits the cancels of one service at the same time.
 const maxCancels = 32
@@ -32,6 +31,7 @@ type cancellation struct {
 	running int
 	proceed func()        // lets the cancel begin: the server's reaction can no longer come before the goodbye
 	hurry   func()        // the agent ends the connection, so nothing waits for the server to finish
+	giveUp  func()        // the agent stops, so nothing waits for a connector
 	done    chan struct{} // closed when the upstream's socket is reset, and result is set
 	result  session.Statements
 	work    sync.WaitGroup // a slow cancel goes on after done
@@ -78,6 +78,14 @@ func (c *conn) cancelNow() {
 	}
 }
 
+// cancelAtStop is cancelNow for an agent that stops.
+func (c *conn) cancelAtStop() {
+	if x := c.prepareCancel(); x != nil {
+		x.giveUp()
+	}
+	c.cancelNow()
+}
+
 // prepareCancel returns nil if no statement runs.
 func (c *conn) prepareCancel() *cancellation {
 	c.mu.Lock()
@@ -103,7 +111,8 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 	x, server := &r.cancellation, r.holdUpstream()
 	ordered, proceed := context.WithTimeout(context.Background(), session.CancelTimeout)
 	patient, hurry := context.WithCancel(context.Background())
-	x.proceed, x.hurry, x.done = proceed, hurry, make(chan struct{})
+	wanted, giveUp := context.WithTimeout(context.Background(), lostConnectorTime)
+	x.proceed, x.hurry, x.giveUp, x.done = proceed, hurry, giveUp, make(chan struct{})
 	var once sync.Once
 	report := func(result session.Statements) {
 		once.Do(func() {
@@ -127,13 +136,11 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 		report(failed)
 	})
 	x.work.Go(func() {
+		defer giveUp()
 		defer hurry()
 		defer late.Stop()
 		<-ordered.Done()
-		cancelled, err := r.runCancel(cancel, server)
-		for attempt := 0; r.awaitConnector(patient, err, attempt); attempt++ {
-			cancelled, err = r.runCancel(cancel, server)
-		}
+		cancelled, err := r.deliverCancel(wanted, cancel, server)
 		attrs := []any{"session", r.record.Session(), "service", r.service.Name, "connection", r.id}
 		if err != nil {
 			r.proxy.log.Warn("statements may still run",
@@ -160,36 +167,6 @@ func (r *relay) runCancel(cancel wire.Cancel, server wire.Server) (cancelled int
 	ctx, stop := context.WithTimeout(context.Background(), timeout)
 	defer stop()
 	return cancel(ctx, server)
-}
-
-// Pauses between the looks for a connector that a cancel needs. They grow with each attempt that fails.
-const (
-	connectorPoll    = 500 * time.Millisecond
-	maxConnectorPoll = time.Minute
-)
-
-// awaitConnector waits until a cancel that has not reached its connector can be repeated. It returns false after any
-// other result of the cancel, and when ctx is done.
-func (r *relay) awaitConnector(ctx context.Context, result error, attempt int) bool {
-	unsent := result == errOtherCancels || session.ReasonOf(result) == session.ReasonConnectorAway
-	if r.service.connector == "" || !unsent || ctx.Err() != nil {
-		return false
-	}
-	if attempt == 0 {
-		r.talk.setStalled(true) // no answer can come, so the session may become idle
-		r.proxy.log.Warn("a cancel waits for its connector", "session", r.record.Session(), "service", r.service.Name,
-			"connection", r.id, "error", result)
-	}
-	for pause := min(connectorPoll*time.Duration(1+attempt*attempt), maxConnectorPoll); ; {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(pause):
-		}
-		if !r.proxy.cfg.Connectors.Away(r.service.connector, *r.route) {
-			return true
-		}
-	}
 }
 
 // dialSameServer opens another connection to the address of c's upstream. Its name could lead to another server.

@@ -289,8 +289,11 @@ func (c *conn) Abort() { c.abort(causeAborted) }
 // abort resets both sockets, and wakes the goroutines that wait for them. It does not block, and may be called at any
 // time.
 func (c *conn) abort(why *cause) {
-	if why == causeAborted || why == causeDrain {
+	switch why {
+	case causeAborted:
 		c.cancelNow()
+	case causeDrain:
+		c.cancelAtStop()
 	}
 	cancelling := c.cancelAtEnd()
 	c.mu.Lock()

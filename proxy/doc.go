@@ -23,8 +23,9 @@
 //	redirect.go                           answers HTTP without TLS
 //	goodbye.go, refuse.go, explain.go     tell clients why their connection ends or is refused
 //	upstream.go, dial.go, proxyproto.go   connections to upstreams
-//	connector.go, connectorroutes.go      upstreams that connectors reach, and their services
 //	alpn.go                               the protocol to negotiate with them
+//	connector.go, connectorroutes.go      upstreams that connectors reach, and their services
+//	lostconnector.go                      cancels that wait for a connector
 //	relay.go                              starts one of three relays:
 //	  flow.go, loop.go                    an event loop, for legs that have TLS 1.3 or are plain
 //	  poller.go, rawio.go                 how that loop waits, reads and writes

@@ -6,6 +6,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -19,6 +20,9 @@ import (
 type heldUpstream struct {
 	relay  *relay
 	before traffic // when the hold began
+
+	dialled    atomic.Bool // the cancel has called Dial
+	dialFailed atomic.Bool // in the last call
 
 	mu sync.Mutex
 	fd int // -1 after Disconnect
@@ -46,7 +50,10 @@ func (h *heldUpstream) use(f func(fd int)) {
 
 // Dial implements wire.Server.
 func (h *heldUpstream) Dial(ctx context.Context) (wire.Conn, error) {
-	return h.relay.dialSameServer(ctx)
+	conn, err := h.relay.dialSameServer(ctx)
+	h.dialled.Store(true)
+	h.dialFailed.Store(err != nil)
+	return conn, err
 }
 
 // Disconnect implements wire.Server.
@@ -83,7 +90,14 @@ const (
 
 // awaitEnd ends the stream to the server, and reports whether that has closed the connection before ctx is done.
 func (h *heldUpstream) awaitEnd(ctx context.Context) (closed bool) {
-	if ctx.Err() != nil || !h.before.open {
+	lost := h.lostWithConnector()
+	if lost && !h.dialled.Load() { // nothing can cancel these statements, and nothing will show their end
+		select {
+		case <-ctx.Done():
+		case <-time.After(lostConnectorTime):
+		}
+	}
+	if lost || ctx.Err() != nil || !h.before.open {
 		return false
 	}
 	h.use(func(fd int) { _ = unix.Shutdown(fd, unix.SHUT_WR) }) // the read fails, too

@@ -93,7 +93,10 @@ func BenchmarkFleet(b *testing.B) {
 	began, descriptors := time.Now(), fmt.Sprintf("/proc/%d/fd", first.ProxyPID(b))
 	busy := first.timeConnections("direct", func(n int) bool {
 		open, _ := os.ReadDir(descriptors)
-		return n > 0 && len(open) >= 3**connectors || time.Since(began) > harness.Timeout
+		if time.Since(began) > harness.Timeout {
+			b.Fatalf("the connectors do not return: the member has %d descriptors", len(open))
+		}
+		return n > 0 && len(open) >= 3**connectors
 	})
 	b.ReportMetric(time.Since(began).Seconds(), "s-to-return")
 	for name, times := range map[string][]float64{"calm": calm, "returning": busy} {

@@ -52,6 +52,7 @@ func TestStatementsOfACrashedConnector(t *testing.T) {
 		exits(t, p)
 	}
 	kit.Eventually(t, "the cancels fail", func() bool { return strings.Count(m.Log(), "a cancel waits") == 8 })
+	m.says("alice", "connections")
 	if kill, r := m.KillJSON(t, "--subject", "bob"); r.Code != 3 || kill.StatementsMayRun != 4 {
 		t.Errorf("while the statements run: %+v", r)
 	}
@@ -61,9 +62,16 @@ func TestStatementsOfACrashedConnector(t *testing.T) {
 	for _, c := range connectors {
 		c.Start(t)
 	}
-	wantRunning(4) // bob's
+	wantRunning(0)
 	kit.Eventually(t, "no connection is left", func() bool {
 		return !strings.Contains(m.MustCurfew(t, "connections").Stdout, "alice")
 	})
 	m.MustCurfew(t, "kill", "--subject", "alice")
+
+	_, carol := m.CreateSession(t, "carol", time.Hour)
+	peers.Start(t, m.psql(carol, "plain.near", login, "SELECT pg_sleep(600)"))
+	wantRunning(1)
+	stop(t, connectors[0])
+	kit.Eventually(t, "the cancel fails", func() bool { return strings.Count(m.Log(), "a cancel waits") == 9 })
+	m.Stop(t) // does not wait for the connector
 }

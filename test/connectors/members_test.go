@@ -90,3 +90,13 @@ func TestThroughAProxyAndABalancer(t *testing.T) {
 		t.Errorf("only %d connections have used the proxy", turn.Load())
 	}
 }
+
+// A service manager or a rollout must see that a connector is of no use.
+func TestAConnectorThatCannotJoinExits(t *testing.T) {
+	t.Parallel()
+	up := peers.StartEcho(t)
+	m := newSite(t, service("echo", up))
+	token := m.ConnectorToken(t, "a")
+	m.Stop(t)
+	failsWith(t, (&harness.Connector{Token: token, Allow: []string{up}}).Start(t), "check that this host reaches")
+}

@@ -77,15 +77,25 @@ func wantCancelAfterACrash(t *testing.T, c *client, connectors []*harness.Connec
 		harness.Signal(t, connector.PID(), syscall.SIGKILL)
 		<-connector.Exited()
 	}
-	if c.protocol != "redis" { // it ends a blocked command with its connection
-		kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(c.agent.Log(), "a cancel waits") })
-	}
+	kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(c.agent.Log(), "a cancel waits") })
 	for _, connector := range connectors {
 		connector.Start(t)
 		kit.Eventually(t, "its return", func() bool { return strings.Contains(connector.Output(), "connected") })
 	}
 	c.waitNoWriter(t)
 	release(0)
+}
+
+func testLostConnectorWithoutCancelAs(t *testing.T, f *fixture) {
+	a, connectors := f.startWithConnectors(t, []string{"far"}, noCancelAsService)
+	c, release := a.newClient(t, cell{localPort, noCancelAsService.at("far")}), f.blockWrites(t)
+	c.beginWrite(t)
+	harness.Signal(t, connectors[0].PID(), syscall.SIGKILL)
+	kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(a.Log(), "statements may still run") })
+	if kill, res := a.KillJSON(t, c.session); res.Code != exitLeft || kill.StatementsMayRun != 1 {
+		t.Errorf("kill: %+v", res)
+	}
+	release(1)
 }
 
 // A second connector leads to the same server, as that of a thief can.

@@ -49,6 +49,7 @@ var checks = []struct {
 	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},
 	{"KillOnAFullServer", "mysql", testKillOnAFullServer},
 	{"ThroughAConnector", "", testThroughAConnector},
+	{"LostConnectorWithoutCancelAs", "mysql", testLostConnectorWithoutCancelAs},
 	{"Tracker", "", testTracker},
 	{"ChangeUser", "mysql", inEachCell(testChangeUser)},
 	{"OwnTLS", "postgres mysql", testOwnTLS},
