@@ -74,7 +74,6 @@ bench: build
 	$(GO) test ./test/scale -run '^$$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 20m
 	$(GO) test ./test/upgrade -run '^$$' -bench Upgrade -benchtime 1x -timeout 20m
 	$(GO) test ./test/tunnels -run '^$$' -bench Stdio -benchtime 5x
-	$(GO) test ./test/connectors -run '^$$' -bench . -benchtime 1x -timeout 20m
 	$(GO) run ./test/bench
 	$(GO) run ./test/bench -web
 
