@@ -78,8 +78,8 @@ play() { # NAME [SED-SCRIPT]
 expect() { [ "$2" = "$3" ] || fail "$1: got \"$2\", want \"$3\""; }
 at() { kubectl -n curfew exec "$1" -- curfew "${@:2}"; }
 fingerprint() { kubectl -n curfew logs "$1" | grep -o '"fingerprint":"[^"]*"' | tail -n 1; }
-query() { curfew connect "$1" -- psql "host={host} port={port} sslmode=disable" -Atc "${@:2}"; }
-held() { [ "$(psql -h "$host" -Atc "select count(*) from pg_stat_activity where query = 'select 42'")" = "$1" ]; }
+query() { curfew connect "$1" -- psql "host={host} port={port} sslmode=disable" -Atc "$2"; }
+sleeping() { [ "$(psql -h "$host" -Atc "select count(*) from pg_stat_activity where wait_event = 'PgSleep'")" = "$1" ]; }
 node_of() { kubectl -n curfew get pod "$1" -o 'jsonpath={.spec.nodeName}'; }
 pod_on() { kubectl -n curfew get pods --field-selector "spec.nodeName=$1" -o name; }
 balanced() { [ "$(ip route show "$balancer" | grep -c nexthop)" = 2 ]; }
@@ -152,21 +152,19 @@ test_connector() {
 	[[ $(query db.east 'select inet_client_addr()') == 10.81.* ]] || fail "the connection is not from a connector's pod"
 }
 
-# test_kill ends idle connections: an emulated node can be too slow to confirm the cancel of a statement.
+# test_kill needs the statements to stop. An emulated node may take too long to confirm that, and then has to say so.
 test_kill() {
 	local service
 	local -A clients=()
-	touch hold
 	for service in orders db.east; do
-		query "$service" 'select 42' -c '\! while [ -e hold ]; do sleep 1; done' -c 'select 1' >"$service.out" 2>&1 &
+		query "$service" 'select pg_sleep(900)' >"$service.out" 2>&1 &
 		clients[$service]=$!
 	done
-	eventually held ${#clients[@]}
+	eventually sleeping ${#clients[@]}
 	expect "connections from the client's address" \
 		"$(at curfew-gateway-0 connections --all-nodes | grep -c " $host:")" ${#clients[@]}
-	play kill
-	eventually held 0
-	rm hold
+	play kill 's/$/ 2>verdict || grep "may still run" verdict/'
+	eventually sleeping 0
 	for service in "${!clients[@]}"; do
 		! wait "${clients[$service]}" || fail "$service: psql has succeeded"
 		grep "laptop stolen" "$service.out"
@@ -183,6 +181,7 @@ session_works() {
 test_new_image() {
 	sed -i 's/curfew:1.0/curfew:1.1/' values.yaml
 	play upgrade
+	kubectl -n connector exec deployment/curfew-connector -- curfew version | grep -F 1.1.0
 	one_cluster 1.1.0
 	session_works
 }
