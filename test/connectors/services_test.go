@@ -41,7 +41,7 @@ func (m *member) lists(want string) {
 	m.t.Helper()
 	harness.Eventually(m.t, "the catalog "+want, func() error {
 		var c api.Catalog
-		err := json.Unmarshal([]byte(m.get(siteIP, api.PathCatalog)), &c)
+		err := json.Unmarshal([]byte(m.get(harness.SiteIP(m.t), api.PathCatalog)), &c)
 		var names []string
 		for _, s := range c.Services {
 			names = append(names, s.Name+map[bool]string{true: "(away)"}[s.Away])

@@ -12,11 +12,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
-
-	"github.com/vishvananda/netlink"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -25,24 +22,11 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// siteIP is an address of the test's own host, which the far end of a line reaches.
-const siteIP = "10.88.0.1"
-
-var addSiteIP = sync.OnceValue(func() error {
-	lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}
-	return netlink.AddrAdd(lo, &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP(siteIP))})
-})
-
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-func siteAddress(t testing.TB) string {
-	must(t, addSiteIP())
-	return fmt.Sprintf("%s:%d", siteIP, peers.FreePort(t))
 }
 
 // service returns a line of the configuration, for all connectors and all users. More has further keys.
@@ -65,7 +49,7 @@ type member struct {
 }
 
 func newMember(t testing.TB, c harness.Config) *member {
-	c.Gateway, c.Extra = siteAddress(t), c.Extra+harness.OwnCluster(t)+harness.SlowHandshakes
+	c.Gateway, c.Extra = harness.SiteAddress(t), c.Extra+harness.OwnCluster(t)+harness.SlowHandshakes
 	m := &member{Agent: harness.Start(t, c), t: t, config: c}
 	_, m.alice = m.CreateSession(t, "alice", time.Hour)
 	return m

@@ -56,7 +56,7 @@ func newLanes(t *testing.T) (lanes []*lane) {
 	for n, way := range all {
 		for i, kind := range []string{"plain-0ms", "tls-0ms", "plain-40ms", "tls-40ms"} {
 			l := &lane{name: way + "-" + kind, way: way, roundTrip: time.Duration(i/2) * 40 * time.Millisecond,
-				own: siteAddress(t), plain: siteAddress(t), upstream: listen(t)}
+				own: harness.SiteAddress(t), plain: harness.SiteAddress(t), upstream: listen(t)}
 			name, keys := l.name, []string{"listen: [" + l.own + "]", "plain_listen: [" + l.plain + "]", `tls_min: "1.2"`}
 			if n >= len(ways) {
 				l.connector, l.roundTrip = l.name, l.roundTrip/2 // the data crosses the line three times
@@ -96,8 +96,7 @@ func (l *lane) connectTo(t *testing.T, site *harness.Agent) {
 func listen(t testing.TB) *net.TCPListener {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false)
-	must(t, addSiteIP())
-	l, err := config.Listen(t.Context(), "tcp", siteIP+":0")
+	l, err := config.Listen(t.Context(), "tcp", harness.SiteIP(t)+":0")
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
 	return l.(*net.TCPListener)

@@ -13,11 +13,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
-
-	"github.com/vishvananda/netlink"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/demoprovider"
@@ -32,25 +29,11 @@ var program = flag.String("program", "", "the curfew to test; default: that of t
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// siteIP is an address of the test's own network namespace that laptops reach.
-const siteIP = "10.88.0.1"
-
-var addSiteIP = sync.OnceValue(func() error {
-	lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}
-	return netlink.AddrAdd(lo, &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP(siteIP))})
-})
-
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-// siteAddress returns a free address that laptops reach.
-func siteAddress(t testing.TB) string {
-	must(t, addSiteIP())
-	return fmt.Sprintf("%s:%d", siteIP, peers.FreePort(t))
 }
 
 // service returns a line for the configuration. More has further keys, in the style of "a: b".
@@ -61,7 +44,7 @@ func service(name, upstream string, more ...string) string {
 
 // newSite starts an agent, and a provider at which alice signs in.
 func newSite(t testing.TB, services, extra string) *harness.Agent {
-	gateway, secret := siteAddress(t), filepath.Join(t.TempDir(), "secret")
+	gateway, secret := harness.SiteAddress(t), filepath.Join(t.TempDir(), "secret")
 	must(t, os.WriteFile(secret, []byte("demo"), 0o600))
 	p, err := demoprovider.Listen(demoprovider.Config{ClientID: "curfew", ClientSecret: "demo",
 		RedirectURL: "https://" + gateway + "/callback/sso", Users: []demoprovider.User{{Name: "alice"}}})

@@ -37,9 +37,9 @@ func (l *laptop) expect(cmd *exec.Cmd, code int, text string) {
 
 func TestSSHUsersLearnWhyTheyAreRefused(t *testing.T) {
 	t.Parallel()
-	server, plain := peers.OpenSSH(t), siteAddress(t)
+	server, plain := peers.OpenSSH(t), harness.SiteAddress(t)
 	site := newSite(t, service("box", server.Addr, "protocol: ssh", "plain_listen: ["+plain+"]")+
-		service("off", siteAddress(t), "protocol: ssh"), "")
+		service("off", harness.SiteAddress(t), "protocol: ssh"), "")
 	l := newLaptop(t, site, nil)
 	l.addSSHConfig()
 	ports := l.up()

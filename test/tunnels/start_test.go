@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -44,8 +45,8 @@ func TestUpstreamWithTLSGetsTheClientsProtocol(t *testing.T) {
 
 func TestRefusalIsNoEmptyAnswer(t *testing.T) {
 	t.Parallel()
-	plain := siteAddress(t)
-	site := newSite(t, service("off", siteAddress(t), "plain_listen: ["+plain+"]"), "")
+	plain := harness.SiteAddress(t)
+	site := newSite(t, service("off", harness.SiteAddress(t), "plain_listen: ["+plain+"]"), "")
 	l := newLaptop(t, site, nil)
 	local := l.up()["off"]
 	check := func(why, address string) {
@@ -59,7 +60,7 @@ func TestRefusalIsNoEmptyAnswer(t *testing.T) {
 		}
 	}
 	check("no session", plain)
-	site.CreateSession(t, "bob", time.Hour, "--bind-address", siteIP)
+	site.CreateSession(t, "bob", time.Hour, "--bind-address", harness.SiteIP(t))
 	check("no upstream", plain)
 	check("no upstream", local)
 	l.expect(l.curfew("logout"), 0, "")
