@@ -68,6 +68,12 @@ func describe(r Refused) wire.Notice {
 		return newNotice("no session for your address", `Sign in with "curfew login --bind-address".`)
 	case reasonNoProxyHeader:
 		return newNotice("the load balancer has not passed on your address", "Tell the operator.")
+	case session.ReasonNoMajority:
+		return newNotice("this node cannot reach most of its cluster", "Try again later.")
+	case session.ReasonNotReady:
+		return newNotice("this node is not ready", "Try again later.")
+	case session.ReasonRemoved:
+		return newNotice("this node was removed from its cluster", "Connect to another one.")
 	case session.ReasonDrain:
 		return newNotice("the proxy is shutting down", "Connect again.")
 	}
