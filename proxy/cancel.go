@@ -31,16 +31,27 @@ type cancellation struct {
 	running int
 	proceed func()        // lets the cancel begin: the server's reaction can no longer come before the goodbye
 	hurry   func()        // the agent ends the connection, so nothing waits for the server to finish
-	giveUp  func()        // the agent stops, so nothing waits for a connector
 	done    chan struct{} // closed when the upstream's socket is reset, and result is set
 	result  session.Statements
 	work    sync.WaitGroup // a slow cancel goes on after done
+	giveUp  func()         // ends that work
+
+	kept  <-chan struct{} // closed when no kill needs to report the statements any more: see keepUncancelled
+	letGo func()          // closes kept
 }
 
 // wait waits until the upstream's socket is reset, if a statement was running.
 func (x *cancellation) wait() {
 	if x.running > 0 {
 		<-x.done
+	}
+}
+
+// finish waits for the end of a slow cancel.
+func (x *cancellation) finish() {
+	if x.running > 0 {
+		x.work.Wait()
+		x.giveUp()
 	}
 }
 
@@ -70,20 +81,26 @@ func (c *conn) cancelAtEnd() bool {
 	return x != nil
 }
 
-// cancelNow is cancelAtEnd for a connection that the agent ends.
-func (c *conn) cancelNow() {
-	if x := c.prepareCancel(); x != nil {
-		x.hurry()
-		x.proceed()
+// cancelNow is cancelAtEnd for a connection that the agent ends. Why may be nil.
+func (c *conn) cancelNow(why error) {
+	x := c.prepareCancel()
+	if x == nil {
+		return
+	}
+	x.hurry()
+	x.proceed()
+	if _, withSession := errors.AsType[*session.EndedError](why); withSession {
+		x.letGo()
 	}
 }
 
 // cancelAtStop is cancelNow for an agent that stops.
 func (c *conn) cancelAtStop() {
 	if x := c.prepareCancel(); x != nil {
-		x.giveUp()
+		x.letGo()
+		time.AfterFunc(lastCancelsTime, x.giveUp)
 	}
-	c.cancelNow()
+	c.cancelNow(nil)
 }
 
 // prepareCancel returns nil if no statement runs.
@@ -112,7 +129,9 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 	ordered, proceed := context.WithTimeout(context.Background(), session.CancelTimeout)
 	patient, hurry := context.WithCancel(context.Background())
 	wanted, giveUp := context.WithTimeout(context.Background(), lostConnectorTime)
-	x.proceed, x.hurry, x.giveUp, x.done = proceed, hurry, giveUp, make(chan struct{})
+	kept, letGo := context.WithCancel(wanted)
+	x.proceed, x.hurry, x.done = proceed, hurry, make(chan struct{})
+	x.giveUp, x.kept, x.letGo = giveUp, kept.Done(), letGo
 	var once sync.Once
 	report := func(result session.Statements) {
 		once.Do(func() {
@@ -129,18 +148,14 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 	}
 	failed := session.Statements{MayRun: x.running}
 	began := time.Now()
-	late := time.AfterFunc(session.CancelTimeout, func() {
-		if r.service.connector != "" { // the cancel may wait for its return
-			<-patient.Done()
-		}
-		report(failed)
-	})
+	late := time.AfterFunc(session.CancelTimeout, func() { report(failed) })
 	x.work.Go(func() {
-		defer giveUp()
-		defer hurry()
 		defer late.Stop()
 		<-ordered.Done()
 		cancelled, err := r.deliverCancel(wanted, cancel, server)
+		if err == nil || server.dialled.Load() {
+			letGo()
+		}
 		attrs := []any{"session", r.record.Session(), "service", r.service.Name, "connection", r.id}
 		if err != nil {
 			r.proxy.log.Warn("statements may still run",
@@ -155,7 +170,7 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 	})
 }
 
-func (r *relay) runCancel(cancel wire.Cancel, server wire.Server) (cancelled int, err error) {
+func (r *relay) runCancel(ctx context.Context, cancel wire.Cancel, server wire.Server) (cancelled int, err error) {
 	defer r.recoverTo(&err)
 	timeout := max(r.service.Upstream.Timeout, session.CancelTimeout)
 	select {
@@ -163,8 +178,10 @@ func (r *relay) runCancel(cancel wire.Cancel, server wire.Server) (cancelled int
 		defer func() { <-r.service.cancels }()
 	case <-time.After(timeout):
 		return 0, errOtherCancels
+	case <-ctx.Done():
+		return 0, errOtherCancels
 	}
-	ctx, stop := context.WithTimeout(context.Background(), timeout)
+	ctx, stop := context.WithTimeout(ctx, timeout)
 	defer stop()
 	return cancel(ctx, server)
 }

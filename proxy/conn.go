@@ -234,6 +234,9 @@ func (c *conn) find() (session.Session, error) {
 
 // register binds both sockets to the session in the kernel.
 func (c *conn) register() (func(session.Reason, error), error) {
+	if c.proxy.cutting.Load() {
+		return nil, session.Refuse(session.ReasonDrain, nil)
+	}
 	clock := c.proxy.cfg.Clock
 	c.record = session.NewConnection(c.session.ID)
 	c.record.ID, c.record.Service, c.record.Source = c.id, c.service.Name, c.source
@@ -291,7 +294,7 @@ func (c *conn) Abort() { c.abort(causeAborted) }
 func (c *conn) abort(why *cause) {
 	switch why {
 	case causeAborted:
-		c.cancelNow()
+		c.cancelNow(nil)
 	case causeDrain:
 		c.cancelAtStop()
 	}
@@ -364,13 +367,18 @@ func (c *conn) settle() {
 	}
 }
 
-// leave removes the connection from all counters of the proxy.
-func (c *conn) leave() {
-	c.settle()
+// freePlace removes the connection from those that Service.MaxConnections limits.
+func (c *conn) freePlace() {
 	if c.counted {
 		c.counted = false
 		c.service.give()
 	}
+}
+
+// leave removes the connection from all counters of the proxy.
+func (c *conn) leave() {
+	c.settle()
+	c.freePlace()
 	if c.handler != nil {
 		c.handler.Close()
 	}

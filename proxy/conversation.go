@@ -27,8 +27,6 @@ type conversation struct {
 	stalled    atomic.Bool           // the answer waits for the client to read
 	crossed    atomic.Bool           // a request or an answer was on its way at hangUp, so the server may owe no further one
 
-	connectorCut atomic.Bool // see serverEnded
-
 	mu       sync.Mutex
 	released sync.Cond // waiting has ended, or bytes are due
 	tracker  wire.Tracker
@@ -261,7 +259,6 @@ func (v *conversation) serverEnded(cut bool) (complete bool) {
 	}
 	v.hangUp() // a database reads nothing after it has ended its stream
 	if cut && v.conn.service.connector != "" && v.hasStatements() {
-		v.connectorCut.Store(true)
 		return false
 	}
 	v.mu.Lock()

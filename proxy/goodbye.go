@@ -34,7 +34,7 @@ type afterGoodbye struct {
 
 // Goodbye implements session.Relay.
 func (c *conn) Goodbye(why error, done func(told bool)) bool {
-	defer c.cancelNow()
+	defer c.cancelNow(why)
 	c.mu.Lock()
 	f, pumps := c.flow, c.pumps
 	c.mu.Unlock()

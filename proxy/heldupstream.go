@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -21,8 +22,8 @@ type heldUpstream struct {
 	relay  *relay
 	before traffic // when the hold began
 
-	dialled    atomic.Bool // the cancel has called Dial
-	dialFailed atomic.Bool // in the last call
+	dialled       atomic.Bool // the cancel has called Dial
+	connectorAway atomic.Bool // at the last call
 
 	mu sync.Mutex
 	fd int // -1 after Disconnect
@@ -52,7 +53,7 @@ func (h *heldUpstream) use(f func(fd int)) {
 func (h *heldUpstream) Dial(ctx context.Context) (wire.Conn, error) {
 	conn, err := h.relay.dialSameServer(ctx)
 	h.dialled.Store(true)
-	h.dialFailed.Store(err != nil)
+	h.connectorAway.Store(session.ReasonOf(err) == session.ReasonConnectorAway)
 	return conn, err
 }
 
@@ -90,26 +91,21 @@ const (
 
 // awaitEnd ends the stream to the server, and reports whether that has closed the connection before ctx is done.
 func (h *heldUpstream) awaitEnd(ctx context.Context) (closed bool) {
-	lost := h.lostWithConnector()
-	if lost && !h.dialled.Load() { // nothing can cancel these statements, and nothing will show their end
-		select {
-		case <-ctx.Done():
-		case <-time.After(lostConnectorTime):
-		}
-	}
-	if lost || ctx.Err() != nil || !h.before.open {
+	if ctx.Err() != nil || !h.before.open {
 		return false
 	}
 	h.use(func(fd int) { _ = unix.Shutdown(fd, unix.SHUT_WR) }) // the read fails, too
 	buffer := make([]byte, maxPayload)
+	notified := false // see conversation.serverEnded
 	for discarded := 0; discarded < maxOrphanAnswer; {
 		n, err := 0, net.ErrClosed
 		h.use(func(fd int) { n, err = retry(func() (int, error) { return unix.Read(fd, buffer) }) })
 		switch {
 		case n > 0:
 			discarded += n
+			notified = endsWithAlert(buffer[:n])
 		case err != unix.EAGAIN:
-			return err == nil
+			return err == nil && (notified || h.relay.service.connector == "")
 		default:
 			select {
 			case <-ctx.Done():

@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"time"
@@ -24,8 +25,8 @@ const (
 
 // deliverCancel is runCancel, and repeats it until it has passed the service's connector, or ctx is done.
 func (r *relay) deliverCancel(ctx context.Context, cancel wire.Cancel, server *heldUpstream) (int, error) {
-	cancelled, err := r.runCancel(cancel, server)
-	unsent := func() bool { return err == errOtherCancels || err != nil && server.dialFailed.Load() }
+	cancelled, err := r.runCancel(ctx, cancel, server)
+	unsent := func() bool { return err == errOtherCancels || err != nil && server.connectorAway.Load() }
 	if r.service.connector == "" || !unsent() {
 		return cancelled, err
 	}
@@ -38,18 +39,33 @@ func (r *relay) deliverCancel(ctx context.Context, cancel wire.Cancel, server *h
 		case <-time.After(pause):
 		}
 		if !r.proxy.cfg.Connectors.Away(r.service.connector, *r.route) { // a dial would hold up other cancels
-			cancelled, err = r.runCancel(cancel, server)
+			cancelled, err = r.runCancel(ctx, cancel, server)
 			pause = min(2*pause, maxConnectorPoll)
 		}
 	}
 	if err != nil {
-		err = fmt.Errorf("the cancel has reached the server late, and is not confirmed: %w", err)
+		err = fmt.Errorf("the connector is back, but the cancel is not confirmed: %w", err)
 	}
 	return cancelled, err
 }
 
-// lostWithConnector reports whether the stream through a connector had broken during statements, before the hold.
-func (h *heldUpstream) lostWithConnector() bool {
-	r := h.relay
-	return r.service.connector != "" && (!h.before.open || r.talk.connectorCut.Load()) && r.talk.hasStatements()
+// keepUncancelled delays the release of a connection whose statements no cancel has reached, so that a kill still
+// reports them. Call it when the upstream's socket is reset.
+func (r *relay) keepUncancelled() {
+	x := &r.cancellation
+	if r.service.connector == "" || x.result.MayRun == 0 {
+		return
+	}
+	r.freePlace() // a stand-in can use it
+	if r.talk.hasStatements() {
+		r.talk.setStalled(true) // no answer can come, so the session may become idle
+		<-x.kept
+	}
+}
+
+// endsWithAlert reports whether encrypted records end with one that has the size of close_notify.
+func endsWithAlert(records []byte) bool {
+	const size = 2 + 1 + 16 // the alert, its type and the tag
+	last := records[max(0, len(records)-recordHeader-size):]
+	return bytes.HasPrefix(last, []byte{typeApplication, 3, 3, 0, size})
 }

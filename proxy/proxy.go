@@ -154,6 +154,8 @@ type Proxy struct {
 	closed    bool
 
 	connectors []string // see SetConnectors
+
+	cutting atomic.Bool // see cutAll
 }
 
 // New returns a Proxy with open listeners. The caller must call Run or Close.

@@ -162,9 +162,10 @@ func (r *relay) finish() {
 	}
 	r.close()
 	r.cancellation.wait()
+	r.keepUncancelled()
 	growStack() // not before the waits, in which thousands of connections can be
 	r.release(end.reason, end.err)
-	r.cancellation.work.Wait()
+	r.cancellation.finish()
 	r.repeatLostReset()
 	r.leave()
 }

@@ -17,6 +17,7 @@ func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) 
 	if t.gate.retired.Load() {
 		return // the next process has the same limits, and asks policy again
 	}
+	again := c.Cause() != "" // it can stay with its session, for statements that may still run
 	c.SetCause(session.ReasonOf(why))
 	later := context.WithoutCancel(ctx)
 	done := make(chan struct{})
@@ -33,7 +34,7 @@ func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) 
 		c.Relay.Abort()
 	}
 	if cancel != nil {
-		go t.finishCut(later, cancel, done) // like the timer above, it ends after a fixed time
+		go t.finishCut(later, cancel, done, !again) // like the timer above, it ends after a fixed time
 	} else if t.Destroy != nil {
 		now = append(now, upstreams...)
 	}
@@ -42,8 +43,8 @@ func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) 
 	}
 }
 
-// finishCut destroys the upstream socket when a cancel is done or has timed out, and reports the statements.
-func (t *Terminator) finishCut(ctx context.Context, c *cancellation, done <-chan struct{}) {
+// finishCut destroys the upstream socket when a cancel is done or has timed out, and can report the statements.
+func (t *Terminator) finishCut(ctx context.Context, c *cancellation, done <-chan struct{}, report bool) {
 	select {
 	case <-done:
 	case <-time.After(session.CancelTimeout):
@@ -54,7 +55,7 @@ func (t *Terminator) finishCut(ctx context.Context, c *cancellation, done <-chan
 	} else if !finished {
 		c.conn.Relay.Abort()
 	}
-	if t.StatementsCut != nil {
+	if report && t.StatementsCut != nil {
 		t.StatementsCut(c.conn, statements)
 	}
 }

@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package connectors
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// sleepers is a PostgreSQL server for statements that do not end by themselves.
+type sleepers struct {
+	peers.Database
+	t *testing.T
+}
+
+var aliceLogin = fmt.Sprintf("user=%s password=%s dbname=postgres", peers.Alice.User, peers.Alice.Password)
+
+func newSleepers(t *testing.T) sleepers { return sleepers{peers.SecurePostgres(t), t} }
+
+func (s sleepers) start(m *member, user harness.Credentials, service string) *peers.Process {
+	return peers.Start(s.t, m.psql(user, service, aliceLogin, "SELECT pg_sleep(600)"))
+}
+
+func (s sleepers) want(n int) {
+	s.t.Helper()
+	host, port, _ := net.SplitHostPort(s.Addr)
+	kit.Eventually(s.t, fmt.Sprint(n, " statements"), func() bool {
+		out, _ := exec.Command("psql", "-XAt", "-h", host, "-p", port, aliceLogin,
+			"-c", "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'").Output()
+		return string(out) == fmt.Sprintln(n)
+	})
+}
+
+func (m *member) logs(text string, times int) {
+	m.t.Helper()
+	kit.Eventually(m.t, text, func() bool { return strings.Count(m.Log(), text) >= times })
+}
+
+// killLeaves kills a user's sessions, and checks how many statements may still run.
+func (m *member) killLeaves(subject string, statements int) {
+	m.t.Helper()
+	kill, r := m.KillJSON(m.t, "--subject", subject)
+	if kill.StatementsMayRun != statements || (r.Code == 0) != (statements == 0) {
+		m.t.Errorf("want %d statements of %s: %+v", statements, subject, r)
+	}
+	m.waitUnlisted(subject)
+}
+
+func (m *member) waitUnlisted(subject string) {
+	m.t.Helper()
+	kit.Eventually(m.t, "no connection of "+subject, func() bool {
+		return !strings.Contains(m.MustCurfew(m.t, "connections").Stdout, subject)
+	})
+}
+
+// behindAProxy returns a connector whose crash reaches the member as a FIN.
+func (m *member) behindAProxy(allow ...string) harness.Connector {
+	proxy := harness.HTTPSProxy(m.t, m.Gateway, func() string { return m.Gateway })
+	return harness.Connector{Allow: allow, Env: []string{proxy}}
+}
+
+func TestStatementsOfACrashedConnector(t *testing.T) {
+	t.Parallel()
+	db := newSleepers(t)
+	m := newSite(t, service("plain", db.Addr, "protocol: postgres")+service("tls", db.TLSAddr, "protocol: postgres",
+		fmt.Sprintf("upstream_tls: {ca: %q, server_name: localhost}", db.CA)))
+	connectors := []*harness.Connector{m.connect("near", allowing(db.Addr, db.TLSAddr)),
+		m.connect("far", m.behindAProxy(db.Addr, db.TLSAddr))}
+	_, bob := m.CreateSession(t, "bob", time.Hour)
+	_, carol := m.CreateSession(t, "carol", time.Hour)
+	var busy []*peers.Process
+	for _, name := range []string{"plain.near", "tls.near", "plain.far", "tls.far"} {
+		busy = append(busy, db.start(m, m.alice, name), db.start(m, bob, name))
+		prints(t, peers.Start(t, m.psql(carol, name, aliceLogin, `SELECT 'idle' \watch 600`)), "idle")
+	}
+	db.want(8)
+
+	for _, c := range connectors {
+		stop(t, c)
+	}
+	for _, p := range busy {
+		exits(t, p)
+	}
+	m.logs("a cancel waits", 8)
+	m.killLeaves("carol", 0)
+	m.order("upgrade")
+	m.killLeaves("bob", 4)
+	m.says("alice", "connections")
+
+	for _, c := range connectors {
+		c.Start(t)
+	}
+	db.want(0)
+	m.waitUnlisted("alice")
+	m.killLeaves("alice", 0)
+}
+
+func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
+	t.Parallel()
+	db := newSleepers(t)
+	m := newSite(t, service("db", db.Addr, "protocol: postgres", "max_connections: 1"))
+	lost := m.connect("a", allowing(db.Addr))
+	db.start(m, m.alice, "db.a")
+	db.want(1)
+	stop(t, lost)
+	m.logs("a cancel waits", 1)
+	prints(t, m.connect("a", allowing(db.Addr)).Process, "connected")
+	db.start(m, m.alice, "db.a")
+	db.want(2)
+
+	m.MustCurfew(t, "cluster", "remove", "a")
+	m.logs("connection ended during a statement", 2)
+	m.killLeaves("alice", 2)
+}
+
+// The member waits for the end of a script whose client has gone. Only the server may tell it that end.
+func TestAScriptWhoseClientHasGone(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	begun, orphaned, finish := make(chan bool, 2), make(chan bool, 2), make(chan bool)
+	defer close(finish)
+	peers.Serve(t, l, func(server net.Conn) {
+		_, _ = server.Read(make([]byte, 1))
+		begun <- true
+		_, _ = io.Copy(io.Discard, server)
+		orphaned <- true
+		<-finish
+	})
+	m := newSite(t, service("cache", l.Addr().String(), "protocol: redis"))
+	connector := m.connect("a", m.behindAProxy(l.Addr().String()))
+	m.connect("b", allowing(l.Addr().String()))
+	abandon := func(user harness.Credentials, service string, n int) {
+		conn, err := m.dial(user, service)
+		must(t, err)
+		_, _ = io.WriteString(conn, "*3\r\n$4\r\nEVAL\r\n$4\r\nslow\r\n$1\r\n0\r\n")
+		kit.Eventually(t, "the script begins", func() bool { return len(begun) == n })
+		conn.NetConn().Close()
+		kit.Eventually(t, "its stream ends", func() bool { return len(orphaned) == n })
+	}
+	abandon(m.alice, "cache.b", 1)
+	finish <- true
+	m.waitUnlisted("alice")
+
+	abandon(m.alice, "cache.a", 2)
+	stop(t, connector)
+	m.says("away", "connectors")
+	m.killLeaves("alice", 1)
+}
+
+// There are more statements than a connector ever has spares.
+func TestAMemberThatStopsCancelsStatements(t *testing.T) {
+	t.Parallel()
+	const statements = 40
+	db := newSleepers(t)
+	m := newSite(t, service("db", db.Addr, "protocol: postgres"))
+	m.connect("a", allowing(db.Addr))
+	hung := m.connect("hung", allowing(db.Addr))
+	db.start(m, m.alice, "db.hung")
+	for i := range statements {
+		db.start(m, m.alice, "db.a")
+		db.want(i + 2)
+	}
+	harness.Signal(t, hung.PID(), syscall.SIGSTOP)
+	m.Stop(t)
+	db.want(1)
+	if strings.Contains(m.Log(), "did not stop in order") {
+		t.Error("the stop has waited for the connector that hangs")
+	}
+	m.Run(t)
+	if out := m.MustCurfew(t, "audit", "--action", "close").Stdout; !strings.Contains(out, "db.hung") {
+		t.Errorf("the trail lacks the end of a connection:\n%s", out)
+	}
+}
