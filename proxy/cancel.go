@@ -153,7 +153,7 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 		defer late.Stop()
 		<-ordered.Done()
 		cancelled, err := r.deliverCancel(wanted, cancel, server)
-		if err == nil || server.dialled.Load() {
+		if delivered(err) {
 			letGo()
 		}
 		attrs := []any{"session", r.record.Session(), "service", r.service.Name, "connection", r.id}

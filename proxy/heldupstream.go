@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -12,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -22,8 +22,7 @@ type heldUpstream struct {
 	relay  *relay
 	before traffic // when the hold began
 
-	dialled       atomic.Bool // the cancel has called Dial
-	connectorAway atomic.Bool // at the last call
+	unreached atomic.Bool // the last Dial has got no answer from the server's host
 
 	mu sync.Mutex
 	fd int // -1 after Disconnect
@@ -52,8 +51,7 @@ func (h *heldUpstream) use(f func(fd int)) {
 // Dial implements wire.Server.
 func (h *heldUpstream) Dial(ctx context.Context) (wire.Conn, error) {
 	conn, err := h.relay.dialSameServer(ctx)
-	h.dialled.Store(true)
-	h.connectorAway.Store(session.ReasonOf(err) == session.ReasonConnectorAway)
+	h.unreached.Store(err != nil && !errors.Is(err, unix.ECONNREFUSED))
 	return conn, err
 }
 

@@ -4,10 +4,14 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -26,7 +30,7 @@ const (
 // deliverCancel is runCancel, and repeats it until it has passed the service's connector, or ctx is done.
 func (r *relay) deliverCancel(ctx context.Context, cancel wire.Cancel, server *heldUpstream) (int, error) {
 	cancelled, err := r.runCancel(ctx, cancel, server)
-	unsent := func() bool { return err == errOtherCancels || err != nil && server.connectorAway.Load() }
+	unsent := func() bool { return err == errOtherCancels || err != nil && server.unreached.Load() }
 	if r.service.connector == "" || !unsent() {
 		return cancelled, err
 	}
@@ -44,21 +48,27 @@ func (r *relay) deliverCancel(ctx context.Context, cancel wire.Cancel, server *h
 		}
 	}
 	if err != nil {
-		err = fmt.Errorf("the connector is back, but the cancel is not confirmed: %w", err)
+		err = fmt.Errorf("after the wait for the connector: %w", err)
 	}
 	return cancelled, err
 }
 
+// delivered reports whether a cancel with this result has reached the server, or has found that it is down.
+func delivered(result error) bool {
+	return result == nil || errors.Is(result, wire.ErrUnconfirmed) || errors.Is(result, syscall.ECONNREFUSED)
+}
+
 // keepUncancelled delays the release of a connection whose statements no cancel has reached, so that a kill still
 // reports them. Call it when the upstream's socket is reset.
-func (r *relay) keepUncancelled() {
+func (r *relay) keepUncancelled(reason session.Reason) {
 	x := &r.cancellation
 	if r.service.connector == "" || x.result.MayRun == 0 {
 		return
 	}
 	r.freePlace() // a stand-in can use it
 	if r.talk.hasStatements() {
-		r.talk.setStalled(true) // no answer can come, so the session may become idle
+		r.record.SetCause(cmp.Or(r.record.Cause(), reason)) // its limits can still expire
+		r.talk.setStalled(true)                             // no answer can come, so the session may become idle
 		<-x.kept
 	}
 }

@@ -162,7 +162,7 @@ func (r *relay) finish() {
 	}
 	r.close()
 	r.cancellation.wait()
-	r.keepUncancelled()
+	r.keepUncancelled(end.reason)
 	growStack() // not before the waits, in which thousands of connections can be
 	r.release(end.reason, end.err)
 	r.cancellation.finish()

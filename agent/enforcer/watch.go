@@ -19,7 +19,7 @@ const (
 	checkInterval = 50 * time.Millisecond // between checks while the proxy process starts, or heartbeats are missing
 	silenceAfter  = 4 * HeartbeatInterval // without heartbeats, until sweeps run more often
 	// hurryTimeout is for leaving the cluster, cancelling statements and the last audit records, after a second signal.
-	hurryTimeout = 10 * time.Second
+	hurryTimeout = 15 * time.Second
 )
 
 // Why a proxy process was killed.

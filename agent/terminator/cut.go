@@ -18,7 +18,9 @@ func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) 
 		return // the next process has the same limits, and asks policy again
 	}
 	again := c.Cause() != "" // it can stay with its session, for statements that may still run
-	c.SetCause(session.ReasonOf(why))
+	if !again {
+		c.SetCause(session.ReasonOf(why))
+	}
 	later := context.WithoutCancel(ctx)
 	done := make(chan struct{})
 	upstreams := c.Upstreams() // before the relay closes some

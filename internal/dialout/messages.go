@@ -107,8 +107,9 @@ type Request struct {
 
 // Answer says whether the upstream was reached.
 type Answer struct {
-	Error  string `json:"error,omitempty"`
-	Server string `json:"server,omitempty"` // the address to which the upstream's name has led
+	Error   string `json:"error,omitempty"`
+	Refused bool   `json:"refused,omitempty"` // with Error: nothing listens there
+	Server  string `json:"server,omitempty"`  // the address to which the upstream's name has led
 }
 
 // Send writes a message: its length in four bytes, and its JSON.

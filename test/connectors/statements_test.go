@@ -119,8 +119,42 @@ func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
 	db.want(2)
 
 	m.MustCurfew(t, "cluster", "remove", "a")
-	m.logs("connection ended during a statement", 2)
+	m.logs("a cancel waits", 2)
 	m.killLeaves("alice", 2)
+}
+
+func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
+	t.Parallel()
+	db := newSleepers(t)
+	m := newSite(t, service("db", db.Addr, "protocol: postgres"))
+	c := m.connect("a", allowing(db.Addr))
+	db.start(m, m.alice, "db.a")
+	db.want(1)
+	stop(t, c)
+	c.Allow = []string{"127.0.0.1:1"}
+	prints(t, c.Start(t).Process, "upstream not reached")
+	m.says("alice", "connections")
+	stop(t, c)
+	c.Allow = []string{db.Addr}
+	c.Start(t)
+	db.want(0)
+}
+
+func TestAServerThatIsDownRunsNoStatement(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", peers.FreePort(t)))
+	must(t, err)
+	peers.Serve(t, l, func(server net.Conn) {
+		_, _ = server.Read(make([]byte, 1)) // the unread rest makes the close a reset
+		l.Close()
+	})
+	m := newSite(t, service("cache", l.Addr().String(), "protocol: redis"))
+	m.connect("a", allowing(l.Addr().String()))
+	conn, err := m.dial(m.alice, "cache.a")
+	must(t, err)
+	_, _ = io.WriteString(conn, "*3\r\n$5\r\nBLPOP\r\n$4\r\njobs\r\n$1\r\n0\r\n")
+	m.logs("statements may still run", 1)
+	m.waitUnlisted("alice")
 }
 
 // The member waits for the end of a script whose client has gone. Only the server may tell it that end.

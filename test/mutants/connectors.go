@@ -20,7 +20,7 @@ var connectorMutants = []mutant{
 	{"connectors: a proxy's FIN passes for the server's", "proxy/conversation.go",
 		"if cut && ", "if false && ", inPackage("./test/connectors", "Crashed")},
 	{"connectors: a removal hides a statement from kills", "proxy/relay.go",
-		"r.keepUncancelled()", "r.freePlace()", inPackage("./test/connectors", "ALostStatement")},
+		"r.keepUncancelled(end.reason)", "r.freePlace()", inPackage("./test/connectors", "ALostStatement")},
 	{"connectors: a proxy's FIN ends a script", "proxy/heldupstream.go",
 		"(notified ||", "(true || notified ||", inPackage("./test/connectors", "AScript")},
 	{"connectors: a stop has only the spares for its cancels", "proxy/winddown.go",

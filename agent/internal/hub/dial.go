@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"syscall"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -37,6 +38,8 @@ func (h *Hub) Dial(ctx context.Context, d proxy.ConnectorDial) (net.Conn, proxy.
 		}
 		s.Close()
 		switch {
+		case err == nil && !hasStandIn && answer.Refused:
+			return nil, d.Route, fmt.Errorf("connector %s: %s: %w", d.Connector, d.Upstream, syscall.ECONNREFUSED)
 		case err == nil && !hasStandIn:
 			return nil, d.Route, fmt.Errorf("connector %s: %.200q", d.Connector, answer.Error)
 		case err == nil:

@@ -16,7 +16,7 @@ import (
 )
 
 // drainMargin is the time between the end of the drain timeout and the kill of the proxy process.
-const drainMargin = 10 * time.Second
+const drainMargin = 15 * time.Second
 
 // Options are agent.Options.
 type Options struct {

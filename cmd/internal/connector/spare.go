@@ -12,6 +12,7 @@ import (
 	"net"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
@@ -170,7 +171,8 @@ func (m *member) serve(conn *tls.Conn, r dialout.Request) {
 	server, release, err := m.upstreams.dial(ctx, r)
 	if err != nil {
 		m.warn("upstream not reached", err, "member", m.listed.Load().Name)
-		_ = dialout.Send(conn, dialout.Answer{Error: err.Error()}) // nothing follows
+		answer := dialout.Answer{Error: err.Error(), Refused: errors.Is(err, syscall.ECONNREFUSED)}
+		_ = dialout.Send(conn, answer) // nothing follows
 		return
 	}
 	defer release()

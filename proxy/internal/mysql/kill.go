@@ -141,7 +141,7 @@ func (s *Service) killAs(ctx context.Context, a *wire.Account, at wire.Server, v
 		}
 	}
 	if slack := time.Second + time.Since(v.since)/1000; k.started.Sub(v.since) > slack { // whole seconds, and drift
-		return errors.New("the server has restarted, and counts its IDs anew")
+		return fmt.Errorf("%w: the server has restarted, and counts its IDs anew", wire.ErrUnconfirmed)
 	}
 	_, err := k.conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.id))
 	if err != nil && errorNumber(err) == 0 {

@@ -99,9 +99,11 @@ func (t *tracker) cancel(n int) wire.Cancel {
 		}
 		switch {
 		case silent:
-			return 0, errors.New("no reaction to the cancel request was seen; the statement may wait in a connection pooler")
+			return 0, fmt.Errorf("%w: no reaction to the cancel request was seen; the statement may wait in a connection pooler",
+				wire.ErrUnconfirmed)
 		case !s.Disconnect():
-			return 0, errors.New("the connection ended before the cancel request; a connection pooler then ignores it")
+			return 0, fmt.Errorf("%w: the connection ended before the cancel request; a connection pooler then ignores it",
+				wire.ErrUnconfirmed)
 		}
 		return 1, nil // in a batch, the statements before it have finished, and the server skips the others
 	}

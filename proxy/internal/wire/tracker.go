@@ -90,6 +90,9 @@ func (Opaque) Goodbye(Notice) []byte { return nil }
 // Running implements Tracker.
 func (o Opaque) Running() (int, Cancel) { return 1, o.Cancel }
 
+// ErrUnconfirmed says that a Cancel has reached the server, and can do no more there.
+var ErrUnconfirmed = errors.New("not confirmed")
+
 // ErrLost says that the server's answers did not fit the requests that a Tracker had seen.
 var ErrLost = errors.New("the agent has lost track of the statements of this connection")
 
