@@ -8,6 +8,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"syscall"
 	"time"
 
@@ -30,7 +32,7 @@ const (
 // deliverCancel is runCancel, and repeats it until it has passed the service's connector, or ctx is done.
 func (r *relay) deliverCancel(ctx context.Context, cancel wire.Cancel, server *heldUpstream) (int, error) {
 	cancelled, err := r.runCancel(ctx, cancel, server)
-	unsent := func() bool { return err == errOtherCancels || err != nil && server.unreached.Load() }
+	unsent := func() bool { return err == errOtherCancels || broken(err) || err != nil && server.unreached.Load() }
 	if r.service.connector == "" || !unsent() {
 		return cancelled, err
 	}
@@ -51,6 +53,11 @@ func (r *relay) deliverCancel(ctx context.Context, cancel wire.Cancel, server *h
 		err = fmt.Errorf("after the wait for the connector: %w", err)
 	}
 	return cancelled, err
+}
+
+// broken reports whether a cancel has lost its own connection. A refused login is not repeated: that can lock an account.
+func broken(result error) bool {
+	return isReset(result) || errors.Is(result, io.ErrUnexpectedEOF) || errors.Is(result, os.ErrDeadlineExceeded)
 }
 
 // delivered reports whether a cancel with this result has reached the server, or has found that it is down.

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -140,13 +141,17 @@ func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
 	db.want(0)
 }
 
+// The server resets the connection and the first cancel, and is then gone.
 func TestAServerThatIsDownRunsNoStatement(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", peers.FreePort(t)))
 	must(t, err)
+	var served atomic.Int32
 	peers.Serve(t, l, func(server net.Conn) {
 		_, _ = server.Read(make([]byte, 1)) // the unread rest makes the close a reset
-		l.Close()
+		if served.Add(1) == 2 {
+			l.Close()
+		}
 	})
 	m := newSite(t, service("cache", l.Addr().String(), "protocol: redis"))
 	m.connect("a", allowing(l.Addr().String()))
@@ -192,9 +197,8 @@ func TestAScriptWhoseClientHasGone(t *testing.T) {
 	m.killLeaves("alice", 1)
 }
 
-// There are more statements than a connector ever has spares.
+// There are more statements than a connector ever has spares. Their cancels have only seconds, so the test runs alone.
 func TestAMemberThatStopsCancelsStatements(t *testing.T) {
-	t.Parallel()
 	const statements = 40
 	db := newSleepers(t)
 	m := newSite(t, service("db", db.Addr, "protocol: postgres"))

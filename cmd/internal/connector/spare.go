@@ -171,8 +171,8 @@ func (m *member) serve(conn *tls.Conn, r dialout.Request) {
 	server, release, err := m.upstreams.dial(ctx, r)
 	if err != nil {
 		m.warn("upstream not reached", err, "member", m.listed.Load().Name)
-		answer := dialout.Answer{Error: err.Error(), Refused: errors.Is(err, syscall.ECONNREFUSED)}
-		_ = dialout.Send(conn, answer) // nothing follows
+		refused := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
+		_ = dialout.Send(conn, dialout.Answer{Error: err.Error(), Refused: refused}) // nothing follows
 		return
 	}
 	defer release()
