@@ -5,8 +5,7 @@
 # It ends with a list of what it has left out.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-PATH=$("${GO:-go}" env GOROOT)/bin:$PATH
-export CGO_ENABLED=0 # as for the program, so that all builds share one cache
+. test/scripts/goenv.sh
 
 unformatted=$(gofmt -l agent bpf cmd gossip internal proxy test)
 [ -z "$unformatted" ] || { printf 'run gofmt -w on:\n%s\n' "$unformatted" >&2; exit 1; }

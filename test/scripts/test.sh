@@ -5,7 +5,7 @@
 # runs go test with those instead. Each phase ends with the skipped and the failed tests, and their reasons.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-PATH=$("${GO:-go}" env GOROOT)/bin:$PATH # gotestsum runs "go"
+. test/scripts/goenv.sh
 CURFEW_TEST_MISSING=$(test/scripts/setup.sh missing) # see peers.Unavailable
 export CURFEW_TEST_MISSING
 
@@ -14,7 +14,7 @@ run() {
 		--format-hide-empty-pkg -- "$@"
 }
 if [ $# -gt 0 ]; then
-	run "$@"
+	CGO_ENABLED=1 run "$@"
 	exit
 fi
 
@@ -25,7 +25,6 @@ phase() {
 }
 export GOGC=400 # linkers and simulations trade memory for time
 as_shipped=(-exec 'env -u GOGC') # agents keep their own setting
-export CGO_ENABLED=0 # as for the program, so that all builds share one cache
 builds='Test(Build[A-Z]|ListsOnlyGrow|ListsHaveAll|APIDiff)' # these tests run a compiler or npm
 loads='Test.*UpgradesUnderLoad' # these take all processors for as long as they last
 with_deadlines='/curfew/(bpf|proxy|agent/enforcer|test/[a-z0-9]+)$'

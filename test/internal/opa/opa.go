@@ -39,8 +39,7 @@ type Server struct {
 // build takes minutes.
 func Binary(t testing.TB) string {
 	t.Helper()
-	_, file, _, _ := runtime.Caller(0)
-	module := filepath.Join(filepath.Dir(file), "server")
+	module := kit.Source(t, "test/internal/opa/server")
 	sum := sha256.New()
 	fmt.Fprintln(sum, runtime.Version(), runtime.GOARCH)
 	for _, name := range []string{"go.mod", "go.sum"} {

@@ -18,11 +18,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -85,8 +85,7 @@ type Provider struct {
 // Start runs a provider until the test ends. It needs node and npm: see peers.Unavailable.
 func Start(t testing.TB, o Options) *Provider {
 	t.Helper()
-	_, file, _, _ := runtime.Caller(0)
-	dir := filepath.Dir(file)
+	dir := kit.Source(t, "test/kit/oidc")
 	peers.InstallNPM(t, dir)
 	config, err := json.Marshal(map[string]any{
 		"port": o.Port, "issuer": o.Issuer, "clients": orEmpty(o.Clients), "users": o.Users, "ttl": o.TTL,

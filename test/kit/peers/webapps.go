@@ -9,10 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"syscall"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // JupyterPrograms has JupyterLab, if "test/scripts/setup.sh soak" could install it.
@@ -72,8 +73,7 @@ const viteConfig = `export default {
 // StartVite starts Vite for hosts below curfew.test.
 func StartVite(t testing.TB) *Vite {
 	t.Helper()
-	_, file, _, _ := runtime.Caller(0)
-	dir := filepath.Join(filepath.Dir(file), "vite")
+	dir := kit.Source(t, "test/kit/peers/vite")
 	InstallNPM(t, dir)
 	port := FreePort(t)
 	v := &Vite{Addr: loopback(port), root: t.TempDir()}

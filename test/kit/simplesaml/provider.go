@@ -21,12 +21,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -87,10 +87,10 @@ func Start(t testing.TB, o Options) *Provider {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, file, _, _ := runtime.Caller(0)
 	address := strings.TrimPrefix(p.URL, "http://")
 	cmd := exec.Command(peers.Find(t, "php"), "-d", "session.save_path="+p.dir, "-S", address, "-t", pages)
-	cmd.Env = append(os.Environ(), "SIMPLESAMLPHP_CONFIG_DIR="+filepath.Join(filepath.Dir(file), "config"), "SIMPLESAML_TEST="+string(settings))
+	cmd.Env = append(os.Environ(), "SIMPLESAMLPHP_CONFIG_DIR="+kit.Source(t, "test/kit/simplesaml/config"),
+		"SIMPLESAML_TEST="+string(settings))
 	start := func() error { peers.Start(t, cmd).WaitDial(t, address); return nil }
 	if o.On != nil {
 		err = o.On(start)

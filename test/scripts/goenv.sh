@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck shell=bash
+#
+# Gives the go command the settings of "make build". Programs, tests, tools and packages then share what they compile,
+# also between checkouts. Read it with: . test/scripts/goenv.sh
+PATH=$("${GO:-go}" env GOROOT)/bin:$PATH # tests and tools run "go"
+GOFLAGS=$(go env GOFLAGS)
+[[ " $GOFLAGS " == *" -trimpath "* ]] || GOFLAGS="${GOFLAGS:+$GOFLAGS }-trimpath"
+export GOFLAGS CGO_ENABLED=0
