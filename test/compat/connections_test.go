@@ -27,7 +27,7 @@ func TestConnectionsNameOlderNodes(t *testing.T) {
 
 // An older node ignores the node in a kill, and must not take the other selectors for all of it.
 func TestKillByNodeSparesTheUsersOfOlderNodes(t *testing.T) {
-	each(t, sinceSecond, func(t *testing.T, r release) {
+	each(t, secondAndThird, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		now, old := c.Nodes[0], c.Nodes[1]
 		_, files := now.CreateSession(t, subject, time.Hour)

@@ -30,6 +30,7 @@ var releases = []release{
 	first,
 	"d2312dff3c20b5349bf5fe108c8ec90f2b933d4b",
 	"23860a13ab32e1e8a9078173d3eb6ccae8381ec3",
+	"8a8cc5f2a5486a427028428f3b227e190f9886fb",
 }
 
 var (
@@ -37,6 +38,8 @@ var (
 	sinceSecond = releases[1:]
 	// onlySecond lacks locks, provisioned users and upgrades in place. The releases in sinceThird have them.
 	onlySecond, sinceThird = releases[1:2], releases[2:]
+	// sinceFourth have members' records, accounts, connectors and lists of ends. The nodes of secondAndThird lack them.
+	secondAndThird, sinceFourth = releases[1:3], releases[3:]
 )
 
 const (

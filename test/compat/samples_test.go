@@ -80,6 +80,10 @@ func (r release) record(t *testing.T) {
 	if slices.Contains(sinceThird, r) {
 		dirs["locks"] = r.recordLocks(t)
 	}
+	if slices.Contains(sinceFourth, r) {
+		dirs["ends"] = r.recordEnds(t)
+		dirs["estate"] = r.recordEstate(t)
+	}
 	for _, s := range []*site{single, authority, member, removed} {
 		s.Stop(t)
 	}

@@ -54,7 +54,7 @@ func startSite(t *testing.T, c harness.Config) *site {
 	}
 	c.Extra += fmt.Sprintf("bind_address: {enabled: true}\nproviders: [{name: corp, issuer: %q, client_id: %s}]",
 		p.URL, fakeprovider.ClientID)
-	c.Services = fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))
+	c.Services += fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))
 	s := &site{harness.Start(t, c), p}
 	harness.Eventually(t, "the provider", func() error {
 		_, body := s.Do(t, harness.Request{Method: "GET", Path: "/v1/info"})
