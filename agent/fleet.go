@@ -163,7 +163,7 @@ func (c comparedCluster) Nodes() api.ClusterInfo {
 	if err := c.Waiting(); err != nil {
 		info.Ready, info.Waiting = false, err.Error()+"; "+hintOf(err)
 	}
-	for _, p := range append(c.fleet.problems(), c.fleet.Get().DoubtfulReplicas()...) {
+	for _, p := range c.fleet.problems() {
 		info.Warnings = append(info.Warnings, p.String()+"; "+p.Hint)
 	}
 	return info

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -53,9 +54,23 @@ func (p *proxyProcess) whyNotReady() string {
 
 // declines is proxy.Config.Declines. The old process of an upgrade no longer knows the state of the node.
 func (p *proxyProcess) declines(hello *tls.ClientHelloInfo, service string) bool {
+	if p.wantsAnotherServer(hello, service) {
+		return true
+	}
+
 	connector := servicename.Host(service)
 	return slices.Contains(hello.SupportedProtos, api.ALPNIfReady) && !p.handover.Moved() &&
 		(p.whyNotReady() != "" || p.cluster.Admit(service) != nil || connector != "" && !p.hub.Ready(connector))
+}
+
+// wantsAnotherServer checks api.ALPNReplicaOf. Only the first counts, because a stranger can send thousands.
+func (p *proxyProcess) wantsAnotherServer(hello *tls.ClientHelloInfo, service string) bool {
+	for _, protocol := range hello.SupportedProtos {
+		if node, ok := strings.CutPrefix(protocol, api.ALPNReplicaOf); ok {
+			return p.fleet.Get().DiffersFrom(node, service)
+		}
+	}
+	return false
 }
 
 func (p *proxyProcess) trustsProxy(a netip.Addr) bool { return p.config.Load().TrustsProxy(a) }

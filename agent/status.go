@@ -26,7 +26,7 @@ func (p *proxyProcess) status() api.Status {
 	}
 	s.Problems, s.Ready = p.problems(c)
 	s.Drain, s.OldProcesses = p.draining.current(), p.handover.OldProcesses()
-	s.Limitations = append(p.revalidation.limitations(), p.fleet.Get().DoubtfulReplicas()...)
+	s.Limitations = append(p.revalidation.limitations(), p.fleet.Get().DividedNames()...)
 	return s
 }
 

@@ -36,6 +36,12 @@ type CatalogNode struct {
 type CatalogService struct {
 	Service
 	Nodes []string `json:"nodes"`
+	// Server is an opaque ID of the upstream, or of the group of replicas, that all Nodes lead to. It is empty for
+	// SERVICE.NODE, and at agents of earlier releases.
+	Server string `json:"server,omitempty"`
+	// Servers has the nodes by such IDs if the name leads to several. Nodes and Server are then empty, and the catalog
+	// also lists SERVICE.NODE for each node, unless the service is a connector's.
+	Servers map[string][]string `json:"servers,omitzero"`
 }
 
 // AboutSettings is Problem.About for settings that differ between nodes.
@@ -53,3 +59,7 @@ func SplitService(name string) (service, node string) {
 // ALPNIfReady is offered beside the real protocol by a client that can use another node. A node that drains, or cannot
 // serve now, then refuses the handshake.
 const ALPNIfReady = "curfew-if-ready"
+
+// ALPNReplicaOf, with the name of a node after it, is offered by a client that wants that node's server. A node whose
+// service leads to another server then refuses the handshake.
+const ALPNReplicaOf = "curfew-replica-of-"

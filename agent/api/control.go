@@ -29,6 +29,8 @@ type ServiceInfo struct {
 	Remote bool     `json:"remote,omitempty"`
 	// Connector is the name of the connector that reaches Upstream, or empty.
 	Connector string `json:"connector,omitempty"`
+	// Warning is set if Nodes have different upstreams that are not declared replicas.
+	Warning *Problem `json:"warning,omitempty"`
 }
 
 // States of a session.

@@ -200,8 +200,10 @@ type Service struct {
 	// IdleTimeout ends a connection without activity; 0: only the session's idle timeout applies.
 	IdleTimeout time.Duration `yaml:"idle_timeout"`
 	// Local means that the service belongs to this node: users know it as NAME.NODE. Otherwise the services of all
-	// nodes with this name are replicas.
+	// nodes with this name and this upstream are replicas.
 	Local bool `yaml:"local"`
+	// ReplicaGroup makes the services with this name and this group replicas, whatever their upstreams are.
+	ReplicaGroup string `yaml:"replica_group"`
 	// Connectors has labels. The service exists at each connector with all of them, as NAME.CONNECTOR, and that connector
 	// dials Upstream, which can then be the path of a Unix socket. Nil: this node dials it.
 	Connectors map[string]string `yaml:"connectors"`

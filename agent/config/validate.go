@@ -239,6 +239,11 @@ func (d *document) checkService(key string, s *Service, c *Config, hooks Hooks) 
 	if s.Upstream != "" { // otherwise it is reported as missing
 		d.checkUpstream(key+".upstream", s.Upstream, cmp.Or(usualPorts[s.Protocol], "8080"), s.Connectors != nil)
 	}
+	if s.ReplicaGroup != "" && s.Local {
+		d.wrongKey(key+".replica_group", "a local service has no replicas", "delete this line, or local: true")
+	} else if s.ReplicaGroup != "" && !isLabel(s.ReplicaGroup) {
+		d.wrong(key+".replica_group", fmt.Sprintf("%q cannot be the name of a group", s.ReplicaGroup), labelHint)
+	}
 	if len(s.PlainListen) > 0 && !c.BindAddress.Enabled {
 		d.wrongKey(key+".plain_listen", "plain listeners are switched off", "set bind_address: {enabled: true}, after reading what it means")
 	}

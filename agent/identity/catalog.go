@@ -46,7 +46,8 @@ func (h *Handler) catalog(r *http.Request, key session.Key) (int, any, error) {
 		if service.Connector != "" {
 			name = service.Name
 		}
-		if h.cfg.LastRefusal != nil && slices.Contains(service.Nodes, c.Node) {
+		mayBeHere := slices.Contains(service.Nodes, c.Node) || service.Servers != nil
+		if h.cfg.LastRefusal != nil && mayBeHere {
 			c.Services[i].Refusal = h.cfg.LastRefusal(s.ID, name)
 		}
 	}

@@ -59,6 +59,9 @@ func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSes
 		if !listing.Matches(content.Query, append([]string{s.Name, s.Protocol, s.Host}, s.Nodes...)...) {
 			continue
 		}
+		if s.Host != "" && links[s.Name] == "" {
+			continue // one node of an application that is listed with its link
+		}
 		listed := page.HomeService{Name: s.Name, Protocol: s.Protocol, URL: links[s.Name]}
 		if _, named := api.SplitService(s.Name); named == "" && len(catalog.Nodes) > 1 {
 			listed.Nodes = listing.FirstFew(s.Nodes, ", ")

@@ -30,6 +30,9 @@ func (a *Agent) Service(ctx context.Context, name string) (api.Service, error) {
 	if err != nil {
 		return api.Service{}, err
 	}
+	if err := v.mustChoose(strings.ToLower(name), a.Named()); err != nil {
+		return api.Service{}, err
+	}
 	s, found := v.find(strings.ToLower(name), a.Named())
 	if !found {
 		return api.Service{}, a.ExplainPolicy(unknownService(name, v.services(a.Named())))
@@ -97,10 +100,16 @@ func (a *Agent) remember(v *clusterView) {
 	if len(answered) > 0 {
 		v.Answered = answered
 	}
+	v.inheritBindings(last)
 	v.Meanings = map[string]meaning{}
 	maps.Copy(v.Meanings, last.Meanings)
 	v.bindNames(a.Address)
 	v.bindNames(a.Named())
+	v.bindServers(a.Address)
+	v.bindServers(a.Named())
+	if len(v.Bindings) == 0 {
+		v.Bindings = nil // as after reading the file
+	}
 	if len(v.Meanings) == 0 {
 		v.Meanings = nil // as after reading the file
 	}

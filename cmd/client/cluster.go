@@ -21,6 +21,8 @@ type clusterView struct {
 	Answered map[string]string `json:"answered,omitempty"`
 	// Meanings has what plain names have meant, by ADDRESS/NAME: see names.go.
 	Meanings map[string]meaning `json:"meanings,omitempty"`
+	// Bindings has the servers that names have led to, by ADDRESS/NAME: see servers.go.
+	Bindings map[string]binding `json:"bindings,omitempty"`
 }
 
 func (s *Store) loadCluster() *clusterView {

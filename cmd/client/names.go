@@ -25,23 +25,26 @@ func meaningKey(named Address, name string) string { return named.String() + "/"
 
 // bindNames notes what the plain names mean for a user who names an address.
 func (v *clusterView) bindNames(named Address) {
-	there := v.nodesAt(named)
+	there := v.namesAt(named)
 	if there == nil {
 		return
 	}
 	for _, s := range v.Services {
 		plain, node := api.SplitService(s.Name)
 		key := meaningKey(named, plain)
-		served := slices.ContainsFunc(there, func(n api.CatalogNode) bool { return slices.Contains(s.Nodes, n.Name) })
+		served := len(common(s.Nodes, there)) > 0 || len(serversAt(s, there...)) > 0
 		switch {
 		case s.Connector != "": // no plain name means it
+		case served && v.isPart(s): // the plain name is listed, too
 		case node == "" && served: // both meanings are one service
 			delete(v.Meanings, key)
 		case v.Meanings[key] != "" || len(v.Meanings) >= maxMeanings:
 		case served:
 			v.Meanings[key] = meansOwn
 		case node == "" && v.listedName(plain, named) == plain:
-			v.Meanings[key] = meansElsewhere
+			if _, found := v.serverFor(s, named); found {
+				v.Meanings[key] = meansElsewhere
+			}
 		}
 	}
 }
@@ -58,7 +61,7 @@ func (v *clusterView) listedName(name string, named Address) string {
 	}
 	means := v.Meanings[meaningKey(named, name)]
 	for _, n := range v.nodesAt(named) {
-		if s, ok := v.listed(api.ServiceAt(name, n.Name)); ok && means != meansElsewhere {
+		if s, ok := v.listed(api.ServiceAt(name, n.Name)); ok && means != meansElsewhere && !v.isPart(s) {
 			return s.Name
 		}
 	}
@@ -77,6 +80,8 @@ func (v *clusterView) find(name string, named Address) (api.CatalogService, bool
 		s.Name, found = name, found && (node == "" || len(s.Nodes) > 0)
 	} else if node == "" && s.Protocol == "ssh" && v.nodesAt(named) == nil {
 		s.Nodes = nil // the named host is not in the catalog, and a shell on another one is no substitute
+	} else if found {
+		return v.narrow(s, named)
 	}
 	return s, found
 }
@@ -85,6 +90,9 @@ func (v *clusterView) find(name string, named Address) (api.CatalogService, bool
 // replicas, with the address other. It is "" if there is no such name.
 func (v *clusterView) nameAt(other Address, name string, named Address) string {
 	if _, node := api.SplitService(name); node != "" {
+		if v.Bindings[meaningKey(named, name)].Server != v.Bindings[meaningKey(other, name)].Server {
+			return "" // a connector's service has no other name
+		}
 		return name
 	}
 	if listed := v.listedName(name, named); listed != name || other == named {
@@ -119,8 +127,11 @@ func (v *clusterView) listed(name string) (api.CatalogService, bool) {
 func (v *clusterView) services(named Address) []api.Service {
 	list := make([]api.Service, 0, len(v.Services))
 	for _, s := range v.Services {
-		if v.listedName(s.Name, named) == s.Name {
-			list = append(list, s.Service)
+		if own, found := v.narrow(s, named); found && v.listedName(s.Name, named) == s.Name {
+			list = append(list, own.Service)
+			continue
+		}
+		if s.Connector != "" {
 			continue
 		}
 		for _, node := range s.Nodes {

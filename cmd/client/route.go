@@ -39,7 +39,11 @@ func (a *Agent) toService(name string) route {
 		s, _ := v.find(name, a.Named())
 		var list []Address
 		if len(s.Nodes) > 0 {
-			list = v.addresses(v.nodesOf(s), a.Named(), a.Address)
+			preferred := []Address{a.Named()}
+			if v.nodesAt(a.Address) != nil { // otherwise it can have any server under this name
+				preferred = append(preferred, a.Address)
+			}
+			list = v.addresses(v.nodesOf(s), preferred...)
 		}
 		for _, shared := range v.sharedAddresses(s) {
 			if !slices.Contains(list, shared) {
@@ -72,7 +76,8 @@ type attempt struct {
 func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net.Conn) net.Conn,
 	marks ...string) (*tls.Conn, error) {
 	v := a.Store.loadCluster()
-	if _, found := v.find(service, a.Named()); !found && v.Meanings[meaningKey(a.Named(), service)] == meansElsewhere {
+	listed, found := v.find(service, a.Named())
+	if !found && v.Meanings[meaningKey(a.Named(), service)] == meansElsewhere {
 		return nil, unknownService(service, v.services(a.Named())) // the named host may have its own by now
 	}
 	addresses := r(v)
@@ -93,6 +98,9 @@ func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net
 	conn, err := dialer.FirstOf(ctx, attempts, func(ctx context.Context, at attempt) (*tls.Conn, error) {
 		cfg := a.tlsConfig(v, at, service)
 		cfg.NextProtos = append(cfg.NextProtos, marks...)
+		if at.address != a.Named() {
+			cfg.NextProtos = append(cfg.NextProtos, v.replicaMark(listed, a.Named())...)
+		}
 		conn, err := connect(ctx, at.address.String(), cfg, wrap)
 		if at == (attempt{address: addresses[0]}) {
 			firstErr = err

@@ -34,9 +34,24 @@ CONNECTIONS counts those at this node.`,
 			if a.json() {
 				return a.printJSON(list)
 			}
-			return a.printServiceInfos(list)
+			err = a.printServiceInfos(list)
+			for _, warning := range serviceWarnings(list) {
+				a.warnf("%s", warning)
+			}
+			return err
 		},
 	}
+}
+
+// serviceWarnings returns each warning once, because a service has the same one at all of its connectors.
+func serviceWarnings(list []api.ServiceInfo) (warnings []string) {
+	for _, s := range list {
+		if s.Warning != nil {
+			warnings = append(warnings, s.Warning.String()+"; "+s.Warning.Hint)
+		}
+	}
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
 }
 
 func (a *app) printServiceInfos(list []api.ServiceInfo) error {

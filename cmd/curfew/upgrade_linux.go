@@ -6,10 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
@@ -43,6 +46,9 @@ func (a *app) upgrade(ctx context.Context, run string) error {
 	if err != nil {
 		return err
 	}
+	if result.Outcome == rundir.Upgraded {
+		result.Warnings = append(result.Warnings, serviceWarnings(servicesAfterUpgrade(ctx, run))...)
+	}
 	for _, warning := range result.Warnings {
 		a.warnf("%s", warning)
 	}
@@ -56,6 +62,40 @@ func (a *app) upgrade(ctx context.Context, run string) error {
 		}
 	}
 	return errors.Join(err, upgradeError(&result))
+}
+
+// recordsTimeout limits the wait for the records of other members, which a node of release 23860a1 has not stored.
+const recordsTimeout = 5 * time.Second
+
+// servicesAfterUpgrade returns the services of all nodes. It ignores errors, because the upgrade is done.
+func servicesAfterUpgrade(ctx context.Context, run string) (list []api.ServiceInfo) {
+	info, err := rundir.Read(run)
+	if err != nil {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
+	defer cancel()
+	agent := control.NewClient(info.Socket)
+	awaited := func(n api.NodeInfo) bool {
+		listed := slices.ContainsFunc(list, func(s api.ServiceInfo) bool { return slices.Contains(s.Nodes, n.Name) })
+		runs := n.State == api.NodeAlive || n.State == api.NodeSuspect
+		return runs && !n.Self && !listed && n.Compared.IsZero()
+	}
+
+	for {
+		cluster, _ := agent.Nodes(ctx) // none without a cluster
+		latest, err := agent.Services(ctx)
+		if err != nil {
+			return list
+		}
+
+		list = latest
+		if !slices.ContainsFunc(cluster.Nodes, awaited) {
+			return list
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 // upgradeError returns nil for an upgrade that is done.

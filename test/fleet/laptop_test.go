@@ -29,7 +29,8 @@ func (f *fleet) addNamed(t *testing.T, extra string) *harness.Node {
 	number := len(f.Nodes)
 	return f.add(t, extra, func() string {
 		upstream := serve(t, func(c net.Conn) { fmt.Fprint(c, "host ", number) })
-		return local("own", "tcp", upstream) + strings.Replace(local("any", "tcp", upstream), "local: true, ", "", 1)
+		replica := strings.Replace(local("any", "tcp", upstream), "local: true", "replica_group: all", 1)
+		return local("own", "tcp", upstream) + replica
 	})
 }
 

@@ -35,6 +35,7 @@ type Catalog struct {
 	rules   rules
 	// namesakes has the members of each name, in lower case: at most one for a host, and first the one in members.
 	namesakes map[string][]*Member
+	serverIDs map[replica]string // see api.CatalogService.Server
 
 	connectors map[string][]sighting // by name, in the order of the members
 	hubs       []dialout.Member
@@ -67,6 +68,7 @@ func newCatalog(members []Member, earlier rules) *Catalog {
 		}
 	}
 	c.addConnectors()
+	c.identifyServers()
 	c.entries = c.makeEntries()
 	for _, m := range c.members {
 		for _, s := range slices.Concat(m.Services, m.ForConnectors) {
@@ -89,8 +91,9 @@ func (c *Catalog) makeEntries() (list []entry) {
 	byName, ambiguous := map[string][]replica{}, map[string]bool{}
 	for _, m := range c.members {
 		for i, s := range m.Services {
-			// A shell on one host is never a replica of a shell on another.
-			ownShell := s.Protocol == config.ProtocolSSH && loopback.Is(s.Upstream) && holders[s.Name] > 1
+			// A shell on one host is no replica of a shell on another, unless the operator says so.
+			shellOnHost := s.Protocol == config.ProtocolSSH && loopback.Is(s.Upstream)
+			ownShell := shellOnHost && s.ReplicaGroup == "" && holders[s.Name] > 1
 			// At a host with a local db, a plain db means that one. So the name cannot also stand for the gateway's.
 			amongLocal := s.Host == "" && local[s.Name] > 0 && holders[s.Name] == local[s.Name]+1
 			name := s.Name
@@ -131,11 +134,25 @@ func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.C
 			}
 			listed.Nodes = append(listed.Nodes, r.member.Name)
 		}
-		if listed.Nodes != nil {
-			listed.Name, listed.Missing = e.name, listed.Require.Requirement().Missing(s.Identity, now)
-			listed.Connector, listed.Away = e.connector()
-			out.Services = append(out.Services, listed)
+		if listed.Nodes == nil {
+			continue
 		}
+
+		listed.Name = e.name
+		listed.Connector, listed.Away = e.connector()
+		if c.divided(e) {
+			out.Services = append(out.Services, c.divide(e, listed, describe)...)
+			continue
+		}
+
+		if _, host := api.SplitService(e.name); host == listed.Connector { // not SERVICE.NODE
+			listed.Server = c.serverID(e.replicas[0])
+		}
+		out.Services = append(out.Services, listed)
+	}
+
+	for i, listed := range out.Services {
+		out.Services[i].Missing = listed.Require.Requirement().Missing(s.Identity, now)
 	}
 	return out
 }
@@ -156,7 +173,7 @@ func (c *Catalog) Services() (list []api.ServiceInfo) {
 		connector, _ := e.connector()
 		list = append(list, api.ServiceInfo{Name: e.name, Protocol: first.Protocol, Listen: first.Listen,
 			PlainListen: first.PlainListen, Upstream: first.Upstream, Allow: first.Allow,
-			Nodes: e.nodes(), Remote: first.member != c.Self(), Connector: connector})
+			Nodes: e.nodes(), Remote: first.member != c.Self(), Connector: connector, Warning: c.warning(e)})
 	}
 	return list
 }

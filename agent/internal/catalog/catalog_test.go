@@ -38,12 +38,12 @@ func TestNamesAndRules(t *testing.T) {
 	for _, s := range c.For(session.Session{}, netip.IPv6Loopback(), time.Now()).Services {
 		got = append(got, fmt.Sprint(s.Name, s.Nodes))
 	}
-	want := "bastion[db1 DB2.lan] db.db2.lan[DB2.lan] pool[db1] ssh.db1[db1] ssh.db2.lan[DB2.lan]"
+	want := "bastion[db1 DB2.lan] db.db2.lan[DB2.lan] pool[] pool.db1[db1] ssh.db1[db1] ssh.db2.lan[DB2.lan]"
 	if strings.Join(got, " ") != want {
 		t.Errorf("got %v\nwant %s", got, want)
 	}
-	if doubts := c.DoubtfulReplicas(); len(doubts) != 1 || doubts[0].About != "service pool" {
-		t.Errorf("doubtful replicas: %v", doubts)
+	if doubts := c.DividedNames(); len(doubts) != 1 || doubts[0].About != "service pool" {
+		t.Errorf("divided names: %v", doubts)
 	}
 	if c.Retired("removed", "https://idp") {
 		t.Error("a provider counts as retired, although an older node may have it")

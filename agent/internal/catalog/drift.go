@@ -13,7 +13,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/loopback"
 )
 
 // maxDrift limits the services that a report names.
@@ -86,23 +85,6 @@ func (v variants) String() string {
 		groups = append(groups, "("+listing.FirstFew(names, ", ")+")")
 	}
 	return listing.FirstFew(groups, " and ")
-}
-
-// DoubtfulReplicas reports the services that lead to another server on each host, although clients choose any host.
-func (c *Catalog) DoubtfulReplicas() (list []api.Problem) {
-	for _, e := range c.entries {
-		addresses, onHost := map[string]bool{}, false
-		for _, r := range e.replicas {
-			addresses[r.member.Address] = true
-			onHost = onHost || r.connector == nil && loopback.Is(r.Upstream) && !loopback.Is(r.member.Direct)
-		}
-		if onHost && len(addresses) > 1 && len(list) < maxDrift {
-			list = append(list, api.Problem{About: "service " + e.name,
-				Text: "its upstream is on loopback, and clients may use any of " + listing.FirstFew(e.nodes(), ", "),
-				Hint: "if these are different servers, give the service local: true"})
-		}
-	}
-	return list
 }
 
 // SharedAuthorities reports the services that are no replicas, and have one authority. A node checks only its own.

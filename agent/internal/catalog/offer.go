@@ -53,6 +53,7 @@ type Service struct {
 	Allow       string           `json:"allow"`
 	Rule        string           `json:"rule"` // the Hash of the settings that replicas should share
 
+	ReplicaGroup string              `json:"replica_group,omitempty"`
 	AccountRules []authz.AccountRule `json:"account_rules,omitempty"`
 	Authority    string              `json:"authority,omitempty"`  // its fingerprint
 	Connectors   map[string]string   `json:"connectors,omitempty"` // their labels

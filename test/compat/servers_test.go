@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package compat
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// greeter starts a server that says a word.
+func greeter(t *testing.T, word string) string {
+	l := must(net.Listen("tcp", "127.0.0.1:0"))(t)
+	peers.Serve(t, l, func(c net.Conn) { fmt.Fprint(c, word) })
+	return l.Addr().String()
+}
+
+func serviceYAML(name, upstream string) string {
+	return fmt.Sprintf("  - {name: %s, upstream: %q, allow: 'true'}\n", name, upstream)
+}
+
+// hears takes "" for a refusal.
+func hears(t *testing.T, conn net.Conn, want string) {
+	t.Helper()
+	defer conn.Close()
+	if got, err := io.ReadAll(conn); string(got) != want {
+		t.Errorf("the server is %q, want %q (%v)", got, want, err)
+	}
+}
+
+func TestUserOfStagingNeverReachesProduction(t *testing.T) {
+	each(t, sinceFourth, func(t *testing.T, r release) {
+		now := harness.Binary(t)
+		atStaging := greeter(t, "staging")
+		atProduction := greeter(t, "production")
+		alike := serviceYAML("shared", greeter(t, "shared")) + serviceYAML("moved", atStaging)
+		staging := startSite(t, harness.Config{Extra: harness.OwnCluster(t),
+			Services: alike + serviceYAML("db", atStaging)})
+		production := staging.addMember(t, now, alike+serviceYAML("db", atProduction))
+		awaitRecord(t, staging.Agent, production)
+
+		var db, shared []func() net.Conn
+		for _, program := range []string{r.program(t), now} {
+			d := newDesk(t, program, staging)
+			d.login(t)
+			db = append(db, d.listen(t, "db"))
+			shared = append(shared, d.listen(t, "shared"))
+			hears(t, d.listen(t, "db."+production.Name)(), "production")
+		}
+
+		// The catalog of this tunnel says that both nodes have one server. A reload then makes that wrong.
+		d := newDesk(t, now, staging)
+		d.login(t)
+		moved := d.listen(t, "moved")
+		config := strings.Replace(readText(t, production.ConfigPath()), atStaging, atProduction, 1)
+		check(t, os.WriteFile(production.ConfigPath(), []byte(config), 0o600))
+		production.MustCurfew(t, "reload")
+
+		staging.MustCurfew(t, "drain")
+		hears(t, moved(), "staging")
+		_, port := d.start(t, `\bdb\s\D*(127\.0\.0\.1:\d+)\D`, "up", "--foreground")
+		hears(t, must(net.Dial("tcp", port))(t), "staging")
+		for _, dial := range db {
+			hears(t, dial(), "staging")
+		}
+
+		staging.MustCurfew(t, "cluster", "promote", production.Name)
+		staging.Stop(t)
+		for i := range db {
+			hears(t, db[i](), "")
+			hears(t, shared[i](), "shared")
+		}
+
+		production.MustCurfew(t, "cluster", "remove", staging.Name)
+		check(t, contains(d.run(t, 1, "connect", "--stdio", "db").Stderr, "another server than before"))
+		check(t, contains(d.run(t, 0, "connect", "--stdio", "shared").Stdout, "shared"))
+	})
+}
+
+// Production is upgraded first, so the user's own gateway cannot tell her about the servers.
+func TestUpgradeNamesServicesWithDifferentUpstreams(t *testing.T) {
+	each(t, sinceThird, func(t *testing.T, r release) {
+		program, replace := installed(t, r.program(t))
+		staging := startSite(t, harness.Config{Program: program, Extra: harness.OwnCluster(t),
+			Services: serviceYAML("db", greeter(t, "staging"))})
+		staging.addMember(t, harness.Binary(t), serviceYAML("db", greeter(t, "production")))
+		d := newDesk(t, harness.Binary(t), staging)
+		d.login(t)
+		db := d.listen(t, "db")
+		staging.MustCurfew(t, "drain")
+		hears(t, db(), "staging")
+
+		replace(harness.Binary(t))
+		for _, command := range []string{"upgrade", "services", "status"} {
+			result := staging.Curfew(t, command)
+			check(t, contains(result.Stdout+result.Stderr, "service db: clients do not fail over"))
+		}
+		hears(t, db(), "staging")
+	})
+}
