@@ -22,6 +22,8 @@ func TestServicesWithConnectors(t *testing.T) {
 		web + "'a.{connector}.test'":                                "a host name of its own",
 		tcp + "listen: [':1']":                                      "one port",
 		tcp + "local: true":                                         "belongs to each connector",
+		tcp + "local: true, replica_group: main":                    "has no replicas",
+		tcp + "replica_group: Main_1":                               "cannot be the name of a group",
 		"upstream: /run/a.sock":                                     "want host:port",
 		"connectors: ~, upstream: 'a:1'":                            "all connectors or none",
 		"connectors: {env: ''}, upstream: 'a:1'":                    "cannot be a label",
