@@ -306,7 +306,7 @@ func (p *proxyProcess) setUpControl() error {
 		Revoker: p.revoker, RecordLock: p.audit.LockChanged, AllNodes: p.cluster.AllNodes, Reauthenticate: p.reauthenticate})
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
 	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.cluster, p.createSession},
-		Audit: p.auditSearch.everywhere, Cluster: p.clusterControl(), Streams: streams,
+		Audit: p.auditSearch.everywhere, Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
 		Trials: &trials{p.environment, p.signIn, p.registry, p.authorizer, p.scim, p.revalidation.hint, p.fleet},
 		Locks:  p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
 		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.allChecks, Connectors: p.connectors(),

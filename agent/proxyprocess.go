@@ -87,7 +87,7 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"take over from the privileged process", p.inherit},
 		{"open the mark", p.openMark},
 		{"watch the state directory", p.watchState},
-		{"enter the sandbox", func() error { return sandbox.EnterWith(sandboxPaths(p.initial.Config)) }},
+		{"enter the sandbox", p.enterSandbox},
 		{"meet the old process", p.meetPredecessor},
 		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
 		{"set up certificates", func() error { return p.certs.openNode(ctx) }},
@@ -109,6 +109,14 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		return err
 	}
 	return p.run()
+}
+
+func (p *proxyProcess) enterSandbox() error {
+	paths := sandboxPaths(p.initial.Config)
+	if int(p.initial.Owner) == os.Geteuid() {
+		return sandbox.EnterSharingUser(paths)
+	}
+	return sandbox.EnterWith(paths)
 }
 
 // step is a step in the start of the process.

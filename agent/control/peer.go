@@ -30,14 +30,16 @@ func withPeer(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, peerKey{}, peerOf(c))
 }
 
-// admit refuses callers that are not root. The mode of the socket does the same; this holds also if somebody changes the mode.
+// admit refuses all callers but root and Config.Owner. The mode of the socket does the same; this holds also if
+// somebody changes the mode.
 func (s *Server) admit(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p, ok := r.Context().Value(peerKey{}).(peer)
 		if !ok {
 			p.err = errNoCredentials
 		}
-		if p.err != nil || p.uid != 0 {
+		trusted := p.uid == 0 || p.uid == s.cfg.Owner
+		if p.err != nil || !trusted {
 			s.cfg.Log.Warn("control request refused", "uid", p.uid, "pid", p.pid, "path", r.URL.Path, "err", p.err)
 			writeError(w, &api.Error{
 				Code:    api.CodeForbidden,

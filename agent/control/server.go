@@ -54,6 +54,8 @@ type Config struct {
 	Checks func(context.Context) []api.Check
 	// Around gets the handler for root, and returns the one that Serve uses in its place. It may be nil.
 	Around func(http.Handler) http.Handler
+	// Owner is the user who has started the agent, and has root's rights on the socket. Zero admits only root.
+	Owner uint32
 }
 
 // Server serves the operators' API.

@@ -110,9 +110,11 @@ func (s *Supervisor) command(pair, settings *os.File, l launch) *exec.Cmd {
 		cmd.ExtraFiles, cmd.Env = append(cmd.ExtraFiles, l.link, l.program), append(cmd.Env, linkEnv+"=1")
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Credential:  &syscall.Credential{Uid: s.cfg.UID, Gid: s.cfg.GID},
-		AmbientCaps: []uintptr{unix.CAP_NET_BIND_SERVICE},
-		Setsid:      true, // without the terminal: Ctrl-C is only for the enforcer, which drains the proxy
+		Setsid: true, // without the terminal: Ctrl-C is only for the enforcer, which drains the proxy
+	}
+	if !s.cfg.keepsUser() {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: s.cfg.UID, Gid: s.cfg.GID}
+		cmd.SysProcAttr.AmbientCaps = []uintptr{unix.CAP_NET_BIND_SERVICE}
 	}
 	return cmd
 }

@@ -51,8 +51,13 @@ type Config struct {
 // By default, systemd waits for 90 seconds.
 const readyTimeout = 80 * time.Second
 
+// keepsUser reports whether the proxy process runs with the user and the groups of the enforcer, which needs no
+// privilege. An enforcer that works in the kernel has privileges, and never shares them.
+func (c *Config) keepsUser() bool { return c.Userspace && int(c.UID) == os.Geteuid() }
+
 func (c *Config) validate() error {
-	if c.UID == 0 || c.GID == 0 {
+	joinsRootGroup := c.GID == 0 && !c.keepsUser()
+	if c.UID == 0 || joinsRootGroup {
 		return errors.New("the proxy must not run as root: set a user and a group")
 	}
 	if c.Load == nil || c.Control == nil || c.Records == nil || c.Log == nil {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ControlSocket is the listening control socket of an agent. Only root can connect to it.
+// ControlSocket is the listening control socket of an agent. Only root and its creator can connect to it.
 type ControlSocket struct {
 	Listener *os.File
 	path     string

@@ -37,6 +37,12 @@ func EnterWith(paths Paths) error {
 	if err := limitThreads(); err != nil {
 		return fmt.Errorf("limit threads: %w", err)
 	}
+	return EnterSharingUser(paths)
+}
+
+// EnterSharingUser is EnterWith without a limit of threads. The kernel counts the threads of all programs of a user,
+// and a person's desktop can have more than the limit.
+func EnterSharingUser(paths Paths) error {
 	config := landlock.V11.BestEffort()
 	if err := config.RestrictPaths(paths.rules()...); err != nil {
 		return fmt.Errorf("restrict files: %w", err)

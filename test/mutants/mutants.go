@@ -82,7 +82,7 @@ var basics = []mutant{
 	{"no sweeps while the proxy process hangs", "agent/enforcer/sweep.go",
 		"case <-ticker.C:", "case <-ticker.C:\n\t\t\tcontinue", []string{"./test/e2e", "-run", "TestProxyStopped"}},
 	{"every user may use the control socket", "agent/control/peer.go",
-		"if p.err != nil || p.uid != 0 {", "if p.err != nil {", []string{"./agent/control"}},
+		"trusted := p.uid == 0 || p.uid == s.cfg.Owner", "trusted := true", []string{"./agent/control"}},
 
 	// Between nodes.
 	{"a node's certificate may have any issuer", "gossip/pki/certificate.go",

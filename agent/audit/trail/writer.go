@@ -56,7 +56,7 @@ func Open(c Config) (*Writer, error) {
 	if err := errors.Join(os.MkdirAll(c.Dir, 0o750), format.Claim(c.Dir)); err != nil {
 		return nil, fmt.Errorf("audit trail: %w", err)
 	}
-	if err := errors.Join(os.Chown(c.Dir, 0, c.GID), os.Chmod(c.Dir, 0o750)); err != nil {
+	if err := errors.Join(os.Chown(c.Dir, os.Geteuid(), c.GID), os.Chmod(c.Dir, 0o750)); err != nil {
 		return nil, fmt.Errorf("audit trail: %w", err)
 	}
 	state, hasHead := readHead(c.Dir)
@@ -100,7 +100,7 @@ func (w *Writer) open(path string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("audit trail: %w", err)
 	}
-	if err := errors.Join(f.Chown(0, w.GID), f.Chmod(0o640)); err != nil {
+	if err := errors.Join(f.Chown(os.Geteuid(), w.GID), f.Chmod(0o640)); err != nil {
 		return nil, errors.Join(fmt.Errorf("audit trail: %w", err), f.Close())
 	}
 	return f, nil

@@ -33,19 +33,39 @@ func prepare(o Options) (c *config.Config, uid, gid uint32, err error) {
 	if uid, gid, err = config.LookupUser(c.User); err != nil {
 		return nil, 0, 0, err
 	}
+	if withoutRoot(c, uid) {
+		gid = uint32(os.Getegid()) // only root could change it
+		o.Log.Warn("both processes run as one user: only the sandbox keeps the proxy process from that user's files")
+	}
 	if filepath.Clean(c.State) == config.Default().State {
 		if err := legacy.MoveState(config.Default().State, int(uid), int(gid), o.Log); err != nil {
 			return nil, 0, 0, err
 		}
 	}
 	if err := prepareDirs(c, uid, gid); err != nil {
-		return nil, 0, 0, err
+		return nil, 0, 0, explainPermission(err)
 	}
 	prepareMark(c.State, uid, gid, o.Log)
 	if _, err := rundir.Read(c.Run); errors.Is(err, atomicfile.ErrNewer) { // before the socket is made there
 		return nil, 0, 0, err
 	}
 	return c, uid, gid, nil
+}
+
+// withoutRoot reports whether both processes run as one ordinary user. uid is that of c.User, which is never root.
+func withoutRoot(c *config.Config, uid uint32) bool {
+	return c.Enforcement == config.EnforceUserspace && int(uid) == os.Geteuid()
+}
+
+// explainPermission adds a hint to an error that only an ordinary user gets.
+func explainPermission(err error) error {
+	if !errors.Is(err, os.ErrPermission) || os.Geteuid() == 0 {
+		return err
+	}
+
+	hint := fmt.Sprintf("run the agent as root; for a trial without the kernel's enforcement, set "+
+		"enforcement: userspace and user: %d, and name directories of your own in state and run", os.Geteuid())
+	return &api.Error{Message: err.Error(), Cause: err, Hint: hint}
 }
 
 // instance returns the name of the agent's pins and cgroup: its configured name, with the characters that they may have.

@@ -51,6 +51,7 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 		return enforcer.Settings{}, err
 	}
 	r.Join, r.Fixed, r.Host = l.options.Join, fixed, readHost()
+	r.Owner = uint32(os.Geteuid())
 	if r.TokenKey, err = rundir.TokenKey(c.Run, settings.TokenKeySize); err != nil {
 		return enforcer.Settings{}, err
 	}

@@ -37,6 +37,8 @@ type Proxy struct {
 	Renewal *Renewal `json:"renewal,omitempty"`
 	// Authorities has the fingerprint of each service's authority. The keys stay in the privileged process.
 	Authorities map[string]string `json:"authorities,omitempty"`
+	// Owner is the user of the privileged process. It is 0 unless the agent runs without root.
+	Owner uint32 `json:",omitzero"`
 }
 
 // Renewal has the operator's certificates and the passwords of accounts, as the privileged process has found them since
