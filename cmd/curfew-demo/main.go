@@ -47,8 +47,12 @@ the deadline arrived. The second round does the same with the agent's proxy proc
 stopped. In the third round, three agents form a cluster, and a kill on one node ends
 the streams through all three.
 
-The demo needs root. It uses only loopback and network namespaces of its own, and removes
-everything at the end. It fails if a promise is broken.`,
+The kernel's part needs root with the right to load BPF programs and to make cgroups.
+Without that, as in a container, the demo runs its agents with enforcement: userspace,
+leaves out the second round, and says so.
+
+The demo uses only loopback and network namespaces of its own, and removes everything at
+the end. It fails if a promise is broken.`,
 		Example: `  sudo curfew-demo
   sudo curfew-demo --streams 500
   sudo curfew-demo --keep`,

@@ -48,7 +48,7 @@ var ours = map[string][]string{
 
 	"cmd/internal/demo": {
 		"internal/demoprovider", "internal/network", "internal/shell", "cmd/client",
-		"agent/api", "agent/control", "agent/hostclock", "agent/session", "bpf",
+		"agent/api", "agent/config", "agent/control", "agent/hostclock", "agent/session", "bpf",
 	},
 	"internal/demoprovider": {},
 	"internal/network":      {},

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -28,13 +29,14 @@ const readyTimeout = 15 * time.Second
 type agent struct {
 	program string
 	dir     string
+	mode    mode
 	cmd     *exec.Cmd     // nil before the start
 	exited  chan struct{} // closed when the agent has exited
 	control *control.Client
 }
 
-func newAgent(program, dir string) *agent {
-	a := &agent{program: program, dir: dir, exited: make(chan struct{})}
+func newAgent(program, dir string, m mode) *agent {
+	a := &agent{program: program, dir: dir, mode: m, exited: make(chan struct{})}
 	a.control = control.NewClient(a.path("run/control.sock"))
 	return a
 }
@@ -52,7 +54,8 @@ func (a *agent) path(name string) string { return filepath.Join(a.dir, name) }
 
 // configure writes the configuration of an agent with a name and a gateway address. more is additional YAML.
 func (a *agent) configure(name, gateway, more string) error {
-	yaml := fmt.Sprintf("name: %s\nlisten: [%q]\nurl: https://%s\nstate: %s\nrun: %s\nuser: nobody\n%s", name, gateway, gateway, a.path("state"), a.path("run"), more)
+	yaml := fmt.Sprintf("name: %s\nlisten: [%q]\nurl: https://%s\nstate: %s\nrun: %s\nuser: %q\nenforcement: %s\n%s",
+		name, gateway, gateway, a.path("state"), a.path("run"), a.mode.user, a.mode.enforcement(), more)
 	return os.WriteFile(a.path("curfew.yaml"), []byte(yaml), 0o600)
 }
 
@@ -86,6 +89,9 @@ func (a *agent) waitReady(ctx context.Context) error {
 	defer cancel()
 	for {
 		status, err := a.control.Status(ctx)
+		if !a.mode.inKernel() { // the demo has said so itself
+			status.Problems = slices.DeleteFunc(status.Problems, func(p api.Problem) bool { return p.About == "enforcement" })
+		}
 		if err == nil && status.Ready && len(status.Problems) == 0 {
 			return nil
 		}

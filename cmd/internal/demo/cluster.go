@@ -28,6 +28,7 @@ const clusterSize = 3
 // cluster has agents in network namespaces of their own, or all on this host if it allows no namespaces.
 type cluster struct {
 	network  *network.Network // nil: all agents run on this host
+	mode     mode
 	upstream *upstream
 	members  []*member
 	cancel   context.CancelFunc
@@ -42,8 +43,8 @@ type member struct {
 }
 
 // startCluster starts the agents one after the other. Each joins with a token of the first.
-func startCluster(ctx context.Context, program string) (_ *cluster, err error) {
-	s := &cluster{}
+func startCluster(ctx context.Context, program string, how mode) (_ *cluster, err error) {
+	s := &cluster{mode: how}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.stop())
@@ -89,7 +90,7 @@ func (s *cluster) newMember(program string, i int) (*member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &member{agent: newAgent(program, dir), name: fmt.Sprintf("%s-%d", instance, i+1)}
+	m := &member{agent: newAgent(program, dir, s.mode), name: fmt.Sprintf("%s-%d", instance, i+1)}
 	addrs := []string{"", "", ""} // gateway, service, cluster
 	if s.network != nil {
 		m.host = s.network.Hosts[i]
@@ -122,9 +123,9 @@ func (s *cluster) stop() error {
 
 // clusterRound shows a kill that reaches every node of a cluster.
 func (p *player) clusterRound(ctx context.Context, n int) (r Result, err error) {
-	r = Result{Round: "a kill in a cluster of three", Streams: clusterSize}
+	r = Result{Round: "a kill in a cluster of three", Streams: clusterSize, Enforcement: p.mode.enforcement()}
 	p.say("Round %d: %s", n, r.Round)
-	s, err := startCluster(ctx, p.Program)
+	s, err := startCluster(ctx, p.Program, p.mode)
 	if err != nil {
 		return r, fmt.Errorf("start a cluster: %w", err)
 	}
@@ -215,20 +216,28 @@ func (p *player) killAcross(ctx context.Context, r *Result, s *cluster, clients 
 	for _, n := range res.Nodes {
 		destroyed := n.Destroyed + n.Gone // the sweep can destroy a connection first
 		r.Destroyed += destroyed
-		if n.State != api.KillAcknowledged || !n.Verified {
+		lacksProof := p.mode.inKernel() && !n.Verified
+		if n.State != api.KillAcknowledged || lacksProof {
 			return fmt.Errorf("not as promised: %+v", n)
 		}
-		p.say("    %-18s %s after %s: %d connection destroyed, none left", n.Name, n.State, short(n.Acknowledged.Duration()), destroyed)
+
+		proof := "none left"
+		if !p.mode.inKernel() {
+			proof = "not verified by the kernel"
+		}
+		p.say("    %-18s %s after %s: %d connection destroyed, %s",
+			n.Name, n.State, short(n.Acknowledged.Duration()), destroyed, proof)
 	}
 	p.say("  the last stream ended %s after the command", short(time.Duration(r.Client.Max*float64(time.Second))))
-	p.say("    %s", describeData(r))
+	p.say("    %s", p.describeData(r))
 	var open []string
 	for _, m := range s.members {
 		if accepted(m.dial(config)) {
 			open = append(open, m.name)
 		}
 	}
-	if r.Refused = len(open) == 0; !r.Refused || r.After != 0 || r.Destroyed != r.Streams {
+	r.Refused = len(open) == 0
+	if !p.asPromised(r) {
 		return fmt.Errorf("not as promised: %+v, accepted by %s", *r, strings.Join(open, ", "))
 	}
 	p.say("  all nodes refuse new connections of the session\n")

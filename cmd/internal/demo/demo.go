@@ -4,6 +4,7 @@
 
 // Package demo shows on one machine how Curfew ends connections. It uses the real agent, the real client and the kernel, but a simple OpenID
 // provider and service of its own. It prints measurements and fails if one breaks a promise.
+// Where it may not use the kernel, it configures its agents with enforcement: userspace, and says so.
 package demo
 
 import (
@@ -13,7 +14,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"strings"
 	"syscall"
 	"time"
@@ -50,9 +50,11 @@ type Result struct {
 	Client    Lateness `json:"client"`   // until the clients saw the end
 	Upstream  Lateness `json:"upstream"` // until the service saw the end
 	Before    uint64   `json:"bytes_before"`
-	After     int      `json:"stamps_after_deadline"` // must be 0
+	After     int      `json:"stamps_after_deadline"` // must be 0 if the kernel enforces
 	Refused   bool     `json:"refused_after"`
 	Again     bool     `json:"signed_in_again"`
+
+	Enforcement string `json:"enforcement"` // "kernel" or "userspace"
 }
 
 // Lateness is the time from the deadline until the end was seen, in seconds.
@@ -76,10 +78,7 @@ func Run(ctx context.Context, c Config) (results []Result, err error) {
 	if c.Session == 0 {
 		c.Session = 6 * time.Second
 	}
-	if os.Geteuid() != 0 {
-		return nil, errors.New("the demo needs root: it loads BPF programs; try: sudo curfew-demo")
-	}
-	s, err := build(c.Program, c.Session)
+	s, err := build(c.Program, findMode(), c.Session)
 	if err != nil {
 		return nil, fmt.Errorf("set the stage: %w", err)
 	}
@@ -97,16 +96,33 @@ func Run(ctx context.Context, c Config) (results []Result, err error) {
 func (p *player) say(format string, args ...any) { fmt.Fprintf(p.Out, format+"\n", args...) }
 
 func (p *player) play(ctx context.Context) ([]Result, error) {
+	if !p.mode.inKernel() {
+		p.say("The kernel's part is not shown here. %s", kernelNeeds)
+		p.say("  what failed: %v\n", p.mode.noKernel)
+		defer p.say("The kernel's part was not shown: it stops all data at the deadline, even if the agent hangs. %s",
+			kernelNeeds)
+	}
+
 	if err := p.stage.start(ctx); err != nil {
 		return nil, err
 	}
 	p.say("What happens to open connections when a session ends? Here are a curfew agent, an OpenID provider and a service with endless streams.")
-	p.say("The agent has two processes: %d enforces deadlines as root, %d talks to the network as user nobody.\n", p.agent.cmd.Process.Pid, p.mustProxyPID())
-	var results []Result
-	for _, round := range []struct {
+
+	type round struct {
 		name string
 		stop bool
-	}{{"a session reaches its time limit", false}, {"the same, while the proxy process hangs", true}} {
+	}
+	rounds := []round{{"a session reaches its time limit", false}}
+	if p.mode.inKernel() {
+		p.say("The agent has two processes: %d enforces deadlines as root, %d talks to the network as user nobody.\n",
+			p.agent.cmd.Process.Pid, p.mustProxyPID())
+		rounds = append(rounds, round{"the same, while the proxy process hangs", true})
+	} else {
+		p.say("The agent runs with enforcement: userspace, so its proxy process ends the connections itself.\n")
+	}
+
+	var results []Result
+	for _, round := range rounds {
 		r, err := p.round(ctx, len(results)+1, round.name, round.stop)
 		if err != nil {
 			return results, err
@@ -131,7 +147,7 @@ func (p *player) mustProxyPID() int {
 }
 
 func (p *player) round(ctx context.Context, n int, name string, stop bool) (Result, error) {
-	r := Result{Round: name, Streams: p.Streams}
+	r := Result{Round: name, Streams: p.Streams, Enforcement: p.mode.enforcement()}
 	p.say("Round %d: %s", n, name)
 	id, config, err := p.signIn(ctx)
 	if err != nil {
@@ -141,13 +157,13 @@ func (p *player) round(ctx context.Context, n int, name string, stop bool) (Resu
 	if err != nil {
 		return r, err
 	}
-	deadline, err := p.deadline(id)
+	deadline, err := p.deadline(ctx, id)
 	if err != nil {
 		return r, err
 	}
 	p.say("  alice signed in and opened %d endless streams; session %s ends in %.1f s", p.Streams, id.Short(), left(deadline).Seconds())
 	proxy, err := p.proxyPID()
-	if err != nil {
+	if stop && err != nil {
 		return r, err
 	}
 	if stop {
@@ -231,11 +247,15 @@ func (p *player) sumUp(r *Result, clients *streams, deadline session.Instant) {
 	r.Client, r.Upstream = lateness(c), lateness(u)
 	p.say("  time is up: %d of %d connections destroyed", r.Destroyed, r.Streams)
 	p.say("    the last client saw the end after %s, the service after %s", short(c.max), short(u.max))
-	p.say("    %s", describeData(r))
+	p.say("    %s", p.describeData(r))
 }
 
 // describeData says how much data arrived that was sent before the end of the session, and how much that was sent after it.
-func describeData(r *Result) string {
+func (p *player) describeData(r *Result) string {
+	if !p.mode.inKernel() {
+		return fmt.Sprintf("%s received; %d of %d receivers got data sent after the end, which only the kernel rules out",
+			size(r.Before), r.After, 2*r.Streams)
+	}
 	return fmt.Sprintf("data sent before the end: %s received; data sent after it: %d bytes received", size(r.Before), r.After*stampSize)
 }
 
@@ -243,10 +263,16 @@ func lateness(v verdict) Lateness {
 	return Lateness{P50: v.p50.Seconds(), P99: v.p99.Seconds(), Max: v.max.Seconds()}
 }
 
+// asPromised judges a round. Only the kernel promises that no data passes after the end.
+func (p *player) asPromised(r *Result) bool {
+	leaked := p.mode.inKernel() && r.After != 0
+	return r.Refused && r.Destroyed == r.Streams && !leaked
+}
+
 // after shows that the ended session is refused and that the user can sign in again.
 func (p *player) after(ctx context.Context, r *Result, config *tls.Config) error {
 	r.Refused = !p.letIn(ctx, config)
-	if !r.Refused || r.After != 0 || r.Destroyed != r.Streams {
+	if !p.asPromised(r) {
 		return fmt.Errorf("not as promised: %+v", *r)
 	}
 	ended, err := client.Status(ctx, p.alice)

@@ -20,13 +20,15 @@ func (p *player) endAll(ctx context.Context) error {
 
 // keep leaves everything running and prints commands to try.
 func (p *player) keep(ctx context.Context) {
-	p.say("Everything keeps running until Ctrl-C. In another terminal, as root:\n")
+	p.say("Everything keeps running until Ctrl-C. In another terminal, as the same user:\n")
 	p.say("  export CURFEW_SOCKET=%s", shell.Quote(p.path("run/control.sock")))
 	p.say("  curfew login %s --accept-new      # user name: alice", shell.Quote(p.gateway))
 	p.say("  curfew connect stream -- sh -c 'cat </dev/tcp/{host}/{port}'")
 	p.say("  curfew sessions; curfew connections; curfew events --follow")
 	p.say("  curfew kill --subject alice --reason \"why not\"")
-	p.say("  curfew kill --local --all --run %s\n", shell.Quote(p.path("run")))
-	p.say("The agent's log: %s", p.path("agent.log"))
+	if p.mode.inKernel() {
+		p.say("  curfew kill --local --all --run %s", shell.Quote(p.path("run")))
+	}
+	p.say("\nThe agent's log: %s", p.path("agent.log"))
 	<-ctx.Done()
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/cmd/client"
@@ -45,13 +46,13 @@ type stage struct {
 }
 
 // build creates everything except the agent.
-func build(program string, sessionTime time.Duration) (_ *stage, err error) {
+func build(program string, m mode, sessionTime time.Duration) (_ *stage, err error) {
 	s := &stage{}
 	dir, err := newDir()
 	if err != nil {
 		return nil, err
 	}
-	s.agent = newAgent(program, dir)
+	s.agent = newAgent(program, dir, m)
 	if s.upstream, err = newUpstream(nil, "127.0.0.1"); err != nil {
 		return nil, err
 	}
@@ -155,8 +156,13 @@ func browser(store *client.Store) (*http.Client, *x509.CertPool, error) {
 	return &http.Client{Jar: jar, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}, roots, nil
 }
 
-// deadline reads the session's deadline from the kernel's map.
-func (s *stage) deadline(id session.ID) (session.Instant, error) {
+// deadline reads the session's deadline from the kernel's map. Without that map, it asks the agent.
+func (s *stage) deadline(ctx context.Context, id session.ID) (session.Instant, error) {
+	if !s.mode.inKernel() {
+		status, err := client.Status(ctx, s.alice)
+		return hostclock.Clock{}.Boot().Add(time.Until(status.Deadline)), err
+	}
+
 	pinned, err := bpf.OpenPinned(instance)
 	if err != nil {
 		return 0, err
