@@ -85,6 +85,7 @@ func (u *upstreamConn) note(first *error, err error) {
 func (u *upstreamConn) Close() (err error) {
 	u.once.Do(func() {
 		acked := infoOf(u.tcp).Bytes_acked
+		deliverOnClose(u.tcp)
 		err = u.Conn.Close()
 		u.inUse.Lock()
 		u.mu.Lock()

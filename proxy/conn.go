@@ -313,7 +313,7 @@ func (c *conn) abort(why *cause) {
 		return
 	}
 	if c.browser { // the HTTP server sets deadlines of its own
-		_ = c.client.SetLinger(0) // fails on a closed socket only
+		resetOnClose(c.client)
 		c.client.Close()
 		return
 	}
@@ -324,7 +324,7 @@ func (c *conn) abort(why *cause) {
 // reset makes I/O fail now, and a later Close send a reset. Errors mean that the socket is closed.
 func reset(tcp *net.TCPConn) {
 	if tcp != nil {
-		_ = tcp.SetLinger(0)
+		resetOnClose(tcp)
 		_ = tcp.SetDeadline(time.Unix(1, 0))
 	}
 }
@@ -345,6 +345,9 @@ func (c *conn) dialled(l *link) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	tcp := l.Conn.(*net.TCPConn)
+	if tcp != c.upstream {
+		resetOnClose(tcp)
+	}
 	l.owner, c.route = c, l.route
 	c.upstream, c.server, c.cancel = tcp, addrPortOf(tcp.RemoteAddr()), nil
 	if c.cause != nil {

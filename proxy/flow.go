@@ -370,8 +370,9 @@ func (f *flow) shut(reset bool) {
 		f.resetUpstream(f.ends[upstreamEnd].fd)
 	}
 	for i := range f.ends {
-		if reset || i == upstreamEnd && f.afterGoodbye != nil { // what the client has sent may be incomplete, and must not look complete
-			_ = unix.SetsockoptLinger(f.ends[i].fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+		cutShort := i == upstreamEnd && f.afterGoodbye != nil // what the client has sent must not look complete
+		if !reset && !cutShort {                              // see deliverOnClose
+			_ = unix.SetsockoptLinger(f.ends[i].fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{})
 		}
 		if shared { // epoll reports a socket until its last descriptor is closed
 			_ = f.loop.control(unix.EPOLL_CTL_DEL, f, i) // fails if the flow has not begun

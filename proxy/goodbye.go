@@ -83,9 +83,8 @@ func (r *relay) tellStopped(why error) (told bool) {
 			return r.clientLeg.closeWrite()
 		})
 	}
-	_ = r.upstream.SetLinger(0) // what the client has sent may be incomplete, and must not look complete
-	if !told {
-		_ = r.client.SetLinger(0)
+	if told { // the upstream gets a reset in any case: what the client has sent may be incomplete
+		r.deliverUnlessAborted(r.client)
 	}
 	return told
 }

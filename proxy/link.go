@@ -30,6 +30,14 @@ type link struct {
 // NetConn returns the socket.
 func (l *link) NetConn() net.Conn { return l.Conn }
 
+// Close closes the socket in order, unless its owner was aborted.
+func (l *link) Close() error {
+	if tcp, ok := l.Conn.(*net.TCPConn); ok && l.owner != nil {
+		l.owner.deliverUnlessAborted(tcp)
+	}
+	return l.Conn.Close()
+}
+
 // Peek implements wire.Stream.
 func (l *link) Peek(n int) ([]byte, error) {
 	for len(l.unread) < n {

@@ -31,11 +31,12 @@ func (s *startup) fail(err error) {
 		s.refused(err)
 	}
 	if s.upstream != nil {
-		if s.handler == nil {
-			reset(s.upstream) // it must not take the client's stream for complete
+		if s.handler != nil { // any other upstream would take the client's stream for complete
+			s.deliverUnlessAborted(s.upstream)
 		}
 		s.upstream.Close()
 	}
+	s.deliverUnlessAborted(s.client)
 	if s.toClient != nil && s.tell(err) == nil {
 		s.setDeadline(time.Now().Add(lingerTimeout))
 		linger(s.sock)

@@ -156,6 +156,9 @@ func (r *relay) finish() {
 		w.done(r.tellStopped(w.why))
 	case w != nil:
 		w.deliver()
+	default:
+		r.deliverUnlessAborted(r.client)
+		r.deliverUnlessAborted(r.upstream)
 	}
 	if cancelling := r.cancelAtEnd(); destroyed && !cancelling {
 		r.resetPumpedUpstream()

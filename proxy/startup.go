@@ -59,6 +59,7 @@ func (s *startup) run(b *binding) (err error) {
 	if client == nil || err != nil {
 		return err
 	}
+	resetOnClose(s.client)
 	if err := s.authorize(); err != nil {
 		return err
 	}

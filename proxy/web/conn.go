@@ -47,7 +47,18 @@ func newConn(tls *tls.Conn, tcp *net.TCPConn, g Gateway) *conn {
 		c.key = new(session.KeyOf(certs[0]))
 	}
 	c.upstreams = newPool(g, c)
+	c.resetOnClose()
 	return c
+}
+
+// resetOnClose makes the socket's close send a reset. So no response looks complete if this process dies.
+func (c *conn) resetOnClose() {
+	_ = c.tcp.SetLinger(0) // fails on a closed socket only
+}
+
+// deliverOnClose undoes resetOnClose. Without it, a close drops the data that the browser has not received yet.
+func (c *conn) deliverOnClose() {
+	_ = c.tcp.SetLinger(-1) // fails on a closed socket only
 }
 
 // application returns the settings for a request. After a reload, it gives up the upstream connections: the
@@ -116,6 +127,7 @@ func (c *conn) Close() error {
 	}
 	c.once.Do(func() {
 		c.linger()
+		c.deliverOnClose()
 		_ = c.Conn.Close() // the peer may be gone
 		c.upstreams.close()
 		c.gateway.Closed()
@@ -125,7 +137,7 @@ func (c *conn) Close() error {
 
 // Abort implements session.Relay.
 func (c *conn) Abort() {
-	_ = c.tcp.SetLinger(0) // fails on a closed socket only
+	c.resetOnClose()
 	_ = c.tcp.Close()
 }
 
@@ -156,6 +168,7 @@ func (c *conn) Goodbye(why error, done func(told bool)) bool {
 			}
 			return c.CloseWrite()
 		})
+		c.deliverOnClose()
 		_ = c.tcp.Close() // the HTTP server notices that, and calls Close
 		close(c.left)
 		done(told)
