@@ -62,6 +62,7 @@ func (a *Agent) closeBroken(ctx context.Context, local *localConn, protocol stri
 	case programsFor(protocol).framed:
 		_ = local.CloseWrite()
 		discardInput(local.Conn, writePause) // unread input would cause a reset
+		resetOnClose(local.Conn, false)
 		return
 	default:
 		awaitDelivery(ctx, local.Conn)

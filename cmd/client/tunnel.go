@@ -158,7 +158,10 @@ func (t *Tunnel) serve(ctx context.Context, l net.Listener, d *delivery) error {
 func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, shared sharing) error {
 	defer socket.Close()
 	local, framed := newLocalConn(socket), programsFor(t.protocol).framed
-	resetOnClose(socket, !framed)
+	resetOnClose(socket, true)
+	if framed { // only the death of this process resets it: see closeBroken
+		defer resetOnClose(socket, false)
+	}
 	ctx, release := d.cutIfHeld(ctx, local)
 	defer release()
 	conn, err := t.dialToCarry(ctx, shared)
