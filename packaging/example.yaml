@@ -26,7 +26,7 @@ providers:
 services:
   - name: db
     upstream: 10.0.0.5:5432
-    protocol: postgres # so that psql shows the reason when a connection ends
+    protocol: postgres # so that a kill cancels running statements, and psql shows the reason
     listen: [0.0.0.0:5432] # its own port, for psql without curfew connect
     allow: '"dba" in identity.groups'
   - name: web

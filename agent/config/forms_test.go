@@ -173,7 +173,8 @@ func TestWarnings(t *testing.T) {
 	} {
 		got := ""
 		hooks.Warn = func(p *Problem) { got += p.Error() }
-		_, err := Load(write(t, "curfew.yaml", withProvider(keys), 0o600), hooks)
+		text := strings.Replace(withProvider(keys), ":5432", ":9000", 1) // a database has its own warning
+		_, err := Load(write(t, "curfew.yaml", text, 0o600), hooks)
 		if err != nil || !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: %v, warning %q, want %q", keys, err, got, want)
 		}

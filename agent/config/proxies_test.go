@@ -37,7 +37,8 @@ func TestTrustInEverybodyGivesAWarning(t *testing.T) {
 	var keys []string
 	h := noFiles
 	h.Warn = func(p *Problem) { keys = append(keys, p.Key) }
-	_, err := parse("f.yaml", "/", []byte(minimal+"trusted_proxies: [0.0.0.0/0, 10.0.0.0/8, '::/0']"), h)
+	const service = minimal + "    protocol: postgres\n"
+	_, err := parse("f.yaml", "/", []byte(service+"trusted_proxies: [0.0.0.0/0, 10.0.0.0/8, '::/0']"), h)
 	if err != nil || strings.Join(keys, " ") != "trusted_proxies[0] trusted_proxies[2]" {
 		t.Errorf("warnings about %v, %v", keys, err)
 	}

@@ -46,8 +46,8 @@ names, and checks its user and addresses on this host. The ports of the running 
 count as free if root runs this.
 
 A warning names each certificate that has expired or is not valid yet, and each host of
-the gateway or of a web application that the certificates do not cover. The agent
-starts all the same.
+the gateway or of a web application that the certificates do not cover. Another names
+each service with protocol: tcp and the port of a database. The agent starts all the same.
 
 The exit code is 0 if an agent accepts the file. What an agent has stored is not checked.`,
 		Example: `  curfew config check /etc/curfew/curfew.yaml

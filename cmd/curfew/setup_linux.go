@@ -68,6 +68,9 @@ reach both, says what to register at the provider, and starts the service of sys
 Without a terminal, --issuer, --client-id, --service and --allow are needed. The client
 secret is copied to a file beside the configuration, which only root can read.
 
+At a terminal, this proposes the protocol by the service's port. Otherwise a service
+without protocol= gets tcp, and a warning if its port is that of a database.
+
 With --join, this host joins a cluster instead, and needs no provider: people sign in at
 another node. A service on loopback then belongs to this host, as ssh.HOSTNAME, unless it
 has local=false. Others get the address from which this host reaches the cluster.
@@ -156,15 +159,22 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 	if err := a.answer(ctx, s); err != nil {
 		return err
 	}
+
+	hooks := configHooks(ctx, !s.dryRun)
+	hooks.Warn = func(p *config.Problem) {
+		p.File = s.path // not the staged copy
+		a.warnf("%s", p.Error())
+	}
+
 	if s.dryRun {
 		_, err := fmt.Fprint(a.out, s.yaml())
-		return errors.Join(err, s.write(configHooks(ctx, false), os.TempDir(), false))
+		return errors.Join(err, s.write(hooks, os.TempDir(), false))
 	}
 	dir := filepath.Dir(s.path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return hint(err, "run this as root: repeat the command with sudo")
 	}
-	if err := s.write(configHooks(ctx, true), dir, true); err != nil {
+	if err := s.write(hooks, dir, true); err != nil {
 		return err
 	}
 	started, err := a.startService(ctx, s.path)

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 )
 
@@ -23,9 +24,10 @@ type question struct {
 	flag     string // that answers it
 	text     string
 	answer   *string
-	fallback string // for an empty answer
-	optional bool   // an empty answer is right
-	hidden   bool   // the terminal does not show the answer
+	fallback string        // for an empty answer
+	optional bool          // an empty answer is right
+	hidden   bool          // the terminal does not show the answer
+	propose  func() string // replaces fallback if the question is asked; may be nil
 	check    func(context.Context, string) error
 }
 
@@ -42,7 +44,8 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 		{flag: "client-secret-file", text: "Client secret (empty for a public client)", answer: &s.secret, optional: true, hidden: true},
 		{flag: "service", text: "Name of the first service", answer: &s.service.name},
 		{flag: "service", text: "Its address, as HOST:PORT", answer: &s.service.upstream, check: s.online(checkUpstream)},
-		{flag: "service", text: "Its protocol: tcp, postgres, mysql, redis or ssh", answer: &s.service.protocol, fallback: "tcp"},
+		{flag: "service", text: "Its protocol: tcp, postgres, mysql, redis or ssh", answer: &s.service.protocol, fallback: "tcp",
+			propose: func() string { return config.UsualProtocol(s.service.upstream) }},
 		{flag: "allow", text: `Who may use it, such as "dba" in identity.groups; true: everybody who can sign in`, answer: &s.allow,
 			check: func(_ context.Context, expr string) error { return compilePolicy(expr) }},
 	} {
@@ -75,6 +78,10 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 
 // put gets and checks the answer to a question. If it asks, it does so until the answer is right.
 func (a *app) put(ctx context.Context, q question, in *bufio.Reader, ask bool) error {
+	if ask && q.propose != nil {
+		q.fallback = q.propose()
+	}
+
 	given := *q.answer != ""
 	for {
 		if !given && ask {
