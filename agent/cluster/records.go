@@ -97,7 +97,7 @@ func (s *records) store(further ...record) error {
 		list = append(list, r.sealed)
 	}
 	body, _ := json.Marshal(list) // bytes: never fails
-	if err := writeDurably(s.path, body); err != nil {
+	if err := atomicfile.Write(s.path, body); err != nil {
 		return err
 	}
 	s.stored = changes
@@ -105,18 +105,6 @@ func (s *records) store(further ...record) error {
 		s.put(r)
 	}
 	return nil
-}
-
-// writeDurably also writes the directory, because the host may lose power next.
-func writeDurably(path string, body []byte) error {
-	if err := atomicfile.Write(path, body); err != nil {
-		return err
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // loadRecords reads the stored records. Without them this node may have forgotten a promise, like a restored one.

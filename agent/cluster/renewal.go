@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
@@ -102,7 +103,7 @@ func (n *Node) changeTerms(wanted terms) {
 		return
 	}
 	body, _ := json.Marshal(list) // strings and numbers: never fails
-	if err := writeDurably(filepath.Join(n.cfg.Dir, leaseFile), body); err != nil {
+	if err := atomicfile.Write(filepath.Join(n.cfg.Dir, leaseFile), body); err != nil {
 		n.cfg.Count("engine", "lease_unstored", 1) // the old terms stay
 		return
 	}

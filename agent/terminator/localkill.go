@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -188,11 +189,7 @@ func removeFile(path string) error {
 	} else if err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return atomicfile.SyncDir(filepath.Dir(path))
 }
 
 // onceLocked returns a function that calls end, except for a recent note.

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/internal/serversetup"
 	"github.com/curfew-proxy/curfew/internal/authority"
@@ -59,7 +61,7 @@ func (a *app) createAuthority(path string) error {
 		return hint(err, "run this as root, with a file in a directory that exists")
 	}
 	_, err = f.Write(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+	if err = errors.Join(err, f.Sync(), f.Close(), atomicfile.SyncDir(filepath.Dir(path))); err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
 	if a.json() {

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/config"
 )
 
@@ -115,11 +116,27 @@ func (s *setup) write(hooks config.Hooks, dir string, install bool) (err error) 
 		return err
 	}
 	if content != "" {
-		if err := os.Rename(secret, filepath.Join(dir, name)); err != nil {
+		if err := moveDurably(secret, filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}
-	return os.Rename(file, s.path)
+	return moveDurably(file, s.path)
+}
+
+// moveDurably renames a file, and returns when its content and its new name are on the disk.
+func moveDurably(from, to string) error {
+	f, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.Sync(), f.Close()); err != nil {
+		return err
+	}
+
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(filepath.Dir(to))
 }
 
 // check reports every mistake in the staged configuration, as curfew config check does.

@@ -31,7 +31,7 @@ var ours = map[string][]string{
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
-		"cmd/internal/connector", "internal/dialout",
+		"cmd/internal/connector", "internal/dialout", "agent/atomicfile",
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
@@ -92,7 +92,7 @@ var ours = map[string][]string{
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf"},
 	"agent/gateway":            {"agent/quota", "internal/h2limit"},
-	"agent/internal/legacy":    {},
+	"agent/internal/legacy":    {"agent/atomicfile"},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
 	"agent/revocation":         {"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"}, // kills choose by expressions, and wait for the proof

@@ -14,6 +14,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 )
 
 // Entries of the first release's state directory.
@@ -121,7 +123,7 @@ func move(old, state string, uid, gid int) error {
 			return err
 		}
 	}
-	return nil
+	return errors.Join(atomicfile.SyncDir(state), atomicfile.SyncDir(old))
 }
 
 // refuseLinks is an fs.WalkDirFunc. The old directory belonged to the proxy's user. With a link there, that user could
