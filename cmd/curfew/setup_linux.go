@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/internal/proxyenv"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
@@ -155,6 +156,9 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 	}
 	if err := s.readToken(); err != nil {
 		return err
+	}
+	for _, warning := range proxyenv.Sanitize() {
+		a.warnf("%s", warning)
 	}
 	if err := a.answer(ctx, s); err != nil {
 		return err

@@ -31,7 +31,7 @@ var ours = map[string][]string{
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
-		"cmd/internal/connector", "internal/dialout", "agent/atomicfile",
+		"cmd/internal/connector", "internal/dialout", "agent/atomicfile", "internal/proxyenv",
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
@@ -41,7 +41,8 @@ var ours = map[string][]string{
 
 	"cmd/internal/connector": {"agent/api", "agent/atomicfile", "cmd/internal/dialer", "gossip/pki", "internal/dialout",
 		"internal/tcpstate"},
-	"cmd/internal/dialer": {"agent/api"},
+	"cmd/internal/dialer": {"agent/api", "internal/proxyenv"},
+	"internal/proxyenv":   {},
 	"internal/dialout":    {"gossip/pki"},
 	"agent/internal/hub": {"agent/api", "agent/atomicfile", "agent/session", "gossip/pki", "internal/dialout",
 		"agent/internal/catalog", "proxy"}, // it publishes to the first, and dials for the second
@@ -80,7 +81,7 @@ var ours = map[string][]string{
 	"agent/internal/privileged": {
 		"agent/internal/settings", "agent/enforcer", "bpf", "agent/audit/trail", "agent/rundir", "agent/atomicfile",
 		"agent/api", "agent/internal/legacy", "agent/config", "agent/servercert", "agent/internal/signer",
-		"agent/authz", "agent/jose", // they check the configuration
+		"agent/authz", "agent/jose", "internal/proxyenv", // they check the configuration
 		"agent/cluster", "agent/memory", // a type and a constant for the proxy process
 	},
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},

@@ -5,6 +5,7 @@
 package privileged
 
 import (
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -49,5 +50,18 @@ func TestProxyEnvHasHTTPProxiesInBothCases(t *testing.T) {
 		if env := proxyEnv(false); !slices.Contains(env, name+"=proxy.test") || slices.Contains(env, "OTHER_SECRET=x") {
 			t.Errorf("%s: the proxy process gets %q", name, env)
 		}
+	}
+}
+
+func TestProxyProcessGetsNoMisreadProxyPassword(t *testing.T) {
+	t.Setenv("HTTPS_PROXY", "http://bob:x@secret#x@proxy.test:3128")
+
+	var log strings.Builder
+	loader := &settingsLoader{options: Options{Log: slog.New(slog.NewTextHandler(&log, nil))}}
+	_, _ = loader.load() // it has no configuration
+
+	all := log.String() + strings.Join(proxyEnv(false), " ")
+	if strings.Contains(all, "x@secret") || !strings.Contains(log.String(), "HTTPS_PROXY") {
+		t.Error(all)
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/internal/proxyenv"
 )
 
 // settingsLoader reads the configuration for the proxy process, at the start and at each reload.
@@ -35,7 +36,11 @@ type settingsLoader struct {
 }
 
 func (l *settingsLoader) load() (enforcer.Settings, error) {
-	var warnings []string
+	warnings := proxyenv.Sanitize()
+	for _, warning := range warnings {
+		l.options.Log.Warn("doubtful environment", "warning", warning)
+	}
+
 	c, err := LoadConfig(l.options.ConfigPath, func(p *config.Problem) {
 		l.options.Log.Warn("doubtful configuration", "warning", p.Error())
 		warnings = append(warnings, p.Error())

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/net/proxy"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/proxyenv"
 )
 
 // proxyPorts has the default port of each kind of proxy that the client can use.
@@ -38,7 +39,8 @@ func proxyFor(address string) (*url.URL, error) {
 		return nil, nil
 	}
 	via, err := env.ProxyFunc()(target)
-	if err != nil || via == nil || proxyPorts[via.Scheme] == "" || via.Hostname() == "" || len(via.Path) > 1 {
+	parsed := err == nil && via != nil && !proxyenv.Misread(env.HTTPSProxy)
+	if !parsed || proxyPorts[via.Scheme] == "" || via.Hostname() == "" || len(via.Path) > 1 {
 		return nil, &api.Error{Code: api.CodeUnreachable, // without the value, which can have a password
 			Message: "HTTPS_PROXY or https_proxy is not the URL of an http, https or socks5 proxy",
 			Hint:    "write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, and percent-encode the password"}

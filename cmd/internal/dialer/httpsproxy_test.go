@@ -27,3 +27,17 @@ func TestChoiceOfTheProxy(t *testing.T) {
 		}
 	}
 }
+
+// Errors name the proxy's host, so no part of a password may pass for it.
+func TestPasswordIsNeverTakenForTheProxy(t *testing.T) {
+	t.Setenv("NO_PROXY", "other.test")
+
+	for _, password := range []string{"4711#x", "4711?x", "4711/x", "4711/?x", "x@4711#x", "4711%", "4711 x"} {
+		t.Setenv("https_proxy", "http://bob:"+password+"@p:3128")
+		t.Setenv("HTTPS_PROXY", "")
+
+		if via, err := proxyFor("agent.test:8443"); err == nil || strings.Contains(err.Error(), "4711") {
+			t.Errorf("%s: %v, %v", password, via, err)
+		}
+	}
+}
