@@ -38,7 +38,8 @@ func (s *accountServer) service() string {
 		"accounts: [{name: root, allow: 'true'}, {name: daemon, allow: 'true'}, {name: bin, allow: 'false'}]")
 }
 
-// start runs sshd with the settings from curfew authority show. Before those, it accepted the key of authorizedKeys.
+// start runs sshd with the settings from curfew authority show. Before those, it accepted the key of authorizedKeys,
+// from the file and from a command, and offered GSSAPI and host-based logins.
 func (s *accountServer) start(t *testing.T, site *harness.Agent, authorizedKeys string) {
 	var shown struct {
 		Parts []struct{ Name, Content string }
@@ -52,6 +53,8 @@ func (s *accountServer) start(t *testing.T, site *harness.Agent, authorizedKeys 
 	// Debian's sshd_config includes further settings at its top, as here.
 	config := fmt.Sprintf("Include %[1]s/curfew.conf\nListenAddress %[2]s\nHostKey %[1]s/host\nAuthorizedKeysFile %[3]s\n"+
 		"StrictModes no\nUsePAM no\nPidFile none\nSetEnv HOME=%[1]s\nSubsystem sftp internal-sftp\n", s.dir, s.addr, authorizedKeys)
+	config += "AuthorizedKeysCommand /bin/cat " + authorizedKeys + "\nAuthorizedKeysCommandUser root\n" +
+		"GSSAPIAuthentication yes\nHostbasedAuthentication yes\n"
 	for file, content := range map[string]string{"ca.pub": parts["authority"], "curfew.conf": parts["sshd_config"], "config": config} {
 		must(t, os.WriteFile(filepath.Join(s.dir, file), []byte(content), 0o600))
 	}

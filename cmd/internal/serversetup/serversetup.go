@@ -140,11 +140,14 @@ func sshd(path string, s *config.Service) []Part {
 		principals = "    AuthorizedPrincipalsCommand /bin/echo " + authority.Principal("%u", connector) + "\n" +
 			"    AuthorizedPrincipalsCommandUser nobody\n"
 	}
-	return []Part{{"sshd_config", "At the end of sshd_config. These accounts then take no other key and no password,\n" +
-		"so keep another one for emergencies.",
+	return []Part{{"sshd_config", "At the end of sshd_config, but before other Match blocks: the first match wins.\n" +
+		"These accounts then take no other key and no password, so keep another one for emergencies.",
 		"Match User " + strings.Join(s.CertificateAccounts(), ",") + "\n" +
 			"    TrustedUserCAKeys " + path + "\n" + principals +
 			"    AuthorizedKeysFile none\n" +
+			"    AuthorizedKeysCommand none\n" +
+			"    GSSAPIAuthentication no\n" +
+			"    HostbasedAuthentication no\n" +
 			"    PasswordAuthentication no\n" +
 			"    KbdInteractiveAuthentication no\n"}}
 }
