@@ -31,7 +31,7 @@ services:
     allow: '"dba" in identity.groups'
   - name: web
     upstream: 10.0.0.7:80
-    allow: 'true' # everybody who can sign in
+    allow: '"staff" in identity.groups' # 'true' would admit everybody who can sign in
 
 # Who may end sessions and see connections from another machine. On this host, root may.
 #admins:

@@ -82,7 +82,7 @@ After a mistake, nothing is written.`,
        --issuer https://login.example.com --client-id curfew --client-secret-file secret \
        --service name=db,upstream=10.0.0.5:5432,protocol=postgres \
        --allow '"dba" in identity.groups'
-  sudo curfew setup --join curfew-join-1.… --allow true \
+  sudo curfew setup --join curfew-join-1.… --allow '"ops" in identity.groups' \
        --service name=ssh,upstream=127.0.0.1:22,protocol=ssh`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

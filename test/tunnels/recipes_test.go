@@ -37,9 +37,10 @@ func fromGuide(t testing.TB, prefix string) string {
 	return ""
 }
 
-// guideService returns a service of the guide, with another upstream.
+// guideService returns a service of the guide, with another upstream, and for a user without groups.
 func guideService(t testing.TB, name, upstream string) string {
-	return regexp.MustCompile(`10\.0\.0\.5:\d+`).ReplaceAllString(fromGuide(t, "  - {name: "+name+","), upstream) + "\n"
+	line := strings.Replace(fromGuide(t, "  - {name: "+name+","), `"ops" in identity.groups`, "true", 1)
+	return regexp.MustCompile(`10\.0\.0\.5:\d+`).ReplaceAllString(line, upstream) + "\n"
 }
 
 func TestSSHRecipe(t *testing.T) {
