@@ -33,7 +33,7 @@ func (a *app) newLockCmd() *cobra.Command {
 curfew unlock. The user need not be signed in, and a rename does not escape the lock.
 
 The exit code is one of:
-  0  every node has stored the lock, and nothing is left
+  0  every node that can serve has stored the lock, and nothing is left
   3  something may be left; a node did not answer or is too old to know locks;
      or the agent was not reached or has refused the lock`,
 		Example: `  curfew lock --subject alice@example.com --reason "laptop stolen"
@@ -85,7 +85,7 @@ func (a *app) newUnlockCmd() *cobra.Command {
 do not come back, and people must authenticate again.
 
 The exit code is one of:
-  0  every node has lifted the locks
+  0  every node that can serve has lifted the locks
   1  there is no such lock
   3  a node did not answer: it keeps the locks until it does`,
 		Example: `  curfew unlock --subject alice@example.com --reason "new laptop"
