@@ -136,6 +136,7 @@ func newAccountFixture(t *testing.T, s accountServer) *accountFixture {
 	f.db, f.adminAddr, f.services = f.trusting.Database, f.trusting.AdminAddr, []service{f.trusted}
 	f.untrusted.upstream = f.trusting.RemoteAddr
 	f.admin().mustRun(t, slices.Concat(f.schema, grants[f.protocol])...)
+	f.connectObserver(t)
 	f.agent = f.startAgent(t, harness.Config{Extra: harness.SlowHandshakes}, f.trusted, f.untrusted)
 	f.dbas, f.interns = f.newStaffOnEachWay(t, dba), f.newStaffOnEachWay(t, intern)
 	return f

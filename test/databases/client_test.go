@@ -77,17 +77,6 @@ func (c *client) mustRun(t *testing.T, statements ...string) string {
 	return out
 }
 
-// waitAnswer repeats a statement until its output has a text.
-func (c *client) waitAnswer(t *testing.T, statement, text string) {
-	t.Helper()
-	harness.Eventually(t, text, func() error {
-		if out := c.mustRun(t, statement); !strings.Contains(out, text) {
-			return fmt.Errorf("%s: %s", statement, out)
-		}
-		return nil
-	})
-}
-
 // command returns a command that inherits no settings from the environment of the test.
 func command(name string, args []string, env ...string) *exec.Cmd {
 	cmd := exec.Command(name, args...)

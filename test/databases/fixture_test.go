@@ -3,6 +3,7 @@
 package databases
 
 import (
+	"database/sql"
 	"os/exec"
 	"strings"
 	"testing"
@@ -84,6 +85,7 @@ type fixture struct {
 	java     *javaClasses
 	// adminAddr is set if peers.Admin logs in at an address of its own.
 	adminAddr string
+	observer  *sql.DB // see connectObserver
 }
 
 func newFixture(t *testing.T, s server) *fixture {
@@ -94,6 +96,7 @@ func newFixture(t *testing.T, s server) *fixture {
 			service{name: "proxy-tls", proxyProtocol: true, tls: true})
 	}
 	f.directClient().mustRun(t, s.schema...)
+	f.connectObserver(t)
 	f.agent = f.startAgent(t, harness.Config{Extra: harness.SlowHandshakes}, f.services...)
 	return f
 }
@@ -142,6 +145,6 @@ func (f *fixture) admin() *client {
 func (f *fixture) coolCache(t *testing.T) {
 	t.Helper()
 	if f.forgetLogin != "" {
-		f.admin().mustRun(t, f.forgetLogin)
+		f.ask(t, f.forgetLogin)
 	}
 }

@@ -154,7 +154,7 @@ func testKillOfAStubbornStatement(t *testing.T, f *fixture) {
 		return "LOOP BEGIN " + sql + " EXCEPTION WHEN query_canceled THEN END; END LOOP;"
 	}
 	c.open(t, "DO $$ BEGIN "+retried(retried(sqlWrite+"; RETURN;"))+" END $$")
-	f.admin().waitAnswer(t, f.writers+" AND wait_event_type = 'Lock' AND now() - query_start > '0.3s'", "blocked_clients:1")
+	f.waitAnswer(t, f.writers+" AND wait_event_type = 'Lock' AND now() - query_start > '0.3s'", "blocked_clients:1")
 	if kill, res := c.agent.KillJSON(t, c.session); res.Code != exitLeft || kill.StatementsMayRun != 1 {
 		t.Errorf("kill: %+v", res)
 	}

@@ -75,5 +75,5 @@ func testGreeting(t *testing.T, c *client) {
 		t.Fatalf("the greeting has connection ID %s, the server %s", greeted, actual)
 	}
 	c.mustRun(t, "KILL "+greeted)
-	c.admin().waitAnswer(t, "SELECT count(*) FROM information_schema.processlist WHERE id = "+actual, "0")
+	c.waitAnswer(t, "SELECT count(*) FROM information_schema.processlist WHERE id = "+actual, "0")
 }

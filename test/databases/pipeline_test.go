@@ -31,7 +31,7 @@ func testKillInPipeline(t *testing.T, f *fixture) {
 				if err := pipeline.Sync(); err != nil {
 					t.Fatal(err)
 				}
-				f.admin().waitAnswer(t, f.writers, "blocked_clients:1")
+				f.waitAnswer(t, f.writers, "blocked_clients:1")
 				if kill, res := c.agent.KillJSON(t, c.session); res.Code != 0 || kill.StatementsCancelled == 0 {
 					t.Errorf("kill: %+v", res)
 				}

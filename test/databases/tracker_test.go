@@ -69,7 +69,7 @@ func (o trackerOracle) compare(t *testing.T, f *fixture, block bool, scripts ...
 			lost++
 		}
 	}
-	f.admin().waitAnswer(t, o.view, fmt.Sprint("blocked_clients:", running))
+	f.waitAnswer(t, o.view, fmt.Sprint("blocked_clients:", running))
 	kill, _ := c.agent.KillJSON(t, c.session)
 	// On a slow machine, a cancel counts as "may still run", and succeeds later.
 	if kill.StatementsCancelled+kill.StatementsMayRun != max(running, lost) || kill.StatementsMayRun < lost {
@@ -77,7 +77,7 @@ func (o trackerOracle) compare(t *testing.T, f *fixture, block bool, scripts ...
 			running, lost, kill.Statements())
 	}
 	if running > 0 {
-		f.admin().waitAnswer(t, o.view, "blocked_clients:0")
+		f.waitAnswer(t, o.view, "blocked_clients:0")
 	}
 }
 

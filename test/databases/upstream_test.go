@@ -57,7 +57,7 @@ func testKillOnAFullServer(t *testing.T, f *fixture) {
 	for range writers {
 		c.open(t, c.write)
 	}
-	f.admin().waitAnswer(t, f.writers, fmt.Sprint("blocked_clients:", writers))
+	f.waitAnswer(t, f.writers, fmt.Sprint("blocked_clients:", writers))
 	admin := f.admin().open(t)
 	admin.send(t, "SET @n = (SELECT count(*) FROM information_schema.processlist WHERE command <> 'Daemon');"+
 		"SET GLOBAL max_connections = @n; SELECT 'full';")

@@ -20,7 +20,7 @@ func (f *fixture) blockWrites(t *testing.T) (release func(wantCommitted int)) {
 			f.waitNoWriter(t)
 		}
 	})
-	f.admin().mustRun(t, f.reset)
+	f.ask(t, f.reset)
 	holder := f.admin().open(t)
 	holder.send(t, f.lock)
 	holder.waitFor(t, "locked")
@@ -29,7 +29,7 @@ func (f *fixture) blockWrites(t *testing.T) (release func(wantCommitted int)) {
 		holder.send(t, f.unlock)
 		holder.finish(t)
 		f.waitNoWriter(t)
-		if got := f.admin().mustRun(t, f.written); got != fmt.Sprint(want) {
+		if got := f.ask(t, f.written); got != fmt.Sprint(want) {
 			t.Errorf("%s writes have committed, want %d", got, want)
 		}
 	}
@@ -37,7 +37,7 @@ func (f *fixture) blockWrites(t *testing.T) (release func(wantCommitted int)) {
 
 func (f *fixture) waitNoWriter(t *testing.T) {
 	t.Helper()
-	f.admin().waitAnswer(t, f.writers, "blocked_clients:0")
+	f.waitAnswer(t, f.writers, "blocked_clients:0")
 }
 
 // beginWrite returns a program whose write has reached the server. Call blockWrites before.
@@ -49,7 +49,7 @@ func (c *client) beginWrite(t *testing.T) *program {
 		if p.hasExited() {
 			t.Fatal("the write has ended too early")
 		}
-		if out := c.admin().mustRun(t, c.writers); !strings.Contains(out, "blocked_clients:1") {
+		if out := c.ask(t, c.writers); !strings.Contains(out, "blocked_clients:1") {
 			return errors.New(out)
 		}
 		return nil
