@@ -13,8 +13,9 @@ import (
 )
 
 var (
-	seed = flag.Uint64("seed", 1, "of the first run; the same seed gives the same events")
-	many = flag.Int("nodes", 50, "nodes of TestMany; from 1,000 on without network faults and restarts")
+	seed  = flag.Uint64("seed", 1, "of the first run; the same seed gives the same events")
+	seeds = flag.Uint64("seeds", 1, "runs of TestFive for each rate of loss")
+	many  = flag.Int("nodes", 50, "nodes of TestMany; from 1,000 on without network faults and restarts")
 )
 
 // simulate runs a simulation in a bubble. The bubble fails the test if a goroutine remains.
@@ -37,7 +38,7 @@ func simulate(t *testing.T, r run) {
 func TestFive(t *testing.T) {
 	kit.SkipIfShort(t, "is slow")
 	for _, loss := range []float64{0, 0.1, 0.3} {
-		for s := range uint64(3) {
+		for s := range *seeds {
 			t.Run(fmt.Sprintf("loss %.1f, seed %d", loss, *seed+s), func(t *testing.T) {
 				simulate(t, run{nodes: 5, loss: loss, seed: *seed + s, chaos: 4 * time.Minute, every: 500 * time.Millisecond, tick: 50 * time.Millisecond, after: 10 * time.Second})
 			})

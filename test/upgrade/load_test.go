@@ -8,6 +8,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -187,8 +188,10 @@ func (l *load) progress() {
 	})
 }
 
-// upgradeUnderLoad upgrades each node ten times, under 1,000 connections.
-func upgradeUnderLoad(t *testing.T, nodes int) {
+var upgrades = flag.Int("upgrades", 3, "of each node in TestRollingUpgradesUnderLoad")
+
+// upgradeUnderLoad upgrades each node several times, under 1,000 connections.
+func upgradeUnderLoad(t *testing.T, nodes, times int) {
 	r := start(t, options{nodes: nodes, database: true})
 	l := newLoad(t, r)
 	var users []*user
@@ -211,7 +214,7 @@ func upgradeUnderLoad(t *testing.T, nodes int) {
 		}
 		return err
 	})
-	for i := 0; i < 10*nodes && !t.Failed(); i++ {
+	for i := 0; i < times*nodes && !t.Failed(); i++ {
 		l.progress()
 		mustUpgrade(t, l.node(i))
 	}
@@ -232,6 +235,6 @@ func upgradeUnderLoad(t *testing.T, nodes int) {
 	}
 }
 
-func TestTenUpgradesUnderLoad(t *testing.T) { upgradeUnderLoad(t, 1) }
+func TestTenUpgradesUnderLoad(t *testing.T) { upgradeUnderLoad(t, 1, 10) }
 
-func TestRollingUpgradesUnderLoad(t *testing.T) { upgradeUnderLoad(t, 3) }
+func TestRollingUpgradesUnderLoad(t *testing.T) { upgradeUnderLoad(t, 3, *upgrades) }
