@@ -165,7 +165,8 @@ func TestOneCommandAddsAHost(t *testing.T) {
 	line := regexp.MustCompile(`setup --join .*`).Find(advice)
 	// The test's agent needs other directories and another user than the package's.
 	written, err := onHost(append(strings.Fields(string(line)), "--dry-run", "--name", a.Name,
-		"--service", "name=cache,upstream=127.0.0.1:6379", "--service", "name=own,upstream="+hosts.Addr(1)+":80")...)
+		"--service", "name=cache,upstream=127.0.0.1:6379,protocol=redis",
+		"--service", "name=own,upstream="+hosts.Addr(1)+":80")...)
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", advice, err, written)
 	}
