@@ -41,6 +41,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
+	kit.NeedKernel()
 	kit.Isolate()
 	os.Exit(m.Run())
 }

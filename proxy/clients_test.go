@@ -61,6 +61,7 @@ func freePort(t *testing.T) string {
 func postgresServer(t *testing.T) string {
 	t.Helper()
 	bin := filepath.Dir(peers.Find(t, "/usr/lib/postgresql/*/bin/postgres"))
+	kit.Need(t, kit.OtherUsers)
 	who, err := user.Lookup("postgres")
 	if err != nil {
 		t.Fatal(err)

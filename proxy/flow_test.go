@@ -67,7 +67,7 @@ func TestStalledAbort(t *testing.T) {
 // TestStalledDestroy checks that a stalled flow notices if the kernel destroys the socket of either
 // leg.
 func TestStalledDestroy(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.SocketDestroy)
 	for _, end := range []string{"client", "upstream"} {
 		t.Run(end, func(t *testing.T) {
 			eachWay(t, func(t *testing.T, w way) {

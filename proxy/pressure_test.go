@@ -77,9 +77,7 @@ func TestMain(m *testing.M) {
 		idleChild()
 		return
 	}
-	if !kit.Short() { // only a few tests need a network of their own
-		kit.Isolate()
-	}
+	kit.Isolate()
 	os.Exit(m.Run())
 }
 

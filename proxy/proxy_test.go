@@ -221,7 +221,7 @@ func TestAbort(t *testing.T) {
 // TestDestroyed checks the reason of a connection whose socket the kernel has destroyed, for each
 // leg.
 func TestDestroyed(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.SocketDestroy)
 	for _, leg := range []string{"client", "upstream"} {
 		t.Run(leg, func(t *testing.T) {
 			eachWay(t, func(t *testing.T, w way) {
@@ -258,7 +258,7 @@ func destroy(t *testing.T, c *net.TCPConn) {
 }
 
 func TestServiceLimitReason(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.SocketDestroy)
 	r := echoRig(t, func(_ *rig, c *Config) { c.Services[0].MaxDuration = time.Millisecond })
 	roundTrip(t, r.dial("db"))
 	_, relayed, _ := r.events()

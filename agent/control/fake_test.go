@@ -17,7 +17,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // fake is an agent with two live sessions and one that has ended.
@@ -104,10 +103,9 @@ func (f *fake) Status() api.Status { return api.Status{Node: "node1", Ready: tru
 // serve starts a server for f on a socket of its own, and stops it when the test ends.
 func serve(t *testing.T, f *fake, change func(*Config)) (socket string, events *Events) {
 	t.Helper()
-	kit.NeedRoot(t)
 	socket = filepath.Join(shortDir(t), "c.sock")
 	events = NewEvents(64)
-	cfg := Config{View: f, Actor: f, Events: events, Log: discard()}
+	cfg := Config{View: f, Actor: f, Events: events, Log: discard(), Owner: uint32(os.Geteuid())}
 	if change != nil {
 		change(&cfg)
 	}

@@ -52,7 +52,7 @@ func callAsNobody(t *testing.T, socket string) string {
 
 // Only root can use the API, even if somebody has changed the mode of the socket.
 func TestOnlyRootMayCall(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.OtherUsers)
 	f := &fake{}
 	socket, _ := serve(t, f, nil)
 	if err := os.Chmod(socket, 0o777); err != nil {

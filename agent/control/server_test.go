@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,7 +17,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestLists(t *testing.T) {
@@ -255,11 +255,10 @@ func TestEventsOnce(t *testing.T) {
 
 // A client that follows events but never reads must not delay the agent or its end.
 func TestStuckFollower(t *testing.T) {
-	kit.NeedRoot(t)
 	f := &fake{}
 	socket := filepath.Join(shortDir(t), "c.sock")
 	events := NewEvents(1 << 16)
-	s := New(Config{View: f, Actor: f, Events: events, Log: discard()})
+	s := New(Config{View: f, Actor: f, Events: events, Log: discard(), Owner: uint32(os.Geteuid())})
 	ln, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 	run := map[string]func() error{"proxy": testProxyMain, "enforcer": testEnforcerMain,
 		"late signals": lateSignalsMain}[os.Getenv(roleVar)]
 	if run == nil {
+		kit.NeedKernel()
 		kit.Isolate()
 		os.Exit(m.Run())
 	}

@@ -45,7 +45,7 @@ func TestTokenKey(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "another's" {
-				kit.SkipIfShort(t, "needs root")
+				kit.Need(t, kit.OtherUsers)
 			}
 			if err := os.RemoveAll(path); err != nil {
 				t.Fatal(err)

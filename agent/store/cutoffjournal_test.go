@@ -17,10 +17,10 @@ import (
 
 func smallDisk(t *testing.T, size string) string {
 	t.Helper()
-	kit.NeedRoot(t)
+	kit.Need(t, kit.Mounts)
 	dir := stateDir(t)
 	if err := syscall.Mount("curfew-test", dir, "tmpfs", 0, "mode=0700,size="+size); err != nil {
-		t.Fatal("mount a small file system (this test needs root): ", err)
+		t.Fatal("mount a small file system: ", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {

@@ -265,10 +265,10 @@ func TestRefusesSecondAgent(t *testing.T) {
 
 // On a full disk no user can sign in, but a killed session stays ended, also after a restart.
 func TestFullDisk(t *testing.T) {
-	kit.NeedRoot(t)
+	kit.Need(t, kit.Mounts)
 	dir, clock := stateDir(t), newClock()
 	if err := syscall.Mount("curfew-test", dir, "tmpfs", 0, "size=512k,mode=0700"); err != nil {
-		t.Fatal("mount a small file system (this test needs root): ", err)
+		t.Fatal("mount a small file system: ", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {

@@ -20,15 +20,11 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/test/kit"
-	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // echoesForOthers is echoes with a socket of another user.
 func echoesForOthers(t *testing.T, addr string) bool {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		peers.Unavailable(t, "only root can act as another user")
-	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	_ = unix.Setfsuid(12345) // owns the new sockets of this thread
@@ -44,7 +40,7 @@ func echoesForOthers(t *testing.T, addr string) bool {
 }
 
 func TestTunnelServesOnlyItsUser(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.OtherUsers)
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	for _, allow := range []bool{false, true} {
 		tunnel, log := openTunnel(t, a)
@@ -60,7 +56,7 @@ func TestTunnelServesOnlyItsUser(t *testing.T) {
 }
 
 func TestUpServesOnlyItsUser(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.OtherUsers)
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	agent := signedIn(t, a)
 	for _, step := range []struct {
@@ -95,13 +91,13 @@ func TestOwnersOfOpenSockets(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
 		l, err := net.Listen("tcp", address)
 		if err != nil {
-			peers.Unavailable(t, err)
+			kit.Unavailable(t, err)
 		}
 		defer l.Close()
 		to := l.Addr().(*net.TCPAddr).AddrPort()
 		fd, err := unix.Socket(unix.AF_INET6, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
-			peers.Unavailable(t, err)
+			kit.Unavailable(t, err)
 		}
 		if err := unix.Connect(fd, &unix.SockaddrInet6{Addr: to.Addr().As16(), Port: int(to.Port())}); err != nil {
 			t.Fatal(err)
@@ -137,7 +133,7 @@ func ownerIfOpen(from, to netip.AddrPort) (uint32, error) {
 
 // The connections are accepted only after their programs have closed them.
 func TestClosedSocketKeepsItsOwner(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.OtherUsers)
 	l, err := listenLocal(0)
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +188,6 @@ func TestCgroupOfALogin(t *testing.T) {
 
 // Connections of closed programs take turns, but skip a queue that is too long.
 func TestPaceOfClosedConnectionsIsBounded(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
 	if !reportsClosedOwners() {
 		t.Skip("this kernel does not report the user of a closed socket")
 	}

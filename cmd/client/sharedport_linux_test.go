@@ -65,7 +65,7 @@ type networkListener struct{ *net.TCPListener }
 func (networkListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero} }
 
 func TestSharedPortsBecomePrivateWithAccounts(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.OtherUsers)
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	agent := signedIn(t, a)
 	onNetwork := func() string {

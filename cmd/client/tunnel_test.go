@@ -19,6 +19,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // lines is a log that may be read while it is written.
@@ -303,7 +304,8 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(7)
 	}
-	// A service's name gives its port. The tests of cmd/curfew run at the same time, and also have a service db.
+	kit.Isolate()
+	// A service's name gives its port. Without a namespace, the tests of cmd/curfew could take that of db.
 	firstPort -= portCount
 	os.Exit(m.Run())
 }

@@ -64,7 +64,8 @@ func startAgent(env *testscript.Env) error {
 // serveAgent starts a control server with a fake agent. The caller must stop it.
 func serveAgent(socket string) (*scriptAgent, error) {
 	a := &scriptAgent{socket: socket, events: control.NewEvents(16)}
-	srv := control.New(control.Config{View: a, Actor: a, Cluster: a, Events: a.events, Log: slog.New(slog.DiscardHandler)})
+	srv := control.New(control.Config{View: a, Actor: a, Cluster: a, Events: a.events, Log: slog.New(slog.DiscardHandler),
+		Owner: uint32(os.Geteuid())})
 	ln, err := net.Listen("unix", socket)
 	if err != nil {
 		return nil, err

@@ -15,7 +15,6 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // follow runs curfew events --follow until end, which is called when the first event was printed,
@@ -58,7 +57,6 @@ func follow(t *testing.T, end func(a *scriptAgent, interrupt func())) (code int,
 }
 
 func TestFollowUntilInterrupted(t *testing.T) {
-	kit.NeedRoot(t)
 	code, stderr := follow(t, func(_ *scriptAgent, interrupt func()) { interrupt() })
 	if code != exitOK || stderr != "" {
 		t.Errorf("exit code %d, %q; want 0 and silence", code, stderr)
@@ -67,7 +65,6 @@ func TestFollowUntilInterrupted(t *testing.T) {
 
 // A monitor that follows must notice that nothing can come any more.
 func TestFollowUntilTheAgentStops(t *testing.T) {
-	kit.NeedRoot(t)
 	code, stderr := follow(t, func(a *scriptAgent, _ func()) { a.stop() })
 	if code != exitError || !strings.Contains(stderr, "the agent has stopped") {
 		t.Errorf("exit code %d, %q; want 1 and that the agent has stopped", code, stderr)

@@ -6,6 +6,7 @@ package main
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -14,6 +15,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) != "curfew" { // a script runs this program under that name
+		kit.Isolate()
+	}
 	testscript.Main(m, map[string]func(){
 		"curfew": func() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) },
 	})
@@ -35,7 +39,6 @@ func TestMain(m *testing.M) {
 //	mode M FILE     wants the mode M (octal) of FILE
 //	provider        starts an OpenID provider at $ISSUER, which is also the service $UPSTREAM
 func TestScripts(t *testing.T) {
-	kit.NeedRoot(t)
 	testscript.Run(t, testscript.Params{
 		Dir:   "testdata/script",
 		Setup: startAgent,

@@ -20,8 +20,10 @@ import (
 func TestBuildSetsTheVersion(t *testing.T) {
 	kit.SkipIfShort(t, "runs make build")
 	bin := t.TempDir()
-	if out, err := exec.Command("make", "-C", "../..", "build", "BIN="+bin, "VERSION=v9.8.7-test").CombinedOutput(); err != nil {
-		t.Fatalf("make build: %v\n%s", err, out)
+	build := exec.Command(peers.Find(t, "make"), "-C", "../..", "build", "BIN="+bin, "VERSION=v9.8.7-test")
+	build.Stderr = t.Output()
+	if err := kit.Outside(build.Run); err != nil { // it may download modules
+		t.Fatalf("make build: %v", err)
 	}
 	out, err := exec.Command(filepath.Join(bin, "curfew"), "version").Output()
 	if err != nil || !strings.HasPrefix(string(out), "curfew v9.8.7-test (") {

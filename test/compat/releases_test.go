@@ -16,7 +16,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
-	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // release is a released commit.
@@ -47,9 +46,9 @@ const (
 	tree   = "../.."
 )
 
-// With -short, the tests that need neither root nor a release's program still run.
+// With -short, or without privileges, the tests that need no agent still run.
 func TestMain(m *testing.M) {
-	if kit.Short() {
+	if kit.Short() || kit.Kernel() != nil {
 		os.Exit(m.Run())
 	}
 	harness.Main(m)
@@ -83,11 +82,11 @@ func (r release) source(t *testing.T) string {
 	t.Helper()
 	kit.SkipIfShort(t, "builds a release")
 	if _, err := exec.LookPath("git"); err != nil {
-		peers.Unavailable(t, err)
+		kit.Unavailable(t, err)
 	}
 	if _, err := tool(tree, "git", "cat-file", "-e", string(r)); err != nil {
 		_, _ = os.Stat(filepath.Join(tree, ".git", "shallow")) // the cache of go test forgets the skip when this changes
-		peers.Unavailable(t, "this checkout lacks release "+string(r)+"; get it with: git fetch --unshallow")
+		kit.Unavailable(t, "this checkout lacks release "+string(r)+"; get it with: git fetch --unshallow")
 	}
 	building.Lock()
 	defer building.Unlock()

@@ -27,7 +27,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/store"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
@@ -184,7 +183,6 @@ func TestStoredClusterIdentity(t *testing.T) {
 }
 
 func TestStoredAuditTrail(t *testing.T) {
-	kit.NeedRoot(t)
 	each(t, sinceSecond, func(t *testing.T, r release) {
 		dir := filepath.Join(r.sample(t), "audit")
 		var stored []any
@@ -195,7 +193,7 @@ func TestStoredAuditTrail(t *testing.T) {
 		check(t, err)
 		keeps(t, "records", stored, asJSON(t, records))
 
-		w := must(trail.Open(trail.Config{Dir: dir, Keep: time.Hour, MaxSize: 1 << 30}))(t)
+		w := must(trail.Open(trail.Config{Dir: dir, Keep: time.Hour, MaxSize: 1 << 30, GID: os.Getegid()}))(t)
 		check(t, w.Append(false, []byte(`{"action":"policy"}`)))
 		check(t, w.Close())
 		if report := must(trail.Verify(dir))(t); len(stored) < 5 || int(report.Last) != len(stored)+1 {

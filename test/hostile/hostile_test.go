@@ -49,6 +49,7 @@ func TestMain(m *testing.M) {
 	case os.Getenv(roleVar) == "sleeper":
 		err = sleeperMain()
 	default:
+		kit.NeedKernel()
 		kit.Isolate()
 		os.Exit(m.Run())
 	}

@@ -22,13 +22,9 @@ const isolatedVar = "CURFEW_TEST_ISOLATED"
 // Isolate runs this program again in a new network namespace and exits with its status. In the new namespace it returns at once. Call it
 // first in TestMain, so that the tests of several packages can run at the same time.
 //
-// It needs root. So with -short it skips the whole package.
+// Where the kernel allows no namespace, it returns, and the tests share the network of the host.
 func Isolate() {
-	if Short() {
-		fmt.Println("skipped: this package needs root")
-		os.Exit(0)
-	}
-	if os.Getenv(isolatedVar) != "" {
+	if os.Getenv(isolatedVar) != "" || Namespaces() != nil {
 		return
 	}
 	err := runIsolated()
@@ -43,7 +39,6 @@ func Isolate() {
 		os.Exit(1)
 	}
 	fmt.Fprintln(os.Stderr, "run in a network namespace:", err)
-	fmt.Fprintln(os.Stderr, "these tests need root; make quick runs those that do not")
 	os.Exit(1)
 }
 
@@ -105,5 +100,9 @@ func Outside(fn func() error) error {
 	}
 	outside := &network.Host{File: file}
 	defer outside.Close()
+
+	if outside.Do(func() error { return nil }) != nil { // root of a user namespace cannot go back
+		return fn()
+	}
 	return outside.Do(fn)
 }

@@ -6,7 +6,6 @@ package kit
 
 import (
 	"flag"
-	"os"
 	"testing"
 	"time"
 )
@@ -37,14 +36,5 @@ func SkipIfShort(t testing.TB, reason string) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("it " + reason)
-	}
-}
-
-// NeedRoot ends a test unless it runs as root. The root of a user namespace will do, which make quick uses if it can.
-func NeedRoot(t testing.TB) {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		SkipIfShort(t, "needs root or a user namespace")
-		t.Fatal("this test needs root; -short skips it")
 	}
 }

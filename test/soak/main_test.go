@@ -17,7 +17,8 @@ import (
 const privateMountsVar = "CURFEW_TEST_PRIVATE_MOUNTS"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(privateMountsVar) == "" && !kit.Short() {
+	kit.NeedKernel()
+	if os.Getenv(privateMountsVar) == "" {
 		fmt.Fprintln(os.Stderr, "run in a mount namespace:", execWithPrivateMounts())
 		os.Exit(1)
 	}

@@ -35,7 +35,6 @@ type scenario func(l *laptop)
 
 // The scenarios mostly wait, so all run at once, outside the limit for parallel tests.
 func TestIdleWithRealPrograms(t *testing.T) {
-	kit.NeedRoot(t)
 	t.Parallel()
 	var running sync.WaitGroup
 	defer running.Wait()

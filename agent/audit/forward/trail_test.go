@@ -35,9 +35,8 @@ const patience = 30 * time.Second
 
 // newTrail returns a Config with an empty trail, and a function that adds records with the given messages.
 func newTrail(t *testing.T) (Config, func(messages ...string)) {
-	kit.NeedRoot(t)
 	c := Config{Trail: t.TempDir(), State: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
-	w, err := trail.Open(trail.Config{Dir: c.Trail, Keep: time.Hour, MaxSize: 1 << 30})
+	w, err := trail.Open(trail.Config{Dir: c.Trail, Keep: time.Hour, MaxSize: 1 << 30, GID: os.Getegid()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +181,7 @@ func setUpRsyslog(t *testing.T, port int) (dir string, ca []byte) {
 func TestRsyslogOverTLS(t *testing.T) {
 	program, port := peers.Find(t, "/usr/sbin/rsyslogd"), peers.FreePort(t)
 	if driver, _ := filepath.Glob("/usr/lib/*/rsyslog/lmnsd_ossl.so"); len(driver) == 0 { // the pattern is valid
-		peers.Unavailable(t, "rsyslog has no driver for OpenSSL: run make setup")
+		kit.Unavailable(t, "rsyslog has no driver for OpenSSL: run make setup")
 	}
 	c, add := newTrail(t)
 	dir, ca := setUpRsyslog(t, port)

@@ -6,6 +6,7 @@ package trail
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -24,13 +25,14 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 func config(dir string) Config { return Config{Dir: dir, Keep: time.Hour, MaxSize: 1 << 30} }
 
 func open(t testing.TB, c Config) *Writer {
 	t.Helper()
-	kit.NeedRoot(t)
+	c.GID = cmp.Or(c.GID, os.Getegid())
 	w, err := Open(c)
 	if err != nil {
 		t.Fatal(err)
@@ -142,7 +144,8 @@ func TestAgeAloneDeletesRecords(t *testing.T) {
 
 // On a full disk, kills are still recorded.
 func TestFullDisk(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.Mounts, kit.LoopDevices)
+	peers.Need(t, "mkfs.ext4")
 	dir := t.TempDir()
 	disk := filepath.Join(dir, "disk")
 	if err := errors.Join(os.WriteFile(disk, nil, 0o600), os.Truncate(disk, 16<<20)); err != nil {
@@ -195,7 +198,7 @@ func TestFullDisk(t *testing.T) {
 
 // The reserve for kills is also there when the disk gets full at the end of a file.
 func TestFullDiskAtTheEndOfAFile(t *testing.T) {
-	kit.NeedRoot(t)
+	kit.Need(t, kit.Mounts)
 	dir := t.TempDir()
 	if err := unix.Mount("curfew-test", dir, "tmpfs", 0, fmt.Sprintf("size=%d", segmentSize+4*reserve)); err != nil {
 		t.Fatal(err)

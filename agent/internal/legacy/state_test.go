@@ -39,7 +39,7 @@ func moveState(old string) error {
 }
 
 func TestMoveState(t *testing.T) {
-	kit.SkipIfShort(t, "needs root")
+	kit.Need(t, kit.OtherUsers)
 	const moved, stays = "grep old state/sessions.db; test ! -e sessions.db; ", "grep old sessions.db; test -d cluster; "
 	for name, c := range map[string]struct{ before, problem, after string }{
 		"whole":         {"", "<nil>", moved + "test $(stat -c %u state/cluster/trust.json) = 65534"},

@@ -27,6 +27,7 @@ func MainBusy(m *testing.M) { runSuite(m, "2") }
 
 // runSuite takes the default of -parallel.
 func runSuite(m *testing.M, parallel string) {
+	kit.NeedKernel()
 	kit.Isolate()
 	flag.Parse()
 	given := false

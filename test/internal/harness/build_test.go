@@ -4,14 +4,13 @@ package harness
 
 import (
 	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-// make test runs the tests named TestBuild first, so that no build competes with a deadline.
+// make test runs these tests first, so that no build competes with a deadline.
 
 func TestBuildPrograms(t *testing.T) {
 	if out, err := exec.Command(Binary(t), "version").CombinedOutput(); err != nil {
@@ -21,7 +20,14 @@ func TestBuildPrograms(t *testing.T) {
 
 func TestBuildNPMPackages(t *testing.T) {
 	kit.SkipIfShort(t, "downloads npm packages")
-	for _, dir := range []string{"kit/oidc", "kit/peers/vite", "clients/programs"} {
-		peers.InstallNPM(t, filepath.Join("../..", dir))
+	peers.InstallNPM(t, kit.Source(t, "test/kit/oidc"))
+}
+
+func TestBuildNPMPackagesOfLongTests(t *testing.T) {
+	kit.SkipIfShort(t, "downloads npm packages")
+	kit.Need(t, kit.Kernel) // only tests with agents use them
+
+	for _, dir := range []string{"test/kit/oidc", "test/kit/peers/vite", "test/clients/programs"} {
+		peers.InstallNPM(t, kit.Source(t, dir))
 	}
 }

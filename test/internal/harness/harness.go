@@ -75,7 +75,8 @@ type Agent struct {
 // Start starts an agent and waits until it is ready. The end of the test stops it.
 func Start(t testing.TB, c Config) *Agent {
 	t.Helper()
-	kit.SkipIfShort(t, "needs root, for an agent")
+	kit.SkipIfShort(t, "needs the kernel's enforcement")
+	kit.Need(t, kit.Kernel)
 	dir, err := os.MkdirTemp("", "curfew-test-")
 	if err != nil {
 		t.Fatal(err)

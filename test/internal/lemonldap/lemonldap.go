@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -46,7 +47,7 @@ func Start(t testing.TB, c Client) *Provider {
 	t.Helper()
 	peers.Need(t, "plackup", "python3")
 	if _, err := os.Stat(installed); err != nil {
-		peers.Unavailable(t, err)
+		kit.Unavailable(t, err)
 	}
 	port := peers.FreePort(t)
 	address := fmt.Sprintf("127.0.0.1:%d", port)

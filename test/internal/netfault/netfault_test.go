@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/network"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 const timeout = 10 * time.Second
@@ -34,7 +35,7 @@ func reach(t *testing.T, n *network.Network, within time.Duration) bool {
 
 func newNetwork(t *testing.T, hosts int) *network.Network {
 	t.Helper()
-	kit.NeedRoot(t)
+	kit.Need(t, kit.Namespaces)
 	n, err := network.NewNetwork(hosts)
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +65,7 @@ func TestCutAndMend(t *testing.T) {
 
 // If a function on a host fails the test, the test must end and not hang.
 func TestFailureOnAHostEndsTheTest(t *testing.T) {
-	kit.NeedRoot(t)
+	kit.Need(t, kit.Namespaces)
 	h, err := network.NewHost()
 	if err != nil {
 		t.Fatal(err)
@@ -88,7 +89,7 @@ func TestFailureOnAHostEndsTheTest(t *testing.T) {
 
 // Lose drops the right share of packets in both directions, and 0 ends the loss.
 func TestLose(t *testing.T) {
-	kit.SkipIfShort(t, "needs nft")
+	peers.Need(t, "nft")
 	n := newNetwork(t, 2)
 	for _, percent := range []int{20, 0} {
 		if err := Lose(n, percent); err != nil {

@@ -82,7 +82,7 @@ type Provider struct {
 	stdout *bufio.Reader
 }
 
-// Start runs a provider until the test ends. It needs node and npm: see peers.Unavailable.
+// Start runs a provider until the test ends. It needs node and npm: see kit.Unavailable.
 func Start(t testing.TB, o Options) *Provider {
 	t.Helper()
 	dir := kit.Source(t, "test/kit/oidc")

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // MySQLPrograms has the programs of MySQL's makers, if test/scripts/setup.sh could install them. Debian has only MariaDB.
@@ -15,7 +17,7 @@ const MySQLPrograms = "/opt/curfew-test-mysql/bin"
 func NeedMySQL(t testing.TB) {
 	t.Helper()
 	if !hasMySQL() {
-		Unavailable(t, "MySQL is missing: install micromamba, and run make setup")
+		kit.Unavailable(t, "MySQL is missing: install micromamba, and run make setup")
 	}
 }
 

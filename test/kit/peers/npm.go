@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -42,6 +44,9 @@ func InstallNPM(t testing.TB, dir string) {
 	stamp := filepath.Join(dir, "node_modules", ".installed")
 	if have, err := os.ReadFile(stamp); err == nil && bytes.Equal(have, want) {
 		return
+	}
+	if err := unix.Access(dir, unix.W_OK); err != nil {
+		kit.Unavailable(t, "cannot install npm packages in this checkout: "+err.Error())
 	}
 	npm(t, dir, "ci", "--omit=dev", "--ignore-scripts", "--no-audit", "--no-fund")
 	npm(t, dir, "run", "--if-present", "build")

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Postgres starts an empty PostgreSQL server with the user "postgres" and no password. It returns the server's address.
@@ -103,9 +105,10 @@ func startPostgres(t testing.TB, dir serverDir, ip, method string, args ...strin
 
 func credential(t testing.TB, name string) *syscall.Credential {
 	t.Helper()
+	kit.Need(t, kit.OtherUsers)
 	u, err := user.Lookup(name)
 	if err != nil {
-		Unavailable(t, fmt.Errorf("%w: make setup installs its server if this system has a package", err))
+		kit.Unavailable(t, fmt.Errorf("%w: make setup installs its server if this system has a package", err))
 	}
 	uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
 	gid, err2 := strconv.ParseUint(u.Gid, 10, 32)

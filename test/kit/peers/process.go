@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package peers starts real servers for tests on free ports of loopback: PostgreSQL, Redis, OpenSSH and a websocket. Each ends with its
-// test. If a server is not installed, the test ends with Unavailable; test/scripts/setup.sh installs them.
+// test. If a server is not installed, the test ends with kit.Unavailable; test/scripts/setup.sh installs them.
 package peers
 
 import (
@@ -25,7 +25,7 @@ import (
 const timeout = 60 * time.Second
 
 // Find returns the path of a program. It tries the patterns in order and also finds programs outside PATH.
-// If there is none, it ends the test with Unavailable.
+// If there is none, it ends the test with kit.Unavailable.
 func Find(t testing.TB, patterns ...string) string {
 	t.Helper()
 	kit.SkipIfShort(t, "needs a program that make setup installs")
@@ -37,12 +37,20 @@ func Find(t testing.TB, patterns ...string) string {
 			return found[len(found)-1]
 		}
 	}
-	Unavailable(t, strings.Join(patterns, " or ")+" is missing: make setup installs it if this system has a package")
+	kit.Unavailable(t, strings.Join(patterns, " or ")+" is missing: make setup installs it if this system has a package")
 	return ""
 }
 
-// FreePort returns a TCP port without a listener. It is outside net.ipv4.ip_local_port_range, so the kernel does not give it to another
-// socket meanwhile.
+// Need ends the test like Find, unless all these programs or files are installed.
+func Need(t testing.TB, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		Find(t, program)
+	}
+}
+
+// FreePort returns a TCP port without a listener. It is above net.ipv4.ip_local_port_range and the ports of
+// "curfew up", so that neither the kernel nor that command takes it meanwhile.
 func FreePort(t testing.TB) int {
 	t.Helper()
 	syscall.ForkLock.RLock() // a new process would keep the probe's listener open for a moment
@@ -58,7 +66,7 @@ func FreePort(t testing.TB) int {
 	return 0
 }
 
-const firstPort, ports = 20_000, 12_000
+const firstPort, ports = 61_000, 4_500
 
 // lastPort starts at a random port, so that concurrent tests use different ones.
 var lastPort = func() *atomic.Uint32 {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // SSH is an OpenSSH server.
@@ -24,6 +26,7 @@ type SSH struct {
 // directory there, so the shell reads no personal start-up files.
 func OpenSSH(t testing.TB) *SSH {
 	t.Helper()
+	kit.Need(t, kit.Namespaces, kit.OtherUsers)
 	dir := t.TempDir()
 	keygen := Find(t, "ssh-keygen")
 	for _, name := range []string{"host", "client"} {

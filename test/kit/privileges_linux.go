@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kit
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"sync"
+	"syscall"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/features"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/network"
+)
+
+// The privileges that tests pass to Need.
+var (
+	OtherUsers    = newPrivilege("act as another user", tryOtherUser)
+	Mounts        = newPrivilege("mount a file system", tryMount)
+	LoopDevices   = newPrivilege("use a loop device", tryLoopDevice)
+	Namespaces    = newPrivilege("make a namespace", tryNamespace)
+	SocketDestroy = newPrivilege("destroy a socket", trySocketDestroy)
+	BPF           = newPrivilege("use BPF programs in a cgroup", tryBPF)
+)
+
+// Kernel is the Privilege to run agents with the kernel's enforcement, on hosts that are network namespaces.
+func Kernel() error {
+	for _, try := range []Privilege{BPF, Namespaces, Mounts, OtherUsers} {
+		if err := try(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// NeedKernel exits unless this program has the privilege Kernel, and runs without -short. Call it in the TestMain of a
+// package whose tests all need that. Like Unavailable, it fails if CI is set.
+func NeedKernel() {
+	if Short() {
+		fmt.Println("skipped: it needs the kernel's enforcement")
+		os.Exit(0)
+	}
+
+	err := Kernel()
+	if err == nil {
+		return
+	}
+
+	if InCI() {
+		fmt.Printf("%v (%s)\n", err, noSkipsInCI)
+		os.Exit(1)
+	}
+	fmt.Println("skipped:", err)
+	os.Exit(0)
+}
+
+// newPrivilege returns a Privilege that calls try once. The operation completes "cannot ...".
+func newPrivilege(operation string, try func() error) Privilege {
+	return sync.OnceValue(func() error {
+		if err := try(); err != nil {
+			return fmt.Errorf("cannot %s: %w", operation, err)
+		}
+		return nil
+	})
+}
+
+// errnoOf returns only the system's reason for an error, so that the skips of all tests read alike.
+func errnoOf(err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno
+	}
+	return err
+}
+
+func tryOtherUser() error {
+	const other = 12345
+
+	cmd := exec.Command("true")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: other, Gid: other}}
+	return errnoOf(cmd.Run())
+}
+
+func tryMount() error {
+	dir, err := os.MkdirTemp("", "curfew-mount-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(dir)
+
+	if err := unix.Mount("curfew-test", dir, "tmpfs", 0, ""); err != nil {
+		return err
+	}
+	return unix.Unmount(dir, unix.MNT_DETACH)
+}
+
+func tryLoopDevice() error {
+	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
+	if err != nil {
+		return errnoOf(err)
+	}
+	return control.Close()
+}
+
+func tryNamespace() error {
+	host, err := network.NewHost()
+	if err != nil {
+		return errnoOf(err)
+	}
+	return host.Close()
+}
+
+func trySocketDestroy() error {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+
+	conn, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+
+	return errnoOf(netlink.SocketDestroy(conn.LocalAddr(), conn.RemoteAddr()))
+}
+
+// tryBPF loads a program with the newest helper that the agent requires. It attaches nothing.
+func tryBPF() error {
+	if err := features.HaveProgramHelper(ebpf.CGroupSockopt, asm.FnSetRetval); err != nil {
+		return errnoOf(err)
+	}
+	if _, err := os.Stat("/sys/kernel/btf/vmlinux"); err != nil {
+		return err
+	}
+
+	// A container can have the capabilities, but read-only cgroups. If none are mounted, the agent mounts them.
+	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
+		if err := unix.Access(root+"/cgroup.subtree_control", unix.W_OK); !errors.Is(err, unix.ENOENT) {
+			return err
+		}
+	}
+	return nil
+}
