@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # make build        the programs, in bin/
-# make demo         the main job on this machine, in under a minute (root)
-# make quick        format, vet and the tests that need no root and no server (two minutes)
-# make test         all tests, with their set-up (root, Debian or Ubuntu)
-# make setup        only that set-up; with DRY_RUN=1 it only says what it would install
-# make test-race    the product's packages under the race detector (root)
+# make demo         the main job on this machine, in under a minute (the kernel's part needs root)
+# make quick        format, vet and the tests that need no server
+# make test         unit tests, and real agents with each kind of server (as root on Debian, it installs those)
+# make test-long    all other tests: the matrix of clients, oracles, loads, simulations and old releases
+# make setup        installs what both need (root); with DRY_RUN=1 it only says what
+# make test-race    the unit tests under the race detector; "make test RACE=1" runs them so, too
 # make check        linters, generated files and module files (root, to install the tools)
 # make generate     the BPF objects and the cluster's messages, from their sources
 # make clean        removes what builds and tests have made or downloaded, except Debian's packages
@@ -25,12 +26,16 @@ VERSION ?= $(shell packaging/version.sh)
 BIN ?= bin
 LDFLAGS := -X main.version=$(VERSION)
 
-.PHONY: all build packages image demo setup quick test test-race soak pictures mutants vm kubernetes wine bench bench-cluster check generate clean
+# All targets compile with these settings, and so share one build cache. test/scripts/goenv.sh has them for a shell.
+export CGO_ENABLED := 0
+export GOFLAGS := $(strip $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath)
+
+.PHONY: all build packages image demo setup quick test test-long test-race soak pictures mutants vm kubernetes wine bench bench-cluster check generate clean
 
 all: build
 
 build:
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "$(LDFLAGS)" -o $(BIN)/ ./cmd/curfew ./cmd/curfew-demo
+	$(GO) build -ldflags "$(LDFLAGS)" -o $(BIN)/ ./cmd/curfew ./cmd/curfew-demo
 
 packages:
 	packaging/build.sh
@@ -47,14 +52,14 @@ setup:
 quick:
 	test/scripts/quick.sh
 
-test: setup
-	test/scripts/test.sh
+test:
+	test/scripts/test.sh main
 
-test-race: setup
-	test/scripts/test.sh -race -p 2 -timeout 20m $(RACE_PACKAGES)
+test-long:
+	test/scripts/test.sh long
 
-# What needs no kernel of its own runs under the race detector.
-RACE_PACKAGES = ./agent/... ./cmd/... ./proxy/...
+test-race:
+	test/scripts/test.sh race
 
 generate:
 	test/scripts/setup.sh generate
@@ -106,6 +111,8 @@ soak: build
 	$(GO) test ./test/requests -seed $$(date +%s) -duration 15m -v -count=1 -timeout 50m
 	$(GO) test ./test/model -large -v -count=1 -timeout 30m
 	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m
+	$(GO) test ./test/upgrade -run UnderLoad -upgrades 10 -v -count=1
+	$(GO) test ./test/sim -run TestFive -seeds 3 -v -count=1
 	$(GO) test ./test/sim -run TestMany -nodes 200 -v -count=1 -timeout 20m
 	$(GO) test ./test/sim -run TestMany -nodes 1000 -v -count=1 -timeout 60m
 	mkdir -p dist

@@ -4,10 +4,12 @@
 # Builds the packages for Debian and Red Hat, the archives for users, and SHA256SUMS, in dist/.
 # The same commit and the same Go release make the same files.
 #
-#	[VERSION=1.2.3] build.sh [--image] [ARCH...]     default: the version from git, for amd64 and arm64
+#	[VERSION=1.2.3] build.sh [--image | --add] [ARCH...]     default: the version from git, for amd64 and arm64
 #
 # With --image it also builds a container image for all these architectures, as an OCI archive. It needs podman, but no daemon and no registry.
 # CLIENTS lists the systems that get an archive; default: "linux darwin windows".
+# FORMATS lists the kinds of packages; default: "deb rpm".
+# With --add it keeps what an earlier run has built from the same sources, and adds other architectures and archives.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
@@ -33,7 +35,7 @@ build_archive() { # GOOS
 	[ "$1" != windows ] || format=zip program=curfew.exe
 	mkdir -p "$folder"
 	if [ "$1" = linux ]; then
-		ln "dist/$ARCH/curfew" "$folder/"
+		ln -f "dist/$ARCH/curfew" "$folder/"
 	else
 		GOOS=$1 GOARCH=$ARCH $go build -trimpath -ldflags "-s -X main.version=$VERSION" -o "$folder/" ./cmd/curfew
 	fi
@@ -57,29 +59,39 @@ build_image() {
 	rm -rf "$store" "$layout"
 }
 
-image=
-if [ "${1:-}" = --image ]; then
-	image=yes
+# start_afresh empties dist/, and builds what all packages share.
+start_afresh() {
+	rm -rf dist
+	mkdir -p dist/manuals/doc
+	git -c tar.umask=022 archive HEAD "${manual[@]}" | tar -xp -C dist/manuals/doc
+	$go run -trimpath -tags manuals ./cmd/curfew dist/manuals
+	gzip -9n dist/manuals/man/*
+	licences ./cmd/curfew ./cmd/curfew-demo >dist/manuals/libraries.txt
+	$go build -C packaging/nfpm -trimpath -o ../../dist/nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm
+}
+
+# build_packages builds the programs and the packages for $ARCH.
+build_packages() {
+	GOOS=linux GOARCH=$ARCH $go build -trimpath -ldflags "-s -X main.version=$VERSION" -o "dist/$ARCH/" ./cmd/curfew ./cmd/curfew-demo
+	find "dist/$ARCH" dist/manuals -exec touch -d "@$SOURCE_DATE_EPOCH" {} + # the packages contain these times
+	for packager in ${FORMATS:-deb rpm}; do
+		dist/nfpm package --config packaging/nfpm.yaml --packager "$packager" --target dist/
+	done
+}
+
+option=
+if [[ ${1:-} == --image || ${1:-} == --add ]]; then
+	option=$1
 	shift
 fi
 VERSION=${VERSION:-$(packaging/version.sh)}
-rm -rf dist
-mkdir -p dist/manuals/doc
-git -c tar.umask=022 archive HEAD "${manual[@]}" | tar -xp -C dist/manuals/doc
-$go run -tags manuals ./cmd/curfew dist/manuals
-gzip -9n dist/manuals/man/*
-licences ./cmd/curfew ./cmd/curfew-demo >dist/manuals/libraries.txt
-$go build -C packaging/nfpm -o ../../dist/nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm
+[ "$option" = --add ] || start_afresh
 [ $# -gt 0 ] || set -- amd64 arm64
 for ARCH; do
-	GOOS=linux GOARCH=$ARCH $go build -trimpath -ldflags "-s -X main.version=$VERSION" -o "dist/$ARCH/" ./cmd/curfew ./cmd/curfew-demo
-	find "dist/$ARCH" dist/manuals -exec touch -d "@$SOURCE_DATE_EPOCH" {} + # the packages contain these times
-	for packager in deb rpm; do
-		dist/nfpm package --config packaging/nfpm.yaml --packager "$packager" --target dist/
-	done
+	[ -d "dist/$ARCH" ] || build_packages
 	for system in ${CLIENTS-linux darwin windows}; do
 		build_archive "$system"
 	done
 done
-[ -z "$image" ] || build_image "$@"
+[ "$option" != --image ] || build_image "$@"
 (cd dist && sha256sum -- curfew[-_]* >SHA256SUMS)

@@ -5,6 +5,7 @@
 # an agent.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. test/scripts/goenv.sh
 step() { printf '== %s\n' "$*"; }
 
 step format
@@ -55,9 +56,9 @@ step "the Helm chart"
 test/scripts/chart.sh
 
 step "the client builds for darwin and windows"
-for os in darwin windows; do # with -trimpath, make packages can use what this compiles
-	GOOS=$os CGO_ENABLED=0 go vet -trimpath ./cmd/... ./agent/api/...
-	GOOS=$os CGO_ENABLED=0 go build -trimpath -o /dev/null ./cmd/curfew
+for os in darwin windows; do
+	GOOS=$os go vet ./cmd/... ./agent/api/...
+	GOOS=$os go build -o /dev/null ./cmd/curfew
 done
 
 step "every source file names its licence"

@@ -2,10 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Builds the packages and checks what the virtual machines do not: the programs for arm64 start, and the packages for Red Hat install. As root.
+# Its arguments go to packaging/build.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 test/scripts/setup.sh packages
-packaging/build.sh
+packaging/build.sh "$@"
 test/scripts/versions.sh
 ls dist/curfew-*-{linux,macos}-{amd64,arm64}.tar.gz dist/curfew-*-windows-{amd64,arm64}.zip >/dev/null
 for program in curfew curfew-demo; do

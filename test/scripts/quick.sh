@@ -6,6 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . test/scripts/goenv.sh
+. test/scripts/gotest.sh
 
 unformatted=$(gofmt -l agent bpf cmd gossip internal proxy test)
 [ -z "$unformatted" ] || { printf 'run gofmt -w on:\n%s\n' "$unformatted" >&2; exit 1; }
@@ -18,25 +19,17 @@ left_out=(bpf)
 for dir in test/*/; do
 	if [[ $quick_suites == *" $(basename "$dir") "* ]]; then
 		packages+=("./$dir...")
-	elif compgen -G "$dir*_test.go" >/dev/null; then
+	elif grep -qs '^func Test.*testing.T)' "$dir"*_test.go; then
 		left_out+=("${dir%/}")
 	fi
 done
 
-# Some tests only need to own files as root. A user namespace is enough for them.
-as_root=()
-if [ "$(id -u)" != 0 ] && unshare -Urm true 2>/dev/null; then
-	as_root=(-exec 'unshare -Urm')
-fi
-
 events=$(mktemp)
 trap 'rm -f "$events"' EXIT
 status=0
-go tool -modfile=test/internal/tools/go.mod gotestsum --format pkgname --format-icons text --format-hide-empty-pkg \
-	--hide-summary skipped --jsonfile "$events" -- -short -count=1 -vet=off -p 4 "${as_root[@]}" "${packages[@]}" ||
-	status=$?
+go_test "$events" -short -p 4 -exec "env $as_root" "${packages[@]}" || status=$?
 
-printf '\nLeft out; "make test" runs them as root:\n'
-printf 'the packages %s\n' "${left_out[*]}" | fold -s -w 116 | sed 's/^/  /'
-awk -f test/scripts/skipped.awk "$events" | sort
+printf '\nNot part of make quick:\n'
+echo "${left_out[*]}" | fold -s -w 116 | sed 's/^/  /'
+print_left_out "$events"
 exit "$status"

@@ -1,53 +1,105 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs all tests in phases, so that no build, simulation or load test competes with a real deadline. With arguments, it
-# runs go test with those instead. Each phase ends with the skipped and the failed tests, and their reasons.
+# Runs tests in phases, after it has installed what they need. test/internal/phases/plan.go says which test is in
+# which phase. Any user can run it: it ends with what it has left out. The JSON output stays in bin/test.
+#
+#	test.sh main    for make test; with RACE=1, the unit tests run under the race detector
+#	test.sh long    for make test-long
+#	test.sh race    only the unit tests, under the race detector
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+part=${1:-main}
+[[ $part == @(main|long|race) ]] || { echo "usage: test.sh [main|long|race]" >&2; exit 2; }
+[ "$part" != race ] || RACE=1
+cd -P "$(dirname "$0")/../.."
 . test/scripts/goenv.sh
-CURFEW_TEST_MISSING=$(test/scripts/setup.sh missing) # see peers.Unavailable
-export CURFEW_TEST_MISSING
+. test/scripts/gotest.sh
 
-run() {
-	go tool -modfile=test/internal/tools/go.mod gotestsum --format pkgname --format-icons text \
-		--format-hide-empty-pkg -- "$@"
-}
-if [ $# -gt 0 ]; then
-	CGO_ENABLED=1 run "$@"
-	exit
-fi
-
-failed=()
-phase() {
-	printf '== %s (after %d s)\n' "$1" "$SECONDS"
-	run -vet=off -timeout 20m "${@:2}" || failed+=("$1")
-}
-export GOGC=400 # linkers and simulations trade memory for time
-as_shipped=(-exec 'env -u GOGC') # agents keep their own setting
-builds='Test(Build[A-Z]|ListsOnlyGrow|ListsHaveAll|APIDiff)' # these tests run a compiler or npm
-loads='Test.*UpgradesUnderLoad' # these take all processors for as long as they last
-with_deadlines='/curfew/(bpf|proxy|agent/enforcer|test/[a-z0-9]+)$'
-without_deadlines='/curfew/test/(bench|house|model|mutants|scripts|sim)$'
-all=$(go list ./...)
-mapfile -t building < <(grep -rlE --include '*_test.go' "^func $builds" ./* | xargs dirname | sort -u)
-mapfile -t timed < <(grep -E "$with_deadlines" <<<"$all" | grep -vE "$without_deadlines")
-mapfile -t untimed < <(grep -E "$without_deadlines" <<<"$all" | grep -v /model$; grep -vE "$with_deadlines" <<<"$all")
-
-go list -test -deps -export ./... >/dev/null # compiles all tests
 export CURFEW_TEST_PROGRAMS=$PWD/bin/test # see harness.Binary
-go build -o "$CURFEW_TEST_PROGRAMS/" ./cmd/curfew ./cmd/curfew-demo
-for dir in /usr/lib/postgresql/*/bin; do PATH=$dir:$PATH; done # Debian's wrapper of psql takes 0.1 s to start
-phase "model of the cluster protocol" ./test/model
-# No other result is cached: go test does not know that a test builds the agent, and would skip it after a change there.
-phase "builds" -count=1 -run "^$builds" "${building[@]}"
-phase "unit tests and simulations" -count=1 -skip "^$builds" -p 4 "${untimed[@]}"
-phase "upgrades under load" -count=1 "${as_shipped[@]}" -run "^$loads" ./test/upgrade
-# Each of these packages has a network namespace of its own, and runs several tests at a time. Those that mostly
-# wait run beside the longest ones. A fourth package would leave a browser too little of two processors.
-phase "tests in real time" -count=1 "${as_shipped[@]}" -skip "^$builds|^$loads" -p 3 \
-	./test/{databases,tunnels,signin,zero,hostile,certificates} ./bpf ./test/{web,cluster} ./proxy \
-	./test/{soak,dashboard,upgrade,e2e,clients,compat} "${timed[@]}"
+{ mkdir -p bin/test && [ -w bin/test ]; } 2>/dev/null || CURFEW_TEST_PROGRAMS=$(mktemp -d) # another user's checkout
+phases=$CURFEW_TEST_PROGRAMS/phases
+results=$CURFEW_TEST_PROGRAMS/$part
+rm -rf "$results"
+mkdir "$results"
 
-printf '== done (after %d s)\n' "$SECONDS"
+# set_up installs the programs of those tests that can run here.
+set_up() {
+	local lacks group=${part/race/unit}
+	lacks=$("$phases" lacks)
+
+	if [ -n "$lacks" ]; then
+		echo "== The kernel's enforcement cannot be tested here: $lacks"
+		[ "${CI:-false}" = false ] || { echo "CI is set, so nothing may be skipped" >&2; exit 1; }
+		group=unit
+	fi
+
+	if [ "$(id -u)" = 0 ]; then
+		test/scripts/setup.sh "$group" ${RACE:+race} || echo "== going on with the programs that are installed" >&2
+	fi
+}
+
+# phase runs the tests of a phase. The variable "under" can have a command that starts each test program.
+phase() { # NAME TITLE FLAG...
+	local list packages
+	printf '== %s (after %d s)\n' "$2" "$SECONDS"
+	list=$("$phases" list "$1" "${all[@]}")
+	mapfile -t packages <<<"$list"
+
+	go_test "$results/$1.json" -timeout 20m -exec "${under:-} '$phases' exec $1 '$PWD' '$results/cpu.txt'" \
+		"${@:3}" "${packages[@]}" || failed+=("$2")
+}
+
+unit_tests() {
+	if [ -n "${RACE:-}" ]; then
+		CGO_ENABLED=1 under=$as_root \
+			phase unit "unit tests under the race detector" -race -p 3
+	else
+		under=$as_root \
+			phase unit "unit tests" -p 4
+	fi
+}
+
+print_cpu_times() {
+	awk '{ cpu[$2] += $1; cpu["all"] += $1 } END { for (p in cpu) if (cpu[p] >= 1) printf "%6.0f %s\n", cpu[p], p }' \
+		"$results/cpu.txt" | sort -rn | pr -3 -t -w 120 | expand
+}
+
+go build -o "$phases" ./test/internal/phases
+set_up
+
+printf '== compiling (after %d s)\n' "$SECONDS"
+export GOGC=400          # compilers, linkers and simulations trade memory for time
+as_shipped='env -u GOGC' # agents keep their own setting
+go build -o "$CURFEW_TEST_PROGRAMS/" ./cmd/curfew ./cmd/curfew-demo
+go list -test -deps -export ./... >/dev/null
+[ -z "${RACE:-}" ] || CGO_ENABLED=1 go list -race -deps -export ./cmd/... >/dev/null
+
+with_tests=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}' ./...)
+mapfile -t all <<<"${with_tests//"$PWD/"/}"
+for dir in /usr/lib/postgresql/*/bin; do PATH=$dir:$PATH; done # Debian's wrapper of psql takes 0.1 s to start
+
+# A suite with agents runs several tests at a time. A fourth suite would leave a browser too little of two processors.
+failed=()
+case $part in
+main)
+	phase tools "builds and rules for the source"
+	unit_tests
+	under=$as_shipped \
+		phase agents "real agents, servers and browsers" -p 3
+	;;
+long)
+	phase long-tools "builds of releases, models and simulations" -p 3
+	under=$as_shipped \
+		phase loads "upgrades under load"
+	under=$as_shipped \
+		phase long-agents "oracles, old releases and the matrix of clients" -p 3
+	;;
+race) unit_tests ;;
+esac
+
+printf '== done (after %d s); the JSON output is in %s\n' "$SECONDS" "${results#"$PWD/"}"
+printf '\nCPU seconds of the tests, with their agents, servers and clients:\n'
+print_cpu_times
+print_left_out "$results"/*.json
+[ "$part" != main ] || printf '\n"make test-long" runs the rest: oracles, loads, old releases and more clients.\n'
 [ ${#failed[@]} = 0 ] || { printf 'failed: %s\n' "${failed[@]}" >&2; exit 1; }

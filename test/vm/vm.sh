@@ -6,6 +6,7 @@
 #	vm.sh KERNEL...     such as 6.1 or 6.12: Debian's cloud kernels, from the suites that apt uses on this machine
 #
 # Images are built once and kept in ~/.cache/curfew-vm, or in $CURFEW_VM_CACHE. A guest works on a copy.
+# CURFEW_VM_FILES can name an archive from files.sh. Then this script compiles nothing, and leaves dist/ alone.
 set -euo pipefail
 [ $# -gt 0 ] || { echo "usage: vm.sh KERNEL..., such as 6.1" >&2; exit 2; }
 cd "$(dirname "$0")/../.."
@@ -20,20 +21,6 @@ clean_up() {
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
-# files writes the files for the guest to an archive, which is the guest's second disk.
-files() { # ARCHIVE
-	local root=$work/files
-	mkdir -p "$root/root/newer"
-	VERSION=999.0.0 CLIENTS='' packaging/build.sh amd64
-	cp dist/*.deb "$root/root/newer/"
-	CLIENTS='' packaging/build.sh --image amd64
-	test/scripts/versions.sh
-	cp dist/*.deb dist/*.oci.tar packaging/kubernetes/curfew.yaml docs/guides/first-kill.md "$root/root/"
-	CGO_ENABLED=0 "${GO:-go}" test -c -ldflags=-s -o "$root/root/vm.test" ./test/vm
-	CGO_ENABLED=0 "${GO:-go}" test -c -ldflags=-s -tags vm -o "$root/root/bpf.test" ./bpf
-	tar -C "$root" -cf "$1" root
-}
-
 guest() {
 	ssh -q -i "$image/key" -p "$port" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o ConnectTimeout=60 \
 		-o ServerAliveInterval=10 -o ServerAliveCountMax=6 root@127.0.0.1 "$@"
@@ -45,7 +32,7 @@ boot() {
 	: >"$work/console" # deletes the output of an earlier boot
 	setpriv --pdeathsig KILL qemu-system-x86_64 -accel tcg -cpu max -smp 1 -m 1024 -nodefaults -no-reboot -display none -serial "file:$work/console" \
 		-kernel "$image/vmlinuz" -initrd "$image/initrd" -append "console=ttyS0 quiet panic=5 net.ifnames=0 mitigations=off" \
-		-drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -drive "file=$work/files.tar,format=raw,if=virtio,readonly=on" \
+		-drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -drive "file=$files,format=raw,if=virtio,readonly=on" \
 		-netdev "user,id=n,hostfwd=tcp:127.0.0.1:$port-:22" -device virtio-net-pci,netdev=n,romfile= </dev/null >"$work/qemu" 2>&1 &
 	qemu=$!
 }
@@ -91,7 +78,8 @@ test_kernel() { # VERSION
 }
 
 test/scripts/setup.sh vm
-files "$work/files.tar"
+files=${CURFEW_VM_FILES:-$work/files.tar}
+[ -n "${CURFEW_VM_FILES:-}" ] || test/vm/files.sh "$files"
 for kernel; do
 	test_kernel "$kernel"
 done

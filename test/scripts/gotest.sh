@@ -1,0 +1,34 @@
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck shell=bash
+#
+# What test.sh and quick.sh share.
+
+# Some unit tests mount a file system or make a network. For an ordinary user, a user namespace is enough.
+# shellcheck disable=SC2034 # the caller reads it
+if [ "$(id -u)" != 0 ] && unshare -Urm true 2>/dev/null; then
+	as_root='unshare -Urm'
+else
+	as_root=
+fi
+
+# go_test runs go test, and keeps its JSON output. It caches no result: go test does not know that a test builds the
+# agent, and would skip the test after a change there.
+go_test() { # JSON-FILE ARGUMENT...
+	local gotestsum
+	gotestsum=$(CGO_ENABLED=0 go tool -n -modfile=test/internal/tools/go.mod gotestsum) || return
+	"$gotestsum" --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped \
+		--jsonfile "$1" -- -count=1 -vet=off "${@:2}"
+}
+
+# print_left_out prints the skipped tests by their reasons, and how to get what they lack.
+print_left_out() { # JSON-FILE...
+	local skipped
+	skipped=$(awk -f test/scripts/skipped.awk "$@")
+	[ -n "$skipped" ] || return 0
+
+	printf '\nLeft out:\n%s\n' "$skipped"
+	if [[ $skipped == *"  cannot "* || $skipped == *"make setup"* ]]; then
+		echo 'To run these, run "make test test-long" as root on Debian, in a virtual machine or on a host.'
+		echo 'An ordinary container lacks the privileges.'
+	fi
+}
