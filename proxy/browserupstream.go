@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
@@ -95,6 +96,19 @@ func (u *upstreamConn) Close() (err error) {
 		u.closed()
 	})
 	return err
+}
+
+// BytesAtRisk returns how many written bytes a Close could lose: see delivery.go in package web.
+func (u *upstreamConn) BytesAtRisk() int {
+	if _, plain := u.Conn.(*net.TCPConn); plain {
+		return 0
+	}
+
+	state := tcpstate.Of(u.tcp)
+	if state.Closed {
+		return 0
+	}
+	return state.Unacknowledged
 }
 
 // Mark implements web.Receipt.

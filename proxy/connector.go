@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 // A connector dials the gateway's port, and its socket later becomes the upstream's socket of one connection. So the
@@ -137,5 +138,9 @@ func (s connectorStream) Close() error {
 	if s.SetWriteDeadline(time.Now().Add(closeTimeout)) == nil {
 		_ = s.leg.closeWrite() // the application then sees a reset
 	}
+
+	// An unread close_notify would turn the close into a reset. Without a FIN before that, the connector drops what
+	// the application has not read yet.
+	_ = tcpstate.Socket(s.Conn).CloseWrite() // the socket may be closed
 	return s.Conn.Close()
 }

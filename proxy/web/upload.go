@@ -78,6 +78,7 @@ func (u *upload) awaitLastBytes() {
 	if u.succeeded.Load() && !u.ended.Load() {
 		select {
 		case <-u.sending.Done():
+			u.awaitDelivery()
 		case <-time.After(lingerTimeout):
 		}
 	}
