@@ -13,10 +13,11 @@ import (
 // Patience limits each wait in tests. An idle machine needs milliseconds.
 const Patience = 60 * time.Second
 
-// Eventually waits until a condition holds, and fails the test after Patience.
+// Eventually waits until a condition holds, and fails the test after Patience. Its pauses grow with the wait, because
+// a condition can ask an agent.
 func Eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
-	for began := time.Now(); !holds(); time.Sleep(2 * time.Millisecond) {
+	for began := time.Now(); !holds(); time.Sleep(2*time.Millisecond + time.Since(began)/100) {
 		if time.Since(began) > Patience {
 			t.Fatalf("waited %v for this in vain: %s", Patience, what)
 		}
