@@ -48,6 +48,8 @@ type entry struct {
 	replicas []replica // in the order of the members
 	// ambiguous means that the name has that of a node, and several hosts have this name. Users do not get it.
 	ambiguous bool
+	// absent has the services that lead to another server, at members that are off or do not know the connector.
+	absent []replica
 }
 
 type replica struct {
@@ -70,6 +72,7 @@ func newCatalog(members []Member, earlier rules) *Catalog {
 	c.addConnectors()
 	c.identifyServers()
 	c.entries = c.makeEntries()
+	c.addAbsentServers()
 	for _, m := range c.members {
 		for _, s := range slices.Concat(m.Services, m.ForConnectors) {
 			c.rules.add(&s, earlier)
@@ -106,7 +109,7 @@ func (c *Catalog) makeEntries() (list []entry) {
 	}
 	c.addConnectorServices(byName, ambiguous)
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		list = append(list, entry{name, byName[name], ambiguous[name]})
+		list = append(list, entry{name: name, replicas: byName[name], ambiguous: ambiguous[name]})
 	}
 	return list
 }

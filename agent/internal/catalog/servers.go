@@ -82,6 +82,30 @@ func (c *Catalog) serverID(r replica) string {
 	return c.serverIDs[replica{Service: r.Service, member: r.member}] // the same at each connector
 }
 
+// addAbsentServers fills entry.absent. The replicas of a connector's service depend on which members run.
+func (c *Catalog) addAbsentServers() {
+	configured := map[string][]replica{}
+	for _, m := range c.members {
+		for i, s := range m.ForConnectors {
+			configured[s.Name] = append(configured[s.Name], replica{Service: &m.ForConnectors[i], member: m})
+		}
+	}
+
+	for i, e := range c.entries {
+		first := e.replicas[0]
+		if first.connector == nil || c.divided(e) {
+			continue
+		}
+
+		server := c.serverID(first)
+		for _, r := range configured[first.Name] {
+			if c.serverID(r) != server && first.connector.Labels.Include(r.Connectors) {
+				c.entries[i].absent = append(c.entries[i].absent, r)
+			}
+		}
+	}
+}
+
 // differs reports whether both members have a service, with different servers.
 func (m *Member) differs(other *Member, name string, forConnectors bool) bool {
 	own := m.service(name, forConnectors)
@@ -98,7 +122,8 @@ func (c *Catalog) DiffersFrom(node, service string) bool {
 
 func (c *Catalog) divided(e entry) bool {
 	first := c.serverID(e.replicas[0])
-	return first == "" || slices.ContainsFunc(e.replicas, func(r replica) bool { return c.serverID(r) != first })
+	differs := func(r replica) bool { return c.serverID(r) != first }
+	return first == "" || len(e.absent) > 0 || slices.ContainsFunc(e.replicas, differs)
 }
 
 // divide returns what clients get for a divided name: the name with its servers, and NAME.NODE for each node. The name
@@ -132,7 +157,7 @@ func (c *Catalog) warning(e entry) *api.Problem {
 	}
 
 	nodes := map[string][]string{}
-	for _, r := range e.replicas {
+	for _, r := range slices.Concat(e.replicas, e.absent) {
 		server := r.member.server(r.Service)
 		nodes[server] = append(nodes[server], r.member.Name)
 	}

@@ -66,3 +66,34 @@ func TestOnlyOneServerMakesReplicas(t *testing.T) {
 		})
 	}
 }
+
+// A user of staging who has not seen the connector before must not get production's server.
+func TestNameOfAConnectorStaysDividedWithoutAMember(t *testing.T) {
+	for _, tc := range []struct {
+		name    string
+		change  func(staging *Member)
+		divided bool
+	}{
+		{"it is off", func(m *Member) { m.Reachable = false }, true},
+		{"the connector has not reached it", func(m *Member) { m.Connectors = nil }, true},
+		{"it wants other labels", func(m *Member) { m.ForConnectors[0].Connectors = map[string]string{"a": "b"} }, false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			members := []Member{member("prod"), member("staging")}
+			for _, m := range members {
+				m.ForConnectors = []Service{offered("db", "tcp", m.Name+":1", "true", false)}
+				m.Connectors = []Connector{{Name: "web1"}}
+			}
+			tc.change(&members[1])
+			c := newCatalog(members, nil)
+
+			s := c.For(session.Session{}, netip.IPv6Loopback(), time.Now()).Services[0]
+			if (len(s.Nodes) == 0) != tc.divided || (len(s.Servers) == 1) != tc.divided {
+				t.Errorf("users get %+v", s)
+			}
+			if warnings := c.DividedNames(); (warnings != nil) != tc.divided {
+				t.Errorf("operators get %v", warnings)
+			}
+		})
+	}
+}
