@@ -118,6 +118,19 @@ func TestDemoRunsWithoutTheKernel(t *testing.T) {
 	})
 }
 
+func TestDemoTellsRootWithoutCapabilitiesWhatToDo(t *testing.T) {
+	eachStranger(t, func(t *testing.T, s stranger, bin, tmp string) {
+		if s.uid != 0 {
+			return
+		}
+
+		out, err := s.run(t, tmp, "setpriv", "--bounding-set=-all", filepath.Join(bin, "curfew-demo"))
+		if err == nil || !strings.Contains(out, "as an ordinary user") {
+			t.Errorf("%v:\n%s", err, out)
+		}
+	})
+}
+
 func TestAgentNeverFallsBack(t *testing.T) {
 	eachStranger(t, func(t *testing.T, s stranger, bin, tmp string) {
 		user := "nobody"

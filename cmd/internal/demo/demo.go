@@ -78,7 +78,11 @@ func Run(ctx context.Context, c Config) (results []Result, err error) {
 	if c.Session == 0 {
 		c.Session = 6 * time.Second
 	}
-	s, err := build(c.Program, findMode(), c.Session)
+	m, err := findMode()
+	if err != nil {
+		return nil, err
+	}
+	s, err := build(c.Program, m, c.Session)
 	if err != nil {
 		return nil, fmt.Errorf("set the stage: %w", err)
 	}

@@ -25,12 +25,17 @@ type mode struct {
 }
 
 // findMode tries what an agent does at its start. The user ID does not tell: root in a container may not load BPF.
-func findMode() mode {
+func findMode() (mode, error) {
 	const nobody = "nobody"
-	if err := tryUser(nobody); err != nil {
-		return mode{user: strconv.Itoa(os.Geteuid()), noKernel: err}
+	err := tryUser(nobody)
+	if err == nil {
+		return mode{user: nobody, noKernel: tryKernel()}, nil
 	}
-	return mode{user: nobody, noKernel: tryKernel()}
+
+	if os.Geteuid() == 0 {
+		return mode{}, fmt.Errorf("%w; the proxy process never runs as root, so run the demo as an ordinary user", err)
+	}
+	return mode{user: strconv.Itoa(os.Geteuid()), noKernel: err}, nil
 }
 
 func (m mode) inKernel() bool { return m.noKernel == nil }
