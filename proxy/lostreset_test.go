@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // droppingGate drops the first reset to a server, as the gate does behind IPsec. A filter at the server plays that.
@@ -44,6 +45,9 @@ func (g *droppingGate) shut(t *testing.T, server *net.TCPConn) {
 		_ = raw.Control(func(fd uintptr) { // the socket is open
 			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
 		})
+	}
+	if errors.Is(err, unix.EPERM) {
+		kit.Unavailable(t, "cannot filter a TCP socket: "+err.Error())
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ func summary() (text string) {
 		{"bpf, agent/enforcer, and the suites under test/ that need the kernel's enforcement", kit.Kernel},
 		{"tests of full disks", kit.Mounts},
 		{"tests of network faults and with sshd", kit.Namespaces},
-		{"tests of destroyed sockets in proxy", kit.SocketDestroy},
+		{"tests of destroyed or filtered sockets in proxy", kit.SocketDestroy},
 		{"tests of ownership and with PostgreSQL", kit.OtherUsers},
 	} {
 		if err := group.needs(); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -72,6 +73,7 @@ func StartCluster(t testing.TB, c ClusterConfig) *Cluster {
 // NewNetwork returns a network with hosts for a cluster. The end of the test closes it.
 func NewNetwork(t testing.TB, hosts int) *network.Network {
 	t.Helper()
+	kit.Need(t, kit.Kernel) // its hosts are for agents
 	n, err := network.NewNetwork(hosts)
 	if err != nil {
 		t.Fatal(err)
