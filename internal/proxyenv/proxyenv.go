@@ -4,6 +4,7 @@
 package proxyenv
 
 import (
+	"net/url"
 	"os"
 	"regexp"
 	"strings"
@@ -22,12 +23,25 @@ func Misread(value string) bool {
 	return end >= 0 && strings.ContainsAny(value[:end], "/?#")
 }
 
-// Sanitize replaces each misread proxy in the environment of this process by one that does not exist, and returns a
-// warning for each. Call it before the first request, because net/http reads the environment only once.
+// malformed reports whether a parser refuses the credentials in a proxy's URL, such as for a bare % or a space.
+func malformed(value string) bool {
+	value = scheme.ReplaceAllString(value, "")
+	credentials := value[:strings.LastIndex(value, "@")+1]
+	_, err := url.Parse("http://" + credentials + "host")
+	return err != nil
+}
+
+// Sanitize returns a warning for each proxy in the environment of this process whose credentials lack percent-encoding.
+// It replaces a misread proxy by one that does not exist. The others leak nothing and stay: net/http ignores most of
+// them, and an agent may rely on that. Call it before the first request, because net/http reads the environment once.
 func Sanitize() (warnings []string) {
 	for _, name := range []string{"HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"} {
-		if Misread(os.Getenv(name)) {
+		value := os.Getenv(name)
+		if Misread(value) {
 			_ = os.Setenv(name, unreachable) // the name and the value are valid
+		}
+
+		if Misread(value) || malformed(value) {
 			warnings = append(warnings, name+" cannot be used: percent-encode its user name and password")
 		}
 	}

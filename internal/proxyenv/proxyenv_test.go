@@ -4,6 +4,7 @@ package proxyenv
 
 import (
 	"os"
+	"slices"
 	"testing"
 )
 
@@ -22,6 +23,24 @@ func TestSanitizeReplacesOnlyMisreadProxies(t *testing.T) {
 
 		if got := os.Getenv("https_proxy"); (got != value) != misread {
 			t.Errorf("%q becomes %q", value, got)
+		}
+	}
+}
+
+func TestSanitizeWarnsOfMissingPercentEncoding(t *testing.T) {
+	const warning = "https_proxy cannot be used: percent-encode its user name and password"
+	for value, want := range map[string]bool{
+		"":                          false,
+		"http://bob:a%25%20@p:3128": false,
+		"bob:a@b!@p:3128":           false,
+		"http://bob:100%@p:3128":    true,
+		"http://bob:a b@p:3128":     true,
+		"bob:a%zz@p:3128":           true,
+		"http://bob:1#b@p:3128":     true,
+	} {
+		t.Setenv("https_proxy", value)
+		if got := Sanitize(); slices.Contains(got, warning) != want {
+			t.Errorf("%q gives %q", value, got)
 		}
 	}
 }
