@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servermark"
 )
 
 // fleet publishes this node's offer, and gives the parts the catalog of all members. It implements identity.Cluster.
@@ -49,6 +50,7 @@ func newFleet(env *environment, certs *certificates, draining *drainState) *flee
 func (f *fleet) self() catalog.Member {
 	o := *f.configured.Load()
 	o.Connectors = *f.connectors.Load()
+	o.MarkKey = servermark.Key(f.certs.node.ResetKey())
 	o.Fingerprint, o.Draining = api.FingerprintOf(f.certs.gateway.Chain()...), f.draining.current() != nil
 	return catalog.Member{ID: f.certs.node.ID(), Name: f.initial.Name, Reachable: true, Offer: &o}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servermark"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
@@ -63,14 +64,24 @@ func (p *proxyProcess) declines(hello *tls.ClientHelloInfo, service string) bool
 		(p.whyNotReady() != "" || p.cluster.Admit(service) != nil || connector != "" && !p.hub.Ready(connector))
 }
 
-// wantsAnotherServer checks api.ALPNReplicaOf. Only the first counts, because a stranger can send thousands.
+// wantsAnotherServer checks the mark of a server, and api.ALPNReplicaOf.
 func (p *proxyProcess) wantsAnotherServer(hello *tls.ClientHelloInfo, service string) bool {
+	if mark := firstProtocol(hello, servermark.Prefix); mark != "" && p.fleet.Get().DiffersFromMark(mark, service) {
+		return true
+	}
+
+	node, ok := strings.CutPrefix(firstProtocol(hello, api.ALPNReplicaOf), api.ALPNReplicaOf)
+	return ok && p.fleet.Get().DiffersFrom(node, service)
+}
+
+// firstProtocol returns a name from ALPN with a prefix, or "". Only the first counts: a stranger can send thousands.
+func firstProtocol(hello *tls.ClientHelloInfo, prefix string) string {
 	for _, protocol := range hello.SupportedProtos {
-		if node, ok := strings.CutPrefix(protocol, api.ALPNReplicaOf); ok {
-			return p.fleet.Get().DiffersFrom(node, service)
+		if strings.HasPrefix(protocol, prefix) {
+			return protocol
 		}
 	}
-	return false
+	return ""
 }
 
 func (p *proxyProcess) trustsProxy(a netip.Addr) bool { return p.config.Load().TrustsProxy(a) }

@@ -13,6 +13,8 @@ type Catalog struct {
 	Node     string           `json:"node"`              // the name of the node that has answered
 	Nodes    []CatalogNode    `json:"nodes"`
 	Services []CatalogService `json:"services"`
+	// MarkKey hides the ID of a server in the handshake of a tunnel. Each member accepts the keys of all members.
+	MarkKey string `json:"mark_key,omitempty"`
 }
 
 // CatalogNode describes a member of the cluster to clients.

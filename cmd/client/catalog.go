@@ -30,7 +30,7 @@ func (a *Agent) Service(ctx context.Context, name string) (api.Service, error) {
 	if err != nil {
 		return api.Service{}, err
 	}
-	if err := v.mustChoose(strings.ToLower(name), a.Named()); err != nil {
+	if err := a.mustChoose(v, strings.ToLower(name)); err != nil {
 		return api.Service{}, err
 	}
 	s, found := v.find(strings.ToLower(name), a.Named())

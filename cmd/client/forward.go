@@ -163,7 +163,7 @@ func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 	for name, port := range f.open {
 		if !wanted[name] {
 			f.closePort(name)
-			f.say(name, "you may no longer use "+name+": its port is closed")
+			f.say(name, f.whyClosed(name))
 			continue
 		}
 		now.Services[name] = port.Addr().String()
@@ -173,6 +173,14 @@ func (f *forwarder) apply(ctx context.Context, services []api.Service) {
 	}
 	slices.Sort(now.Private)
 	f.current.Store(&now)
+}
+
+// whyClosed returns the message for the port of a service that is no longer listed.
+func (f *forwarder) whyClosed(name string) string {
+	if err := f.agent.mustChoose(f.agent.Store.loadCluster(), name); err != nil {
+		return "the port of " + name + " is closed: " + describe(err)
+	}
+	return "you may no longer use " + name + ": its port is closed"
 }
 
 func (f *forwarder) openPort(ctx context.Context, s api.Service) {

@@ -6,9 +6,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
@@ -72,13 +74,49 @@ type attempt struct {
 
 // dial connects to the first node of a route that answers: to a service, or to the API if that is empty. A node that is
 // not ready gets the connection only if no other takes it. The error is that of the first address. Wrap may be nil.
-// Marks are further names for ALPN, which tell the node something.
+// Marks are further names for ALPN, which tell the node something. After a refusal, dial fetches the catalog and tries
+// once more.
 func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net.Conn) net.Conn,
 	marks ...string) (*tls.Conn, error) {
 	v := a.Store.loadCluster()
+	conn, refused, err := a.dialWith(ctx, v, r, service, wrap, marks)
+	if !refused || service == "" || v.Cluster == "" {
+		return conn, err
+	}
+
+	// The catalog may be out of date. The nodes of the route are the first to know of their own changes.
+	asking, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	nodes := a.via(r)
+	defer nodes.http.CloseIdleConnections()
+	v, fetchErr := nodes.fetchCatalog(asking)
+	if fetchErr != nil || v.Cluster == "" {
+		return nil, err
+	}
+
+	if _, found := v.find(service, a.Named()); !found {
+		gone := unknownService(service, v.services(a.Named()))
+		gone.Cause = errGone
+		return nil, cmp.Or(a.mustChoose(v, service), error(gone))
+	}
+
+	conn, _, err = a.dialWith(ctx, v, r, service, wrap, marks)
+	return conn, err
+}
+
+// errGone is the cause of an error for a service that a node has refused, and that a new catalog does not list.
+var errGone = errors.New("the service is no longer listed")
+
+// dialWith is dial with one catalog. Refused means that it has failed, and that a newer catalog may help.
+func (a *Agent) dialWith(ctx context.Context, v *clusterView, r route, service string, wrap func(net.Conn) net.Conn,
+	marks []string) (_ *tls.Conn, refused bool, _ error) {
+	if err := a.mustChoose(v, service); err != nil {
+		return nil, true, err
+	}
+
 	listed, found := v.find(service, a.Named())
 	if !found && v.Meanings[meaningKey(a.Named(), service)] == meansElsewhere {
-		return nil, unknownService(service, v.services(a.Named())) // the named host may have its own by now
+		return nil, false, unknownService(service, v.services(a.Named())) // the named host may have its own by now
 	}
 	addresses := r(v)
 	var attempts []attempt
@@ -94,27 +132,31 @@ func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net
 		connect = dialer.Direct
 	}
 	var firstErr error
+	var alerted atomic.Bool
 	var reached sync.Map // the address of each connection
 	conn, err := dialer.FirstOf(ctx, attempts, func(ctx context.Context, at attempt) (*tls.Conn, error) {
 		cfg := a.tlsConfig(v, at, service)
 		cfg.NextProtos = append(cfg.NextProtos, marks...)
 		if at.address != a.Named() {
-			cfg.NextProtos = append(cfg.NextProtos, v.replicaMark(listed, a.Named())...)
+			cfg.NextProtos = append(cfg.NextProtos, v.serverMarks(listed, a.Named())...)
 		}
 		conn, err := connect(ctx, at.address.String(), cfg, wrap)
 		if at == (attempt{address: addresses[0]}) {
 			firstErr = err
 		}
+		if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
+			alerted.Store(true)
+		}
 		reached.Store(conn, at.address)
 		return conn, err
 	})
 	if err != nil {
-		return nil, unreachable(addresses[0], cmp.Or(firstErr, err))
+		return nil, alerted.Load(), unreachable(addresses[0], cmp.Or(firstErr, err))
 	}
 	if address, _ := reached.Load(conn); service == "" {
 		a.reached.Store(address)
 	}
-	return conn, nil
+	return conn, false, nil
 }
 
 // tlsConfig trusts each member as it trusts the first one, or by the fingerprint that a trusted one has named for it.

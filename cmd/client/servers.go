@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/servermark"
 )
 
 // Nodes can have different servers under one name, at the same time or one after the other. The client uses only the
@@ -18,6 +19,7 @@ import (
 type binding struct {
 	Server string   `json:"server"` // see api.CatalogService
 	Nodes  []string `json:"nodes"`
+	Own    bool     `json:"own,omitempty"` // the named address has served it
 }
 
 // maxBindings limits what an agent can make the client store.
@@ -36,7 +38,7 @@ func serversOf(s api.CatalogService) map[string][]string {
 func serversAt(s api.CatalogService, nodes ...string) (list []binding) {
 	for server, served := range serversOf(s) {
 		if len(common(served, nodes)) > 0 {
-			list = append(list, binding{server, served})
+			list = append(list, binding{Server: server, Nodes: served})
 		}
 	}
 	return list
@@ -53,39 +55,54 @@ func (v *clusterView) namesAt(a Address) (names []string) {
 	return names
 }
 
+// servedAt reports whether one of the nodes answers at an address.
+func (v *clusterView) servedAt(a Address, nodes []string) bool {
+	return len(common(nodes, v.namesAt(a))) > 0
+}
+
+// successor returns the same server in a newer catalog, or else the one to which all its nodes have changed.
+func (b binding) successor(s api.CatalogService) (binding, bool) {
+	if nodes := serversOf(s)[b.Server]; nodes != nil {
+		return binding{Server: b.Server, Nodes: nodes}, true
+	}
+	if changed := serversAt(s, b.Nodes...); len(changed) == 1 {
+		return changed[0], true
+	}
+	return binding{}, false
+}
+
 // serverFor returns the server of a listed service for a user who has named an address. Without Nodes, only that
 // address may serve her. The result is false if she must choose.
 func (v *clusterView) serverFor(s api.CatalogService, named Address) (binding, bool) {
 	last, bound := v.Bindings[meaningKey(named, s.Name)]
-	there := v.namesAt(named)
-	servers := serversOf(s)
-	if servers == nil && bound { // a node of an earlier release has answered
-		nodes := common(s.Nodes, last.Nodes)
-		return binding{Nodes: nodes}, len(nodes) > 0 || len(common(s.Nodes, there)) > 0
-	}
-	if servers == nil {
-		return binding{Nodes: s.Nodes}, true
+	if serversOf(s) == nil { // a local service, or a node of an earlier release has answered
+		if !bound {
+			return binding{Nodes: s.Nodes}, true
+		}
+
+		kept := binding{Nodes: common(s.Nodes, last.Nodes)}
+		if v.servedAt(named, s.Nodes) {
+			return kept, last.Own
+		}
+		return kept, len(kept.Nodes) > 0
 	}
 
+	there := v.namesAt(named)
 	own := serversAt(s, there...)
-	wasOwn := len(common(last.Nodes, there)) > 0
-	followsNamed := wasOwn && len(own) > 0
-	successors := serversAt(s, last.Nodes...)
 	switch {
-	case servers[last.Server] != nil && !followsNamed:
-		return binding{last.Server, servers[last.Server]}, true
-	case len(successors) == 1 && !followsNamed: // the operator has changed the upstream of those nodes
-		return successors[0], true
+	case bound && len(own) == 0:
+		return last.successor(s)
+	case bound && !last.Own: // the named node has got the service since, which is fine only for a replica
+		next, _ := last.successor(s)
+		return next, v.servedAt(named, next.Nodes)
 	case len(own) == 1:
 		return own[0], true
 	case len(own) > 1: // the operator's load balancer chooses
 		return binding{}, true
-	case bound:
-		return binding{}, false
 	case there == nil && s.Connector == "": // a node without a record can have a server of its own
 		return binding{}, true
 	}
-	return binding{s.Server, s.Nodes}, s.Server != ""
+	return binding{Server: s.Server, Nodes: s.Nodes}, s.Server != ""
 }
 
 // bindServers notes the server of each name, for a user who names an address. Call bindNames first.
@@ -97,7 +114,9 @@ func (v *clusterView) bindServers(named Address) {
 		}
 
 		_, bound := v.Bindings[key]
-		if b, _ := v.serverFor(s, named); b.Server != "" && (bound || len(v.Bindings) < maxBindings) {
+		hasRoom := bound || len(v.Bindings) < maxBindings
+		if b, found := v.serverFor(s, named); found && b.Server != "" && hasRoom {
+			b.Own = v.servedAt(named, b.Nodes)
 			v.Bindings[key] = b
 		}
 	}
@@ -122,6 +141,7 @@ func (v *clusterView) inheritBindings(last *clusterView) {
 // narrow returns a listed service with only the nodes of the user's server, and with the settings of that server.
 func (v *clusterView) narrow(s api.CatalogService, named Address) (api.CatalogService, bool) {
 	server, found := v.serverFor(s, named)
+	s.Server = server.Server
 	s.Nodes = server.Nodes
 	if s.Servers == nil {
 		return s, found
@@ -149,34 +169,51 @@ func (v *clusterView) isPart(s api.CatalogService) bool {
 	return len(serversAt(whole, s.Nodes...)) > 0
 }
 
-// replicaMark returns the name for ALPN with which other nodes check that they still have the server of a service, or
-// nothing if there is no choice. The catalog of a tunnel can be days old.
-func (v *clusterView) replicaMark(s api.CatalogService, named Address) []string {
-	if len(s.Nodes) < 2 {
-		return nil
+// serverMarks returns the names for ALPN with which other nodes than the named one check that they still have the
+// user's server. The catalog of a tunnel can be days old. The service is a result of find.
+func (v *clusterView) serverMarks(s api.CatalogService, named Address) (marks []string) {
+	if s.Server != "" {
+		marks = append(marks, servermark.New(v.MarkKey, s.Server))
 	}
 
-	node := s.Nodes[0]
-	if own := common(s.Nodes, v.namesAt(named)); len(own) > 0 {
-		node = own[0]
+	switch own := common(s.Nodes, v.namesAt(named)); {
+	case len(s.Nodes) < 2:
+	case len(own) > 0: // the name follows a change at this node, and must not fall back to the old server
+		marks = append(marks, api.ALPNReplicaOf+own[0])
+	case s.Server == "": // the catalog of an earlier release has no IDs
+		marks = append(marks, api.ALPNReplicaOf+s.Nodes[0])
 	}
-	return []string{api.ALPNReplicaOf + node}
+	return marks
 }
 
 // mustChoose returns an error if a name is listed, but the client does not know its server to be the user's.
-func (v *clusterView) mustChoose(name string, named Address) error {
+func (a *Agent) mustChoose(v *clusterView, name string) error {
+	named := a.Named()
 	s, listed := v.listed(name)
 	if _, found := v.find(name, named); found || !listed {
 		return nil
 	}
 
 	err := unknownService(name, v.services(named))
-	err.Message = fmt.Sprintf("%s now leads to another server than before", name)
-	if s.Servers != nil {
+	if s.Connector != "" {
+		err.Hint = "name one of its nodes with --agent"
+	}
+
+	last := v.Bindings[meaningKey(named, name)]
+	forget := fmt.Sprintf("run `curfew login %s --forget`", a.Address)
+	switch {
+	case len(serversAt(s, v.namesAt(named)...)) > 0 || v.servedAt(named, s.Nodes):
+		err.Message = fmt.Sprintf("%s now has its own %s, but the name has led to another node so far", named, name)
+		err.Hint += fmt.Sprintf("; to make %s mean the one at %s for good, %s", name, named, forget)
+	case s.Servers == nil:
+		err.Message = fmt.Sprintf("%s now leads to another server than before", name)
+		err.Hint += "; to accept that server for good, " + forget
+	default: // the name would still be ambiguous after --forget
 		err.Message = fmt.Sprintf("%s leads to different servers on different nodes", name)
 	}
-	if s.Connector != "" {
-		err.Hint = "name one of its nodes with --agent, or ask the operator"
+
+	if _, remains := last.successor(s); !remains && last.Nodes != nil && serversOf(s) != nil {
+		err.Message += fmt.Sprintf(": yours is no longer offered by %s", strings.Join(last.Nodes, ", "))
 	}
 	return err
 }

@@ -40,7 +40,7 @@ func catalogWith(name, servers string) *clusterView {
 // reached returns the hosts that a connection may try.
 func reached(a *Agent, name string) string {
 	v := a.Store.loadCluster()
-	if v.mustChoose(name, a.Named()) != nil {
+	if a.mustChoose(v, name) != nil {
 		return ""
 	}
 
@@ -65,7 +65,13 @@ func TestClientStaysWithItsServer(t *testing.T) {
 		{"the upstream of its replica changes", "old@a,h; new@a old@h", "h"},
 		{"h has none, and others differ", "staging@a prod@b -@h", ""},
 		{"another server appears", "staging@a -@h; staging@a prod@b -@h", "a"},
-		{"another server appears at h", "staging@a -@h; staging@a prod@h", "a"},
+		{"another server appears at h", "staging@a -@h; staging@a prod@h", ""},
+		{"the refusal lasts", "prod@a -@h; prod@a staging@h; prod@a staging@h", ""},
+		{"h takes the name over", "prod@a -@h; staging@h", ""},
+		{"h gives its own up again", "prod@a -@h; prod@a staging@h; prod@a -@h", "a"},
+		{"an older h gets its own", "prod@a -@h; ?@a,h", ""},
+		{"h becomes a replica", "prod@a -@h; prod@a,h", "h a"},
+		{"h joins a new group", "prod@a -@h; prod@a group@h; group@a,h", "h a"},
 		{"another server takes the name", "staging@a -@h; prod@b -@h", ""},
 		{"the upstream changes elsewhere", "old@a -@h; new@a -@h", "a"},
 		{"the gateways are replaced", "staging@a -@h; staging@b -@h", "b"},

@@ -119,7 +119,7 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 		t, refusal = signedIn.openTunnel(ctx, cfg.Service, io.Discard)
 	}()
 	p.taken = 0
-	_, early := known.find(cfg.Service, signedIn.Named())
+	listed, early := known.find(cfg.Service, signedIn.Named())
 	early = early || known.Cluster == ""
 	if early {
 		conn, err = newTunnel(signedIn, api.Service{Name: cfg.Service}, nil).dialToCarry(ctx, notShared)
@@ -131,9 +131,18 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 		}
 		return t, conn, cmp.Or(refusal, err)
 	}
+
+	// The named node may have its own service by now. Another server must then get no byte.
+	arrived := p.arrived
+	if _, host := api.SplitService(cfg.Service); host == listed.Connector && listed.Server != "" {
+		if !known.servedAt(signedIn.Named(), listed.Nodes) {
+			arrived = nil
+		}
+	}
+
 	select {
 	case <-asked:
-	case <-p.arrived:
+	case <-arrived:
 		// After a sign-in the bytes go again, which is harmless in SSH.
 		if serviceName.MatchString(cfg.Service) && (cfg.Login == nil || sshrefusal.IsClient(p.first)) {
 			p.taken, _ = conn.Write(p.first) // the next write gets the same error

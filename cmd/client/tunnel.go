@@ -208,9 +208,13 @@ func (t *Tunnel) explain(ctx context.Context, cause error) error {
 	}
 	svc, err := t.agent.via(t.agent.toService(t.service)).Service(ctx, t.service) // only that node knows its refusal
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
-		if err := t.agent.Store.loadCluster().mustChoose(t.service, t.agent.Named()); err != nil {
+		if err := t.agent.mustChoose(t.agent.Store.loadCluster(), t.service); err != nil {
 			return err
 		}
+		if errors.Is(cause, errGone) {
+			return cause
+		}
+
 		message := "policy no longer allows " + t.service
 		if t.ofConnector {
 			message += ", or its connector was removed"

@@ -58,9 +58,7 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 		d := newDesk(t, now, staging)
 		d.login(t)
 		moved := d.listen(t, "moved")
-		config := strings.Replace(readText(t, production.ConfigPath()), atStaging, atProduction, 1)
-		check(t, os.WriteFile(production.ConfigPath(), []byte(config), 0o600))
-		production.MustCurfew(t, "reload")
+		reconfigure(t, production, atStaging, atProduction)
 
 		staging.MustCurfew(t, "drain")
 		hears(t, moved(), "staging")
@@ -103,4 +101,77 @@ func TestUpgradeNamesServicesWithDifferentUpstreams(t *testing.T) {
 		}
 		hears(t, db(), "staging")
 	})
+}
+
+// reconfigure replaces a text in the configuration of a node.
+func reconfigure(t *testing.T, node *harness.Agent, from, to string) {
+	t.Helper()
+	config := strings.Replace(readText(t, node.ConfigPath()), from, to, 1)
+	check(t, os.WriteFile(node.ConfigPath(), []byte(config), 0o600))
+	node.MustCurfew(t, "reload")
+}
+
+func TestTunnelStaysWithStagingWhenAReplicaChanges(t *testing.T) {
+	t.Parallel()
+	now := harness.Binary(t)
+	atStaging := greeter(t, "staging")
+	gateway := startSite(t, harness.Config{Extra: harness.OwnCluster(t)})
+	first := gateway.addMember(t, now, serviceYAML("db", atStaging))
+	second := gateway.addMember(t, now, serviceYAML("db", atStaging))
+	if second.Name < first.Name {
+		first, second = second, first
+	}
+	awaitRecord(t, gateway.Agent, first)
+	awaitRecord(t, gateway.Agent, second)
+	awaitRecord(t, first, second)
+	awaitRecord(t, second, first)
+
+	d := newDesk(t, now, gateway)
+	d.login(t)
+	db := d.listen(t, "db")
+	reconfigure(t, first, atStaging, greeter(t, "production"))
+	hears(t, db(), "staging")
+	check(t, contains(d.run(t, 0, "connect", "--stdio", "db").Stdout, "staging"))
+
+	// A change at the last node of a server costs no connection.
+	reconfigure(t, second, atStaging, greeter(t, "moved"))
+	hears(t, db(), "moved")
+	reconfigure(t, second, "name: db,", "name: db, replica_group: staging,")
+	hears(t, db(), "moved")
+}
+
+func TestUserChoosesWhenStagingGetsOrLosesItsService(t *testing.T) {
+	t.Parallel()
+	now := harness.Binary(t)
+	staging := startSite(t, harness.Config{Extra: harness.OwnCluster(t),
+		Services: serviceYAML("spare", greeter(t, "staging"))})
+	production := staging.addMember(t, now, serviceYAML("db", greeter(t, "production")))
+	awaitRecord(t, staging.Agent, production)
+	connect := []string{"connect", "--stdio", "db", "--agent", staging.Gateway}
+	remedy := "curfew login " + staging.Gateway + " --forget"
+
+	d := newDesk(t, now, staging)
+	d.login(t)
+	db := d.listen(t, "db")
+	hears(t, db(), "production")
+
+	reconfigure(t, staging.Agent, "name: spare,", "name: db,")
+	refusal := d.run(t, 1, connect...).Stderr
+	for _, want := range []string{"db." + staging.Name, "db." + production.Name, remedy} {
+		check(t, contains(refusal, want))
+	}
+	hears(t, db(), "")
+
+	d.signIn(t, "login", staging.Gateway, "--forget", "--accept-new")
+	check(t, contains(d.run(t, 0, connect...).Stdout, "staging"))
+
+	up, port := d.start(t, `\bdb is at (127\.0\.0\.1:\d+)\D`, "up", "--foreground")
+	reconfigure(t, staging.Agent, "name: db,", "name: spare,")
+	hears(t, must(net.Dial("tcp", port))(t), "")
+	for _, want := range []string{"no longer offered by " + staging.Name, remedy} {
+		harness.Eventually(t, "the reason", func() error { return contains(up.Output(), want) })
+	}
+
+	d.signIn(t, "login", staging.Gateway, "--forget", "--accept-new")
+	check(t, contains(d.run(t, 0, connect...).Stdout, "production"))
 }

@@ -120,7 +120,7 @@ func (c *Catalog) Self() *Member { return c.members[0] }
 // For returns the services that a session may use from an address, and those that it could use after a stronger
 // sign-in. It evaluates the rules of each node, but asks no policy engine.
 func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.Catalog {
-	out := api.Catalog{Node: c.Self().Name, Services: []api.CatalogService{}}
+	out := api.Catalog{Node: c.Self().Name, Services: []api.CatalogService{}, MarkKey: c.Self().MarkKey}
 	for _, m := range c.members {
 		out.Nodes = append(out.Nodes, m.describe())
 	}

@@ -33,6 +33,8 @@ type Offer struct {
 	// ForConnectors has the services that exist once for each of the Connectors with their labels.
 	ForConnectors []Service   `json:"for_connectors,omitempty"`
 	Connectors    []Connector `json:"connectors,omitempty"`
+	// MarkKey is api.Catalog.MarkKey. Only signed-in users may see it.
+	MarkKey string `json:"mark_key,omitempty"`
 }
 
 // Provider is an identity provider of a member, with the settings of revalidate.

@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"crypto/hmac"
 	"fmt"
 	"net"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/listing"
 	"github.com/curfew-proxy/curfew/internal/loopback"
+	"github.com/curfew-proxy/curfew/internal/servermark"
 )
 
 // Services with equal names can lead to different servers, such as staging and production. Such a name is divided.
@@ -118,6 +120,25 @@ func (c *Catalog) DiffersFrom(node, service string) bool {
 	name, connector := api.SplitService(service)
 	differs := func(other *Member) bool { return c.Self().differs(other, name, connector != "") }
 	return slices.ContainsFunc(c.namesakes[strings.ToLower(node)], differs)
+}
+
+// DiffersFromMark reports whether a service of this node leads to another server than a client's mark asks for. So it
+// does if the key of the mark is that of a removed member: the client then fetches a new catalog.
+func (c *Catalog) DiffersFromMark(mark, service string) bool {
+	name, connector := api.SplitService(service)
+	own := c.Self().service(name, connector != "")
+	if own == nil {
+		return false
+	}
+
+	server := Hash(c.Self().server(own))
+	for _, m := range c.byID {
+		hasKey := m.Offer != nil && m.MarkKey != ""
+		if hasKey && hmac.Equal([]byte(mark), []byte(servermark.New(m.MarkKey, server))) {
+			return false
+		}
+	}
+	return true
 }
 
 func (c *Catalog) divided(e entry) bool {
