@@ -37,7 +37,7 @@ var ours = map[string][]string{
 	"cmd/text":        {},
 	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
-		"internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer"},
+		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer"},
 
 	"cmd/internal/connector": {"agent/api", "agent/atomicfile", "cmd/internal/dialer", "gossip/pki", "internal/dialout",
 		"internal/tcpstate"},
@@ -67,6 +67,7 @@ var ours = map[string][]string{
 	"agent": { // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
 		"agent/hostclock", "agent/identity", "agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/providerlogout", "agent/identity/registry", "agent/identity/saml",
+		"internal/servermark",
 		"agent/identity/tokenstore", "agent/memory", "agent/metrics", "agent/replication", "agent/revocation",
 		"agent/revocation/signals", "agent/rundir", "agent/sandbox", "agent/servercert", "agent/session", "agent/store", "agent/terminator",
 		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
@@ -76,7 +77,7 @@ var ours = map[string][]string{
 	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
-		"internal/listing", "internal/loopback", "internal/dialout", "internal/shell",
+		"internal/listing", "internal/loopback", "internal/dialout", "internal/servermark", "internal/shell",
 	},
 	"agent/internal/privileged": {
 		"agent/internal/settings", "agent/enforcer", "bpf", "agent/audit/trail", "agent/rundir", "agent/atomicfile",
@@ -154,6 +155,7 @@ var ours = map[string][]string{
 	"internal/shell":    {},
 
 	everywhere:                   {},
+	"internal/servermark":        {},
 	"internal/recheck":           {},
 	"internal/sshrefusal":        {},
 	"internal/tcpstate":          {"internal/recheck"},
