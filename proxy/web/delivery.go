@@ -23,12 +23,13 @@ func (u *upload) bytesAtRisk() int {
 // underWay reports whether the body still needs its socket.
 func (u *upload) underWay() bool { return u.sending.Err() == nil || u.bytesAtRisk() > 0 }
 
-// awaitDelivery waits until no bytes are at risk. It gives up if the application takes none for lingerTimeout.
-func (u *upload) awaitDelivery() {
+// awaitDelivery waits until no bytes are at risk. It returns false if the application pauses for too long, or if
+// policy ends the request.
+func (u *upload) awaitDelivery(maxPause time.Duration) bool {
 	left := u.bytesAtRisk()
 	moved := time.Now()
 
-	for left > 0 && !u.ended.Load() && time.Since(moved) < lingerTimeout {
+	for left > 0 && !u.ended.Load() && time.Since(moved) < maxPause {
 		time.Sleep(deliveryCheck)
 
 		if now := u.bytesAtRisk(); now != left {
@@ -36,4 +37,5 @@ func (u *upload) awaitDelivery() {
 			moved = time.Now()
 		}
 	}
+	return left == 0
 }

@@ -81,8 +81,7 @@ func (u *upload) sendRest(w http.ResponseWriter) bool {
 	for pause := time.Duration(0); !u.ended.Load(); {
 		select {
 		case <-u.sending.Done():
-			u.awaitDelivery()
-			return true
+			return u.awaitDelivery(applicationPause)
 		case <-time.After(pauseCheck):
 			pause += pauseCheck
 		}
