@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/servermark"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // Nodes can have different servers under one name, at the same time or one after the other. The client uses only the
@@ -186,6 +187,16 @@ func (v *clusterView) serverMarks(s api.CatalogService, named Address) (marks []
 	return marks
 }
 
+// forgetHint names the command that resets the servers of all names. It keeps the fingerprint of the agent.
+func (a *Agent) forgetHint() string {
+	if a.Trust.Pin == nil {
+		return fmt.Sprintf("run `curfew login %s --forget`", shell.Quote(a.Address.String()))
+	}
+
+	return fmt.Sprintf("run `curfew login %s --forget --fingerprint %s`",
+		shell.Quote(a.Address.String()), shell.Quote(a.Trust.Pin.String()))
+}
+
 // mustChoose returns an error if a name is listed, but the client does not know its server to be the user's.
 func (a *Agent) mustChoose(v *clusterView, name string) error {
 	named := a.Named()
@@ -200,7 +211,7 @@ func (a *Agent) mustChoose(v *clusterView, name string) error {
 	}
 
 	last := v.Bindings[meaningKey(named, name)]
-	forget := fmt.Sprintf("run `curfew login %s --forget`", a.Address)
+	forget := a.forgetHint()
 	switch {
 	case len(serversAt(s, v.namesAt(named)...)) > 0 || v.servedAt(named, s.Nodes):
 		err.Message = fmt.Sprintf("%s now has its own %s, but the name has led to another node so far", named, name)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -162,7 +163,8 @@ func TestUserChoosesWhenStagingGetsOrLosesItsService(t *testing.T) {
 	}
 	hears(t, db(), "")
 
-	d.signIn(t, "login", staging.Gateway, "--forget", "--accept-new")
+	printedLogin := strings.Fields(regexp.MustCompile("login [^`]+").FindString(refusal))
+	d.signIn(t, printedLogin...)
 	check(t, contains(d.run(t, 0, connect...).Stdout, "staging"))
 
 	up, port := d.start(t, `\bdb is at (127\.0\.0\.1:\d+)\D`, "up", "--foreground")
@@ -172,6 +174,6 @@ func TestUserChoosesWhenStagingGetsOrLosesItsService(t *testing.T) {
 		harness.Eventually(t, "the reason", func() error { return contains(up.Output(), want) })
 	}
 
-	d.signIn(t, "login", staging.Gateway, "--forget", "--accept-new")
+	d.signIn(t, printedLogin...)
 	check(t, contains(d.run(t, 0, connect...).Stdout, "production"))
 }
