@@ -21,5 +21,5 @@ var browserMutants = []mutant{
 	{"polling for the status is activity", "agent/identity/status.go",
 		` && r.URL.Query().Has("active")`, "", inBrowser},
 	{"a kill misses the users of a web application", "agent/session/selector.go",
-		"e.hasUsed(s.Service)", `slices.Contains(e.Applications, "")`, inTable},
+		"e.hasUsed(s.Service)", "false", inTable},
 }
