@@ -26,9 +26,9 @@ VERSION ?= $(shell packaging/version.sh)
 BIN ?= bin
 LDFLAGS := -X main.version=$(VERSION)
 
-# All targets compile with these settings, and so share one build cache. test/scripts/goenv.sh has them for a shell.
+# All targets compile with these settings, and so share one build cache.
 export CGO_ENABLED := 0
-export GOFLAGS := $(strip $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath)
+export GOFLAGS := $(shell GO='$(GO)' bash -c '. test/scripts/goenv.sh && echo "$$GOFLAGS"')
 
 .PHONY: all build packages image demo setup quick test test-long test-race soak pictures mutants vm kubernetes wine bench bench-cluster check generate clean
 

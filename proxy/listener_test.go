@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"net"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // A listener on 0.0.0.0 must not accept IPv6, because the operator's firewall may cover only IPv4.
 func TestWildcardOfIPv4DoesNotAcceptIPv6(t *testing.T) {
+	kit.Need(t, kit.IPv6)
 	for addr, accepts := range map[string]map[string]bool{
 		"0.0.0.0:0": {"127.0.0.1": true, "::1": false},
 		"[::]:0":    {"127.0.0.1": true, "::1": true},

@@ -46,9 +46,6 @@ func (g *droppingGate) shut(t *testing.T, server *net.TCPConn) {
 			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
 		})
 	}
-	if errors.Is(err, unix.EPERM) {
-		kit.Unavailable(t, "cannot filter a TCP socket: "+err.Error())
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,6 +73,7 @@ func sharePort(t *testing.T, local netip.AddrPort) {
 }
 
 func TestLostResetIsRepeated(t *testing.T) {
+	kit.Need(t, kit.SocketFilter)
 	for name, version := range tlsVersions {
 		t.Run(name, func(t *testing.T) {
 			noLeaks(t)

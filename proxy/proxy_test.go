@@ -93,6 +93,7 @@ func TestGateway(t *testing.T) {
 
 // TestUpdate moves, adds and removes listeners. Live connections stay.
 func TestUpdate(t *testing.T) {
+	kit.Need(t, kit.IPv6)
 	noLeaks(t)
 	r := echoRig(t, nil)
 	c := r.dial("db")

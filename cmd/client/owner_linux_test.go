@@ -133,7 +133,7 @@ func ownerIfOpen(from, to netip.AddrPort) (uint32, error) {
 
 // The connections are accepted only after their programs have closed them.
 func TestClosedSocketKeepsItsOwner(t *testing.T) {
-	kit.Need(t, kit.OtherUsers)
+	kit.Need(t, kit.OtherUsers, kit.SocketFilter)
 	l, err := listenLocal(0)
 	if err != nil {
 		t.Fatal(err)

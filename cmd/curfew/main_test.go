@@ -5,6 +5,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -38,12 +39,19 @@ func TestMain(m *testing.M) {
 //	code N CMD...   runs CMD and wants the exit code N
 //	mode M FILE     wants the mode M (octal) of FILE
 //	provider        starts an OpenID provider at $ISSUER, which is also the service $UPSTREAM
+//	[chown] CMD...  runs CMD if this user can give a file away, and always in CI
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:   "testdata/script",
 		Setup: startAgent,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"agent": agentCmd, "code": codeCmd, "mode": modeCmd, "provider": providerCmd,
+		},
+		Condition: func(name string) (bool, error) {
+			if name != "chown" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return kit.InCI() || kit.OtherUsers() == nil, nil
 		},
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,

@@ -27,6 +27,8 @@ var (
 	LoopDevices   = newPrivilege("use a loop device", tryLoopDevice)
 	Namespaces    = newPrivilege("make a namespace", tryNamespace)
 	SocketDestroy = newPrivilege("destroy a socket", trySocketDestroy)
+	SocketFilter  = newPrivilege("filter a TCP socket", trySocketFilter)
+	IPv6          = newPrivilege("listen on ::1", tryIPv6)
 	BPF           = newPrivilege("use BPF programs in a cgroup", tryBPF)
 )
 
@@ -130,6 +132,25 @@ func trySocketDestroy() error {
 	defer conn.Close()
 
 	return errnoOf(netlink.SocketDestroy(conn.LocalAddr(), conn.RemoteAddr()))
+}
+
+func trySocketFilter() error {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+
+	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
+}
+
+func tryIPv6() error {
+	listener, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		return errnoOf(err)
+	}
+	return listener.Close()
 }
 
 // tryBPF loads a program with the newest helper that the agent requires. It attaches nothing.

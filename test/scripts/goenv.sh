@@ -6,4 +6,7 @@
 PATH=$("${GO:-go}" env GOROOT)/bin:$PATH # tests and tools run "go"
 GOFLAGS=$(go env GOFLAGS)
 [[ " $GOFLAGS " == *" -trimpath "* ]] || GOFLAGS="${GOFLAGS:+$GOFLAGS }-trimpath"
+
+# git refuses another user's checkout, such as one that is mounted into a container. go build would then fail.
+git rev-parse --git-dir >/dev/null 2>&1 || GOFLAGS+=" -buildvcs=false"
 export GOFLAGS CGO_ENABLED=0

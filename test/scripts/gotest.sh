@@ -28,7 +28,6 @@ print_left_out() { # JSON-FILE...
 
 	printf '\nLeft out:\n%s\n' "$skipped"
 	if [[ $skipped == *"  cannot "* || $skipped == *"make setup"* ]]; then
-		echo 'To run these, run "make test test-long" as root on Debian, in a virtual machine or on a host.'
-		echo 'An ordinary container lacks the privileges.'
+		echo 'To run all of them, run "make test test-long" as root on Debian, on a host or in a virtual machine.'
 	fi
 }

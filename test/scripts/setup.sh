@@ -71,7 +71,7 @@ want() { # GROUP
 			[/usr/sbin/mosquitto]=mosquitto [mosquitto_sub]=mosquitto-clients [etcd]=etcd-server [etcdctl]=etcd-client
 			[Xtigervnc]=tigervnc-standalone-server [xtigervncviewer]=tigervnc-viewer [xdotool]=xdotool [xclock]=x11-apps
 			[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
-			[spin]=spin
+			[spin]=spin [curl]=curl
 		)
 		environments+=([tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34")
 		;;
@@ -159,7 +159,10 @@ fi
 for dir in "${!conda[@]}"; do
 	echo "setup: will install ${conda[$dir]} from conda-forge in $dir"
 done
-[ "${DRY_RUN:-}" = "" ] || exit 0
+if [ -n "${DRY_RUN:-}" ]; then
+	[ $((${#missing[@]} + ${#conda[@]})) -gt 0 ] || echo "setup: there is nothing to install"
+	exit 0
+fi
 
 if [ ${#missing[@]} -gt 0 ]; then
 	DEBIAN_FRONTEND=noninteractive test/scripts/no-services.sh "${install[@]}" -qq >/dev/null

@@ -10,6 +10,7 @@
 set -euo pipefail
 part=${1:-main}
 [[ $part == @(main|long|race) ]] || { echo "usage: test.sh [main|long|race]" >&2; exit 2; }
+[ "${RACE:-}" != 0 ] || RACE=
 [ "$part" != race ] || RACE=1
 cd -P "$(dirname "$0")/../.."
 . test/scripts/goenv.sh
@@ -29,7 +30,8 @@ set_up() {
 
 	if [ -n "$lacks" ]; then
 		echo "== The kernel's enforcement cannot be tested here: $lacks"
-		[ "${CI:-false}" = false ] || { echo "CI is set, so nothing may be skipped" >&2; exit 1; }
+		[ "${CI:-false}" = false ] ||
+			{ echo "CI is set, so nothing may be skipped: run this as root on a host, or unset CI" >&2; exit 1; }
 		group=unit
 	fi
 

@@ -112,7 +112,8 @@ func removeUnused(cache string) error {
 
 // goCommand runs the go command for both programs and returns its output.
 func goCommand(args ...string) ([]byte, error) {
-	cmd := exec.Command("go", append(args, "github.com/curfew-proxy/curfew/cmd/curfew", "github.com/curfew-proxy/curfew/cmd/curfew-demo")...)
+	cmd := exec.Command("go", append(args, "-buildvcs=false", // git refuses another user's checkout
+		"github.com/curfew-proxy/curfew/cmd/curfew", "github.com/curfew-proxy/curfew/cmd/curfew-demo")...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.Output()
 	if exit, ok := err.(*exec.ExitError); ok {
