@@ -72,6 +72,22 @@ func TestStubbornProxyIsKilledAfterDrainTimeout(t *testing.T) {
 	cut(t, c)
 }
 
+// A reload changes the settings, but not the Config.
+func TestDrainTimeoutOfTheSettingsWins(t *testing.T) {
+	t.Parallel()
+
+	settings := testSettings("")
+	settings.DrainTimeout = 300 * time.Millisecond
+	r := newRig(t, func(c *Config) {
+		c.DrainTimeout = 90 * time.Second // longer than the test waits
+		c.Load = func() (Settings, error) { return settings, nil }
+	})
+
+	r.ask(order{Do: "deaf"})
+	r.cancel()
+	r.stopped()
+}
+
 func TestProxyIsRestarted(t *testing.T) {
 	for how, end := range map[string]func(*rig, int){
 		"kill -9":         func(r *rig, pid int) { signalTo(r.t, pid, unix.SIGKILL) },

@@ -26,5 +26,5 @@ var atTheEdges = []mutant{
 		[]string{"./test/signin", "-run", "LateRevocation"}},
 	{"edges: the enforcer keeps the old drain_timeout", "agent/enforcer/watch.go",
 		"cmp.Or(w.settings.DrainTimeout, w.cfg.DrainTimeout)", "w.cfg.DrainTimeout",
-		[]string{"./test/e2e", "-run", "TestDrain$"}},
+		inPackage("./agent/enforcer", "DrainTimeoutOfTheSettings")},
 }
