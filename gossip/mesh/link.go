@@ -168,10 +168,12 @@ func (m *Mesh) establish(ctx context.Context, l *link, want string) (err error) 
 		l.close(codeRefused, "certificate expired")
 	})
 	context.AfterFunc(l.conn.Context(), func() { m.lost(l) })
+
+	// Adopt first, so that the answer to the first packet takes this link, and not a dead one or a new dial.
+	p.adopt(l)
 	if !m.receive(l) {
 		return ErrClosed
 	}
-	p.adopt(l)
 	return nil
 }
 
