@@ -97,7 +97,9 @@ func TestRestartedPeerIsUsableAtOnce(t *testing.T) {
 	crash(t, b)
 	again := start(t, trust, at(addr))
 	begin := time.Now()
-	exchange(t, a, again, "after")
+
+	// The packet has the size of a gossip probe. QUIC sends no reset for a datagram of 42 bytes or less.
+	exchange(t, a, again, strings.Repeat("after", 10))
 	t.Logf("usable %v after the restart", time.Since(begin))
 	if took := time.Since(begin); took > 5*time.Second {
 		t.Errorf("usable only after %v", took)
