@@ -69,7 +69,7 @@ func (f *loginFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.provider, "provider", "", "the identity provider, if the agent has several")
 	flags.StringVar(&f.fingerprint, "fingerprint", "", "the expected fingerprint of the agent")
 	flags.BoolVar(&f.acceptNew, "accept-new", false, "trust a new agent without asking")
-	flags.BoolVar(&f.forget, "forget", false, "forget the agent's key (ask the operator for a new one's fingerprint), and which server each name means")
+	flags.BoolVar(&f.forget, "forget", false, "forget the agent's key and which server each name means; use it with --fingerprint")
 	flags.StringVar(&f.service, "service", "", "sign in as this service requires it")
 	flags.BoolVar(&f.watch, "watch", false, "keep running, and sign in again when the token's file changes")
 	flags.BoolVar(&f.extend, "extend", false, "the same as curfew extend")
