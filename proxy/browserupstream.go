@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
@@ -87,7 +86,7 @@ func (u *upstreamConn) Close() (err error) {
 	u.once.Do(func() {
 		acked := infoOf(u.tcp).Bytes_acked
 		deliverOnClose(u.tcp)
-		err = u.Conn.Close()
+		err = closeAndDeliver(u.Conn, u.tcp)
 		u.inUse.Lock()
 		u.mu.Lock()
 		u.acked = acked
@@ -96,19 +95,6 @@ func (u *upstreamConn) Close() (err error) {
 		u.closed()
 	})
 	return err
-}
-
-// BytesAtRisk returns how many written bytes a Close could lose: see delivery.go in package web.
-func (u *upstreamConn) BytesAtRisk() int {
-	if _, plain := u.Conn.(*net.TCPConn); plain {
-		return 0
-	}
-
-	state := tcpstate.Of(u.tcp)
-	if state.Closed {
-		return 0
-	}
-	return state.Unacknowledged
 }
 
 // Mark implements web.Receipt.

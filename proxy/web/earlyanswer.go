@@ -22,7 +22,7 @@ func (u *upload) noteResponse(r *http.Response) {
 
 // accepted reports whether the application has answered with a success, and has not got the whole body yet.
 func (u *upload) accepted() bool {
-	return u.socket != nil && u.status/100 == 2 && u.underWay()
+	return u.socket != nil && u.status/100 == 2 && u.sending.Err() == nil
 }
 
 // interrupted reports whether the answer is a success, although the body has failed or policy has ended the request.
@@ -81,7 +81,7 @@ func (u *upload) sendRest(w http.ResponseWriter) bool {
 	for pause := time.Duration(0); !u.ended.Load(); {
 		select {
 		case <-u.sending.Done():
-			return u.awaitDelivery(applicationPause)
+			return true
 		case <-time.After(pauseCheck):
 			pause += pauseCheck
 		}

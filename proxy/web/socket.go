@@ -67,7 +67,7 @@ func (c *trimmingConn) Close() error {
 	if !c.closing.Swap(true) {
 		close(c.released)
 	}
-	if u := c.upload.Load(); u != nil && u.underWay() && c.answered.Load() {
+	if u := c.upload.Load(); u != nil && u.sending.Err() == nil && c.answered.Load() {
 		return nil
 	}
 	if c.hasBody.Load() && c.answered.Load() {

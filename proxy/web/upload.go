@@ -78,7 +78,6 @@ func (u *upload) awaitLastBytes() {
 	if u.succeeded.Load() && !u.ended.Load() {
 		select {
 		case <-u.sending.Done():
-			u.awaitDelivery(lingerTimeout) // no client waits for the result
 		case <-time.After(lingerTimeout):
 		}
 	}
