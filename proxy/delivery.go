@@ -13,7 +13,8 @@ import (
 
 // The kernel delivers the rest of an upload after its socket is closed. But if data arrives meanwhile, it sends a reset
 // and drops that rest. With TLS or a connector, even the end of the application's stream is data. So a second
-// descriptor keeps such a socket open until its data has arrived. The socket stays tied to its session in the kernel.
+// descriptor keeps such a socket open until its data has arrived. If the session ends meanwhile, the gate stops the
+// data, and the enforcer's sweep ends the socket.
 
 const (
 	maxDeliveries   = 256                    // sockets that this process keeps open at a time
