@@ -48,6 +48,7 @@ func TestRememberedAreFound(t *testing.T) {
 		defer w.stop()
 		w.startAll(4)
 		w.eventually("four members", 10*time.Second, w.whole(4))
+		w.eventually("three are stored", time.Second, func() bool { return len(w.nodes["node4"].remembered()) == 3 })
 		peers := w.crash("node4")
 		if len(peers) != 3 {
 			t.Fatalf("remembered %v", peers)
@@ -79,6 +80,7 @@ func TestRestartAtAnotherAddress(t *testing.T) {
 				defer w.stop()
 				w.startAll(5)
 				w.eventually("five members", 10*time.Second, w.whole(5))
+				w.eventually("four are stored", time.Second, func() bool { return len(w.nodes["node2"].remembered()) == 4 })
 				peers := w.crash("node2")
 				time.Sleep(pause)
 				const addr = "[fd00::9]:7946"
