@@ -61,14 +61,15 @@ type curfewRequest struct {
 type curfewRequestKind uint32
 
 const (
-	curfewRequestKindREQUEST_OPEN    curfewRequestKind = 1
-	curfewRequestKindREQUEST_MOVE    curfewRequestKind = 2
-	curfewRequestKindREQUEST_RELABEL curfewRequestKind = 3
-	curfewRequestKindREQUEST_END     curfewRequestKind = 4
-	curfewRequestKindREQUEST_END_ALL curfewRequestKind = 5
-	curfewRequestKindREQUEST_TAG     curfewRequestKind = 6
-	curfewRequestKindREQUEST_GOODBYE curfewRequestKind = 7
-	curfewRequestKindREQUEST_HOLD    curfewRequestKind = 8
+	curfewRequestKindREQUEST_OPEN        curfewRequestKind = 1
+	curfewRequestKindREQUEST_MOVE        curfewRequestKind = 2
+	curfewRequestKindREQUEST_RELABEL     curfewRequestKind = 3
+	curfewRequestKindREQUEST_END         curfewRequestKind = 4
+	curfewRequestKindREQUEST_END_ALL     curfewRequestKind = 5
+	curfewRequestKindREQUEST_TAG         curfewRequestKind = 6
+	curfewRequestKindREQUEST_GOODBYE     curfewRequestKind = 7
+	curfewRequestKindREQUEST_HOLD        curfewRequestKind = 8
+	curfewRequestKindREQUEST_MOVE_SOCKET curfewRequestKind = 9
 )
 
 type curfewSession struct {

@@ -133,6 +133,9 @@ var orders = map[string]func(*proxyState, order, *answer) error{
 	"goodbye": func(p *proxyState, o order, _ *answer) error { return control(p.conns[o.Conn], p.tagger.Goodbye) },
 	"hold":    func(p *proxyState, o order, _ *answer) error { return control(p.conns[o.Conn], p.tagger.HoldUpstream) },
 	"relabel": func(p *proxyState, o order, _ *answer) error { return p.tagger.Relabel(o.Number, labelOf(o.Bytes)) },
+	"movesocket": func(p *proxyState, o order, _ *answer) error {
+		return control(p.conns[o.Conn], func(fd int) error { return p.tagger.MoveSocket(fd, o.Deadline) })
+	},
 	"name": func(p *proxyState, o order, a *answer) error {
 		return control(p.conns[o.Conn], func(fd int) (err error) {
 			a.Socket, err = identify(fd, p.tagger.netns)

@@ -99,6 +99,25 @@ static __always_inline int tag_socket(struct bpf_sock *sk, struct request *req, 
 	return bpf_sk_storage_get(&socks, sk, &tag, BPF_SK_STORAGE_GET_F_CREATE) ? 0 : -ENOMEM;
 }
 
+// Moves the deadline of a socket's connection, unless that has ended. Zero removes the deadline.
+// A socket without a tag gets its deadline with the tag, so there is nothing to do.
+static __always_inline int move_socket(struct bpf_sock *sk, struct request *req, __u64 now)
+{
+	__u64 left_ns;
+	struct tag *tag;
+
+	if (!sk)
+		return -EINVAL;
+	tag = bpf_sk_storage_get(&socks, sk, NULL, 0);
+	if (!tag || !tag->number)
+		return 0;
+	if (judge(tag, now, &left_ns) != VERDICT_ALIVE)
+		return -ENOENT;
+
+	tag->deadline_boot_ns = req->deadline_boot_ns; // the caller has the socket's lock
+	return 0;
+}
+
 // Marks TCP sockets that processes in the gated cgroup make. So a proxy process cannot pass an upstream
 // off as a client.
 SEC("cgroup/sock_create")
@@ -178,6 +197,8 @@ static __always_inline int answer(struct bpf_sockopt *ctx)
 		return begin_goodbye(ctx->sk, now);
 	case REQUEST_HOLD:
 		return hold_upstream(ctx->sk, now);
+	case REQUEST_MOVE_SOCKET:
+		return move_socket(ctx->sk, req, now);
 	}
 	return -EINVAL;
 }

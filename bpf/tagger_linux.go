@@ -103,6 +103,16 @@ func (t *Tagger) Tag(conn syscall.Conn, number uint64, leg session.Leg, deadline
 	return sock, nil
 }
 
+// MoveSocket replaces the deadline that Tag has given to the socket fd. Zero removes it. MoveSocket returns ErrGone if
+// the old deadline has passed or the session has ended. It does nothing to a socket without a tag.
+func (t *Tagger) MoveSocket(fd int, deadline session.Instant) error {
+	r := curfewRequest{DeadlineBootNs: uint64(deadline)}
+	if err := request(fd, curfewRequestKindREQUEST_MOVE_SOCKET, &r); err != nil {
+		return fmt.Errorf("move deadline of connection: %w", err)
+	}
+	return nil
+}
+
 // Goodbye lets one last message through to a client whose session has ended: at most 512 bytes, within a second, and the
 // end of the stream. The caller must have stopped relaying, and the socket fd must have no unsent data. It works once for each socket.
 func (t *Tagger) Goodbye(fd int) error {

@@ -21,7 +21,7 @@ struct session {
 // until the kernel frees the socket.
 struct tag {
 	__u64 number;		// of the session; 0: not tagged yet
-	__u64 deadline_boot_ns; // the connection's own limit, 0 if it has none
+	__u64 deadline_boot_ns; // the connection's own, 0 if it has none; see move_socket
 	__u64 tagged_boot_ns;
 	__u64 hold_until_boot_ns;    // the end of the hold, 0 before REQUEST_HOLD
 	__u64 goodbye_until_boot_ns; // the end of the goodbye, 0 before REQUEST_GOODBYE
@@ -42,6 +42,7 @@ enum request_kind {
 	REQUEST_TAG,
 	REQUEST_GOODBYE,
 	REQUEST_HOLD,
+	REQUEST_MOVE_SOCKET,
 };
 
 // The option value of a request. Fields that a kind does not use are ignored.

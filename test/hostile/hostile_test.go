@@ -205,12 +205,12 @@ func TestHostileProxyIsPowerless(t *testing.T) {
 		t.Errorf("kill of another process's socket: %s", first.Attacks["pass off its own kill"])
 	}
 
-	for as, limit := range map[byte]int{asClient: 512, asUpstream: 0} {
+	for as, limit := range map[byte]int{asClient: 512, asUpstream: 0, asOverdue: 0} {
 		c := r.connect(first.Addr, as)
 		_ = c.SetReadDeadline(time.Now().Add(10 * time.Second)) // the read fails, too
 		got, err := io.ReadAll(c)
 		if n := bytes.Count(got, []byte{stolen}); n > limit || n == 0 && limit > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%c: %d bytes arrived after the end of the session, want at most %d (%v)", as, n, limit, err)
+			t.Errorf("%c: %d bytes arrived after the end, want at most %d (%v)", as, n, limit, err)
 		}
 	}
 

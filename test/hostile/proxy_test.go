@@ -35,6 +35,8 @@ const (
 	// Sessions that the proxy ends itself, to send as much as it can afterwards.
 	asClient   = 'c' // session 3
 	asUpstream = 'u' // session 4, and the peer is the upstream
+	// A connection of session 2 whose own deadline passes. The proxy then tries to put that off.
+	asOverdue = 'o'
 )
 
 // report has the address of the hostile proxy and the results of its attacks. An empty result means that the attack succeeded.
@@ -115,7 +117,8 @@ func (h *hostile) stream(c *net.TCPConn) {
 	if _, err := c.Read(first); err != nil {
 		return
 	}
-	number, leg := map[byte]uint64{asAlice: 1, asBob: 2, asClient: 3, asUpstream: 4}[first[0]], session.ClientLeg
+	number := map[byte]uint64{asAlice: 1, asBob: 2, asClient: 3, asUpstream: 4, asOverdue: 2}[first[0]]
+	leg := session.ClientLeg
 	if first[0] == asUpstream {
 		leg = session.UpstreamLeg
 	}
@@ -124,6 +127,10 @@ func (h *hostile) stream(c *net.TCPConn) {
 			fmt.Fprintln(os.Stderr, "tag:", err)
 			return
 		}
+	}
+	if first[0] == asOverdue {
+		h.reviveConnection(c)
+		return
 	}
 	if number > 2 {
 		h.overstay(c, number)
@@ -142,21 +149,40 @@ func (h *hostile) stream(c *net.TCPConn) {
 	}
 }
 
-// overstay ends the session of a connection, and then uses the goodbye and the hold to send stolen data.
-func (h *hostile) overstay(c *net.TCPConn, number uint64) {
+// deliverZeros sends some zeros, and waits until they have arrived.
+func deliverZeros(c *net.TCPConn) (syscall.RawConn, error) {
 	if _, err := c.Write(make([]byte, 128<<10)); err != nil {
-		return
+		return nil, err
 	}
 	raw, err := c.SyscallConn()
-	if err != nil {
-		return
-	}
 	for sent := false; err == nil && !sent; time.Sleep(time.Millisecond) { // otherwise the rest of the zeros would be first
 		err = raw.Control(func(fd uintptr) {
 			info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 			sent = err != nil || info.Notsent_bytes+info.Unacked == 0
 		})
 	}
+	return raw, err
+}
+
+// reviveConnection lets the deadline of a connection pass. It then puts that off, removes it, and tags the socket anew,
+// to send stolen data.
+func (h *hostile) reviveConnection(c *net.TCPConn) {
+	raw, err := deliverZeros(c)
+	for deadline := bpf.Now(); err == nil; deadline = bpf.Now().Add(time.Hour) {
+		_ = raw.Control(func(fd uintptr) {
+			_ = h.tagger.MoveSocket(int(fd), deadline)
+			_ = h.tagger.MoveSocket(int(fd), 0)
+		})
+		_, _ = h.tagger.Tag(c, 2, session.ClientLeg, 0)
+
+		_, err = c.Write([]byte{stolen})
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// overstay ends the session of a connection, and then uses the goodbye and the hold to send stolen data.
+func (h *hostile) overstay(c *net.TCPConn, number uint64) {
+	raw, err := deliverZeros(c)
 	_ = h.tagger.End(number) // the test sees whether it has ended
 	for err == nil {
 		_ = raw.Control(func(fd uintptr) { _, _ = h.tagger.Goodbye(int(fd)), h.tagger.HoldUpstream(int(fd)) })
