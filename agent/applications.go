@@ -56,7 +56,7 @@ func (p *proxyProcess) withApplication(s proxy.Service) proxy.Service {
 // admitRequest is web.Application.Admit.
 func (p *proxyProcess) admitRequest(service string, r web.Request) (finish func(), err error) {
 	open := &authz.OpenRequest{Request: authz.Request{Method: r.Method, Path: r.Path, Overridden: r.Overridden},
-		Key: r.Session.Key, Service: service, Source: r.Source, End: r.End}
+		Key: r.Session.Key, Service: service, Source: r.Source, End: r.End, Upgrade: r.Upgrade}
 	if err := p.handover.BeginRequest(open); err != nil {
 		return nil, fmt.Errorf("%w: %w", session.ErrRequestDenied, err)
 	}

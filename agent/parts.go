@@ -140,6 +140,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Limits: func(service string) (time.Duration, bool) { return p.config.Load().connectionLimits(service) },
 		Idle:   func(service string) (time.Duration, bool) { return p.config.Load().idleRules(service) },
 		Stale:  func(c *session.Connection) bool { return p.authorizer.Stale(c) },
+		Watch:  func(c *session.Connection) error { return p.authorizer.Watch(c) },
 		Closed: p.audit.ConnectionClosed, Ended: p.audit.SessionEnded, StatementsCut: p.audit.StatementsCut,
 		KilledLocally: p.killedLocally,
 	}
@@ -189,7 +190,7 @@ func (p *proxyProcess) restoreSessions() error {
 
 func (p *proxyProcess) setUpPolicy() error {
 	p.authorizer = authz.NewAuthorizer(authz.AuthorizerConfig{Table: p.table, Clock: p.clock, Log: p.log,
-		Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut, Labels: p.hub.Labels})
+		Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut, SetDeadline: p.terminator.SetDeadline, Labels: p.hub.Labels})
 	return useNow(p.authorizer.Prepare(p.initial.policy()))
 }
 

@@ -60,6 +60,10 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 		add("password_file", text, "correct the file; the agent uses it within seconds")
 	}
 	for _, s := range c.Services {
+		if err := p.authorizer.EngineFailure(s.Name); err != nil {
+			add("policy engine of "+s.Name, "new connections are refused, because it gives no decision: "+err.Error(),
+				"check the engine at opa.url; open connections go on for the time in opa.revalidate.grace")
+		}
 		if err := p.audit.UpstreamError(s.Name); errors.Is(err, audit.ErrLogin) {
 			add(api.AboutUpstream+s.Name, err.Error(), "try each account with: curfew doctor")
 		} else if err != nil && s.Connectors != nil {

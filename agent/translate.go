@@ -135,7 +135,8 @@ func (r *runtimeConfig) policy() authz.Policy {
 		p.Web[s.Name] = s.Protocol == config.ProtocolHTTP
 		if o := s.OPA; o != nil {
 			p.Engines = append(p.Engines, opa.Config{Service: s.Name, URL: o.URL, Timeout: o.Timeout, Cache: o.Cache,
-				PerRequest: o.PerRequest, CA: r.FileContents[o.CAFile], Token: r.firstWord(o.TokenFile)})
+				PerRequest: o.PerRequest, CA: r.FileContents[o.CAFile], Token: r.firstWord(o.TokenFile),
+				Revalidate: opa.Revalidate(o.Revalidate)})
 		}
 	}
 	return p

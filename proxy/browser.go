@@ -57,6 +57,9 @@ func (c *conn) serveBrowser(conn *tls.Conn) {
 		c.leave()
 		return
 	}
+
+	c.sockets = new(socketSet)
+	c.sockets.add(c.client)
 	c.proxy.web.Take(conn, c.client, &browser{conn: c, registering: make(chan struct{}, 1),
 		upstreams: map[*upstreamConn]bool{}, end: cause{reason: session.ReasonClientClosed}})
 }
@@ -67,7 +70,8 @@ func (b *browser) snapshot() *conn {
 	b.state.Lock()
 	defer b.state.Unlock()
 	return &conn{proxy: b.proxy, id: b.id, source: b.source, via: b.via, local: b.local, client: b.client,
-		service: b.service, session: b.session, since: b.since, decision: b.decision, record: b.record}
+		service: b.service, session: b.session, since: b.since, decision: b.decision, record: b.record,
+		sockets: b.sockets}
 }
 
 // Application implements web.Gateway.

@@ -42,8 +42,10 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 		b.givePlace()
 		return nil, err
 	}
+	b.sockets.add(c.upstream)
 	release, err := b.admitUpstream(ctx, c)
 	if err != nil {
+		b.sockets.remove(c.upstream)
 		l.Close()
 		b.givePlace()
 		return nil, err
@@ -145,6 +147,7 @@ func (b *browser) givePlace() {
 
 // forget accounts for an upstream connection that was closed.
 func (b *browser) forget(up *upstreamConn) {
+	b.sockets.remove(up.tcp)
 	b.givePlace()
 	end := up.cause()
 	b.state.Lock()

@@ -52,6 +52,7 @@ type conn struct {
 	since      session.Instant // before the session and the policy were read that decision depends on
 	record     *session.Connection
 	relay      session.Relay // ends a browser's connection; nil: conn itself
+	sockets    *socketSet    // of a browser's connection; otherwise nil
 
 	name       atomic.Value // its key in Proxy.names
 	forwarding atomic.Bool  // a client's cancel request for it is being forwarded
@@ -243,9 +244,11 @@ func (c *conn) register() (func(session.Reason, error), error) {
 	c.record.Opened, c.record.Since, c.record.Accounts = clock.Wall(), c.since, c.accountsInUse()
 	if c.record.Relay = c.relay; c.relay == nil {
 		c.record.Relay, c.record.Activity.LastPayload = c, c.lastPayload
+		c.record.EachSocket = c.eachSocket
 	} else { // package web says what is activity
 		c.record.Passive = !c.countsKeepAlives()
 		c.record.Activity.Follow(true)
+		c.record.EachSocket = c.sockets.each
 	}
 	if d := c.service.MaxDuration; d > 0 {
 		c.record.Deadline = clock.Boot().Add(d)

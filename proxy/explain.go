@@ -37,6 +37,13 @@ func describe(r Refused) wire.Notice {
 	if errors.As(r.Err, &ended) {
 		return newNotice("your session has ended: "+ended.End.Explain(), signInAgain)
 	}
+	if errors.Is(r.Err, session.ErrTimeOver) {
+		return newNotice("your time for "+r.Service+" is over: policy no longer allows this connection",
+			`See what you may use now with "curfew status".`)
+	}
+	if errors.Is(r.Err, session.ErrEngineSilent) {
+		return newNotice("the policy engine of "+r.Service+" has not answered for too long", "Tell the operator.")
+	}
 	if n, ok := describeAccount(r); ok {
 		return n
 	}

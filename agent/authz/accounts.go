@@ -43,7 +43,11 @@ func compileAccounts(rules []AccountRule, compiled programs) (list []accountRule
 
 // AccountsByRules returns the accounts of a service whose own rules allow a session, in their order. It does not wait.
 func (a *Authorizer) AccountsByRules(s session.Session, service string, source netip.AddrPort) (names []string) {
-	rule, in := a.rules.Load().find(&s, service, source)
+	return a.rules.Load().accounts(s, service, source)
+}
+
+func (s *Set) accounts(sess session.Session, service string, source netip.AddrPort) (names []string) {
+	rule, in := s.find(&sess, service, source)
 	for _, r := range rule.accounts {
 		if allowed, _ := r.program.Allow(in); allowed { // false after an error
 			names = append(names, r.name)
@@ -76,6 +80,7 @@ func (a *Authorizer) Issue(s session.Session, service string, source netip.AddrP
 		_, err := a.Table.ByKey(key)
 		return err == nil
 	})
+	a.watches.hurry(subjectOf(&s, service)) // open connections can use the new accounts, which may end soon
 	return accounts, nil
 }
 
@@ -94,7 +99,8 @@ func (a *Authorizer) grants(s session.Session, service string, source netip.Addr
 		group.SetLimit(accountsAtOnce)
 		for i, name := range accounts {
 			group.Go(func() error {
-				decisions[i], refusals[i] = engines.Ask(opa.Question{Session: s, Service: service, Source: source, Account: name})
+				q := opa.Question{Session: s, Service: service, Source: source, Account: name}
+				decisions[i], refusals[i] = a.ask(engines, q)
 				return nil
 			})
 		}
@@ -159,10 +165,10 @@ func (a *Authorizer) carriers(keys map[session.Key]bool) (list []liveConnection)
 
 // lostByRules reports whether the session of a certificate is live, and the rules no longer give it the account. That
 // ends open connections, which the logout of another session must not.
-func (a *Authorizer) lostByRules(service string, c certificate) bool {
+func (a *Authorizer) lostByRules(rules *Set, service string, c certificate) bool {
 	s, err := a.Table.ByKey(c.key)
-	return err == nil && (a.rules.Load().Reauthorize(s, service, c.source) != nil ||
-		!slices.Contains(a.AccountsByRules(s, service, c.source), c.account))
+	return err == nil && (rules.Reauthorize(s, service, c.source) != nil ||
+		!slices.Contains(rules.accounts(s, service, c.source), c.account))
 }
 
 // lostAnyhow is lostByRules for a new connection. It also counts the end of the session, and asks the engine.
@@ -171,7 +177,7 @@ func (a *Authorizer) lostAnyhow(service string, c certificate) bool {
 	if err == nil {
 		_, err = a.engines.Load().Ask(c.question(s, service))
 	}
-	return err != nil || a.lostByRules(service, c)
+	return err != nil || a.lostByRules(a.rules.Load(), service, c)
 }
 
 // question asks an engine whether the session of a certificate still has its account.

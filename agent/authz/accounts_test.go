@@ -45,7 +45,7 @@ func TestCertificateOutlivesNoLostAccount(t *testing.T) {
 	if got, err := a.Issue(user, "ssh", from); !slices.Equal(got, []string{"owner", "reader"}) {
 		t.Fatalf("a certificate for %q: %v", got, err)
 	}
-	if err := a.recheckRules(waiting); err != nil {
+	if err := a.recheckRules(a.rules.Load(), waiting); err != nil {
 		t.Errorf("a further account ends a connection: %v", err)
 	}
 
@@ -58,7 +58,7 @@ func TestCertificateOutlivesNoLostAccount(t *testing.T) {
 	}
 
 	clock.now = clock.now.Add(certificateLife + time.Second)
-	if err := a.recheckRules(waiting); !errors.Is(err, session.ErrAccountLost) {
+	if err := a.recheckRules(a.rules.Load(), waiting); !errors.Is(err, session.ErrAccountLost) {
 		t.Errorf("a connection that began before the certificate, and can have used it: %v", err)
 	}
 	if grants, _, err := a.Grants(user, "ssh", from); len(grants) != 1 || grants[0].Account != "reader" {
@@ -92,7 +92,7 @@ func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
 	check := func(when string, connects, goesOn bool) {
 		t.Helper()
 		_, _, refusal := a.Grants(weak, "ssh", from)
-		if end := a.recheckRules(open); (refusal == nil) != connects || (end == nil) != goesOn {
+		if end := a.recheckRules(a.rules.Load(), open); (refusal == nil) != connects || (end == nil) != goesOn {
 			t.Errorf("%s: a new connection: %v; an open one: %v", when, refusal, end)
 		}
 	}
@@ -161,7 +161,9 @@ func TestEngineIsAskedAboutTheCertificateOfAnotherSession(t *testing.T) {
 			}
 		}
 		_, _, refusal := a.Grants(open.session, "ssh", open.Source)
-		_, end := a.askAgain(t.Context(), a.engines.Load().Round(), open)
+		in := inquiry{Authorizer: a, round: a.engines.Load().Round(), of: subjectOf(&open.session, "ssh"),
+			results: map[questionKey]opa.Result{}}
+		end := in.askAboutConnection(t.Context(), open)
 		if (refusal != nil) != c.lost || (end != nil) != c.lost {
 			t.Errorf("%+v: a new connection: %v; an open one: %v", c, refusal, end)
 		}

@@ -4,25 +4,16 @@ package authz
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"maps"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
 )
-
-// reviewsAtOnce limits the requests to policy engines about live connections. It is lower than an engine's own limit, so
-// that there is room for new connections.
-const reviewsAtOnce = 32
 
 // refusalsLogged is how many refused requests are logged in a second.
 const refusalsLogged = 20
@@ -36,6 +27,9 @@ type AuthorizerConfig struct {
 	Count func(service, outcome string)
 	// Cut ends a connection of a session that goes on, and tells the client why.
 	Cut func(ctx context.Context, c *session.Connection, why error)
+	// SetDeadline makes a connection end at a time, in place of the time of the last call. It must not block. If it is
+	// nil, the first review after that time calls Cut.
+	SetDeadline func(*session.Connection, session.ConnectionEnd)
 	// Labels returns those of a connector, if this node knows it. It may be nil without rules for connectors.
 	Labels func(connector string) (labels map[string]string, known bool)
 }
@@ -50,8 +44,8 @@ type Policy struct {
 	Web map[string]bool
 }
 
-// Authorizer decides which connections may begin, and which may go on after something has changed. It is safe
-// for concurrent use. Prepare must be called first.
+// Authorizer decides which connections may begin, and how long they may go on. It is safe for concurrent use.
+// Prepare must be called first.
 type Authorizer struct {
 	AuthorizerConfig
 	rules   atomic.Pointer[Set]
@@ -59,6 +53,7 @@ type Authorizer struct {
 	engines atomic.Pointer[opa.Engines]
 	changes changes
 	issued  issued
+	watches *watches
 
 	requests   atomic.Pointer[requestPolicy]
 	open       openRequests
@@ -72,7 +67,7 @@ type Authorizer struct {
 // NewAuthorizer returns an Authorizer.
 func NewAuthorizer(c AuthorizerConfig) *Authorizer {
 	return &Authorizer{AuthorizerConfig: c, wake: make(chan struct{}, 1), due: map[session.ID]bool{},
-		refusalLog: rate.NewLimiter(refusalsLogged, refusalsLogged)}
+		watches: newWatches(), refusalLog: rate.NewLimiter(refusalsLogged, refusalsLogged)}
 }
 
 // Prepare checks a policy, and returns a function that puts it into use. ReviewAll then applies it to live connections.
@@ -108,7 +103,7 @@ func (a *Authorizer) Authorize(s session.Session, service string, source netip.A
 	if err := a.CheckRules(s, service, source); err != nil {
 		return "", err
 	}
-	return a.engines.Load().Ask(opa.Question{Session: s, Service: service, Source: source})
+	return a.ask(a.engines.Load(), opa.Question{Session: s, Service: service, Source: source})
 }
 
 // CheckRules is Authorize without the policy engines. It does not wait.
@@ -129,159 +124,5 @@ func (a *Authorizer) Stale(c *session.Connection) bool { return a.changes.since(
 // CloseIdle closes unused connections to policy engines.
 func (a *Authorizer) CloseIdle() { a.engines.Load().CloseIdle() }
 
-// ReviewSoon makes Run review the connections of a session. Those that are being set up are Stale at once. It does not
-// block.
-func (a *Authorizer) ReviewSoon(id session.ID) {
-	a.changes.note(a.Clock.Boot(), id)
-	a.mu.Lock()
-	a.due[id] = true
-	a.mu.Unlock()
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
-}
-
-// Run reviews the connections of the sessions from ReviewSoon, until ctx is done.
-func (a *Authorizer) Run(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-a.wake:
-		}
-		a.mu.Lock()
-		due := a.due
-		a.due = map[session.ID]bool{}
-		a.mu.Unlock()
-		a.Review(ctx, slices.Collect(maps.Keys(due))...)
-	}
-}
-
-// ReviewAll asks policy about every live connection and open request, and ends those that it no longer allows.
-func (a *Authorizer) ReviewAll(ctx context.Context) {
-	a.changes.note(a.Clock.Boot())
-	askEngines := a.reviewRequests(nil)
-	a.review(ctx, a.liveConnections(session.Selector{All: true}))
-	askEngines(ctx)
-}
-
-// ReviewConnectors ends the connections of the connectors that this node no longer knows. It asks no policy engine.
-func (a *Authorizer) ReviewConnectors(ctx context.Context) {
-	a.changes.note(a.Clock.Boot())
-	for _, c := range a.liveConnections(session.Selector{All: true}) {
-		name := servicename.Host(c.Service)
-		if _, known := a.Labels(name); name != "" && !known {
-			a.Cut(ctx, c.Connection, session.Refuse(session.ReasonConnectorRemoved, nil))
-		}
-	}
-}
-
-// Review is ReviewAll for the connections of some sessions, and for those that can have used their certificates.
-func (a *Authorizer) Review(ctx context.Context, ids ...session.ID) {
-	if len(ids) == 0 {
-		return
-	}
-	a.changes.note(a.Clock.Boot(), ids...)
-	var list []liveConnection
-	keys := map[session.Key]bool{}
-	for _, id := range ids {
-		list = append(list, a.liveConnections(session.Selector{ID: id.String()})...)
-		if s, err := a.Table.ByID(id); err == nil {
-			keys[s.Key] = true
-		}
-	}
-	askEngines := a.reviewRequests(keys)
-	a.review(ctx, append(list, a.carriers(keys)...))
-	askEngines(ctx)
-}
-
-// liveConnection is a connection with its session.
-type liveConnection struct {
-	session session.Session
-	*session.Connection
-}
-
-func (a *Authorizer) liveConnections(sel session.Selector) (list []liveConnection) {
-	for _, e := range a.Table.Select(sel, false) {
-		for _, c := range e.Conns {
-			list = append(list, liveConnection{e.Session, c})
-		}
-	}
-	return list
-}
-
-// review asks the rules about all connections before it asks the engines, so that a slow engine delays no decision of the rules.
-func (a *Authorizer) review(ctx context.Context, list []liveConnection) {
-	round := a.engines.Load().Round()
-	var undecided []liveConnection
-	for _, c := range list {
-		if err := a.recheckRules(c); err != nil {
-			a.disallow(ctx, c, "", err)
-		} else if round.Has(c.Service) {
-			undecided = append(undecided, c)
-		}
-	}
-	var group errgroup.Group
-	group.SetLimit(reviewsAtOnce)
-	for _, c := range undecided {
-		group.Go(func() error {
-			decision, err := a.askAgain(ctx, round, c)
-			if err != nil && ctx.Err() == nil { // when ctx is done, the error says nothing about the connection
-				a.disallow(ctx, c, decision, err)
-			}
-			return nil
-		})
-	}
-	_ = group.Wait() // no function returns an error
-}
-
-func (a *Authorizer) recheckRules(c liveConnection) error {
-	if err := a.rules.Load().Reauthorize(c.session, c.Service, c.Source); err != nil {
-		return err
-	}
-	held := a.heldBy(c, a.lostByRules)
-	if len(held) == 0 {
-		return nil
-	}
-	return checkHeld(held, a.AccountsByRules(c.session, c.Service, c.Source))
-}
-
-// askAgain asks the engine about each account of a connection, or about the connection if it has none. An account that
-// only the engine shows to be lost for another session is held against the rules, too.
-func (a *Authorizer) askAgain(ctx context.Context, round *opa.Round, c liveConnection) (decision string, err error) {
-	q := opa.Question{Session: c.session, Service: c.Service, Source: c.Source}
-	held := a.heldBy(c, func(service string, other certificate) bool {
-		s, err := a.Table.ByKey(other.key)
-		if err != nil {
-			return false // as in lostByRules
-		}
-		_, err = round.Ask(ctx, other.question(s, service))
-		return err != nil || a.lostByRules(service, other)
-	})
-	if len(held) == 0 {
-		return round.Ask(ctx, q)
-	}
-	if err := checkHeld(held, a.AccountsByRules(c.session, c.Service, c.Source)); err != nil {
-		return "", err
-	}
-	for _, q.Account = range held {
-		if decision, err = round.Ask(ctx, q); err != nil {
-			return decision, fmt.Errorf("%w: %s: %w", session.ErrAccountLost, q.Account, err)
-		}
-	}
-	return decision, nil
-}
-
-// disallow ends a connection that policy no longer allows.
-func (a *Authorizer) disallow(ctx context.Context, c liveConnection, decision string, err error) {
-	attrs := []any{"session", c.session.ID, "connection", c.ID, "service", c.Service, "error", err}
-	if decision != "" {
-		attrs = append(attrs, "decision_id", decision)
-	}
-	a.Log.Warn("policy no longer allows a connection", attrs...)
-	if session.ReasonOf(err) != session.ReasonStepUp {
-		err = session.Refuse(session.ReasonPolicy, err)
-	}
-	a.Cut(ctx, c.Connection, err)
-}
+// EngineFailure returns why the policy engine of a service does not answer, or nil.
+func (a *Authorizer) EngineFailure(service string) error { return a.engines.Load().Failure(service) }

@@ -5,4 +5,13 @@
 //
 // Access is denied in case of doubt: a service without a policy, an expression that fails or costs too much, an engine that does not
 // answer. The expressions do no I/O and keep no state. Authorizer puts them to use.
+//
+// A decision also holds while a connection is open:
+//
+//	watch.go      what is remembered about one session at one service
+//	review.go     when reviews happen
+//	deadline.go   gives each connection and request its end
+//	lookahead.go  finds the time at which a rule turns false
+//	permit.go     what policy engines have allowed, and until when
+//	askagain.go   asks them again
 package authz

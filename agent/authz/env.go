@@ -139,7 +139,8 @@ func compile(env func() (*cel.Env, error), expr string, cost uint64) (cel.Progra
 		message := fmt.Sprintf("the expression is a %s; want a bool: true allows", t)
 		return nil, nil, Errors{{Line: 1, Column: 1, Message: message}}
 	}
-	prg, err := e.Program(ast, cel.CostLimit(cost), cel.EvalOptions(cel.OptOptimize), b.spendOnRegexes())
+	prg, err := e.Program(ast, cel.CostLimit(cost), cel.EvalOptions(cel.OptOptimize), b.spendOnRegexes(),
+		cel.CustomDecoratorV2(loadZoneOnce))
 	if err != nil && !errors.As(err, new(Errors)) {
 		err = Errors{{Line: 1, Column: 1, Message: err.Error()}}
 	}

@@ -3,11 +3,10 @@
 package authz
 
 import (
-	"context"
+	"maps"
 	"net/netip"
+	"slices"
 	"sync"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -21,7 +20,11 @@ type OpenRequest struct {
 	Service string
 	Source  netip.AddrPort
 	End     func() // ends the request, and no other; must not block
+	// Upgrade means that the request takes over its connection, as a websocket does. Its end is then that connection's.
+	Upgrade bool
 }
+
+func (r *OpenRequest) subject() subject { return subject{key: r.Key, service: r.Service} }
 
 // rule returns the name of the service in the policy.
 func (r *OpenRequest) rule() string { return servicename.Plain(r.Service) }
@@ -30,31 +33,45 @@ func (r *OpenRequest) rule() string { return servicename.Plain(r.Service) }
 // is ready; safe for concurrent use.
 type openRequests struct {
 	mu  sync.Mutex
-	all map[*OpenRequest]struct{}
+	all map[subject]map[*OpenRequest]struct{}
 }
 
 func (o *openRequests) add(r *OpenRequest) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.all == nil {
-		o.all = map[*OpenRequest]struct{}{}
+		o.all = map[subject]map[*OpenRequest]struct{}{}
 	}
-	o.all[r] = struct{}{}
+
+	if others := o.all[r.subject()]; others != nil {
+		others[r] = struct{}{}
+	} else {
+		o.all[r.subject()] = map[*OpenRequest]struct{}{r: {}}
+	}
 }
 
 func (o *openRequests) remove(r *OpenRequest) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	delete(o.all, r)
+
+	others := o.all[r.subject()]
+	delete(others, r)
+	if len(others) == 0 {
+		delete(o.all, r.subject())
+	}
 }
 
-func (o *openRequests) matching(match func(*OpenRequest) bool) (list []*OpenRequest) {
+func (o *openRequests) of(s subject) []*OpenRequest {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for r := range o.all {
-		if match(r) {
-			list = append(list, r)
-		}
+	return slices.Collect(maps.Keys(o.all[s]))
+}
+
+func (o *openRequests) list() (list []*OpenRequest) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, requests := range o.all {
+		list = slices.AppendSeq(list, maps.Keys(requests))
 	}
 	return list
 }
@@ -85,9 +102,14 @@ func newRequestPolicy(rules *Set, engines *opa.Engines, before *requestPolicy) *
 	return p
 }
 
-// checkRule returns nil if the rule of its service allows a request.
-func (p *requestPolicy) checkRule(r *OpenRequest, s *session.Session) error {
-	rule, in := p.rules.find(s, r.Service, r.Source)
+// changesByItself reports whether the answer for a service can change without a reload and without new claims.
+func (p *requestPolicy) changesByItself(service string) bool {
+	return p.rules.clockUseOf(service).readsNow || p.engines.Has(service)
+}
+
+// checkRequest returns nil if the rule of its service allows a request.
+func (s *Set) checkRequest(r *OpenRequest, sess *session.Session) error {
+	rule, in := s.find(sess, r.Service, r.Source)
 	in.Request = &r.Request
 	return rule.allow(in)
 }
@@ -115,17 +137,27 @@ func (a *Authorizer) BeginRequest(r *OpenRequest) error {
 		if a.refusalLog.Allow() {
 			a.Log.Info("request refused", a.requestAttrs(r, decision, err)...)
 		}
+	} else if p.changesByItself(r.Service) {
+		a.watchRequest(r)
 	}
 	return err
 }
 
 // FinishRequest notes that a request is over.
-func (a *Authorizer) FinishRequest(r *OpenRequest) { a.open.remove(r) }
+func (a *Authorizer) FinishRequest(r *OpenRequest) {
+	a.open.remove(r)
+	if p := a.requests.Load(); !p.checked[r.rule()] || !p.changesByItself(r.Service) {
+		return
+	}
+
+	a.forgetPermit(r)
+	if r.Upgrade { // the application may have declined, and the connection goes on
+		a.watches.hurry(r.subject())
+	}
+}
 
 // OpenRequests returns the requests that are under way.
-func (a *Authorizer) OpenRequests() []*OpenRequest {
-	return a.open.matching(func(*OpenRequest) bool { return true })
-}
+func (a *Authorizer) OpenRequests() []*OpenRequest { return a.open.list() }
 
 // AdoptRequest is BeginRequest for a request that another process has allowed. The next review decides about it.
 func (a *Authorizer) AdoptRequest(r *OpenRequest) { a.open.add(r) }
@@ -135,52 +167,14 @@ func (a *Authorizer) decideRequest(p *requestPolicy, r *OpenRequest) (decision s
 	if err != nil {
 		return "", session.Refuse(session.ReasonDenied, err)
 	}
-	if err := p.checkRule(r, &s); err != nil {
+	if err := p.rules.checkRequest(r, &s); err != nil {
 		return "", err
 	}
 	q, err := p.question(r, s)
 	if err != nil || q.Request == nil && p.checked[r.rule()] { // Authorize has asked about the connection
 		return "", err
 	}
-	return p.engines.Ask(q)
-}
-
-// reviewRequests ends the open requests of some sessions that the rules no longer allow; nil stands for all sessions.
-// It returns a function that asks the engines about the others.
-func (a *Authorizer) reviewRequests(keys map[session.Key]bool) (askEngines func(context.Context)) {
-	p := a.requests.Load()
-	undecided := map[*OpenRequest]opa.Question{}
-	selected := func(r *OpenRequest) bool { return p.checked[r.rule()] && (keys == nil || keys[r.Key]) }
-	for _, r := range a.open.matching(selected) {
-		s, err := a.Table.ByKey(r.Key)
-		if err != nil || p.rules.Reauthorize(s, r.Service, r.Source) != nil {
-			continue // the whole connection ends, and the client learns why
-		}
-		q, err := p.question(r, s)
-		if err == nil {
-			err = p.checkRule(r, &s)
-		}
-		if err != nil {
-			a.endRequest(r, "", err)
-		} else if q.Request != nil {
-			undecided[r] = q
-		}
-	}
-	return func(ctx context.Context) { a.askAboutRequests(ctx, p.engines.Round(), undecided) }
-}
-
-func (a *Authorizer) askAboutRequests(ctx context.Context, round *opa.Round, list map[*OpenRequest]opa.Question) {
-	var group errgroup.Group
-	group.SetLimit(reviewsAtOnce)
-	for r, q := range list {
-		group.Go(func() error {
-			if decision, err := round.Ask(ctx, q); err != nil && ctx.Err() == nil {
-				a.endRequest(r, decision, err)
-			}
-			return nil
-		})
-	}
-	_ = group.Wait() // no function returns an error
+	return a.askFor(permitKey{request: r}, p.engines, q)
 }
 
 func (a *Authorizer) endRequest(r *OpenRequest, decision string, err error) {

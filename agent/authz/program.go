@@ -18,15 +18,16 @@ import (
 type Program struct {
 	prg         cel.Program
 	seesRequest bool // the expression uses the method or the path
+	clock       clockUse
 }
 
 // Compile compiles a policy. The error is Errors, with everything that is wrong with the expression.
 func Compile(expr string) (*Program, error) {
-	prg, _, err := compile(policyEnv, expr, costOfPolicy)
+	prg, ast, err := compile(policyEnv, expr, costOfPolicy)
 	if err != nil {
 		return nil, err
 	}
-	return &Program{prg: prg}, nil
+	return &Program{prg: prg, clock: clockUseOf(ast)}, nil
 }
 
 // CompileWeb is Compile for the policy of a web application, which also has request.method and request.path.
@@ -35,7 +36,7 @@ func CompileWeb(expr string) (*Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Program{prg: prg}
+	p := &Program{prg: prg, clock: clockUseOf(ast)}
 	for _, ref := range ast.NativeRep().ReferenceMap() {
 		name := strings.TrimPrefix(ref.Name, ".")
 		p.seesRequest = p.seesRequest || name == varMethod || name == varPath
@@ -84,7 +85,7 @@ func (p *Program) allow(in Input, user session.Identity) (bool, error) {
 		case "source":
 			return addressText(in.Source)
 		case "now":
-			return in.Now
+			return in.Now.UTC()
 		case varMethod, varPath:
 			return in.Request.variable(name)
 		}

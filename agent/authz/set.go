@@ -34,6 +34,7 @@ type rule struct {
 
 	accounts   []accountRule
 	connectors map[string]string
+	clock      clockUse // of the program and the accounts together
 }
 
 // Set has the rules of all services. It is immutable, and safe for concurrent use.
@@ -68,7 +69,12 @@ func newSet(rules map[string]Rule, web map[string]bool, now func() time.Time) (*
 		if err != nil {
 			errs = append(errs, fmt.Errorf("policy of service %q: %w", service, err))
 		}
-		s.rules[service] = rule{p, r.Require, accounts, r.Connectors}
+
+		clock := p.clock
+		for _, account := range accounts {
+			clock = clock.with(account.program.clock)
+		}
+		s.rules[service] = rule{p, r.Require, accounts, r.Connectors, clock}
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -86,6 +92,16 @@ func (s *Set) Authorize(sess session.Session, service string, source netip.AddrP
 func (s *Set) Reauthorize(sess session.Session, service string, source netip.AddrPort) error {
 	return s.authorize(sess, service, source, true)
 }
+
+// at returns the same rules with a clock that stands at a time.
+func (s *Set) at(now time.Time) *Set {
+	then := *s
+	then.now = func() time.Time { return now }
+	return &then
+}
+
+// clockUseOf returns how the rules of a service depend on the time.
+func (s *Set) clockUseOf(service string) clockUse { return s.rules[servicename.Plain(service)].clock }
 
 // find returns the rule of a service, and its input. Without such a service, the rule refuses everybody.
 func (s *Set) find(sess *session.Session, service string, source netip.AddrPort) (rule, Input) {

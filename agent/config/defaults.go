@@ -74,6 +74,7 @@ func (s *Service) setDefaults() {
 
 func (o *OPA) setDefaults() {
 	o.Timeout, o.Cache = 500*time.Millisecond, 30*time.Second
+	o.Revalidate = Revalidate{Every: 30 * time.Second, Grace: time.Hour}
 }
 
 // complete fills in the defaults that depend on the host or on other keys.

@@ -19,6 +19,8 @@ type OPA struct {
 	CAFile    string        `yaml:"ca_file" file:"ca"`       // none: the system's
 	// PerRequest makes the agent ask about each request to a web application, and not about connections.
 	PerRequest bool `yaml:"per_request"`
+	// Revalidate says how often the agent asks again about open connections.
+	Revalidate Revalidate `yaml:"revalidate"`
 }
 
 // Limits on policy engines.
@@ -39,7 +41,20 @@ func (d *document) checkOPA(key string, o *OPA) {
 	if o.Timeout > maxOPATimeout {
 		d.wrong(key+".timeout", fmt.Sprintf("%s is too long: connections wait for it", o.Timeout), fmt.Sprintf("at most %s", maxOPATimeout))
 	}
+	d.checkOPARevalidate(key+".revalidate", o)
 	if o.Cache > maxOPACache {
 		d.wrong(key+".cache", fmt.Sprintf("%s is too long: until then, the engine cannot withdraw its permission", o.Cache), fmt.Sprintf("at most %s", maxOPACache))
+	}
+}
+
+func (d *document) checkOPARevalidate(key string, o *OPA) {
+	if every := o.Revalidate.Every; every != 0 && every < time.Second {
+		d.wrong(key+".every", fmt.Sprintf("%s is too short", every), "at least 1s, or 0s to ask only after a change")
+	}
+
+	least := min(o.Timeout, maxOPATimeout) + time.Second
+	if grace := o.Revalidate.Grace; grace != 0 && grace < least {
+		d.wrong(key+".grace", fmt.Sprintf("%s is too short: connections would end while the engine answers", grace),
+			fmt.Sprintf("at least %s, which is a second more than the timeout, or 0s for no limit", least))
 	}
 }

@@ -64,7 +64,7 @@ type Provider struct {
 }
 
 // Revalidate says how often the agent asks the provider whether a session may go on. It needs the refresh token of the
-// session.
+// session. The same keys say how often a policy engine is asked whether a connection may go on.
 type Revalidate struct {
 	Every time.Duration `yaml:"every"` // 0: never
 	Grace time.Duration `yaml:"grace"` // how much longer a session lasts if the provider does not answer; 0: no limit

@@ -38,6 +38,7 @@ func NewHTTPClient(ca []byte) (*http.Client, error) {
 		}
 	}
 	transport.IdleConnTimeout = idleTimeout
+	transport.MaxIdleConnsPerHost = 32 // a policy engine gets its questions in bursts
 	transport.MaxResponseHeaderBytes = maxHeader
 	return &http.Client{
 		Transport: limitBody{transport},

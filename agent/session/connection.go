@@ -56,7 +56,7 @@ type Connection struct {
 	Client   Socket
 	Upstream Socket
 	Opened   time.Time
-	Deadline Instant // the service's own limit on this connection, or zero
+	Deadline Instant // the service's own limit on this connection, or zero; see End
 	// Since is when the proxy began to evaluate policy for the connection. It may have missed later changes.
 	Since Instant
 	Relay Relay // ends the connection from user space; the proxy sets it
@@ -66,6 +66,9 @@ type Connection struct {
 	// HoldUpstream keeps the sweep from destroying the upstream socket fd for CancelTimeout. No data passes meanwhile.
 	// The gate in the kernel sets it, or it is nil.
 	HoldUpstream func(fd int) error
+	// EachSocket calls use with each open socket, and returns its errors. Use must not block. The proxy sets it, or it
+	// is nil.
+	EachSocket func(use func(fd int) error) error
 
 	Activity Activity
 	// Passive says that opening the connection is not activity. Browsers open connections by themselves.
@@ -77,6 +80,7 @@ type Connection struct {
 	number      uint64 // of the session in the kernel; Table.Attach sets it
 	session     atomic.Pointer[ID]
 	cause       atomic.Pointer[Reason]
+	end         atomic.Pointer[ConnectionEnd]
 	interrupted atomic.Bool
 
 	mu      sync.Mutex

@@ -11,8 +11,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// Cut ends one connection, cancels its running statements, and tells the client why. Its session goes on. Cut waits
-// neither for the database nor for the client.
+// Cut ends one connection, cancels its running statements, and tells the client why. Its session goes on. Cut shuts
+// the gate first, and waits neither for the database nor for the client.
 func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) {
 	if t.gate.retired.Load() {
 		return // the next process has the same limits, and asks policy again
@@ -21,6 +21,8 @@ func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) 
 	if !again {
 		c.SetCause(session.ReasonOf(why))
 	}
+	t.moveDeadline(c, session.ConnectionEnd{At: t.Clock.Boot(), Why: why})
+
 	later := context.WithoutCancel(ctx)
 	done := make(chan struct{})
 	upstreams := c.Upstreams() // before the relay closes some

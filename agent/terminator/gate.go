@@ -28,6 +28,8 @@ type gate struct {
 
 	retired atomic.Bool // another process has the entries
 
+	deadlineLocks [64]sync.Mutex // shared by connections; see lockDeadline
+
 	mu      sync.Mutex
 	entries map[uint64]*entry // by number of the session
 }
@@ -112,13 +114,13 @@ func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net
 	e.setDeadline(&s)
 	c.PermitGoodbye, c.HoldUpstream = g.permitGoodbye, g.holdUpstream
 	if c.Client.Cookie == 0 { // otherwise it is tagged, and has got another upstream connection
-		tagged, err := g.kernel.Tag(client, number, session.ClientLeg, c.Deadline)
+		tagged, err := g.tag(c, client, session.ClientLeg)
 		if err != nil {
 			return fmt.Errorf("tag client leg: %w", err)
 		}
 		c.SetSockets(tagged, c.Upstream)
 	}
-	tagged, err := g.kernel.Tag(upstream, number, session.UpstreamLeg, c.Deadline)
+	tagged, err := g.tag(c, upstream, session.UpstreamLeg)
 	if c.SetSockets(c.Client, tagged); err != nil {
 		return fmt.Errorf("tag upstream leg: %w", err)
 	}

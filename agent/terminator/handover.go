@@ -10,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -110,11 +109,7 @@ func (t *Terminator) AdoptConnection(c *session.Connection) (release func(sessio
 	if live {
 		t.gate.entry(number) // with enforcement in user space, it was not open
 	}
-	var limit time.Duration
-	if live && c.Deadline != 0 {
-		limit = max(c.Deadline.Sub(t.Clock.Boot()), 1)
-	}
-	return t.releaser(c, number, limit), nil
+	return t.releaser(c, number), nil
 }
 
 // AdoptUpstream is RegisterUpstream for a socket that is tagged already.

@@ -6,10 +6,8 @@ package terminator
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"net"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
@@ -25,14 +23,14 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 	if err := t.Admit(c.Service); err != nil {
 		return nil, err
 	}
-	maxDuration := t.setLimits(c)
+	t.setLimits(c)
 	number, _, err := t.Table.Attach(c)
 	if err != nil {
 		return nil, err
 	}
-	if t.Stale(c) { // later changes of policy find the connection in the table
+	if err := t.checkPolicy(c); err != nil {
 		t.Table.Detach(c)
-		return nil, session.ErrStale
+		return nil, err
 	}
 	err = t.gate.admit(number, c, client, upstream)
 	if err == nil && t.endingAll.Load() > 0 { // the sockets may have been tagged after ShutAll
@@ -45,26 +43,39 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 		}
 		return nil, refusal(err)
 	}
-	return t.releaser(c, number, maxDuration), nil
+	return t.releaser(c, number), nil
 }
 
-// releaser returns the function that releases a connection. Until that is called, the connection ends after limit.
-func (t *Terminator) releaser(c *session.Connection, number uint64, limit time.Duration) func(session.Reason, error) {
-	stopLimit, stopIdle := t.cutAfter(c, limit), t.cutWhenIdle(c)
+// releaser returns the function that releases a connection. Until that is called, the connection ends at its deadline.
+func (t *Terminator) releaser(c *session.Connection, number uint64) func(session.Reason, error) {
+	t.timers.add(c, t.cutAtDeadline)
+	stopIdle := t.cutWhenIdle(c)
 	return func(reason session.Reason, err error) {
-		stopLimit()
+		t.timers.remove(c)
 		stopIdle()
 		t.release(c, number, reason, err)
 	}
 }
 
-func (t *Terminator) setLimits(c *session.Connection) (maxDuration time.Duration) {
-	maxDuration, c.Activity.Both = t.Limits(c.Service)
+// checkPolicy returns an error if the decision about a connection no longer stands. The connection is in the table, so
+// later changes of policy find it.
+func (t *Terminator) checkPolicy(c *session.Connection) error {
+	if t.Stale(c) {
+		return session.ErrStale
+	}
+	if t.Watch == nil {
+		return nil
+	}
+	return t.Watch(c)
+}
+
+func (t *Terminator) setLimits(c *session.Connection) {
+	maxDuration, both := t.Limits(c.Service)
+	c.Activity.Both = both
 	_, c.Activity.Ignored = t.idleRules(c)
 	if maxDuration > 0 {
 		c.Deadline = t.Clock.Boot().Add(maxDuration)
 	}
-	return maxDuration
 }
 
 // refusal keeps the reason of a session that has ended. Any other error becomes a failed registration.
@@ -76,19 +87,13 @@ func refusal(err error) error {
 	return session.Refuse(session.ReasonRegister, err)
 }
 
-// cutAfter ends the connection when it reaches the limit of its service. The gate shuts at that instant in any case, but only the
-// timer resets the connection at once.
-func (t *Terminator) cutAfter(c *session.Connection, limit time.Duration) (stop func()) {
-	if limit == 0 {
-		return func() {}
-	}
-	timer := time.AfterFunc(limit, func() { t.Cut(context.Background(), c, session.Refuse(session.ReasonServiceLimit, nil)) })
-	return func() { timer.Stop() }
-}
-
 // release accounts for a connection whose sockets are both closed.
 func (t *Terminator) release(c *session.Connection, number uint64, reason session.Reason, err error) {
 	ended, _ := t.Table.Detach(c)
+	if end := c.End(); ended == nil && reason == session.ReasonDestroyed && end.Reached(t.Clock.Boot()) {
+		reason = session.ReasonOf(end.Why) // also if the sweep was faster than Cut
+		err = end.Why
+	}
 	reason = cmp.Or(c.Cause(), reason)
 	if ended == nil && reason == session.ReasonDestroyed {
 		ended = t.findLocalKill(c.Session(), number)

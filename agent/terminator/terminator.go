@@ -11,6 +11,7 @@
 //	upstreams.go  registers the further upstream sockets of browsers
 //	end.go        ends sessions
 //	cut.go        ends single connections
+//	deadline.go   keeps their own deadlines
 //	idle.go       ends connections that are idle for longer than their service allows
 //	cancel.go     cancels the running statements of connections
 //	gate.go       entries of sessions in the kernel
@@ -62,6 +63,9 @@ type Config struct {
 	Idle func(service string) (timeout time.Duration, ignored bool)
 	// Stale reports whether policy changed after it allowed a connection.
 	Stale func(*session.Connection) bool
+	// Watch lets policy call SetDeadline before the sockets of a connection are tagged. An error refuses the connection.
+	// It may be nil.
+	Watch func(*session.Connection) error
 
 	// Closed reports a relayed connection that is closed. Ended is the end of its session, or nil.
 	Closed func(c *session.Connection, reason session.Reason, err error, ended *session.End)
@@ -77,6 +81,7 @@ type Config struct {
 type Terminator struct {
 	Config
 	gate       *gate
+	timers     deadlineTimers
 	localKills localKills
 	endingAll  atomic.Int32 // calls of ShutAll that are not done: no connection is admitted
 
@@ -93,6 +98,7 @@ func New(c Config) *Terminator {
 	return &Terminator{
 		Config: c, gate: newGate(c.Table, c.Kernel), localKills: newLocalKills(c.State),
 		wake: make(chan struct{}, 1), pending: map[uint64]*job{},
+		timers: deadlineTimers{byConn: map[*session.Connection]*time.Timer{}},
 	}
 }
 

@@ -62,7 +62,7 @@ func (g *gate) admitUpstream(c *session.Connection, upstream *net.TCPConn) (rele
 	if g.kernel == nil {
 		err = tcpstate.KeepAlive(upstream)
 	} else {
-		socket, err = g.kernel.Tag(upstream, c.Number(), session.UpstreamLeg, c.Deadline)
+		socket, err = g.tag(c, upstream, session.UpstreamLeg)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("tag upstream leg: %w", err)

@@ -48,6 +48,7 @@ type Request struct {
 	Method     string
 	Path       string // as the client sent it, without the query
 	Overridden bool   // a header or a parameter names another method
+	Upgrade    bool   // it asks to take over its connection, as a websocket does
 	End        func() // ends the request, also a stream or a websocket; safe to call from any goroutine at any time
 }
 

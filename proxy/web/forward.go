@@ -90,7 +90,8 @@ func (s *Server) exchange(w http.ResponseWriter, r *http.Request) {
 func describe(r *http.Request, s *session.Session, end func()) Request {
 	source, _ := netip.ParseAddrPort(r.RemoteAddr) // it is the address of a TCP socket
 	return Request{Session: s, Source: source, End: end,
-		Method: r.Method, Path: rawPath(r.URL), Overridden: overridden(r)}
+		Method: r.Method, Path: rawPath(r.URL), Overridden: overridden(r),
+		Upgrade: r.ProtoMajor == 1 && r.Header.Get("Upgrade") != ""}
 }
 
 // overridden reports whether a request names a second method, which many frameworks obey. It does not read the body.

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // Maximum lengths of texts in an answer, in bytes.
@@ -21,13 +23,16 @@ const (
 // answer is the answer of an engine.
 type answer struct {
 	allow    bool
-	reason   string // why it does not allow the connection; may be empty
-	decision string // its ID in the engine's decision log; may be empty
+	reason   string          // why it does not allow the connection; may be empty
+	decision string          // its ID in the engine's decision log; may be empty
+	until    time.Time       // when the permission ends; zero: the engine names no end
+	asked    session.Instant // when the request was sent
 }
 
 var (
 	errUndefined = errors.New("the decision is undefined: the engine has no policy at this URL, or none of its rules applies")
 	errShape     = errors.New(`want the result to be true or false, or an object with "allow" and perhaps "reason"`)
+	errUntil     = errors.New(`want "valid_until" to be a time in RFC 3339, such as "2030-01-31T18:00:00Z"`)
 )
 
 // parse reads the body of an answer. With an error, the answer can still have the ID of the decision.
@@ -60,8 +65,24 @@ func parse(body []byte) (answer, error) {
 	if err != nil {
 		return a, err
 	}
+	if allow {
+		if a.until, err = parseUntil(object["valid_until"]); err != nil {
+			return a, err
+		}
+	}
 	a.allow, a.reason = allow, printable(reason)
 	return a, nil
+}
+
+// parseUntil reads the end of a permission. It returns the zero time if the answer has none.
+func parseUntil(raw json.RawMessage) (until time.Time, err error) {
+	if raw == nil || string(raw) == "null" {
+		return time.Time{}, nil
+	}
+	if json.Unmarshal(raw, &until) != nil || until.IsZero() {
+		return time.Time{}, errUntil
+	}
+	return until, nil
 }
 
 // boolean reads true or false. Unlike encoding/json, it refuses null.

@@ -45,6 +45,8 @@ func (c *cache) put(k key, a answer, asked session.Instant) {
 	life := c.life
 	if !a.allow {
 		life = min(life, maxRefusalLife)
+	} else if !a.until.IsZero() { // a connection that uses the answer needs time to ask for a later end
+		life = min(life, a.until.Sub(c.clock.Wall())/2)
 	}
 	if life <= 0 {
 		return

@@ -32,6 +32,9 @@ const (
 // maxAsking limits the requests to one engine at the same time.
 const maxAsking = 64
 
+// maxReviewing limits those about live connections, so that there is room for new ones.
+const maxReviewing = maxAsking / 2
+
 // failure is the reason why there is no decision.
 type failure struct {
 	outcome string
@@ -51,6 +54,10 @@ type engine struct {
 	asking     chan struct{} // holds one element for each request
 	flight     singleflight.Group
 	cache      cache
+	health     health
+
+	revalidate Revalidate
+	reviewing  chan struct{} // holds one element for each request about a live connection
 }
 
 // decides reports whether there is an engine for a question. An engine for requests leaves connections alone.
@@ -71,6 +78,8 @@ func (e *engine) decide(in input, flight *singleflight.Group, since session.Inst
 		}
 		asked := e.cache.clock.Boot()
 		a, err := e.ask(in, queue)
+		a.asked = asked
+		e.health.note(err, e.cache.clock.Boot())
 		if err == nil {
 			e.cache.put(k, a, asked)
 		}
@@ -114,6 +123,11 @@ func (e *engine) ask(in input, queue bool) (answer, error) {
 		return a, &failure{OutcomeUndefined, err}
 	case err != nil:
 		return a, &failure{OutcomeMalformed, err}
+	}
+
+	if !a.until.IsZero() && !e.cache.clock.Wall().Before(a.until) {
+		a.allow = false
+		a.reason = "its permission ended at " + a.until.Format(time.RFC3339)
 	}
 	return a, nil
 }

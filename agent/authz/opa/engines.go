@@ -22,6 +22,27 @@ type Config struct {
 	CA      []byte        // PEM certificates that the certificate of URL is checked against. Default: the system's
 	// PerRequest means that the engine decides about requests. Questions about connections are then allowed.
 	PerRequest bool
+	Revalidate Revalidate
+}
+
+// Revalidate says when an engine is asked again about live connections. Package authz does that.
+type Revalidate struct {
+	Every time.Duration // 0: only after a change
+	Grace time.Duration // how much longer a connection lasts if the engine does not answer; 0: no limit
+}
+
+// Result is what an engine has said about a Question.
+type Result struct {
+	Err      error  // nil if the engine allows it; otherwise a *session.Refusal with ReasonDenied
+	Outcome  string // one of the constants, except OutcomeCached; empty if no engine decides about the question
+	Decision string // the ID in the engine's log; may be empty
+	// Until is when the permission ends. It is zero if the engine has named no end.
+	Until time.Time
+	Asked session.Instant // when the request was sent
+}
+
+func resultOf(a answer, err error) Result {
+	return Result{Err: refusal(a, err), Outcome: outcomeOf(a, err), Decision: a.decision, Until: a.until, Asked: a.asked}
 }
 
 // Engines has the engines of all services, with a cache for each. It is safe for concurrent use.
@@ -46,9 +67,10 @@ func New(list []Config, node string, clock session.Clock, count func(service, ou
 		}
 		es.byName[c.Service] = &engine{
 			url: c.URL, token: c.Token, timeout: c.Timeout, client: client, perRequest: c.PerRequest,
-			count:  func(outcome string) { count(c.Service, outcome) },
-			asking: make(chan struct{}, maxAsking),
-			cache:  cache{life: c.Cache, clock: clock, kept: map[key]kept{}},
+			count:      func(outcome string) { count(c.Service, outcome) },
+			asking:     make(chan struct{}, maxAsking),
+			revalidate: c.Revalidate, reviewing: make(chan struct{}, maxReviewing),
+			cache: cache{life: c.Cache, clock: clock, kept: map[key]kept{}},
 		}
 	}
 	return es, errors.Join(errs...)
@@ -67,12 +89,26 @@ func (es *Engines) PerRequest(service string) bool {
 // Ask returns nil if the engine allows a new connection, or if the service has no engine. Otherwise it returns a *session.Refusal with
 // ReasonDenied. Decision is the ID of the decision in the engine's log; it may be empty. Ask waits at most for the timeout of the engine.
 func (es *Engines) Ask(q Question) (decision string, err error) {
+	result := es.Decide(q)
+	return result.Decision, result.Err
+}
+
+// Decide is Ask with the whole result.
+func (es *Engines) Decide(q Question) Result {
 	e := es.engineOf(q.Service)
 	if !e.decides(q) {
-		return "", nil
+		return Result{}
 	}
-	a, err := e.decide(es.input(q), &e.flight, 0, false)
-	return a.decision, refusal(a, err)
+	return resultOf(e.decide(es.input(q), &e.flight, 0, false))
+}
+
+// Timing returns the settings of a service's engine, or zeros if there is none.
+func (es *Engines) Timing(service string) (_ Revalidate, timeout time.Duration) {
+	e := es.engineOf(service)
+	if e == nil {
+		return Revalidate{}, 0
+	}
+	return e.revalidate, e.timeout
 }
 
 // refusal returns the error for a connection, or nil if the answer allows it.

@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
-// Round asks engines again about live connections, after something has changed. It uses no answers from before its start.
+// Round asks engines again about live connections. It uses no answers from before its start.
 //
 // If an engine gives no decision, Round waits up to the timeout of the engine and tries again, so that a short failure ends no
 // connections. But if an engine has not answered at all for twice its timeout, Round asks it no more, so that connections without a
@@ -43,12 +43,27 @@ func (es *Engines) Round() *Round {
 	return &Round{Engines: es, since: es.clock.Boot(), states: map[string]*engineState{}}
 }
 
-// Ask is Engines.Ask for a live connection. It can take three times the timeout of the engine, unless ctx is done.
+// Ask is Engines.Ask for a live connection. It waits for its turn, and can then take three times the timeout of the
+// engine, unless ctx is done.
 func (r *Round) Ask(ctx context.Context, q Question) (decision string, err error) {
+	result := r.Decide(ctx, q)
+	return result.Decision, result.Err
+}
+
+// Decide is Ask with the whole result.
+func (r *Round) Decide(ctx context.Context, q Question) Result {
 	e := r.engine(servicename.Plain(q.Service))
 	if e == nil || !e.decides(q) {
-		return "", nil
+		return Result{}
 	}
+
+	select {
+	case e.reviewing <- struct{}{}:
+		defer func() { <-e.reviewing }()
+	case <-ctx.Done():
+		return resultOf(answer{}, &failure{OutcomeBusy, ctx.Err()})
+	}
+
 	a, err := r.try(e, q)
 	if left := e.recovery(err); left > 0 && !e.lost() {
 		select {
@@ -58,7 +73,7 @@ func (r *Round) Ask(ctx context.Context, q Question) (decision string, err error
 		a, err = r.try(e, q)
 		e.recovery(err)
 	}
-	return a.decision, refusal(a, err)
+	return resultOf(a, err)
 }
 
 func (r *Round) engine(service string) *engineState {

@@ -65,6 +65,7 @@ const (
 	kindCancel                      // proxy.CancelName -> decision
 	kindStop                        // end all connections, and exit
 	kindAccounts                    // []proxy.CancelAccount
+	kindDeadline                    // deadline; only with process.MovesDeadlines
 )
 
 type greeting struct {
@@ -85,6 +86,8 @@ type process struct {
 	Since       session.Instant // when it gave up the sessions
 	Connections []connection
 	Requests    []request
+	// MovesDeadlines means that it knows kindDeadline. Earlier releases would close the link.
+	MovesDeadlines bool
 }
 
 // connection is a session.Connection.
@@ -102,14 +105,27 @@ type connection struct {
 	Announced        bool // a proxy.Observer has heard of it
 	Activity         activity
 	Accounts         []string
+	End              session.Instant // see session.Connection.SetEnd
+	Why              *fault          // of that end
 }
 
 func describe(c *session.Connection) connection {
 	_, cancels := c.Relay.(session.Canceller)
-	return connection{ID: c.ID, Session: c.Session(), Service: c.Service, Source: c.Source, Client: c.Client,
+	m := connection{ID: c.ID, Session: c.Session(), Service: c.Service, Source: c.Source, Client: c.Client,
 		Upstream: c.Upstream, Further: c.Upstreams()[1:], Opened: c.Opened, Deadline: c.Deadline, Since: c.Since,
 		Passive: c.Passive, Both: c.Activity.Both, Cancels: cancels, Activity: activity{State: c.Activity.State()},
 		Accounts: c.Accounts}
+	if end := c.End(); end.At != c.Deadline {
+		m.End = end.At
+		m.Why = faultOf(end.Why)
+	}
+	return m
+}
+
+// deadline is the new deadline of a connection's sockets.
+type deadline struct {
+	Connection uint64
+	At         session.Instant
 }
 
 // activity is what changes about a connection.
@@ -186,6 +202,7 @@ type request struct {
 	Key     session.Key
 	Service string
 	Source  netip.AddrPort
+	Upgrade bool
 }
 
 type order struct {
@@ -218,7 +235,8 @@ type fault struct {
 
 // sentinels may only grow at the end.
 var sentinels = []error{session.ErrUnknownKey, session.ErrTooMany, session.ErrNotFound, session.ErrAddressShared,
-	session.ErrStale, session.ErrRequestDenied, session.ErrUnverifiedEmail, session.ErrAccountLost}
+	session.ErrStale, session.ErrRequestDenied, session.ErrUnverifiedEmail, session.ErrAccountLost,
+	session.ErrTimeOver, session.ErrEngineSilent}
 
 func faultOf(err error) *fault {
 	if err == nil {

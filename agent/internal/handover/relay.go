@@ -37,6 +37,8 @@ type relay struct {
 	ended   chan struct{} // closed when nothing reads the link any more
 	kept    bool          // it was detached, so it goes on; valid after ended
 
+	movesDeadlines bool // see process
+
 	// asked is the session.Instant of the first order since the process was last heard, or zero.
 	asked atomic.Int64
 
@@ -51,7 +53,7 @@ func (s *Switch) addRelay(l *link, m *process) {
 	l.maxBody = maxFromRelay
 	r := &relay{owner: s, link: l, pid: m.PID, version: m.Version, since: min(m.Since, s.cfg.Clock.Boot()),
 		ended: make(chan struct{}), conns: make(map[uint64]*standIn, len(m.Connections)),
-		requests: map[uint64]*authz.OpenRequest{}}
+		requests: map[uint64]*authz.OpenRequest{}, movesDeadlines: m.MovesDeadlines}
 	r.tellAccounts()
 	for i := range m.Connections {
 		if err := r.adopt(&m.Connections[i]); err != nil {
@@ -69,7 +71,7 @@ func (s *Switch) addRelay(l *link, m *process) {
 }
 
 func (r *relay) openRequest(m request) *authz.OpenRequest {
-	return &authz.OpenRequest{Request: m.Request, Key: m.Key, Service: m.Service, Source: m.Source,
+	return &authz.OpenRequest{Request: m.Request, Key: m.Key, Service: m.Service, Source: m.Source, Upgrade: m.Upgrade,
 		End: func() { _ = r.link.tell(kindEndRequest, m.ID) }} // the reader notices the end of the link
 }
 
@@ -182,14 +184,14 @@ func (s *Switch) detachRelays() []*relay {
 
 // describe returns a detached process for the next one.
 func (r *relay) describe() process {
-	p := process{PID: r.pid, Version: r.version, Since: r.since}
+	p := process{PID: r.pid, Version: r.version, Since: r.since, MovesDeadlines: r.movesDeadlines}
 	for _, c := range r.standIns() {
 		p.Connections = append(p.Connections, c.describe())
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, open := range r.requests {
-		p.Requests = append(p.Requests, request{id, open.Request, open.Key, open.Service, open.Source})
+		p.Requests = append(p.Requests, request{id, open.Request, open.Key, open.Service, open.Source, open.Upgrade})
 	}
 	return p
 }

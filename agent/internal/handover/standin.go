@@ -56,9 +56,13 @@ func (r *relay) adopt(m *connection) (err error) {
 	if r.conns[m.ID] != nil {
 		return errUnknownConnection
 	}
+	if m.Why != nil {
+		c.record.SetEnd(session.ConnectionEnd{At: m.End, Why: m.Why})
+	}
 	if c.release, err = cfg.Terminator.AdoptConnection(c.record); err != nil {
 		return err
 	}
+	cfg.Authorizer.Adopt(c.record)
 	for _, s := range m.Further {
 		c.addUpstream(s, cfg.Terminator.AdoptUpstream(c.record, s))
 	}
@@ -148,6 +152,14 @@ func (c *standIn) close(reason session.Reason, err error) {
 
 // Abort implements session.Relay.
 func (c *standIn) Abort() { _ = c.relay.link.tell(kindAbort, c.record.ID) } // the reader notices the end of the link
+
+// MoveDeadline is for the terminator. The sockets of an earlier release keep their deadline in the kernel, so only the
+// terminator's timer ends them sooner.
+func (c *standIn) MoveDeadline(at session.Instant) {
+	if c.relay.movesDeadlines {
+		_ = c.relay.link.tell(kindDeadline, deadline{c.record.ID, at}) // the reader notices the end of the link
+	}
+}
 
 // Goodbye implements session.Relay. Clients are told through End.
 func (c *standIn) Goodbye(error, func(bool)) bool { return false }

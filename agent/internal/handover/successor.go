@@ -62,7 +62,7 @@ func newSuccessor(s *Switch, l *link) *successor {
 // describe returns this process with those of the connections that it relays itself.
 func (n *successor) describe(conns []*session.Connection, requests []*authz.OpenRequest) process {
 	cfg := &n.owner.cfg
-	p := process{PID: os.Getpid(), Version: cfg.Version, Since: cfg.Clock.Boot()}
+	p := process{PID: os.Getpid(), Version: cfg.Version, Since: cfg.Clock.Boot(), MovesDeadlines: true}
 	for _, c := range conns {
 		if _, older := c.Relay.(*standIn); !older {
 			m := describe(c)
@@ -149,7 +149,7 @@ func (n *successor) addRequest(r *authz.OpenRequest) request {
 	defer n.mu.Unlock()
 	n.lastRequest++
 	n.requests[n.lastRequest], n.requestIDs[r] = r, n.lastRequest
-	return request{n.lastRequest, r.Request, r.Key, r.Service, r.Source}
+	return request{n.lastRequest, r.Request, r.Key, r.Service, r.Source, r.Upgrade}
 }
 
 func (n *successor) beginRequest(r *authz.OpenRequest) error {
@@ -242,6 +242,8 @@ func (n *successor) obey(f *frame) error {
 				r.Relay.Abort()
 			}
 		})
+	case kindDeadline:
+		return with(f, n.moveDeadline)
 	case kindEndRequest:
 		return with(f, n.endRequest)
 	case kindCancel:
@@ -284,6 +286,12 @@ func (n *successor) end(id uint64, o order) {
 		b.Tells = c.Relay.Goodbye(o.Why, func(told bool) { n.reply(id, progress{Goodbye: &goodbye{told, c.Interrupted()}}) })
 	}
 	n.reply(id, progress{Begun: &b})
+}
+
+func (n *successor) moveDeadline(d deadline) {
+	if c := n.find(d.Connection); c != nil {
+		_ = n.owner.cfg.Terminator.MoveSockets(c.Connection, d.At) // it fails if the connection has ended
+	}
 }
 
 func (n *successor) endRequest(id uint64) {

@@ -1,0 +1,309 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package authz
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
+)
+
+// maxForecasts limits the forecasts of a watch, because users choose the paths of requests.
+const maxForecasts = 64
+
+var (
+	errTimeOver     = session.Refuse(session.ReasonPolicy, session.ErrTimeOver)
+	errEngineSilent = session.Refuse(session.ReasonPolicy, session.ErrEngineSilent)
+)
+
+// forecastKey has the inputs of the rules that differ within a subject.
+type forecastKey struct {
+	session  session.ID
+	source   netip.Addr
+	accounts string
+	request  Request
+}
+
+// forecast says how long the rules allow an input.
+type forecast struct {
+	made session.Instant
+	end  session.Instant // zero: for longer than lookAhead
+}
+
+// assessment finds the ends of a subject's connections and requests at one moment. It needs the lock of the watch.
+type assessment struct {
+	*Authorizer
+	watch   *watch
+	wall    time.Time
+	now     session.Instant
+	policy  *requestPolicy
+	session session.Session
+}
+
+// assess locks the watch of a subject. The caller must read the session afterwards, and unlock the watch.
+func (a *Authorizer) assess(of subject, id session.ID) *assessment {
+	x := &assessment{Authorizer: a, watch: a.watches.lock(of, id, a.Clock.Coarse())}
+	x.wall = a.Clock.Wall() // first, so that a delay between both readings cuts nobody early
+	x.now = a.Clock.Boot()
+	x.policy = a.requests.Load()
+	return x
+}
+
+// Watch gives a new connection its deadline, and includes it in the reviews of Run. The connection must be in the
+// table. The error session.ErrStale means that the proxy must authorize it again.
+func (a *Authorizer) Watch(c *session.Connection) error {
+	if !a.requests.Load().changesByItself(c.Service) {
+		return nil
+	}
+	s, err := a.Table.ByID(c.Session())
+	if err != nil {
+		return session.ErrStale
+	}
+
+	x := a.assess(subjectOf(&s, c.Service), s.ID)
+	defer x.watch.mu.Unlock()
+	if x.session, err = a.Table.ByID(s.ID); err != nil || !x.hasPermits(c) {
+		return session.ErrStale
+	}
+
+	end := x.endOfConnection(c)
+	if end.Reached(x.now) {
+		return session.ErrStale
+	}
+	for _, r := range x.openRequests() {
+		if r.Upgrade && r.Source == c.Source {
+			end = end.OrEarlier(x.endOfRequest(r))
+		}
+	}
+	x.setDeadline(c, end)
+	return nil
+}
+
+// watchRequest is Watch for a request that policy has just allowed.
+func (a *Authorizer) watchRequest(r *OpenRequest) {
+	if r.Upgrade {
+		a.enforce(context.Background(), r.subject(), session.ID{})
+		return
+	}
+
+	x := a.assess(r.subject(), session.ID{})
+	defer x.watch.mu.Unlock()
+
+	var err error
+	if x.session, err = a.Table.ByKey(r.Key); err == nil {
+		a.watches.planLocked(x.watch, x.endOfRequest(r).At, x.now)
+	}
+}
+
+// enforce applies the rules and the engine's last answers to all that a subject has open, and plans the next review.
+func (a *Authorizer) enforce(ctx context.Context, of subject, id session.ID) {
+	x := a.assess(of, id)
+	conns, requests := x.setDeadlines()
+	x.watch.mu.Unlock()
+
+	for r, why := range requests {
+		a.endRequest(r, decisionOf(why), why)
+	}
+	for c, why := range conns {
+		a.disallow(ctx, c, why)
+	}
+}
+
+// setDeadlines returns the connections and requests that must end now, with the reasons.
+func (x *assessment) setDeadlines() (map[*session.Connection]error, map[*OpenRequest]error) {
+	x.watch.due.Store(int64(x.watch.nextTurn(x.now, reviewPeriod)))
+	conns, requests := x.listOpen()
+
+	ends := make(map[*session.Connection]session.ConnectionEnd, len(conns))
+	bySource := make(map[netip.AddrPort]*session.Connection, len(conns))
+	for _, c := range conns {
+		ends[c] = x.endOfConnection(c)
+		bySource[c.Source] = c
+	}
+
+	overRequests := map[*OpenRequest]error{}
+	for _, r := range requests {
+		end := x.endOfRequest(r)
+		switch c := bySource[r.Source]; {
+		case c != nil && r.Upgrade:
+			ends[c] = ends[c].OrEarlier(end)
+		case !end.Reached(x.now):
+			x.watches.planLocked(x.watch, end.At, x.now)
+		case c == nil || !ends[c].Reached(x.now): // otherwise the whole connection ends, and the client learns why
+			overRequests[r] = end.Why
+		}
+	}
+
+	overConns := map[*session.Connection]error{}
+	for c, end := range ends {
+		switch planned := c.End(); {
+		case planned.Reached(x.now): // its timer is about to fire, or has slept with the host
+			overConns[c] = planned.Why
+		case end.Reached(x.now):
+			overConns[c] = end.Why
+		default:
+			x.setDeadline(c, end)
+		}
+	}
+
+	x.tidy(len(conns)+len(requests) > 0)
+	return overConns, overRequests
+}
+
+// listOpen reads the session, and returns its connections and requests that policy decides about.
+func (x *assessment) listOpen() ([]*session.Connection, []*OpenRequest) {
+	s, conns, err := x.Table.Get(x.watch.session.String())
+	if err != nil || s.Ended != nil {
+		successor, _ := x.Table.ByKey(x.watch.key) // Get finds out whether it lives
+		s, conns, err = x.Table.Get(successor.ID.String())
+	}
+	if err != nil || s.Ended != nil {
+		return nil, nil
+	}
+
+	x.session = s
+	x.watch.session = s.ID
+	conns = slices.DeleteFunc(conns, func(c *session.Connection) bool { return c.Service != x.watch.service })
+	return conns, x.openRequests()
+}
+
+func (x *assessment) openRequests() []*OpenRequest {
+	if !x.policy.checked[servicename.Plain(x.watch.service)] {
+		return nil
+	}
+	return x.open.of(x.watch.subject)
+}
+
+// tidy forgets what is no longer needed, and keeps the engine's turn planned.
+func (x *assessment) tidy(inUse bool) {
+	w := x.watch
+	maps.DeleteFunc(w.forecasts, func(_ forecastKey, f forecast) bool { return x.now.Sub(f.made) >= reviewPeriod })
+	maps.DeleteFunc(w.permits, func(_ permitKey, p *permit) bool { return x.now.Sub(p.used) >= reviewPeriod })
+	if !x.policy.engines.Has(w.service) {
+		clear(w.permits)
+		w.askAt = 0
+	}
+
+	if needed := inUse || len(w.permits) > 0; !needed || !x.policy.changesByItself(w.service) {
+		x.watches.removeLocked(w)
+	} else if !w.asking {
+		x.watches.planLocked(w, w.askAt, x.now)
+	}
+}
+
+func (x *assessment) setDeadline(c *session.Connection, end session.ConnectionEnd) {
+	if x.SetDeadline != nil {
+		x.SetDeadline(c, end)
+	}
+}
+
+func (x *assessment) endOfConnection(c *session.Connection) session.ConnectionEnd {
+	live := liveConnection{x.session, c}
+	key := forecastKey{session: x.session.ID, source: c.Source.Addr(), accounts: strings.Join(c.Accounts, "\x00")}
+	check := func(rules *Set) error { return x.recheckRules(rules, live) }
+
+	// Further certificates are inputs, too, and the key does not have them.
+	certificates := x.issued.validSince(c.Since, holderOf(x.session, c.Service), c.Accounts)
+	end := x.endByRules(key, len(certificates) == 0, check)
+
+	for _, key := range x.permitsOf(c) {
+		end = end.OrEarlier(x.endByEngine(key))
+	}
+	for _, certificate := range certificates {
+		if certificate.key == x.session.Key {
+			end = end.OrEarlier(x.endByEngine(permitKey{source: key.source, account: certificate.account}))
+		}
+	}
+	return end
+}
+
+func (x *assessment) endOfRequest(r *OpenRequest) session.ConnectionEnd {
+	key := forecastKey{session: x.session.ID, source: r.Source.Addr(), request: r.Request}
+	end := x.endByRules(key, len(r.Method)+len(r.Path) <= maxLogged, func(rules *Set) error {
+		return rules.checkRequest(r, &x.session)
+	})
+
+	q, err := x.policy.question(r, x.session)
+	if err != nil {
+		return session.ConnectionEnd{At: x.now, Why: noLonger(err)}
+	}
+	if q.Request != nil {
+		end = end.OrEarlier(x.endByEngine(permitKey{request: r}))
+	}
+	return end
+}
+
+// endByRules returns when check first fails within lookAhead. With shared, equal keys use one forecast.
+func (x *assessment) endByRules(key forecastKey, shared bool, check func(*Set) error) session.ConnectionEnd {
+	f, known := x.watch.forecasts[key]
+	end := session.ConnectionEnd{At: f.end, Why: errTimeOver}
+	recent := known && x.now.Sub(f.made) < reviewPeriod && !x.changes.since(x.session.ID, f.made)
+	if shared && recent && !end.Reached(x.now) {
+		return end
+	}
+
+	rules := x.policy.rules
+	if err := check(rules.at(x.wall)); err != nil {
+		return session.ConnectionEnd{At: x.now, Why: noLonger(err)}
+	}
+	allows := func(at time.Time) bool { return check(rules.at(at)) == nil }
+	end.At = x.instantOf(rules.clockUseOf(x.watch.service).firstRefusal(x.wall, x.wall.Add(lookAhead), allows))
+
+	if shared {
+		if x.watch.forecasts == nil || len(x.watch.forecasts) >= maxForecasts {
+			x.watch.forecasts = map[forecastKey]forecast{}
+		}
+		x.watch.forecasts[key] = forecast{made: x.now, end: end.At}
+	}
+	return end
+}
+
+// instantOf converts a time of the wall clock. It returns zero for the zero time, and for one that no session reaches.
+func (x *assessment) instantOf(at time.Time) session.Instant {
+	left := at.Sub(x.wall)
+	if at.IsZero() || left > session.MaxLifetime {
+		return 0
+	}
+	return x.now.Add(max(left, 0))
+}
+
+// recheckRules returns nil if some rules allow a live connection, with all accounts that it can use.
+func (a *Authorizer) recheckRules(rules *Set, c liveConnection) error {
+	if err := rules.Reauthorize(c.session, c.Service, c.Source); err != nil {
+		return err
+	}
+
+	held := a.heldBy(c, func(service string, other certificate) bool { return a.lostByRules(rules, service, other) })
+	if len(held) == 0 {
+		return nil
+	}
+	return checkHeld(held, rules.accounts(c.session, c.Service, c.Source))
+}
+
+// noLonger turns the refusal of a new connection into the reason why a live one ends.
+func noLonger(err error) error {
+	if session.ReasonOf(err) == session.ReasonStepUp {
+		return err
+	}
+	return session.Refuse(session.ReasonPolicy, err)
+}
+
+// disallow ends a connection that policy no longer allows.
+func (a *Authorizer) disallow(ctx context.Context, c *session.Connection, why error) {
+	if c.Cause() != "" {
+		return // it is being cut, or stays in the table for a statement that may still run
+	}
+
+	attrs := []any{"session", c.Session(), "connection", c.ID, "service", c.Service, "error", why}
+	if decision := decisionOf(why); decision != "" {
+		attrs = append(attrs, "decision_id", decision)
+	}
+	a.Log.Warn("policy no longer allows a connection", attrs...)
+	a.Cut(ctx, c, why)
+}

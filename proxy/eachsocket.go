@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"errors"
+	"net"
+	"slices"
+	"sync"
+)
+
+// eachSocket implements session.Connection.EachSocket.
+func (c *conn) eachSocket(use func(fd int) error) error {
+	c.mu.Lock() // the sockets must not move to a flow meanwhile
+	f := c.flow
+	if f == nil {
+		defer c.mu.Unlock()
+		return useSockets(use, c.client, c.upstream)
+	}
+	c.mu.Unlock()
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.closed {
+		return nil
+	}
+	return errors.Join(use(f.ends[clientEnd].fd), use(f.ends[upstreamEnd].fd))
+}
+
+// useSockets calls use with those of the sockets that are open.
+func useSockets(use func(fd int) error, sockets ...*net.TCPConn) (err error) {
+	for _, tcp := range sockets {
+		if raw, closed := tcp.SyscallConn(); closed == nil {
+			_ = raw.Control(func(fd uintptr) { err = errors.Join(err, use(int(fd))) }) // an error means closed
+		}
+	}
+	return err
+}
+
+// socketSet has the sockets of a browser's connection. Each joins before it is tagged, so that it misses no change of
+// the deadline. It is safe for concurrent use.
+type socketSet struct {
+	mu   sync.Mutex
+	list []*net.TCPConn
+}
+
+func (s *socketSet) add(tcp *net.TCPConn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.list = append(s.list, tcp)
+}
+
+func (s *socketSet) remove(tcp *net.TCPConn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.list = slices.DeleteFunc(s.list, func(other *net.TCPConn) bool { return other == tcp })
+}
+
+// each implements session.Connection.EachSocket.
+func (s *socketSet) each(use func(fd int) error) error {
+	s.mu.Lock()
+	list := slices.Clone(s.list)
+	s.mu.Unlock()
+
+	return useSockets(use, list...)
+}
