@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/limitchange"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 )
 
@@ -48,7 +49,8 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload) error {
 		p.audit.ConfigurationChanged(root, "refused: "+err.Error())
 		return r.Refuse(err)
 	}
-	note := rundir.ReloadNote{NeedsRestart: append(needRestart(p.initial, next), moved...), Advice: adviceOnLimits(old.Sessions, next.Sessions)}
+	advice, briefAdvice := limitchange.Explain(old.Config, next.Config)
+	note := rundir.ReloadNote{NeedsRestart: append(needRestart(p.initial, next), moved...), Advice: advice}
 	note.Changed = slices.DeleteFunc(changedKeys(old, next), func(key string) bool { return slices.Contains(note.NeedsRestart, key) })
 	p.log.Info("configuration reloaded", "changed", note.Changed, "need_restart", note.NeedsRestart, "advice", note.Advice)
 	detail := "changed: " + cmp.Or(strings.Join(note.Changed, ", "), "nothing")
@@ -57,12 +59,21 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload) error {
 	}
 	p.audit.Publish(api.Event{Type: api.EventReload, Detail: detail})
 	p.audit.ConfigurationChanged(root, detail)
+
+	for _, shorter := range []string{briefAdvice, "the agent's log says whom the new limits apply to"} {
+		if len(note.String()) > maxReloadNote {
+			note.Advice = shorter
+		}
+	}
 	if err := r.Accept(note.String()); err != nil {
 		return err
 	}
 	p.authorizer.ReviewAll(ctx) // last, because a policy engine can be slow
 	return nil
 }
+
+// maxReloadNote is what the message to the privileged process has room for, in bytes.
+const maxReloadNote = 1024
 
 // root is the author of each reload in the audit trail. Nobody else can change the configuration.
 var root = api.Caller{Name: "root"}

@@ -6,7 +6,6 @@ package agent
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"reflect"
 	"slices"
@@ -99,20 +98,4 @@ func readAtStart(c config.Cluster) config.Cluster {
 func limitsAtStart(l config.Limits) config.Limits {
 	l.OldProcessAge, l.DrainTimeout = 0, 0
 	return l
-}
-
-// adviceOnLimits tells the operator after a reload that live sessions keep their time limits: their deadlines are in the kernel and on
-// other nodes, and users know them. It returns "" if the limits did not change.
-func adviceOnLimits(old, now config.Sessions) string {
-	if old.AbsoluteTimeout == now.AbsoluteTimeout && old.IdleTimeout == now.IdleTimeout {
-		return ""
-	}
-	advice := "users get the new ones with: curfew extend"
-	switch {
-	case now.AbsoluteTimeout < old.AbsoluteTimeout:
-		advice = fmt.Sprintf(`to end sessions that are older than the new limit: curfew kill --where 'now - session.created > duration("%s")'`, now.AbsoluteTimeout)
-	case now.IdleTimeout != 0 && (old.IdleTimeout == 0 || now.IdleTimeout < old.IdleTimeout):
-		advice = "to end all sessions: curfew kill --all"
-	}
-	return "live sessions keep their old time limits; " + advice
 }

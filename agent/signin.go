@@ -87,8 +87,9 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens,
 		FreshSince: p.table.FreshSince, Ends: p.registry, Clock: p.clock, Log: p.log, Count: p.metrics.Login,
 		UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal, Confirmation: p.revalidation.confirmation,
-		Sites: p.fleet.sites, Cluster: p.fleet, Continued: p.registry.Continued,
-		SignSSH: p.sshAccounts.signFor, Touch: p.touch, EndUser: p.endUser, IsAdmin: p.isAdmin})
+		Sites: p.fleet.sites, Cluster: p.fleet, Continued: p.registry.Continued, AccessEnds: p.accessEnds,
+		MaxAuthAge: func() time.Duration { return p.config.Load().Sessions.MaxAuthAge },
+		SignSSH:    p.sshAccounts.signFor, Touch: p.touch, EndUser: p.endUser, IsAdmin: p.isAdmin})
 	return nil
 }
 

@@ -11,10 +11,12 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
@@ -84,4 +86,11 @@ func (p *signInParts) endUser(ctx context.Context, who session.Match, end sessio
 
 func (p *sessionParts) isAdmin(s session.Session, source netip.AddrPort) bool {
 	return len(p.authorizer.Roles(s, source)) > 0
+}
+
+// accessEnds is identity.Config.AccessEnds.
+func (p *proxyProcess) accessEnds(s session.Session, source netip.Addr, service string, limit time.Time) (
+	_ []api.AccessEnd, allowed bool) {
+	return p.fleet.Get().Ends(catalog.EndsQuery{Session: s, Source: source, Service: service,
+		Now: p.clock.Wall(), Limit: limit, Engine: p.authorizer.EngineEnd})
 }

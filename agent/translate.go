@@ -154,6 +154,7 @@ func (r *runtimeConfig) registry(now time.Time) registry.Settings {
 	s := registry.Settings{AbsoluteTimeout: r.Sessions.AbsoluteTimeout, IdleTimeout: r.Sessions.IdleTimeout, NotAfter: r.Sessions.NextEnd(now),
 		BindAddresses: r.BindAddress.Enabled, BindPublic: r.BindAddress.AllowPublic, Services: r.userServices()}
 	s.Reauthenticate = r.Sessions.ReauthenticateAfter()
+	s.MaxAuthAge = r.Sessions.MaxAuthAge
 	for _, p := range r.Providers {
 		s.Issuers = append(s.Issuers, p.Issuer)
 	}

@@ -12,6 +12,8 @@ type BrowserStatus struct {
 	Extendable   bool    `json:"extendable,omitempty"` // a renewal would move the deadline
 	Reason       string  `json:"reason,omitempty"`     // why the session has ended, for people
 	Poll         Seconds `json:"poll_seconds"`         // when to ask again
+	// Access is set if policy is about to end the use of this application. Its Left is zero if a rule has done so.
+	Access *AccessEnd `json:"access,omitempty"`
 }
 
 // Values of BrowserStatus.

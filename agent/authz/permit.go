@@ -39,7 +39,7 @@ type permit struct {
 	until     time.Time        // the end that it has named, or zero
 	identity  session.Identity // in the question
 	asked     session.Instant
-	graceEnd  session.Instant // when it ends if the engine does not answer again, or zero
+	turn      session.Instant // when the next answer is due; zero: never
 	undefined session.Instant // since when the engine has had no decision, or zero
 	used      session.Instant // when a connection or request last depended on it
 }
@@ -101,7 +101,7 @@ func (x *assessment) record(key permitKey, user session.Identity, result opa.Res
 	outdated := p != nil && result.Asked != 0 && result.Asked < p.asked
 	if !outdated && !x.outlasts(p, user, result, why) {
 		previous := p
-		p = &permit{until: result.Until, identity: user, asked: result.Asked, graceEnd: x.graceEnd(), used: x.now}
+		p = &permit{until: result.Until, identity: user, asked: result.Asked, used: x.now}
 		if result.Err != nil {
 			p.refusal = noLonger(engineRefusal{accountRefusal(key.account, result.Err), result.Decision})
 		}
@@ -114,19 +114,20 @@ func (x *assessment) record(key permitKey, user session.Identity, result opa.Res
 	x.planQuestions(p)
 }
 
-// graceEnd returns when a new permit ends without a further answer, or zero.
-func (x *assessment) graceEnd() session.Instant {
+// graceEnd returns when a permit ends without a further answer, or zero.
+func (x *assessment) graceEnd(p *permit) session.Instant {
 	revalidate, _ := x.policy.engines.Timing(x.watch.service)
-	if revalidate.Every == 0 || revalidate.Grace == 0 {
+	if revalidate.Every == 0 || revalidate.Grace == 0 || p.turn == 0 {
 		return 0
 	}
-	return x.now.Add(revalidate.Every + revalidate.Grace)
+	return p.turn.Add(revalidate.Grace)
 }
 
 // planQuestions plans the next turn of a permit, and a question shortly before its end.
 func (x *assessment) planQuestions(p *permit) {
 	revalidate, timeout := x.policy.engines.Timing(x.watch.service)
 	if revalidate.Every > 0 {
+		p.turn = session.Earliest(p.turn, x.now.Add(revalidate.Every))
 		x.planQuestion(x.watch.nextTurn(x.now, revalidate.Every))
 	}
 	if end := x.instantOf(p.until); end != 0 {
@@ -218,8 +219,8 @@ func (x *assessment) endByEngine(key permitKey) session.ConnectionEnd {
 	}
 
 	end := session.ConnectionEnd{At: x.instantOf(p.until), Why: errTimeOver}
-	if p.graceEnd != 0 && p.graceEnd.Sub(x.now) <= lookAhead { // otherwise each answer would move all deadlines
-		end = end.OrEarlier(session.ConnectionEnd{At: p.graceEnd, Why: errEngineSilent})
+	if at := x.graceEnd(p); at.Sub(x.now) <= lookAhead { // otherwise each answer would move all deadlines
+		end = end.OrEarlier(session.ConnectionEnd{At: at, Why: errEngineSilent})
 	}
 	return end
 }

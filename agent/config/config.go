@@ -87,6 +87,8 @@ type Sessions struct {
 	IdleCounts      string        `yaml:"idle_counts" oneof:"client|both"` // which side's bytes are activity
 	Max             int           `yaml:"max" min:"1"`                     // live sessions on this node
 	Connections     int           `yaml:"connections" min:"1"`             // live connections of one session
+	// MaxAuthAge ends a session this long after the provider authenticated its user. Zero: no such limit.
+	MaxAuthAge time.Duration `yaml:"max_auth_age"`
 	// MaxPerUser limits the live sessions of one person or machine. Zero: the default, which depends on Max.
 	MaxPerUser int `yaml:"max_per_user"`
 	// Reauthenticate has the kinds of ends after which people must authenticate again. nil: all.

@@ -25,6 +25,8 @@ type Hooks struct {
 	CompileWeb func(expr string) error
 	// CompileClaims does the same for an expression over the claims of a token. It must be set.
 	CompileClaims func(expr string) error
+	// UnknownTimeZones returns the time zones in an expression that do not exist. Nil: they get no warning.
+	UnknownTimeZones func(expr string) []string
 	// CheckKeys checks the keys in a JWK Set. It must be set unless SkipFiles is.
 	CheckKeys func(jwks []byte) error
 	// LookupUser finds the user of the proxy process; see the function LookupUser. Nil: the user is not checked.

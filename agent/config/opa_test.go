@@ -19,6 +19,7 @@ func TestOPA(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := OPA{URL: "https://opa.example/v1/data/curfew/allow", Timeout: 500 * time.Millisecond, Cache: 30 * time.Second, TokenFile: "/etc/curfew/opa.token", CAFile: "/ca.pem"}
+	want.Revalidate = Revalidate{Every: 30 * time.Second, Grace: time.Hour}
 	if o := c.Services[0].OPA; o == nil || *o != want {
 		t.Errorf("%+v, want %+v", o, want)
 	}
@@ -42,6 +43,9 @@ func TestOPAProblems(t *testing.T) {
 		"no time":     {"{url: 'https://opa.example/v1/data/allow', timeout: 0s}", "services[0].opa.timeout: 0s is too short; at least 10ms"},
 		"long":        {"{url: 'https://opa.example/v1/data/allow', timeout: 11s}", "services[0].opa.timeout: 11s is too long"},
 		"for ever":    {"{url: 'https://opa.example/v1/data/allow', cache: 61m}", "services[0].opa.cache: 1h1m0s is too long"},
+		"never again": {"{url: 'https://opa.example/v1/data/allow', revalidate: {every: 0s}}", ""},
+		"too often":   {"{url: 'https://opa.example/v1/data/a', revalidate: {every: 10ms}}", "every: 10ms is too short"},
+		"no grace":    {"{url: 'https://opa.example/v1/data/a', revalidate: {grace: 1s}}", "grace: 1s is too short"},
 		"unknown":     {"{url: 'https://opa.example/v1/data/allow', fail_open: true}", "services[0].opa.fail_open: unknown key"},
 	} {
 		_, err := loadText(withEngine(tc.opa))

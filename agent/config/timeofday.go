@@ -37,6 +37,11 @@ func (s *Sessions) timeOfDay() (clock time.Time, zone *time.Location, err error)
 var errTimeZone = errors.New("the time needs a zone")
 
 func (d *document) checkSessions(s *Sessions) {
+	if s.MaxAuthAge != 0 && s.MaxAuthAge < leastMaxAge {
+		d.wrong("sessions.max_auth_age", fmt.Sprintf("%s is too short", s.MaxAuthAge),
+			fmt.Sprintf("at least %s, or 0s for no limit", leastMaxAge))
+	}
+
 	const example = `write for example ends_at: "19:00" and time_zone: Europe/Berlin`
 	_, _, err := s.timeOfDay()
 	switch {

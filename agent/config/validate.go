@@ -35,6 +35,7 @@ func (d *document) validate(c *Config, hooks Hooks) {
 	if d.full() {
 		return
 	}
+	d.warnOfUnknownTimeZones(c, hooks.UnknownTimeZones)
 	d.checkNode(c)
 	d.checkCluster(c)
 	d.checkTrustedProxies(c.TrustedProxies)

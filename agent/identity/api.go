@@ -34,6 +34,7 @@ func (h *Handler) addAPI() {
 		api.PathSession:       {"GET": h.session, "DELETE": h.logout},
 		api.PathServices:      {"GET": h.services},
 		api.PathCatalog:       {"GET": h.catalog},
+		api.PathAccessEnds:    {"GET": h.accessEnds},
 
 		api.PathSSHCertificate: {"POST": h.sshCertificate},
 	} {

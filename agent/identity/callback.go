@@ -69,7 +69,7 @@ func (l *logins) callback(ctx context.Context, cb callbackRequest) (string, erro
 	}
 	old, since := l.tooOld(lg, &s, session.MethodBrowser)
 	changed := l.notFresh(&s, lg.requirement.fresh)
-	if reason := cmp.Or(changed, old); reason != "" {
+	if reason := cmp.Or(changed, old, l.usedUp(&s, !lg.requirement.fresh)); reason != "" {
 		if !lg.requirement.fresh {
 			log.Info("sign-in is not fresh: the provider must authenticate the user again", "reason", reason)
 			l.dropFirstTokens(ctx, lg, s, changed != "")
@@ -275,7 +275,7 @@ func (l *logins) checkAgain(lg *login, method string) error {
 		return err
 	}
 	old, _ := l.tooOld(lg, &lg.signIn, method)
-	reason := cmp.Or(l.notFresh(&lg.signIn, lg.requirement.fresh), old)
+	reason := cmp.Or(l.notFresh(&lg.signIn, lg.requirement.fresh), old, l.usedUp(&lg.signIn, false))
 	if reason == "" {
 		return nil
 	}

@@ -51,9 +51,9 @@ type carriedLogin struct {
 
 type carriedRequirement struct {
 	session.Requirement
-	Service                       string
-	Prompt, Fresh, Timed, Extends bool
-	Asked                         time.Time
+	Service                             string
+	Prompt, Fresh, Timed, Aged, Extends bool
+	Asked                               time.Time
 }
 
 type carriedTrip struct {
@@ -120,7 +120,7 @@ func (h *Handler) TakeSignIns() ([]byte, error) {
 func (lg *login) carried() carriedLogin {
 	r := &lg.requirement
 	c := carriedLogin{Provider: lg.provider.Registration(), Key: lg.key, Source: lg.source, BindAddrs: lg.bindAddrs,
-		Requirement: carriedRequirement{r.Requirement, r.service, r.prompt, r.fresh, r.timed, r.extends, r.asked},
+		Requirement: carriedRequirement{r.Requirement, r.service, r.prompt, r.fresh, r.timed, r.aged, r.extends, r.asked},
 		URL:         lg.redirect.url, State: lg.redirect.state, Request: lg.request, Start: lg.start.carried(),
 		Browser: lg.browser.carried(), ID: lg.id, Stage: lg.stage, Expires: lg.expires, Since: lg.since,
 		Answers: lg.answers, SignIn: lg.signIn}
@@ -141,7 +141,7 @@ func (lg *login) carried() carriedLogin {
 func (c *carriedLogin) login(p Provider) *login {
 	r := &c.Requirement
 	lg := &login{key: c.Key, source: c.Source, bindAddrs: c.BindAddrs, provider: p,
-		requirement: requirement{r.Requirement, r.Service, r.Prompt, r.Fresh, r.Timed, r.Extends, r.Asked},
+		requirement: requirement{r.Requirement, r.Service, r.Prompt, r.Fresh, r.Timed, r.Aged, r.Extends, r.Asked},
 		redirect:    redirect{url: c.URL, state: c.State}, request: c.Request, start: c.Start.secret(),
 		browser: c.Browser.secret(), id: c.ID, stage: c.Stage, expires: c.Expires, since: c.Since, answers: c.Answers,
 		signIn: c.SignIn}

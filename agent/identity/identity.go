@@ -88,6 +88,10 @@ type Config struct {
 	EndExtensions func(session.ID)
 	// LastRefusal returns the value of api.Service.Refusal for a session. It may be nil.
 	LastRefusal func(id session.ID, service string) string
+	// AccessEnds may be nil.
+	AccessEnds AccessEnds
+	// MaxAuthAge returns registry.Settings.MaxAuthAge. It may be nil.
+	MaxAuthAge func() time.Duration
 	// Confirmation returns the time until a session ends unless its provider confirms it, and whether the provider
 	// should have done so by now. Zero: no such limit. It may be nil.
 	Confirmation func(s *session.Session) (left time.Duration, overdue bool)

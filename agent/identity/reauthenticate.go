@@ -101,6 +101,7 @@ func (l *logins) waitUntil(ctx context.Context, since time.Time) {
 func (l *logins) firstRequest(p Provider, r requirement) requirement {
 	timed, prompt := l.cfg.Ends.Request(p.Issuer())
 	r.timed, r.extends = timed, r.extends && timed // not if no end needs a new authentication
+	r.aged = l.maxAuthAge() > 0
 	if prompt || r.extends {
 		return r.withPrompt(l.now())
 	}

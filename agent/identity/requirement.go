@@ -23,6 +23,7 @@ type requirement struct {
 	fresh   bool   // and its answer must say that it did: see notFresh
 
 	timed   bool      // the provider shall say when it authenticated the user, however long ago
+	aged    bool      // the same, for sessions.max_auth_age
 	extends bool      // the sign-in renews a live session
 	asked   time.Time // when the provider was asked to authenticate the user; zero: it was not
 }
@@ -84,7 +85,7 @@ func (r requirement) withPrompt(now time.Time) requirement {
 
 // wanted returns what to ask the provider for.
 func (r requirement) wanted() openid.Wanted {
-	return openid.Wanted{ACR: r.ACR, MaxAge: r.MaxAge, Prompt: r.prompt, Fresh: r.fresh, Timed: r.timed}
+	return openid.Wanted{ACR: r.ACR, MaxAge: r.MaxAge, Prompt: r.prompt, Fresh: r.fresh, Timed: r.timed || r.aged}
 }
 
 // check returns an error if a user was not authenticated as required. Providers may ignore acr_values, and some handle max_age wrongly.

@@ -23,7 +23,10 @@ func (h *Handler) status(w http.ResponseWriter, r *http.Request, v *cookieSessio
 			v.Session = s
 		}
 	}
-	writeJSON(w, http.StatusOK, h.statusOf(v))
+
+	status := h.statusOf(v)
+	status.Access = h.endOfSite(r, v)
+	writeJSON(w, http.StatusOK, status)
 }
 
 func (h *Handler) statusOf(v *cookieSession) api.BrowserStatus {

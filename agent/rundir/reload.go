@@ -31,7 +31,7 @@ type ReloadNote struct {
 	Changed []string `json:"changed"`
 	// NeedsRestart names changed keys that take effect only after a restart.
 	NeedsRestart []string `json:"needs_restart"`
-	// Advice tells the operator about effects that did not happen and could be expected. It may be empty.
+	// Advice tells the operator whom the changed limits apply to, with a line for each. It may be empty.
 	Advice string `json:"advice,omitempty"`
 }
 

@@ -41,6 +41,7 @@ type forwarder struct {
 
 	updates chan chan<- struct{} // requests to run for a refresh; run closes each when its refresh is done
 	current atomic.Pointer[Up]   // the open ports
+	inUse   servicesInUse
 
 	mu     sync.Mutex           // guards the fields below
 	recent map[string]time.Time // the messages of the last minute
@@ -278,6 +279,9 @@ func (f *forwarder) connect(ctx context.Context, service api.Service, local net.
 		f.agent.closeBroken(ctx, refused, service.Protocol, err)
 		return err
 	}
+
+	f.inUse.add(service.Name, 1)
+	defer f.inUse.add(service.Name, -1)
 	return newTunnel(signedIn, service, nil).serveOne(ctx, local, d, shared)
 }
 

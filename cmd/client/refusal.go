@@ -25,6 +25,11 @@ func explainRefusal(service string, now api.Service, cause error) error {
 			Message: "policy refuses " + service + ": a recent certificate may have an account that you have lost",
 			Hint:    "for your other accounts, wait two minutes"}
 	}
+	if alert("access denied") && now.Name != "" { // the rules still allow the service
+		return &api.Error{Code: api.CodeForbidden, Cause: cause,
+			Message: "policy does not allow this connection to " + service + " now",
+			Hint:    "your session goes on; ask the operator if you still need it"}
+	}
 	if !alert("internal error") {
 		return cause
 	}

@@ -81,6 +81,7 @@ func RunUp(ctx context.Context, cfg UpConfig) error {
 	}
 	working.Go(func() { answerUp(l, describeNow, stopNow) })
 	working.Go(func() { Watch(ctx, cfg.Agent, func(w Warning) { cfg.Notify(w.String()) }) })
+	working.Go(func() { WatchAccess(ctx, cfg.Agent, f.inUse.toWatch, cfg.Notify) })
 	if err = cfg.Ready(f.describe()); err != nil {
 		stop(err)
 	}

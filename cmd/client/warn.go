@@ -33,12 +33,7 @@ type Warning struct {
 
 // String returns a sentence for the user.
 func (w Warning) String() string {
-	left := "1 minute"
-	if n := int(w.Left.Round(time.Minute) / time.Minute); n > 1 {
-		left = fmt.Sprintf("%d minutes", n)
-	} else if w.Left < 45*time.Second {
-		left = fmt.Sprintf("%d seconds", int(w.Left/time.Second))
-	}
+	left := roughly(w.Left)
 	if w.Unconfirmed {
 		return "your session ends in " + left + " with its connections, because the provider has not confirmed it; " +
 			"`curfew extend` renews it, and nothing is cut"
@@ -110,4 +105,15 @@ func (w *watcher) check(sess api.Session) time.Duration {
 		next = min(next, max(confirmed-warnBefore[0], min(confirmed/4, time.Minute)))
 	}
 	return max(next, minWatch)
+}
+
+// roughly writes the time until an end in minutes, or in seconds if it is near.
+func roughly(left time.Duration) string {
+	if n := int(left.Round(time.Minute) / time.Minute); n > 1 {
+		return fmt.Sprintf("%d minutes", n)
+	}
+	if left < 45*time.Second {
+		return fmt.Sprintf("%d seconds", int(left/time.Second))
+	}
+	return "1 minute"
 }

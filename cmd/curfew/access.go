@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
@@ -110,15 +111,44 @@ func (a *app) noteSSHConfig(list ...client.Access) {
 	}
 }
 
+// printAccessEnds says until when policy allows services.
+func (a *app) printAccessEnds(ends []api.AccessEnd) {
+	for _, end := range client.GroupEnds(ends) {
+		line := fmt.Sprintf("your access to %s %s", end.Service, limits{deadline: end.At, left: end.Left.Duration()})
+		if end.Extendable {
+			line += a.aim("; `curfew extend` renews it")
+		}
+		fmt.Fprintln(a.out, line)
+	}
+}
+
+// endsPatience is how long status waits for the node of a service.
+const endsPatience = 2 * time.Second
+
+// serviceReport is the JSON of status with a service.
+type serviceReport struct {
+	client.Access
+	Ends []api.AccessEnd `json:"access_ends,omitempty"`
+}
+
 // serviceStatus prints all ways to a service.
 func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 	s, err := a.accessTo(ctx, host, service)
 	if err != nil {
 		return err
 	}
-	if a.json() {
-		return a.printJSON(s)
+	agent, err := a.userAgent(ctx, host)
+	if err != nil {
+		return err
 	}
+	asking, cancel := context.WithTimeout(ctx, endsPatience)
+	defer cancel()
+	ends, _ := client.AccessEnds(asking, agent, service) // the ways also matter while the service's node is off
+
+	if a.json() {
+		return a.printJSON(serviceReport{s, ends})
+	}
+	a.printAccessEnds(ends)
 	t := newTable(a.out, "PROGRAM", "HOW TO USE "+s.Name)
 	for _, w := range s.Ways {
 		t.row(w.Program, w.Line)

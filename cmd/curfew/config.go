@@ -47,7 +47,8 @@ count as free if root runs this.
 
 A warning names each certificate that has expired or is not valid yet, and each host of
 the gateway or of a web application that the certificates do not cover. Another names
-each service with protocol: tcp and the port of a database. The agent starts all the same.
+each service with protocol: tcp and the port of a database, and each unknown time zone
+in a rule. The agent starts all the same.
 
 The exit code is 0 if an agent accepts the file. What an agent has stored is not checked.`,
 		Example: `  curfew config check /etc/curfew/curfew.yaml
@@ -65,6 +66,7 @@ The exit code is 0 if an agent accepts the file. What an agent has stored is not
 func configHooks(ctx context.Context, host bool) config.Hooks {
 	hooks := config.Hooks{Compile: compilePolicy, CompileClaims: compileClaims, CheckKeys: checkKeys, SkipFiles: !host}
 	hooks.CompileWeb = func(expr string) error { _, err := authz.CompileWeb(expr); return err }
+	hooks.UnknownTimeZones = authz.UnknownTimeZones
 	if host {
 		hooks.LookupUser = config.LookupUser
 		hooks.Held = func(socket string) ([]netip.AddrPort, bool) { return heldBy(ctx, socket) }

@@ -100,18 +100,19 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 	}
 	a.noteDefaultAgent(f.agent, agent)
 	if !f.token.set() { // otherwise the session is renewed in time
-		defer a.warnOfEnd(ctx, agent)()
+		defer a.warnOfEnd(ctx, agent, service)()
 	}
 	return a.whileSignedIn(ctx, agent, f.token, func(ctx context.Context) error { return a.runTunnel(ctx, agent, f, service, command) })
 }
 
-// warnOfEnd prints a warning 10 minutes and 1 minute before the user's session ends, until stop is called.
-func (a *app) warnOfEnd(ctx context.Context, agent *client.Agent) (stop func()) {
+// warnOfEnd prints a warning 10 minutes and 1 minute before the user's session or access to a service ends, until stop
+// is called.
+func (a *app) warnOfEnd(ctx context.Context, agent *client.Agent, service string) (stop func()) {
 	watching, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a command can go on after a signal
 	var done sync.WaitGroup
-	done.Go(func() {
-		client.Watch(watching, agent, func(w client.Warning) { fmt.Fprintf(a.err, "curfew: %s\n", w) })
-	})
+	warn := func(message string) { fmt.Fprintf(a.err, "curfew: %s\n", message) }
+	done.Go(func() { client.Watch(watching, agent, func(w client.Warning) { warn(w.String()) }) })
+	done.Go(func() { client.WatchAccess(watching, agent, func() []string { return []string{service} }, warn) })
 	return func() { cancel(); done.Wait() }
 }
 

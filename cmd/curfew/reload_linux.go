@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -61,8 +62,8 @@ func (a *app) reload(ctx context.Context, run string) error {
 		} else if len(result.NeedsRestart) > 0 {
 			fmt.Fprintln(a.err, a.aim("hint: try `curfew upgrade` first: it applies most such keys, and cuts no connection"))
 		}
-		if result.Advice != "" {
-			fmt.Fprintf(a.out, "note: %s\n", text.Clean(a.aim(result.Advice)))
+		for line := range strings.Lines(result.Advice) {
+			fmt.Fprintf(a.out, "note: %s\n", text.Clean(a.aim(strings.TrimSpace(line))))
 		}
 	}
 	if result.Error != "" {

@@ -27,7 +27,8 @@ func (a *app) newStatusCmd() *cobra.Command {
 		Short: "Show your session and how to use your services; on an agent's host, also the agent",
 		Long: `Show your session: the time until it ends, and the services that you may use, each with a
 command for it. While curfew up runs, the commands use its ports. With SERVICE, this shows
-all ways to that service, also the URL for Java programs (JDBC).
+all ways to that service, also the URL for Java programs (JDBC). If policy allows a service
+only until a time before the end of your session, this shows that time.
 
 If your session has ended, this prints the reason, and the exit code is 4.
 
@@ -57,6 +58,7 @@ type statusReport struct {
 	Agent    *client.Address `json:"agent,omitempty"`       // the agent that the user is signed in to
 	Session  *api.Session    `json:"session,omitempty"`
 	Services []client.Access `json:"services,omitempty"`
+	Ends     []api.AccessEnd `json:"access_ends,omitempty"`
 
 	search string
 }
@@ -126,6 +128,9 @@ func (a *app) ownSession(ctx context.Context, host string, report *statusReport)
 	if s.Ended != nil {
 		return nil
 	}
+	if report.Ends, err = client.AccessEnds(ctx, agent, ""); err != nil {
+		return withExitCode(err)
+	}
 	report.Services, err = a.access(ctx, agent)
 	report.Services = slices.DeleteFunc(report.Services, func(s client.Access) bool {
 		return !listing.Matches(report.search, s.Name, s.Protocol, s.Host, strings.Join(s.Nodes, " "))
@@ -153,6 +158,7 @@ func (a *app) printStatus(r statusReport) error {
 		ends.idleLeft = s.Left.Duration()
 	}
 	fmt.Fprintf(a.out, "your session %s\n", ends)
+	a.printAccessEnds(r.Ends)
 	a.printNotice(*s)
 	switch {
 	case r.search == "":

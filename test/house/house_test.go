@@ -37,7 +37,8 @@ var ours = map[string][]string{
 	"cmd/text":        {},
 	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
-		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer"},
+		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
+		"cmd/text", "internal/listing"},
 
 	"cmd/internal/connector": {"agent/api", "agent/atomicfile", "cmd/internal/dialer", "gossip/pki", "internal/dialout",
 		"internal/tcpstate"},
@@ -71,7 +72,7 @@ var ours = map[string][]string{
 		"agent/identity/tokenstore", "agent/memory", "agent/metrics", "agent/replication", "agent/revocation",
 		"agent/revocation/signals", "agent/rundir", "agent/sandbox", "agent/servercert", "agent/session", "agent/store", "agent/terminator",
 		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
-		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover",
+		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover", "agent/internal/limitchange",
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate",
 	},
@@ -85,6 +86,8 @@ var ours = map[string][]string{
 		"agent/authz", "agent/jose", "internal/proxyenv", // they check the configuration
 		"agent/cluster", "agent/memory", // a type and a constant for the proxy process
 	},
+	"agent/internal/limitchange": {"agent/config", "internal/listing"},
+
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
 
 	"agent/audit":              {"agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report

@@ -22,6 +22,8 @@ type Settings struct {
 	AbsoluteTimeout, IdleTimeout time.Duration
 	// NotAfter ends new sessions in any case; zero: does not.
 	NotAfter time.Time
+	// MaxAuthAge ends a session this long after the provider authenticated its user; zero: does not.
+	MaxAuthAge time.Duration
 	// BindAddresses lets sessions bind source addresses, for clients that cannot show a key. BindPublic lets them bind public ones, too.
 	BindAddresses, BindPublic bool
 	// Services are shown to users who may use them. Missing is filled in.
@@ -107,7 +109,8 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 	}
 	authenticated := ago(n.Authenticated)
 	begun := max(authenticated, ago(n.Begun))
-	timeout, err := r.lifetime(settings.AbsoluteTimeout, authenticated, n.NotAfter, settings.NotAfter)
+	timeout, err := r.lifetime(settings.AbsoluteTimeout, authenticated, n.NotAfter, settings.NotAfter,
+		r.endOfAuthentication(n, settings.MaxAuthAge))
 	if err != nil {
 		return session.Session{}, err
 	}
@@ -186,6 +189,20 @@ func (r *Registry) checkFresh(n NewSession, issuers []string) error {
 		return fmt.Errorf("create session: %w", session.ErrNotFresh)
 	}
 	return nil
+}
+
+// endOfAuthentication returns when the authentication of a new session is too old. It returns the zero time without a
+// limit, and for a token that names no authentication, as those of machines do.
+func (r *Registry) endOfAuthentication(n NewSession, maxAge time.Duration) time.Time {
+	at := cmp.Or(n.AuthTime, n.Identity.AuthTime)
+	if maxAge == 0 || at.IsZero() {
+		return time.Time{}
+	}
+
+	if now := r.Clock.Wall(); at.After(now) { // the provider's clock is ahead
+		at = now
+	}
+	return at.Add(maxAge)
 }
 
 // ago returns how long ago an instant was: zero for the zero time and the future.

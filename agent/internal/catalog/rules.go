@@ -52,12 +52,7 @@ func (r rules) describer(user authz.Input) func(replica) (_ api.Service, listed 
 	return func(at replica) (api.Service, bool) {
 		res, ok := known[at.Service]
 		if !ok {
-			in := user
-			in.Service, in.Node = at.Name, at.member.Name
-			if at.connector != nil {
-				in.Connector = &authz.Connector{Name: at.connector.Name, Labels: at.connector.Labels}
-			}
-			res.service, res.listed = r.describe(at.Service, in)
+			res.service, res.listed = r.describe(at.Service, at.input(user))
 			if at.connector != nil && !at.mayReadConnector() {
 				known[at.Service] = res
 			}
@@ -65,6 +60,16 @@ func (r rules) describer(user authz.Input) func(replica) (_ api.Service, listed 
 		res.service.Host = at.host()
 		return res.service, res.listed
 	}
+}
+
+// input completes the input of a rule with the service, the node and the connector.
+func (r replica) input(user authz.Input) authz.Input {
+	user.Service = r.Name
+	user.Node = r.member.Name
+	if r.connector != nil {
+		user.Connector = &authz.Connector{Name: r.connector.Name, Labels: r.connector.Labels}
+	}
+	return user
 }
 
 func (s *Service) mayReadConnector() bool {

@@ -98,6 +98,8 @@ func LoadConfig(path string, warn func(*config.Problem)) (*config.Config, error)
 		CompileClaims: func(expr string) error { _, err := authz.CompileClaims(expr); return err },
 		CheckKeys:     func(jwks []byte) error { _, err := jose.NewFixedKeySet(jwks); return err },
 		LookupUser:    config.LookupUser,
+
+		UnknownTimeZones: authz.UnknownTimeZones,
 	})
 }
 

@@ -13,6 +13,7 @@
    * @property {"deadline" | "idle"} [warning]
    * @property {boolean} [extendable]
    * @property {string} [reason]
+   * @property {{left_seconds: number, extendable?: boolean}} [access]
    */
 
   const loaded = Symbol.for("curfew bar");
@@ -98,6 +99,8 @@
       const text = s.reason ? `Your session has ended: ${s.reason}.` : "Your session has ended.";
       return { stage: "ended", text, action: "Sign in again" };
     }
+    if (s.access && s.access.left_seconds <= s.left_seconds) return accessContent(s.access);
+
     const left = span(s.left_seconds);
     if (s.warning === "idle") {
       return { stage: "idle", text: `Your session ends in ${left} unless you use it. Press any key.`, action: "" };
@@ -105,6 +108,22 @@
     const stage = s.warning ? (s.left_seconds > 60 ? "soon" : "last minute") : "";
     if (!s.extendable) return { stage, text: `Your session ends in ${left}. Save your work.`, action: "" };
     return { stage, text: `Your session ends in ${left}.`, action: "Extend" };
+  }
+
+  /**
+   * Returns what the bar says if policy ends the use of this application before the session ends.
+   * @param {NonNullable<Status["access"]>} access
+   * @returns {{stage: string, text: string, action: string}}
+   */
+  function accessContent(access) {
+    if (access.left_seconds <= 0) {
+      return { stage: "ended", text: "Policy no longer allows you to use this application.", action: "" };
+    }
+
+    const stage = access.left_seconds > 60 ? "access ends soon" : "last minute of access";
+    const text = `Your access to this application ends in ${span(access.left_seconds)}.`;
+    if (access.extendable) return { stage, text, action: "Extend" };
+    return { stage, text: `${text} Save your work.`, action: "" };
   }
 
   /**

@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import "fmt"
+
+// warnOfUnknownTimeZones checks all rules. Such a zone is no error, because earlier releases have accepted it.
+func (d *document) warnOfUnknownTimeZones(c *Config, unknownIn func(expr string) []string) {
+	if unknownIn == nil {
+		return
+	}
+
+	checked := map[string]bool{} // with YAML aliases, thousands of rules can share one text
+	check := func(key, expr string) {
+		if checked[expr] {
+			return
+		}
+		checked[expr] = true
+
+		for _, zone := range unknownIn(expr) {
+			d.warnOf(key+".allow", fmt.Sprintf("%.64q is not a time zone, so the rule refuses whenever it needs it", zone),
+				"write the name of a region and a city, such as Europe/Berlin, or an offset, such as +01:00")
+		}
+	}
+
+	for i, m := range c.Machines {
+		check(fmt.Sprintf("machines[%d]", i), m.Allow)
+	}
+	for i, a := range c.Admins {
+		check(fmt.Sprintf("admins[%d]", i), a.Allow)
+	}
+	for i, s := range c.Services {
+		check(fmt.Sprintf("services[%d]", i), s.Allow)
+		for j, a := range s.Accounts {
+			check(fmt.Sprintf("services[%d].accounts[%d]", i, j), a.Allow)
+		}
+	}
+}

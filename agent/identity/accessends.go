@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package identity
+
+import (
+	"net/http"
+	"net/netip"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// AccessEnds returns the ends that policy sets for a session up to a limit, the earliest first. An empty service
+// means all. Allowed is false if the rules allow none of these services now.
+type AccessEnds func(s session.Session, source netip.Addr, service string, limit time.Time) (
+	_ []api.AccessEnd, allowed bool)
+
+// endsShown is how far ahead users see the ends of their services.
+const endsShown = 24 * time.Hour
+
+func (h *Handler) accessEnds(r *http.Request, key session.Key) (int, any, error) {
+	s, err := h.liveSessionOf(key)
+	if err != nil {
+		return 0, nil, err
+	}
+
+	ends, _ := h.endsWithin(endsShown, r, s, r.URL.Query().Get("service"))
+	return http.StatusOK, append([]api.AccessEnd{}, ends...), nil // [] and not null
+}
+
+// endOfSite returns the value of api.BrowserStatus.Access.
+func (h *Handler) endOfSite(r *http.Request, v *cookieSession) *api.AccessEnd {
+	site := h.siteAt(r.Host)
+	if site == nil || !v.live() {
+		return nil
+	}
+
+	ends, allowed := h.endsWithin(session.WarnBefore, r, v.Session, site.Service)
+	if !allowed {
+		return &api.AccessEnd{Service: site.Service, At: h.cfg.Clock.Wall()}
+	}
+	if len(ends) == 0 {
+		return nil
+	}
+
+	// After an extension, a short rule would warn again at once.
+	if ends[0].Extendable && ends[0].Left.Duration() > ends[0].At.Sub(v.Created)/2 {
+		return nil
+	}
+	return &ends[0]
+}
+
+func (h *Handler) endsWithin(span time.Duration, r *http.Request, s session.Session, service string) (
+	_ []api.AccessEnd, allowed bool) {
+	if h.cfg.AccessEnds == nil {
+		return nil, true
+	}
+
+	span = min(span, s.Until.Sub(h.cfg.Clock.Boot()))
+	return h.cfg.AccessEnds(s, sourceOf(r).Addr(), service, h.cfg.Clock.Wall().Add(span))
+}

@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// endsBudget limits the time for one list of ends. Each rule is evaluated many times, and other members choose them.
+const endsBudget = time.Second
+
+// EndsQuery asks until when a session may use its services.
+type EndsQuery struct {
+	Session    session.Session
+	Source     netip.Addr
+	Service    string    // empty: all
+	Now, Limit time.Time // later ends are left out
+	// Engine returns the end that the policy engine has named for a service of this node, or the zero time.
+	Engine func(s session.Session, service string) time.Time
+}
+
+// Ends returns the ends that policy sets, the earliest first. Allowed is false if the rules allow none of the selected
+// services now. Of a service's replicas, the first one that allows the session counts.
+func (c *Catalog) Ends(q EndsQuery) (list []api.AccessEnd, allowed bool) {
+	user := authz.Input{Session: &q.Session, Source: q.Source, Now: q.Now}
+	describe := c.rules.describer(user)
+	search := endSearch{rules: c.rules, query: q, known: map[endKey]api.AccessEnd{}, began: time.Now()}
+
+	for _, e := range c.entries {
+		for _, r := range e.replicas {
+			if e.ambiguous || !c.selects(q.Service, e, r) {
+				continue
+			}
+			service, listed := describe(r)
+			if !listed {
+				continue
+			}
+
+			for _, end := range search.endsOf(r, r.input(user), service.AccountNames(), r.member == c.Self()) {
+				end.Service = cmp.Or(q.Service, e.name)
+				end.At = end.At.UTC()
+				end.Left = api.Seconds(end.At.Sub(q.Now))
+				list = append(list, end)
+			}
+			allowed = true
+			break
+		}
+	}
+
+	slices.SortStableFunc(list, func(a, b api.AccessEnd) int { return a.At.Compare(b.At) })
+	return list, allowed
+}
+
+// selects reports whether a name can mean a replica. The empty name means all.
+func (c *Catalog) selects(name string, e entry, r replica) bool {
+	if name == "" || name == e.name {
+		return true
+	}
+
+	plain, node := api.SplitService(name)
+	if r.connector != nil || plain != r.Name {
+		return false
+	}
+	return strings.EqualFold(cmp.Or(node, c.Self().Name), r.member.Name)
+}
+
+// endSearch finds the ends for one query.
+type endSearch struct {
+	rules rules
+	query EndsQuery
+	known map[endKey]api.AccessEnd
+	began time.Time
+}
+
+// endKey is a rule with those inputs that differ between services, if it may read them.
+type endKey struct {
+	ruleKey
+	service, node, connector string
+}
+
+// endsOf returns the end of a service, and those of its accounts that come earlier.
+func (s *endSearch) endsOf(r replica, in authz.Input, accounts []string, here bool) (list []api.AccessEnd) {
+	whole := s.endOfRule(keyOf(r.Service), in)
+	if here {
+		name := r.Name
+		if r.connector != nil {
+			name = api.ServiceAt(r.Name, r.connector.Name)
+		}
+		if at := s.query.Engine(s.query.Session, name); s.endsBefore(at, whole) {
+			whole = api.AccessEnd{At: at}
+		}
+	}
+	if !whole.At.IsZero() {
+		list = append(list, whole)
+	}
+
+	for _, account := range r.AccountRules {
+		if !slices.Contains(accounts, account.Name) {
+			continue
+		}
+		if end := s.endOfRule(ruleKey{allow: account.Allow}, in); s.endsBefore(end.At, whole) {
+			end.Account = account.Name
+			list = append(list, end)
+		}
+	}
+	return list
+}
+
+// endsBefore reports whether a time is set, and comes before another end and the limit.
+func (s *endSearch) endsBefore(at time.Time, other api.AccessEnd) bool {
+	return !at.IsZero() && at.Before(cmp.Or(other.At, s.query.Limit))
+}
+
+// endOfRule returns At and Extendable. At is zero if the rule holds up to the limit.
+func (s *endSearch) endOfRule(rule ruleKey, in authz.Input) api.AccessEnd {
+	key := endKey{ruleKey: rule}
+	if strings.Contains(rule.allow, "service") {
+		key.service = in.Service
+	}
+	if strings.Contains(rule.allow, "node") {
+		key.node = in.Node
+	}
+	if in.Connector != nil && strings.Contains(rule.allow, "connector") {
+		key.connector = in.Connector.Name
+	}
+
+	end, known := s.known[key]
+	program, err := s.rules[rule]()
+	if known || err != nil || time.Since(s.began) > endsBudget {
+		return end
+	}
+
+	end.At = program.AllowsUntil(in, s.query.Limit)
+	if !end.At.IsZero() {
+		extended := *in.Session
+		extended.Identity.AuthTime = in.Now
+		extended.Deadline = in.Now.Add(extended.Deadline.Sub(extended.Created))
+		extended.Created = in.Now
+
+		in.Session = &extended
+		in.Now = end.At
+		end.Extendable, _ = program.Allow(in) // false after an error
+	}
+	s.known[key] = end
+	return end
+}
