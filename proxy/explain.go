@@ -39,7 +39,7 @@ func describe(r Refused) wire.Notice {
 	}
 	if errors.Is(r.Err, session.ErrTimeOver) {
 		return newNotice("your time for "+r.Service+" is over: policy no longer allows this connection",
-			`See what you may use now with "curfew status".`)
+			`If the service needs a recent sign-in, run "curfew extend".`)
 	}
 	if errors.Is(r.Err, session.ErrEngineSilent) {
 		return newNotice("the policy engine of "+r.Service+" has not answered for too long", "Tell the operator.")

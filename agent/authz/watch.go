@@ -17,14 +17,10 @@ const reviewPeriod = 30 * time.Second
 // subject is a session at a service. It stays the same when the session is extended.
 type subject struct {
 	key     session.Key
-	id      session.ID // only for a session without a key
 	service string
 }
 
 func subjectOf(s *session.Session, service string) subject {
-	if s.Key.IsZero() {
-		return subject{id: s.ID, service: service}
-	}
 	return subject{key: s.Key, service: service}
 }
 

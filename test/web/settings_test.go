@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/coder/websocket"
@@ -92,4 +93,35 @@ func TestWebSettings(t *testing.T) {
 	b.Holds(t, `Promise.all(["/b/", "/a/..%2Fb/", "/a/"].map(p => fetch(p).then(r => r.status)))`+
 		`.then(all => all.join() == "403,403,200")`)
 	b.Holds(t, onlyA)
+
+	testRuleAboutTheTime(t, b, func(allow string) {
+		d.Config.Services = service(allow)
+		d.Agent.Configure(t, d.Config)
+		d.Agent.MustCurfew(t, "reload")
+	})
+}
+
+// testRuleAboutTheTime needs a page of serveWiki with the bar.
+func testRuleAboutTheTime(t *testing.T, b *sso.Tab, reload func(allow string)) {
+	const askNow = `document.dispatchEvent(new Event("visibilitychange"))`
+	allowFor := func(d time.Duration) {
+		reload(fmt.Sprintf("now < timestamp(%q)", time.Now().Add(d).Format(time.RFC3339Nano)))
+	}
+	b.Size(t, 390, 300)
+	b.Holds(t, `new Promise(opened => {
+		const socket = new WebSocket("wss://" + location.host + "/c/socket");
+		socket.onopen = () => opened(true);
+		socket.onclose = e => window.reason = e.reason;
+	})`)
+
+	allowFor(5 * time.Minute)
+	b.Holds(t, askNow)
+	b.Await(t, barText, "Your access to this application ends in")
+	b.Screenshot(t, "access-ends", "light")
+
+	allowFor(2 * time.Second)
+	b.Await(t, `window.reason ?? ""`, "policy")
+	b.Holds(t, askNow)
+	b.Await(t, barText, "Policy no longer allows you")
+	b.Screenshot(t, "access-has-ended", "light")
 }

@@ -244,3 +244,28 @@ func TestBothPeopleLearnThatTheyShareAnAddress(t *testing.T) {
 		t.Errorf("a connection from there: %v", err)
 	}
 }
+
+func TestSessionEndsWithItsAuthentication(t *testing.T) {
+	ago := func(minutes time.Duration) time.Time { return time.Now().Add(-minutes * time.Minute) }
+	for name, tc := range map[string]struct {
+		person, token time.Time
+		want          time.Duration // zero: refused
+	}{
+		"person":           {person: ago(10), want: 20 * time.Minute},
+		"a person's token": {token: ago(25), want: 5 * time.Minute},
+		"in the future":    {person: ago(-10), want: 30 * time.Minute},
+		"too long ago":     {token: ago(31)},
+		"machine":          {want: time.Hour},
+	} {
+		r, settings, _ := newRegistry(t)
+		settings.MaxAuthAge = 30 * time.Minute
+		n := aMachine(1, time.Time{})
+		n.AuthTime = tc.person
+		n.Identity.AuthTime = tc.token
+
+		s, err := r.Create(t.Context(), n)
+		if got := s.Deadline.Sub(s.Created).Round(time.Minute); got != tc.want {
+			t.Errorf("%s: the session lasts %v, want %v (%v)", name, got, tc.want, err)
+		}
+	}
+}

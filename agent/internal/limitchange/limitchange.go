@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // Whom a new limit applies to.
@@ -54,16 +55,12 @@ func (r *report) compareSessions(was, is config.Sessions) {
 		}
 		r.note("sessions."+key, "", changed, newSessions+"; "+remedy)
 	}
-	const (
-		killAll   = "to end all sessions: curfew kill --all"
-		killOlder = `to end sessions that are older than the new limit: curfew kill --where 'now - %s > duration("%s")%s'`
-		people    = ` && session.method in ["browser", "device"]`
-	)
+	const killAll = "to end all sessions: curfew kill --all"
 
 	timeLimit("absolute_timeout", was.AbsoluteTimeout != is.AbsoluteTimeout, is.AbsoluteTimeout < was.AbsoluteTimeout,
-		fmt.Sprintf(killOlder, "session.created", is.AbsoluteTimeout, ""))
+		killOlder(`now - session.created`, is.AbsoluteTimeout))
 	timeLimit("max_auth_age", was.MaxAuthAge != is.MaxAuthAge, shorter(was.MaxAuthAge, is.MaxAuthAge),
-		fmt.Sprintf(killOlder, "identity.auth_time", is.MaxAuthAge, people))
+		killOlder(`session.method in ["browser", "device"] && now - identity.auth_time`, is.MaxAuthAge))
 	timeLimit("idle_timeout", was.IdleTimeout != is.IdleTimeout, shorter(was.IdleTimeout, is.IdleTimeout), killAll)
 	timeLimit("ends_at", was.EndsAt != is.EndsAt || was.TimeZone != is.TimeZone, is.EndsAt != "", killAll)
 
@@ -85,6 +82,12 @@ func (r *report) compareService(was, is *config.Service) {
 	if was.OPA != nil && is.OPA != nil {
 		r.note("opa.revalidate", is.Name, was.OPA.Revalidate != is.OPA.Revalidate, atOnce)
 	}
+}
+
+// killOlder returns the hint for ending the sessions whose age, an expression, is beyond a limit.
+func killOlder(age string, limit time.Duration) string {
+	selector := fmt.Sprintf("%s > duration(%q)", age, limit)
+	return "to end sessions that are older than the new limit: curfew kill --where " + shell.Quote(selector)
 }
 
 // shorter compares two limits for which zero means none.

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+func TestTwoWarningsBeforeEachEndOfAccess(t *testing.T) {
+	var now time.Duration
+	var got []string
+	w := accessWatcher{warn: func(message string) {
+		what, _, _ := strings.Cut(message, " with its")
+		got = append(got, fmt.Sprint(now, " ", what))
+	}}
+
+	for now = time.Second; now < time.Hour; {
+		var ends []api.AccessEnd
+		add := func(service, account string, at time.Duration) {
+			if now < at {
+				ends = append(ends, api.AccessEnd{Service: service, Account: account, At: time.Unix(0, int64(at)),
+					Left: api.Seconds(at - now)})
+			}
+		}
+
+		unreachable := now == 23*time.Minute
+		if !unreachable {
+			add("wiki", "", 30*time.Minute)
+			add("wiki", "", 30*time.Minute)
+			if extended := now > 25*time.Minute; extended {
+				add("db", "owner", 50*time.Minute)
+			} else {
+				add("db", "owner", 30*time.Minute)
+			}
+		}
+		now += w.check(ends, !unreachable)
+	}
+
+	want := []string{
+		"20m0s your access to db as owner, wiki ends in 10 minutes",
+		"29m0s your access to wiki ends in 1 minute",
+		"40m0s your access to db as owner ends in 10 minutes",
+		"49m0s your access to db as owner ends in 1 minute",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the warnings:\n%s", strings.Join(got, "\n"))
+	}
+}
