@@ -91,6 +91,8 @@ func (a *administrators) sessionOfRequest(r *http.Request) (session.Session, err
 	switch {
 	case errors.As(err, &ended):
 		return s, &api.Error{Code: api.CodeUnauthenticated, Message: ended.Error(), Hint: "sign in again"}
+	case errors.Is(err, session.ErrSuspended):
+		return s, registry.ErrSuspended
 	case errors.Is(err, session.ErrUnknownKey):
 		return s, &api.Error{Code: api.CodeUnauthenticated, Message: "this session is not known here", Hint: "sign in again"}
 	case err != nil:

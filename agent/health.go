@@ -59,9 +59,13 @@ func (p *proxyProcess) declines(hello *tls.ClientHelloInfo, service string) bool
 		return true
 	}
 
+	if !slices.Contains(hello.SupportedProtos, api.ALPNIfReady) || p.handover.Moved() {
+		return false
+	}
+
 	connector := servicename.Host(service)
-	return slices.Contains(hello.SupportedProtos, api.ALPNIfReady) && !p.handover.Moved() &&
-		(p.whyNotReady() != "" || p.cluster.Admit(service) != nil || connector != "" && !p.hub.Ready(connector))
+	connectorAway := connector != "" && !p.hub.Ready(connector)
+	return p.whyNotReady() != "" || p.cluster.Admit(service) != nil || p.table.Suspending() || connectorAway
 }
 
 // wantsAnotherServer checks the mark of a server, and api.ALPNReplicaOf.

@@ -80,6 +80,7 @@ func (p *proxyProcess) openSessions() error {
 		MaxSessions: p.initial.Sessions.Max + adminReserve, MaxConns: p.initial.Sessions.Connections,
 		OnEnd: p.sessionEnded, OnSupersede: p.sessionTakenOver,
 		OnMove:     func(id session.ID, number uint64) { p.terminator.Moved(id, number) },
+		OnSuspend:  func(s session.Suspension) { p.terminator.Suspend(s) },
 		OnIdentity: func(s session.Session) { p.authorizer.ReviewSoon(s.ID) },
 		OnAliases:  func(id session.ID, number uint64) { p.terminator.Relabel(id, number) },
 	}

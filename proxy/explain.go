@@ -77,6 +77,9 @@ func describe(r Refused) wire.Notice {
 		return newNotice("the load balancer has not passed on your address", "Tell the operator.")
 	case session.ReasonNoMajority:
 		return newNotice("this node cannot reach most of its cluster", "Try again later.")
+	case session.ReasonNoNews:
+		return newNotice("this node has lost touch with its cluster, and your session may have timed out",
+			`Try again later, or sign in with "curfew login".`)
 	case session.ReasonNotReady:
 		return newNotice("this node is not ready", "Try again later.")
 	case session.ReasonRemoved:

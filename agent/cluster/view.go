@@ -92,6 +92,10 @@ func (n *Node) Nodes() api.ClusterInfo {
 	info.Nodes = append(info.Nodes, n.removedNodes()...)
 	if info.Removed == "" {
 		info.Warnings = append(warnings(info), n.catchUpWarnings()...)
+		if n.cfg.Table.Suspending() {
+			info.Warnings = append(info.Warnings, "this node hears too few members, so it refuses sessions that may have "+
+				"timed out, and cannot end them: start the other nodes, or remove all that are lost")
+		}
 	}
 	return info
 }

@@ -61,6 +61,10 @@ func (a *Applications) SignIn(w http.ResponseWriter, r *http.Request, why error)
 	case r.Header.Get("Service-Worker") == "script":
 		// The old worker would stay, and could answer from its cache for ever. No request would lead to a sign-in.
 		bar.ServeWorker(w, r)
+	case errors.Is(why, session.ErrSuspended): // the gateway would only send the browser back with the same session
+		link.URL = SignInPath(returnPath(pageOf(r.URL)))
+		page.WriteStep(w, http.StatusServiceUnavailable, "Try again later",
+			session.End{Reason: session.ReasonNoNews}.Explain(), "", page.StepLink, link)
 	case !isNavigation(r) && !acceptsHTML(r):
 		http.Error(w, "sign in first: open this site in a browser", http.StatusUnauthorized)
 	case explained:

@@ -5,6 +5,7 @@ package identity
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"net/http"
 	"path"
 
@@ -67,6 +68,8 @@ func (h *Handler) createFor(r *http.Request, lg *login) (*cookie.Signer, error) 
 	defer turn.Unlock()
 	old, err := h.cfg.Sessions.Newest(lg.key)
 	switch {
+	case errors.Is(err, session.ErrSuspended):
+		lg.key = randomKey()
 	case err != nil || old.Ended != nil:
 	case !isUser(&old):
 		lg.key = randomKey()

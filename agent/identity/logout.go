@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -27,7 +28,7 @@ const (
 func (l *logins) logout(ctx context.Context, key session.Key, atProvider, replaced bool) (session.Session, api.LoggedOut, error) {
 	var answer api.LoggedOut
 	s, err := l.sessionOf(key)
-	if err != nil {
+	if !session.NotEnded(err) {
 		return s, answer, err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*jose.Timeout) // the session ends also if the client hangs up
@@ -85,6 +86,9 @@ func (l *logins) sessionOf(key session.Key) (session.Session, error) {
 	s, err := l.cfg.Sessions.Newest(key)
 	if errors.Is(err, session.ErrUnknownKey) {
 		return s, &api.Error{Code: api.CodeUnknownKey, Message: "no session is known for this client key", Hint: "run `curfew login`"}
+	}
+	if errors.Is(err, session.ErrSuspended) {
+		return s, registry.ErrSuspended
 	}
 	if err != nil {
 		return s, fmt.Errorf("look up session: %w", err)

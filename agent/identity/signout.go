@@ -17,6 +17,10 @@ const unconfirmedSignOut = "you are signed out at this node, but another node ha
 
 // signOut ends the session of a browser. With the form field everywhere, it ends all sessions of the user.
 func (h *Handler) signOut(w http.ResponseWriter, r *http.Request, v *cookieSession) {
+	if v.suspended() {
+		v.Ended = nil // it may live at other nodes
+	}
+
 	everywhere, again := r.PostFormValue("everywhere") != "", []page.Link{{Text: "Sign in again", URL: EnterPath("/")}}
 	switch {
 	// An application's scripts can post to its own host. They must not end the user's other sessions.

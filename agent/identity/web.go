@@ -4,6 +4,7 @@ package identity
 
 import (
 	"crypto/sha256"
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -93,6 +94,11 @@ const tabsApart = 5 * time.Second
 
 func (v *cookieSession) live() bool { return v != nil && v.Ended == nil }
 
+// suspended reports whether Ended only stands for session.ErrSuspended. Such a cookie opens nothing here for now.
+func (v *cookieSession) suspended() bool {
+	return v != nil && v.Ended != nil && v.Ended.Reason == session.ReasonNoNews
+}
+
 // cookieSessionOf returns the session of a request to the gateway's host.
 func (h *Handler) cookieSessionOf(r *http.Request) *cookieSession {
 	value := cookie.SessionOf(r)
@@ -135,7 +141,9 @@ func (h *Handler) mayEnter(r *http.Request, v *cookieSession) bool {
 
 func (h *Handler) claimedSession(c cookie.Claim) *cookieSession {
 	s, until, err := h.cfg.Continued(c.Key, c.ID)
-	if err != nil {
+	if errors.Is(err, session.ErrSuspended) {
+		s.Ended = &session.End{Reason: session.ReasonNoNews}
+	} else if err != nil {
 		return nil
 	}
 	return &cookieSession{Session: s, until: min(until, s.Until), outdated: s.Until.Sub(until) > tabsApart}
@@ -148,7 +156,9 @@ func (h *Handler) hostSession(application, value string) *cookieSession {
 		return nil
 	}
 	s, err := h.cfg.Sessions.Newest(keyOfCookie(application, value))
-	if err != nil {
+	if errors.Is(err, session.ErrSuspended) {
+		s.Ended = &session.End{Reason: session.ReasonNoNews}
+	} else if err != nil {
 		return nil
 	}
 	return &cookieSession{Session: s, until: s.Until, ownHost: true}
@@ -165,7 +175,7 @@ func (h *Handler) keyOf(v *cookieSession) (session.Key, bool) {
 	if v == nil {
 		return session.Key{}, false
 	}
-	if v.Ended != nil {
+	if v.Ended != nil && !v.suspended() {
 		if s, err := h.cfg.Sessions.Newest(v.Key); err != nil || s.Ended == nil {
 			return session.Key{}, false
 		}

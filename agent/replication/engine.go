@@ -33,6 +33,7 @@ type Engine struct {
 	kills       *kills
 	finds       *finds
 	quorum      *quorum
+	hearing     hearing
 	raising     *raising
 	cutoffCache cutoffCache
 	serving     servingToken
@@ -82,6 +83,10 @@ func New(cfg Config) (*Engine, error) {
 	for _, name := range cfg.Peers {
 		e.peer(name)
 	}
+	for _, m := range cfg.Membership.Members() { // the stopped ones
+		e.peer(m.Name)
+	}
+	e.updateInformed()
 	return e, nil
 }
 

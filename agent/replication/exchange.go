@@ -166,6 +166,9 @@ func (e *Engine) receiveClock(p *peer, body []byte, now session.Instant) error {
 	e.introduce(p, m.Boot, m.Epoch)
 	e.cfg.Timebase.sample(session.Origin{Node: p.name, Boot: m.Boot}, t1, t2, t3, now)
 	trip := max(now.Sub(t1)-t3.Sub(t2), 0)
+	if p.endSilence(now, e.silenceLimit()) {
+		wake(e.syncWake)
+	}
 	p.noteAnswer(m, trip, now)
 	e.noteWall(p, time.Unix(0, m.Wall).Sub(e.cfg.Clock.Wall().Add(-trip/2)), trip)
 	return nil

@@ -114,6 +114,8 @@ func (e *Engine) quorumLoop(ctx context.Context) {
 	last := e.cfg.Clock.Boot()
 	var resumed session.Instant
 	for sleepUntil(ctx, e.cfg.Clock, e.cfg.Clock.Boot().Add(majorityEvery), e.quorumWake) {
+		e.updateInformed()
+
 		now := e.cfg.Clock.Boot()
 		if now.Sub(last) > answerTimeout { // this host was suspended: give the others time to answer
 			resumed = now

@@ -44,6 +44,10 @@ type peer struct {
 	notUntil session.Instant // but not before this instant
 	failing  bool            // the last comparison failed: see retryLoop
 	synced   session.Instant // the last complete comparison
+
+	// See informed.go.
+	comparedFrom session.Instant // the start of the last complete comparison
+	silentUntil  session.Instant // the first answer after the last silence
 }
 
 func newPeer(name string) *peer { return &peer{name: name, outbox: newOutbox(), state: Absent} }
@@ -65,10 +69,11 @@ func (p *peer) currentState() MemberState {
 // appearLocked makes a comparison due at once.
 func (p *peer) appearLocked() { p.appeared, p.failing, p.notUntil = true, false, 0 }
 
-func (p *peer) roundCompleted(now session.Instant) {
+func (p *peer) roundCompleted(began, now session.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.synced, p.failing = now, false
+	p.comparedFrom = max(p.comparedFrom, began)
 }
 
 // roundAgain makes the next comparison due at an instant.

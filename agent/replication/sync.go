@@ -99,6 +99,7 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 	due := p.appeared
 	p.appeared = false // before the comparison, because it can be set again meanwhile
 	p.mu.Unlock()
+	began := e.cfg.Clock.Boot()
 	first, cancel := context.WithTimeout(ctx, timeout)
 	done, err := e.cfg.Comparing(first, p.name, due)
 	cancel()
@@ -110,7 +111,10 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 	case err == nil:
 		e.cfg.Count(CountRounds, 1)
 		done()
-		p.roundCompleted(now)
+		p.roundCompleted(began, now)
+		if due {
+			wake(e.quorumWake) // this node may be informed now
+		}
 		e.becomeReady()
 	case ctx.Err() != nil:
 	case errors.Is(err, errBusy):

@@ -111,7 +111,7 @@ func (k *Killer) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (
 // extension does. Otherwise it returns its argument.
 func (k *Killer) successor(prefix string) string {
 	if old, _, err := k.Table.Get(prefix); err == nil && old.Ended != nil {
-		if s, _, err := k.Table.Continued(old.ID); err == nil {
+		if s, _, err := k.Table.Continued(old.ID); session.NotEnded(err) {
 			return s.ID.String()
 		}
 	}

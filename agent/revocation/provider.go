@@ -73,7 +73,7 @@ func (r *Revoker) endOrphaned(ids []session.ID, end session.End) {
 
 // The node at which a user signed in asks the provider about the session. That node can be gone, or have lost the
 // tokens in a reboot. So each node without the tokens ends the session when the provider's last answer is too old. It
-// waits a little longer than the node that asks.
+// waits a little longer than the node that asks. A node that is cut off only suspends the session.
 
 // overdueChecks is how often Run looks for such sessions within the time that they have.
 const overdueChecks = 20
@@ -94,7 +94,8 @@ func (r *Revoker) Run(ctx context.Context) error {
 				continue
 			}
 			end := session.End{Reason: session.ReasonUnvalidated, By: s.Identity.Issuer, Message: "no node has asked the provider about it", At: r.Clock.Wall()}
-			if _, err := r.Table.End(s.ID, end); unlessEnded(err) != nil {
+			longest := known[signInPlace{s.Origin.Node, s.Identity.Issuer}].longest()
+			if err := r.Table.Overdue(s.ID, longest, end); err != nil {
 				r.Log.Error("session not ended, though its provider was not asked for too long", "session", s.ID, "error", err)
 			}
 		}
@@ -132,11 +133,15 @@ type limit struct {
 	since   session.Instant
 }
 
-// overdue returns the live sessions whose provider's last answer is older than it may be. It updates known.
+// longest returns the greatest age of a confirmation.
+func (l limit) longest() time.Duration { return l.timeout + l.timeout/overdueChecks }
+
+// overdue returns the live sessions whose provider's last answer is older than it may be. It updates known, and
+// lifts the suspensions that a changed timeout no longer calls for.
 func (r *Revoker) overdue(now session.Instant, known limits) []session.Session {
 	all, before := r.providers(), maps.Clone(known)
 	clear(known)
-	if len(all.Timeouts()) == 0 {
+	if len(all.Timeouts()) == 0 && !r.Table.HasOverdue() {
 		return nil // without a look at all sessions
 	}
 	return r.sessions(func(s *session.Session) bool {
@@ -158,6 +163,10 @@ func (r *Revoker) overdue(now session.Instant, known limits) []session.Session {
 		if l.since != 0 {
 			at = max(at, l.since)
 		}
-		return ok && l.timeout > 0 && now.Sub(at) > l.timeout+l.timeout/overdueChecks
+		late := ok && l.timeout > 0 && now.Sub(at) > l.longest()
+		if !late && s.OverdueAfter != 0 {
+			r.Table.NotOverdue(s.ID)
+		}
+		return late
 	})
 }

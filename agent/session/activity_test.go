@@ -98,13 +98,14 @@ func TestSuspendedNodeEndsNoSessionInUse(t *testing.T) {
 			cfg.Clock, cfg.Timebase, cfg.OnChange = c.tables[1].cfg.Clock, c.tables[1].cfg.Timebase, func(Record) {}
 		})
 		back.SetIdleGrace(time.Second)
+		back.SetInformedUntil(0)
 		for _, s := range old {
 			if err := back.Restore(s); err != nil {
 				t.Fatal(err)
 			}
 		}
 		back.fire()
-		time.Sleep(catchUp / 2)
+		time.Sleep(time.Minute)
 		if _, err := back.ByID(used.ID); err == nil {
 			t.Error("it accepts a session that may have ended by its idle timeout")
 		}
@@ -119,7 +120,7 @@ func TestSuspendedNodeEndsNoSessionInUse(t *testing.T) {
 		if _, err := back.ByID(used.ID); err != nil {
 			t.Errorf("refused although the activity is known: %v", err)
 		}
-		time.Sleep(catchUp)
+		back.SetInformedUntil(Forever)
 		synctest.Wait()
 		if r := back.Records([]ID{idle.ID}); len(r) != 1 || r[0].Revoked == nil {
 			t.Errorf("the session that is idle on all nodes has not ended: %+v", r)

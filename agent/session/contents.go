@@ -2,7 +2,10 @@
 
 package session
 
-import "net/netip"
+import (
+	"net/netip"
+	"time"
+)
 
 // contents has the sessions and cutoffs of a table, and the indexes of them. Guarded by Table.mu.
 type contents struct {
@@ -13,6 +16,7 @@ type contents struct {
 	supersededBy map[ID]*entry
 	people       map[string]*population // by issuer
 	created      map[*entry]bool        // live sessions with a Creator
+	overdue      map[ID]time.Duration   // see Session.OverdueAfter
 	due          dueQueue
 	sids         sids
 	live         int
@@ -34,6 +38,7 @@ func newContents() contents {
 		supersededBy: map[ID]*entry{},
 		people:       map[string]*population{},
 		created:      map[*entry]bool{},
+		overdue:      map[ID]time.Duration{},
 		sids:         newSIDs(),
 		cutoffs:      cutoffs{byScope: map[cutoffScope][]*storedCutoff{}, locks: map[*storedCutoff]bool{}},
 		issuers:      map[string]issuerFacts{},

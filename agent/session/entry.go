@@ -89,6 +89,7 @@ func (t *Table) sessionLocked(e *entry) Session {
 		ID: e.id, Key: e.key, Facts: *e.Facts, Created: time.Unix(0, e.created), Deadline: time.Unix(0, e.deadline),
 		IdleTimeout: e.idle, Origin: e.origin(), Born: e.born, Ends: e.ends, Published: e.published,
 		Until: e.until, IdleUntil: e.idleUntil(t.grace), LastActive: e.lastActive, Ended: e.ended, Validated: e.validated,
+		OverdueAfter: t.overdue[e.id],
 	}
 	if e.identity != nil {
 		s.Identity = e.identity.Identity

@@ -74,7 +74,9 @@ func (t *Table) Detach(c *Connection) (ended *End, last bool) {
 	if e.ended != nil {
 		t.rescheduleLocked(e, e.check)
 	} else {
-		e.touch(at)
+		if c.number == e.number { // otherwise a suspension has cut it
+			t.touchInTimeLocked(e, at)
+		}
 		publish = t.publishLocked(e, now)
 		t.rescheduleLocked(e, t.nextCheckLocked(e, now))
 	}
@@ -131,7 +133,7 @@ func (t *Table) fire() {
 		}
 		var ask []*Connection
 		if e.ended == nil && e.idle > 0 && now < e.until {
-			ask = e.connections()
+			ask = e.currentConnections()
 		}
 		t.mu.Unlock()
 		last := lastActivity(ask, now) // reads the sockets, so not with the lock held
@@ -160,12 +162,13 @@ func (t *Table) checkLocked(e *entry, now, last Instant) func() {
 		return t.checkEndedLocked(e, now)
 	}
 	before := e.endsAt(t.grace)
-	touched := e.touch(last)
+	touched := t.touchInTimeLocked(e, last)
 	t.retimeLocked(e, now)
 	if now >= e.endsAt(t.grace) {
-		if t.wasAwayLocked(e, now) {
-			t.rescheduleLocked(e, Earliest(e.until, now.Add(catchUp)))
-			return func() {}
+		if now < e.until && !t.informedLocked(now) {
+			t.undecided = true
+			t.rescheduleLocked(e, e.until)
+			return t.suspendLocked(e)
 		}
 		ending := t.endLocked(e, t.timeoutEndLocked(e, now))
 		return func() {

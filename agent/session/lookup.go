@@ -13,7 +13,8 @@ import (
 )
 
 // ByKey returns the live session of a client key. It returns ErrUnknownKey, or an *EndedError if the session has
-// ended. A session whose deadline has passed counts as ended at once.
+// ended. A session whose deadline has passed counts as ended at once. All lookups return a suspended session with
+// ErrSuspended.
 func (t *Table) ByKey(k Key) (Session, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,9 +70,15 @@ func (t *Table) aliveLocked(e *entry) (Session, error) {
 		return t.sessionLocked(e), &EndedError{ID: e.id, End: *e.ended}
 	}
 	if now := t.cfg.Clock.Boot(); now >= e.endsAt(0) {
+		if now < e.until && !t.informedLocked(now) {
+			return t.sessionLocked(e), errNoNews
+		}
 		end := t.timeoutEndLocked(e, now)
 		t.markLocked(e, &end) // the user can sign in again before the table ends the session
 		return t.sessionLocked(e), &EndedError{ID: e.id, End: end}
+	}
+	if t.overdue[e.id] != 0 {
+		return t.sessionLocked(e), errNoNews
 	}
 	return t.sessionLocked(e), nil
 }

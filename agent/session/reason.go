@@ -40,6 +40,7 @@ const (
 	ReasonNotReady        Reason = "not-ready"         // this node has not compared its sessions with another yet
 	ReasonRemoved         Reason = "node-removed"      // this node was removed from its cluster
 	ReasonNoMajority      Reason = "no-majority"       // strict service: too few nodes of the cluster answer
+	ReasonNoNews          Reason = "no-news"           // see ErrSuspended
 	ReasonUnknownService  Reason = "unknown-service"   // no service for this SNI
 	ReasonUpstreamRefused Reason = "upstream-refused"  // dial error
 	ReasonUpstreamTimeout Reason = "upstream-timeout"  // dial timeout
@@ -77,6 +78,7 @@ var explanations = map[Reason]string{
 	ReasonConflict:    "the nodes of the cluster had contradicting information about it",
 	ReasonReplayed:    "its token was also used with another key",
 	ReasonUnvalidated: "the identity provider has not confirmed it for too long",
+	ReasonNoNews:      "this node has lost touch with its cluster, and refuses the session until it has news",
 }
 
 // Explain says for a user why the session has ended. It goes on after "your session has ended: ".

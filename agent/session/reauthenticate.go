@@ -69,6 +69,11 @@ func (t *Table) Reauthentication(user Identity, sid string, after []string) (r R
 			r.Since, r.After = since, kind
 		}
 	}
+	if idle := t.idleSinceLocked(&user); idle.After(r.Since) && slices.Contains(after, AfterTimeout) {
+		r.Since = time.Unix(FreshFrom(idle), 0)
+		r.After = AfterTimeout
+		r.Known = true
+	}
 	r.Timed = t.issuers[user.Issuer].timed
 	return r
 }

@@ -76,16 +76,6 @@ func (t *Table) publishNowLocked(e *entry) func() {
 	return func() { t.cfg.OnChange(r) }
 }
 
-// catchUp is how long a node that was suspended or stopped waits for reports of activity on other nodes.
-const catchUp = 30 * time.Second
-
-// wasAwayLocked reports whether this node notices the end of an idle session too late, because the host was suspended
-// or the agent was stopped. Its knowledge of activity on other nodes is old then, and its decision would end the
-// session on every node. New connections are refused anyway, and the kernel has cut live ones.
-func (t *Table) wasAwayLocked(e *entry, now Instant) bool {
-	return t.cfg.OnChange != nil && now < e.until && now.Sub(e.check) > max(t.grace, time.Second)
-}
-
 const (
 	// closeEnough is the remaining time below which a deadline is not converted again.
 	closeEnough = time.Second

@@ -40,6 +40,9 @@ type Session struct {
 	IdleUntil  Instant `json:"-"` // when the idle timeout ends the session, or zero
 	LastActive Instant `json:"-"`
 
+	// OverdueAfter is the limit for which Table.Overdue has suspended the session on this node, or zero.
+	OverdueAfter time.Duration `json:"overdue_after,omitzero"`
+
 	// Ended is nil while the session lives.
 	Ended *End `json:"ended,omitempty"`
 }

@@ -21,6 +21,7 @@ func (t *Table) countLocked(e *entry, n int32) {
 	}
 	if n < 0 {
 		delete(t.created, e)
+		delete(t.overdue, e.id)
 	} else if e.Creator != nil {
 		t.created[e] = true
 	}

@@ -29,6 +29,8 @@ type TableConfig struct {
 	// run without the lock, in the goroutine that caused the change, and must not block.
 	OnEnd  func(Ending)
 	OnMove func(id ID, number uint64)
+	// OnSuspend is called when the connections of a session must end for lack of news from other nodes; optional.
+	OnSuspend func(Suspension)
 	// OnSupersede is called, before OnEnd, when a session takes over the connections and the number of another.
 	OnSupersede func(Takeover)
 	// OnIdentity is called when the claims of a session's user have changed.
@@ -102,6 +104,9 @@ type Table struct {
 	orders      orders
 	endReturned sync.Cond // see order.pending
 	contents
+
+	informedUntil Instant // see SetInformedUntil
+	undecided     bool    // idle sessions wait until this node is informed
 }
 
 // NewTable returns an empty table.
@@ -127,6 +132,7 @@ func NewTable(cfg TableConfig) (*Table, error) {
 	t := &Table{cfg: cfg, self: cfg.Timebase.Self(), backlogged: make(chan struct{}, 1),
 		number: FirstNumber(cfg.Clock.Boot()), orders: orders{byKey: map[orderKey]*order{}}, contents: newContents()}
 	t.endReturned.L = &t.mu
+	t.informedUntil = Forever
 	return t, nil
 }
 
@@ -276,6 +282,9 @@ func (t *Table) insertLocked(s Session) *entry {
 		e.check = t.endedCheckLocked(e)
 	} else {
 		t.countLocked(e, 1)
+		if s.OverdueAfter != 0 {
+			t.overdue[e.id] = s.OverdueAfter
+		}
 		e.check = t.nextCheckLocked(e, now)
 	}
 	t.due.put(e, e.check)

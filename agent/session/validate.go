@@ -17,7 +17,7 @@ func (t *Table) Validate(id ID, identity Identity) error {
 		t.mu.Unlock()
 		return ErrNotFound
 	}
-	if _, err := t.aliveLocked(e); err != nil {
+	if _, err := t.aliveLocked(e); !NotEnded(err) {
 		t.mu.Unlock()
 		return err
 	}
@@ -56,6 +56,9 @@ func (t *Table) describeLocked(e *entry, r *Record) (changed bool) {
 		return false
 	}
 	e.validated = r.Validated
+	if limit := t.overdue[e.id]; limit != 0 && t.confirmedWithinLocked(e, limit) {
+		delete(t.overdue, e.id)
+	}
 	if equalIdentity(e.identity.Identity, r.Identity) {
 		return false
 	}

@@ -56,6 +56,9 @@ func (t *Terminator) endedInKernel(id session.ID, number uint64) {
 	}
 	end := session.End{Reason: session.ReasonKilled, By: byLocalKill}
 	if timeout, over := t.gate.timedOut(number, t.Clock.Boot()); over {
+		if t.Table.Lapsed(id, number) {
+			return
+		}
 		end = session.End{Reason: timeout}
 	}
 	_, err := t.Table.End(id, end)

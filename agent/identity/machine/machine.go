@@ -150,7 +150,7 @@ func (a *Authenticator) createSession(ctx context.Context, i *issuer, key sessio
 func (a *Authenticator) checkEnded(key session.Key, t verifiedToken) error {
 	s, err := a.cfg.Sessions.Newest(key)
 	switch {
-	case errors.Is(err, session.ErrUnknownKey):
+	case errors.Is(err, session.ErrUnknownKey), errors.Is(err, session.ErrSuspended):
 		return nil
 	case err != nil:
 		return fmt.Errorf("%w: look up the last one: %w", errNoSession, err)

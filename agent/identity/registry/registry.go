@@ -119,7 +119,11 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 	if n.Revalidated {
 		s.Validated = session.OriginTime(r.Clock.Boot().Add(-authenticated))
 	}
-	if old, err := r.Table.ByKey(n.Key); err == nil {
+	old, err := r.Table.ByKey(n.Key)
+	if errors.Is(err, session.ErrSuspended) && n.Method != session.MethodToken {
+		return session.Session{}, ErrSuspended // the sign-in was not checked as an extension
+	}
+	if session.NotEnded(err) {
 		s.Supersedes = old.ID // the table refuses this if the key belongs to another user
 		if len(s.BindAddrs) == 0 && settings.checkBindAddrs(old.BindAddrs) == nil {
 			s.BindAddrs = old.BindAddrs
@@ -135,6 +139,11 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 	r.Created(s, n.Identity.Issuer, n.Source)
 	return s, nil
 }
+
+// ErrSuspended is session.ErrSuspended for users of the API. Its code makes clients keep their key.
+var ErrSuspended error = &api.Error{Code: api.CodeUnavailable, Cause: session.ErrSuspended,
+	Message: "this node has lost touch with its cluster, and your session may have timed out",
+	Hint:    "try again later, or run `curfew login` for a new session"}
 
 // explain returns an *api.Error for errors that say the same to all users, and other errors as they are.
 func explain(err error) error {
@@ -261,10 +270,10 @@ func (r *Registry) Continued(key session.Key, id session.ID) (session.Session, s
 	if ended, ok := errors.AsType[*session.EndedError](err); ok {
 		s.Ended, err = &ended.End, nil
 	}
-	if err == nil && (s.Key != key || s.Ended == nil && r.Clock.Boot() >= until) {
+	if session.NotEnded(err) && (s.Key != key || s.Ended == nil && r.Clock.Boot() >= until) {
 		return session.Session{}, 0, session.ErrNotFound
 	}
-	if err == nil && s.Ended == nil && s.ID != id {
+	if session.NotEnded(err) && s.Ended == nil && s.ID != id {
 		first, _ := r.Table.ByID(id) // the error says that it has ended
 		if hasOtherFactors(&s.Identity, &first.Identity) {
 			return session.Session{}, 0, session.ErrNotFound
@@ -301,10 +310,10 @@ func (r *Registry) Validate(id session.ID, who session.Identity) error {
 	return r.Table.Validate(id, who)
 }
 
-// Identity returns the user of a live session.
+// Identity returns the user of a live session. A suspended one counts, because other nodes need its revalidation.
 func (r *Registry) Identity(id session.ID) (session.Identity, bool) {
 	s, err := r.Table.ByID(id)
-	return s.Identity, err == nil
+	return s.Identity, session.NotEnded(err)
 }
 
 // ServicesFor returns the services that a session may use, and those that it could use after a stronger sign-in.

@@ -97,6 +97,9 @@ func (s *Store) failed(ctx context.Context, log *slog.Logger, e *entry, err erro
 		message = "the provider refuses the agent's requests, and has not confirmed the session for " + silent.String()
 	}
 	log.Warn("session not revalidated", "error", err, "last_confirmed", silent)
+	if hasOneToken(e.Provider) && !s.cfg.Informed() {
+		return // a newer token at another node may vouch for the session
+	}
 	if timeout := e.Provider.Revalidation().Timeout(); timeout > 0 && time.Since(e.confirmed) >= timeout {
 		s.endSession(ctx, log, e.Provider, e.Session, session.ReasonUnvalidated, message)
 	}

@@ -66,6 +66,8 @@ type Config struct {
 	People   People // optional: without it, no user has a second session
 	// SignInsAt returns the providers with a pending sign-in whose user is not known yet. It is optional.
 	SignInsAt func() map[Provider]bool
+	// Informed is session.Table.Informed. It is optional.
+	Informed func() bool
 }
 
 // Provider issues tokens.
@@ -119,6 +121,9 @@ func New(cfg Config) (*Store, error) {
 	}
 	if cfg.SignInsAt == nil {
 		cfg.SignInsAt = func() map[Provider]bool { return nil }
+	}
+	if cfg.Informed == nil {
+		cfg.Informed = func() bool { return true }
 	}
 	return &Store{cfg: cfg, aead: aead, wake: make(chan struct{}, 1), entries: map[session.ID]*entry{},
 		queues: map[Provider]*revocationQueue{}, refreshed: map[Provider]time.Time{}}, nil

@@ -1,0 +1,22 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package terminator
+
+import (
+	"context"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Suspend is session.TableConfig.OnSuspend. When it returns, the gate lets no payload of the connections pass.
+func (t *Terminator) Suspend(s session.Suspension) {
+	if err := t.gate.shut(s.Number); err != nil {
+		t.Log.Error("gate not shut for a suspended session", "session", s.ID, "error", err)
+	}
+
+	for _, c := range s.Conns {
+		go t.Cut(context.Background(), c, s.Err) // the table must not wait; like a timer's cut, it ends after a fixed time
+	}
+}
