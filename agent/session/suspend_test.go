@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// newCutOffTable returns a table that is not informed, with a session of another node that lasts an hour.
+func newCutOffTable(t *testing.T, idle time.Duration) (*harness, Record, chan Suspension) {
+	t.Helper()
+	cuts := make(chan Suspension, 16)
+	h, _, clock := newWrongTimebase(t, func(cfg *TableConfig) {
+		cfg.OnChange = func(Record) {}
+		cfg.OnSuspend = func(s Suspension) { cuts <- s }
+	})
+	h.SetInformedUntil(h.cfg.Clock.Boot().Add(time.Second))
+
+	r := recordOf(clock, 1, time.Hour, idle)
+	r.Validated = r.Born
+	h.merge(t, r)
+	return h, r, cuts
+}
+
+func (h *harness) wantLookup(t *testing.T, id ID, want error) {
+	t.Helper()
+	synctest.Wait()
+	if _, err := h.ByID(id); !errors.Is(err, want) {
+		t.Fatalf("lookup: %v, want %v", err, want)
+	}
+}
+
+func TestCutConnectionLiftsNoSuspension(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, r, cuts := newCutOffTable(t, time.Minute)
+		c := h.attach(t, Session{ID: r.ID})
+		cut := <-cuts
+
+		c.Activity.Follow(true)
+		c.Activity.SetPending(true)
+		h.Detach(c)
+		h.wantLookup(t, r.ID, ErrSuspended)
+
+		r.Active = r.Born + OriginTime(50*time.Second)
+		h.merge(t, r)
+		if next := h.attach(t, Session{ID: r.ID}); cut.Number != c.Number() || next.Number() == c.Number() {
+			t.Errorf("numbers in the kernel: first %d, shut %d, next %d", c.Number(), cut.Number, next.Number())
+		}
+	})
+}
+
+func TestDeadlinesAndOrdersEndSuspendedSessions(t *testing.T) {
+	for _, reason := range []Reason{ReasonAbsolute, ReasonKilled} {
+		synctest.Test(t, func(t *testing.T) {
+			h, r, cuts := newCutOffTable(t, time.Minute)
+			<-cuts
+			if reason == ReasonKilled {
+				h.EndNow(h.SelectIDs(Selector{Subject: r.Identity.Subject}), End{Reason: reason})
+			}
+
+			time.Sleep(59 * time.Minute)
+			synctest.Wait()
+			if e := h.endings(); len(e) != 1 || e[0].Session.Ended.Reason != reason {
+				t.Errorf("want %s: %+v", reason, e)
+			}
+		})
+	}
+}
+
+func TestLateNewsForTheKernelEndsOnlyConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, r, cuts := newCutOffTable(t, time.Minute)
+		c := h.attach(t, Session{ID: r.ID})
+		if !h.Lapsed(r.ID, c.Number()) || len(cuts) != 1 {
+			t.Fatal("the connection is not cut")
+		}
+		h.wantLookup(t, r.ID, nil)
+
+		h.Lapsed(r.ID, c.Number())
+		if len(cuts) != 1 {
+			t.Error("the old number cuts again")
+		}
+	})
+}
+
+func TestOverdueSessionWaitsForNews(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, r, cuts := newCutOffTable(t, 0)
+		overdue := func() {
+			if err := h.Overdue(r.ID, time.Minute, End{Reason: ReasonUnvalidated}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		h.attach(t, Session{ID: r.ID})
+		time.Sleep(10 * time.Minute)
+		overdue()
+		if cut := <-cuts; len(cut.Conns) != 1 {
+			t.Errorf("cut: %+v", cut)
+		}
+
+		restarted := newHarness(t, func(cfg *TableConfig) { cfg.Clock = h.cfg.Clock })
+		saved, _ := h.store.get(r.ID)
+		if err := restarted.Restore(saved); err != nil {
+			t.Fatal(err)
+		}
+		restarted.wantLookup(t, r.ID, ErrSuspended)
+		restarted.NotOverdue(r.ID)
+		restarted.wantLookup(t, r.ID, nil)
+
+		r.Validated += OriginTime(5 * time.Minute) // still too old
+		h.merge(t, r)
+		h.wantLookup(t, r.ID, ErrSuspended)
+
+		r.Validated += OriginTime(5 * time.Minute)
+		h.merge(t, r)
+		h.SetInformedUntil(Forever)
+		overdue() // the caller has looked before the news came
+		h.wantLookup(t, r.ID, nil)
+
+		time.Sleep(2 * time.Minute)
+		overdue()
+		if e := h.endings(); len(e) != 1 || e[0].Session.Ended.Reason != ReasonUnvalidated {
+			t.Errorf("ends: %+v", e)
+		}
+	})
+}
