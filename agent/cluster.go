@@ -40,7 +40,33 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 		StrictServices: func() []string { return p.config.Load().strictServices() },
 		OnlyStrict:     func() bool { return p.config.Load().onlyStrict() },
 		NodeTagOf:      identity.NodeTagOf, Unreachable: identity.WriteNodeUnreachable,
+		Tokens: tokenKeys{&p.signInParts, c.TokenKey},
 	}
+}
+
+// tokenKeys implements cluster.TokenKeys. After an upgrade the cluster runs before the tokens are loaded.
+type tokenKeys struct {
+	*signInParts
+	key []byte
+}
+
+func (k tokenKeys) Key() ([]byte, time.Duration) {
+	<-k.tokensLoaded
+	return k.key, k.tokens.UsefulFor()
+}
+
+func (k tokenKeys) Unlock(key []byte) error {
+	<-k.tokensLoaded
+	orphaned, err := k.tokens.Unlock(key)
+	if len(orphaned) > 0 {
+		k.revoker.EndOrphaned(orphaned, identity.ProviderRemovedEnd())
+	}
+	return err
+}
+
+func (k tokenKeys) DropLocked() {
+	<-k.tokensLoaded
+	k.tokens.DropLocked()
 }
 
 // joinCluster connects this node with the other members, if it is in a cluster.

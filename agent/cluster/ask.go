@@ -30,6 +30,9 @@ const (
 	askRecords     byte = 12 // take, compare and return records of members
 	askGrant       byte = 13 // renew the lease of the asking node
 	askConnector   byte = 14 // issue a certificate to a connector
+	askDeposit     byte = 15 // hold secrets of stopped nodes
+	askTickets     byte = 16 // return the tickets of the secrets that this node waits for
+	askTakeSecret  byte = 17 // take back such a secret
 )
 
 const (
@@ -75,6 +78,12 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 		return nil, n.answerGrant(from, body)
 	case askConnector:
 		return n.signConnector(body)
+	case askDeposit:
+		return nil, n.takeDeposits(body)
+	case askTickets:
+		return n.answerTickets()
+	case askTakeSecret:
+		return nil, n.takeSecret(body)
 	case askUnstored:
 		return n.answerUnstored(body)
 	case askRemove:

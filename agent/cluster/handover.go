@@ -32,6 +32,7 @@ type Standing struct {
 	NoMajority  time.Duration // since a majority last answered; zero: one does
 	DuplicateBy string
 	Grants      map[string]session.Instant // of the lease, by ID
+	Deposits    []Deposit
 }
 
 // Advertised returns the address of this node for others.
@@ -53,6 +54,7 @@ func (n *Node) Withdraw() (s Standing) {
 	}
 	n.withdrawn.Store(true)
 	s.Ready, s.Grants = n.engine.Ready(), n.lease.times()
+	s.Deposits = n.deposits.list(n.cfg.Clock.Boot())
 	for _, x := range n.engine.Nodes() {
 		if mayAnswer(x.State) && x.Name != n.self() {
 			s.Reached = append(s.Reached, x.Name)
@@ -69,6 +71,11 @@ func (n *Node) Withdraw() (s Standing) {
 
 // Resume is Join for the process after an upgrade. It looks up no name. Call AwaitMembers beside Run.
 func (n *Node) Resume(advertised netip.AddrPort, s Standing) error {
+	for _, d := range s.Deposits {
+		n.deposits.add(d, n.cfg.Clock.Boot())
+	}
+	clear(s.Deposits) // no copy may outlive their return
+
 	n.advertised, n.standing, n.rejoined = advertised, s, make(chan struct{})
 	if s.DuplicateBy != "" {
 		n.noteDuplicate(s.DuplicateBy)

@@ -93,6 +93,7 @@ func shorten(id string) string { return id[:min(len(id), shortID)] }
 
 // membersChanged is gossip.Config.Changed.
 func (n *Node) membersChanged() {
+	defer n.deposits.wake()
 	n.learnNames()
 	before := n.states
 	n.states = map[string]gossip.State{}

@@ -20,6 +20,7 @@
 //	forward.go    sign-ins that began at another node
 //	strict.go     services that need a majority
 //	handover.go   staying a member in an upgrade
+//	escrow.go     how the key of the tokens outlives a reboot; deposits.go has the side of the other members
 //	ask.go        requests from node to node
 package cluster
 
@@ -108,6 +109,8 @@ type Config struct {
 
 	// OnlyStrict reports whether all services are strict, so that this node can take a lease. Optional.
 	OnlyStrict func() bool
+	// Tokens has the key that other members keep during a reboot. Optional.
+	Tokens TokenKeys
 	// Carrier connects the nodes. Nil: QUIC on Listen.
 	Carrier Carrier
 
@@ -145,6 +148,9 @@ type Node struct {
 	fetched atomic.Bool // another node has said which record of this one it has
 	catchUp catchUp
 
+	escrow   escrow
+	deposits deposits
+
 	lease   *lease
 	leasing chan struct{} // has room for one: the members or the configuration have changed
 	witness witness
@@ -181,6 +187,7 @@ func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, names: map[string]string{}, refusing: make(chan struct{}, 1),
 		records: newRecords(cfg.Dir), publishing: make(chan struct{}, 1),
 		catchUp: catchUp{compared: map[string]knowledge{}}}
+	n.deposits.changed = make(chan struct{}, 1)
 	n.lease = &lease{self: n.self(), clock: cfg.Clock, grants: map[string]grant{}}
 	n.leasing, n.witness.last = make(chan struct{}, 1), map[string]renewal{}
 	n.strict = newStrict(strictConfig{
@@ -303,7 +310,8 @@ func (n *Node) Run(ctx context.Context) error {
 	n.offersChanged() // the stored ones
 	group, ctx := errgroup.WithContext(ctx)
 	for _, part := range []func(context.Context) error{n.carrier.Run, n.members.Run, n.engine.Run, n.strict.Run,
-		n.watchRemoval, n.tidy, n.publish, n.storeRecords, n.keepLease, n.replaceNamesakes} {
+		n.watchRemoval, n.tidy, n.publish, n.storeRecords, n.keepLease, n.replaceNamesakes,
+		n.returnDeposits, n.expireEnvelopes} {
 		group.Go(func() error { return part(ctx) })
 	}
 	return group.Wait()
@@ -312,7 +320,12 @@ func (n *Node) Run(ctx context.Context) error {
 // Leave tells the other nodes that this node stops. Call it after the last connection; the node admits no more.
 func (n *Node) Leave() {
 	n.cfg.Table.PublishActivity()
+
+	var depositing sync.WaitGroup // side by side, because a silent member holds up both
+	depositing.Go(n.depositSecrets)
 	n.announceStop()
+	depositing.Wait()
+
 	if err := n.members.Leave(leaveTimeout); err != nil {
 		n.cfg.Log.Warn("other nodes may not know that this node stops", "error", err)
 	}

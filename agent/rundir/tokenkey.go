@@ -17,7 +17,7 @@ import (
 )
 
 // tokenKeyName is the file with the key that encrypts providers' tokens on the disk. The run directory is in memory and in no
-// backup. After a reboot the key is gone, and the agent cannot ask providers about older sessions any more.
+// backup. After a reboot the key is gone, unless other members of a cluster return it.
 const tokenKeyName = "token.key"
 
 // firstTokenKeyName is the name of that file in the first release.

@@ -51,6 +51,8 @@ type host struct {
 	table           *session.Table
 	link            *memnet.Node
 	end             func()
+	tokens          tokenKeys
+	suspended       atomic.Int64 // when a suspension has last cut a connection: a session.Instant
 }
 
 // inFleet runs a test in a bubble, with hosts that know each other.
@@ -127,15 +129,31 @@ func (f *fleet) start(hosts ...*host) {
 	for _, h := range hosts {
 		node := f.build(h)
 		f.must(node.Join(f.t.Context()))
-		ctx, cancel := context.WithCancel(f.t.Context())
-		var parts sync.WaitGroup
-		parts.Go(func() { _ = node.Run(ctx) }) // after an error the fleet does not settle
-		h.Node, h.end = node, func() {
-			cancel()
-			parts.Wait()
-			f.must(node.Close())
-			h.store.flush()
-		}
+		f.run(h, node)
+	}
+}
+
+// upgrade replaces the process of a host, which stays a member.
+func (f *fleet) upgrade(h *host) {
+	advertised := h.Advertised()
+	standing := h.Withdraw()
+	h.crash()
+
+	node := f.build(h)
+	f.must(node.Resume(advertised, standing))
+	f.run(h, node)
+}
+
+func (f *fleet) run(h *host, node *cluster.Node) {
+	ctx, cancel := context.WithCancel(f.t.Context())
+	var parts sync.WaitGroup
+	parts.Go(func() { _ = node.Run(ctx) })    // after an error the fleet does not settle
+	parts.Go(func() { _ = h.table.Run(ctx) }) // it returns nil
+	h.Node, h.end = node, func() {
+		cancel()
+		parts.Wait()
+		f.must(node.Close())
+		h.store.flush()
 	}
 }
 
@@ -145,7 +163,8 @@ func (f *fleet) build(h *host) (node *cluster.Node) {
 	f.must(err)
 	base := cluster.NewTimebase(h.identity.ID(), h.name, h.clock)
 	h.table, err = session.NewTable(session.TableConfig{Clock: h.clock, Store: h.store, Cutoffs: h.store, Timebase: base,
-		OnEnd: func(e session.Ending) { node.Ended(e) }, OnChange: func(r session.Record) { node.Changed(r) }})
+		OnSuspend: h.suspend,
+		OnEnd:     func(e session.Ending) { node.Ended(e) }, OnChange: func(r session.Record) { node.Changed(r) }})
 	f.must(err)
 	node = cluster.New(cluster.Config{
 		Name: h.name, Dir: h.dir, Advertise: h.addr, StartAlone: h.alone, Identity: h.identity, Timebase: base,
@@ -159,6 +178,7 @@ func (f *fleet) build(h *host) (node *cluster.Node) {
 			h.cut.CompareAndSwap(false, all("any"))
 		},
 		Reconsider:  func(context.Context, session.Match) ([]session.ID, error) { return nil, nil },
+		Tokens:      &h.tokens,
 		OnlyStrict:  h.strict.Load,
 		StrictAfter: func() time.Duration { return 4 * time.Second }, StrictServices: func() []string { return nil },
 	})

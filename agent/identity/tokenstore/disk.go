@@ -98,36 +98,50 @@ func (s *Store) deleteStored(id session.ID) {
 	}
 }
 
-// Load loads the grants that an earlier process has stored. Those of ended sessions are revoked. Those that cannot be decrypted are dropped:
-// the key changes when the host restarts. Grants of providers that are no longer configured are dropped, too, and Load returns their live
-// sessions. Call it before Run.
+// Load loads the grants that an earlier process has stored. Those of ended sessions are revoked. The key changes when
+// the host restarts: grants that cannot be decrypted wait for Unlock if Config.AwaitsKey says so, and are otherwise
+// dropped. Grants of providers that are no longer configured are dropped, too, and Load returns their live sessions.
+// Call it before Run.
 func (s *Store) Load() (orphaned []session.ID, err error) {
 	stored, err := s.cfg.Disk.LoadTokens()
 	if err != nil {
 		return nil, fmt.Errorf("token store: %w", err)
 	}
+
+	keyMayReturn := s.cfg.AwaitsKey != nil && s.cfg.AwaitsKey()
 	for id, encrypted := range stored {
-		_, live := s.cfg.Sessions.Identity(id)
-		g, err := s.decrypt(id, encrypted)
-		p := s.cfg.Find(g.Registration)
-		switch {
-		case err != nil:
-			s.cfg.Log.Warn("tokens dropped: the session cannot be revalidated", "session", id, "error", err)
-		case p == nil:
-			s.cfg.Log.Warn("tokens dropped: their provider was removed from the configuration", "session", id, "provider", g.Provider)
-			if live {
-				orphaned = append(orphaned, id)
-			}
-		default:
-			grant := Grant{Session: id, Provider: p, Tokens: openid.Tokens{Refresh: g.Refresh, Access: g.Access,
-				IDToken: g.IDToken, Issued: g.Issued, Groups: g.Groups}}
-			s.resume(&entry{Grant: grant, confirmed: g.Confirmed})
-			continue
+		if s.load(id, encrypted, keyMayReturn) {
+			orphaned = append(orphaned, id)
 		}
-		s.cfg.Count(EventTokensLost)
-		s.deleteStored(id)
 	}
 	return orphaned, nil
+}
+
+// load loads one grant, and reports whether it belongs to a live session whose provider is no longer configured.
+func (s *Store) load(id session.ID, encrypted []byte, keyMayReturn bool) (isOrphan bool) {
+	g, err := s.decrypt(id, encrypted)
+	p := s.cfg.Find(g.Registration)
+	switch {
+	case err != nil && keyMayReturn:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.locked[id] = encrypted
+		return false
+	case err != nil:
+		s.cfg.Log.Warn("tokens dropped: the session cannot be revalidated", "session", id, "error", err)
+	case p == nil:
+		s.cfg.Log.Warn("tokens dropped: their provider was removed from the configuration", "session", id, "provider", g.Provider)
+		_, isOrphan = s.cfg.Sessions.Identity(id)
+	default:
+		grant := Grant{Session: id, Provider: p, Tokens: openid.Tokens{Refresh: g.Refresh, Access: g.Access,
+			IDToken: g.IDToken, Issued: g.Issued, Groups: g.Groups}}
+		s.resume(&entry{Grant: grant, confirmed: g.Confirmed})
+		return false
+	}
+
+	s.cfg.Count(EventTokensLost)
+	s.deleteStored(id)
+	return isOrphan
 }
 
 // resume adds a stored grant. Sessions can begin and end meanwhile.

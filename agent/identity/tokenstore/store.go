@@ -68,6 +68,8 @@ type Config struct {
 	SignInsAt func() map[Provider]bool
 	// Informed is session.Table.Informed. It is optional.
 	Informed func() bool
+	// AwaitsKey reports whether Unlock or DropLocked will be called after Load. It is optional.
+	AwaitsKey func() bool
 }
 
 // Provider issues tokens.
@@ -93,6 +95,7 @@ type Store struct {
 
 	mu        sync.Mutex // guards the fields below, and all entries
 	entries   map[session.ID]*entry
+	locked    map[session.ID][]byte         // encrypted with an earlier key
 	queues    map[Provider]*revocationQueue // the empty ones are removed
 	refreshed map[Provider]time.Time        // when the latest refresh began that has worked
 	closed    bool                          // Run has returned
@@ -126,7 +129,7 @@ func New(cfg Config) (*Store, error) {
 		cfg.Informed = func() bool { return true }
 	}
 	return &Store{cfg: cfg, aead: aead, wake: make(chan struct{}, 1), entries: map[session.ID]*entry{},
-		queues: map[Provider]*revocationQueue{}, refreshed: map[Provider]time.Time{}}, nil
+		queues: map[Provider]*revocationQueue{}, refreshed: map[Provider]time.Time{}, locked: map[session.ID][]byte{}}, nil
 }
 
 // Run revalidates sessions and revokes tokens until ctx is done. Then it wipes all tokens in memory, and returns nil.
