@@ -114,6 +114,7 @@ func (t *Table) endOne(end End, find func() *entry) (_ Ending, lived bool) {
 		t.mu.Unlock()
 		return Ending{}, false
 	}
+	t.markIfIdleLocked(e)
 	ending := t.endLocked(e, end)
 	e.unsaved = true
 	t.mu.Unlock()

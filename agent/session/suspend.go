@@ -144,6 +144,7 @@ func (t *Table) Overdue(id ID, limit time.Duration, end End) error {
 	}
 
 	if t.informedLocked(t.cfg.Clock.Boot()) {
+		t.markIfIdleLocked(e)
 		ending := t.endLocked(e, end)
 		e.unsaved = true
 		t.mu.Unlock()
@@ -191,6 +192,19 @@ func (t *Table) NotOverdue(id ID) {
 func (t *Table) confirmedWithinLocked(e *entry, limit time.Duration) bool {
 	at, known := t.cfg.Timebase.Local(e.origin(), e.validated)
 	return known && t.cfg.Clock.Boot().Sub(at) <= limit
+}
+
+// markIfIdleLocked makes the mark of an idle timeout that has passed, for a session that now ends for another reason.
+// Otherwise anybody at the idle computer could end the suspended session, and then sign in without a password.
+func (t *Table) markIfIdleLocked(e *entry) {
+	if e.idle == 0 {
+		return
+	}
+
+	if now := t.cfg.Clock.Boot(); now >= e.endsAt(0) {
+		end := t.timeoutEndLocked(e, now)
+		t.markLocked(e, &end)
+	}
 }
 
 // idleSinceLocked returns the latest idle timeout that has passed without ending a session of a person, or the zero

@@ -21,6 +21,7 @@ func newCutOffTable(t *testing.T, idle time.Duration) (*harness, Record, chan Su
 
 	r := recordOf(clock, 1, time.Hour, idle)
 	r.Validated = r.Born
+	r.Method = MethodBrowser
 	h.merge(t, r)
 	return h, r, cuts
 }
@@ -68,6 +69,17 @@ func TestDeadlinesAndOrdersEndSuspendedSessions(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestEndingASuspendedSessionSavesNoPassword(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, r, cuts := newCutOffTable(t, time.Minute)
+		<-cuts
+		h.EndNow([]ID{r.ID}, End{Reason: ReasonSuperseded})
+		if h.Reauthentication(r.Identity, "", []string{AfterTimeout}).Since.IsZero() {
+			t.Error("the next sign-in needs no password")
+		}
+	})
 }
 
 func TestLateNewsForTheKernelEndsOnlyConnections(t *testing.T) {
