@@ -115,7 +115,7 @@ func (s *Store) confirmOthers(log *slog.Logger, e *entry, user session.Identity)
 // oneTokenRefused acts on the refusal of a token that a later sign-in can have replaced. If one has, the new token
 // vouches for the session. Otherwise the refusal counts for all sessions of the person.
 func (s *Store) oneTokenRefused(ctx context.Context, log *slog.Logger, e *entry, user session.Identity) {
-	if signingIn, _ := s.cfg.People.Unseen(user.Issuer, user.Subject); signingIn || !s.cfg.Informed() {
+	if signingIn, _ := s.cfg.People.Unseen(user.Issuer, user.Subject); signingIn {
 		return // the next attempt decides
 	}
 	list := s.revalidatedSessions(e.Provider, user.Subject)

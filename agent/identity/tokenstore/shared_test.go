@@ -169,6 +169,18 @@ func TestUnclearRefusal(t *testing.T) {
 	c.ask(t, []byte{3, 2}, 3)
 }
 
+func TestCutOffNodeMayLackTheOneToken(t *testing.T) {
+	c := newCompany(t, "dex")
+	c.signIn(t, "alice", 2, true)
+	c.answers["alice2"] = "server_error"
+	c.entries[session.ID{2}].confirmed = time.Now().Add(-3 * time.Hour)
+
+	c.cfg.Informed = func() bool { return false }
+	c.ask(t, []byte{2}, 2)
+	c.cfg.Informed = func() bool { return true }
+	c.ask(t, []byte{2})
+}
+
 func TestProviderWithOneToken(t *testing.T) {
 	start := func(t *testing.T, secondHere bool) *company {
 		c := newCompany(t, "dex")
