@@ -30,6 +30,8 @@ type fleet struct {
 	harness.Cluster
 	alice   *sso.User
 	browser *oidc.Browser
+
+	provider string // further keys of the provider
 }
 
 func newFleet(t testing.TB, hosts int) *fleet {
@@ -51,7 +53,7 @@ func (f *fleet) add(t testing.TB, extra string, services func() string) *harness
 	if i == 0 {
 		options := sso.ProviderOptions(c.Gateway)
 		options.On = host.Do
-		c.Extra = sso.ProviderYAML(t, oidc.Start(t, options).Issuer, "", c.Extra)
+		c.Extra = sso.ProviderYAML(t, oidc.Start(t, options).Issuer, f.provider, c.Extra)
 	} else {
 		c.Args = []string{"--join", f.Token(t)}
 	}

@@ -28,7 +28,7 @@ var (
 
 var mutants = slices.Concat(basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
 	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
-	connectorMutants,
+	connectorMutants, newsMutants,
 	roleMutants())
 
 var basics = []mutant{

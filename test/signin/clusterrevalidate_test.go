@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +90,12 @@ func TestRevalidationInACluster(t *testing.T) {
 	if r := s.alice.Curfew(t, "status"); r.Code != 0 {
 		t.Errorf("the session has ended: %+v", r)
 	}
+
+	// The node still has the tokens after a reboot, which empties the run directory.
+	gateway := s.Nodes[0]
+	gateway.Stop(t)
+	must(t, os.RemoveAll(filepath.Join(gateway.Dir, "run")))
+	gateway.Run(t)
 
 	if err := s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"dba"}}); err != nil {
 		t.Fatal(err)

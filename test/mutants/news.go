@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+func inSimulated(test string) []string { return []string{"./test/sim", "-run", test} }
+
+// newsMutants has the promise that one host's trouble ends nothing on other hosts.
+var newsMutants = []mutant{
+	{"news: a node that is cut off ends sessions", "agent/replication/informed.go",
+		"e.cfg.Table.SetInformedUntil(until)", "", inSimulated("ReturningHost")},
+	{"news: a returning node decides before it compares", "agent/replication/informed.go",
+		"if p.comparedFrom < p.silentUntil {", "if false {", []string{"./agent/replication", "-run", "Heard"}},
+	{"news: a new majority decides at once", "agent/replication/informed.go",
+		">= regroupTime", ">= 0", inSimulated("NewMajority")},
+	{"news: a suspension never becomes an end", "agent/session/lifecycle.go",
+		"t.undecided = true", "", inSimulated("LostHost")},
+	{"news: a suspension leaves the connections", "agent/parts.go",
+		"p.terminator.Suspend(s)", "", []string{"./test/fleet", "-run", "CutOffHost"}},
+	{"news: a holder's reboot loses the secret", "agent/cluster/escrow.go",
+		"append(n.deposits.list(n.cfg.Clock.Boot()), own...)", "own", inSimulated("TokenKey")},
+	{"news: a reboot drops the tokens", "agent/signin.go",
+		"AwaitsKey: p.cluster.AwaitsKey,", "", []string{"./test/signin", "-run", "RevalidationInACluster"}},
+}
