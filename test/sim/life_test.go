@@ -96,7 +96,7 @@ func (n *node) buildTable(l *life) (err error) {
 	l.base = replication.NewTimebase(n.origin(), n.clock)
 	l.table, err = session.NewTable(session.TableConfig{
 		Clock: n.clock, Store: n.store, Cutoffs: n.store, Timebase: l.base, Retention: retention,
-		OnEnd: l.hasEnded, OnChange: func(r session.Record) { l.engine.Changed(r) },
+		OnEnd: l.hasEnded, OnSuspend: l.isSuspended, OnChange: func(r session.Record) { l.engine.Changed(r) },
 	})
 	if err != nil {
 		return err

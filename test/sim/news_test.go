@@ -157,7 +157,7 @@ func TestLostHostOfTwoKeepsNoSessionAlive(t *testing.T) {
 		f.settle()
 		s = f.signInPerson(other, "second")
 		other.crash()
-		time.Sleep(idleTimeout)
+		time.Sleep(outage)
 		f.wantState(s, session.ReasonNoNews, last)
 
 		f.remove(other)

@@ -97,6 +97,16 @@ func (l *life) hasEnded(e session.Ending) {
 	n.world.book.noteEnd(n, e)
 }
 
+// isSuspended implements session.TableConfig.OnSuspend.
+func (l *life) isSuspended(s session.Suspension) {
+	for _, c := range s.Conns {
+		l.node.mu.Lock()
+		delete(l.node.conns, c)
+		l.node.mu.Unlock()
+		l.table.Detach(c)
+	}
+}
+
 // isReady implements replication.Config.OnReady. It checks that sessions that had ended on all other nodes have ended here.
 func (l *life) isReady() {
 	l.ready.Store(true)
