@@ -78,6 +78,7 @@ bench: build
 	$(GO) test ./test/signin -run '^$$' -bench Logout -benchtime 10x
 	$(GO) test ./test/scale -run '^$$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 20m
 	$(GO) test ./test/upgrade -run '^$$' -bench Upgrade -benchtime 1x -timeout 20m
+	$(GO) test ./test/ontime -run '^$$' -bench Rules -benchtime 1x -timeout 20m
 	$(GO) test ./test/tunnels -run '^$$' -bench Stdio -benchtime 5x
 	$(GO) run ./test/bench
 	$(GO) run ./test/bench -web

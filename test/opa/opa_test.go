@@ -67,16 +67,16 @@ type world struct {
 	engine  *opa.Server
 }
 
-func newWorld(t *testing.T) *world {
+func newWorld(t *testing.T, policy string, every time.Duration) *world {
 	t.Helper()
-	w := &world{engine: opa.Start(t, dbaOnly), metrics: fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))}
+	w := &world{engine: opa.Start(t, policy), metrics: fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))}
 	token := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(token, []byte(opa.Token+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	service := func(name, cache string) string {
-		return fmt.Sprintf("  - {name: %s, upstream: %q, allow: 'true', opa: {url: %s/curfew/decision, timeout: 5s, cache: %s, token_file: %s, ca_file: %s}}\n",
-			name, peers.StartEcho(t), w.engine.URL, cache, token, w.engine.CA)
+		return fmt.Sprintf("  - {name: %s, upstream: %q, allow: 'true', opa: {url: %s/curfew/decision, timeout: 5s, cache: %s, token_file: %s, ca_file: %s,\n"+
+			"     revalidate: {every: %s}}}\n", name, peers.StartEcho(t), w.engine.URL, cache, token, w.engine.CA, every)
 	}
 	w.agent = harness.Start(t, harness.Config{Extra: "metrics: " + w.metrics, Services: service("db", "1s") + service("slow", "1h")})
 	return w
@@ -151,7 +151,8 @@ func (w *world) decision(t *testing.T, line, result string) string {
 // The policy engine allows and denies connections with the input that the agent sends. Both logs have the same decision IDs. A new policy
 // applies when cached answers expire, and also to live connections. Without an engine all connections are refused.
 func TestPolicyEngine(t *testing.T) {
-	w := newWorld(t)
+	t.Parallel()
+	w := newWorld(t, dbaOnly, 0)
 	_, alice := w.agent.CreateSession(t, "alice", time.Hour, "--group", "dba")
 	_, bob := w.agent.CreateSession(t, "bob", time.Hour)
 

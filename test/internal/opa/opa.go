@@ -7,11 +7,14 @@ package opa
 
 import (
 	"crypto/sha256"
+	"crypto/tls"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -123,4 +126,24 @@ func (s *Server) Log() string { return s.proc.Output() }
 func (s *Server) Stop() {
 	_ = s.proc.Process.Kill() // it may have exited
 	<-s.proc.Exited()
+}
+
+// Put replaces a document of the server's data, such as "tickets".
+func (s *Server) Put(t testing.TB, path, document string) {
+	t.Helper()
+	request, err := http.NewRequest(http.MethodPut, s.URL+"/"+path, strings.NewReader(document))
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Header.Set("Authorization", "Bearer "+Token)
+
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
+	answer, err := transport.RoundTrip(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusNoContent {
+		t.Fatalf("the engine answers %s", answer.Status)
+	}
 }

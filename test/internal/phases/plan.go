@@ -77,6 +77,7 @@ var plan = []row{
 	{longTools, "test/internal/opa", rest},
 	{longTools, "test/sim", rest},
 	{longTools, "test/compat", "Test(ListsHaveAllOfEachRelease|APIDiff)"},
+	{longTools, "test/ontime", "TestSimulation"},
 	{longTools, "test/model", rest},
 	{longTools, "test/internal/harness", "TestBuildNPMPackagesOfLongTests"},
 
@@ -85,6 +86,7 @@ var plan = []row{
 	{longAgents, "test/databases", rest},
 	{longAgents, "test/web", "Test(Morning.*|KeysInAFrameAreActivity|.*ServiceWorker.*)"},
 	{longAgents, "test/tunnels", "Test(SameAsADirectConnection|ConnectionsOutliveAPause|IdleWithRealPrograms)"},
+	{longAgents, "test/ontime", rest},
 	{longAgents, "test/soak", rest},
 	{longAgents, "test/signin", "Test(ProvidersWithTheirDefaults|StolenLaptop|TokensAreWiped|Outage)"},
 	{longAgents, "test/clients", rest},

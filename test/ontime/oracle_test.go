@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+// Package ontime holds a cluster against a model of when each connection must end. It plays work, pauses, extensions,
+// reloads, an engine's answers and the troubles of hosts. No connection may outlast its moment, and none may end sooner.
+//
+// The same steps run in simulated time (simsite_test.go) and with real agents (realsite_test.go). The other files test
+// single ends with real programs.
+package ontime
+
+import (
+	"flag"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+var (
+	seed     = flag.Uint64("seed", 1, "of the first episode; each further one has the next")
+	duration = flag.Duration("duration", 0, "how long new episodes begin; 0: only a few")
+	program  = flag.String("program", "", "the path of another curfew, such as an earlier release")
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// eachSeed runs some episodes, and more while -duration lasts.
+func eachSeed(t *testing.T, least uint64, episode func(t *testing.T, seed uint64) tally) {
+	var all tally
+	next := *seed
+	for began := time.Now(); !t.Failed() && (next < *seed+least || time.Since(began) < *duration); next++ {
+		t.Run(fmt.Sprint("seed ", next), func(t *testing.T) { all.add(episode(t, next)) })
+	}
+	t.Logf("%d episodes; steps: %v; ends: %v", next-*seed, all.steps, all.ends)
+}
+
+func simulate(t *testing.T, steps []step, seed uint64) (result tally) {
+	socket := unusedSocket(t)
+	synctest.Test(t, func(t *testing.T) { result = play(t, startSimulation(t, seed, socket), simulated, steps) })
+	return result
+}
+
+func TestSimulation(t *testing.T) {
+	t.Run("story", func(t *testing.T) { simulate(t, story, 0) })
+	eachSeed(t, 3, func(t *testing.T, seed uint64) tally { return simulate(t, randomSteps(seed, 120), seed) })
+}
+
+func TestRealAgents(t *testing.T) {
+	t.Parallel()
+	if *duration == 0 {
+		play(t, startRealSite(t), inRealTime, story)
+		return
+	}
+
+	eachSeed(t, 1, func(t *testing.T, seed uint64) tally {
+		return play(t, startRealSite(t), inRealTime, randomSteps(seed, 60))
+	})
+}
+
+// story is the short run. Alice works all the time, and Bob pauses. Meanwhile, a host is away for longer than the idle
+// timeout.
+var story = []step{
+	{action: connect, service: plain}, {action: work},
+	{action: connect, service: timed, host: 1},
+	{action: connect, service: onCall, host: 1},
+	{action: connect, service: plain, user: 1, host: 1},
+	{action: wait, amount: 3},
+	{action: cutOff, host: 2},
+	{action: reloadRule, service: timed, how: int(untilATime), amount: 9},
+	{action: reloadRule, service: timed, how: int(youngSessions), amount: 16},
+	{action: extend},
+	{action: answer, how: int(no)},
+	{action: wait, amount: 23},
+	{action: bringBack},
+	{action: wait, amount: 4},
+}
