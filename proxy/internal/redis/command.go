@@ -7,7 +7,7 @@ type kind uint8
 
 const (
 	unnamed   kind = iota // its name has not been read
-	keepAlive             // all kinds below are work
+	keepAlive             // PING
 	ordinary
 	blocking
 	script
@@ -24,6 +24,12 @@ const (
 	replyOff
 	replySkip
 )
+
+// isActivity reports whether sending a command is activity. A command that waits, or may yet turn out to, is not: a
+// forgotten worker repeats it for ever. Its reply counts if it has data.
+func (k kind) isActivity() bool {
+	return k > keepAlive && k != blocking && k != streamRead
+}
 
 // needsWords reports whether the next word of a command can change its kind.
 func (k kind) needsWords() bool {

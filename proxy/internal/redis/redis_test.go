@@ -38,7 +38,7 @@ var cases = map[string]wiretest.Case{
 	"ping":             {Turns: turns(commands("ping hello") + "PING\r\n")},
 	"pong":             {Turns: turns(commands("PING"), "<+PONG\r\n")},
 	"blocked":          {Turns: turns(commands("BLPOP a 0", "DEL b")), Running: 2, Use: work},
-	"stream":           {Turns: turns(commands("XREAD COUNT 1 BLOCK 0 STREAMS a $")), Running: 1, Use: work},
+	"stream":           {Turns: turns(commands("XREAD COUNT 1 BLOCK 0 STREAMS a $")), Running: 1},
 	"key called block": {Turns: turns(commands("XREAD STREAMS block 0")), State: busy, Running: 1, Use: work},
 	"subscriber":       {Turns: turns(commands("SUBSCRIBE a b"), subscribed, subscribed), Use: wire.Push},
 	"unasked reply":    {Turns: turns("<+OK\r\n"), State: wire.Unknown, Running: 1, Use: wire.Push},
@@ -46,6 +46,14 @@ var cases = map[string]wiretest.Case{
 	"no replies":       {Turns: turns(commands("CLIENT REPLY OFF", "INCR a")), Running: 1, Use: work},
 	"replies on":       {Turns: turns(commands("CLIENT REPLY ON", "KEYS *")), State: busy, Running: 2, Use: work},
 	"TLS":              {Turns: turns(">\x16\x03\x01", "<\x16"), State: wire.Unknown, Running: 1},
+
+	"waits again":     {Turns: turns(commands("BRPOP a 2"), "<*-1\r\n", commands("BRPOP a 2")), Running: 1},
+	"empty queue":     {Turns: turns(commands("GET a"), "<$1\r\na\r\n", commands("BRPOP a 2"), "<*-1\r\n")},
+	"nothing to move": {Turns: turns(commands("PING", "BLMOVE a b LEFT LEFT 2"), "<+PONG\r\n$-1\r\n")},
+	"empty stream":    {Turns: turns(commands("XREADGROUP GROUP g c BLOCK 9 STREAMS a >"), "<_\r\n")},
+	"a job":           {Turns: turns(commands("BRPOP a 2"), "<*2\r\n$1\r\na\r\n$1\r\nb\r\n"), Use: work},
+	"a moved job":     {Turns: turns(commands("BRPOPLPUSH a b 2"), "<$0\r\n\r\n"), Use: work},
+	"an entry":        {Turns: turns(commands("XREAD BLOCK 9 STREAMS a $"), "<%1\r\n"), Running: 1, Use: work},
 }
 
 func TestTracker(t *testing.T) { wiretest.Run(t, newTracker, cases) }

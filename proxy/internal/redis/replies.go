@@ -14,6 +14,7 @@ type replies struct {
 	// Of the present reply:
 	typ      byte          // its first byte
 	stamped  bool          // a digit follows, as in the lines of MONITOR
+	hasData  bool          // it is a string, a list or a map, and not null
 	lines    int           // so far
 	word     [maxWord]byte // the start of its first element, if that is a string
 	wordSize int
@@ -25,6 +26,9 @@ func (r *replies) label() []byte { return r.word[:r.wordSize] }
 
 // follow takes the next bytes of the server up to the end of a reply, and returns the others.
 func (r *replies) follow(p []byte) (rest []byte) {
+	if r.between() {
+		r.hasData = false
+	}
 	for len(p) > 0 {
 		if r.skip > 0 {
 			n := min(len(p), r.skip)
@@ -62,6 +66,9 @@ func (r *replies) begin(line []byte) {
 		r.nested--
 	}
 	n, ok := number(line)
+	if r.lines == 0 {
+		r.hasData = ok && (r.typ == '$' || r.typ == '*' || r.typ == '%')
+	}
 	r.lines, r.last = r.lines+1, n
 	switch line[0] {
 	case '$', '=', '!': // strings

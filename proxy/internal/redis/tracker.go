@@ -30,6 +30,7 @@ type tracker struct {
 
 	sent, answered                     int
 	lastWork, lastBlocking, lastScript int  // the numbers of the last such commands
+	lastActivity                       int  // like lastWork, but without the commands that wait
 	inMulti, scriptQueued              bool // between MULTI and EXEC
 	repliesOff, skipsReply             bool // after CLIENT REPLY OFF, and SKIP
 
@@ -53,7 +54,7 @@ func (t *tracker) FromClient(p []byte) (s wire.Step) {
 			}
 		}
 		s.Pass += n
-		if t.command > keepAlive {
+		if t.command.isActivity() {
 			s.Use = wire.Work
 		}
 		if t.arguments == 0 && t.skip == 0 {
@@ -114,6 +115,9 @@ func (t *tracker) complete() {
 	}
 	if command != keepAlive && command != subscription && command != monitor {
 		t.lastWork = number
+		if command.isActivity() {
+			t.lastActivity = number
+		}
 	}
 	switch command {
 	case blocking:
@@ -145,11 +149,14 @@ func (t *tracker) FromServer(p []byte) wire.Step {
 	}
 	if t.answered == t.sent || t.due() == subscription && t.answered >= t.lastWork {
 		s.Use = wire.Push
-	} else if t.answered < t.lastWork {
+	} else if t.answered < t.lastActivity {
 		s.Use = wire.Work
 	}
 	for len(p) > 0 {
 		p = t.replies.follow(p)
+		if t.replies.hasData && t.answered < t.lastBlocking && !t.lost {
+			s.Use = wire.Work
+		}
 		if t.replies.between() && !t.lost {
 			t.replied()
 		}
