@@ -10,6 +10,9 @@ import (
 	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
 )
 
+// downloadRate is the rate above which opaque data of the upstream is activity, in bytes a second.
+const downloadRate = 1 << 10
+
 // meter reports the activity of a person's connection whose payload is opaque. It is safe for concurrent use.
 type meter struct {
 	activity *session.Activity
@@ -25,6 +28,8 @@ type meter struct {
 // newMeter takes over the activity of a connection. KeepAlives says whether heartbeats are activity.
 func newMeter(c *conn, keepAlives bool) *meter {
 	m := &meter{activity: &c.record.Activity, clock: c.proxy.cfg.Clock}
+	m.download.Rate = downloadRate
+	m.download.Restart(time.Duration(m.clock.Coarse()))
 	if !keepAlives {
 		m.heartbeats = new(heartbeat.Detector)
 	}
@@ -64,6 +69,7 @@ func (m *meter) fromClient(n int) {
 func (m *meter) fromUpstream(n int) {
 	m.activity.NoteUpstream(n)
 	now := time.Duration(m.clock.Coarse())
+	m.download.Restart(time.Duration(m.activity.LastUse()))
 	sustained := m.download.Add(now, n)
 	if m.heartbeats != nil && m.isAnswer(now) || sustained {
 		m.activity.NoteUse()

@@ -39,7 +39,7 @@ type protocol struct {
 // Only the init functions of this package write it.
 var protocols = map[string]*protocol{
 	ProtocolTCP: {},
-	ProtocolSSH: {keepAlives: func() wire.Tracker { return &ssh.Tracker{} }, refusal: sshrefusal.Message},
+	ProtocolSSH: {keepAlives: func() wire.Tracker { return ssh.NewTracker() }, refusal: sshrefusal.Message},
 	ProtocolPostgres: {alpn: []string{postgres.ALPN}, handlers: forAnyService(newPostgres),
 		tryAccount: func(_ *service, t wire.Trial) error { return postgres.Try(t) }},
 	ProtocolMySQL: {handlers: mysqlHandlers, tryAccount: func(s *service, t wire.Trial) error { return s.mysql.Try(t) }},

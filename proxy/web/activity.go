@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
 )
 
 // watchedCookie says that a script on the page reports keys and pointer. The page's own requests then do not count.
@@ -103,11 +104,8 @@ func (m *meter) await() (done func(answered bool)) {
 	}
 }
 
-// A response of unknown length can be a download or an endless feed. It counts while it moves 4 KiB a second.
-const (
-	downloadBytes  = 64 << 10
-	downloadWithin = 16 * time.Second
-)
+// A response of unknown length can be a download or an endless feed. It counts above this rate, in bytes a second.
+const downloadRate = 4 << 10
 
 // download returns the function that notes each part of a response's body.
 func (m *meter) download(r *http.Response) func(n int) {
@@ -118,13 +116,11 @@ func (m *meter) download(r *http.Response) func(n int) {
 		counts := m.upstream || m.client && !feed
 		return func(int) { m.note(counts) }
 	}
-	moved, since := 0, time.Now()
-	return func(n int) {
-		if moved += n; moved >= downloadBytes {
-			m.note(time.Since(since) <= downloadWithin)
-			moved, since = 0, time.Now()
-		}
-	}
+
+	began := time.Now()
+	transfer := heartbeat.Transfer{Rate: downloadRate}
+	transfer.Restart(0)
+	return func(n int) { m.note(transfer.Add(time.Since(began), n)) }
 }
 
 // websocket is the application's side of a websocket. Its messages are activity, and its pings and pongs are not.

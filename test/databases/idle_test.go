@@ -111,9 +111,11 @@ func TestIdleSSH(t *testing.T) {
 	start(t, command("truncate", []string{"-s", "1G", large})).finish(t)
 	a.checkIdle(t, map[string]*client{
 		"typing":   run("x", "ready", "ssh", "-tt", sshd.Host(), shell),
+		"a job":    run("a line for a silent command\n", "ready", "ssh", sshd.Host(), shell+" >/dev/null"),
 		"download": run("", "subsystem", "scp", "-v", "-l", "2000", sshd.Host()+":"+large, large+".copy"),
 	}, map[string]*client{
-		"keep-alives":      run("", "ready", "ssh", alive, sshd.Host(), shell),
-		"with compression": run("", "ready", "ssh", alive, "-C", "-caes128-gcm@openssh.com", sshd.Host(), shell),
+		"keep-alives": run("", "ready", "ssh", alive, sshd.Host(), shell),
+		"with compression": run("", "ready", "ssh", "-oServerAliveInterval=5", "-C", "-caes128-gcm@openssh.com",
+			sshd.Host(), shell),
 	})
 }

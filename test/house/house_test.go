@@ -150,7 +150,7 @@ var ours = map[string][]string{
 		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
-	"proxy/web": {"agent/session", "internal/h2limit"},
+	"proxy/web": {"agent/session", "internal/h2limit", "proxy/internal/heartbeat"},
 
 	"internal/h2limit":  {},
 	"internal/listing":  {},
@@ -170,7 +170,7 @@ var ours = map[string][]string{
 	"proxy/internal/postgres":  {"proxy/internal/wire"},
 	"proxy/internal/mysql":     {"proxy/internal/wire"},
 	"proxy/internal/redis":     {"proxy/internal/wire"},
-	"proxy/internal/ssh":       {"proxy/internal/wire"},
+	"proxy/internal/ssh":       {"proxy/internal/heartbeat", "proxy/internal/wire"},
 
 	"gossip":      {"gossip/mesh"},
 	"gossip/mesh": {},

@@ -40,10 +40,12 @@ func TestIdleWithRealPrograms(t *testing.T) {
 	defer running.Wait()
 	kube, kubeconfig := startKubernetes(t)
 	echoes, ownTimeout := peers.StartEcho(t), fmt.Sprint("idle_timeout: ", idleTimeout)
+	redis := peers.Redis(t)
 	site := newSite(t, kube+startMosquitto(t)+startMongoDB(t)+startEtcd(t)+
 		guideService(t, "desktop", startDesktop(t))+service("desktop2", startDesktop(t))+
 		service("download", startDownload(t))+service("ignored", echoes, "ignore_activity: true")+
-		service("brief", echoes, ownTimeout)+service("cache", peers.Redis(t), "protocol: redis", ownTimeout),
+		service("echo", echoes)+service("queue", redis, "protocol: redis")+
+		service("brief", echoes, ownTimeout)+service("cache", redis, "protocol: redis", ownTimeout),
 		fmt.Sprintf("sessions: {idle_timeout: %v}", idleTimeout))
 	_, screen := startDisplay(t)
 	_, screen2 := startDisplay(t)
@@ -52,8 +54,8 @@ func TestIdleWithRealPrograms(t *testing.T) {
 	watcher := "ETCDCTL_DIAL_TIMEOUT=1m " + recipe("grpc")
 	// Heartbeats come faster than by default. gRPC allows no less than its 10 seconds.
 	subscriber := recipe("mqtt -- mosquitto_sub") + " -k 5"
-	mongo := strings.Replace(recipe("mongo"), "?", "?heartbeatFrequencyMS=3000&", 1)
-	kubectl := "HTTP2_READ_IDLE_TIMEOUT_SECONDS=3 KUBECONFIG=" + kubeconfig + " " + recipe("kube")
+	mongo := strings.Replace(recipe("mongo"), "?", "?heartbeatFrequencyMS=5000&", 1)
+	kubectl := "HTTP2_READ_IDLE_TIMEOUT_SECONDS=5 KUBECONFIG=" + kubeconfig + " " + recipe("kube")
 	viewer := "export DISPLAY=" + screen2 + "; " + strings.Replace(recipe("desktop"), "desktop", "desktop2", 1)
 
 	for _, s := range []struct {
@@ -70,6 +72,8 @@ func TestIdleWithRealPrograms(t *testing.T) {
 		{"working VNC", working(viewer+" & xargs -L1 xdotool", "mousemove 99 99 click 1", "Using pixel format")},
 		{"forgotten kubectl", forgotten(kubectl+" -w", "", "default")},
 		{"working kubectl", working("while "+kubectl+"; do read a; read a; done", "", "default")},
+		{"batch job", batchJobKeepsSession},
+		{"forgotten worker", forgotten("curfew connect queue -- redis-cli -p {port} -r -1 brpop jobs 1", "", "")},
 		{"download", downloadKeepsSession},
 		{"idle_timeout of a service", serviceCutsIdleConnections},
 		{"ignore_activity", ignoredServiceKeepsNoSession},
@@ -164,6 +168,14 @@ func downloadKeepsSession(l *laptop) {
 	must(l.t, conn.SetDeadline(time.Now().Add(workTime)))
 	if n, err := io.Copy(io.Discard, conn); !os.IsTimeout(err) {
 		l.t.Errorf("the download ended after %d bytes: %v", n, err)
+	}
+	l.expectLive()
+}
+
+func batchJobKeepsSession(l *laptop) {
+	conn := l.open(l.up()["echo"])
+	for start := time.Now(); time.Since(start) < workTime; time.Sleep(1500 * time.Millisecond) {
+		must(l.t, echo(conn))
 	}
 	l.expectLive()
 }

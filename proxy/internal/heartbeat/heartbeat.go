@@ -9,8 +9,10 @@ import "time"
 const (
 	// exchangeTime is how long data belongs to the message that began an exchange.
 	exchangeTime = 400 * time.Millisecond
-	// minPeriod is the shortest time between two heartbeats. Keys that are held down repeat faster.
-	minPeriod = 800 * time.Millisecond
+	// MinPeriod is the shortest time between two heartbeats. Quicker repeats are a job at work.
+	MinPeriod = 4 * time.Second
+	// maxTimers is how many kinds of heartbeats a client can have.
+	maxTimers = 4
 	// maxJitter is how far two periods can differ. Some clients count whole seconds.
 	maxJitter = 1200 * time.Millisecond
 	// maxSize is the most that a client sends for a heartbeat.
@@ -22,7 +24,8 @@ const (
 // Detector finds the heartbeats of a client: small messages of one size, at regular intervals or after equal silences.
 // The zero value is ready. It is not safe for concurrent use.
 type Detector struct {
-	series  [4]series     // a client can have several timers
+	series  [maxTimers]series
+	pace    Pace
 	current *series       // of the present exchange; nil before the first one
 	sent    int           // by the client in that exchange
 	beat    bool          // that exchange is a heartbeat so far
@@ -41,7 +44,9 @@ type series struct {
 func (d *Detector) FromClient(now time.Duration, n int) bool {
 	if !d.inExchange(now) {
 		d.current, d.sent = d.seriesOf(int32(n)), 0
-		d.beat = d.current.add(now, now-d.data)
+		regular := d.current.add(now, now-d.data)
+		quick := d.pace.Add(now)
+		d.beat = regular && !quick
 	}
 	d.data = now
 	d.sent += n
@@ -95,25 +100,5 @@ func (s *series) add(now, silence time.Duration) bool {
 }
 
 func alike(a, b time.Duration) bool {
-	return min(a, b) >= minPeriod && (a-b).Abs() <= min(b/4, maxJitter)
-}
-
-// transferRate is the least rate of a transfer, in bytes a second.
-const transferRate = 1 << 10
-
-// Transfer finds a sustained transfer. The zero value is ready. It is not safe for concurrent use.
-type Transfer struct {
-	since time.Duration
-	bytes int
-}
-
-// Add notes n bytes. During a transfer, it returns true about once a second. A slow reader takes its data in rare,
-// large pieces, so the rate is an average over the whole time since the last check.
-func (t *Transfer) Add(now time.Duration, n int) (sustained bool) {
-	if passed := now - t.since; passed >= time.Second {
-		sustained = float64(t.bytes) >= transferRate*passed.Seconds()
-		*t = Transfer{since: now}
-	}
-	t.bytes += n
-	return sustained
+	return min(a, b) >= MinPeriod && (a-b).Abs() <= min(b/4, maxJitter)
 }

@@ -26,7 +26,12 @@ func TestOnlyRegularSmallMessagesAreHeartbeats(t *testing.T) {
 		"a key held down": {func(int) (time.Duration, int) { return 30 * time.Millisecond, 8 }, true},
 		"rare clicks":     {func(int) (time.Duration, int) { return 20*time.Minute + upTo(time.Minute), 6 }, true},
 		"other queries":   {func(i int) (time.Duration, int) { return 5 * second, 100 + i }, true},
-		"a slow upload":   {func(int) (time.Duration, int) { return second, 2000 }, true},
+		"a slow upload":   {func(int) (time.Duration, int) { return 5 * second, 2000 }, true},
+
+		"a ping every five seconds": {next: func(int) (time.Duration, int) { return 5 * second, 2 }},
+		"a job":                     {func(int) (time.Duration, int) { return 1500 * time.Millisecond, 45 }, true},
+		"a slower job":              {func(int) (time.Duration, int) { return 3500 * time.Millisecond, 45 }, true},
+		"a job with three steps":    {func(i int) (time.Duration, int) { return 2 * second, 45 + i%3 }, true},
 	} {
 		var d Detector
 		now, uses := time.Hour, 0
@@ -70,20 +75,44 @@ func TestUseBesideHeartbeats(t *testing.T) {
 }
 
 func TestTransfer(t *testing.T) {
-	for _, c := range []struct {
-		every     time.Duration
-		size      int
-		sustained bool
+	for name, c := range map[string]struct {
+		every    time.Duration
+		burst    []int // the bytes of each second
+		download bool
 	}{
-		{10 * time.Millisecond, 100, true}, {time.Minute, 1 << 20, true}, {second, 300, false}, {time.Minute, 20_000, false},
+		"small pieces":        {10 * time.Millisecond, []int{100}, true},
+		"just above the rate": {second, []int{1200}, true},
+		"a slow reader":       {time.Minute, []int{1 << 20}, true},
+		"a trickle":           {second, []int{300}, false},
+		"rare events":         {time.Minute, []int{20_000}, false},
+		"short bursts":        {10 * second, []int{1300, 1300}, false},
+		"long bursts":         {5 * time.Minute, []int{20_000, 20_000, 20_000, 18_000}, false},
 	} {
-		var transfer Transfer
-		found := false
+		transfer := Transfer{Rate: 1 << 10}
+		found := 0
 		for i := range time.Duration(300) {
-			found = transfer.Add(time.Hour+i*c.every, c.size) || found
+			for j, size := range c.burst {
+				if transfer.Add((i+1)*c.every+time.Duration(j)*second, size) {
+					found++
+				}
+			}
 		}
-		if found != c.sustained {
-			t.Errorf("%+v: sustained: %t", c, found)
+
+		if c.download && found < 20 || !c.download && found > 0 {
+			t.Errorf("%s: found a download %d times", name, found)
 		}
+	}
+}
+
+func TestTransferAfterASilence(t *testing.T) {
+	asked := Transfer{Rate: 1 << 10}
+	asked.Restart(time.Hour)
+	if !asked.Add(time.Hour+second, 4<<10) {
+		t.Error("the silence before a request counts against its answer")
+	}
+
+	unasked := Transfer{Rate: 1 << 10}
+	if !unasked.Add(time.Hour, 300<<10) {
+		t.Error("a download must make up for the whole silence")
 	}
 }

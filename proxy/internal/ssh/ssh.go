@@ -8,6 +8,7 @@
 //   - more data from the client than a keep-alive has: an upload, or pasted text;
 //   - several packets from the client within a second: typing;
 //   - a key with its echo, or with more output than keep-alives have;
+//   - requests that repeat within four seconds: a job, for example in a forwarded port;
 //   - the client's acknowledgement of a download.
 package ssh
 
@@ -15,6 +16,7 @@ import (
 	"bytes"
 	"time"
 
+	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -25,12 +27,16 @@ const (
 	maxKeepAlive = 200
 	// maxKey is the size of a packet with a few keys, with a MAC of 16 bytes. A keep-alive then has 52.
 	maxKey = 44
+	// bareReply is the size of the reply to a keep-alive with OpenSSH's default cipher. Packets with data are larger.
+	bareReply = 28
 	// replySaving is the least by which the reply to a keep-alive is smaller than the request, without compression.
 	replySaving = 16
 	// maxPackets is how many packets one side sends for keep-alives in a row: a request and a reply.
 	maxPackets = 2
 	// downloadRate is the least rate of a download, in bytes a second. A forgotten top(1) is slower.
 	downloadRate = 4 << 10
+	// ackTime is how long a client can take to acknowledge a download. OpenSSH does so about every 100 KB.
+	ackTime = time.Minute
 	// offerSize is the part of the client's stream that has its offer of algorithms, in clear text.
 	offerSize = 4 << 10
 )
@@ -40,14 +46,23 @@ type Tracker struct {
 	fromClient int
 	compressed bool // a keep-alive is then as small as a key
 
-	began    time.Time // of the present exchange
-	packets  int       // from the client in it
-	request  int       // the size of the first of them, if the client has begun the exchange
-	response int       // bytes from the server in it
+	opened time.Time // the other times count from it
 
-	lastClient time.Time
-	downloaded int // bytes from the server since lastClient
-	unanswered int // packets from the server since lastClient
+	began    time.Duration  // of the present exchange
+	packets  int            // from the client in it
+	request  int            // the size of the first of them, if the client has begun the exchange
+	response int            // bytes from the server in it
+	bare     bool           // it has a bareReply, so it is a keep-alive at any pace
+	pace     heartbeat.Pace // of the earlier exchanges
+
+	download      heartbeat.Transfer
+	downloadUntil time.Duration // until then, a packet of the client acknowledges a download
+	unanswered    int           // packets from the server since the last one of the client
+}
+
+// NewTracker returns the Tracker for a new connection.
+func NewTracker() *Tracker {
+	return &Tracker{opened: time.Now(), download: heartbeat.Transfer{Rate: downloadRate}}
 }
 
 // FromClient implements wire.Tracker.
@@ -56,17 +71,25 @@ func (t *Tracker) FromClient(p []byte) wire.Step {
 		t.fromClient += len(p)
 		t.compressed = t.compressed || prefersCompression(p)
 	}
-	now := time.Now()
-	if t.beginExchange(now) {
+
+	now := time.Since(t.opened)
+	quick := t.advance(now)
+	if t.packets == 0 && t.response == 0 {
 		t.request = len(p)
 	}
 	t.packets++
-	download := float64(t.downloaded) >= downloadRate*max(now.Sub(t.lastClient).Seconds(), 1)
-	t.lastClient, t.downloaded, t.unanswered = now, 0, 0
-	if len(p) > maxKeepAlive || t.packets > maxPackets || download {
-		return wire.Step{Pass: len(p), Use: wire.Work}
+	t.unanswered = 0
+
+	s := wire.Step{Pass: len(p)}
+	switch {
+	case quick, len(p) > maxKeepAlive, t.packets > maxPackets:
+		s.Use = wire.Work
+		t.download.Restart(now)
+	case now < t.downloadUntil:
+		s.Use = wire.Work
+		t.downloadUntil = 0
 	}
-	return wire.Step{Pass: len(p)}
+	return s
 }
 
 // prefersCompression looks for the list of compression methods in SSH_MSG_KEXINIT (RFC 4253, section 7.1).
@@ -77,28 +100,44 @@ func prefersCompression(p []byte) bool {
 
 // FromServer implements wire.Tracker.
 func (t *Tracker) FromServer(p []byte) wire.Step {
-	t.beginExchange(time.Now())
+	now := time.Since(t.opened)
+	quick := t.advance(now)
 	t.response += len(p)
-	t.downloaded += len(p)
+	t.bare = t.bare || len(p) == bareReply
 	t.unanswered++
+	if t.download.Add(now, len(p)) {
+		t.downloadUntil = now + ackTime
+	}
+
 	echo := !t.compressed && t.request <= maxKey && t.response > t.request-replySaving
 	output := t.response > 2*t.request+replySaving // the server's keep-alive can cross the client's
 	s := wire.Step{Pass: len(p)}
-	if t.request > 0 && (echo || output) {
+	switch {
+	case quick, t.request > 0 && (echo || output):
 		s.Use = wire.Work
-	} else if len(p) > maxKeepAlive || t.unanswered > maxPackets {
+		t.download.Restart(now)
+	case len(p) > maxKeepAlive, t.unanswered > maxPackets:
 		s.Use = wire.Push
 	}
 	return s
 }
 
-// beginExchange begins a new exchange if the last one is over, and reports that.
-func (t *Tracker) beginExchange(now time.Time) bool {
-	if now.Sub(t.began) < exchangeTime {
+// advance begins a new exchange if the last one is over. It reports whether that one belongs to a job which has not
+// paused since.
+func (t *Tracker) advance(now time.Duration) (quick bool) {
+	if now-t.began < exchangeTime {
 		return false
 	}
-	t.began, t.packets, t.request, t.response = now, 0, 0, 0
-	return true
+	if t.packets > 0 && !t.bare {
+		quick = t.pace.Add(t.began) && now-t.began < heartbeat.MinPeriod
+	}
+
+	t.began = now
+	t.packets = 0
+	t.request = 0
+	t.response = 0
+	t.bare = false
+	return quick
 }
 
 // State implements wire.Tracker.
