@@ -17,6 +17,7 @@ import (
 func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 	o := &catalog.Offer{Address: initial.gateway(), Direct: initial.directAddress(), Settings: r.sharedSettings()}
 	o.Groups, o.AnyGroup = r.policy().Groups()
+	o.ForbidKeepActive = r.Sessions.ForbidKeepActive
 	for _, p := range r.Providers {
 		o.Providers = append(o.Providers, catalog.Provider{Name: p.Name, Issuer: p.Issuer,
 			Every: api.Seconds(p.Revalidate.Every), Grace: api.Seconds(p.Revalidate.Grace)})

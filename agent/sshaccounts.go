@@ -73,17 +73,12 @@ func (a *sshAccounts) signFor(ctx context.Context, s session.Session, key crypto
 
 // findService returns the name under which this node serves a service with accounts for SSH.
 func (a *sshAccounts) findService(service string) (name string, err error) {
-	c := a.config.Load()
-	name, node := api.SplitService(service)
-	i := slices.IndexFunc(c.Services, func(s config.Service) bool { return s.Name == name })
-	if i >= 0 && c.Services[i].Connectors != nil { // policy refuses an unknown connector
-		name, node = api.ServiceAt(name, node), ""
-	}
+	s, name := a.config.Load().ownService(service)
 	switch {
-	case i < 0, node != "" && !strings.EqualFold(node, c.Name):
+	case s == nil:
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("this node has no service %.128q", service),
 			Hint: "see your services with: curfew status"}
-	case c.Services[i].Protocol != config.ProtocolSSH, len(c.Services[i].Accounts) == 0:
+	case s.Protocol != config.ProtocolSSH, len(s.Accounts) == 0:
 		return "", &api.Error{Code: api.CodeNoAccounts, Message: service + " has no accounts for SSH"}
 	}
 	return name, nil

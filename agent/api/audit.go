@@ -26,12 +26,13 @@ const (
 	AuditGap        = "gap"        // earlier records could not be written
 
 	AuditCertificate = "certificate" // the privileged process has signed a certificate for an account
+	AuditKeepActive  = "keep-active" // a user kept a session active for a command
 )
 
 // AuditActions lists all actions.
 func AuditActions() []string {
 	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy,
-		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate}
+		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why.

@@ -89,6 +89,8 @@ type Sessions struct {
 	Connections     int           `yaml:"connections" min:"1"`             // live connections of one session
 	// MaxAuthAge ends a session this long after the provider authenticated its user. Zero: no such limit.
 	MaxAuthAge time.Duration `yaml:"max_auth_age"`
+	// ForbidKeepActive refuses "curfew connect --keep-active".
+	ForbidKeepActive bool `yaml:"forbid_keep_active"`
 	// MaxPerUser limits the live sessions of one person or machine. Zero: the default, which depends on Max.
 	MaxPerUser int `yaml:"max_per_user"`
 	// Reauthenticate has the kinds of ends after which people must authenticate again. nil: all.

@@ -37,6 +37,7 @@ func (h *Handler) addAPI() {
 		api.PathAccessEnds:    {"GET": h.accessEnds},
 
 		api.PathSSHCertificate: {"POST": h.sshCertificate},
+		api.PathKeepActive:     {"POST": h.keepActive},
 	} {
 		h.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { h.serve(w, r, byMethod) })
 	}

@@ -96,7 +96,8 @@ type Config struct {
 	// should have done so by now. Zero: no such limit. It may be nil.
 	Confirmation func(s *session.Session) (left time.Duration, overdue bool)
 
-	SignSSH SSHSigner // nil: no service has accounts
+	SignSSH    SSHSigner      // nil: no service has accounts
+	KeepActive KeepActiveFunc // nil: forbidden
 
 	// Cluster knows the other nodes. Nil: there are only the Services and Providers of this one.
 	Cluster Cluster

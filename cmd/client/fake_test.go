@@ -37,6 +37,8 @@ type fakeAgent struct {
 	token    string        // that is taken
 	keys     []session.Key // that tokens came with
 	noSSH    string        // the code with which SSH certificates are refused
+	keeps    bool          // it knows api.PathKeepActive
+	kept     []api.KeepActiveRequest
 	serve    func(*tls.Conn)
 	sni      []string
 	open     []*tls.Conn
@@ -65,6 +67,7 @@ func newFakeAgent(t *testing.T, addr string) (a *fakeAgent, stop func()) {
 	mux.HandleFunc("GET "+api.PathServices, a.getServices)
 	mux.HandleFunc("POST "+api.PathLoginToken, a.postToken)
 	mux.HandleFunc("POST "+api.PathSSHCertificate, a.postSSHCertificate)
+	mux.HandleFunc("POST "+api.PathKeepActive, a.postKeepActive)
 	server := &http.Server{Handler: mux}
 	var running sync.WaitGroup
 	running.Go(func() { _ = server.Serve(web) })

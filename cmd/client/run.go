@@ -23,6 +23,9 @@ type Command struct {
 	Args     []string // {host} and {port} stand for the address of the tunnel
 	Stdin    io.Reader
 	Out, Err io.Writer
+	// KeepActive keeps the session from ending as idle while the command runs. If the agent refuses that, the command
+	// does not start.
+	KeepActive bool
 }
 
 // CommandError is the exit status of a command that did not succeed.
@@ -59,7 +62,7 @@ func (t *Tunnel) Run(ctx context.Context, c Command) error {
 		}
 		served <- err
 	}()
-	err = c.run(ctx, l.Addr().(*net.TCPAddr))
+	err = t.runCommand(ctx, c, l.Addr().(*net.TCPAddr))
 	if err == nil {
 		d.patience.Store(int64(t.patience))
 	} else {
@@ -93,6 +96,17 @@ func (t *Tunnel) awaitServed(served <-chan error, stop func()) error {
 			t.say(errors.New("still delivering what the command has sent; Ctrl-C gives up"))
 		}
 	}
+}
+
+func (t *Tunnel) runCommand(ctx context.Context, c Command, at *net.TCPAddr) error {
+	if c.KeepActive {
+		stop, err := t.keepActive(ctx, c.Args[0])
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
+	return c.run(ctx, at)
 }
 
 func (c Command) run(ctx context.Context, at *net.TCPAddr) error {

@@ -230,8 +230,10 @@ func (t *Tunnel) explain(ctx context.Context, cause error) error {
 	return explainRefusal(t.service, svc, cause)
 }
 
-func (t *Tunnel) say(err error) {
+func (t *Tunnel) say(err error) { t.tell(fmt.Sprintf("connection to %s: %v", t.service, err)) }
+
+func (t *Tunnel) tell(message string) {
 	t.logMu.Lock()
 	defer t.logMu.Unlock()
-	fmt.Fprintf(t.log, "curfew: connection to %s: %v\n", t.service, err)
+	fmt.Fprintln(t.log, "curfew:", message)
 }

@@ -39,7 +39,8 @@ func (w Warning) String() string {
 			"`curfew extend` renews it, and nothing is cut"
 	}
 	if w.Idle {
-		return "your session ends in " + left + ", because it is idle: use it, or run `curfew extend`"
+		return "your session ends in " + left + ", because it is idle: use it, or run `curfew extend`; " +
+			"start slow jobs with `curfew connect --keep-active SERVICE -- COMMAND`"
 	}
 	if w.DailyEnd {
 		return "your session ends in " + left + " with its connections; " + DailyEndNote

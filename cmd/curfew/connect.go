@@ -23,6 +23,7 @@ import (
 type connectFlags struct {
 	agent, listen        string
 	stdio, others, login bool
+	keepActive           bool
 	token                tokenFlags
 }
 
@@ -42,12 +43,16 @@ The connections end with your session. If the end cuts or refuses a connection, 
 code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
 and what it sent may not have arrived.
 
+A job that sends little can look idle. With --keep-active, your session does not end as
+idle while the command runs. All other limits stay. See docs/guides/idle.md.
+
 For a port that stays open when you sign out and in, see curfew up.
 
 With --token-file, a machine signs in first, and again when the token is renewed.`,
 		Example: `  curfew connect db --listen 127.0.0.1:15432
   curfew connect db -- psql "host={host} port={port} user=alice"
   curfew connect wiki -- curl http://{host}:{port}/
+  curfew connect --keep-active db -- ./reindex.sh
   ssh -o ProxyCommand="curfew connect --stdio bastion" bastion`,
 		Args: func(c *cobra.Command, args []string) error {
 			if n := c.ArgsLenAtDash(); n >= 0 {
@@ -63,6 +68,7 @@ With --token-file, a machine signs in first, and again when the token is renewed
 	cmd.Flags().StringVar(&f.listen, "listen", "", "the local address; default: a free port on 127.0.0.1")
 	cmd.Flags().BoolVar(&f.stdio, "stdio", false, "use standard input and output for one connection")
 	cmd.Flags().BoolVar(&f.login, "login", false, "with --stdio: at a terminal, sign in if the service needs that")
+	cmd.Flags().BoolVar(&f.keepActive, "keep-active", false, "keep your session from ending as idle while the command runs")
 	agentFlag(cmd, &f.agent)
 	otherUsersFlag(cmd, &f.others)
 	f.token.add(cmd)
@@ -82,6 +88,9 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 	if len(command) > 0 && (f.stdio || f.listen != "") {
 		return usage("a command needs neither --stdio nor --listen")
 	}
+	if f.keepActive && len(command) == 0 {
+		return usage("--keep-active lasts as long as a command; write that after --")
+	}
 	if f.login && (!f.stdio || f.token.set()) {
 		return usage("--login needs --stdio, and is not for tokens; otherwise run curfew login first")
 	}
@@ -100,18 +109,24 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 	}
 	a.noteDefaultAgent(f.agent, agent)
 	if !f.token.set() { // otherwise the session is renewed in time
-		defer a.warnOfEnd(ctx, agent, service)()
+		defer a.warnOfEnd(ctx, agent, service, f.keepActive)()
 	}
 	return a.whileSignedIn(ctx, agent, f.token, func(ctx context.Context) error { return a.runTunnel(ctx, agent, f, service, command) })
 }
 
 // warnOfEnd prints a warning 10 minutes and 1 minute before the user's session or access to a service ends, until stop
 // is called.
-func (a *app) warnOfEnd(ctx context.Context, agent *client.Agent, service string) (stop func()) {
+func (a *app) warnOfEnd(ctx context.Context, agent *client.Agent, service string, keptActive bool) (stop func()) {
 	watching, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a command can go on after a signal
 	var done sync.WaitGroup
 	warn := func(message string) { fmt.Fprintf(a.err, "curfew: %s\n", message) }
-	done.Go(func() { client.Watch(watching, agent, func(w client.Warning) { warn(w.String()) }) })
+	warnOfSession := func(w client.Warning) {
+		if w.Idle && keptActive { // other nodes learn of activity late, and the tunnel reports its own failures
+			return
+		}
+		warn(w.String())
+	}
+	done.Go(func() { client.Watch(watching, agent, warnOfSession) })
 	done.Go(func() { client.WatchAccess(watching, agent, func() []string { return []string{service} }, warn) })
 	return func() { cancel(); done.Wait() }
 }
@@ -133,7 +148,8 @@ func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags
 			fmt.Fprintln(a.err, "note:", uncheckedNotice)
 		}
 		// The command gets the signals. This program ends with it.
-		return withExitCode(tunnel.Run(context.WithoutCancel(ctx), client.Command{Args: command, Stdin: os.Stdin, Out: a.out, Err: a.err}))
+		run := client.Command{Args: command, Stdin: os.Stdin, Out: a.out, Err: a.err, KeepActive: f.keepActive}
+		return withExitCode(tunnel.Run(context.WithoutCancel(ctx), run))
 	}
 	return a.serveTunnel(ctx, tunnel, service, f.listen)
 }

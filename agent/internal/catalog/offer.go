@@ -35,6 +35,9 @@ type Offer struct {
 	Connectors    []Connector `json:"connectors,omitempty"`
 	// MarkKey is api.Catalog.MarkKey. Only signed-in users may see it.
 	MarkKey string `json:"mark_key,omitempty"`
+
+	// ForbidKeepActive applies at all members to the sessions that began at this one.
+	ForbidKeepActive bool `json:"forbid_keep_active,omitempty"`
 }
 
 // Provider is an identity provider of a member, with the settings of revalidate.
@@ -125,3 +128,9 @@ func isAddress(hostPort string) bool {
 
 // signsIn reports whether people or machines get their sessions at the member.
 func (o *Offer) signsIn() bool { return len(o.Providers)+len(o.Machines) > 0 }
+
+// ForbidsKeepActive returns Offer.ForbidKeepActive of the member with an ID, or false if that is unknown.
+func (c *Catalog) ForbidsKeepActive(id string) bool {
+	m := c.byID[id]
+	return m != nil && m.Offer != nil && m.ForbidKeepActive
+}

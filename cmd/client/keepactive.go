@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os/signal"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+const (
+	// Limits of the pause between two requests. The longest one is the precision of the audit trail.
+	minKeepActive = 250 * time.Millisecond
+	maxKeepActive = time.Minute
+	// keepActiveRetry is the longest pause after a failure.
+	keepActiveRetry = 5 * time.Second
+)
+
+// keepActive keeps the session from ending as idle, until stop is called. It returns an error if the first request fails.
+func (t *Tunnel) keepActive(ctx context.Context, program string) (stop func(), err error) {
+	k := keeper{
+		request: func(ctx context.Context) (api.KeptActive, error) { return t.reportActivity(ctx, program) },
+		tell:    t.tell,
+	}
+
+	starting, started := signal.NotifyContext(ctx, passedOn...) // there is no command yet that could get a signal
+	defer started()
+	first, err := k.request(starting)
+	if err != nil {
+		return nil, t.agent.explain(starting, err)
+	}
+	if limit := first.ServiceIdleTimeout.Duration(); limit > 0 {
+		t.tell(fmt.Sprintf("%s ends a connection that is idle for %v, also with --keep-active", t.service, limit))
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { k.run(ctx, first.IdleTimeout.Duration()) })
+	return func() {
+		cancel()
+		running.Wait()
+	}, nil
+}
+
+// reportActivity sends one request. It uses a new connection, because the last node or network may be gone.
+func (t *Tunnel) reportActivity(ctx context.Context, program string) (answer api.KeptActive, err error) {
+	node := t.agent.via(t.agent.toService(t.service))
+	defer node.http.CloseIdleConnections()
+
+	req := api.KeepActiveRequest{Service: t.service, Program: filepath.Base(program)}
+	err = node.do(ctx, http.MethodPost, api.PathKeepActive, req, &answer)
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
+		err = &api.Error{Code: api.CodeUnavailable, Cause: err,
+			Message: "the agent that serves " + t.service + " is too old for --keep-active",
+			Hint:    "run the command without --keep-active, or ask the operator to upgrade the agent"}
+	}
+	return answer, err
+}
+
+// keeper repeats the request that keeps a session active.
+type keeper struct {
+	request func(context.Context) (api.KeptActive, error)
+	tell    func(message string) // the user
+}
+
+// run returns when ctx is done or the session has ended. It goes on after a refusal, which a reload can lift.
+func (k keeper) run(ctx context.Context, idleTimeout time.Duration) {
+	const tolerated = 1 // failures in a row without a message, as at a restart of the agent
+
+	failures := 0
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(keepActivePause(idleTimeout, failures > 0)):
+		}
+
+		answer, err := k.request(ctx)
+		refusal, _ := errors.AsType[*api.Error](err)
+		sessionEnded := refusal != nil && refusal.Code == api.CodeSessionEnded
+		switch {
+		case ctx.Err() != nil, sessionEnded: // the tunnel explains the end
+			return
+		case err != nil:
+			if failures == tolerated {
+				k.tell("your session is no longer kept active, and can end as idle: " + describe(err))
+			}
+			failures++
+		default:
+			if failures > tolerated {
+				k.tell("your session is kept active again")
+			}
+			failures = 0
+			idleTimeout = answer.IdleTimeout.Duration() // an extension can change it
+		}
+	}
+}
+
+// keepActivePause leaves time for several attempts within the idle timeout, which is zero if there is none.
+func keepActivePause(idleTimeout time.Duration, failed bool) time.Duration {
+	pause := maxKeepActive
+	if failed {
+		pause = keepActiveRetry
+	}
+	if idleTimeout > 0 {
+		pause = min(pause, idleTimeout/5)
+	}
+	return max(pause, minKeepActive)
+}
