@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/fuse"
 )
 
 // ProbeItem is a feature of the host that Curfew uses.
@@ -41,7 +42,7 @@ func Probe() (items []ProbeItem) {
 		{"destroy", probeDestroy, "needs CAP_NET_ADMIN, CONFIG_INET_DIAG_DESTROY and, as a module, tcp_diag"},
 		{"sweep", withGate(probeSweep), needs},
 		{"gate", withGate(func(_ *Objects, t *Tagger) (string, error) { return "cgroup_skb", t.SelfTest(1) }), needs},
-		{"stack", withGate(probeStack), needs},
+		{"stack", withGate(probeStack), needs + "; also timer_create, and room in RLIMIT_SIGPENDING"},
 	} {
 		detail, err := p.probe()
 		items = append(items, newProbeItem(p.name, detail, err, p.hint))
@@ -155,34 +156,36 @@ func probeSweep(o *Objects, t *Tagger) (string, error) {
 	return "iterator with bpf_sock_destroy", nil
 }
 
-func probeStack(o *Objects, t *Tagger) (string, error) {
+// probeStack tries the two steps by which the kernel alone ends the connections of a process that hangs: it takes a
+// fuse, and the close of a socket resets the peer through the shut gate.
+func probeStack(_ *Objects, t *Tagger) (string, error) {
+	f, err := fuse.New()
+	if err != nil {
+		return "", err
+	}
+	err = f.Reset(time.Hour)
+	f.Close()
+	if err != nil {
+		return "", err
+	}
+
 	near, far, err := loopbackPair()
 	if err != nil {
 		return "", err
 	}
 	defer abortAll(near, far)
-	deadline := Now().Add(9 * time.Second) // within ARM_BELOW_NS of arm.h
-	if err := t.Open(1, deadline, Label{}); err != nil {
+	if err := t.Open(1, Now().Add(time.Minute), Label{}); err != nil {
 		return "", err
 	}
-	if _, err := t.Tag(near, 1, session.ClientLeg, 0); err != nil {
+	_, tagErr := t.Tag(near, 1, session.ClientLeg, 0)
+	if err := errors.Join(tagErr, t.End(1), near.SetLinger(0), near.Close()); err != nil {
 		return "", err
 	}
-	if _, err := o.List(); err != nil {
-		return "", err
+
+	if err := receive(far, patience); !errors.Is(err, unix.ECONNRESET) {
+		return "", fmt.Errorf("socket closed, far end %w", err)
 	}
-	if Now() >= deadline { // the iterator arms only live sockets
-		return "", ErrGone
-	}
-	var ms int
-	err = control(near, func(fd int) (err error) {
-		ms, err = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
-		return err
-	})
-	if err == nil && ms != 2000 { // see arm in arm.h
-		err = errors.New("the iterator cannot set socket options")
-	}
-	return fmt.Sprintf("keepalive and a user timeout of %d ms shortly before the end", ms), err
+	return fmt.Sprintf("a timer kills a proxy process that hangs for %v, which resets its connections", fuse.Timeout), nil
 }
 
 // inCgroup runs fn while this process is in a new cgroup below its own.

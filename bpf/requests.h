@@ -8,7 +8,7 @@
 
 #include <linux/in.h>
 
-#include "arm.h"
+#include "timers.h"
 #include "judge.h"
 
 #define SOL_CURFEW 0x63667721

@@ -45,6 +45,6 @@ func TestSweepIsWantedOnlyIfItMayHaveWork(t *testing.T) {
 	}
 
 	r.open(2, time.Hour)
-	r.tag(&near, 2, Now().Add(longestRest+10*time.Second))
+	r.tag(&near, 2, Now().Add(longestRest+4*time.Second))
 	expect("before a deadline", true, true, true)
 }

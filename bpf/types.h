@@ -27,7 +27,7 @@ struct tag {
 	__u64 goodbye_until_boot_ns; // the end of the goodbye, 0 before REQUEST_GOODBYE
 	__u32 goodbye_from;	     // its first TCP sequence number
 	__u8 leg;
-	__u8 armed; // the TCP timers are short, see arm.h
+	__u8 armed; // an earlier release has shortened the TCP timers, see timers.h
 	__u8 made;  // by socket(2): it listens, or has called its peer. Others were accepted.
 	__u8 reset_lost; // the gate has dropped the last IPsec packet, which may have been the RST
 };

@@ -1,20 +1,19 @@
 // SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause
 // The iterators over the TCP sockets of a network namespace. `sweep` destroys the sockets of ended
-// sessions (bpf_sock_destroy: kernel 6.5), `list` lists all tagged sockets. Both arm sockets that end
-// soon.
+// sessions (bpf_sock_destroy: kernel 6.5), `list` lists all tagged sockets.
 #pragma once
 
 #include <linux/in6.h>
 #include <stdbool.h>
 #include <bpf/bpf_core_read.h>
 
-#include "arm.h"
 #include "judge.h"
+#include "timers.h"
 
 #define AF_INET6 10
 #define NOT_DESTROYED 1
-// More than ARM_BELOW_NS and longestRest (rest_linux.go) together, so that sockets are armed in time.
-#define WATCH_BELOW_NS (25 * SECOND)
+// More than longestRest (rest_linux.go), so that sweeps do not rest at a deadline.
+#define WATCH_BELOW_NS (15 * SECOND)
 
 struct sock_common {
 	unsigned short skc_family;
@@ -86,7 +85,7 @@ static __always_inline int walk(struct bpf_iter__tcp *ctx, bool destroy)
 	if (rec.verdict != VERDICT_ALIVE || left_ns < WATCH_BELOW_NS)
 		want_sweep();
 	if (rec.verdict == VERDICT_ALIVE)
-		arm(tp, tag, left_ns);
+		disarm(tp, tag);
 	else if (in_goodbye(tag, now))
 		rec.verdict = VERDICT_GOODBYE;
 	else

@@ -53,7 +53,7 @@ type Record struct {
 	Socket  session.Socket
 	Number  uint64 // of the session
 	Verdict Verdict
-	Armed   bool // the kernel's TCP timers are short, so that the kernel itself aborts the connection soon after its end
+	Armed   bool // an earlier release has shortened the TCP timers; Sweep and List undo that for live sockets
 	Outcome Outcome
 }
 
@@ -73,8 +73,8 @@ type walker struct {
 // until a pass finds none.
 const sweepRounds = 5
 
-// Sweep destroys the tagged sockets of ended sessions, and returns them. Sockets that survive have the outcome Survived. Sweep
-// also arms the sockets that end soon: see Record.Armed. It takes about 0.6 ms, and 0.5 to 0.9 us for each TCP socket of the
+// Sweep destroys the tagged sockets of ended sessions, and returns them. Sockets that survive have the outcome Survived.
+// It takes about 0.6 ms, and 0.5 to 0.9 us for each TCP socket of the
 // network namespace. It spares sockets during Tagger.Goodbye and Tagger.HoldUpstream. Safe for concurrent use.
 func (w *walker) Sweep() ([]Record, error) {
 	var done []Record
@@ -151,7 +151,7 @@ func (w *walker) destroyListed(match func(*curfewRecord) bool) ([]Record, error)
 	return ended, err
 }
 
-// List returns all tagged sockets. It arms sockets as Sweep does.
+// List returns all tagged sockets.
 func (w *walker) List() ([]Record, error) { return w.collect(w.list, nil) }
 
 func (w *walker) collect(it *link.Iter, keep func(*curfewRecord) bool) ([]Record, error) {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/fuse"
 )
 
 // HeartbeatInterval is the time between two heartbeats of the proxy process.
@@ -133,6 +134,9 @@ func (c *Client) Stats() *Stats { return c.stats.Load() }
 // Run receives messages, and sends heartbeats. Before each heartbeat it calls probe, which should take the most important locks: so
 // a deadlocked process sends no heartbeats. probe must not wait for anything else. Run returns nil when ctx is done, and
 // ErrEnforcerGone when the enforcer has ended.
+//
+// While Run runs, the kernel kills this process after 12 seconds without a heartbeat. That resets its connections even
+// if the enforcer hangs, too.
 func (c *Client) Run(ctx context.Context, probe func()) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return c.receive(ctx) })
@@ -153,10 +157,24 @@ func (c *Client) beat(ctx context.Context, probe func()) error {
 	}
 	defer ticker.stop()
 	defer context.AfterFunc(ctx, ticker.stop)()
+
+	hangFuse, err := fuse.New()
+	if err != nil {
+		return fmt.Errorf("heartbeats: %w", err)
+	}
+	defer hangFuse.Close()
+
+	heartbeat := (&message{typ: typeHeartbeat}).append(nil)
 	for {
+		if err := hangFuse.Reset(fuse.Timeout); err != nil {
+			return fmt.Errorf("heartbeats: %w", err)
+		}
 		probe()
-		if err := c.send(&message{typ: typeHeartbeat}); err != nil {
-			return err
+
+		// Waiting for a stopped enforcer would blow the fuse of a healthy process. If the pair is full, the enforcer
+		// has other messages to read, and each counts as a heartbeat.
+		if err := writeIfRoom(c.raw, heartbeat); err != nil {
+			return fmt.Errorf("%w: %w", ErrEnforcerGone, err)
 		}
 		if err := ticker.wait(); ctx.Err() != nil {
 			return nil

@@ -34,7 +34,9 @@ type Config struct {
 	// them open. They cannot be TCP listeners, because the gate does not see sockets that were created outside the gated cgroup.
 	Control, Records *os.File
 
-	HangTimeout   time.Duration // without heartbeats, until the proxy process is killed and started again; default: 10 s
+	// HangTimeout is the time without heartbeats until the proxy process is killed and started again; default: 10 s.
+	// The kernel kills it after 12 s in any case: see Client.Run.
+	HangTimeout   time.Duration
 	DrainTimeout  time.Duration // for the proxy process to finish when the agent stops; default: 30 s
 	ReloadTimeout time.Duration // for the proxy process to answer new settings; default: 30 s
 

@@ -6,6 +6,7 @@ package enforcer
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"syscall"
 	"time"
@@ -26,6 +27,18 @@ func readQuietly(c syscall.RawConn, b []byte) (int, error) {
 // writeQuietly waits for room and writes one message. b must not be empty.
 func writeQuietly(c syscall.RawConn, b []byte) error {
 	_, err := transfer(c.Write, "write", unix.SYS_WRITE, b)
+	return err
+}
+
+// writeIfRoom writes one message, or drops it. It waits neither for room nor for other writers. b must not be empty.
+func writeIfRoom(c syscall.RawConn, b []byte) error {
+	once := func(write func(uintptr) bool) error {
+		return c.Control(func(fd uintptr) { write(fd) })
+	}
+	_, err := transfer(once, "write", unix.SYS_WRITE, b)
+	if errors.Is(err, unix.EAGAIN) {
+		return nil
+	}
 	return err
 }
 

@@ -14,7 +14,7 @@ import (
 // Limits on a pause of the network that a connection outlives.
 const (
 	DefaultPause = 30 * time.Minute
-	MaxPause     = 24 * time.Hour // bpf/arm.h has it, too
+	MaxPause     = 24 * time.Hour // bpf/timers.h has it, too
 )
 
 // probeInterval is the time between two keepalive probes. It is short enough for firewalls that drop idle flows.

@@ -95,7 +95,7 @@ var ours = map[string][]string{
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
 	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
 	"agent/control":            {"agent/session", "agent/api"},
-	"agent/enforcer":           {"agent/session", "bpf"},
+	"agent/enforcer":           {"agent/session", "bpf", "internal/fuse"},
 	"agent/gateway":            {"agent/quota", "internal/h2limit"},
 	"agent/internal/legacy":    {"agent/atomicfile"},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
@@ -144,7 +144,7 @@ var ours = map[string][]string{
 		"agent/internal/textfile", "agent/identity/internal/groups", "agent/identity/internal/navigate",
 	},
 
-	"bpf": {"agent/session"},
+	"bpf": {"agent/session", "internal/fuse"},
 	"proxy": {
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout",
@@ -161,6 +161,7 @@ var ours = map[string][]string{
 	"internal/servermark":        {},
 	"internal/recheck":           {},
 	"internal/sshrefusal":        {},
+	"internal/fuse":              {},
 	"internal/tcpstate":          {"internal/recheck"},
 	"proxy/internal/proxyheader": {},
 

@@ -70,8 +70,7 @@ type batch struct {
 	gate     bpf.GateStats // statistics before the batch
 }
 
-// setUp is the time for a batch to create its sessions and connections and for the sweep to arm their sockets. Connections alone take a
-// second on a busy machine.
+// setUp is the time for a batch to create its sessions and connections. A busy machine needs a second.
 const setUp = 2 * time.Second
 
 // run returns the results of a batch and the number of packets that the gate dropped during it.
@@ -122,7 +121,6 @@ func (b *batch) enter() {
 	case stopped:
 		stop(b.t, b.proxy)
 	case frozen:
-		b.waitArmed()
 		for _, pid := range b.shuffled(b.proxy, b.agent.EnforcerPID()) {
 			stop(b.t, pid)
 		}
@@ -135,20 +133,6 @@ func (b *batch) enter() {
 func (b *batch) shuffled(pids ...int) []int {
 	b.rand.Shuffle(len(pids), func(i, j int) { pids[i], pids[j] = pids[j], pids[i] })
 	return pids
-}
-
-// waitArmed waits until the sockets have the timers with which the kernel ends them by itself.
-func (b *batch) waitArmed() {
-	b.t.Helper()
-	eventually(b.t, "the sockets to be armed", func() error {
-		numbers := map[uint64]bool{}
-		for _, r := range b.rounds {
-			if s := b.watch.of(r.id); r.ending != explicit && s.Deadline > now().Add(50*time.Millisecond) {
-				numbers[s.Number] = true
-			}
-		}
-		return armed(b.host, b.agent.Name, numbers)
-	})
 }
 
 // stop stops a process and waits until all its threads have stopped.
@@ -218,7 +202,7 @@ func (b *batch) kill(r *round) {
 const slack = 3 * time.Second
 
 var (
-	promised = map[state]time.Duration{stopped: 2500 * time.Millisecond, frozen: 5 * time.Second}
+	promised = map[state]time.Duration{stopped: 2500 * time.Millisecond, frozen: 13 * time.Second}
 	bounds   = map[state]time.Duration{running: slack, killed: slack, stopped: promised[stopped] + slack, frozen: promised[frozen] + slack}
 )
 
@@ -235,8 +219,7 @@ func (b *batch) wait() {
 		return
 	}
 	for now() < last.Add(bounds[b.state]) {
-		lenient := now() > last.Add(promised[b.state])
-		if !slices.ContainsFunc(b.rounds, func(r *round) bool { return !r.over(lenient) }) {
+		if !slices.ContainsFunc(b.rounds, func(r *round) bool { return !r.over() }) {
 			return
 		}
 		time.Sleep(time.Millisecond)

@@ -35,7 +35,6 @@ type result struct {
 	goodbye          int             // payload bytes of the goodbye to the client
 	newest           time.Duration   // time from the deadline to the last outgoing payload; mostly negative
 	attempts         int             // packets with payload that reached the agent's host after the deadline
-	unnoticed        int             // ends that saw the end only when they sent something
 	client, upstream []time.Duration // time from the session's end until this end saw it: one value or none
 }
 
@@ -67,9 +66,6 @@ func (b *batch) finish(r *round) {
 	b.t.Helper()
 	r.settle(b)
 	for name, e := range r.ends() {
-		if e.nudged = r.mayMissEnd(e) && !e.over(); e.nudged {
-			e.nudge()
-		}
 		select {
 		case <-e.ended:
 		case <-time.After(slack):
@@ -108,14 +104,12 @@ func (r *round) judge(c *capture) (result, error) {
 	if res.late > 0 {
 		errs = append(errs, fmt.Errorf("%d bytes arrived that were sent after the deadline", res.late))
 	}
-	inFlight := map[string]bool{}
 	for name, f := range map[string]flow{"client": r.flows[0], "upstream": r.flows[1]} {
 		var goodbye session.Instant
 		if name == "client" {
 			goodbye = r.goodbye
 		}
-		newest := res.packets(c.take(f), r.deadline, goodbye)
-		inFlight[name] = newest > -delayedAck || r.ends()[name].stallTo != 0
+		res.packets(c.take(f), r.deadline, goodbye)
 	}
 	if res.leaked > 0 {
 		errs = append(errs, fmt.Errorf("%d bytes left the host after the deadline, the last %v after it", res.leaked, res.newest))
@@ -132,9 +126,7 @@ func (r *round) judge(c *capture) (result, error) {
 	for name, e := range r.ends() {
 		late := e.late(r.since)
 		switch {
-		case r.mayMissEnd(e) && inFlight[name] && (e.nudged || late > bounds[r.state]):
-			res.unnoticed++
-		case late < 0 || late > bounds[r.state]:
+		case late < 0 || late > r.bound():
 			errs = append(errs, fmt.Errorf("the %s saw the end after %v: %v", name, late, e.err))
 		case name == "client":
 			res.client = append(res.client, late)
@@ -163,13 +155,8 @@ const (
 // nothing is the time of the last packet when there is none.
 const nothing = -time.Hour
 
-// delayedAck is longer than a receiver delays an acknowledgement.
-const delayedAck = 300 * time.Millisecond
-
-// packets adds the packets of a flow to the result, which may have a goodbye. It returns the time from the deadline to the last outgoing
-// payload that is not part of the goodbye.
-func (res *result) packets(list []packet, deadline, goodbye session.Instant) (newest time.Duration) {
-	newest = nothing
+// packets adds the packets of a flow to the result, which may have a goodbye.
+func (res *result) packets(list []packet, deadline, goodbye session.Instant) {
 	for _, p := range list {
 		after := p.at.Sub(deadline)
 		switch {
@@ -178,7 +165,7 @@ func (res *result) packets(list []packet, deadline, goodbye session.Instant) (ne
 		case p.out && goodbye != 0 && p.at > goodbye && p.at.Sub(goodbye) < goodbyeTimeout+slack && p.payload <= maxGoodbye:
 			res.goodbye += p.payload
 		case p.out && p.payload > 0:
-			newest = max(newest, after)
+			res.newest = max(res.newest, after)
 			if after > tolerance {
 				res.leaked += p.payload
 			}
@@ -186,8 +173,6 @@ func (res *result) packets(list []packet, deadline, goodbye session.Instant) (ne
 			res.noPayload++
 		}
 	}
-	res.newest = max(res.newest, newest)
-	return newest
 }
 
 // nothingLeft checks that the agent and the kernel have no socket of the batch left.

@@ -95,13 +95,20 @@ func (r *round) plan(rnd *rand.Rand, at session.Instant) (ttl, idleTimeout time.
 	return time.Hour, 0
 }
 
-// create creates the session.
+// create creates the session and its connection.
 func (r *round) create(f *fixture, rnd *rand.Rand, at session.Instant) error {
+	ttl, idleTimeout := r.plan(rnd, at)
+	if err := r.createSession(f, ttl, idleTimeout); err != nil {
+		return err
+	}
+	return r.connect(f, rnd, at, idleTimeout)
+}
+
+func (r *round) createSession(f *fixture, ttl, idleTimeout time.Duration) error {
 	var err error
 	if r.key, err = client.NewKey(); err != nil {
 		return err
 	}
-	ttl, idleTimeout := r.plan(rnd, at)
 	req := api.CreateSessionRequest{Subject: fmt.Sprintf("round%d", r.number), Key: r.key.ID(), TTL: api.Seconds(ttl), Idle: api.Seconds(idleTimeout)}
 	if r.transport == spliced {
 		req.BindAddrs = []netip.Addr{r.from}
@@ -113,7 +120,7 @@ func (r *round) create(f *fixture, rnd *rand.Rand, at session.Instant) error {
 	r.id = made.Session.ID
 	r.roots = x509.NewCertPool()
 	r.roots.AppendCertsFromPEM([]byte(made.CA))
-	return r.connect(f, rnd, at, idleTimeout)
+	return nil
 }
 
 // connect connects both ends and starts their traffic.
@@ -220,20 +227,16 @@ func (r *round) ends() map[string]*end {
 	return map[string]*end{"client": r.client, "upstream": r.upstream}
 }
 
-// over reports whether both ends have seen the end. If lenient, ends that may not notice it are ignored.
-func (r *round) over(lenient bool) bool {
-	for _, e := range r.ends() {
-		if !e.over() && !(lenient && r.mayMissEnd(e)) {
-			return false
-		}
-	}
-	return true
-}
+// over reports whether both ends have seen the end.
+func (r *round) over() bool { return r.client.over() && r.upstream.over() }
 
-// mayMissEnd reports whether an end may not notice the session's end while both processes are stopped. If data is in flight at the
-// deadline, the gate drops its acknowledgement. The kernel then drops the connection after the user timeout without a reset
-// (tcp_write_err). The peer notices only when it sends something.
-func (r *round) mayMissEnd(e *end) bool { return r.state == frozen && e.silent() }
+// bound returns how long an end may take to see the end.
+func (r *round) bound() time.Duration {
+	if r.state == frozen && r.ending == explicit { // kill --local does not wait for the fuse
+		return bounds[stopped]
+	}
+	return bounds[r.state]
+}
 
 // refused returns nil if the agent refuses the key or source address of the ended session.
 func (r *round) refused(f *fixture) error {

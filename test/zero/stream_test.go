@@ -121,8 +121,6 @@ type end struct {
 
 	stallFrom, stallTo session.Instant // does not read during this time
 
-	nudged bool // saw the end only because it sent something
-
 	came  chan struct{} // receives a value for each received frame
 	ended chan struct{} // closed when reading fails
 	at    session.Instant
@@ -142,9 +140,7 @@ func (e *end) stop() {
 		return
 	}
 	_ = e.conn.Close() // it has ended
-	if e.ended != nil {
-		e.wg.Wait()
-	}
+	e.wg.Wait()
 }
 
 func (e *end) receive() {
@@ -201,14 +197,6 @@ func (e *end) over() bool {
 	default:
 		return false
 	}
-}
-
-// silent reports whether this end has stopped sending.
-func (e *end) silent() bool { return e.pace.max == 0 || e.pace.until != 0 }
-
-// nudge sends a frame. The agent's host must answer it with a reset.
-func (e *end) nudge() {
-	_ = e.out.write(e.conn, make([]byte, frameHeader), frameHeader) // fails if the connection has ended
 }
 
 // late returns the delay until this end saw the session's end, without the time when it did not read.

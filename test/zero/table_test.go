@@ -11,8 +11,8 @@ import (
 )
 
 // tableHead is the header of the table.
-const tableHead = "| agent | end | legs | IP | rounds | MB sent before | bytes late | bytes leaked | last payload, ms | came late | unnoticed | client p50/p99/max, ms | upstream p50/p99/max, ms |\n" +
-	"|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"
+const tableHead = "| agent | end | legs | IP | rounds | MB sent before | bytes late | bytes leaked | last payload, ms | came late | client p50/p99/max, ms | upstream p50/p99/max, ms |\n" +
+	"|---|---|---|---|---|---|---|---|---|---|---|---|\n"
 
 // summary returns one row of the table for the results whose class keep accepts.
 func summary(name string, all []result, keep func(class) bool) string {
@@ -30,14 +30,13 @@ func summary(name string, all []result, keep func(class) bool) string {
 		sum.leaked += r.leaked
 		sum.attempts += r.attempts
 		sum.newest = max(sum.newest, r.newest)
-		sum.unnoticed += r.unnoticed
 		client, upstream = append(client, r.client...), append(upstream, r.upstream...)
 	}
 	if rounds == 0 {
 		return ""
 	}
-	return fmt.Sprintf("| %s | %d | %.1f | %d | %d | %+.3f | %d | %d | %s | %s |\n", name, rounds, float64(sum.sent)/1e6,
-		sum.late, sum.leaked, milliseconds(sum.newest), sum.attempts, sum.unnoticed, spread(client), spread(upstream))
+	return fmt.Sprintf("| %s | %d | %.1f | %d | %d | %+.3f | %d | %s | %s |\n", name, rounds, float64(sum.sent)/1e6,
+		sum.late, sum.leaked, milliseconds(sum.newest), sum.attempts, spread(client), spread(upstream))
 }
 
 func spread(list []time.Duration) string {

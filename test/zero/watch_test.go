@@ -16,7 +16,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/network"
 )
 
 // watch polls the kernel's session map. It keeps the last deadline and gate statistics of each session.
@@ -75,31 +74,6 @@ func (w *watch) of(id session.ID) bpf.PinnedSession {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.last[id]
-}
-
-// armed returns nil when the kernel's own timers are set on both sockets of each session.
-func armed(h *network.Host, instance string, numbers map[uint64]bool) error {
-	return h.Do(func() error {
-		p, err := bpf.OpenPinned(instance)
-		if err != nil {
-			return err
-		}
-		defer p.Close()
-		list, err := p.List()
-		if err != nil {
-			return err
-		}
-		have := 0
-		for _, r := range list {
-			if numbers[r.Number] && r.Armed {
-				have++
-			}
-		}
-		if have < 2*len(numbers) {
-			return fmt.Errorf("%d of %d sockets are armed", have, 2*len(numbers))
-		}
-		return nil
-	})
 }
 
 // timeWaitTimer marks a TIME_WAIT entry, which has no payload and answers with a reset. The state column alone is ambiguous, because it can

@@ -40,6 +40,7 @@ var parts = []struct {
 }
 
 func TestZeroBytesAfterTheDeadline(t *testing.T) {
+	t.Parallel()
 	if *seed == 0 {
 		*seed = rand.Uint64()
 	}
