@@ -27,7 +27,7 @@ var (
 )
 
 var mutants = slices.Concat(basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
-	behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
+	idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
 	connectorMutants, newsMutants,
 	roleMutants())
 
