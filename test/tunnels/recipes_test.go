@@ -100,7 +100,7 @@ func startDisplay(t testing.TB) (address, display string) {
 func startDesktop(t testing.TB) string {
 	peers.Need(t, "xtigervncviewer", "xdotool")
 	address, display := startDisplay(t)
-	peers.Start(t, exec.Command(peers.Find(t, "xclock"), "-display", display, "-digital", "-norender", "-update", "3"))
+	peers.Start(t, exec.Command(peers.Find(t, "xclock"), "-display", display, "-digital", "-norender", "-update", "5"))
 	return address
 }
 
