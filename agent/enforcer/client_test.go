@@ -10,10 +10,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/internal/fuse"
 )
 
 // Otherwise the fuse would kill a healthy proxy process.
@@ -39,5 +40,11 @@ func TestHeartbeatsDoNotWaitForAStoppedEnforcer(t *testing.T) {
 	var beats atomic.Int32
 	running.Go(func() { _ = c.Run(context.Background(), func() { beats.Add(1) }) }) // ends with Close
 
-	kit.Eventually(t, "further heartbeats", func() bool { return beats.Load() >= 5 })
+	giveUp := time.Now().Add(fuse.Timeout - time.Second) // before the fuse kills all tests
+	for beats.Load() < 5 {
+		if time.Now().After(giveUp) {
+			t.Fatalf("the heartbeats have stopped after %d", beats.Load())
+		}
+		time.Sleep(HeartbeatInterval)
+	}
 }
