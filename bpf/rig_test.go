@@ -252,18 +252,6 @@ func (r *rig) passes(p pair) bool {
 	return n == 1
 }
 
-func within(t testing.TB, d time.Duration, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(d); ; time.Sleep(5 * time.Millisecond) {
-		if cond() {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", d, what)
-		}
-	}
-}
-
 // passed waits for an instant.
 func passed(i session.Instant) {
 	time.Sleep(i.Sub(Now()) + time.Millisecond)
