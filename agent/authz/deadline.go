@@ -49,10 +49,22 @@ type assessment struct {
 // assess locks the watch of a subject. The caller must read the session afterwards, and unlock the watch.
 func (a *Authorizer) assess(of subject, id session.ID) *assessment {
 	x := &assessment{Authorizer: a, watch: a.watches.lock(of, id, a.Clock.Coarse())}
-	x.wall = a.Clock.Wall() // first, so that a delay between both readings cuts nobody early
-	x.now = a.Clock.Boot()
+	x.wall, x.now = readClocks(a.Clock)
 	x.policy = a.requests.Load()
 	return x
+}
+
+// readClocks reads both clocks at the same moment. If the thread loses its processor in between, deadlines would be
+// late by as much, so it tries again.
+func readClocks(clock session.Clock) (wall time.Time, boot session.Instant) {
+	for range 3 {
+		wall = clock.Wall()
+		boot = clock.Boot()
+		if clock.Wall().Sub(wall) < precision/2 {
+			break
+		}
+	}
+	return wall, boot
 }
 
 // Watch gives a new connection its deadline, and includes it in the reviews of Run. The connection must be in the

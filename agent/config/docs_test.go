@@ -20,7 +20,8 @@ func blocks(t *testing.T, doc string) []string {
 	var blocks []string
 	for i, part := range strings.Split(string(text), "```") {
 		if code, ok := strings.CutPrefix(part, "yaml\n"); ok && i%2 == 1 {
-			blocks = append(blocks, code)
+			indent := code[strings.LastIndex(code, "\n"):] // of a block in a list
+			blocks = append(blocks, strings.ReplaceAll("\n"+code, indent, "\n")[1:])
 		}
 	}
 	return blocks

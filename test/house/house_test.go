@@ -86,7 +86,7 @@ var ours = map[string][]string{
 		"agent/authz", "agent/jose", "internal/proxyenv", // they check the configuration
 		"agent/cluster", "agent/memory", // a type and a constant for the proxy process
 	},
-	"agent/internal/limitchange": {"agent/config", "internal/listing", "internal/shell"},
+	"agent/internal/limitchange": {"agent/config", "internal/listing"},
 
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
 

@@ -12,6 +12,7 @@ package ontime
 import (
 	"flag"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,28 +51,35 @@ func TestSimulation(t *testing.T) {
 
 func TestRealAgents(t *testing.T) {
 	t.Parallel()
+	times := inRealTime
+	steps := story
+	if *program != "" { // it gets no opa.revalidate, so it has a minute for an engine's new answer
+		times.every = time.Minute
+		times.grace = time.Hour
+		steps = slices.Insert(slices.Clone(story), len(story)-2, step{action: wait, amount: 45})
+	}
 	if *duration == 0 {
-		play(t, startRealSite(t), inRealTime, story)
+		play(t, startRealSite(t), times, steps)
 		return
 	}
 
 	eachSeed(t, 1, func(t *testing.T, seed uint64) tally {
-		return play(t, startRealSite(t), inRealTime, randomSteps(seed, 60))
+		return play(t, startRealSite(t), times, randomSteps(seed, 60))
 	})
 }
 
-// story is the short run. Alice works all the time, and Bob pauses. Meanwhile, a host is away for longer than the idle
-// timeout.
+// story is the short run. The first user works all the time, the second pauses, and the third extends. Meanwhile, a
+// host is away for longer than the idle timeout.
 var story = []step{
 	{action: connect, service: plain}, {action: work},
-	{action: connect, service: timed, host: 1},
+	{action: connect, service: timed, user: 2, host: 1},
 	{action: connect, service: onCall, host: 1},
 	{action: connect, service: plain, user: 1, host: 1},
 	{action: wait, amount: 3},
 	{action: cutOff, host: 2},
 	{action: reloadRule, service: timed, how: int(untilATime), amount: 9},
 	{action: reloadRule, service: timed, how: int(youngSessions), amount: 16},
-	{action: extend},
+	{action: extend, user: 2},
 	{action: answer, how: int(no)},
 	{action: wait, amount: 23},
 	{action: bringBack},

@@ -36,6 +36,9 @@ type fixture struct {
 	rounds   uint64 // number of rounds so far
 }
 
+// allow lets a session name its own end, as the name of its user.
+const allow = `identity.name == "" || now < timestamp(identity.name)`
+
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	f := &fixture{t: t, upstream: &server{waiting: map[uint64]chan *net.TCPConn{}}}
@@ -45,7 +48,7 @@ func newFixture(t testing.TB) *fixture {
 	for _, family := range families {
 		to := net.JoinHostPort(upstreamAddr[family], "9000")
 		go f.upstream.serve(listen(t, far, to))
-		fmt.Fprintf(&services, "  - {name: v%d, upstream: %q, allow: 'true', listen: [%q], plain_listen: [%q]}\n", family, to,
+		fmt.Fprintf(&services, "  - {name: v%d, upstream: %q, allow: %q, listen: [%q], plain_listen: [%q]}\n", family, to, allow,
 			class{transport: overTLS, family: family}.address(), class{transport: spliced, family: family}.address())
 	}
 	f.agent = harness.Start(t, harness.Config{Services: services.String(), Extra: "bind_address: {enabled: true}", Host: f.host})
@@ -230,10 +233,21 @@ func (b *batch) wait() {
 func (b *batch) last() (last session.Instant) {
 	for _, r := range b.rounds {
 		if r.ending != explicit {
-			last = max(last, b.watch.of(r.id).Deadline)
+			last = max(last, b.deadlineOf(r))
 		}
 	}
 	return last
+}
+
+// rulePrecision covers the millisecond to which the agent finds a rule's end, and its readings of the two clocks.
+const rulePrecision = 2 * time.Millisecond
+
+// deadlineOf returns the end of a round that is not killed.
+func (b *batch) deadlineOf(r *round) session.Instant {
+	if r.ending == byRule {
+		return r.due.Add(rulePrecision)
+	}
+	return b.watch.of(r.id).Deadline
 }
 
 // leave lets the agent run again. Some attempts to use ended sessions begin before that.

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -73,15 +74,24 @@ func (b *batch) finish(r *round) {
 		}
 		e.stop()
 	}
+
+	if r.ending == byRule { // a later round needs the address that its session has bound
+		if _, err := b.agent.Control.Kill(b.t.Context(), api.KillRequest{Session: r.id.String()}); err != nil {
+			b.t.Errorf("round %d (%v): its session has not outlasted the rule: %v", r.number, r.class, err)
+		}
+	}
 }
 
 // settle sets the deadline of the round, and whether the agent was in the planned state then.
 func (r *round) settle(b *batch) {
 	if r.ending != explicit {
-		r.deadline = b.watch.of(r.id).Deadline
+		r.deadline = b.deadlineOf(r)
 		r.since = r.deadline
 	}
-	r.counts = b.state == running || r.deadline > b.at
+	if r.ending == byRule {
+		r.since = r.due.Add(-rulePrecision)
+	}
+	r.counts = b.state == running || r.deadline > b.at && (r.ending != byRule || r.since > b.at)
 	if b.state == running || !r.counts {
 		r.goodbye = r.deadline
 	} else if b.early { // the proxy process can find the socket before the sweep does

@@ -44,6 +44,7 @@ const (
 	explicit ending = "kill"
 	absolute ending = "absolute"
 	idle     ending = "idle"
+	byRule   ending = "rule" // only the connection ends
 
 	overTLS transport = "tls"
 	spliced transport = "splice"
@@ -51,7 +52,7 @@ const (
 
 var (
 	states     = []state{running, stopped, killed, frozen}
-	endings    = []ending{explicit, absolute, idle}
+	endings    = []ending{explicit, absolute, idle, byRule}
 	transports = []transport{overTLS, spliced}
 	families   = []int{4, 6}
 )
@@ -110,6 +111,9 @@ func (r *round) createSession(f *fixture, ttl, idleTimeout time.Duration) error 
 		return err
 	}
 	req := api.CreateSessionRequest{Subject: fmt.Sprintf("round%d", r.number), Key: r.key.ID(), TTL: api.Seconds(ttl), Idle: api.Seconds(idleTimeout)}
+	if r.ending == byRule { // see allow
+		req.Name = wallOf(r.due).Format(time.RFC3339Nano)
+	}
 	if r.transport == spliced {
 		req.BindAddrs = []netip.Addr{r.from}
 	}
@@ -216,6 +220,16 @@ func (r *round) traffic(rnd *rand.Rand, stop session.Instant, idleTimeout time.D
 		r.client.pace = pick()
 	}
 	r.client.pace.until = r.due.Add(-idleTimeout)
+}
+
+// wallOf converts an instant. It reads the clocks again if the thread has lost its processor between them.
+func wallOf(at session.Instant) time.Time {
+	for {
+		wall := time.Now()
+		if left := at.Sub(now()); time.Since(wall) < rulePrecision/10 {
+			return wall.Add(left)
+		}
+	}
 }
 
 func addrPort(a net.Addr) netip.AddrPort {

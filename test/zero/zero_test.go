@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	batches = flag.Int("batches", 2, "how often 12 rounds are run in each of the 4 states of the agent")
+	batches = flag.Int("batches", 2, "how often 16 rounds are run in each of the 4 states of the agent")
 	seed    = flag.Uint64("seed", 1, "what the random choices are made from; 0: another one each time")
 )
 
@@ -33,10 +33,10 @@ var parts = []struct {
 }{
 	{running, endings},
 	{stopped, []ending{explicit}},
-	{stopped, []ending{absolute, idle}},
+	{stopped, []ending{absolute, idle, byRule}},
 	{killed, endings},
 	{frozen, []ending{explicit}},
-	{frozen, []ending{absolute, idle}},
+	{frozen, []ending{absolute, idle, byRule}},
 }
 
 func TestZeroBytesAfterTheDeadline(t *testing.T) {
@@ -50,7 +50,7 @@ func TestZeroBytesAfterTheDeadline(t *testing.T) {
 	var all []result
 	dropped := map[state]uint64{}
 	planned := *batches * len(states) * len(endings) * len(transports) * len(families)
-	enough := planned * 85 / 100 // 204 of 240; on a busy machine some sessions end before the agent is in its state
+	enough := planned * 85 / 100 // on a busy machine some sessions end before the agent is in its state
 	for i := 0; i < *batches || len(all) < enough && i < 3**batches; i++ {
 		for _, p := range parts {
 			began := time.Now()

@@ -14,7 +14,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // Whom a new limit applies to.
@@ -58,12 +57,15 @@ func (r *report) compareSessions(was, is config.Sessions) {
 	const killAll = "to end all sessions: curfew kill --all"
 
 	timeLimit("absolute_timeout", was.AbsoluteTimeout != is.AbsoluteTimeout, is.AbsoluteTimeout < was.AbsoluteTimeout,
-		killOlder(`now - session.created`, is.AbsoluteTimeout))
+		fmt.Sprintf(`to end older sessions: curfew kill --where 'now - session.created > duration("%s")'`,
+			is.AbsoluteTimeout))
 	timeLimit("max_auth_age", was.MaxAuthAge != is.MaxAuthAge, shorter(was.MaxAuthAge, is.MaxAuthAge),
-		killOlder(`session.method in ["browser", "device"] && now - identity.auth_time`, is.MaxAuthAge))
+		fmt.Sprintf(`to end older sessions: curfew kill --where 'session.method in ["browser", "device"] && `+
+			`now - identity.auth_time > duration("%s")'`, is.MaxAuthAge))
 	timeLimit("idle_timeout", was.IdleTimeout != is.IdleTimeout, shorter(was.IdleTimeout, is.IdleTimeout), killAll)
 	timeLimit("ends_at", was.EndsAt != is.EndsAt || was.TimeZone != is.TimeZone, is.EndsAt != "", killAll)
 
+	r.note("sessions.forbid_keep_active", "", was.ForbidKeepActive != is.ForbidKeepActive, liveSessions)
 	r.note("sessions.max_per_user", "", was.MaxPerUser != is.MaxPerUser, newSignIns)
 	r.note("sessions.reauthenticate", "", !slices.Equal(was.ReauthenticateAfter(), is.ReauthenticateAfter()), newSignIns)
 }
@@ -82,12 +84,6 @@ func (r *report) compareService(was, is *config.Service) {
 	if was.OPA != nil && is.OPA != nil {
 		r.note("opa.revalidate", is.Name, was.OPA.Revalidate != is.OPA.Revalidate, atOnce)
 	}
-}
-
-// killOlder returns the hint for ending the sessions whose age, an expression, is beyond a limit.
-func killOlder(age string, limit time.Duration) string {
-	selector := fmt.Sprintf("%s > duration(%q)", age, limit)
-	return "to end sessions that are older than the new limit: curfew kill --where " + shell.Quote(selector)
 }
 
 // shorter compares two limits for which zero means none.
