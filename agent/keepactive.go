@@ -18,7 +18,7 @@ import (
 func (p *proxyProcess) keepActive(s session.Session, req api.KeepActiveRequest,
 	source netip.AddrPort) (api.KeptActive, error) {
 	service, name := p.config.Load().ownService(req.Service)
-	if service == nil || !p.mayStayConnected(s, name, source) {
+	if service == nil || p.authorizer.CheckOpen(s, name, source) != nil {
 		return api.KeptActive{}, &api.Error{Code: api.CodeForbidden,
 			Message: fmt.Sprintf("this node has no service %.128q that you may use", req.Service),
 			Hint:    "see your services with: curfew status"}
@@ -38,12 +38,6 @@ func (p *proxyProcess) keepActive(s session.Session, req api.KeepActiveRequest,
 		IdleTimeout:        api.Seconds(s.IdleTimeout),
 		ServiceIdleTimeout: api.Seconds(service.IdleTimeout),
 	}, nil
-}
-
-// mayStayConnected checks the rules of a service. An open connection outlasts require.max_age, so that is no reason.
-func (p *proxyProcess) mayStayConnected(s session.Session, service string, source netip.AddrPort) bool {
-	err := p.authorizer.CheckRules(s, service, source)
-	return err == nil || session.ReasonOf(err) == session.ReasonStepUp
 }
 
 // checkKeepActive returns an error if the operator forbids it: at this node, or at the node whose idle timeout the

@@ -161,8 +161,7 @@ func TestEngineIsAskedAboutTheCertificateOfAnotherSession(t *testing.T) {
 			}
 		}
 		_, _, refusal := a.Grants(open.session, "ssh", open.Source)
-		in := inquiry{Authorizer: a, round: a.engines.Load().Round(), of: subjectOf(&open.session, "ssh"),
-			results: map[questionKey]opa.Result{}}
+		in := inquiry{Authorizer: a, round: a.engines.Load().Round(), of: subjectOf(&open.session, "ssh")}
 		end := in.askAboutConnection(t.Context(), open)
 		if (refusal != nil) != c.lost || (end != nil) != c.lost {
 			t.Errorf("%+v: a new connection: %v; an open one: %v", c, refusal, end)

@@ -5,10 +5,17 @@ package authz
 import (
 	"context"
 	"net/netip"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
+
+// questionsAtOnce limits the questions of one inquiry, so that the engine has room for others.
+const questionsAtOnce = 16
 
 // inquiry asks the engine about all that a subject has open. It sends each question once.
 type inquiry struct {
@@ -16,7 +23,7 @@ type inquiry struct {
 	round   *opa.Round
 	of      subject
 	why     occasion
-	results map[questionKey]opa.Result
+	results sync.Map // a func() opa.Result for each questionKey
 }
 
 // questionKey has what can differ between the questions of an inquiry.
@@ -50,19 +57,13 @@ func (a *Authorizer) askAgain(ctx context.Context, round *opa.Round, of subject,
 	x := a.assess(of, session.ID{})
 	conns, requests := x.listOpen()
 	x.watch.mu.Unlock()
+	conns = slices.DeleteFunc(conns, func(c *session.Connection) bool { return c.Cause() != "" })
 
-	in := &inquiry{Authorizer: a, round: round, of: of, why: why, results: map[questionKey]opa.Result{}}
+	in := &inquiry{Authorizer: a, round: round, of: of, why: why}
+	in.renewAll(ctx, x.questionsAbout(conns, requests))
 	for _, c := range conns {
-		if c.Cause() != "" {
-			continue
-		}
 		if err := in.askAboutConnection(ctx, liveConnection{x.session, c}); err != nil && ctx.Err() == nil {
 			a.disallow(ctx, c, err)
-		}
-	}
-	for _, r := range requests {
-		if q, err := x.policy.question(r, x.session); err == nil && q.Request != nil {
-			_ = in.renew(ctx, permitKey{request: r}, q) // enforce ends it
 		}
 	}
 
@@ -74,6 +75,32 @@ func (a *Authorizer) askAgain(ctx context.Context, round *opa.Round, of subject,
 	if ctx.Err() == nil {
 		a.enforce(ctx, of, session.ID{})
 	}
+}
+
+// questionsAbout returns the questions behind the permits of connections and requests. It needs no lock.
+func (x *assessment) questionsAbout(conns []*session.Connection, requests []*OpenRequest) map[permitKey]opa.Question {
+	all := map[permitKey]opa.Question{}
+	for _, c := range conns {
+		for _, key := range x.permitsOf(c) {
+			all[key] = opa.Question{Session: x.session, Service: c.Service, Source: c.Source, Account: key.account}
+		}
+	}
+	for _, r := range requests {
+		if q, err := x.policy.question(r, x.session); err == nil && q.Request != nil {
+			all[permitKey{request: r}] = q
+		}
+	}
+	return all
+}
+
+// renewAll asks questions side by side, because all answers may be needed before one end.
+func (in *inquiry) renewAll(ctx context.Context, questions map[permitKey]opa.Question) {
+	var group errgroup.Group
+	group.SetLimit(questionsAtOnce)
+	for key, q := range questions {
+		group.Go(func() error { return in.renew(ctx, key, q) })
+	}
+	_ = group.Wait() // the permits have the refusals
 }
 
 // askAboutConnection asks about each account of a connection, or about the connection if it has none. An account that
@@ -123,7 +150,7 @@ func (in *inquiry) renew(ctx context.Context, key permitKey, q opa.Question) err
 	}
 
 	x.record(key, q.Session.Identity, result, in.why)
-	return x.watch.permits[key].refusal
+	return x.watch.permitLocked(key).refusal
 }
 
 func (in *inquiry) decide(ctx context.Context, q opa.Question) opa.Result {
@@ -132,10 +159,6 @@ func (in *inquiry) decide(ctx context.Context, q opa.Question) opa.Result {
 		key.request = *q.Request
 	}
 
-	result, known := in.results[key]
-	if !known {
-		result = in.round.Decide(ctx, q)
-		in.results[key] = result
-	}
-	return result
+	ask, _ := in.results.LoadOrStore(key, sync.OnceValue(func() opa.Result { return in.round.Decide(ctx, q) }))
+	return ask.(func() opa.Result)()
 }

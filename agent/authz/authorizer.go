@@ -27,8 +27,8 @@ type AuthorizerConfig struct {
 	Count func(service, outcome string)
 	// Cut ends a connection of a session that goes on, and tells the client why.
 	Cut func(ctx context.Context, c *session.Connection, why error)
-	// SetDeadline makes a connection end at a time, in place of the time of the last call. It must not block. If it is
-	// nil, the first review after that time calls Cut.
+	// SetDeadline makes a connection end at a time, in place of the time of the last call. That time can be now. It must
+	// not block. If it is nil, the first review after that time calls Cut.
 	SetDeadline func(*session.Connection, session.ConnectionEnd)
 	// Labels returns those of a connector, if this node knows it. It may be nil without rules for connectors.
 	Labels func(connector string) (labels map[string]string, known bool)
@@ -109,6 +109,11 @@ func (a *Authorizer) Authorize(s session.Session, service string, source netip.A
 // CheckRules is Authorize without the policy engines. It does not wait.
 func (a *Authorizer) CheckRules(s session.Session, service string, source netip.AddrPort) error {
 	return a.rules.Load().Authorize(s, service, source)
+}
+
+// CheckOpen is CheckRules for an open connection, which outlasts require.max_age.
+func (a *Authorizer) CheckOpen(s session.Session, service string, source netip.AddrPort) error {
+	return a.rules.Load().Reauthorize(s, service, source)
 }
 
 // Roles returns what the user of a session may administer from an address.

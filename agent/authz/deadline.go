@@ -14,27 +14,10 @@ import (
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
-// maxForecasts limits the forecasts of a watch, because users choose the paths of requests.
-const maxForecasts = 64
-
 var (
 	errTimeOver     = session.Refuse(session.ReasonPolicy, session.ErrTimeOver)
 	errEngineSilent = session.Refuse(session.ReasonPolicy, session.ErrEngineSilent)
 )
-
-// forecastKey has the inputs of the rules that differ within a subject.
-type forecastKey struct {
-	session  session.ID
-	source   netip.Addr
-	accounts string
-	request  Request
-}
-
-// forecast says how long the rules allow an input.
-type forecast struct {
-	made session.Instant
-	end  session.Instant // zero: for longer than lookAhead
-}
 
 // assessment finds the ends of a subject's connections and requests at one moment. It needs the lock of the watch.
 type assessment struct {
@@ -99,17 +82,35 @@ func (a *Authorizer) Watch(c *session.Connection) error {
 
 // watchRequest is Watch for a request that policy has just allowed.
 func (a *Authorizer) watchRequest(r *OpenRequest) {
-	if r.Upgrade {
-		a.enforce(context.Background(), r.subject(), session.ID{})
-		return
-	}
-
 	x := a.assess(r.subject(), session.ID{})
 	defer x.watch.mu.Unlock()
 
 	var err error
-	if x.session, err = a.Table.ByKey(r.Key); err == nil {
-		a.watches.planLocked(x.watch, x.endOfRequest(r).At, x.now)
+	if x.session, err = a.Table.ByKey(r.Key); err != nil {
+		return // its connection ends
+	}
+
+	end := x.endOfRequest(r)
+	a.watches.planLocked(x.watch, end.At, x.now)
+	if r.Upgrade {
+		x.limitConnectionOf(r, end)
+	}
+}
+
+// unwatchUpgrade gives a connection its own deadline back. It goes on if the application has declined the upgrade.
+func (a *Authorizer) unwatchUpgrade(r *OpenRequest) {
+	x := a.assess(r.subject(), session.ID{})
+	defer x.watch.mu.Unlock()
+	x.limitConnectionOf(r, session.ConnectionEnd{})
+}
+
+// limitConnectionOf sets the deadline of a request's connection. If that is not registered yet, Watch will.
+func (x *assessment) limitConnectionOf(r *OpenRequest, end session.ConnectionEnd) {
+	conns, _ := x.listConnections()
+	for _, c := range conns {
+		if c.Source == r.Source {
+			x.setDeadline(c, x.endOfConnection(c).OrEarlier(end))
+		}
 	}
 }
 
@@ -154,12 +155,9 @@ func (x *assessment) setDeadlines() (map[*session.Connection]error, map[*OpenReq
 
 	overConns := map[*session.Connection]error{}
 	for c, end := range ends {
-		switch planned := c.End(); {
-		case planned.Reached(x.now): // its timer is about to fire, or has slept with the host
-			overConns[c] = planned.Why
-		case end.Reached(x.now):
+		if end.Reached(x.now) && !c.End().Reached(x.now) {
 			overConns[c] = end.Why
-		default:
+		} else {
 			x.setDeadline(c, end)
 		}
 	}
@@ -170,19 +168,26 @@ func (x *assessment) setDeadlines() (map[*session.Connection]error, map[*OpenReq
 
 // listOpen reads the session, and returns its connections and requests that policy decides about.
 func (x *assessment) listOpen() ([]*session.Connection, []*OpenRequest) {
+	conns, live := x.listConnections()
+	if !live {
+		return nil, nil
+	}
+	return conns, x.openRequests()
+}
+
+func (x *assessment) listConnections() (_ []*session.Connection, live bool) {
 	s, conns, err := x.Table.Get(x.watch.session.String())
 	if err != nil || s.Ended != nil {
 		successor, _ := x.Table.ByKey(x.watch.key) // Get finds out whether it lives
 		s, conns, err = x.Table.Get(successor.ID.String())
 	}
 	if err != nil || s.Ended != nil {
-		return nil, nil
+		return nil, false
 	}
 
 	x.session = s
 	x.watch.session = s.ID
-	conns = slices.DeleteFunc(conns, func(c *session.Connection) bool { return c.Service != x.watch.service })
-	return conns, x.openRequests()
+	return slices.DeleteFunc(conns, func(c *session.Connection) bool { return c.Service != x.watch.service }), true
 }
 
 func (x *assessment) openRequests() []*OpenRequest {
@@ -195,11 +200,16 @@ func (x *assessment) openRequests() []*OpenRequest {
 // tidy forgets what is no longer needed, and keeps the engine's turn planned.
 func (x *assessment) tidy(inUse bool) {
 	w := x.watch
-	maps.DeleteFunc(w.forecasts, func(_ forecastKey, f forecast) bool { return x.now.Sub(f.made) >= reviewPeriod })
+	maps.DeleteFunc(w.forecasts, func(_ forecastKey, f *forecast) bool { return x.now.Sub(f.made) >= reviewPeriod })
 	maps.DeleteFunc(w.permits, func(_ permitKey, p *permit) bool { return x.now.Sub(p.used) >= reviewPeriod })
 	if !x.policy.engines.Has(w.service) {
 		clear(w.permits)
 		w.askAt = 0
+	}
+	if !x.policy.engines.PerRequest(w.service) {
+		for _, r := range x.open.of(w.subject) {
+			r.permit.Store(nil)
+		}
 	}
 
 	if needed := inUse || len(w.permits) > 0; !needed || !x.policy.changesByItself(w.service) {
@@ -217,12 +227,16 @@ func (x *assessment) setDeadline(c *session.Connection, end session.ConnectionEn
 
 func (x *assessment) endOfConnection(c *session.Connection) session.ConnectionEnd {
 	live := liveConnection{x.session, c}
-	key := forecastKey{session: x.session.ID, source: c.Source.Addr(), accounts: strings.Join(c.Accounts, "\x00")}
+	key := forecastKey{source: c.Source.Addr(), accounts: strings.Join(c.Accounts, "\x00")}
 	check := func(rules *Set) error { return x.recheckRules(rules, live) }
 
 	// Further certificates are inputs, too, and the key does not have them.
 	certificates := x.issued.validSince(c.Since, holderOf(x.session, c.Service), c.Accounts)
-	end := x.endByRules(key, len(certificates) == 0, check)
+	f := new(forecast)
+	if len(certificates) == 0 {
+		f = x.sharedForecast(key)
+	}
+	end := x.endByRules(f, check)
 
 	for _, key := range x.permitsOf(c) {
 		end = end.OrEarlier(x.endByEngine(key))
@@ -236,10 +250,7 @@ func (x *assessment) endOfConnection(c *session.Connection) session.ConnectionEn
 }
 
 func (x *assessment) endOfRequest(r *OpenRequest) session.ConnectionEnd {
-	key := forecastKey{session: x.session.ID, source: r.Source.Addr(), request: r.Request}
-	end := x.endByRules(key, len(r.Method)+len(r.Path) <= maxLogged, func(rules *Set) error {
-		return rules.checkRequest(r, &x.session)
-	})
+	end := x.endByRules(&r.forecast, func(rules *Set) error { return rules.checkRequest(r, &x.session) })
 
 	q, err := x.policy.question(r, x.session)
 	if err != nil {
@@ -247,31 +258,6 @@ func (x *assessment) endOfRequest(r *OpenRequest) session.ConnectionEnd {
 	}
 	if q.Request != nil {
 		end = end.OrEarlier(x.endByEngine(permitKey{request: r}))
-	}
-	return end
-}
-
-// endByRules returns when check first fails within lookAhead. With shared, equal keys use one forecast.
-func (x *assessment) endByRules(key forecastKey, shared bool, check func(*Set) error) session.ConnectionEnd {
-	f, known := x.watch.forecasts[key]
-	end := session.ConnectionEnd{At: f.end, Why: errTimeOver}
-	recent := known && x.now.Sub(f.made) < reviewPeriod && !x.changes.since(x.session.ID, f.made)
-	if shared && recent && !end.Reached(x.now) {
-		return end
-	}
-
-	rules := x.policy.rules
-	if err := check(rules.at(x.wall)); err != nil {
-		return session.ConnectionEnd{At: x.now, Why: noLonger(err)}
-	}
-	allows := func(at time.Time) bool { return check(rules.at(at)) == nil }
-	end.At = x.instantOf(rules.clockUseOf(x.watch.service).firstRefusal(x.wall, x.wall.Add(lookAhead), allows))
-
-	if shared {
-		if x.watch.forecasts == nil || len(x.watch.forecasts) >= maxForecasts {
-			x.watch.forecasts = map[forecastKey]forecast{}
-		}
-		x.watch.forecasts[key] = forecast{made: x.now, end: end.At}
 	}
 	return end
 }
@@ -285,19 +271,6 @@ func (x *assessment) instantOf(at time.Time) session.Instant {
 	return x.now.Add(max(left, 0))
 }
 
-// recheckRules returns nil if some rules allow a live connection, with all accounts that it can use.
-func (a *Authorizer) recheckRules(rules *Set, c liveConnection) error {
-	if err := rules.Reauthorize(c.session, c.Service, c.Source); err != nil {
-		return err
-	}
-
-	held := a.heldBy(c, func(service string, other certificate) bool { return a.lostByRules(rules, service, other) })
-	if len(held) == 0 {
-		return nil
-	}
-	return checkHeld(held, rules.accounts(c.session, c.Service, c.Source))
-}
-
 // noLonger turns the refusal of a new connection into the reason why a live one ends.
 func noLonger(err error) error {
 	if session.ReasonOf(err) == session.ReasonStepUp {
@@ -306,9 +279,11 @@ func noLonger(err error) error {
 	return session.Refuse(session.ReasonPolicy, err)
 }
 
-// disallow ends a connection that policy no longer allows.
+// disallow ends a connection that policy no longer allows. With SetDeadline, it does not block: Cut waits for the
+// privileged process, and that must not hold up the deadlines of others.
 func (a *Authorizer) disallow(ctx context.Context, c *session.Connection, why error) {
-	if c.Cause() != "" {
+	now := a.Clock.Boot()
+	if c.Cause() != "" || c.End().Reached(now) {
 		return // it is being cut, or stays in the table for a statement that may still run
 	}
 
@@ -317,5 +292,10 @@ func (a *Authorizer) disallow(ctx context.Context, c *session.Connection, why er
 		attrs = append(attrs, "decision_id", decision)
 	}
 	a.Log.Warn("policy no longer allows a connection", attrs...)
-	a.Cut(ctx, c, why)
+
+	if a.SetDeadline == nil {
+		a.Cut(ctx, c, why)
+		return
+	}
+	a.SetDeadline(c, session.ConnectionEnd{At: now, Why: why})
 }

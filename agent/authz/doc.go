@@ -12,6 +12,8 @@
 //	review.go     when reviews happen
 //	deadline.go   gives each connection and request its end
 //	lookahead.go  finds the time at which a rule turns false
+//	forecast.go   keeps that result for a while
 //	permit.go     what policy engines have allowed, and until when
 //	askagain.go   asks them again
+//	adopt.go      carries their permissions through an upgrade
 package authz

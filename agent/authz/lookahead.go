@@ -33,7 +33,7 @@ type clockUse struct {
 	moments  []time.Time // the times that they name, and those right after them; sorted
 }
 
-func clockUseOf(tree *cel.Ast) clockUse {
+func clockUseOf(tree *cel.Ast) *clockUse {
 	var u clockUse
 	visit(tree, func(e ast.Expr) {
 		if strings.TrimPrefix(e.AsIdent(), ".") == "now" {
@@ -51,7 +51,7 @@ func clockUseOf(tree *cel.Ast) clockUse {
 			}
 		}
 	})
-	return clockUse{}.with(u)
+	return new(clockUse{}.with(u))
 }
 
 // with returns the use of two rules together.

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -22,6 +23,9 @@ type OpenRequest struct {
 	End     func() // ends the request, and no other; must not block
 	// Upgrade means that the request takes over its connection, as a websocket does. Its end is then that connection's.
 	Upgrade bool
+
+	forecast forecast               // guarded by the lock of its watch
+	permit   atomic.Pointer[permit] // nil unless an engine decides about requests
 }
 
 func (r *OpenRequest) subject() subject { return subject{key: r.Key, service: r.Service} }
@@ -146,13 +150,8 @@ func (a *Authorizer) BeginRequest(r *OpenRequest) error {
 // FinishRequest notes that a request is over.
 func (a *Authorizer) FinishRequest(r *OpenRequest) {
 	a.open.remove(r)
-	if p := a.requests.Load(); !p.checked[r.rule()] || !p.changesByItself(r.Service) {
-		return
-	}
-
-	a.forgetPermit(r)
-	if r.Upgrade { // the application may have declined, and the connection goes on
-		a.watches.hurry(r.subject())
+	if p := a.requests.Load(); r.Upgrade && p.checked[r.rule()] && p.changesByItself(r.Service) {
+		a.unwatchUpgrade(r)
 	}
 }
 

@@ -20,6 +20,10 @@ const (
 	undefinedPatience = 15 * time.Second
 	// lastQuestion, plus the timeout, is how long before the end of a permission the engine is asked for a later one.
 	lastQuestion = 2 * time.Second
+	// retryAfter is the longest time until a question without an answer is repeated.
+	retryAfter = 30 * time.Second
+	// applyWithin is how soon a new answer reaches all that depends on it.
+	applyWithin = 200 * time.Millisecond
 )
 
 // permitKey names a question within a subject: about the connections from an address, or about one request.
@@ -42,6 +46,22 @@ type permit struct {
 	turn      session.Instant // when the next answer is due; zero: never
 	undefined session.Instant // since when the engine has had no decision, or zero
 	used      session.Instant // when a connection or request last depended on it
+}
+
+// permitLocked returns a permit, or nil. That of a request is kept with the request, and so goes away with it.
+func (w *watch) permitLocked(key permitKey) *permit {
+	if key.request != nil {
+		return key.request.permit.Load()
+	}
+	return w.permits[key]
+}
+
+func (w *watch) setPermitLocked(key permitKey, p *permit) {
+	if key.request != nil {
+		key.request.permit.Store(p)
+	} else {
+		w.permits[key] = p
+	}
 }
 
 // engineRefusal is a refusal with its ID in the engine's log.
@@ -72,46 +92,30 @@ func (a *Authorizer) askFor(key permitKey, engines *opa.Engines, q opa.Question)
 	return result.Decision, result.Err
 }
 
-// Adopt takes over the permission that another process has got for a connection. So the connection has the grace time
-// if the engine does not answer the next review.
-func (a *Authorizer) Adopt(c *session.Connection) {
-	if !a.engines.Load().Has(c.Service) {
-		return
-	}
-	s, err := a.Table.ByID(c.Session())
-	if err != nil {
-		return
-	}
-
-	x := a.assess(subjectOf(&s, c.Service), s.ID)
-	defer x.watch.mu.Unlock()
-
-	result := opa.Result{Outcome: opa.OutcomeAllowed}
-	if end := c.End(); end.At != c.Deadline {
-		result.Until = x.wall.Add(end.At.Sub(x.now))
-	}
-	for _, key := range x.permitsOf(c) {
-		x.record(key, s.Identity, result, afterChange)
-	}
-}
-
 // record remembers a result, and plans the next question.
 func (x *assessment) record(key permitKey, user session.Identity, result opa.Result, why occasion) {
-	p := x.watch.permits[key]
-	outdated := p != nil && result.Asked != 0 && result.Asked < p.asked
-	if !outdated && !x.outlasts(p, user, result, why) {
-		previous := p
-		p = &permit{until: result.Until, identity: user, asked: result.Asked, used: x.now}
-		if result.Err != nil {
-			p.refusal = noLonger(engineRefusal{accountRefusal(key.account, result.Err), result.Decision})
-		}
-
-		x.watch.permits[key] = p
-		if previous != nil && !previous.until.Equal(p.until) { // other connections have the previous end
-			x.watches.planLocked(x.watch, x.now.Add(clockCheck/2), x.now)
-		}
+	p := x.watch.permitLocked(key)
+	if outdated := p != nil && result.Asked != 0 && result.Asked < p.asked; outdated {
+		x.planQuestions(p)
+		return
 	}
-	x.planQuestions(p)
+	if x.outlasts(p, user, result, why) {
+		x.planQuestions(p)
+		x.planQuestion(x.watch.nextTurn(x.now, retryAfter))
+		x.planQuestionBefore(x.graceEnd(p))
+		return
+	}
+
+	next := &permit{until: result.Until, identity: user, asked: result.Asked, used: x.now}
+	if result.Err != nil {
+		next.refusal = noLonger(engineRefusal{accountRefusal(key.account, result.Err), result.Decision})
+	}
+	x.watch.setPermitLocked(key, next)
+	x.planQuestions(next)
+
+	if endMoves := p != nil && !p.until.Equal(next.until); endMoves || next.refusal != nil {
+		x.watches.planLocked(x.watch, x.now.Add(applyWithin), x.now)
+	}
 }
 
 // graceEnd returns when a permit ends without a further answer, or zero.
@@ -125,15 +129,18 @@ func (x *assessment) graceEnd(p *permit) session.Instant {
 
 // planQuestions plans the next turn of a permit, and a question shortly before its end.
 func (x *assessment) planQuestions(p *permit) {
-	revalidate, timeout := x.policy.engines.Timing(x.watch.service)
-	if revalidate.Every > 0 {
+	if revalidate, _ := x.policy.engines.Timing(x.watch.service); revalidate.Every > 0 {
 		p.turn = session.Earliest(p.turn, x.now.Add(revalidate.Every))
 		x.planQuestion(x.watch.nextTurn(x.now, revalidate.Every))
 	}
-	if end := x.instantOf(p.until); end != 0 {
-		if lead := min(timeout+lastQuestion, end.Sub(x.now)/2); lead >= time.Second {
-			x.planQuestion(end.Add(-lead))
-		}
+	x.planQuestionBefore(x.instantOf(p.until))
+}
+
+// planQuestionBefore plans a question whose answer comes in time to put off an end. It ignores zero.
+func (x *assessment) planQuestionBefore(end session.Instant) {
+	_, timeout := x.policy.engines.Timing(x.watch.service)
+	if lead := min(timeout+lastQuestion, end.Sub(x.now)/2); lead >= time.Second {
+		x.planQuestion(end.Add(-lead))
 	}
 }
 
@@ -197,7 +204,7 @@ func (x *assessment) permitsOf(c *session.Connection) (keys []permitKey) {
 // client can take longer than they are kept.
 func (x *assessment) hasPermits(c *session.Connection) bool {
 	for _, key := range x.permitsOf(c) {
-		p := x.watch.permits[key]
+		p := x.watch.permitLocked(key)
 		if p == nil {
 			return false
 		}
@@ -208,7 +215,7 @@ func (x *assessment) hasPermits(c *session.Connection) bool {
 
 // endByEngine returns the end of a permit. Without one, the engine is about to be asked.
 func (x *assessment) endByEngine(key permitKey) session.ConnectionEnd {
-	p := x.watch.permits[key]
+	p := x.watch.permitLocked(key)
 	if p == nil || !x.policy.engines.Has(x.watch.service) {
 		return session.ConnectionEnd{}
 	}
@@ -225,15 +232,6 @@ func (x *assessment) endByEngine(key permitKey) session.ConnectionEnd {
 	return end
 }
 
-// forgetPermit forgets the answer about a request that is over.
-func (a *Authorizer) forgetPermit(r *OpenRequest) {
-	if w := a.watches.find(r.subject()); w != nil {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.permits, permitKey{request: r})
-	}
-}
-
 // EngineEnd returns the first end that a policy engine has named for the connections of a session to a service, or the
 // zero time.
 func (a *Authorizer) EngineEnd(s session.Session, service string) (end time.Time) {
@@ -245,8 +243,8 @@ func (a *Authorizer) EngineEnd(s session.Session, service string) (end time.Time
 	now := a.Clock.Wall()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for key, p := range w.permits {
-		counts := key.request == nil && p.refusal == nil && p.until.After(now)
+	for _, p := range w.permits {
+		counts := p.refusal == nil && p.until.After(now)
 		if counts && (end.IsZero() || p.until.Before(end)) {
 			end = p.until
 		}

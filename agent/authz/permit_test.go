@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -59,13 +60,13 @@ func TestWhatEndsAnOpenConnection(t *testing.T) {
 		"no":                        {"false", nil, 0, 31 * time.Second},
 		"no decision":               {undefined, nil, 0, 47 * time.Second},
 		"no decision, and a reload": {undefined, reload, 0, time.Second},
-		"no decision for a moment":  {undefined, recovers, 2 * time.Hour, 0},
-		"outage":                    {engineDown, nil, time.Hour, time.Hour + 31*time.Second},
-		"short outage":              {engineDown, recovers, 2 * time.Hour, 0},
-		"outage, and a reload":      {engineDown, reload, time.Hour, time.Hour + 31*time.Second},
-		"outage, and an extension":  {engineDown, func(r *timeRig) { r.signIn("alice", "dba") }, time.Hour, 2 * time.Hour},
+		"no decision for a moment":  {undefined, recovers, grace + time.Minute, 0},
+		"outage":                    {engineDown, nil, grace, grace + 31*time.Second},
+		"short outage":              {engineDown, recovers, grace + time.Minute, 0},
+		"outage, and a reload":      {engineDown, reload, grace, grace + 31*time.Second},
+		"outage, and an extension":  {engineDown, func(r *timeRig) { r.signIn("alice", "dba") }, grace, grace + time.Minute},
 		"outage, and other groups":  {engineDown, func(r *timeRig) { r.signIn("alice") }, 0, time.Second},
-		"outage, and no engine":     {engineDown, func(r *timeRig) { r.reload(Rule{Allow: "true"}) }, 2 * time.Hour, 0},
+		"outage, and no engine":     {engineDown, func(r *timeRig) { r.reload(Rule{Allow: "true"}) }, grace + time.Minute, 0},
 		"an end in the past":        {`{"allow": true, "valid_until": "1999-01-01T00:00:00Z"}`, nil, 0, 31 * time.Second},
 		"an end in the far future":  {`{"allow": true, "valid_until": "9999-01-01T00:00:00Z"}`, nil, 5 * time.Minute, 0},
 	} {
@@ -156,4 +157,77 @@ func TestAnUnreadableEndLetsNobodyIn(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAFailedQuestionIsRepeatedWithinTheGraceTime(t *testing.T) {
+	for _, back := range []time.Duration{11 * time.Minute, 15*time.Minute - 4*time.Second} {
+		inSimulatedTime(t, func(r *timeRig) {
+			engine := usualEngine
+			engine.Revalidate = opa.Revalidate{Every: 10 * time.Minute, Grace: 5 * time.Minute}
+			r.reload(Rule{Allow: "true"}, engine)
+			c := r.connect(r.signIn("alice"))
+
+			r.answer(engineDown)
+			r.sleepUntil(back)
+			r.answer("true")
+			r.isOpen(c, 30*time.Minute, true)
+		})
+	}
+}
+
+func TestASlowEnginePutsOffManyEnds(t *testing.T) {
+	inSimulatedTime(t, func(r *timeRig) {
+		engine := usualEngine
+		engine.PerRequest = true
+		r.reload(Rule{Allow: "true"}, engine)
+		r.answer(validFor(10 * time.Second))
+
+		alice := r.signIn("alice")
+		var websockets []*session.Connection
+		for i := range 40 {
+			websockets = append(websockets, r.connect(alice))
+			r.request(alice, websockets[i], fmt.Sprint("/", i), true)
+		}
+
+		r.answerWith(func() string {
+			time.Sleep(400 * time.Millisecond)
+			return "true"
+		})
+		for _, c := range websockets {
+			r.isOpen(c, 15*time.Second, true)
+		}
+	})
+}
+
+// The engine is down during the upgrade.
+func TestPermissionsOutlastAnUpgrade(t *testing.T) {
+	for _, perRequest := range []bool{false, true} {
+		inSimulatedTime(t, func(r *timeRig) {
+			engine := usualEngine
+			engine.PerRequest = perRequest
+			r.reload(Rule{Allow: "true"}, engine)
+			r.answer(validFor(10 * time.Minute))
+
+			alice := r.signIn("alice")
+			c := r.connect(alice)
+			request, _ := r.request(alice, c, "/live", true)
+			cut := r.connect(alice)
+			cut.SetEnd(session.ConnectionEnd{At: r.Boot(), Why: errTimeOver})
+			r.answer(engineDown)
+			r.sleepUntil(time.Second)
+
+			old := r.Authorizer
+			r.Authorizer = NewAuthorizer(old.AuthorizerConfig)
+			r.use(Rule{Allow: "true"}, engine)
+			r.Adopt(c, old.EngineEnds(c))
+			r.Adopt(cut, old.EngineEnds(cut))
+			r.AdoptRequestUntil(&OpenRequest{Request: request.Request, Key: alice.Key, Service: "app", Source: c.Source,
+				Upgrade: true}, request.EngineEnd())
+			r.ReviewAll(r.t.Context())
+
+			if left := c.End().At.Sub(r.Boot()); left+time.Since(r.began) != 10*time.Minute {
+				r.t.Errorf("per request: %t: the connection ends in %v", perRequest, left)
+			}
+		})
+	}
 }

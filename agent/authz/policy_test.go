@@ -298,7 +298,11 @@ func TestDocumentation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := string(b)
+	guide, err := os.ReadFile("../../docs/guides/who-may-connect.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := string(guide) + string(b)
 	before, claims, _ := strings.Cut(text, "## Claims")
 	claims, _, _ = strings.Cut(claims, "\n## ")
 	allow := regexp.MustCompile("(?s)allow: '([^']*)'|allow: \\|\n(.*?)```")

@@ -17,8 +17,8 @@ import (
 // Program is the compiled policy of a service. It is safe for concurrent use.
 type Program struct {
 	prg         cel.Program
-	seesRequest bool // the expression uses the method or the path
-	clock       clockUse
+	seesRequest bool      // the expression uses the method or the path
+	clock       *clockUse // a pointer, so that programs can be compared
 }
 
 // Compile compiles a policy. The error is Errors, with everything that is wrong with the expression.

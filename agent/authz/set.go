@@ -70,9 +70,9 @@ func newSet(rules map[string]Rule, web map[string]bool, now func() time.Time) (*
 			errs = append(errs, fmt.Errorf("policy of service %q: %w", service, err))
 		}
 
-		clock := p.clock
+		clock := *p.clock
 		for _, account := range accounts {
-			clock = clock.with(account.program.clock)
+			clock = clock.with(*account.program.clock)
 		}
 		s.rules[service] = rule{p, r.Require, accounts, r.Connectors, clock}
 	}

@@ -54,10 +54,7 @@ func inSimulatedTime(t *testing.T, test func(*timeRig)) {
 		}
 		r.Authorizer = NewAuthorizer(AuthorizerConfig{Table: table, Clock: r, Log: slog.New(slog.DiscardHandler),
 			Count: func(_, _ string) {}, SetDeadline: setEnd,
-			Cut: func(_ context.Context, c *session.Connection, why error) {
-				setEnd(c, session.ConnectionEnd{At: r.Boot(), Why: why})
-				table.Detach(c)
-			}})
+			Cut: func(context.Context, *session.Connection, error) { t.Error("a review calls Cut, which can block") }})
 		r.reload(Rule{Allow: "true"})
 
 		go r.Run(t.Context())
@@ -90,9 +87,11 @@ func (r *timeRig) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	_, _ = io.Copy(io.Discard, req.Body)
 
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.asked = append(r.asked, time.Now())
-	switch result := r.result(); result {
+	decide := r.result
+	r.mu.Unlock()
+
+	switch result := decide(); result {
 	case engineDown:
 		w.WriteHeader(http.StatusBadGateway)
 	case undefined:
@@ -112,9 +111,11 @@ func (r *timeRig) questions() []time.Time {
 	return asked
 }
 
-// usualEngine has the defaults of the configuration.
+const grace = 10 * time.Minute
+
+// usualEngine has the defaults of the configuration, but for a shorter grace time.
 var usualEngine = opa.Config{Service: "app", URL: "http://engine.test/v1/data/x", Timeout: time.Second / 2,
-	Cache: 30 * time.Second, Revalidate: opa.Revalidate{Every: 30 * time.Second, Grace: time.Hour}}
+	Cache: 30 * time.Second, Revalidate: opa.Revalidate{Every: 30 * time.Second, Grace: grace}}
 
 func validFor(d time.Duration) string {
 	return fmt.Sprintf(`{"allow": true, "valid_until": %q}`, time.Now().Add(d).Format(time.RFC3339Nano))
@@ -126,10 +127,14 @@ func (r *timeRig) before(d time.Duration) string {
 }
 
 func (r *timeRig) reload(rule Rule, engines ...opa.Config) {
+	r.use(rule, engines...)
+	r.ReviewAll(r.t.Context())
+}
+
+func (r *timeRig) use(rule Rule, engines ...opa.Config) {
 	use, err := r.Prepare(Policy{Rules: map[string]Rule{"app": rule}, Web: map[string]bool{"app": true}, Engines: engines})
 	r.must(err)
 	use()
-	r.ReviewAll(r.t.Context())
 }
 
 // signIn also extends a session.

@@ -35,7 +35,7 @@ type watch struct {
 	mu        sync.Mutex
 	removed   bool
 	session   session.ID // the last one seen
-	forecasts map[forecastKey]forecast
+	forecasts map[forecastKey]*forecast
 	permits   map[permitKey]*permit
 	askAt     session.Instant // when the engine is asked again; zero: not planned
 	asking    bool            // that review is under way

@@ -36,6 +36,8 @@ func (t *Terminator) SetDeadline(c *session.Connection, end session.ConnectionEn
 	}
 	if t.moveDeadline(c, end) {
 		t.timers.reset(c, t.cutAtDeadline)
+	} else if c.End().Reached(t.Clock.Boot()) {
+		t.timers.fireNow(c) // timers stand still while the host is suspended
 	}
 }
 
@@ -128,6 +130,16 @@ func (d *deadlineTimers) reset(c *session.Connection, start func(*session.Connec
 	}
 	if registered {
 		d.byConn[c] = start(c)
+	}
+}
+
+// fireNow makes the timer of a connection fire, unless it has done so.
+func (d *deadlineTimers) fireNow(c *session.Connection) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if timer := d.byConn[c]; timer != nil && timer.Stop() {
+		timer.Reset(0)
 	}
 }
 

@@ -17,7 +17,7 @@ var accountMutants = []mutant{
 		"rate.NewLimiter(requestsPerSecond,", "rate.NewLimiter(rate.Inf,", inPackage("./test/hostile", "FloodOfTheSigner")},
 	{"accounts: the proxy process can use the budget of signatures", "agent/audit/trail/server.go",
 		">= classSignature:", ">= classes:", inPackage("./test/hostile", "SignerGives")},
-	{"accounts: a connection outlives its account", "agent/authz/deadline.go",
+	{"accounts: a connection outlives its account", "agent/authz/forecast.go",
 		"return checkHeld(held, rules.accounts(c.session, c.Service, c.Source))", "return nil",
 		inPackage("./agent/authz", "LostAccount")},
 	{"accounts: a lost tracker passes COM_CHANGE_USER", "proxy/internal/mysql/tracker.go",

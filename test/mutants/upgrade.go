@@ -23,7 +23,7 @@ var acrossUpgrades = []mutant{
 	{"upgrade: the new policy spares old connections", "agent/takeover.go",
 		"\t\tp.authorizer.ReviewAll(ctx)\n", "", inUpgrade("PolicyReaches")},
 	{"upgrade: open requests are forgotten", "agent/internal/handover/relay.go",
-		"\t\ts.cfg.Authorizer.AdoptRequest(r.requests[open.ID])\n", "", inUpgrade("PolicyReaches")},
+		"\t\ts.cfg.Authorizer.AdoptRequestUntil(r.requests[open.ID], open.EngineEnd)\n", "", inUpgrade("PolicyReaches")},
 	{"upgrade: a late request is answered", "agent/internal/handover/door.go",
 		"v.cutOff = !v.answering; v.cutOff", "v.cutOff = false; v.cutOff",
 		[]string{"./agent/internal/handover", "-run", "LateRequest"}},

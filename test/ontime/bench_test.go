@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -41,6 +42,7 @@ type crowd struct {
 	*harness.Agent
 	b    *testing.B
 	echo string
+	held []net.Conn
 	keys []tls.Certificate
 }
 
@@ -51,7 +53,7 @@ func BenchmarkRulesAboutTime(b *testing.B) {
 	for i := range people {
 		c.signIn(fmt.Sprint("user", i))
 		for range perPerson {
-			defer c.connect(i, "held").Close()
+			c.held = append(c.held, c.connect(i, "held"))
 		}
 	}
 
@@ -59,6 +61,7 @@ func BenchmarkRulesAboutTime(b *testing.B) {
 	b.ReportMetric(c.atRest(withTime, ""), "%core-with-time")
 	c.compareNewConnections()
 	c.measureEngine()
+	c.endAll()
 	b.ReportMetric(0, "ns/op")
 }
 
@@ -178,4 +181,22 @@ func (c *crowd) measureEngine() {
 	}
 	c.b.ReportMetric(float64(all)/periods, "questions/period")
 	c.b.ReportMetric(float64(most), "most-questions/s")
+}
+
+// endAll measures how long after a rule's end the last client has seen that.
+func (c *crowd) endAll() {
+	end := time.Now().Add(5 * time.Second)
+	c.Configure(c.b, c.config(until(end), ""))
+	c.MustCurfew(c.b, "reload")
+
+	told := 0
+	for _, conn := range c.held {
+		must(c.b, conn.SetDeadline(end.Add(harness.Timeout)))
+		if _, err := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(err), "access denied") {
+			told++
+		}
+		defer conn.Close()
+	}
+	c.b.ReportMetric(time.Since(end).Seconds(), "s-to-last-end")
+	c.b.ReportMetric(float64(told), "clients-told")
 }

@@ -60,7 +60,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 	})
 	mustShow(t, psql.Output(), shown[1])
 
-	end := time.Now().Add(8 * time.Second)
+	end := time.Now().Add(15 * time.Second)
 	d.Config.Services = service(until(end), ", absolute_timeout: 1s")
 	d.Agent.Configure(t, d.Config)
 	mustShow(t, d.Agent.MustCurfew(t, "reload").Stdout, kit.ManualBlocks(t, guide, "Timeouts", "text")[0])
@@ -101,6 +101,7 @@ func TestDeadlinesMoveAfterAnUpgrade(t *testing.T) {
 		conn, err := tls.Dial("tcp", agent.Gateway, alice.TLS(t, service, "curfew"))
 		must(t, err)
 		defer conn.Close()
+		must(t, conn.SetDeadline(time.Now().Add(3*harness.Timeout)))
 
 		s := &realStream{conn: conn}
 		s.receive()
@@ -109,7 +110,7 @@ func TestDeadlinesMoveAfterAnUpgrade(t *testing.T) {
 	}
 	agent.MustCurfew(t, "upgrade")
 
-	first := time.Now().Add(8 * time.Second)
+	first := time.Now().Add(20 * time.Second)
 	end := first.Add(3 * time.Second)
 	for _, at := range []time.Time{first, end} {
 		agent.Configure(t, withRule(until(at)))

@@ -98,8 +98,8 @@ machines: [{name: jobs, issuer: '%s', audience: gateway, subjects: ['*'], jwks_f
 		c.Services += fmt.Sprintf("  - name: %s\n    upstream: %s\n    allow: '%s'\n    absolute_timeout: %s\n",
 			name, clockServer, set.rules[i], set.limits[i])
 	}
-	c.Services += fmt.Sprintf("    opa:\n      url: http://%s/v1/data/allow\n      cache: 0s\n      timeout: %s\n",
-		engineAddr, inRealTime.timeout)
+	c.Services += fmt.Sprintf("    opa:\n      url: http://%s/v1/data/allow\n      cache: %s\n      timeout: %s\n",
+		engineAddr, inRealTime.every, inRealTime.timeout)
 	if *program == "" { // earlier releases lack the key
 		c.Services += fmt.Sprintf("      revalidate: {every: %s, grace: %s}\n", inRealTime.every, inRealTime.grace)
 	}

@@ -165,7 +165,7 @@ func (p *process) setUpPolicy() {
 
 func (p *process) usePolicy() {
 	policy := authz.Policy{Rules: map[string]authz.Rule{}, Engines: []opa.Config{{Service: serviceNames[onCall],
-		URL: "http://engine.test/v1/data/allow", Timeout: simulated.timeout,
+		URL: "http://engine.test/v1/data/allow", Timeout: simulated.timeout, Cache: simulated.every,
 		Revalidate: opa.Revalidate{Every: simulated.every, Grace: simulated.grace}}}}
 	for i, r := range p.host.site.settings.Load().rules {
 		policy.Rules[serviceNames[i]] = authz.Rule{Allow: r.String()}

@@ -26,6 +26,7 @@ const (
 	stop        action = "stop"
 	bringBack   action = "bring back"
 	reboot      action = "reboot"
+	upgrade     action = "upgrade"
 )
 
 // step is an action with all choices that any action can need.
@@ -41,12 +42,13 @@ var actions = map[action]func(*episode, step) bool{
 	connect: (*episode).connect, work: (*episode).work, pause: (*episode).pause, wait: (*episode).wait,
 	extend: (*episode).extend, reloadRule: (*episode).reloadRule, reloadLimit: (*episode).reloadLimit,
 	answer: (*episode).answer, cutOff: (*episode).cutOff, stop: (*episode).stop, bringBack: (*episode).bringBack,
-	reboot: (*episode).reboot,
+	reboot: (*episode).reboot, upgrade: (*episode).upgrade,
 }
 
 func randomSteps(seed uint64, n int) (steps []step) {
 	choices := slices.Concat(slices.Repeat([]action{connect, connect, work, wait}, 5),
-		slices.Repeat([]action{extend, reloadRule, answer, bringBack}, 2), []action{pause, reloadLimit, cutOff, stop, reboot})
+		slices.Repeat([]action{extend, reloadRule, answer, bringBack}, 2),
+		[]action{pause, reloadLimit, cutOff, stop, reboot, upgrade})
 
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range n {
@@ -82,6 +84,10 @@ func (e *episode) signIn(u *user, host int) {
 
 // connect first signs a new user in if the last one's session is over, or may be.
 func (e *episode) connect(s step) bool {
+	if s.service == onCall { // the model has no answers from the cache that are out of date
+		e.pass(time.Until(e.engine.since.last.Add(e.every + precision)))
+	}
+
 	u := e.users[s.user]
 	if e.inTrouble(s.host) {
 		knowsUser := e.surelyLive(u) && u.signedIn.last.Add(e.slack).Before(e.trouble.since.first)
@@ -191,11 +197,8 @@ func (e *episode) answer(s step) bool {
 	}
 	e.tell("the engine: %s, until %s", []string{"yes", "no", "yes", "outage"}[next.kind], e.clock(next.until))
 
-	// The engine is asked once more before the end that it has named, but not before the end of the grace time.
+	// The engine is asked once more shortly before an end.
 	delay := e.timeout + 2*time.Second
-	if e.engine.kind == outage {
-		delay += e.every
-	}
 	next.since = e.change(0, func() { e.site.setEngine(next) })
 	for _, c := range e.open {
 		if c.service == onCall {
@@ -203,6 +206,18 @@ func (e *episode) answer(s step) bool {
 		}
 	}
 	e.engine = next
+	return true
+}
+
+// upgrade changes nothing in the model, but for the grace time of an engine's outage, which would begin anew.
+func (e *episode) upgrade(s step) bool {
+	agents, real := e.site.(*realSite)
+	if !real || e.inTrouble(s.host) || e.engine.kind == outage {
+		return false
+	}
+
+	e.tell("host %d is upgraded", s.host)
+	agents.Nodes[s.host].MustCurfew(e.t, "upgrade")
 	return true
 }
 

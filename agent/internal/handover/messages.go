@@ -105,8 +105,9 @@ type connection struct {
 	Announced        bool // a proxy.Observer has heard of it
 	Activity         activity
 	Accounts         []string
-	End              session.Instant // see session.Connection.SetEnd
-	Why              *fault          // of that end
+	End              session.Instant      // see session.Connection.SetEnd
+	Why              *fault               // of that end
+	EngineEnds       map[string]time.Time // see authz.Authorizer.EngineEnds
 }
 
 func describe(c *session.Connection) connection {
@@ -199,10 +200,15 @@ type closed struct {
 type request struct {
 	ID uint64
 	authz.Request
-	Key     session.Key
-	Service string
-	Source  netip.AddrPort
-	Upgrade bool
+	Key       session.Key
+	Service   string
+	Source    netip.AddrPort
+	Upgrade   bool
+	EngineEnd time.Time
+}
+
+func describeOpen(id uint64, r *authz.OpenRequest) request {
+	return request{id, r.Request, r.Key, r.Service, r.Source, r.Upgrade, r.EngineEnd()}
 }
 
 type order struct {

@@ -63,7 +63,7 @@ func (s *Switch) addRelay(l *link, m *process) {
 	}
 	for _, open := range m.Requests {
 		r.requests[open.ID] = r.openRequest(open)
-		s.cfg.Authorizer.AdoptRequest(r.requests[open.ID])
+		s.cfg.Authorizer.AdoptRequestUntil(r.requests[open.ID], open.EngineEnd)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -191,7 +191,7 @@ func (r *relay) describe() process {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, open := range r.requests {
-		p.Requests = append(p.Requests, request{id, open.Request, open.Key, open.Service, open.Source, open.Upgrade})
+		p.Requests = append(p.Requests, describeOpen(id, open))
 	}
 	return p
 }

@@ -62,7 +62,7 @@ func (r *relay) adopt(m *connection) (err error) {
 	if c.release, err = cfg.Terminator.AdoptConnection(c.record); err != nil {
 		return err
 	}
-	cfg.Authorizer.Adopt(c.record)
+	cfg.Authorizer.Adopt(c.record, m.EngineEnds)
 	for _, s := range m.Further {
 		c.addUpstream(s, cfg.Terminator.AdoptUpstream(c.record, s))
 	}
@@ -86,6 +86,7 @@ func (c *standIn) count(n int) { c.relay.owner.cfg.Proxy().CountElsewhere(c.reco
 
 func (c *standIn) describe() connection {
 	m := describe(c.record)
+	m.EngineEnds = c.relay.owner.cfg.Authorizer.EngineEnds(c.record)
 	m.Cancels, m.Announced, m.Further, m.Activity.Name = c.cancels, c.announced, nil, c.name
 	for _, u := range c.upstreams {
 		m.Further = append(m.Further, u.Socket)

@@ -66,6 +66,7 @@ func (n *successor) describe(conns []*session.Connection, requests []*authz.Open
 	for _, c := range conns {
 		if _, older := c.Relay.(*standIn); !older {
 			m := describe(c)
+			m.EngineEnds = cfg.Authorizer.EngineEnds(c)
 			m.Announced, m.Activity = true, n.activityOf(c, true)
 			n.conns[c.ID], p.Connections = &reported{Connection: c, last: m.Activity}, append(p.Connections, m)
 		}
@@ -149,7 +150,7 @@ func (n *successor) addRequest(r *authz.OpenRequest) request {
 	defer n.mu.Unlock()
 	n.lastRequest++
 	n.requests[n.lastRequest], n.requestIDs[r] = r, n.lastRequest
-	return request{n.lastRequest, r.Request, r.Key, r.Service, r.Source, r.Upgrade}
+	return describeOpen(n.lastRequest, r)
 }
 
 func (n *successor) beginRequest(r *authz.OpenRequest) error {

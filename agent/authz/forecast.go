@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package authz
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// maxForecasts limits the forecasts of a watch, because users choose their addresses.
+const maxForecasts = 64
+
+// forecastKey has the inputs of the rules that differ between the connections of a subject.
+type forecastKey struct {
+	source   netip.Addr
+	accounts string
+}
+
+// forecast says how long the rules allow an input.
+type forecast struct {
+	session session.ID
+	made    session.Instant
+	end     session.Instant // zero: for longer than lookAhead
+}
+
+func (x *assessment) sharedForecast(key forecastKey) *forecast {
+	w := x.watch
+	if w.forecasts[key] == nil {
+		if w.forecasts == nil || len(w.forecasts) >= maxForecasts {
+			w.forecasts = map[forecastKey]*forecast{}
+		}
+		w.forecasts[key] = new(forecast)
+	}
+	return w.forecasts[key]
+}
+
+// endByRules returns when check first fails within lookAhead. It uses a forecast if that still holds, and else renews it.
+func (x *assessment) endByRules(f *forecast, check func(*Set) error) session.ConnectionEnd {
+	end := session.ConnectionEnd{At: f.end, Why: errTimeOver}
+	unchanged := f.session == x.session.ID && !x.changes.since(f.session, f.made)
+	if unchanged && x.now.Sub(f.made) < reviewPeriod && !end.Reached(x.now) {
+		return end
+	}
+
+	rules := x.policy.rules
+	if err := check(rules.at(x.wall)); err != nil {
+		return session.ConnectionEnd{At: x.now, Why: noLonger(err)}
+	}
+	allows := func(at time.Time) bool { return check(rules.at(at)) == nil }
+	end.At = x.instantOf(rules.clockUseOf(x.watch.service).firstRefusal(x.wall, x.wall.Add(lookAhead), allows))
+
+	*f = forecast{session: x.session.ID, made: x.now, end: end.At}
+	return end
+}
+
+// recheckRules returns nil if some rules allow a live connection, with all accounts that it can use.
+func (a *Authorizer) recheckRules(rules *Set, c liveConnection) error {
+	if err := rules.Reauthorize(c.session, c.Service, c.Source); err != nil {
+		return err
+	}
+
+	held := a.heldBy(c, func(service string, other certificate) bool { return a.lostByRules(rules, service, other) })
+	if len(held) == 0 {
+		return nil
+	}
+	return checkHeld(held, rules.accounts(c.session, c.Service, c.Source))
+}
