@@ -40,6 +40,10 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 	if silent := p.cluster.Silent(); len(silent) > 0 {
 		add("cluster", "no answer from "+strings.Join(silent, ", "), "start them again, or remove them for good with: curfew cluster remove NODE")
 	}
+	if p.table.Suspending() {
+		add("cluster", "this node refuses sessions that may have timed out, though it still lists them as live (no-news)",
+			"bring the missing members back, or remove them; see: curfew nodes")
+	}
 	if p.kernel == nil {
 		add("enforcement", "in user space only: a hung proxy enforces nothing", "run `curfew doctor`, correct what it shows, and set enforcement: kernel")
 	}

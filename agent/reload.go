@@ -60,7 +60,8 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload) error {
 	p.audit.Publish(api.Event{Type: api.EventReload, Detail: detail})
 	p.audit.ConfigurationChanged(root, detail)
 
-	for _, shorter := range []string{briefAdvice, "the agent's log says whom the new limits apply to"} {
+	const seeLog = "the agent's log says in full whom the new limits apply to"
+	for _, shorter := range []string{briefAdvice + "\n" + seeLog, seeLog} {
 		if len(note.String()) > maxReloadNote {
 			note.Advice = shorter
 		}

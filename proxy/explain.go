@@ -37,9 +37,11 @@ func describe(r Refused) wire.Notice {
 	if errors.As(r.Err, &ended) {
 		return newNotice("your session has ended: "+ended.End.Explain(), signInAgain)
 	}
+	if errors.Is(r.Err, session.ErrSignInTooOld) {
+		return newNotice("your sign-in is too old for "+r.Service, `Run "curfew extend", and connect again.`)
+	}
 	if errors.Is(r.Err, session.ErrTimeOver) {
-		return newNotice("your time for "+r.Service+" is over: policy no longer allows this connection",
-			`If the service needs a recent sign-in, run "curfew extend".`)
+		return newNotice("your time for "+r.Service+" is over: policy no longer allows this connection", "")
 	}
 	if errors.Is(r.Err, session.ErrEngineSilent) {
 		return newNotice("the policy engine of "+r.Service+" has not answered for too long", "Tell the operator.")

@@ -14,6 +14,9 @@ type AccessEnd struct {
 	Account string    `json:"account,omitempty"` // if only this account ends then
 	At      time.Time `json:"at"`
 	Left    Seconds   `json:"left_seconds"` // it does not depend on the client's clock
-	// Extendable means that the rule would hold for longer after an extension of the session.
+	// Extendable means that the rule would hold for longer after an extension of the session. Such an end
+	// stays in the list when it has passed, with no time left.
 	Extendable bool `json:"extendable,omitempty"`
+	// AllConnections means that the end of Account also ends the connections with other accounts, as it does for SSH.
+	AllConnections bool `json:"all_connections,omitempty"`
 }

@@ -258,9 +258,19 @@ func (r *Recorder) ConnectionClosed(c *session.Connection, reason session.Reason
 		user = r.userOf(c.Session())
 	}
 	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditClose, Session: c.Session(), Service: c.Service, Source: c.Source,
-		Reason: string(reason), Account: accountsOf(c)}), occurrence{fromClient: up, fromUpstream: down})
+		Reason: string(reason), Message: policyCause(c, reason), Account: accountsOf(c)}),
+		occurrence{fromClient: up, fromUpstream: down})
 	r.Publish(user.event(api.Event{Type: api.EventConnectionClosed, Session: c.Session(), Service: c.Service,
 		Source: c.Source, Reason: reason}))
+}
+
+// policyCause says which part of policy has ended a connection, such as a rule's time or an engine's no, or returns "".
+func policyCause(c *session.Connection, reason session.Reason) string {
+	why := c.End().Why
+	if reason != session.ReasonPolicy || session.ReasonOf(why) != reason {
+		return ""
+	}
+	return strings.TrimPrefix(why.Error(), string(reason)+": ")
 }
 
 // SessionEnded records the verified end of a session.

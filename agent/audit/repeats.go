@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -88,7 +89,7 @@ func (p *repeats) add(r api.AuditRecord, o occurrence) {
 		return
 	}
 	if r.Action == api.AuditClose {
-		r.Message = payload(o.fromClient, o.fromUpstream)
+		r.Message = strings.TrimSuffix(payload(o.fromClient, o.fromUpstream)+"; "+r.Message, "; ")
 	}
 	p.write(r)
 }

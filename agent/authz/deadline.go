@@ -4,6 +4,7 @@ package authz
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -16,6 +17,7 @@ import (
 
 var (
 	errTimeOver     = session.Refuse(session.ReasonPolicy, session.ErrTimeOver)
+	errSignInTooOld = fmt.Errorf("%w: %w", errTimeOver, session.ErrSignInTooOld)
 	errEngineSilent = session.Refuse(session.ReasonPolicy, session.ErrEngineSilent)
 )
 

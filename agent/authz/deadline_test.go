@@ -13,7 +13,7 @@ func TestExtensionAndReloadPutTheEndOff(t *testing.T) {
 	inSimulatedTime(t, func(r *timeRig) {
 		r.reload(Rule{Allow: `now - identity.auth_time < duration("10m")`})
 		c := r.connect(r.signIn("alice"))
-		r.hasDeadline(c, 10*time.Minute, session.ErrTimeOver)
+		r.hasDeadline(c, 10*time.Minute, session.ErrSignInTooOld)
 
 		r.signIn("alice")
 		r.hasDeadline(c, 20*time.Minute-15*time.Second, session.ErrTimeOver)

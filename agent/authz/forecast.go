@@ -3,6 +3,7 @@
 package authz
 
 import (
+	"errors"
 	"net/netip"
 	"time"
 
@@ -22,7 +23,7 @@ type forecastKey struct {
 type forecast struct {
 	session session.ID
 	made    session.Instant
-	end     session.Instant // zero: for longer than lookAhead
+	end     session.ConnectionEnd // zero: for longer than lookAhead
 }
 
 func (x *assessment) sharedForecast(key forecastKey) *forecast {
@@ -38,10 +39,9 @@ func (x *assessment) sharedForecast(key forecastKey) *forecast {
 
 // endByRules returns when check first fails within lookAhead. It uses a forecast if that still holds, and else renews it.
 func (x *assessment) endByRules(f *forecast, check func(*Set) error) session.ConnectionEnd {
-	end := session.ConnectionEnd{At: f.end, Why: errTimeOver}
 	unchanged := f.session == x.session.ID && !x.changes.since(f.session, f.made)
-	if unchanged && x.now.Sub(f.made) < reviewPeriod && !end.Reached(x.now) {
-		return end
+	if unchanged && x.now.Sub(f.made) < reviewPeriod && !f.end.Reached(x.now) {
+		return f.end
 	}
 
 	rules := x.policy.rules
@@ -49,10 +49,17 @@ func (x *assessment) endByRules(f *forecast, check func(*Set) error) session.Con
 		return session.ConnectionEnd{At: x.now, Why: noLonger(err)}
 	}
 	allows := func(at time.Time) bool { return check(rules.at(at)) == nil }
-	end.At = x.instantOf(rules.clockUseOf(x.watch.service).firstRefusal(x.wall, x.wall.Add(lookAhead), allows))
+	at := rules.clockUseOf(x.watch.service).firstRefusal(x.wall, x.wall.Add(lookAhead), allows)
 
-	*f = forecast{session: x.session.ID, made: x.now, end: end.At}
-	return end
+	*f = forecast{session: x.session.ID, made: x.now}
+	if !at.IsZero() {
+		f.end.At = x.instantOf(at)
+		f.end.Why = errTimeOver
+		if errors.Is(check(rules.at(at)), session.ErrSignInTooOld) {
+			f.end.Why = errSignInTooOld
+		}
+	}
+	return f.end
 }
 
 // recheckRules returns nil if some rules allow a live connection, with all accounts that it can use.

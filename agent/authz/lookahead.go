@@ -13,6 +13,8 @@ import (
 	"cel.dev/cel-go/common/operators"
 	"cel.dev/cel-go/common/overloads"
 	"cel.dev/cel-go/common/types"
+
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // To find out when a rule turns false, it is evaluated for future times: at each full minute, because hours and days
@@ -111,4 +113,24 @@ func (p *Program) AllowsUntil(in Input, limit time.Time) time.Time {
 		allowed, _ := p.Allow(in) // false after an error
 		return allowed
 	})
+}
+
+// AllowsExtended reports whether a policy about the time would allow an input at a time, if the user extended the
+// session now.
+func (p *Program) AllowsExtended(in Input, at time.Time) bool {
+	if !p.clock.readsNow || in.Session.Method == session.MethodControl {
+		return false
+	}
+
+	extended := *in.Session
+	if !extended.Identity.AuthTime.IsZero() { // otherwise the provider does not report it
+		extended.Identity.AuthTime = in.Now
+	}
+	extended.Deadline = in.Now.Add(extended.Deadline.Sub(extended.Created))
+	extended.Created = in.Now
+
+	in.Session = &extended
+	in.Now = at
+	allowed, _ := p.Allow(in) // false after an error
+	return allowed
 }

@@ -67,6 +67,7 @@ func TestWhatEndsAnOpenConnection(t *testing.T) {
 		"outage, and an extension":  {engineDown, func(r *timeRig) { r.signIn("alice", "dba") }, grace, grace + time.Minute},
 		"outage, and other groups":  {engineDown, func(r *timeRig) { r.signIn("alice") }, 0, time.Second},
 		"outage, and no engine":     {engineDown, func(r *timeRig) { r.reload(Rule{Allow: "true"}) }, grace + time.Minute, 0},
+		"null for an end":           {`{"allow": true, "valid_until": null}`, nil, 0, 31 * time.Second},
 		"an end in the past":        {`{"allow": true, "valid_until": "1999-01-01T00:00:00Z"}`, nil, 0, 31 * time.Second},
 		"an end in the far future":  {`{"allow": true, "valid_until": "9999-01-01T00:00:00Z"}`, nil, 5 * time.Minute, 0},
 	} {

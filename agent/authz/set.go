@@ -143,6 +143,8 @@ func (r rule) allow(in Input) error {
 	switch {
 	case err != nil:
 		return session.Refuse(session.ReasonDenied, fmt.Errorf("policy of service %q: %w", in.Service, err))
+	case !ok && r.program.AllowsExtended(in, in.Now):
+		return session.Refuse(session.ReasonDenied, fmt.Errorf("%w: %w", errDenied, session.ErrSignInTooOld))
 	case !ok && in.Session.Identity.EmailUnverified:
 		return session.Refuse(session.ReasonDenied, fmt.Errorf("%w: %w", errDenied, session.ErrUnverifiedEmail))
 	case !ok:

@@ -310,6 +310,12 @@ func (d *document) checkPolicy(key string, err error) {
 		if strings.Contains(message, "undeclared reference to 'request'") {
 			problem.Hint = "only services with protocol: http have request.method and request.path"
 		}
+		if strings.Contains(message, "invalid timestamp argument") {
+			problem.Hint = `write the date, the time and the zone, as in timestamp("2030-04-01T00:00:00+02:00")`
+		}
+		if strings.Contains(message, "invalid duration argument") {
+			problem.Hint = `rules have the units h, m and s: a day is duration("24h")`
+		}
 		d.note(problem)
 	}
 }

@@ -37,7 +37,7 @@ func (h *Handler) endOfSite(r *http.Request, v *cookieSession) *api.AccessEnd {
 	}
 
 	ends, allowed := h.endsWithin(session.WarnBefore, r, v.Session, site.Service)
-	if !allowed {
+	if !allowed && len(ends) == 0 {
 		return &api.AccessEnd{Service: site.Service, At: h.cfg.Clock.Wall()}
 	}
 	if len(ends) == 0 {
@@ -45,7 +45,7 @@ func (h *Handler) endOfSite(r *http.Request, v *cookieSession) *api.AccessEnd {
 	}
 
 	// After an extension, a short rule would warn again at once.
-	if ends[0].Extendable && ends[0].Left.Duration() > ends[0].At.Sub(v.Created)/2 {
+	if ends[0].Extendable && ends[0].Left.Duration() > max(0, ends[0].At.Sub(v.Created)/2) {
 		return nil
 	}
 	return &ends[0]

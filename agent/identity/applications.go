@@ -113,6 +113,10 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 		if errors.Is(why, session.ErrUnverifiedEmail) {
 			hint = session.ErrUnverifiedEmail.Error()
 		}
+		if errors.Is(why, session.ErrSignInTooOld) {
+			message = "your sign-in is too old for this application"
+			hint = "extend your session"
+		}
 	default:
 		a.handler.cfg.Log.Warn("request to a web application failed", "host", r.Host, "error", why)
 		status, message, hint = http.StatusBadGateway, "the application does not answer", "try again later"
@@ -125,6 +129,9 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 	next := page.Link{Text: "Try again", URL: returnPath(pageOf(r.URL))}
 	if home := a.handler.gatewayHost(); status == http.StatusForbidden && home != "" {
 		next = page.Link{Text: "See what you may use", URL: "https://" + home + "/"}
+	}
+	if errors.Is(why, session.ErrSignInTooOld) {
+		next = page.Link{Text: "Extend", URL: SignInPath(returnPath(pageOf(r.URL)))}
 	}
 	page.WriteWithLink(w, status, http.StatusText(status), message, hint, next)
 }

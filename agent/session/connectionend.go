@@ -10,6 +10,9 @@ var (
 	ErrEngineSilent = errors.New("the policy engine has not answered for too long")
 )
 
+// ErrSignInTooOld is in a refusal by a rule that would allow the user after an extension of the session.
+var ErrSignInTooOld = errors.New("the sign-in is too old")
+
 // ConnectionEnd says when and why a connection ends while its session goes on. The zero value means never.
 type ConnectionEnd struct {
 	At  Instant

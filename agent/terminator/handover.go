@@ -109,7 +109,7 @@ func (t *Terminator) AdoptConnection(c *session.Connection) (release func(sessio
 	if live {
 		t.gate.entry(number) // with enforcement in user space, it was not open
 	}
-	return t.releaser(c, number), nil
+	return t.releaser(c, number, t.Clock.Wall().Sub(c.Opened)), nil
 }
 
 // AdoptUpstream is RegisterUpstream for a socket that is tagged already.

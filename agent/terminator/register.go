@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"errors"
 	"net"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
@@ -43,13 +44,13 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 		}
 		return nil, refusal(err)
 	}
-	return t.releaser(c, number), nil
+	return t.releaser(c, number, 0), nil
 }
 
 // releaser returns the function that releases a connection. Until that is called, the connection ends at its deadline.
-func (t *Terminator) releaser(c *session.Connection, number uint64) func(session.Reason, error) {
+func (t *Terminator) releaser(c *session.Connection, number uint64, age time.Duration) func(session.Reason, error) {
 	t.timers.add(c, t.cutAtDeadline)
-	stopIdle := t.cutWhenIdle(c)
+	stopIdle := t.cutWhenIdle(c, age)
 	return func(reason session.Reason, err error) {
 		t.timers.remove(c)
 		stopIdle()

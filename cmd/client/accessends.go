@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/listing"
 )
@@ -42,6 +43,16 @@ func AccessEnds(ctx context.Context, agent *Agent, service string) (ends []api.A
 	return ends, err
 }
 
+// explainUnlisted returns why the catalog lacks a service, if an extension would bring it back. Otherwise it returns nil.
+func (a *Agent) explainUnlisted(ctx context.Context, service string) error {
+	ends, _ := AccessEnds(ctx, a, service) // the caller has a more general error
+	if len(ends) == 0 || !ends[0].Extendable || ends[0].Left > 0 {
+		return nil
+	}
+	return &api.Error{Code: api.CodeNotFound, Cause: session.ErrSignInTooOld,
+		Message: "your sign-in is too old for " + service, Hint: "run `curfew extend`"}
+}
+
 // GroupEnds merges the ends that come in the same second. Service then names them for people, with their accounts.
 func GroupEnds(ends []api.AccessEnd) (groups []api.AccessEnd) {
 	var names [][]string
@@ -67,6 +78,9 @@ func nameOfEnd(end api.AccessEnd) string {
 	if end.Account == "" {
 		return end.Service
 	}
+	if end.AllConnections {
+		return end.Service + " as " + end.Account + " (which cuts all your connections to it)"
+	}
 	return end.Service + " as " + end.Account
 }
 
@@ -90,6 +104,9 @@ func WatchAccess(ctx context.Context, agent *Agent, services func() []string, wa
 	}
 }
 
+// sameWarning is how much sooner a warning can come. Otherwise two in a row could name the same number of minutes.
+const sameWarning = 29 * time.Second
+
 // accessWatcher decides when to warn.
 type accessWatcher struct {
 	warn   func(string)
@@ -105,12 +122,12 @@ func (w *accessWatcher) check(ends []api.AccessEnd, complete bool) time.Duration
 	var due []api.AccessEnd
 	for _, end := range ends {
 		name := nameOfEnd(end)
-		if reached[name] != 0 {
-			continue // two nodes have named it
+		if reached[name] != 0 || end.Left <= 0 {
+			continue // two nodes have named it, or it has passed
 		}
 
 		for _, before := range warnBefore {
-			if left := end.Left.Duration(); left > before {
+			if left := end.Left.Duration(); left > before+sameWarning {
 				next = min(next, left-before)
 			} else {
 				reached[name] = before

@@ -35,6 +35,9 @@ func (a *Agent) Service(ctx context.Context, name string) (api.Service, error) {
 	}
 	s, found := v.find(strings.ToLower(name), a.Named())
 	if !found {
+		if err := a.explainUnlisted(ctx, name); err != nil {
+			return api.Service{}, err
+		}
 		return api.Service{}, a.ExplainPolicy(unknownService(name, v.services(a.Named())))
 	}
 	return s.Service, nil

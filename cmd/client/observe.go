@@ -6,6 +6,8 @@ import (
 	"context"
 	"os"
 	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // storePoll is the time between two looks at the store.
@@ -13,15 +15,17 @@ const storePoll = 5 * time.Second
 
 // observation is the state of a store and of the clocks at one moment.
 type observation struct {
-	store *Store
-	cert  string // the content of CertFile; empty if nobody is signed in
-	at    time.Time
+	store   *Store
+	cert    string     // the content of CertFile; empty if nobody is signed in
+	session session.ID // an extension changes it, but keeps the certificate
+	at      time.Time
 }
 
 // observe returns the present state of s.
 func (s *Store) observe() observation {
 	cert, _ := os.ReadFile(s.Path(CertFile))
-	return observation{store: s, cert: string(cert), at: time.Now()}
+	last, _ := s.LoadSession() // empty if nobody is signed in
+	return observation{store: s, cert: string(cert), session: last.ID, at: time.Now()}
 }
 
 // wait returns after a pause, or earlier if the user has signed in or out since the observation, or the computer has slept. It
@@ -38,7 +42,7 @@ func (o observation) wait(ctx context.Context, pause time.Duration) bool {
 		case <-end.C:
 			return true
 		case <-poll.C:
-			if now := o.store.observe(); now.cert != o.cert || slept(o.at, now.at) {
+			if now := o.store.observe(); now.cert != o.cert || now.session != o.session || slept(o.at, now.at) {
 				return true
 			}
 		}

@@ -6,6 +6,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // A sign-in is noticed within seconds, also if it happened before the wait began.
@@ -22,6 +25,15 @@ func TestWaitEndsAtASignIn(t *testing.T) {
 		began = time.Now()
 		if !seen.wait(t.Context(), time.Hour) || time.Since(began) != storePoll {
 			t.Errorf("waited %v after a sign-in", time.Since(began))
+		}
+
+		began = time.Now()
+		seen = s.observe()
+		if err := s.writeJSON(sessionFile, api.Session{ID: session.ID{1}}); err != nil {
+			t.Fatal(err)
+		}
+		if !seen.wait(t.Context(), time.Hour) || time.Since(began) != storePoll {
+			t.Errorf("waited %v after an extension", time.Since(began))
 		}
 	})
 }

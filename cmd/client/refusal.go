@@ -27,7 +27,7 @@ func explainRefusal(service string, now api.Service, cause error) error {
 	}
 	if alert("access denied") && now.Name != "" { // the rules still allow the service
 		return &api.Error{Code: api.CodeForbidden, Cause: cause,
-			Message: "policy does not allow this connection to " + service + " now",
+			Message: "policy does not allow this connection to " + service + " now, or its policy engine is down",
 			Hint:    "your session goes on; ask the operator if you still need it"}
 	}
 	if !alert("internal error") {

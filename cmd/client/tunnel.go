@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // ALPN is the protocol that a tunnel negotiates with the agent.
@@ -211,6 +212,9 @@ func (t *Tunnel) explain(ctx context.Context, cause error) error {
 		if err := t.agent.mustChoose(t.agent.Store.loadCluster(), t.service); err != nil {
 			return err
 		}
+		if errors.Is(err, session.ErrSignInTooOld) {
+			return &api.Error{Code: api.CodeForbidden, Cause: cause, Message: e.Message, Hint: e.Hint}
+		}
 		if errors.Is(cause, errGone) {
 			return cause
 		}
@@ -224,13 +228,29 @@ func (t *Tunnel) explain(ctx context.Context, cause error) error {
 	}
 	if err == nil {
 		if asks := stepUp(svc); asks != nil {
-			return errors.Join(cause, asks)
+			return withStepUp(explainRefusal(t.service, api.Service{}, cause), asks)
 		}
 	}
 	return explainRefusal(t.service, svc, cause)
 }
 
-func (t *Tunnel) say(err error) { t.tell(fmt.Sprintf("connection to %s: %v", t.service, err)) }
+// withStepUp joins the end of a connection with the sign-in that the next one needs.
+func withStepUp(end, asks error) error {
+	explained, ok := errors.AsType[*api.Error](end)
+	next, _ := errors.AsType[*api.Error](asks)
+	if !ok {
+		return errors.Join(end, asks)
+	}
+	return &api.Error{Code: next.Code, Cause: end, Message: explained.Message + "; " + next.Message, Hint: next.Hint}
+}
+
+func (t *Tunnel) say(err error) {
+	message := fmt.Sprintf("connection to %s: %v", t.service, err)
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Hint != "" {
+		message += "; " + e.Hint
+	}
+	t.tell(message)
+}
 
 func (t *Tunnel) tell(message string) {
 	t.logMu.Lock()

@@ -115,6 +115,9 @@ func (a *app) noteSSHConfig(list ...client.Access) {
 func (a *app) printAccessEnds(ends []api.AccessEnd) {
 	for _, end := range client.GroupEnds(ends) {
 		line := fmt.Sprintf("your access to %s %s", end.Service, limits{deadline: end.At, left: end.Left.Duration()})
+		if end.Left <= 0 {
+			line = "your sign-in is too old for " + end.Service
+		}
 		if end.Extendable {
 			line += a.aim("; `curfew extend` renews it")
 		}

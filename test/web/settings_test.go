@@ -124,4 +124,11 @@ func testRuleAboutTheTime(t *testing.T, b *sso.Tab, reload func(allow string)) {
 	b.Holds(t, askNow)
 	b.Await(t, barText, "Policy no longer allows you")
 	b.Screenshot(t, "access-has-ended", "light")
+
+	reload(`now - identity.auth_time < duration("1s")`)
+	b.Holds(t, askNow)
+	b.Await(t, barText, "Your sign-in is too old for this application.Extend")
+	b.Do(t, chromedp.Reload())
+	b.Screenshot(t, "sign-in-too-old", "light")
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href*=sign-in]")), chromedp.WaitVisible(chromedp.CSS("input[name=password]")))
 }

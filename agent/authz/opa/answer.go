@@ -65,6 +65,10 @@ func parse(body []byte) (answer, error) {
 	if err != nil {
 		return a, err
 	}
+	if allow && string(object["valid_until"]) == "null" { // as for a ticket that is not approved
+		allow = false
+		reason = `its "valid_until" is null`
+	}
 	if allow {
 		if a.until, err = parseUntil(object["valid_until"]); err != nil {
 			return a, err
@@ -76,7 +80,7 @@ func parse(body []byte) (answer, error) {
 
 // parseUntil reads the end of a permission. It returns the zero time if the answer has none.
 func parseUntil(raw json.RawMessage) (until time.Time, err error) {
-	if raw == nil || string(raw) == "null" {
+	if raw == nil {
 		return time.Time{}, nil
 	}
 	if json.Unmarshal(raw, &until) != nil || until.IsZero() {

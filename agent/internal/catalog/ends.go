@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -28,30 +29,35 @@ type EndsQuery struct {
 }
 
 // Ends returns the ends that policy sets, the earliest first. Allowed is false if the rules allow none of the selected
-// services now. Of a service's replicas, the first one that allows the session counts.
+// services now. Of a service's replicas, the first one that allows the session counts. A service that only an
+// extension would allow has an end with no time left.
 func (c *Catalog) Ends(q EndsQuery) (list []api.AccessEnd, allowed bool) {
 	user := authz.Input{Session: &q.Session, Source: q.Source, Now: q.Now}
 	describe := c.rules.describer(user)
 	search := endSearch{rules: c.rules, query: q, known: map[endKey]api.AccessEnd{}, began: time.Now()}
 
 	for _, e := range c.entries {
+		var ends []api.AccessEnd
 		for _, r := range e.replicas {
 			if e.ambiguous || !c.selects(q.Service, e, r) {
 				continue
 			}
-			service, listed := describe(r)
-			if !listed {
-				continue
-			}
 
-			for _, end := range search.endsOf(r, r.input(user), service.AccountNames(), r.member == c.Self()) {
-				end.Service = cmp.Or(q.Service, e.name)
-				end.At = end.At.UTC()
-				end.Left = api.Seconds(end.At.Sub(q.Now))
-				list = append(list, end)
+			if service, listed := describe(r); listed {
+				ends = search.endsOf(r, r.input(user), service.AccountNames(), r.member == c.Self())
+				allowed = true
+				break
 			}
-			allowed = true
-			break
+			if search.awaitsExtension(r, r.input(user)) {
+				ends = []api.AccessEnd{{At: q.Now, Extendable: true}}
+			}
+		}
+
+		for _, end := range ends {
+			end.Service = cmp.Or(q.Service, e.name)
+			end.At = end.At.UTC()
+			end.Left = api.Seconds(end.At.Sub(q.Now))
+			list = append(list, end)
 		}
 	}
 
@@ -108,10 +114,25 @@ func (s *endSearch) endsOf(r replica, in authz.Input, accounts []string, here bo
 		}
 		if end := s.endOfRule(ruleKey{allow: account.Allow}, in); s.endsBefore(end.At, whole) {
 			end.Account = account.Name
+			end.AllConnections = r.Protocol == config.ProtocolSSH
 			list = append(list, end)
 		}
 	}
 	return list
+}
+
+// awaitsExtension reports whether an extension of the session would give a service that the rules refuse now.
+func (s *endSearch) awaitsExtension(r replica, in authz.Input) bool {
+	allows := func(rule ruleKey) bool {
+		program, err := s.rules[rule]()
+		return err == nil && (program.AllowsExtended(in, in.Now) || s.rules.allow(rule, in))
+	}
+	allowsAccount := func(a authz.AccountRule) bool { return allows(ruleKey{allow: a.Allow}) }
+
+	if !r.mayRead("now") || time.Since(s.began) > endsBudget {
+		return false
+	}
+	return allows(keyOf(r.Service)) && (len(r.AccountRules) == 0 || slices.ContainsFunc(r.AccountRules, allowsAccount))
 }
 
 // endsBefore reports whether a time is set, and comes before another end and the limit.
@@ -139,16 +160,7 @@ func (s *endSearch) endOfRule(rule ruleKey, in authz.Input) api.AccessEnd {
 	}
 
 	end.At = program.AllowsUntil(in, s.query.Limit)
-	if !end.At.IsZero() {
-		extended := *in.Session
-		extended.Identity.AuthTime = in.Now
-		extended.Deadline = in.Now.Add(extended.Deadline.Sub(extended.Created))
-		extended.Created = in.Now
-
-		in.Session = &extended
-		in.Now = end.At
-		end.Extendable, _ = program.Allow(in) // false after an error
-	}
+	end.Extendable = !end.At.IsZero() && program.AllowsExtended(in, end.At)
 	s.known[key] = end
 	return end
 }

@@ -20,6 +20,7 @@ func TestEndsOfAllMembers(t *testing.T) {
 		{Name: "reader", Allow: `now.getHours() < 19`}, {Name: "other", Allow: "false"}}
 	c := newCatalog([]Member{
 		member("a", shell, offered("ticket", "tcp", "x:1", "true", false), offered("night", "tcp", "x:2", "false", false)),
+		member("c", offered("prod", "tcp", "x:4", `now - identity.auth_time < duration("1h")`, false)),
 		member("b", shell, db, offered("late", "tcp", "x:3", `now.getHours() < 23`, false))}, nil)
 
 	q := EndsQuery{Session: session.Session{Identity: session.Identity{AuthTime: now.Add(-time.Hour)}},
@@ -28,9 +29,10 @@ func TestEndsOfAllMembers(t *testing.T) {
 			return map[string]time.Time{"ticket": now.Add(2 * time.Hour)}[service]
 		}}
 	for service, want := range map[string]string{
-		"":      "db/owner 1 true, ticket/ 2 false, ssh.a/ 3 false, ssh.b/ 4 false, db/ 9 false",
+		"":      "prod/ 0 true, db/owner 1 true, ticket/ 2 false, ssh.a/ 3 false, ssh.b/ 4 false, db/ 9 false",
 		"ssh":   "ssh/ 3 false",
 		"ssh.b": "ssh.b/ 4 false",
+		"prod":  "prod/ 0 true, refused",
 		"late":  "",
 		"night": "refused",
 	} {

@@ -53,7 +53,7 @@ func (r rules) describer(user authz.Input) func(replica) (_ api.Service, listed 
 		res, ok := known[at.Service]
 		if !ok {
 			res.service, res.listed = r.describe(at.Service, at.input(user))
-			if at.connector != nil && !at.mayReadConnector() {
+			if at.connector != nil && !at.mayRead("connector") {
 				known[at.Service] = res
 			}
 		}
@@ -72,9 +72,9 @@ func (r replica) input(user authz.Input) authz.Input {
 	return user
 }
 
-func (s *Service) mayReadConnector() bool {
-	names := func(a authz.AccountRule) bool { return strings.Contains(a.Allow, "connector") }
-	return strings.Contains(s.Allow, "connector") || slices.ContainsFunc(s.AccountRules, names)
+func (s *Service) mayRead(variable string) bool {
+	names := func(a authz.AccountRule) bool { return strings.Contains(a.Allow, variable) }
+	return strings.Contains(s.Allow, variable) || slices.ContainsFunc(s.AccountRules, names)
 }
 
 // describe returns a service with the accounts of a session, and whether it is listed for that session.

@@ -242,7 +242,7 @@ type fault struct {
 // sentinels may only grow at the end.
 var sentinels = []error{session.ErrUnknownKey, session.ErrTooMany, session.ErrNotFound, session.ErrAddressShared,
 	session.ErrStale, session.ErrRequestDenied, session.ErrUnverifiedEmail, session.ErrAccountLost,
-	session.ErrTimeOver, session.ErrEngineSilent}
+	session.ErrTimeOver, session.ErrEngineSilent, session.ErrSignInTooOld}
 
 func faultOf(err error) *fault {
 	if err == nil {

@@ -22,6 +22,7 @@ const (
 	newSignIns     = "for new sign-ins; live sessions stay"
 	liveSessions   = "also for live sessions"
 	newConnections = "for new connections; open connections keep the old setting"
+	untilUpgrade   = newConnections + " until the next upgrade"
 	admission      = "for new connections; open connections stay"
 	atOnce         = "at once, also for open connections"
 )
@@ -72,11 +73,11 @@ func (r *report) compareSessions(was, is config.Sessions) {
 
 func (r *report) compareService(was, is *config.Service) {
 	r.note("absolute_timeout", is.Name, was.AbsoluteTimeout != is.AbsoluteTimeout, newConnections)
-	r.note("idle_timeout", is.Name, was.IdleTimeout != is.IdleTimeout, newConnections)
+	r.note("idle_timeout", is.Name, was.IdleTimeout != is.IdleTimeout, untilUpgrade)
 	r.note("pause_timeout", is.Name, was.PauseTimeout != is.PauseTimeout, newConnections)
 	r.note("idle_counts", is.Name, was.IdleCounts != is.IdleCounts, newConnections)
 	r.note("count_keepalives", is.Name, was.CountKeepAlives != is.CountKeepAlives, newConnections)
-	r.note("ignore_activity", is.Name, was.IgnoreActivity != is.IgnoreActivity, newConnections)
+	r.note("ignore_activity", is.Name, was.IgnoreActivity != is.IgnoreActivity, untilUpgrade)
 	r.note("max_connections", is.Name, was.MaxConnections != is.MaxConnections, admission)
 	r.note("require.max_age", is.Name, was.Require.MaxAge != is.Require.MaxAge, admission)
 	r.note("partition", is.Name, was.Partition != is.Partition, atOnce)

@@ -116,6 +116,9 @@
    * @returns {{stage: string, text: string, action: string}}
    */
   function accessContent(access) {
+    if (access.left_seconds <= 0 && access.extendable) {
+      return { stage: "ended", text: "Your sign-in is too old for this application.", action: "Extend" };
+    }
     if (access.left_seconds <= 0) {
       return { stage: "ended", text: "Policy no longer allows you to use this application.", action: "" };
     }
@@ -297,7 +300,7 @@
     bar.text.textContent = text;
     bar.link.textContent = action;
     bar.link.hidden = !action;
-    bar.link.href = `${location.origin}/.curfew/sign-in?${stage === "ended" ? "keep=1&" : ""}to=/.curfew/done`;
+    bar.link.href = `${location.origin}/.curfew/sign-in?${status.state === "live" ? "" : "keep=1&"}to=/.curfew/done`;
     // All that is outside a modal dialog ignores clicks.
     const parent = [...document.querySelectorAll("dialog:modal")].pop() ?? document.documentElement;
     if (bar.host.parentNode !== parent) parent.append(bar.host);
