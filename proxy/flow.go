@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"errors"
 	"io"
 	"net"
 	"net/netip"
@@ -10,6 +11,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // flow is a relay without goroutines, for legs that are plain or a tls13Leg. Two plain legs get one only if their
@@ -357,6 +360,10 @@ func (f *flow) finishIfDone() {
 // fail resets both ends.
 func (f *flow) fail(err error) {
 	f.setCause(f.causeOf(err))
+	if errors.As(err, new(*wire.AccountError)) { // the client reads the same as during the start-up
+		f.shutWithGoodbye(err, func(bool) {})
+		return
+	}
 	f.shut(true)
 }
 

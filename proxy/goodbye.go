@@ -117,6 +117,10 @@ func (f *flow) leave(why error, done func(told bool)) {
 		return
 	}
 	f.setCause(causeAborted)
+	f.shutWithGoodbye(why, done)
+}
+
+func (f *flow) shutWithGoodbye(why error, done func(told bool)) {
 	f.afterGoodbye = &afterGoodbye{client: -1, done: done}
 	noteInterruption(f.record, f.ends[clientEnd].fd)
 	err := f.sendGoodbye(f.refusal(why))

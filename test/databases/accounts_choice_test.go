@@ -175,6 +175,16 @@ func testRedisKeepsTheAccount(t *testing.T, f *accountFixture) {
 	if got := talkToRedis(t, c, ping+`"\x52ESET"`+"\n"); !strings.HasSuffix(got, "Use a client that speaks RESP.\r\n") {
 		t.Errorf("a name with escapes: %q", got)
 	}
+
+	relayed := c.dial(t)
+	relayed.send(ping)
+	_, err := io.ReadFull(relayed, make([]byte, len("+PONG\r\n")))
+	relayed.check(err)
+	relayed.send(`"\x52ESET"` + "\n")
+	if got, _ := io.ReadAll(relayed); !strings.HasSuffix(string(got), "Use a client that speaks RESP.\r\n") {
+		t.Errorf("the same after the first command: %q", got)
+	}
+
 	asAdmin := fmt.Sprintf("AUTH %s %s", peers.Admin.User, peers.Admin.Password)
 	for _, commands := range []string{
 		ping + redisCommand(asAdmin), ping + asAdmin + "\r\n", ping + redisCommand("HELLO 3 "+asAdmin),
