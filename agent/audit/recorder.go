@@ -257,20 +257,28 @@ func (r *Recorder) ConnectionClosed(c *session.Connection, reason session.Reason
 	if !known { // it was closed before it was relayed
 		user = r.userOf(c.Session())
 	}
+	cause, variant := policyCause(c, reason)
 	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditClose, Session: c.Session(), Service: c.Service, Source: c.Source,
-		Reason: string(reason), Message: policyCause(c, reason), Account: accountsOf(c)}),
-		occurrence{fromClient: up, fromUpstream: down})
+		Reason: string(reason), Message: cause, Account: accountsOf(c)}),
+		occurrence{variant: variant, fromClient: up, fromUpstream: down})
 	r.Publish(user.event(api.Event{Type: api.EventConnectionClosed, Session: c.Session(), Service: c.Service,
 		Source: c.Source, Reason: reason}))
 }
 
 // policyCause says which part of policy has ended a connection, such as a rule's time or an engine's no, or returns "".
-func policyCause(c *session.Connection, reason session.Reason) string {
+// The variant keeps different kinds of causes out of one sum.
+func policyCause(c *session.Connection, reason session.Reason) (cause, variant string) {
 	why := c.End().Why
 	if reason != session.ReasonPolicy || session.ReasonOf(why) != reason {
-		return ""
+		return "", ""
 	}
-	return strings.TrimPrefix(why.Error(), string(reason)+": ")
+
+	for _, kind := range []error{session.ErrAccountLost, session.ErrTimeOver, session.ErrEngineSilent} {
+		if errors.Is(why, kind) {
+			variant = kind.Error()
+		}
+	}
+	return strings.TrimPrefix(why.Error(), string(reason)+": "), variant
 }
 
 // SessionEnded records the verified end of a session.

@@ -65,3 +65,6 @@ func (a *Authorizer) AdoptRequestUntil(r *OpenRequest, engineEnd time.Time) {
 	r.permit.Store(&permit{until: engineEnd, identity: s.Identity})
 	a.AdoptRequest(r)
 }
+
+// LeaveRequest is FinishRequest for a request that goes on under the next process. Its connection keeps its deadline.
+func (a *Authorizer) LeaveRequest(r *OpenRequest) { a.open.remove(r) }

@@ -28,7 +28,8 @@ func TestExtensionAndReloadPutTheEndOff(t *testing.T) {
 
 func TestAnAccountEndsAtItsOwnTime(t *testing.T) {
 	inSimulatedTime(t, func(r *timeRig) {
-		r.reload(Rule{Allow: "true", Accounts: []AccountRule{{"owner", r.before(5 * time.Minute)}, {"reader", "true"}}})
+		const recent = `now - identity.auth_time < duration("5m")`
+		r.reload(Rule{Allow: "true", Accounts: []AccountRule{{"owner", recent}, {"reader", "true"}}})
 		alice := r.signIn("alice")
 		owner := r.connect(alice, "owner")
 		reader := r.connect(alice, "reader")
@@ -40,7 +41,7 @@ func TestAnAccountEndsAtItsOwnTime(t *testing.T) {
 		_, err := r.Issue(bob, "app", shell.Source)
 		r.must(err)
 
-		r.hasDeadline(owner, 5*time.Minute, session.ErrTimeOver)
+		r.hasDeadline(owner, 5*time.Minute, session.ErrSignInTooOld)
 		r.hasDeadline(shell, 5*time.Minute, session.ErrTimeOver)
 		r.isOpen(reader, time.Hour, true)
 	})

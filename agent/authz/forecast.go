@@ -4,6 +4,7 @@ package authz
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 	"time"
 
@@ -72,5 +73,22 @@ func (a *Authorizer) recheckRules(rules *Set, c liveConnection) error {
 	if len(held) == 0 {
 		return nil
 	}
-	return checkHeld(held, rules.accounts(c.session, c.Service, c.Source))
+
+	allowed := rules.accounts(c.session, c.Service, c.Source)
+	err := checkHeld(held, allowed)
+	if err != nil && checkHeld(held, append(allowed, rules.accountsIfExtended(c)...)) == nil {
+		return fmt.Errorf("%w: %w", err, session.ErrSignInTooOld)
+	}
+	return err
+}
+
+// accountsIfExtended returns the accounts whose rules about the time would hold after an extension of the session.
+func (s *Set) accountsIfExtended(c liveConnection) (names []string) {
+	rule, in := s.find(&c.session, c.Service, c.Source)
+	for _, account := range rule.accounts {
+		if account.program.AllowsExtended(in, in.Now) {
+			names = append(names, account.name)
+		}
+	}
+	return names
 }

@@ -118,7 +118,8 @@ func (p *Program) AllowsUntil(in Input, limit time.Time) time.Time {
 // AllowsExtended reports whether a policy about the time would allow an input at a time, if the user extended the
 // session now.
 func (p *Program) AllowsExtended(in Input, at time.Time) bool {
-	if !p.clock.readsNow || in.Session.Method == session.MethodControl {
+	ofPerson := in.Session.Method != session.MethodControl && in.Session.Method != session.MethodToken
+	if !p.clock.readsNow || !ofPerson {
 		return false
 	}
 

@@ -109,11 +109,13 @@ func (x *assessment) record(key permitKey, user session.Identity, result opa.Res
 	next := &permit{until: result.Until, identity: user, asked: result.Asked, used: x.now}
 	if result.Err != nil {
 		next.refusal = noLonger(engineRefusal{accountRefusal(key.account, result.Err), result.Decision})
+		next.until = x.wall // an upgrade carries only this
 	}
 	x.watch.setPermitLocked(key, next)
 	x.planQuestions(next)
 
-	if endMoves := p != nil && !p.until.Equal(next.until); endMoves || next.refusal != nil {
+	endMoves := p != nil && (!p.until.Equal(next.until) || x.nearGraceEnd(p) != 0)
+	if endMoves || next.refusal != nil {
 		x.watches.planLocked(x.watch, x.now.Add(applyWithin), x.now)
 	}
 }
@@ -125,6 +127,14 @@ func (x *assessment) graceEnd(p *permit) session.Instant {
 		return 0
 	}
 	return p.turn.Add(revalidate.Grace)
+}
+
+// nearGraceEnd is graceEnd if that is within lookAhead, and else zero. Otherwise each answer would move all deadlines.
+func (x *assessment) nearGraceEnd(p *permit) session.Instant {
+	if end := x.graceEnd(p); end.Sub(x.now) <= lookAhead {
+		return end
+	}
+	return 0
 }
 
 // planQuestions plans the next turn of a permit, and a question shortly before its end.
@@ -226,10 +236,7 @@ func (x *assessment) endByEngine(key permitKey) session.ConnectionEnd {
 	}
 
 	end := session.ConnectionEnd{At: x.instantOf(p.until), Why: errTimeOver}
-	if at := x.graceEnd(p); at.Sub(x.now) <= lookAhead { // otherwise each answer would move all deadlines
-		end = end.OrEarlier(session.ConnectionEnd{At: at, Why: errEngineSilent})
-	}
-	return end
+	return end.OrEarlier(session.ConnectionEnd{At: x.nearGraceEnd(p), Why: errEngineSilent})
 }
 
 // EngineEnd returns the first end that a policy engine has named for the connections of a session to a service, or the

@@ -200,6 +200,19 @@ func TestASlowEnginePutsOffManyEnds(t *testing.T) {
 	})
 }
 
+func TestARefusalOutlastsAnUpgrade(t *testing.T) {
+	inSimulatedTime(t, func(r *timeRig) {
+		r.reload(Rule{Allow: "true"}, usualEngine)
+		c := r.connect(r.signIn("alice"))
+		r.answer("false")
+		r.sleepUntil(time.Minute)
+
+		if end, named := r.EngineEnds(c)[""]; !named || end.After(time.Now()) {
+			r.t.Errorf("the next process gets the end %v", end)
+		}
+	})
+}
+
 // The engine is down during the upgrade.
 func TestPermissionsOutlastAnUpgrade(t *testing.T) {
 	for _, perRequest := range []bool{false, true} {

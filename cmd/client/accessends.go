@@ -32,7 +32,7 @@ func AccessEnds(ctx context.Context, agent *Agent, service string) (ends []api.A
 	if service != "" { // only its own node knows what a policy engine has said
 		service = strings.ToLower(service)
 		node = node.via(node.toService(service))
-		path += "?service=" + url.QueryEscape(agent.Store.loadCluster().listedName(service, agent.Named()))
+		path += "?service=" + url.QueryEscape(agent.Store.loadCluster().nameForNodes(service, agent.Named()))
 	}
 	defer node.http.CloseIdleConnections()
 
@@ -41,6 +41,14 @@ func AccessEnds(ctx context.Context, agent *Agent, service string) (ends []api.A
 		return nil, nil // as in fetchCatalog
 	}
 	return ends, err
+}
+
+// nameForNodes returns the name by which any node finds the service that a user means, also if it is no longer listed.
+func (v *clusterView) nameForNodes(name string, named Address) string {
+	if _, node := api.SplitService(name); node != "" {
+		return name
+	}
+	return cmp.Or(v.listedName(name, named), name)
 }
 
 // explainUnlisted returns why the catalog lacks a service, if an extension would bring it back. Otherwise it returns nil.

@@ -52,3 +52,12 @@ func TestTwoWarningsBeforeEachEndOfAccess(t *testing.T) {
 		t.Errorf("the warnings:\n%s", strings.Join(got, "\n"))
 	}
 }
+
+func TestAnUnlistedServiceKeepsItsName(t *testing.T) {
+	v := &clusterView{Meanings: map[string]meaning{meaningKey(Address{}, "db"): meansOwn}}
+	for _, name := range []string{"db", "ssh.web17"} {
+		if got := v.nameForNodes(name, Address{}); got != name {
+			t.Errorf("the client asks about %q in place of %s", got, name)
+		}
+	}
+}

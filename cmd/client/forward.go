@@ -181,7 +181,7 @@ func (f *forwarder) whyClosed(name string) string {
 	if err := f.agent.mustChoose(f.agent.Store.loadCluster(), name); err != nil {
 		return "the port of " + name + " is closed: " + describe(err)
 	}
-	return "you may no longer use " + name + ": its port is closed"
+	return "you may no longer use " + name + ": its port is closed; see `curfew status`"
 }
 
 func (f *forwarder) openPort(ctx context.Context, s api.Service) {

@@ -18,7 +18,7 @@ var accountMutants = []mutant{
 	{"accounts: the proxy process can use the budget of signatures", "agent/audit/trail/server.go",
 		">= classSignature:", ">= classes:", inPackage("./test/hostile", "SignerGives")},
 	{"accounts: a connection outlives its account", "agent/authz/forecast.go",
-		"return checkHeld(held, rules.accounts(c.session, c.Service, c.Source))", "return nil",
+		"err := checkHeld(held, allowed)", "var err error",
 		inPackage("./agent/authz", "LostAccount")},
 	{"accounts: a lost tracker passes COM_CHANGE_USER", "proxy/internal/mysql/tracker.go",
 		"if t.lost && t.hasAccount() {", "if false {", inPackage("./proxy/internal/mysql", "ChangeOfUser")},

@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -48,7 +49,13 @@ type crowd struct {
 
 // BenchmarkRulesAboutTime measures both processes of an agent with 9,000 open connections of 1,000 people.
 func BenchmarkRulesAboutTime(b *testing.B) {
-	c := &crowd{b: b, echo: peers.StartEcho(b)}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(b, err)
+	peers.Serve(b, l, func(c net.Conn) { // peers.Echo would need two more descriptors for each connection
+		_, _ = io.CopyN(struct{ io.Writer }{c}, c, 2)
+	})
+
+	c := &crowd{b: b, echo: l.Addr().String()}
 	c.Agent = harness.Start(b, c.config(withoutTime, ""))
 	for i := range people {
 		c.signIn(fmt.Sprint("user", i))
@@ -88,6 +95,7 @@ func (c *crowd) connect(person int, service string) net.Conn {
 		Certificates: c.keys[person : person+1]})
 	must(c.b, err)
 
+	must(c.b, conn.SetDeadline(time.Now().Add(harness.Timeout)))
 	_, err = conn.Write([]byte{1})
 	must(c.b, err)
 	_, err = conn.Read(make([]byte, 1))

@@ -110,6 +110,9 @@ func (s *endSearch) endsOf(r replica, in authz.Input, accounts []string, here bo
 
 	for _, account := range r.AccountRules {
 		if !slices.Contains(accounts, account.Name) {
+			if s.allowsExtended(ruleKey{allow: account.Allow}, in) {
+				list = append(list, api.AccessEnd{Account: account.Name, At: in.Now, Extendable: true})
+			}
 			continue
 		}
 		if end := s.endOfRule(ruleKey{allow: account.Allow}, in); s.endsBefore(end.At, whole) {
@@ -123,16 +126,18 @@ func (s *endSearch) endsOf(r replica, in authz.Input, accounts []string, here bo
 
 // awaitsExtension reports whether an extension of the session would give a service that the rules refuse now.
 func (s *endSearch) awaitsExtension(r replica, in authz.Input) bool {
-	allows := func(rule ruleKey) bool {
-		program, err := s.rules[rule]()
-		return err == nil && (program.AllowsExtended(in, in.Now) || s.rules.allow(rule, in))
-	}
+	allows := func(rule ruleKey) bool { return s.allowsExtended(rule, in) || s.rules.allow(rule, in) }
 	allowsAccount := func(a authz.AccountRule) bool { return allows(ruleKey{allow: a.Allow}) }
 
 	if !r.mayRead("now") || time.Since(s.began) > endsBudget {
 		return false
 	}
 	return allows(keyOf(r.Service)) && (len(r.AccountRules) == 0 || slices.ContainsFunc(r.AccountRules, allowsAccount))
+}
+
+func (s *endSearch) allowsExtended(rule ruleKey, in authz.Input) bool {
+	program, err := s.rules[rule]()
+	return err == nil && time.Since(s.began) < endsBudget && program.AllowsExtended(in, in.Now)
 }
 
 // endsBefore reports whether a time is set, and comes before another end and the limit.

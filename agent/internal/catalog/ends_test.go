@@ -17,7 +17,8 @@ func TestEndsOfAllMembers(t *testing.T) {
 	shell := offered("ssh", "ssh", "localhost:22", `now.getHours() < (node.name == "a" ? 12 : 13)`, true)
 	db := offered("db", "postgres", "10.0.0.1:5432", `now.getHours() < 18`, false)
 	db.AccountRules = []authz.AccountRule{{Name: "owner", Allow: `now - identity.auth_time < duration("2h")`},
-		{Name: "reader", Allow: `now.getHours() < 19`}, {Name: "other", Allow: "false"}}
+		{Name: "reader", Allow: `now.getHours() < 19`}, {Name: "other", Allow: "false"},
+		{Name: "root", Allow: `now - identity.auth_time < duration("5m")`}}
 	c := newCatalog([]Member{
 		member("a", shell, offered("ticket", "tcp", "x:1", "true", false), offered("night", "tcp", "x:2", "false", false)),
 		member("c", offered("prod", "tcp", "x:4", `now - identity.auth_time < duration("1h")`, false)),
@@ -29,7 +30,7 @@ func TestEndsOfAllMembers(t *testing.T) {
 			return map[string]time.Time{"ticket": now.Add(2 * time.Hour)}[service]
 		}}
 	for service, want := range map[string]string{
-		"":      "prod/ 0 true, db/owner 1 true, ticket/ 2 false, ssh.a/ 3 false, ssh.b/ 4 false, db/ 9 false",
+		"":      "db/root 0 true, prod/ 0 true, db/owner 1 true, ticket/ 2 false, ssh.a/ 3 false, ssh.b/ 4 false, db/ 9 false",
 		"ssh":   "ssh/ 3 false",
 		"ssh.b": "ssh.b/ 4 false",
 		"prod":  "prod/ 0 true, refused",

@@ -148,7 +148,7 @@ func (r *relay) finishRequests() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, open := range r.requests {
-		r.owner.cfg.Authorizer.FinishRequest(open)
+		r.owner.cfg.Authorizer.LeaveRequest(open)
 	}
 	r.finished = true
 }
