@@ -69,6 +69,10 @@ func (e *entry) connections() []*Connection {
 
 // touch records activity on this host. It reports whether the idle timeout moved to a later time.
 func (e *entry) touch(at Instant) bool {
+	if at == 0 { // "none", which as a time would be later than all activity before this host's boot
+		return false
+	}
+
 	moved := e.touchRemote(at)
 	e.active = e.active || moved
 	return moved

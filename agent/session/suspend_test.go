@@ -98,6 +98,25 @@ func TestLateNewsForTheKernelEndsOnlyConnections(t *testing.T) {
 	})
 }
 
+func TestABootIsNoActivity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		uptime := time.Duration(h.clock.Boot())
+
+		s := newHarness(t).create(t, 1, uptime+time.Hour, uptime+10*time.Minute)
+		s.LastActive = Instant(-5 * time.Minute)
+		if err := h.Restore(s); err != nil {
+			t.Fatal(err)
+		}
+
+		time.Sleep(5 * time.Minute)
+		synctest.Wait()
+		if ended := h.endings(); len(ended) != 1 {
+			t.Errorf("%d sessions have ended at the idle timeout, want 1", len(ended))
+		}
+	})
+}
+
 func TestOverdueSessionWaitsForNews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, r, cuts := newCutOffTable(t, 0)
