@@ -86,7 +86,7 @@ func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 	if i < 0 {
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
 			Message: fmt.Sprintf("you may not use %s as %.64q", c.service.Name, asked),
-			Hint:    "Your accounts: " + strings.Join(mine, ", ") + "."})
+			Hint:    "Your accounts: " + strings.Join(mine, ", ") + `. See "curfew status".`})
 	}
 	c.account, c.decision = mine[i], c.grants[i].Decision
 	if _, err := c.find(); err != nil { // the client may have waited until after a kill

@@ -273,9 +273,10 @@ func policyCause(c *session.Connection, reason session.Reason) (cause, variant s
 		return "", ""
 	}
 
-	for _, kind := range []error{session.ErrAccountLost, session.ErrTimeOver, session.ErrEngineSilent} {
+	kinds := []error{session.ErrAccountLost, session.ErrTimeOver, session.ErrEngineSilent, session.ErrSignInTooOld}
+	for _, kind := range kinds {
 		if errors.Is(why, kind) {
-			variant = kind.Error()
+			variant += kind.Error()
 		}
 	}
 	return strings.TrimPrefix(why.Error(), string(reason)+": "), variant

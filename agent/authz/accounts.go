@@ -91,7 +91,11 @@ func (a *Authorizer) grants(s session.Session, service string, source netip.Addr
 	}
 	accounts := a.AccountsByRules(s, service, source)
 	if len(accounts) == 0 {
-		return nil, "", session.Refuse(session.ReasonDenied, errNoAccount)
+		why := errNoAccount
+		if len(a.rules.Load().accountsIfExtended(s, service, source)) > 0 {
+			why = fmt.Errorf("%w: %w", why, session.ErrSignInTooOld)
+		}
+		return nil, "", session.Refuse(session.ReasonDenied, why)
 	}
 	decisions, refusals := make([]string, len(accounts)), make([]error, len(accounts))
 	if engines := a.engines.Load(); engines.Has(service) {

@@ -3,6 +3,8 @@
 package authz
 
 import (
+	"errors"
+	"net/netip"
 	"testing"
 	"time"
 
@@ -44,6 +46,18 @@ func TestAnAccountEndsAtItsOwnTime(t *testing.T) {
 		r.hasDeadline(owner, 5*time.Minute, session.ErrSignInTooOld)
 		r.hasDeadline(shell, 5*time.Minute, session.ErrTimeOver)
 		r.isOpen(reader, time.Hour, true)
+	})
+}
+
+func TestRefusalOfAllAccountsNamesAnOldSignIn(t *testing.T) {
+	inSimulatedTime(t, func(r *timeRig) {
+		r.reload(Rule{Allow: "true", Accounts: []AccountRule{{"owner", `now - identity.auth_time < duration("5m")`}}})
+		alice := r.signIn("alice")
+		r.sleepUntil(6 * time.Minute)
+
+		if _, _, err := r.Grants(alice, "app", netip.AddrPort{}); !errors.Is(err, session.ErrSignInTooOld) {
+			r.t.Errorf("the refusal: %v", err)
+		}
 	})
 }
 

@@ -76,15 +76,20 @@ func (a *Authorizer) recheckRules(rules *Set, c liveConnection) error {
 
 	allowed := rules.accounts(c.session, c.Service, c.Source)
 	err := checkHeld(held, allowed)
-	if err != nil && checkHeld(held, append(allowed, rules.accountsIfExtended(c)...)) == nil {
+	if err == nil {
+		return nil
+	}
+
+	allowed = append(allowed, rules.accountsIfExtended(c.session, c.Service, c.Source)...)
+	if checkHeld(held, allowed) == nil {
 		return fmt.Errorf("%w: %w", err, session.ErrSignInTooOld)
 	}
 	return err
 }
 
 // accountsIfExtended returns the accounts whose rules about the time would hold after an extension of the session.
-func (s *Set) accountsIfExtended(c liveConnection) (names []string) {
-	rule, in := s.find(&c.session, c.Service, c.Source)
+func (s *Set) accountsIfExtended(sess session.Session, service string, source netip.AddrPort) (names []string) {
+	rule, in := s.find(&sess, service, source)
 	for _, account := range rule.accounts {
 		if account.program.AllowsExtended(in, in.Now) {
 			names = append(names, account.name)
