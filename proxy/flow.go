@@ -3,7 +3,6 @@
 package proxy
 
 import (
-	"errors"
 	"io"
 	"net"
 	"net/netip"
@@ -11,8 +10,6 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // flow is a relay without goroutines, for legs that are plain or a tls13Leg. Two plain legs get one only if their
@@ -360,7 +357,7 @@ func (f *flow) finishIfDone() {
 // fail resets both ends.
 func (f *flow) fail(err error) {
 	f.setCause(f.causeOf(err))
-	if errors.As(err, new(*wire.AccountError)) { // the client reads the same as during the start-up
+	if isRefusedCommand(err) {
 		f.shutWithGoodbye(err, func(bool) {})
 		return
 	}

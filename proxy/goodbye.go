@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // The goodbye tells a client why its connection ends: with a message of its protocol if the upstream has just completed one, and
@@ -77,7 +78,7 @@ func (r *relay) tellStopped(why error) (told bool) {
 			if err := writeBytes(r.clientLeg, text); err != nil {
 				return err
 			}
-			if a, ok := outermost(r.clientLeg).(alerter); ok && r.tunnel { // as in lastMessage
+			if a, ok := outermost(r.clientLeg).(alerter); ok && r.tunnel && !isRefusedCommand(why) { // as in lastMessage
 				return a.alert(alertFor(session.ReasonOf(why), why))
 			}
 			return r.clientLeg.closeWrite()
@@ -172,7 +173,7 @@ func (f *flow) lastMessage(r Refused) []byte {
 	switch {
 	case tls == nil:
 		return text
-	case text != nil && !f.tunnel:
+	case text != nil && (!f.tunnel || isRefusedCommand(r.Err)):
 		return append(tls.record(typeApplication, text...), tls.closing()...)
 	}
 	var message []byte
@@ -182,6 +183,10 @@ func (f *flow) lastMessage(r Refused) []byte {
 	tls.due = alertFor(r.Reason, r.Err) // "curfew connect" passes the text on, and learns from the alert that the session has ended
 	return append(message, tls.pendingAlert()...)
 }
+
+// isRefusedCommand reports whether a client has sent what its account does not permit. The client then reads the same
+// as during the start-up: the message, and the end of the stream.
+func isRefusedCommand(err error) bool { return errors.As(err, new(*wire.AccountError)) }
 
 // discardInput discards the received data of a socket. Closing a socket with unread data sends a reset, which can overtake the goodbye.
 func discardInput(fd int) {

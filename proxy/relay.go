@@ -69,6 +69,11 @@ func move(dst, src leg, note func(int)) error {
 
 // ended handles the end of one direction.
 func (r *relay) ended(src, dst leg, err error) {
+	if isRefusedCommand(err) {
+		r.setCause(r.causeOf(err))
+		r.stop(err, func(bool) {})
+	}
+
 	if !r.stopped() {
 		if src == r.upstreamLeg {
 			r.clientEnded.Store(true)
