@@ -96,6 +96,8 @@ func TestRestart(t *testing.T) {
 			s := open(t, dir, "a", clock)
 			v := newSession(clock, left, idle)
 			v.Validated = session.OriginTime(clock.boot)
+			v.Born = session.OriginTime(clock.boot)
+			v.Ends = session.OriginTime(v.Until)
 			if err := s.Save(v); err != nil {
 				t.Fatal(err)
 			}
@@ -116,6 +118,9 @@ func TestRestart(t *testing.T) {
 			}
 			if have := clock.boot.Sub(session.Instant(got.Validated)); have != left-tt.wantLeft {
 				t.Errorf("confirmed %v ago, want %v", have, left-tt.wantLeft)
+			}
+			if have := clock.boot.Sub(session.Instant(got.Born)); have != left-tt.wantLeft {
+				t.Errorf("began %v ago, want %v", have, left-tt.wantLeft)
 			}
 			if got.ID != v.ID || got.Key != v.Key || got.Identity.Subject != "u" {
 				t.Errorf("came back as %+v", got)
