@@ -42,18 +42,18 @@ func (c *conn) Goodbye(why error, done func(told bool)) bool {
 	if f != nil {
 		return f.loop.call(f, func() { f.leave(why, done) })
 	}
-	return pumps != nil && pumps.stop(why, done)
+	return pumps != nil && pumps.stop(causeAborted, why, done)
 }
 
 // stop stops the pumps, if the payload is followed. The last pump then tells the client.
-func (r *relay) stop(why error, done func(told bool)) bool {
+func (r *relay) stop(end *cause, why error, done func(told bool)) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.talk == nil || r.pumps == nil || r.cause != nil || r.afterGoodbye != nil {
 		return false
 	}
 	r.afterGoodbye = &afterGoodbye{client: -1, done: done, why: why}
-	r.setCause(causeAborted)
+	r.setCause(end)
 	for _, tcp := range []*net.TCPConn{r.client, r.upstream} {
 		_ = tcp.SetReadDeadline(time.Unix(1, 0)) // fails on a closed socket only
 	}
