@@ -60,6 +60,19 @@ func (r *relay) stop(end *cause, why error, done func(told bool)) bool {
 	return true
 }
 
+// limitWrites frees a stopped pump that writes to a peer that does not read.
+func (r *relay) limitWrites() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.cause != nil { // an abort has done so
+		return
+	}
+
+	for _, tcp := range []*net.TCPConn{r.client, r.upstream} {
+		_ = tcp.SetWriteDeadline(time.Now().Add(goodbyeTimeout)) // fails on a closed socket only
+	}
+}
+
 func (r *relay) stopped() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -7,7 +7,6 @@ import (
 	"io"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -70,9 +69,8 @@ func move(dst, src leg, note func(int)) error {
 
 // ended handles the end of one direction.
 func (r *relay) ended(src, dst leg, err error) {
-	if isRefusedCommand(err) {
-		r.setDeadline(time.Now().Add(goodbyeTimeout)) // the other pump may be writing to a peer that does not read
-		r.stop(r.causeOf(err), err, func(bool) {})
+	if isRefusedCommand(err) && r.stop(r.causeOf(err), err, func(bool) {}) {
+		r.limitWrites()
 	}
 
 	if !r.stopped() {
