@@ -52,8 +52,9 @@ func (p *proxyProcess) meetPredecessor() (err error) {
 
 // adopt adds a part of the old table.
 func (p *sessionParts) adopt(part session.Contents) {
-	if p.cluster != nil {
-		for i := range part.Sessions {
+	for i := range part.Sessions {
+		part.Sessions[i].MoveToThisBoot()
+		if p.cluster != nil {
 			p.cluster.Recall(&part.Sessions[i].Session)
 		}
 	}

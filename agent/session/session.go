@@ -2,7 +2,10 @@
 
 package session
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Values of Session.Method.
 const (
@@ -61,3 +64,16 @@ func (s *Session) EndsAt() Instant { return Earliest(s.Until, s.IdleUntil) }
 
 // wallOf converts a time by the clock Origin to the wall clock.
 func (s *Session) wallOf(at OriginTime) time.Time { return s.Deadline.Add(time.Duration(at - s.Ends)) }
+
+// MoveToThisBoot converts Born and Ends to the clock of Until, for a live session of an agent without a cluster. With
+// the readings of an earlier boot, the session would seem newer than a logout. Earlier releases store and hand over
+// such readings.
+func (s *Session) MoveToThisBoot() {
+	if s.Origin != (Origin{}) || s.Ended != nil || s.Ends == 0 {
+		return
+	}
+
+	ends := OriginTime(s.Until)
+	s.Born = cmp.Or(s.Born+ends-s.Ends, -1) // zero would mean "none"
+	s.Ends = ends
+}

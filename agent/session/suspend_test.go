@@ -117,6 +117,28 @@ func TestABootIsNoActivity(t *testing.T) {
 	})
 }
 
+func TestLogoutEndsASessionOfAnEarlierBoot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const longerUptime = OriginTime(24 * time.Hour)
+		h := newHarness(t)
+		s := newHarness(t).create(t, 1, time.Hour, 0)
+		s.Born += longerUptime
+		s.Ends += longerUptime
+
+		s.MoveToThisBoot()
+		if err := h.Restore(s); err != nil {
+			t.Fatal(err)
+		}
+
+		time.Sleep(time.Minute)
+		h.mustRaise(t, Cutoff{Issuer: s.Identity.Issuer, Subject: s.Identity.Subject,
+			Before: OriginTime(h.clock.Boot()), End: End{Reason: ReasonLogout}})
+		if h.Count() != 0 {
+			t.Error("the session is still live")
+		}
+	})
+}
+
 func TestOverdueSessionWaitsForNews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, r, cuts := newCutOffTable(t, 0)

@@ -216,15 +216,7 @@ func (r record) restore(bootID string, boot session.Instant, wall time.Time) ses
 			v.Validated = cmp.Or(v.Validated+session.OriginTime(v.Until-r.Until), -1) // zero would mean "never"
 		}
 	}
-
-	// Without a cluster, all times of a live session are readings of this boot's clock. Otherwise the session would
-	// seem newer than a logout. Earlier releases have stored the readings of an old boot with a new boot's ID.
-	if v.Origin == (session.Origin{}) && v.Ended == nil && v.Ends != 0 {
-		ends := session.OriginTime(v.Until)
-		v.Born = cmp.Or(v.Born+ends-v.Ends, -1) // zero would mean "none"
-		v.Ends = ends
-	}
-
+	v.MoveToThisBoot()
 	v.Until = max(v.Until, 1) // zero would mean "none"
 	if v.IdleTimeout > 0 {
 		v.IdleUntil = max(v.LastActive.Add(v.IdleTimeout), 1)
