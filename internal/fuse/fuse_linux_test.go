@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // A test cannot suspend its host, so this one asks the kernel for the clock. test/zero lets a fuse go off.
@@ -16,7 +18,7 @@ func TestFuseIgnoresASuspendAndEndsWithClose(t *testing.T) {
 	timers := func() string {
 		list, err := os.ReadFile("/proc/self/timers")
 		if err != nil {
-			t.Skipf("needs a kernel with CONFIG_CHECKPOINT_RESTORE: %v", err)
+			kit.Unavailable(t, fmt.Errorf("needs a kernel with CONFIG_CHECKPOINT_RESTORE: %w", err))
 		}
 		return string(list)
 	}
