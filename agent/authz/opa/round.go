@@ -57,12 +57,10 @@ func (r *Round) Decide(ctx context.Context, q Question) Result {
 		return Result{}
 	}
 
-	select {
-	case e.reviewing <- struct{}{}:
-		defer func() { <-e.reviewing }()
-	case <-ctx.Done():
+	if !e.takeTurn(ctx) {
 		return resultOf(answer{}, &failure{OutcomeBusy, ctx.Err()})
 	}
+	defer func() { <-e.reviewing }()
 
 	a, err := r.try(e, q)
 	if left := e.recovery(err); left > 0 && !e.lost() {
@@ -94,6 +92,23 @@ func (r *Round) try(e *engineState, q Question) (answer, error) {
 		return answer{}, &failure{OutcomeTimeout, fmt.Errorf("it has not answered for twice its timeout, %s", e.timeout)}
 	}
 	return e.decide(r.input(q), &e.flight, r.since, true)
+}
+
+// takeTurn waits until the engine has room for another request about a live connection. It returns false if ctx ends
+// the wait. A free turn is always taken, also if ctx is done.
+func (e *engineState) takeTurn(ctx context.Context) bool {
+	select {
+	case e.reviewing <- struct{}{}:
+		return true
+	default:
+	}
+
+	select {
+	case e.reviewing <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // recovery records the result of a request. Without a decision, it returns how long to wait for the engine.

@@ -147,9 +147,26 @@ func TestRoundEndsWithItsContext(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	began := time.Now()
-	_, err := r.Round().Ask(ctx, question())
-	mustDeny(t, err, "500")
+	for range 30 { // a choice by chance between the turn and the context would pass a single try
+		_, err := r.Round().Ask(ctx, question())
+		mustDeny(t, err, "500")
+	}
 	if took := time.Since(began); took > 5*time.Second {
 		t.Errorf("it took %v", took)
+	}
+}
+
+func TestWaitForATurnEndsWithTheContext(t *testing.T) {
+	r := newRig(t, Config{}, says(`{"result":true}`))
+	round := r.Round()
+	for range maxReviewing {
+		round.engine(question().Service).takeTurn(t.Context())
+	}
+
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	result := round.Decide(ctx, question())
+	if result.Outcome != OutcomeBusy || r.asked.Load() != 0 {
+		t.Errorf("the result is %+v after %d requests, want %q and no request", result, r.asked.Load(), OutcomeBusy)
 	}
 }
