@@ -26,6 +26,7 @@ type conversation struct {
 	backlog    [2]atomic.Bool        // see holds
 	stalled    atomic.Bool           // the answer waits for the client to read
 	crossed    atomic.Bool           // a request or an answer was on its way at hangUp, so the server may owe no further one
+	lateError  atomic.Pointer[error] // see failure
 
 	mu       sync.Mutex
 	released sync.Cond // waiting has ended, or bytes are due
@@ -118,11 +119,29 @@ func (v *conversation) offerChunk(i int, c *chunk) (use wire.Use, err error) {
 		}
 	}
 	if i == upstreamEnd && v.waiting {
-		err = v.offerHeldLocked(clientEnd, &use)
-		v.released.Signal()
+		v.resumeClientLocked(&use)
 	}
 	v.updateLocked()
-	return use, err
+	return use, nil
+}
+
+// resumeClientLocked offers the bytes of the client that have waited for the server. An error in them does not concern
+// the server's answers, which must still go on. So it is kept for failure.
+func (v *conversation) resumeClientLocked(use *wire.Use) {
+	if err := v.offerHeldLocked(clientEnd, use); err != nil {
+		v.lateError.Store(new(err))
+		v.hangUpLocked()
+	}
+	v.released.Signal()
+}
+
+// failure returns the error with which the relay must end, or nil. Call it when all that was due has been sent to the
+// client. V may be nil.
+func (v *conversation) failure() error {
+	if v == nil || v.lateError.Load() == nil {
+		return nil
+	}
+	return *v.lateError.Load()
 }
 
 func (v *conversation) offerHeldLocked(i int, use *wire.Use) error {
@@ -240,6 +259,10 @@ func (v *conversation) awaitRelease() {
 func (v *conversation) hangUp() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	v.hangUpLocked()
+}
+
+func (v *conversation) hangUpLocked() {
 	if len(v.due[clientEnd].bytes()) > 0 {
 		v.crossed.Store(true)
 	}

@@ -253,6 +253,10 @@ func (f *flow) sendBacklog() error {
 			}
 		}
 	}
+
+	if len(f.ways[upstreamEnd].rest) == 0 {
+		return f.talk.failure()
+	}
 	return nil
 }
 

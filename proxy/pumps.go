@@ -83,5 +83,9 @@ func (p *trackedPumps) send(i int, c *chunk) error {
 			return &legError{dst, err}
 		}
 	}
+
+	if i == upstreamEnd {
+		return p.talk.failure()
+	}
 	return nil
 }
