@@ -154,6 +154,10 @@ func (in *inquiry) renew(ctx context.Context, key permitKey, q opa.Question) err
 }
 
 func (in *inquiry) decide(ctx context.Context, q opa.Question) opa.Result {
+	if ctx.Err() != nil { // an upgrade or a stop waits for this review
+		return opa.Result{}
+	}
+
 	key := questionKey{session: q.Session.ID, source: q.Source.Addr(), account: q.Account}
 	if q.Request != nil {
 		key.request = *q.Request

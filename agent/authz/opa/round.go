@@ -44,7 +44,7 @@ func (es *Engines) Round() *Round {
 }
 
 // Ask is Engines.Ask for a live connection. It waits for its turn, and can then take three times the timeout of the
-// engine, unless ctx is done.
+// engine. When ctx is done, it takes at most one more timeout.
 func (r *Round) Ask(ctx context.Context, q Question) (decision string, err error) {
 	result := r.Decide(ctx, q)
 	return result.Decision, result.Err
@@ -66,6 +66,7 @@ func (r *Round) Decide(ctx context.Context, q Question) Result {
 	if left := e.recovery(err); left > 0 && !e.lost() {
 		select {
 		case <-ctx.Done():
+			return resultOf(a, err)
 		case <-time.After(left):
 		}
 		a, err = r.try(e, q)
