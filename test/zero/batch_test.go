@@ -73,15 +73,18 @@ type batch struct {
 	gate     bpf.GateStats // statistics before the batch
 }
 
-// setUp is the time for a batch to create its sessions and connections. A busy machine needs a second.
-const setUp = 2 * time.Second
+// setUpTime returns the time for a batch to create its sessions and connections. A busy machine needs half of it.
+func (b *batch) setUpTime() time.Duration {
+	rounds := len(b.endings) * len(transports) * len(families)
+	return time.Second + time.Duration(rounds)*125*time.Millisecond
+}
 
 // run returns the results of a batch and the number of packets that the gate dropped during it.
 func (f *fixture) run(s state, seed uint64, with ...ending) ([]result, uint64) {
 	f.t.Helper()
 	b := &batch{fixture: f, state: s, endings: with, rand: rand.New(rand.NewPCG(seed, 0)), gate: f.gateStats()}
 	b.early = s == stopped && b.rand.IntN(3) == 0
-	b.at = now().Add(setUp)
+	b.at = now().Add(b.setUpTime())
 	b.begin()
 	b.enter()
 	b.kills()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
 // fakeClock is a clock that tests move.
@@ -43,13 +44,32 @@ func (r *rig) outcome(name string) int {
 
 func newRig(t *testing.T, c Config, serve http.HandlerFunc) *rig {
 	t.Helper()
+	return startRig(t, c, serve, func(engine http.Handler) string {
+		server := httptest.NewServer(engine)
+		t.Cleanup(server.Close)
+		return server.URL
+	})
+}
+
+// newSimulatedRig is newRig for simulated time, in which a busy machine cannot cause a timeout.
+func newSimulatedRig(t *testing.T, c Config, serve http.HandlerFunc) *rig {
+	t.Helper()
+	return startRig(t, c, serve, func(engine http.Handler) string {
+		memnet.ServeHTTP(t, engine)
+		return "http://engine.test"
+	})
+}
+
+func startRig(t *testing.T, c Config, serve http.HandlerFunc, listen func(http.Handler) (url string)) *rig {
+	t.Helper()
 	r := &rig{clock: &fakeClock{}, outcomes: map[string]int{}}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+	url := listen(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		r.asked.Add(1)
 		serve(w, req)
 	}))
-	t.Cleanup(server.Close)
-	c.Service, c.URL = "db", server.URL+"/v1/data/curfew/allow"
+
+	c.Service = "db"
+	c.URL = url + "/v1/data/curfew/allow"
 	if c.Timeout == 0 {
 		c.Timeout = 5 * time.Second
 	}

@@ -9,13 +9,16 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 // A live connection survives a single failure of the engine. It ends after a second failure, and after a refusal.
-func TestRound(t *testing.T) {
+func TestRound(t *testing.T) { synctest.Test(t, testRound) }
+
+func testRound(t *testing.T) {
 	var bad atomic.Int64
-	r := newRig(t, Config{Timeout: 50 * time.Millisecond}, func(w http.ResponseWriter, req *http.Request) {
+	r := newSimulatedRig(t, Config{Timeout: 50 * time.Millisecond}, func(w http.ResponseWriter, req *http.Request) {
 		if bad.Add(-1) >= 0 {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
@@ -33,7 +36,7 @@ func TestRound(t *testing.T) {
 	if took := time.Since(began); took < 50*time.Millisecond || r.asked.Load() != 4 {
 		t.Errorf("given up after %v and %d requests", took, r.asked.Load())
 	}
-	r = newRig(t, Config{}, says(`{"result":false}`))
+	r = newSimulatedRig(t, Config{}, says(`{"result":false}`))
 	_, err = r.Round().Ask(t.Context(), question())
 	mustDeny(t, err, "does not allow it")
 	if n := r.asked.Load(); n != 1 {
@@ -48,10 +51,12 @@ func TestRound(t *testing.T) {
 
 // A Round uses no answers from before its start, neither cached ones nor those of requests in progress. Its own answers count
 // for later identical requests, also for those of new connections.
-func TestRoundIgnoresOldAnswers(t *testing.T) {
+func TestRoundIgnoresOldAnswers(t *testing.T) { synctest.Test(t, testRoundIgnoresOldAnswers) }
+
+func testRoundIgnoresOldAnswers(t *testing.T) {
 	var body atomic.Value
 	body.Store(`{"decision_id":"old","result":true}`)
-	r := newRig(t, Config{Timeout: 500 * time.Millisecond, Cache: time.Hour}, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body.Load().(string)) })
+	r := newSimulatedRig(t, Config{Timeout: 500 * time.Millisecond, Cache: time.Hour}, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body.Load().(string)) })
 	mustAsk(t, r, question(), 1)
 	r.clock.pass(1)
 	body.Store(`{"decision_id":"new","result":true}`)
@@ -124,8 +129,12 @@ func TestRoundWithABrokenEngine(t *testing.T) {
 
 // The engine has no decision for some connections. It is still asked about each of the others.
 func TestRoundWithAnEngineThatRecovers(t *testing.T) {
+	synctest.Test(t, testRoundWithAnEngineThatRecovers)
+}
+
+func testRoundWithAnEngineThatRecovers(t *testing.T) {
 	var n atomic.Int64
-	r := newRig(t, Config{Timeout: 20 * time.Millisecond}, func(w http.ResponseWriter, req *http.Request) {
+	r := newSimulatedRig(t, Config{Timeout: 20 * time.Millisecond}, func(w http.ResponseWriter, req *http.Request) {
 		says(map[bool]string{true: `{}`, false: `{"result":true}`}[n.Add(1) <= 10])(w, req)
 	})
 	round := r.Round()

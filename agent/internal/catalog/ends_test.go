@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-func TestEndsOfAllMembers(t *testing.T) {
+// In simulated time, a busy machine cannot use up endsBudget.
+func TestEndsOfAllMembers(t *testing.T) { synctest.Test(t, testEndsOfAllMembers) }
+
+func testEndsOfAllMembers(t *testing.T) {
 	now := time.Date(2030, 1, 1, 9, 0, 0, 0, time.UTC)
 	shell := offered("ssh", "ssh", "localhost:22", `now.getHours() < (node.name == "a" ? 12 : 13)`, true)
 	db := offered("db", "postgres", "10.0.0.1:5432", `now.getHours() < 18`, false)
