@@ -285,6 +285,31 @@ func TestMovedPeer(t *testing.T) {
 	exchange(t, a, moved, "there")
 }
 
+// Only one dial to a peer runs at a time. An address that arrives meanwhile must not be forgotten.
+func TestPeerMovesDuringADial(t *testing.T) {
+	ca := newAuthority(t)
+	dialMayEnd, endDial := context.WithCancel(t.Context())
+	defer endDial()
+
+	a := start(t, ca.member(t, "a", time.Hour), func(c *Config) {
+		c.Count = func(event string) {
+			if event == EventLinkUp {
+				<-dialMayEnd.Done()
+			}
+		}
+	})
+	trust := ca.member(t, "b", time.Hour)
+	exchange(t, a, start(t, trust), "here")
+
+	moved := start(t, trust)
+	if err := a.Send(moved.at(), KindApplication, []byte("there")); err != nil {
+		t.Fatal(err)
+	}
+
+	endDial()
+	kit.Eventually(t, "a link to the new address", func() bool { return moved.of(EventLinkUp) > 0 })
+}
+
 func TestCloseLeavesNothingBehind(t *testing.T) {
 	runtime.GC()
 	before := runtime.NumGoroutine()

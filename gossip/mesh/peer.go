@@ -113,7 +113,7 @@ func (p *peer) moveLocked(addr string) {
 	if addr != "" {
 		p.addr = addr
 	}
-	if p.addr == p.dialled {
+	if p.addr == p.dialled || p.dialing != nil { // the dial looks at the address again when it ends
 		return
 	}
 	if now := time.Now(); p.liveLocked() != nil && now.Sub(p.moved) > moveInterval {
@@ -238,6 +238,8 @@ func (p *peer) dial(d *dialing, addr string, wait time.Duration, fresh bool) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	defer p.moveLocked("") // the address may have changed meanwhile
+
 	d.err, p.dialing = err, nil
 	close(d.done)
 	if err == nil {
