@@ -5,11 +5,12 @@
 # which phase. Any user can run it: it ends with what it has left out. The JSON output stays in bin/test.
 #
 #	test.sh main    for make test; with RACE=1, the unit tests run under the race detector
-#	test.sh long    for make test-long
+#	test.sh long    for make test-long; with MODELS=0, without its first phase
+#	test.sh models  only that phase: builds of releases, models and simulations, which have no real deadlines
 #	test.sh race    only the unit tests, under the race detector
 set -euo pipefail
 part=${1:-main}
-[[ $part == @(main|long|race) ]] || { echo "usage: test.sh [main|long|race]" >&2; exit 2; }
+[[ $part == @(main|long|models|race) ]] || { echo "usage: test.sh [main|long|models|race]" >&2; exit 2; }
 [ "${RACE:-}" != 0 ] || RACE=
 [ "$part" != race ] || RACE=1
 cd -P "$(dirname "$0")/../.."
@@ -26,6 +27,7 @@ mkdir "$results"
 # set_up installs the programs of those tests that can run here.
 set_up() {
 	local lacks group=${part/race/unit}
+	group=${group/models/long}
 	lacks=$("$phases" lacks)
 
 	if [ -n "$lacks" ]; then
@@ -61,6 +63,10 @@ unit_tests() {
 	fi
 }
 
+models() {
+	phase long-tools "builds of releases, models and simulations" -p 3
+}
+
 print_cpu_times() {
 	awk '{ cpu[$2] += $1; cpu["all"] += $1 } END { for (p in cpu) if (cpu[p] >= 1) printf "%6.0f %s\n", cpu[p], p }' \
 		"$results/cpu.txt" | sort -rn | pr -3 -t -w 120 | expand
@@ -90,12 +96,13 @@ main)
 		phase agents "real agents, servers and browsers" -p 3
 	;;
 long)
-	phase long-tools "builds of releases, models and simulations" -p 3
+	[ "${MODELS:-}" = 0 ] || models
 	under=$as_shipped \
 		phase loads "upgrades under load"
 	under=$as_shipped \
 		phase long-agents "oracles, old releases and the matrix of clients" -p 3
 	;;
+models) models ;;
 race) unit_tests ;;
 esac
 
