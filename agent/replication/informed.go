@@ -37,12 +37,16 @@ func (e *Engine) silenceLimit() time.Duration {
 func (p *peer) endSilence(now session.Instant, limit time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if last := max(p.answeredAt, p.comparedFrom); last != 0 && now.Sub(last) <= limit {
+
+	last := max(p.answeredAt, p.comparedFrom)
+	if last != 0 && now.Sub(last) <= limit {
 		return false
 	}
 
 	p.silentUntil = now
-	p.appearLocked()
+	if last != 0 { // otherwise the first comparison is already due or under way
+		p.appearLocked()
+	}
 	return true
 }
 

@@ -37,3 +37,23 @@ func TestPeerIsHeardOnlyAfterAComparison(t *testing.T) {
 	p.roundCompleted(61*second, 62*second)
 	want("after a new comparison", 61*second)
 }
+
+// A peer's first answer often arrives during the first comparison. If that one fails, it must not be repeated at once,
+// because comparisons with other peers would wait. If it succeeds, it began too early to count as news.
+func TestFirstAnswerDuringAComparison(t *testing.T) {
+	const began, answered, ended = 1, 2, 3
+
+	hanging := newPeer("hanging")
+	hanging.endSilence(answered, time.Second)
+	hanging.roundFailed()
+	if !hanging.isFailing() {
+		t.Error("a failed comparison is repeated at once")
+	}
+
+	good := newPeer("good")
+	good.endSilence(answered, time.Second)
+	good.roundCompleted(began, ended)
+	if good.heardAt() != 0 || !good.appeared {
+		t.Errorf("heard at %d, comparison due: %t; want 0 and true", good.heardAt(), good.appeared)
+	}
+}

@@ -74,6 +74,9 @@ func (p *peer) roundCompleted(began, now session.Instant) {
 	defer p.mu.Unlock()
 	p.synced, p.failing = now, false
 	p.comparedFrom = max(p.comparedFrom, began)
+	if began < p.silentUntil { // too early to count as news
+		p.appeared = true
+	}
 }
 
 // roundAgain makes the next comparison due at an instant.
