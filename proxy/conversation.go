@@ -26,7 +26,7 @@ type conversation struct {
 	backlog    [2]atomic.Bool        // see holds
 	stalled    atomic.Bool           // the answer waits for the client to read
 	crossed    atomic.Bool           // a request or an answer was on its way at hangUp, so the server may owe no further one
-	lateError  atomic.Pointer[error] // see failure
+	lateError  atomic.Pointer[error] // in bytes of the client that had to wait; see the method failure
 
 	mu       sync.Mutex
 	released sync.Cond // waiting has ended, or bytes are due
@@ -126,7 +126,7 @@ func (v *conversation) offerChunk(i int, c *chunk) (use wire.Use, err error) {
 }
 
 // resumeClientLocked offers the bytes of the client that have waited for the server. An error in them does not concern
-// the server's answers, which must still go on. So it is kept for failure.
+// the server's answers, which must still go on. The relay gets the error from v.failure after it has sent them.
 func (v *conversation) resumeClientLocked(use *wire.Use) {
 	if err := v.offerHeldLocked(clientEnd, use); err != nil {
 		v.lateError.Store(new(err))

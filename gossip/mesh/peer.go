@@ -109,6 +109,7 @@ func (p *peer) shiftLocked() outgoing {
 }
 
 // moveLocked sets the address. The link in use stays until a link to the new address is up, because the address can be wrong.
+// Within moveInterval of the last such dial, it leaves the next one to a later call.
 func (p *peer) moveLocked(addr string) {
 	if addr != "" {
 		p.addr = addr

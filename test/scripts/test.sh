@@ -6,7 +6,7 @@
 #
 #	test.sh main    for make test; with RACE=1, the unit tests run under the race detector
 #	test.sh long    for make test-long; with MODELS=0, without its first phase
-#	test.sh models  only that phase: builds of releases, models and simulations, which have no real deadlines
+#	test.sh models  only that phase: builds of releases, models and simulations, which have no short deadlines
 #	test.sh race    only the unit tests, under the race detector
 set -euo pipefail
 part=${1:-main}
