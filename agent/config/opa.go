@@ -52,6 +52,12 @@ func (d *document) checkOPARevalidate(key string, o *OPA) {
 		d.wrong(key+".every", fmt.Sprintf("%s is too short", every), "at least 1s, or 0s to ask only after a change")
 	}
 
+	hasGrace := d.keys[key+".grace"] != nil && o.Revalidate.Grace != 0
+	if hasGrace && o.Revalidate.Every == 0 {
+		d.warnOf(key+".grace", "has no effect with every: 0s, so an outage of the engine ends no connection",
+			"set a period such as every: 30s, or remove grace")
+	}
+
 	least := min(o.Timeout, maxOPATimeout) + time.Second
 	if grace := o.Revalidate.Grace; grace != 0 && grace < least {
 		d.wrong(key+".grace", fmt.Sprintf("%s is too short: connections would end while the engine answers", grace),

@@ -55,6 +55,25 @@ func TestOPAProblems(t *testing.T) {
 	}
 }
 
+func TestGraceWithoutAPeriodGetsAWarning(t *testing.T) {
+	for revalidate, want := range map[string]bool{
+		"{every: 0s, grace: 5m}": true,
+		"{every: 0s, grace: 0s}": false,
+		"{every: 0s}":            false,
+		"{grace: 5m}":            false,
+	} {
+		warnings := ""
+		hooks := noFiles
+		hooks.Warn = func(p *Problem) { warnings += p.Error() }
+
+		text := withEngine("{url: 'https://opa.example/v1/data/a', revalidate: " + revalidate + "}")
+		_, err := parse("f.yaml", "/etc/curfew", []byte(text), hooks)
+		if err != nil || strings.Contains(warnings, "grace: has no effect") != want {
+			t.Errorf("%s: %v, warnings %q", revalidate, err, warnings)
+		}
+	}
+}
+
 func TestOPAFiles(t *testing.T) {
 	for _, tc := range []struct {
 		token string
