@@ -69,6 +69,9 @@ func runTests(p phase, root, logPath string, command []string) error {
 	if !hasTests {
 		return fmt.Errorf("phases: %s has no tests in the phase %s", dir, p)
 	}
+	if slices.Contains(onOneProcessor, dir) {
+		flags = append(flags, "-test.cpu=1")
+	}
 
 	log, err := os.OpenFile(logPath, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {

@@ -97,6 +97,10 @@ var plan = []row{
 	{longAgents, "test/opa", rest},
 }
 
+// onOneProcessor has the unit tests that simulate whole clusters. Go's race detector can crash if two threads fire
+// timers of one synctest bubble at the same moment (go.dev/issue/78156). It still finds races on one processor.
+var onOneProcessor = []string{"gossip", "agent/replication", "agent/cluster"}
+
 // flagsFor returns the flags that make the test program of a package run the tests of a phase, and whether it has any.
 func flagsFor(p phase, dir string) (flags []string, hasTests bool) {
 	phaseOfRest := unit
