@@ -44,7 +44,7 @@ func (p *peer) endSilence(now session.Instant, limit time.Duration) bool {
 	}
 
 	p.silentUntil = now
-	if last != 0 { // otherwise the first comparison is already due or under way
+	if last != 0 || p.failing { // otherwise the first comparison is already due or under way
 		p.appearLocked()
 	}
 	return true

@@ -57,3 +57,12 @@ func TestFirstAnswerDuringAComparison(t *testing.T) {
 		t.Errorf("heard at %d, comparison due: %t; want 0 and true", good.heardAt(), good.appeared)
 	}
 }
+
+func TestFirstAnswerAfterAFailedComparison(t *testing.T) {
+	p := newPeer("late")
+	p.roundFailed()
+	p.endSilence(1, time.Second)
+	if p.isFailing() {
+		t.Error("a peer that has come within reach waits for the retries")
+	}
+}
