@@ -54,7 +54,7 @@ func (d *document) checkOPARevalidate(key string, o *OPA) {
 
 	hasGrace := d.keys[key+".grace"] != nil && o.Revalidate.Grace != 0
 	if hasGrace && o.Revalidate.Every == 0 {
-		d.warnOf(key+".grace", "has no effect with every: 0s, so an outage of the engine ends no connection",
+		d.warnOf(key+".grace", "has no effect with every: 0s, so connections can outlast an outage of any length",
 			"set a period such as every: 30s, or remove grace")
 	}
 
