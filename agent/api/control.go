@@ -236,6 +236,13 @@ type KillResult struct {
 	Spared []SparedUser `json:"spared,omitempty"`
 	// Near has names that resemble the subject of the request, if no known user has that name.
 	Near []string `json:"near,omitempty"`
+
+	// Running describes the first statements that may still run, on all nodes.
+	Running []RunningStatement `json:"running_statements,omitempty"`
+	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.
+	RemovedMayServe []string `json:"removed_may_serve,omitempty"`
+	// Verdict says whether access is over. It is nil from agents of earlier releases: see Judged.
+	Verdict *Verdict `json:"verdict,omitempty"`
 }
 
 // CreateSessionRequest creates a session without a sign-in: for machines and emergencies. The client keeps its key, and sends only the

@@ -5,7 +5,27 @@ package api
 import (
 	"fmt"
 	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
 )
+
+// RunningStatement describes database work that may still run, although its connection has ended.
+type RunningStatement struct {
+	Node       string     `json:"node,omitempty"`
+	Session    session.ID `json:"session"`
+	Connection uint64     `json:"connection"` // ConnectionInfo.ID
+	User       string     `json:"user"`       // as lists show the name
+	Service    string     `json:"service"`
+	Account    string     `json:"account,omitempty"` // at the database
+	// ServerID is the process ID in PostgreSQL, or the connection ID in MySQL. It is zero if it is unknown.
+	ServerID uint64 `json:"server_id,omitempty"`
+	Count    int    `json:"count"` // more than one if the client has sent several statements at once
+	Why      string `json:"why"`   // why the last attempt has not shown its end, for people
+	// Since is when the connection ended. Until is when the agent stops reporting it, unless the server still lists it.
+	Since time.Time `json:"since"`
+	Until time.Time `json:"until"`
+}
 
 // StatementSummary adds up the database statements of a kill over nodes.
 type StatementSummary struct {

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
@@ -89,20 +88,3 @@ func option(flag, value string) string {
 
 // killByName is the form of kill --local that the hint of a hung agent has.
 const killByName = "curfew kill --local --subject NAME"
-
-// localKill returns the command that repeats a kill without the agent. It never selects more than req does.
-func localKill(req api.KillRequest) string {
-	command := killByName // the kernel knows no groups, services or expressions
-	switch {
-	case req.All:
-		command = "curfew kill --local --all"
-	case req.Plain() && req.Session != "":
-		command = "curfew kill --local " + shell.Quote(req.Session) + option("subject", req.Subject)
-	case req.Plain():
-		command = "curfew kill --local --subject " + shell.Quote(req.Subject)
-	}
-	if req.DryRun {
-		command += " --dry-run"
-	}
-	return command + option("reason", req.Reason)
-}

@@ -214,7 +214,7 @@ func TestHintsNeverWidenAKill(t *testing.T) {
 		"4n6q --subject jo": {Session: "4n6q", Subject: "jo"},
 		"--subject NAME":    {Subject: "jo", Service: "db"},
 	} {
-		if got := localKill(req); got != "curfew kill --local "+want {
+		if got := req.LocalCommand(); got != "curfew kill --local "+want {
 			t.Errorf("%+v: %s", req, got)
 		}
 	}

@@ -119,7 +119,7 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	}
 	failed, ok := errors.AsType[*api.Error](err)
 	if ok {
-		failed.Hint = strings.Replace(failed.Hint, killByName, localKill(req), 1)
+		failed.Hint = strings.Replace(failed.Hint, killByName, req.LocalCommand(), 1)
 	}
 	if ok && failed.Kill != nil {
 		res = *failed.Kill

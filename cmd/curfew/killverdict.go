@@ -96,7 +96,7 @@ const waitAdvice = "leave out --no-wait to wait for all nodes"
 func silentAdvice(req api.KillRequest, nodes []api.KilledNode) string {
 	if slices.ContainsFunc(nodes, func(n api.KilledNode) bool { return n.State == api.KillSilent && !n.Stopped }) {
 		return "a node ends the sessions as soon as it answers, and at their deadlines in any case; " +
-			"to end them now, run on that node: " + localKill(req)
+			"to end them now, run on that node: " + req.LocalCommand()
 	}
 	return "a stopped node serves nobody, but has not stored this kill: start it while this node runs, and repeat the kill; " +
 		"if it is gone for good: curfew cluster remove NODE"

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import "slices"
+
+// ProblemKind is the kind of an OrderProblem. Later releases can add kinds.
+type ProblemKind string
+
+// Kinds of problems. The first six make an order fail.
+const (
+	ProblemConnectionLeft  ProblemKind = "connection-left"   // a socket still exists
+	ProblemStatementMayRun ProblemKind = "statement-may-run" // a database has not shown the end of a statement
+	ProblemNodeSilent      ProblemKind = "node-silent"       // a member has not confirmed the order
+	ProblemNotStored       ProblemKind = "not-stored"        // a disk has failed, so a restart may undo the order
+	ProblemNodeOutdated    ProblemKind = "node-outdated"     // a member's release knows no locks
+	ProblemNotVerified     ProblemKind = "not-verified"      // a node has not shown that the sockets are gone
+
+	ProblemNotAwaited  ProblemKind = "not-awaited"            // the caller did not want to wait for this member
+	ProblemRemovedNode ProblemKind = "removed-node-may-serve" // a removed node has not confirmed that it has stopped
+	ProblemNoPassword  ProblemKind = "no-password"            // a member's release asks for no password after a kill
+	ProblemNotRecorded ProblemKind = "not-recorded"           // the audit trail lacks the order
+)
+
+// effect is what a problem does to the answer.
+type effect int
+
+const (
+	fails      effect = iota // not over: exit code 3, HTTP status 503
+	leavesOpen               // not over, as the caller has chosen: exit code 0
+	warns                    // over: exit code 0, an HTTP status of success
+)
+
+type problemRule struct {
+	kind   ProblemKind
+	effect effect
+	lead   string // the text before the name of the node, if the text has nothing else
+	hint   string
+}
+
+// problemRules has the worst problem first.
+var problemRules = []problemRule{
+	{ProblemConnectionLeft, fails, "", "the sessions are over and pass no data; repeat the kill, " +
+		"or end the sessions of all users on the agent's host: curfew kill --local --all"},
+	{ProblemStatementMayRun, fails, "", "repeat the kill to try again, or stop the statement at the database: " +
+		"see docs/guides/databases.md"},
+	{ProblemNodeSilent, fails, "no answer from ", "repeat the command when they answer; see: curfew nodes"},
+	{ProblemNotStored, fails, "",
+		"the order holds there until a restart; make room on that disk, and repeat the command"},
+	{ProblemNodeOutdated, fails, "too old to know locks: ",
+		"users can still sign in there: upgrade those nodes; they keep the lock, and obey it after the upgrade"},
+	{ProblemNotVerified, fails, "",
+		"look for what is left with: curfew connections; `curfew doctor` says what a host can prove"},
+
+	{ProblemNotAwaited, leavesOpen, "the kill did not wait for ", "leave out --no-wait to wait for all nodes"},
+
+	{ProblemRemovedNode, warns, "removed from the cluster, but may still serve users: ",
+		"no order reaches a removed node: stop its agent, or switch the host off; see: curfew status"},
+	{ProblemNoPassword, warns, "too old to ask for a new authentication: ",
+		"people can sign in there without a password"},
+	{ProblemNotRecorded, warns, "", "see: curfew status"},
+}
+
+// rank returns the index of k in problemRules, or -1 for a kind of a later release.
+func (k ProblemKind) rank() int {
+	return slices.IndexFunc(problemRules, func(r problemRule) bool { return r.kind == k })
+}
+
+func (k ProblemKind) rule() problemRule {
+	if i := k.rank(); i >= 0 {
+		return problemRules[i]
+	}
+	return problemRule{kind: k, effect: fails}
+}
+
+func (k ProblemKind) about(node, text string) OrderProblem {
+	return OrderProblem{Kind: k, Node: node, Text: text, Hint: k.rule().hint}
+}
+
+func (k ProblemKind) at(node string) OrderProblem { return k.about(node, k.rule().lead+node) }
