@@ -56,6 +56,8 @@ type AuditRecord struct {
 	Sessions *[]AuditedSession `json:"sessions,omitempty"`
 	// Lock is the lock that was made or lifted. It is nil for other actions.
 	Lock *AuditedLock `json:"lock,omitempty"`
+	// Verdict says whether a kill, a lock or a removal has taken access away. Earlier releases wrote none.
+	Verdict *Verdict `json:"verdict,omitempty"`
 	// StatementsCancelled and StatementsMayRun count the database statements that were running at the end of a session.
 	StatementsCancelled int `json:"statements_cancelled,omitempty"`
 	StatementsMayRun    int `json:"statements_may_run,omitempty"`
