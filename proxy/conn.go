@@ -245,6 +245,7 @@ func (c *conn) register() (func(session.Reason, error), error) {
 	if c.record.Relay = c.relay; c.relay == nil {
 		c.record.Relay, c.record.Activity.LastPayload = c, c.lastPayload
 		c.record.EachSocket = c.eachSocket
+		c.record.Database = c.handler != nil
 	} else { // package web says what is activity
 		c.record.Passive = !c.countsKeepAlives()
 		c.record.Activity.Follow(true)

@@ -73,6 +73,8 @@ type Connection struct {
 	Activity Activity
 	// Passive says that opening the connection is not activity. Browsers open connections by themselves.
 	Passive bool
+	// Database says that the proxy follows the statements of the connection.
+	Database bool
 	// Accounts has the server's account that the connection uses, or for SSH all that it may use. It is empty if the
 	// user logs in with a credential of their own.
 	Accounts []string

@@ -24,3 +24,9 @@ type Canceller interface {
 	// request of a client that has gone.
 	Cancel(done func(Statements)) (running int)
 }
+
+// Latest returns the session that answers for the statements of a session. It may have ended.
+func (t *Table) Latest(id ID) (_ Session, known bool) {
+	s, _, err := t.Get(id.String())
+	return s, err == nil
+}

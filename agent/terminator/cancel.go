@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
 // sweepInterval is how often the privileged process sweeps.
@@ -21,11 +22,12 @@ type cancellation struct {
 	conn     *session.Connection
 	running  int
 	reported atomic.Pointer[session.Statements] // nil until the relay is done
+	counted  atomic.Bool                        // its job no longer waits
 }
 
 // beginCancel makes a relay stop its running statements. It returns nil if there are none. Otherwise, done is called at
 // most once, on another goroutine, when the relay has reset the upstream socket.
-func beginCancel(conn *session.Connection, of session.Relay, done func()) *cancellation {
+func (t *Terminator) beginCancel(conn *session.Connection, of session.Relay, done func()) *cancellation {
 	relay, ok := of.(session.Canceller)
 	if !ok {
 		return nil
@@ -33,6 +35,9 @@ func beginCancel(conn *session.Connection, of session.Relay, done func()) *cance
 	c := &cancellation{conn: conn}
 	c.running = relay.Cancel(func(s session.Statements) {
 		if c.reported.CompareAndSwap(nil, &s) {
+			if s.MayRun == 0 && c.counted.Load() {
+				t.Statements.End(statements.KeyOf(conn), s.Cancelled)
+			}
 			done()
 		}
 	})
@@ -43,23 +48,23 @@ func beginCancel(conn *session.Connection, of session.Relay, done func()) *cance
 }
 
 // result returns the relay's report. Until the relay has finished, all statements may still run.
-func (c *cancellation) result() (_ session.Statements, finished bool) {
+func (c *cancellation) result() session.Statements {
 	if s := c.reported.Load(); s != nil {
-		return *s, true
+		return *s
 	}
-	return session.Statements{MayRun: c.running}, false
+	return session.Statements{MayRun: c.running}
 }
 
 // cancelStatements begins to stop the running statements of a job. It returns the upstream sockets to destroy at once.
-func (t *Terminator) cancelStatements(j *job, relays []session.Relay) (now []ownedSocket) {
+func (t *Terminator) cancelStatements(j *job, relays []session.Relay, upstreams [][]session.Socket) (now []ownedSocket) {
 	done := func() { t.countDown(j) }
 	for i, conn := range j.Conns {
 		j.waiting.Add(1)
-		if c := beginCancel(conn, relays[i], done); c != nil {
+		if c := t.beginCancel(conn, relays[i], done); c != nil {
 			j.cancels = append(j.cancels, c)
 		} else {
 			j.waiting.Add(-1)
-			for _, s := range conn.Upstreams() {
+			for _, s := range upstreams[i] {
 				now = append(now, ownedSocket{s, conn, session.UpstreamLeg})
 			}
 		}
@@ -73,13 +78,17 @@ func (t *Terminator) checkCancels(ctx context.Context, j *job) {
 	out := &j.outcome
 	owned := make([]ownedSocket, len(j.cancels))
 	for i, c := range j.cancels {
-		s, _ := c.result()
+		c.counted.Store(true)
+		s := c.result()
+		if s.MayRun > 0 { // a relay lists them itself, unless it is late, silent or of an earlier release
+			t.Statements.Add(j.entryOf(c.conn, s.MayRun), j.began)
+		}
 		out.Statements.Cancelled += s.Cancelled
 		out.Statements.MayRun += s.MayRun
 		owned[i] = ownedSocket{c.conn.Upstream, c.conn, session.UpstreamLeg}
 	}
 	t.destroyAll(ctx, j, owned)
-	if j.Session.Ended.Reason.Timeout() && out.Late > sweepInterval {
+	if j.timeout && out.Late > sweepInterval {
 		return // this process was stopped at the deadline, so the sweep came before the relays
 	}
 	for _, c := range j.cancels {

@@ -6,68 +6,56 @@ package terminator
 
 import (
 	"context"
-	"time"
+	"errors"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // Cut ends one connection, cancels its running statements, and tells the client why. Its session goes on. Cut shuts
 // the gate first, and waits neither for the database nor for the client.
-func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) {
-	if t.gate.retired.Load() {
-		return // the next process has the same limits, and asks policy again
+func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) { t.cut(ctx, c, why) }
+
+// CutAndProve is Cut, and waits for the same proof as Wait. The outcome's Ending has only the session and c.
+func (t *Terminator) CutAndProve(ctx context.Context, c *session.Connection, why error) (Outcome, error) {
+	j := t.cut(ctx, c, why)
+	if j == nil {
+		return Outcome{}, errors.New("the agent is being upgraded: try again")
 	}
-	again := c.Cause() != "" // it can stay with its session, for statements that may still run
-	if !again {
+	return j.wait(ctx)
+}
+
+// cut does the first step of a job for one connection. It returns nil if the terminator has retired.
+func (t *Terminator) cut(ctx context.Context, c *session.Connection, why error) *job {
+	if t.gate.retired.Load() {
+		return nil // the next process has the same limits, and asks policy again
+	}
+
+	j := &job{cut: true, why: why, began: t.Clock.Boot(), done: make(chan struct{}), repeated: c.Cause() != ""}
+	if !j.repeated {
 		c.SetCause(session.ReasonOf(why))
 	}
-	t.moveDeadline(c, session.ConnectionEnd{At: t.Clock.Boot(), Why: why})
+	t.moveDeadline(c, session.ConnectionEnd{At: j.began, Why: why})
+	shut := t.Clock.Boot()
 
-	later := context.WithoutCancel(ctx)
-	done := make(chan struct{})
-	upstreams := c.Upstreams() // before the relay closes some
-	relay := relaysOf(why, c)[0]
-	cancel := beginCancel(c, relay, func() { close(done) })
-	var now []session.Socket
-	switch told := relay.Goodbye(why, func(bool) {}); {
-	case told && t.Destroy != nil:
-		time.AfterFunc(goodbyeTimeout, func() { t.destroyNow(later, c, c.Client) })
-	case t.Destroy != nil:
-		now = append(now, c.Client)
-	case !told:
-		c.Relay.Abort()
-	}
-	if cancel != nil {
-		go t.finishCut(later, cancel, done, !again) // like the timer above, it ends after a fixed time
-	} else if t.Destroy != nil {
-		now = append(now, upstreams...)
-	}
-	if len(now) > 0 {
-		t.destroyNow(ctx, c, now...)
-	}
+	j.Session, _ = t.Table.Latest(c.Session())
+	j.Conns = []*session.Connection{c}
+	j.outcome = Outcome{Ending: j.Ending, Shut: shut, Late: shut.Sub(j.began)}
+	t.mu.Lock()
+	t.unfinished[j] = struct{}{}
+	t.mu.Unlock()
+
+	t.carryOut(context.WithoutCancel(ctx), j)
+	return j
 }
 
-// finishCut destroys the upstream socket when a cancel is done or has timed out, and can report the statements.
-func (t *Terminator) finishCut(ctx context.Context, c *cancellation, done <-chan struct{}, report bool) {
-	select {
-	case <-done:
-	case <-time.After(session.CancelTimeout):
-	}
-	statements, finished := c.result()
-	if t.Destroy != nil {
-		t.destroyNow(ctx, c.conn, c.conn.Upstream)
-	} else if !finished {
-		c.conn.Relay.Abort()
-	}
-	if report && t.StatementsCut != nil {
-		t.StatementsCut(c.conn, statements)
-	}
-}
-
-func (t *Terminator) destroyNow(ctx context.Context, c *session.Connection, sockets ...session.Socket) {
-	outcomes, err := t.Destroy(ctx, 0, sockets)
-	if err != nil || !complete(outcomes) {
-		t.Log.Error("connection not ended", "session", c.Session(), "connection", c.ID, "outcomes", outcomes, "error", err)
+// finishCut reports the outcome of a cut.
+func (t *Terminator) finishCut(j *job) {
+	c := j.Conns[0]
+	if t.Destroy != nil && !j.outcome.Verified {
+		t.Log.Error("connection not ended", "session", c.Session(), "connection", c.ID, "error", j.outcome.Err)
 		c.Relay.Abort()
+	}
+	if len(j.cancels) > 0 && !j.repeated && t.StatementsCut != nil {
+		t.StatementsCut(c, j.outcome.Statements)
 	}
 }

@@ -22,7 +22,7 @@ const workers = 4
 // keepOutcome is how long Wait can be called after a session's end is verified.
 const keepOutcome = time.Minute
 
-// job is the end of one session.
+// job is the end of one session, or of one connection.
 //
 //	queued -> cancel statements, tell the clients, destroy all other sockets
 //	       -> wait for the cancels, and until the clients have closed -> queued -> destroy the rest, report
@@ -31,6 +31,11 @@ type job struct {
 	began   session.Instant // the deadline, or the instant of the call
 	done    chan struct{}   // closed when outcome is complete
 	outcome Outcome
+
+	why      error // for the clients
+	cut      bool  // the session goes on, and Number is zero
+	repeated bool  // the connection was cut before
+	timeout  bool  // the session has timed out
 
 	begun   bool
 	clients []*client       // that are being told
@@ -62,7 +67,9 @@ func (t *Terminator) End(e session.Ending) {
 		return
 	}
 	j := &job{Ending: e, began: t.Clock.Boot(), done: make(chan struct{})}
-	if e.Session.Ended.Reason.Timeout() {
+	j.why = &session.EndedError{ID: e.Session.ID, End: *e.Session.Ended}
+	j.timeout = e.Session.Ended.Reason.Timeout()
+	if j.timeout {
 		j.began = min(j.began, e.Session.EndsAt()) // the kernel may have had an earlier deadline than the table
 	}
 	err := t.gate.shut(e.Number)
@@ -72,6 +79,7 @@ func (t *Terminator) End(e session.Ending) {
 	if len(e.Conns) > 0 {
 		t.queue = append(t.queue, j)
 		t.pending[e.Number] = j
+		t.unfinished[j] = struct{}{}
 	} else {
 		t.unused = append(t.unused, j)
 	}
@@ -97,6 +105,10 @@ func (t *Terminator) Wait(ctx context.Context, number uint64) (Outcome, error) {
 	if j == nil {
 		return Outcome{}, errors.New("the end of this session is not under way")
 	}
+	return j.wait(ctx)
+}
+
+func (j *job) wait(ctx context.Context) (Outcome, error) {
 	select {
 	case <-j.done:
 		return j.outcome, nil
@@ -158,11 +170,11 @@ func (t *Terminator) carryOut(ctx context.Context, j *job) {
 		if out.Verified = true; t.Destroy != nil {
 			out.addLayer(LayerGate)
 		}
-		j.waiting.Store(1) // the job must not resume during this step
-		why := &session.EndedError{ID: j.Session.ID, End: *j.Session.Ended}
-		relays := relaysOf(why, j.Conns...)
-		upstreams := t.cancelStatements(j, relays)
-		t.destroyAll(ctx, j, append(t.tellClients(j, relays, why), upstreams...))
+		j.waiting.Store(1)              // the job must not resume during this step
+		sockets := upstreamsOf(j.Conns) // before the relays close some
+		relays := relaysOf(j.why, j.Conns...)
+		upstreams := t.cancelStatements(j, relays, sockets)
+		t.destroyAll(ctx, j, append(t.tellClients(j, relays, j.why), upstreams...))
 		if len(j.clients)+len(j.cancels) > 0 {
 			time.AfterFunc(max(goodbyeTimeout, session.CancelTimeout), func() { t.resume(j) })
 			t.countDown(j)
@@ -173,15 +185,36 @@ func (t *Terminator) carryOut(ctx context.Context, j *job) {
 		t.checkClients(ctx, j)
 	}
 	out.Took = t.Clock.Boot().Sub(j.began)
-	if j.Session.Ended.Reason.Timeout() && out.allGone() {
+	if j.timeout && out.allGone() {
 		// This process was stopped at the deadline. The gate was shut without it, and the sweep destroyed the sockets.
 		out.Swept, out.Late, out.Took, out.Layers = true, 0, 0, []string{LayerGate, LayerSweep}
 	}
-	t.Ended(*out)
-	close(j.done)
+	t.finish(j)
+}
+
+// finish reports the outcome of a job.
+func (t *Terminator) finish(j *job) {
+	defer close(j.done)
+	t.mu.Lock()
+	delete(t.unfinished, j)
+	t.mu.Unlock()
+
+	if j.cut {
+		t.finishCut(j)
+		return
+	}
+	t.Ended(j.outcome)
 	if len(j.Conns) > 0 {
 		time.AfterFunc(keepOutcome, func() { t.forget(j.Number) })
 	}
+}
+
+func upstreamsOf(conns []*session.Connection) [][]session.Socket {
+	sockets := make([][]session.Socket, len(conns))
+	for i, c := range conns {
+		sockets[i] = c.Upstreams()
+	}
+	return sockets
 }
 
 // tellClients makes the proxy tell the clients why their connections end. It returns the client sockets to destroy at once.
@@ -223,6 +256,10 @@ func (t *Terminator) checkClients(ctx context.Context, j *job) {
 // resume queues a job for the second time.
 func (t *Terminator) resume(j *job) {
 	if j.resumed.Swap(true) {
+		return
+	}
+	if j.cut { // many cuts must not hold up the end of a session
+		go t.carryOut(context.Background(), j)
 		return
 	}
 	t.mu.Lock()

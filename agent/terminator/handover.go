@@ -47,6 +47,7 @@ func (l *localKills) checkNoNote() error {
 func (t *Terminator) Retire() (list []Entry) {
 	g := t.gate
 	g.retired.Store(true)
+	t.Statements.Retire()
 	g.mu.Lock()
 	entries := g.entries
 	g.entries = map[uint64]*entry{}
@@ -66,6 +67,7 @@ func (t *Terminator) Retire() (list []Entry) {
 func (t *Terminator) Settle(ctx context.Context) {
 	t.mu.Lock()
 	jobs := append(slices.Collect(maps.Values(t.pending)), t.unused...)
+	jobs = slices.AppendSeq(jobs, maps.Keys(t.unfinished))
 	t.mu.Unlock()
 	for _, j := range jobs {
 		select {

@@ -14,6 +14,7 @@
 //	deadline.go   keeps their own deadlines
 //	idle.go       ends connections that are idle for longer than their service allows
 //	cancel.go     cancels the running statements of connections
+//	statements.go finds the statements that may still run, for an order
 //	gate.go       entries of sessions in the kernel
 //	localkill.go  notes of "curfew kill --local" to the agent
 //	localend.go   applies these notes
@@ -36,6 +37,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
 // Config of a Terminator. All fields are needed, except where they say something else.
@@ -46,6 +48,9 @@ type Config struct {
 	State string // the agent's state directory: "curfew kill --local" leaves notes there
 	// StateEvents is the result of WatchState. If it is nil, Run looks for notes four times a second.
 	StateEvents *os.File
+
+	// Statements lists what may still run. If it is nil, New makes a list in memory.
+	Statements *statements.List
 
 	// Kernel is nil with enforcement in user space.
 	Kernel *bpf.Tagger
@@ -91,13 +96,18 @@ type Terminator struct {
 	queue   []*job          // sessions with connections
 	unused  []*job          // sessions without connections, which wait until queue is empty
 	pending map[uint64]*job // jobs of sessions with connections, by number, until a minute after they are done
+
+	unfinished map[*job]struct{} // jobs with connections, also cuts
 }
 
 // New returns a Terminator. Sessions end only while Run is running.
 func New(c Config) *Terminator {
+	if c.Statements == nil {
+		c.Statements = statements.New(statements.Config{Clock: c.Clock, Log: c.Log})
+	}
 	return &Terminator{
 		Config: c, gate: newGate(c.Table, c.Kernel), localKills: newLocalKills(c.State),
-		wake: make(chan struct{}, 1), pending: map[uint64]*job{},
+		wake: make(chan struct{}, 1), pending: map[uint64]*job{}, unfinished: map[*job]struct{}{},
 		timers: deadlineTimers{byConn: map[*session.Connection]*time.Timer{}},
 	}
 }
@@ -109,5 +119,6 @@ func (t *Terminator) Run(ctx context.Context) error {
 		group.Go(func() error { return t.work(ctx) })
 	}
 	group.Go(func() error { return t.watchLocalKills(ctx) })
+	group.Go(func() error { return t.Statements.Run(ctx) })
 	return group.Wait()
 }

@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statements
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+const fileSuffix = ".json"
+
+// savedEntry is the content of a file.
+type savedEntry struct {
+	Entry
+	// Unreported says that an old process has written the file. It has no audit trail.
+	Unreported bool `json:"unreported,omitempty"`
+}
+
+func (l *List) pathOf(key string) string { return filepath.Join(l.cfg.Dir, key+fileSuffix) }
+
+// saveLocked writes the file of an entry. It does not wait for the disk, because a kill may be waiting.
+func (l *List) saveLocked(it *item) {
+	if l.cfg.Dir == "" {
+		return
+	}
+	if err := l.write(savedEntry{it.Entry, l.retired && !it.saved}); err != nil {
+		l.cfg.Log.Error("a statement that may still run is not saved: a restart forgets it",
+			"session", it.Session, "service", it.Service, "error", err)
+		return
+	}
+	it.saved = true
+}
+
+func (l *List) write(e savedEntry) error {
+	content, err := json.Marshal(e)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(l.cfg.Dir, 0o700); err != nil {
+		return err
+	}
+
+	f, err := os.CreateTemp(l.cfg.Dir, "new-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+
+	_, err = f.Write(content)
+	if err := errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), l.pathOf(e.Key))
+}
+
+func (l *List) deleteFile(key string) {
+	if l.cfg.Dir != "" {
+		_ = os.Remove(l.pathOf(key)) // a file that stays is only checked once more
+	}
+}
+
+// loadLocked reads the file of an entry, if there is one.
+func (l *List) loadLocked(key string, tried session.Instant) {
+	if l.cfg.Dir == "" {
+		return
+	}
+	content, err := os.ReadFile(l.pathOf(key))
+	if err != nil {
+		return
+	}
+	if _, over := l.ended[key]; over {
+		l.deleteFile(key)
+		return
+	}
+
+	var e savedEntry
+	if err := json.Unmarshal(content, &e); err != nil || e.Key != key {
+		l.cfg.Log.Error("the file of a statement that may still run is damaged", "file", l.pathOf(key), "error", err)
+		l.deleteFile(key)
+		return
+	}
+
+	if it := l.items[key]; it != nil {
+		it.learn(e.Entry)
+		return
+	}
+
+	l.findOwner(&e.Entry)
+	it := l.insertLocked(e.Entry, tried)
+	it.saved = true
+	if e.Unreported {
+		l.reportLocked(it.Entry, Listed)
+		l.saveLocked(it)
+	}
+}
+
+// refreshLocked takes over what other processes have written, removed, or left behind in a crash.
+func (l *List) refreshLocked() {
+	if l.cfg.Dir == "" || l.retired {
+		return
+	}
+	defer l.readSlotsLocked()
+
+	files, err := os.ReadDir(l.cfg.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+
+	present := map[string]bool{}
+	for _, f := range files {
+		key, isEntry := strings.CutSuffix(f.Name(), fileSuffix)
+		present[key] = isEntry
+		if it := l.items[key]; isEntry && (it == nil || it.secondHand()) {
+			l.loadLocked(key, 0)
+		}
+	}
+
+	for key, it := range l.items {
+		if it.saved && !present[key] {
+			l.endLocked(key, 0)
+		}
+	}
+}
+
+// secondHand reports whether the process of the connection may still say more about an entry.
+func (it *item) secondHand() bool { return it.Target == nil && it.Why == WhyUnreported }
+
+// WhyUnreported is Entry.Why if the relay of a connection has not listed its statements itself.
+const WhyUnreported = "the proxy process of the connection has not confirmed the cancel; " +
+	"look for the statement at the server, and end it there"

@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package statements keeps a node's list of database statements that may still run although their connections have
+// ended. An entry outlives its connection, its session and the proxy process. The package speaks no database protocol.
+//
+//	list.go   the entries and their limits
+//	retry.go  further attempts to stop them, and their expiry
+//	files.go  a file for each entry, which other proxy processes read
+//	slots.go  which open connections are busy, for the process after a crash
+package statements
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+const (
+	// Lifetime is how long an entry stays after the last sign that its statement runs.
+	Lifetime = time.Hour
+
+	// Beyond maxPerPerson, statements are only counted, in one entry for each session. Beyond maxEntries, they are
+	// counted in one entry that every order reports.
+	maxPerPerson = 1024
+	maxEntries   = 16384
+	overflowKey  = "overflow"
+
+	// rememberEnd is longer than the report of a cancel can be late.
+	rememberEnd = time.Minute
+)
+
+// Entry describes the statements of one connection.
+type Entry struct {
+	api.RunningStatement
+	Key   string          `json:"key"` // see KeyOf
+	Owner session.Session `json:"owner"`
+	// Target tells Config.Stop how to find the statement. It is empty if nothing can be tried.
+	Target json.RawMessage `json:"target,omitempty"`
+}
+
+// KeyOf returns a name for a connection that is the same in all processes, and is not used again.
+func KeyOf(c *session.Connection) string { return fmt.Sprintf("%d-%d", c.Opened.UnixMicro(), c.ID) }
+
+// EntryOf returns an entry with all that a connection knows about itself.
+func EntryOf(c *session.Connection) Entry {
+	e := Entry{Key: KeyOf(c)}
+	e.RunningStatement = api.RunningStatement{Session: c.Session(), Connection: c.ID, Service: c.Service, Count: 1}
+	if len(c.Accounts) == 1 {
+		e.Account = c.Accounts[0]
+	}
+	return e
+}
+
+// Change says what has happened to an entry.
+type Change string
+
+// The changes of an entry. All but Listed remove it.
+const (
+	Listed  Change = "may-run"
+	Stopped Change = "stopped"
+	Ended   Change = "ended"
+	Expired Change = "expired"
+)
+
+// Config of a List. Only Clock and Log are needed.
+type Config struct {
+	Clock session.Clock
+	Log   *slog.Logger
+	// Dir is for the entries, and SlotDir for the slots. SlotDir should be in memory.
+	Dir, SlotDir string
+	// Session returns a session, also one that has ended.
+	Session func(session.ID) (session.Session, bool)
+	// Stop tries to stop the statements of an entry. Without an error, the server has shown their end.
+	Stop func(context.Context, Entry) (cancelled int, err error)
+	// Changed reports a change. It must not block, or call the List.
+	Changed func(Entry, Change)
+}
+
+// List is safe for concurrent use.
+type List struct {
+	cfg   Config
+	slots slotFile
+
+	mu        sync.Mutex
+	items     map[string]*item
+	perPerson map[person]int
+	ended     map[string]time.Time // keys, for rememberEnd
+	retired   bool
+}
+
+type person struct{ issuer, subject string }
+
+func (e *Entry) person() person { return person{e.Owner.Identity.Issuer, e.Owner.Identity.Subject} }
+
+// item is an entry with the state of its attempts.
+type item struct {
+	Entry
+	saved   bool            // it has a file
+	tried   session.Instant // when the last attempt began
+	attempt *attempt        // nil unless one is under way
+	pause   time.Duration
+	due     time.Time
+}
+
+// New returns a List. It reads what other processes have left when Run or Stop is called.
+func New(c Config) *List {
+	return &List{cfg: c, slots: slotFile{dir: c.SlotDir},
+		items: map[string]*item{}, perPerson: map[person]int{}, ended: map[string]time.Time{}}
+}
+
+// Add lists statements whose end an attempt has not shown. That attempt began at tried. An entry with a target updates
+// an earlier one of the same connection.
+func (l *List) Add(e Entry, tried session.Instant) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.items[e.Key] == nil {
+		l.loadLocked(e.Key, tried) // an old process may know more
+	}
+	l.addLocked(e, tried)
+}
+
+func (l *List) addLocked(e Entry, tried session.Instant) {
+	if _, over := l.ended[e.Key]; over {
+		return
+	}
+	if it := l.items[e.Key]; it != nil {
+		if e.Target != nil {
+			it.learn(e)
+			l.saveLocked(it)
+		}
+		return
+	}
+
+	if e.Since.IsZero() {
+		e.Since = time.Now()
+	}
+	e.Until = time.Now().Add(Lifetime)
+	l.findOwner(&e)
+	l.reportLocked(e, Listed)
+
+	if len(l.items) >= maxEntries || l.perPerson[e.person()] >= maxPerPerson {
+		l.countLocked(e)
+		return
+	}
+	l.saveLocked(l.insertLocked(e, tried))
+}
+
+func (it *item) learn(e Entry) {
+	it.Target = e.Target
+	it.ServerID = e.ServerID
+	it.Why = e.Why
+}
+
+// countLocked adds statements for which there is no room to a sum, which only expires.
+func (l *List) countLocked(e Entry) {
+	l.ended[e.Key] = time.Now() // so that it counts once
+
+	sum := Entry{Key: overflowKey + "-" + e.Session.String(), Owner: e.Owner}
+	sum.RunningStatement = api.RunningStatement{Session: e.Session, User: e.User}
+	if l.items[sum.Key] == nil && len(l.items) >= maxEntries {
+		sum = Entry{Key: overflowKey}
+	}
+
+	it := l.items[sum.Key]
+	if it == nil {
+		sum.Service = e.Service
+		sum.Since = e.Since
+		sum.Why = "there are too many statements to list; find them in the audit trail, and end them at their servers"
+		it = l.insertLocked(sum, 0)
+	}
+	it.Count += e.Count
+	it.Until = e.Until
+	l.saveLocked(it)
+}
+
+func (l *List) insertLocked(e Entry, tried session.Instant) *item {
+	it := &item{Entry: e, tried: tried, pause: firstPause, due: time.Now().Add(firstPause)}
+	l.items[e.Key] = it
+	l.perPerson[e.person()]++
+	return it
+}
+
+// findOwner updates the copy of the session, if that is still known.
+func (l *List) findOwner(e *Entry) {
+	if l.cfg.Session != nil {
+		if s, known := l.cfg.Session(e.Session); known {
+			e.Owner = s
+			e.Session = s.ID
+		}
+	}
+	e.Owner.ID = e.Session
+	e.User = e.Owner.Identity.Label()
+}
+
+// End notes that the server has shown the end of a connection's statements. They need not be listed yet.
+func (l *List) End(key string, cancelled int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.endLocked(key, cancelled)
+}
+
+func (l *List) endLocked(key string, cancelled int) {
+	l.ended[key] = time.Now()
+	switch it := l.items[key]; {
+	case it == nil:
+	case cancelled > 0:
+		l.removeLocked(it, Stopped)
+	default:
+		l.removeLocked(it, Ended)
+	}
+}
+
+func (l *List) removeLocked(it *item, why Change) {
+	delete(l.items, it.Key)
+	l.perPerson[it.person()]--
+	if l.perPerson[it.person()] == 0 {
+		delete(l.perPerson, it.person())
+	}
+
+	l.deleteFile(it.Key)
+	l.reportLocked(it.Entry, why)
+}
+
+func (l *List) reportLocked(e Entry, c Change) {
+	if l.cfg.Changed != nil && !l.retired {
+		l.cfg.Changed(e, c)
+	}
+}
+
+// Retire leaves attempts and reports to the process that an upgrade has started. Add and End reach it through the files.
+func (l *List) Retire() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.retired = true
+}
+
+// Summary returns the number of statements, and the oldest entry.
+func (l *List) Summary() (count int, oldest api.RunningStatement) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for _, it := range l.items {
+		if count == 0 || it.Since.Before(oldest.Since) {
+			oldest = it.RunningStatement
+		}
+		count += it.Count
+	}
+	return count, oldest
+}

@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statements
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// The pause between two attempts doubles.
+const (
+	firstPause = time.Second
+	maxPause   = time.Minute
+)
+
+// Errors of Config.Stop that change what happens next.
+var (
+	// ErrStillListed is a sign that the statement runs, so its Lifetime begins anew.
+	ErrStillListed = errors.New("the server still lists the statement")
+	// ErrNotTried says that nothing was sent, so the pause does not grow.
+	ErrNotTried = errors.New("the server cannot be asked now")
+)
+
+// Explain returns the value for Entry.Why.
+func Explain(err error) string {
+	return err.Error() + "; look for the statement at the server, and end it there"
+}
+
+// attempt is one call of Config.Stop.
+type attempt struct {
+	done      chan struct{}
+	cancelled int
+}
+
+// Stop tries again to stop the selected entries whose last attempt began before since. It waits until ctx is done at
+// most, and returns the selected entries that are left, the oldest first. It calls which without a lock.
+func (l *List) Stop(ctx context.Context, since session.Instant,
+	which func(*session.Session, api.RunningStatement) bool) (cancelled int, running []api.RunningStatement) {
+	selected := slices.DeleteFunc(l.entries(), func(e Entry) bool {
+		l.findOwner(&e)
+		return e.Key != overflowKey && !which(&e.Owner, e.RunningStatement)
+	})
+
+	for range 2 { // the first round can meet attempts that began too early
+		for _, a := range l.tryAgain(ctx, selected, since) {
+			select {
+			case <-a.done:
+				cancelled += a.cancelled
+			case <-ctx.Done():
+			}
+		}
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range selected {
+		if it := l.items[e.Key]; it != nil {
+			running = append(running, it.RunningStatement)
+		}
+	}
+	slices.SortFunc(running, func(a, b api.RunningStatement) int { return a.Since.Compare(b.Since) })
+	return cancelled, running
+}
+
+func (l *List) entries() (all []Entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.refreshLocked()
+	for _, it := range l.items {
+		all = append(all, it.Entry)
+	}
+	return all
+}
+
+// tryAgain returns the attempts to wait for.
+func (l *List) tryAgain(ctx context.Context, entries []Entry, since session.Instant) (attempts []*attempt) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for _, e := range entries {
+		it := l.items[e.Key]
+		if it == nil {
+			continue
+		}
+		if it.tried < since {
+			l.beginLocked(context.WithoutCancel(ctx), it) // a slow server still gets its cancel
+		}
+		if it.attempt != nil {
+			attempts = append(attempts, it.attempt)
+		}
+	}
+	return attempts
+}
+
+// beginLocked begins an attempt, unless one is under way or none is possible.
+func (l *List) beginLocked(ctx context.Context, it *item) {
+	if it.attempt != nil || it.Target == nil || l.cfg.Stop == nil {
+		return
+	}
+
+	it.attempt = &attempt{done: make(chan struct{})}
+	it.tried = l.cfg.Clock.Boot()
+	l.findOwner(&it.Entry)
+	e := it.Entry
+	go func() {
+		cancelled, err := l.cfg.Stop(ctx, e)
+		l.finish(it, cancelled, err)
+	}()
+}
+
+func (l *List) finish(it *item, cancelled int, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	a := it.attempt
+	it.attempt = nil
+	defer close(a.done)
+	if err == nil {
+		a.cancelled = cancelled
+		l.endLocked(it.Key, cancelled)
+		return
+	}
+
+	it.Why = Explain(err)
+	if !errors.Is(err, ErrNotTried) {
+		it.pause = min(2*it.pause, maxPause)
+		it.due = time.Now().Add(it.pause)
+	}
+	if errors.Is(err, ErrStillListed) && l.items[it.Key] == it {
+		it.Until = time.Now().Add(Lifetime)
+		l.saveLocked(it)
+	}
+}
+
+// Run repeats attempts, and forgets entries that have expired, until ctx is done.
+func (l *List) Run(ctx context.Context) error {
+	for {
+		l.tick(ctx)
+		select {
+		case <-time.After(firstPause):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (l *List) tick(ctx context.Context) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	now := time.Now()
+	maps.DeleteFunc(l.ended, func(_ string, at time.Time) bool { return now.Sub(at) > rememberEnd })
+	if l.retired {
+		return
+	}
+
+	l.refreshLocked()
+	for _, it := range l.items {
+		switch {
+		case it.attempt != nil:
+		case now.After(it.Until):
+			l.removeLocked(it, Expired)
+		case !now.Before(it.due):
+			l.beginLocked(ctx, it)
+		}
+	}
+}
