@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/providerlogout"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
-	"github.com/curfew-proxy/curfew/agent/revocation"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/revocation/signals"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy"
@@ -31,7 +31,6 @@ const metricsListener = "metrics "
 type listeningParts struct {
 	handover *handover.Switch
 	view     *control.TableView
-	killer   *revocation.Killer
 	control  *control.Server
 	gateway  *gateway.Server
 	pages    *identity.Applications
@@ -76,7 +75,12 @@ func (p *proxyProcess) setUpProxy() error {
 		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated,
 			UnauthenticatedPerSource: l.UnauthenticatedPerSource},
 	})
-	return err
+	if err != nil {
+		return err
+	}
+
+	p.proxy.ContinueAfter(order.StartOfConnectionIDs(0))
+	return nil
 }
 
 // switchedPages are the pages on the hosts of web applications. Those that need sessions follow a handover.

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
 	"github.com/curfew-proxy/curfew/agent/internal/hub"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/revocation"
@@ -50,6 +51,7 @@ type sessionParts struct {
 	fleet      *fleet
 	hub        *hub.Hub
 	terminator *terminator.Terminator
+	orders     *order.Executor
 	authorizer *authz.Authorizer
 }
 
@@ -112,6 +114,7 @@ func (p *proxyProcess) openSessions() error {
 	p.hub = p.newHub()
 	p.auditSearch = auditSearch{p.initial.Audit.Dir, p.audit, p.cluster}
 	p.setUpTerminator()
+	p.setUpOrders()
 	if p.old != nil {
 		return p.old.CopyTable(p.adopt)
 	}
@@ -206,10 +209,7 @@ func useNow(use func(), err error) error {
 // setUpRevocation makes the parts that end sessions by order.
 func (p *proxyProcess) setUpRevocation() error {
 	c := revocation.Config{
-		Table: p.table, Clock: p.clock, Log: p.log,
-		Retention: func() time.Duration { // a reload may have changed the timeout
-			return 2 * max(p.initial.Sessions.AbsoluteTimeout, p.config.Load().Sessions.AbsoluteTimeout)
-		},
+		Table: p.table, Clock: p.clock, Log: p.log, Orders: p.orders,
 		AskProviders: p.askProviders, HasTokens: p.hasTokens, Review: p.authorizer.Review,
 		Issuers:   func() map[string]time.Duration { return p.config.Load().issuers() },
 		Providers: func() revocation.Providers { return p.fleet.Get() }, ProvidersChanged: p.fleet.forRevoker,
@@ -257,7 +257,7 @@ func (p *signInParts) askProviders(ctx context.Context, which func(session.ID) b
 
 // operator implements control.Actor.
 type operator struct {
-	*revocation.Killer
+	*order.Executor
 	cluster       *cluster.Node
 	createSession func(req api.CreateSessionRequest, by api.Caller) (api.CreateSessionResult, error)
 }
@@ -267,7 +267,7 @@ func (o operator) Kill(ctx context.Context, req api.KillRequest, by api.Caller) 
 	if err := o.cluster.Waiting(); err != nil {
 		return api.KillResult{}, err
 	}
-	return o.Killer.Kill(ctx, req, by)
+	return o.Executor.Kill(ctx, req, by)
 }
 
 // CreateSession implements control.Actor.
@@ -284,11 +284,6 @@ func (p *proxyProcess) createSession(req api.CreateSessionRequest, by api.Caller
 		Gateway: p.config.Load().gateway()}, nil
 }
 
-// reauthenticate returns the kinds of ends after which people must authenticate again.
-func (p *proxyProcess) reauthenticate() []string {
-	return p.config.Load().Sessions.ReauthenticateAfter()
-}
-
 // setUpHandover makes the part through which the proxy and the HTTP servers reach all others.
 func (p *proxyProcess) setUpHandover() error {
 	p.handover = handover.New(handover.Config{Version: p.version, Clock: p.clock, Log: p.log, Kernel: p.kernel,
@@ -302,15 +297,11 @@ func (p *proxyProcess) setUpHandover() error {
 func (p *proxyProcess) setUpControl() error {
 	p.view = &control.TableView{Table: p.table, Clock: p.clock, AgentStatus: p.status,
 		ConfiguredServices: func() []api.ServiceInfo { return p.fleet.Get().Services() }}
-	p.killer = revocation.NewKiller(revocation.KillerConfig{Table: p.table, Clock: p.clock, Terminator: p.terminator, Cluster: p.cluster,
-		Describe: p.view.Connection, Record: p.audit.Killed, Announce: p.cluster.Announce,
-		Node: p.initial.Name, ServedBy: func(node string) []string { return p.fleet.Get().ServedBy(node) },
-		Revoker: p.revoker, RecordLock: p.audit.LockChanged, AllNodes: p.cluster.AllNodes, Reauthenticate: p.reauthenticate})
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
-	p.control = control.New(control.Config{View: p.view, Actor: operator{p.killer, p.cluster, p.createSession},
+	p.control = control.New(control.Config{View: p.view, Actor: operator{p.orders, p.cluster, p.createSession},
 		Audit: p.auditSearch.everywhere, Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
 		Trials: &trials{p.environment, p.signIn, p.registry, p.authorizer, p.scim, p.revalidation.hint, p.fleet},
-		Locks:  p.killer, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
+		Locks:  p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
 		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.allChecks, Connectors: p.connectors(),
 		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
 		FindNode:      func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },

@@ -149,6 +149,7 @@ func (p *proxyProcess) preparePolicy(c *runtimeConfig) (use func(), err error) {
 func (p *proxyProcess) prepareSignals(c *runtimeConfig) (use func(), err error) {
 	s := c.signals()
 	s.Sessions, s.Log, s.Count = p.revoker, p.log, p.metrics.Login
-	s.Confirming, s.SCIM = p.cluster.Confirming, p.scim
+	s.Orders = p.orders
+	s.SCIM = p.scim
 	return p.signals.Prepare(s)
 }

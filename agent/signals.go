@@ -6,14 +6,11 @@ package agent
 
 import (
 	"bytes"
-	"errors"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/internal/directory"
 	"github.com/curfew-proxy/curfew/agent/internal/scim"
 	"github.com/curfew-proxy/curfew/agent/revocation/signals"
-	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // signals translates the senders of events, SCIM requests and webhooks for package signals.
@@ -54,31 +51,7 @@ func (p *proxyProcess) setUpSCIM() {
 				}
 				return names
 			}},
-		Table: p.table, Clock: p.clock, Raise: p.raise, Record: p.recordProvisionerLock,
+		Table: p.table, Clock: p.clock,
 		PolicyGroups: func() ([]string, bool) { return p.fleet.Get().Groups() },
 	})
-}
-
-// raise is scim.Config.Raise.
-func (p *sessionParts) raise(w session.Cutoff) (err error) {
-	if p.cluster == nil {
-		_, _, err = p.table.Raise(w)
-	} else {
-		_, err = p.cluster.Raise(w)
-	}
-	return err
-}
-
-// recordProvisionerLock is scim.Config.Record.
-func (p *proxyProcess) recordProvisionerLock(action string, l api.Lock, by, reason string, confirmErr error) {
-	var nodes []api.KilledNode
-	var unconfirmed interface{ Nodes() []string }
-	if errors.As(confirmErr, &unconfirmed) {
-		for _, name := range unconfirmed.Nodes() {
-			nodes = append(nodes, api.KilledNode{Name: name, State: api.KillSilent})
-		}
-	}
-	if err := p.audit.LockChanged(action, l, p.cluster.AllNodes(nodes), api.Caller{Name: by}, reason); err != nil {
-		p.log.Error("a change of a lock is not in the audit trail", "lock", l.ID, "error", err)
-	}
 }

@@ -61,7 +61,6 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Settings: p.registrySettings, IsAdmin: p.isAdmin,
 		Ready:      func() error { return errors.Join(p.terminator.ApplyLocalKills(), p.cluster.Ready()) },
 		Find:       p.cluster.Find,
-		AfterEnd:   p.cluster.CoverExtensions,
 		CheckRules: p.authorizer.CheckRules, Accounts: p.authorizer.AccountsByRules, Created: p.audit.SessionCreated,
 	})
 	p.revalidation = revalidationReport{p.environment, p.table, p.openID, p.providers, p.fleet.Source}
@@ -84,14 +83,14 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	}
 	p.sshAccounts = sshAccounts{p.environment, p.signer, p.authorizer, p.cluster.Admit}
 	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.certs.gateway.Authorities,
-		NodeTag: p.cluster.NodeTag(), Confirming: p.cluster.Confirming, EndExtensions: p.table.EndExtensions,
+		NodeTag: p.cluster.NodeTag(), Orders: p.orders,
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens,
 		FreshSince: p.table.FreshSince, Ends: p.registry, Clock: p.clock, Log: p.log, Count: p.metrics.Login,
 		UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal, Confirmation: p.revalidation.confirmation,
 		Sites: p.fleet.sites, Cluster: p.fleet, Continued: p.registry.Continued, AccessEnds: p.accessEnds,
 		KeepActive: p.keepActive,
 		MaxAuthAge: func() time.Duration { return p.config.Load().Sessions.MaxAuthAge },
-		SignSSH:    p.sshAccounts.signFor, Touch: p.touch, EndUser: p.endUser, IsAdmin: p.isAdmin})
+		SignSSH:    p.sshAccounts.signFor, Touch: p.touch, IsAdmin: p.isAdmin})
 	return nil
 }
 

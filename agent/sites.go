@@ -6,7 +6,6 @@ package agent
 
 import (
 	"cmp"
-	"context"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -78,11 +77,6 @@ func (p *proxyProcess) proxyPolicy() rememberingPolicy {
 }
 
 func (p *proxyProcess) touch(id session.ID) { p.table.Touch(id, p.clock.Boot()) }
-
-func (p *signInParts) endUser(ctx context.Context, who session.Match, end session.End) error {
-	_, err := p.revoker.End(ctx, who, end)
-	return err
-}
 
 func (p *sessionParts) isAdmin(s session.Session, source netip.AddrPort) bool {
 	return len(p.authorizer.Roles(s, source)) > 0

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -120,7 +121,7 @@ func (p *proxyProcess) takeOver() error {
 	if err != nil {
 		return err
 	}
-	p.proxy.ContinueAfter(state.LastConnection)
+	p.proxy.ContinueAfter(order.StartOfConnectionIDs(state.LastConnection))
 	p.events.Resume(state.Events)
 	if err := p.terminator.ApplyEarlierLocalKills(); err != nil { // the notes stay for the next start
 		p.log.Error("local kills not applied: their sessions may go on", "error", err)

@@ -69,6 +69,12 @@ func describe(r Refused) wire.Notice {
 		return newNotice("the connector of "+r.Service+" is away", "Its host may be off. Try again later.")
 	case session.ReasonConnectorRemoved:
 		return newNotice("the connector of "+r.Service+" was removed", "")
+	case session.ReasonConnectionKilled:
+		message := "an operator has ended this connection"
+		if why, ok := errors.AsType[*session.Refusal](r.Err); ok && why.Err != nil {
+			message += ": " + why.Err.Error()
+		}
+		return newNotice(message, "Your session goes on.")
 	case session.ReasonServiceLimit:
 		return newNotice("connections to "+r.Service+" may not last longer", "Connect again.")
 	case session.ReasonServiceIdle:

@@ -18,7 +18,7 @@ const (
 	AuditClose      = "close"      // a connection was closed
 	AuditRefusal    = "refusal"    // a connection, a sign-in or a request of an administrator was refused
 	AuditEnd        = "end"        // a session ended
-	AuditKill       = "kill"       // an administrator ended sessions
+	AuditKill       = "kill"       // an administrator or a webhook ended sessions
 	AuditPolicy     = "policy"     // the configuration changed
 	AuditCluster    = "cluster"    // the members of the cluster changed, or a node was drained
 	AuditLock       = "lock"       // an administrator locked a user or a group out
@@ -27,12 +27,13 @@ const (
 
 	AuditCertificate = "certificate" // the privileged process has signed a certificate for an account
 	AuditKeepActive  = "keep-active" // a user kept a session active for a command
+	AuditOrder       = "order"       // the result of a deactivation, a provider's signal or a sign-out
 )
 
 // AuditActions lists all actions.
 func AuditActions() []string {
 	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy,
-		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive}
+		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive, AuditOrder}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why.
@@ -49,14 +50,14 @@ type AuditRecord struct {
 	Message string         `json:"message,omitempty"` // for people
 	// Decision is the ID that the log of an external policy engine has.
 	Decision string `json:"decision_id,omitempty"`
-	// Kill is the result of a kill. It is nil for other actions.
+	// Kill is the result of a kill or another order. It is nil for other actions.
 	Kill *AuditedKill `json:"kill,omitempty"`
 	// Sessions takes the place of Session and the user's names in an end that a large order has given to several.
 	// It is a pointer, so that records can be compared. See Listed.
 	Sessions *[]AuditedSession `json:"sessions,omitempty"`
 	// Lock is the lock that was made or lifted. It is nil for other actions.
 	Lock *AuditedLock `json:"lock,omitempty"`
-	// Verdict says whether a kill, a lock or a removal has taken access away. Earlier releases wrote none.
+	// Verdict says whether an order has taken access away. It has no hints. Earlier releases wrote none: see Judged.
 	Verdict *Verdict `json:"verdict,omitempty"`
 	// StatementsCancelled and StatementsMayRun count the database statements that were running at the end of a session.
 	StatementsCancelled int `json:"statements_cancelled,omitempty"`

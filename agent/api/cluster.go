@@ -105,6 +105,7 @@ const (
 	KillUnstored     = "unstored"     // it has answered, but its disk has failed: a restart may undo the order there
 	KillSent         = "sent"         // the request did not wait for it
 	KillPassed       = "passed"       // it serves nobody, and learns of the order before it serves again
+	KillUnsupported  = "unsupported"  // its release cannot end a single connection
 )
 
 // KilledNode is the result of a kill at one node.

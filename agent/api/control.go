@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package api has the JSON that Curfew's processes exchange: the API of the control socket, and the sign-in API. It imports only the
-// standard library and agent/session.
+// standard library, agent/session and two small helpers.
 //
 // Times are RFC 3339. Durations are numbers of seconds, in fields whose names end in _seconds.
 package api
@@ -110,6 +110,8 @@ const (
 	EventPartition         = "partition"  // this node has lost the majority of the cluster, or reaches it again
 	EventClockSkew         = "clock-skew" // the wall clock of a node is wrong, or right again; no deadline depends on it
 	EventCluster           = "cluster"    // an operator has changed the members of the cluster
+	// EventNotOver means that something may be left after a deactivation, a provider's signal or a sign-out.
+	EventNotOver = "not-over"
 	// EventLost tells one reader that it was too slow, and has missed Lost events.
 	EventLost = "lost"
 )
@@ -159,6 +161,10 @@ type KillRequest struct {
 	// Node selects the sessions that are connected to this node, or have used one of its web applications. They end on
 	// all nodes. With Service, only that service counts.
 	Node string `json:"node,omitempty"`
+
+	// Connection is a ConnectionInfo.ID. Only this connection ends, on any node, and its session goes on. Node can name
+	// the node that has it. No other selector may be set.
+	Connection uint64 `json:"connection,omitempty"`
 }
 
 // Selectors returns r with its selectors only.
@@ -237,6 +243,8 @@ type KillResult struct {
 	// Near has names that resemble the subject of the request, if no known user has that name.
 	Near []string `json:"near,omitempty"`
 
+	// Failure says what has gone wrong on this node. It is the message of the Error that has this result.
+	Failure string `json:"failure,omitempty"`
 	// Running describes the first statements that may still run, on all nodes.
 	Running []RunningStatement `json:"running_statements,omitempty"`
 	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.

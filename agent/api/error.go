@@ -23,6 +23,8 @@ type Error struct {
 
 	// Kill is the result of a kill that has begun, and then failed at the node that answers. Otherwise it is nil.
 	Kill *KillResult `json:"kill,omitempty"`
+	// Verdict says why the order of a webhook is not over. Otherwise it is nil.
+	Verdict *Verdict `json:"verdict,omitempty"`
 }
 
 func (e *Error) Error() string { return e.Message }

@@ -77,6 +77,8 @@ type UnlockResult struct {
 	// Nodes says which nodes of the cluster have stored this. The others keep the locks until they learn of it.
 	Nodes      []KilledNode `json:"nodes,omitempty"`
 	Unrecorded string       `json:"unrecorded,omitempty"` // as in KillResult
+	// Verdict says whether all nodes have lifted the locks. It is nil from agents of earlier releases: see Judged.
+	Verdict *Verdict `json:"verdict,omitempty"`
 }
 
 // Values of ComeBack.Why.

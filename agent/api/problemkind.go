@@ -13,7 +13,7 @@ const (
 	ProblemStatementMayRun ProblemKind = "statement-may-run" // a database has not shown the end of a statement
 	ProblemNodeSilent      ProblemKind = "node-silent"       // a member has not confirmed the order
 	ProblemNotStored       ProblemKind = "not-stored"        // a disk has failed, so a restart may undo the order
-	ProblemNodeOutdated    ProblemKind = "node-outdated"     // a member's release knows no locks
+	ProblemNodeOutdated    ProblemKind = "node-outdated"     // a member's release cannot carry out the order
 	ProblemNotVerified     ProblemKind = "not-verified"      // a node has not shown that the sockets are gone
 
 	ProblemNotAwaited  ProblemKind = "not-awaited"            // the caller did not want to wait for this member
@@ -49,10 +49,10 @@ var problemRules = []problemRule{
 		"the order holds there until a restart; make room on that disk, and repeat the command"},
 	{ProblemNodeOutdated, fails, "too old to know locks: ",
 		"users can still sign in there: upgrade those nodes; they keep the lock, and obey it after the upgrade"},
-	{ProblemNotVerified, fails, "",
+	{ProblemNotVerified, fails, "not proven on ",
 		"look for what is left with: curfew connections; `curfew doctor` says what a host can prove"},
 
-	{ProblemNotAwaited, leavesOpen, "the kill did not wait for ", "leave out --no-wait to wait for all nodes"},
+	{ProblemNotAwaited, leavesOpen, "sessions may not have ended yet on ", "leave out --no-wait to wait for all nodes"},
 
 	{ProblemRemovedNode, warns, "removed from the cluster, but may still serve users: ",
 		"no order reaches a removed node: stop its agent, or switch the host off; see: curfew status"},

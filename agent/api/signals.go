@@ -22,7 +22,8 @@ type KillSignal struct {
 	Reason  string     `json:"reason,omitempty"` // shown to users and kept in the audit log
 }
 
-// KillSignaled has the number of sessions that ended on this node. The order is durable, and was sent to the other nodes.
+// KillSignaled has the number of sessions that ended on this node. Access is over on all nodes.
 type KillSignaled struct {
-	Ended int `json:"ended"`
+	Ended   int      `json:"ended"`
+	Verdict *Verdict `json:"verdict,omitempty"` // it can have warnings
 }

@@ -3,6 +3,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -38,11 +39,7 @@ const thisNode = "this node"
 
 // Statements returns the statements of all nodes.
 func (r KillResult) Statements() StatementSummary {
-	if len(r.Nodes) > 0 {
-		return sumStatements(r.Nodes...)
-	}
-	return sumStatements(KilledNode{Name: thisNode, Destroyed: r.Destroyed, Gone: r.Gone, Left: r.Left,
-		StatementsCancelled: r.StatementsCancelled, StatementsMayRun: r.StatementsMayRun, StatementsChecked: r.StatementsChecked})
+	return sumStatements(r.everyNode()...)
 }
 
 // Statements returns the statements of all nodes.
@@ -56,7 +53,7 @@ func sumStatements(nodes ...KilledNode) (s StatementSummary) {
 		s.Cancelled += n.StatementsCancelled
 		s.MayRun += n.StatementsMayRun
 		if !n.StatementsChecked && n.Destroyed+n.Gone+n.Left > 0 {
-			s.Unchecked = append(s.Unchecked, n.Name)
+			s.Unchecked = append(s.Unchecked, cmp.Or(n.Name, thisNode))
 		}
 	}
 	return s

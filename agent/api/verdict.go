@@ -22,78 +22,122 @@ type OrderProblem struct {
 	Kind ProblemKind `json:"kind"`
 	Node string      `json:"node,omitempty"` // empty for the node that took the order, if it is not listed by name
 	Text string      `json:"text"`           // for people; it names the node
-	Hint string      `json:"hint"`           // what to do
+	Hint string      `json:"hint,omitempty"` // what to do
 }
 
 // Judge returns the verdict on the result of an order. No other code decides whether an order has succeeded.
 // The request only shapes the hints.
 func Judge(req KillRequest, res KillResult) Verdict {
 	var problems []OrderProblem
-	for _, node := range res.everyNode() {
-		problems = append(problems, judgeNode(req, &res, node)...)
+	for i, node := range res.everyNode() {
+		problems = append(problems, judgeLeftovers(node)...)
+		problems = append(problems, judgeRelease(node, res.Lock != nil)...)
+		if i == 0 && res.Failure != "" {
+			problems = append(problems, ownFailure(node, res.Failure))
+		} else {
+			problems = append(problems, judgeAnswer(req, node)...)
+		}
 	}
 
+	inDoubt := func(p OrderProblem) bool { return p.Kind.rule().effect != warns }
+	if !res.Verified && !res.DryRun && !slices.ContainsFunc(problems, inDoubt) { // an old record does not say why
+		problems = append(problems, ProblemNotVerified.about("", notVerified))
+	}
 	for _, name := range res.RemovedMayServe {
 		problems = append(problems, ProblemRemovedNode.at(name))
 	}
 	if res.Unrecorded != "" {
-		problems = append(problems, ProblemNotRecorded.about("", "the audit trail has no record of it: "+res.Unrecorded))
+		problems = append(problems, ProblemNotRecorded.about("", "the audit trail does not have this order: "+res.Unrecorded))
 	}
 
 	slices.SortStableFunc(problems, func(a, b OrderProblem) int { return cmp.Compare(a.Kind.rank(), b.Kind.rank()) })
-	inDoubt := slices.ContainsFunc(problems, func(p OrderProblem) bool { return p.Kind.rule().effect != warns })
-	return Verdict{Over: !inDoubt, Problems: problems}
+	return Verdict{Over: !slices.ContainsFunc(problems, inDoubt), Problems: problems}
 }
 
-func judgeNode(req KillRequest, res *KillResult, node KilledNode) []OrderProblem {
-	var problems []OrderProblem
-	where := ""
-	if node.Name != "" {
-		where = " on " + node.Name
-	}
+const notVerified = "the kill could not be verified"
 
+// on returns the end of a sentence that names the node.
+func (n KilledNode) on() string {
+	if n.Name == "" {
+		return ""
+	}
+	return " on " + n.Name
+}
+
+func judgeLeftovers(node KilledNode) (problems []OrderProblem) {
 	if node.Left > 0 {
-		text := count(node.Left, "connection") + " could not be ended" + where
+		text := count(node.Left, "connection") + " could not be ended" + node.on()
 		problems = append(problems, ProblemConnectionLeft.about(node.Name, text))
 	}
 	if node.StatementsMayRun > 0 {
-		text := count(node.StatementsMayRun, "statement") + " may still run" + where
+		text := count(node.StatementsMayRun, "statement") + " may still run" + node.on()
 		problems = append(problems, ProblemStatementMayRun.about(node.Name, text))
-	}
-
-	switch {
-	case node.Outdated && (req.Lock || res.Lock != nil):
-		problems = append(problems, ProblemNodeOutdated.at(node.Name))
-	case node.Outdated:
-		problems = append(problems, ProblemNoPassword.at(node.Name))
-	}
-
-	switch {
-	case node.State == KillSent:
-		problems = append(problems, ProblemNotAwaited.at(node.Name))
-	case node.State == KillSilent:
-		problems = append(problems, silentNode(req, node))
-	case node.State == KillUnstored:
-		text := fmt.Sprintf("not stored on %s, where the disk has failed: %s", cmp.Or(node.Name, thisNode), node.Error)
-		problems = append(problems, ProblemNotStored.about(node.Name, text))
-	case node.Left == 0 && !node.Proven():
-		text := "the end could not be verified" + where
-		if node.Error != "" {
-			text += ": " + node.Error
-		}
-		problems = append(problems, ProblemNotVerified.about(node.Name, text))
 	}
 	return problems
 }
 
+func judgeRelease(node KilledNode, lock bool) []OrderProblem {
+	switch {
+	case node.Outdated && lock:
+		return []OrderProblem{ProblemNodeOutdated.at(node.Name)}
+	case node.Outdated:
+		return []OrderProblem{ProblemNoPassword.at(node.Name)}
+	}
+	return nil
+}
+
+func judgeAnswer(req KillRequest, node KilledNode) []OrderProblem {
+	var p OrderProblem
+	switch {
+	case node.State == KillSent:
+		p = ProblemNotAwaited.at(node.Name)
+	case node.State == KillSilent:
+		p = silentNode(req, node)
+	case node.State == KillUnsupported:
+		p = ProblemNodeOutdated.about(node.Name, node.Name+" is too old to end a single connection")
+		p.Hint = "upgrade that node, or end the whole session"
+	case node.State == KillUnstored:
+		text := fmt.Sprintf("not stored on %s, where the disk has failed: %s", cmp.Or(node.Name, thisNode), node.Error)
+		p = ProblemNotStored.about(node.Name, text)
+	case node.Left > 0 || node.Proven():
+		return nil
+	case node.Name == "":
+		p = ProblemNotVerified.about("", notVerified)
+	default:
+		p = ProblemNotVerified.at(node.Name)
+		if node.Error != "" {
+			p.Text += " (" + node.Error + ")"
+		}
+	}
+	return []OrderProblem{p}
+}
+
+func ownFailure(node KilledNode, text string) OrderProblem {
+	text = strings.ReplaceAll(text, "\n", "; ")
+	if node.State != KillUnstored {
+		return ProblemNotVerified.about(node.Name, text)
+	}
+
+	p := ProblemNotStored.about(node.Name, text)
+	p.Hint = HintUnstored
+	return p
+}
+
+// HintUnstored is the hint for an order that the node which took it could not write to its disk.
+const HintUnstored = "make room on the disk of this node before it restarts; the agent then stores the order by itself"
+
 func silentNode(req KillRequest, node KilledNode) OrderProblem {
+	reachesItLater := req.Issuer != "" || req.Lock || (req.Plain() && !req.Empty()) // as a cutoff or an ended session
+
 	p := ProblemNodeSilent.at(node.Name)
 	switch {
 	case node.Stopped:
 		p.Text += " (stopped)"
 		p.Hint = "a stopped node serves nobody, but has not stored this order: start it while this node runs, " +
 			"and repeat the command; if it is gone for good: curfew cluster remove NODE"
-	case !req.Empty() && !req.DryRun:
+	case req.DryRun:
+		p.Hint = "more sessions may match there; see: curfew nodes"
+	case reachesItLater:
 		p.Hint = "a node ends the sessions as soon as it answers, and at their deadlines in any case; " +
 			"to end them now, run on that node: " + req.LocalCommand()
 	}
@@ -108,26 +152,22 @@ func (r *KillResult) everyNode() []KilledNode {
 	if r.DryRun || slices.ContainsFunc(r.Nodes, hasAnswered) {
 		return r.Nodes
 	}
+	return append([]KilledNode{r.AsNode("")}, r.Nodes...)
+}
 
-	here := KilledNode{
-		State: KillAcknowledged, Verified: r.Verified,
+// AsNode returns the figures of the result itself as the outcome at a node.
+func (r KillResult) AsNode(name string) KilledNode {
+	node := KilledNode{
+		Name: name, State: KillAcknowledged, Verified: r.Verified, Took: r.Took,
 		Destroyed: r.Destroyed, Gone: r.Gone, Left: r.Left,
 		StatementsCancelled: r.StatementsCancelled, StatementsMayRun: r.StatementsMayRun,
 		StatementsChecked: r.StatementsChecked,
 	}
 	if r.Unstored != "" {
-		here.State = KillUnstored
-		here.Error = r.Unstored
+		node.State = KillUnstored
+		node.Error = r.Unstored
 	}
-	return append([]KilledNode{here}, r.Nodes...)
-}
-
-// Judged returns the agent's verdict. Agents of earlier releases send none, so their results are judged here.
-func (r KillResult) Judged(req KillRequest) Verdict {
-	if r.Verdict != nil {
-		return *r.Verdict
-	}
-	return Judge(req, r)
+	return node
 }
 
 // Failures returns the problems that make the order fail. Nodes with the same problem share one entry.
@@ -160,6 +200,30 @@ func (v Verdict) failsFor(p OrderProblem) bool { return !v.Over && p.Kind.rule()
 
 // Failed reports whether a command must exit with 3, and an HTTP request must get status 503.
 func (v Verdict) Failed() bool { return slices.ContainsFunc(v.Problems, v.failsFor) }
+
+// ForUser returns the failures for a user who has signed out. They name no node, and have no command for operators.
+func (v Verdict) ForUser() Verdict {
+	short := Verdict{Over: v.Over}
+	for _, p := range v.Failures() {
+		if short.Has(p.Kind) {
+			continue
+		}
+
+		words := OrderProblem{Kind: p.Kind, Text: "a connection of the session may be left", Hint: "tell an operator"}
+		switch p.Kind {
+		case ProblemStatementMayRun:
+			words.Text = "a database statement of yours may still run"
+			words.Hint = "if it must not finish, stop it at the database, or tell an operator"
+		case ProblemNodeSilent:
+			words.Text = "a node of the cluster has not confirmed the end of the session"
+			words.Hint = "the node ends the session when it is back; if somebody has a copy of your key, tell an operator"
+		case ProblemNotStored:
+			words.Text = "the end of the session is not stored on every node, so a restart may undo it"
+		}
+		short.Problems = append(short.Problems, words)
+	}
+	return short
+}
 
 // Has reports whether there is a problem of a kind.
 func (v Verdict) Has(kind ProblemKind) bool {

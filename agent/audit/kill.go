@@ -20,10 +20,12 @@ const trailTimeout = 2 * time.Second
 // maxKillError is the maximum length of the error in a record, in bytes.
 const maxKillError = 2048
 
-// Killed records an administrator's kill. It returns when the record is on the disk, with an error if it is not.
+// Killed records the kill of an administrator or a webhook. It returns when the record is on the disk, with an error if it is not.
 func (r *Recorder) Killed(req api.KillRequest, res api.KillResult, by api.Caller, err error) error {
+	if err != nil {
+		res.Failure = err.Error()
+	}
 	totals := res.Totals()
-	totals.Verified = totals.Verified && err == nil
 	unrecorded := r.addNow(r.killRecords(req, res, totals, by, err))
 	r.announceKill(req, res, totals, by, err)
 	return unrecorded
@@ -54,7 +56,8 @@ func (r *Recorder) announceKill(req api.KillRequest, res api.KillResult, t api.K
 		attrs = append(attrs, "error", err)
 	}
 	r.Log.Log(context.Background(), level, "kill", attrs...)
-	detail := fmt.Sprintf("sessions: %d, connections destroyed: %d, %s", len(res.Sessions), t.Destroyed, t.Proof())
+	detail := fmt.Sprintf("sessions: %d, connections destroyed: %d, %s", len(res.Sessions), t.Destroyed,
+		t.Describe(*brief(res.Judged(req))))
 	r.Publish(api.Event{Type: api.EventKill, By: by.Name, Source: by.Source, Detail: withStatements(detail, statements)})
 }
 
@@ -77,6 +80,12 @@ func (r *Recorder) addNow(records []api.AuditRecord) error {
 func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.KillTotals, by api.Caller,
 	killErr error) (records []api.AuditRecord) {
 	record := r.dated(api.AuditRecord{Action: api.AuditKill, By: by.Name, Source: by.Source, Reason: req.Reason})
+	record.Verdict = brief(res.Judged(req))
+	if req.Connection != 0 && len(res.Connections) == 1 {
+		record.Session = res.Connections[0].Session
+		record.Service = cut(res.Connections[0].Service, maxName)
+		record = r.userOf(record.Session).record(record)
+	}
 	if len(res.Sessions) == 0 && req.Subject != "" && r.UserNamed != nil { // so that the user's other names find it
 		if user := r.UserNamed(req.Subject); req.Issuer == "" || user.Issuer == req.Issuer && user.Subject == req.Subject {
 			record = namesOf(&user).record(record)

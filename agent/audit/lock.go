@@ -6,6 +6,7 @@ package audit
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,24 +14,33 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
+// mayLackLock has the problems of the nodes in api.AuditedLock.Unconfirmed.
+var mayLackLock = []api.ProblemKind{api.ProblemNodeSilent, api.ProblemNotAwaited, api.ProblemNotStored,
+	api.ProblemNodeOutdated, api.ProblemNoPassword}
+
 // LockChanged records api.AuditLock or api.AuditUnlock. It returns when the record is on the disk, with an error if it
 // is not.
 func (r *Recorder) LockChanged(action string, l api.Lock, nodes []api.KilledNode, by api.Caller, reason string) error {
+	return r.LockOrdered(action, l, api.KillResult{Nodes: nodes, Verified: true, Lock: &l}, by, reason)
+}
+
+// LockOrdered is LockChanged with the whole result of the order.
+func (r *Recorder) LockOrdered(action string, l api.Lock, res api.KillResult, by api.Caller, reason string) error {
 	var user names
 	if len(l.Users) == 1 {
 		u := l.Users[0]
 		user = namesOf(&session.Identity{Issuer: u.Issuer, Subject: u.Subject, UserName: u.UserName, Email: u.Email})
 	}
 	l.Users = l.Users[:min(len(l.Users), maxPerRecord)]
-	changed := &api.AuditedLock{Lock: l}
-	for _, n := range nodes {
-		if n.State == api.KillPassed {
-			changed.Passed = append(changed.Passed, n.Name)
-		}
-		if n.State == api.KillSilent || n.State == api.KillSent || n.State == api.KillUnstored || n.Outdated {
-			changed.Unconfirmed = append(changed.Unconfirmed, n.Name)
+
+	verdict := res.Judged(api.KillRequest{})
+	changed := &api.AuditedLock{Lock: l, Passed: res.Totals().Passed}
+	for _, p := range verdict.Problems {
+		if slices.Contains(mayLackLock, p.Kind) && p.Node != "" && !slices.Contains(changed.Unconfirmed, p.Node) {
+			changed.Unconfirmed = append(changed.Unconfirmed, p.Node)
 		}
 	}
+
 	event, detail := api.EventUnlock, "lock "+l.ID+" on "+l.Target()
 	if action == api.AuditLock {
 		if event = api.EventLock; !l.Expires.IsZero() {
@@ -44,7 +54,8 @@ func (r *Recorder) LockChanged(action string, l api.Lock, nodes []api.KilledNode
 		detail += "; passed over: " + strings.Join(changed.Passed, ", ")
 	}
 	err := r.addNow([]api.AuditRecord{r.dated(user.record(api.AuditRecord{
-		Action: action, By: by.Name, Source: by.Source, Reason: reason, Message: detail, Lock: changed}))})
+		Action: action, By: by.Name, Source: by.Source, Reason: reason, Message: detail, Lock: changed,
+		Verdict: brief(verdict)}))})
 	r.Log.Warn(action, "by", by.Name, "lock", l.ID, "on", l.Target(), "reason", reason, "unconfirmed", changed.Unconfirmed)
 	user.subject = cmp.Or(user.subject, l.Subject)
 	r.Publish(user.event(api.Event{Type: event, By: by.Name, Source: by.Source, Detail: detail}))

@@ -33,6 +33,7 @@ const (
 	askDeposit     byte = 15 // hold secrets of stopped nodes
 	askTickets     byte = 16 // return the tickets of the secrets that this node waits for
 	askTakeSecret  byte = 17 // take back such a secret
+	askOrder       byte = 18 // stop and report the statements of an order, or end one connection
 )
 
 const (
@@ -92,6 +93,10 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 	case askSCIM:
 		if n.cfg.SCIM != nil {
 			return n.cfg.SCIM(body)
+		}
+	case askOrder:
+		if n.cfg.Order != nil {
+			return n.cfg.Order(ctx, body)
 		}
 	case askConnections:
 		if n.cfg.Connections != nil {

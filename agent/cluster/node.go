@@ -90,6 +90,8 @@ type Config struct {
 	AppKey func() ([]byte, error)
 	// Connections answers AskConnections of another node.
 	Connections func(query []byte) ([]byte, error)
+	// Order answers AskAboutOrder of another node. It may be nil.
+	Order func(ctx context.Context, question []byte) ([]byte, error)
 	// SCIM answers AskSCIM of another node.
 	SCIM func(request []byte) ([]byte, error)
 	// SignConnector answers Node.SignConnector at an authority. Optional.

@@ -33,7 +33,8 @@ var errLongReason = badRequest("the reason is too long", "shorten it to a few li
 
 // carryOut checks a kill and the roles for it, and carries it out.
 func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
-	if err := cmp.Or(checkName(req.Subject), checkName(req.Group), checkLock(req), checkIssuer(req)); err != nil {
+	if err := cmp.Or(checkName(req.Subject), checkName(req.Group), checkConnection(req), checkLock(req),
+		checkIssuer(req)); err != nil {
 		return nil, err
 	}
 	if err := s.placeKill(&req); err != nil {
@@ -58,6 +59,16 @@ func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
 		return nil, s.refuse(r, api.AdminKillAll)
 	}
 	return s.cfg.Actor.Kill(r.Context(), req, callerOf(r).Caller)
+}
+
+// checkConnection returns an error if the kill of a connection asks for more.
+func checkConnection(req api.KillRequest) error {
+	alone := req.Selectors() == api.KillRequest{Connection: req.Connection, Node: req.Node}
+	if req.Connection != 0 && (!alone || req.Lock || req.NoWait) {
+		return badRequest("a connection can be combined only with its node",
+			"leave out the other selectors, --lock and --no-wait; or leave out --connection to end whole sessions")
+	}
+	return nil
 }
 
 // checkIssuer returns an error if a kill has an issuer, but does not name exactly one user.

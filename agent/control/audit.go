@@ -35,5 +35,10 @@ func (s *Server) audit(r *http.Request) (any, error) {
 		}
 		q.Limit = n
 	}
-	return s.cfg.Audit(r.Context(), q)
+
+	found, err := s.cfg.Audit(r.Context(), q)
+	for i := range found.Records {
+		found.Records[i].Verdict = found.Records[i].Judged()
+	}
+	return found, err
 }

@@ -53,7 +53,7 @@ func (s *Server) placeKill(req *api.KillRequest) (err error) {
 	if req.Service, req.Node, err = s.placeOf(req.Service, req.Node); err != nil {
 		return err
 	}
-	if _, current := s.findNode(req.Node); !current {
+	if _, current := s.findNode(req.Node); !current && req.Connection == 0 {
 		return badRequest(fmt.Sprintf("the release of the node %q cannot select sessions by their node", req.Node),
 			"upgrade it, or select by --subject or --service")
 	}

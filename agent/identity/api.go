@@ -205,9 +205,8 @@ func (h *Handler) session(_ *http.Request, key session.Key) (int, any, error) {
 
 func (h *Handler) logout(r *http.Request, key session.Key) (int, any, error) {
 	q := r.URL.Query()
-	confirmed, replaced := h.confirming(), q.Get("replaced") == "true"
+	replaced := q.Get("replaced") == "true"
 	s, answer, err := h.logins.logout(r.Context(), key, q.Get("provider") == "true", replaced)
-	answer.Unconfirmed = err == nil && !replaced && !confirmed(r.Context(), s.ID)
 	answer.Session = h.describe(s)
 	return http.StatusOK, answer, err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/machine"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -82,6 +83,8 @@ type Config struct {
 	Refused func(subject string, source netip.Addr, event, message string)
 	// UserRefused takes the place of Refused if it is set. It gets all names of the user.
 	UserRefused func(user session.Identity, source netip.Addr, event, message string)
+	// Orders carries out sign-outs. If it is nil, Sessions, EndUser, Confirming and EndExtensions do.
+	Orders order.Doer
 	// Confirming is called before a sign-out. Its result waits until all nodes have stored the end. It may be nil.
 	Confirming func() (wait func(context.Context) error)
 	// EndExtensions is session.Table.EndExtensions, for a sign-out that a node has not confirmed. It may be nil.
@@ -111,6 +114,19 @@ type Config struct {
 	// EndUser ends all sessions that match, on every node.
 	EndUser func(context.Context, session.Match, session.End) error
 	IsAdmin func(s session.Session, source netip.AddrPort) bool
+}
+
+// orders returns Orders, or what takes its place.
+func (c *Config) orders() order.Doer {
+	if c.Orders != nil {
+		return c.Orders
+	}
+
+	endUser := func(ctx context.Context, who session.Match, end session.End) (int, error) {
+		return 0, c.EndUser(ctx, who, end)
+	}
+	return order.Adapter{EndMatching: endUser, EndSession: c.Sessions.End, Confirming: c.Confirming,
+		EndExtensions: c.EndExtensions}
 }
 
 func (c *Config) setDefaults() {

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -21,6 +22,7 @@ import (
 const (
 	signOutTimeout = 5 * time.Minute // for the user's browser
 	maxSignOuts    = 4096
+	proofTimeout   = 8 * time.Second // the client waits 30 s, also for the provider
 )
 
 // logout ends the session of a client key, and revokes its tokens at the provider. Replaced says that the user has signed in again with another
@@ -31,8 +33,6 @@ func (l *logins) logout(ctx context.Context, key session.Key, atProvider, replac
 	if !session.NotEnded(err) {
 		return s, answer, err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*jose.Timeout) // the session ends also if the client hangs up
-	defer cancel()
 	// The tokens are taken before the session ends. Otherwise they are revoked in the background, and the user does not learn the result.
 	grant, held := l.cfg.Tokens.Take(s.ID)
 	end := session.End{Reason: session.ReasonLogout, At: l.now()}
@@ -40,12 +40,18 @@ func (l *logins) logout(ctx context.Context, key session.Key, atProvider, replac
 		end.Reason = session.ReasonSuperseded
 	}
 	// Also if the session has ended here: a node that is cut off may have extended it.
-	if err := l.cfg.Sessions.End(ctx, s.ID, end); err != nil {
+	verdict, err := l.signOut(ctx, order.Order{Session: s.ID, End: end})
+	if err != nil {
 		if held {
 			l.cfg.Tokens.Put(grant)
 		}
 		return s, answer, fmt.Errorf("end session: %w", err)
 	}
+	answer.Verdict = verdict
+	answer.Unconfirmed = answer.Judged().Failed()
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*jose.Timeout)
+	defer cancel()
 	if s.Ended == nil {
 		l.cfg.Count(EventLogout)
 		l.cfg.Log.Info("signed out", "session", s.ID, "subject", s.Identity.Subject)
@@ -66,19 +72,22 @@ func (l *logins) logout(ctx context.Context, key session.Key, atProvider, replac
 	return s, answer, nil
 }
 
-// confirming is called before a sign-out. Its result waits, and reports whether all nodes have stored the end.
-func (h *Handler) confirming() (confirmed func(context.Context, session.ID) bool) {
-	if h.cfg.Confirming == nil {
-		return func(context.Context, session.ID) bool { return true }
+// signOut carries out a sign-out, also if the client hangs up or the end cuts its request. It returns the verdict in
+// words for the user. A session that another one replaces gets none.
+func (l *logins) signOut(ctx context.Context, o order.Order) (*api.Verdict, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), proofTimeout)
+	defer cancel()
+
+	o.Kind = order.SignOut
+	if o.End.Reason == session.ReasonSuperseded {
+		o.Proof = order.None
 	}
-	wait := h.cfg.Confirming()
-	return func(ctx context.Context, id session.ID) bool {
-		err := wait(ctx)
-		if err != nil && h.cfg.EndExtensions != nil { // the node may not have counted as silent at the end
-			h.cfg.EndExtensions(id)
-		}
-		return err == nil
+
+	res := l.cfg.orders().Do(ctx, o)
+	if res.Verdict == nil {
+		return nil, res.Err
 	}
+	return new(res.Verdict.ForUser()), nil
 }
 
 // sessionOf returns the newest session of a client key, live or ended.

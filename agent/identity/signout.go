@@ -3,17 +3,15 @@
 package identity
 
 import (
-	"context"
 	"net/http"
 	"slices"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
-
-const unconfirmedSignOut = "you are signed out at this node, but another node has not confirmed it; tell your operator"
 
 // signOut ends the session of a browser. With the form field everywhere, it ends all sessions of the user.
 func (h *Handler) signOut(w http.ResponseWriter, r *http.Request, v *cookieSession) {
@@ -24,7 +22,7 @@ func (h *Handler) signOut(w http.ResponseWriter, r *http.Request, v *cookieSessi
 	everywhere, again := r.PostFormValue("everywhere") != "", []page.Link{{Text: "Sign in again", URL: EnterPath("/")}}
 	switch {
 	// An application's scripts can post to its own host. They must not end the user's other sessions.
-	case everywhere && (!v.live() || v.signer == nil || h.cfg.EndUser == nil):
+	case everywhere && (!v.live() || v.signer == nil || (h.cfg.EndUser == nil && h.cfg.Orders == nil)):
 		page.WriteLinks(w, http.StatusUnauthorized, "Not signed out everywhere",
 			"that needs a session, and the button on the gateway's front page", again)
 	case v == nil:
@@ -55,9 +53,8 @@ func isDeliberate(r *http.Request) bool {
 
 // endSessions ends the session of a browser, or all of the user. It returns a sentence that says what was done.
 func (h *Handler) endSessions(r *http.Request, v *cookieSession, everywhere bool) (string, error) {
-	confirmed := h.confirming()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 3*jose.Timeout) // the end cuts the request
-	defer cancel()
+	var out api.LoggedOut
+	var err error
 	end := session.End{Reason: session.ReasonLogout, At: h.logins.now()}
 	message := "your session in this browser has ended, in all applications"
 	if v.ownHost {
@@ -70,24 +67,21 @@ func (h *Handler) endSessions(r *http.Request, v *cookieSession, everywhere bool
 			break
 		}
 		// A node that is cut off may have extended it. Its key may belong to a later session by now.
-		if err := h.cfg.Sessions.End(ctx, v.ID, end); err != nil {
-			return "", err
-		}
+		out.Verdict, err = h.logins.signOut(r.Context(), order.Order{Session: v.ID, End: end})
 	case everywhere:
 		message = "all your sessions have ended, also in other browsers and in terminals"
 		who := session.Match{Issuer: v.Identity.Issuer, Subject: v.Identity.Subject}
 		h.logins.dropMatching(who)
-		if err := h.cfg.EndUser(ctx, who, end); err != nil {
-			return "", err
+		out.Verdict, err = h.logins.signOut(r.Context(), order.Order{Who: []session.Match{who}, End: end})
+		if err == nil {
+			h.cfg.Count(EventLogout)
 		}
-		h.cfg.Count(EventLogout)
 	default:
-		if _, _, err := h.logins.logout(ctx, v.Key, false, false); err != nil {
-			return "", err
-		}
+		_, out, err = h.logins.logout(r.Context(), v.Key, false, false)
 	}
-	if !confirmed(ctx, v.ID) {
-		message = unconfirmedSignOut
+
+	if verdict := out.Judged(); verdict.Failed() {
+		message = "you are signed out at this node, but " + verdict.String() + "; tell your operator"
 	}
-	return message, nil
+	return message, err
 }

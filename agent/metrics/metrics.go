@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
@@ -31,6 +32,7 @@ type Metrics struct {
 	statements       *prometheus.CounterVec
 	killSeconds      prometheus.Histogram
 	lateness         prometheus.Histogram
+	orders           *prometheus.CounterVec
 	logins           *prometheus.CounterVec
 	policyAnswers    *prometheus.CounterVec
 	storeErrors      *prometheus.CounterVec
@@ -75,6 +77,11 @@ func New(version string, src Sources) *Metrics {
 	m.Statements(session.Statements{}) // an alert sees the first increase only if the series exists before
 	m.killSeconds = histogram(m, "kill_seconds", "Time from the request of a kill to the end of its check.")
 	m.lateness = histogram(m, "deadline_lateness_seconds", "Time from a session's deadline to the end of its kill.")
+	m.orders = counterVec(m, "orders_total",
+		"Orders that this node has taken, by kind and by verdict: over or not-over.", "kind", "verdict")
+	for _, kind := range order.Kinds() {
+		m.orders.WithLabelValues(string(kind), "not-over")
+	}
 	m.logins = counterVec(m, "logins_total", "Steps of signing in and out, by result.", "result")
 	m.policyAnswers = counterVec(m, "policy_engine_answers_total", "Requests to the policy engine of a service, by result.", "service", "result")
 	m.storeErrors = counterVec(m, "store_errors_total", "Errors of the store that keeps sessions across restarts.", "operation")
@@ -204,6 +211,15 @@ func (m *Metrics) DeadlineLate(late time.Duration) { m.lateness.Observe(late.Sec
 // Destroyed counts sockets that a layer ("destroy", "userspace") has destroyed.
 func (m *Metrics) Destroyed(layer string, sockets int) {
 	m.sockets.WithLabelValues(layer).Add(float64(sockets))
+}
+
+// Order counts a kill or another order that takes access away. Kind must come from a fixed list.
+func (m *Metrics) Order(kind string, over bool) {
+	verdict := "not-over"
+	if over {
+		verdict = "over"
+	}
+	m.orders.WithLabelValues(kind, verdict).Inc()
 }
 
 // Login counts a step of signing in or out. Result must come from a fixed list.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -66,7 +67,7 @@ func (r *Revoker) endOrphaned(ids []session.ID, end session.End) {
 	if len(ids) == 0 {
 		return
 	}
-	if _, err := r.Table.EndAll(ids, end); err != nil {
+	if _, err := r.signal(context.Background(), order.Order{Sessions: ids, End: end, Proof: order.None}); err != nil {
 		r.Log.Error("sessions of a removed provider not ended", "error", err)
 	}
 }

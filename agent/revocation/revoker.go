@@ -2,10 +2,10 @@
 
 //go:build linux
 
-// Package revocation ends sessions that somebody ordered to end: an operator (kill.go), a provider (revoker.go), or the
-// configuration, when a provider is removed from it (provider.go). Package signals receives the orders of providers.
+// Package revocation turns what providers say into orders (revoker.go), and ends sessions whose provider is silent or
+// removed (provider.go). Package signals receives the messages of providers. Killer is for other programs.
 //
-// An order counts on every node of the cluster, and also for sessions that are being created. Package terminator carries it out.
+// Package order carries out all orders, on every node and also for sessions that are being created.
 package revocation
 
 import (
@@ -17,11 +17,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
-
-// minRetention is how long a revocation is remembered at least. No sign-in takes longer.
-const minRetention = 24 * time.Hour
 
 // Cluster is what a Revoker needs of the cluster. It is nil on a node without a cluster.
 type Cluster interface {
@@ -53,6 +51,8 @@ type Config struct {
 	// Providers returns the providers of all nodes. Nil: all nodes have Issuers. ProvidersChanged is optional, too.
 	Providers        func() Providers
 	ProvidersChanged <-chan struct{}
+	// Orders carries out, proves and records the orders. If it is nil, they are only carried out.
+	Orders *order.Executor
 }
 
 // Revoker ends sessions by order of providers. It implements providerlogout.Revoker and signals.Sessions. Safe for concurrent use.
@@ -61,69 +61,58 @@ type Revoker struct{ Config }
 // New returns a Revoker.
 func New(c Config) *Revoker { return &Revoker{c} }
 
+func (r *Revoker) orders() *order.Executor {
+	if r.Orders != nil {
+		return r.Orders
+	}
+
+	c := order.Config{Table: r.Table, Clock: r.Clock, Retention: r.Retention}
+	if r.Cluster != nil {
+		c.Raise = r.Cluster.Raise
+	}
+	return order.New(c)
+}
+
+// signal carries out the order of a provider, and returns how many sessions it has ended here.
+func (r *Revoker) signal(ctx context.Context, o order.Order) (int, error) {
+	o.Kind = order.Signal
+	res := r.orders().Do(ctx, o)
+	return res.EndedHere, res.Err
+}
+
 // Known reports whether a live session is part of a provider's session.
 func (r *Revoker) Known(issuer, sid string) bool { return r.Table.HasSID(issuer, sid) }
 
 // End ends all sessions that match, on every node, and refuses sessions of sign-ins that began before. It returns how many ended on
 // this node. Without an error the order is durable.
-func (r *Revoker) End(_ context.Context, who session.Match, end session.End) (int, error) {
-	remember := max(r.Retention(), minRetention)
-	if end.Reason == session.ReasonKilled {
-		remember = max(remember, session.ReauthenticateFor)
-	}
-	return r.end(who, end, remember)
+func (r *Revoker) End(ctx context.Context, who session.Match, end session.End) (int, error) {
+	return r.signal(ctx, order.Order{Who: []session.Match{who}, End: end, Proof: order.Later})
 }
 
-// EndFor is End, but remembers the order for a shorter time.
-func (r *Revoker) EndFor(_ context.Context, who session.Match, end session.End, remember time.Duration) (int, error) {
-	return r.end(who, end, remember)
-}
-
-func (r *Revoker) end(who session.Match, end session.End, remember time.Duration) (int, error) {
-	if err := who.Check(); err != nil {
-		return 0, err
-	}
-	return r.carryOut(who, session.Cutoff{Keep: remember, End: end})
+// EndFor is End for a session that this node does not know. It remembers the order for a shorter time. Strangers can
+// name such sessions, so it asks no other node for a proof.
+func (r *Revoker) EndFor(ctx context.Context, who session.Match, end session.End, remember time.Duration) (int, error) {
+	return r.signal(ctx, order.Order{Who: []session.Match{who}, End: end, Keep: remember, Proof: order.None})
 }
 
 // KilledLocally raises the cutoff of a "curfew kill --local" that ran at a time, so that it counts as other kills do.
 // It leaves out a kill from before this boot, whose instant no clock has.
 func (r *Revoker) KilledLocally(req api.KillRequest, by string, at time.Time) {
-	before := r.Clock.Boot().Add(-max(time.Since(at), 0))
-	if req.Session != "" || req.Empty() || at.IsZero() || before <= 0 {
-		return
-	}
-	end := session.End{Reason: session.ReasonKilled, By: by, Message: req.Reason, At: at}
-	if err := r.raise(r.cutoffs(usersOf(req), session.Cutoff{Before: session.OriginTime(before), End: end})...); err != nil {
+	if err := r.orders().KilledLocally(req, by, at); err != nil {
 		r.Log.Error("cutoff of a local kill not stored", "error", err)
 	}
 }
 
-// unlessEnded returns err, but nil if it says that the session has ended already, or was unknown.
-func unlessEnded(err error) error {
-	var ended *session.EndedError
-	if errors.As(err, &ended) || errors.Is(err, session.ErrNotFound) {
-		return nil
-	}
-	return err
-}
-
 // EndUntilFresh is End. From then on, a user who matches gets a session only if the provider authenticated them after since. That is
 // remembered for as long as possible, because a provider's single sign-on can last long.
-func (r *Revoker) EndUntilFresh(_ context.Context, who session.Match, end session.End, since time.Time) (int, error) {
+func (r *Revoker) EndUntilFresh(ctx context.Context, who session.Match, end session.End, since time.Time) (int, error) {
 	if err := who.Check(); err != nil {
 		return 0, err
 	}
 	if who.Issuer == "" || !who.ID.IsZero() || who.Unnamed {
 		return 0, errors.New("a fresh sign-in can be asked of a user, or of a session, of a provider")
 	}
-	return r.carryOut(who, session.Cutoff{Keep: session.MaxLifetime, End: end, Fresh: session.FreshFrom(since)})
-}
-
-// matching returns the live sessions that match, and all others of the people whom a name means.
-func (r *Revoker) matching(who session.Match) []session.Session {
-	people, _ := r.Table.Resolve(who)
-	return r.sessions(func(s *session.Session) bool { return who.Matches(s) || matchesAs(who, people, s) })
+	return r.signal(ctx, order.Order{Who: []session.Match{who}, End: end, FreshSince: &since, Proof: order.Later})
 }
 
 func (r *Revoker) sessions(match func(*session.Session) bool) (list []session.Session) {
@@ -152,12 +141,12 @@ func (r *Revoker) Reconsider(ctx context.Context, who session.Match) (int, error
 // returns these. It asks policy about all connections that matching sessions have here.
 func (r *Revoker) ReconsiderHere(ctx context.Context, who session.Match) (mine []session.ID, err error) {
 	var all []session.ID
-	for _, s := range r.matching(who) {
+	for _, s := range r.sessions(r.orders().Matcher(who)) {
 		if all = append(all, s.ID); r.beganHere(&s) {
 			mine = append(mine, s.ID)
 		}
 	}
-	err = r.endWithoutTokens(mine)
+	err = r.endWithoutTokens(ctx, mine)
 	r.AskProviders(ctx, func(id session.ID) bool { return slices.Contains(mine, id) })
 	r.Review(ctx, all...)
 	return mine, err
@@ -169,14 +158,16 @@ func (r *Revoker) beganHere(s *session.Session) bool {
 
 // endWithoutTokens ends the sessions for which this node has no refresh token. Something about their users has changed, and the node
 // cannot ask the provider what.
-func (r *Revoker) endWithoutTokens(ids []session.ID) error {
-	var errs []error
-	for _, id := range ids {
-		if r.HasTokens(id) {
-			continue
-		}
-		_, err := r.Table.End(id, session.End{Reason: session.ReasonUnvalidated, Message: "its claims have changed, and the provider cannot be asked", At: r.Clock.Wall()})
-		errs = append(errs, unlessEnded(err))
+func (r *Revoker) endWithoutTokens(ctx context.Context, ids []session.ID) error {
+	end := session.End{Reason: session.ReasonUnvalidated,
+		Message: "its claims have changed, and the provider cannot be asked"}
+	_, err := r.endSessions(ctx, slices.DeleteFunc(slices.Clone(ids), r.HasTokens), end)
+	return err
+}
+
+func (r *Revoker) endSessions(ctx context.Context, ids []session.ID, end session.End) (int, error) {
+	if len(ids) == 0 {
+		return 0, nil
 	}
-	return errors.Join(errs...)
+	return r.signal(ctx, order.Order{Sessions: ids, End: end, Proof: order.Later})
 }

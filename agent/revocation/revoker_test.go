@@ -186,7 +186,7 @@ func TestLogoutOvertakesItsSignIn(t *testing.T) {
 		t.Errorf("the sign-in that the logout overtook: %v", err)
 	}
 	for _, f := range []func(context.Context, session.Match, session.End) (int, error){r.End, endShortly} {
-		if _, err := f(t.Context(), who, end); err != nil || keep() < minRetention-time.Minute {
+		if _, err := f(t.Context(), who, end); err != nil || keep() < 24*time.Hour-time.Minute {
 			t.Errorf("%v; the provider's word is remembered for %v", err, keep())
 		}
 	}

@@ -22,7 +22,7 @@ const signOnSkew = 2 * time.Second
 // Many SAML providers name each of our sessions differently, and report only the newest of them when the user signs out. Sessions belong
 // together if they began with the same authentication. Those of one client key belong together, too: the user may have authenticated again
 // for a service that asks for it.
-func (r *Revoker) EndSignOn(_ context.Context, who session.Match, end session.End) (int, error) {
+func (r *Revoker) EndSignOn(ctx context.Context, who session.Match, end session.End) (int, error) {
 	if err := who.Check(); err != nil {
 		return 0, err
 	}
@@ -42,8 +42,7 @@ func (r *Revoker) EndSignOn(_ context.Context, who session.Match, end session.En
 			}
 		}
 	}
-	ended, err := r.Table.EndAll(ids, end) // the table tells the other nodes
-	return len(ended), err
+	return r.endSessions(ctx, ids, end)
 }
 
 // FindSessions returns the sessions that match, live and ended.
@@ -54,7 +53,7 @@ func (r *Revoker) FindSessions(matches func(*session.Session) bool) []session.Se
 // NoteLogout notes on all nodes, and on the disk, that a logout message of a provider was carried out.
 func (r *Revoker) NoteLogout(issuer, id string, keep time.Duration) error {
 	end := session.End{Reason: session.ReasonProvider, By: issuer, At: r.Clock.Wall()}
-	_, err := r.end(session.Match{Issuer: issuer, SID: session.LogoutSID(id)}, end, keep)
+	_, err := r.EndFor(context.Background(), session.Match{Issuer: issuer, SID: session.LogoutSID(id)}, end, keep)
 	return err
 }
 

@@ -62,6 +62,9 @@ const (
 	ReasonConnectorRefused Reason = "connector-refused" // its own connection: for its token, certificate or name
 )
 
+// ReasonConnectionKilled means that an operator has ended one connection. Its session goes on.
+const ReasonConnectionKilled Reason = "connection-killed"
+
 // Timeout reports whether this is the reason of a timeout.
 func (r Reason) Timeout() bool { return r == ReasonAbsolute || r == ReasonIdle }
 

@@ -117,7 +117,7 @@ func auditedWhat(r *api.AuditRecord) string {
 	if k := r.Kill; k != nil {
 		t := k.Totals()
 		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(max(k.Ended, len(k.Sessions)), "session"),
-			text.Count(t.Destroyed, "connection"), t.Proof()))
+			text.Count(t.Destroyed, "connection"), t.Describe(*r.Judged())))
 		if k.Part > 1 {
 			parts[len(parts)-1] += fmt.Sprintf(" (part %d of the same kill)", k.Part)
 		}

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +22,7 @@ func (a *app) newConnectionsCmd() *cobra.Command {
 		Use:   "connections",
 		Short: "List the live connections of this node, oldest first",
 		Long: `List the live connections of this node, oldest first. SENT and RECEIVED
-count the bytes of the client.
+count the bytes of the client. To end one: curfew kill --connection ID
 
 With --all-nodes, it lists the oldest 1,000 connections of the whole cluster. It fails
 after the list if a node does not answer or is too old.`,
@@ -50,12 +51,12 @@ after the list if a node does not answer or is too old.`,
 	return cmd
 }
 
-var connectionColumns = []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OPENED", "ACTIVE", "SENT", "RECEIVED"}
+var connectionColumns = []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OPENED", "ACTIVE", "SENT", "RECEIVED", "ID"}
 
 func connectionCells(c api.ConnectionInfo, names namesakes.Index) []string {
 	return []string{c.Session.Short(), names.User(c), c.Service, c.Source.String(),
 		address(c.Upstream.Tuple.Remote), text.Ago(c.Opened), text.Ago(c.LastActive),
-		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream)}
+		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream), strconv.FormatUint(c.ID, 10)}
 }
 
 func (a *app) printConnections(list []api.ConnectionInfo) error {

@@ -35,9 +35,12 @@ The sessions end on every node, and their running database statements are cancel
 People must then authenticate again at their provider. Machines need only a new token.
 See docs/guides/kills.md.
 
+--connection ends one connection in the same way, and leaves its session. The ID is in
+the last column of "curfew connections".
+
 The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
-  1  no live session matches
+  1  nothing matches: no live session, and no statement that may still run
   3  something may be left: a connection could not be ended, the check was not possible,
      a database statement may still run, a node did not answer, or the
      agent was not reached or has refused the kill
@@ -51,11 +54,15 @@ check statements, and exits with 0 even if no connection matched.`,
   curfew kill 4n6q2x --lock --reason "password leaked"
   curfew kill --group contractors --dry-run
   curfew kill --node db1            # everybody who is connected to that host
+  curfew kill --connection 4821930017
   curfew kill --local --all`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				f.req.Session = args[0]
+			}
+			if f.req.Connection == 0 && c.Flags().Changed("connection") {
+				return usage("0 is not the ID of a connection; list them with: curfew connections")
 			}
 			if f.wait <= 0 && c.Flags().Changed("wait") {
 				return usage("--wait must be above zero; to wait for no node: --no-wait")
@@ -83,6 +90,7 @@ func (f *killFlags) add(cmd *cobra.Command) {
 		"sessions with a live connection to this service, or that have used this web application")
 	flags.StringVar(&f.req.Node, "node", "", "sessions that use a service of this node; they end on all nodes")
 	flags.StringVar(&f.req.Where, "where", "", "sessions for which this CEL expression is true")
+	flags.Uint64Var(&f.req.Connection, "connection", 0, "only the connection with this `ID`, on any node; its session goes on")
 	flags.BoolVar(&f.req.All, "all", false, "every session")
 	flags.StringVar(&f.req.Reason, "reason", "", "the reason, for users and the audit log")
 	flags.BoolVar(&f.req.DryRun, "dry-run", false, "only show what would end")
@@ -93,6 +101,7 @@ func (f *killFlags) add(cmd *cobra.Command) {
 	flags.DurationVar(&f.lockFor, "for", 0, "with --lock: how long it lasts, up to 365d (default: until it is lifted)")
 	flags.BoolVar(&f.local, "local", false, "end sessions on this host without the agent")
 	cmd.MarkFlagsMutuallyExclusive("lock", "local")
+	cmd.MarkFlagsMutuallyExclusive("connection", "local")
 	cmd.MarkFlagsMutuallyExclusive("lock", "no-wait")
 	flags.StringVar(&f.agent.run, "run", defaultRun, "with --local: the agent's run directory")
 	flags.StringVar(&f.agent.instance, "instance", "", "with --local: the agent's name, if this host has several")
@@ -113,32 +122,30 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 		}
 		kill = func(_ context.Context, req api.KillRequest) (api.KillResult, error) { return killLocal(target, req) }
 	}
-	res, err := kill(ctx, req)
+	res, err := api.KillOutcome(kill(ctx, req))
 	if errors.Is(err, context.Canceled) {
 		return hint(err, "the agent completes the kill; see: curfew events")
 	}
-	failed, ok := errors.AsType[*api.Error](err)
-	if ok {
+	if failed, ok := errors.AsType[*api.Error](err); ok {
 		failed.Hint = strings.Replace(failed.Hint, killByName, req.LocalCommand(), 1)
+		if strings.Contains(failed.Message, `unknown field "connection"`) {
+			return hint(errors.New("the agent is too old to end a single connection"), "upgrade it, or end the whole session")
+		}
 	}
-	if ok && failed.Kill != nil {
-		res = *failed.Kill
-	} else if err != nil {
+	if err != nil {
 		return err
+	}
+
+	if !res.DryRun {
+		res.Verdict = new(res.Judged(req))
 	}
 	if a.json() {
 		if err := a.printJSON(res); err != nil {
 			return err
 		}
-	} else if err := a.printKill(ctx, res, local); err != nil {
+	} else if err := a.printKill(ctx, req, res, local); err != nil {
 		return err
 	}
 	a.printCaveats(res, req.Reason)
-	if err != nil {
-		return err
-	}
-	if res.Lock != nil {
-		return lockVerdict(req, res)
-	}
-	return withNear(verdict(req, res), res.Near)
+	return withNear(a.killStatus(req, res), res.Near)
 }

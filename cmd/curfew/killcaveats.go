@@ -31,13 +31,6 @@ func (a *app) printCaveats(res api.KillResult, reason string) {
 	if len(res.ComeBack) > maxListed {
 		a.warnf("more users can come back; -o json lists up to %d", api.MaxListed)
 	}
-	if old := res.Outdated(); len(old) > 0 && res.Lock == nil {
-		a.warnf("too old to ask for a new authentication: %s; people can sign in there without a password",
-			strings.Join(old, ", "))
-	}
-	if sent := nodesIn(res.Nodes, api.KillSent); sent != "" && len(res.Sessions) > 0 {
-		a.warnf("the sessions have ended here, but may not have on %s; %s", sent, waitAdvice)
-	}
 	for _, s := range res.Created {
 		a.warnf("%s has created a session for %s, which goes on; %s", s.Creator, s.Subject,
 			a.aim("to end it: curfew kill "+s.ID.Short()))
@@ -60,7 +53,7 @@ func withNear(err error, near []string) error {
 	if !ok || len(near) == 0 {
 		return err
 	}
-	return &hinted{err: h.err, code: h.code, hint: "did you mean: " + strings.Join(near, ", ") + "? Or " + h.hint}
+	return &hinted{err: err, code: h.code, hint: "did you mean: " + strings.Join(near, ", ") + "? Or " + h.hint}
 }
 
 // suggestNames prints names that may be meant, after a list for a name was empty.

@@ -20,42 +20,53 @@ import (
 const maxListed = 20
 
 // printKill prints the result of a kill, or of a dry run, for people.
-func (a *app) printKill(ctx context.Context, res api.KillResult, local bool) error {
+func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillResult, local bool) error {
+	oneConnection := req.Connection != 0
 	if res.Noted {
 		fmt.Fprintln(a.out, "a note is left for the agent: sessions that match and have no connection here end when it runs again")
 	}
 	if res.Lock != nil {
 		a.printLock(res.Lock)
 	}
+
+	endsNothing := len(res.Sessions)+len(res.Connections) == 0
 	switch {
-	case len(res.Sessions) == 0 && res.Lock != nil:
-		fmt.Fprintln(a.out, "no live session matches")
-		a.printUnrecorded(res)
-		return a.printKilledNodes(res.Nodes)
-	case len(res.Sessions) == 0:
+	case !res.Matched() && res.Lock == nil:
 		return nil // the error says so
-	case res.DryRun:
+	case endsNothing:
+		if res.Matched() {
+			fmt.Fprintln(a.out, "the connections have ended before, and have left statements behind")
+		} else {
+			fmt.Fprintln(a.out, "no live session matches")
+		}
+		a.printStatements(res, local)
+		return a.printKilledNodes(res.Nodes)
+	case res.DryRun && !oneConnection:
 		return a.printMatched(ctx, res)
 	}
+
 	if err := a.printKilledConnections(res.Connections); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.out, "ended %s in %s: %s\n", text.Count(len(res.Sessions), "session"),
-		text.Precise(slowest(res).Duration()), strings.Join(outcomes(res.Totals()), ", "))
+	took := text.Precise(slowest(res).Duration())
+	switch {
+	case res.DryRun:
+		fmt.Fprintln(a.out, "would end this connection, and leave its session")
+		return nil
+	case oneConnection:
+		fmt.Fprintf(a.out, "ended 1 connection in %s; its session goes on\n", took)
+	default:
+		fmt.Fprintf(a.out, "ended %s in %s: %s\n", text.Count(len(res.Sessions), "session"), took,
+			strings.Join(outcomes(res.Totals()), ", "))
+	}
+
 	layers := ""
 	if len(res.Layers) > 0 { // there were connections
 		layers = " (by " + strings.Join(res.Layers, ", ") + ")"
 	}
 	fmt.Fprintf(a.out, "check: %s%s\n", check(res), layers)
 	a.printStatements(res, local)
-	a.printUnrecorded(res)
 	return a.printKilledNodes(res.Nodes)
-}
-
-func (a *app) printUnrecorded(res api.KillResult) {
-	if res.Unrecorded != "" {
-		fmt.Fprintf(a.err, "warning: the audit trail does not have this kill: %s\n", text.Clean(res.Unrecorded))
-	}
 }
 
 // printStatements prints the database statements of all nodes, and then those of each node that had some.
@@ -73,6 +84,21 @@ func (a *app) printStatements(res api.KillResult, local bool) {
 			fmt.Fprintf(a.out, "  on %s: %d cancelled, %d may still run\n", text.Clean(n.Name), n.StatementsCancelled, n.StatementsMayRun)
 		}
 	}
+	for _, s := range res.Running[:min(len(res.Running), maxListed)] {
+		fmt.Fprintf(a.out, "  %s\n", text.Clean(describeRunning(s)))
+	}
+}
+
+// describeRunning says how to find a statement at its server, and why it may still run.
+func describeRunning(s api.RunningStatement) string {
+	line := s.User + " on " + s.Service
+	if s.Account != "" {
+		line += " as " + s.Account
+	}
+	if s.ServerID != 0 {
+		line += fmt.Sprintf(", ID %d at the server", s.ServerID)
+	}
+	return line + ": " + s.Why
 }
 
 // printMatched lists the sessions that a dry run found, with or without connections.
@@ -193,7 +219,7 @@ func outcomes(all api.KillTotals) []string {
 
 func check(res api.KillResult) string {
 	where := ""
-	if len(res.Nodes) > 0 {
+	if len(res.Nodes) > 0 && len(res.Sessions) > 0 {
 		where = " on this node"
 	}
 	switch {

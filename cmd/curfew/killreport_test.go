@@ -30,11 +30,11 @@ func TestKillReportsStatements(t *testing.T) {
 	} {
 		tc.res.Sessions, tc.res.Destroyed, tc.res.Verified = []session.ID{{1}}, 1, true
 		var out strings.Builder
-		if err := (&app{out: &out}).printKill(t.Context(), tc.res, tc.local); err != nil || !strings.Contains(out.String(), tc.want) {
+		if err := (&app{out: &out}).printKill(t.Context(), api.KillRequest{}, tc.res, tc.local); err != nil || !strings.Contains(out.String(), tc.want) {
 			t.Errorf("want %q, got %v:\n%s", tc.want, err, &out)
 		}
 		var h *hinted
-		if err := verdict(api.KillRequest{}, tc.res); errors.As(err, &h) != tc.left || tc.left && h.code != exitLeft {
+		if err := (&app{err: &out}).killStatus(api.KillRequest{}, tc.res); errors.As(err, &h) != tc.left || tc.left && h.code != exitLeft {
 			t.Errorf("%q: verdict %v", tc.want, err)
 		}
 	}

@@ -106,7 +106,7 @@ The exit code is one of:
 			if err != nil {
 				return err
 			}
-			return errors.Join(a.printUnlock(res), unlockVerdict(req, res))
+			return errors.Join(a.printUnlock(res), a.showVerdict(unlockVerdict(req, res)))
 		},
 	}
 	flags := cmd.Flags()
@@ -130,19 +130,19 @@ func (a *app) printUnlock(res api.UnlockResult) error {
 	if passed := nodesIn(res.Nodes, api.KillPassed); passed != "" {
 		fmt.Fprintf(a.out, "passed over: %s\n", text.Clean(passed))
 	}
-	if res.Unrecorded != "" {
-		a.warnf("the audit trail does not have this unlock: %s", res.Unrecorded)
-	}
 	return nil
 }
 
-func unlockVerdict(req api.UnlockRequest, res api.UnlockResult) error {
-	if silent := nodesIn(res.Nodes, api.KillSilent); silent != "" {
-		return &hinted{err: fmt.Errorf("no answer from %s", silent), code: exitLeft,
-			hint: "a node lifts the locks as soon as it answers; to lift them now, run on that node: " +
-				unlockCommand(req) + option("reason", req.Reason)}
+// unlockVerdict returns the verdict on an unlock, with the command that repeats it on a silent node.
+func unlockVerdict(req api.UnlockRequest, res api.UnlockResult) api.Verdict {
+	verdict := res.Judged()
+	for i, p := range verdict.Problems {
+		if p.Kind == api.ProblemNodeSilent {
+			verdict.Problems[i].Hint = "a node lifts the locks as soon as it answers; to lift them now, run on that node: " +
+				unlockCommand(req) + option("reason", req.Reason)
+		}
 	}
-	return unstoredVerdict(res.Nodes)
+	return verdict
 }
 
 func unlockCommand(req api.UnlockRequest) string {
@@ -210,16 +210,4 @@ func lockedWho(l *api.Lock) string {
 		who += " (" + subjects + ")"
 	}
 	return who
-}
-
-// lockVerdict returns nil only if a lock holds on every node, and nothing is left of its sessions.
-func lockVerdict(req api.KillRequest, res api.KillResult) error {
-	if old := res.Outdated(); len(old) > 0 {
-		return &hinted{err: fmt.Errorf("too old to know locks: %s", strings.Join(old, ", ")), code: exitLeft,
-			hint: "users can still sign in there: upgrade those nodes; they keep the lock, and obey it after the upgrade"}
-	}
-	if len(res.Sessions) == 0 {
-		return nodesVerdict(req, res.Nodes)
-	}
-	return verdict(req, res)
 }

@@ -24,7 +24,8 @@ func (a *app) newLogoutCmd() *cobra.Command {
 provider, and your key is wiped from this machine. With --provider, your browser also
 signs out at the identity provider, and perhaps of other applications.
 
-The exit code is 3 if a node of a cluster has not confirmed the end.`,
+The exit code is 3 if something may be left: for example, a database statement may still
+run, or a node of a cluster has not confirmed the end.`,
 		Example: `  curfew logout
   curfew logout --provider`,
 		Args: cobra.NoArgs,
@@ -39,7 +40,7 @@ The exit code is 3 if a node of a cluster has not confirmed the end.`,
 				return withExitCode(err)
 			}
 			if a.json() {
-				return cmp.Or(a.printJSON(out), logoutVerdict(out), others)
+				return cmp.Or(a.printJSON(out), a.showVerdict(out.Judged()), others)
 			}
 			fmt.Fprintf(a.out, "signed out of %s\n", agent.Address)
 			switch {
@@ -54,7 +55,7 @@ The exit code is 3 if a node of a cluster has not confirmed the end.`,
 			if provider {
 				err = a.signOutAtProvider(agent, out.Provider, !noBrowser)
 			}
-			return cmp.Or(err, logoutVerdict(out), others)
+			return cmp.Or(err, a.showVerdict(out.Judged()), others)
 		},
 	}
 	agentFlag(cmd, &host)
@@ -76,7 +77,7 @@ func (a *app) logoutOfMembers(ctx context.Context, agent *client.Agent) (failed 
 		out, err := client.Logout(ctx, member, false)
 		if err == nil {
 			fmt.Fprintf(a.err, "also signed out of %s\n", member.Address)
-			err = logoutVerdict(out)
+			err = a.showVerdict(out.Judged())
 		}
 		failed = cmp.Or(failed, err)
 	}

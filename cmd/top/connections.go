@@ -43,6 +43,14 @@ func (s *snapshot) findConnections(ctx context.Context, agent Agent, f control.F
 	return err
 }
 
+// selectedConnection returns the connection under the cursor, or nil.
+func (m *model) selectedConnection() *api.NodeConnection {
+	if m.page != pageConnections || m.cursor >= len(m.connections) {
+		return nil
+	}
+	return &m.connections[m.cursor]
+}
+
 func (m *model) connectionTable() *table {
 	t := &table{width: m.width, total: m.total, empty: "nobody is connected", columns: []column{{"WHO", 20},
 		{"SERVICE", 16}, {"IN", 11}, {"OUT", 11}, {"TOTAL", 10}, {"OPENED", 8}, {"ACTIVE", 8}, {"FROM", 0}}}

@@ -13,7 +13,7 @@ const helpText = `
    enter          show the connections of the selected session or person
    esc            go back to all sessions
    s              sort sessions: soonest end first, or newest first
-   k              end the selected session or all of a person, or lock the user out: asks first
+   k              end the selected connection, session or person, or lock the user out: asks first
    u              lift the selected lock: asks first
    q, ctrl+c      quit
 

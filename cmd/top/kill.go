@@ -3,6 +3,7 @@
 package top
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -12,13 +13,29 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
-// dialog asks whether to end a session. Its default answer is no.
+// dialog asks whether to end a session or a connection. Its default answer is no.
 type dialog struct {
-	of      entry
-	found   *api.KillResult // what would end; nil: not known yet
-	err     error
-	reason  string
-	entered bool // the user has pressed enter after a reason
+	of         entry
+	connection *api.NodeConnection // takes the place of the entry, or is nil
+	found      *api.KillResult     // what would end; nil: not known yet
+	err        error
+	reason     string
+	entered    bool // the user has pressed enter after a reason
+}
+
+// request returns the kill that the dialog asks about.
+func (d *dialog) request() api.KillRequest {
+	if c := d.connection; c != nil {
+		return api.KillRequest{Connection: c.ID, Node: c.Node}
+	}
+	return d.of.request()
+}
+
+func (d *dialog) name() string {
+	if c := d.connection; c != nil {
+		return cmp.Or(c.User, c.Subject) + " to " + c.Service
+	}
+	return d.of.name()
 }
 
 // preview is the result of a dry run.
@@ -42,37 +59,23 @@ func (k killed) String() string {
 	return k.verdict()
 }
 
-// verdict says whether access is over, or else names the worst problem.
+// verdict says whether access is over, or else names the problems, the worst first.
 func (k killed) verdict() string {
 	r := k.result
-	destroyed, unconfirmed := r.Destroyed, []string(nil)
-	if len(r.Nodes) > 0 {
-		destroyed = 0 // this node is among them
-	}
-	for _, n := range r.Nodes {
-		destroyed += n.Destroyed
-		if !n.Proven() {
-			unconfirmed = append(unconfirmed, n.Name)
-		}
-	}
+	verdict := r.Judged(api.KillRequest{})
+	destroyed := r.Totals().Destroyed
 	switch {
 	case k.err != nil:
 		return fmt.Sprintf("%s: not ended: %v", k.who, k.err)
-	case r.Left > 0 || !r.Verified:
-		return fmt.Sprintf("%s: ended, but %s may be left; see: curfew connections", k.who, text.Count(r.Left, "connection"))
-	case len(unconfirmed) > 0:
-		return fmt.Sprintf("%s: ended here, but NOT CONFIRMED by %s", k.who, strings.Join(unconfirmed, ", "))
-	case r.Statements().MayRun > 0:
-		return k.who + ": ended, but LOOK AT THE DATABASE"
-	case len(r.Outdated()) > 0:
-		return fmt.Sprintf("%s: ended, but CAN SIGN IN at older nodes: %s", k.who, strings.Join(r.Outdated(), ", "))
+	case verdict.Failed():
+		return fmt.Sprintf("%s: NOT OVER: %s", k.who, verdict)
+	case len(verdict.Problems) > 0:
+		return fmt.Sprintf("%s: ended; WARNING: %s", k.who, verdict)
 	case len(r.Created) > 0:
 		return fmt.Sprintf("%s: ended, but has created %s; first: curfew kill %s", k.who,
 			text.Count(len(r.Created), "live session"), r.Created[0].ID.Short())
 	case len(r.ComeBack) > 0:
 		return fmt.Sprintf("%s: ended, but CAN COME BACK without a password; see: curfew lock --help", k.who)
-	case r.Unrecorded != "":
-		return fmt.Sprintf("%s: ended, but the audit trail has no record of it: %s", k.who, r.Unrecorded)
 	case r.Lock != nil:
 		return fmt.Sprintf("%s: locked out, %s destroyed, none is left", k.who, text.Count(destroyed, "connection"))
 	default:
@@ -80,16 +83,19 @@ func (k killed) verdict() string {
 	}
 }
 
-// openDialog asks about the selected session, and finds out what would end.
+// openDialog asks about the selected session or connection, and finds out what would end.
 func (m *model) openDialog() tea.Cmd {
 	s := m.selected()
-	if m.ReadOnly || s == nil {
+	d := &dialog{connection: m.selectedConnection()}
+	if m.ReadOnly || (s == nil && d.connection == nil) {
 		return nil
 	}
-	d := &dialog{of: *s}
+	if s != nil {
+		d.of = *s
+	}
 	m.dialog = d
 	return func() tea.Msg {
-		req := d.of.request()
+		req := d.request()
 		req.DryRun = true
 		r, err := m.kill(req)
 		return preview{d, r, err}
@@ -98,7 +104,7 @@ func (m *model) openDialog() tea.Cmd {
 
 // kill sends a kill to the agent. An older agent refuses the field issuer, and can only end all users with the subject.
 func (m *model) kill(req api.KillRequest) (api.KillResult, error) {
-	r, err := m.Agent.Kill(m.ctx, req)
+	r, err := api.KillOutcome(m.Agent.Kill(m.ctx, req))
 	if err != nil && strings.Contains(err.Error(), `unknown field "issuer"`) {
 		req.Issuer = ""
 		return m.Agent.Kill(m.ctx, req)
@@ -116,18 +122,19 @@ func (m *model) pressInDialog(key tea.KeyPressMsg) tea.Cmd {
 			m.dialog, m.notice = nil, "nothing was ended"
 		}
 	case "ctrl+k", "ctrl+l":
-		if d.found == nil || d.err != nil {
+		locksConnection := d.connection != nil && key.String() == "ctrl+l"
+		if d.found == nil || d.err != nil || locksConnection {
 			return nil
 		}
 		m.dialog = nil
 		return func() tea.Msg {
-			req := d.of.request()
+			req := d.request()
 			if key.String() == "ctrl+l" { // the session names exactly one user
 				req = api.KillRequest{Session: d.of.ID.String(), Lock: true}
 			}
 			req.Reason = d.reason
 			r, err := m.kill(req)
-			return killed{d.of.name(), r, err}
+			return killed{d.name(), r, err}
 		}
 	default:
 		d.reason = edit(d.reason, key)
@@ -141,6 +148,9 @@ func (d *dialog) view(width int) string {
 	switch {
 	case d.err != nil:
 		found = text.Clean(d.err.Error())
+	case d.connection != nil:
+		found = fmt.Sprintf("This ends the connection from %s, and cancels its statement. The session goes on.",
+			d.connection.Source)
 	case d.found != nil:
 		found = fmt.Sprintf("This destroys %s on this node, and all on other nodes. The user can authenticate again.",
 			text.Count(len(d.found.Connections), "connection"))
@@ -152,13 +162,18 @@ func (d *dialog) view(width int) string {
 			found = fmt.Sprintf("This ends %s. %s", text.Count(len(d.found.Sessions), "session"), found)
 		}
 	}
+	keys := bad.Render("ctrl+l") + " ends all sessions of the user, and refuses new ones"
+	if d.connection != nil {
+		what = "the connection"
+		keys = ""
+	}
 	if d.entered {
 		reminder = warning.Render("Nothing has ended yet. Press ctrl+k.")
 	}
 	return question.Width(width).Render(strings.Join([]string{
-		bold.Render("End " + what + " of " + text.Clean(d.of.name()) + "?"), "", found, "",
+		bold.Render("End " + what + " of " + text.Clean(d.name()) + "?"), "", found, "",
 		"Reason: " + text.Clean(d.reason) + "█", reminder,
 		bad.Render("ctrl+k") + " ends " + what + "    esc: do nothing",
-		bad.Render("ctrl+l") + " ends all sessions of the user, and refuses new ones",
+		keys,
 	}, "\n"))
 }

@@ -73,10 +73,8 @@ func (m *model) pressInUnlock(key tea.KeyPressMsg) tea.Cmd {
 		if err != nil {
 			return unlocked(fmt.Sprintf("%s: not unlocked: %v", l.Target(), err))
 		}
-		for _, n := range res.Nodes {
-			if !n.Settled() {
-				return unlocked(fmt.Sprintf("%s: lock lifted here, but NOT CONFIRMED by %s", l.Target(), n.Name))
-			}
+		if verdict := res.Judged(); len(verdict.Problems) > 0 {
+			return unlocked(fmt.Sprintf("%s: lock lifted here, but: %s", l.Target(), verdict))
 		}
 		return unlocked(l.Target() + ": lock lifted")
 	}

@@ -164,6 +164,12 @@ func (m *model) take(s snapshot) {
 			m.cursor = i
 		}
 	}
+	if old := m.selectedConnection(); old != nil && s.asked == m.asked {
+		same := func(c api.NodeConnection) bool { return c.Node == old.Node && c.ID == old.ID }
+		if i := slices.IndexFunc(s.connections, same); i >= 0 {
+			m.cursor = i
+		}
+	}
 	m.snapshot = s
 	m.move(0)
 }

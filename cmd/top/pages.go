@@ -99,7 +99,7 @@ func (m *model) eventTable() *table {
 			style, name = plain, "reloaded"
 		case api.EventConnectionRefused:
 			name = "refused"
-		case api.EventKill, api.EventLock:
+		case api.EventKill, api.EventLock, api.EventNotOver:
 			style = bad
 		}
 		if e.By != "" && e.Type != api.EventSessionCreated {

@@ -157,6 +157,9 @@ func (m *model) statusLine() string {
 			keys += "   k end session"
 		}
 	}
+	if m.page == pageConnections && !m.ReadOnly {
+		keys += "   k end connection"
+	}
 	if m.page == pageLocks && !m.ReadOnly {
 		keys += "   u unlock"
 	}

@@ -5,16 +5,14 @@
 package compat
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/released"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -75,37 +73,9 @@ func watchTree(t *testing.T) {
 	}
 }
 
-var building sync.Mutex
-
-// source returns a directory with the release's files and its program. It needs the git history.
 func (r release) source(t *testing.T) string {
 	t.Helper()
-	kit.SkipIfShort(t, "builds a release")
-	if _, err := exec.LookPath("git"); err != nil {
-		kit.Unavailable(t, err)
-	}
-	if _, err := tool(tree, "git", "cat-file", "-e", string(r)); err != nil {
-		_, _ = os.Stat(filepath.Join(tree, ".git", "shallow")) // the cache of go test forgets the skip when this changes
-		kit.Unavailable(t, "this checkout lacks release "+string(r)+"; get it with: git fetch --unshallow")
-	}
-	building.Lock()
-	defer building.Unlock()
-	cache := filepath.Join(must(os.UserCacheDir())(t), "curfew-test")
-	dir := filepath.Join(cache, "release-"+string(r))
-	if _, err := os.Stat(dir); err == nil {
-		return dir
-	}
-	check(t, os.MkdirAll(cache, 0o755))
-	work := must(os.MkdirTemp(cache, "new-release-"))(t)
-	defer os.RemoveAll(work)
-	archive := filepath.Join(t.TempDir(), "release.tar")
-	must(tool(tree, "git", "archive", "-o", archive, string(r)))(t)
-	must(tool(work, "tar", "-xf", archive))(t)
-	must(tool(work, "go", "build", "-buildvcs=false", "-ldflags=-X main.version="+r.String(), "./cmd/curfew"))(t)
-	if err := os.Rename(work, dir); err != nil && !os.IsExist(err) { // another test process may have been faster
-		t.Fatal(err)
-	}
-	return dir
+	return released.Source(t, string(r))
 }
 
 func (r release) program(t *testing.T) string {
@@ -126,17 +96,7 @@ func (r release) api(t *testing.T, apidiff string) string {
 	return path
 }
 
-// tool runs a build tool outside the test's network namespace, because it may download modules.
-func tool(dir, name string, args ...string) (string, error) {
-	var out, problems bytes.Buffer
-	cmd := exec.Command(name, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &problems
-	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
-	if err := kit.Outside(cmd.Run); err != nil {
-		return "", fmt.Errorf("%s: %w\n%s", cmd, err, &problems)
-	}
-	return out.String(), nil
-}
+var tool = released.Tool
 
 func check(t *testing.T, err error) {
 	t.Helper()

@@ -68,7 +68,7 @@ var ours = map[string][]string{
 	"agent": { // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
 		"agent/hostclock", "agent/identity", "agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/providerlogout", "agent/identity/registry", "agent/identity/saml",
-		"internal/servermark",
+		"internal/servermark", "agent/internal/order",
 		"agent/identity/tokenstore", "agent/memory", "agent/metrics", "agent/replication", "agent/revocation",
 		"agent/revocation/signals", "agent/rundir", "agent/sandbox", "agent/servercert", "agent/session", "agent/store", "agent/terminator",
 		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
@@ -100,20 +100,23 @@ var ours = map[string][]string{
 	"agent/internal/legacy":    {"agent/atomicfile"},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire"},
 	"agent/replication/wire":   {},
-	"agent/revocation":         {"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"}, // kills choose by expressions, and wait for the proof
-	"agent/revocation/signals": {"agent/session", "agent/api", "agent/jose", "agent/quota", "agent/internal/scim", "internal/shell"},
-	"agent/internal/scim":      {"agent/session", "agent/api", "agent/jose", "agent/internal/directory"},
+	"agent/revocation":         {"agent/session", "agent/api", "agent/terminator", "agent/internal/order"},
+	"agent/revocation/signals": {"agent/session", "agent/api", "agent/jose", "agent/quota", "agent/internal/scim", "internal/shell", "agent/internal/order"},
+	"agent/internal/scim":      {"agent/session", "agent/api", "agent/jose", "agent/internal/directory", "agent/internal/order"},
 	"agent/internal/directory": {"agent/session"},
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
 	"agent/terminator": {"agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf", // kill --local finds the agent by its run directory
 		"internal/recheck", "internal/tcpstate"},
 
+	// kills choose by expressions, and wait for the proof
+	"agent/internal/order": {"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"},
+
 	// it stands between the proxy and the parts that decide
 	"agent/internal/handover": {"agent/session", "agent/api", "agent/authz", "agent/terminator", "bpf", "proxy"},
 
 	"agent/identity": { // it uses all that it takes to create a session, and to end it
-		"agent/session", "agent/api", "agent/jose", "agent/page", "agent/quota",
+		"agent/session", "agent/api", "agent/jose", "agent/page", "agent/quota", "agent/internal/order",
 		"agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/registry", "agent/identity/tokenstore",
 		"agent/identity/internal/navigate", "agent/identity/internal/bar", "agent/identity/internal/cookie", "internal/listing",
 	},
@@ -177,7 +180,7 @@ var ours = map[string][]string{
 	"gossip/mesh": {},
 	"gossip/pki":  {"agent/atomicfile"},
 
-	"agent/api":        {"agent/session"},
+	"agent/api":        {"internal/shell", "agent/session"},
 	"agent/atomicfile": {},
 	"agent/config": {"agent/internal/textfile", "agent/internal/spelling", "agent/identity/openid", "agent/servercert", // its checks
 		"internal/tcpstate", "internal/authority", "internal/loopback", "internal/dialout"},
@@ -189,7 +192,7 @@ var ours = map[string][]string{
 	"agent/indexheap":     {},
 	"agent/jose":          {},
 	"agent/memory":        {},
-	"agent/metrics":       {"agent/session"},
+	"agent/metrics":       {"agent/internal/order", "agent/session"},
 	"agent/page":          {},
 	"agent/quota":         {},
 	"agent/sandbox":       {},

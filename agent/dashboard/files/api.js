@@ -6,6 +6,7 @@ export class APIError extends Error {
   constructor(body, status) {
     super(body.hint ? `${body.message}. Hint: ${body.hint}` : body.message);
     this.status = status;
+    this.kill = body.kill;
   }
 }
 
@@ -23,6 +24,21 @@ export async function get(path) {
 export async function post(path, body) {
   const headers = { "Content-Type": "application/json" };
   return parse(await (await request(path, { method: "POST", headers, body: JSON.stringify(body) })).text());
+}
+
+/**
+ * order sends a kill or a lock. One that has begun and then failed has a result too, whose verdict has the failure.
+ * @param {string} path
+ * @param {object} body
+ * @returns {Promise<any>}
+ */
+export async function order(path, body) {
+  try {
+    return await post(path, body);
+  } catch (error) {
+    if (error.kill) return error.kill;
+    throw error;
+  }
 }
 
 // list returns one page of a list, and the length of the whole list.

@@ -6,6 +6,7 @@ import { byID, element, fill, notify, plural, words } from "./dom.js";
 import { label } from "./label.js";
 import { target } from "./locks.js";
 import { statements } from "./statements.js";
+import { problems } from "./verdict.js";
 
 const limit = 200;
 const day = 24 * 3600 * 1000; // ms
@@ -53,7 +54,7 @@ function subjects(r) {
 
 function what(r) {
   if (!r.kill) return [words(r.action), isolate(words(r.reason)), isolate(r.message)].filter(Boolean).join(": ");
-  const { destroyed, proof } = totals(r.kill);
+  const { destroyed, proof } = totals(r);
   const ended = r.kill.ended ?? r.kill.sessions?.length ?? 0;
   const part = r.kill.part > 1 ? ` (part ${r.kill.part} of the same kill)` : "";
   const reason = r.reason ? `“${isolate(r.reason)}”: ` : "";
@@ -62,23 +63,18 @@ function what(r) {
 }
 
 /**
- * totals adds up a kill over all nodes, as api.KillTotals does. The numbers of older agents are about one node.
- * @param {{destroyed: number, left: number, verified: boolean, nodes?: object[]}} kill the kill of an audit record
+ * totals adds up a kill over all nodes. The numbers of older agents are about one node.
+ * @param {{kill: {destroyed: number, left: number, nodes?: object[]}, verdict: import("./verdict.js").Verdict}} record
  * @returns {{destroyed: number, proof: string}}
  */
-function totals(kill) {
+function totals({ kill, verdict }) {
   const nodes = kill.nodes ?? [];
-  const answered = nodes.filter((n) => n.state !== "silent" && n.state !== "passed");
-  const sum = (field) => (answered.length ? nodes : [kill]).reduce((total, n) => total + n[field], 0);
-  const silent = nodes.filter((n) => n.state === "silent").map((n) => n.name);
-  const unproven = answered.filter((n) => n.state !== "acknowledged" || !n.verified || n.left).map((n) => n.name);
-  const doubts = [`NOT VERIFIED, ${sum("left")} left`];
-  if (silent.length) doubts.push(`no answer from ${silent.join(", ")}`);
-  if (unproven.length) doubts.push(`not proven on ${unproven.join(", ")}`);
-  const verified = kill.verified && !sum("left") && doubts.length === 1 && !statements(kill).mayRun;
+  const sum = (field) => Math.max(kill[field], nodes.reduce((total, n) => total + n[field], 0));
   const passed = nodes.filter((n) => n.state === "passed").map((n) => n.name);
-  const proof = passed.length ? `verified; passed over: ${passed.join(", ")}` : "verified";
-  return { destroyed: sum("destroyed"), proof: verified ? proof : doubts.join("; ") };
+
+  const proof = [verdict.over ? "verified" : `NOT VERIFIED, ${sum("left")} left`, problems(verdict)];
+  if (verdict.over && passed.length) proof.push(`passed over: ${passed.join(", ")}`);
+  return { destroyed: sum("destroyed"), proof: proof.filter(Boolean).join("; ") };
 }
 
 byID("audit-person").addEventListener("input", () => {

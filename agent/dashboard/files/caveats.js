@@ -6,7 +6,6 @@ import { isolate } from "./bidi.js";
  * @typedef {object} KillResult
  * @property {{name: string, why: string}[]} [come_back]
  * @property {{id: string, subject: string, creator: string}[]} [created_sessions]
- * @property {{name: string, outdated?: boolean}[]} [nodes]
  * @property {{subject?: string, users?: unknown[]}} [lock]
  * @property {{name: string}[]} [spared]
  * @property {string[]} [near]
@@ -27,8 +26,6 @@ const waysBack = {
 export function caveats(result) {
   const list = (result.come_back ?? [])
     .map((c) => `${isolate(c.name)} can come back ${waysBack[c.why] ?? ""}: a lock prevents that.`);
-  const old = (result.nodes ?? []).filter((n) => n.outdated).map((n) => n.name).join(", ");
-  if (old) list.push(`Too old for locks and a new authentication: ${old}. Users can still sign in there.`);
   for (const s of result.created_sessions ?? []) {
     const created = `${isolate(s.creator)} has created a session for ${isolate(s.subject)}`;
     list.push(`${created}, which goes on; to end it: curfew kill ${s.id.slice(0, 10)}`);

@@ -1,6 +1,7 @@
 // The live connections of all nodes, those with the most traffic first.
 
 import { get } from "./api.js";
+import { cutButton } from "./cut.js";
 import { byID, bytes, count, duration, element, fill } from "./dom.js";
 import { label, namesakes } from "./label.js";
 
@@ -9,31 +10,38 @@ const limit = 100;
 let asked = 0; // the number of the last request, because a silent node delays answers
 let answered = 0;
 
-export async function loadConnections() {
+/** @param {boolean} mayKill adds the buttons that end connections */
+export async function loadConnections(mayKill) {
   const filter = byID("connections-filter").value;
   const request = ++asked;
   const found = await get(`cluster/connections?${new URLSearchParams({ filter, limit, sort: "traffic" })}`);
   if (request < answered) return;
   answered = request;
-  showConnections(found, filter);
+
+  // A button that is replaced loses its click, or the focus that a dialog gives back.
+  if (byID("cut").open || byID("connections").querySelector("button:active")) return;
+  const focused = document.activeElement?.dataset?.connection;
+  showConnections(found, filter, mayKill);
+  [...byID("connections").querySelectorAll("button")].find((b) => b.dataset.connection === focused)?.focus();
 }
 
 /**
  * showConnections shows a list, and names the nodes that are missing from it.
  * @param {{connections: object[], total: number, silent_nodes?: string[], outdated_nodes?: string[]}} found
  * @param {string} filter
+ * @param {boolean} [mayKill]
  */
-export function showConnections({ connections, total, silent_nodes: silent, outdated_nodes: outdated }, filter) {
+export function showConnections({ connections, total, silent_nodes: silent, outdated_nodes: outdated }, filter, mayKill) {
   const missing = [
     silent && `No answer from ${silent.join(", ")}.`, outdated && `Too old to be asked: ${outdated.join(", ")}.`,
   ].filter(Boolean).join(" ");
   byID("connections-missing").hidden = missing === "";
   byID("connections-missing").textContent = `${missing} Their connections are not in this list.`;
   const nobody = missing ? "Nobody is connected to the other nodes." : "Nobody is connected.";
-  const none = element("td", { className: "empty", colSpan: 6 }, filter ? "No connection matches the filter." : nobody);
+  const none = element("td", { className: "empty", colSpan: 7 }, filter ? "No connection matches the filter." : nobody);
   const users = connections.map((c) => ({ issuer: c.issuer, subject: c.subject, user_name: c.user }));
   const suffix = namesakes(users);
-  const rows = connections.map((c, i) => row(c, label(users[i]) + suffix(users[i])));
+  const rows = connections.map((c, i) => row(c, label(users[i]) + suffix(users[i]), mayKill));
   fill("connections", rows.length ? rows : [element("tr", {}, none)]);
   const part = `the busiest ${count(connections.length)} of ${count(total)}`;
   byID("connections-shown").textContent = total > connections.length ? part : "";
@@ -41,7 +49,7 @@ export function showConnections({ connections, total, silent_nodes: silent, outd
 
 const secondsSince = (time) => (Date.now() - new Date(time)) / 1000;
 
-function row(c, name) {
+function row(c, name, mayKill) {
   const quiet = secondsSince(c.last_active);
   return element("tr", {},
     element("td", {}, name, element("small", {}, c.source)),
@@ -49,5 +57,6 @@ function row(c, name) {
     element("td", {}, duration(secondsSince(c.opened))),
     element("td", {}, quiet < 2 ? "now" : `${duration(quiet)} ago`),
     element("td", { className: "number" }, bytes(c.bytes_from_client)),
-    element("td", { className: "number" }, bytes(c.bytes_from_upstream)));
+    element("td", { className: "number" }, bytes(c.bytes_from_upstream)),
+    element("td", { className: "number action" }, mayKill ? cutButton(c, name, () => loadConnections(true)) : ""));
 }

@@ -38,6 +38,7 @@ const describe = {
   "connection-closed": (e) => ["", `A connection to ${e.service} closed: ${words(e.reason)}`],
   "connection-refused": (e) => ["warn", `Refused: ${words(e.reason)}${who(e) ? `, ${who(e)}` : ""}${e.service ? ` to ${e.service}` : ""}`],
   "kill": (e) => ["bad", `Kill by ${isolate(e.by)}. ${e.detail[0].toUpperCase()}${e.detail.slice(1)}`],
+  "not-over": (e) => ["bad", `Access of ${label(e) || "a user"} may not be over: ${isolate(e.detail)}`],
   "lock": (e) => ["bad", `${isolate(e.by)} made ${e.detail}`],
   "unlock": (e) => ["warn", `${isolate(e.by)} lifted ${e.detail}`],
   "lost": (e) => ["warn", `${count(e.lost)} events were too many for this page`],

@@ -1,10 +1,11 @@
 // The dialog that ends sessions. It first shows what would end.
 
-import { post } from "./api.js";
+import { order, post } from "./api.js";
 import { caveats } from "./caveats.js";
 import { byID, notify, plural, took } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
 import { statements } from "./statements.js";
+import { explain } from "./verdict.js";
 
 let selected; // the session of the dialog
 let name = ""; // of its user, as the list shows it
@@ -50,21 +51,21 @@ export function outcome(result) {
 }
 
 function endOf(result) {
-  const nodes = result.nodes?.length ? result.nodes : [{ ...result, name: "this node", state: "acknowledged" }];
-  const running = nodes.filter((n) => n.state !== "passed");
-  const unproven = running.filter((n) => n.state !== "acknowledged" || !n.verified || n.left > 0).map((n) => n.name);
+  const nodes = result.nodes?.length ? result.nodes : [result];
   const destroyed = nodes.reduce((sum, n) => sum + n.destroyed, 0);
-  const ended = `${plural((result.sessions || []).length, "session")} ended: ${plural(destroyed, "connection")} destroyed in ${took(result.took_seconds)}`;
-  const { suffix, mayRun } = statements(result);
-  if (unproven.length) return { text: `${ended}, but some may be left on ${unproven.join(", ")}${suffix}. Run curfew connections there.`, bad: true };
-  if (result.unrecorded) return { text: `${ended}, but the audit trail has no record of it: ${result.unrecorded}${suffix}`, bad: true };
-  if (mayRun) return { text: `${ended}${suffix}. Look at the database.`, bad: true };
+  const oneConnection = !result.sessions?.length && result.connections?.length;
+  const sessions = oneConnection ? "The session goes on" : `${plural((result.sessions || []).length, "session")} ended`;
+  const ended = `${sessions}: ${plural(destroyed, "connection")} destroyed in ${took(result.took_seconds)}`;
+
+  const { suffix } = statements(result);
+  const trouble = explain(result.verdict);
+  if (trouble) return { text: `${ended}${suffix}. ${trouble}`, bad: true };
   return { text: `${ended}, and none is left${suffix}.`, bad: false };
 }
 
 async function end() {
   try {
-    const { text, bad } = outcome(await post("kill", { ...request(), reason: byID("kill-reason").value }));
+    const { text, bad } = outcome(await order("kill", { ...request(), reason: byID("kill-reason").value }));
     notify(text, bad);
   } catch (error) {
     notify(`${byID("kill-lock").checked ? "Not locked" : "Not ended"}: ${error.message}`, true);

@@ -1,11 +1,13 @@
 // The locks in force: the list, and the dialogs that make and lift one.
 
-import { get, post } from "./api.js";
+import { get, order, post } from "./api.js";
 import { isolate } from "./bidi.js";
-import { duration, element, notify } from "./dom.js";
+import { duration, element } from "./dom.js";
+import { confirmThen } from "./confirm.js";
 import { confirmByEnter } from "./enter.js";
 import { outcome } from "./kill.js";
 import { label, namesakes } from "./label.js";
+import { problems } from "./verdict.js";
 
 /**
  * @typedef {object} Lock
@@ -80,27 +82,12 @@ function row(lock, suffix, mayKill) {
 }
 
 /**
- * ask shows a dialog. After a yes it calls act, shows what that returns, and fetches the locks again.
- * @param {string} id of the dialog
- * @param {string} failed begins the message after an error
+ * ask shows a dialog as confirmThen does, and then fetches the locks again.
+ * @param {string} id
+ * @param {string} failed
  * @param {() => Promise<{text: string, bad: boolean}>} act
  */
-function ask(id, failed, act) {
-  const box = dialog(id);
-  box.querySelector("form")?.reset();
-  box.returnValue = "cancel";
-  box.onclose = async () => {
-    if (box.returnValue !== "yes") return;
-    try {
-      const { text, bad } = await act();
-      notify(text, bad);
-    } catch (error) {
-      notify(`${failed}: ${/** @type {Error} */ (error).message}`, true);
-    }
-    await loadLocks(true).catch(() => {}); // the next update says why
-  };
-  box.showModal();
-}
+const ask = (id, failed, act) => confirmThen(id, failed, act, () => loadLocks(true));
 
 /**
  * @param {Lock} lock
@@ -109,15 +96,14 @@ function ask(id, failed, act) {
 function askToLift(lock, name) {
   input("unlock-title").textContent = `Lift the lock on ${name}?`;
   ask("unlock", "Not unlocked", async () => {
-    /** @type {{nodes?: {name: string, state: string}[]}} */
     const result = await post("unlock", { id: lock.id, reason: input("unlock-reason").value });
-    const silent = (result.nodes ?? []).filter((n) => !["acknowledged", "passed"].includes(n.state)).map((n) => n.name);
+    const trouble = problems(result.verdict);
     const lifted = `The lock on ${name} is lifted`;
-    return { text: silent.length ? `${lifted}, but not yet on ${silent.join(", ")}.` : `${lifted}.`, bad: silent.length > 0 };
+    return { text: trouble ? `${lifted} here, but: ${trouble}.` : `${lifted}.`, bad: trouble !== "" };
   });
 }
 
-input("lock-open").addEventListener("click", () => ask("lock", "Not locked", async () => outcome(await post("locks", {
+input("lock-open").addEventListener("click", () => ask("lock", "Not locked", async () => outcome(await order("locks", {
   [input("lock-kind").value]: input("lock-name").value.trim(),
   for_seconds: Number(input("lock-for").value),
   reason: input("lock-reason").value,

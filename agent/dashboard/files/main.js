@@ -31,7 +31,7 @@ const mayKill = () => roles.includes("kill") || roles.includes("kill-all");
 const views = {
   sessions: () => loadSessions(mayKill()),
   locks: () => loadLocks(mayKill()),
-  connections: loadConnections,
+  connections: () => loadConnections(mayKill()),
   services: loadServices,
   nodes: async () => {},
   audit: async () => {}, // a search reads much of the disk: only showView and events start one

@@ -15,7 +15,7 @@
 /**
  * statements adds up the statements of all nodes. The suffix continues a sentence, and is empty if none was running.
  * @param {NodeResult & {nodes?: NodeResult[]}} kill the result of a kill, or its audit record
- * @returns {{suffix: string, mayRun: number}}
+ * @returns {{suffix: string}}
  */
 export function statements(kill) {
   const nodes = kill.nodes?.length ? kill.nodes : [{ ...kill, name: "this node" }];
@@ -25,5 +25,5 @@ export function statements(kill) {
   const parts = [];
   if (cancelled + mayRun > 0) parts.push(`${cancelled} cancelled, ${mayRun} may still run`);
   if (unchecked.length) parts.push(`not checked on ${unchecked.join(", ")}`);
-  return { suffix: parts.length ? `; statements: ${parts.join("; ")}` : "", mayRun };
+  return { suffix: parts.length ? `; statements: ${parts.join("; ")}` : "" };
 }

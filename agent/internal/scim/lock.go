@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -43,11 +43,11 @@ func (p *Provisioner) locksOf(k directory.Key) []session.Lock {
 	return locks
 }
 
-// lock puts locks on all targets of a user, and returns those that are new or hold more people. It raises the others
-// again, so that all nodes have to confirm them: the client may repeat a request that was not confirmed.
-func (p *Provisioner) lock(ctx context.Context, r *directory.Record, t targets, why string) ([]session.Lock, error) {
+// addLocks adds the locks on all targets of a user to an order. It also adds those that are in force, so that all nodes
+// have to confirm them: the client may repeat a request that was not confirmed.
+func (p *Provisioner) addLocks(ctx context.Context, o *order.Order, r *directory.Record, t targets) error {
 	if p.cfg.Table == nil {
-		return nil, nil
+		return nil
 	}
 	locks, load := p.cfg.Table.LocksOf(ownerOf(r.Key))
 	locks, all := p.notLiftedElsewhere(ctx, locks)
@@ -67,14 +67,14 @@ func (p *Provisioner) lock(ctx context.Context, r *directory.Record, t targets, 
 			locks[i].Users = append(locks[i].Users, want.Users...)
 			changed = append(changed, locks[i])
 		default:
-			want.ID, want.End = newLockID(ownerOf(r.Key)), p.endFor(session.ReasonLocked, why)
+			want.ID, want.End = newLockID(ownerOf(r.Key)), p.endFor(session.ReasonLocked, o.End.Message)
 			locks, changed = append(locks, want), append(changed, want)
 		}
 	}
-	for i := range locks {
-		all = errors.Join(all, p.raise(&locks[i]))
-	}
-	return changed, all
+
+	o.Locks = locks
+	o.NewLocks = changed
+	return all
 }
 
 func holds(l *session.Lock, u session.Identity) bool {
@@ -124,39 +124,9 @@ func (p *Provisioner) notLiftedElsewhere(ctx context.Context, locks []session.Lo
 	}), err
 }
 
-func (p *Provisioner) raise(l *session.Lock) (all error) {
-	for _, w := range l.Cutoffs(p.cfg.Table.Origin(), p.cfg.Clock.Boot()) {
-		all = errors.Join(all, p.cfg.Raise(w))
-	}
-	return all
-}
-
 // unlock lifts locks. It waits for the other nodes, so that the user can sign in at each, but does not need them.
-func (p *Provisioner) unlock(ctx context.Context, locks []session.Lock, why string) (all error) {
-	confirmed, end := p.Confirming(), p.endFor("unlocked", why)
-	for _, l := range locks {
-		all = errors.Join(all, p.cfg.Raise(l.Unlock(p.cfg.Table.Origin(), p.cfg.Clock.Boot(), end)))
-	}
-	confirmErr := confirmed(ctx)
-	for _, l := range locks {
-		p.cfg.Record(api.AuditUnlock, describeLock(&l), end.By, why, confirmErr)
-	}
-	return all
-}
-
-func (p *Provisioner) recordLocks(locks []session.Lock, confirmErr error) {
-	for _, l := range locks {
-		p.cfg.Record(api.AuditLock, describeLock(&l), l.End.By, l.End.Message, confirmErr)
-	}
-}
-
-func describeLock(l *session.Lock) api.Lock {
-	d := api.Lock{ID: l.ID, Subject: l.Name, By: l.End.By, Reason: l.End.Message, Created: l.End.At}
-	for _, i := range l.Users {
-		d.Users = append(d.Users, api.LockedUser{Issuer: i.Issuer, Subject: i.Subject,
-			UserName: i.UserName, Email: i.Email})
-	}
-	return d
+func (p *Provisioner) unlock(ctx context.Context, locks []session.Lock, why string) error {
+	return p.Orders.Do(ctx, order.Order{Lift: locks, End: p.endFor("unlocked", why)}).Err
 }
 
 // releaseNames takes the targets of a user who becomes active out of the client's locks on users who have given them
@@ -182,11 +152,12 @@ func (p *Provisioner) releaseNames(ctx context.Context, r *directory.Record) err
 			continue
 		}
 		if rest.Name != "" || len(rest.Users) > 0 {
-			confirmed := p.Confirming()
-			if err := p.raise(&rest); err != nil {
+			locks := []session.Lock{rest}
+			o := order.Order{Kind: order.Deactivation, Locks: locks, NewLocks: locks,
+				End: p.endFor(session.ReasonLocked, rest.End.Message)}
+			if err := p.Orders.Do(ctx, o).Err; err != nil {
 				return err
 			}
-			p.recordLocks([]session.Lock{rest}, confirmed(ctx))
 			p.Log.Warn("a new user has the name of a locked one, who stays locked out", "subject", label(r),
 				"hint", "if both are the same person: curfew unlock "+rest.ID)
 		}

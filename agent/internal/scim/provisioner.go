@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -35,9 +36,8 @@ const (
 	Failed       = "scim-failed"
 )
 
-// Sessions ends sessions on all nodes, or checks them again. It returns their number on this node.
+// Sessions checks sessions again on all nodes. It returns their number on this node.
 type Sessions interface {
-	End(context.Context, session.Match, session.End) (int, error)
 	Reconsider(context.Context, session.Match) (int, error)
 }
 
@@ -49,10 +49,9 @@ type ProvisionerConfig struct {
 	UserName, ExternalID string
 
 	Sessions Sessions
-	// Confirming is called before a change. Its result waits until all nodes have stored the change.
-	Confirming func() (wait func(context.Context) error)
-	Count      func(outcome string)
-	Log        *slog.Logger
+	Orders   order.Doer
+	Count    func(outcome string)
+	Log      *slog.Logger
 }
 
 // Provisioner serves the requests of one client. It does not authenticate them.
@@ -144,6 +143,9 @@ func (p *Provisioner) fail(w http.ResponseWriter, r *http.Request, err error) {
 		p.Count(Failed)
 		p.Log.Error("provisioning", "outcome", Failed, "method", r.Method, "error", err)
 		e = &requestError{http.StatusServiceUnavailable, "", "the request is not carried out on all nodes: try again"}
+		if notOver, ok := errors.AsType[notOverError](err); ok {
+			e.detail = notOver.Error() + "; try again"
+		}
 		if errors.Is(err, directory.ErrFull) {
 			e = &requestError{http.StatusInsufficientStorage, "", directory.ErrFull.Error()}
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -63,7 +64,7 @@ func newNode(t *testing.T, change ...func(*ProvisionerConfig)) *node {
 	if n.table, err = session.NewTable(session.TableConfig{Clock: clock}); err != nil {
 		t.Fatal(err)
 	}
-	s, err := Open(Config{Table: n.table, Clock: clock, Raise: n.raiseAll, Record: n.record,
+	s, err := Open(Config{Table: n.table, Clock: clock,
 		PolicyGroups: func() ([]string, bool) { return slices.Clone(n.policy), false },
 		Directory: directory.Config{Peers: n, Now: time.Now, Log: log,
 			Clients: func() []string { return []string{"hr"} }}})
@@ -71,8 +72,9 @@ func newNode(t *testing.T, change ...func(*ProvisionerConfig)) *node {
 		t.Fatal(err)
 	}
 	c := ProvisionerConfig{Name: "hr", Issuer: issuer, UserName: meansName, Sessions: n, Log: log,
-		Count:      func(string) {},
-		Confirming: func() func(context.Context) error { return func(context.Context) error { return n.unconfirmed } }}
+		Count: func(string) {},
+		Orders: order.New(order.Config{Table: n.table, Clock: clock, Raise: n.raiseAll, Members: n, Recorder: n,
+			Retention: func() time.Duration { return time.Hour }})}
 	for _, f := range change {
 		f(&c)
 	}
@@ -104,18 +106,33 @@ func (n *node) AskSCIM(_ context.Context, _ string, request []byte) ([]byte, err
 	return n.other.Answer(request)
 }
 
-func (n *node) raiseAll(w session.Cutoff) error {
+func (n *node) raiseAll(w session.Cutoff) ([]session.Ending, error) {
 	if n.other != nil && !n.losesLocks {
 		_, _, _ = n.other.table.Raise(w) // the same error follows
 	}
 	_, _, err := n.table.Raise(w)
-	return err
+	return nil, err
 }
 
-func (n *node) record(action string, l api.Lock, by, _ string, _ error) {
+func (n *node) FindSessions(context.Context, api.KillRequest, session.End, int) ([]session.ID, []string) {
+	return nil, nil
+}
+
+func (n *node) KilledNodes(context.Context, api.KillRequest, api.KillResult, session.Instant, []string) []api.KilledNode {
+	if n.unconfirmed != nil {
+		return []api.KilledNode{{Name: "other", State: api.KillSilent}}
+	}
+	return nil
+}
+
+func (n *node) Killed(api.KillRequest, api.KillResult, api.Caller, error) error  { return nil }
+func (n *node) Ordered(api.KillRequest, api.KillResult, api.Caller, session.End) {}
+
+func (n *node) LockOrdered(action string, l api.Lock, _ api.KillResult, by api.Caller, _ string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.trail = append(n.trail, action+" "+l.Target()+" by "+by)
+	n.trail = append(n.trail, action+" "+l.Target()+" by "+by.Name)
+	return nil
 }
 
 func (n *node) End(_ context.Context, m session.Match, end session.End) (int, error) {

@@ -16,7 +16,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/directory"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -26,10 +25,6 @@ type Config struct {
 	Directory directory.Config
 	Table     *session.Table // nil: there are no locks, and a deactivation only ends sessions
 	Clock     session.Clock
-	// Raise puts a cutoff in force on all nodes. Without an error it is on this node's disk.
-	Raise func(session.Cutoff) error
-	// Record records api.AuditLock or api.AuditUnlock. confirmErr says which nodes have not stored the change.
-	Record func(action string, l api.Lock, by, reason string, confirmErr error)
 	// PolicyGroups returns the groups on which the policy of this node depends, or true for all groups.
 	PolicyGroups func() (names []string, all bool)
 }

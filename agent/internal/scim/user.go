@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -38,7 +39,6 @@ func (p *Provisioner) createUser(req *http.Request) (int, any, error) {
 
 // create stores a new user, or brings a deleted one back.
 func (p *Provisioner) create(ctx context.Context, r directory.Record, c *userChange) (directory.Record, error) {
-	confirmed := p.Confirming()
 	behind := p.records.CatchUp(ctx, p.Name)
 	if behind != nil && !c.deactivates {
 		return r, behind
@@ -62,7 +62,7 @@ func (p *Provisioner) create(ctx context.Context, r directory.Record, c *userCha
 	}
 	defer release()
 	if c.deactivates {
-		return p.deactivate(ctx, r, &deactivation{change: "user deactivated", confirmed: confirmed, doubt: behind})
+		return p.deactivate(ctx, r, &deactivation{change: "user deactivated", doubt: behind})
 	}
 	if err := p.releaseNames(ctx, &r); err != nil { // first, because the client cannot repeat a stored creation
 		return r, err
@@ -109,12 +109,14 @@ func (p *Provisioner) update(ctx context.Context, k directory.Key, c *userChange
 	if _, ok := recordIn(k); !ok {
 		return r, errNoResource
 	}
-	d := &deactivation{change: "user deactivated", delete: c.delete, confirmed: p.Confirming()}
+	d := &deactivation{change: "user deactivated", delete: c.delete}
 	if c.delete {
 		d.change = "user deleted"
 	}
 	if known, err := p.lookUp(k); err == nil && c.deactivates && len(p.cfg.Directory.Peers.Reachable()) > 0 {
-		_ = p.end(ctx, p.exactTargets(&known), d) // live connections do not wait for a slow node; deactivate repeats it
+		early := p.orderFor(p.exactTargets(&known), d) // live connections do not wait for a slow node
+		early.Proof = order.None
+		p.Orders.Do(ctx, early) // deactivate repeats it, and reports both
 	}
 	release, err := p.acquire(ctx, k)
 	if err != nil {
@@ -161,11 +163,10 @@ func (p *Provisioner) staysInactive(ctx context.Context, r *directory.Record, d 
 
 // deactivation is a deactivation in progress.
 type deactivation struct {
-	change    string // for people
-	delete    bool
-	confirmed func(context.Context) error
-	doubt     error // why this node may lack names of the user
-	sessions  int   // ended here
+	change string // for people
+	delete bool
+	doubt  error       // why this node may lack names of the user
+	end    session.End // of all its orders
 }
 
 // deactivate ends a user's sessions, locks the user out and stores the record. It goes on after an error. Without one,
@@ -176,11 +177,12 @@ func (p *Provisioner) deactivate(ctx context.Context, r directory.Record, d *dea
 		return r, errNoTarget
 	}
 	t = p.orByAddress(&r, t)
-	endErr := p.end(ctx, t, d)
-	changed, lockErr := p.lock(ctx, &r, t, d.change)
-	confirmErr := d.confirmed(ctx)
-	p.recordLocks(changed, confirmErr)
-	err := errors.Join(d.doubt, endErr, lockErr, confirmErr)
+
+	o := p.orderFor(t, d)
+	lockErr := p.addLocks(ctx, &o, &r, t)
+	res := p.Orders.Do(ctx, o)
+
+	err := errors.Join(d.doubt, lockErr, mustRepeat(res, p.cfg.Directory.Now()))
 	if r.Inactive = true; d.delete && err == nil { // otherwise the client must find the user when it tries again
 		r.Deleted, r.Profile = true, directory.Profile{}
 	}
@@ -193,17 +195,16 @@ func (p *Provisioner) deactivate(ctx context.Context, r directory.Record, d *dea
 	if err != nil {
 		return r, fmt.Errorf("%s: %w", d.change, err)
 	}
-	p.done(Ended, d.change, &r, d.sessions)
+	p.done(Ended, d.change, &r, res.EndedHere)
 	return r, nil
 }
 
-// end ends the sessions of targets. Unlike a lock, that also works on nodes of older releases.
-func (p *Provisioner) end(ctx context.Context, t targets, d *deactivation) (all error) {
-	for _, m := range p.matches(t) {
-		n, err := p.Sessions.End(ctx, m, p.endFor(session.ReasonProvider, d.change))
-		d.sessions, all = d.sessions+n, errors.Join(all, err)
+// orderFor returns the order that ends the sessions of targets. Unlike a lock, that also works on nodes of older releases.
+func (p *Provisioner) orderFor(t targets, d *deactivation) order.Order {
+	if d.end.At.IsZero() {
+		d.end = p.endFor(session.ReasonProvider, d.change)
 	}
-	return all
+	return order.Order{Kind: order.Deactivation, Who: p.matches(t), End: d.end}
 }
 
 func (p *Provisioner) endFor(reason session.Reason, change string) session.End {

@@ -34,7 +34,7 @@ func EventTypes() []string {
 }
 
 // orders maps types of events to their effect on the sessions of the subject. Other types have no effect.
-var orders = map[string]func(t *Transmitter, payload jose.Claims) order{
+var orders = map[string]func(t *Transmitter, payload jose.Claims) action{
 	caepTypes + "session-revoked":          always(end),
 	caepTypes + "token-claims-change":      always(reconsider),
 	caepTypes + "assurance-level-change":   always(reconsider),
@@ -48,13 +48,13 @@ var orders = map[string]func(t *Transmitter, payload jose.Claims) order{
 	riscTypes + "credential-compromise":              credentialChange,
 }
 
-func always(o order) func(*Transmitter, jose.Claims) order {
-	return func(*Transmitter, jose.Claims) order { return o }
+func always(o action) func(*Transmitter, jose.Claims) action {
+	return func(*Transmitter, jose.Claims) action { return o }
 }
 
 // credentialChange handles every change of a credential alike, because an attacker with a stolen session may also add
 // credentials.
-func credentialChange(t *Transmitter, _ jose.Claims) order {
+func credentialChange(t *Transmitter, _ jose.Claims) action {
 	switch t.CredentialChange {
 	case Reconsiders:
 		return reconsider
@@ -65,7 +65,7 @@ func credentialChange(t *Transmitter, _ jose.Claims) order {
 }
 
 // deviceCompliance ends the sessions unless the event says that the device complies.
-func deviceCompliance(t *Transmitter, payload jose.Claims) order {
+func deviceCompliance(t *Transmitter, payload jose.Claims) action {
 	status, err := payload.Text("current_status")
 	if t.DeviceCompliance == Ignores || err == nil && status == "compliant" {
 		return noEffect
@@ -75,7 +75,7 @@ func deviceCompliance(t *Transmitter, payload jose.Claims) order {
 
 // effect is the effect of a SET about a subject.
 type effect struct {
-	order   order
+	order   action
 	targets []session.Match
 	name    string // of the event, for people
 	message string // for the user, or empty

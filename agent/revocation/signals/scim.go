@@ -28,7 +28,7 @@ type provisioner struct {
 func (s *Signals) addProvisioner(p Provisioner) {
 	s.provisioners[p.Name] = &provisioner{secretsOf(p.Tokens), s.cfg.SCIM.Provisioner(scim.ProvisionerConfig{
 		Name: p.Name, Issuer: p.Issuer, UserName: p.UserName, ExternalID: p.ExternalID,
-		Sessions: s.cfg.Sessions, Confirming: s.cfg.Confirming, Count: s.cfg.Count,
+		Sessions: s.cfg.Sessions, Orders: s.cfg.Orders, Count: s.cfg.Count,
 		Log: s.cfg.Log.With("provisioner", p.Name),
 	})}
 }

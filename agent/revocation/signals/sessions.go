@@ -23,11 +23,11 @@ type Sessions interface {
 	Reconsider(ctx context.Context, m session.Match) (int, error)
 }
 
-// order is the effect of a message on sessions. The stronger one is greater.
-type order int
+// action is the effect of a message on sessions. The stronger one is greater.
+type action int
 
 const (
-	noEffect order = iota
+	noEffect action = iota
 	reconsider
 	end
 	endUntilFresh
@@ -35,7 +35,7 @@ const (
 
 // execute applies an order to the sessions that match any of targets, and returns their number. Since is the time of the event.
 // After an error, the order must be repeated.
-func execute(ctx context.Context, s Sessions, o order, targets []session.Match, with session.End, since time.Time) (total int, all error) {
+func execute(ctx context.Context, s Sessions, o action, targets []session.Match, with session.End, since time.Time) (total int, all error) {
 	for _, m := range targets {
 		var n int
 		var err error

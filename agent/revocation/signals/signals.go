@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/internal/scim"
 )
 
@@ -26,6 +27,8 @@ type Config struct {
 	Now      func() time.Time   // the wall clock; default: time.Now
 	// Confirming is called before an end. Its result waits until all nodes have stored the end. It may be nil.
 	Confirming func() (wait func(context.Context) error)
+	// Orders carries out webhooks and deactivations. If it is nil, Sessions and Confirming do.
+	Orders order.Doer
 	// SCIM keeps provisioned users and their locks. Without it, users are only in memory, and there are no locks.
 	SCIM *scim.Service
 	// Before is the Signals that this one replaces, or nil. Events that it has received are not received again.
@@ -51,8 +54,8 @@ func New(c Config) (*Signals, error) {
 	if c.Count == nil {
 		c.Count = func(string) {}
 	}
-	if c.Confirming == nil {
-		c.Confirming = func() func(context.Context) error { return func(context.Context) error { return nil } }
+	if c.Orders == nil && c.Sessions != nil {
+		c.Orders = order.Adapter{EndMatching: c.Sessions.End, Confirming: c.Confirming}
 	}
 	if c.Now == nil {
 		c.Now = time.Now

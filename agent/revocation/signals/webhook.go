@@ -9,9 +9,11 @@ import (
 	"fmt"
 	"mime"
 	"net/http"
+	"net/netip"
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -70,24 +72,31 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), actTimeout) // the client may hang up
 	defer cancel()
-	confirmed := s.cfg.Confirming()
-	n, err := s.cfg.Sessions.End(ctx, who, session.End{Reason: session.ReasonKilled, By: "webhook/" + h.cfg.Name, Message: reason, At: s.cfg.Now()})
-	if err == nil {
-		err = confirmed(ctx)
-	}
-	log = log.With("issuer", who.Issuer, "subject", describe([]session.Match{who}), "sessions", n)
+
+	by := api.Caller{Name: "webhook/" + h.cfg.Name, Source: netip.AddrPortFrom(source(r), 0)}
+	res := s.cfg.Orders.Do(ctx, order.Order{Kind: order.Webhook, By: by, Who: []session.Match{who},
+		End: session.End{Reason: session.ReasonKilled, By: by.Name, Message: reason, At: s.cfg.Now()}})
+
+	log = log.With("issuer", who.Issuer, "subject", describe([]session.Match{who}), "sessions", res.EndedHere)
 	if !who.ID.IsZero() {
 		log = log.With("session", who.ID)
 	}
-	if err != nil {
+	if res.Failed() {
 		s.cfg.Count(WebhookFailed)
-		log.Error("webhook", "outcome", WebhookFailed, "error", err)
-		writeError(w, http.StatusServiceUnavailable, api.CodeUnavailable, "the kill "+errNotDone.Error()+": try again")
+		log.Error("webhook", "outcome", WebhookFailed, "error", res.Problems())
+
+		answer := api.Error{Code: api.CodeUnavailable, Verdict: res.Verdict,
+			Message: "the kill " + errNotDone.Error() + ": try again"}
+		if res.Verdict != nil {
+			answer.Message = "access may not be over: " + res.Verdict.String() + "; try again"
+		}
+		w.Header().Set("Retry-After", retryAfter)
+		writeJSON(w, "application/json", http.StatusServiceUnavailable, answer)
 		return
 	}
 	s.cfg.Count(WebhookEnded)
 	log.Info("webhook", "outcome", WebhookEnded, "reason", reason)
-	writeJSON(w, "application/json", http.StatusOK, api.KillSignaled{Ended: n})
+	writeJSON(w, "application/json", http.StatusOK, api.KillSignaled{Ended: res.EndedHere, Verdict: res.Verdict})
 }
 
 func (h *hook) read(w http.ResponseWriter, r *http.Request) (session.Match, string, error) {

@@ -93,6 +93,7 @@ var plan = []row{
 	{longAgents, "test/cluster", "Test(KillsWhenTheReserve.*|KillPassesOverASilentStrictNode|MinorityRestarts)"},
 	{longAgents, "test/compat", rest},
 	{longAgents, "test/orders", rest},
+	{longAgents, "test/verdict", rest},
 	{longAgents, "test/requests", rest},
 	{longAgents, "test/opa", rest},
 }

@@ -2,11 +2,10 @@
 
 //go:build linux
 
-package revocation
+package order
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,11 +15,11 @@ import (
 )
 
 // newLock returns the lock that a kill asks for.
-func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, error) {
-	if k.Revoker == nil {
+func (x *Executor) newLock(req api.KillRequest, end session.End) (*session.Lock, error) {
+	if x.RaiseKill != nil {
 		return nil, &api.Error{Code: api.CodeUnavailable, Message: "this agent has no locks"}
 	}
-	locks := k.Table.Locks()
+	locks := x.Table.Locks()
 	ofOperators := slices.DeleteFunc(slices.Clone(locks), func(l session.Lock) bool { return l.Owner() != "" })
 	if len(ofOperators) >= session.MaxLocks {
 		return nil, &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("there are %d locks already", session.MaxLocks),
@@ -29,7 +28,7 @@ func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, e
 	l := &session.Lock{ID: session.NewID().String()[:lockIDLength], Name: req.Subject, Group: req.Group, End: end,
 		For: req.LockFor.Duration()}
 	if req.Session != "" {
-		s, _, err := k.Table.Get(req.Session)
+		s, _, err := x.Table.Get(req.Session)
 		if err != nil || s.Identity.Subject == "" {
 			return nil, &api.Error{Code: api.CodeNotFound, Message: "this node does not know the user of that session",
 				Hint: "name the user: curfew lock --subject NAME --reason TEXT"}
@@ -37,7 +36,7 @@ func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, e
 		l.Users = []session.Identity{s.Identity}
 	}
 	if l.Name != "" {
-		k.resolveLock(l, locks)
+		x.resolveLock(l, locks)
 	}
 	return l, nil
 }
@@ -46,8 +45,8 @@ func (k *Killer) newLock(req api.KillRequest, end session.End) (*session.Lock, e
 const lockIDLength = 12
 
 // resolveLock adds the people whom the name of a lock means.
-func (k *Killer) resolveLock(l *session.Lock, others []session.Lock) {
-	users, spared := k.Table.Resolve(session.Match{Name: l.Name})
+func (x *Executor) resolveLock(l *session.Lock, others []session.Lock) {
+	users, spared := x.Table.Resolve(session.Match{Name: l.Name})
 	l.Users = users
 	l.Spare(spared)
 	for _, other := range others { // it may have met a user who never had a session
@@ -61,19 +60,26 @@ func (k *Killer) resolveLock(l *session.Lock, others []session.Lock) {
 }
 
 // Locks returns the locks in force, oldest first.
-func (k *Killer) Locks() []api.Lock {
-	locks := k.Table.Locks()
+func (x *Executor) Locks() []api.Lock {
+	locks := x.Table.Locks()
 	if len(locks) == 0 {
 		return nil
 	}
 	list := make([]api.Lock, len(locks))
 	for n, l := range locks {
 		for j, i := range l.Users {
-			if named, _ := k.Table.Resolve(session.Match{Issuer: i.Issuer, Subject: i.Subject}); len(named) > 0 {
+			if named, _ := x.Table.Resolve(session.Match{Issuer: i.Issuer, Subject: i.Subject}); len(named) > 0 {
 				l.Users[j] = named[0]
 			}
 		}
 		list[n] = describeLock(&l)
+	}
+	return list
+}
+
+func describeLocks(locks []session.Lock) (list []api.Lock) {
+	for i := range locks {
+		list = append(list, describeLock(&locks[i]))
 	}
 	return list
 }
@@ -91,33 +97,47 @@ func describeLock(l *session.Lock) api.Lock {
 
 // Unlock lifts the matching locks that this node knows, and waits until the other nodes have stored that. It needs no
 // other node to take effect here.
-func (k *Killer) Unlock(ctx context.Context, req api.UnlockRequest, by api.Caller) (res api.UnlockResult, err error) {
-	locks := k.Locks()
+func (x *Executor) Unlock(ctx context.Context, req api.UnlockRequest, by api.Caller) (res api.UnlockResult, err error) {
+	locks := x.Locks()
 	if res.Lifted = selectLocks(locks, req); len(res.Lifted) == 0 {
 		return res, noLock(locks, req)
 	}
-	began, end := k.Clock.Boot(), session.End{Reason: unlocked, By: by.Name, Message: req.Reason, At: k.Clock.Wall()}
-	for _, l := range res.Lifted {
-		raiseErr := k.Revoker.raise((&session.Lock{ID: l.ID}).Unlock(k.Table.Origin(), began, end))
-		err = errors.Join(err, raiseErr)
-	}
-	var here api.KillResult
-	if err != nil {
-		here.Unstored = firstLine(err)
-	}
-	res.Nodes = k.allNodes(k.Cluster.KilledNodes(ctx, api.KillRequest{Timeout: req.Timeout}, here, began, nil))
-	res.Remaining = slices.DeleteFunc(k.Locks(), func(l api.Lock) bool { return !overlaps(&l, res.Lifted) })
-	for _, l := range res.Lifted {
-		if auditErr := k.RecordLock(api.AuditUnlock, l, res.Nodes, by, req.Reason); auditErr != nil {
-			res.Unrecorded = auditErr.Error()
-		}
-	}
-	if err != nil {
-		return res, &api.Error{Code: api.CodeInternal, Hint: unstoredHint, Cause: err,
+
+	o := Order{By: by, Request: api.KillRequest{Timeout: req.Timeout},
+		End: session.End{By: by.Name, Message: req.Reason, At: x.Clock.Wall()}}
+	lifted := (&run{Executor: x, Order: o, began: x.Clock.Boot()}).lift(ctx, res.Lifted)
+
+	res.Nodes = lifted.Nodes
+	res.Unrecorded = lifted.Unrecorded
+	res.Verdict = new(res.Judged())
+	res.Remaining = slices.DeleteFunc(x.Locks(), func(l api.Lock) bool { return !overlaps(&l, res.Lifted) })
+	if lifted.Err != nil {
+		return res, &api.Error{Code: api.CodeInternal, Hint: api.HintUnstored, Cause: lifted.Err,
 			Message: "the locks are lifted, but may come back after a restart: not stored on this node: " +
-				here.Unstored + whoStored(res.Nodes)}
+				lifted.Unstored + whoStored(res.Nodes)}
 	}
 	return res, nil
+}
+
+// lift lifts locks, and waits until the other nodes have stored that.
+func (r *run) lift(ctx context.Context, locks []api.Lock) Result {
+	r.End.Reason = unlocked
+	for _, l := range locks {
+		r.stored(r.raise((&session.Lock{ID: l.ID}).Unlock(r.Table.Origin(), r.began, r.End)))
+	}
+
+	r.result.Verified = true // there are no sockets
+	if r.storeErr != nil {
+		r.result.Unstored = firstLine(r.storeErr)
+	}
+	r.result.Nodes = r.allNodes(r.Members.KilledNodes(ctx, r.Request, r.result, r.began, nil))
+
+	for _, l := range locks {
+		if err := r.Recorder.LockOrdered(api.AuditUnlock, l, r.result, r.By, r.End.Message); err != nil {
+			r.result.Unrecorded = err.Error()
+		}
+	}
+	return Result{KillResult: r.result, Err: r.storeErr}
 }
 
 // unlocked is the reason in the cutoff of an unlock. No session ends with it.

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package revocation
+package order
 
 import (
 	"fmt"
@@ -15,12 +15,12 @@ import (
 )
 
 // selector translates a request. After Select, whereErr returns an error if the expression of the request failed for a session.
-func (k *Killer) selector(req api.KillRequest) (sel session.Selector, whereErr func() error, err error) {
+func (x *Executor) selector(req api.KillRequest) (sel session.Selector, whereErr func() error, err error) {
 	sel = session.Selector{All: req.All, ID: req.Session, Subject: req.Subject, Group: req.Group, Service: req.Service,
 		Issuer: req.Issuer}
 	if req.Node != "" {
 		sel.Service, _ = api.SplitService(req.Service) // see findElsewhere
-		sel.Where = k.usesNode(sel.Service, req.Node)
+		sel.Where = x.usesNode(sel.Service, req.Node)
 	}
 	if req.Where == "" {
 		return sel, func() error { return nil }, nil
@@ -30,7 +30,7 @@ func (k *Killer) selector(req api.KillRequest) (sel session.Selector, whereErr f
 		return sel, nil, &api.Error{Code: api.CodeBadRequest, Message: "where: " + err.Error(),
 			Hint: "docs/reference/policy.md lists what an expression can use"}
 	}
-	now, usesNode := k.Clock.Wall(), sel.Where
+	now, usesNode := x.Clock.Wall(), sel.Where
 	var failed []error
 	sel.Where = func(s session.Session, conns []*session.Connection) bool {
 		if usesNode != nil && !usesNode(s, conns) {
@@ -54,11 +54,11 @@ func (k *Killer) selector(req api.KillRequest) (sel session.Selector, whereErr f
 }
 
 // usesNode returns the condition of api.KillRequest.Node. An empty service stands for all.
-func (k *Killer) usesNode(service, node string) func(session.Session, []*session.Connection) bool {
-	here := strings.EqualFold(node, k.Node)
+func (x *Executor) usesNode(service, node string) func(session.Session, []*session.Connection) bool {
+	here := strings.EqualFold(node, x.Node)
 	var served []string
-	if k.ServedBy != nil {
-		served = k.ServedBy(node)
+	if x.ServedBy != nil {
+		served = x.ServedBy(node)
 	}
 	wanted := func(name string) bool {
 		plain, _ := api.SplitService(name)

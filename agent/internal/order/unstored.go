@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package revocation
+package order
 
 import (
 	"fmt"
@@ -10,9 +10,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
-
-// unstoredHint is the hint for an order that this node could not write to its disk.
-const unstoredHint = "make room on the disk of this node before it restarts; the agent then stores the order by itself"
 
 // firstLine returns the first of joined errors. Each write of an order fails in the same way.
 func firstLine(err error) string {

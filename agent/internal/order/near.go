@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package revocation
+package order
 
 import (
 	"cmp"
@@ -21,12 +21,12 @@ const (
 
 // Near returns names of known users that resemble a name, the most similar first. It returns none if a user has the
 // name. A full name, such as "Alice Example", leads to a name that selects the user.
-func (k *Killer) Near(name string) []string {
-	if people, _ := k.Table.Resolve(session.Match{Name: name}); len(people) > 0 {
+func (x *Executor) Near(name string) []string {
+	if people, _ := x.Table.Resolve(session.Match{Name: name}); len(people) > 0 {
 		return nil
 	}
 	var names []candidate
-	for _, i := range k.Table.People() {
+	for _, i := range x.Table.People() {
 		for _, own := range []string{i.UserName, i.UPN, i.Email, i.Subject} {
 			names = append(names, candidate{own, own})
 		}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import "errors"
+
+// Agents of earlier releases send and store no verdict. The methods called Judged then ask Judge themselves.
+
+// Judged returns the verdict on a kill. A dry run fails only if a node was not asked.
+func (r KillResult) Judged(req KillRequest) Verdict {
+	if r.Verdict != nil {
+		return *r.Verdict
+	}
+	return Judge(req, r)
+}
+
+// Judged returns the verdict on an unlock.
+func (r UnlockResult) Judged() Verdict {
+	if r.Verdict != nil {
+		return *r.Verdict
+	}
+
+	facts := KillResult{Verified: true, Unrecorded: r.Unrecorded}
+	for _, n := range r.Nodes {
+		n.Outdated = false // such a node keeps nobody out
+		n.Verified = true  // there are no sockets
+		facts.Nodes = append(facts.Nodes, n)
+	}
+	return Judge(KillRequest{}, facts)
+}
+
+// Judged returns the verdict on a sign-out.
+func (out LoggedOut) Judged() Verdict {
+	if out.Verdict != nil {
+		return *out.Verdict
+	}
+
+	facts := KillResult{Verified: true}
+	if out.Unconfirmed {
+		facts.Nodes = []KilledNode{{State: KillSilent}}
+	}
+	return Judge(KillRequest{}, facts).ForUser()
+}
+
+// Judged returns the verdict in a record. It returns nil if the record is not about an order.
+func (r *AuditRecord) Judged() *Verdict {
+	if r.Verdict != nil || r.Kill == nil {
+		return r.Verdict
+	}
+	return new(Judge(KillRequest{}, r.Kill.result()))
+}
+
+// KillOutcome unpacks the answer to a kill. A kill that has begun and then failed answers with an error that has the
+// result. KillOutcome returns that result, whose verdict has the failure. An error means that there is no result.
+func KillOutcome(res KillResult, err error) (KillResult, error) {
+	failed, ok := errors.AsType[*Error](err)
+	if !ok || failed.Kill == nil {
+		return res, err
+	}
+
+	res = *failed.Kill
+	res.Failure = failed.Message
+	return res, nil
+}
+
+// Matched reports whether an order has found a session, a connection or a statement.
+func (r KillResult) Matched() bool {
+	statements := r.Statements()
+	return len(r.Sessions)+len(r.Connections)+statements.Cancelled+statements.MayRun > 0
+}

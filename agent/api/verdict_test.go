@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestJudge(t *testing.T) {
+	good := KilledNode{Name: "n1", State: KillAcknowledged, Verified: true}
+	with := func(other KilledNode) KillResult {
+		other.Name = "n2"
+		return KillResult{Verified: true, Nodes: []KilledNode{good, other}}
+	}
+	locked := with(KilledNode{State: KillAcknowledged, Verified: true, Outdated: true})
+	locked.Lock = &Lock{}
+
+	for _, c := range []struct {
+		res  KillResult
+		want string // over, failed, and each kind@node
+	}{
+		{KillResult{Verified: true}, "true false"},
+		{with(KilledNode{State: KillPassed}), "true false"},
+		{KillResult{}, "false true not-verified@"},
+		{KillResult{Nodes: []KilledNode{good}}, "false true not-verified@"},
+		{KillResult{Verified: true, Failure: "the gate"}, "false true not-verified@"},
+		{KillResult{Left: 1, StatementsMayRun: 1}, "false true connection-left@ statement-may-run@"},
+		{KillResult{Verified: true, Unstored: "full"}, "false true not-stored@"},
+		{KillResult{Verified: true, StatementsMayRun: 1, Nodes: []KilledNode{{Name: "n2", State: KillSilent}}},
+			"false true statement-may-run@ node-silent@n2"},
+		{with(KilledNode{State: KillAcknowledged, Left: 1}), "false true connection-left@n2"},
+		{with(KilledNode{State: KillUnconfirmed, Verified: true}), "false true not-verified@n2"},
+		{with(KilledNode{State: KillUnstored}), "false true not-stored@n2"},
+		{with(KilledNode{State: KillUnsupported}), "false true node-outdated@n2"},
+		{with(KilledNode{State: "of a later release", Verified: true}), "false true not-verified@n2"},
+		{locked, "false true node-outdated@n2"},
+		{with(locked.Nodes[1]), "true false no-password@n2"},
+		{with(KilledNode{State: KillSent}), "false false not-awaited@n2"},
+		{KillResult{Verified: true, Unrecorded: "full", RemovedMayServe: []string{"n3"}},
+			"true false removed-node-may-serve@n3 not-recorded@"},
+	} {
+		v := Judge(KillRequest{}, c.res)
+		got := fmt.Sprint(v.Over, v.Failed())
+		for _, p := range v.Problems {
+			got += fmt.Sprintf(" %s@%s", p.Kind, p.Node)
+			if p.Hint == "" || !strings.Contains(p.Text, p.Node) {
+				t.Errorf("the problem lacks a hint or its node: %+v", p)
+			}
+		}
+		if got != c.want || c.res.Totals().Verified != v.Over {
+			t.Errorf("%+v:\ngot %s, want %s", c.res, got, c.want)
+		}
+
+		if user := v.ForUser(); user.Failed() != v.Failed() || strings.Contains(fmt.Sprint(user), "n2") {
+			t.Errorf("%s: a user gets %+v", got, user)
+		}
+	}
+}
+
+func TestAProblemOfALaterReleaseFollowsOver(t *testing.T) {
+	for _, over := range []bool{true, false} {
+		v := Verdict{Over: over, Problems: []OrderProblem{{Kind: "new", Text: "something"}}}
+		if v.Failed() == over || v.String() != "something" {
+			t.Errorf("over %t: failed %t, text %q", over, v.Failed(), v)
+		}
+	}
+}

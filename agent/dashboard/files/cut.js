@@ -1,0 +1,45 @@
+// The button and the dialog that end one connection.
+
+import { order } from "./api.js";
+import { confirmThen } from "./confirm.js";
+import { byID, element } from "./dom.js";
+import { confirmByEnter } from "./enter.js";
+import { outcome } from "./kill.js";
+
+/** @typedef {{id: number, node: string, service: string, source: string}} Connection */
+
+const field = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byID(id));
+
+/**
+ * cutButton returns the button that asks whether to end a connection.
+ * @param {Connection} connection
+ * @param {string} user as the list shows the name
+ * @param {() => Promise<void>} reload is called afterwards
+ * @returns {HTMLElement}
+ */
+export function cutButton(connection, user, reload) {
+  const title = `End the connection of ${user} to ${connection.service}`;
+  const button = element("button", { type: "button", className: "end", ariaLabel: title }, "End");
+  button.dataset.connection = `${connection.node} ${connection.id}`;
+
+  button.onclick = () => {
+    field("cut-title").textContent = `${title}?`;
+    field("cut-about").textContent =
+      `This ends the connection from ${connection.source}, and cancels its statement. The session goes on.`;
+    confirmThen("cut", "Not ended", () => cut(connection), reload);
+  };
+  return button;
+}
+
+/**
+ * @param {Connection} connection
+ * @returns {Promise<{text: string, bad: boolean}>}
+ */
+async function cut({ id, node }) {
+  const result = await order("kill", { connection: id, node, reason: field("cut-reason").value });
+  if (result.verdict.over && !result.connections) return { text: "The connection has ended already.", bad: false };
+
+  return outcome(result);
+}
+
+confirmByEnter("cut");

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"context"
+	"errors"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Adapter is a Doer for other programs that use the packages identity and signals with sessions of their own. It knows
+// no locks, sockets or statements. The agent does not use it.
+type Adapter struct {
+	EndMatching func(context.Context, session.Match, session.End) (int, error)
+	EndSession  func(context.Context, session.ID, session.End) error
+	// Confirming is called before the end. Its result waits until all nodes have stored the end. It may be nil.
+	Confirming func() (wait func(context.Context) error)
+	// EndExtensions is called for Order.Session if a node has not confirmed the end. It may be nil.
+	EndExtensions func(session.ID)
+}
+
+// Do implements Doer.
+func (a Adapter) Do(ctx context.Context, o Order) Result {
+	confirmed := func(context.Context) error { return nil }
+	if a.Confirming != nil {
+		confirmed = a.Confirming()
+	}
+
+	var res Result
+	if !o.Session.IsZero() {
+		res.Err = a.EndSession(ctx, o.Session, o.End)
+	}
+	for _, who := range o.Who {
+		ended, err := a.EndMatching(ctx, who, o.End)
+		res.EndedHere += ended
+		res.Err = errors.Join(res.Err, err)
+	}
+	if res.Err != nil || o.Proof != Await {
+		return res
+	}
+
+	res.Verified = true
+	if confirmed(ctx) != nil {
+		res.Nodes = []api.KilledNode{{Name: "another node", State: api.KillSilent}}
+		if !o.Session.IsZero() && a.EndExtensions != nil {
+			a.EndExtensions(o.Session)
+		}
+	}
+	res.Verdict = new(api.Judge(o.Request, res.KillResult))
+	return res
+}

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package order
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// minUniqueID is above the IDs of earlier releases, which count their connections from 1 on each node.
+const minUniqueID = 1_000_000_000
+
+// StartOfConnectionIDs returns where a process begins to count its connections. Last is the last ID before an upgrade,
+// or zero. The start is random, so that an ID from another node, or from before a restart, names no stranger's connection.
+func StartOfConnectionIDs(last uint64) uint64 {
+	if last >= minUniqueID {
+		return last
+	}
+	return minUniqueID + rand.Uint64N(8*minUniqueID)
+}
+
+// killConnection ends one connection on any node. Its session goes on.
+func (r *run) killConnection(ctx context.Context) Result {
+	req := r.Request
+	inCluster := len(r.allNodes(nil)) > 1
+	if req.Connection < minUniqueID && req.Node == "" && inCluster {
+		return Result{Err: &api.Error{Code: api.CodeBadRequest,
+			Message: fmt.Sprintf("several nodes can have a connection with the short ID %d", req.Connection),
+			Hint:    "add --node; see: curfew connections --all-nodes"}}
+	}
+
+	node, a, unsure := r.findConnection(ctx)
+	r.result = api.KillResult{Verified: true, StatementsChecked: true}
+	if a.Cut != nil {
+		r.result = *a.Cut
+	}
+	r.result.DryRun = req.DryRun
+	r.result.Nodes = unsure
+	r.result.Took = api.Seconds(r.Clock.Boot().Sub(r.began))
+	if req.DryRun {
+		return Result{KillResult: r.result}
+	}
+
+	// The figures of the result are about the connection, wherever it was.
+	r.result.StatementsCancelled += a.Cancelled
+	r.result.StatementsMayRun = a.MayRun
+	for _, s := range a.Running {
+		s.Node = node
+		r.result.Running = append(r.result.Running, s)
+	}
+	if a.found() && inCluster {
+		r.result.Nodes = []api.KilledNode{r.result.AsNode(node)}
+	}
+	return r.conclude(nil)
+}
+
+// findConnection returns the answer of the node that has the connection or its statements. If there is none, it
+// returns the nodes that could not be asked.
+func (r *run) findConnection(ctx context.Context) (owner string, found answer, unsure []api.KilledNode) {
+	mayHaveIt := func(node string) bool { return r.Request.Node == "" || strings.EqualFold(node, r.Request.Node) }
+	if mayHaveIt(r.Node) {
+		if a := r.answer(ctx, r.question()); a.found() {
+			return r.Node, a, nil
+		}
+	}
+
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	silent, outdated := r.askOthers(ctx, r.question(), mayHaveIt, func(node string, a answer) {
+		if a.found() && owner == "" {
+			owner = node
+			found = a
+			stop()
+		}
+	})
+	if owner != "" {
+		return owner, found, nil
+	}
+
+	for _, node := range silent {
+		unsure = append(unsure, api.KilledNode{Name: node, State: api.KillSilent})
+	}
+	for _, node := range outdated {
+		if r.Request.Connection < minUniqueID {
+			unsure = append(unsure, api.KilledNode{Name: node, State: api.KillUnsupported})
+		}
+	}
+	return "", answer{}, unsure
+}
+
+// cutConnection ends the connection of a request, and waits for the proof. It returns nil if this node does not have it.
+func (x *Executor) cutConnection(ctx context.Context, req api.KillRequest) *api.KillResult {
+	s, c := x.connection(req.Connection)
+	if c == nil {
+		return nil
+	}
+	described := api.KilledConnection{ConnectionInfo: x.Describe(s, c), Outcome: api.OutcomeMatched}
+	if req.DryRun {
+		return &api.KillResult{Connections: []api.KilledConnection{described}}
+	}
+
+	why := session.Refuse(session.ReasonConnectionKilled, nil)
+	if req.Reason != "" {
+		why.Err = errors.New(req.Reason)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	out, err := x.Terminator.CutAndProve(ctx, c, why)
+	out.Ending.Session = s
+
+	result := &api.KillResult{Verified: true, StatementsChecked: true}
+	x.add(result, &out)
+	if err := errors.Join(err, out.Err); err != nil {
+		result.Verified = false
+		result.Failure = "the end of the connection could not be verified: " + firstLine(err)
+	}
+	return result
+}
+
+func (x *Executor) connection(id uint64) (session.Session, *session.Connection) {
+	entries, _ := x.Table.List(session.List{Ended: true, InUse: true})
+	for _, e := range entries {
+		for _, c := range e.Conns {
+			if c.ID == id {
+				return e.Session, c
+			}
+		}
+	}
+	return session.Session{}, nil
+}

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package order
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/terminator"
+)
+
+// Members asks the other nodes about an order. Its methods also work on a node without a cluster.
+type Members interface {
+	// FindSessions returns the sessions that a request matches on other nodes or that have this end there, and the
+	// nodes that did not answer. Found is the number of matching sessions that this node knows.
+	FindSessions(ctx context.Context, req api.KillRequest, end session.End, found int) (ids []session.ID, silent []string)
+	// KilledNodes waits for the other nodes, and returns the outcome at each node.
+	KilledNodes(ctx context.Context, req api.KillRequest, here api.KillResult, began session.Instant,
+		silent []string) []api.KilledNode
+}
+
+// Config is what an Executor needs. Orders without a proof need only the first group of fields.
+type Config struct {
+	Table *session.Table
+	Clock session.Clock
+	// Raise puts a cutoff in force on all nodes. It is nil on a node without a cluster.
+	Raise func(session.Cutoff) ([]session.Ending, error)
+	// Retention returns a time that is longer than the lifetime of a session that is being created now.
+	Retention func() time.Duration
+
+	Terminator *terminator.Terminator
+	Members    Members
+	Describe   func(session.Session, *session.Connection) api.ConnectionInfo
+	Recorder   Recorder
+
+	// The following fields are optional.
+
+	// AllNodes adds the nodes that Members.KilledNodes leaves out, and marks outdated ones.
+	AllNodes func([]api.KilledNode) []api.KilledNode
+	// Announce sends many ends to other nodes at once. Done is called when the table has settled them.
+	Announce func([]session.Ending) (done func())
+	// Ask calls Answer on the other nodes that which selects by name, and use for each answer as it arrives.
+	// It returns the nodes without a usable answer, and those whose release has no such request.
+	Ask func(ctx context.Context, question []byte, which func(node string) bool,
+		use func(node string, answer []byte) error) (silent, outdated []string)
+	// RemovedMayServe returns api.KillResult.RemovedMayServe.
+	RemovedMayServe func() []string
+	// Reauthenticate returns the kinds of ends after which people must authenticate again.
+	Reauthenticate func() []string
+	// Count counts an order with a verdict.
+	Count func(kind string, over bool)
+	// Node is the name of this node. ServedBy returns the services of any node.
+	Node     string
+	ServedBy func(node string) []string
+	// RaiseKill takes the place of the cutoffs of kills, for a revocation.Killer without a Revoker. There are no locks then.
+	RaiseKill func(api.KillRequest, session.End) ([]session.Ending, error)
+}
+
+// Executor carries out orders. It is safe for concurrent use.
+type Executor struct {
+	Config
+	unproven chan *run // see Run
+}
+
+// New returns an Executor.
+func New(c Config) *Executor { return &Executor{c, make(chan *run, maxUnproven)} }
+
+// run is an order that is being carried out.
+type run struct {
+	*Executor
+	Order
+	began session.Instant
+
+	byID      []session.ID    // sessions that the order names, whose extensions must end too
+	ended     []session.Ended // here
+	elsewhere []session.ID    // that other nodes have named
+	silent    []string        // nodes
+
+	result   api.KillResult
+	proofErr error // something may be left
+	storeErr error // a restart may undo the order
+}
+
+// Do carries out an order on every node. It shuts the gates of this node before it waits for anything.
+func (x *Executor) Do(ctx context.Context, o Order) Result {
+	r := &run{Executor: x, Order: o, began: x.Clock.Boot()}
+	r.By.Name = cmp.Or(r.By.Name, r.End.By)
+	if r.End.At.IsZero() {
+		r.End.At = x.Clock.Wall()
+	}
+
+	switch {
+	case len(o.Lift) > 0:
+		return r.lift(ctx, describeLocks(o.Lift))
+	case o.Request.Connection != 0:
+		return r.killConnection(ctx)
+	case o.Request.DryRun:
+		return r.preview(ctx)
+	}
+
+	if err := r.end(); err != nil {
+		return Result{Err: err}
+	}
+	if o.Proof == Await {
+		return r.finish(ctx)
+	}
+
+	res := Result{EndedHere: r.endedByThisCall(), Err: r.storeErr}
+	if o.Proof == Later && x.Members != nil {
+		r.finishLater(ctx)
+	}
+	return res
+}
+
+// endedByThisCall leaves out the sessions of earlier orders with the same End: a message can name several users.
+func (r *run) endedByThisCall() (n int) {
+	for _, e := range r.ended {
+		if e.At >= r.began {
+			n++
+		}
+	}
+	return n
+}
+
+// finish proves, judges and records an order whose sessions have ended here.
+func (r *run) finish(ctx context.Context) Result {
+	r.prove(ctx)
+	if len(r.NewLocks) > 0 {
+		r.result.Lock = new(describeLock(&r.NewLocks[0]))
+	}
+	if r.Kind == Kill {
+		r.addAftermath(&r.result, r.Request, r.ended)
+	}
+
+	err := r.proofErr
+	if r.storeErr != nil {
+		err = errors.Join(err, unstoredKill(&r.result, len(r.Order.Locks) > 0))
+	}
+	return r.conclude(err)
+}
+
+// Kill carries out the kill of an operator. If the kill has begun, an error has the result, too.
+func (x *Executor) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (api.KillResult, error) {
+	res := x.Do(ctx, Order{Kind: Kill, Request: req, By: by})
+	if res.Err == nil || res.Verdict == nil {
+		return res.KillResult, res.Err
+	}
+
+	hint := "look for what is left with: curfew connections; the sweep goes on trying every second"
+	if res.Verified {
+		hint = api.HintUnstored
+	}
+	return res.KillResult, &api.Error{Code: api.CodeInternal, Message: res.Err.Error(), Hint: hint, Kill: &res.KillResult}
+}

@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package order
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Sessions are known on all nodes. A connection, and a statement that has outlived its connection, are known only on
+// their own node. So an order asks each node about them.
+
+const (
+	askTimeout = 5 * time.Second
+	// maxRunning limits the descriptions of statements from one node. All statements are counted.
+	maxRunning = 20
+)
+
+// question is an order as other nodes get it.
+type question struct {
+	Request api.KillRequest `json:"request"`
+	Who     []session.Match `json:"who,omitempty"`
+	ByID    []session.ID    `json:"by_id,omitempty"`
+	End     session.End     `json:"end"`
+	Age     time.Duration   `json:"age_ns"`
+	// OnlyReport forbids a new attempt to stop statements.
+	OnlyReport bool `json:"only_report,omitempty"`
+}
+
+// answer is what one node has done about a question.
+type answer struct {
+	Cancelled int                    `json:"cancelled,omitempty"` // by a new attempt
+	MayRun    int                    `json:"may_run,omitempty"`   // all of the people's statements on the node
+	Running   []api.RunningStatement `json:"running,omitempty"`
+	// Cut is the result for Request.Connection. It is nil if the node does not have that connection.
+	Cut *api.KillResult `json:"cut,omitempty"`
+
+	silent bool
+}
+
+func (a answer) found() bool { return a.Cancelled+a.MayRun > 0 || a.Cut != nil }
+
+// answers has the answers by the name of the node. A node of an earlier release has none.
+type answers map[string]answer
+
+func (all answers) found() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(all)), answer.found)
+}
+
+// put replaces the earlier answer of a node, and keeps the count of what that has cancelled.
+func (all answers) put(node string, a answer) {
+	a.Cancelled += all[node].Cancelled
+	all[node] = a
+}
+
+func (r *run) question() question {
+	return question{
+		Request: r.Request, Who: r.Who, ByID: r.byID, End: r.End, Age: r.Clock.Boot().Sub(r.began),
+		// The key of an ended session must not make the agent log in to a database again and again.
+		OnlyReport: r.Request.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
+	}
+}
+
+// Answer answers the question of another node: see Config.Ask.
+func (x *Executor) Answer(ctx context.Context, request []byte) ([]byte, error) {
+	var q question
+	if err := json.Unmarshal(request, &q); err != nil {
+		return nil, fmt.Errorf("read the order of another node: %w", err)
+	}
+	return json.Marshal(x.answer(ctx, q))
+}
+
+func (x *Executor) answer(ctx context.Context, q question) (a answer) {
+	if x.Terminator == nil {
+		return a
+	}
+
+	retryBefore := x.Clock.Boot().Add(-max(q.Age, 0))
+	if q.OnlyReport {
+		retryBefore = 0
+	}
+	if q.Request.Connection != 0 {
+		a.Cut = x.cutConnection(ctx, q.Request)
+	}
+
+	a.Cancelled, a.Running = x.Terminator.StopStatements(ctx, retryBefore, x.statementsOf(q))
+	for _, s := range a.Running {
+		a.MayRun += s.Count
+	}
+	a.Running = a.Running[:min(len(a.Running), maxRunning)]
+	return a
+}
+
+// stopStatements makes this node, and all that have confirmed the order, stop and report the people's statements.
+func (r *run) stopStatements(ctx context.Context, all answers) {
+	hasAnswered := func(node string) bool {
+		return !r.Request.NoWait && !slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool {
+			return n.Name == node && (n.State == api.KillSilent || n.State == api.KillPassed)
+		})
+	}
+
+	q := r.question()
+	here := make(chan answer, 1)
+	go func() { here <- r.answer(ctx, q) }()
+
+	silent, _ := r.askOthers(ctx, q, hasAnswered, all.put)
+	for _, node := range silent {
+		all.put(node, answer{silent: true})
+	}
+	all.put(r.Node, <-here)
+}
+
+func (r *run) askOthers(ctx context.Context, q question, which func(node string) bool,
+	use func(node string, a answer)) (silent, outdated []string) {
+	if r.Ask == nil {
+		return nil, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(r.Request.Timeout.Duration(), askTimeout)+session.CancelTimeout)
+	defer cancel()
+	request, _ := json.Marshal(q) // nothing in it can fail to encode
+
+	return r.Ask(ctx, request, which, func(node string, reply []byte) error {
+		var a answer
+		if err := json.Unmarshal(reply, &a); err != nil {
+			return err
+		}
+		if a.Cancelled < 0 || a.MayRun < 0 || len(a.Running) > maxRunning {
+			return errors.New("the answer is not valid")
+		}
+		use(node, a)
+		return nil
+	})
+}
+
+// addAnswers adds the statements of all nodes to the result. An answer is newer than the outcomes of the sessions, and
+// also counts the statements that those have left.
+func (r *run) addAnswers(all answers) {
+	res := &r.result
+	res.StatementsCancelled += all[r.Node].Cancelled
+	res.StatementsMayRun = all[r.Node].MayRun
+
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		a := all[name]
+		for _, s := range a.Running[:min(len(a.Running), api.MaxListed-len(res.Running))] {
+			s.Node = name
+			res.Running = append(res.Running, s)
+		}
+
+		i := slices.IndexFunc(res.Nodes, func(n api.KilledNode) bool { return n.Name == name })
+		switch {
+		case a.silent && i < 0:
+			res.Nodes = append(res.Nodes, api.KilledNode{Name: name, State: api.KillSilent})
+		case a.silent && res.Nodes[i].State == api.KillAcknowledged:
+			res.Nodes[i].State = api.KillUnconfirmed
+			res.Nodes[i].Error = "no answer about statements"
+		case !a.silent && i >= 0:
+			res.Nodes[i].StatementsCancelled += a.Cancelled
+			res.Nodes[i].StatementsMayRun = a.MayRun
+		}
+	}
+}

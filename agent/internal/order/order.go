@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package order carries out everything that takes access away: kills, locks, webhooks, deactivations, security events,
+// sign-outs and removals. Each takes the same steps, and gets its verdict from api.Judge.
+//
+//	resolve.go, selector.go   whom an order means
+//	end.go, lock.go           cutoffs, locks and the session table
+//	prove.go                  sockets, disks and members
+//	leftovers.go              statements that may still run, and single connections, on all nodes
+//	record.go                 the audit record, the event and the metric
+//
+// The package touches no socket: package terminator does. Package quorum decides which members must confirm.
+package order
+
+import (
+	"context"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Kind says where an order comes from. It is a label of a metric.
+type Kind string
+
+// Kinds of orders.
+const (
+	Kill         Kind = "kill" // of an operator, also with a lock
+	Webhook      Kind = "webhook"
+	Deactivation Kind = "deactivation" // by SCIM
+	Signal       Kind = "signal"       // a security event, a provider's logout, or a change of groups
+	SignOut      Kind = "sign-out"
+	Removal      Kind = "removal" // of a node, a connector or a token
+)
+
+// Kinds lists all kinds.
+func Kinds() []Kind { return []Kind{Kill, Webhook, Deactivation, Signal, SignOut, Removal} }
+
+// Proof says how long the caller of an order waits.
+type Proof int
+
+const (
+	// Await waits for the verdict.
+	Await Proof = iota
+	// Later returns when this node has ended the sessions and stored that. The verdict follows in the audit trail.
+	Later
+	// None is like Later without a verdict. A second order with the same End reports the sessions of the first, too.
+	None
+)
+
+// Order says whose access ends, why, and how much proof to await.
+type Order struct {
+	Kind  Kind
+	By    api.Caller  // default: End.By
+	End   session.End // a Kill needs none
+	Proof Proof
+
+	// Request selects the sessions of a Kill. The other kinds use the fields below.
+	Request api.KillRequest
+
+	// Who selects people or sessions on all nodes, also sessions that are being created.
+	Who []session.Match
+	// Keep is how long Who is remembered. Zero means longer than any session that is being created lasts.
+	Keep time.Duration
+	// FreshSince makes the people in Who show a later authentication at each sign-in. It may be nil.
+	FreshSince *time.Time
+
+	// Session ends with the extensions that only another node knows. Sessions end without them.
+	Session  session.ID
+	Sessions []session.ID
+
+	// Locks are put in force. NewLocks are those among them that the audit trail does not have yet.
+	Locks, NewLocks []session.Lock
+	// Lift has locks to lift. Such an order does nothing else.
+	Lift []session.Lock
+}
+
+// Result is what an order has done. Verdict is nil if the order was refused, or if its Proof is not Await.
+type Result struct {
+	api.KillResult
+	EndedHere int // sessions
+	// Err says why the order was refused, or what has failed on this node.
+	Err error
+}
+
+// Failed reports whether the caller must not be told that the order has succeeded.
+func (r Result) Failed() bool { return r.Err != nil || (r.Verdict != nil && r.Verdict.Failed()) }
+
+// Problems describes for operators what is wrong. It is empty if nothing is.
+func (r Result) Problems() string {
+	switch {
+	case r.Verdict != nil:
+		return r.Verdict.String()
+	case r.Err != nil:
+		return r.Err.Error()
+	}
+	return ""
+}
+
+// Doer carries out orders. It must be safe for concurrent use.
+type Doer interface {
+	Do(context.Context, Order) Result
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package order
+
+import (
+	"cmp"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Recorder writes the results of orders to the audit trail, the log and the events.
+type Recorder interface {
+	// Killed records the kill of an operator or a webhook. After an error, the trail does not have the record.
+	Killed(req api.KillRequest, res api.KillResult, by api.Caller, err error) error
+	// Ordered records any other order that ends sessions. It does not wait for the disk.
+	Ordered(req api.KillRequest, res api.KillResult, by api.Caller, end session.End)
+	// LockOrdered records api.AuditLock or api.AuditUnlock, as Killed does.
+	LockOrdered(action string, l api.Lock, res api.KillResult, by api.Caller, reason string) error
+}
+
+// conclude judges and records the result. Failure is what has gone wrong on this node, or nil.
+func (r *run) conclude(failure error) Result {
+	if failure != nil {
+		r.result.Failure = failure.Error()
+	}
+	if r.RemovedMayServe != nil && r.Request.Connection == 0 {
+		r.result.RemovedMayServe = r.RemovedMayServe()
+	}
+	r.judge()
+
+	if err := r.record(failure); err != nil {
+		r.result.Unrecorded = err.Error()
+		r.judge()
+	}
+	if r.Count != nil {
+		r.Count(string(r.Kind), r.result.Verdict.Over)
+	}
+	return Result{KillResult: r.result, EndedHere: len(r.ended), Err: failure}
+}
+
+func (r *run) judge() { r.result.Verdict = new(api.Judge(r.Request, r.result)) }
+
+func (r *run) record(failure error) (err error) {
+	for _, l := range describeLocks(r.NewLocks) {
+		err = cmp.Or(r.Recorder.LockOrdered(api.AuditLock, l, r.result, r.By, l.Reason), err)
+	}
+
+	// Providers report many people who have no session. The key of an ended session can sign out any number of times.
+	isNews := len(r.result.Sessions) > 0 || (r.Kind != SignOut && (r.result.Matched() || r.result.Verdict.Failed()))
+
+	switch {
+	case r.Kind == Kill || r.Kind == Webhook:
+		err = cmp.Or(r.Recorder.Killed(r.selected(), r.result, r.By, failure), err)
+	case isNews:
+		r.Recorder.Ordered(r.selected(), r.result, r.By, r.End)
+	}
+	return err
+}
+
+// selected describes whom an order names, in the terms of a kill.
+func (r *run) selected() api.KillRequest {
+	if r.Kind == Kill {
+		return r.Request
+	}
+
+	req := api.KillRequest{Reason: r.End.Message}
+	if len(r.byID) > 0 {
+		req.Session = r.byID[0].String()
+	}
+	if len(r.Who) > 0 {
+		who := r.Who[0]
+		req.Subject = cmp.Or(who.Subject, who.Name, who.Email)
+		if who.Subject != "" {
+			req.Issuer = who.Issuer
+		}
+	}
+	return req
+}

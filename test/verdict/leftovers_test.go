@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package verdict
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+func TestAStatementBelongsToItsPerson(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, harness.ClusterConfig{Nodes: 2, Services: shop})
+	s.startDatabase(t)
+	alice := s.signIn(t, "alice")
+	ended := alice.beginStatement(t)
+	alice.noteConnection(t, s.back)
+	s.signIn(t, "bob")
+
+	for _, c := range []struct {
+		args string
+		code int
+	}{
+		{"--connection " + alice.connection + " --reason runaway", 3},
+		{"--connection " + alice.connection, 3},
+		{"--subject alice", 3}, // her session has no connection any more
+		{"--subject alice", 3}, // she has no session any more
+		{"--subject bob", 0},
+		{"--subject bob", 1},
+		{"--service shop", 3},
+		{"--service echo", 1},
+		{"--node " + s.back.Name, 3},
+		{"--node " + s.front.Name, 1},
+		{`--where identity.subject=="alice"`, 3},
+		{`--where identity.subject=="bob"`, 1},
+		{"--group dba", 1},
+		{"--all", 3},
+	} {
+		res := s.front.Curfew(t, strings.Fields("kill "+c.args)...)
+		if res.Code != c.code || strings.Contains(res.Stdout, "alice on shop") != (c.code == 3) {
+			t.Errorf("kill %s: want status %d: %+v", c.args, c.code, res)
+		}
+	}
+
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "an operator has ended this connection: runaway") {
+		t.Errorf("the client got: %v", err)
+	}
+}
+
+func TestAKillOfOneConnectionLeavesTheOthers(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, harness.ClusterConfig{Nodes: 2})
+	alice := s.signIn(t, "alice")
+
+	for _, n := range s.Nodes {
+		first := alice.connect(t, n)
+		alice.noteConnection(t, n)
+		second := alice.connect(t, n)
+		if list := s.front.MustCurfew(t, "connections", "--all-nodes").Stdout; !strings.Contains(list, alice.connection) {
+			t.Errorf("the list lacks the ID %s:\n%s", alice.connection, list)
+		}
+
+		s.front.MustCurfew(t, "kill", "--connection", alice.connection, "--dry-run")
+		for _, other := range []string{"--subject=alice", "--all", "--lock", "--no-wait", "--local", "--connection=7"} {
+			if res := s.front.Curfew(t, "kill", "--connection", alice.connection, other); res.Code != 2 {
+				t.Errorf("with %s: %+v", other, res)
+			}
+		}
+		check(t, echo(first))
+
+		k, res := s.front.KillJSON(t, "--connection", alice.connection)
+		if res.Code != 0 || !k.Verdict.Over || k.Totals().Destroyed != 1 || len(k.Sessions) != 0 || echo(first) == nil {
+			t.Errorf("the kill: %+v", res)
+		}
+		check(t, echo(second))
+	}
+
+	// After a restart, an old ID must not name a new connection.
+	s.back.Stop(t)
+	s.back.Args = nil
+	s.back.Run(t)
+	later := alice.connect(t, s.back)
+	if res := s.front.Curfew(t, "kill", "--connection", alice.connection); res.Code != 1 {
+		t.Errorf("an old ID: %+v", res)
+	}
+	check(t, echo(later))
+}
+
+func TestAFailedDiskOfTheNodeThatTakesTheOrder(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, harness.ClusterConfig{Nodes: 2})
+	users := map[string]*user{}
+	for _, name := range []string{"kill", "lock", "webhook", "scim", "logout"} {
+		users[name] = s.signIn(t, name)
+	}
+	breakDisk(t, s.front)
+
+	for _, o := range orders {
+		if u := users[o.name]; u != nil {
+			if got := o.send(t, u); got.status != o.failure || !strings.Contains(got.text, "not stored") {
+				t.Errorf("%s: %+v", o.name, got)
+			}
+		}
+	}
+}
