@@ -23,6 +23,8 @@ func TestOnlyKnownSelectorsArePlain(t *testing.T) {
 			f.SetBool(true)
 		case reflect.Int64:
 			f.SetInt(1)
+		case reflect.Uint64:
+			f.SetUint(1)
 		default:
 			t.Fatalf("%s is a %v: set it here", fields.Field(i).Name, f.Kind())
 		}

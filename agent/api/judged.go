@@ -11,6 +11,9 @@ func (r KillResult) Judged(req KillRequest) Verdict {
 	if r.Verdict != nil {
 		return *r.Verdict
 	}
+
+	nothingToVerify := !r.Matched() && !r.Noted
+	r.Verified = r.Verified || nothingToVerify
 	return Judge(req, r)
 }
 

@@ -4,6 +4,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -31,7 +32,7 @@ func (r KillResult) Totals() KillTotals {
 			t.Unproven = append(t.Unproven, n.Name)
 		}
 	}
-	t.Verified = r.Judged(KillRequest{}).Over
+	t.Verified = Judge(KillRequest{}, r).Over
 	return t
 }
 
@@ -45,28 +46,33 @@ func (k AuditedKill) result() KillResult {
 
 // Proof describes for people what was verified.
 func (t KillTotals) Proof() string {
-	facts := KillResult{Verified: t.Verified || len(t.Silent)+len(t.Unproven) > 0}
-	for _, name := range t.Silent {
-		facts.Nodes = append(facts.Nodes, KilledNode{Name: name, State: KillSilent})
+	if t.Verified && len(t.Passed) > 0 {
+		return "verified; passed over: " + strings.Join(t.Passed, ", ")
 	}
-	for _, name := range t.Unproven {
-		facts.Nodes = append(facts.Nodes, KilledNode{Name: name, State: KillUnconfirmed})
+	if t.Verified {
+		return "verified"
 	}
-	return t.Describe(Judge(KillRequest{}, facts))
+	text := fmt.Sprintf("NOT VERIFIED, %d left", t.Left)
+	if len(t.Silent) > 0 {
+		text += "; no answer from " + strings.Join(t.Silent, ", ")
+	}
+	if len(t.Unproven) > 0 {
+		text += "; not proven on " + strings.Join(t.Unproven, ", ")
+	}
+	return text
 }
 
-// Describe is Proof with all problems of the verdict.
+// Describe is Proof for a verdict, with the problems that the totals and the statements do not show.
 func (t KillTotals) Describe(v Verdict) string {
-	text := "verified"
-	if !v.Over {
-		text = fmt.Sprintf("NOT VERIFIED, %d left", t.Left)
-	}
+	t.Verified = v.Over
+	text := t.Proof()
 
-	if len(v.Problems) > 0 {
-		text += "; " + v.String()
-	}
-	if v.Over && len(t.Passed) > 0 {
-		text += "; passed over: " + strings.Join(t.Passed, ", ")
+	shown := []ProblemKind{ProblemConnectionLeft, ProblemStatementMayRun, ProblemNodeSilent, ProblemNotVerified,
+		ProblemNotAwaited}
+	for _, p := range append(v.Failures(), v.Warnings()...) {
+		if !slices.Contains(shown, p.Kind) {
+			text += "; " + p.Text
+		}
 	}
 	return text
 }

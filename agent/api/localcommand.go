@@ -6,16 +6,16 @@ import "github.com/curfew-proxy/curfew/internal/shell"
 
 // LocalCommand returns the command that repeats a kill on one host, without its agent. It never selects more than r.
 func (r KillRequest) LocalCommand() string {
-	command := "curfew kill --local"
+	var command string
 	switch {
 	case r.All:
-		command += " --all"
+		command = "curfew kill --local --all"
 	case !r.Plain():
-		command += " --subject NAME" // the kernel knows no groups, services or expressions
+		command = "curfew kill --local --subject NAME" // the kernel knows no groups, services or expressions
 	case r.Session != "":
-		command += " " + shell.Quote(r.Session) + option("subject", r.Subject)
+		command = "curfew kill --local " + shell.Quote(r.Session) + option("subject", r.Subject)
 	default:
-		command += " --subject " + shell.Quote(r.Subject)
+		command = "curfew kill --local --subject " + shell.Quote(r.Subject)
 	}
 
 	if r.DryRun {

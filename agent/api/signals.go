@@ -25,5 +25,5 @@ type KillSignal struct {
 // KillSignaled has the number of sessions that ended on this node. Access is over on all nodes.
 type KillSignaled struct {
 	Ended   int      `json:"ended"`
-	Verdict *Verdict `json:"verdict,omitempty"` // it can have warnings
+	Verdict *Verdict `json:"verdict,omitempty"` // nil unless it has warnings
 }

@@ -5,6 +5,7 @@ package top
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	tea "charm.land/bubbletea/v2"
@@ -68,7 +69,7 @@ func (k killed) verdict() string {
 	case k.err != nil:
 		return fmt.Sprintf("%s: not ended: %v", k.who, k.err)
 	case verdict.Failed():
-		return fmt.Sprintf("%s: NOT OVER: %s", k.who, verdict)
+		return k.who + ": ended, but " + alarms(verdict)
 	case len(verdict.Problems) > 0:
 		return fmt.Sprintf("%s: ended; WARNING: %s", k.who, verdict)
 	case len(r.Created) > 0:
@@ -81,6 +82,22 @@ func (k killed) verdict() string {
 	default:
 		return fmt.Sprintf("%s: ended, %s destroyed in %s, none is left", k.who, text.Count(destroyed, "connection"), text.Precise(r.Took.Duration()))
 	}
+}
+
+// alarms puts the failures of a verdict into few words, because the status line has little room.
+func alarms(v api.Verdict) string {
+	var list []string
+	for _, p := range v.Failures() {
+		switch p.Kind {
+		case api.ProblemStatementMayRun:
+			list = append(list, "LOOK AT THE DATABASE")
+		case api.ProblemNodeSilent:
+			list = append(list, strings.Replace(p.Text, "no answer from", "NOT CONFIRMED by", 1))
+		default:
+			list = append(list, "NOT OVER: "+p.Text)
+		}
+	}
+	return strings.Join(slices.Compact(list), "; ")
 }
 
 // openDialog asks about the selected session or connection, and finds out what would end.

@@ -7,7 +7,6 @@ package dashboard
 import (
 	"crypto/tls"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"html"
@@ -25,7 +24,6 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -135,7 +133,7 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 		t.Errorf("alice's session after the kill: %+v, %v", sessions, err)
 	}
 	b.Shows(t, "#notice", "3 connections destroyed", "none is left")
-	testSilentNode(t, b)
+	testVerdicts(t, b)
 	testConnectionsView(t, b)
 	testAuditView(t, b)
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#nodes']")), chromedp.WaitVisible(chromedp.CSS("#nodes td.good")))
@@ -165,20 +163,6 @@ func checkNoFault(t testing.TB, b *sso.Tab, agent *harness.Agent) {
 		case *runtime.EventExceptionThrown:
 			t.Errorf("exception on the page: %+v", e.ExceptionDetails)
 		}
-	}
-}
-
-// testSilentNode checks that a kill is no success while another node has not answered.
-func testSilentNode(t *testing.T, b *sso.Tab) {
-	t.Helper()
-	result, err := json.Marshal(api.KillResult{Verified: true, Nodes: []api.KilledNode{
-		{Name: "gw-1", State: api.KillAcknowledged, Verified: true}, {Name: "gw-2", State: api.KillSilent}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := sso.Run(b, chromedp.Evaluate[string](fmt.Sprintf(`import("./kill.js").then(m => m.outcome(%s).text)`, result), chromedp.EvalAwaitPromise))
-	if err != nil || !strings.Contains(text, "may be left on gw-2.") {
-		t.Errorf("the page says %q, %v", text, err)
 	}
 }
 

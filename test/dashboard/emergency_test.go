@@ -46,6 +46,7 @@ func TestDashboardInAnEmergency(t *testing.T) {
 	testPeople(t, b)
 	testPhone(t, b)
 	testEnter(t, b, agent)
+	testEndOfOneConnection(t, b, agent)
 	testMissingNodes(t, b)
 	testNamesakes(t, b, agent)
 	checkNoFault(t, b, agent)

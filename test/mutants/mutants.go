@@ -26,7 +26,8 @@ var (
 	inProviderLogout = []string{"./agent/identity/providerlogout"}
 )
 
-var mutants = slices.Concat(basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
+var mutants = slices.Concat(verdicts,
+	basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
 	idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
 	connectorMutants, newsMutants,
 	roleMutants())
@@ -197,8 +198,8 @@ var basics = []mutant{
 	{"verify misses a deleted first file", "agent/audit/trail/read.go",
 		"case now.First != 0 && r.First > now.First:", "case now.First != 0 && r.First < now.First:",
 		[]string{"./agent/audit/trail", "-run", "TestVerifyFindsDeletedFiles"}},
-	{"a kill with a silent node is recorded as verified", "agent/api/killtotals.go",
-		"t.Left+len(t.Silent)+len(t.Unproven)", "t.Left+len(t.Unproven)",
+	{"a kill with a silent node is recorded as verified", "agent/api/problemkind.go",
+		"{ProblemNodeSilent, fails,", "{ProblemNodeSilent, warns,",
 		[]string{"./agent/audit", "-run", "TestKillIsRecordedAs"}},
 	{"syslog takes a write for a delivery", "agent/audit/forward/syslog.go",
 		"if tcp, ok := socket.(*net.TCPConn); ok {", "if tcp, ok := socket.(*net.TCPConn); ok && tcp == nil {",

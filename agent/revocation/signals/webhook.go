@@ -96,7 +96,12 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	}
 	s.cfg.Count(WebhookEnded)
 	log.Info("webhook", "outcome", WebhookEnded, "reason", reason)
-	writeJSON(w, "application/json", http.StatusOK, api.KillSignaled{Ended: res.EndedHere, Verdict: res.Verdict})
+
+	answer := api.KillSignaled{Ended: res.EndedHere}
+	if res.Problems() != "" {
+		answer.Verdict = res.Verdict
+	}
+	writeJSON(w, "application/json", http.StatusOK, answer)
 }
 
 func (h *hook) read(w http.ResponseWriter, r *http.Request) (session.Match, string, error) {

@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dashboard
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
+)
+
+// testVerdicts checks that the page shows no success while another node has a problem.
+func testVerdicts(t *testing.T, b *sso.Tab) {
+	t.Helper()
+	for want, other := range map[string]api.KilledNode{
+		"no answer from gw-2":               {State: api.KillSilent},
+		"1 statement may still run on gw-2": {State: api.KillAcknowledged, Verified: true, StatementsMayRun: 1},
+	} {
+		other.Name = "gw-2"
+		res := api.KillResult{Verified: true}
+		res.Nodes = []api.KilledNode{res.AsNode("gw-1"), other}
+		res.Verdict = new(api.Judge(api.KillRequest{}, res))
+		encoded, err := json.Marshal(res)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		script := fmt.Sprintf(`import("./kill.js").then(m => JSON.stringify(m.outcome(%s)))`, encoded)
+		shown, err := sso.Run(b, chromedp.Evaluate[string](script, chromedp.EvalAwaitPromise))
+		if err != nil || !strings.Contains(shown, want) || !strings.Contains(shown, `"bad":true`) {
+			t.Errorf("want %q, but the page says %s, %v", want, shown, err)
+		}
+	}
+}
+
+// testEndOfOneConnection ends the first connection in the list, at the width of a phone.
+func testEndOfOneConnection(t *testing.T, b *sso.Tab, agent *harness.Agent) {
+	t.Helper()
+	before, err := agent.Control.Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#connections']")))
+	b.Holds(t, `document.querySelector("#connections button") !== null && `+fitsScreen)
+	b.PressInRow(t, b.Eval(t, `document.querySelector("#connections button").ariaLabel`))
+	b.Do(t, chromedp.SendKeys(chromedp.CSS("#cut-reason"), "runaway"))
+	b.Screenshot(t, "phone-cut", "light")
+	b.Do(t, chromedp.KeyEvent(kb.Enter))
+	b.Shows(t, "#notice", "The session goes on: 1 connection destroyed", "none is left")
+
+	harness.Eventually(t, "one connection less", func() error {
+		after, err := agent.Control.Status(t.Context())
+		if err != nil || after.Sessions != before.Sessions || after.Connections != before.Connections-1 {
+			return fmt.Errorf("%+v, %v", after, err)
+		}
+		return nil
+	})
+}
