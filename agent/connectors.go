@@ -24,7 +24,7 @@ import (
 func (p *proxyProcess) newHub() *hub.Hub {
 	return hub.New(hub.Config{Dir: filepath.Join(p.initial.State, clusterDir), Identity: p.certs.node, Cluster: p.cluster,
 		Catalog: p.fleet.Get, Now: p.clock.Wall, Log: p.log.With("part", "connectors"),
-		Publish: p.publishConnectors, Record: p.audit.ClusterChanged, Borrow: p.borrowSpare})
+		Publish: p.publishConnectors, Record: p.audit.ClusterChanged, Conclude: p.concludeRemoval, Borrow: p.borrowSpare})
 }
 
 func (p *sessionParts) loadConnectors() error {

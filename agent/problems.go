@@ -40,6 +40,10 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 	if silent := p.cluster.Silent(); len(silent) > 0 {
 		add("cluster", "no answer from "+strings.Join(silent, ", "), "start them again, or remove them for good with: curfew cluster remove NODE")
 	}
+	if names := p.cluster.RemovedMayServe(); len(names) > 0 {
+		add("cluster", "removed, but may still serve users: "+strings.Join(names, ", "),
+			"stop the agent there, or switch the host off; then run on an authority: curfew cluster confirm-stopped NODE")
+	}
 	if p.table.Suspending() {
 		add("cluster", "this node refuses sessions that may have timed out, though it still lists them as live (no-news)",
 			"bring the missing members back, or remove them; see: curfew nodes")

@@ -2,7 +2,10 @@
 
 package api
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // States of a node, as the other nodes see it.
 const (
@@ -39,6 +42,8 @@ type ClusterInfo struct {
 	// Warnings are sentences for people.
 	Warnings []string   `json:"warnings,omitempty"`
 	Nodes    []NodeInfo `json:"nodes"`
+	// Verdict is set in the answer to a removal or a reset.
+	Verdict *Verdict `json:"verdict,omitempty"`
 }
 
 // NodeInfo describes a node.
@@ -93,6 +98,7 @@ type ClusterChange struct {
 	Promote string `json:"promote,omitempty"` // the node that becomes an authority
 	Reset   bool   `json:"reset,omitempty"`   // make a new root key: all other nodes have to join again
 	Init    bool   `json:"init,omitempty"`    // make a node that waits to join the first one; no effect on a member
+	Stopped string `json:"stopped,omitempty"` // a removed node that serves nobody, as the operator has checked
 	// Rotate is refused, with advice. The first release sent a new root key to all nodes with it.
 	Rotate bool `json:"rotate,omitempty"`
 }
@@ -133,6 +139,17 @@ type KilledNode struct {
 
 // Settled reports whether the node has acknowledged an order, or will learn of it before it serves.
 func (n KilledNode) Settled() bool { return n.State == KillAcknowledged || n.State == KillPassed }
+
+// UnsettledNodes returns the sorted names of the nodes that are not Settled.
+func UnsettledNodes(nodes []KilledNode) (names []string) {
+	for _, n := range nodes {
+		if !n.Settled() {
+			names = append(names, n.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
 
 // Proven reports whether no connection of a kill is left at the node.
 func (n KilledNode) Proven() bool {

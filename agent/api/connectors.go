@@ -41,4 +41,6 @@ type ConnectorRevocation struct {
 type ConnectorRevocationResult struct {
 	// Silent has the members that have not confirmed it. They learn of it when they next reach another one.
 	Silent []string `json:"silent,omitempty"`
+	// Verdict is missing in the answers of earlier releases.
+	Verdict *Verdict `json:"verdict,omitempty"`
 }

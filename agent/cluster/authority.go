@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/x509"
@@ -92,7 +93,13 @@ func dialJoin(ctx context.Context, addr string, verify func([]*x509.Certificate)
 
 // admit is mesh.Config.Join: it admits a node that has a token.
 func (n *Node) admit(ctx context.Context, conn *mesh.JoinConn) {
-	name, id, err := n.cfg.Identity.AdmitIf(conn, func(name string) error { return n.checkName(ctx, name) })
+	peeked := peekedConn{conn, bufio.NewReader(conn)}
+	if peeked.isStopReport() {
+		n.takeStopReport(ctx, peeked)
+		return
+	}
+
+	name, id, err := n.cfg.Identity.AdmitIf(peeked, func(name string) error { return n.checkName(ctx, name) })
 	if err != nil {
 		n.cfg.Log.Warn("a node could not join", "name", name, "from", conn.RemoteAddr(), "error", err)
 		n.cfg.Count("pki", "join_refused", 1)
@@ -168,23 +175,25 @@ func (n *Node) authorities() []gossip.Member {
 	})
 }
 
-// Change implements control.Cluster.
+// Change implements control.Cluster. Use Remove to learn which members have confirmed a removal.
 func (n *Node) Change(ctx context.Context, req api.ClusterChange, by api.Caller) error {
 	var detail string
 	var err error
 	switch {
 	case req.Init && n.Waiting() == nil:
 		return nil
-	case n.cfg.Size > 0 && (req.Init || req.Reset):
+	case n.cfg.Size > 0 && req.Init:
 		return errHasSecret
 	case req.Init:
 		detail, err = "this node begins a cluster", n.stopWaiting()
-	case req.Reset:
-		detail, err = "new root: all other nodes have to join again", n.reset()
+	case req.Stopped != "":
+		detail = "the removed node " + req.Stopped + " serves nobody"
+		err = n.confirmStopped(ctx, req.Stopped)
 	case req.Promote != "":
 		detail, err = req.Promote+" becomes an authority", n.promote(ctx, req.Promote)
 	default:
-		detail, err = req.Remove+" is removed", n.remove(req.Remove)
+		detail = DescribeRemoval(req)
+		err = storeError(n.Remove(ctx, req))
 	}
 	if err != nil {
 		return n.explain(err)
@@ -250,22 +259,6 @@ func (n *Node) findElsewhere(text string) (ids []string) {
 	return ids
 }
 
-// remove removes a node. When it returns, all nodes that answer refuse the removed one. The others learn of the removal by anti-entropy.
-func (n *Node) remove(text string) error {
-	id, err := n.find(text)
-	if err != nil {
-		return err
-	}
-	record, err := n.cfg.Identity.Remove(id, n.nameOf(id))
-	if record == nil {
-		return err
-	}
-	n.forget(id)
-	n.revoked()
-	n.askAll(askRemove, record)
-	return err // the removal is not stored
-}
-
 // promote gives another node the root key.
 func (n *Node) promote(ctx context.Context, text string) error {
 	id, err := n.find(text)
@@ -278,16 +271,6 @@ func (n *Node) promote(ctx context.Context, text string) error {
 	}
 	_, err = n.ask(ctx, id, askPromote, key)
 	return err
-}
-
-// reset makes a new root, which no other node knows.
-func (n *Node) reset() error {
-	if err := n.replaceRoot(); err != nil {
-		return err
-	}
-	n.revoked()
-	n.Publish()
-	return n.members.Update()
 }
 
 func (n *Node) replaceRoot() error {

@@ -11,19 +11,13 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 )
-
-// knowledge says what a comparison with a node is worth.
-type knowledge struct {
-	Witness bool `json:"witness,omitempty"` // it has all that it has ever acknowledged
-	Current bool `json:"current,omitempty"` // it has all confirmed orders, and the next ones wait for it
-}
 
 // knowledge is not current for a new member that the lease does not name yet: an order that passes this node over
 // might not know of that member.
-func (n *Node) knowledge() knowledge {
-	return knowledge{Witness: n.isWitness(), Current: n.hasAllOrders() && n.lease.names(n.memberIDs())}
+func (n *Node) knowledge() quorum.Knowledge {
+	return quorum.Knowledge{Witness: n.isWitness(), Current: n.hasAllOrders() && n.lease.names(n.memberIDs())}
 }
 
 func (n *Node) isWitness() bool { return n.catchUp.done.Load() || !n.isBehind() }
@@ -39,7 +33,7 @@ type catchUp struct {
 	done atomic.Bool
 
 	mu       sync.Mutex
-	compared map[string]knowledge // by ID
+	compared map[string]quorum.Knowledge // by ID
 }
 
 // announceReturn has another node store that this one runs. Call done after the comparison that follows.
@@ -56,12 +50,11 @@ func (n *Node) announceReturn(ctx context.Context, id string) (done func(), err 
 	return func() {
 		n.catchUp.mu.Lock()
 		defer n.catchUp.mu.Unlock()
-		n.catchUp.compared[id] = reply.knowledge
+		n.catchUp.compared[id] = reply.Knowledge
 	}, err
 }
 
-// hasCaughtUp is replication.Config.CaughtUp. A node must keep its promise. One that has joined or was restored needs a
-// node that is current. A comparison with all members is always enough, so operators can remove those that are lost.
+// hasCaughtUp is replication.Config.CaughtUp.
 func (n *Node) hasCaughtUp() bool {
 	if n.catchUp.done.Load() {
 		return true
@@ -69,21 +62,13 @@ func (n *Node) hasCaughtUp() bool {
 	n.catchUp.mu.Lock()
 	compared := maps.Clone(n.catchUp.compared)
 	n.catchUp.mu.Unlock()
-	informed := !n.isBehind()
-	for _, k := range compared {
-		informed = informed || k.Current
-	}
-	if !informed && !n.metAll(compared) {
+
+	progress := quorum.CatchUp{Self: n.self(), Members: n.memberIDs(), Promise: n.records.get(n.self()).Promise,
+		Behind: n.isBehind(), TooFew: !n.metAll(compared), Compared: compared}
+	if !progress.Done() {
 		return false
 	}
-	passable := n.records.get(n.self()).majority(func(id string) bool { return !compared[id].Witness })
-	more := slices.ContainsFunc(n.members.Members(), func(m gossip.Member) bool {
-		_, ok := compared[m.Name]
-		return !ok && m.Name != n.self()
-	})
-	if more && (passable || !informed) {
-		return false
-	}
+
 	n.catchUp.done.Store(true)
 	n.Publish()
 	return true

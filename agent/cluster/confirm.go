@@ -19,7 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
-// An end is final when every member has stored it, or has promised to catch up: see promise.go.
+// An end is final when every member has stored it, or has promised to catch up: see package quorum.
 //
 // This node may not have heard of a new member yet. So it asks all members which members they know, after they have
 // stored the end. A node that joins later learns of the end before it serves.
@@ -59,18 +59,18 @@ func (e unconfirmedError) Error() string { return "not confirmed by " + strings.
 func (e unconfirmedError) Nodes() []string { return e }
 
 // unconfirmed adds to a list the members that may not have stored the ends since an instant. Zero means that nothing has
-// ended. It marks those that the order passes over. Confirm is a method of the engine.
+// ended. It marks those that the order passes over. Confirm returns the IDs of those that have not stored it.
 func (n *Node) unconfirmed(ctx context.Context, since session.Instant,
 	confirm func(context.Context, session.Instant) []string, list []peer) []peer {
 	nodes := n.engine.Nodes() // first, so that a node which appears meanwhile is unconfirmed or unknown
 	if since != 0 {
 		list = n.withNodes(list, confirm(ctx, since))
 	}
-	if slices.ContainsFunc(list, func(p peer) bool { return !n.wouldPass(p.ID) }) {
+	if slices.ContainsFunc(list, func(p peer) bool { return !n.view().WouldPass(n.factsOf(p.ID)) }) {
 		return list
 	}
 	if len(list) > 0 {
-		n.passOver(ctx, nodes, list)
+		n.hearWitnesses(ctx, nodes, list)
 	}
 	unknown, silent := n.unknownMembers(ctx, nodes)
 	return append(n.withNodes(list, silent), unknown...)

@@ -5,7 +5,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -44,32 +43,27 @@ func (n *Node) CheckAuthority() error {
 	return n.Ready()
 }
 
-// Revoke makes a removal for a connector or a token. It returns the names of the members that may still serve without
-// it. They learn of it by anti-entropy.
+// Revoke is like RemoveConnector, but returns only the names of the members that may still serve without the removal.
 func (n *Node) Revoke(id, name string) (silent []string, err error) {
+	res, err := n.RemoveConnector(context.Background(), id, name)
+	return api.UnsettledNodes(res.Nodes), storeError(res, err)
+}
+
+// RemoveConnector is like Remove for a connector or a token.
+func (n *Node) RemoveConnector(ctx context.Context, id, name string) (res api.KillResult, err error) {
 	if err := n.Waiting(); err != nil {
-		return nil, err
+		return res, err
 	}
 	if len(n.cfg.Identity.RemovedSince(time.Time{}, maxRevocations)) == maxRevocations {
-		return nil, &api.Error{Code: api.CodeTooMany, Hint: "withhold its services by labels or policy",
+		return res, &api.Error{Code: api.CodeTooMany, Hint: "withhold its services by labels or policy",
 			Message: fmt.Sprintf("the cluster has had %d removals in 180 days, which is its limit", maxRevocations)}
 	}
 	record, err := n.cfg.Identity.Remove(id, name)
 	if record == nil {
-		return nil, n.explain(err)
+		return res, n.explain(err)
 	}
 	n.revoked()
-	confirmed, members := n.askAll(askRemove, record), n.members.Members()
-	confirmed[n.self()] = nil
-	for _, m := range members {
-		_, stored := confirmed[m.Name]
-		passed := n.records.get(m.Name).passable() && 2*len(confirmed) > len(members)
-		if !stored && !passed {
-			silent = append(silent, n.nameOf(m.Name))
-		}
-	}
-	slices.Sort(silent)
-	return silent, err // the removal is not stored here
+	return n.spreadRemoval(ctx, id, err), nil
 }
 
 func (n *Node) revoked() {

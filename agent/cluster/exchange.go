@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/gossip/pki"
@@ -35,10 +36,10 @@ type recordsRequest struct {
 }
 
 type recordsReply struct {
-	Index   map[string]stamp `json:"index,omitempty"`   // of all members, if the digest differs
-	Records []sealed         `json:"records,omitempty"` // of the wanted ones, as many as fit
-	Lapsed  map[string]terms `json:"lapsed,omitempty"`  // see testify
-	knowledge
+	Index   map[string]quorum.Stamp `json:"index,omitempty"`   // of all members, if the digest differs
+	Records []sealed                `json:"records,omitempty"` // of the wanted ones, as many as fit
+	Lapsed  map[string]quorum.Terms `json:"lapsed,omitempty"`  // see testify
+	quorum.Knowledge
 }
 
 func (n *Node) askRecords(ctx context.Context, id string, req recordsRequest) (reply recordsReply, err error) {
@@ -58,7 +59,8 @@ func (n *Node) answerRecords(body []byte) ([]byte, error) {
 	if n.learnRecords(req.Give) {
 		n.offersChanged()
 	}
-	reply := recordsReply{knowledge: n.knowledge(), Index: map[string]stamp{}, Lapsed: map[string]terms{}}
+	reply := recordsReply{Knowledge: n.knowledge(),
+		Index: map[string]quorum.Stamp{}, Lapsed: map[string]quorum.Terms{}}
 	if req.Store && n.records.store() != nil { // storeRecords reports that
 		reply.Witness = false
 	}
@@ -81,8 +83,8 @@ func (n *Node) answerRecords(body []byte) ([]byte, error) {
 }
 
 // index returns the stamps of all members, and a digest of them.
-func (n *Node) index() (map[string]stamp, []byte) {
-	index := map[string]stamp{}
+func (n *Node) index() (map[string]quorum.Stamp, []byte) {
+	index := map[string]quorum.Stamp{}
 	var lines []string
 	for _, m := range n.members.Members() {
 		index[m.Name] = n.records.get(m.Name).stamp
@@ -119,18 +121,18 @@ func (n *Node) compareRecords(ctx context.Context, id string) error {
 		return err
 	}
 	n.fetched.Store(true)
-	if own := n.ownRecord(); own.stamp.after(index[n.self()]) {
+	if own := n.ownRecord(); own.stamp.After(index[n.self()]) {
 		_, err = n.askRecords(ctx, id, recordsRequest{Give: []sealed{own.sealed}})
 	}
 	return err
 }
 
 // fetchRecords fetches the records that are later in the index of another node.
-func (n *Node) fetchRecords(ctx context.Context, from string, index map[string]stamp) error {
+func (n *Node) fetchRecords(ctx context.Context, from string, index map[string]quorum.Stamp) error {
 	for {
 		var want []string
 		for id, theirs := range index {
-			if theirs.after(n.records.get(id).stamp) && !n.IsRemoved(id) {
+			if theirs.After(n.records.get(id).stamp) && !n.IsRemoved(id) {
 				want = append(want, id)
 			}
 		}
@@ -144,7 +146,7 @@ func (n *Node) fetchRecords(ctx context.Context, from string, index map[string]s
 		if n.learnRecords(reply.Records) {
 			n.offersChanged()
 		}
-		if !slices.ContainsFunc(want, func(id string) bool { return !index[id].after(n.records.get(id).stamp) }) {
+		if !slices.ContainsFunc(want, func(id string) bool { return !index[id].After(n.records.get(id).stamp) }) {
 			return nil // the rest is invalid, or was removed there
 		}
 	}

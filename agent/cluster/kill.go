@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -51,17 +52,20 @@ func (n *Node) Reconsider(ctx context.Context, match session.Match) (silent []st
 	if err != nil {
 		panic("encode a question: " + err.Error()) // nothing in it can fail to encode
 	}
-	_, silent = n.engine.Resolve(ctx, body)
+	_, unanswered := n.engine.Resolve(ctx, body)
+
+	absent := slices.Clone(unanswered)
 	for _, id := range n.memberIDs() { // the engine does not ask those that have left
-		if n.records.get(id).Stopped && !slices.Contains(silent, id) && n.signedInAt(id, match) {
-			silent = append(silent, id)
+		if n.records.get(id).Stopped && !slices.Contains(absent, id) {
+			absent = append(absent, id)
 		}
 	}
-	silent = slices.DeleteFunc(silent, func(id string) bool { // only the node of a sign-in can ask the provider
-		return n.records.get(id).passable() && n.wouldPass(id) && !n.signedInAt(id, match)
-	})
-	for i, id := range silent {
-		silent[i] = n.nameOf(id)
+
+	view := n.view()
+	for _, id := range absent {
+		if view.AwaitsReview(n.factsOf(id), slices.Contains(unanswered, id), n.signedInAt(id, match)) {
+			silent = append(silent, n.nameOf(id))
+		}
 	}
 	return silent
 }
@@ -138,8 +142,9 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	} else if began != 0 && !req.NoWait { // the kill is incomplete, but the other nodes must not seem to have stored it
 		missing = n.withNodes(missing, n.engine.ConfirmCutoffs(ctx, began))
 	}
-	for i, p := range missing { // it may have sessions that no other node knows, and only a cutoff finds those
-		missing[i].passed = p.passed && (!p.lapsed || req.Plain() || req.Issuer != "" || req.Lock)
+	hasCutoff := req.Plain() || req.Issuer != "" || req.Lock
+	for i, p := range missing {
+		missing[i].passed = p.passed && quorum.Covers(p.lapsed, hasCutoff)
 	}
 	return append(list, n.killedElsewhere(outcomes, missing, diskErrors())...)
 }

@@ -6,15 +6,16 @@
 //	node.go       Node: its parts, and how it joins, runs and leaves
 //	authority.go  tokens, and changes of the membership
 //	waiting.go    a new node without a token; secret.go has nodes that need none
-//	removal.go    removals, also of this node
+//	removal.go    removals that arrive, also of this node; remove.go makes them
+//	former.go     removed nodes that may still serve
 //	connectors.go certificates and removals of connectors
 //	member.go     names and metadata of members
 //	record.go     what a member says about itself; records.go stores that, publish.go and exchange.go spread it
 //	view.go       the list of nodes for operators
 //	kill.go       kills on all nodes
 //	confirm.go    whether all members have stored an end
-//	promise.go    why orders need not wait for a stopped member; catchup.go has its return
-//	lease.go      why they need not wait for a silent strict one; renewal.go and witness.go have the two sides
+//	promise.go    the promise of a stopped member (package quorum has the rules); catchup.go has its return
+//	lease.go      the lease of a strict member; renewal.go and witness.go have the two sides
 //	unstored.go   members whose disk has failed
 //	copy.go       nodes that were copied from another one
 //	forward.go    sign-ins that began at another node
@@ -40,6 +41,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
@@ -188,9 +190,9 @@ func NewTimebase(id, bootID string, clock session.Clock) *replication.Timebase {
 func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, names: map[string]string{}, refusing: make(chan struct{}, 1),
 		records: newRecords(cfg.Dir), publishing: make(chan struct{}, 1),
-		catchUp: catchUp{compared: map[string]knowledge{}}}
+		catchUp: catchUp{compared: map[string]quorum.Knowledge{}}}
 	n.deposits.changed = make(chan struct{}, 1)
-	n.lease = &lease{self: n.self(), clock: cfg.Clock, grants: map[string]grant{}}
+	n.lease = &lease{clock: cfg.Clock, state: quorum.Lease{Self: n.self(), Grants: map[string]quorum.Grant{}}}
 	n.leasing, n.witness.last = make(chan struct{}, 1), map[string]renewal{}
 	n.strict = newStrict(strictConfig{
 		after: cfg.StrictAfter, services: cfg.StrictServices, changed: n.suspended,
@@ -313,7 +315,7 @@ func (n *Node) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, part := range []func(context.Context) error{n.carrier.Run, n.members.Run, n.engine.Run, n.strict.Run,
 		n.watchRemoval, n.tidy, n.publish, n.storeRecords, n.keepLease, n.replaceNamesakes,
-		n.returnDeposits, n.expireEnvelopes} {
+		n.returnDeposits, n.expireEnvelopes, n.reportStops} {
 		group.Go(func() error { return part(ctx) })
 	}
 	return group.Wait()

@@ -40,12 +40,13 @@ func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
 	if n == nil {
 		return list
 	}
+	view := n.view()
 	for _, m := range n.members.Members() {
 		name := n.nameOf(m.Name)
 		i := slices.IndexFunc(list, func(k api.KilledNode) bool { return k.Name == name })
 		if i < 0 {
-			stored := api.KilledNode{Name: name, State: api.KillAcknowledged, Verified: true, StatementsChecked: true}
-			if n.wouldPass(m.Name) { // Confirming does not name these
+			stored := storedAt(name)
+			if view.WouldPass(n.factsOf(m.Name)) { // Confirming does not name these
 				stored = api.KilledNode{Name: name, State: api.KillPassed, Stopped: n.records.get(m.Name).Stopped}
 			}
 			if i = len(list); m.Name == n.self() {
@@ -56,4 +57,9 @@ func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
 		list[i].Outdated = list[i].Outdated || (m.State == gossip.Alive || m.State == gossip.Suspect) && !metaOf(m).Locks
 	}
 	return list
+}
+
+// storedAt describes a member that has stored an order, and had no session to end.
+func storedAt(name string) api.KilledNode {
+	return api.KilledNode{Name: name, State: api.KillAcknowledged, Verified: true, StatementsChecked: true}
 }

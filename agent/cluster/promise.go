@@ -10,23 +10,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/gossip"
 )
 
-// An order need not wait for a member that has promised to catch up before it serves again. test/model/members.pml
-// shows that each of these rules is needed:
-//
-//  1. A member that stops stores its promise, and only then publishes it. The promise lists the members of that moment.
-//  2. An order passes the member over if a majority of that list has stored the order, and afterwards still has the
-//     promise as the member's latest record. Later joins and removals do not change the list.
-//  3. The member returns by giving other nodes a new record, and afterwards comparing sessions with them. It serves when
-//     the rest of the list is no majority. So it either learns the order, or the order waits for it.
-//
-// lease.go has the rules for a silent member.
+// This file makes promises and collects their witnesses. Package quorum has the rules.
 
 const (
-	minPromising  = 3 // members; one of two is no majority
 	handOnPeers   = 3
 	handOnTimeout = 4 * time.Second
 	handOnPause   = 20 * time.Millisecond
@@ -49,8 +40,7 @@ func (n *Node) announceStop() {
 
 // couldReturn reports whether enough members run to keep a promise. If not, a plain restart would never serve again.
 func (n *Node) couldReturn(members []string) bool {
-	running := n.Reachable()
-	return !isMajority(members, n.self(), func(id string) bool { return !slices.Contains(running, id) })
+	return quorum.KeepsPromise(n.self(), members, n.Reachable())
 }
 
 // promiseTo returns the members for a promise, or nil if this node makes none.
@@ -61,7 +51,7 @@ func (n *Node) promiseTo() (ids []string) {
 		}
 		ids = append(ids, m.Name)
 	}
-	if len(ids) < minPromising || n.cfg.StartAlone || n.Removal() != nil {
+	if len(ids) < quorum.MinMembers || n.cfg.StartAlone || n.Removal() != nil {
 		return nil
 	}
 	return ids
@@ -135,78 +125,67 @@ func (n *Node) voidPromise(m gossip.Member) {
 	}
 }
 
-// passOver sets passed for the missing members that an order need not wait for. All other nodes have stored the order.
-func (n *Node) passOver(ctx context.Context, nodes []replication.Node, missing []peer) {
-	promises := map[string]record{}
+// view returns what package quorum needs to know of this node.
+func (n *Node) view() quorum.View {
+	return quorum.View{Self: n.self(), Witness: n.isWitness(), Running: append(n.Reachable(), n.self())}
+}
+
+// factsOf returns what package quorum needs to know of another member.
+func (n *Node) factsOf(id string) quorum.Member {
+	r := n.records.get(id)
+	return quorum.Member{ID: id, Stamp: r.stamp, Passable: r.passable(), Promise: r.Promise, Lapsed: n.testify(id)}
+}
+
+// hearWitnesses asks about the members that are missing from an order, and marks those that it passes over. All other
+// nodes have stored the order.
+func (n *Node) hearWitnesses(ctx context.Context, nodes []replication.Node, missing []peer) {
+	var facts []quorum.Member
 	var ids []string
 	for _, p := range missing {
-		promises[p.ID], ids = n.records.get(p.ID), append(ids, p.ID)
+		facts = append(facts, n.factsOf(p.ID))
+		ids = append(ids, p.ID)
 	}
-	known, others := map[string]bool{n.self(): true}, []string(nil)
+
+	known := []string{n.self()}
+	var others []string
 	for _, x := range nodes {
-		known[x.Name] = true
+		known = append(known, x.Name)
 		if !slices.Contains(ids, x.Name) {
 			others = append(others, x.Name)
 		}
 	}
-	seen := n.stampsAt(ctx, others, ids)
-	for i, p := range missing {
-		r, lapsed := promises[p.ID], n.testify(p.ID)
-		voters, agrees := lapsed.Members, func(id string) bool { return seen[id].Lapsed[p.ID].equal(lapsed) }
-		if r.passable() {
-			voters, agrees = r.Promise, func(id string) bool { return seen[id].Index[p.ID] == r.stamp }
-			missing[i].Stopped = true
+	replies := n.stampsAt(ctx, others, ids)
+
+	view := n.view()
+	view.Known = known
+	for i, m := range facts {
+		m.Lapsed = n.testify(m.ID) // it may have renewed its lease meanwhile
+		for _, id := range slices.Concat(m.Promise, m.Lapsed.Members) {
+			if n.IsRemoved(id) {
+				view.Known = append(view.Known, id)
+			}
 		}
-		unknown := slices.ContainsFunc(voters, func(id string) bool { return !known[id] && !n.IsRemoved(id) })
-		missing[i].lapsed = !r.passable()
-		missing[i].passed = !unknown && isMajority(voters, p.ID, func(id string) bool {
-			return agrees(id) || id == n.self() && n.isWitness()
-		})
+
+		missing[i].Stopped = missing[i].Stopped || m.Passable
+		missing[i].lapsed = !m.Passable
+		missing[i].passed = view.Passes(m, replies)
 	}
 }
 
-// majority is isMajority for the members in a promise.
-func (r record) majority(holds func(id string) bool) bool { return isMajority(r.Promise, r.id, holds) }
-
-// isMajority reports whether a condition holds for a majority of a list of members. The list's author never counts.
-func isMajority(members []string, author string, holds func(id string) bool) bool {
-	count := 0
-	for _, id := range members {
-		if id != author && holds(id) {
-			count++
-		}
-	}
-	return 2*count > len(members)
-}
-
-// stampsAt asks nodes for their stamps and testimonies about some members. It returns the answers of witnesses, by ID.
-func (n *Node) stampsAt(ctx context.Context, nodes, members []string) map[string]recordsReply {
-	seen := map[string]recordsReply{}
+// stampsAt asks nodes for their stamps and testimonies about some members. It returns the answers by ID.
+func (n *Node) stampsAt(ctx context.Context, nodes, members []string) map[string]quorum.Reply {
+	seen := map[string]quorum.Reply{}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, id := range nodes {
 		asking.Go(func() {
-			if reply, err := n.askRecords(ctx, id, recordsRequest{Stamps: members}); err == nil && reply.Witness {
+			if reply, err := n.askRecords(ctx, id, recordsRequest{Stamps: members}); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				seen[id] = reply
+				seen[id] = quorum.Reply{Witness: reply.Witness, Stamps: reply.Index, Lapsed: reply.Lapsed}
 			}
 		})
 	}
 	asking.Wait()
 	return seen
-}
-
-// wouldPass reports whether orders pass a member over, as long as all reachable ones answer.
-func (n *Node) wouldPass(id string) bool {
-	voters := n.testify(id).Members
-	if r := n.records.get(id); r.passable() {
-		voters = r.Promise
-	}
-	if voters == nil {
-		return false
-	}
-	running := append(n.Reachable(), n.self())
-	runs := func(id string) bool { return slices.Contains(running, id) }
-	return !runs(id) && isMajority(voters, id, runs)
 }

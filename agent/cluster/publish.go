@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"sync"
 
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/replication"
 )
 
@@ -50,7 +51,7 @@ func (n *Node) Publish() {
 func (n *Node) publish(ctx context.Context) error {
 	var sending sync.WaitGroup
 	defer sending.Wait()
-	var sent stamp
+	var sent quorum.Stamp
 	for {
 		if own := n.ownRecord(); own.stamp != sent {
 			sent = own.stamp
@@ -74,7 +75,7 @@ func (n *Node) ownRecord() record {
 		return last // its last word; or the others may have a promise that a restore has undone here
 	}
 	c := claims{Version: last.Version, Name: n.cfg.Name, Addr: n.advertised.String(), Offer: n.offer(),
-		Stopped: n.stopping.Load()}
+		Stopped: n.stopping.Load(), StopsIfRemoved: !n.cfg.ServeRemoved}
 	if !n.catchUp.done.Load() {
 		c.Promise = last.Promise
 	}

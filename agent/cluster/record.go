@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
@@ -11,6 +10,7 @@ import (
 	"fmt"
 	"net/netip"
 
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
@@ -28,6 +28,9 @@ type claims struct {
 	Offer   []byte `json:"offer,omitempty"`
 	Stopped bool   `json:"stopped,omitempty"` // in order
 
+	// StopsIfRemoved means that it serves nobody once it knows of its removal, and reports that. See former.go.
+	StopsIfRemoved bool `json:"stops_if_removed,omitempty"`
+
 	// Promise has the IDs of all members at a stop, until this one has caught up after it. See promise.go.
 	Promise  []string `json:"promise,omitempty"`
 	Passable bool     `json:"passable,omitempty"` // it has served nobody since the promise
@@ -44,21 +47,11 @@ type sealed struct {
 type record struct {
 	claims
 	id     string
-	stamp  stamp
+	stamp  quorum.Stamp
 	sealed sealed
 }
 
 func (r record) passable() bool { return r.Passable && !r.sealed.Void }
-
-// stamp orders the records of one member. The zero stamp stands for no record.
-type stamp struct {
-	Version int64  `json:"v"`
-	Hash    uint64 `json:"h"` // a restored node can use a version twice
-}
-
-func (s stamp) after(other stamp) bool {
-	return cmp.Or(cmp.Compare(s.Version, other.Version), cmp.Compare(s.Hash, other.Hash)) > 0
-}
 
 // seal makes a record of this node.
 func seal(identity *pki.Identity, c claims) (record, error) {
@@ -85,7 +78,7 @@ func (s sealed) open(identity *pki.Identity) (r record, err error) {
 		return r, errors.New("a record with an invalid version, offer or address")
 	}
 	sum := sha256.Sum256(s.Data)
-	r.sealed, r.stamp = s, stamp{Version: r.Version, Hash: binary.BigEndian.Uint64(sum[:]) &^ 1}
+	r.sealed, r.stamp = s, quorum.Stamp{Version: r.Version, Hash: binary.BigEndian.Uint64(sum[:]) &^ 1}
 	if s.Void {
 		r.stamp.Hash++ // so it replaces the same record without the mark
 	}

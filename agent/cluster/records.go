@@ -50,7 +50,7 @@ func (s *records) get(id string) record {
 func (s *records) put(r record) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !r.stamp.after(s.byID[r.id].stamp) {
+	if !r.stamp.After(s.byID[r.id].stamp) {
 		return false
 	}
 	s.byID[r.id] = r

@@ -101,6 +101,9 @@ func (n *Node) learnRemovals(data []byte) error {
 		n.revoked()
 	}
 	for _, r := range news {
+		if r.IsNote() {
+			continue
+		}
 		if text := n.describeRevocation(r); text != "" {
 			n.cfg.Changed(api.Caller{}, text)
 			continue

@@ -7,10 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
@@ -31,7 +33,7 @@ func (n *Node) loadLease() error {
 	list, err := readTerms(n.cfg.Dir)
 	n.lease.bind(list)
 	for id, at := range n.standing.Grants {
-		n.lease.granted(id, grant{at, terms{Length: -1}}) // with unknown terms
+		n.lease.granted(id, quorum.Grant{At: time.Duration(at), Terms: quorum.Terms{Length: -1}}) // with unknown terms
 	}
 	n.lease.setMembers(n.memberIDs())
 	return err
@@ -50,15 +52,13 @@ func (n *Node) leaseOver(lengths time.Duration) bool {
 }
 
 // wantedTerms returns the zero terms if no order could pass this node over.
-func (n *Node) wantedTerms() terms {
+func (n *Node) wantedTerms() quorum.Terms {
 	if n.cfg.OnlyStrict == nil || !n.cfg.OnlyStrict() {
-		return terms{}
+		return quorum.Terms{}
 	}
 	members := n.promiseTo()
-	if !isMajority(members, n.self(), func(id string) bool { return !n.records.get(id).Stopped }) {
-		return terms{}
-	}
-	return terms{members, max(n.cfg.StrictAfter(), minLease) * renewals / (renewals - 1)}
+	stopped := slices.DeleteFunc(slices.Clone(members), func(id string) bool { return !n.records.get(id).Stopped })
+	return quorum.NewTerms(n.self(), members, stopped, max(n.cfg.StrictAfter(), minLease)*renewals/(renewals-1))
 }
 
 // keepLease renews the grants and changes the terms, until ctx is done. It rests while there are no terms.
@@ -97,7 +97,7 @@ func (n *Node) keepLease(ctx context.Context) error {
 	}
 }
 
-func (n *Node) changeTerms(wanted terms) {
+func (n *Node) changeTerms(wanted quorum.Terms) {
 	list, ok := n.lease.next(wanted)
 	if !ok {
 		return
@@ -114,7 +114,9 @@ func (n *Node) changeTerms(wanted terms) {
 // renewGrant asks a member for a grant, if one is due.
 func (n *Node) renewGrant(ctx context.Context, m gossip.Member) {
 	offered, _ := n.lease.offered()
-	last, next, theirs := n.lease.grantOf(m.Name), grant{n.cfg.Clock.Boot(), offered}, n.records.get(m.Name)
+	last := n.lease.grantOf(m.Name)
+	next := quorum.Grant{At: n.lease.now(), Terms: offered}
+	theirs := n.records.get(m.Name)
 	switch {
 	case m.Name == n.self() || !n.engine.Ready():
 		return
@@ -125,13 +127,13 @@ func (n *Node) renewGrant(ctx context.Context, m gossip.Member) {
 		return
 	case !mayAnswer(replication.MemberState(m.State)):
 		return
-	case last.terms.equal(offered) && next.at.Sub(last.at) < max(offered.Length, minLease)/renewals:
+	case last.Terms.Equal(offered) && next.At-last.At < max(offered.Length, minLease)/renewals:
 		return
 	}
 	asking, cancel := context.WithTimeout(ctx, minLease)
 	defer cancel()
 	body, _ := json.Marshal(renewal{Terms: offered, Own: n.records.get(n.self()).stamp, Yours: theirs.stamp,
-		Boot: n.Origin().Boot, Sent: next.at}) // strings and numbers: never fails
+		Boot: n.Origin().Boot, Sent: session.Instant(next.At)}) // strings and numbers: never fails
 	if _, err := n.ask(asking, m.Name, askGrant, body); err != nil {
 		return
 	}

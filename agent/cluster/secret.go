@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 	"github.com/curfew-proxy/curfew/gossip"
 )
 
@@ -55,7 +56,7 @@ func (n *Node) forming() error {
 }
 
 // metAll reports whether this node has compared its sessions with enough members to begin a cluster.
-func (n *Node) metAll(compared map[string]knowledge) bool {
+func (n *Node) metAll(compared map[string]quorum.Knowledge) bool {
 	names := map[string]bool{strings.ToLower(n.cfg.Name): true}
 	for _, m := range n.members.Members() {
 		if _, ok := compared[m.Name]; ok {
@@ -107,7 +108,7 @@ func (n *Node) replace(ctx context.Context, id string) {
 	if n.answers(ctx, id) || ctx.Err() != nil {
 		return
 	}
-	if err := n.remove(id); err != nil {
+	if err := storeError(n.expel(ctx, id)); err != nil {
 		n.cfg.Log.Error("the earlier node of this name is not removed", "id", id, "error", err)
 		return
 	}

@@ -76,10 +76,11 @@ func (n *Node) Nodes() api.ClusterInfo {
 	for _, x := range n.engine.Nodes() {
 		engine[x.Name] = x
 	}
+	view := n.view()
 	for _, x := range members {
 		node := n.info(x, engine[x.Name])
 		_, node.Leased = n.leaseOf(x.Name)
-		node.Passed = n.wouldPass(x.Name)
+		node.Passed = view.WouldPass(n.factsOf(x.Name))
 		if s, ok := statuses[x.Name]; ok {
 			node.Ready, node.Expires, node.Overdue = s.Ready, s.Expires, s.Overdue
 			node.Role = roleOf(s.Authority)
@@ -138,7 +139,7 @@ func (n *Node) disagreement(members []gossip.Member, alive []string) (names []st
 // removedNodes lists nodes that were removed lately.
 func (n *Node) removedNodes() (list []api.NodeInfo) {
 	for _, r := range n.cfg.Identity.RemovedSince(n.cfg.Clock.Wall().Add(-showRemoved), math.MaxInt) {
-		if len(list) < maxRemoved && r.Node != n.self() && n.describeRevocation(r) == "" {
+		if len(list) < maxRemoved && r.Node != n.self() && !r.IsNote() && n.describeRevocation(r) == "" {
 			list = append(list, api.NodeInfo{ID: r.Node, Name: r.Name, State: api.NodeRemoved, Since: time.Unix(r.At, 0)})
 		}
 	}

@@ -8,21 +8,18 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // This file has the other side of lease.go. A witness keeps what it has granted in memory only.
 
-// hangMargin is the time in which the privileged process ends a hung proxy process, and with it all connections.
-const hangMargin = 12 * time.Second
-
 // renewal is the body of askGrant.
 type renewal struct {
-	Terms terms `json:"terms"`
-	Own   stamp `json:"own"`   // of the asking node's record
-	Yours stamp `json:"yours"` // of the witness's record: a stop that the asking node learns of is then a later one
+	Terms quorum.Terms `json:"terms"`
+	Own   quorum.Stamp `json:"own"`   // of the asking node's record
+	Yours quorum.Stamp `json:"yours"` // of the witness's record: a stop that the asking node learns of is then a later one
 	// Boot and Sent order the requests.
 	Boot uint64          `json:"boot"`
 	Sent session.Instant `json:"sent"`
@@ -77,12 +74,11 @@ func (n *Node) isOverdue(id string) bool {
 }
 
 // testify returns the terms of a member if this node's grant has long run out, and otherwise the zero terms.
-func (n *Node) testify(id string) terms {
+func (n *Node) testify(id string) quorum.Terms {
 	now := n.cfg.Clock.Boot()
 	r, leased := n.leaseOf(id)
-	wait := 2*r.Terms.Length + r.Terms.Length/100 + hangMargin // clocks drift
-	if !leased || now.Sub(r.heard) < wait || n.stopping.Load() || slices.Contains(n.Reachable(), id) {
-		return terms{}
+	if !leased || !r.Terms.HaveLapsed(now.Sub(r.heard)) || n.stopping.Load() || slices.Contains(n.Reachable(), id) {
+		return quorum.Terms{}
 	}
 	return r.Terms
 }

@@ -4,6 +4,7 @@ package control
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"time"
@@ -32,8 +33,10 @@ func noCluster(*http.Request) (any, error) {
 			"or join one with: curfew agent --join TOKEN"}
 }
 
-// nodes lists the nodes by name, this one first.
-func (s *Server) nodes(*http.Request) (any, error) {
+func (s *Server) nodes(*http.Request) (any, error) { return s.sortedNodes(), nil }
+
+// sortedNodes lists the nodes by name, this one first.
+func (s *Server) sortedNodes() api.ClusterInfo {
 	info := s.cfg.Cluster.Nodes()
 	slices.SortFunc(info.Nodes, func(a, b api.NodeInfo) int {
 		switch {
@@ -44,7 +47,7 @@ func (s *Server) nodes(*http.Request) (any, error) {
 		}
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.State, b.State))
 	})
-	return info, nil
+	return info
 }
 
 func (s *Server) token(r *http.Request) (any, error) {
@@ -69,7 +72,7 @@ func (s *Server) changeCluster(r *http.Request) (any, error) {
 			"if an authority was stolen, run: curfew cluster reset; all other nodes then have to join again")
 	}
 	changes := 0
-	for _, requested := range []bool{req.Remove != "", req.Promote != "", req.Reset, req.Init} {
+	for _, requested := range []bool{req.Remove != "", req.Promote != "", req.Stopped != "", req.Reset, req.Init} {
 		if requested {
 			changes++
 		}
@@ -77,8 +80,38 @@ func (s *Server) changeCluster(r *http.Request) (any, error) {
 	if changes != 1 {
 		return nil, badRequest("want one change", "name a node to remove or to promote, or request a reset")
 	}
+	if remover, ok := s.cfg.Cluster.(Remover); ok && (req.Remove != "" || req.Reset) {
+		return s.remove(r, remover, req)
+	}
 	if err := s.cfg.Cluster.Change(r.Context(), req, callerOf(r).Caller); err != nil {
 		return nil, err
 	}
 	return s.nodes(r)
+}
+
+// Remover is a Cluster that gives a verdict on removals and resets.
+type Remover interface {
+	Remove(ctx context.Context, req api.ClusterChange, by api.Caller) (api.Verdict, error)
+}
+
+// remove turns a failure into an error, unless the caller says that it reads the verdict. Commands of earlier releases
+// take every other answer for a success.
+func (s *Server) remove(r *http.Request, remover Remover, req api.ClusterChange) (any, error) {
+	verdict, err := remover.Remove(r.Context(), req, callerOf(r).Caller)
+	if err != nil {
+		return nil, err
+	}
+	if verdict.Failed() && r.URL.Query().Get("verdict") != "true" {
+		return nil, &api.Error{Code: api.CodeUnavailable, Hint: verdict.Failures()[0].Hint,
+			Message: "the removal is in effect here, but is not confirmed: " + verdict.String()}
+	}
+
+	info := s.sortedNodes()
+	info.Verdict = &verdict
+	return info, nil
+}
+
+// ChangeClusterWithVerdict is like ChangeCluster, but an unconfirmed removal is no error: the caller must read Verdict.
+func (c *Client) ChangeClusterWithVerdict(ctx context.Context, req api.ClusterChange) (info api.ClusterInfo, err error) {
+	return info, c.post(ctx, "/v1/cluster?verdict=true", req, &info)
 }

@@ -30,7 +30,7 @@ See docs/guides/cluster.md.`,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	cmd.AddCommand(a.newClusterTokenCmd(), a.newClusterRemoveCmd(), a.newClusterPromoteCmd(), a.newClusterResetCmd())
-	cmd.AddCommand(a.newClusterInitCmd(), a.newClusterWithdrawCmd())
+	cmd.AddCommand(a.newClusterInitCmd(), a.newClusterWithdrawCmd(), a.newClusterConfirmStoppedCmd())
 	cmd.AddCommand(&cobra.Command{
 		Use: "rotate", Short: "Only for agents of the first release; see curfew cluster reset", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -142,8 +142,9 @@ func (a *app) newClusterRemoveCmd() *cobra.Command {
 		Long: `Remove a node from the cluster for good. Run this on an authority. NODE is a name, an ID,
 the first 8 digits of an ID, or the name of a connector.
 
-The node ends its connections when it learns of this.
-See docs/guides/cluster.md#removing-a-node.`,
+The node ends its connections when it learns of this. If a member has not confirmed the
+removal, the exit code is 3: repeat the command when it answers, or remove it, too.
+See docs/guides/lost-node.md.`,
 		Example: `  curfew cluster remove node3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -163,19 +164,36 @@ See docs/guides/cluster.md#removing-a-node.`,
 			case connector || k.Name != "":
 				return a.removeConnector(c.Context(), args[0], k)
 			}
-			if err := a.changeCluster(c, api.ClusterChange{Remove: args[0]}, text.Clean(args[0])+" is removed"); err != nil {
+			info, err := a.client().ChangeClusterWithVerdict(c.Context(), api.ClusterChange{Remove: args[0]})
+			if err != nil {
 				return err
 			}
+
+			err = a.showChange(info, info.Verdict, text.Clean(args[0])+" is removed")
 			if slices.ContainsFunc(before.Nodes, func(n api.NodeInfo) bool {
 				return n.Role == api.RoleAuthority && (n.Name == args[0] || strings.HasPrefix(n.ID, args[0]))
 			}) {
 				fmt.Fprintln(a.err, a.aim("it had the root key: if it was stolen, make a new one with: curfew cluster reset"))
 			}
-			return nil
+			return err
 		},
 	}
 	cmd.Flags().BoolVar(&connector, "connector", false, "NODE is a connector, also one that is no longer listed")
 	return cmd
+}
+
+func (a *app) newClusterConfirmStoppedCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "confirm-stopped NODE",
+		Short: "End the warning that a removed node may still serve",
+		Long: `End the warning that a removed node may still serve. Run this on an authority, after you
+have stopped the node's agent for good, or switched its host off.`,
+		Example: `  curfew cluster confirm-stopped node3`,
+		Args:    cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.changeCluster(c, api.ClusterChange{Stopped: args[0]}, text.Clean(args[0])+" counts as stopped")
+		},
+	}
 }
 
 func (a *app) newClusterPromoteCmd() *cobra.Command {
@@ -228,13 +246,26 @@ Clients that know the gateway by its fingerprint ask their users to confirm the 
 }
 
 func (a *app) changeCluster(c *cobra.Command, change api.ClusterChange, done string) error {
-	info, err := a.client().ChangeCluster(c.Context(), change)
+	info, err := a.client().ChangeClusterWithVerdict(c.Context(), change)
 	if err != nil {
 		return err
 	}
-	if a.json() {
-		return a.printJSON(info)
+	return a.showChange(info, info.Verdict, done)
+}
+
+// showChange prints the answer to a change of the cluster. Only removals have a verdict.
+func (a *app) showChange(answer any, verdict *api.Verdict, done string) (err error) {
+	if verdict != nil && verdict.Failed() {
+		done += ", but not every member has confirmed it"
 	}
-	_, err = fmt.Fprintln(a.out, done)
-	return err
+
+	if a.json() {
+		err = a.printJSON(answer)
+	} else {
+		_, err = fmt.Fprintln(a.out, done)
+	}
+	if err != nil || verdict == nil {
+		return err
+	}
+	return a.showVerdict(*verdict)
 }

@@ -127,17 +127,14 @@ func (a *app) removeConnector(ctx context.Context, name string, listed api.Conne
 
 func (a *app) revokeConnector(ctx context.Context, req api.ConnectorRevocation, done string) error {
 	res, err := a.client().RevokeConnector(ctx, req)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case a.json():
-		err = a.printJSON(res)
-	case len(res.Silent) == 0:
-		_, err = fmt.Fprintln(a.out, done)
 	}
-	if len(res.Silent) > 0 {
-		return &hinted{code: exitLeft, hint: "they learn of it when they reach another member; see: curfew nodes",
-			err: fmt.Errorf("%s, but these members have not confirmed it: %s", done, strings.Join(res.Silent, ", "))}
+
+	facts := api.KillResult{Verified: true, Verdict: res.Verdict}
+	for _, name := range res.Silent { // all that an agent of an earlier release says
+		facts.Nodes = append(facts.Nodes, api.KilledNode{Name: name, State: api.KillSilent})
 	}
-	return err
+	verdict := facts.Judged(api.KillRequest{})
+	return a.showChange(res, &verdict, done)
 }

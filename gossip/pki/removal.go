@@ -30,6 +30,9 @@ const (
 	maxText         = 64 // bytes of a name
 )
 
+// ErrNotStored means that a removal is in effect, but not on the disk. Other nodes know its text, which must stay.
+var ErrNotStored = errors.New("the node is removed, but this node forgets it at its next restart")
+
 // Removal says that a node was removed from its cluster. An authority has signed it with the root key.
 type Removal struct {
 	Node      string `json:"node"` // ID
@@ -77,8 +80,10 @@ func (e *RemovedError) CloseReason() string {
 
 // removals are the known removals by ID, and their encoding for other nodes. The map is never modified, only replaced.
 type removals struct {
-	byNode  map[string]Removal
-	batches [][]byte // created by Identity.Removals
+	byNode   map[string]Removal
+	batches  [][]byte  // created by Identity.Removals
+	serving  []Removal // created by Identity.MayServe
+	unstored bool      // the last write has failed; guarded by Identity.writing
 }
 
 // newRemovals returns those in a list that have not expired and are signed by the root.
@@ -95,14 +100,23 @@ func newRemovals(list []Removal, root certificate, now time.Time) removals {
 // Remove removes a node: Verify refuses it from now on. It returns the removal for AcceptRemovals of the other nodes. Only an
 // authority can do this.
 func (i *Identity) Remove(id, name string) ([]byte, error) {
+	return i.issue(Removal{Node: id, Name: shorten(name), By: shorten(i.cfg.Name)})
+}
+
+// issue signs and stores a removal, unless it is known. It returns no data if nothing has taken effect.
+func (i *Identity) issue(r Removal) ([]byte, error) {
 	s := i.load()
 	if s.RootKey.PrivateKey == nil {
 		return nil, ErrNotAuthority
 	}
+	if known, ok := i.Removal(r.Node); ok && !known.expired(i.cfg.Now()) {
+		_, err := i.accept(nil) // repeats a write that has failed
+		return []byte((&RemovedError{known}).CloseReason()), err
+	}
 	if len(i.RemovedSince(time.Time{}, maxRemovals)) == maxRemovals {
 		return nil, errors.New("too many nodes were removed in the last 180 days; make a new root: curfew cluster reset")
 	}
-	r := Removal{Node: id, Name: shorten(name), By: shorten(i.cfg.Name), At: i.cfg.Now().Unix()}
+	r.At = i.cfg.Now().Unix()
 	var err error
 	if r.Signature, err = ecdsa.SignASN1(rand.Reader, s.RootKey.PrivateKey, r.digest()); err != nil {
 		return nil, fmt.Errorf("sign removal: %w", err)
@@ -142,7 +156,7 @@ func (i *Identity) accept(list []Removal) ([]Removal, error) {
 		}
 		next.byNode[r.Node], changed = r, true
 	}
-	if !changed {
+	if !changed && !i.removed.unstored {
 		return nil, nil
 	}
 	return news, i.replace(next)
@@ -152,7 +166,8 @@ func (i *Identity) accept(list []Removal) ([]Removal, error) {
 func (i *Identity) replace(next removals) error {
 	i.publish(func() { i.removed = next })
 	if err := next.write(i.cfg.Dir); err != nil {
-		return fmt.Errorf("the node is removed, but this node forgets it at its next restart: %w", err)
+		i.removed.unstored = true
+		return fmt.Errorf("%w: %w", ErrNotStored, err)
 	}
 	return nil
 }

@@ -59,6 +59,7 @@ func TestRemovedNode(t *testing.T) {
 		t.Error("the removal ended a connection of another node")
 	}
 	out.saysRemoved(t)
+	stay[1].warnsOfRemoved(t, false)
 	if _, err := out.open(t, creds, 0); err == nil {
 		t.Error("the removed node accepts users")
 	}
@@ -116,6 +117,27 @@ func TestRemovedNodeMayServe(t *testing.T) {
 	if !stream.live() {
 		t.Error("its connection has ended")
 	}
+
+	r.nodes[0].warnsOfRemoved(t, true)
+	r.joinAgain(t, out)
+	r.nodes[0].warnsOfRemoved(t, false)
+
+	r.waitJoined(t)
+	r.nodes[0].MustCurfew(t, "cluster", "reset", "--yes")
+	r.nodes[0].warnsOfRemoved(t, true)
+	r.joinAgain(t, out)
+	r.nodes[0].warnsOfRemoved(t, false)
+}
+
+// warnsOfRemoved waits until the status says that a removed node may still serve, or until it does not.
+func (n *node) warnsOfRemoved(t *testing.T, want bool) {
+	t.Helper()
+	harness.Eventually(t, fmt.Sprint("a warning about a removed node: ", want), func() error {
+		if res := n.Curfew(t, "status"); res.Stdout == "" || strings.Contains(res.Stdout, "may still serve") != want {
+			return fmt.Errorf("%+v", res)
+		}
+		return nil
+	})
 }
 
 // Each node has its own gateway key and a certificate for at most 7 days, so a removed node cannot impersonate the gateway for long.

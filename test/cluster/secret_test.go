@@ -176,9 +176,10 @@ func TestSecretLeavesLostWitnessesToTheOperator(t *testing.T) {
 		}
 		return nil
 	})
-	for _, id := range dead {
-		passed.MustCurfew(t, "cluster", "remove", id)
+	if res := passed.Curfew(t, "cluster", "remove", dead[0]); res.Code != 3 {
+		t.Errorf("the other lost member cannot have confirmed: %+v", res)
 	}
+	passed.MustCurfew(t, "cluster", "remove", dead[1])
 	r.form(t)
 }
 

@@ -31,7 +31,7 @@ import (
 type Cluster interface {
 	CheckAuthority() error
 	SignConnector(ctx context.Context, request []byte) ([]byte, error)
-	Revoke(id, name string) (silent []string, err error)
+	RemoveConnector(ctx context.Context, id, name string) (api.KillResult, error)
 }
 
 // Config configures a Hub. All fields are required.
@@ -47,6 +47,8 @@ type Config struct {
 	Publish func(roster []catalog.Connector, lost bool)
 	// Record adds a change to the audit trail. By is the operator, or empty.
 	Record func(by api.Caller, change string)
+	// Conclude judges and records a removal.
+	Conclude func(by api.Caller, change string, res api.KillResult) api.Verdict
 	// Borrow gets a connection from the newest process, after Retire: see Lend.
 	Borrow func(ctx context.Context, name, instance string) (Spare, error)
 }

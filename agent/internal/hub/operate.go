@@ -4,6 +4,7 @@ package hub
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -89,11 +90,13 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 	default:
 		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Now()))
 	}
-	if res.Silent, err = h.cfg.Cluster.Revoke(id, name); err != nil {
+
+	facts, err := h.cfg.Cluster.RemoveConnector(context.Background(), id, name)
+	if err != nil {
 		return res, err
 	}
-	h.cfg.Record(by, change)
-	return res, nil
+	verdict := h.cfg.Conclude(by, change, facts)
+	return api.ConnectorRevocationResult{Silent: api.UnsettledNodes(facts.Nodes), Verdict: &verdict}, nil
 }
 
 func badRequest(message, hint string) error {

@@ -1,0 +1,230 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"bufio"
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/gossip/pki"
+)
+
+// No order reaches a former member, so all members warn of it until an authority notes that it has stopped. An operator
+// can say so, or the node itself. Members refuse its links, so it reports on the connection that new nodes use.
+
+const (
+	// stopReport begins a report, is the data of its statement, and is the answer. No request to join begins with "S".
+	stopReport    = "Stopped serving\n"
+	maxStopReport = 8 << 10 // bytes
+
+	// The pause between attempts to report doubles.
+	firstReportPause = 50 * time.Millisecond
+	lastReportPause  = 10 * time.Minute
+)
+
+// RemovedMayServe returns the names of the former members that may still serve users. A nil Node has none.
+func (n *Node) RemovedMayServe() (names []string) {
+	if n == nil {
+		return nil
+	}
+	for _, r := range n.cfg.Identity.MayServe() {
+		if r.Node != n.self() {
+			names = append(names, r.Name)
+		}
+	}
+	return slices.Compact(names)
+}
+
+// mayServe returns the former members with a name or an ID that may still serve.
+func (n *Node) mayServe(text string) []pki.Removal {
+	isOther := func(r pki.Removal) bool { return !isCalled(r.Node, r.Name, text) }
+	return slices.DeleteFunc(slices.Clone(n.cfg.Identity.MayServe()), isOther)
+}
+
+// confirmStopped ends the warnings about the former members with a name or an ID.
+func (n *Node) confirmStopped(ctx context.Context, text string) error {
+	list := n.mayServe(text)
+	if len(list) == 0 {
+		return &api.Error{Code: api.CodeNotFound, Message: "there is no warning about a removed node " + text,
+			Hint: "list the warnings with: curfew status"}
+	}
+
+	for _, r := range list {
+		if err := n.noteStopped(ctx, r.Node, r.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *Node) noteStopped(ctx context.Context, id, name string) error {
+	note, err := n.cfg.Identity.AddNote(pki.NoteStopped, id, name)
+	if note != nil {
+		n.sendRemoval(ctx, id) // a member that misses it warns until the next comparison
+	}
+	return err
+}
+
+// awaitStopReport gives a node that was just removed a moment to report.
+func (n *Node) awaitStopReport(id string) {
+	timeout := time.After(askTimeout)
+	for {
+		changed := n.cfg.Identity.Changed()
+		if len(n.mayServe(id)) == 0 {
+			return
+		}
+
+		select {
+		case <-changed:
+		case <-timeout:
+			return
+		}
+	}
+}
+
+// reportStops tells an authority when this node, or an earlier ID of it, serves nobody. It runs until ctx is done.
+func (n *Node) reportStops(ctx context.Context) error {
+	wait := firstReportPause
+	for {
+		changed := n.cfg.Identity.Changed()
+		var reported bool
+		if n.refusesAll() != nil {
+			reported = n.cfg.Table.Connections() == 0 && n.sendStopReport(ctx)
+		} else {
+			reported = n.reportEarlierIDs(ctx)
+		}
+
+		var again <-chan time.Time
+		if !reported {
+			again = time.After(wait)
+			wait = min(2*wait, lastReportPause)
+		}
+
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+			wait = firstReportPause
+		case <-again:
+		}
+	}
+}
+
+// reportEarlierIDs is for a node that has joined again. It reports whether nothing is left to do.
+func (n *Node) reportEarlierIDs(ctx context.Context) bool {
+	for _, r := range n.cfg.Identity.MayServe() {
+		if r.Node == n.self() || !n.cfg.Identity.Was(r.Node) {
+			continue
+		}
+
+		var err error
+		if n.cfg.Identity.Status().Authority {
+			err = n.answerStopped(ctx, n.self(), r.Node)
+		} else {
+			_, err = n.askAuthority(ctx, askStopped, []byte(r.Node))
+		}
+		if err != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// answerStopped takes the word of a node that a former member serves nobody.
+func (n *Node) answerStopped(ctx context.Context, from, id string) error {
+	for _, r := range n.mayServe(id) {
+		if err := n.noteStopped(ctx, r.Node, r.Name); err != nil {
+			return err
+		}
+		n.cfg.Changed(api.Caller{}, fmt.Sprintf("the removed node %s serves nobody, says %s", r.Name, n.nameOf(from)))
+	}
+	return nil
+}
+
+// sendStopReport reports whether an authority has taken the report of this node.
+func (n *Node) sendStopReport(ctx context.Context) bool {
+	if n.cfg.Carrier != nil {
+		return true // only the mesh has connections for nodes that are no members
+	}
+	if _, err := n.cfg.Identity.AcceptRemovals([]byte("[]")); err != nil {
+		return false // the removal is not on the disk, so this node could serve after a restart
+	}
+	signed, err := n.cfg.Identity.SignStatement([]byte(stopReport))
+	if err != nil {
+		return false
+	}
+	body, _ := json.Marshal(signed) // bytes: never fails
+	report := append([]byte(stopReport), body...)
+
+	var taken atomic.Bool
+	var sending sync.WaitGroup
+	for _, m := range n.members.Members() {
+		mayBeAuthority := len(m.Meta) == 0 || metaOf(m).Authority
+		if m.Name != n.self() && mayBeAuthority {
+			sending.Go(func() { taken.CompareAndSwap(false, deliverStopReport(ctx, m.Addr, report) == nil) })
+		}
+	}
+	sending.Wait()
+	return taken.Load()
+}
+
+func deliverStopReport(ctx context.Context, addr string, report []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
+	defer cancel()
+
+	// Any receiver will do: the report is no secret, and a forged answer only lets the warning stay.
+	conn, err := dialJoin(ctx, addr, func([]*x509.Certificate) error { return nil })
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // at the latest when this function returns
+
+	if _, err := conn.Write(report); err != nil {
+		return err
+	}
+	answer, err := io.ReadAll(io.LimitReader(conn, int64(len(stopReport))))
+	if string(answer) != stopReport {
+		return errors.Join(errors.New("the report was refused"), err)
+	}
+	return nil
+}
+
+// peekedConn is the connection of a node that wants to join, or to report its stop.
+type peekedConn struct {
+	io.WriteCloser
+	*bufio.Reader
+}
+
+func (c peekedConn) isStopReport() bool {
+	first, err := c.Peek(1)
+	return err == nil && first[0] == stopReport[0]
+}
+
+// takeStopReport answers only a report that a removed node has signed.
+func (n *Node) takeStopReport(ctx context.Context, conn peekedConn) {
+	defer conn.Close()
+
+	var signed pki.Statement
+	_, _ = conn.Discard(len(stopReport)) // the next read fails, too
+	if json.NewDecoder(io.LimitReader(conn, maxStopReport)).Decode(&signed) != nil {
+		return
+	}
+	id, err := n.cfg.Identity.Author(signed)
+	if err != nil || string(signed.Data) != stopReport || !n.IsRemoved(id) || !n.cfg.Identity.Status().Authority {
+		return
+	}
+
+	if n.answerStopped(ctx, id, id) == nil {
+		_, _ = io.WriteString(conn, stopReport) // or the node reports again
+	}
+}

@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/gossip/pki"
+)
+
+// Remove carries out req.Remove or req.Reset, and returns what each member has confirmed, this node first. The others
+// learn of it by anti-entropy. A repeated removal asks all members again. The caller judges and records the result.
+func (n *Node) Remove(ctx context.Context, req api.ClusterChange) (res api.KillResult, err error) {
+	ctx = context.WithoutCancel(ctx) // the members must learn of it even if the operator hangs up
+	if req.Reset {
+		res, err = n.reset()
+	} else {
+		res, err = n.remove(ctx, req.Remove)
+	}
+
+	res.RemovedMayServe = n.RemovedMayServe()
+	return res, n.explain(err)
+}
+
+// DescribeRemoval returns the text for the audit record of Node.Remove.
+func DescribeRemoval(req api.ClusterChange) string {
+	if req.Reset {
+		return "new root: all other nodes have to join again"
+	}
+	return req.Remove + " is removed"
+}
+
+func (n *Node) remove(ctx context.Context, text string) (api.KillResult, error) {
+	id, err := n.findToRemove(text)
+	if err != nil {
+		return api.KillResult{}, err
+	}
+	if n.IsRemoved(id) {
+		return n.expel(ctx, id)
+	}
+
+	name := n.nameOf(id)
+	stops := n.records.get(id).StopsIfRemoved
+	willReport := stops && slices.Contains(n.Reachable(), id)
+	mustCatchUp := stops && n.view().WouldPass(n.factsOf(id))
+
+	// The note comes first, so that no crash leaves a removal without it. If its write fails, expel repeats that.
+	if note, err := n.cfg.Identity.AddNote(pki.NoteMayServe, id, name); note == nil {
+		return api.KillResult{}, err
+	}
+	res, err := n.expel(ctx, id)
+
+	switch {
+	case err != nil:
+	case mustCatchUp && len(api.UnsettledNodes(res.Nodes)) == 0: // no member will let it catch up
+		_ = n.noteStopped(ctx, id, name) // at worst the warning stays
+	case willReport:
+		n.awaitStopReport(id)
+	}
+	return res, err
+}
+
+// findToRemove is like find, but falls back on the latest removal of that name.
+func (n *Node) findToRemove(text string) (string, error) {
+	id, err := n.find(text)
+	if e, ok := errors.AsType[*api.Error](err); !ok || e.Code != api.CodeNotFound {
+		return id, err
+	}
+
+	for _, r := range n.cfg.Identity.RemovedSince(time.Time{}, math.MaxInt) {
+		if !r.IsNote() && isCalled(r.Node, r.Name, text) {
+			return r.Node, nil
+		}
+	}
+	return "", err
+}
+
+// expel makes all members refuse a node.
+func (n *Node) expel(ctx context.Context, id string) (api.KillResult, error) {
+	record, err := n.cfg.Identity.Remove(id, n.nameOf(id))
+	if record == nil {
+		return api.KillResult{}, err
+	}
+
+	n.forget(id)
+	n.revoked()
+	return n.spreadRemoval(ctx, id, err), nil
+}
+
+// spreadRemoval has the members confirm a removal, by the same rules as a kill. Unstored is the error of this node's disk.
+func (n *Node) spreadRemoval(ctx context.Context, id string, unstored error) api.KillResult {
+	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout) // for the removal, and then for the witnesses
+	defer cancel()
+
+	res := n.removedHere(unstored)
+	diskErrors := map[string]string{}
+	var stored []string
+	confirm := func(ctx context.Context, _ session.Instant) (failed []string) {
+		answers := n.sendRemoval(ctx, id)
+		for _, member := range n.memberIDs() {
+			err, asked := answers[member]
+			if asked && err == nil {
+				stored = append(stored, member)
+			} else if member != n.self() {
+				failed = append(failed, member)
+				diskErrors[member] = diskErrorIn(err)
+			}
+		}
+		return failed
+	}
+	n.engine.MembersChanged()
+	missing := n.unconfirmed(ctx, n.cfg.Clock.Boot(), confirm, nil)
+
+	for _, member := range stored {
+		if !slices.ContainsFunc(missing, func(p peer) bool { return p.ID == member }) {
+			res.Nodes = append(res.Nodes, storedAt(n.nameOf(member)))
+		}
+	}
+	for i, p := range missing {
+		missing[i].Stopped = p.Stopped || n.records.get(p.ID).Stopped
+	}
+	res.Nodes = append(res.Nodes, n.killedElsewhere(nil, missing, diskErrors)...)
+	return res
+}
+
+// sendRemoval sends the removal of an ID and its notes to the reachable members, and returns their answers by ID.
+func (n *Node) sendRemoval(ctx context.Context, id string) map[string]error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+
+	list := n.cfg.Identity.NotesOf(id)
+	if r, ok := n.cfg.Identity.Removal(id); ok {
+		list = append(list, r)
+	}
+	body, _ := json.Marshal(list) // strings and numbers: never fails
+
+	answers := map[string]error{}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, member := range n.Reachable() {
+		asking.Go(func() {
+			_, err := n.ask(ctx, member, askRemove, body)
+			mu.Lock()
+			defer mu.Unlock()
+			answers[member] = err
+		})
+	}
+	asking.Wait()
+	return answers
+}
+
+// diskErrorIn returns why another node could not store a removal, or "" if it has not said so.
+func diskErrorIn(answer error) string {
+	if refused, ok := errors.AsType[*gossip.RefusedError](answer); ok {
+		_, cause, _ := strings.Cut(refused.Text, pki.ErrNotStored.Error()+": ")
+		return fmt.Sprintf("%.*s", maxDiskError, cause)
+	}
+	return ""
+}
+
+func (n *Node) removedHere(unstored error) api.KillResult {
+	res := api.KillResult{Verified: true, StatementsChecked: true, RemovedMayServe: n.RemovedMayServe()}
+	if unstored != nil {
+		res.Unstored = unstored.Error()
+	}
+	res.Nodes = []api.KilledNode{n.killedHere(res, 0)}
+	return res
+}
+
+// storeError returns err, or else the error of this node's disk.
+func storeError(res api.KillResult, err error) error {
+	if err == nil && res.Unstored != "" {
+		return errors.New(res.Unstored)
+	}
+	return err
+}
+
+// reset makes a new root. The other nodes never learn of it, so all of them may still serve.
+func (n *Node) reset() (api.KillResult, error) {
+	if n.cfg.Size > 0 {
+		return api.KillResult{}, errHasSecret
+	}
+
+	former := slices.Clone(n.cfg.Identity.MayServe())
+	for _, p := range n.roster() {
+		former = append(former, pki.Removal{Node: p.ID, Name: p.Name})
+	}
+	if err := n.replaceRoot(); err != nil {
+		return api.KillResult{}, err
+	}
+
+	var unstored error // each write has all earlier notes, so the last one counts
+	for _, r := range former {
+		if r.Node != n.self() {
+			_, unstored = n.cfg.Identity.AddNote(pki.NoteMayServe, r.Node, r.Name)
+		}
+	}
+
+	n.revoked()
+	n.Publish()
+	return n.removedHere(unstored), n.members.Update()
+}

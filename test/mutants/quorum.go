@@ -1,0 +1,18 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// withoutMajority is one change, which the tests of each kind of order must notice.
+func withoutMajority(order string) mutant {
+	return mutant{"quorum: passing over needs no majority: " + order, "agent/internal/quorum/quorum.go",
+		"return 2*count > total", "return count > 0", []string{"./test/sim", "-run", "TestOrdersShareOneQuorum/" + order}}
+}
+
+// quorumMutants has the promises about the members that must confirm an order.
+var quorumMutants = []mutant{
+	withoutMajority("kill"),
+	withoutMajority("node"),
+	withoutMajority("connector"),
+	{"a repeated removal is confirmed without a write", "gossip/pki/removal.go",
+		" && !i.removed.unstored", "", []string{"./test/sim", "-run", "TestRemovalOnAFailedDisk"}},
+}
