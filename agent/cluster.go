@@ -106,29 +106,6 @@ func (p *sessionParts) clusterControl() control.Cluster {
 	return judgedCluster{comparedCluster{p.cluster, p.fleet}, p.concludeRemoval}
 }
 
-// concludeRemoval judges and records the removal of a node, a connector or a token, or a reset.
-func (p *sessionParts) concludeRemoval(by api.Caller, change string, res api.KillResult) api.Verdict {
-	verdict := api.Judge(api.KillRequest{}, res)
-	p.audit.Removed(by, change, verdict)
-	return verdict
-}
-
-// judgedCluster implements control.Remover.
-type judgedCluster struct {
-	comparedCluster
-	conclude func(by api.Caller, change string, res api.KillResult) api.Verdict
-}
-
-var _ control.Remover = judgedCluster{}
-
-func (c judgedCluster) Remove(ctx context.Context, req api.ClusterChange, by api.Caller) (api.Verdict, error) {
-	res, err := c.Node.Remove(ctx, req)
-	if err != nil {
-		return api.Verdict{}, err
-	}
-	return c.conclude(by, cluster.DescribeRemoval(req), res), nil
-}
-
 // outcome implements cluster.Config.Outcome. It waits until the connections of sessions that another node has killed are
 // destroyed here.
 func (p *sessionParts) outcome(ctx context.Context, endings []replication.EndedSession) (out replication.Outcome, err error) {

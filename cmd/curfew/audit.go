@@ -124,6 +124,8 @@ func auditedWhat(r *api.AuditRecord) string {
 		if statements := k.Statements().String(); statements != "" {
 			parts[len(parts)-1] += "; " + statements
 		}
+	} else if r.Verdict != nil {
+		parts = append(parts, r.Verdict.String())
 	}
 	return strings.Join(nonEmpty(parts), ": ")
 }

@@ -188,8 +188,12 @@ func (u *user) beginStatement(t *testing.T) <-chan error {
 		}
 	})
 	harness.Eventually(t, "the login of "+u.name, db.Ping)
+	return sleepAt(t, db, u.database, u.name)
+}
 
-	statement := fmt.Sprintf("SELECT '%s', SLEEP(600)", u.name)
+// sleepAt sends a long statement with a label to db, and waits until a direct connection sees it.
+func sleepAt(t *testing.T, db, direct *sql.DB, label string) <-chan error {
+	statement := fmt.Sprintf("SELECT '%s', SLEEP(600)", label)
 	ended := make(chan error, 1)
 	go func() {
 		_, err := db.ExecContext(t.Context(), statement)
@@ -198,7 +202,7 @@ func (u *user) beginStatement(t *testing.T) <-chan error {
 
 	harness.Eventually(t, statement, func() error {
 		const find = "SELECT id FROM information_schema.processlist WHERE info = ?"
-		return u.database.QueryRow(find, statement).Scan(new(int))
+		return direct.QueryRow(find, statement).Scan(new(int))
 	})
 	return ended
 }

@@ -236,7 +236,7 @@ func (u *user) recordOf(t *testing.T, o order) (found api.AuditRecord) {
 		case r.Verdict == nil:
 			return false
 		case o.name == "remove-node":
-			return strings.Contains(r.Message, "node "+u.Nodes[2].Name)
+			return strings.Contains(r.Message, u.Nodes[2].Name)
 		case o.name == "connection":
 			return r.Kill.Selected.Connection != 0
 		}

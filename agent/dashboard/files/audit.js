@@ -53,7 +53,10 @@ function subjects(r) {
 }
 
 function what(r) {
-  if (!r.kill) return [words(r.action), isolate(words(r.reason)), isolate(r.message)].filter(Boolean).join(": ");
+  if (!r.kill) {
+    const parts = [words(r.action), isolate(words(r.reason)), isolate(r.message), r.verdict && problems(r.verdict)];
+    return parts.filter(Boolean).join(": ");
+  }
   const { destroyed, proof } = totals(r);
   const ended = r.kill.ended ?? r.kill.sessions?.length ?? 0;
   const part = r.kill.part > 1 ? ` (part ${r.kill.part} of the same kill)` : "";

@@ -53,6 +53,8 @@ type Config struct {
 	RemovedMayServe func() []string
 	// Reauthenticate returns the kinds of ends after which people must authenticate again.
 	Reauthenticate func() []string
+	// RecordRemoval is needed for a Removal.
+	RecordRemoval func(by api.Caller, change string, verdict api.Verdict)
 	// Count counts an order with a verdict.
 	Count func(kind string, over bool)
 	// Node is the name of this node. ServedBy returns the services of any node.
@@ -98,6 +100,9 @@ func (x *Executor) Do(ctx context.Context, o Order) Result {
 	switch {
 	case len(o.Lift) > 0:
 		return r.lift(ctx, describeLocks(o.Lift))
+	case o.Kind == Removal:
+		r.result = o.Removed
+		return r.conclude(nil)
 	case o.Request.Connection != 0:
 		return r.killConnection(ctx)
 	case o.Request.DryRun:

@@ -73,6 +73,9 @@ type Order struct {
 	Locks, NewLocks []session.Lock
 	// Lift has locks to lift. Such an order does nothing else.
 	Lift []session.Lock
+
+	// Removed has what the members have confirmed of a Removal, which the cluster itself spreads. End.Message describes it.
+	Removed api.KillResult
 }
 
 // Result is what an order has done. Verdict is nil if the order was refused, or if its Proof is not Await.

@@ -54,6 +54,8 @@ func (r *run) record(failure error) (err error) {
 	switch {
 	case r.Kind == Kill || r.Kind == Webhook:
 		err = cmp.Or(r.Recorder.Killed(r.selected(), r.result, r.By, failure), err)
+	case r.Kind == Removal:
+		r.RecordRemoval(r.By, r.End.Message, *r.result.Verdict)
 	case isNews:
 		r.Recorder.Ordered(r.selected(), r.result, r.By, r.End)
 	}

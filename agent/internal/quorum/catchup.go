@@ -4,7 +4,7 @@ package quorum
 
 // Knowledge says what a comparison with a node is worth.
 type Knowledge struct {
-	Witness bool `json:"witness,omitempty"` // it has all that it has ever acKnowledged
+	Witness bool `json:"witness,omitempty"` // it has all that it has ever acknowledged
 	Current bool `json:"current,omitempty"` // it has all confirmed orders, and the next ones wait for it
 }
 

@@ -66,19 +66,19 @@ func (b *Tab) PressInRow(t *testing.T, label string) {
 	b.Holds(t, fmt.Sprintf(press, "button[aria-label='"+label+"']"))
 }
 
-// Shows checks the text of an element. It finds and reads the element in one step, like PressInRow.
+// Shows waits for texts in an element. It finds and reads the element in one step, like PressInRow.
 func (b *Tab) Shows(t *testing.T, element string, texts ...string) {
 	t.Helper()
-	var shown string
-	harness.Eventually(t, element, func() (err error) { // the script fails while there is no such element
-		shown, err = b.tryEval(fmt.Sprintf(`(e => e.checkVisibility() ? e.innerText : "")(document.querySelector(%q))`, element))
+	read := fmt.Sprintf(`(e => e.checkVisibility() ? e.innerText : "")(document.querySelector(%q))`, element)
+	harness.Eventually(t, element, func() error {
+		shown, err := b.tryEval(read) // it fails while there is no such element
+		for _, text := range texts {
+			if err == nil && !strings.Contains(shown, text) {
+				err = fmt.Errorf("it does not show %q: %s", text, shown)
+			}
+		}
 		return err
 	})
-	for _, text := range texts {
-		if !strings.Contains(shown, text) {
-			t.Errorf("%s does not show %q: %s", element, text, shown)
-		}
-	}
 }
 
 func (b *Tab) record(event any) {
