@@ -43,7 +43,7 @@ func TestRemovalUndoesAnAccusation(t *testing.T) {
 		if victim.Ready() == nil || victim.Admit("db") == nil {
 			t.Error("a duplicate serves")
 		}
-		if err := r.nodes[0].remove(stolen.cfg.Name); err != nil {
+		if _, err := r.nodes[0].remove(t.Context(), stolen.cfg.Name); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)

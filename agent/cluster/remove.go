@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
 // Remove carries out req.Remove or req.Reset, and returns what each member has confirmed, this node first. The others
@@ -42,7 +43,10 @@ func DescribeRemoval(req api.ClusterChange) string {
 }
 
 func (n *Node) remove(ctx context.Context, text string) (api.KillResult, error) {
-	id, err := n.findToRemove(text)
+	id, err := n.find(text)
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
+		return n.removeAgain(ctx, text, err)
+	}
 	if err != nil {
 		return api.KillResult{}, err
 	}
@@ -71,19 +75,26 @@ func (n *Node) remove(ctx context.Context, text string) (api.KillResult, error) 
 	return res, err
 }
 
-// findToRemove is like find, but falls back on the latest removal of that name.
-func (n *Node) findToRemove(text string) (string, error) {
-	id, err := n.find(text)
-	if e, ok := errors.AsType[*api.Error](err); !ok || e.Code != api.CodeNotFound {
-		return id, err
+// removeAgain repeats the latest removal of a name, or returns notFound.
+func (n *Node) removeAgain(ctx context.Context, text string, notFound error) (api.KillResult, error) {
+	earlier := slices.DeleteFunc(n.cfg.Identity.RemovedSince(time.Time{}, math.MaxInt), func(r pki.Removal) bool {
+		return r.IsNote() || !isCalled(r.Node, r.Name, text)
+	})
+	if len(earlier) == 0 {
+		return api.KillResult{}, notFound
 	}
 
-	for _, r := range n.cfg.Identity.RemovedSince(time.Time{}, math.MaxInt) {
-		if !r.IsNote() && isCalled(r.Node, r.Name, text) {
-			return r.Node, nil
-		}
+	latest := earlier[0]
+	generation := dialout.GenerationOf(latest)
+	if generation == 0 {
+		return n.expel(ctx, latest.Node)
 	}
-	return "", err
+
+	// A connector of this name may have joined since, and no longer be listed. Only a new removal covers it.
+	for _, r := range earlier {
+		generation = max(generation, dialout.GenerationOf(r))
+	}
+	return n.RemoveConnector(ctx, dialout.RemovalID(latest.Name, generation.Next(n.cfg.Clock.Wall())), latest.Name)
 }
 
 // expel makes all members refuse a node.

@@ -18,7 +18,7 @@ const (
 )
 
 func (n Note) idFor(node string) string {
-	return idOf([]byte("curfew note 1\n" + string(n) + "\n" + node))
+	return idOf([]byte("curfew-note-1\n" + string(n) + "\n" + node))
 }
 
 func (r Removal) is(n Note) bool { return IsID(r.By) && r.Node == n.idFor(r.By) }

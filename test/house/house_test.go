@@ -93,7 +93,8 @@ var ours = map[string][]string{
 	"agent/audit":              {"agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
 	"agent/authz":              {"internal/authority", "agent/session", "agent/authz/opa", "internal/dialout"},
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
-	"agent/cluster":            {"agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
+	"agent/internal/quorum":    {},
+	"agent/cluster":            {"agent/internal/quorum", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf", "internal/fuse"},
 	"agent/gateway":            {"agent/quota", "internal/h2limit"},

@@ -152,3 +152,16 @@ func TestResetWarnsOfAllFormerMembers(t *testing.T) {
 		f.wantVerdict(api.Judge(api.KillRequest{}, res), "h2 removed-node-may-serve", "h3 removed-node-may-serve")
 	})
 }
+
+func TestRemovalOfAConnectorCanBeRepeated(t *testing.T) {
+	inFleet(t, 2, func(f *fleet) {
+		_, err := f.hosts[0].RemoveConnector(f.t.Context(), dialout.RemovalID("web", 1), "web")
+		f.must(err)
+		f.wantVerdict(f.removal(&host{name: "web"}))
+
+		joinedSince := dialout.Claims{Name: "web", Generation: 1}
+		if !slices.ContainsFunc(f.hosts[1].identity.RemovedSince(time.Time{}, 10), joinedSince.RemovedBy) {
+			f.t.Fatal("the repeat spares a connector that has joined since the first removal")
+		}
+	})
+}
