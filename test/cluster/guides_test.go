@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package cluster
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
+)
+
+var (
+	guideHosts = []string{"gw", "db1", "db2"}
+
+	// varying matches numbers, times, addresses, IDs and tokens.
+	varying = regexp.MustCompile(`curfew-join-\S+|\b[0-9a-f]{12}\b|\b\d[\w.:-]*`)
+)
+
+func normalized(output string) string {
+	return strings.Join(strings.Fields(varying.ReplaceAllString(output, "N")), " ")
+}
+
+// follow runs the commands in a section of a guide, and compares their output. There, "…" stands for any text.
+// Commands that change the cluster must exit with code.
+func (r *rig) follow(t *testing.T, page, heading string, code int) {
+	t.Helper()
+	for _, block := range kit.ManualBlocks(t, "docs/guides/"+page, heading, "console") {
+		line, shown, _ := strings.Cut(block, "\n")
+		host, command, _ := strings.Cut(line, "# curfew ")
+		for i, name := range guideHosts {
+			command = strings.ReplaceAll(command, " "+name, " "+r.nodes[i].Name)
+		}
+		pattern := regexp.MustCompile(" ?… ?").ReplaceAllString(regexp.QuoteMeta(normalized(shown)), ".*")
+		changes := strings.HasPrefix(command, "cluster ")
+
+		run := func() error {
+			res := r.nodes[slices.Index(guideHosts, host)].Curfew(t, strings.Fields(command)...)
+			got := res.Stdout + res.Stderr
+			for i, name := range guideHosts {
+				got = strings.ReplaceAll(got, r.nodes[i].Name, name)
+			}
+			if !regexp.MustCompile("^"+pattern+"$").MatchString(normalized(got)) || (changes && res.Code != code) {
+				return fmt.Errorf("%s shows:\n%sbut the command exits with %d, and prints:\n%s", page, block, res.Code, got)
+			}
+			return nil
+		}
+
+		if !changes {
+			harness.Eventually(t, line, run)
+		} else if err := run(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestGuidesOnAddingAndMaintainingHosts(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 3})
+	slices.SortFunc(r.nodes[1:], func(a, b *node) int { return strings.Compare(a.Name, b.Name) }) // as they are listed
+	r.follow(t, "cluster.md", "An agent on every host", 0)
+
+	r.nodes[2].Stop(t)
+	r.follow(t, "cluster-maintenance.md", "Stopping a node", 0)
+
+	r.nodes[2].Run(t)
+	r.waitJoined(t)
+	r.follow(t, "cluster-maintenance.md", "Retiring a node", 0)
+}
+
+func TestGuideOnALostNode(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 3})
+	r.nodes[1].Kill(t)
+	r.nodes[2].Kill(t)
+	r.follow(t, "lost-node.md", "If the removal exits with 3", 3)
+
+	_, err := r.nodes[0].Control.ChangeCluster(t.Context(), api.ClusterChange{Remove: r.nodes[2].Name})
+	if err == nil || !strings.Contains(err.Error(), "no answer from "+r.nodes[1].Name) {
+		t.Errorf("a caller that reads no verdict gets: %v", err)
+	}
+
+	r.nodes[1].Run(t)
+	r.waitJoined(t, r.nodes[:2]...)
+	r.follow(t, "lost-node.md", "When a node is lost", 0)
+	r.nodes[1].warnsOfRemoved(t, false)
+}
