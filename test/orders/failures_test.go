@@ -7,6 +7,7 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
@@ -72,7 +73,14 @@ func (e *episode) replaceMember(s step) error {
 func (e *episode) remove(node int, authority *harness.Node) {
 	n := e.at(step{node: node}, "is removed")
 	e.hangUp(func(r route) bool { return r.node == n })
-	authority.MustCurfew(e.t, "cluster", "remove", n.Name)
+
+	// The first node is removed while the last one is off. Those that remain may be too few to pass that one over.
+	res := authority.Curfew(e.t, "cluster", "remove", n.Name)
+	awaitsLast := res.Code == 3 && strings.Contains(res.Stderr, e.Nodes[len(e.Nodes)-1].Name+" (stopped)")
+	if res.Code != 0 && !awaitsLast {
+		e.t.Fatalf("the removal of %s: %+v", n.Name, res)
+	}
+
 	harness.Eventually(e.t, "the node to learn of its removal", func() error {
 		if info, err := n.Control.Nodes(e.t.Context()); err != nil || info.Removed == "" {
 			return cmp.Or(err, errors.New("it is a member"))
