@@ -18,7 +18,9 @@ import (
 func (r *rig) cloneOnto(t *testing.T, original *node) (clone *node) {
 	t.Helper()
 	clone = r.nodes[len(r.nodes)-1]
-	r.nodes[0].MustCurfew(t, "cluster", "remove", clone.Name)
+	if res := r.nodes[0].Curfew(t, "cluster", "remove", clone.Name); res.Code != 3 {
+		t.Fatalf("the original is stopped, so it cannot have confirmed: %+v", res)
+	}
 	clone.Stop(t)
 	shell(t, fmt.Sprintf("rm -r %[1]s && cp -a %[2]s %[1]s", clone.State(), original.State()))
 	clone.Args = nil
