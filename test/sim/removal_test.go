@@ -61,11 +61,11 @@ func TestOrdersShareOneQuorum(t *testing.T) {
 					f.t.Fatal("the order waits for one stopped member of three")
 				}
 
-				f.stop(f.hosts[1])
+				f.remove(f.hosts[1])
 				f.start(f.join(), f.join())
 				f.settle()
 				if isOver(f) {
-					f.t.Fatal("the order passes over two members that can return together")
+					f.t.Fatal("the order passes over a member that can catch up with the removed one")
 				}
 			})
 		})
