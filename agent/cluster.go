@@ -30,8 +30,9 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 		StartAlone: c.Cluster.StartAlone, ServeRemoved: c.Cluster.ServeRemoved, Size: c.Cluster.Size,
 		Identity: p.certs.node, Timebase: timebase, Table: p.table, Clock: p.clock, Log: p.log.With("part", "cluster"),
 		Count: p.metrics.Cluster, Event: p.audit.Publish, Changed: p.audit.ClusterChanged,
-		Match: func(req api.KillRequest) ([]session.ID, error) { return p.orders.Match(req) },
-		Order: func(ctx context.Context, question []byte) ([]byte, error) { return p.orders.Answer(ctx, question) },
+		Match:     func(req api.KillRequest) ([]session.ID, error) { return p.orders.Match(req) },
+		Order:     func(ctx context.Context, question []byte) ([]byte, error) { return p.orders.Answer(ctx, question) },
+		Leftovers: func() ([]byte, error) { return p.orders.Leftovers() },
 		Reconsider: func(ctx context.Context, who session.Match) ([]session.ID, error) {
 			return p.revoker.ReconsiderHere(ctx, who)
 		},

@@ -6,6 +6,7 @@ package agent
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -23,7 +24,7 @@ func (p *proxyProcess) setUpOrders() {
 		Recorder: p.audit, RecordRemoval: p.audit.Removed, Count: p.metrics.Order,
 
 		Node: p.initial.Name, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
-		Ask: p.cluster.AskAboutOrder, RemovedMayServe: p.cluster.RemovedMayServe,
+		Ask: p.cluster.AskAboutOrder, OfStopped: p.cluster.Leftovers, RemovedMayServe: p.cluster.RemovedMayServe,
 		ServedBy: func(node string) []string { return p.fleet.Get().ServedBy(node) },
 
 		Reauthenticate: func() []string { return p.config.Load().Sessions.ReauthenticateAfter() },
@@ -38,15 +39,16 @@ func (p *proxyProcess) setUpOrders() {
 }
 
 // concludeRemoval judges and records the removal of a node, a connector or a token, or a reset.
-func (p *sessionParts) concludeRemoval(by api.Caller, change string, res api.KillResult) api.Verdict {
-	o := order.Order{Kind: order.Removal, By: by, Removed: res, End: session.End{Message: change}}
+func (p *sessionParts) concludeRemoval(by api.Caller, change string, res api.KillResult,
+	connectors ...string) api.Verdict {
+	o := order.Order{Kind: order.Removal, By: by, Removed: res, Connectors: connectors, End: session.End{Message: change}}
 	return *p.orders.Do(context.Background(), o).Verdict
 }
 
 // judgedCluster implements control.Remover.
 type judgedCluster struct {
 	comparedCluster
-	conclude func(by api.Caller, change string, res api.KillResult) api.Verdict
+	conclude func(by api.Caller, change string, res api.KillResult, connectors ...string) api.Verdict
 }
 
 var _ control.Remover = judgedCluster{}
@@ -56,5 +58,6 @@ func (c judgedCluster) Remove(ctx context.Context, req api.ClusterChange, by api
 	if err != nil {
 		return api.Verdict{}, err
 	}
-	return c.conclude(by, cluster.DescribeRemoval(req), res), nil
+	// A repeated removal of a connector comes this way, too.
+	return c.conclude(by, cluster.DescribeRemoval(req), res, strings.ToLower(req.Remove)), nil
 }

@@ -43,7 +43,7 @@ var problemRules = []problemRule{
 	{ProblemConnectionLeft, fails, "", "the sessions are over and pass no data; repeat the kill, " +
 		"or end the sessions of all users on the agent's host: curfew kill --local --all"},
 	{ProblemStatementMayRun, fails, "", "repeat the kill to try again, or stop the statement at the database: " +
-		"see docs/guides/databases.md"},
+		"see docs/guides/stolen-laptop.md"},
 	{ProblemNodeSilent, fails, "no answer from ", "repeat the command when they answer; see: curfew nodes"},
 	{ProblemNotStored, fails, "",
 		"the order holds there until a restart; make room on that disk, and repeat the command"},

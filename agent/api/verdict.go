@@ -91,6 +91,9 @@ func judgeAnswer(req KillRequest, node KilledNode) []OrderProblem {
 	switch {
 	case node.State == KillSent:
 		p = ProblemNotAwaited.at(node.Name)
+		if node.Stopped {
+			p.Text += " (stopped)"
+		}
 	case node.State == KillSilent:
 		p = silentNode(req, node)
 	case node.State == KillUnsupported:
@@ -134,7 +137,7 @@ func silentNode(req KillRequest, node KilledNode) OrderProblem {
 	case node.Stopped:
 		p.Text += " (stopped)"
 		p.Hint = "a stopped node serves nobody, but has not stored this order: start it while this node runs, " +
-			"and repeat the command; if it is gone for good: curfew cluster remove NODE"
+			"and repeat the kill or removal; if it is gone for good: curfew cluster remove NODE"
 	case req.DryRun:
 		p.Hint = "more sessions may match there; see: curfew nodes"
 	case reachesItLater:

@@ -92,6 +92,9 @@ type Config struct {
 	AppKey func() ([]byte, error)
 	// Connections answers AskConnections of another node.
 	Connections func(query []byte) ([]byte, error)
+	// Leftovers returns what orders must still report while they pass this node over. After an error, they wait for
+	// this node instead. It may be nil.
+	Leftovers func() ([]byte, error)
 	// Order answers AskAboutOrder of another node. It may be nil.
 	Order func(ctx context.Context, question []byte) ([]byte, error)
 	// SCIM answers AskSCIM of another node.

@@ -105,17 +105,40 @@ func (n *Node) handOnTo(ctx context.Context, id string) bool {
 	return false
 }
 
-func (n *Node) promise(members []string) error {
+func (n *Node) promise(members []string) (err error) {
+	var leftovers []byte
+	if n.cfg.Leftovers != nil {
+		if leftovers, err = n.cfg.Leftovers(); err != nil {
+			return err
+		}
+	}
+
 	n.signing.Lock()
 	defer n.signing.Unlock()
 	c := n.records.get(n.self()).claims
 	c.Version++
 	c.Stopped, c.Passable, c.Promise = true, true, members
+	c.Leftovers = leftovers
 	own, err := seal(n.cfg.Identity, c)
 	if err != nil {
 		return err
 	}
 	return n.records.store(own)
+}
+
+// Leftovers returns what the stopped members have published of Config.Leftovers, by name. A nil Node has none.
+func (n *Node) Leftovers() map[string][]byte {
+	if n == nil {
+		return nil
+	}
+
+	all := map[string][]byte{}
+	for _, id := range n.memberIDs() {
+		if r := n.records.get(id); r.passable() && len(r.Leftovers) > 0 {
+			all[n.nameOf(id)] = r.Leftovers
+		}
+	}
+	return all
 }
 
 // voidPromise withdraws the promise of a member that runs an earlier release now, which does not keep it.

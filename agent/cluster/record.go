@@ -34,6 +34,9 @@ type claims struct {
 	// Promise has the IDs of all members at a stop, until this one has caught up after it. See promise.go.
 	Promise  []string `json:"promise,omitempty"`
 	Passable bool     `json:"passable,omitempty"` // it has served nobody since the promise
+
+	// Leftovers comes with Passable: see Config.Leftovers.
+	Leftovers []byte `json:"leftovers,omitempty"`
 }
 
 // sealed is a record on the disk and between nodes. Its data are claims.

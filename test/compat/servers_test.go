@@ -69,6 +69,11 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 			hears(t, dial(), "staging")
 		}
 
+		// The sessions would end a few seconds after the last node with their provider has gone.
+		_, providers, _ := strings.Cut(readText(t, staging.ConfigPath()), "\nproviders:")
+		providers, _, _ = strings.Cut(providers, "\n")
+		reconfigure(t, production, "\nservices:", "\nproviders:"+providers+"\nservices:")
+
 		staging.MustCurfew(t, "cluster", "promote", production.Name)
 		staging.Stop(t)
 		for i := range db {

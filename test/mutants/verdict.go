@@ -18,6 +18,6 @@ var verdicts = []mutant{
 	ignoresStatements("top", "./cmd/top", "-run", "TestKillWarnsOfStatements"),
 	ignoresStatements("the dashboard", "./test/dashboard", "-run", "TestAdministrators"),
 
-	{"verdict: a repeated kill forgets the statements on other nodes", "agent/internal/order/leftovers.go",
+	{"verdict: a repeated kill forgets the statements on other nodes", "agent/internal/order/ask.go",
 		"res.Nodes[i].StatementsMayRun = a.MayRun", "", []string{"./test/verdict", "-run", "TestAStatementBelongs"}},
 }

@@ -11,7 +11,7 @@ import (
 
 func TestAStatementBelongsToItsPerson(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, harness.ClusterConfig{Nodes: 2, Services: shop})
+	s := startSite(t, harness.ClusterConfig{Nodes: 3, Services: shop})
 	s.startDatabase(t)
 	alice := s.signIn(t, "alice")
 	ended := alice.beginStatement(t)
@@ -45,6 +45,15 @@ func TestAStatementBelongsToItsPerson(t *testing.T) {
 
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "an operator has ended this connection: runaway") {
 		t.Errorf("the client got: %v", err)
+	}
+
+	// Kills pass over a stopped node, but not over its statements.
+	s.back.Stop(t)
+	for subject, code := range map[string]int{"alice": 3, "bob": 1} {
+		res := s.front.Curfew(t, "kill", "--subject", subject)
+		if res.Code != code || strings.Contains(res.Stdout, "its node has stopped") != (code == 3) {
+			t.Errorf("%s, after the stop: want status %d: %+v", subject, code, res)
+		}
 	}
 }
 

@@ -48,7 +48,7 @@ type Config struct {
 	// Record adds a change to the audit trail. By is the operator, or empty.
 	Record func(by api.Caller, change string)
 	// Conclude judges and records a removal.
-	Conclude func(by api.Caller, change string, res api.KillResult) api.Verdict
+	Conclude func(by api.Caller, change string, res api.KillResult, connectors ...string) api.Verdict
 	// Borrow gets a connection from the newest process, after Retire: see Lend.
 	Borrow func(ctx context.Context, name, instance string) (Spare, error)
 }

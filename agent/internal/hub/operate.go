@@ -73,6 +73,7 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 	if t, err := dialout.ParseToken(req.Token); err == nil {
 		id = t.Grant.ID
 	}
+	connectors := []string{name}
 	change := "connector " + name + " is removed"
 	switch {
 	case (id == "") == (name == ""):
@@ -81,6 +82,11 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 		return res, badRequest("this is neither a token for connectors of this cluster, nor the ID of one",
 			"find the ID with: curfew audit --action cluster")
 	case name == "" && req.WithConnectors: // this also refuses each further join
+		for _, c := range h.cfg.Catalog().Connectors() {
+			if c.Token == id {
+				connectors = append(connectors, c.Name)
+			}
+		}
 		name, change = dialout.AllOf(id), "token "+id+" is withdrawn, and its connectors are removed"
 		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Now()))
 	case name == "":
@@ -95,7 +101,7 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 	if err != nil {
 		return res, err
 	}
-	verdict := h.cfg.Conclude(by, change, facts)
+	verdict := h.cfg.Conclude(by, change, facts, connectors...)
 	return api.ConnectorRevocationResult{Silent: api.UnsettledNodes(facts.Nodes), Verdict: &verdict}, nil
 }
 

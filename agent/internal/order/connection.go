@@ -85,6 +85,14 @@ func (r *run) findConnection(ctx context.Context) (owner string, found answer, u
 		return owner, found, nil
 	}
 
+	stopped := answers{}
+	r.answerForStopped(r.question(), stopped)
+	for node, a := range stopped {
+		if a.found() && mayHaveIt(node) {
+			return node, a, nil
+		}
+	}
+
 	for _, node := range silent {
 		unsure = append(unsure, api.KilledNode{Name: node, State: api.KillSilent})
 	}

@@ -49,6 +49,8 @@ type Config struct {
 	// It returns the nodes without a usable answer, and those whose release has no such request.
 	Ask func(ctx context.Context, question []byte, which func(node string) bool,
 		use func(node string, answer []byte) error) (silent, outdated []string)
+	// OfStopped returns the result of Executor.Leftovers for each stopped member, by name.
+	OfStopped func() map[string][]byte
 	// RemovedMayServe returns api.KillResult.RemovedMayServe.
 	RemovedMayServe func() []string
 	// Reauthenticate returns the kinds of ends after which people must authenticate again.
@@ -101,8 +103,7 @@ func (x *Executor) Do(ctx context.Context, o Order) Result {
 	case len(o.Lift) > 0:
 		return r.lift(ctx, describeLocks(o.Lift))
 	case o.Kind == Removal:
-		r.result = o.Removed
-		return r.conclude(nil)
+		return r.finishRemoval(ctx)
 	case o.Request.Connection != 0:
 		return r.killConnection(ctx)
 	case o.Request.DryRun:
@@ -148,6 +149,15 @@ func (r *run) finish(ctx context.Context) Result {
 		err = errors.Join(err, unstoredKill(&r.result, len(r.Order.Locks) > 0))
 	}
 	return r.conclude(err)
+}
+
+func (r *run) finishRemoval(ctx context.Context) Result {
+	r.result = r.Removed
+
+	statements := answers{}
+	r.stopStatements(ctx, statements)
+	r.addAnswers(statements)
+	return r.conclude(nil)
 }
 
 // Kill carries out the kill of an operator. If the kill has begun, an error has the result, too.

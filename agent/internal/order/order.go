@@ -6,7 +6,8 @@
 //	resolve.go, selector.go   whom an order means
 //	end.go, lock.go           cutoffs, locks and the session table
 //	prove.go                  sockets, disks and members
-//	leftovers.go              statements that may still run, and single connections, on all nodes
+//	ask.go, statements.go     statements that may still run, on all nodes; stopped.go for stopped ones
+//	connection.go             the kill of one connection
 //	record.go                 the audit record, the event and the metric
 //
 // The package touches no socket: package terminator does. Package quorum decides which members must confirm.
@@ -76,6 +77,8 @@ type Order struct {
 
 	// Removed has what the members have confirmed of a Removal, which the cluster itself spreads. End.Message describes it.
 	Removed api.KillResult
+	// Connectors names the removed connectors, whose statements the order reports.
+	Connectors []string
 }
 
 // Result is what an order has done. Verdict is nil if the order was refused, or if its Proof is not Await.

@@ -28,6 +28,13 @@ func (x *Executor) statementsOf(q question) statementFilter {
 		return func(_ *session.Session, s api.RunningStatement) bool { return s.Connection == id }
 	}
 
+	if len(q.Connectors) > 0 {
+		return func(_ *session.Session, s api.RunningStatement) bool {
+			_, connector := api.SplitService(s.Service)
+			return connector != "" && slices.Contains(q.Connectors, connector)
+		}
+	}
+
 	filter := sync.OnceValue(func() statementFilter { // there are hardly ever statements
 		people := x.peopleOf(q)
 		selects := x.selectsStatement(q.Request)

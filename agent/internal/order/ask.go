@@ -29,11 +29,12 @@ const (
 
 // question is an order as other nodes get it.
 type question struct {
-	Request api.KillRequest `json:"request"`
-	Who     []session.Match `json:"who,omitempty"`
-	ByID    []session.ID    `json:"by_id,omitempty"`
-	End     session.End     `json:"end"`
-	Age     time.Duration   `json:"age_ns"`
+	Request    api.KillRequest `json:"request"`
+	Who        []session.Match `json:"who,omitempty"`
+	ByID       []session.ID    `json:"by_id,omitempty"`
+	Connectors []string        `json:"connectors,omitempty"`
+	End        session.End     `json:"end"`
+	Age        time.Duration   `json:"age_ns"`
 	// OnlyReport forbids a new attempt to stop statements.
 	OnlyReport bool `json:"only_report,omitempty"`
 }
@@ -47,6 +48,13 @@ type answer struct {
 	Cut *api.KillResult `json:"cut,omitempty"`
 
 	silent bool
+}
+
+func (a *answer) add(s api.RunningStatement) {
+	a.MayRun += max(s.Count, 1)
+	if len(a.Running) < maxRunning {
+		a.Running = append(a.Running, s)
+	}
 }
 
 func (a answer) found() bool { return a.Cancelled+a.MayRun > 0 || a.Cut != nil }
@@ -66,7 +74,8 @@ func (all answers) put(node string, a answer) {
 
 func (r *run) question() question {
 	return question{
-		Request: r.Request, Who: r.Who, ByID: r.byID, End: r.End, Age: r.Clock.Boot().Sub(r.began),
+		Request: r.Request, Who: r.Who, ByID: r.byID, Connectors: r.Connectors,
+		End: r.End, Age: r.Clock.Boot().Sub(r.began),
 		// The key of an ended session must not make the agent log in to a database again and again.
 		OnlyReport: r.Request.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
 	}
@@ -94,11 +103,11 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 		a.Cut = x.cutConnection(ctx, q.Request)
 	}
 
-	a.Cancelled, a.Running = x.Terminator.StopStatements(ctx, retryBefore, x.statementsOf(q))
-	for _, s := range a.Running {
-		a.MayRun += s.Count
+	cancelled, running := x.Terminator.StopStatements(ctx, retryBefore, x.statementsOf(q))
+	a.Cancelled = cancelled
+	for _, s := range running {
+		a.add(s)
 	}
-	a.Running = a.Running[:min(len(a.Running), maxRunning)]
 	return a
 }
 
@@ -118,6 +127,7 @@ func (r *run) stopStatements(ctx context.Context, all answers) {
 	for _, node := range silent {
 		all.put(node, answer{silent: true})
 	}
+	r.answerForStopped(q, all)
 	all.put(r.Node, <-here)
 }
 
