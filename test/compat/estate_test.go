@@ -4,12 +4,14 @@ package compat
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -98,7 +100,14 @@ func (d *desk) listen(t *testing.T, args ...string) (dial func() net.Conn) {
 	address := fmt.Sprint("127.0.0.1:", peers.FreePort(t))
 	d.start(t, "("+address+")", append([]string{"connect", "--listen", address}, args...)...)
 	return func() net.Conn {
-		conn := must(net.Dial("tcp", address))(t)
+		conn, err := net.Dial("tcp", address)
+		if errors.Is(err, syscall.ECONNRESET) { // the tunnel has refused it before Dial returned
+			conn, _ = net.Pipe()
+			conn.Close()
+			return conn
+		}
+
+		check(t, err)
 		t.Cleanup(func() { conn.Close() })
 		check(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
 		return conn

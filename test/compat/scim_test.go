@@ -61,7 +61,11 @@ func TestSCIMBesideAnOldNode(t *testing.T) {
 		}
 		const lookUp = "Users?filter=userName+eq+%22alice%22"
 		id := scim(old, "GET", lookUp, "").Resources[0].ID
-		scim(at, "PATCH", "Users/"+id, `{"Operations":[{"op":"replace","path":"active","value":false}]}`)
+		const deactivate = `{"Operations":[{"op":"replace","path":"active","value":false}]}`
+		_, first := at.Do(t, harness.Request{Method: "PATCH", Path: "/scim/v2/hr/Users/" + id, Token: scimSecret,
+			ContentType: "application/scim+json", Body: deactivate})
+		check(t, contains(first, "too old to know locks"))
+		scim(at, "PATCH", "Users/"+id, deactivate) // the directory need not repeat it until the upgrade
 		t.Log(signIn())
 		harness.Eventually(t, "the new node to end the session at the old one", func() error {
 			if list := old.MustCurfew(t, "sessions").Stdout; strings.Contains(list, "alice") {
