@@ -9,7 +9,7 @@ const CancelTimeout = time.Second
 
 // Statements counts the database statements that were running when their connections were ended.
 type Statements struct {
-	Cancelled int // the database has accepted the request to stop them
+	Cancelled int // the database has stopped them
 	MayRun    int // nothing shows that they have stopped
 }
 
@@ -25,8 +25,14 @@ type Canceller interface {
 	Cancel(done func(Statements)) (running int)
 }
 
-// Latest returns the session that answers for the statements of a session. It may have ended.
+// Latest returns the session with an ID, or the last one that has taken over from it. It may have ended.
 func (t *Table) Latest(id ID) (_ Session, known bool) {
-	s, _, err := t.Get(id.String())
-	return s, err == nil
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	e := t.byID[id]
+	if e == nil || e.identity == nil { // a tombstone has no user
+		return Session{ID: id}, false
+	}
+	return t.sessionLocked(t.latestLocked(e)), true
 }

@@ -100,19 +100,19 @@ var cancelCases = []struct {
 	takes             time.Duration
 	silent, userspace bool
 	want              session.Statements
-	end, cut          string // events after the cancel and the goodbye; a leg stands for the destruction of its socket
+	end               string // events after the cancel and the goodbye; a leg stands for the destruction of its socket
 }{
-	{name: "nothing runs", end: " upstream client", cut: " upstream client@1s"},
+	{name: "nothing runs", end: " upstream client"},
 	{name: "cancelled", running: 2, takes: time.Millisecond, want: session.Statements{Cancelled: 2},
-		end: " upstream@1ms client@1ms", cut: " upstream@1ms client@1s"},
+		end: " upstream@1ms client@1ms"},
 	{name: "no goodbye", running: 1, takes: time.Millisecond, silent: true, want: session.Statements{Cancelled: 1},
-		end: " client upstream@1ms", cut: " client upstream@1ms"},
+		end: " client upstream@1ms"},
 	{name: "too late", running: 3, takes: 2 * time.Second, silent: true, want: session.Statements{MayRun: 3},
-		end: " client upstream@1s", cut: " client upstream@1s"},
+		end: " client upstream@1s"},
 	{name: "user space", running: 1, takes: time.Millisecond, userspace: true, want: session.Statements{Cancelled: 1},
 		end: " abort@1ms"},
 	{name: "user space, too late", running: 1, takes: 2 * time.Second, userspace: true, want: session.Statements{MayRun: 1},
-		end: " abort@1s", cut: " abort@1s"},
+		end: " abort@1s"},
 }
 
 func TestEndCancelsBeforeItDestroys(t *testing.T) {
@@ -146,7 +146,7 @@ func TestCutCancelsBeforeItDestroys(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			if got, want := r.history(), "cancel goodbye"+tc.cut; got != want || statements != tc.want {
+			if got, want := r.history(), "cancel goodbye"+tc.end; got != want || statements != tc.want {
 				t.Errorf("%s: %q, %+v; want %q, %+v", tc.name, got, statements, want, tc.want)
 			}
 		})

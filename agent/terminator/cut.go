@@ -37,7 +37,9 @@ func (t *Terminator) cut(ctx context.Context, c *session.Connection, why error) 
 	t.moveDeadline(c, session.ConnectionEnd{At: j.began, Why: why})
 	shut := t.Clock.Boot()
 
-	j.Session, _ = t.Table.Latest(c.Session())
+	if t.Table != nil {
+		j.Session, _ = t.Table.Latest(c.Session())
+	}
 	j.Conns = []*session.Connection{c}
 	j.outcome = Outcome{Ending: j.Ending, Shut: shut, Late: shut.Sub(j.began)}
 	t.mu.Lock()
