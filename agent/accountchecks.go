@@ -93,5 +93,11 @@ func (p *proxyProcess) checkAccount(ctx context.Context, s *config.Service, a co
 	default:
 		c.OK, c.Detail = true, "logs in with a certificate"
 	}
+	if c.OK && remedy != "" {
+		c.Hint = remedy
+		if a.PasswordFile == "" {
+			c.Hint += "; see: curfew authority show " + s.Name
+		}
+	}
 	return c
 }

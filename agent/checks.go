@@ -19,12 +19,13 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 )
 
 // sandboxPaths returns the paths of c that the proxy process opens. The privileged process reads the others for it.
 func sandboxPaths(c *config.Config) sandbox.Paths {
-	paths := sandbox.Paths{Writable: c.State, Readable: c.Audit.Dir, Sockets: c.Run}
+	paths := sandbox.Paths{Writable: c.State, Scratch: rundir.SlotDir(c.Run), Readable: c.Audit.Dir, Sockets: c.Run}
 	if u, err := url.Parse(c.Audit.Syslog); err == nil && u.Scheme == "unix" {
 		paths.Socket = u.Path
 	}

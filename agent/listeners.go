@@ -68,7 +68,7 @@ func (p *proxyProcess) setUpProxy() error {
 		Services: services, Gateway: addresses(p.initial.Listen), Listeners: kept, API: p.gateway.Take,
 		Pages:    switchedPages{p.pages, p.handover, p.handover.Handler(handover.Pages, p.pages)},
 		Sessions: p.handover, Policy: p.handover, Gate: p.handover, Observer: p.handover,
-		Accounts: p.handover, Signer: p.signer, Connectors: p.connectors(),
+		Accounts: p.handover, Signer: p.signer, Connectors: p.connectors(), Statements: p.terminator.Statements,
 		Certificate: p.certs.gateway.Get, Clock: p.clock, Logger: p.log,
 		Node: p.initial.Name, APIHTTP2: true, URL: func() string { return p.config.Load().URL },
 		TrustedProxy: p.trustsProxy, Declines: p.declines, HealthCheck: p.healthCheck,

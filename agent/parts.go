@@ -64,7 +64,7 @@ func (p *proxyProcess) openSessions() error {
 	p.events = control.NewEvents(eventsKept)
 	p.metrics = metrics.New(p.version, metrics.Sources{Sessions: func() int { return p.table.Count() },
 		State: p.state, Gate: p.gateCounters, Enforcer: p.enforcerCounters, Unrevocable: p.revalidation.unrevocable,
-		Connectors: p.countConnectors})
+		Connectors: p.countConnectors, Statements: p.countStatements})
 	if err := p.setUpAudit(); err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Stale:  func(c *session.Connection) bool { return p.authorizer.Stale(c) },
 		Watch:  func(c *session.Connection) error { return p.authorizer.Watch(c) },
 		Closed: p.audit.ConnectionClosed, Ended: p.audit.SessionEnded, StatementsCut: p.audit.StatementsCut,
-		KilledLocally: p.killedLocally,
+		KilledLocally: p.killedLocally, Statements: p.newStatementList(),
 	}
 	if p.kernel != nil {
 		c.Destroy = func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error) {

@@ -55,7 +55,8 @@ type curfewRequest struct {
 	DeadlineBootNs uint64
 	Label          curfewLabel
 	Leg            uint8
-	Pad            [7]uint8
+	Listens        uint8
+	Pad            [6]uint8
 }
 
 type curfewRequestKind uint32

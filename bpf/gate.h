@@ -8,6 +8,9 @@
 // kernel sends for the first time after the request. So a compromised proxy process gains 512 bytes to the client,
 // and nothing from it. A proxy process that hangs has sent nothing that could pass.
 //
+// An upstream socket can listen for one second (REQUEST_HOLD), so that the proxy process sees whether a
+// database has ended a statement. It then receives, and sends only segments without payload.
+//
 // Behind the host's IPsec, outgoing packets are encrypted before they reach the gate: see after_end_encrypted.
 #pragma once
 
@@ -127,6 +130,8 @@ static __always_inline int after_end(struct __sk_buff *skb, const struct tag *ta
 		count(GATE_GOODBYE);
 		return PASS;
 	}
+	if (now < tag->hold_until_boot_ns && tag->listens && !(out && payload))
+		return PASS;
 	count(dropped);
 	return DROP;
 }

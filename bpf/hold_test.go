@@ -48,14 +48,28 @@ func TestHoldDelaysTheSweepOnce(t *testing.T) {
 	}
 }
 
-func TestHoldLeavesTheGateShut(t *testing.T) {
+func TestHeldSocketOnlyReceivesAndOnlyForASecond(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	p := r.endedUpstream()
 	r.proxy.do(order{Do: "hold", Conn: p.conn})
 	r.proxy.refused(unix.EINVAL, order{Do: "goodbye", Conn: p.conn})
-	if r.passes(p) || r.stats().Goodbyes != 0 {
-		t.Errorf("packets pass during the hold: %+v", r.stats())
+
+	receives := func() bool {
+		_, err := p.far.Write([]byte{1})
+		return err == nil && r.proxy.try(order{Do: "read", Conn: p.conn, Bytes: 1}).Bytes == 1
+	}
+	if !receives() {
+		t.Error("nothing arrives during the hold")
+	}
+
+	r.proxy.try(order{Do: "write", Conn: p.conn, Bytes: 1})
+	_ = p.far.SetReadDeadline(time.Now().Add(session.CancelTimeout))
+	if n, _ := p.far.Read(make([]byte, 1)); n > 0 {
+		t.Error("payload leaves during the hold")
+	}
+	if receives() {
+		t.Error("payload arrives after the hold")
 	}
 }
 

@@ -155,8 +155,8 @@ static __always_inline int begin_goodbye(struct bpf_sock *sk, __u64 now)
 }
 
 // Keeps the sweep from an upstream socket while the proxy process cancels its statements. There is one
-// hold for each socket, and no socket gets both a hold and a goodbye. The gate ignores holds.
-static __always_inline int hold_upstream(struct bpf_sock *sk, __u64 now)
+// hold for each socket, and no socket gets both a hold and a goodbye. See also gate.h.
+static __always_inline int hold_upstream(struct bpf_sock *sk, const struct request *req, __u64 now)
 {
 	struct tag *tag;
 
@@ -169,6 +169,7 @@ static __always_inline int hold_upstream(struct bpf_sock *sk, __u64 now)
 		return tag->reset_lost ? -ECOMM : -ENOENT;
 	if (tag->hold_until_boot_ns)
 		return -EEXIST;
+	tag->listens = req->listens;
 	tag->hold_until_boot_ns = now + HOLD_NS;
 	return 0;
 }
@@ -196,7 +197,7 @@ static __always_inline int answer(struct bpf_sockopt *ctx)
 	case REQUEST_GOODBYE:
 		return begin_goodbye(ctx->sk, now);
 	case REQUEST_HOLD:
-		return hold_upstream(ctx->sk, now);
+		return hold_upstream(ctx->sk, req, now);
 	case REQUEST_MOVE_SOCKET:
 		return move_socket(ctx->sk, req, now);
 	}

@@ -122,13 +122,13 @@ func (t *Tagger) Goodbye(fd int) error {
 	return nil
 }
 
-// HoldUpstream keeps the sweep from destroying the upstream socket fd for session.CancelTimeout. It does not open the
-// gate, and Killer and Pinned ignore it. It works once for each socket, and returns os.ErrExist after that. It returns
-// ErrGone if the socket has been destroyed or reset.
+// HoldUpstream keeps the sweep from destroying the upstream socket fd for session.CancelTimeout. Meanwhile the socket
+// receives, but sends no payload. Killer and Pinned ignore holds. It works once for each socket, and returns
+// os.ErrExist after that. It returns ErrGone if the socket has been destroyed or reset.
 //
 // For a disconnected socket, the error is unix.ECOMM if the gate has dropped the reset, as can happen behind IPsec.
 func (t *Tagger) HoldUpstream(fd int) error {
-	if err := request(fd, curfewRequestKindREQUEST_HOLD, &curfewRequest{}); err != nil {
+	if err := request(fd, curfewRequestKindREQUEST_HOLD, &curfewRequest{Listens: 1}); err != nil {
 		return fmt.Errorf("hold upstream socket: %w", err)
 	}
 	return nil

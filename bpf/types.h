@@ -25,7 +25,10 @@ struct tag {
 	__u64 tagged_boot_ns;
 	__u64 hold_until_boot_ns;    // the end of the hold, 0 before REQUEST_HOLD
 	__u64 goodbye_until_boot_ns; // the end of the goodbye, 0 before REQUEST_GOODBYE
-	__u32 goodbye_from;	     // its first TCP sequence number
+	union {
+		__u32 goodbye_from; // client: the first TCP sequence number of the goodbye
+		__u32 listens;	    // upstream: it receives during its hold
+	};
 	__u8 leg;
 	__u8 armed; // an earlier release has shortened the TCP timers, see timers.h
 	__u8 made;  // by socket(2): it listens, or has called its peer. Others were accepted.
@@ -51,7 +54,8 @@ struct request {
 	__u64 deadline_boot_ns;
 	struct label label;
 	__u8 leg;
-	__u8 pad[7];
+	__u8 listens; // earlier releases do not ask for that, and would relay what they receive
+	__u8 pad[6];
 };
 
 enum verdict {

@@ -17,6 +17,7 @@ import (
 // TryAccount logs in at the server of a database as an account, in the name of a user, and looks for settings there that
 // leave a way around the proxy. After an error, remedy says what to change, if the protocol knows. Ctx must have a
 // deadline. Try the first account with a certificate before the others: only it ends a pause after a refused authority.
+// A remedy without an error names a setting that would help to stop statements.
 func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *session.Session) (remedy string, err error) {
 	s := p.routes.Load().services[service]
 	if s == nil || s.protocol.tryAccount == nil {
@@ -29,12 +30,24 @@ func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *s
 	dial := func() (wire.Conn, error) { return p.dialForTrial(ctx, s) }
 	first := slices.IndexFunc(s.Accounts, func(a Account) bool { return a.Password == "" })
 	err = s.protocol.tryAccount(s, wire.Trial{Account: a, Dial: dial, ServerTLS: s.Upstream.TLS != nil,
-		First: first >= 0 && s.Accounts[first].Name == account})
+		First:  first >= 0 && s.Accounts[first].Name == account,
+		Server: trialServer{formerUpstream{conn: &conn{proxy: p, service: s, account: account}}, dial}})
+	if advice, ok := errors.AsType[wire.Advice](err); ok {
+		return string(advice), nil
+	}
 	if around, ok := errors.AsType[*wire.WayAround](err); ok {
 		remedy = around.Remedy
 	}
 	return remedy, err
 }
+
+// trialServer is wire.Trial.Server.
+type trialServer struct {
+	formerUpstream
+	dial func() (wire.Conn, error)
+}
+
+func (s trialServer) Dial(context.Context) (wire.Conn, error) { return s.dial() }
 
 // DialUpstream connects to the server of a service without a handler, as for a client. Ctx must have a deadline, and its
 // end closes the connection.

@@ -3,12 +3,14 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -17,13 +19,22 @@ import (
 //
 //	stop the client's bytes, keep the upstream's socket -> order the goodbye -> cancel -> reset the upstream's socket
 //
-// If the client has broken the connection and the cancel fails, the connection stays with its session until the server
-// has finished. A kill then still reports the statements. See also lostconnector.go.
+// Statements whose end the server has not shown go to Config.Statements before the connection is released. If the client
+// has broken the connection, the proxy also goes on listening for that end: without a login, nothing else can show it.
 
-// maxCancels limits the cancels of one service at the same time.
-const maxCancels = 32
+const (
+	// maxCancels and maxRetries limit the first and the later attempts of one service at the same time.
+	maxCancels = 32
+	maxRetries = 8
+	// lastChance is how long statements may take to end by themselves after a cancel has failed.
+	lastChance = 50 * time.Millisecond
+)
 
-var errOtherCancels = errors.New("the upstream does not answer other cancels")
+var (
+	errOtherCancels = errors.New("the upstream does not answer other cancels")
+	errSlowCancel   = errors.New("the server has not confirmed the cancel in time")
+	errResetLost    = errors.New("the server may not know that the connection has ended")
+)
 
 // cancellation is the cancel at the end of a relay.
 type cancellation struct {
@@ -36,8 +47,9 @@ type cancellation struct {
 	work    sync.WaitGroup // a slow cancel goes on after done
 	giveUp  func()         // ends that work
 
-	kept  <-chan struct{} // closed when no kill needs to report the statements any more: see keepUncancelled
-	letGo func()          // closes kept
+	server *heldUpstream
+	began  session.Instant
+	listed bool // Config.Statements has got the statements
 }
 
 // wait waits until the upstream's socket is reset, if a statement was running.
@@ -87,17 +99,16 @@ func (c *conn) cancelNow(why error) {
 	if x == nil {
 		return
 	}
+	if _, withSession := errors.AsType[*session.EndedError](why); withSession {
+		x.server.withSession.Store(true)
+	}
 	x.hurry()
 	x.proceed()
-	if _, withSession := errors.AsType[*session.EndedError](why); withSession {
-		x.letGo()
-	}
 }
 
 // cancelAtStop is cancelNow for an agent that stops.
 func (c *conn) cancelAtStop() {
 	if x := c.prepareCancel(); x != nil {
-		x.letGo()
 		time.AfterFunc(lastCancelsTime, x.giveUp)
 	}
 	c.cancelNow(nil)
@@ -125,57 +136,111 @@ func (c *conn) prepareCancel() *cancellation {
 }
 
 func (r *relay) startCancel(cancel wire.Cancel) {
-	x, server := &r.cancellation, r.holdUpstream()
-	ordered, proceed := context.WithTimeout(context.Background(), session.CancelTimeout)
-	patient, hurry := context.WithCancel(context.Background())
-	wanted, giveUp := context.WithTimeout(context.Background(), lostConnectorTime)
-	kept, letGo := context.WithCancel(wanted)
-	x.proceed, x.hurry, x.done = proceed, hurry, make(chan struct{})
-	x.giveUp, x.kept, x.letGo = giveUp, kept.Done(), letGo
+	x := &r.cancellation
+	x.server = r.holdUpstream()
+	x.began = r.proxy.cfg.Clock.Boot()
+	x.done = make(chan struct{})
+
+	var ordered, patient, wanted context.Context
+	ordered, x.proceed = context.WithTimeout(context.Background(), session.CancelTimeout)
+	patient, x.hurry = context.WithCancel(context.Background())
+	wanted, x.giveUp = context.WithCancel(context.Background())
+
 	var once sync.Once
-	report := func(result session.Statements) {
-		once.Do(func() {
-			if result.MayRun > 0 && server.awaitEnd(patient) {
-				result.MayRun = 0
-			}
-			server.Disconnect()
-			if !r.repeatLostReset() {
-				result = session.Statements{MayRun: x.running}
-			}
-			x.result = result
-			close(x.done)
-		})
-	}
-	failed := session.Statements{MayRun: x.running}
-	began := time.Now()
-	late := time.AfterFunc(session.CancelTimeout, func() { report(failed) })
+	late := time.AfterFunc(session.CancelTimeout, func() {
+		once.Do(func() { r.reportCancel(patient, 0, errSlowCancel) })
+	})
 	x.work.Go(func() {
 		defer late.Stop()
 		<-ordered.Done()
-		cancelled, err := r.deliverCancel(wanted, cancel, server)
-		if delivered(err) {
-			letGo()
+		cancelled, err := r.firstCancel(wanted, patient, cancel)
+
+		inTime := false
+		once.Do(func() {
+			inTime = true
+			r.reportCancel(patient, cancelled, err)
+		})
+		if !inTime && err == nil {
+			r.unlistStatements(cancelled)
 		}
-		attrs := []any{"session", r.record.Session(), "service", r.service.Name, "connection", r.id}
-		if err != nil {
-			r.proxy.log.Warn("statements may still run",
-				append(attrs, "statements", x.running, "after", time.Since(began), "error", err)...)
-			report(failed)
-			return
-		}
-		if cancelled > 0 {
-			r.proxy.log.Info("statements cancelled", append(attrs, "statements", cancelled)...)
-		}
-		report(session.Statements{Cancelled: cancelled})
 	})
 }
 
-func (r *relay) runCancel(ctx context.Context, cancel wire.Cancel, server wire.Server) (cancelled int, err error) {
-	defer r.recoverTo(&err)
-	timeout := max(r.service.Upstream.Timeout, session.CancelTimeout)
+// firstCancel runs and logs the cancel. Patient is done if the agent ends the connection.
+func (r *relay) firstCancel(ctx, patient context.Context, cancel wire.Cancel) (cancelled int, err error) {
+	x := &r.cancellation
+	attrs := []any{"session", r.record.Session(), "service", r.service.Name, "connection", r.id}
+
+	cancelled, err = r.runCancel(ctx, r.service.cancels, cancel, x.server)
+	if err == nil {
+		if cancelled > 0 {
+			r.proxy.log.Info("statements cancelled", append(attrs, "statements", cancelled)...)
+		}
+		return cancelled, nil
+	}
+
+	if patient.Err() == nil {
+		x.server.CloseWrite()
+	}
+	if x.server.Ended(lastChance) {
+		return 0, nil
+	}
+	r.proxy.log.Warn("statements may still run",
+		append(attrs, "statements", x.running, "after", r.proxy.cfg.Clock.Boot().Sub(x.began), "error", err)...)
+	return 0, err
+}
+
+// reportCancel resets the upstream's socket, and sets the result.
+func (r *relay) reportCancel(patient context.Context, cancelled int, err error) {
+	x := &r.cancellation
+	defer close(x.done)
+
+	if err != nil && patient.Err() == nil {
+		r.listStatements(err)
+		x.server.CloseWrite()
+		if x.server.awaitEnd(patient) {
+			err = nil
+		}
+	}
+
+	x.server.Disconnect()
+	if !r.repeatLostReset() {
+		err = cmp.Or(err, errResetLost)
+	}
+	if err != nil {
+		r.listStatements(err)
+		x.result.MayRun = x.running
+		return
+	}
+	r.unlistStatements(cancelled)
+	x.result.Cancelled = cancelled
+}
+
+func (r *relay) listStatements(why error) {
+	x := &r.cancellation
+	if list := r.proxy.cfg.Statements; list != nil && !x.listed {
+		e := r.entry(r.talk.backend())
+		e.Count = x.running
+		e.Why = statements.Explain(why)
+		list.Add(e, x.began)
+		x.listed = true
+	}
+}
+
+func (r *relay) unlistStatements(cancelled int) {
+	if r.cancellation.listed {
+		r.proxy.cfg.Statements.End(statements.KeyOf(r.record), cancelled)
+	}
+}
+
+// runCancel calls cancel when places has room.
+func (c *conn) runCancel(ctx context.Context, places chan struct{}, cancel wire.Cancel,
+	server wire.Server) (cancelled int, err error) {
+	defer c.recoverTo(&err)
+	timeout := max(c.service.Upstream.Timeout, session.CancelTimeout)
 	select {
-	case r.service.cancels <- struct{}{}:
-		defer func() { <-r.service.cancels }()
+	case places <- struct{}{}:
+		defer func() { <-places }()
 	case <-time.After(timeout):
 		return 0, errOtherCancels
 	case <-ctx.Done():
@@ -183,7 +248,11 @@ func (r *relay) runCancel(ctx context.Context, cancel wire.Cancel, server wire.S
 	}
 	ctx, stop := context.WithTimeout(ctx, timeout)
 	defer stop()
-	return cancel(ctx, server)
+
+	routes := c.proxy.routes.Load()
+	cancelled, err = cancel(ctx, server)
+	c.noteRefusal(routes, err)
+	return cancelled, err
 }
 
 // dialSameServer opens another connection to the address of c's upstream. Its name could lead to another server.

@@ -53,7 +53,7 @@ func (s *pgServer) serve(c *net.TCPConn) {
 		if s.events <- "cancel " + key; s.deaf.Load() {
 			_, _ = io.Copy(io.Discard, c)
 		} else {
-			_, _ = io.WriteString(s.busy.Load(), pgMessage('E', ""))
+			_, _ = io.WriteString(s.busy.Load(), pgMessage('E', "")+pgReady)
 		}
 		return
 	} else if !ok {

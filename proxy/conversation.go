@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -25,7 +26,7 @@ type conversation struct {
 	meter      atomic.Pointer[meter] // reports a person's activity once the payload is opaque
 	backlog    [2]atomic.Bool        // see holds
 	stalled    atomic.Bool           // the answer waits for the client to read
-	crossed    atomic.Bool           // a request or an answer was on its way at hangUp, so the server may owe no further one
+	dropped    atomic.Bool           // hangUp has dropped bytes of the client that the tracker had passed
 	lateError  atomic.Pointer[error] // in bytes of the client that had to wait; see the method failure
 
 	mu       sync.Mutex
@@ -35,8 +36,12 @@ type conversation struct {
 	due      [2]queue
 	waiting  bool // the client's bytes wait for the server
 	hungUp   bool // no further byte of the client goes on
-	finished bool // the server has ended its stream, so no statement runs
+	muted    bool // nor of the server: they stay in held, for overhear
+	closed   bool // the server has ended its stream
 	opaque   bool // the tracker cannot read the payload
+
+	slot    *statements.Slot
+	watched bool // a slot was asked for
 }
 
 // newConversation begins with the bytes that the start-up has left unread.
@@ -51,7 +56,9 @@ func newConversation(c *conn, t wire.Tracker, fromClient, fromUpstream []byte) (
 	v.held[upstreamEnd].add(fromUpstream)
 	var use wire.Use
 	err := errors.Join(v.offerHeldLocked(upstreamEnd, &use), v.offerHeldLocked(clientEnd, &use))
-	v.updateLocked()
+	if err == nil { // otherwise nothing would free the slot
+		v.updateLocked()
+	}
 	return v, err
 }
 
@@ -99,8 +106,14 @@ func (v *conversation) offerChunk(i int, c *chunk) (use wire.Use, err error) {
 	if c.spans = spans[:0]; i == clientEnd && v.hungUp {
 		return use, nil
 	}
-	if v.hungUp && len(spans) > 0 {
-		v.crossed.Store(true)
+	if v.muted {
+		for _, s := range spans {
+			v.held[i].add(c.mem[s.off : s.off+s.n])
+		}
+		if len(v.held[i].bytes()) > maxOverheard {
+			return use, errAborted
+		}
+		return use, nil
 	}
 	for _, s := range spans {
 		p := c.mem[s.off : s.off+s.n]
@@ -193,8 +206,10 @@ func (v *conversation) offerLocked(i int, p []byte, inPlace bool, use *wire.Use)
 // updateLocked publishes the state of the tracker and of the queues.
 func (v *conversation) updateLocked() {
 	a := &v.conn.record.Activity
-	if state := v.tracker.State(); state != wire.Unknown {
-		a.SetPending(state == wire.Busy && !v.finished && !v.stalled.Load())
+	state := v.tracker.State()
+	v.updateSlotLocked(state)
+	if state != wire.Unknown {
+		a.SetPending(state == wire.Busy && !v.closed && !v.stalled.Load())
 	} else if !v.opaque {
 		v.opaque = true
 		v.useRulesOfTCP()
@@ -264,7 +279,7 @@ func (v *conversation) hangUp() {
 
 func (v *conversation) hangUpLocked() {
 	if len(v.due[clientEnd].bytes()) > 0 {
-		v.crossed.Store(true)
+		v.dropped.Store(true)
 	}
 	v.hungUp, v.waiting, v.held[clientEnd], v.due[clientEnd] = true, false, queue{}, queue{}
 	v.updateBacklogLocked()
@@ -286,7 +301,7 @@ func (v *conversation) serverEnded(cut bool) (complete bool) {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.finished = true
+	v.closed = true
 	v.updateLocked()
 	return true
 }
@@ -312,7 +327,7 @@ func (v *conversation) hasStatements() bool {
 	defer v.mu.Unlock()
 	defer v.conn.recoverTo(new(error))
 	n, _ := v.tracker.Running()
-	return n > 0 && !v.finished && !v.opaque
+	return n > 0 && !v.finishedLocked() && !v.opaque
 }
 
 // running returns the statements that run, and how to stop them. No further one follows.
@@ -320,10 +335,11 @@ func (v *conversation) running() (n int, cancel wire.Cancel) {
 	v.hangUp()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.finished {
+	if v.finishedLocked() {
 		return 0, nil
 	}
 	n, cancel = 1, wire.CannotCancel(errPanic) // the results after a panic
+	defer func() { v.muted = n > 0 }()
 	defer v.conn.recoverTo(new(error))
 	return v.tracker.Running()
 }

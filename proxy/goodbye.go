@@ -45,6 +45,9 @@ func (c *conn) Goodbye(why error, done func(told bool)) bool {
 	return pumps != nil && pumps.stop(causeAborted, why, done)
 }
 
+// stalledWrite is how long a stopped pump may still write. The answer to a cancel is read only after that.
+const stalledWrite = 200 * time.Millisecond
+
 // stop stops the pumps, if the payload is followed. The last pump then tells the client.
 func (r *relay) stop(end *cause, why error, done func(told bool)) bool {
 	r.mu.Lock()
@@ -56,6 +59,9 @@ func (r *relay) stop(end *cause, why error, done func(told bool)) bool {
 	r.setCause(end)
 	for _, tcp := range []*net.TCPConn{r.client, r.upstream} {
 		_ = tcp.SetReadDeadline(time.Unix(1, 0)) // fails on a closed socket only
+		if end == causeAborted {
+			_ = tcp.SetWriteDeadline(time.Now().Add(stalledWrite))
+		}
 	}
 	return true
 }
@@ -80,11 +86,10 @@ func (r *relay) stopped() bool {
 }
 
 // tellStopped tells the client why its connection ends, after both pumps have stopped.
-func (r *relay) tellStopped(why error) (told bool) {
+func (r *relay) tellStopped(why error, text []byte) (told bool) {
 	if raw, err := r.client.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { noteInterruption(r.record, int(fd)) }) // an error means closed
 	}
-	text := r.talk.goodbye(r.refusal(why))
 	if !r.clientEnded.Load() && text != nil {
 		r.setDeadline(time.Now().Add(goodbyeTimeout))
 		told = r.sendLast(func() error {

@@ -5,38 +5,48 @@ package proxy
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
-// heldUpstream keeps the upstream's socket open during a cancel, also when the relay closes its own descriptor. It
-// implements wire.Server, and is safe for concurrent use.
+// heldUpstream keeps the upstream's socket open during a cancel, also when the relay closes its own descriptor. It reads
+// what the server still sends, none of which goes to the client. It implements wire.Server, and is safe for concurrent use.
 type heldUpstream struct {
-	relay  *relay
-	before traffic // when the hold began
+	formerUpstream
+	relay       *relay
+	withSession atomic.Bool // the connection ends because its session does
 
-	unreached atomic.Bool // the last Dial has got no answer from the server's host
+	// A socket that was reset reports that once, perhaps to the relay, and then reads like one that the server has closed.
+	openAtFirst bool
 
-	mu sync.Mutex
-	fd int // -1 after Disconnect
+	heard chan struct{} // closed when nothing more is read
+	over  bool          // the server has shown the end of the statements; valid after heard is closed
+
+	mu          sync.Mutex
+	fd          int      // -1 after Disconnect
+	reader      net.Conn // another descriptor for listen, or nil
+	closedWrite bool
 }
 
+// maxOverheard is how much of an answer is discarded. It is more than the buffers of both ends hold. A server that sends
+// more notices the reset.
+const maxOverheard = 64 << 20
+
 func (r *relay) holdUpstream() *heldUpstream {
-	fd, err := r.dupUpstream()
-	if err != nil {
-		return &heldUpstream{relay: r, fd: -1}
+	h := &heldUpstream{formerUpstream: formerUpstream{conn: r.conn}, relay: r, heard: make(chan struct{}), fd: -1}
+	if fd, err := r.dupUpstream(); err == nil {
+		h.fd = fd
 	}
 	if hold := r.record.HoldUpstream; hold != nil {
-		_ = hold(fd) // Disconnect notices if a sweep was faster
+		h.use(func(fd int) { _ = hold(fd) }) // if a sweep was faster, nothing is heard
 	}
-	return &heldUpstream{relay: r, fd: fd, before: trafficOf(fd)}
+	return h
 }
 
 // use calls f with the socket, unless that is disconnected. F must not block.
@@ -48,94 +58,125 @@ func (h *heldUpstream) use(f func(fd int)) {
 	}
 }
 
-// Dial implements wire.Server.
-func (h *heldUpstream) Dial(ctx context.Context) (wire.Conn, error) {
-	conn, err := h.relay.dialSameServer(ctx)
-	h.unreached.Store(err != nil && !errors.Is(err, unix.ECONNREFUSED))
-	return conn, err
+// listen reads until the server has shown the end of the statements, or cannot any more. Call it once, when the relay no
+// longer uses the upstream's leg, and has made its goodbye.
+func (h *heldUpstream) listen() {
+	defer close(h.heard)
+	talk := h.relay.talk
+	from := h.relay.upstreamLeg
+
+	over, closed := talk.overhear()
+	if h.over = over; over || closed || !h.attach(from) {
+		return
+	}
+
+	for total := 0; !h.over && total < maxOverheard; {
+		c, err := from.read()
+		if err != nil {
+			if cut := errors.Is(err, io.ErrUnexpectedEOF); (cut || err == io.EOF) && h.openAtFirst {
+				talk.serverEnded(cut && !outerLegEnded(from))
+			}
+			h.over, _ = talk.overhear()
+			return
+		}
+
+		total += c.payload()
+		_ = talk.filter(upstreamEnd, c) // it only keeps the bytes
+		c.free()
+		h.over, _ = talk.overhear()
+	}
+}
+
+func stateOf(fd int) uint8 {
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	if err != nil {
+		return unix.BPF_TCP_CLOSE
+	}
+	return info.State
+}
+
+// attach makes a leg read from the held socket.
+func (h *heldUpstream) attach(l leg) (ok bool) {
+	h.use(func(fd int) {
+		h.openAtFirst = stateOf(fd) != unix.BPF_TCP_CLOSE || h.closedWrite
+		own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+		if err != nil {
+			return
+		}
+		file := os.NewFile(uintptr(own), "upstream")
+		defer file.Close()
+		if h.reader, err = net.FileConn(file); err != nil {
+			return
+		}
+
+		if sock, err := newSocket(h.reader.(*net.TCPConn)); err == nil {
+			setSocket(l, sock)
+			ok = true
+		}
+	})
+	return ok
+}
+
+func setSocket(l leg, sock *socket) {
+	switch l := outermost(l).(type) {
+	case *tls13Leg:
+		l.sock = sock
+	case *plainLeg:
+		l.sock = sock
+	case *stdLeg:
+		l.in.sock = sock
+	}
+}
+
+// SessionOver implements wire.Server.
+func (h *heldUpstream) SessionOver() bool { return h.withSession.Load() }
+
+// Ended implements wire.Server.
+func (h *heldUpstream) Ended(timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return h.awaitEnd(ctx)
+}
+
+// awaitEnd reports whether the server shows the end of the statements before ctx is done.
+func (h *heldUpstream) awaitEnd(ctx context.Context) bool {
+	select {
+	case <-h.heard:
+		return h.over
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Unsent implements wire.Server.
+func (h *heldUpstream) Unsent() (unsent bool) {
+	h.use(func(fd int) {
+		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		// After the end of the stream, the unsent bytes can be only that end.
+		unsent = err == nil && info.Notsent_bytes > 0 && !h.closedWrite && !h.relay.written[upstreamEnd].Load()
+	})
+	return unsent || h.relay.talk.dropped.Load()
+}
+
+// CloseWrite implements wire.Server.
+func (h *heldUpstream) CloseWrite() {
+	h.use(func(fd int) {
+		if stateOf(fd) != unix.BPF_TCP_CLOSE && unix.Shutdown(fd, unix.SHUT_WR) == nil {
+			h.closedWrite = true
+		}
+	})
 }
 
 // Disconnect implements wire.Server.
-func (h *heldUpstream) Disconnect() (wasOpen bool) {
+func (h *heldUpstream) Disconnect() {
 	h.use(func(fd int) {
-		wasOpen = trafficOf(fd).open
+		if h.reader != nil {
+			h.reader.Close()
+		}
 		h.relay.resetUpstream(fd)
 		unix.Close(fd)
 		h.fd = -1
 	})
-	return wasOpen
-}
-
-// Silent implements wire.Server.
-func (h *heldUpstream) Silent(timeout time.Duration) bool {
-	for until, wait := time.Now().Add(timeout), newAckWait(); ; wait.sleep() {
-		var now traffic
-		h.use(func(fd int) { now = trafficOf(fd) })
-		if h.before.queued || now.queued || now.arrived > h.before.arrived || h.relay.talk.crossed.Load() {
-			return false
-		}
-		if !now.open || time.Now().After(until) {
-			return true
-		}
-	}
-}
-
-const (
-	// orphanPoll is how often awaitEnd looks at the socket.
-	orphanPoll = 100 * time.Millisecond
-	// maxOrphanAnswer is how much of an answer awaitEnd discards. A server that sends more notices the reset.
-	maxOrphanAnswer = 1 << 20
-)
-
-// awaitEnd ends the stream to the server, and reports whether that has closed the connection before ctx is done.
-func (h *heldUpstream) awaitEnd(ctx context.Context) (closed bool) {
-	if ctx.Err() != nil || !h.before.open {
-		return false
-	}
-	h.use(func(fd int) { _ = unix.Shutdown(fd, unix.SHUT_WR) }) // the read fails, too
-	buffer := make([]byte, maxPayload)
-	notified := false // see conversation.serverEnded
-	for discarded := 0; discarded < maxOrphanAnswer; {
-		n, err := 0, net.ErrClosed
-		h.use(func(fd int) { n, err = retry(func() (int, error) { return unix.Read(fd, buffer) }) })
-		switch {
-		case n > 0:
-			discarded += n
-			notified = endsWithAlert(buffer[:n])
-		case err != unix.EAGAIN:
-			return err == nil && (notified || h.relay.service.connector == "")
-		default:
-			select {
-			case <-ctx.Done():
-				return false
-			case <-time.After(orphanPoll):
-			}
-		}
-	}
-	return false
-}
-
-// traffic is what the kernel knows about a socket, also while the gate is shut.
-type traffic struct {
-	open    bool
-	arrived uint64 // grows with each received byte, and with each packet that the gate drops
-	queued  bool   // some bytes are unread or unsent
-}
-
-func trafficOf(fd int) traffic {
-	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-	if err != nil {
-		return traffic{}
-	}
-	var memory [unix.SK_MEMINFO_VARS]uint32 // stays zero after an error
-	size := uint32(unsafe.Sizeof(memory))
-	_, _, _ = unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_MEMINFO,
-		uintptr(unsafe.Pointer(&memory)), uintptr(unsafe.Pointer(&size)), 0)
-	return traffic{
-		open:    info.State != unix.BPF_TCP_CLOSE,
-		arrived: info.Bytes_received + uint64(memory[unix.SK_MEMINFO_DROPS]),
-		queued:  memory[unix.SK_MEMINFO_RMEM_ALLOC] > 0 || info.Notsent_bytes > 0,
-	}
 }
 
 func (r *relay) dupUpstream() (int, error) {

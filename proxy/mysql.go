@@ -23,13 +23,8 @@ func mysqlHandlers(s *service) func(*conn) wire.Handler {
 	s.mysql = mysql.NewService(config)
 	return func(c *conn) wire.Handler {
 		dial := func(ctx context.Context) (wire.Conn, error) { return c.dialAside(ctx, s, nil, nil) }
-		return &mysql.Handler{Service: s.mysql, Aliases: mysqlAliases{c}, DialSpare: dial, OwnAccount: c.accountForKill}
+		return &mysql.Handler{Service: s.mysql, Aliases: mysqlAliases{c}, DialSpare: dial}
 	}
-}
-
-// accountForKill is mysql.Handler.OwnAccount.
-func (c *conn) accountForKill(ctx context.Context) (*wire.Account, error) {
-	return c.proxy.credentials(ctx, c.service, c.account, nil)
 }
 
 // killAccount returns the account of the last reload, because a connection can be older than the password.

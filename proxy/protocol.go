@@ -31,6 +31,8 @@ type protocol struct {
 	refusal func(text string) []byte
 	// tryAccount logs in without a client. It is nil if the proxy does not log in to accounts.
 	tryAccount func(*service, wire.Trial) error
+	// stop returns the function that stops the statements of a connection that has gone. It may be nil.
+	stop func(*service) stopFunc
 	// browsers means that package web relays the connections.
 	browsers bool
 }
@@ -41,10 +43,13 @@ var protocols = map[string]*protocol{
 	ProtocolTCP: {},
 	ProtocolSSH: {keepAlives: func() wire.Tracker { return ssh.NewTracker() }, refusal: sshrefusal.Message},
 	ProtocolPostgres: {alpn: []string{postgres.ALPN}, handlers: forAnyService(newPostgres),
-		tryAccount: func(_ *service, t wire.Trial) error { return postgres.Try(t) }},
-	ProtocolMySQL: {handlers: mysqlHandlers, tryAccount: func(s *service, t wire.Trial) error { return s.mysql.Try(t) }},
+		tryAccount: func(_ *service, t wire.Trial) error { return postgres.Try(t) },
+		stop:       func(*service) stopFunc { return postgres.Stop }},
+	ProtocolMySQL: {handlers: mysqlHandlers, tryAccount: func(s *service, t wire.Trial) error { return s.mysql.Try(t) },
+		stop: func(s *service) stopFunc { return s.mysql.Stop }},
 	ProtocolRedis: {handlers: forAnyService(func(*conn) wire.Handler { return redis.Handler{} }),
-		tryAccount: func(_ *service, t wire.Trial) error { return redis.Try(t) }},
+		tryAccount: func(_ *service, t wire.Trial) error { return redis.Try(t) },
+		stop:       func(*service) stopFunc { return redis.Stop }},
 }
 
 func forAnyService(newHandler func(*conn) wire.Handler) func(*service) func(*conn) wire.Handler {

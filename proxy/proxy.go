@@ -20,6 +20,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
@@ -119,6 +120,8 @@ type Config struct {
 	Signer   Signer
 	// Connectors may be nil if no service has At.
 	Connectors Connectors
+	// Statements gets the statements that may outlive their connections. It may be nil.
+	Statements *statements.List
 	// Certificate returns the certificate that the proxy shows to clients.
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	// Clock dates connections and their service limits.
@@ -142,6 +145,7 @@ type Proxy struct {
 
 	names     sync.Map           // by which clients cancel statements of live connections: see conn.publish
 	wrongKeys quota.FailureLimit // in cancel requests
+	refused   sync.Map           // by accountOf: the *routes whose password for a cancel the server has refused
 	starting  startCounts
 	headers   *quota.Slots[*conn] // for connections that wait for a PROXY header
 

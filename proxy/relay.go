@@ -155,9 +155,18 @@ func (r *relay) finish() {
 	if destroyed && limit != 0 && r.proxy.cfg.Clock.Boot() >= limit {
 		end = &cause{session.ReasonServiceLimit, end.err}
 	}
+
+	var goodbye []byte
+	if w := r.afterGoodbye; w != nil && w.why != nil {
+		goodbye = r.talk.goodbye(r.refusal(w.why))
+	}
+	if x := r.prepareCancel(); x != nil {
+		x.work.Go(x.server.listen)
+	}
+
 	switch w := r.afterGoodbye; {
 	case w != nil && w.why != nil:
-		w.done(r.tellStopped(w.why))
+		w.done(r.tellStopped(w.why, goodbye))
 	case w != nil:
 		w.deliver()
 	default:
@@ -169,7 +178,7 @@ func (r *relay) finish() {
 	}
 	r.close()
 	r.cancellation.wait()
-	r.keepUncancelled(end.reason)
+	r.talk.freeSlot()
 	growStack() // not before the waits, in which thousands of connections can be
 	r.release(end.reason, end.err)
 	r.cancellation.finish()

@@ -60,6 +60,7 @@ type service struct {
 	routes     *atomic.Pointer[routes]  // of the proxy
 	newHandler func(*conn) wire.Handler // nil if the protocol has none
 	cancels    chan struct{}            // has an element for each cancel under way
+	retries    chan struct{}            // the same for later attempts, which must not hold up a first one
 
 	connector    string // that reaches the upstream, or ""
 	accountNames []string
@@ -77,6 +78,7 @@ func newService(s Service, active *atomic.Int64, routes *atomic.Pointer[routes])
 	}
 	svc := &service{Service: s, protocol: protocols[cmp.Or(s.Protocol, ProtocolTCP)], active: active, minTLS: tls.VersionTLS13}
 	svc.routes, svc.cancels = routes, make(chan struct{}, maxCancels)
+	svc.retries = make(chan struct{}, maxRetries)
 	for _, a := range s.Accounts {
 		svc.accountNames = append(svc.accountNames, a.Name)
 	}

@@ -27,13 +27,14 @@ const (
 
 	AuditCertificate = "certificate" // the privileged process has signed a certificate for an account
 	AuditKeepActive  = "keep-active" // a user kept a session active for a command
+	AuditStatement   = "statement"   // a database statement was running at the end of its connection
 	AuditOrder       = "order"       // the result of a deactivation, a provider's signal or a sign-out
 )
 
 // AuditActions lists all actions.
 func AuditActions() []string {
 	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy,
-		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive, AuditOrder}
+		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive, AuditOrder, AuditStatement}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why.

@@ -6,17 +6,45 @@ package audit
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
-// StatementsCut logs and counts the running statements of a connection that was ended while its session goes on.
+// StatementsCut records the running statements of a connection that was ended while its session goes on.
 func (r *Recorder) StatementsCut(c *session.Connection, s session.Statements) {
 	r.Log.Log(context.Background(), statementsLevel(s), "connection ended during a statement", "session", c.Session(),
 		"service", c.Service, "connection", c.ID, "statements_cancelled", s.Cancelled, "statements_may_run", s.MayRun)
 	r.Metrics.Statements(s)
+	if s.Cancelled > 0 { // StatementChanged records the others
+		r.add(r.userOf(c.Session()).record(api.AuditRecord{Action: api.AuditStatement, Session: c.Session(),
+			Service: c.Service, Account: accountsOf(c), Reason: string(statements.Stopped), StatementsCancelled: s.Cancelled,
+			Message: fmt.Sprintf("connection %d: it was cut (%s)", c.ID, c.Cause())}))
+	}
+}
+
+// StatementChanged is statements.Config.Changed.
+func (r *Recorder) StatementChanged(e statements.Entry, change statements.Change) {
+	a := api.AuditRecord{Action: api.AuditStatement, Session: e.Session, Service: e.Service, Account: e.Account,
+		Reason: string(change), Message: fmt.Sprint("connection ", e.Connection)}
+	if e.ServerID != 0 {
+		a.Message += fmt.Sprintf(", ID %d at the server", e.ServerID)
+	}
+
+	switch change {
+	case statements.Listed, statements.Expired:
+		a.StatementsMayRun = e.Count
+		a.Message += ": " + e.Why
+	case statements.Stopped:
+		a.StatementsCancelled = e.Count
+	}
+
+	r.Log.Info("list of statements changed", "session", e.Session, "service", e.Service, "connection", e.Connection,
+		"change", change)
+	r.add(namesOf(&e.Owner.Identity).record(a))
 }
 
 // statementsLevel makes a log line a warning if statements may still run.

@@ -54,6 +54,8 @@ type Sources struct {
 	Unrevocable func() map[string]uint64
 	// Connectors returns the numbers of connectors by state. It may be nil.
 	Connectors func() map[string]uint64
+	// Statements returns the number of statements that may still run without a connection. It may be nil.
+	Statements func() int
 }
 
 // fastBuckets are for durations from microseconds to seconds.
@@ -97,6 +99,11 @@ func (m *Metrics) gauges(version string, src Sources) {
 	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: namespace, Name: "sessions", Help: "Live sessions.",
 	}, func() float64 { return float64(src.Sessions()) }))
+	if src.Statements != nil {
+		add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: namespace, Name: "statements_may_run",
+			Help: "Database statements that may still run although their connections have ended.",
+		}, func() float64 { return float64(src.Statements()) }))
+	}
 	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: namespace, Name: "ready", Help: "1 while the agent accepts new connections on all its addresses and does not drain, 0 otherwise.",
 	}, func() float64 {

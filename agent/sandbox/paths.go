@@ -18,6 +18,7 @@ import (
 // Paths are what a process may use besides the system's files.
 type Paths struct {
 	Writable string // a directory
+	Scratch  string // a further writable directory, which may be missing; or empty
 	Readable string // a directory
 	Socket   string // a Unix socket to connect to, or empty; this also allows the others below its directory
 	Sockets  string // a directory with further sockets to connect to, or empty
@@ -56,6 +57,9 @@ func (p Paths) rules() []landlock.Rule {
 		allow(ll.AccessFSReadFile, fs.FileMode.IsRegular, files...),
 		landlock.RWFiles("/dev/null"),
 		landlock.RWDirs(p.Writable),
+	}
+	if p.Scratch != "" {
+		rules = append(rules, landlock.RWDirs(p.Scratch).IgnoreIfMissing())
 	}
 	if p.Sockets != "" {
 		rules = append(rules, allow(ll.AccessFSResolveUnix, fs.FileMode.IsDir, p.Sockets))

@@ -34,3 +34,7 @@ func Holder(name string, id ID) string {
 	}
 	return name + "/" + id.Short()
 }
+
+// CancelUser is the MySQL user with which the agent ends statements that their own accounts cannot end. It logs in with
+// a certificate of the service's authority.
+const CancelUser = "curfew_cancel"

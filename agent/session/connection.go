@@ -63,7 +63,7 @@ type Connection struct {
 	// PermitGoodbye lets the last message of the proxy through to the client, on the socket fd. The gate in the kernel sets it, or it
 	// is nil.
 	PermitGoodbye func(fd int) error
-	// HoldUpstream keeps the sweep from destroying the upstream socket fd for CancelTimeout. No data passes meanwhile.
+	// HoldUpstream keeps the sweep from destroying the upstream socket fd for CancelTimeout. It only receives meanwhile.
 	// The gate in the kernel sets it, or it is nil.
 	HoldUpstream func(fd int) error
 	// EachSocket calls use with each open socket, and returns its errors. Use must not block. The proxy sets it, or it

@@ -114,8 +114,8 @@ func New(c Config) *List {
 		items: map[string]*item{}, perPerson: map[person]int{}, ended: map[string]time.Time{}}
 }
 
-// Add lists statements whose end an attempt has not shown. That attempt began at tried. An entry with a target updates
-// an earlier one of the same connection.
+// Add lists statements whose end an attempt has not shown. That attempt began at tried. The relay's own entry
+// updates one with WhyUnreported.
 func (l *List) Add(e Entry, tried session.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,7 +131,7 @@ func (l *List) addLocked(e Entry, tried session.Instant) {
 		return
 	}
 	if it := l.items[e.Key]; it != nil {
-		if e.Target != nil {
+		if e.Why != WhyUnreported {
 			it.learn(e)
 			l.saveLocked(it)
 		}

@@ -55,7 +55,7 @@ func classOf(r *api.AuditRecord) class {
 	switch r.Action {
 	case api.AuditSignIn, api.AuditEnd:
 		return classSession
-	case api.AuditConnection, api.AuditClose, api.AuditKeepActive:
+	case api.AuditConnection, api.AuditClose, api.AuditKeepActive, api.AuditStatement:
 		return classConnection
 	case api.AuditRefusal:
 		if r.Session.IsZero() && r.Subject == "" && r.By == "" {

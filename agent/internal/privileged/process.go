@@ -82,6 +82,7 @@ func start(o Options) (_ *process, err error) {
 	if err = e.claimRunDir(); err != nil {
 		return nil, err
 	}
+	e.makeSlotDir()
 	if e.records.server, e.records.client, err = trail.Pair(); err != nil {
 		return nil, err
 	}
@@ -105,6 +106,12 @@ func (e *process) claimRunDir() error {
 	}
 	e.claim, err = rundir.Claim(e.Run, info)
 	return err
+}
+
+func (e *process) makeSlotDir() {
+	if err := rundir.MakeSlotDir(e.Run, e.UID, e.GID); err != nil {
+		e.options.Log.Warn("a crash of the proxy process will hide its running statements", "error", err)
+	}
 }
 
 // openTrail begins to write the records of the proxy process, and of the signer.

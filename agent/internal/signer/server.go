@@ -256,6 +256,9 @@ func (all Services) find(r *Request) (service, error) {
 		return s, fmt.Errorf("the service %q has no authority", r.Service)
 	}
 	configured := s.CertificateAccounts()
+	if r.Cancel && s.Protocol == config.ProtocolMySQL {
+		configured = append(configured, session.CancelUser)
+	}
 	for _, name := range r.Accounts {
 		if !slices.Contains(configured, name) {
 			return s, fmt.Errorf("%s has no account %q with a certificate", s.Name, name)

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/authority"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
@@ -64,6 +65,10 @@ func For(s *config.Service, path string) (Setup, error) {
 	if !plainPath.MatchString(path) {
 		return Setup{}, fmt.Errorf("%q cannot stand in a server's settings: use letters, digits and _ . @ + / -", path)
 	}
+	reserved := func(a config.Account) bool { return a.Name == session.CancelUser }
+	if s.Protocol == config.ProtocolMySQL && slices.ContainsFunc(s.Accounts, reserved) {
+		return Setup{}, fmt.Errorf("the agent needs the user %s for itself: rename that account", session.CancelUser)
+	}
 	a, err := s.ReadAuthority()
 	if connector := servicename.Host(s.Name); err == nil && connector != "" && s.Protocol != config.ProtocolSSH {
 		a, err = a.For(connector)
@@ -92,14 +97,18 @@ func each(accounts []string, line string) string {
 func postgres(path string, s *config.Service) []Part {
 	accounts := s.CertificateAccounts()
 	const ifMissing = "DO $$ BEGIN %s; EXCEPTION WHEN duplicate_object THEN NULL; END $$;"
+	// Servers before version 14 lack the setting, and those on Windows refuse it.
+	const checkClient = `DO $$ BEGIN ALTER ROLE "ACCOUNT" SET client_connection_check_interval = '1s'; ` +
+		"EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN NULL; END $$;"
 	names := `"` + strings.Join(accounts, `","`) + `"`
 	return []Part{
 		{"postgresql.conf", "In postgresql.conf, beside the server's own certificate and ssl = on:",
 			"ssl_ca_file = '" + path + "'\nlog_connections = on\n"},
 		{"pg_hba.conf", "As the first lines of pg_hba.conf. Without the second, users can set a password and log in with it.",
 			"hostssl all " + names + " all cert\nhost    all " + names + " all reject\n"},
-		{"sql", "As a superuser, create the accounts that are missing. Then grant them what they need.",
-			each(accounts, fmt.Sprintf(ifMissing, `CREATE ROLE "ACCOUNT" LOGIN`))},
+		{"sql", "As a superuser, create the accounts that are missing. Then grant them what they need.\n" +
+			"The interval makes the server stop a statement whose connection is lost.",
+			each(accounts, fmt.Sprintf(ifMissing, `CREATE ROLE "ACCOUNT" LOGIN`)) + each(accounts, checkClient)},
 		{"pgbouncer.ini", "Only if the upstream is PgBouncer: in pgbouncer.ini, in place of all PostgreSQL settings above.\n" +
 			"PgBouncer then needs its own login at PostgreSQL, and refuses accounts with password_file.",
 			"auth_type = cert\nclient_tls_sslmode = verify-full\nclient_tls_ca_file = " + path + "\n"},
@@ -108,13 +117,17 @@ func postgres(path string, s *config.Service) []Part {
 }
 
 func mysql(path string, s *config.Service) []Part {
+	const create = "CREATE USER IF NOT EXISTS 'ACCOUNT';\nALTER USER 'ACCOUNT' IDENTIFIED BY '' " +
+		"REQUIRE SUBJECT '/CN=ACCOUNT' AND ISSUER '/CN=" + authority.Name + "';"
+	// Only MySQL reads the first comment, and only MariaDB the second.
+	const mayKill = "GRANT USAGE /*!80000 , CONNECTION_ADMIN */ /*M!100502 , CONNECTION ADMIN */ ON *.* TO 'ACCOUNT';"
 	return []Part{
 		{"my.cnf", "In my.cnf, beside the server's own ssl_cert and ssl_key.\n" +
 			"Add the authorities of ssl_cert to the file, too. Without them, MySQL refuses ALTER INSTANCE RELOAD TLS.",
 			"[mysqld]\nssl_ca = " + path + "\n"},
-		{"sql", "As root, create the accounts, and remove their passwords. Then grant them what they need.",
-			each(s.CertificateAccounts(), "CREATE USER IF NOT EXISTS 'ACCOUNT';\nALTER USER 'ACCOUNT' IDENTIFIED BY '' "+
-				"REQUIRE SUBJECT '/CN=ACCOUNT' AND ISSUER '/CN="+authority.Name+"';")},
+		{"sql", "As root, create the accounts, and remove their passwords. Then grant them what they need.\n" +
+			"The agent uses " + session.CancelUser + " to stop procedures and triggers. Grant it nothing else.",
+			each(s.CertificateAccounts(), create) + each([]string{session.CancelUser}, create+"\n"+mayKill)},
 	}
 }
 

@@ -3,7 +3,6 @@
 package mysql
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -18,7 +17,7 @@ import (
 
 func guarded() wire.Tracker {
 	t := trackerWith(clientLocalFiles)
-	t.victim.account = func(context.Context) (*wire.Account, error) { return nil, errors.ErrUnsupported }
+	t.backend.Login = true
 	return t
 }
 

@@ -29,8 +29,6 @@ type Handler struct {
 	Aliases Aliases
 	// DialSpare opens a connection to the server for a client that is not known yet.
 	DialSpare func(context.Context) (wire.Conn, error)
-	// OwnAccount returns the account that the connection has logged in to, with a new proof.
-	OwnAccount func(context.Context) (*wire.Account, error)
 
 	shown     *greeting // what the client was greeted with; nil before that
 	spare     *spare
@@ -110,7 +108,7 @@ func (h *Handler) UpstreamID() uint32 {
 	if h.tracker == nil {
 		return 0
 	}
-	return h.tracker.victim.id
+	return h.tracker.backend.ID
 }
 
 var errPassthrough = errors.New("with passthrough, the server of the connection is not known")
@@ -191,11 +189,9 @@ func (h *Handler) logIn(s *wire.Setup, srv *server, c credentials, withTLS bool)
 		}
 	}
 	h.tracker = newTracker(h.Service, h.Aliases, srv, c)
-	if len(s.Accounts) > 0 {
-		h.tracker.victim.account = h.OwnAccount
-	}
+	h.tracker.backend.Login = len(s.Accounts) > 0
 	if h.tracker.canKill() {
-		if h.tracker.victim.server, err = srv.queryValue(identityQuery, c.capabilities); err != nil {
+		if err := srv.identify(&h.tracker.backend, c.capabilities); err != nil {
 			return fmt.Errorf("identify the server: %w", err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,15 +17,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
-
-// victim names a connection for KILL.
-type victim struct {
-	id      uint32
-	server  string // the result of identityQuery, or ""
-	withTLS bool
-	since   time.Time
-	account func(context.Context) (*wire.Account, error) // Handler.OwnAccount; nil if the user has logged in
-}
 
 const (
 	// maxKillAttempts is how many connections may reach other servers behind the same address.
@@ -34,12 +26,13 @@ const (
 
 	tooManyConnections = 1040
 	noSuchThread       = 1094
+	notOwner           = 1095
 )
 
 var (
-	errNoAccount   = errors.New("MySQL needs an account for KILL: add cancel_as to the service")
-	errUnknown     = errors.New("the server has not said which one it is")
-	errOtherServer = errors.New("the address of the upstream leads to another server")
+	errNoAccount = errors.New("MySQL needs an account for KILL: add cancel_as to the service")
+	errUnknown   = errors.New("the server has not said which one it is")
+	errPooled    = errors.New("the upstream is a pooler with its own connection IDs, so KILL could hit another person")
 )
 
 // Running implements wire.Tracker. KILL CONNECTION also stops the statements that wait behind the running one.
@@ -47,7 +40,7 @@ func (t *tracker) Running() (int, wire.Cancel) {
 	n := t.statements()
 	switch {
 	case t.lost:
-		return max(n, 1), wire.Unsure(t.cancel(n))
+		return max(n, 1), t.cancel(max(n, 1))
 	case n == 0:
 		return 0, nil
 	}
@@ -67,20 +60,18 @@ func (t *tracker) statements() (n int) {
 // canKill reports whether there is an account for KILL. Each account may end its own connections.
 func (t *tracker) canKill() bool { return t.service.cfg.KillAccount != nil || t.hasAccount() }
 
+// Backend implements wire.Traceable.
+func (t *tracker) Backend() (wire.Backend, bool) { return t.backend, true }
+
+// EndsWithStream implements wire.Traceable. With an account for KILL, the proxy asks the server instead.
+func (t *tracker) EndsWithStream() bool { return t.backend.Server == "" }
+
 // cancel returns the function that stops the n statements of the connection.
 func (t *tracker) cancel(n int) wire.Cancel {
-	switch {
-	case !t.canKill():
-		return wire.CannotCancel(errNoAccount)
-	case t.victim.server == "":
-		return wire.CannotCancel(errUnknown)
-	}
+	b := t.backend
 	return func(ctx context.Context, s wire.Server) (int, error) {
-		err := t.service.kill(ctx, s, t.victim)
-		if errorNumber(err) == noSuchThread {
-			return 0, nil
-		}
-		return n, err
+		threads, err := t.service.Stop(ctx, s, b)
+		return n * threads, err
 	}
 }
 
@@ -97,35 +88,96 @@ func errorNumber(err error) uint16 {
 type killer struct {
 	users int // guarded by Service.mu
 
-	turn    sync.Mutex // held during a cancel, which has a deadline
-	db      *sql.DB    // nil without a login
-	conn    *sql.Conn
-	started time.Time // the server has run since then at least
+	turn      sync.Mutex // held during a cancel, which has a deadline
+	db        *sql.DB    // nil without a login
+	conn      *sql.Conn
+	started   time.Time // the server has run since then at least
+	greetedAs uint32    // the ID in the last greeting
 }
 
 type killerKey struct{ server, user string }
 
-// kill ends a connection on its own server. On another one, its ID would name somebody else's connection.
-// It tries the service's account for that, and then the connection's own.
-func (s *Service) kill(ctx context.Context, at wire.Server, v victim) (err error) {
+// Stop ends the thread of a connection, and waits until the server no longer knows it. It returns 0 if the thread had
+// gone before. It tries cancel_as, the connection's own account, and the user that "curfew authority show" prints: an
+// account cannot end its own thread inside another definer's procedure or trigger.
+func (s *Service) Stop(ctx context.Context, at wire.Server, v wire.Backend) (threads int, err error) {
+	var logins []func(context.Context) (*wire.Account, error)
 	if s.cfg.KillAccount != nil {
-		user, password := s.cfg.KillAccount()
-		err = s.killAs(ctx, &wire.Account{Name: user, Password: password}, at, v)
-		if err == nil || errorNumber(err) == noSuchThread || v.account == nil {
-			return err
+		logins = append(logins, s.killAccount)
+	}
+	if v.Login {
+		logins = append(logins, at.Account, at.Canceller)
+	}
+
+	switch {
+	case len(logins) == 0:
+		return 0, errNoAccount
+	case v.Server == "":
+		return 0, errUnknown
+	case v.Pooled:
+		return 0, errPooled
+	}
+
+	for _, login := range logins {
+		a, failure := login(ctx)
+		if a != nil {
+			if threads, failure = s.stopAs(ctx, a, at, v); failure == nil {
+				return threads, nil
+			}
+		}
+		if err == nil {
+			err = failure
+		} else if failure != nil {
+			err = fmt.Errorf("%w; %w", err, failure)
+		}
+
+		if failure == wire.ErrStillListed || failure == wire.ErrOtherServer { // another account would do no better
+			break
 		}
 	}
-	own, err := v.account(ctx)
-	if err != nil {
-		return err
-	}
-	return s.killAs(ctx, own, at, v)
+	return 0, err
 }
 
-func (s *Service) killAs(ctx context.Context, a *wire.Account, at wire.Server, v victim) error {
-	key := killerKey{v.server, a.Name}
+func (s *Service) killAccount(context.Context) (*wire.Account, error) {
+	user, password := s.cfg.KillAccount()
+	return &wire.Account{Name: user, Password: password}, nil
+}
+
+// stopAs repeats KILL until the thread is unknown. That needs no privilege to list threads.
+func (s *Service) stopAs(ctx context.Context, a *wire.Account, at wire.Server, v wire.Backend) (threads int, err error) {
+	key := killerKey{v.Server, a.Name}
 	k := s.useKiller(key)
 	defer s.releaseKiller(key, k)
+
+	gone, err := wire.AwaitExit(func() (bool, error) {
+		err := s.kill(ctx, k, a, at, v)
+		if err == errRestarted || errorNumber(err) == noSuchThread {
+			return true, nil
+		}
+		if threads > 0 && errorNumber(err) == notOwner { // a thread that exits has no owner
+			return false, nil
+		}
+		threads = 1
+		return false, err
+	})
+
+	switch {
+	case gone:
+		return threads, nil
+	case err == nil:
+		return 0, wire.ErrStillListed
+	case errorNumber(err) == notOwner:
+		return 0, fmt.Errorf("%w, and %s may not end it: %w", wire.ErrStillListed, a.Name, err)
+	case a.Password != "" && slices.Contains(loginErrors, errorNumber(err)):
+		return 0, fmt.Errorf("%w: %w", wire.ErrPassword, err)
+	}
+	return 0, err
+}
+
+var errRestarted = errors.New("the server has restarted, and counts its IDs anew")
+
+// kill sends KILL to the thread's own server. On another one, its ID would name somebody else's connection.
+func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, at wire.Server, v wire.Backend) error {
 	k.turn.Lock()
 	defer k.turn.Unlock()
 	for k.db == nil {
@@ -140,10 +192,10 @@ func (s *Service) killAs(ctx context.Context, a *wire.Account, at wire.Server, v
 			}
 		}
 	}
-	if slack := time.Second + time.Since(v.since)/1000; k.started.Sub(v.since) > slack { // whole seconds, and drift
-		return fmt.Errorf("%w: the server has restarted, and counts its IDs anew", wire.ErrUnconfirmed)
+	if slack := time.Second + time.Since(v.Since)/1000; k.started.Sub(v.Since) > slack { // whole seconds, and drift
+		return errRestarted
 	}
-	_, err := k.conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.id))
+	_, err := k.conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.ID))
 	if err != nil && errorNumber(err) == 0 {
 		k.close()
 	}
@@ -174,10 +226,10 @@ func (s *Service) releaseKiller(key killerKey, k *killer) {
 }
 
 // logInKiller is k.logIn as an account. The driver hides alerts, so each broken login counts as a refused certificate.
-func (s *Service) logInKiller(ctx context.Context, k *killer, a *wire.Account, at wire.Server, v victim) (err error) {
-	c := s.killConfig(a, at, v)
+func (s *Service) logInKiller(ctx context.Context, k *killer, a *wire.Account, at wire.Server, v wire.Backend) (err error) {
+	c := s.killConfig(k, a, at, v)
 	if a.Certificate == nil {
-		return k.logIn(ctx, c, v.server)
+		return k.logIn(ctx, c, v.Server)
 	}
 	done, err := s.trust.begin()
 	if err != nil {
@@ -189,25 +241,27 @@ func (s *Service) logInKiller(ctx context.Context, k *killer, a *wire.Account, a
 		presented = true
 		return a.Certificate, nil
 	}
-	err = k.logIn(ctx, c, v.server)
+	err = k.logIn(ctx, c, v.Server)
 	done(k.conn != nil, presented && k.conn == nil && errorNumber(err) == 0 && ctx.Err() == nil)
 	return err
 }
 
-func (s *Service) killConfig(a *wire.Account, at wire.Server, v victim) *driver.Config {
+func (s *Service) killConfig(k *killer, a *wire.Account, at wire.Server, v wire.Backend) *driver.Config {
 	c := driver.NewConfig()
 	c.User, c.Passwd = a.Name, a.Password
 	c.TLS, c.Logger = s.cfg.TLS, &driver.NopLogger{}
 	c.AllowCleartextPasswords = c.TLS != nil // the tokens of clouds need that
-	if c.TLS == nil && v.withTLS {           // the server may insist on TLS; only upstream_tls says how to check it
+	if c.TLS == nil && v.TLS {               // the server may insist on TLS; only upstream_tls says how to check it
 		c.TLS = &tls.Config{InsecureSkipVerify: true}
 	}
 	c.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := at.Dial(ctx)
-		if err == nil {
-			_ = conn.SetDeadline(time.Time{}) // the driver watches the context of each call
+		if err != nil {
+			return nil, err
 		}
-		return conn, err
+		k.greetedAs = peekID(conn)
+		_ = conn.SetDeadline(time.Time{}) // the driver watches the context of each call
+		return conn, nil
 	}
 	return c
 }
@@ -227,6 +281,10 @@ func (k *killer) logIn(ctx context.Context, c *driver.Config, server string) err
 		if err := k.conn.QueryRowContext(ctx, identityQuery).Scan(&identity); err != nil {
 			return fmt.Errorf("identify the server: %w", err)
 		}
+		identity, pooled := splitIdentity(identity, k.greetedAs)
+		if pooled { // the IDs of the other connection were equal by chance
+			return errPooled
+		}
 		if identity == server {
 			now, seconds := time.Now(), 0
 			err := k.conn.QueryRowContext(ctx, "SHOW GLOBAL STATUS LIKE 'Uptime'").Scan(new(string), &seconds)
@@ -235,7 +293,7 @@ func (k *killer) logIn(ctx context.Context, c *driver.Config, server string) err
 		}
 		defer k.conn.Close() // not sooner: a balancer that counts connections then chooses another server
 	}
-	return errOtherServer
+	return wire.ErrOtherServer
 }
 
 func (k *killer) close() {

@@ -130,11 +130,6 @@ func (s *server) use(database string) ([]byte, error) {
 	return body, err
 }
 
-// identityQuery returns a value that differs between servers, also behind one address. MariaDB has no server_uuid, and
-// skips the comment.
-const identityQuery = "SELECT CAST(CONCAT_WS(' ', @@hostname, @@port, @@server_id, @@datadir " +
-	"/*!50700 , @@server_uuid */) AS BINARY) LIMIT 1"
-
 // queryValue runs a query for one value after a login. It returns "" if the server refuses, as it does for an expired
 // password.
 func (s *server) queryValue(query string, agreed capabilities) (value string, err error) {

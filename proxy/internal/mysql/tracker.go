@@ -5,7 +5,6 @@ package mysql
 import (
 	"bytes"
 	"math"
-	"time"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
@@ -31,7 +30,7 @@ type command struct {
 type tracker struct {
 	service *Service
 	aliases Aliases
-	victim  victim
+	backend wire.Backend
 	lost    bool // the packets are not what the protocol says, so a statement may run at any time
 
 	clientLeft   int // bytes of the client's present packet to come
@@ -57,7 +56,7 @@ type tracker struct {
 
 func newTracker(s *Service, aliases Aliases, srv *server, c credentials) *tracker {
 	return &tracker{
-		service: s, aliases: aliases, victim: victim{id: srv.greeting.id, withTLS: srv.auth.serverTLS, since: time.Now()},
+		service: s, aliases: aliases, backend: srv.backend(),
 		response: response{capabilities: c.capabilities}, userChange: userChange{auth: srv.auth, collation: c.collation},
 	}
 }
@@ -74,7 +73,7 @@ func (t *tracker) FromClient(p []byte) wire.Step {
 	return s
 }
 
-func (t *tracker) hasAccount() bool { return t.victim.account != nil }
+func (t *tracker) hasAccount() bool { return t.backend.Login }
 
 func (t *tracker) stepClient(p []byte) wire.Step {
 	switch {

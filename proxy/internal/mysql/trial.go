@@ -3,6 +3,7 @@
 package mysql
 
 import (
+	"context"
 	"errors"
 	"strings"
 
@@ -28,22 +29,68 @@ func (s *Service) Try(t wire.Trial) error {
 	if r, ok := errors.AsType[*reported](err); ok {
 		return t.Account.Refused(r.text)
 	}
+	if err == nil && t.First {
+		return s.tryKill(t)
+	}
 	return err
+}
+
+// tryKill logs in as the account, and ends that connection as another user. Only such a user can end a procedure.
+func (s *Service) tryKill(t wire.Trial) error {
+	srv, err := s.logInForTrial(t.Account, t)
+	if err != nil {
+		return nil // the login has just worked, and the account may have room for only one
+	}
+	defer srv.abandon(t.ServerTLS)
+
+	b := srv.backend()
+	if err := srv.identify(&b, ownCredentials.capabilities); err != nil {
+		return err
+	}
+	if b.Pooled {
+		return wire.Advice("kills cannot stop statements: " + errPooled.Error())
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), abandonTimeout)
+	defer cancel()
+	login := t.Server.Canceller
+	if s.cfg.KillAccount != nil {
+		login = s.killAccount
+	}
+	a, err := login(ctx)
+	if err == nil {
+		_, err = s.stopAs(ctx, a, t.Server, b)
+	}
+	if err != nil {
+		return wire.Advice("kills cannot stop procedures and triggers without a user for that: " + err.Error())
+	}
+	return nil
 }
 
 // definitionOf logs in, and returns the statement that would create the user, or "" if the server does not show it.
 func (s *Service) definitionOf(a *wire.Account, t wire.Trial) (string, error) {
-	conn, err := t.Dial()
-	if err != nil {
-		return "", err
-	}
-	srv, err := s.greeted(conn, abandonTimeout)
+	srv, err := s.logInForTrial(a, t)
 	if err != nil {
 		return "", err
 	}
 	defer srv.abandon(t.ServerTLS)
-	if _, err := s.logInAs(a, srv, ownCredentials, t.ServerTLS); err != nil {
-		return "", err
-	}
 	return srv.queryValue("SHOW CREATE USER CURRENT_USER()", ownCredentials.capabilities)
+}
+
+// logInForTrial returns a connection that the caller must abandon.
+func (s *Service) logInForTrial(a *wire.Account, t wire.Trial) (*server, error) {
+	conn, err := t.Dial()
+	if err != nil {
+		return nil, err
+	}
+	srv, err := s.greeted(conn, abandonTimeout)
+	if err != nil {
+		return nil, err
+	}
+
+	if _, err := s.logInAs(a, srv, ownCredentials, t.ServerTLS); err != nil {
+		srv.abandon(t.ServerTLS)
+		return nil, err
+	}
+	return srv, nil
 }

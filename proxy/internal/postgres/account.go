@@ -40,7 +40,21 @@ func (h *Handler) startAs(s *wire.Setup) (wire.Tracker, error) {
 	if err := logInAs(a, m, server, s.ServerTLS, s.Client); err != nil {
 		return nil, err
 	}
-	return newTracker(h.OnKey, s.ServerTLS), s.Admit(server)
+
+	backend, welcome, err := identify(server, a, m)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", wire.ErrServer, err)
+	}
+	if err := s.Admit(server); err != nil {
+		return nil, err
+	}
+
+	t := newTracker(h.OnKey, s.ServerTLS)
+	t.account = backend
+	t.FromServer(welcome)
+	_ = s.Client.SetDeadline(time.Now().Add(startupTimeout))
+	_, err = s.Client.Write(welcome)
+	return t, err
 }
 
 // admitForCancel returns request after the client was admitted. It may then name a connection at another node.

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -64,47 +65,162 @@ const (
 	// maxCancelRounds is how often a request is sent. The server ignores one that comes between two statements.
 	maxCancelRounds = 3
 	// reactionTimeout is how long the server may take to report a cancelled statement, in each round.
-	reactionTimeout = 300 * time.Millisecond
+	reactionTimeout = 280 * time.Millisecond
+	// loginPatience is how long a cancel request waits for the attempt to end the backend.
+	loginPatience = 300 * time.Millisecond
+	// maxPID is Linux's limit. PgBouncer makes up process IDs, of which nearly all are greater.
+	maxPID = 1 << 22
 )
 
-// Running implements wire.Tracker.
-func (t *tracker) Running() (int, wire.Cancel) {
+var (
+	errNoKey    = errors.New("the upstream has sent no cancel key")
+	errNotShown = errors.New("the server has got a cancel request, but has not shown the end of the statement")
+)
+
+func (t *tracker) statements() int {
 	n := t.executes
 	if t.barrier == 'Q' || t.barrier == 'F' || t.barrier == 'S' && n == 0 { // a Sync commits, and runs triggers
 		n++
 	}
+	return n
+}
+
+// Running implements wire.Tracker.
+func (t *tracker) Running() (int, wire.Cancel) {
+	n := t.statements()
 	switch {
 	case t.lost:
-		return max(n, 1), wire.Unsure(t.cancel(n))
+		return max(n, 1), t.cancellation(n).run
 	case n == 0, t.copy == copyBoth:
 		return 0, nil
 	}
-	return n, t.cancel(n)
+	return n, t.cancellation(n).run
 }
 
-// cancel returns the function that stops the n statements of the connection.
-func (t *tracker) cancel(n int) wire.Cancel {
-	if len(t.key) < minKey {
-		return wire.CannotCancel(errors.New("the upstream has sent no cancel key"))
+// Backend implements wire.Traceable.
+func (t *tracker) Backend() (b wire.Backend, known bool) {
+	if t.account != nil {
+		b = *t.account
 	}
-	request := &CancelRequest{Key: string(t.key)}
-	owesAnswer := t.barrier != 0 && t.copy == noCopy && t.clientLeft == 0
-	return func(ctx context.Context, s wire.Server) (int, error) {
-		silent := true
-		for round := 0; round < maxCancelRounds && (silent || round < n); round++ {
-			if err := request.Send(ctx, s.Dial, t.serverTLS); err != nil {
-				return 0, err
-			}
-			silent = owesAnswer && s.Silent(reactionTimeout)
-		}
-		switch {
-		case silent:
-			return 0, fmt.Errorf("%w: no reaction to the cancel request was seen; the statement may wait in a connection pooler",
-				wire.ErrUnconfirmed)
-		case !s.Disconnect():
-			return 0, fmt.Errorf("%w: the connection ended before the cancel request; a connection pooler then ignores it",
-				wire.ErrUnconfirmed)
-		}
-		return 1, nil // in a batch, the statements before it have finished, and the server skips the others
+	b.TLS = t.serverTLS
+	if len(t.key) >= minKey {
+		b.Key = t.key
+		b.ID = binary.BigEndian.Uint32(t.key)
+		b.Pooled = b.Pooled || b.ID > maxPID
 	}
+	return b, t.barrier != loggingIn
+}
+
+// EndsWithStream implements wire.Traceable. With a login, the proxy can ask, so it need not trust the way to the server.
+func (t *tracker) EndsWithStream() bool {
+	fromPooler := bytes.Contains(t.failure, []byte("\x00C08P01")) // PgBouncer's own errors have this code
+	if len(t.failure) > 0 && !fromPooler {
+		return true
+	}
+	b, _ := t.Backend()
+	return !b.Login && !b.Pooled
+}
+
+// cancellation has the state of a connection at its end.
+type cancellation struct {
+	backend    wire.Backend
+	lost       bool
+	incomplete bool // the only statement waits for more from the client, so it cannot commit
+	lastSent   bool // no statement was complete before the client's last bytes
+	owesAnswer bool // without a Sync, the server can keep the answer to itself
+}
+
+func (t *tracker) cancellation(n int) *cancellation {
+	c := &cancellation{lost: t.lost, lastSent: !t.trailing, owesAnswer: t.barrier != 0}
+	c.backend, _ = t.Backend()
+	c.incomplete = t.copy == copyIn || n == 1 && t.clientLeft > 0 && t.inStatement
+	return c
+}
+
+// run implements wire.Cancel. It counts one statement: in a batch, those before it have finished, and the server skips
+// the others.
+func (c *cancellation) run(ctx context.Context, s wire.Server) (int, error) {
+	switch b := c.backend; {
+	case !b.Login:
+		return 1, c.request(ctx, s, maxCancelRounds)
+	case !b.Pooled:
+		return c.endOrRequest(ctx, s)
+	case c.request(ctx, s, 1) == nil:
+		return 1, nil
+	}
+
+	s.Disconnect() // the pooler then gives the backend to nobody else
+	return endBackend(ctx, s, c.backend)
+}
+
+// endOrRequest ends the backend, because a statement can catch a cancel, and commit. If that fails or is slow, as at a
+// full server, it sends a cancel request, too.
+func (c *cancellation) endOrRequest(ctx context.Context, s wire.Server) (int, error) {
+	var stopped int
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		stopped, err = endBackend(ctx, s, c.backend)
+	}()
+
+	select {
+	case <-done:
+		if err == nil {
+			return stopped, nil
+		}
+	case <-time.After(loginPatience):
+	}
+
+	if c.request(ctx, s, maxCancelRounds) == nil {
+		return 1, nil
+	}
+	<-done
+	return stopped, err
+}
+
+// request sends cancel requests until the server shows the end of the statements.
+func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) error {
+	for range rounds {
+		if err := sendCancel(ctx, s, c.backend); err != nil {
+			return err
+		}
+		if c.lost {
+			return wire.ErrLost
+		}
+		if c.incomplete || c.lastSent && s.Unsent() {
+			return nil
+		}
+
+		if !c.owesAnswer && !c.backend.Pooled {
+			s.CloseWrite() // a backend that has finished then exits
+		}
+		if s.Ended(reactionTimeout) {
+			return nil
+		}
+	}
+	return errNotShown
+}
+
+func sendCancel(ctx context.Context, s wire.Server, b wire.Backend) error {
+	if len(b.Key) < minKey {
+		return errNoKey
+	}
+	return (&CancelRequest{Key: string(b.Key)}).Send(ctx, s.Dial, b.TLS)
+}
+
+// Stop tries to stop the statement of a connection that has gone. Only a login can show its end. A cancel request can
+// hit nobody else, because it has the backend's secret.
+func Stop(ctx context.Context, s wire.Server, b wire.Backend) (cancelled int, err error) {
+	if !b.Login {
+		if err := sendCancel(ctx, s, b); err != nil {
+			return 0, err
+		}
+		return 0, fmt.Errorf("%w, and without accounts Curfew cannot ask", errNotShown)
+	}
+
+	if cancelled, err = endBackend(ctx, s, b); err != nil && !b.Pooled {
+		_ = sendCancel(ctx, s, b) // it may make room for the next login
+	}
+	return cancelled, err
 }

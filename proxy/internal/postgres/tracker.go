@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
@@ -20,9 +21,14 @@ type tracker struct {
 	onKey     func(string)
 	serverTLS bool
 	key       []byte
+	account   *wire.Backend // what the login to an account has shown; nil if the user has logged in
 
-	clientLeft int      // bytes of the client's present message to come
-	clientUse  wire.Use // of that message
+	failure  []byte // the start of the server's last message, if that is an ErrorResponse
+	trailing bool   // the client's last bytes came while a complete statement was at the server
+
+	clientLeft  int      // bytes of the client's present message to come
+	clientUse   wire.Use // of that message
+	inStatement bool     // that message is a statement
 
 	header     [headerSize]byte // of the server's present message
 	headerHave int
@@ -49,6 +55,9 @@ type tracker struct {
 // loggingIn is the barrier before the first ReadyForQuery. It is also the type of the client's messages in a login.
 const loggingIn = 'p'
 
+// failureAhead is enough of an ErrorResponse for its severity and its code.
+const failureAhead = 64
+
 type copyMode uint8
 
 const (
@@ -63,6 +72,12 @@ func newTracker(onKey func(string), serverTLS bool) *tracker {
 
 // FromClient implements wire.Tracker.
 func (t *tracker) FromClient(p []byte) (s wire.Step) {
+	running := t.statements()
+	if running == 0 && t.account != nil && t.account.Pooled {
+		t.account.Since = time.Now()
+	}
+	complete := running > 1 || running == 1 && (t.clientLeft == 0 || !t.inStatement)
+
 	for s.Pass < len(p) {
 		rest := p[s.Pass:]
 		if t.clientLeft == 0 {
@@ -82,10 +97,12 @@ func (t *tracker) FromClient(p []byte) (s wire.Step) {
 			}
 			t.clientLeft, t.clientUse = headerSize+size, t.useOf(rest[0], rest[headerSize:][:ahead])
 			t.work = t.work || t.clientUse == wire.Work
+			t.inStatement = rest[0] == 'Q' || rest[0] == 'F' || rest[0] == 'E'
 			t.request(rest[0])
 		}
 		n := min(len(rest), t.clientLeft)
 		t.clientLeft -= n
+		t.trailing = complete
 		s.Pass, s.Use = s.Pass+n, max(s.Use, t.clientUse)
 	}
 	return s
@@ -184,8 +201,12 @@ func (t *tracker) FromServer(p []byte) wire.Step {
 				break
 			}
 			t.serverLeft = max(bodySize(t.header[:]), 0)
+			t.failure = t.failure[:0]
 		}
 		n := min(len(p), t.serverLeft)
+		if t.header[0] == 'E' {
+			t.failure = append(t.failure, p[:min(n, failureAhead-len(t.failure))]...)
+		}
 		if t.header[0] == 'K' && t.barrier == loggingIn && len(t.key)+t.serverLeft <= maxKey { // BackendKeyData
 			t.key = append(t.key, p[:n]...)
 		}

@@ -5,6 +5,7 @@ package postgres
 import (
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
@@ -16,8 +17,9 @@ var trialStartup = startupFields{pgproto3.ProtocolVersion30, map[string]string{"
 
 // Try logs in as an account. Then it asks whether the server has another way in for that account, with and without TLS.
 func Try(t wire.Trial) error {
-	if err := tryLogin(t); err != nil {
-		return err
+	result := tryLogin(t)
+	if result != nil && result != adviseCheck {
+		return result
 	}
 	for _, withTLS := range []bool{false, true} {
 		way := map[bool]string{false: "without TLS", true: "with TLS"}[withTLS]
@@ -30,8 +32,11 @@ func Try(t wire.Trial) error {
 				", and users can set one", Remedy: "put the lines with cert and reject first in pg_hba.conf"}
 		}
 	}
-	return nil
+	return result
 }
+
+const adviseCheck wire.Advice = "set client_connection_check_interval for the account, so that the server stops " +
+	"statements whose connections are lost"
 
 func tryLogin(t wire.Trial) error {
 	server, err := t.Dial()
@@ -46,7 +51,17 @@ func tryLogin(t wire.Trial) error {
 	if receive(server, 'E', &e) == nil && !poolerLacksDatabase(&e) {
 		return fmt.Errorf("%w: %s", wire.ErrServer, e.Message)
 	}
-	_ = send(server, &pgproto3.Terminate{}) // only for the server's log
+	defer func() { _ = send(server, &pgproto3.Terminate{}) }() // only for the server's log
+
+	// The login has worked. The database can be closed to the account, and servers before version 14 lack the setting.
+	if login, err := readReply(server, true); err != nil || login.err != nil {
+		return nil
+	}
+	_ = server.SetDeadline(time.Now().Add(time.Second)) // a pool can be full
+	a, err := ask(server, "SHOW client_connection_check_interval", 1)
+	if err == nil && len(a.rows) == 1 && a.rows[0][0] == "0" {
+		return adviseCheck
+	}
 	return nil
 }
 

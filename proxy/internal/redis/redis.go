@@ -77,6 +77,18 @@ func (t *tracker) Running() (int, wire.Cancel) {
 	}
 }
 
+// Backend implements wire.Traceable.
+func (t *tracker) Backend() (wire.Backend, bool) { return wire.Backend{TLS: t.serverTLS}, true }
+
+// EndsWithStream implements wire.Traceable.
+func (t *tracker) EndsWithStream() bool { return true }
+
+// Stop waits for the end of the commands of a connection that has gone. The server runs one command at a time, so its
+// answer to another client shows that.
+func Stop(ctx context.Context, s wire.Server, b wire.Backend) (cancelled int, err error) {
+	return 0, ping(ctx, s, b.TLS)
+}
+
 // ping waits until the server answers a new client. A request for a password is an answer, too.
 func ping(ctx context.Context, s wire.Server, withTLS bool) error {
 	server, err := s.Dial(ctx)
@@ -94,7 +106,7 @@ func ping(ctx context.Context, s wire.Server, withTLS bool) error {
 	}
 	reply, err := server.Peek(len("-BUSY"))
 	if bytes.HasPrefix(reply, []byte("-BUSY")) {
-		return fmt.Errorf("the upstream answers %.200q", reply)
+		return fmt.Errorf("%w: it answers %.200q", wire.ErrStillListed, reply)
 	}
 	return err
 }

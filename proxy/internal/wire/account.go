@@ -38,9 +38,16 @@ type Trial struct {
 	ServerTLS bool
 	// First says that this is the first account with a certificate. Its trial comes before those of the others.
 	First bool
+	// Server is for trying a cancel.
+	Server Server
 }
 
 // WayAround is the result of a Trial whose login works, but whose server also lets users in without the proxy.
 type WayAround struct{ Finding, Remedy string }
 
 func (w *WayAround) Error() string { return "the login works, but " + w.Finding }
+
+// Advice is the result of a Trial whose login works, but whose server lacks a setting that helps to stop statements.
+type Advice string
+
+func (a Advice) Error() string { return string(a) }

@@ -3,7 +3,6 @@
 package wire
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -65,11 +64,21 @@ type Cancel func(ctx context.Context, s Server) (cancelled int, err error)
 type Server interface {
 	// Dial opens another connection to the same address, without TLS. It has the deadline of ctx.
 	Dial(ctx context.Context) (Conn, error)
-	// Silent reports whether the server has got all requests, and sends nothing on the connection of the statements
-	// from the start of the cancel until a timeout. What it sends cannot be read.
-	Silent(timeout time.Duration) bool
-	// Disconnect resets the connection of the statements. It reports whether that was still open.
-	Disconnect() (wasOpen bool)
+	// Account returns the account of the connection, with a new proof.
+	Account(ctx context.Context) (*Account, error)
+	// Canceller returns the account session.CancelUser, or nil if the service has no authority.
+	Canceller(ctx context.Context) (*Account, error)
+	// SessionOver reports whether the session of the connection has ended, so that all its statements may be stopped.
+	SessionOver() bool
+
+	// Ended reports whether the server shows the end of the statements on their connection within a timeout.
+	Ended(timeout time.Duration) bool
+	// Unsent reports whether the last bytes that the Tracker has passed have not left this host.
+	Unsent() bool
+	// CloseWrite ends the stream to the server on the connection of the statements.
+	CloseWrite()
+	// Disconnect resets the connection of the statements.
+	Disconnect()
 }
 
 // Opaque is the Tracker of a connection whose payload cannot be read. A statement may run on it at any time.
@@ -90,19 +99,8 @@ func (Opaque) Goodbye(Notice) []byte { return nil }
 // Running implements Tracker.
 func (o Opaque) Running() (int, Cancel) { return 1, o.Cancel }
 
-// ErrUnconfirmed says that a Cancel has reached the server, and can do no more there.
-var ErrUnconfirmed = errors.New("not confirmed")
-
 // ErrLost says that the server's answers did not fit the requests that a Tracker had seen.
 var ErrLost = errors.New("the agent has lost track of the statements of this connection")
-
-// Unsure returns the Cancel of a Tracker that has lost track. It tries cancel, and fails in any case.
-func Unsure(cancel Cancel) Cancel {
-	return func(ctx context.Context, s Server) (int, error) {
-		_, err := cancel(ctx, s)
-		return 0, cmp.Or(err, ErrLost)
-	}
-}
 
 // CannotCancel returns a Cancel that fails with err.
 func CannotCancel(err error) Cancel {

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/internal/statements"
+)
+
+// newStatementList makes the list of statements that may still run.
+func (p *proxyProcess) newStatementList() *statements.List {
+	return statements.New(statements.Config{Clock: p.clock, Log: p.log,
+		Dir: filepath.Join(p.initial.State, "statements"), SlotDir: rundir.SlotDir(p.initial.Run),
+		Session: p.table.Latest, Changed: p.audit.StatementChanged,
+		Stop: func(ctx context.Context, e statements.Entry) (int, error) {
+			if p.proxy == nil { // an order from the cluster can come before the listeners are open
+				return 0, fmt.Errorf("%w: the agent is starting", statements.ErrNotTried)
+			}
+			return p.proxy.StopStatement(ctx, e)
+		}})
+}
+
+// countStatements is metrics.Sources.Statements.
+func (p *sessionParts) countStatements() int {
+	count, _ := p.terminator.Statements.Summary()
+	return count
+}
+
+func (p *sessionParts) statementProblems() []api.Problem {
+	count, oldest := p.terminator.Statements.Summary()
+	if count == 0 {
+		return nil
+	}
+	return []api.Problem{{About: "statements", Hint: "list them with: curfew audit --action statement",
+		Text: fmt.Sprintf("%d may still run without a connection; the oldest is of %s at %s: %s",
+			count, oldest.User, oldest.Service, oldest.Why)}}
+}

@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// Each account may list and end its own backends, but many people share an account. So a backend is ended only if it is
+// surely the one of the connection, or of its ended session. A statement is over when no backend could be running it.
+
+const (
+	// witnessName is the application_name of the proxy's own logins.
+	witnessName = "curfew cancel"
+	// plainSettings undoes the defaults that a user of the account can have given it.
+	plainSettings = "SET LOCAL statement_timeout = 0; SET LOCAL ROLE NONE; SET LOCAL search_path = pg_catalog, pg_temp; "
+	// maxLogins is how many connections may reach other servers behind the same address.
+	maxLogins = 6
+)
+
+var errUnsure = errors.New("the server runs a statement of this account that could be this one, or another person's")
+
+// witness is a login of the proxy's own, as the account of a backend.
+type witness struct {
+	server      wire.Conn
+	backend     wire.Backend
+	sessionOver bool
+}
+
+// endBackend ends the backend of a connection, and waits until the server no longer lists it.
+func endBackend(ctx context.Context, s wire.Server, b wire.Backend) (stopped int, err error) {
+	for range maxLogins {
+		w := &witness{backend: b, sessionOver: s.SessionOver()}
+		if w.server, err = s.Dial(ctx); err != nil {
+			return 0, err
+		}
+		defer w.close() // not sooner: a balancer that counts connections then chooses another server
+
+		if err := w.logIn(ctx, s); err != nil {
+			return 0, err
+		}
+		if b.Pooled {
+			return w.end()
+		}
+
+		rows, err := w.query(identityQuery, identityColumns)
+		if err != nil {
+			return 0, err
+		}
+		switch id := identityOf(rows); {
+		case id.started == b.Started:
+			return w.end()
+		case id.server == b.Server && id.started > b.LoggedIn: // it has restarted
+			return 0, nil
+		}
+	}
+	return 0, wire.ErrOtherServer
+}
+
+func (w *witness) logIn(ctx context.Context, s wire.Server) error {
+	a, err := s.Account(ctx)
+	if err != nil {
+		return err
+	}
+	a.Holder = witnessName
+
+	m := startupFields{pgproto3.ProtocolVersion30, map[string]string{"database": w.backend.Database}}
+	err = logInAs(a, m, w.server, w.backend.TLS, io.Discard)
+	if _, refused := errors.AsType[*wire.AccountError](err); refused && a.Password != "" {
+		return fmt.Errorf("%w: %w", wire.ErrPassword, err)
+	}
+	if err != nil {
+		return err
+	}
+
+	login, err := readReply(w.server, true)
+	return cmp.Or(err, login.err)
+}
+
+func (w *witness) close() {
+	_ = send(w.server, &pgproto3.Terminate{}) // only for the server's log
+	w.server.Close()
+}
+
+func (w *witness) query(sql string, columns int) ([][]string, error) {
+	a, err := ask(w.server, plainSettings+sql, columns)
+	return a.rows, cmp.Or(err, a.err)
+}
+
+func (w *witness) end() (stopped int, err error) {
+	if w.backend.Until.IsZero() {
+		w.backend.Until = time.Now()
+	}
+
+	var left error
+	_, err = wire.AwaitExit(func() (bool, error) {
+		list, err := w.list()
+		if err != nil {
+			return false, err
+		}
+
+		left = nil
+		for _, p := range list {
+			switch own, possible := w.judge(p); {
+			case own:
+				stopped = 1
+				left = wire.ErrStillListed
+				err = errors.Join(err, w.terminate(p))
+			case possible:
+				left = cmp.Or(left, errUnsure)
+			}
+		}
+		return left == nil, err
+	})
+	return stopped, cmp.Or(err, left)
+}
+
+// process is a row of pg_stat_activity.
+type process struct {
+	pid        int
+	started    int64
+	queryStart int64 // zero if it is not known
+	idle       bool
+	named      bool // its application_name names the session
+	// Its transaction or statement may have begun before the end of the connection, and its statement after
+	// wire.Backend.Since.
+	earlyEnough, lateEnough bool
+}
+
+// activity is the function behind pg_stat_activity. The view takes a new backend longer to plan.
+const activity = " FROM pg_stat_get_activity(%s) WHERE pg_get_userbyid(usesysid) = session_user"
+
+var listQuery = "SELECT pid, state, application_name, current_setting('application_name'), " + inHex("backend_start") +
+	", " + inHex("query_start") + ", " + inHex("least(xact_start, query_start)") + ", " + inHex("clock_timestamp()") +
+	activity + " AND pid <> pg_backend_pid()"
+
+func (w *witness) list() (list []process, err error) {
+	b := &w.backend
+	pid := strconv.Itoa(int(b.ID))
+	if b.Pooled {
+		pid = "NULL"
+	}
+
+	asked := time.Now()
+	rows, err := w.query(fmt.Sprintf(listQuery, pid), 8)
+	if err != nil {
+		return nil, err
+	}
+	slack := time.Second + time.Since(b.Since)/1000 // the clocks drift
+
+	for _, row := range rows {
+		p := process{idle: strings.HasPrefix(row[1], "idle"), started: microseconds(row[4]), queryStart: microseconds(row[5])}
+		if p.pid, err = strconv.Atoi(row[0]); err != nil {
+			return nil, err
+		}
+
+		holder, _, _ := strings.Cut(row[2], " ")
+		namesPass := row[3] == witnessName // otherwise a pooler can have left the name of an earlier client
+		p.named = namesPass && holder == b.Holder
+
+		age := func(hex string) time.Duration {
+			return time.Duration(microseconds(row[7])-microseconds(hex)) * time.Microsecond
+		}
+		if b.Pooled { // the time only decides what is reported
+			p.earlyEnough = age(row[6]) >= asked.Sub(b.Until)-slack
+		} else {
+			p.earlyEnough = age(row[6]) >= asked.Sub(b.Until)
+		}
+		p.lateEnough = p.queryStart == 0 || age(row[5]) <= time.Since(b.Since)+slack
+		list = append(list, p)
+	}
+	return list, nil
+}
+
+// judge reports whether a process may be ended, and whether it could be running the statement. A missing name proves
+// nothing, because users can change it.
+func (w *witness) judge(p process) (own, possible bool) {
+	if w.backend.Pooled {
+		return !p.idle && p.named && w.sessionOver, !p.idle && p.earlyEnough && p.lateEnough
+	}
+
+	if p.started > w.backend.LoggedIn { // the process ID was used again
+		return false, false
+	}
+	// Some poolers show the real process ID, and give the backend to their next client.
+	return p.named || p.earlyEnough, !p.idle
+}
+
+// terminate ends a process, unless it has begun another statement meanwhile.
+func (w *witness) terminate(p process) error {
+	sql := fmt.Sprintf("SELECT pg_terminate_backend(pid)"+activity+" AND %s = '%016x'",
+		strconv.Itoa(p.pid), inHex("backend_start"), p.started)
+	if p.queryStart != 0 {
+		sql += fmt.Sprintf(" AND %s = '%016x'", inHex("query_start"), p.queryStart)
+	}
+	if w.backend.Pooled {
+		sql += " AND state NOT LIKE 'idle%'"
+	}
+
+	_, err := w.query(sql, 1)
+	return err
+}

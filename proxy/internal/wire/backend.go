@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import (
+	"errors"
+	"time"
+
+	"github.com/curfew-proxy/curfew/internal/statements"
+)
+
+// Backend says how to find the work of a connection at its server, also after the connection has gone. Later
+// releases read its JSON.
+type Backend struct {
+	ID     uint32 `json:"id,omitzero"`     // of the process or thread, as the upstream has named it
+	Pooled bool   `json:"pooled,omitzero"` // ID is a pooler's own
+	TLS    bool   `json:"tls,omitzero"`
+	Login  bool   `json:"login,omitzero"`  // the proxy has logged in to an account
+	Server string `json:"server,omitzero"` // differs between servers behind one address
+
+	// The statements were sent between these times, by the clock of this host. Until is zero while the connection lasts.
+	Since time.Time `json:"since,omitzero"`
+	Until time.Time `json:"-"`
+
+	// For PostgreSQL only.
+	Key      []byte `json:"key,omitzero"`
+	Database string `json:"database,omitzero"`
+	Holder   string `json:"holder,omitzero"`
+	Started  int64  `json:"started,omitzero"`   // the start of the server, by its own clock
+	LoggedIn int64  `json:"logged_in,omitzero"` // by the same clock
+}
+
+// Traceable is a Tracker whose statements can be looked for without their connection.
+type Traceable interface {
+	// Backend returns false until the login is complete.
+	Backend() (_ Backend, known bool)
+	// EndsWithStream reports whether an end of the server's stream now shows that no statement runs. A pooler closes
+	// connections whose statements go on.
+	EndsWithStream() bool
+}
+
+var (
+	// ErrStillListed says that the server was asked, and has the statement.
+	ErrStillListed = statements.ErrStillListed
+	// ErrPassword says that the server has refused a password. Further attempts could lock the account.
+	ErrPassword = errors.New("the server refuses the password")
+	// ErrOtherServer says that no connection has reached the server of a Backend.
+	ErrOtherServer = errors.New("the address of the upstream leads to another server")
+)
+
+// exitTimeout is how long a process or thread may take to go. It leaves time for a login within a kill's second.
+const exitTimeout = 600 * time.Millisecond
+
+// AwaitExit repeats look until that says gone. It returns false if that takes too long.
+func AwaitExit(look func() (gone bool, err error)) (gone bool, err error) {
+	until := time.Now().Add(exitTimeout)
+	for pause := time.Millisecond / 2; ; pause = min(2*pause, exitTimeout/10) {
+		if gone, err = look(); gone || err != nil || time.Now().After(until) {
+			return gone, err
+		}
+		time.Sleep(pause)
+	}
+}
