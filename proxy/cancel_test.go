@@ -232,7 +232,7 @@ func TestCancelRequests(t *testing.T) {
 		send(c, key)
 	}
 	stranger(pgKey)
-	server.want(t, "cancel "+pgKey)
+	server.want(t, "cancel "+pgKey, "slow too")
 	kit.Eventually(t, "the limit for wrong keys", func() bool {
 		stranger("a wrong key!")
 		refused, _, _ := r.events()

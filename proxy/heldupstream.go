@@ -66,7 +66,8 @@ func (h *heldUpstream) listen() {
 	from := h.relay.upstreamLeg
 
 	over, closed := talk.overhear()
-	if h.over = over; over || closed || !h.attach(from) {
+	h.over = over
+	if over || closed || !h.attach(from) {
 		return
 	}
 

@@ -77,7 +77,7 @@ func wantCancelAfterACrash(t *testing.T, c *client, connectors []*harness.Connec
 		harness.Signal(t, connector.PID(), syscall.SIGKILL)
 		<-connector.Exited()
 	}
-	kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(c.agent.Log(), "a cancel waits") })
+	kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(c.agent.Log(), "may still run") })
 	for _, connector := range connectors {
 		connector.Start(t)
 		kit.Eventually(t, "its return", func() bool { return strings.Contains(connector.Output(), "connected") })

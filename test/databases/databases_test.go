@@ -40,6 +40,8 @@ var checks = []struct {
 	{"JDBCQueryTimeout", "postgres mysql", testJDBCQueryTimeout},
 	{"Kill", "", inEachCell(testKill)},
 	{"KillWithoutCancelAs", "mysql", testKillWithoutCancelAs},
+	{"KillBehindAPooler", "mysql", testKillBehindAPooler},
+	{"KillUnderLoad", "postgres", testKillUnderLoad},
 	{"KillInUserSpace", "", testKillInUserSpace},
 	{"KillFromAnotherNode", "mysql", testKillFromAnotherNode},
 	{"KillAfterAnUpgrade", "mysql", testKillAfterAnUpgrade},

@@ -146,17 +146,26 @@ func testKillAfterACrash(t *testing.T, f *fixture) {
 	}
 }
 
-// testKillOfAStubbornStatement has a cancel request without effect, as for a statement in the queue of a pooler.
-func testKillOfAStubbornStatement(t *testing.T, f *fixture) {
-	c, release := f.newClient(t, cell{ownPort, plainService}), f.blockWrites(t)
+// beginStubbornWrite begins a write that answers each cancel with a notice, and goes on. Call blockWrites before.
+func (c *client) beginStubbornWrite(t *testing.T) {
+	t.Helper()
 	// The server signals both the process and its group. The second signal can arrive in the inner handler.
 	retried := func(sql string) string {
-		return "LOOP BEGIN " + sql + " EXCEPTION WHEN query_canceled THEN END; END LOOP;"
+		return "LOOP BEGIN " + sql + " EXCEPTION WHEN query_canceled THEN RAISE NOTICE 'again'; END; END LOOP;"
 	}
 	c.open(t, "DO $$ BEGIN "+retried(retried(sqlWrite+"; RETURN;"))+" END $$")
-	f.waitAnswer(t, f.writers+" AND wait_event_type = 'Lock' AND now() - query_start > '0.3s'", "blocked_clients:1")
+	c.waitAnswer(t, c.writers+" AND wait_event_type = 'Lock' AND now() - query_start > '0.1s'", "blocked_clients:1")
+}
+
+// testKillOfAStubbornStatement has a server that reacts to the cancel, but does not show the statement's end.
+func testKillOfAStubbornStatement(t *testing.T, f *fixture) {
+	c, release := f.newClient(t, cell{ownPort, plainService}), f.blockWrites(t)
+	c.beginStubbornWrite(t)
 	if kill, res := c.agent.KillJSON(t, c.session); res.Code != exitLeft || kill.StatementsMayRun != 1 {
 		t.Errorf("kill: %+v", res)
 	}
-	release(1)
+
+	f.ask(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'DO %'")
+	f.waitNoWriter(t)
+	release(0)
 }

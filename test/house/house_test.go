@@ -55,7 +55,7 @@ var ours = map[string][]string{
 	"internal/demoprovider": {},
 	"internal/network":      {},
 
-	"cmd/internal/serversetup": {"agent/config", "internal/authority"},
+	"cmd/internal/serversetup": {"agent/session", "agent/config", "internal/authority"},
 	"internal/authority":       {},
 	"agent/internal/signer":    {"agent/api", "agent/config", "agent/session", "internal/authority", "internal/dialout"},
 
@@ -65,7 +65,7 @@ var ours = map[string][]string{
 	"agent/internal/textfile": {},
 	"agent/internal/spelling": {},
 
-	"agent": { // the only package that knows all parts
+	"agent": {"internal/statements", // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
 		"agent/hostclock", "agent/identity", "agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/providerlogout", "agent/identity/registry", "agent/identity/saml",
 		"internal/servermark", "agent/internal/order",
@@ -90,7 +90,7 @@ var ours = map[string][]string{
 
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
 
-	"agent/audit":              {"agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
+	"agent/audit":              {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
 	"agent/authz":              {"internal/authority", "agent/session", "agent/authz/opa", "internal/dialout"},
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
 	"agent/internal/quorum":    {},
@@ -107,7 +107,7 @@ var ours = map[string][]string{
 	"agent/internal/directory": {"agent/session"},
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
-	"agent/terminator": {"agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf", // kill --local finds the agent by its run directory
+	"agent/terminator": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf", // kill --local finds the agent by its run directory
 		"internal/recheck", "internal/tcpstate"},
 
 	// kills choose by expressions, and wait for the proof
@@ -149,7 +149,7 @@ var ours = map[string][]string{
 	},
 
 	"bpf": {"agent/session", "internal/fuse"},
-	"proxy": {
+	"proxy": {"internal/statements",
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
@@ -162,6 +162,7 @@ var ours = map[string][]string{
 	"internal/shell":    {},
 
 	everywhere:                   {},
+	"internal/statements":        {"agent/session", "agent/api"},
 	"internal/servermark":        {},
 	"internal/recheck":           {},
 	"internal/sshrefusal":        {},
@@ -170,7 +171,7 @@ var ours = map[string][]string{
 	"proxy/internal/proxyheader": {},
 
 	"proxy/internal/heartbeat": {},
-	"proxy/internal/wire":      {},
+	"proxy/internal/wire":      {"internal/statements"},
 	"proxy/internal/wiretest":  {"proxy/internal/wire"},
 	"proxy/internal/postgres":  {"proxy/internal/wire"},
 	"proxy/internal/mysql":     {"proxy/internal/wire"},

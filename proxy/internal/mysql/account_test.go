@@ -3,7 +3,6 @@
 package mysql
 
 import (
-	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"

@@ -30,7 +30,7 @@ func startAs(fromClient, fromServer string, serverTLS bool) (client, server *wir
 func TestLoginAsAnAccount(t *testing.T) {
 	const v3 = 3 << 16
 	request := func(method string) string { return message('R', "\x00\x00\x00"+method) }
-	alice, ok := startupWith(v3, "user\x00alice\x00options\x00\x00\x00"), request("\x00")
+	alice, ok := startupWith(v3, "user\x00alice\x00options\x00\x00\x00"), request("\x00")+message('Z', "I")
 	for name, c := range map[string]struct {
 		client, server string
 		tls            bool
@@ -54,7 +54,7 @@ func TestLoginAsAnAccount(t *testing.T) {
 		if (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
 			t.Errorf("%s: %v", name, err)
 		}
-		if strings.Contains(server.Out, "secret") != c.tls || strings.HasPrefix(client.Out, "R") {
+		if strings.Contains(server.Out, "secret") != c.tls || strings.HasPrefix(strings.TrimSuffix(client.Out, ok), "R") {
 			t.Errorf("%s: the server gets %q, and the client %q", name, server.Out, client.Out)
 		}
 		if err == nil && (!strings.Contains(server.Out, "user\x00reader\x00") || !strings.Contains(server.Out, "alice/1")) {

@@ -27,6 +27,8 @@ const (
 	plainSettings = "SET LOCAL statement_timeout = 0; SET LOCAL ROLE NONE; SET LOCAL search_path = pg_catalog, pg_temp; "
 	// maxLogins is how many connections may reach other servers behind the same address.
 	maxLogins = 6
+	// maxTravel is how long a statement may take through a pooler that has a free backend.
+	maxTravel = 250 * time.Millisecond
 )
 
 var errUnsure = errors.New("the server runs a statement of this account that could be this one, or another person's")
@@ -40,6 +42,10 @@ type witness struct {
 
 // endBackend ends the backend of a connection, and waits until the server no longer lists it.
 func endBackend(ctx context.Context, s wire.Server, b wire.Backend) (stopped int, err error) {
+	if b.Until.IsZero() {
+		b.Until = time.Now()
+	}
+
 	for range maxLogins {
 		w := &witness{backend: b, sessionOver: s.SessionOver()}
 		if w.server, err = s.Dial(ctx); err != nil {
@@ -99,10 +105,6 @@ func (w *witness) query(sql string, columns int) ([][]string, error) {
 }
 
 func (w *witness) end() (stopped int, err error) {
-	if w.backend.Until.IsZero() {
-		w.backend.Until = time.Now()
-	}
-
 	var left error
 	_, err = wire.AwaitExit(func() (bool, error) {
 		list, err := w.list()
@@ -157,7 +159,7 @@ func (w *witness) list() (list []process, err error) {
 	if err != nil {
 		return nil, err
 	}
-	slack := time.Second + time.Since(b.Since)/1000 // the clocks drift
+	slack := maxTravel + time.Since(b.Since)/1000 // the clocks drift
 
 	for _, row := range rows {
 		p := process{idle: strings.HasPrefix(row[1], "idle"), started: microseconds(row[4]), queryStart: microseconds(row[5])}
@@ -187,7 +189,8 @@ func (w *witness) list() (list []process, err error) {
 // nothing, because users can change it.
 func (w *witness) judge(p process) (own, possible bool) {
 	if w.backend.Pooled {
-		return !p.idle && p.named && w.sessionOver, !p.idle && p.earlyEnough && p.lateEnough
+		inTime := p.lateEnough && (p.earlyEnough || p.named) // it can have waited in the pooler
+		return !p.idle && p.named && w.sessionOver, !p.idle && inTime
 	}
 
 	if p.started > w.backend.LoggedIn { // the process ID was used again
