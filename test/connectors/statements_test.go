@@ -92,18 +92,18 @@ func TestStatementsOfACrashedConnector(t *testing.T) {
 	for _, p := range busy {
 		exits(t, p)
 	}
-	m.logs("a cancel waits", 8)
+	m.logs("statements may still run", 8)
 	m.killLeaves("carol", 0)
 	m.order("upgrade")
 	m.killLeaves("bob", 4)
-	m.says("alice", "connections")
+	m.says("may-run", "audit", "--action", "statement")
 
 	for _, c := range connectors {
 		c.Start(t)
 	}
 	db.want(0)
 	m.waitUnlisted("alice")
-	m.killLeaves("alice", 0)
+	m.killLeaves("alice", 4) // without accounts, the server cannot be asked
 }
 
 func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
@@ -114,13 +114,13 @@ func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
 	db.start(m, m.alice, "db.a")
 	db.want(1)
 	stop(t, lost)
-	m.logs("a cancel waits", 1)
+	m.logs("statements may still run", 1)
 	prints(t, m.connect("a", allowing(db.Addr)).Process, "connected")
 	db.start(m, m.alice, "db.a")
 	db.want(2)
 
 	m.MustCurfew(t, "cluster", "remove", "a")
-	m.logs("a cancel waits", 2)
+	m.logs("statements may still run", 2)
 	m.killLeaves("alice", 2)
 }
 
@@ -134,7 +134,7 @@ func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
 	stop(t, c)
 	c.Allow = []string{"127.0.0.1:1"}
 	prints(t, c.Start(t).Process, "upstream not reached")
-	m.says("alice", "connections")
+	m.says("may-run", "audit", "--action", "statement")
 	stop(t, c)
 	c.Allow = []string{db.Addr}
 	c.Start(t)
@@ -142,7 +142,7 @@ func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
 }
 
 // The server resets the connection and the first cancel, and is then gone.
-func TestAServerThatIsDownRunsNoStatement(t *testing.T) {
+func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", peers.FreePort(t)))
 	must(t, err)

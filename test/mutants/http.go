@@ -15,7 +15,7 @@ var overHTTP = []mutant{
 		"if g.kernel == nil {", "if g.kernel != nil {", inStreams},
 	{"a session has any number of upstream sockets", "agent/terminator/upstreams.go", "e.further++", "", inStreams},
 	{"a kill leaves further upstream sockets", "agent/terminator/cancel.go",
-		"range conn.Upstreams()", "range conn.Upstreams()[:1]", []string{"./agent/terminator"}},
+		"range upstreams[i]", "range upstreams[i][:1]", []string{"./agent/terminator"}},
 	{"a body can be the next request", "proxy/web/transport.go",
 		"!held || !harmlessIfUnread(r.Method, body)", "!held", []string{"./proxy", "-run", "BodyIsNot"}},
 	{"a request that has arrived is sent again", "proxy/browserupstream.go", " && u.acked == u.marked", "", inBrowsers},
