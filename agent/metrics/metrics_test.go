@@ -25,6 +25,7 @@ func scrape(t *testing.T, m *Metrics) (status int, text string) {
 
 func sources() Sources {
 	return Sources{
+		Statements:  func() int { return 1 },
 		Connectors:  func() map[string]uint64 { return map[string]uint64{"away": 1} },
 		Unrevocable: func() map[string]uint64 { return map[string]uint64{"corp": 1} },
 		Sessions:    func() int { return 7 },

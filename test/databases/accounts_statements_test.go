@@ -83,6 +83,9 @@ func testKillFindsAStatementBehindAPooler(t *testing.T, f *accountFixture) {
 	harness.Signal(t, p.Process.Process.Pid, syscall.SIGKILL)
 	c.waitStatementRecord(t, "may-run")
 
+	// A statement that begins at about the same time would be reported, too.
+	listed := f.ask(t, "SELECT now()::text")
+	f.waitAnswer(t, "SELECT (now() - '"+listed+"' > '0.4s')::text", "true")
 	colleague.open(t, f.write)
 	f.waitAnswer(t, f.writers, "blocked_clients:2")
 	c.wantKill(t, 0, 1)
