@@ -119,7 +119,9 @@ func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
 	db.start(m, m.alice, "db.a")
 	db.want(2)
 
-	m.MustCurfew(t, "cluster", "remove", "a")
+	if r := m.Curfew(t, "cluster", "remove", "a"); r.Code != 3 {
+		t.Errorf("the removal hides the statements: %+v", r)
+	}
 	m.logs("statements may still run", 2)
 	m.killLeaves("alice", 2)
 }
