@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 )
 
 // errTruncated is returned where a TLS peer closed its connection without the alert that ends a stream (close_notify).
@@ -44,16 +43,6 @@ func (l *plainLeg) closeWrite() error { return l.sock.tcp.CloseWrite() }
 var errNeedsReset = errors.New("plain TCP has only the reset to say that a stream is incomplete")
 
 func (l *plainLeg) truncate() error { return errNeedsReset }
-
-// ackWait is the pause between two checks whether a peer has acknowledged all data. The kernel does not report that.
-type ackWait struct{ delay time.Duration }
-
-func newAckWait() ackWait { return ackWait{time.Millisecond} }
-
-func (w *ackWait) sleep() {
-	time.Sleep(w.delay)
-	w.delay = min(2*w.delay, 100*time.Millisecond)
-}
 
 // writeBytes sends p as payload.
 func writeBytes(l leg, p []byte) error {

@@ -72,7 +72,8 @@ const (
 type Config struct {
 	Clock session.Clock
 	Log   *slog.Logger
-	// Dir is for the entries, and SlotDir for the slots. SlotDir should be in memory.
+	// Dir is for the entries, and SlotDir for the slots. SlotDir should be in memory. If it cannot be used, the slots
+	// go to Dir: the privileged process of an earlier release starts the new proxy process without making SlotDir.
 	Dir, SlotDir string
 	// Session returns a session, also one that has ended.
 	Session func(session.ID) (session.Session, bool)
@@ -110,7 +111,7 @@ type item struct {
 
 // New returns a List. It reads what other processes have left when Run or Stop is called.
 func New(c Config) *List {
-	return &List{cfg: c, slots: slotFile{dir: c.SlotDir},
+	return &List{cfg: c, slots: slotFile{dirs: []string{c.SlotDir, c.Dir}},
 		items: map[string]*item{}, perPerson: map[person]int{}, ended: map[string]time.Time{}}
 }
 

@@ -145,6 +145,7 @@ func TestEntriesReachTheNextProcess(t *testing.T) {
 func TestCrashLeavesOnlyBusyConnections(t *testing.T) {
 	dir := t.TempDir()
 	old, next := newRig(dir), newRig(dir)
+	old.slots.dirs[0] = dir + "/missing/slots"
 	long := strings.Repeat("x", 3*slotSize)
 	for i := range 300 {
 		slot, err := old.Watch(entry(fmt.Sprint(i), long))

@@ -60,7 +60,7 @@ func (c *slotContent) entry() Entry {
 
 // slotFile is the file of this process.
 type slotFile struct {
-	dir string
+	dirs []string // the first that works gets the file
 
 	mu     sync.Mutex
 	file   *os.File
@@ -151,7 +151,8 @@ func (f *slotFile) take(size int) ([]byte, error) {
 
 func (f *slotFile) growLocked() (err error) {
 	if f.file == nil {
-		if f.file, err = createLocked(filepath.Join(f.dir, rand.Text())); err != nil {
+		f.file, err = createInAny(f.dirs)
+		if err != nil {
 			return err
 		}
 		f.free = map[int][][]byte{}
@@ -166,6 +167,17 @@ func (f *slotFile) growLocked() (err error) {
 		f.size += growBy
 	}
 	return err
+}
+
+func createInAny(dirs []string) (f *os.File, err error) {
+	for _, dir := range dirs {
+		_ = os.Mkdir(dir, 0o700) // it exists, or the next step fails
+		f, err = createLocked(filepath.Join(dir, rand.Text()))
+		if err == nil {
+			break
+		}
+	}
+	return f, err
 }
 
 // createLocked makes a file that gets slotSuffix only when it is locked.
@@ -193,10 +205,12 @@ func (l *List) readSlotsLocked() {
 		alsoLive = alsoLive || it.secondHand()
 	}
 
-	files, _ := os.ReadDir(l.cfg.SlotDir) // Watch reports a missing directory
-	for _, f := range files {
-		if filepath.Ext(f.Name()) == slotSuffix {
-			l.readSlotFileLocked(filepath.Join(l.cfg.SlotDir, f.Name()), alsoLive)
+	for _, dir := range l.slots.dirs {
+		files, _ := os.ReadDir(dir) // Watch reports if none can be used
+		for _, f := range files {
+			if filepath.Ext(f.Name()) == slotSuffix {
+				l.readSlotFileLocked(filepath.Join(dir, f.Name()), alsoLive)
+			}
 		}
 	}
 }

@@ -110,7 +110,7 @@ func (e *process) claimRunDir() error {
 
 func (e *process) makeSlotDir() {
 	if err := rundir.MakeSlotDir(e.Run, e.UID, e.GID); err != nil {
-		e.options.Log.Warn("a crash of the proxy process will hide its running statements", "error", err)
+		e.options.Log.Warn("open database connections are noted in the state directory instead", "error", err)
 	}
 }
 
