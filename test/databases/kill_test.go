@@ -80,7 +80,7 @@ func testWriteCommitsWithoutCancel(t *testing.T, c *client) {
 func testKillWithoutCancelAs(t *testing.T, f *fixture) {
 	a := f.startAgent(t, harness.Config{}, noCancelAsService)
 	_, res := killDuringWrite(t, a.newClient(t, cell{ownPort, noCancelAsService}), a)
-	if res.Code != exitLeft || !strings.Contains(res.Stderr, "cancel_as") {
+	if res.Code != exitLeft || !strings.Contains(res.Stdout, "cancel_as") {
 		t.Errorf("kill: %+v", res)
 	}
 }
