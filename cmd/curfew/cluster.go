@@ -255,7 +255,7 @@ func (a *app) changeCluster(c *cobra.Command, change api.ClusterChange, done str
 
 // showChange prints the answer to a change of the cluster. Only removals have a verdict.
 func (a *app) showChange(answer any, verdict *api.Verdict, done string) (err error) {
-	if verdict != nil && verdict.Failed() {
+	if verdict != nil && (verdict.Has(api.ProblemNodeSilent) || verdict.Has(api.ProblemNotStored)) {
 		done += ", but not every member has confirmed it"
 	}
 
