@@ -56,7 +56,7 @@ func (n *Node) remove(ctx context.Context, text string) (api.KillResult, error) 
 
 	name := n.nameOf(id)
 	stops := n.records.get(id).StopsIfRemoved
-	willReport := stops && slices.Contains(n.Reachable(), id)
+	willReport := stops && n.cfg.Carrier == nil && slices.Contains(n.Reachable(), id) // see sendStopReport
 	mustCatchUp := stops && n.view().WouldPass(n.factsOf(id))
 
 	// The note comes first, so that no crash leaves a removal without it. If its write fails, expel repeats that.

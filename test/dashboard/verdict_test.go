@@ -40,7 +40,7 @@ func testVerdicts(t *testing.T, b *sso.Tab) {
 	}
 }
 
-// testEndOfOneConnection ends the first connection in the list, at the width of a phone.
+// testEndOfOneConnection ends a connection, at the width of a phone.
 func testEndOfOneConnection(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
 	before, err := agent.Control.Status(t.Context())
@@ -49,8 +49,8 @@ func testEndOfOneConnection(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	}
 
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#connections']")))
-	b.Holds(t, `document.querySelector("#connections button") !== null && `+fitsScreen)
-	b.PressInRow(t, b.Eval(t, `document.querySelector("#connections button").ariaLabel`))
+	b.PressInRow(t, "End the connection of mallory\uFFFDx to orders-db")
+	b.Holds(t, fitsScreen)
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#cut-reason"), "runaway"))
 	b.Screenshot(t, "phone-cut", "light")
 	b.Do(t, chromedp.KeyEvent(kb.Enter))

@@ -22,7 +22,7 @@ import (
 
 const (
 	// witnessName is the application_name of the proxy's own logins.
-	witnessName = "curfew cancel"
+	witnessName = "curfew_cancel"
 	// plainSettings undoes the defaults that a user of the account can have given it.
 	plainSettings = "SET LOCAL statement_timeout = 0; SET LOCAL ROLE NONE; SET LOCAL search_path = pg_catalog, pg_temp; "
 	// maxLogins is how many connections may reach other servers behind the same address.

@@ -79,6 +79,12 @@ var plan = []row{
 	{longTools, "test/compat", "Test(ListsHaveAllOfEachRelease|APIDiff)"},
 	{longTools, "test/ontime", "TestSimulation"},
 	{longTools, "test/model", rest},
+	// These are large. Smaller tests run the same code under the race detector.
+	{longTools, "agent/cluster", "TestRemovalReachesAllOfALargeCluster"},
+	{longTools, "gossip", "TestFifty"},
+	{longTools, "agent/session", "TestMergeLaws"},
+	{longTools, "agent/store", "TestDamagedFile"},
+	{longTools, "agent/audit/trail", "TestDefaultsHoldAYear"},
 	{longTools, "test/internal/harness", "TestBuildNPMPackagesOfLongTests"},
 
 	{loads, "test/upgrade", "Test.*UpgradesUnderLoad"},
