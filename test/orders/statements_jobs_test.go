@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orders
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// laptop has one session of a person.
+type laptop struct {
+	name, subject string
+	home, session string
+	key           tls.Certificate
+}
+
+func (r *round) signIn(name, person string) *laptop {
+	l := &laptop{name: name, subject: fmt.Sprint(person, "-", r.seed), home: filepath.Join(r.homes, name)}
+	login := r.userCommand(l, "login", "--token-env", "TOKEN", "--accept-new", "-o", "json", r.front.Gateway)
+	login.Env = append(login.Env, "TOKEN="+r.provider.machineToken(r.t, visitor{subject: l.subject}))
+	var said strings.Builder
+	login.Stderr = &said
+
+	var err error
+	if l.session, err = idIn(login.Output()); err != nil {
+		r.t.Fatalf("%s signs in: %v: %s", name, err, &said)
+	}
+
+	current, err := os.ReadFile(filepath.Join(l.home, "curfew", "current"))
+	r.must(err)
+	dir := filepath.Join(l.home, "curfew", strings.TrimSpace(string(current)))
+	l.key, err = tls.LoadX509KeyPair(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
+	r.must(err)
+	return l
+}
+
+func (r *round) userCommand(l *laptop, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(r.t.Context(), r.front.Program, args...)
+	cmd.Env = []string{"XDG_CONFIG_HOME=" + l.home}
+	return cmd
+}
+
+// job is one connection that tries to add a row with its label.
+type job struct {
+	work
+	label   string
+	laptop  *laptop
+	service *databaseService
+	node    int
+	tunnel  bool // as with "curfew up"; otherwise, the client uses the service's own port
+
+	socket *net.TCPConn
+	stream net.Conn // the tunnel, or the socket
+	client sqlClient
+	thread string
+
+	answered chan struct{} // is closed when the blocked statements have returned
+	err      error         // what the client has got
+
+	abandoned bool // its client has gone
+	cut       bool // a mishap has ended its connection
+}
+
+func (j *job) disturbed() bool { return j.abandoned || j.cut }
+
+func (j *job) sql(templates ...string) (statements []string) {
+	for _, template := range templates {
+		statements = append(statements, strings.NewReplacer("LABEL", j.label, "THREAD", j.thread).Replace(template))
+	}
+	return statements
+}
+
+// begin starts random work. It returns when the work can go no further.
+func (r *round) begin(l *laptop, v *databaseService) {
+	j := &job{
+		work:     pick(v.works, r.random.Int()),
+		label:    fmt.Sprint(l.subject, "-", len(r.jobs)),
+		laptop:   l,
+		service:  v,
+		node:     r.random.IntN(len(r.Nodes)),
+		tunnel:   r.oneIn(2) || v.far,
+		answered: make(chan struct{}),
+	}
+	r.jobs = append(r.jobs, j)
+	r.tell("%s begins %s: %s at %s, node %d, tunnel %t", l.name, j.label, j.name, v.name, j.node, j.tunnel)
+	r.counts["work: "+j.name]++
+	r.counts["service: "+v.name]++
+
+	// The node may not have heard of the session yet.
+	harness.Eventually(r.t, "the login for "+j.label, func() error { return r.connect(j) })
+	j.thread = r.ask(j.client, v.thread)
+	r.ask(j.client, j.sql(j.before...)...)
+	r.must(j.socket.SetDeadline(time.Time{}))
+	if j.blocked == nil {
+		close(j.answered)
+		return
+	}
+
+	go func() {
+		defer close(j.answered)
+		_, j.err = j.client(j.sql(j.blocked...)...)
+	}()
+	r.waitCount(j, v.waiting, "1")
+}
+
+func (r *round) connect(j *job) error {
+	address := j.service.listen[j.node]
+	if j.tunnel {
+		address = r.Nodes[j.node].Gateway
+	}
+	conn, err := net.Dial("tcp", address)
+	r.must(err)
+	r.must(conn.SetDeadline(time.Now().Add(harness.Timeout)))
+	j.socket = conn.(*net.TCPConn)
+	j.stream = conn
+
+	secure := &tls.Config{Certificates: []tls.Certificate{j.laptop.key}, InsecureSkipVerify: true}
+	if j.tunnel {
+		secure.ServerName = j.service.fullName()
+		secure.NextProtos = []string{"curfew", "curfew-accounts"}
+		j.stream = tls.Client(conn, secure)
+		secure = nil
+	}
+
+	as := peers.Alice
+	if j.service.authority != "" {
+		as = peers.Account{User: "writer"}
+	}
+	if j.client, err = j.service.logIn(r.t.Context(), j.stream, as, secure); err != nil {
+		conn.Close()
+	}
+	return err
+}
+
+// connectionID returns the ID that an operator sees for a job.
+func (r *round) connectionID(j *job) string {
+	list, err := r.Nodes[j.node].Control.Connections(r.t.Context(), control.ConnectionFilter{Subject: j.laptop.subject})
+	for _, c := range list {
+		if c.Source.String() == j.socket.LocalAddr().String() {
+			return fmt.Sprint(c.ID)
+		}
+	}
+	r.t.Fatalf("%s is not among %+v: %v", j.label, list, err)
+	return ""
+}
+
+// waitCount waits until the server gives an answer about a job.
+func (r *round) waitCount(j *job, query, want string) {
+	harness.Eventually(r.t, j.sql(query)[0], func() error {
+		if got := r.ask(j.service.observer, j.sql(query)...); got != want {
+			return fmt.Errorf("got %s, want %s", got, want)
+		}
+		return nil
+	})
+}
+
+func (r *round) waitAnswered(j *job) {
+	select {
+	case <-j.answered:
+	case <-time.After(harness.Timeout):
+		r.t.Fatalf("the client of %s still waits", j.label)
+	}
+}
+
+// finish lets a job do all that it still can, and reports whether its row has arrived. The gate must be open.
+func (r *round) finish(j *job) (arrived bool) {
+	r.waitAnswered(j)
+	if j.after != nil {
+		_ = j.socket.SetDeadline(time.Now().Add(harness.Timeout)) // it may be closed
+		_, j.err = j.client(j.sql(j.after...)...)
+	}
+	j.stream.Close()
+
+	r.waitCount(j, j.service.busy, "0")
+	return r.ask(j.service.observer, j.sql("SELECT count(*) FROM arrivals WHERE label = 'LABEL'")...) != "0"
+}

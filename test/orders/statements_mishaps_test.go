@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orders
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+// mishaps happen before an order. Each is aimed at a job: at its client, its node or its server.
+var mishaps = []struct {
+	name   string
+	happen func(*round, *job) (happened bool)
+}{
+	{"the client closes", (*round).closeClient},
+	{"the client resets", (*round).resetClient},
+	{"policy cuts the person", (*round).cutByPolicy},
+	{"the proxy process crashes", (*round).crashProxy},
+	{"the node is upgraded", (*round).upgradeNode},
+	{"the node restarts", (*round).restartNode},
+	{"the connector is lost", (*round).loseConnector},
+	{"the connector is lost and returns", (*round).restartConnector},
+	{"the account is at its limit", (*round).limitAccount},
+}
+
+// mishap lets one random mishap happen.
+func (r *round) mishap(j *job) {
+	for {
+		m := pick(mishaps, r.random.Int())
+		if m.happen(r, j) {
+			r.tell("%s (%s)", m.name, j.label)
+			r.counts["mishap: "+m.name]++
+			return
+		}
+	}
+}
+
+func (r *round) closeClient(j *job) bool {
+	if j.disturbed() {
+		return false
+	}
+	j.abandoned = true
+	j.stream.Close()
+	return true
+}
+
+func (r *round) resetClient(j *job) bool {
+	if j.disturbed() {
+		return false
+	}
+	j.abandoned = true
+	_ = j.socket.SetLinger(0) // it is closed if an order has ended it
+	j.socket.Close()
+	return true
+}
+
+// noteCut marks the jobs that a mishap hits, and waits until the busy clients have noticed it.
+func (r *round) noteCut(isHit func(*job) bool) {
+	for _, j := range r.jobs {
+		if isHit(j) {
+			j.cut = true
+			r.waitAnswered(j)
+		}
+	}
+}
+
+func (r *round) cutByPolicy(j *job) bool {
+	n := r.Nodes[j.node]
+	n.Configure(r.t, r.configWith(j.node, fmt.Sprintf("identity.subject != %q", j.laptop.subject)))
+	n.MustCurfew(r.t, "reload", "--run", filepath.Join(n.Dir, "run"))
+
+	r.noteCut(func(other *job) bool { return other.node == j.node && other.laptop.subject == j.laptop.subject })
+	return true
+}
+
+// crashProxy also kills the older processes that still serve connections after an upgrade.
+func (r *round) crashProxy(j *job) bool {
+	n := r.Nodes[j.node]
+	crashed := n.Children()
+	for _, pid := range crashed {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // an older one may have exited
+	}
+
+	harness.Eventually(r.t, "a new proxy process", func() error {
+		if slices.Contains(crashed, n.ProxyPID(r.t)) {
+			return errors.New("the old one is left")
+		}
+		return nil
+	})
+	n.WaitReady(r.t)
+	r.waitJoined()
+
+	r.noteCut(func(other *job) bool { return other.node == j.node })
+	return true
+}
+
+func (r *round) upgradeNode(j *job) bool {
+	n := r.Nodes[j.node]
+	n.MustCurfew(r.t, "upgrade", "--run", filepath.Join(n.Dir, "run"))
+	return true
+}
+
+func (r *round) restartNode(j *job) bool {
+	r.Nodes[j.node].Stop(r.t)
+	r.Nodes[j.node].Run(r.t)
+	r.waitJoined()
+
+	r.noteCut(func(other *job) bool { return other.node == j.node })
+	return true
+}
+
+func (r *round) loseConnector(j *job) bool {
+	if !j.service.far || r.connectorLost {
+		return false
+	}
+	harness.Signal(r.t, r.connector.PID(), syscall.SIGKILL)
+	<-r.connector.Exited()
+	r.connectorLost = true
+
+	r.noteCut(func(other *job) bool { return other.service.far })
+	return true
+}
+
+func (r *round) restartConnector(j *job) bool {
+	if !r.loseConnector(j) {
+		return false
+	}
+	r.restoreConnector()
+	return true
+}
+
+func (r *round) restoreConnector() {
+	if r.connectorLost {
+		r.connector.Start(r.t)
+		r.connectorLost = false
+	}
+	r.waitConnector()
+}
+
+// limitAccount leaves PgBouncer out: after one refused login, it refuses everybody for 15 seconds.
+func (r *round) limitAccount(j *job) bool {
+	if j.service.authority == "" || j.service.pooled || r.limited != nil {
+		return false
+	}
+	r.limited = j.service
+	r.ask(r.limited.observer, r.limited.limit)
+	return true
+}
+
+// reachable reports whether a new login at a service can succeed.
+func (r *round) reachable(v *databaseService) bool {
+	return v != r.limited && !(v.far && r.connectorLost)
+}
+
+// repair makes all services reachable again.
+func (r *round) repair() {
+	if r.limited != nil {
+		r.ask(r.limited.observer, r.limited.unlimit)
+		r.limited = nil
+	}
+	r.restoreConnector()
+}

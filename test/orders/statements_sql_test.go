@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orders
+
+import (
+	"context"
+	"crypto/tls"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+
+	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// dialect has the SQL for one kind of server. LABEL stands for a job's label, and THREAD for the answer to thread.
+//
+// The gate is a row that the judge keeps locked. No work can commit a row in arrivals while the gate is shut.
+type dialect struct {
+	protocol       string
+	logIn          func(context.Context, net.Conn, peers.Account, *tls.Config) (sqlClient, error)
+	schema         []string
+	works          []work
+	thread         string
+	waiting, busy  string // count a job's statements: at the gate, and in any state
+	limit, unlimit string // refuse and allow further logins of the account writer
+}
+
+// sqlClient sends statements over one connection. It returns the first column of the last row.
+type sqlClient func(statements ...string) (string, error)
+
+// work is what a client does on one connection.
+type work struct {
+	name     string
+	before   []string // completes while the gate is shut
+	blocked  []string // waits at the gate
+	after    []string // is sent when the gate is open
+	stubborn bool     // one cancel request of PostgreSQL does not end it
+}
+
+var tables = []string{
+	"CREATE TABLE gate (turns int)",
+	"INSERT INTO gate VALUES (0)",
+	"CREATE TABLE arrivals (label varchar(64))",
+	"CREATE INDEX labels ON arrivals (label)",
+}
+
+const (
+	insertNow      = "INSERT INTO arrivals VALUES ('LABEL')"
+	postgresInsert = "INSERT INTO arrivals SELECT 'LABEL' FROM gate FOR SHARE"
+	mariadbInsert  = "INSERT INTO arrivals SELECT 'LABEL' FROM gate LOCK IN SHARE MODE"
+
+	postgresLoop = "DO $$ BEGIN LOOP BEGIN " + postgresInsert +
+		"; EXIT; EXCEPTION WHEN query_canceled THEN NULL; END; END LOOP; END $$"
+	postgresList = "SELECT count(*) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND query LIKE '%''LABEL''%'"
+	mariadbList  = "SELECT count(*) FROM information_schema.processlist WHERE id = THREAD"
+)
+
+var (
+	idleConnection  = work{name: "idle connection", after: []string{insertNow}}
+	openTransaction = work{name: "open transaction", before: []string{"BEGIN", insertNow}, after: []string{"COMMIT"}}
+)
+
+var postgres = &dialect{
+	protocol: "postgres",
+	logIn:    logInAtPostgres,
+	schema: []string{
+		"GRANT ALL ON gate, arrivals TO writer, alice",
+		"CREATE PROCEDURE arrive(who text) SECURITY DEFINER LANGUAGE sql " +
+			"AS 'INSERT INTO arrivals SELECT who FROM gate FOR SHARE'",
+	},
+	works: []work{
+		idleConnection,
+		openTransaction,
+		{name: "insert", blocked: []string{postgresInsert}},
+		{name: "insert and commit", before: []string{"BEGIN"}, blocked: []string{postgresInsert + "; COMMIT"}},
+		{name: "procedure", blocked: []string{"CALL arrive('LABEL')"}},
+		{name: "pipeline", stubborn: true, blocked: []string{postgresInsert, postgresInsert}},
+		{name: "block", stubborn: true, blocked: []string{
+			"DO $$ BEGIN " + postgresInsert + "; EXCEPTION WHEN query_canceled THEN " + postgresInsert + "; END $$"}},
+		{name: "loop", stubborn: true, blocked: []string{postgresLoop}},
+		{name: "loop with own settings", stubborn: true, blocked: []string{
+			"SET LOCAL client_connection_check_interval = 0; SET LOCAL application_name = report; " + postgresLoop}},
+	},
+	thread:  "SELECT pg_backend_pid()",
+	waiting: postgresList + " AND wait_event_type = 'Lock'",
+	busy:    postgresList + " AND state <> 'idle'",
+	limit:   "ALTER ROLE writer CONNECTION LIMIT 0",
+	unlimit: "ALTER ROLE writer CONNECTION LIMIT -1",
+}
+
+var mariadb = &dialect{
+	protocol: "mysql",
+	logIn:    logInAtMariaDB,
+	schema: []string{
+		"GRANT ALL ON shop.* TO writer",
+		"CREATE PROCEDURE arrive(who text) INSERT INTO arrivals SELECT who FROM gate LOCK IN SHARE MODE",
+		"CREATE TABLE inbox (label text)",
+		"CREATE TRIGGER forward AFTER INSERT ON inbox FOR EACH ROW CALL arrive(NEW.label)",
+	},
+	works: []work{
+		idleConnection,
+		openTransaction,
+		{name: "insert", blocked: []string{mariadbInsert}},
+		{name: "insert and commit", before: []string{"BEGIN"}, blocked: []string{mariadbInsert + "; COMMIT"}},
+		{name: "procedure", blocked: []string{"CALL arrive('LABEL')"}},
+		{name: "trigger", blocked: []string{"INSERT INTO inbox VALUES ('LABEL')"}},
+		{name: "block", blocked: []string{
+			"BEGIN NOT ATOMIC DECLARE EXIT HANDLER FOR SQLEXCEPTION " + mariadbInsert + "; " + mariadbInsert + "; END"}},
+	},
+	thread:  "SELECT connection_id()",
+	waiting: mariadbList + " AND info LIKE 'INSERT%FROM gate%'",
+	busy:    mariadbList + " AND command <> 'Sleep'",
+	limit:   "ALTER USER writer WITH MAX_USER_CONNECTIONS -1",
+	unlimit: "ALTER USER writer WITH MAX_USER_CONNECTIONS 0",
+}
+
+// dialOnce keeps a driver from helping the agent with a cancel request of its own.
+func dialOnce(conn net.Conn) func(context.Context, string, string) (net.Conn, error) {
+	unused := make(chan net.Conn, 1)
+	unused <- conn
+	close(unused)
+
+	return func(context.Context, string, string) (net.Conn, error) {
+		if conn, ok := <-unused; ok {
+			return conn, nil
+		}
+		return nil, net.ErrClosed
+	}
+}
+
+// logInAtPostgres returns a client that sends several statements as a pipeline, each in its own transaction.
+func logInAtPostgres(ctx context.Context, conn net.Conn, as peers.Account, secure *tls.Config) (sqlClient, error) {
+	config, err := pgconn.ParseConfig("host=127.0.0.1 dbname=shop sslmode=disable channel_binding=disable")
+	if err != nil {
+		return nil, err
+	}
+	config.User = as.User
+	config.Password = as.Password
+	config.TLSConfig = secure
+	config.DialFunc = dialOnce(conn)
+
+	server, err := pgconn.ConnectConfig(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+
+	return func(statements ...string) (value string, err error) {
+		if len(statements) > 1 {
+			pipeline := server.StartPipeline(ctx)
+			for _, statement := range statements {
+				pipeline.SendQueryParams(statement, nil, nil, nil, nil)
+				pipeline.SendPipelineSync()
+			}
+			return "", errors.Join(pipeline.Flush(), pipeline.Close())
+		}
+
+		results, err := server.Exec(ctx, statements[0]).ReadAll()
+		for _, result := range results {
+			for _, row := range result.Rows {
+				value = string(row[0])
+			}
+		}
+		return value, err
+	}, nil
+}
+
+// logInAtMariaDB returns a client that takes one statement at a time.
+func logInAtMariaDB(ctx context.Context, conn net.Conn, as peers.Account, secure *tls.Config) (sqlClient, error) {
+	config := mysql.NewConfig()
+	config.User = as.User
+	config.Passwd = as.Password
+	config.DBName = "shop"
+	config.TLS = secure
+	config.MultiStatements = true
+	config.DialFunc = dialOnce(conn)
+	config.Logger = &mysql.NopLogger{}
+
+	connector, err := mysql.NewConnector(config)
+	if err != nil {
+		return nil, err
+	}
+	server, err := connector.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	return func(statements ...string) (string, error) {
+		rows, err := server.(driver.QueryerContext).QueryContext(ctx, statements[0], nil)
+		if err != nil {
+			return "", err
+		}
+
+		row := make([]driver.Value, 1)
+		if err := rows.Next(row); err != nil && err != io.EOF {
+			return "", err
+		}
+		return fmt.Sprint(row[0]), rows.Close()
+	}, nil
+}

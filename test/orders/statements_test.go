@@ -1,0 +1,262 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orders
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+const (
+	roundsByDefault = 10 // without -duration
+	maxFailedRounds = 20
+)
+
+// Keys of databaseSite.counts that the test reads.
+const (
+	countFailed = "rounds that failed"
+	countAtOnce = "ordinary: succeeded at once"
+	countLate   = "ordinary: succeeded when repeated"
+)
+
+// TestStatements judges orders by the databases' own tables. After a success, no row of that person may arrive. The
+// rows of bystanders must arrive, and ordinary orders must succeed. All rounds share one site.
+func TestStatements(t *testing.T) {
+	t.Parallel()
+	s := startDatabaseSite(t)
+
+	timed := false
+	flag.Visit(func(f *flag.Flag) { timed = timed || f.Name == "duration" })
+	until := time.Now().Add(*duration)
+	more := func(played uint64) bool {
+		if timed {
+			return played == 0 || time.Now().Before(until)
+		}
+		return played < roundsByDefault
+	}
+
+	defer func() {
+		for _, what := range slices.Sorted(maps.Keys(s.counts)) {
+			t.Logf("%6d %s", s.counts[what], what)
+		}
+	}()
+	for played := uint64(0); more(played) && s.counts[countFailed] < maxFailedRounds; played++ {
+		s.playRound(*seed + played)
+	}
+
+	// An attempt that takes over a second is "not over". A busy machine explains a few of those.
+	if s.counts[countLate] > 2+s.counts[countAtOnce]/10 {
+		t.Errorf("%d ordinary orders had to be repeated", s.counts[countLate])
+	}
+}
+
+// round is an episode with statements: people begin jobs, mishaps happen, and one order is given.
+type round struct {
+	*databaseSite
+	seed   uint64
+	random *rand.Rand
+	homes  string
+	front  *harness.Node // takes the sign-ins and the order
+	order  statementOrder
+	jobs   []*job // the order is aimed at the first
+
+	connectorLost bool
+	limited       *databaseService
+
+	story, faults []string
+}
+
+func (s *databaseSite) playRound(seed uint64) {
+	r := &round{databaseSite: s, seed: seed, random: rand.New(rand.NewPCG(seed, 0)), homes: filepath.Join(s.dir, "homes")}
+	r.front = pick(s.Nodes, r.random.Int())
+	r.order = pick(statementOrders, int(seed%1e9)) // a short run has each kind
+	s.counts["rounds"]++
+
+	completed := false
+	defer func() {
+		if !completed {
+			r.fault("the round has broken off")
+		}
+		if len(r.faults) > 0 {
+			s.counts[countFailed]++
+			s.t.Errorf("-run Statements -seed %d -duration 0:\n%s\n=> %s",
+				seed, strings.Join(r.story, "\n"), strings.Join(r.faults, "\n=> "))
+		}
+	}()
+
+	r.atGates("BEGIN", "UPDATE gate SET turns = turns + 1")
+	success := r.giveOrder(r.setScene())
+	r.atGates("COMMIT")
+	r.judge(success)
+
+	r.repair()
+	r.must(os.RemoveAll(r.homes))
+	completed = true
+}
+
+func (r *round) oneIn(n int) bool { return r.random.IntN(n) == 0 }
+
+func (r *round) tell(format string, args ...any) {
+	r.story = append(r.story, fmt.Sprintf(format, args...))
+}
+
+func (r *round) fault(format string, args ...any) {
+	r.faults = append(r.faults, fmt.Sprintf(format, args...))
+}
+
+func (r *round) atGates(statements ...string) {
+	for _, db := range r.databases {
+		r.ask(db.gatekeeper, statements...)
+	}
+}
+
+// setScene plays all that comes before the order. Alice has few jobs, because one that is reported hides the others.
+func (r *round) setScene() (send func() reply) {
+	service := pick(r.services, r.random.Int())
+	alice := r.signIn("alice", "alice")
+	r.begin(alice, service)
+	send = r.order.prepare(r, r.jobs[0])
+
+	switch r.random.IntN(6) {
+	case 0:
+		r.begin(alice, service)
+	case 1:
+		r.begin(alice, pick(r.services, r.random.Int()))
+	case 2:
+		r.begin(r.signIn("alice's other session", "alice"), service)
+	}
+	ofAlice := slices.Clone(r.jobs)
+
+	bob := r.signIn("bob", "bob")
+	for range r.random.IntN(3) {
+		r.begin(bob, service)
+	}
+
+	for range pick([]int{0, 1, 1, 2, 3}, r.random.Int()) {
+		r.mishap(pick(ofAlice, r.random.Int()))
+	}
+
+	// Behind a pooler, carol may get the backend that alice had.
+	if r.oneIn(2) && r.reachable(service) {
+		r.begin(r.signIn("carol", "carol"), service)
+	}
+	return send
+}
+
+// giveOrder reports whether any answer was a success. It stops there, so that no repeat can make up for a false one.
+func (r *round) giveOrder(send func() reply) (success bool) {
+	try := func() bool {
+		got := send()
+		r.tell("%s at node %d: %d %.400q", r.order.name, slices.Index(r.Nodes, r.front), got.status, got.text)
+		r.story = slices.Compact(r.story)
+		r.counts[fmt.Sprintf("order: %s: %d", r.order.name, got.status)]++
+		if !got.success() && !got.notOver() {
+			r.fault("the answer is no verdict")
+		}
+		return !got.notOver()
+	}
+
+	answered := try()
+	if r.isOrdinary() && !slices.ContainsFunc(r.jobs, (*job).disturbed) {
+		if answered {
+			r.counts[countAtOnce]++
+		} else {
+			r.counts[countLate]++
+		}
+	}
+
+	if !answered && r.oneIn(2) {
+		if r.oneIn(2) {
+			r.repair()
+			r.tell("all services are reachable")
+		}
+		answered = try()
+	}
+
+	if !answered && r.isOrdinary() {
+		err := eventually(func() error {
+			if answered = try(); !answered {
+				return errors.New("the order does not succeed, although Curfew can stop all statements")
+			}
+			return nil
+		})
+		if err != nil {
+			r.fault("%v", err)
+		}
+	}
+	return answered && len(r.faults) == 0
+}
+
+// isOrdinary reports whether the order has to succeed.
+func (r *round) isOrdinary() bool {
+	for _, j := range r.jobs {
+		isSpared := !r.covers(j) && !j.disturbed()
+		if j.laptop.subject == r.jobs[0].laptop.subject && !isSpared && !r.canStop(j) {
+			return false
+		}
+	}
+	return true
+}
+
+// canStop reports whether the manual promises that Curfew ends a job's statement, and sees that end.
+func (r *round) canStop(j *job) bool {
+	v := j.service
+	hasLogin := v.authority != "" || v.cancelAs != ""
+	switch {
+	case j.blocked == nil:
+		return true
+	case hasLogin && !v.pooled && r.reachable(v):
+		return true
+	}
+	return v.dialect == postgres && !j.stubborn && !j.disturbed() // a cancel request, and the server's answer
+}
+
+// covers reports whether a success of the order promises that a job is over.
+func (r *round) covers(j *job) bool {
+	aim := r.jobs[0]
+	samePerson := j.laptop.subject == aim.laptop.subject
+	switch r.order.scope {
+	case oneConnection:
+		return j == aim
+	case oneSession:
+		isLeftBehind := j.cut && j.blocked != nil
+		return j.laptop == aim.laptop || (samePerson && isLeftBehind)
+	}
+	return samePerson
+}
+
+func (r *round) judge(success bool) {
+	for _, j := range r.jobs {
+		arrived := r.finish(j)
+
+		var class string
+		switch {
+		case r.covers(j) && success:
+			class = "after a success"
+			if arrived {
+				r.fault("the row %s has arrived after a success", j.label)
+			}
+		case r.covers(j):
+			class = `after "not over"`
+		case j.disturbed():
+			class = "of others that a mishap has hit"
+		default:
+			class = "of bystanders"
+			if !arrived || j.err != nil {
+				r.fault("the bystander %s was stopped: %v", j.label, j.err)
+			}
+		}
+		r.counts[fmt.Sprintf("rows %s: arrived %t", class, arrived)]++
+	}
+}
