@@ -2,6 +2,8 @@
 
 // Package orders holds real agents against a model of who must have access. It plays random sign-ins, renames, orders
 // and failures. After each step it checks connections, the order's report and the audit trail.
+//
+// The files statements_*.go have a second oracle, which judges orders by the tables of real databases.
 package orders
 
 import (
@@ -16,7 +18,7 @@ import (
 
 var (
 	seed     = flag.Uint64("seed", 1, "of the first episode; each further one has the next")
-	duration = flag.Duration("duration", 30*time.Second, "how long new episodes begin")
+	duration = flag.Duration("duration", 30*time.Second, "how long new episodes begin; without it, TestStatements plays ten")
 	shorten  = flag.Duration("shorten", 2*time.Minute, "how long to look for fewer steps that fail")
 	patience = flag.Duration("patience", harness.Timeout, "how long news may take to reach all nodes and the trail")
 	program  = flag.String("program", "", "the path of another curfew, such as an earlier release")

@@ -80,6 +80,14 @@ func (r *round) cutByPolicy(j *job) bool {
 
 // crashProxy also kills the older processes that still serve connections after an upgrade.
 func (r *round) crashProxy(j *job) bool {
+	// PgBouncer 1.18 exits with "bad client state: 0" if the sender of a cancel request dies before the answer.
+	mayCancelAtPooler := func(other *job) bool {
+		return other.node == j.node && other.service.pooled && other.blocked != nil && other.disturbed()
+	}
+	if slices.ContainsFunc(r.jobs, mayCancelAtPooler) {
+		return false
+	}
+
 	n := r.Nodes[j.node]
 	crashed := n.Children()
 	for _, pid := range crashed {
