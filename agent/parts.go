@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
 	"github.com/curfew-proxy/curfew/agent/internal/hub"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/revocation"
@@ -124,6 +125,9 @@ func (p *proxyProcess) openSessions() error {
 // sessionEnded is session.TableConfig.OnEnd. The connections come first.
 func (p *proxyProcess) sessionEnded(e session.Ending) {
 	p.terminator.End(e)
+	if e.OneOfMany {
+		memory.Burst()
+	}
 	p.cluster.Ended(e)
 	p.tokens.RevokeSession(e.Session.ID)
 }

@@ -7,6 +7,8 @@ import (
 	"runtime/metrics"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // awaitGarbage collects until the collector allows about so much garbage.
@@ -35,4 +37,22 @@ func TestGarbageFollowsTheLiveMemory(t *testing.T) {
 		awaitGarbage(t, c.garbage)
 		runtime.KeepAlive(live)
 	}
+}
+
+func TestABurstAllowsMoreGarbageForAMoment(t *testing.T) {
+	t.Setenv("GOGC", "")
+	Tune()
+	live := make([]byte, 40<<20)
+	awaitGarbage(t, 20<<20)
+
+	setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+	kit.Eventually(t, "the burst", func() bool {
+		Burst()
+		metrics.Read(setting)
+		return setting[0].Value.Uint64() == burstPercent
+	})
+
+	kit.Eventually(t, "its end", func() bool { return !inBurst.Load() })
+	awaitGarbage(t, 20<<20)
+	runtime.KeepAlive(live)
 }
