@@ -17,7 +17,15 @@ const (
 
 // Ordered records the result of a deactivation, a provider's signal or a sign-out. It does not wait for the disk.
 func (r *Recorder) Ordered(req api.KillRequest, res api.KillResult, by api.Caller, end session.End) {
+	user := names{subject: req.Subject}
+	if len(res.Sessions) > 0 {
+		user = r.userOf(res.Sessions[0])
+	}
+
 	for _, record := range r.killRecords(req, res, res.Totals(), by, nil) {
+		if end.Reason == session.ReasonLogout {
+			record = user.record(record) // so that it counts against the user's share of the trail
+		}
 		record.Action = api.AuditOrder
 		record.Reason = string(end.Reason)
 		record.Message = cut(end.Message, maxProblemText)
@@ -32,11 +40,6 @@ func (r *Recorder) Ordered(req api.KillRequest, res api.KillResult, by api.Calle
 	problems := brief(verdict).String()
 	r.Log.Warn("access may not be over", "by", by.Name, "reason", end.Reason, "subject", req.Subject,
 		"session", req.Session, "problems", problems)
-
-	user := names{subject: req.Subject}
-	if len(res.Sessions) > 0 {
-		user = r.userOf(res.Sessions[0])
-	}
 	r.Publish(user.event(api.Event{Type: api.EventNotOver, By: by.Name, Reason: end.Reason, Detail: problems}))
 }
 

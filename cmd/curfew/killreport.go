@@ -72,8 +72,8 @@ func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillRe
 // printStatements prints the database statements of all nodes, and then those of each node that had some.
 func (a *app) printStatements(res api.KillResult, local bool) {
 	if local {
-		fmt.Fprintln(a.out, "statements: not checked; a live proxy process still tries to cancel them, except after --all;",
-			"look at the databases")
+		fmt.Fprintln(a.out, "statements: not checked; the agent tries to stop them when it runs;",
+			"to see the result, repeat the kill without --local")
 		return
 	}
 	if summary := res.Statements().String(); summary != "" {

@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // installed returns the path of a link to a program, and a function that replaces it as a package would.
@@ -47,6 +49,15 @@ func TestUpgradeInPlaceCutsNothing(t *testing.T) {
 		check(t, contains(create.Stderr, "a lock applies"))
 		finishSignIn()
 		conns = append(conns, must(s.connect(t, waiting.files(t)))(t))
+
+		oldest := must(s.Control.Connections(t.Context(), control.ConnectionFilter{}))(t)[0]
+		s.Program = harness.Binary(t)
+		s.MustCurfew(t, "kill", "--connection", fmt.Sprint(oldest.ID))
+		mustBeCut(t, conns[0])
+		conns = conns[1:]
+		kit.Eventually(t, "the old process to release it", func() bool {
+			return must(s.Control.Status(t.Context()))(t).Connections == len(conns)
+		})
 
 		kill, result := s.KillJSON(t, "--subject", subject)
 		if result.Code != 0 || !kill.Verified || kill.Destroyed+kill.Gone != len(conns) {

@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
@@ -70,7 +71,26 @@ func TestWebApplication(t *testing.T) {
 		chromedp.Click(chromedp.CSS("form:not(:has(input[name=login])) button[type=submit]")),
 		chromedp.WaitVisible(chromedp.CSS("#live:not(:empty)")))
 	b.Shows(t, "body", "Notes of Alice", "/page?of=alice%20b")
+	testKillOfSingleConnections(t, b, agent)
 	testBarCoversNoControl(t, b)
+}
+
+// testKillOfSingleConnections ends each connection of the browser, which then comes back without a sign-in.
+func testKillOfSingleConnections(t *testing.T, b *sso.Tab, agent *harness.Agent) {
+	list, err := agent.Control.Connections(t.Context(), control.ConnectionFilter{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range list {
+		// The browser can close an idle connection first.
+		if r := agent.Curfew(t, "kill", "--connection", fmt.Sprint(c.ID), "--reason", "runaway"); r.Code > 1 {
+			t.Errorf("%+v", r)
+		}
+	}
+	b.Shows(t, "#end", "1008", "runaway")
+
+	b.Do(t, chromedp.Reload(), chromedp.WaitVisible(chromedp.CSS("#live:not(:empty)")))
+	b.Shows(t, "body", "Notes of Alice")
 }
 
 // closedAt returns when the page's onclose handler ran, to a millisecond.

@@ -53,7 +53,7 @@ var errBudget = errors.New("used up their part of audit.max_size_mb")
 
 func classOf(r *api.AuditRecord) class {
 	switch r.Action {
-	case api.AuditSignIn, api.AuditEnd:
+	case api.AuditSignIn, api.AuditEnd, api.AuditOrder: // users can cause orders: they sign out
 		return classSession
 	case api.AuditConnection, api.AuditClose, api.AuditKeepActive, api.AuditStatement:
 		return classConnection

@@ -166,8 +166,10 @@ func (r *run) endByID(id session.ID) {
 		r.stored(err)
 	}
 
-	// In these cases no proof shows whether a node misses the end. In all others, prove decides.
-	if r.Raise != nil && (hadEnded || r.Proof != Await) {
+	// Usually prove decides this. But a repeat must reach a node that has missed the first order, unless it is a
+	// sign-out: the key of an ended session must not make all nodes write to their disks.
+	isRepeat := hadEnded && r.Kind != SignOut
+	if r.Raise != nil && (isRepeat || r.Proof != Await) {
 		r.endExtensions(id)
 	}
 }
