@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // heldUpstream keeps the upstream's socket open during a cancel, also when the relay closes its own descriptor. It reads
@@ -77,6 +80,9 @@ func (h *heldUpstream) listen() {
 			if cut := errors.Is(err, io.ErrUnexpectedEOF); (cut || err == io.EOF) && h.openAtFirst {
 				talk.serverEnded(cut && !outerLegEnded(from))
 			}
+			if h.closedByReset(err) {
+				talk.serverEnded(false)
+			}
 			h.over, _ = talk.overhear()
 			return
 		}
@@ -86,6 +92,17 @@ func (h *heldUpstream) listen() {
 		c.free()
 		h.over, _ = talk.overhear()
 	}
+}
+
+// closedByReset reports whether the server of a passthrough connection has closed it with a reset. That is their usual
+// end: PostgreSQL exits without reading the client's last TLS record. Readable connections are idle by then.
+func (h *heldUpstream) closedByReset(readErr error) bool {
+	_, passthrough := h.relay.talk.tracker.(wire.Opaque)
+	end := h.relay.end.Load()
+	byPeer := end != nil && (end.reason == session.ReasonClientClosed || end.reason == session.ReasonUpstreamClosed)
+
+	seenByRelay := errors.Is(readErr, io.EOF) || errors.Is(readErr, io.ErrUnexpectedEOF)
+	return passthrough && byPeer && (isReset(readErr) || seenByRelay)
 }
 
 func stateOf(fd int) uint8 {

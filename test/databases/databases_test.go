@@ -41,6 +41,7 @@ var checks = []struct {
 	{"Kill", "", inEachCell(testKill)},
 	{"KillWithoutCancelAs", "mysql", testKillWithoutCancelAs},
 	{"KillBehindAPooler", "mysql", testKillBehindAPooler},
+	{"CaughtCancel", "postgres", testCaughtCancel},
 	{"KillUnderLoad", "postgres", testKillUnderLoad},
 	{"KillInUserSpace", "", testKillInUserSpace},
 	{"KillFromAnotherNode", "mysql", testKillFromAnotherNode},

@@ -12,6 +12,7 @@ import (
 
 	curfew "github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -56,6 +57,16 @@ func testOwnTLS(t *testing.T, f *fixture) {
 			t.Errorf("%s: kill: %+v", s.name, res)
 		}
 	}
+
+	// Connections that end normally leave nothing behind. Their servers close them with a FIN or a reset, by chance.
+	c := a.newClient(t, cell{localPort, passthrough})
+	for range 5 {
+		c.mustRun(t, "SELECT 1")
+	}
+	kit.Eventually(t, "their end", func() bool {
+		return !strings.Contains(a.MustCurfew(t, "connections").Stdout, passthrough.name)
+	})
+	a.MustCurfew(t, "kill", c.session)
 }
 
 // testPrintedCommands runs each command that "curfew status" prints, as a first login.

@@ -75,3 +75,14 @@ func testKillUnderLoad(t *testing.T, f *fixture) {
 		c.wantKill(t, 0, 0)
 	}
 }
+
+// testCaughtCancel has a statement that succeeds in spite of its cancel. It is over, but the kill has not cancelled it.
+func testCaughtCancel(t *testing.T, f *fixture) {
+	c := f.newClient(t, cell{ownPort, plainService})
+	c.open(t, "DO $$ BEGIN RAISE NOTICE 'begun'; PERFORM pg_sleep(600); EXCEPTION WHEN query_canceled THEN END $$").
+		waitFor(t, "begun")
+
+	if kill, res := c.agent.KillJSON(t, c.session); res.Code != 0 || kill.StatementsCancelled != 0 {
+		t.Errorf("%+v", res)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -124,14 +125,16 @@ func (t *tracker) EndsWithStream() bool {
 // cancellation has the state of a connection at its end.
 type cancellation struct {
 	backend    wire.Backend
+	completed  *atomic.Bool // of the tracker
 	lost       bool
 	incomplete bool // the only statement waits for more from the client, so it cannot commit
 	lastSent   bool // no statement was complete before the client's last bytes
 	owesAnswer bool // without a Sync, the server can keep the answer to itself
+	answered   bool // the server has shown the end on the connection itself
 }
 
 func (t *tracker) cancellation(n int) *cancellation {
-	c := &cancellation{lost: t.lost, lastSent: !t.trailing, owesAnswer: t.barrier != 0}
+	c := &cancellation{completed: &t.completed, lost: t.lost, lastSent: !t.trailing, owesAnswer: t.barrier != 0}
 	c.backend, _ = t.Backend()
 	c.incomplete = t.copy == copyIn || n == 1 && t.clientLeft > 0 && t.inStatement
 	return c
@@ -140,6 +143,14 @@ func (t *tracker) cancellation(n int) *cancellation {
 // run implements wire.Cancel. It counts one statement: in a batch, those before it have finished, and the server skips
 // the others.
 func (c *cancellation) run(ctx context.Context, s wire.Server) (int, error) {
+	stopped, err := c.stop(ctx, s)
+	if c.answered && c.completed.Load() { // it was faster than the cancel, or has caught it
+		stopped = 0
+	}
+	return stopped, err
+}
+
+func (c *cancellation) stop(ctx context.Context, s wire.Server) (int, error) {
 	switch b := c.backend; {
 	case !b.Login:
 		return 1, c.request(ctx, s, maxCancelRounds)
@@ -196,6 +207,7 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 			s.CloseWrite() // a backend that has finished then exits
 		}
 		if s.Ended(reactionTimeout) {
+			c.answered = true
 			return nil
 		}
 	}

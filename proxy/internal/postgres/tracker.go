@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
@@ -25,6 +26,9 @@ type tracker struct {
 
 	failure  []byte // the start of the server's last message, if that is an ErrorResponse
 	trailing bool   // the client's last bytes came while a complete statement was at the server
+
+	// completed says that the last statement has succeeded. A cancel reads it on another goroutine.
+	completed atomic.Bool
 
 	clientLeft  int      // bytes of the client's present message to come
 	clientUse   wire.Use // of that message
@@ -98,6 +102,9 @@ func (t *tracker) FromClient(p []byte) (s wire.Step) {
 			t.clientLeft, t.clientUse = headerSize+size, t.useOf(rest[0], rest[headerSize:][:ahead])
 			t.work = t.work || t.clientUse == wire.Work
 			t.inStatement = rest[0] == 'Q' || rest[0] == 'F' || rest[0] == 'E'
+			if t.inStatement {
+				t.completed.Store(false)
+			}
 			t.request(rest[0])
 		}
 		n := min(len(rest), t.clientLeft)
@@ -234,11 +241,13 @@ func (t *tracker) response(typ byte) {
 		t.barrier, t.extended, t.executes, t.skipping, t.work, t.copy = 0, 0, 0, false, false, noCopy
 		t.earlyEnds = 0
 	case 'C', 'I', 's': // CommandComplete, EmptyQueryResponse, PortalSuspended
+		t.completed.Store(true)
 		t.lost = t.lost || t.barrier == 0 && t.extended == 0
 		t.extended, t.executes = max(t.extended-1, 0), max(t.executes-1, 0)
 	case '1', '2', '3', 'T', 'n': // ParseComplete, BindComplete, CloseComplete, RowDescription, NoData
 		t.extended = max(t.extended-1, 0)
 	case 'E': // ErrorResponse
+		t.completed.Store(false)
 		if t.extended > 0 && t.barrier != 'S' {
 			t.skipping, t.barrier = true, 0
 		}
