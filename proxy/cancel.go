@@ -140,6 +140,9 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 	x.server = r.holdUpstream()
 	x.began = r.proxy.cfg.Clock.Boot()
 	x.done = make(chan struct{})
+	if list := r.proxy.cfg.Statements; list != nil {
+		list.Begin(r.runningEntry(errSlowCancel))
+	}
 
 	var ordered, patient, wanted context.Context
 	ordered, x.proceed = context.WithTimeout(context.Background(), session.CancelTimeout)
@@ -216,20 +219,24 @@ func (r *relay) reportCancel(patient context.Context, cancelled int, err error) 
 	x.result.Cancelled = cancelled
 }
 
+func (r *relay) runningEntry(why error) statements.Entry {
+	e := r.entry(r.talk.backend())
+	e.Count = r.cancellation.running
+	e.Why = statements.Explain(why)
+	return e
+}
+
 func (r *relay) listStatements(why error) {
 	x := &r.cancellation
 	if list := r.proxy.cfg.Statements; list != nil && !x.listed {
-		e := r.entry(r.talk.backend())
-		e.Count = x.running
-		e.Why = statements.Explain(why)
-		list.Add(e, x.began)
+		list.Add(r.runningEntry(why), x.began)
 		x.listed = true
 	}
 }
 
 func (r *relay) unlistStatements(cancelled int) {
-	if r.cancellation.listed {
-		r.proxy.cfg.Statements.End(statements.KeyOf(r.record), cancelled)
+	if list := r.proxy.cfg.Statements; list != nil {
+		list.End(statements.KeyOf(r.record), cancelled)
 	}
 }
 

@@ -36,8 +36,8 @@ func (t *Terminator) StopStatements(ctx context.Context, since session.Instant,
 }
 
 // awaitCancels waits for the selected connections that are being ended: their statements are not in the list yet. It
-// returns those for which it could not wait. A connection whose client has gone needs no wait, because it leaves its
-// session only after its statements are listed.
+// returns those for which it could not wait. A connection whose client has gone needs no wait: see
+// statements.List.Begin.
 func (t *Terminator) awaitCancels(ctx context.Context,
 	which func(*session.Session, api.RunningStatement) bool) (unsettled []api.RunningStatement) {
 	t.mu.Lock()

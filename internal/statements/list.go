@@ -14,6 +14,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -90,6 +92,7 @@ type List struct {
 
 	mu        sync.Mutex
 	items     map[string]*item
+	ending    map[string]Entry // see Begin
 	perPerson map[person]int
 	ended     map[string]time.Time // keys, for rememberEnd
 	retired   bool
@@ -112,7 +115,37 @@ type item struct {
 // New returns a List. It reads what other processes have left when Run or Stop is called.
 func New(c Config) *List {
 	return &List{cfg: c, slots: slotFile{dirs: []string{c.SlotDir, c.Dir}},
-		items: map[string]*item{}, perPerson: map[person]int{}, ended: map[string]time.Time{}}
+		items: map[string]*item{}, perPerson: map[person]int{}, ended: map[string]time.Time{},
+		ending: map[string]Entry{}}
+}
+
+// Begin notes that the first cancel of a connection is under way. Add or End must follow. Most cancels succeed at once,
+// so the entry is listed only if an order asks for it meanwhile, or if another process takes the orders.
+func (l *List) Begin(e Entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.ending[e.Key] = e
+	if l.retired {
+		l.addLocked(e, 0)
+	}
+}
+
+// listEnding lists the selected entries of Begin. It calls selects without the lock.
+func (l *List) listEnding(selects func(Entry) bool) {
+	l.mu.Lock()
+	ending := slices.Collect(maps.Values(l.ending))
+	l.mu.Unlock()
+
+	ending = slices.DeleteFunc(ending, func(e Entry) bool { return !selects(e) })
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range ending {
+		if _, still := l.ending[e.Key]; still {
+			l.addLocked(e, 0)
+		}
+	}
 }
 
 // Add lists statements whose end an attempt has not shown. That attempt began at tried. The relay's own entry
@@ -128,6 +161,7 @@ func (l *List) Add(e Entry, tried session.Instant) {
 }
 
 func (l *List) addLocked(e Entry, tried session.Instant) {
+	delete(l.ending, e.Key)
 	if _, over := l.ended[e.Key]; over {
 		return
 	}
@@ -208,6 +242,7 @@ func (l *List) End(key string, cancelled int) {
 }
 
 func (l *List) endLocked(key string, cancelled int) {
+	delete(l.ending, key)
 	l.ended[key] = time.Now()
 	switch it := l.items[key]; {
 	case it == nil:
@@ -240,6 +275,10 @@ func (l *List) Retire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.retired = true
+
+	for _, e := range l.ending {
+		l.addLocked(e, 0)
+	}
 }
 
 // Summary returns the number of statements, and the oldest entry.

@@ -42,10 +42,12 @@ type attempt struct {
 // most, and returns the selected entries that are left, the oldest first. It calls which without a lock.
 func (l *List) Stop(ctx context.Context, since session.Instant,
 	which func(*session.Session, api.RunningStatement) bool) (cancelled int, running []api.RunningStatement) {
-	selected := slices.DeleteFunc(l.entries(), func(e Entry) bool {
+	selects := func(e Entry) bool {
 		l.findOwner(&e)
-		return e.Key != overflowKey && !which(&e.Owner, e.RunningStatement)
-	})
+		return e.Key == overflowKey || which(&e.Owner, e.RunningStatement)
+	}
+	l.listEnding(selects)
+	selected := slices.DeleteFunc(l.entries(), func(e Entry) bool { return !selects(e) })
 
 	for range 2 { // the first round can meet attempts that began too early
 		for _, a := range l.tryAgain(ctx, selected, since) {

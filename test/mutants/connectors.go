@@ -20,7 +20,7 @@ var connectorMutants = []mutant{
 	{"connectors: a proxy's FIN passes for the server's", "proxy/conversation.go",
 		"if cut && ", "if false && ", inPackage("./test/connectors", "Crashed")},
 	{"connectors: a removal hides a statement from kills", "proxy/cancel.go",
-		"list.Add(e, x.began)", "_ = e", inPackage("./test/connectors", "ALostStatement")},
+		"list.Add(r.runningEntry(why), x.began)", "list.End(statements.KeyOf(r.record), 0)", inPackage("./test/connectors", "ALostStatement")},
 	{"connectors: a proxy's FIN ends a script", "proxy/heldupstream.go",
 		"cut && !outerLegEnded(from)", "false", inPackage("./test/connectors", "AScript")},
 	{"connectors: a stop has only the spares for its cancels", "proxy/winddown.go",
