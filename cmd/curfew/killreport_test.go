@@ -26,7 +26,7 @@ func TestKillReportsStatements(t *testing.T) {
 		{res: api.KillResult{Nodes: other(3, true)}, left: true, want: "on b: 0 cancelled, 3 may still run\n"},
 		{res: api.KillResult{Nodes: other(0, false)}, want: "statements: not checked on b\n"},
 		{want: "statements: not checked on this node\n"},
-		{local: true, want: "statements: not checked; a live proxy process"},
+		{local: true, want: "statements: not checked; the agent tries"},
 	} {
 		tc.res.Sessions, tc.res.Destroyed, tc.res.Verified = []session.ID{{1}}, 1, true
 		var out strings.Builder
