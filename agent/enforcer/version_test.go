@@ -16,7 +16,8 @@ import (
 func TestHandoverVersionFollowsTheKernelTypes(t *testing.T) {
 	// Some builds of version 1 have a zero byte of padding in the place of tag.reset_lost. The layout is the same.
 	// Some lack the last kind of request, REQUEST_MOVE_SOCKET. The other kinds have the same numbers.
-	hashes := map[int]string{1: "a33086d25e4f"} // by HandoverVersion
+	// Some have a zero byte of padding in the place of request.listens, and leave tag.listens zero. The layout is the same.
+	hashes := map[int]string{1: "78cc4606194c"} // by HandoverVersion
 	types, err := os.ReadFile("../../bpf/types.h")
 	if err != nil {
 		t.Fatal(err)
