@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // class divides records by who can cause them. Each class has a budget of its own, so none can push out another.
@@ -53,8 +54,12 @@ var errBudget = errors.New("used up their part of audit.max_size_mb")
 
 func classOf(r *api.AuditRecord) class {
 	switch r.Action {
-	case api.AuditSignIn, api.AuditEnd, api.AuditOrder: // users can cause orders: they sign out
+	case api.AuditSignIn, api.AuditEnd:
 		return classSession
+	case api.AuditOrder:
+		if session.Reason(r.Reason) == session.ReasonLogout { // any user can cause these
+			return classSession
+		}
 	case api.AuditConnection, api.AuditClose, api.AuditKeepActive, api.AuditStatement:
 		return classConnection
 	case api.AuditRefusal:

@@ -15,8 +15,15 @@ func TestUsersCannotFillTheClassOfAdministrators(t *testing.T) {
 	privileged := []string{api.AuditKill, api.AuditLock, api.AuditUnlock, api.AuditPolicy, api.AuditCluster, api.AuditGap,
 		api.AuditCertificate}
 	for _, action := range api.AuditActions() {
-		if classOf(&api.AuditRecord{Action: action}) == classAdmin && !slices.Contains(privileged, action) {
+		record := &api.AuditRecord{Action: action, Reason: "logout"}
+		if classOf(record) == classAdmin && !slices.Contains(privileged, action) {
 			t.Errorf("records of %q can push out those of kills", action)
 		}
+	}
+}
+
+func TestTheVerdictOnASecurityEventHasRoomOnAFullDisk(t *testing.T) {
+	if c := classOf(&api.AuditRecord{Action: api.AuditOrder, Reason: "provider-revoked"}); c != classAdmin {
+		t.Errorf("it counts among %s", budgets[c].name)
 	}
 }

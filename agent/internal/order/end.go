@@ -167,7 +167,7 @@ func (r *run) endByID(id session.ID) {
 	}
 
 	// Usually prove decides this. But a repeat must reach a node that has missed the first order, unless it is a
-	// sign-out: the key of an ended session must not make all nodes write to their disks.
+	// sign-out: the key of an ended session must not make a healthy cluster write to its disks.
 	isRepeat := hadEnded && r.Kind != SignOut
 	if r.Raise != nil && (isRepeat || r.Proof != Await) {
 		r.endExtensions(id)
