@@ -29,7 +29,7 @@ func (l *List) saveLocked(it *item) {
 	if l.cfg.Dir == "" {
 		return
 	}
-	if err := l.write(savedEntry{it.Entry, l.retired && !it.saved}); err != nil {
+	if err := l.write(savedEntry{it.Entry, it.unreported}); err != nil {
 		l.cfg.Log.Error("a statement that may still run is not saved: a restart forgets it",
 			"session", it.Session, "service", it.Service, "error", err)
 		return

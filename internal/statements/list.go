@@ -110,6 +110,8 @@ type item struct {
 	attempt *attempt        // nil unless one is under way
 	pause   time.Duration
 	due     time.Time
+
+	unreported bool // it was added after Retire
 }
 
 // New returns a List. It reads what other processes have left when Run or Stop is called.
@@ -216,7 +218,7 @@ func (l *List) countLocked(e Entry) {
 }
 
 func (l *List) insertLocked(e Entry, tried session.Instant) *item {
-	it := &item{Entry: e, tried: tried, pause: firstPause, due: time.Now().Add(firstPause)}
+	it := &item{Entry: e, tried: tried, pause: firstPause, due: time.Now().Add(firstPause), unreported: l.retired}
 	l.items[e.Key] = it
 	l.perPerson[e.person()]++
 	return it

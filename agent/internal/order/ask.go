@@ -37,6 +37,8 @@ type question struct {
 	Age        time.Duration   `json:"age_ns"`
 	// OnlyReport forbids a new attempt to stop statements.
 	OnlyReport bool `json:"only_report,omitempty"`
+
+	began session.Instant // zero on other nodes, which have only Age
 }
 
 // answer is what one node has done about a question.
@@ -75,7 +77,7 @@ func (all answers) put(node string, a answer) {
 func (r *run) question() question {
 	return question{
 		Request: r.Request, Who: r.Who, ByID: r.byID, Connectors: r.Connectors,
-		End: r.End, Age: r.Clock.Boot().Sub(r.began),
+		End: r.End, Age: r.Clock.Boot().Sub(r.began), began: r.began,
 		// The key of an ended session must not make the agent log in to a database again and again.
 		OnlyReport: r.Request.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
 	}
@@ -95,7 +97,7 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 		return a
 	}
 
-	retryBefore := x.Clock.Boot().Add(-max(q.Age, 0))
+	retryBefore := cmp.Or(q.began, x.Clock.Boot().Add(-max(q.Age, 0)))
 	if q.OnlyReport {
 		retryBefore = 0
 	}
