@@ -52,7 +52,8 @@ var problemRules = []problemRule{
 	{ProblemNotVerified, fails, "not proven on ",
 		"look for what is left with: curfew connections; `curfew doctor` says what a host can prove"},
 
-	{ProblemNotAwaited, leavesOpen, "the kill has taken effect here, but may not have on ", "leave out --no-wait to wait for all nodes"},
+	{ProblemNotAwaited, leavesOpen, "the kill has taken effect here, but may not have on ",
+		"leave out --no-wait to wait for all nodes"},
 
 	{ProblemRemovedNode, warns, "removed from the cluster, but may still serve users: ",
 		"no order reaches a removed node: stop its agent, or switch the host off; see: curfew status"},

@@ -20,7 +20,8 @@ const trailTimeout = 2 * time.Second
 // maxKillError is the maximum length of the error in a record, in bytes.
 const maxKillError = 2048
 
-// Killed records the kill of an administrator or a webhook. It returns when the record is on the disk, with an error if it is not.
+// Killed records the kill of an administrator or a webhook. It returns when the record is on the disk, with an error
+// if it is not.
 func (r *Recorder) Killed(req api.KillRequest, res api.KillResult, by api.Caller, err error) error {
 	if err != nil {
 		res.Failure = err.Error()

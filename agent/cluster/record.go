@@ -81,7 +81,8 @@ func (s sealed) open(identity *pki.Identity) (r record, err error) {
 		return r, errors.New("a record with an invalid version, offer or address")
 	}
 	sum := sha256.Sum256(s.Data)
-	r.sealed, r.stamp = s, quorum.Stamp{Version: r.Version, Hash: binary.BigEndian.Uint64(sum[:]) &^ 1}
+	r.sealed = s
+	r.stamp = quorum.Stamp{Version: r.Version, Hash: binary.BigEndian.Uint64(sum[:]) &^ 1}
 	if s.Void {
 		r.stamp.Hash++ // so it replaces the same record without the mark
 	}

@@ -143,7 +143,8 @@ func (x *Executor) verify(ctx context.Context, ended []session.Ended) (result ap
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
 	var errs []error
-	result.Verified, result.StatementsChecked = true, true
+	result.Verified = true
+	result.StatementsChecked = true
 	result.Sessions = slices.Grow(result.Sessions, len(ended))
 	for _, e := range ended {
 		result.Sessions = append(result.Sessions, e.ID)
@@ -153,7 +154,8 @@ func (x *Executor) verify(ctx context.Context, ended []session.Ended) (result ap
 		out, err := x.Terminator.Wait(ctx, e.Number)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("session %s: %w", e.ID.Short(), err))
-			result.Verified, result.StatementsChecked = false, false
+			result.Verified = false
+			result.StatementsChecked = false
 			continue
 		}
 		errs = append(errs, out.Err)
@@ -175,7 +177,9 @@ func (x *Executor) add(result *api.KillResult, out *terminator.Outcome) {
 		}
 	}
 	destroyed, gone, left := out.Count()
-	result.Destroyed, result.Gone, result.Left = result.Destroyed+destroyed, result.Gone+gone, result.Left+left
+	result.Destroyed += destroyed
+	result.Gone += gone
+	result.Left += left
 	result.StatementsCancelled += out.Statements.Cancelled
 	result.StatementsMayRun += out.Statements.MayRun
 	for c, outcome := range out.Connections {

@@ -92,7 +92,8 @@ func (x *Executor) successor(prefix string) string {
 
 // findElsewhere is Members.FindSessions. Older nodes ignore an issuer, and take the former owner of a name for its
 // owner. In those cases it keeps only the sessions that this node knows to be meant. The cutoffs end the others.
-func (x *Executor) findElsewhere(ctx context.Context, req api.KillRequest, end session.End, found int) ([]session.ID, []string) {
+func (x *Executor) findElsewhere(ctx context.Context, req api.KillRequest, end session.End,
+	found int) ([]session.ID, []string) {
 	who := usersOf(req)
 	req.Issuer = ""
 	if req.Node != "" { // older nodes ignore the node, but have no service with this name

@@ -30,7 +30,8 @@ func (x *Executor) selector(req api.KillRequest) (sel session.Selector, whereErr
 		return sel, nil, &api.Error{Code: api.CodeBadRequest, Message: "where: " + err.Error(),
 			Hint: "docs/reference/policy.md lists what an expression can use"}
 	}
-	now, usesNode := x.Clock.Wall(), sel.Where
+	now := x.Clock.Wall()
+	usesNode := sel.Where
 	var failed []error
 	sel.Where = func(s session.Session, conns []*session.Connection) bool {
 		if usesNode != nil && !usesNode(s, conns) {

@@ -35,7 +35,8 @@ const (
 
 // execute applies an order to the sessions that match any of targets, and returns their number. Since is the time of the event.
 // After an error, the order must be repeated.
-func execute(ctx context.Context, s Sessions, o action, targets []session.Match, with session.End, since time.Time) (total int, all error) {
+func execute(ctx context.Context, s Sessions, o action, targets []session.Match, with session.End,
+	since time.Time) (total int, all error) {
 	for _, m := range targets {
 		var n int
 		var err error

@@ -65,7 +65,9 @@ func Source(t *testing.T, commit string) string {
 func Tool(dir, name string, args ...string) (string, error) {
 	var out, problems bytes.Buffer
 	cmd := exec.Command(name, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &problems
+	cmd.Dir = dir
+	cmd.Stdout = &out
+	cmd.Stderr = &problems
 	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
 	if err := kit.Outside(cmd.Run); err != nil {
 		return "", fmt.Errorf("%s: %w\n%s", cmd, err, &problems)
