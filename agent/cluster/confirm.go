@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -74,6 +75,29 @@ func (n *Node) unconfirmed(ctx context.Context, since session.Instant,
 	}
 	unknown, silent := n.unknownMembers(ctx, nodes)
 	return append(n.withNodes(list, silent), unknown...)
+}
+
+// lastLookTime is how long an order that has failed still waits for the members that do answer.
+const lastLookTime = time.Second
+
+// withoutCutoffs returns the members, besides the missing ones, that have not stored the cutoffs since an instant.
+// A silent member has used up the time of ctx. One look would then blame a member that is only busy with another order.
+func (n *Node) withoutCutoffs(ctx context.Context, since session.Instant, missing []peer) []string {
+	ids := slices.DeleteFunc(n.engine.ConfirmCutoffs(ctx, since), func(id string) bool {
+		return slices.ContainsFunc(missing, func(p peer) bool { return p.ID == id })
+	})
+
+	longer, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastLookTime)
+	defer cancel()
+	for len(ids) > 0 && longer.Err() == nil {
+		look, stop := context.WithTimeout(longer, lastLookTime/50)
+		still := n.engine.ConfirmCutoffs(look, since)
+		<-look.Done()
+		stop()
+
+		ids = slices.DeleteFunc(ids, func(id string) bool { return !slices.Contains(still, id) })
+	}
+	return ids
 }
 
 // withNodes adds the nodes that a list does not have yet.

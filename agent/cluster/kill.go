@@ -140,7 +140,7 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	if !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
 		missing = n.unconfirmed(ctx, began, n.engine.ConfirmCutoffs, missing)
 	} else if began != 0 && !req.NoWait { // the kill is incomplete, but the other nodes must not seem to have stored it
-		missing = n.withNodes(missing, n.engine.ConfirmCutoffs(ctx, began))
+		missing = n.withNodes(missing, n.withoutCutoffs(ctx, began, missing))
 	}
 	hasCutoff := req.Plain() || req.Issuer != "" || req.Lock
 	for i, p := range missing {
