@@ -5,6 +5,7 @@ package proxy
 import (
 	"context"
 
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 	"github.com/curfew-proxy/curfew/proxy/internal/mysql"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
@@ -13,7 +14,7 @@ import (
 // mysqlHandlers implements protocol.handlers.
 func mysqlHandlers(s *service) func(*conn) wire.Handler {
 	to := &s.Upstream
-	config := mysql.Config{TLS: to.TLS, NamesUser: to.ProxyProtocol}
+	config := mysql.Config{TLS: to.TLS, NamesUser: to.ProxyProtocol, KillProcedure: session.CancelProcedure}
 	if s.CancelUser != "" {
 		config.KillAccount = s.killAccount
 	}

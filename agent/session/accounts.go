@@ -38,3 +38,6 @@ func Holder(name string, id ID) string {
 // CancelUser is the MySQL user with which the agent ends statements that their own accounts cannot end. It logs in with
 // a certificate of the service's authority.
 const CancelUser = "curfew_cancel"
+
+// CancelProcedure ends the MySQL thread whose ID it gets. To call it is the only privilege of CancelUser.
+const CancelProcedure = CancelUser + ".end_thread"

@@ -40,7 +40,9 @@ func testKillCancels(t *testing.T, f *accountFixture) {
 func testKillPassesAUselessCancelAs(t *testing.T, f *accountFixture) {
 	s := f.trusted
 	s.extra = fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Alice.User, peers.Alice.PasswordFile(t))
-	wantKillCancels(t, f.startAgent(t, harness.Config{}, s).newStaff(t, cell{ownPort, s}, dba).asking(owner), func() {})
+	a := f.startAgent(t, harness.Config{}, s)
+	a.wantAdvice(t, "procedures", false) // curfew_cancel stops them
+	wantKillCancels(t, a.newOwner(t, s), func() {})
 }
 
 func testLosingAnAccountEndsItsConnections(t *testing.T, f *accountFixture) {

@@ -3,6 +3,7 @@
 package databases
 
 import (
+	"database/sql"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -10,8 +11,11 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/go-sql-driver/mysql"
+
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // change runs a statement as the administrator, and another one when the test ends.
@@ -106,6 +110,52 @@ func testKillEndsAProcedure(t *testing.T, f *accountFixture) {
 
 	c.wantKill(t, 0, 0)
 	release(0)
+	f.agent.wantAdvice(t, "procedures", false)
+}
+
+// applySQL runs the SQL of "curfew authority show" once more.
+func (f *accountFixture) applySQL(t *testing.T) {
+	t.Helper()
+	f.admin().mustRun(t, f.show(t, f.trusted.authority, "unused")["sql"])
+}
+
+// A compromised proxy process can log in as curfew_cancel. The test uses a password in place of its certificate.
+func testCancelUserCanOnlyEndThreads(t *testing.T, f *accountFixture) {
+	user := peers.Account{User: "curfew_cancel", Password: "only-for-this-test"}
+	f.ask(t, fmt.Sprintf("ALTER USER %s IDENTIFIED BY '%s' REQUIRE NONE", user.User, user.Password))
+	t.Cleanup(func() { f.applySQL(t) })
+
+	config := mysql.NewConfig()
+	config.Addr = f.adminAddr
+	config.User = user.User
+	config.Passwd = user.Password
+	connector, err := mysql.NewConnector(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	db := sql.OpenDB(connector)
+	defer db.Close()
+
+	for statement, want := range map[string]string{
+		"SET GLOBAL init_connect = ''":             "Error 1227",
+		"SELECT * FROM shop.counter":               "Error 1142",
+		"SELECT * FROM mysql.user":                 "Error 1142",
+		"DROP PROCEDURE curfew_cancel.end_thread":  "Error 1370",
+		"CREATE PROCEDURE curfew_cancel.p() DO 1":  "Error 1044",
+		"CALL curfew_cancel.end_thread(999999999)": "Error 1094",
+	} {
+		if _, err := db.ExecContext(t.Context(), statement); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", statement, err, want)
+		}
+	}
+}
+
+func testDoctorTriesTheCancelProcedure(t *testing.T, f *accountFixture) {
+	const remedy = "apply the SQL"
+	f.ask(t, "DROP PROCEDURE curfew_cancel.end_thread")
+	f.agent.wantAdvice(t, remedy, true)
+
+	f.applySQL(t)
 	f.agent.wantAdvice(t, "procedures", false)
 }
 

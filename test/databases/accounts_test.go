@@ -55,6 +55,8 @@ var accountChecks = []struct {
 	{"KillEndsAStubbornStatement", "postgres pgbouncer", testKillEndsAStubbornStatement},
 	{"KillFindsAStatementBehindAPooler", "pgbouncer", testKillFindsAStatementBehindAPooler},
 	{"KillEndsAProcedure", "mysql mariadb", testKillEndsAProcedure},
+	{"CancelUserCanOnlyEndThreads", "mysql mariadb", testCancelUserCanOnlyEndThreads},
+	{"DoctorTriesTheCancelProcedure", "mysql mariadb", testDoctorTriesTheCancelProcedure},
 	{"FailedCancelIsTriedAgain", "mariadb", testFailedCancelIsTriedAgain},
 	{"StatementIsStoppedAfterACrash", "mariadb postgres", testStatementIsStoppedAfterACrash},
 	{"DoctorChecksTheInterval", "postgres", testDoctorChecksTheInterval},

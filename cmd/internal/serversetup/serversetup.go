@@ -119,14 +119,23 @@ func postgres(path string, s *config.Service) []Part {
 func mysql(path string, s *config.Service) []Part {
 	const create = "CREATE USER IF NOT EXISTS 'ACCOUNT';\nALTER USER 'ACCOUNT' IDENTIFIED BY '' " +
 		"REQUIRE SUBJECT '/CN=ACCOUNT' AND ISSUER '/CN=" + authority.Name + "';"
-	// Only MySQL reads the first comment, and only MariaDB the second.
-	const mayKill = "GRANT USAGE /*!80000 , CONNECTION_ADMIN */ /*M!100502 , CONNECTION ADMIN */ ON *.* TO 'ACCOUNT';"
+
+	// The privilege to end other users' threads allows much more, such as SET GLOBAL init_connect in MariaDB. So a
+	// procedure lends it for KILL alone. Its body is one statement, because only some clients know DELIMITER.
+	//
+	// The procedure cannot check whose thread it ends: inside a stored program, the process list shows the definer.
+	const mayKill = "CREATE DATABASE IF NOT EXISTS ACCOUNT;\n" +
+		"DROP PROCEDURE IF EXISTS " + session.CancelProcedure + ";\n" +
+		"CREATE PROCEDURE " + session.CancelProcedure + "(id BIGINT UNSIGNED) SQL SECURITY DEFINER KILL CONNECTION id;\n" +
+		"GRANT EXECUTE ON PROCEDURE " + session.CancelProcedure + " TO 'ACCOUNT';"
+
 	return []Part{
 		{"my.cnf", "In my.cnf, beside the server's own ssl_cert and ssl_key.\n" +
 			"Add the authorities of ssl_cert to the file, too. Without them, MySQL refuses ALTER INSTANCE RELOAD TLS.",
 			"[mysqld]\nssl_ca = " + path + "\n"},
 		{"sql", "As root, create the accounts, and remove their passwords. Then grant them what they need.\n" +
-			"The agent uses " + session.CancelUser + " to stop procedures and triggers. Grant it nothing else.",
+			"The agent uses " + session.CancelUser + " to stop procedures and triggers. Grant it nothing else.\n" +
+			"Its procedure runs with your privileges, so use an administrator whose user will stay.",
 			each(s.CertificateAccounts(), create) + each([]string{session.CancelUser}, create+"\n"+mayKill)},
 	}
 }

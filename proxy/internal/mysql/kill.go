@@ -97,20 +97,39 @@ type killer struct {
 
 type killerKey struct{ server, user string }
 
-// Stop ends the thread of a connection, and waits until the server no longer knows it. It returns 0 if the thread had
-// gone before. It tries cancel_as, the connection's own account, and the user that "curfew authority show" prints: an
-// account cannot end its own thread inside another definer's procedure or trigger.
-func (s *Service) Stop(ctx context.Context, at wire.Server, v wire.Backend) (threads int, err error) {
-	var logins []func(context.Context) (*wire.Account, error)
-	if s.cfg.KillAccount != nil {
-		logins = append(logins, s.killAccount)
-	}
-	if v.Login {
-		logins = append(logins, at.Account, at.Canceller)
-	}
+// killMethod is one way to end a thread.
+type killMethod struct {
+	account   func(context.Context) (*wire.Account, error) // returns nil if the service has no such account
+	statement string                                       // with %d for the thread
+	remedy    string                                       // for setupErrors; may be empty
+}
 
+const plainKill = "KILL CONNECTION %d"
+
+// setupErrors say that a user cannot log in or call its procedure, or that the procedure or its definer is missing.
+var setupErrors = append([]uint16{1044, 1305, 1370, 1449}, loginErrors...)
+
+// killMethods returns cancel_as, the connection's own account, and the user that "curfew authority show" prints. An
+// account cannot end its own thread inside another definer's procedure or trigger.
+func (s *Service) killMethods(at wire.Server, hasAccount bool) (methods []killMethod) {
+	if s.cfg.KillAccount != nil {
+		methods = append(methods, killMethod{account: s.killAccount, statement: plainKill})
+	}
+	if hasAccount {
+		methods = append(methods,
+			killMethod{account: at.Account, statement: plainKill},
+			killMethod{account: at.Canceller, statement: "CALL " + s.cfg.KillProcedure + "(%d)",
+				remedy: "as root at the server, apply the SQL that `curfew authority show` prints"})
+	}
+	return methods
+}
+
+// Stop ends the thread of a connection, and waits until the server no longer knows it. It returns 0 if the thread had
+// gone before.
+func (s *Service) Stop(ctx context.Context, at wire.Server, v wire.Backend) (threads int, err error) {
+	methods := s.killMethods(at, v.Login)
 	switch {
-	case len(logins) == 0:
+	case len(methods) == 0:
 		return 0, errNoAccount
 	case v.Server == "":
 		return 0, errUnknown
@@ -118,13 +137,17 @@ func (s *Service) Stop(ctx context.Context, at wire.Server, v wire.Backend) (thr
 		return 0, errPooled
 	}
 
-	for _, login := range logins {
-		a, failure := login(ctx)
+	for _, m := range methods {
+		a, failure := m.account(ctx)
 		if a != nil {
-			if threads, failure = s.stopAs(ctx, a, at, v); failure == nil {
+			if threads, failure = s.stopAs(ctx, a, m.statement, at, v); failure == nil {
 				return threads, nil
 			}
 		}
+		if m.remedy != "" && slices.Contains(setupErrors, errorNumber(failure)) {
+			failure = fmt.Errorf("%w; %s", failure, m.remedy)
+		}
+
 		if err == nil {
 			err = failure
 		} else if failure != nil {
@@ -143,14 +166,15 @@ func (s *Service) killAccount(context.Context) (*wire.Account, error) {
 	return &wire.Account{Name: user, Password: password}, nil
 }
 
-// stopAs repeats KILL until the thread is unknown. That needs no privilege to list threads.
-func (s *Service) stopAs(ctx context.Context, a *wire.Account, at wire.Server, v wire.Backend) (threads int, err error) {
+// stopAs repeats the statement of a killMethod until the thread is unknown. That needs no privilege to list threads.
+func (s *Service) stopAs(ctx context.Context, a *wire.Account, statement string, at wire.Server,
+	v wire.Backend) (threads int, err error) {
 	key := killerKey{v.Server, a.Name}
 	k := s.useKiller(key)
 	defer s.releaseKiller(key, k)
 
 	gone, err := wire.AwaitExit(func() (bool, error) {
-		err := s.kill(ctx, k, a, at, v)
+		err := s.kill(ctx, k, a, statement, at, v)
 		if err == errRestarted || errorNumber(err) == noSuchThread {
 			return true, nil
 		}
@@ -177,7 +201,8 @@ func (s *Service) stopAs(ctx context.Context, a *wire.Account, at wire.Server, v
 var errRestarted = errors.New("the server has restarted, and counts its IDs anew")
 
 // kill sends KILL to the thread's own server. On another one, its ID would name somebody else's connection.
-func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, at wire.Server, v wire.Backend) error {
+func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, statement string, at wire.Server,
+	v wire.Backend) error {
 	k.turn.Lock()
 	defer k.turn.Unlock()
 	for k.db == nil {
@@ -195,7 +220,7 @@ func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, at wire.
 	if slack := time.Second + time.Since(v.Since)/1000; k.started.Sub(v.Since) > slack { // whole seconds, and drift
 		return errRestarted
 	}
-	_, err := k.conn.ExecContext(ctx, fmt.Sprint("KILL CONNECTION ", v.ID))
+	_, err := k.conn.ExecContext(ctx, fmt.Sprintf(statement, v.ID))
 	if err != nil && errorNumber(err) == 0 {
 		k.close()
 	}

@@ -38,6 +38,8 @@ type Config struct {
 	// KillAccount returns the present account for KILL. If it is nil, only the statements of connections with an
 	// account can be cancelled.
 	KillAccount func() (user, password string)
+	// KillProcedure is what the user of wire.Server.Canceller calls in place of KILL.
+	KillProcedure string
 	// Before is the Service that this one replaces after a reload, or nil.
 	Before *Service
 }

@@ -35,7 +35,7 @@ func (s *Service) Try(t wire.Trial) error {
 	return err
 }
 
-// tryKill logs in as the account, and ends that connection as another user. Only such a user can end a procedure.
+// tryKill logs in as the account, and stops that connection as a kill does during a procedure.
 func (s *Service) tryKill(t wire.Trial) error {
 	srv, err := s.logInForTrial(t.Account, t)
 	if err != nil {
@@ -53,19 +53,18 @@ func (s *Service) tryKill(t wire.Trial) error {
 
 	ctx, cancel := context.WithTimeout(context.Background(), abandonTimeout)
 	defer cancel()
-	login := t.Server.Canceller
-	if s.cfg.KillAccount != nil {
-		login = s.killAccount
-	}
-	a, err := login(ctx)
-	if err == nil {
-		_, err = s.stopAs(ctx, a, t.Server, b)
-	}
-	if err != nil {
-		return wire.Advice("kills cannot stop procedures and triggers without a user for that: " + err.Error())
+
+	b.Login = true
+	if _, err := s.Stop(ctx, withoutAccount{t.Server}, b); err != nil {
+		return wire.Advice("kills cannot stop procedures and triggers: " + err.Error())
 	}
 	return nil
 }
+
+// withoutAccount hides the connection's own account, which could not end a procedure.
+type withoutAccount struct{ wire.Server }
+
+func (withoutAccount) Account(context.Context) (*wire.Account, error) { return nil, nil }
 
 // definitionOf logs in, and returns the statement that would create the user, or "" if the server does not show it.
 func (s *Service) definitionOf(a *wire.Account, t wire.Trial) (string, error) {
