@@ -12,6 +12,8 @@ import (
 
 // identityQuery returns the ID of the thread, and a value that differs between servers, also behind one address. MariaDB
 // has no server_uuid, and skips the comment.
+//
+// ProxySQL answers a bare SELECT CONNECTION_ID() with its own ID, but passes this query on to a server.
 const identityQuery = "SELECT CAST(CONCAT_WS(' ', CONNECTION_ID(), @@hostname, @@port, @@server_id, @@datadir " +
 	"/*!50700 , @@server_uuid */) AS BINARY) LIMIT 1"
 
@@ -31,6 +33,17 @@ func (s *server) identify(b *wire.Backend, agreed capabilities) error {
 	identity, err := s.queryValue(identityQuery, agreed)
 	b.Server, b.Pooled = splitIdentity(identity, b.ID)
 	return err
+}
+
+// checkIdentity returns an error unless the ID of b names a thread of a known server.
+func checkIdentity(b wire.Backend) error {
+	switch {
+	case b.Server == "":
+		return errUnknown
+	case b.Pooled:
+		return errPooled
+	}
+	return nil
 }
 
 // peekID returns the ID in a greeting, and leaves that unread. Its reader gets any error, too.

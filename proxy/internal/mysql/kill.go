@@ -63,8 +63,9 @@ func (t *tracker) canKill() bool { return t.service.cfg.KillAccount != nil || t.
 // Backend implements wire.Traceable.
 func (t *tracker) Backend() (wire.Backend, bool) { return t.backend, true }
 
-// EndsWithStream implements wire.Traceable. With an account for KILL, the proxy asks the server instead.
-func (t *tracker) EndsWithStream() bool { return t.backend.Server == "" }
+// EndsWithStream implements wire.Traceable. With an account for KILL, the proxy asks the server instead. An upstream
+// that has refused identityQuery may be a pooler, so its end shows nothing.
+func (t *tracker) EndsWithStream() bool { return !t.canKill() }
 
 // cancel returns the function that stops the n statements of the connection.
 func (t *tracker) cancel(n int) wire.Cancel {
@@ -128,13 +129,11 @@ func (s *Service) killMethods(at wire.Server, hasAccount bool) (methods []killMe
 // gone before.
 func (s *Service) Stop(ctx context.Context, at wire.Server, v wire.Backend) (threads int, err error) {
 	methods := s.killMethods(at, v.Login)
-	switch {
-	case len(methods) == 0:
+	if len(methods) == 0 {
 		return 0, errNoAccount
-	case v.Server == "":
-		return 0, errUnknown
-	case v.Pooled:
-		return 0, errPooled
+	}
+	if err := checkIdentity(v); err != nil {
+		return 0, err
 	}
 
 	for _, m := range methods {
@@ -154,7 +153,8 @@ func (s *Service) Stop(ctx context.Context, at wire.Server, v wire.Backend) (thr
 			err = fmt.Errorf("%w; %w", err, failure)
 		}
 
-		if failure == wire.ErrStillListed || failure == wire.ErrOtherServer { // another account would do no better
+		// Another account would do no better. At a pooler, each further login could have equal IDs by chance.
+		if failure == wire.ErrStillListed || failure == wire.ErrOtherServer || failure == errPooled {
 			break
 		}
 	}

@@ -48,6 +48,19 @@ func trackerWith(c capabilities) *tracker {
 	return newTracker(NewService(Config{}), aliasMap{2000000000: 9}, srv, credentials{capabilities: basic | c})
 }
 
+// A pooler may refuse identityQuery, and close a connection whose statement goes on.
+func TestRefusedIdentityLeavesNoEvidence(t *testing.T) {
+	tracker := trackerWith(0)
+	if !tracker.EndsWithStream() {
+		t.Error("without a login, the end of the stream is the only evidence")
+	}
+
+	tracker.backend.Login = true
+	if tracker.EndsWithStream() {
+		t.Error("the end of the stream counts, although the upstream has not said what it is")
+	}
+}
+
 func withEOF() wire.Tracker    { return trackerWith(0) }
 func withoutEOF() wire.Tracker { return trackerWith(clientDeprecateEOF | clientQueryAttributes) }
 

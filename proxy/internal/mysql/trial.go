@@ -47,8 +47,8 @@ func (s *Service) tryKill(t wire.Trial) error {
 	if err := srv.identify(&b, ownCredentials.capabilities); err != nil {
 		return err
 	}
-	if b.Pooled {
-		return wire.Advice("kills cannot stop statements: " + errPooled.Error())
+	if err := checkIdentity(b); err != nil {
+		return wire.Advice("kills cannot stop statements: " + err.Error())
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), abandonTimeout)
