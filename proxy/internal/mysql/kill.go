@@ -120,7 +120,7 @@ func (s *Service) killMethods(at wire.Server, hasAccount bool) (methods []killMe
 		methods = append(methods,
 			killMethod{account: at.Account, statement: plainKill},
 			killMethod{account: at.Canceller, statement: "CALL " + s.cfg.KillProcedure + "(%d)",
-				remedy: "as root at the server, apply the SQL that `curfew authority show` prints"})
+				remedy: "as root at the server, apply the SQL that `curfew authority show SERVICE` prints"})
 	}
 	return methods
 }
