@@ -48,7 +48,7 @@ func (t *Terminator) awaitCancels(ctx context.Context,
 	defer stop()
 	for _, j := range jobs {
 		for _, c := range j.Conns {
-			if !mayHaveStatements(c) {
+			if !c.Database {
 				continue
 			}
 			e := j.entryOf(c, 1)
@@ -66,11 +66,6 @@ func (t *Terminator) awaitCancels(ctx context.Context,
 		}
 	}
 	return unsettled
-}
-
-func mayHaveStatements(c *session.Connection) bool {
-	_, remote := c.Relay.(session.RemoteRelay)
-	return c.Database || remote
 }
 
 // entryOf describes the statements of one of the job's connections.

@@ -102,6 +102,7 @@ type connection struct {
 	Deadline, Since  session.Instant
 	Passive, Both    bool
 	Cancels          bool // its relay is a session.Canceller
+	Database         bool // earlier releases do not send it
 	Announced        bool // a proxy.Observer has heard of it
 	Activity         activity
 	Accounts         []string
@@ -115,7 +116,7 @@ func describe(c *session.Connection) connection {
 	m := connection{ID: c.ID, Session: c.Session(), Service: c.Service, Source: c.Source, Client: c.Client,
 		Upstream: c.Upstream, Further: c.Upstreams()[1:], Opened: c.Opened, Deadline: c.Deadline, Since: c.Since,
 		Passive: c.Passive, Both: c.Activity.Both, Cancels: cancels, Activity: activity{State: c.Activity.State()},
-		Accounts: c.Accounts}
+		Accounts: c.Accounts, Database: c.Database}
 	if end := c.End(); end.At != c.Deadline {
 		m.End = end.At
 		m.Why = faultOf(end.Why)

@@ -16,11 +16,10 @@ import (
 
 // standIn stands in the table for a connection of an old process. It implements session.RemoteRelay.
 type standIn struct {
-	relay    *relay
-	record   *session.Connection
-	cancels  bool
-	payload  [2]atomic.Int64 // see activity
-	followed atomic.Bool
+	relay   *relay
+	record  *session.Connection
+	cancels bool
+	payload [2]atomic.Int64 // see activity
 
 	// Only for the reader of the link.
 	release   func(session.Reason, error)
@@ -41,6 +40,7 @@ func newStandIn(r *relay, m *connection) *standIn {
 	v.ID, v.Service, v.Source, v.Client, v.Upstream = m.ID, m.Service, m.Source, m.Client, m.Upstream
 	v.Opened, v.Deadline, v.Since, v.Passive, v.Relay = m.Opened.Local(), m.Deadline, m.Since, m.Passive, c
 	v.Accounts = m.Accounts
+	v.Database = m.Database || r.owner.cfg.Proxy().IsDatabase(m.Service)
 	if v.Activity.Both = m.Both; m.Cancels { // the others are browsers, whose payload says nothing
 		v.Activity.LastPayload = func(leg session.Leg) session.Instant {
 			return session.Instant(c.payload[leg-session.ClientLeg].Load())
@@ -109,7 +109,6 @@ func (c *standIn) note(a activity) {
 	for leg, at := range a.Payload {
 		c.payload[leg].Store(max(int64(at), c.payload[leg].Load()))
 	}
-	c.followed.Store(a.State.Followed)
 	c.record.Activity.Mirror(a.State)
 	if c.unpublish == nil && a.Name != (proxy.CancelName{}) {
 		c.name = a.Name
@@ -216,7 +215,7 @@ type ending struct {
 
 // silence is the result if the process does not answer: nothing shows that no statement runs.
 func (e *ending) silence() (b begun) {
-	if e.cancels && e.followed.Load() {
+	if e.record.Database {
 		b.Running = 1
 	}
 	return b
