@@ -101,7 +101,7 @@ func (w *world) order(n *node, u *user, verb, selector string) (confirmed bool) 
 	returned := now()
 	var answer api.KillResult
 	answered := json.Unmarshal([]byte(result.Stdout), &answer) == nil && answer.Took > 0
-	confirmed = result.Code == 0 || result.Code == 1
+	confirmed = result.Code == 0 || result.Code == 1 || onlyStatementsLeft(answer)
 	var bound []string
 	for i, binds := range w.boundNodes(answer, confirmed) {
 		if e.binds[i] = never; binds {
@@ -118,6 +118,16 @@ func (w *world) order(n *node, u *user, verb, selector string) (confirmed bool) 
 	}
 	w.addOrder(order{at: returned, node: n.Name, reason: reason, lock: verb == lock}, answer)
 	return confirmed
+}
+
+// onlyStatementsLeft reports whether all nodes have confirmed an order, but PostgreSQL has not shown the end of a
+// statement. The agents have no login there, so a crash during a statement is rightly reported for an hour.
+func onlyStatementsLeft(answer api.KillResult) bool {
+	otherProblem := func(p api.OrderProblem) bool { return p.Kind != api.ProblemStatementMayRun }
+	otherService := func(s api.RunningStatement) bool { return s.Service != "db" }
+
+	return len(answer.Running) > 0 && !slices.ContainsFunc(answer.Running, otherService) &&
+		!slices.ContainsFunc(answer.Verdict.Failures(), otherProblem)
 }
 
 // addOrder notes what the audit trail must have.
