@@ -39,6 +39,7 @@ type ConnectorDial struct {
 	Route               ConnectorRoute // of an earlier connection, for a cancel; zero: any
 	Pause               time.Duration  // see Service.PauseTimeout
 	Database            bool           // the proxy follows its statements
+	Passthrough         bool           // see Service.Passthrough
 }
 
 // ConnectorRoute says which of the connectors with one name has reached which server.
@@ -113,7 +114,7 @@ func (p *Proxy) ResumeConnector(ctx context.Context, tcp *net.TCPConn) (net.Conn
 // dialConnector is dialUpstream for the service of a connector.
 func (p *Proxy) dialConnector(ctx context.Context, s *service, route ConnectorRoute) (*link, error) {
 	conn, route, err := p.cfg.Connectors.Dial(ctx, ConnectorDial{Connector: s.connector, Upstream: s.Upstream.Address,
-		Route: route, Pause: s.PauseTimeout, Database: s.newHandler != nil})
+		Route: route, Pause: s.PauseTimeout, Database: s.newHandler != nil, Passthrough: s.Passthrough})
 	if err != nil {
 		return nil, err
 	}

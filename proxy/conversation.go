@@ -40,8 +40,12 @@ type conversation struct {
 	closed   bool // the server has ended its stream
 	opaque   bool // the tracker cannot read the payload
 
-	slot    *statements.Slot
-	watched bool // a slot was asked for
+	// For evidence.go.
+	slot        *statements.Slot
+	watched     bool // a slot was asked for
+	prompted    bool // the stream to the server has ended before the server's
+	unreachable bool // the upstream's socket has timed out or was destroyed, so its end is not the server's
+	lastSender  int  // the end whose payload came last
 }
 
 // newConversation begins with the bytes that the start-up has left unread.
@@ -116,6 +120,9 @@ func (v *conversation) offerChunk(i int, c *chunk) (use wire.Use, err error) {
 		return use, nil
 	}
 	for _, s := range spans {
+		if s.n > 0 {
+			v.lastSender = i
+		}
 		p := c.mem[s.off : s.off+s.n]
 		if len(v.held[i].bytes()) > 0 {
 			v.held[i].add(p)

@@ -2,17 +2,71 @@
 
 package proxy
 
-import "github.com/curfew-proxy/curfew/proxy/internal/wire"
+import (
+	"errors"
+	"syscall"
+
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
 
 // This file has what a conversation knows about the end of its statements.
 
 // finishedLocked reports whether the server has ended its stream in a way that shows that no statement runs.
 func (v *conversation) finishedLocked() bool {
-	if !v.closed {
+	if !v.closed || v.unreachable {
 		return false
 	}
 	t, traceable := v.tracker.(wire.Traceable)
-	return !traceable || t.EndsWithStream()
+	return !traceable || t.EndsWithStream(v.prompted)
+}
+
+// promptServer must be called before the stream to the server is ended. V may be nil.
+func (v *conversation) promptServer() {
+	if v == nil {
+		return
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	if !v.closed {
+		v.prompted = true
+	}
+}
+
+// noteError shows the conversation an error of the relay, if that is about the upstream's socket.
+func (r *relay) noteError(err error) {
+	if at, ok := errors.AsType[*legError](err); ok && at.leg == r.upstreamLeg && r.talk != nil {
+		r.talk.socketFailed(err)
+	}
+}
+
+// socketFailed notes an error of the upstream's socket. The kernel reports such an error only once. Afterwards, the
+// socket reads like one that the server has closed.
+func (v *conversation) socketFailed(err error) {
+	errno, fromKernel := errors.AsType[syscall.Errno](err)
+	if !fromKernel || errno == syscall.ENOTCONN { // that follows from another error
+		return
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	// A reset is the usual end with passthrough: PostgreSQL exits without reading the client's last TLS record. A
+	// connector passes that on as an end of the stream, so a reset from it means that it is lost.
+	_, passthrough := v.tracker.(wire.Opaque)
+	switch {
+	case !isReset(err):
+		v.unreachable = true
+	case passthrough && v.conn.service.connector == "":
+		v.closed = true
+	}
+	v.updateLocked()
+}
+
+// serverSpokeLast reports whether the last relayed payload came from the server.
+func (v *conversation) serverSpokeLast() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.lastSender == upstreamEnd
 }
 
 // overhear shows the tracker what the server has sent since the cancel began. It reports whether all statements are

@@ -116,6 +116,7 @@ func (f *flow) proceed(err error) {
 		err = f.sendBacklog()
 	}
 	for ; err != nil; err = f.sendBacklog() {
+		f.noteError(err)
 		f.loop.runCall(f) // if the error follows from the end of the session, the goodbye was ordered before
 		if !f.closed {
 			f.broke(err)
@@ -303,6 +304,9 @@ func (f *flow) end(i int) error {
 		c.err = errTruncated
 	}
 	f.setCause(c)
+	if i == clientEnd {
+		f.talk.promptServer()
+	}
 	defer f.written[1-i].Store(true)
 	toConnector := i == clientEnd && f.service.connector != ""
 	if w.cut && (w.reset || dst.tls == nil || f.talk.hasStatements()) {

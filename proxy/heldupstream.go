@@ -13,9 +13,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // heldUpstream keeps the upstream's socket open during a cancel, also when the relay closes its own descriptor. It reads
@@ -80,9 +77,7 @@ func (h *heldUpstream) listen() {
 			if cut := errors.Is(err, io.ErrUnexpectedEOF); (cut || err == io.EOF) && h.openAtFirst {
 				talk.serverEnded(cut && !outerLegEnded(from))
 			}
-			if h.closedByReset(err) {
-				talk.serverEnded(false)
-			}
+			talk.socketFailed(err)
 			h.over, _ = talk.overhear()
 			return
 		}
@@ -92,17 +87,6 @@ func (h *heldUpstream) listen() {
 		c.free()
 		h.over, _ = talk.overhear()
 	}
-}
-
-// closedByReset reports whether the server of a passthrough connection has closed it with a reset. That is their usual
-// end: PostgreSQL exits without reading the client's last TLS record. Readable connections are idle by then.
-func (h *heldUpstream) closedByReset(readErr error) bool {
-	_, passthrough := h.relay.talk.tracker.(wire.Opaque)
-	end := h.relay.end.Load()
-	byPeer := end != nil && (end.reason == session.ReasonClientClosed || end.reason == session.ReasonUpstreamClosed)
-
-	seenByRelay := errors.Is(readErr, io.EOF) || errors.Is(readErr, io.ErrUnexpectedEOF)
-	return passthrough && byPeer && (isReset(readErr) || seenByRelay)
 }
 
 func stateOf(fd int) uint8 {
@@ -176,8 +160,12 @@ func (h *heldUpstream) Unsent() (unsent bool) {
 	return unsent || h.relay.talk.dropped.Load()
 }
 
+// SpokeLast implements wire.Server.
+func (h *heldUpstream) SpokeLast() bool { return h.relay.talk.serverSpokeLast() }
+
 // CloseWrite implements wire.Server.
 func (h *heldUpstream) CloseWrite() {
+	h.relay.talk.promptServer()
 	h.use(func(fd int) {
 		if stateOf(fd) != unix.BPF_TCP_CLOSE && unix.Shutdown(fd, unix.SHUT_WR) == nil {
 			h.closedWrite = true

@@ -69,6 +69,7 @@ func move(dst, src leg, note func(int)) error {
 
 // ended handles the end of one direction.
 func (r *relay) ended(src, dst leg, err error) {
+	r.noteError(err)
 	if isRefusedCommand(err) && r.stop(r.causeOf(err), err, func(bool) {}) {
 		r.limitWrites()
 	}
@@ -88,6 +89,10 @@ func (r *relay) ended(src, dst leg, err error) {
 
 // passEnd shows dst whether the stream of src was complete, cut short or reset. Any other error resets both at once.
 func (r *relay) passEnd(src, dst leg, err error) {
+	if src == r.clientLeg {
+		r.talk.promptServer()
+	}
+
 	switch {
 	case err == io.EOF:
 		r.setCause(&cause{reason: r.closedBy(src)})

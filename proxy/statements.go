@@ -122,5 +122,6 @@ func (u formerUpstream) Canceller(ctx context.Context) (*wire.Account, error) {
 func (u formerUpstream) SessionOver() bool      { return u.sessionOver }
 func (formerUpstream) Ended(time.Duration) bool { return false }
 func (formerUpstream) Unsent() bool             { return false }
+func (formerUpstream) SpokeLast() bool          { return false }
 func (formerUpstream) CloseWrite()              {}
 func (formerUpstream) Disconnect()              {}

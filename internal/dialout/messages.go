@@ -103,6 +103,9 @@ type Request struct {
 	Pause    time.Duration `json:"pause,omitempty"`    // how long a peer may be out of reach
 	// Database makes a FIN end the stream to the server in order. The member can then wait for a statement's end.
 	Database bool `json:"database,omitempty"`
+	// Passthrough makes a reset of the server end the stream to the member in order. The member can then tell it from
+	// the loss of the connector. The client's own TLS still shows a cut.
+	Passthrough bool `json:"passthrough,omitempty"`
 }
 
 // Answer says whether the upstream was reached.

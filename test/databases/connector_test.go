@@ -92,9 +92,22 @@ func testLostConnectorWithoutCancelAs(t *testing.T, f *fixture) {
 	c.beginWrite(t)
 	harness.Signal(t, connectors[0].PID(), syscall.SIGKILL)
 	kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(a.Log(), "statements may still run") })
-	if kill, res := a.KillJSON(t, c.session); res.Code != exitLeft || kill.StatementsMayRun != 1 {
-		t.Errorf("kill: %+v", res)
-	}
+	c.wantOneMayRun(t)
+	release(1)
+}
+
+// A server that closes and a connector that crashes both cause a reset. Only the first ends the statements.
+func testPassthroughAtAConnector(t *testing.T, f *fixture) {
+	a, connectors := f.startWithConnectors(t, []string{"far"}, passthrough)
+	far := cell{localPort, passthrough.at("far")}
+	wantNormalEndsLeaveNothing(t, a.newClient(t, far))
+
+	c := a.newClient(t, far)
+	release := f.blockWrites(t)
+	p := c.beginWrite(t)
+	harness.Signal(t, connectors[0].PID(), syscall.SIGKILL)
+	p.finish(t)
+	c.wantOneMayRun(t)
 	release(1)
 }
 

@@ -53,6 +53,7 @@ var checks = []struct {
 	{"KillOnAFullServer", "mysql", testKillOnAFullServer},
 	{"ThroughAConnector", "", testThroughAConnector},
 	{"LostConnectorWithoutCancelAs", "mysql", testLostConnectorWithoutCancelAs},
+	{"PassthroughAtAConnector", "postgres", testPassthroughAtAConnector},
 	{"Tracker", "", testTracker},
 	{"ChangeUser", "mysql", inEachCell(testChangeUser)},
 	{"OwnTLS", "postgres mysql", testOwnTLS},

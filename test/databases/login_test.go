@@ -28,9 +28,10 @@ func testChangeUser(t *testing.T, c *client) {
 	}
 }
 
+var passthrough = service{name: "passthrough", extra: ", passthrough: true"}
+
 // testOwnTLS has clients that insist on TLS at a local port. Only with passthrough do they see the server's certificate.
 func testOwnTLS(t *testing.T, f *fixture) {
-	passthrough := service{name: "passthrough", extra: ", passthrough: true"}
 	a := f.startAgent(t, harness.Config{}, plainService, passthrough)
 	open := func(c *client, verify bool) *program {
 		cmd := c.command(c)
@@ -48,7 +49,11 @@ func testOwnTLS(t *testing.T, f *fixture) {
 		"postgres": "SELECT version FROM pg_stat_ssl WHERE pid = pg_backend_pid();", "pgbouncer": `\conninfo`,
 		"mysql": "SHOW STATUS LIKE 'Ssl_version';", "mariadb": "SHOW STATUS LIKE 'Ssl_version';",
 	}[f.name]
-	for s, wantCode := range map[service]int{plainService: 0, passthrough: exitLeft} {
+	idleCode := 0
+	if f.name == "pgbouncer" { // it would also close the connection during a statement
+		idleCode = exitLeft
+	}
+	for s, wantCode := range map[service]int{plainService: 0, passthrough: idleCode} {
 		c := a.newClient(t, cell{localPort, s})
 		p := open(c, s == passthrough)
 		p.send(t, encrypted)
@@ -58,15 +63,32 @@ func testOwnTLS(t *testing.T, f *fixture) {
 		}
 	}
 
-	// Connections that end normally leave nothing behind. Their servers close them with a FIN or a reset, by chance.
+	wantNormalEndsLeaveNothing(t, a.newClient(t, cell{localPort, passthrough}))
+
 	c := a.newClient(t, cell{localPort, passthrough})
+	release := c.blockWrites(t)
+	c.beginWrite(t)
+	c.wantOneMayRun(t)
+	release(1)
+}
+
+// wantNormalEndsLeaveNothing is for passthrough. Servers close such connections with a FIN or a reset, by chance.
+func wantNormalEndsLeaveNothing(t *testing.T, c *client) {
+	t.Helper()
 	for range 5 {
 		c.mustRun(t, "SELECT 1")
 	}
 	kit.Eventually(t, "their end", func() bool {
-		return !strings.Contains(a.MustCurfew(t, "connections").Stdout, passthrough.name)
+		return !strings.Contains(c.agent.MustCurfew(t, "connections").Stdout, c.service.name)
 	})
-	a.MustCurfew(t, "kill", c.session)
+	c.agent.MustCurfew(t, "kill", c.session)
+}
+
+func (c *client) wantOneMayRun(t *testing.T) {
+	t.Helper()
+	if kill, res := c.agent.KillJSON(t, c.session); res.Code != exitLeft || kill.StatementsMayRun != 1 {
+		t.Errorf("kill: %+v", res)
+	}
 }
 
 // testPrintedCommands runs each command that "curfew status" prints, as a first login.

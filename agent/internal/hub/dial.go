@@ -75,7 +75,7 @@ func open(ctx context.Context, s Spare, d proxy.ConnectorDial, hasStandIn bool) 
 	stop := context.AfterFunc(ctx, func() { s.Close() })
 	// The connector gives up first, so that a silent upstream does not look like a silent connector.
 	err = dialout.Send(s, dialout.Request{Action: dialout.ActionOpen, Upstream: d.Upstream, Server: d.Route.Server,
-		Timeout: timeout * 4 / 5, Pause: d.Pause, Database: d.Database})
+		Timeout: timeout * 4 / 5, Pause: d.Pause, Database: d.Database, Passthrough: d.Passthrough})
 	if err == nil {
 		err = dialout.Receive(s, dialout.MaxFromConnector, &a)
 	}

@@ -158,7 +158,9 @@ func (r *relay) writeSawReset() bool {
 
 func (r *relay) toMember() {
 	readErr, writeErr := copyToMember(r.member, r.server)
-	if readErr == io.EOF && !r.writeSawReset() {
+	closed := readErr == io.EOF && !r.writeSawReset()
+	reset := !closed && (readErr == io.EOF || errors.Is(readErr, syscall.ECONNRESET))
+	if closed || (reset && r.request.Passthrough) {
 		r.answered.Store(true)
 		readErr, writeErr = nil, r.member.CloseWrite()
 	}

@@ -86,7 +86,7 @@ func (h *Handler) Start(s *wire.Setup) (_ wire.Tracker, err error) {
 		if opaque, err := h.greetInTunnel(s, srv); err != nil {
 			return nil, err
 		} else if opaque {
-			return wire.Opaque{Cancel: wire.CannotCancel(errPassthrough)}, s.Admit(srv.Conn)
+			return wire.Opaque{Cancel: wire.AskToClose(errPassthrough)}, s.Admit(srv.Conn)
 		}
 	}
 	withTLS := s.ServerTLS || srv != nil && h.clientTLS // a client in a tunnel has asked for TLS up to the server

@@ -65,7 +65,7 @@ func (t *tracker) Backend() (wire.Backend, bool) { return t.backend, true }
 
 // EndsWithStream implements wire.Traceable. With an account for KILL, the proxy asks the server instead. An upstream
 // that has refused identityQuery may be a pooler, so its end shows nothing.
-func (t *tracker) EndsWithStream() bool { return !t.canKill() }
+func (t *tracker) EndsWithStream(prompted bool) bool { return !t.canKill() && (prompted || t.lost) }
 
 // cancel returns the function that stops the n statements of the connection.
 func (t *tracker) cancel(n int) wire.Cancel {

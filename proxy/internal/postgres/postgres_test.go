@@ -5,6 +5,7 @@ package postgres
 import (
 	"encoding/binary"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
@@ -30,7 +31,7 @@ func server(types string) string    { return "<" + empty(types) }
 func turns(t ...string) []string    { return t }
 
 func loggedIn() wire.Tracker {
-	t := newTracker(func(string) {}, false)
+	t := newTracker(func(string) {}, &wire.Setup{Pooler: new(atomic.Bool)})
 	t.FromServer([]byte(message('K', "12345678") + empty("Z")))
 	return t
 }

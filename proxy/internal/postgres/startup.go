@@ -92,7 +92,7 @@ func (h *Handler) Start(s *wire.Setup) (wire.Tracker, error) {
 	first, err := h.next(s.Client, s.Passthrough)
 	if err == nil && first.kind != startupMessage {
 		if s.Passthrough {
-			return wire.Opaque{Cancel: wire.CannotCancel(errPassthrough)}, nil
+			return wire.Opaque{Cancel: cancelPassthrough}, nil
 		}
 		first, err = h.mirrorTLS(l, first)
 	}
@@ -104,10 +104,8 @@ func (h *Handler) Start(s *wire.Setup) (wire.Tracker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newTracker(h.OnKey, s.ServerTLS), l.begin(startup)
+	return newTracker(h.OnKey, s), l.begin(startup)
 }
-
-var errPassthrough = errors.New("with passthrough, the cancel key is encrypted")
 
 // mirrorTLS gives a client in a tunnel TLS if the server has it, and returns its StartupMessage. The way to the server
 // is then encrypted, too, as the client has asked.

@@ -59,7 +59,7 @@ func (t *tracker) Running() (int, wire.Cancel) {
 	last := max(t.sent, t.lastWork)
 	switch {
 	case t.opaque:
-		return 1, wire.CannotCancel(errors.New("the commands of this connection cannot be read"))
+		return 1, wire.AskToClose(errors.New("the commands of this connection cannot be read"))
 	case t.lost:
 		return 1, wire.CannotCancel(wire.ErrLost)
 	case t.lastScript > t.answered:
@@ -81,7 +81,7 @@ func (t *tracker) Running() (int, wire.Cancel) {
 func (t *tracker) Backend() (wire.Backend, bool) { return wire.Backend{TLS: t.serverTLS}, true }
 
 // EndsWithStream implements wire.Traceable.
-func (t *tracker) EndsWithStream() bool { return true }
+func (t *tracker) EndsWithStream(bool) bool { return true }
 
 // Stop waits for the end of the commands of a connection that has gone. The server runs one command at a time, so its
 // answer to another client shows that.

@@ -75,6 +75,8 @@ type Server interface {
 	Ended(timeout time.Duration) bool
 	// Unsent reports whether the last bytes that the Tracker has passed have not left this host.
 	Unsent() bool
+	// SpokeLast reports whether the last payload on the connection came from the server.
+	SpokeLast() bool
 	// CloseWrite ends the stream to the server on the connection of the statements.
 	CloseWrite()
 	// Disconnect resets the connection of the statements.
@@ -105,4 +107,24 @@ var ErrLost = errors.New("the agent has lost track of the statements of this con
 // CannotCancel returns a Cancel that fails with err.
 func CannotCancel(err error) Cancel {
 	return func(context.Context, Server) (int, error) { return 0, err }
+}
+
+// closeTimeout is how long an idle server may take to close a connection. It fits into a kill's second.
+const closeTimeout = 700 * time.Millisecond
+
+// AskToClose returns a Cancel for a connection whose payload cannot be read. It stops nothing, and fails with err unless
+// the connection is idle. An idle server shows that by closing when its stream ends. But a pooler would also close in the
+// middle of a statement, so a server that owes an answer is not asked.
+func AskToClose(err error) Cancel {
+	return func(_ context.Context, s Server) (int, error) {
+		if !s.SpokeLast() {
+			return 0, err
+		}
+
+		s.CloseWrite()
+		if !s.Ended(closeTimeout) {
+			return 0, err
+		}
+		return 0, nil
+	}
 }
