@@ -34,7 +34,7 @@ const (
 	askTickets     byte = 16 // return the tickets of the secrets that this node waits for
 	askTakeSecret  byte = 17 // take back such a secret
 	askOrder       byte = 18 // stop and report the statements of an order, or end one connection
-	askStopped     byte = 19 // note that an earlier ID of the asking node serves nobody
+	askStopped     byte = 19 // take the proof that an earlier ID of the asking node is retired
 )
 
 const (
@@ -89,7 +89,7 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 	case askUnstored:
 		return n.answerUnstored(body)
 	case askStopped:
-		return nil, n.answerStopped(ctx, from, string(body))
+		return nil, n.answerStopped(ctx, from, body)
 	case askRemove:
 		defer n.revoked() // also if anti-entropy has brought the removal a moment ago
 		return nil, n.learnRemovals(body)

@@ -273,10 +273,10 @@ func (n *Node) promote(ctx context.Context, text string) error {
 	return err
 }
 
-func (n *Node) replaceRoot() error {
+func (n *Node) replaceRoot(members []peer) error {
 	n.resetting.Lock()
 	defer n.resetting.Unlock()
-	if err := n.cfg.Identity.NewRoot(); err != nil {
+	if err := n.cfg.Identity.NewRootWithout(leftBehind(members)); err != nil {
 		return err
 	}
 	for _, m := range n.members.Members() {

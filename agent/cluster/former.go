@@ -51,6 +51,16 @@ func (n *Node) mayServe(text string) []pki.Removal {
 	return slices.DeleteFunc(slices.Clone(n.cfg.Identity.MayServe()), isOther)
 }
 
+// warningAbout is mayServe for exactly one ID. A name can look like an ID.
+func (n *Node) warningAbout(id string) (_ pki.Removal, warns bool) {
+	for _, r := range n.cfg.Identity.MayServe() {
+		if r.Node == id {
+			return r, true
+		}
+	}
+	return pki.Removal{}, false
+}
+
 // confirmStopped ends the warnings about the former members with a name or an ID.
 func (n *Node) confirmStopped(ctx context.Context, text string) error {
 	list := n.mayServe(text)
@@ -123,15 +133,16 @@ func (n *Node) reportStops(ctx context.Context) error {
 // reportEarlierIDs is for a node that has joined again. It reports whether nothing is left to do.
 func (n *Node) reportEarlierIDs(ctx context.Context) bool {
 	for _, r := range n.cfg.Identity.MayServe() {
-		if r.Node == n.self() || !n.cfg.Identity.Was(r.Node) {
+		proof := n.cfg.Identity.ProofOfRetirement(r.Node)
+		if proof == nil {
 			continue
 		}
 
 		var err error
 		if n.cfg.Identity.Status().Authority {
-			err = n.answerStopped(ctx, n.self(), r.Node)
+			err = n.answerStopped(ctx, n.self(), proof)
 		} else {
-			_, err = n.askAuthority(ctx, askStopped, []byte(r.Node))
+			_, err = n.askAuthority(ctx, askStopped, proof)
 		}
 		if err != nil {
 			return false
@@ -140,14 +151,26 @@ func (n *Node) reportEarlierIDs(ctx context.Context) bool {
 	return true
 }
 
-// answerStopped takes the word of a node that a former member serves nobody.
-func (n *Node) answerStopped(ctx context.Context, from, id string) error {
-	for _, r := range n.mayServe(id) {
-		if err := n.noteStopped(ctx, r.Node, r.Name); err != nil {
-			return err
-		}
-		n.cfg.Changed(api.Caller{}, fmt.Sprintf("the removed node %s serves nobody, says %s", r.Name, n.nameOf(from)))
+// answerStopped answers askStopped. The word of a member is not enough, because it may be stolen.
+func (n *Node) answerStopped(ctx context.Context, from string, proof []byte) error {
+	id, err := pki.RetiredID(proof)
+	if err != nil {
+		return err
 	}
+	return n.believeStopped(ctx, from, id)
+}
+
+// believeStopped ends the warning about a former member that has signed that it serves nobody.
+func (n *Node) believeStopped(ctx context.Context, from, id string) error {
+	r, warns := n.warningAbout(id)
+	if !warns {
+		return nil
+	}
+
+	if err := n.noteStopped(ctx, r.Node, r.Name); err != nil {
+		return err
+	}
+	n.cfg.Changed(api.Caller{}, fmt.Sprintf("the removed node %s serves nobody, says %s", r.Name, n.nameOf(from)))
 	return nil
 }
 
@@ -224,7 +247,7 @@ func (n *Node) takeStopReport(ctx context.Context, conn peekedConn) {
 		return
 	}
 
-	if n.answerStopped(ctx, id, id) == nil {
+	if n.believeStopped(ctx, id, id) == nil {
 		_, _ = io.WriteString(conn, stopReport) // or the node reports again
 	}
 }

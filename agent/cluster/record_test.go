@@ -45,7 +45,7 @@ func TestOnlyMembersMakeRecords(t *testing.T) {
 			}
 		}
 		r.wait("the removed node's record to go", func() bool { return victim.records.get(thief.self()).id == "" })
-		if err := first.replaceRoot(); err != nil || first.learnRecords([]sealed{victim.ownRecord().sealed}) {
+		if err := first.replaceRoot(nil); err != nil || first.learnRecords([]sealed{victim.ownRecord().sealed}) {
 			t.Errorf("a record outlives a reset: %v", err)
 		}
 	})

@@ -25,7 +25,7 @@ import (
 func (n *Node) Remove(ctx context.Context, req api.ClusterChange) (res api.KillResult, err error) {
 	ctx = context.WithoutCancel(ctx) // the members must learn of it even if the operator hangs up
 	if req.Reset {
-		res, err = n.reset()
+		res, err = n.reset(ctx)
 	} else {
 		res, err = n.remove(ctx, req.Remove)
 	}
@@ -198,27 +198,28 @@ func storeError(res api.KillResult, err error) error {
 }
 
 // reset makes a new root. The other nodes never learn of it, so all of them may still serve.
-func (n *Node) reset() (api.KillResult, error) {
+func (n *Node) reset(ctx context.Context) (api.KillResult, error) {
 	if n.cfg.Size > 0 {
 		return api.KillResult{}, errHasSecret
 	}
 
-	former := slices.Clone(n.cfg.Identity.MayServe())
-	for _, p := range n.roster() {
-		former = append(former, pki.Removal{Node: p.ID, Name: p.Name})
-	}
-	if err := n.replaceRoot(); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	unknown, _ := n.unknownMembers(ctx, n.engine.Nodes())
+	others := slices.DeleteFunc(n.roster(), func(p peer) bool { return p.ID == n.self() })
+	if err := n.replaceRoot(append(others, unknown...)); err != nil {
 		return api.KillResult{}, err
-	}
-
-	var unstored error // each write has all earlier notes, so the last one counts
-	for _, r := range former {
-		if r.Node != n.self() {
-			_, unstored = n.cfg.Identity.AddNote(pki.NoteMayServe, r.Node, r.Name)
-		}
 	}
 
 	n.revoked()
 	n.Publish()
-	return n.removedHere(unstored), n.members.Update()
+	return n.removedHere(nil), n.members.Update()
+}
+
+// leftBehind lists members for a new root.
+func leftBehind(members []peer) (list []pki.Removal) {
+	for _, p := range members {
+		list = append(list, pki.Removal{Node: p.ID, Name: p.Name})
+	}
+	return list
 }

@@ -31,7 +31,12 @@ var errHasSecret = &api.Error{Code: api.CodeForbidden,
 
 // joinBySecret gives this node a key in the cluster of the secret, unless it has one of its own.
 func (e Enrolment) joinBySecret(copied bool) error {
-	return e.Identity.JoinBySecret(e.Secret, copied, func() error {
+	members, err := readPeers(e.Dir)
+	if err != nil {
+		return err
+	}
+
+	return e.Identity.JoinBySecretWithout(leftBehind(members), e.Secret, copied, func() error {
 		e.Log.Info("joining by the cluster's secret, with a new key", "moved", copied)
 		if err := NoteBehind(e.Dir); err != nil {
 			return err

@@ -102,3 +102,21 @@ func TestOldNodesAreForgotten(t *testing.T) {
 		}
 	})
 }
+
+func TestStolenNodeCannotEndTheWarningAboutAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 3)
+		first, thief, out := r.nodes[0], r.nodes[1], r.nodes[2]
+		r.wait("all nodes to answer", func() bool { return first.engine.Majority().Reachable == 3 })
+		if _, err := first.Remove(t.Context(), api.ClusterChange{Remove: out.self()}); err != nil {
+			t.Fatal(err)
+		}
+
+		for _, claim := range []string{out.self(), out.cfg.Name} {
+			_, err := thief.ask(t.Context(), first.self(), askStopped, []byte(claim))
+			if err == nil || len(first.RemovedMayServe()) != 1 {
+				t.Fatalf("the authority believes that %s has stopped", claim)
+			}
+		}
+	})
+}

@@ -193,6 +193,14 @@ func (i *Identity) Join(ctx context.Context, t Token, dial Dial, remember func(a
 	if err != nil {
 		return err
 	}
+	if err := next.succeed(i.load()); err != nil {
+		return err
+	}
+	return i.join(ctx, t, next, dial, remember)
+}
+
+func (i *Identity) join(ctx context.Context, t Token, next *state, dial Dial,
+	remember func(authority, addr string) error) error {
 	for {
 		for _, addr := range t.Addrs {
 			answered, err := i.joinAt(ctx, t, addr, next, dial, remember)
@@ -212,13 +220,11 @@ func (i *Identity) Join(ctx context.Context, t Token, dial Dial, remember func(a
 
 // JoinAsCopy is Join for a node whose files are a copy of another node's. The earlier IDs belong to that one: see Was.
 func (i *Identity) JoinAsCopy(ctx context.Context, t Token, dial Dial, remember func(authority, addr string) error) error {
-	if err := i.Join(ctx, t, dial, remember); err != nil {
+	next, err := newState()
+	if err != nil {
 		return err
 	}
-	return i.change(func(s *state) (*removals, error) {
-		s.Former = nil
-		return nil, nil
-	})
+	return i.join(ctx, t, next, dial, remember)
 }
 
 // joinAt tries to join at one address. If answered is false, the caller can try again.
@@ -258,9 +264,9 @@ func (i *Identity) joinAt(ctx context.Context, t Token, addr string, next *state
 		return true, err
 	}
 	return true, i.change(func(s *state) (*removals, error) {
-		former := append([]string{s.id()}, s.Former...)
 		*s = *next
-		s.Root, s.Token, s.Former = certificate{root}, t.ID, former[:min(len(former), maxFormer)]
+		s.Root = certificate{root}
+		s.Token = t.ID
 		known := newRemovals(w.Removals, s.Root, i.cfg.Now())
 		return &known, s.install(w.Answer, gatewayKey)
 	})

@@ -5,6 +5,7 @@ package pki
 import (
 	"cmp"
 	"slices"
+	"time"
 )
 
 // Note is what an authority says about a former member. It has the form of a Removal, so that all releases store it and
@@ -28,7 +29,23 @@ func (r Removal) IsNote() bool { return r.is(NoteMayServe) || r.is(NoteStopped) 
 
 // AddNote is like Remove for a note about a node.
 func (i *Identity) AddNote(n Note, id, name string) ([]byte, error) {
-	return i.issue(Removal{Node: n.idFor(id), Name: shorten(name), By: id})
+	return i.issue(n.about(id, name))
+}
+
+func (n Note) about(id, name string) Removal {
+	return Removal{Node: n.idFor(id), Name: shorten(name), By: id}
+}
+
+// noteMayServe adds a note about each node to removals that are not in use yet.
+func (r removals) noteMayServe(nodes []Removal, rootKey privateKey, now time.Time) error {
+	for _, node := range nodes {
+		note := NoteMayServe.about(node.Node, node.Name)
+		if err := note.sign(rootKey, now); err != nil {
+			return err
+		}
+		r.byNode[note.Node] = note
+	}
+	return nil
 }
 
 // NotesOf returns the notes about a node.

@@ -113,7 +113,11 @@ func (i *Identity) read() error {
 
 // NewRoot creates a cluster with this node as its only member and authority. All nodes and tokens of an earlier cluster become
 // invalid here. This node keeps its ID.
-func (i *Identity) NewRoot() error {
+func (i *Identity) NewRoot() error { return i.NewRootWithout(nil) }
+
+// NewRootWithout is NewRoot for a node that knows other members, given by Node and Name. They never learn of the new
+// root. So MayServe lists them from now on, beside the nodes that it lists already. No crash separates the two changes.
+func (i *Identity) NewRootWithout(members []Removal) error {
 	return i.change(func(s *state) (*removals, error) {
 		replaces := ""
 		if s.Root.Certificate != nil {
@@ -124,8 +128,12 @@ func (i *Identity) NewRoot() error {
 			return nil, err
 		}
 		s.Tokens = nil
-		none := newRemovals(nil, s.Root, i.cfg.Now())
-		return &none, i.renewSelf(s, true, true)
+
+		notes := newRemovals(nil, s.Root, i.cfg.Now())
+		if err := notes.noteMayServe(slices.Concat(i.MayServe(), members), s.RootKey, i.cfg.Now()); err != nil {
+			return nil, err
+		}
+		return &notes, i.renewSelf(s, true, true)
 	})
 }
 
@@ -139,13 +147,13 @@ func (i *Identity) change(f func(*state) (*removals, error)) error {
 	if err != nil {
 		return err
 	}
-	if err := next.write(i.cfg.Dir); err != nil {
-		return err
-	}
 	if replaced != nil {
-		if err := replaced.write(i.cfg.Dir); err != nil {
+		if err := i.writeBeside(*replaced); err != nil {
 			return err
 		}
+	}
+	if err := next.write(i.cfg.Dir); err != nil {
+		return err
 	}
 	i.publish(func() {
 		i.now = &next

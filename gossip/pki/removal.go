@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -116,13 +117,19 @@ func (i *Identity) issue(r Removal) ([]byte, error) {
 	if len(i.RemovedSince(time.Time{}, maxRemovals)) == maxRemovals {
 		return nil, errors.New("too many nodes were removed in the last 180 days; make a new root: curfew cluster reset")
 	}
-	r.At = i.cfg.Now().Unix()
-	var err error
-	if r.Signature, err = ecdsa.SignASN1(rand.Reader, s.RootKey.PrivateKey, r.digest()); err != nil {
-		return nil, fmt.Errorf("sign removal: %w", err)
+	if err := r.sign(s.RootKey, i.cfg.Now()); err != nil {
+		return nil, err
 	}
-	_, err = i.accept([]Removal{r})
+	_, err := i.accept([]Removal{r})
 	return []byte((&RemovedError{r}).CloseReason()), err
+}
+
+func (r *Removal) sign(rootKey privateKey, now time.Time) (err error) {
+	r.At = now.Unix()
+	if r.Signature, err = ecdsa.SignASN1(rand.Reader, rootKey.PrivateKey, r.digest()); err != nil {
+		return fmt.Errorf("sign removal: %w", err)
+	}
+	return nil
 }
 
 // shorten returns at most maxText bytes of valid UTF-8: JSON would change anything else, and the signature would not match.
@@ -241,6 +248,17 @@ func readRemovals(dir string, root certificate, now time.Time) (removals, error)
 }
 
 func (r removals) write(dir string) error {
-	data, _ := json.Marshal(slices.Collect(maps.Values(r.byNode))) // strings and numbers: never fails
+	return writeRemovals(dir, slices.Collect(maps.Values(r.byNode)))
+}
+
+// writeBeside stores the removals for the next state beside the present ones. A reader takes those that its root has
+// signed. So a crash loses none, whether it comes before or after the write of the state.
+func (i *Identity) writeBeside(next removals) error {
+	present := i.RemovedSince(time.Time{}, math.MaxInt)
+	return writeRemovals(i.cfg.Dir, slices.AppendSeq(present, maps.Values(next.byNode)))
+}
+
+func writeRemovals(dir string, list []Removal) error {
+	data, _ := json.Marshal(list) // strings and numbers: never fails
 	return atomicfile.Write(filepath.Join(dir, removalsFile), data)
 }

@@ -11,6 +11,7 @@ import (
 	"crypto/x509/pkix"
 	"fmt"
 	"math/big"
+	"slices"
 	"time"
 )
 
@@ -46,6 +47,12 @@ func deriveRoot(secret string) (certificate, privateKey, error) {
 // node. A member keeps its key, unless it was removed or its files are a copy. Any other node gets a new key; prepare
 // is called before that, and can still refuse.
 func (i *Identity) JoinBySecret(secret string, copied bool, prepare func() error) error {
+	return i.JoinBySecretWithout(nil, secret, copied, prepare)
+}
+
+// JoinBySecretWithout is JoinBySecret for a node that knows other members. A new secret leaves them behind, as
+// NewRootWithout does.
+func (i *Identity) JoinBySecretWithout(members []Removal, secret string, copied bool, prepare func() error) error {
 	root, rootKey, err := deriveRoot(secret)
 	if err != nil {
 		return err
@@ -53,26 +60,42 @@ func (i *Identity) JoinBySecret(secret string, copied bool, prepare func() error
 	old := i.load()
 	sameCluster := old.Root.Certificate != nil && rootKey.PublicKey.Equal(old.Root.PublicKey)
 	_, removed := i.Removal(old.id())
-	next := *old
-	if !sameCluster || removed || copied {
-		fresh, err := newState()
-		if err != nil {
+	needsKey := !sameCluster || removed || copied
+	if !needsKey && old.RootKey.PrivateKey != nil {
+		return nil
+	}
+
+	known := newRemovals(i.RemovedSince(time.Time{}, maxRemovals), root, i.cfg.Now()) // none of another cluster
+	if !sameCluster {
+		// Prepare may delete the list of members. So the notes come first, and the next attempt finds them on the disk.
+		if known, err = readRemovals(i.cfg.Dir, root, i.cfg.Now()); err != nil {
 			return err
+		}
+		if err := known.noteMayServe(slices.Concat(i.MayServe(), members), rootKey, i.cfg.Now()); err != nil {
+			return err
+		}
+		if err := i.writeBeside(known); err != nil {
+			return err
+		}
+	}
+
+	next := old
+	if needsKey {
+		if next, err = newState(); err != nil {
+			return err
+		}
+		if !copied { // see JoinAsCopy
+			if err := next.succeed(old); err != nil {
+				return err
+			}
 		}
 		if err := prepare(); err != nil {
 			return err
 		}
-		next = *fresh
-		if !copied { // see JoinAsCopy
-			next.Former = append([]string{old.id()}, old.Former[:min(len(old.Former), maxFormer-1)]...)
-		}
-	} else if old.RootKey.PrivateKey != nil {
-		return nil
 	}
 	return i.change(func(s *state) (*removals, error) {
-		*s = next
+		*s = *next
 		s.Root, s.RootKey = root, rootKey
-		known := newRemovals(i.RemovedSince(time.Time{}, maxRemovals), root, i.cfg.Now()) // none of another cluster
 		return &known, i.renewSelf(s, true, true)
 	})
 }

@@ -34,6 +34,8 @@ type state struct {
 	Tokens     []grant     `json:"tokens,omitempty"`
 	Token      string      `json:"token,omitempty"`  // ID of the token with which this node has joined
 	Former     []string    `json:"former,omitempty"` // earlier IDs of this node, the latest first
+
+	Retired []Statement `json:"retired,omitempty"` // proofs for Former: see retired.go
 }
 
 // maxFormer is how many earlier IDs a node remembers.

@@ -25,13 +25,16 @@ func (s Statement) digest() []byte {
 
 // SignStatement signs data with the key of this node.
 func (i *Identity) SignStatement(data []byte) (s Statement, err error) {
-	now := i.load()
-	if now.Own.Certificate == nil {
-		return s, ErrNotMember
+	return i.load().signStatement(data)
+}
+
+func (s *state) signStatement(data []byte) (signed Statement, err error) {
+	if s.Own.Certificate == nil {
+		return signed, ErrNotMember
 	}
-	s = Statement{Data: data, Certificate: now.Own.Raw}
-	s.Signature, err = ecdsa.SignASN1(rand.Reader, now.Key.PrivateKey, s.digest())
-	return s, err
+	signed = Statement{Data: data, Certificate: s.Own.Raw}
+	signed.Signature, err = ecdsa.SignASN1(rand.Reader, s.Key.PrivateKey, signed.digest())
+	return signed, err
 }
 
 // Author returns the ID of the node of this cluster that has signed a statement. It checks neither removals nor the
@@ -41,13 +44,22 @@ func (i *Identity) Author(s Statement) (id string, err error) {
 	if root == nil {
 		return "", ErrNotMember
 	}
+	leaf, err := s.signer()
+	if err != nil {
+		return "", err
+	}
+	return verifyNode([]*x509.Certificate{leaf}, root, leaf.NotAfter)
+}
+
+// signer checks the signature, and returns the certificate of its key. It does not check who has issued that.
+func (s Statement) signer() (*x509.Certificate, error) {
 	leaf, err := x509.ParseCertificate(s.Certificate)
 	if err != nil {
-		return "", fmt.Errorf("certificate of a statement: %w", err)
+		return nil, fmt.Errorf("certificate of a statement: %w", err)
 	}
 	key, ok := leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok || !ecdsa.VerifyASN1(key, s.digest(), s.Signature) {
-		return "", errors.New("the signature of a statement is wrong")
+		return nil, errors.New("the signature of a statement is wrong")
 	}
-	return verifyNode([]*x509.Certificate{leaf}, root, leaf.NotAfter)
+	return leaf, nil
 }

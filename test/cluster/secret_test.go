@@ -232,10 +232,13 @@ func TestNewSecretServesWhenAllHaveIt(t *testing.T) {
 		n.Launch(t)
 		n.waitsAfter(t, i)
 	}
+	r.nodes[0].warnsOfRemoved(t, true) // the third node serves with the old secret
+
 	r.nodes[2].Stop(t)
 	if r.form(t, r.nodes[2]) == old {
 		t.Error("the root has stayed")
 	}
+	r.nodes[0].warnsOfRemoved(t, false)
 	if res := r.nodes[0].MustCurfew(t, "locks"); !strings.Contains(res.Stdout, "mallory") {
 		t.Errorf("the lock is lost: %+v", res)
 	}
