@@ -245,3 +245,29 @@ func TestPassingDoesNotCoverAQuestionToTheProvider(t *testing.T) {
 		}
 	})
 }
+
+// A silent host uses up the time of a kill. At that very moment, another order is on its way to a healthy host.
+func TestAKillBlamesNoHostThatIsBusyWithAnotherOrder(t *testing.T) {
+	inFleet(t, 3, func(f *fleet) {
+		const wait = 300 * time.Millisecond
+		a, silent := f.hosts[0], f.hosts[2]
+		id := f.signIn(a)
+		f.split(silent)
+
+		began := a.clock.Boot()
+		_, err := a.table.End(id, session.End{Reason: session.ReasonKilled})
+		f.must(err)
+		raised := make(chan error, 1)
+		time.AfterFunc(wait-time.Millisecond/2, func() { // a message takes a millisecond
+			_, err := a.RaiseKill(api.KillRequest{Subject: "bob"}, session.End{Reason: session.ReasonKilled})
+			raised <- err
+		})
+
+		here := api.KillResult{Sessions: []session.ID{id}, Verified: true}
+		nodes := a.KilledNodes(f.t.Context(), api.KillRequest{Timeout: api.Seconds(wait)}, here, began, nil)
+		f.must(<-raised)
+		if names := api.UnsettledNodes(nodes); !slices.Equal(names, []string{silent.name}) {
+			f.t.Errorf("the kill blames %q", names)
+		}
+	})
+}
