@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
@@ -30,21 +31,15 @@ const maxUnknown = 64
 
 // Confirming returns a function that waits until all members have stored the ends and cutoffs that this node makes from
 // now on. Its error names those that have not. It takes at most replication.KillTimeout, and returns nil for a nil Node.
+// It is KilledNodes for programs that do not know which sessions they have ended.
 func (n *Node) Confirming() (wait func(context.Context) error) {
 	if n == nil {
 		return func(context.Context) error { return nil }
 	}
 	since := n.cfg.Clock.Boot()
 	return func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, replication.KillTimeout)
-		defer cancel()
-		var names []string
-		for _, p := range n.unconfirmed(ctx, since, n.engine.Confirm, nil) {
-			if !p.passed {
-				names = append(names, p.Name)
-			}
-		}
-		if len(names) > 0 {
+		nodes := n.confirmKill(ctx, api.KillRequest{}, api.KillResult{}, since, nil, n.engine.Confirm)
+		if names := api.UnsettledNodes(nodes); len(names) > 0 {
 			return unconfirmedError(names)
 		}
 		return nil
@@ -59,10 +54,12 @@ func (e unconfirmedError) Error() string { return "not confirmed by " + strings.
 // Nodes returns the names.
 func (e unconfirmedError) Nodes() []string { return e }
 
+// confirmFunc returns the IDs of the members that have not stored what this node has ordered since an instant.
+type confirmFunc func(ctx context.Context, since session.Instant) []string
+
 // unconfirmed adds to a list the members that may not have stored the ends since an instant. Zero means that nothing has
-// ended. It marks those that the order passes over. Confirm returns the IDs of those that have not stored it.
-func (n *Node) unconfirmed(ctx context.Context, since session.Instant,
-	confirm func(context.Context, session.Instant) []string, list []peer) []peer {
+// ended. It marks those that the order passes over.
+func (n *Node) unconfirmed(ctx context.Context, since session.Instant, confirm confirmFunc, list []peer) []peer {
 	nodes := n.engine.Nodes() // first, so that a node which appears meanwhile is unconfirmed or unknown
 	if since != 0 {
 		list = n.withNodes(list, confirm(ctx, since))

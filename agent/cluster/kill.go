@@ -121,6 +121,12 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	if n == nil {
 		return nil
 	}
+	return n.confirmKill(ctx, req, res, began, silent, n.engine.ConfirmCutoffs)
+}
+
+// confirmKill is KilledNodes. Confirm covers the changes besides the ends of res.Sessions.
+func (n *Node) confirmKill(ctx context.Context, req api.KillRequest, res api.KillResult, began session.Instant,
+	silent []string, confirm confirmFunc) []api.KilledNode {
 	timeout := killTimeout(req, len(res.Sessions))
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -138,7 +144,7 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	}
 	missing := n.silentNodes(silent, outcomes, !req.NoWait)
 	if !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
-		missing = n.unconfirmed(ctx, began, n.engine.ConfirmCutoffs, missing)
+		missing = n.unconfirmed(ctx, began, confirm, missing)
 	} else if began != 0 && !req.NoWait { // the kill is incomplete, but the other nodes must not seem to have stored it
 		missing = n.withNodes(missing, n.withoutCutoffs(ctx, began, missing))
 	}

@@ -20,10 +20,10 @@ func (n *Node) RaiseKill(req api.KillRequest, end session.End) ([]session.Ending
 		Before: session.OriginTime(n.cfg.Clock.Boot()), End: end})
 }
 
-// CoverExtensions makes all nodes end the extensions of an ended session, if a member may miss the end itself. Call it
-// before the wait of Confirming. It does nothing for a nil Node.
+// CoverExtensions makes all nodes end the extensions of an ended session, in case a member misses the end itself. Call it
+// before the wait of Confirming. It does nothing for a nil Node. The agent's own orders raise the same cutoff.
 func (n *Node) CoverExtensions(id session.ID) error {
-	if n == nil || len(n.Silent()) == 0 && !slices.ContainsFunc(n.memberIDs(), n.isOverdue) {
+	if n == nil {
 		return nil
 	}
 	w, ok := n.cfg.Table.ExtensionsCutoff(id)

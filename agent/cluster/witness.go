@@ -67,12 +67,6 @@ func (n *Node) leaseOf(id string) (renewal, bool) {
 	return r, r.Terms.Members != nil && r.Own == present
 }
 
-// isOverdue reports whether this node's grant to a member has run out. That is so long before it testifies.
-func (n *Node) isOverdue(id string) bool {
-	r, leased := n.leaseOf(id)
-	return leased && n.cfg.Clock.Boot().Sub(r.heard) >= r.Terms.Length
-}
-
 // testify returns the terms of a member if this node's grant has long run out, and otherwise the zero terms.
 func (n *Node) testify(id string) quorum.Terms {
 	now := n.cfg.Clock.Boot()

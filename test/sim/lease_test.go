@@ -175,3 +175,21 @@ func TestPassedHostLosesItsExtension(t *testing.T) {
 		f.nobodyAdmits(time.Second, extension.ID)
 	})
 }
+
+// A member can be cut off for seconds before any other one notices it.
+func TestExtensionsAreCoveredBeforeAHostCountsAsSilent(t *testing.T) {
+	inFleet(t, 2, func(f *fleet) {
+		a := f.hosts[0]
+		id := f.signIn(a)
+		f.split(a)
+		_, err := a.table.End(id, session.End{Reason: session.ReasonLogout})
+		f.must(errors.Join(err, a.CoverExtensions(id)))
+
+		a.crash()
+		cutoff, _ := a.table.ExtensionsCutoff(id)
+		_, stored := a.store.read()
+		if !slices.ContainsFunc(stored, func(w session.Cutoff) bool { return w.Issuer == cutoff.Issuer }) {
+			f.t.Error("no cutoff covers the extensions")
+		}
+	})
+}
