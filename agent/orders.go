@@ -25,7 +25,12 @@ func (p *proxyProcess) setUpOrders() {
 
 		Node: p.initial.Name, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
 		Ask: p.cluster.AskAboutOrder, OfStopped: p.cluster.Leftovers, RemovedMayServe: p.cluster.RemovedMayServe,
-		ServedBy: func(node string) []string { return p.fleet.Get().ServedBy(node) },
+		ServedBy:     func(node string) []string { return p.fleet.Get().ServedBy(node) },
+		HasDatabases: func(node string) bool { return p.fleet.Get().HasDatabases(node) },
+		HasConnector: func(name string) bool {
+			_, known := p.hub.Labels(name)
+			return known
+		},
 
 		Reauthenticate: func() []string { return p.config.Load().Sessions.ReauthenticateAfter() },
 		Retention: func() time.Duration { // a reload may have changed the timeout
@@ -39,25 +44,29 @@ func (p *proxyProcess) setUpOrders() {
 }
 
 // concludeRemoval judges and records the removal of a node, a connector or a token, or a reset.
-func (p *sessionParts) concludeRemoval(by api.Caller, change string, res api.KillResult,
-	connectors ...string) api.Verdict {
-	o := order.Order{Kind: order.Removal, By: by, Removed: res, Connectors: connectors, End: session.End{Message: change}}
-	return *p.orders.Do(context.Background(), o).Verdict
+func (p *sessionParts) concludeRemoval(o order.Order) api.KillResult {
+	o.Kind = order.Removal
+	return p.orders.Do(context.Background(), o).KillResult
 }
 
 // judgedCluster implements control.Remover.
 type judgedCluster struct {
 	comparedCluster
-	conclude func(by api.Caller, change string, res api.KillResult, connectors ...string) api.Verdict
+	conclude func(order.Order) api.KillResult
 }
 
 var _ control.Remover = judgedCluster{}
 
-func (c judgedCluster) Remove(ctx context.Context, req api.ClusterChange, by api.Caller) (api.Verdict, error) {
+func (c judgedCluster) Remove(ctx context.Context, req api.ClusterChange, by api.Caller) (api.KillResult, error) {
 	res, err := c.Node.Remove(ctx, req)
 	if err != nil {
-		return api.Verdict{}, err
+		return api.KillResult{}, err
 	}
-	// A repeated removal of a connector comes this way, too.
-	return c.conclude(by, cluster.DescribeRemoval(req), res, strings.ToLower(req.Remove)), nil
+
+	return c.conclude(order.Order{
+		By: by, End: session.End{Message: cluster.DescribeRemoval(req)}, Removed: res,
+		Leftovers:      c.LeftoversOfRemoved(req.Remove),
+		Connector:      strings.ToLower(req.Remove), // a repeated removal of a connector comes this way, too
+		GoneConnectors: req.Reset,
+	}), nil
 }

@@ -108,6 +108,7 @@ func (p *proxyProcess) openSessions() error {
 		}
 		cc.SignConnector = func(request []byte) ([]byte, error) { return p.hub.Sign(request) }
 		cc.IsConnector = p.isConnector
+		cc.TakesConnectors = func() bool { return len(p.fleet.Get().Hubs()) > 0 }
 		cc.Revoked = func() { p.hub.ApplyRemovals() }
 		p.cluster = cluster.New(cc)
 		p.fleet.node = p.cluster

@@ -44,6 +44,8 @@ type ClusterInfo struct {
 	Nodes    []NodeInfo `json:"nodes"`
 	// Verdict is set in the answer to a removal or a reset.
 	Verdict *Verdict `json:"verdict,omitempty"`
+	// Running comes with Verdict, and is as in KillResult.
+	Running []RunningStatement `json:"running_statements,omitempty"`
 }
 
 // NodeInfo describes a node.
@@ -135,6 +137,8 @@ type KilledNode struct {
 	StatementsCancelled int  `json:"statements_cancelled"`
 	StatementsMayRun    int  `json:"statements_may_run"`
 	StatementsChecked   bool `json:"statements_checked"`
+	// StatementsUnseen means that the order has passed over a silent node with database services.
+	StatementsUnseen bool `json:"statements_unseen,omitempty"`
 }
 
 // Settled reports whether the node has acknowledged an order, or will learn of it before it serves.

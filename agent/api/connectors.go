@@ -43,4 +43,6 @@ type ConnectorRevocationResult struct {
 	Silent []string `json:"silent,omitempty"`
 	// Verdict is missing in the answers of earlier releases.
 	Verdict *Verdict `json:"verdict,omitempty"`
+	// Running is as in KillResult.
+	Running []RunningStatement `json:"running_statements,omitempty"`
 }

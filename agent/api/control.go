@@ -245,7 +245,7 @@ type KillResult struct {
 
 	// Failure says what has gone wrong on this node. It is the message of the Error that has this result.
 	Failure string `json:"failure,omitempty"`
-	// Running describes the first statements that may still run, on all nodes.
+	// Running describes the newest statements that may still run, on all nodes.
 	Running []RunningStatement `json:"running_statements,omitempty"`
 	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.
 	RemovedMayServe []string `json:"removed_may_serve,omitempty"`

@@ -16,10 +16,11 @@ const (
 	ProblemNodeOutdated    ProblemKind = "node-outdated"     // a member's release cannot carry out the order
 	ProblemNotVerified     ProblemKind = "not-verified"      // a node has not shown that the sockets are gone
 
-	ProblemNotAwaited  ProblemKind = "not-awaited"            // the caller did not want to wait for this member
-	ProblemRemovedNode ProblemKind = "removed-node-may-serve" // a removed node has not confirmed that it has stopped
-	ProblemNoPassword  ProblemKind = "no-password"            // a member's release asks for no password after a kill
-	ProblemNotRecorded ProblemKind = "not-recorded"           // the audit trail lacks the order
+	ProblemNotAwaited       ProblemKind = "not-awaited"            // the caller did not want to wait for this member
+	ProblemRemovedNode      ProblemKind = "removed-node-may-serve" // a removed node has not confirmed that it has stopped
+	ProblemStatementsUnseen ProblemKind = "statements-unseen"      // a silent member serves nobody, but may have left statements
+	ProblemNoPassword       ProblemKind = "no-password"            // a member's release asks for no password after a kill
+	ProblemNotRecorded      ProblemKind = "not-recorded"           // the audit trail lacks the order
 )
 
 // effect is what a problem does to the answer.
@@ -57,6 +58,8 @@ var problemRules = []problemRule{
 
 	{ProblemRemovedNode, warns, "removed from the cluster, but may still serve users: ",
 		"no order reaches a removed node: stop its agent, or switch the host off; see: curfew status"},
+	{ProblemStatementsUnseen, warns, "database statements were not checked on silent nodes: ",
+		"look for the user's statements at those nodes' databases: see docs/guides/stolen-laptop.md"},
 	{ProblemNoPassword, warns, "too old to ask for a new authentication: ",
 		"people can sign in there without a password"},
 	{ProblemNotRecorded, warns, "", "see: curfew status"},

@@ -39,6 +39,9 @@ const thisNode = "this node"
 
 // Statements returns the statements of all nodes.
 func (r KillResult) Statements() StatementSummary {
+	if r.DryRun { // it has one count for all nodes
+		return StatementSummary{MayRun: r.StatementsMayRun}
+	}
 	return sumStatements(r.everyNode()...)
 }
 

@@ -73,6 +73,9 @@ func judgeLeftovers(node KilledNode) (problems []OrderProblem) {
 		text := count(node.StatementsMayRun, "statement") + " may still run" + node.on()
 		problems = append(problems, ProblemStatementMayRun.about(node.Name, text))
 	}
+	if node.StatementsUnseen {
+		problems = append(problems, ProblemStatementsUnseen.at(node.Name))
+	}
 	return problems
 }
 

@@ -23,6 +23,7 @@ func TestJudge(t *testing.T) {
 	}{
 		{KillResult{Verified: true}, "true false"},
 		{with(KilledNode{State: KillPassed}), "true false"},
+		{with(KilledNode{State: KillPassed, StatementsUnseen: true}), "true false statements-unseen@n2"},
 		{KillResult{}, "false true not-verified@"},
 		{KillResult{Nodes: []KilledNode{good}}, "false true not-verified@"},
 		{KillResult{Verified: true, Failure: "the gate"}, "false true not-verified@"},

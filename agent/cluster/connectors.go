@@ -51,19 +51,25 @@ func (n *Node) Revoke(id, name string) (silent []string, err error) {
 
 // RemoveConnector is like Remove for a connector or a token.
 func (n *Node) RemoveConnector(ctx context.Context, id, name string) (res api.KillResult, err error) {
-	if err := n.Waiting(); err != nil {
-		return res, err
-	}
-	if len(n.cfg.Identity.RemovedSince(time.Time{}, maxRevocations)) == maxRevocations {
-		return res, &api.Error{Code: api.CodeTooMany, Hint: "withhold its services by labels or policy",
-			Message: fmt.Sprintf("the cluster has had %d removals in 180 days, which is its limit", maxRevocations)}
-	}
-	record, err := n.cfg.Identity.Remove(id, name)
-	if record == nil {
+	if err := n.revoke(id, name); err != nil {
 		return res, n.explain(err)
 	}
-	n.revoked()
-	return n.spreadRemoval(ctx, id, err), nil
+	return n.expel(ctx, id)
+}
+
+// revoke signs the removal of a connector or a token. Call expel after it, which also reports a failed disk.
+func (n *Node) revoke(id, name string) error {
+	if err := n.Waiting(); err != nil {
+		return err
+	}
+	if len(n.cfg.Identity.RemovedSince(time.Time{}, maxRevocations)) == maxRevocations {
+		return &api.Error{Code: api.CodeTooMany, Hint: "withhold its services by labels or policy",
+			Message: fmt.Sprintf("the cluster has had %d removals in 180 days, which is its limit", maxRevocations)}
+	}
+	if record, err := n.cfg.Identity.Remove(id, name); record == nil {
+		return err
+	}
+	return nil
 }
 
 func (n *Node) revoked() {

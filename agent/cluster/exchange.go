@@ -65,7 +65,9 @@ func (n *Node) answerRecords(body []byte) ([]byte, error) {
 		reply.Witness = false
 	}
 	for _, id := range req.Stamps {
-		reply.Index[id], reply.Lapsed[id] = n.records.get(id).stamp, n.testify(id)
+		facts := n.factsOf(id)
+		reply.Index[id] = facts.Stamp
+		reply.Lapsed[id] = facts.Lapsed
 	}
 	if req.Digest != nil {
 		if index, digest := n.index(); !bytes.Equal(digest, req.Digest) {

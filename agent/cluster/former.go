@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -16,16 +17,22 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
 // No order reaches a former member, so all members warn of it until an authority notes that it has stopped. An operator
 // can say so, or the node itself. Members refuse its links, so it reports on the connection that new nodes use.
+// A node that has left statements behind does not count as stopped.
 
 const (
-	// stopReport begins a report, is the data of its statement, and is the answer. No request to join begins with "S".
+	// stopReport begins a report, and is the answer. No request to join begins with "S". The signed data of a report are
+	// this text, and then the node's Config.Leftovers.
 	stopReport    = "Stopped serving\n"
-	maxStopReport = 8 << 10 // bytes
+	maxStopReport = 256 << 10 // bytes
+
+	// stopReportWait is how long a removal waits for the report. The node first tries to stop its statements.
+	stopReportWait = askTimeout + session.CancelTimeout
 
 	// The pause between attempts to report doubles.
 	firstReportPause = 50 * time.Millisecond
@@ -85,20 +92,41 @@ func (n *Node) noteStopped(ctx context.Context, id, name string) error {
 	return err
 }
 
-// awaitStopReport gives a node that was just removed a moment to report.
-func (n *Node) awaitStopReport(id string) {
-	timeout := time.After(askTimeout)
-	for {
-		changed := n.cfg.Identity.Changed()
-		if len(n.mayServe(id)) == 0 {
-			return
-		}
+// awaitStopReport gives a node that was just removed a moment to report, here or at another authority.
+func (n *Node) awaitStopReport(ctx context.Context, id string) {
+	ctx, cancel := context.WithTimeout(ctx, stopReportWait)
+	defer cancel()
 
-		select {
-		case <-changed:
-		case <-timeout:
+	for ; ctx.Err() == nil; pause(ctx, firstReportPause/5) {
+		_, warns := n.warningAbout(id)
+		if !warns || len(n.lastWords.get(id).leftovers) > 0 {
 			return
 		}
+	}
+}
+
+// notePassed ends the warning about a removed node that cannot keep its promise to catch up. Call it when all members
+// have confirmed the removal. The node may have returned before that, unseen by this one, so the witnesses decide.
+func (n *Node) notePassed(ctx context.Context, id string) {
+	r, warns := n.warningAbout(id)
+	word := n.lastWords.get(id)
+	if !warns || !word.facts.Passable || !word.stopsIfRemoved || len(word.leftovers) > 0 {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
+	defer cancel()
+	nodes := n.engine.Nodes()
+	missing := []peer{{ID: id}}
+	for _, x := range nodes {
+		if !mayAnswer(x.State) {
+			missing = append(missing, peer{ID: x.Name})
+		}
+	}
+
+	n.hearWitnesses(ctx, nodes, missing)
+	if missing[0].passed {
+		_ = n.noteStopped(ctx, id, r.Name) // at worst the warning stays
 	}
 }
 
@@ -174,7 +202,7 @@ func (n *Node) believeStopped(ctx context.Context, from, id string) error {
 	return nil
 }
 
-// sendStopReport reports whether an authority has taken the report of this node.
+// sendStopReport reports whether an authority counts this node as stopped.
 func (n *Node) sendStopReport(ctx context.Context) bool {
 	if n.cfg.Carrier != nil {
 		return true // only the mesh has connections for nodes that are no members
@@ -182,7 +210,7 @@ func (n *Node) sendStopReport(ctx context.Context) bool {
 	if _, err := n.cfg.Identity.AcceptRemovals([]byte("[]")); err != nil {
 		return false // the removal is not on the disk, so this node could serve after a restart
 	}
-	signed, err := n.cfg.Identity.SignStatement([]byte(stopReport))
+	signed, err := n.cfg.Identity.SignStatement(append([]byte(stopReport), n.ownLeftovers()...))
 	if err != nil {
 		return false
 	}
@@ -243,10 +271,15 @@ func (n *Node) takeStopReport(ctx context.Context, conn peekedConn) {
 		return
 	}
 	id, err := n.cfg.Identity.Author(signed)
-	if err != nil || string(signed.Data) != stopReport || !n.IsRemoved(id) || !n.cfg.Identity.Status().Authority {
+	leftovers, isReport := bytes.CutPrefix(signed.Data, []byte(stopReport))
+	if err != nil || !isReport || !n.IsRemoved(id) || !n.cfg.Identity.Status().Authority {
 		return
 	}
 
+	if _, warns := n.warningAbout(id); warns && len(leftovers) > 0 {
+		n.lastWords.keepReport(id, leftovers)
+		return // the node reports again
+	}
 	if n.believeStopped(ctx, id, id) == nil {
 		_, _ = io.WriteString(conn, stopReport) // or the node reports again
 	}

@@ -142,6 +142,7 @@ func (n *Node) forgetGone() {
 	if err := n.cfg.Identity.Expire(); err != nil {
 		n.cfg.Log.Error("old removals not deleted", "error", err)
 	}
+	n.lastWords.expire()
 	members := n.members.Members()
 	n.namesMu.Lock()
 	defer n.namesMu.Unlock()
@@ -152,6 +153,7 @@ func (n *Node) forgetGone() {
 
 // forget forgets a node.
 func (n *Node) forget(id string) {
+	n.lastWords.keepRecord(n.records.get(id))
 	n.records.drop(id)
 	n.members.Forget(id)
 	n.engine.Forget(id)

@@ -7,7 +7,7 @@
 //	authority.go  tokens, and changes of the membership
 //	waiting.go    a new node without a token; secret.go has nodes that need none
 //	removal.go    removals that arrive, also of this node; remove.go makes them
-//	former.go     removed nodes that may still serve
+//	former.go     removed nodes that may still serve; lastword.go has what they have last said
 //	connectors.go certificates and removals of connectors
 //	member.go     names and metadata of members
 //	record.go     what a member says about itself; records.go stores that, publish.go and exchange.go spread it
@@ -92,9 +92,9 @@ type Config struct {
 	AppKey func() ([]byte, error)
 	// Connections answers AskConnections of another node.
 	Connections func(query []byte) ([]byte, error)
-	// Leftovers returns what orders must still report while they pass this node over. After an error, they wait for
-	// this node instead. It may be nil.
-	Leftovers func() ([]byte, error)
+	// Leftovers returns what orders must still report after this node has stopped or was removed. The results of
+	// several nodes can be concatenated. It may be nil.
+	Leftovers func() []byte
 	// Order answers AskAboutOrder of another node. It may be nil.
 	Order func(ctx context.Context, question []byte) ([]byte, error)
 	// SCIM answers AskSCIM of another node.
@@ -105,6 +105,8 @@ type Config struct {
 	Revoked func()
 	// IsConnector reports whether a connector has a name, so that no member may join under it. Optional.
 	IsConnector func(name string) bool
+	// TakesConnectors reports whether any member has services for connectors. Optional.
+	TakesConnectors func() bool
 
 	// Offer returns what this node publishes to all members: at most MaxOffer bytes. See Node.Publish.
 	Offer func() []byte
@@ -147,6 +149,7 @@ type Node struct {
 	recordsCompared atomic.Int64  // the session.Instant of the last comparison
 	publishing      chan struct{} // has room for one: the record of this node may have changed
 	signing         sync.Mutex    // held while that record is made
+	leftovers       []byte        // for that record, from the stop on; guarded by signing
 	resetting       sync.RWMutex  // keeps the members of the old cluster out of the new one
 	stopping        atomic.Bool   // Leave was called
 
@@ -154,6 +157,8 @@ type Node struct {
 
 	fetched atomic.Bool // another node has said which record of this one it has
 	catchUp catchUp
+
+	lastWords lastWords
 
 	escrow   escrow
 	deposits deposits
@@ -194,6 +199,7 @@ func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, names: map[string]string{}, refusing: make(chan struct{}, 1),
 		records: newRecords(cfg.Dir), publishing: make(chan struct{}, 1),
 		catchUp: catchUp{compared: map[string]quorum.Knowledge{}}}
+	n.lastWords.byID = map[string]lastWord{}
 	n.deposits.changed = make(chan struct{}, 1)
 	n.lease = &lease{clock: cfg.Clock, state: quorum.Lease{Self: n.self(), Grants: map[string]quorum.Grant{}}}
 	n.leasing, n.witness.last = make(chan struct{}, 1), map[string]renewal{}

@@ -30,7 +30,15 @@ func (n *Node) announceStop() {
 	ctx, cancel := context.WithTimeout(context.Background(), handOnTimeout)
 	defer cancel()
 	n.Publish() // nodes that stop together must not wait for each other
-	if members := n.promiseTo(); current && members != nil && n.handOn(ctx) && n.couldReturn(members) {
+	members := n.promiseTo()
+	canPromise := current && members != nil && n.handOn(ctx)
+
+	leftovers := n.ownLeftovers()
+	n.signing.Lock()
+	n.leftovers = leftovers
+	n.signing.Unlock()
+
+	if canPromise && n.couldReturn(members) {
 		if err := n.promise(members); err != nil {
 			n.cfg.Log.Error("the stop is not stored: kills wait for this node until it runs again", "error", err)
 		}
@@ -105,20 +113,13 @@ func (n *Node) handOnTo(ctx context.Context, id string) bool {
 	return false
 }
 
-func (n *Node) promise(members []string) (err error) {
-	var leftovers []byte
-	if n.cfg.Leftovers != nil {
-		if leftovers, err = n.cfg.Leftovers(); err != nil {
-			return err
-		}
-	}
-
+func (n *Node) promise(members []string) error {
 	n.signing.Lock()
 	defer n.signing.Unlock()
 	c := n.records.get(n.self()).claims
 	c.Version++
 	c.Stopped, c.Passable, c.Promise = true, true, members
-	c.Leftovers = leftovers
+	c.Leftovers = n.leftovers
 	own, err := seal(n.cfg.Identity, c)
 	if err != nil {
 		return err
@@ -126,7 +127,15 @@ func (n *Node) promise(members []string) (err error) {
 	return n.records.store(own)
 }
 
-// Leftovers returns what the stopped members have published of Config.Leftovers, by name. A nil Node has none.
+func (n *Node) ownLeftovers() []byte {
+	if n.cfg.Leftovers == nil {
+		return nil
+	}
+	return n.cfg.Leftovers()
+}
+
+// Leftovers returns what the stopped members have published of Config.Leftovers, by name. A member with a promise has
+// an entry even if it has left nothing. A nil Node has none.
 func (n *Node) Leftovers() map[string][]byte {
 	if n == nil {
 		return nil
@@ -134,8 +143,9 @@ func (n *Node) Leftovers() map[string][]byte {
 
 	all := map[string][]byte{}
 	for _, id := range n.memberIDs() {
-		if r := n.records.get(id); r.passable() && len(r.Leftovers) > 0 {
-			all[n.nameOf(id)] = r.Leftovers
+		if r := n.records.get(id); id != n.self() && (r.passable() || len(r.Leftovers) > 0) {
+			name := n.nameOf(id)
+			all[name] = append(all[name], r.Leftovers...)
 		}
 	}
 	return all
@@ -153,10 +163,16 @@ func (n *Node) view() quorum.View {
 	return quorum.View{Self: n.self(), Witness: n.isWitness(), Running: append(n.Reachable(), n.self())}
 }
 
-// factsOf returns what package quorum needs to know of another member.
+// factsOf returns what package quorum needs to know of another member, or of one that was just removed.
 func (n *Node) factsOf(id string) quorum.Member {
-	r := n.records.get(id)
-	return quorum.Member{ID: id, Stamp: r.stamp, Passable: r.passable(), Promise: r.Promise, Lapsed: n.testify(id)}
+	facts := n.lastWords.get(id).facts
+	if r := n.records.get(id); r.id != "" {
+		facts = r.facts()
+	}
+
+	facts.ID = id
+	facts.Lapsed = n.testify(id)
+	return facts
 }
 
 // hearWitnesses asks about the members that are missing from an order, and marks those that it passes over. All other

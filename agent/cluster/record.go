@@ -35,7 +35,7 @@ type claims struct {
 	Promise  []string `json:"promise,omitempty"`
 	Passable bool     `json:"passable,omitempty"` // it has served nobody since the promise
 
-	// Leftovers comes with Passable: see Config.Leftovers.
+	// Leftovers comes with Stopped: see Config.Leftovers.
 	Leftovers []byte `json:"leftovers,omitempty"`
 }
 
@@ -55,6 +55,11 @@ type record struct {
 }
 
 func (r record) passable() bool { return r.Passable && !r.sealed.Void }
+
+// facts returns what package quorum needs to know of the record.
+func (r record) facts() quorum.Member {
+	return quorum.Member{ID: r.id, Stamp: r.stamp, Passable: r.passable(), Promise: r.Promise}
+}
 
 // seal makes a record of this node.
 func seal(identity *pki.Identity, c claims) (record, error) {

@@ -54,63 +54,82 @@ func (n *Node) remove(ctx context.Context, text string) (api.KillResult, error) 
 		return n.expel(ctx, id)
 	}
 
-	name := n.nameOf(id)
 	stops := n.records.get(id).StopsIfRemoved
 	willReport := stops && n.cfg.Carrier == nil && slices.Contains(n.Reachable(), id) // see sendStopReport
-	mustCatchUp := stops && n.view().WouldPass(n.factsOf(id))
 
 	// The note comes first, so that no crash leaves a removal without it. If its write fails, expel repeats that.
-	if note, err := n.cfg.Identity.AddNote(pki.NoteMayServe, id, name); note == nil {
+	if note, err := n.cfg.Identity.AddNote(pki.NoteMayServe, id, n.nameOf(id)); note == nil {
 		return api.KillResult{}, err
 	}
-	res, err := n.expel(ctx, id)
 
-	switch {
-	case err != nil:
-	case mustCatchUp && len(api.UnsettledNodes(res.Nodes)) == 0: // no member will let it catch up
-		_ = n.noteStopped(ctx, id, name) // at worst the warning stays
-	case willReport:
-		n.awaitStopReport(id)
+	res, err := n.expel(ctx, id)
+	if err == nil && willReport {
+		n.awaitStopReport(ctx, id)
 	}
 	return res, err
 }
 
-// removeAgain repeats the latest removal of a name, or returns notFound.
+// removeAgain repeats the removals of all that has had a name, or returns notFound. A connector of that name may have
+// joined since, and no longer be listed. Only a new removal covers it.
 func (n *Node) removeAgain(ctx context.Context, text string, notFound error) (api.KillResult, error) {
-	earlier := slices.DeleteFunc(n.cfg.Identity.RemovedSince(time.Time{}, math.MaxInt), func(r pki.Removal) bool {
-		return r.IsNote() || !isCalled(r.Node, r.Name, text)
-	})
-	if len(earlier) == 0 {
+	name := strings.ToLower(text)
+	var ids []string
+	var generation dialout.Generation
+	var wasNodeName bool
+	for _, r := range n.cfg.Identity.RemovedSince(time.Time{}, math.MaxInt) {
+		switch {
+		case r.IsNote() || !isCalled(r.Node, r.Name, text):
+		case n.describeRevocation(r) == "":
+			ids = append(ids, r.Node)
+			wasNodeName = wasNodeName || strings.EqualFold(r.Name, name)
+		case r.Name == name:
+			generation = max(generation, dialout.GenerationOf(r))
+		}
+	}
+
+	takesConnectors := n.cfg.TakesConnectors != nil && n.cfg.TakesConnectors()
+	mayBeConnector := generation > 0 || (wasNodeName && takesConnectors)
+	if mayBeConnector && dialout.CheckName(name) == nil {
+		id := dialout.RemovalID(name, generation.Next(n.cfg.Clock.Wall()))
+		if err := n.revoke(id, name); err != nil {
+			return api.KillResult{}, err
+		}
+		ids = append(ids, id)
+	}
+
+	if len(ids) == 0 {
 		return api.KillResult{}, notFound
 	}
-
-	latest := earlier[0]
-	generation := dialout.GenerationOf(latest)
-	if generation == 0 {
-		return n.expel(ctx, latest.Node)
-	}
-
-	// A connector of this name may have joined since, and no longer be listed. Only a new removal covers it.
-	for _, r := range earlier {
-		generation = max(generation, dialout.GenerationOf(r))
-	}
-	return n.RemoveConnector(ctx, dialout.RemovalID(latest.Name, generation.Next(n.cfg.Clock.Wall())), latest.Name)
+	return n.expel(ctx, ids...)
 }
 
-// expel makes all members refuse a node.
-func (n *Node) expel(ctx context.Context, id string) (api.KillResult, error) {
-	record, err := n.cfg.Identity.Remove(id, n.nameOf(id))
-	if record == nil {
-		return api.KillResult{}, err
-	}
+// expel makes all members refuse some nodes or connectors.
+func (n *Node) expel(ctx context.Context, ids ...string) (api.KillResult, error) {
+	var unstored error // each write has all earlier removals, so the last one counts
+	for _, id := range ids {
+		record, err := n.cfg.Identity.Remove(id, n.nameOf(id))
+		if record == nil {
+			return api.KillResult{}, err
+		}
+		unstored = err
 
-	n.forget(id)
+		if r, _ := n.cfg.Identity.Removal(id); n.describeRevocation(r) == "" {
+			n.forget(id)
+		}
+	}
 	n.revoked()
-	return n.spreadRemoval(ctx, id, err), nil
+
+	res := n.spreadRemoval(ctx, ids, unstored)
+	if len(api.UnsettledNodes(res.Nodes)) == 0 {
+		for _, id := range ids {
+			n.notePassed(ctx, id)
+		}
+	}
+	return res, nil
 }
 
 // spreadRemoval has the members confirm a removal, by the same rules as a kill. Unstored is the error of this node's disk.
-func (n *Node) spreadRemoval(ctx context.Context, id string, unstored error) api.KillResult {
+func (n *Node) spreadRemoval(ctx context.Context, ids []string, unstored error) api.KillResult {
 	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout) // for the removal, and then for the witnesses
 	defer cancel()
 
@@ -118,7 +137,7 @@ func (n *Node) spreadRemoval(ctx context.Context, id string, unstored error) api
 	diskErrors := map[string]string{}
 	var stored []string
 	confirm := func(ctx context.Context, _ session.Instant) (failed []string) {
-		answers := n.sendRemoval(ctx, id)
+		answers := n.sendRemoval(ctx, ids...)
 		for _, member := range n.memberIDs() {
 			err, asked := answers[member]
 			if asked && err == nil {
@@ -145,14 +164,17 @@ func (n *Node) spreadRemoval(ctx context.Context, id string, unstored error) api
 	return res
 }
 
-// sendRemoval sends the removal of an ID and its notes to the reachable members, and returns their answers by ID.
-func (n *Node) sendRemoval(ctx context.Context, id string) map[string]error {
+// sendRemoval sends the removals of some IDs and their notes to the reachable members. It returns their answers by ID.
+func (n *Node) sendRemoval(ctx context.Context, ids ...string) map[string]error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 
-	list := n.cfg.Identity.NotesOf(id)
-	if r, ok := n.cfg.Identity.Removal(id); ok {
-		list = append(list, r)
+	var list []pki.Removal
+	for _, id := range ids {
+		list = append(list, n.cfg.Identity.NotesOf(id)...)
+		if r, ok := n.cfg.Identity.Removal(id); ok {
+			list = append(list, r)
+		}
 	}
 	body, _ := json.Marshal(list) // strings and numbers: never fails
 

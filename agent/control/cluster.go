@@ -89,25 +89,28 @@ func (s *Server) changeCluster(r *http.Request) (any, error) {
 	return s.nodes(r)
 }
 
-// Remover is a Cluster that gives a verdict on removals and resets.
+// Remover is a Cluster that gives a verdict on removals and resets. Without an error, the result has one.
 type Remover interface {
-	Remove(ctx context.Context, req api.ClusterChange, by api.Caller) (api.Verdict, error)
+	Remove(ctx context.Context, req api.ClusterChange, by api.Caller) (api.KillResult, error)
 }
 
 // remove turns a failure into an error, unless the caller says that it reads the verdict. Commands of earlier releases
 // take every other answer for a success.
 func (s *Server) remove(r *http.Request, remover Remover, req api.ClusterChange) (any, error) {
-	verdict, err := remover.Remove(r.Context(), req, callerOf(r).Caller)
+	res, err := remover.Remove(r.Context(), req, callerOf(r).Caller)
 	if err != nil {
 		return nil, err
 	}
+
+	verdict := res.Verdict
 	if verdict.Failed() && r.URL.Query().Get("verdict") != "true" {
 		return nil, &api.Error{Code: api.CodeUnavailable, Hint: verdict.Failures()[0].Hint,
 			Message: "the removal is in effect here, but is not confirmed: " + verdict.String()}
 	}
 
 	info := s.sortedNodes()
-	info.Verdict = &verdict
+	info.Verdict = verdict
+	info.Running = res.Running
 	return info, nil
 }
 

@@ -169,7 +169,7 @@ See docs/guides/lost-node.md.`,
 				return err
 			}
 
-			err = a.showChange(info, info.Verdict, text.Clean(args[0])+" is removed")
+			err = a.showChange(info, info.Verdict, info.Running, text.Clean(args[0])+" is removed")
 			if slices.ContainsFunc(before.Nodes, func(n api.NodeInfo) bool {
 				return n.Role == api.RoleAuthority && (n.Name == args[0] || strings.HasPrefix(n.ID, args[0]))
 			}) {
@@ -250,11 +250,11 @@ func (a *app) changeCluster(c *cobra.Command, change api.ClusterChange, done str
 	if err != nil {
 		return err
 	}
-	return a.showChange(info, info.Verdict, done)
+	return a.showChange(info, info.Verdict, info.Running, done)
 }
 
-// showChange prints the answer to a change of the cluster. Only removals have a verdict.
-func (a *app) showChange(answer any, verdict *api.Verdict, done string) (err error) {
+// showChange prints the answer to a change of the cluster. Only removals have a verdict and statements.
+func (a *app) showChange(answer any, verdict *api.Verdict, running []api.RunningStatement, done string) (err error) {
 	if verdict != nil && (verdict.Has(api.ProblemNodeSilent) || verdict.Has(api.ProblemNotStored)) {
 		done += ", but not every member has confirmed it"
 	}
@@ -263,6 +263,7 @@ func (a *app) showChange(answer any, verdict *api.Verdict, done string) (err err
 		err = a.printJSON(answer)
 	} else {
 		_, err = fmt.Fprintln(a.out, done)
+		a.printRunning(running)
 	}
 	if err != nil || verdict == nil {
 		return err

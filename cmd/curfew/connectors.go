@@ -136,5 +136,5 @@ func (a *app) revokeConnector(ctx context.Context, req api.ConnectorRevocation, 
 		facts.Nodes = append(facts.Nodes, api.KilledNode{Name: name, State: api.KillSilent})
 	}
 	verdict := facts.Judged(api.KillRequest{})
-	return a.showChange(res, &verdict, done)
+	return a.showChange(res, &verdict, res.Running, done)
 }

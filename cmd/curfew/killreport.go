@@ -42,7 +42,9 @@ func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillRe
 		a.printStatements(res, local)
 		return a.printKilledNodes(res.Nodes)
 	case res.DryRun && !oneConnection:
-		return a.printMatched(ctx, res)
+		err := a.printMatched(ctx, res)
+		a.printStatements(res, false)
+		return err
 	}
 
 	if err := a.printKilledConnections(res.Connections); err != nil {
@@ -84,7 +86,11 @@ func (a *app) printStatements(res api.KillResult, local bool) {
 			fmt.Fprintf(a.out, "  on %s: %d cancelled, %d may still run\n", text.Clean(n.Name), n.StatementsCancelled, n.StatementsMayRun)
 		}
 	}
-	for _, s := range res.Running[:min(len(res.Running), maxListed)] {
+	a.printRunning(res.Running)
+}
+
+func (a *app) printRunning(list []api.RunningStatement) {
+	for _, s := range list[:min(len(list), maxListed)] {
 		fmt.Fprintf(a.out, "  %s\n", text.Clean(describeRunning(s)))
 	}
 }

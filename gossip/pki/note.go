@@ -58,7 +58,8 @@ func (i *Identity) NotesOf(id string) (list []Removal) {
 	return list
 }
 
-// MayServe returns Node and Name of the former members that may still serve, by name. The caller must not modify them.
+// MayServe returns Node, Name and At of the former members that may still serve, by name. The caller must not modify
+// them.
 func (i *Identity) MayServe() []Removal {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -72,7 +73,7 @@ func (i *Identity) MayServe() []Removal {
 			continue
 		}
 		if _, stopped := i.removed.byNode[NoteStopped.idFor(r.By)]; !stopped {
-			list = append(list, Removal{Node: r.By, Name: r.Name})
+			list = append(list, Removal{Node: r.By, Name: r.Name, At: r.At})
 		}
 	}
 

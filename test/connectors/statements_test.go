@@ -126,6 +126,22 @@ func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
 	m.killLeaves("alice", 2)
 }
 
+func TestARepeatedWithdrawalReportsStatements(t *testing.T) {
+	t.Parallel()
+	db := newSleepers(t)
+	m := newSite(t, service("db", db.Addr, "protocol: postgres"))
+	stolen := m.connect("a", allowing(db.Addr))
+	db.start(m, m.alice, "db.a")
+	db.want(1)
+
+	for range 2 {
+		r := m.Curfew(t, "cluster", "withdraw", "--remove", stolen.Token)
+		if r.Code != 3 || !strings.Contains(r.Stdout, "alice on db.a") {
+			t.Errorf("the withdrawal hides the statement: %+v", r)
+		}
+	}
+}
+
 func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
 	t.Parallel()
 	db := newSleepers(t)

@@ -46,7 +46,7 @@ var ours = map[string][]string{
 	"internal/proxyenv":   {},
 	"internal/dialout":    {"gossip/pki"},
 	"agent/internal/hub": {"agent/api", "agent/atomicfile", "agent/session", "gossip/pki", "internal/dialout",
-		"agent/internal/catalog", "proxy"}, // it publishes to the first, and dials for the second
+		"agent/internal/order", "agent/internal/catalog", "proxy"}, // it publishes to the first, and dials for the second
 
 	"cmd/internal/demo": {
 		"internal/demoprovider", "internal/network", "internal/shell", "cmd/client",

@@ -35,6 +35,8 @@ type fleet struct {
 	net   *memnet.Network
 	hosts []*host // without the removed ones; the first is an authority
 	made  int
+
+	takesConnectors bool
 }
 
 // host is a member of a fleet.
@@ -46,6 +48,7 @@ type host struct {
 	store           *store
 	offer           atomic.Value // a string
 	alone           bool         // it has start_alone
+	leftovers       []byte       // see cluster.Config
 	strict          atomic.Bool  // all its services are
 	cut             atomic.Bool  // it has ended the connections to all services
 	table           *session.Table
@@ -177,10 +180,12 @@ func (f *fleet) build(h *host) (node *cluster.Node) {
 		Cut: func(_ context.Context, all func(string) bool, _ session.Reason) {
 			h.cut.CompareAndSwap(false, all("any"))
 		},
-		Reconsider:  func(context.Context, session.Match) ([]session.ID, error) { return nil, nil },
-		Tokens:      &h.tokens,
-		OnlyStrict:  h.strict.Load,
-		StrictAfter: func() time.Duration { return 4 * time.Second }, StrictServices: func() []string { return nil },
+		Reconsider:      func(context.Context, session.Match) ([]session.ID, error) { return nil, nil },
+		Tokens:          &h.tokens,
+		OnlyStrict:      h.strict.Load,
+		Leftovers:       func() []byte { return h.leftovers },
+		TakesConnectors: func() bool { return f.takesConnectors },
+		StrictAfter:     func() time.Duration { return 4 * time.Second }, StrictServices: func() []string { return nil },
 	})
 	sessions, _ := h.store.read()
 	for _, s := range sessions {

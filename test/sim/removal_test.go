@@ -124,6 +124,45 @@ func TestRemovalOfAPassedHostNeedsNoWarning(t *testing.T) {
 	})
 }
 
+func TestRemovalWarnsOfAHostThatHasReturnedUnseen(t *testing.T) {
+	inFleet(t, 3, func(f *fleet) {
+		authority, out := f.hosts[0], f.hosts[2]
+		f.stop(out)
+		f.split(authority)
+		f.start(out)
+		f.wait("the host serves again", out.serves)
+
+		f.split(out)
+		f.wantVerdict(f.removal(out), "h3 removed-node-may-serve")
+		if !out.serves() {
+			f.t.Fatal("the removed host has stopped, so this test shows nothing")
+		}
+	})
+}
+
+// In a cluster of two, the host makes no promise.
+func TestRemovalHasTheStatementsOfAStoppedHost(t *testing.T) {
+	for _, hosts := range []int{2, 3} {
+		inFleet(t, hosts, func(f *fleet) {
+			authority, out := f.hosts[0], f.hosts[1]
+			out.leftovers = []byte("a statement")
+			f.stop(out)
+
+			for range 2 {
+				f.wantVerdict(f.removal(out), "h2 removed-node-may-serve")
+				if got := authority.LeftoversOfRemoved(out.name); string(got[out.name]) != "a statement" {
+					f.t.Fatalf("the removal of one of %d hosts has %q", hosts, got)
+				}
+			}
+
+			time.Sleep(time.Hour)
+			if got := authority.LeftoversOfRemoved(out.name); len(got) > 0 {
+				f.t.Fatalf("after an hour, a repeat has %q", got)
+			}
+		})
+	}
+}
+
 func TestRemovalOnAFailedDisk(t *testing.T) {
 	for i := range 2 {
 		inFleet(t, 3, func(f *fleet) {
@@ -162,6 +201,23 @@ func TestRemovalOfAConnectorCanBeRepeated(t *testing.T) {
 		joinedSince := dialout.Claims{Name: "web", Generation: 1}
 		if !slices.ContainsFunc(f.hosts[1].identity.RemovedSince(time.Time{}, 10), joinedSince.RemovedBy) {
 			f.t.Fatal("the repeat spares a connector that has joined since the first removal")
+		}
+	})
+}
+
+func TestARepeatedRemovalCoversAConnectorWithTheNameOfTheHost(t *testing.T) {
+	inFleet(t, 3, func(f *fleet) {
+		witness, out := f.hosts[1], f.hosts[2]
+		f.stop(out)
+		f.wantVerdict(f.removal(out))
+
+		unlisted := dialout.Claims{Name: out.name}
+		for _, f.takesConnectors = range []bool{false, true} {
+			f.wantVerdict(f.removal(out))
+			removed := slices.ContainsFunc(witness.identity.RemovedSince(time.Time{}, 10), unlisted.RemovedBy)
+			if removed != f.takesConnectors {
+				f.t.Fatalf("the cluster takes connectors: %t; the connector is removed: %t", f.takesConnectors, removed)
+			}
 		}
 	})
 }

@@ -43,6 +43,13 @@ func TestAStatementBelongsToItsPerson(t *testing.T) {
 		}
 	}
 
+	for args, code := range map[string]int{"--connection " + alice.connection: 0, "--subject alice": 0, "--subject bob": 1} {
+		res := s.front.Curfew(t, strings.Fields("kill --dry-run "+args)...)
+		if res.Code != code || strings.Contains(res.Stdout, "alice on shop") != (code == 0) {
+			t.Errorf("a dry run with %s: want status %d: %+v", args, code, res)
+		}
+	}
+
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "an operator has ended this connection: runaway") {
 		t.Errorf("the client got: %v", err)
 	}
@@ -55,6 +62,32 @@ func TestAStatementBelongsToItsPerson(t *testing.T) {
 			t.Errorf("%s, after the stop: want status %d: %+v", subject, code, res)
 		}
 	}
+	s.removalReportsAlice(t, s.back)
+}
+
+// removalReportsAlice removes a node twice. Later orders must warn of it until an operator has confirmed its stop.
+func (s *site) removalReportsAlice(t *testing.T, n *harness.Node) {
+	for range 2 {
+		res := s.front.Curfew(t, "cluster", "remove", n.Name)
+		fails := res.Code == 3 && strings.Contains(res.Stderr, "1 statement may still run on "+n.Name)
+		if !fails || !strings.Contains(res.Stdout, "alice on shop") {
+			t.Errorf("the removal hides the statement: %+v", res)
+		}
+	}
+	if res := s.front.Curfew(t, "kill", "--subject", "alice"); !strings.Contains(res.Stderr, "removed from the cluster") {
+		t.Errorf("a later kill has no warning: %+v", res)
+	}
+
+	s.front.MustCurfew(t, "cluster", "confirm-stopped", n.Name)
+	s.front.MustCurfew(t, "cluster", "remove", n.Name)
+}
+
+func TestARemovalReportsTheStatementsThatItCuts(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, harness.ClusterConfig{Nodes: 2, Services: shop})
+	s.startDatabase(t)
+	s.signIn(t, "alice").beginStatement(t)
+	s.removalReportsAlice(t, s.back)
 }
 
 func TestAKillOfOneConnectionLeavesTheOthers(t *testing.T) {

@@ -232,6 +232,16 @@ func (c *Catalog) ServedBy(node string) (names []string) {
 	return names
 }
 
+// HasDatabases reports whether a member relays a database protocol, also through connectors.
+func (c *Catalog) HasDatabases(node string) bool {
+	isDatabase := func(s Service) bool {
+		return slices.Contains([]string{config.ProtocolPostgres, config.ProtocolMySQL, config.ProtocolRedis}, s.Protocol)
+	}
+	return slices.ContainsFunc(c.members, func(m *Member) bool {
+		return strings.EqualFold(m.Name, node) && slices.ContainsFunc(slices.Concat(m.Services, m.ForConnectors), isDatabase)
+	})
+}
+
 // Find reports whether a member has this name, and whether it is of a release that publishes offers.
 func (c *Catalog) Find(node string) (found, current bool) {
 	for _, m := range c.byID {

@@ -24,6 +24,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
@@ -48,7 +49,7 @@ type Config struct {
 	// Record adds a change to the audit trail. By is the operator, or empty.
 	Record func(by api.Caller, change string)
 	// Conclude judges and records a removal.
-	Conclude func(by api.Caller, change string, res api.KillResult, connectors ...string) api.Verdict
+	Conclude func(order.Order) api.KillResult
 	// Borrow gets a connection from the newest process, after Retire: see Lend.
 	Borrow func(ctx context.Context, name, instance string) (Spare, error)
 }

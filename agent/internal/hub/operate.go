@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
@@ -73,7 +74,7 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 	if t, err := dialout.ParseToken(req.Token); err == nil {
 		id = t.Grant.ID
 	}
-	connectors := []string{name}
+	o := order.Order{By: by, Connector: name}
 	change := "connector " + name + " is removed"
 	switch {
 	case (id == "") == (name == ""):
@@ -82,11 +83,7 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 		return res, badRequest("this is neither a token for connectors of this cluster, nor the ID of one",
 			"find the ID with: curfew audit --action cluster")
 	case name == "" && req.WithConnectors: // this also refuses each further join
-		for _, c := range h.cfg.Catalog().Connectors() {
-			if c.Token == id {
-				connectors = append(connectors, c.Name)
-			}
-		}
+		o.GoneConnectors = true
 		name, change = dialout.AllOf(id), "token "+id+" is withdrawn, and its connectors are removed"
 		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Now()))
 	case name == "":
@@ -97,12 +94,16 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Now()))
 	}
 
-	facts, err := h.cfg.Cluster.RemoveConnector(context.Background(), id, name)
-	if err != nil {
+	o.End.Message = change
+	if o.Removed, err = h.cfg.Cluster.RemoveConnector(context.Background(), id, name); err != nil {
 		return res, err
 	}
-	verdict := h.cfg.Conclude(by, change, facts, connectors...)
-	return api.ConnectorRevocationResult{Silent: api.UnsettledNodes(facts.Nodes), Verdict: &verdict}, nil
+
+	concluded := h.cfg.Conclude(o)
+	res.Silent = api.UnsettledNodes(o.Removed.Nodes)
+	res.Verdict = concluded.Verdict
+	res.Running = concluded.Running
+	return res, nil
 }
 
 func badRequest(message, hint string) error {

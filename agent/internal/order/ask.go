@@ -29,12 +29,14 @@ const (
 
 // question is an order as other nodes get it.
 type question struct {
-	Request    api.KillRequest `json:"request"`
-	Who        []session.Match `json:"who,omitempty"`
-	ByID       []session.ID    `json:"by_id,omitempty"`
-	Connectors []string        `json:"connectors,omitempty"`
-	End        session.End     `json:"end"`
-	Age        time.Duration   `json:"age_ns"`
+	Request api.KillRequest `json:"request"`
+	Who     []session.Match `json:"who,omitempty"`
+	ByID    []session.ID    `json:"by_id,omitempty"`
+	End     session.End     `json:"end"`
+	Age     time.Duration   `json:"age_ns"`
+	// Connector and GoneConnectors are as in Order.
+	Connector      string `json:"connector,omitempty"`
+	GoneConnectors bool   `json:"gone_connectors,omitempty"`
 	// OnlyReport forbids a new attempt to stop statements.
 	OnlyReport bool `json:"only_report,omitempty"`
 
@@ -54,9 +56,14 @@ type answer struct {
 
 func (a *answer) add(s api.RunningStatement) {
 	a.MayRun += max(s.Count, 1)
-	if len(a.Running) < maxRunning {
-		a.Running = append(a.Running, s)
-	}
+	a.Running = newest(append(a.Running, s), maxRunning)
+}
+
+// newest sorts statements by the end of their connections, the latest first, and keeps some. A caller that waits for
+// statements only for a time can then tell from a short list whether any is recent.
+func newest(list []api.RunningStatement, limit int) []api.RunningStatement {
+	slices.SortStableFunc(list, func(a, b api.RunningStatement) int { return b.Since.Compare(a.Since) })
+	return list[:min(len(list), limit)]
 }
 
 func (a answer) found() bool { return a.Cancelled+a.MayRun > 0 || a.Cut != nil }
@@ -76,7 +83,7 @@ func (all answers) put(node string, a answer) {
 
 func (r *run) question() question {
 	return question{
-		Request: r.Request, Who: r.Who, ByID: r.byID, Connectors: r.Connectors,
+		Request: r.Request, Who: r.Who, ByID: r.byID, Connector: r.Connector, GoneConnectors: r.GoneConnectors,
 		End: r.End, Age: r.Clock.Boot().Sub(r.began), began: r.began,
 		// The key of an ended session must not make the agent log in to a database again and again.
 		OnlyReport: r.Request.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
@@ -165,10 +172,7 @@ func (r *run) addAnswers(all answers) {
 
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		a := all[name]
-		for _, s := range a.Running[:min(len(a.Running), api.MaxListed-len(res.Running))] {
-			s.Node = name
-			res.Running = append(res.Running, s)
-		}
+		r.describeRunning(name, a)
 
 		i := slices.IndexFunc(res.Nodes, func(n api.KilledNode) bool { return n.Name == name })
 		switch {
@@ -177,9 +181,27 @@ func (r *run) addAnswers(all answers) {
 		case a.silent && res.Nodes[i].State == api.KillAcknowledged:
 			res.Nodes[i].State = api.KillUnconfirmed
 			res.Nodes[i].Error = "no answer about statements"
+		case res.DryRun && name != r.Node: // its result lists no node that has answered
+			res.StatementsMayRun += a.MayRun
 		case !a.silent && i >= 0:
 			res.Nodes[i].StatementsCancelled += a.Cancelled
 			res.Nodes[i].StatementsMayRun = a.MayRun
 		}
 	}
+
+	for i, n := range res.Nodes {
+		_, hasAnswer := all[n.Name]
+		if n.State == api.KillPassed && !hasAnswer && r.HasDatabases != nil {
+			res.Nodes[i].StatementsUnseen = r.HasDatabases(n.Name)
+		}
+	}
+}
+
+// describeRunning adds the statements in the answer of a node to the list in the result.
+func (r *run) describeRunning(node string, a answer) {
+	for _, s := range a.Running {
+		s.Node = node
+		r.result.Running = append(r.result.Running, s)
+	}
+	r.result.Running = newest(r.result.Running, api.MaxListed)
 }

@@ -45,17 +45,15 @@ func (r *run) killConnection(ctx context.Context) Result {
 	r.result.DryRun = req.DryRun
 	r.result.Nodes = unsure
 	r.result.Took = api.Seconds(r.Clock.Boot().Sub(r.began))
-	if req.DryRun {
-		return Result{KillResult: r.result}
-	}
 
 	// The figures of the result are about the connection, wherever it was.
 	r.result.StatementsCancelled += a.Cancelled
 	r.result.StatementsMayRun = a.MayRun
-	for _, s := range a.Running {
-		s.Node = node
-		r.result.Running = append(r.result.Running, s)
+	r.describeRunning(node, a)
+	if req.DryRun {
+		return Result{KillResult: r.result}
 	}
+
 	if a.found() && inCluster {
 		r.result.Nodes = []api.KilledNode{r.result.AsNode(node)}
 	}

@@ -51,6 +51,10 @@ type Config struct {
 		use func(node string, answer []byte) error) (silent, outdated []string)
 	// OfStopped returns the result of Executor.Leftovers for each stopped member, by name.
 	OfStopped func() map[string][]byte
+	// HasDatabases reports whether a member has services whose statements can outlive their connections.
+	HasDatabases func(node string) bool
+	// HasConnector reports whether this node knows a connector. It is needed for Order.GoneConnectors.
+	HasConnector func(name string) bool
 	// RemovedMayServe returns api.KillResult.RemovedMayServe.
 	RemovedMayServe func() []string
 	// Reauthenticate returns the kinds of ends after which people must authenticate again.
@@ -154,9 +158,12 @@ func (r *run) finish(ctx context.Context) Result {
 func (r *run) finishRemoval(ctx context.Context) Result {
 	r.result = r.Removed
 
-	statements := answers{}
-	r.stopStatements(ctx, statements)
-	r.addAnswers(statements)
+	if r.Connector != "" || r.GoneConnectors {
+		statements := answers{}
+		r.stopStatements(ctx, statements)
+		r.addAnswers(statements)
+	}
+	r.addRemovedNodes()
 	return r.conclude(nil)
 }
 

@@ -77,8 +77,12 @@ type Order struct {
 
 	// Removed has what the members have confirmed of a Removal, which the cluster itself spreads. End.Message describes it.
 	Removed api.KillResult
-	// Connectors names the removed connectors, whose statements the order reports.
-	Connectors []string
+	// Connector names a removed connector, whose statements the order reports.
+	Connector string
+	// GoneConnectors makes it report those of all connectors that are gone. No node remembers which token they have had.
+	GoneConnectors bool
+	// Leftovers has the result of Executor.Leftovers for each removed node, by name.
+	Leftovers map[string][]byte
 }
 
 // Result is what an order has done. Verdict is nil if the order was refused, or if its Proof is not Await.

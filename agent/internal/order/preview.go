@@ -11,7 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// preview returns what a kill would end: sessions on all nodes, connections on this one.
+// preview returns what a kill would end: sessions and statements on all nodes, connections on this one.
 func (r *run) preview(ctx context.Context) Result {
 	req := r.Request
 	req.Session = r.successor(req.Session)
@@ -44,5 +44,14 @@ func (r *run) preview(ctx context.Context) Result {
 	if req.Subject != "" && len(result.Sessions) == 0 {
 		result.Near = r.Near(req.Subject)
 	}
-	return Result{KillResult: result}
+
+	r.Request = req
+	r.result = result
+	if s, _, err := r.Table.Get(req.Session); err == nil && req.Session != "" {
+		r.byID = append(r.byID, s.ID)
+	}
+	statements := answers{}
+	r.stopStatements(ctx, statements) // in a dry run, it only reports
+	r.addAnswers(statements)
+	return Result{KillResult: r.result}
 }

@@ -28,10 +28,11 @@ func (x *Executor) statementsOf(q question) statementFilter {
 		return func(_ *session.Session, s api.RunningStatement) bool { return s.Connection == id }
 	}
 
-	if len(q.Connectors) > 0 {
+	if q.Connector != "" || q.GoneConnectors {
 		return func(_ *session.Session, s api.RunningStatement) bool {
-			_, connector := api.SplitService(s.Service)
-			return connector != "" && slices.Contains(q.Connectors, connector)
+			_, host := api.SplitService(s.Service)
+			isConnector := host != "" && !strings.EqualFold(host, x.Node)
+			return isConnector && (host == q.Connector || (q.GoneConnectors && !x.HasConnector(host)))
 		}
 	}
 
@@ -58,7 +59,12 @@ func (x *Executor) peopleOf(q question) map[person]bool {
 		people[personOf(e.User)] = true
 	}
 
-	for _, id := range q.ByID {
+	ids := q.ByID
+	if q.Request.DryRun { // it has ended nothing
+		matched, _ := x.Match(q.Request) // the node that takes the order reports an error
+		ids = slices.Concat(ids, matched)
+	}
+	for _, id := range ids {
 		if s, _, err := x.Table.Get(id.String()); err == nil {
 			people[personOf(&s.Identity)] = true
 		}

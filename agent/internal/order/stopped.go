@@ -5,49 +5,85 @@
 package order
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
-	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// Orders pass over a node that was stopped in order. But its statements may still run. So it publishes them when it
-// stops, and the other nodes answer in its place.
+// No order can ask a node that was stopped or removed. But its statements may still run. So it publishes them at its
+// end, and the other nodes answer in its place.
 
 // maxLeftovers keeps the record of a stopped node small.
 const maxLeftovers = 100
 
-// leftover is a statement of a stopped node.
+// leftover is a statement of such a node.
 type leftover struct {
 	api.RunningStatement
 	Issuer  string `json:"issuer"`
 	Subject string `json:"subject"`
+	// Rest marks the sum of the statements beyond maxLeftovers. They can be anybody's.
+	Rest bool `json:"rest,omitempty"`
 }
 
-// Leftovers describes the statements that may still run, for Config.OfStopped of other nodes. It returns nil if there
-// are none, and an error if there are too many.
-func (x *Executor) Leftovers() ([]byte, error) {
+// Leftovers describes the statements that may still run, for Config.OfStopped and Order.Leftovers of other nodes.
+func (x *Executor) Leftovers() []byte {
 	owners := map[uint64]person{} // by connection
-	_, running := x.Terminator.StopStatements(context.Background(), 0, func(s *session.Session, r api.RunningStatement) bool {
+	noteOwner := func(s *session.Session, r api.RunningStatement) bool {
 		owners[r.Connection] = personOf(&s.Identity)
 		return true
-	})
+	}
+	_, running := x.Terminator.StopStatements(context.Background(), 0, noteOwner)
+	return encodeLeftovers(running, owners)
+}
 
-	switch {
-	case len(running) == 0:
-		return nil, nil
-	case len(running) > maxLeftovers:
-		return nil, fmt.Errorf("the statements of %d connections may still run", len(running))
+// encodeLeftovers returns one line of JSON for each leftover.
+func encodeLeftovers(running []api.RunningStatement, owners map[uint64]person) []byte {
+	var lines bytes.Buffer
+	encoder := json.NewEncoder(&lines) // nothing in a leftover can fail to encode
+	rest := leftover{Rest: true, RunningStatement: api.RunningStatement{User: "further users", Service: "any service"}}
+
+	for i, r := range newest(running, len(running)) {
+		if i < maxLeftovers {
+			r.Why = "" // the reader knows best
+			owner := owners[r.Connection]
+			_ = encoder.Encode(leftover{RunningStatement: r, Issuer: owner.issuer, Subject: owner.subject})
+			continue
+		}
+
+		rest.Count += max(r.Count, 1)
+		if r.Since.After(rest.Since) {
+			rest.Since = r.Since
+		}
+		if r.Until.After(rest.Until) {
+			rest.Until = r.Until
+		}
 	}
 
-	var list []leftover
-	for _, r := range running {
-		r.Why = "its node has stopped; start it again, or end the statement at the server"
-		list = append(list, leftover{r, owners[r.Connection].issuer, owners[r.Connection].subject})
+	if rest.Count > 0 {
+		_ = encoder.Encode(rest)
 	}
-	return json.Marshal(list)
+	return lines.Bytes()
+}
+
+// answerFrom returns the answer of a node that has published leftovers.
+func (x *Executor) answerFrom(published []byte, why string, isMeant func(leftover) bool) (a answer) {
+	for line := range bytes.Lines(published) {
+		var l leftover
+		if json.Unmarshal(line, &l) != nil {
+			return answer{silent: true}
+		}
+
+		if x.Clock.Wall().Before(l.Until) && (l.Rest || isMeant(l)) {
+			l.Why = why
+			a.add(l.RunningStatement)
+		}
+	}
+	return a
 }
 
 // answerForStopped adds the answers of the stopped nodes.
@@ -56,26 +92,36 @@ func (x *Executor) answerForStopped(q question, all answers) {
 		return
 	}
 
+	const why = "its node has stopped; start it again, or end the statement at the server"
 	for node, published := range x.OfStopped() {
 		if _, isBack := all[node]; isBack {
 			continue
 		}
 
-		var list []leftover
-		a := answer{silent: json.Unmarshal(published, &list) != nil}
-
 		there := Executor{Config: x.Config}
 		there.Node = node
-		isMeant := there.statementsOf(q)
-		for _, l := range list {
+		selects := there.statementsOf(q)
+		all[node] = x.answerFrom(published, why, func(l leftover) bool {
 			owner, known := x.Table.Latest(l.Session)
 			if !known || owner.Identity.Subject == "" {
 				owner = session.Session{ID: l.Session, Identity: session.Identity{Issuer: l.Issuer, Subject: l.Subject}}
 			}
-			if x.Clock.Wall().Before(l.Until) && isMeant(&owner, l.RunningStatement) {
-				a.add(l.RunningStatement)
-			}
+			return selects(&owner, l.RunningStatement)
+		})
+	}
+}
+
+// addRemovedNodes adds the statements of the nodes that an order has removed to its result.
+func (r *run) addRemovedNodes() {
+	const why = "its node was removed; end the statement at the server"
+	for _, node := range slices.Sorted(maps.Keys(r.Order.Leftovers)) {
+		a := r.answerFrom(r.Order.Leftovers[node], why, func(leftover) bool { return true })
+		if a.MayRun == 0 {
+			continue
 		}
-		all[node] = a
+
+		r.describeRunning(node, a)
+		r.result.Nodes = append(r.result.Nodes, api.KilledNode{Name: node, State: api.KillAcknowledged, Verified: true,
+			StatementsChecked: true, StatementsMayRun: a.MayRun})
 	}
 }

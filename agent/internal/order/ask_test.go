@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package order
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// SCIM tells from the list whether any statement is recent.
+func TestTheNewestStatementIsAlwaysListed(t *testing.T) {
+	now := time.Now()
+	all := answers{}
+	const nodes = api.MaxListed/maxRunning + 1
+	for i := range nodes {
+		var a answer
+		for range maxRunning {
+			a.add(api.RunningStatement{Since: now.Add(-2 * time.Hour)})
+		}
+		if i == nodes-1 {
+			a.add(api.RunningStatement{Since: now})
+		}
+		all[fmt.Sprint("node", i)] = a
+	}
+
+	r := run{Executor: New(Config{})}
+	r.addAnswers(all)
+	if list := r.result.Running; len(list) != api.MaxListed || !list[0].Since.Equal(now) {
+		t.Errorf("the list has %d statements, and begins with %+v", len(list), list[0])
+	}
+}
+
+func TestAnOrderWarnsOfTheDatabasesOfASilentNode(t *testing.T) {
+	r := run{Executor: New(Config{
+		HasDatabases: func(node string) bool { return node != "web" },
+		OfStopped:    func() map[string][]byte { return map[string][]byte{"stopped": nil} },
+	})}
+	r.result.Verified = true
+	for _, name := range []string{"db", "web", "stopped"} {
+		r.result.Nodes = append(r.result.Nodes, api.KilledNode{Name: name, State: api.KillPassed})
+	}
+
+	all := answers{}
+	r.answerForStopped(question{}, all)
+	r.addAnswers(all)
+
+	v := api.Judge(api.KillRequest{}, r.result)
+	if !v.Over || len(v.Problems) != 1 || v.Problems[0].Kind != api.ProblemStatementsUnseen || v.Problems[0].Node != "db" {
+		t.Errorf("the verdict is %+v", v)
+	}
+}
+
+type wallClock struct{ session.Clock }
+
+func (wallClock) Wall() time.Time { return time.Now() }
+
+func TestStatementsThatANodeCannotPublishCountForEverybody(t *testing.T) {
+	running := make([]api.RunningStatement, maxLeftovers+3)
+	for i := range running {
+		running[i].Until = time.Now().Add(time.Hour)
+	}
+	published := encodeLeftovers(running, nil)
+
+	x := New(Config{Clock: wallClock{}})
+	for isMeant, want := range map[bool]int{true: len(running), false: 3} {
+		if a := x.answerFrom(published, "", func(leftover) bool { return isMeant }); a.MayRun != want {
+			t.Errorf("%d statements may run, want %d", a.MayRun, want)
+		}
+	}
+}
