@@ -132,8 +132,8 @@ func breakDisk(t *testing.T, n *harness.Node) {
 	t.Cleanup(func() { limit("unlimited") })
 }
 
-// In each cell, the status, the text and the audit record must agree. A healthy kernel leaves no connection behind, so
-// only TestJudge has that problem.
+// In each cell, the status, the text and the audit record must agree. Only TestJudge has the problem connection-left.
+// It needs a socket that neither the kernel nor the proxy process ends, and that process resets its sockets by itself.
 func TestEachOrderWithEachProblem(t *testing.T) {
 	t.Parallel()
 	for _, p := range problems {
