@@ -74,8 +74,10 @@ func (s *site) removalReportsAlice(t *testing.T, n *harness.Node) {
 			t.Errorf("the removal hides the statement: %+v", res)
 		}
 	}
-	if res := s.front.Curfew(t, "kill", "--subject", "alice"); !strings.Contains(res.Stderr, "removed from the cluster") {
-		t.Errorf("a later kill has no warning: %+v", res)
+	for _, selector := range []string{"--subject=alice", "--connection=1234567890"} {
+		if res := s.front.Curfew(t, "kill", selector); !strings.Contains(res.Stderr, "removed from the cluster") {
+			t.Errorf("a later kill with %s has no warning: %+v", selector, res)
+		}
 	}
 
 	s.front.MustCurfew(t, "cluster", "confirm-stopped", n.Name)

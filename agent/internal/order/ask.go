@@ -132,12 +132,17 @@ func (r *run) stopStatements(ctx context.Context, all answers) {
 	here := make(chan answer, 1)
 	go func() { here <- r.answer(ctx, q) }()
 
-	silent, _ := r.askOthers(ctx, q, hasAnswered, all.put)
+	latest := answers{}
+	silent, _ := r.askOthers(ctx, q, hasAnswered, latest.put)
 	for _, node := range silent {
-		all.put(node, answer{silent: true})
+		latest.put(node, answer{silent: true})
 	}
-	r.answerForStopped(q, all)
-	all.put(r.Node, <-here)
+	latest.put(r.Node, <-here)
+	r.answerForStopped(q, latest)
+
+	for node, a := range latest {
+		all.put(node, a)
+	}
 }
 
 func (r *run) askOthers(ctx context.Context, q question, which func(node string) bool,

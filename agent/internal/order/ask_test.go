@@ -58,7 +58,8 @@ func TestAnOrderWarnsOfTheDatabasesOfASilentNode(t *testing.T) {
 
 type wallClock struct{ session.Clock }
 
-func (wallClock) Wall() time.Time { return time.Now() }
+func (wallClock) Wall() time.Time       { return time.Now() }
+func (wallClock) Boot() session.Instant { return 1 }
 
 func TestStatementsThatANodeCannotPublishCountForEverybody(t *testing.T) {
 	running := make([]api.RunningStatement, maxLeftovers+3)
@@ -69,8 +70,27 @@ func TestStatementsThatANodeCannotPublishCountForEverybody(t *testing.T) {
 
 	x := New(Config{Clock: wallClock{}})
 	for isMeant, want := range map[bool]int{true: len(running), false: 3} {
-		if a := x.answerFrom(published, "", func(leftover) bool { return isMeant }); a.MayRun != want {
+		if a := x.addLeftovers(answer{}, published, "", func(leftover) bool { return isMeant }); a.MayRun != want {
 			t.Errorf("%d statements may run, want %d", a.MayRun, want)
+		}
+	}
+}
+
+func TestANodeDoesNotHideTheStatementsOfAStoppedNamesake(t *testing.T) {
+	table, err := session.NewTable(session.TableConfig{Clock: wallClock{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	left := []api.RunningStatement{{Connection: 7, Until: time.Now().Add(time.Hour)}}
+	r := run{Executor: New(Config{Node: "db", Table: table, Clock: wallClock{},
+		OfStopped: func() map[string][]byte { return map[string][]byte{"db": encodeLeftovers(left, nil)} }})}
+	r.Request.Connection = 7
+
+	all := answers{}
+	for range 2 { // an order can ask twice
+		r.stopStatements(t.Context(), all)
+		if got := all["db"].MayRun; got != 1 {
+			t.Fatalf("%d statements may run", got)
 		}
 	}
 }

@@ -26,7 +26,8 @@ func (r *run) conclude(failure error) Result {
 	if failure != nil {
 		r.result.Failure = failure.Error()
 	}
-	if r.RemovedMayServe != nil && r.Request.Connection == 0 {
+	foundConnection := r.Request.Connection != 0 && r.result.Matched() // so no removed node has it
+	if r.RemovedMayServe != nil && !foundConnection {
 		r.result.RemovedMayServe = r.RemovedMayServe()
 	}
 	r.judge()

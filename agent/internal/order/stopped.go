@@ -70,8 +70,8 @@ func encodeLeftovers(running []api.RunningStatement, owners map[uint64]person) [
 	return lines.Bytes()
 }
 
-// answerFrom returns the answer of a node that has published leftovers.
-func (x *Executor) answerFrom(published []byte, why string, isMeant func(leftover) bool) (a answer) {
+// addLeftovers adds what a node has published to an answer.
+func (x *Executor) addLeftovers(a answer, published []byte, why string, isMeant func(leftover) bool) answer {
 	for line := range bytes.Lines(published) {
 		var l leftover
 		if json.Unmarshal(line, &l) != nil {
@@ -86,7 +86,8 @@ func (x *Executor) answerFrom(published []byte, why string, isMeant func(leftove
 	return a
 }
 
-// answerForStopped adds the answers of the stopped nodes.
+// answerForStopped adds the answers of the stopped nodes. A host that was set up again answers under the same name, but
+// knows nothing of its predecessor's statements.
 func (x *Executor) answerForStopped(q question, all answers) {
 	if x.OfStopped == nil {
 		return
@@ -94,14 +95,10 @@ func (x *Executor) answerForStopped(q question, all answers) {
 
 	const why = "its node has stopped; start it again, or end the statement at the server"
 	for node, published := range x.OfStopped() {
-		if _, isBack := all[node]; isBack {
-			continue
-		}
-
 		there := Executor{Config: x.Config}
 		there.Node = node
 		selects := there.statementsOf(q)
-		all[node] = x.answerFrom(published, why, func(l leftover) bool {
+		all[node] = x.addLeftovers(all[node], published, why, func(l leftover) bool {
 			owner, known := x.Table.Latest(l.Session)
 			if !known || owner.Identity.Subject == "" {
 				owner = session.Session{ID: l.Session, Identity: session.Identity{Issuer: l.Issuer, Subject: l.Subject}}
@@ -115,7 +112,7 @@ func (x *Executor) answerForStopped(q question, all answers) {
 func (r *run) addRemovedNodes() {
 	const why = "its node was removed; end the statement at the server"
 	for _, node := range slices.Sorted(maps.Keys(r.Order.Leftovers)) {
-		a := r.answerFrom(r.Order.Leftovers[node], why, func(leftover) bool { return true })
+		a := r.addLeftovers(answer{}, r.Order.Leftovers[node], why, func(leftover) bool { return true })
 		if a.MayRun == 0 {
 			continue
 		}
