@@ -18,7 +18,7 @@ const (
 
 	ProblemNotAwaited       ProblemKind = "not-awaited"            // the caller did not want to wait for this member
 	ProblemRemovedNode      ProblemKind = "removed-node-may-serve" // a removed node has not confirmed that it has stopped
-	ProblemStatementsUnseen ProblemKind = "statements-unseen"      // a silent member serves nobody, but may have left statements
+	ProblemStatementsUnseen ProblemKind = "statements-unseen"      // a silent member may have left statements
 	ProblemNoPassword       ProblemKind = "no-password"            // a member's release asks for no password after a kill
 	ProblemNotRecorded      ProblemKind = "not-recorded"           // the audit trail lacks the order
 )

@@ -63,7 +63,8 @@ func TestANewSecretLosesNoWarning(t *testing.T) {
 	must(t, err)
 
 	crash := errors.New("a crash after the list of members was deleted")
-	if err := i.JoinBySecretWithout([]Removal{otherMember}, testSecret+"2", false, func() error { return crash }); err != crash {
+	err = i.JoinBySecretWithout([]Removal{otherMember}, testSecret+"2", false, func() error { return crash })
+	if err != crash {
 		t.Fatal(err)
 	}
 	i = wantWarnings(t, i, "removed")

@@ -43,7 +43,8 @@ func TestAStatementBelongsToItsPerson(t *testing.T) {
 		}
 	}
 
-	for args, code := range map[string]int{"--connection " + alice.connection: 0, "--subject alice": 0, "--subject bob": 1} {
+	dryRuns := map[string]int{"--connection " + alice.connection: 0, "--subject alice": 0, "--subject bob": 1}
+	for args, code := range dryRuns {
 		res := s.front.Curfew(t, strings.Fields("kill --dry-run "+args)...)
 		if res.Code != code || strings.Contains(res.Stdout, "alice on shop") != (code == 0) {
 			t.Errorf("a dry run with %s: want status %d: %+v", args, code, res)

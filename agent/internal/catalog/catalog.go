@@ -238,7 +238,8 @@ func (c *Catalog) HasDatabases(node string) bool {
 		return slices.Contains([]string{config.ProtocolPostgres, config.ProtocolMySQL, config.ProtocolRedis}, s.Protocol)
 	}
 	return slices.ContainsFunc(c.members, func(m *Member) bool {
-		return strings.EqualFold(m.Name, node) && slices.ContainsFunc(slices.Concat(m.Services, m.ForConnectors), isDatabase)
+		services := slices.Concat(m.Services, m.ForConnectors)
+		return strings.EqualFold(m.Name, node) && slices.ContainsFunc(services, isDatabase)
 	})
 }
 
