@@ -6,6 +6,7 @@ package terminator
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -55,6 +56,11 @@ func (c *cancellation) result() session.Statements {
 	return session.Statements{MayRun: c.running}
 }
 
+// mayLeaveStatements reports whether a cancel of the job has failed, or is not done.
+func (j *job) mayLeaveStatements() bool {
+	return slices.ContainsFunc(j.cancels, func(c *cancellation) bool { return c.result().MayRun > 0 })
+}
+
 // cancelStatements begins to stop the running statements of a job. It returns the upstream sockets to destroy at once.
 func (t *Terminator) cancelStatements(j *job, relays []session.Relay, upstreams [][]session.Socket) (now []ownedSocket) {
 	done := func() { t.countDown(j) }
@@ -77,17 +83,22 @@ func (t *Terminator) cancelStatements(j *job, relays []session.Relay, upstreams 
 func (t *Terminator) checkCancels(ctx context.Context, j *job) {
 	out := &j.outcome
 	owned := make([]ownedSocket, len(j.cancels))
+	var left []statements.Entry
 	for i, c := range j.cancels {
 		c.counted.Store(true)
 		s := c.result()
-		if s.MayRun > 0 { // a relay lists them itself, unless it is late, silent or of an earlier release
-			t.Statements.Add(j.entryOf(c.conn, s.MayRun), j.began)
+		if s.MayRun > 0 {
+			left = append(left, j.entryOf(c.conn, s.MayRun))
 		}
 		out.Statements.Cancelled += s.Cancelled
 		out.Statements.MayRun += s.MayRun
 		owned[i] = ownedSocket{c.conn.Upstream, c.conn, session.UpstreamLeg}
 	}
 	t.destroyAll(ctx, j, owned)
+
+	for _, e := range left { // a relay lists them itself, unless it is late, silent or of an earlier release
+		t.Statements.Add(e, j.began)
+	}
 	if j.timeout && out.Late > sweepInterval {
 		return // this process was stopped at the deadline, so the sweep came before the relays
 	}

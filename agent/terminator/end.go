@@ -258,7 +258,8 @@ func (t *Terminator) resume(j *job) {
 	if j.resumed.Swap(true) {
 		return
 	}
-	if j.cut { // many cuts must not hold up the end of a session
+	// Neither many cuts nor the disk, to which statements are written, may hold up the end of another session.
+	if j.cut || j.mayLeaveStatements() {
 		go t.carryOut(context.Background(), j)
 		return
 	}

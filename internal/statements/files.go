@@ -94,15 +94,14 @@ func (l *List) loadLocked(key string, tried session.Instant) {
 	l.findOwner(&e.Entry)
 	it := l.insertLocked(e.Entry, tried)
 	it.saved = true
-	if e.Unreported {
+	if e.Unreported { // the file stays as it is: a write could bring it back just after the old process has deleted it
 		l.reportLocked(it.Entry, Listed)
-		l.saveLocked(it)
 	}
 }
 
 // refreshLocked takes over what other processes have written, removed, or left behind in a crash.
 func (l *List) refreshLocked() {
-	if l.cfg.Dir == "" || l.retired {
+	if l.cfg.Dir == "" || l.retired.Load() {
 		return
 	}
 	defer l.readSlotsLocked()

@@ -17,6 +17,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -90,12 +91,15 @@ type List struct {
 	cfg   Config
 	slots slotFile
 
-	mu        sync.Mutex
+	retired atomic.Bool
+
+	endingMu sync.Mutex       // may be taken with mu held
+	ending   map[string]Entry // see Begin
+
+	mu        sync.Mutex // is held while files are used
 	items     map[string]*item
-	ending    map[string]Entry // see Begin
 	perPerson map[person]int
 	ended     map[string]time.Time // keys, for rememberEnd
-	retired   bool
 }
 
 type person struct{ issuer, subject string }
@@ -123,31 +127,48 @@ func New(c Config) *List {
 
 // Begin notes that the first cancel of a connection is under way. Add or End must follow. Most cancels succeed at once,
 // so the entry is listed only if an order asks for it meanwhile, or if another process takes the orders.
+//
+// Only this method never waits for the disk.
 func (l *List) Begin(e Entry) {
+	l.endingMu.Lock()
+	l.ending[e.Key] = e
+	l.endingMu.Unlock()
+
+	if l.retired.Load() {
+		go l.listIfEnding(e)
+	}
+}
+
+// listEnding lists the selected entries of Begin. It calls selects without a lock.
+func (l *List) listEnding(selects func(Entry) bool) {
+	l.endingMu.Lock()
+	ending := slices.Collect(maps.Values(l.ending))
+	l.endingMu.Unlock()
+
+	for _, e := range ending {
+		if selects(e) {
+			l.listIfEnding(e)
+		}
+	}
+}
+
+func (l *List) listIfEnding(e Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.ending[e.Key] = e
-	if l.retired {
+	if l.takeEnding(e.Key) {
 		l.addLocked(e, 0)
 	}
 }
 
-// listEnding lists the selected entries of Begin. It calls selects without the lock.
-func (l *List) listEnding(selects func(Entry) bool) {
-	l.mu.Lock()
-	ending := slices.Collect(maps.Values(l.ending))
-	l.mu.Unlock()
+// takeEnding forgets an entry of Begin, and reports whether there was one.
+func (l *List) takeEnding(key string) bool {
+	l.endingMu.Lock()
+	defer l.endingMu.Unlock()
 
-	ending = slices.DeleteFunc(ending, func(e Entry) bool { return !selects(e) })
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range ending {
-		if _, still := l.ending[e.Key]; still {
-			l.addLocked(e, 0)
-		}
-	}
+	_, found := l.ending[key]
+	delete(l.ending, key)
+	return found
 }
 
 // Add lists statements whose end an attempt has not shown. That attempt began at tried. The relay's own entry
@@ -163,7 +184,7 @@ func (l *List) Add(e Entry, tried session.Instant) {
 }
 
 func (l *List) addLocked(e Entry, tried session.Instant) {
-	delete(l.ending, e.Key)
+	l.takeEnding(e.Key)
 	if _, over := l.ended[e.Key]; over {
 		return
 	}
@@ -218,7 +239,8 @@ func (l *List) countLocked(e Entry) {
 }
 
 func (l *List) insertLocked(e Entry, tried session.Instant) *item {
-	it := &item{Entry: e, tried: tried, pause: firstPause, due: time.Now().Add(firstPause), unreported: l.retired}
+	it := &item{Entry: e, tried: tried, pause: firstPause, due: time.Now().Add(firstPause)}
+	it.unreported = l.retired.Load()
 	l.items[e.Key] = it
 	l.perPerson[e.person()]++
 	return it
@@ -244,7 +266,7 @@ func (l *List) End(key string, cancelled int) {
 }
 
 func (l *List) endLocked(key string, cancelled int) {
-	delete(l.ending, key)
+	l.takeEnding(key)
 	l.ended[key] = time.Now()
 	switch it := l.items[key]; {
 	case it == nil:
@@ -267,20 +289,15 @@ func (l *List) removeLocked(it *item, why Change) {
 }
 
 func (l *List) reportLocked(e Entry, c Change) {
-	if l.cfg.Changed != nil && !l.retired {
+	if l.cfg.Changed != nil && !l.retired.Load() {
 		l.cfg.Changed(e, c)
 	}
 }
 
 // Retire leaves attempts and reports to the process that an upgrade has started. Add and End reach it through the files.
 func (l *List) Retire() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.retired = true
-
-	for _, e := range l.ending {
-		l.addLocked(e, 0)
-	}
+	l.retired.Store(true)
+	l.listEnding(func(Entry) bool { return true })
 }
 
 // Summary returns the number of statements, and the oldest entry.

@@ -159,7 +159,7 @@ func (l *List) tick(ctx context.Context) {
 
 	now := time.Now()
 	maps.DeleteFunc(l.ended, func(_ string, at time.Time) bool { return now.Sub(at) > rememberEnd })
-	if l.retired {
+	if l.retired.Load() {
 		return
 	}
 
