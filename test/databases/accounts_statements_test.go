@@ -148,6 +148,22 @@ func testCancelUserCanOnlyEndThreads(t *testing.T, f *accountFixture) {
 			t.Errorf("%s: got %v, want %s", statement, err, want)
 		}
 	}
+
+	// Other users can call the procedure if they have a global EXECUTE, as the administrator has.
+	bystander, err := db.Conn(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bystander.Close()
+
+	var id int
+	if err := bystander.QueryRowContext(t.Context(), "SELECT CONNECTION_ID()").Scan(&id); err != nil {
+		t.Fatal(err)
+	}
+	f.admin().run(t, fmt.Sprintf("CALL curfew_cancel.end_thread(%d)", id))
+	if _, err := bystander.ExecContext(t.Context(), "DO 1"); err != nil {
+		t.Errorf("the procedure has ended a thread for another caller: %v", err)
+	}
 }
 
 func testDoctorTriesTheCancelProcedure(t *testing.T, f *accountFixture) {

@@ -124,9 +124,11 @@ func mysql(path string, s *config.Service) []Part {
 	// procedure lends it for KILL alone. Its body is one statement, because only some clients know DELIMITER.
 	//
 	// The procedure cannot check whose thread it ends: inside a stored program, the process list shows the definer.
+	// But it checks its caller, because a global EXECUTE covers it. Any other caller ends its own connection.
 	const mayKill = "CREATE DATABASE IF NOT EXISTS ACCOUNT;\n" +
 		"DROP PROCEDURE IF EXISTS " + session.CancelProcedure + ";\n" +
-		"CREATE PROCEDURE " + session.CancelProcedure + "(id BIGINT UNSIGNED) SQL SECURITY DEFINER KILL CONNECTION id;\n" +
+		"CREATE PROCEDURE " + session.CancelProcedure + "(id BIGINT UNSIGNED) SQL SECURITY DEFINER\n" +
+		"    KILL CONNECTION IF(SUBSTRING_INDEX(USER(), '@', 1) = 'ACCOUNT', id, CONNECTION_ID());\n" +
 		"GRANT EXECUTE ON PROCEDURE " + session.CancelProcedure + " TO 'ACCOUNT';"
 
 	return []Part{
