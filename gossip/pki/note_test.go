@@ -108,3 +108,13 @@ func TestOnlyTheOwnerOfAKeyRetiresIt(t *testing.T) {
 		t.Error("a copy retires the key of its original")
 	}
 }
+
+// A removed node has the note about itself. If it founds a cluster, it is a member of that.
+func TestAResetDropsTheWarningAboutTheNodeItself(t *testing.T) {
+	i := found(t, "a", &clock{time.Now()})
+	_, err := i.AddNote(NoteMayServe, i.ID(), "a")
+	must(t, err)
+
+	must(t, i.NewRootWithout([]Removal{otherMember}))
+	wantWarnings(t, i, otherMember.Name)
+}

@@ -129,8 +129,9 @@ func (i *Identity) NewRootWithout(members []Removal) error {
 		}
 		s.Tokens = nil
 
+		former := slices.DeleteFunc(slices.Concat(i.MayServe(), members), func(r Removal) bool { return r.Node == s.id() })
 		notes := newRemovals(nil, s.Root, i.cfg.Now())
-		if err := notes.noteMayServe(slices.Concat(i.MayServe(), members), s.RootKey, i.cfg.Now()); err != nil {
+		if err := notes.noteMayServe(former, s.RootKey, i.cfg.Now()); err != nil {
 			return nil, err
 		}
 		return &notes, i.renewSelf(s, true, true)
