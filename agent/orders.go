@@ -25,6 +25,7 @@ func (p *proxyProcess) setUpOrders() {
 
 		Node: p.initial.Name, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
 		Ask: p.cluster.AskAboutOrder, OfStopped: p.cluster.Leftovers, RemovedMayServe: p.cluster.RemovedMayServe,
+		OfRemoved:    func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
 		ServedBy:     func(node string) []string { return p.fleet.Get().ServedBy(node) },
 		HasDatabases: func(node string) bool { return p.fleet.Get().HasDatabases(node) },
 		HasConnector: func(name string) bool {

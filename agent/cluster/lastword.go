@@ -59,9 +59,13 @@ func (w *lastWords) expire() {
 	maps.DeleteFunc(w.byID, func(_ string, word lastWord) bool { return time.Since(word.heard) > keepLastWord })
 }
 
-// LeftoversOfRemoved is like Leftovers for the former members that Remove has just been asked about, by a name or an ID.
-// An empty text stands for all of them.
+// LeftoversOfRemoved is like Leftovers for the former members with a name or an ID. An empty text stands for all of
+// them. A nil Node has none.
 func (n *Node) LeftoversOfRemoved(text string) map[string][]byte {
+	if n == nil {
+		return nil
+	}
+
 	all := map[string][]byte{}
 	for _, r := range n.cfg.Identity.MayServe() {
 		isMeant := text == "" || isCalled(r.Node, r.Name, text)

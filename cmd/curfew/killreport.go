@@ -186,7 +186,7 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 			if n.Stopped {
 				why = "stopped"
 			}
-			t.row(n.Name, n.State, "", "", "", "", "", why+"; catches up before it serves")
+			t.row(n.Name, n.State, "", "", "", "", "", cmp.Or(n.Error, why+"; catches up before it serves"))
 			continue
 		}
 		unreported := n.State == api.KillUnstored && n.Took == 0

@@ -25,6 +25,8 @@ const (
 	askTimeout = 5 * time.Second
 	// maxRunning limits the descriptions of statements from one node. All statements are counted.
 	maxRunning = 20
+	// maxRemoved limits the removed nodes for which one node answers.
+	maxRemoved = 16
 )
 
 // question is an order as other nodes get it.
@@ -50,6 +52,8 @@ type answer struct {
 	Running   []api.RunningStatement `json:"running,omitempty"`
 	// Cut is the result for Request.Connection. It is nil if the node does not have that connection.
 	Cut *api.KillResult `json:"cut,omitempty"`
+	// Removed has the statements that removed nodes have left, as far as this node knows them.
+	Removed answers `json:"removed,omitempty"`
 
 	silent bool
 }
@@ -66,13 +70,36 @@ func newest(list []api.RunningStatement, limit int) []api.RunningStatement {
 	return list[:min(len(list), limit)]
 }
 
-func (a answer) found() bool { return a.Cancelled+a.MayRun > 0 || a.Cut != nil }
+func (a answer) found() bool { return a.Cancelled+a.MayRun+len(a.Removed) > 0 || a.Cut != nil }
+
+// valid checks an answer of another node.
+func (a answer) valid() bool {
+	for _, removed := range a.Removed {
+		if len(removed.Removed) > 0 || !removed.valid() {
+			return false
+		}
+	}
+	return a.Cancelled >= 0 && a.MayRun >= 0 && len(a.Running) <= maxRunning && len(a.Removed) <= maxRemoved
+}
 
 // answers has the answers by the name of the node. A node of an earlier release has none.
 type answers map[string]answer
 
 func (all answers) found() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(all)), answer.found)
+}
+
+// removed returns the fullest answer about each removed node. Several members can know the same one.
+func (all answers) removed() answers {
+	fullest := answers{}
+	for _, a := range all {
+		for node, removed := range a.Removed {
+			if removed.MayRun > fullest[node].MayRun {
+				fullest[node] = removed
+			}
+		}
+	}
+	return fullest
 }
 
 // put replaces the earlier answer of a node, and keeps the count of what that has cancelled.
@@ -117,6 +144,11 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 	for _, s := range running {
 		a.add(s)
 	}
+
+	isAboutPeople := q.Request.Connection == 0 && q.Connector == "" && !q.GoneConnectors
+	if x.OfRemoved != nil && isAboutPeople {
+		a.Removed = x.answersOfRemoved(x.OfRemoved(), func(node string) leftoverFilter { return x.leftoversOf(q, node) })
+	}
 	return a
 }
 
@@ -160,7 +192,7 @@ func (r *run) askOthers(ctx context.Context, q question, which func(node string)
 		if err := json.Unmarshal(reply, &a); err != nil {
 			return err
 		}
-		if a.Cancelled < 0 || a.MayRun < 0 || len(a.Running) > maxRunning {
+		if !a.valid() {
 			return errors.New("the answer is not valid")
 		}
 		use(node, a)
@@ -200,6 +232,7 @@ func (r *run) addAnswers(all answers) {
 			res.Nodes[i].StatementsUnseen = r.HasDatabases(n.Name)
 		}
 	}
+	r.addRemoved(all.removed())
 }
 
 // describeRunning adds the statements in the answer of a node to the list in the result.

@@ -51,6 +51,8 @@ type Config struct {
 		use func(node string, answer []byte) error) (silent, outdated []string)
 	// OfStopped returns the result of Executor.Leftovers for each stopped member, by name.
 	OfStopped func() map[string][]byte
+	// OfRemoved is OfStopped for removed nodes. Often only the authority that has taken a node's report knows it.
+	OfRemoved func() map[string][]byte
 	// HasDatabases reports whether a member has services whose statements can outlive their connections.
 	HasDatabases func(node string) bool
 	// HasConnector reports whether this node knows a connector. It is needed for Order.GoneConnectors.
@@ -163,7 +165,7 @@ func (r *run) finishRemoval(ctx context.Context) Result {
 		r.stopStatements(ctx, statements)
 		r.addAnswers(statements)
 	}
-	r.addRemovedNodes()
+	r.addRemoved(r.answersOfRemoved(r.Order.Leftovers, func(string) leftoverFilter { return everyLeftover }))
 	return r.conclude(nil)
 }
 

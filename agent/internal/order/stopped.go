@@ -30,6 +30,10 @@ type leftover struct {
 	Rest bool `json:"rest,omitempty"`
 }
 
+type leftoverFilter = func(leftover) bool
+
+func everyLeftover(leftover) bool { return true }
+
 // Leftovers describes the statements that may still run, for Config.OfStopped and Order.Leftovers of other nodes.
 func (x *Executor) Leftovers() []byte {
 	owners := map[uint64]person{} // by connection
@@ -71,7 +75,7 @@ func encodeLeftovers(running []api.RunningStatement, owners map[uint64]person) [
 }
 
 // addLeftovers adds what a node has published to an answer.
-func (x *Executor) addLeftovers(a answer, published []byte, why string, isMeant func(leftover) bool) answer {
+func (x *Executor) addLeftovers(a answer, published []byte, why string, isMeant leftoverFilter) answer {
 	for line := range bytes.Lines(published) {
 		var l leftover
 		if json.Unmarshal(line, &l) != nil {
@@ -93,32 +97,51 @@ func (x *Executor) answerForStopped(q question, all answers) {
 		return
 	}
 
-	const why = "its node has stopped; start it again, or end the statement at the server"
+	const why = "its node has stopped; end the statement at the server, and start the node so that it can see the end"
 	for node, published := range x.OfStopped() {
-		there := Executor{Config: x.Config}
-		there.Node = node
-		selects := there.statementsOf(q)
-		all[node] = x.addLeftovers(all[node], published, why, func(l leftover) bool {
-			owner, known := x.Table.Latest(l.Session)
-			if !known || owner.Identity.Subject == "" {
-				owner = session.Session{ID: l.Session, Identity: session.Identity{Issuer: l.Issuer, Subject: l.Subject}}
-			}
-			return selects(&owner, l.RunningStatement)
-		})
+		all[node] = x.addLeftovers(all[node], published, why, x.leftoversOf(q, node))
 	}
 }
 
-// addRemovedNodes adds the statements of the nodes that an order has removed to its result.
-func (r *run) addRemovedNodes() {
-	const why = "its node was removed; end the statement at the server"
-	for _, node := range slices.Sorted(maps.Keys(r.Order.Leftovers)) {
-		a := r.addLeftovers(answer{}, r.Order.Leftovers[node], why, func(leftover) bool { return true })
-		if a.MayRun == 0 {
+// leftoversOf returns the filter of an order for the statements of another node.
+func (x *Executor) leftoversOf(q question, node string) leftoverFilter {
+	there := Executor{Config: x.Config}
+	there.Node = node
+	selects := there.statementsOf(q)
+
+	return func(l leftover) bool {
+		owner, known := x.Table.Latest(l.Session)
+		if !known || owner.Identity.Subject == "" {
+			owner = session.Session{ID: l.Session, Identity: session.Identity{Issuer: l.Issuer, Subject: l.Subject}}
+		}
+		return selects(&owner, l.RunningStatement)
+	}
+}
+
+// answersOfRemoved answers for those removed nodes that have left selected statements.
+func (x *Executor) answersOfRemoved(published map[string][]byte, filterFor func(node string) leftoverFilter) answers {
+	const why = "its node was removed; end the statement at the server, and then run curfew cluster confirm-stopped"
+
+	all := answers{}
+	for node, leftovers := range published {
+		if a := x.addLeftovers(answer{}, leftovers, why, filterFor(node)); a.MayRun > 0 && len(all) < maxRemoved {
+			all[node] = a
+		}
+	}
+	return all
+}
+
+// addRemoved adds the statements of removed nodes to the result.
+func (r *run) addRemoved(removed answers) {
+	for _, node := range slices.Sorted(maps.Keys(removed)) {
+		a := removed[node]
+		r.describeRunning(node, a)
+		if r.result.DryRun {
+			r.result.StatementsMayRun += a.MayRun
 			continue
 		}
 
-		r.describeRunning(node, a)
-		r.result.Nodes = append(r.result.Nodes, api.KilledNode{Name: node, State: api.KillAcknowledged, Verified: true,
-			StatementsChecked: true, StatementsMayRun: a.MayRun})
+		r.result.Nodes = append(r.result.Nodes, api.KilledNode{Name: node, State: api.KillPassed,
+			Error: "removed from the cluster", StatementsChecked: true, StatementsMayRun: a.MayRun})
 	}
 }
