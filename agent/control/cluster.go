@@ -78,7 +78,8 @@ func (s *Server) changeCluster(r *http.Request) (any, error) {
 		}
 	}
 	if changes != 1 {
-		return nil, badRequest("want one change", "name a node to remove or to promote, or request a reset")
+		return nil, badRequest("want one change",
+			"name a node to remove, to promote or to confirm as stopped, or request a reset")
 	}
 	if remover, ok := s.cfg.Cluster.(Remover); ok && (req.Remove != "" || req.Reset) {
 		return s.remove(r, remover, req)

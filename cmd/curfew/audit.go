@@ -118,6 +118,9 @@ func auditedWhat(r *api.AuditRecord) string {
 		t := k.Totals()
 		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(max(k.Ended, len(k.Sessions)), "session"),
 			text.Count(t.Destroyed, "connection"), t.Describe(*r.Judged())))
+		if id := k.Selected.Connection; id != 0 {
+			parts[len(parts)-1] += fmt.Sprintf(" (kill of connection %d)", id)
+		}
 		if k.Part > 1 {
 			parts[len(parts)-1] += fmt.Sprintf(" (part %d of the same kill)", k.Part)
 		}

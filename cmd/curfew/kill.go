@@ -5,6 +5,8 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -20,6 +22,8 @@ type killFlags struct {
 	lockFor time.Duration
 	local   bool
 	agent   localTarget // with local
+
+	connection string
 }
 
 func (a *app) newKillCmd() *cobra.Command {
@@ -36,7 +40,8 @@ People must then authenticate again at their provider. Machines need only a new 
 See docs/guides/kills.md.
 
 --connection ends one connection in the same way, and leaves its session. The ID is in
-the last column of "curfew connections".
+the last column of "curfew connections". It works with --node, but with no other selector,
+and not with --lock, --no-wait or --local.
 
 The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
@@ -61,8 +66,10 @@ check statements, and exits with 0 even if no connection matched.`,
 			if len(args) == 1 {
 				f.req.Session = args[0]
 			}
-			if f.req.Connection == 0 && c.Flags().Changed("connection") {
-				return usage("0 is not the ID of a connection; list them with: curfew connections")
+			if c.Flags().Changed("connection") {
+				if err := f.readConnection(); err != nil {
+					return err
+				}
 			}
 			if f.wait <= 0 && c.Flags().Changed("wait") {
 				return usage("--wait must be above zero; to wait for no node: --no-wait")
@@ -82,6 +89,22 @@ check statements, and exits with 0 even if no connection matched.`,
 	return cmd
 }
 
+// readConnection puts the value of --connection into the request.
+func (f *killFlags) readConnection() error {
+	id, err := strconv.ParseUint(f.connection, 10, 64)
+	switch {
+	case err != nil || id == 0:
+		return &hinted{err: fmt.Errorf("%q is not the ID of a connection", f.connection), code: exitUsage,
+			hint: "take it from the last column of: curfew connections"}
+	case f.local:
+		return &hinted{err: errors.New("--connection needs the agent, so it does not work with --local"), code: exitUsage,
+			hint: "leave out --local; or name the session to end all its connections"}
+	}
+
+	f.req.Connection = id
+	return nil
+}
+
 func (f *killFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.req.Subject, "subject", "", "sessions of this user: "+subjectHelp)
@@ -90,7 +113,7 @@ func (f *killFlags) add(cmd *cobra.Command) {
 		"sessions with a live connection to this service, or that have used this web application")
 	flags.StringVar(&f.req.Node, "node", "", "sessions that use a service of this node; they end on all nodes")
 	flags.StringVar(&f.req.Where, "where", "", "sessions for which this CEL expression is true")
-	flags.Uint64Var(&f.req.Connection, "connection", 0, "only the connection with this `ID`, on any node; its session goes on")
+	flags.StringVar(&f.connection, "connection", "", "only the connection with this `ID`, on any node; its session goes on")
 	flags.BoolVar(&f.req.All, "all", false, "every session")
 	flags.StringVar(&f.req.Reason, "reason", "", "the reason, for users and the audit log")
 	flags.BoolVar(&f.req.DryRun, "dry-run", false, "only show what would end")
@@ -101,7 +124,6 @@ func (f *killFlags) add(cmd *cobra.Command) {
 	flags.DurationVar(&f.lockFor, "for", 0, "with --lock: how long it lasts, up to 365d (default: until it is lifted)")
 	flags.BoolVar(&f.local, "local", false, "end sessions on this host without the agent")
 	cmd.MarkFlagsMutuallyExclusive("lock", "local")
-	cmd.MarkFlagsMutuallyExclusive("connection", "local")
 	cmd.MarkFlagsMutuallyExclusive("lock", "no-wait")
 	flags.StringVar(&f.agent.run, "run", defaultRun, "with --local: the agent's run directory")
 	flags.StringVar(&f.agent.instance, "instance", "", "with --local: the agent's name, if this host has several")

@@ -75,14 +75,36 @@ func (s *site) removalReportsAlice(t *testing.T, n *harness.Node) {
 			t.Errorf("the removal hides the statement: %+v", res)
 		}
 	}
-	for _, selector := range []string{"--subject=alice", "--connection=1234567890"} {
-		if res := s.front.Curfew(t, "kill", selector); !strings.Contains(res.Stderr, "removed from the cluster") {
-			t.Errorf("a later kill with %s has no warning: %+v", selector, res)
+	for selector, code := range map[string]int{"--subject=alice": 3, "--subject=bob": 1, "--connection=1234567890": 1} {
+		res := s.front.Curfew(t, "kill", selector)
+		if res.Code != code || !strings.Contains(res.Stderr, "removed from the cluster") {
+			t.Errorf("a later kill with %s: want status %d and a warning: %+v", selector, code, res)
 		}
 	}
 
 	s.front.MustCurfew(t, "cluster", "confirm-stopped", n.Name)
 	s.front.MustCurfew(t, "cluster", "remove", n.Name)
+	if res := s.front.Curfew(t, "kill", "--subject=alice"); res.Code != 1 {
+		t.Errorf("a kill after the confirmation: %+v", res)
+	}
+}
+
+// Only the authority gets the report of a removed node.
+func TestEveryMemberReportsTheStatementsOfARemovedNode(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, harness.ClusterConfig{Nodes: 3, Services: shop})
+	s.startDatabase(t)
+	s.signIn(t, "alice").beginStatement(t)
+	s.front.Curfew(t, "cluster", "remove", s.back.Name)
+
+	for _, n := range s.Nodes {
+		if n == s.back {
+			continue
+		}
+		if k, res := n.KillJSON(t, "--subject", "alice"); res.Code != 3 || k.Statements().MayRun != 1 {
+			t.Errorf("a kill at %s: %+v", n.Name, res)
+		}
+	}
 }
 
 func TestARemovalReportsTheStatementsThatItCuts(t *testing.T) {
@@ -107,7 +129,8 @@ func TestAKillOfOneConnectionLeavesTheOthers(t *testing.T) {
 		}
 
 		s.front.MustCurfew(t, "kill", "--connection", alice.connection, "--dry-run")
-		for _, other := range []string{"--subject=alice", "--all", "--lock", "--no-wait", "--local", "--connection=7"} {
+		for _, other := range []string{"--subject=alice", "--all", "--lock", "--no-wait", "--local", "--connection=7",
+			"--connection=0x77359400"} {
 			if res := s.front.Curfew(t, "kill", "--connection", alice.connection, other); res.Code != 2 {
 				t.Errorf("with %s: %+v", other, res)
 			}
