@@ -26,8 +26,10 @@ const (
 	// maxCancels and maxRetries limit the first and the later attempts of one service at the same time.
 	maxCancels = 32
 	maxRetries = 8
-	// lastChance is how long statements may take to end by themselves after a cancel has failed.
-	lastChance = 50 * time.Millisecond
+	// After a cancel has failed, statements may still end by themselves: until answerTimeout after its beginning, which
+	// leaves time for the report within a kill's second, and for lastChance at least.
+	answerTimeout = 800 * time.Millisecond
+	lastChance    = 50 * time.Millisecond
 )
 
 var (
@@ -185,7 +187,11 @@ func (r *relay) firstCancel(ctx, patient context.Context, cancel wire.Cancel) (c
 	if patient.Err() == nil {
 		x.server.CloseWrite()
 	}
-	if x.server.Ended(lastChance) {
+	timeout := lastChance
+	if !r.talk.isPassthrough() { // where no answer can be read
+		timeout = max(timeout, answerTimeout-r.proxy.cfg.Clock.Boot().Sub(x.began))
+	}
+	if x.server.Ended(timeout) {
 		return 0, nil
 	}
 	r.proxy.log.Warn("statements may still run",

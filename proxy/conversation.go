@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -42,16 +43,17 @@ type conversation struct {
 
 	// For evidence.go.
 	slot        *statements.Slot
-	watched     bool // a slot was asked for
-	prompted    bool // the stream to the server has ended before the server's
-	unreachable bool // the upstream's socket has timed out or was destroyed, so its end is not the server's
-	lastSender  int  // the end whose payload came last
+	watched     bool            // a slot was asked for
+	unreachable bool            // the way to the server is lost, so the end of its stream is not its own
+	lastSender  int             // the end whose payload came last
+	lastSent    session.Instant // when it came; only if opaque
 }
 
 // newConversation begins with the bytes that the start-up has left unread.
 func newConversation(c *conn, t wire.Tracker, fromClient, fromUpstream []byte) (*conversation, error) {
 	v := &conversation{conn: c, tracker: t, keepAlives: c.countsKeepAlives(), person: c.ofPerson()}
 	v.released.L = &v.mu
+	v.lastSent = c.proxy.cfg.Clock.Coarse()
 	a := &c.record.Activity
 	a.Follow(true)
 	a.NoteClient(len(fromClient))
@@ -110,6 +112,9 @@ func (v *conversation) offerChunk(i int, c *chunk) (use wire.Use, err error) {
 	if c.spans = spans[:0]; i == clientEnd && v.hungUp {
 		return use, nil
 	}
+	if slices.ContainsFunc(spans, func(s span) bool { return s.n > 0 }) {
+		v.notePayloadLocked(i)
+	}
 	if v.muted {
 		for _, s := range spans {
 			v.held[i].add(c.mem[s.off : s.off+s.n])
@@ -120,9 +125,6 @@ func (v *conversation) offerChunk(i int, c *chunk) (use wire.Use, err error) {
 		return use, nil
 	}
 	for _, s := range spans {
-		if s.n > 0 {
-			v.lastSender = i
-		}
 		p := c.mem[s.off : s.off+s.n]
 		if len(v.held[i].bytes()) > 0 {
 			v.held[i].add(p)
@@ -303,12 +305,14 @@ func (v *conversation) serverEnded(cut bool) (complete bool) {
 		return false
 	}
 	v.hangUp() // a database reads nothing after it has ended its stream
-	if cut && v.conn.service.connector != "" && v.hasStatements() {
+	connectorLost := cut && v.conn.service.connector != ""
+	if connectorLost && v.hasStatements() {
 		return false
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.closed = true
+	v.closeLocked()
+	v.unreachable = v.unreachable || connectorLost
 	v.updateLocked()
 	return true
 }

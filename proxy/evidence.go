@@ -5,11 +5,15 @@ package proxy
 import (
 	"errors"
 	"syscall"
+	"time"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // This file has what a conversation knows about the end of its statements.
+
+// maxCloseDelay is how long a server may take to close a connection after the client's last message.
+const maxCloseDelay = 2 * time.Second
 
 // finishedLocked reports whether the server has ended its stream in a way that shows that no statement runs.
 func (v *conversation) finishedLocked() bool {
@@ -17,19 +21,25 @@ func (v *conversation) finishedLocked() bool {
 		return false
 	}
 	t, traceable := v.tracker.(wire.Traceable)
-	return !traceable || t.EndsWithStream(v.prompted)
+	return !traceable || t.EndsWithStream()
 }
 
-// promptServer must be called before the stream to the server is ended. V may be nil.
-func (v *conversation) promptServer() {
-	if v == nil {
-		return
+// closeLocked notes the end of the server's stream.
+func (v *conversation) closeLocked() {
+	// With passthrough, a client's last message gets no answer. Any other silence is a statement, and a server does not
+	// close in the middle of one without a word. A balancer does.
+	if !v.closed && v.isPassthrough() && v.lastSender == clientEnd {
+		waited := v.conn.proxy.cfg.Clock.Coarse().Sub(v.lastSent)
+		v.unreachable = v.unreachable || waited > maxCloseDelay
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	v.closed = true
+}
 
-	if !v.closed {
-		v.prompted = true
+// notePayloadLocked notes that payload has come from end i.
+func (v *conversation) notePayloadLocked(i int) {
+	v.lastSender = i
+	if v.opaque {
+		v.lastSent = v.conn.proxy.cfg.Clock.Coarse()
 	}
 }
 
@@ -44,7 +54,8 @@ func (r *relay) noteError(err error) {
 // socket reads like one that the server has closed.
 func (v *conversation) socketFailed(err error) {
 	errno, fromKernel := errors.AsType[syscall.Errno](err)
-	if !fromKernel || errno == syscall.ENOTCONN { // that follows from another error
+	isConsequence := errno == syscall.ENOTCONN || errno == syscall.EPIPE // of another error, or of the proxy's own shutdown
+	if !fromKernel || isConsequence {
 		return
 	}
 	v.mu.Lock()
@@ -52,17 +63,24 @@ func (v *conversation) socketFailed(err error) {
 
 	// A reset is the usual end with passthrough: PostgreSQL exits without reading the client's last TLS record. A
 	// connector passes that on as an end of the stream, so a reset from it means that it is lost.
-	_, passthrough := v.tracker.(wire.Opaque)
 	switch {
-	case !isReset(err):
+	case errno != syscall.ECONNRESET:
 		v.unreachable = true
-	case passthrough && v.conn.service.connector == "":
-		v.closed = true
+	case v.isPassthrough() && v.conn.service.connector == "":
+		v.closeLocked()
 	}
 	v.updateLocked()
 }
 
-// serverSpokeLast reports whether the last relayed payload came from the server.
+// disconnecting must be called before the proxy itself resets the upstream's socket.
+func (v *conversation) disconnecting() { v.socketFailed(syscall.ECONNABORTED) }
+
+func (v *conversation) isPassthrough() bool {
+	_, opaque := v.tracker.(wire.Opaque)
+	return opaque
+}
+
+// serverSpokeLast reports whether the last payload came from the server.
 func (v *conversation) serverSpokeLast() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()

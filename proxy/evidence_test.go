@@ -5,10 +5,9 @@ package proxy
 import (
 	"io"
 	"net"
-	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
@@ -16,19 +15,23 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// closingRig has an upstream without a login that never answers a query, and ignores cancel requests. It closes the
-// connection after the query "close now", and otherwise at the end of its stream. Its connections get the keys in turn.
-func closingRig(t *testing.T, keys ...string) (*rig, *statements.List) {
-	var logins atomic.Int32
+// closingRig has an upstream without a login that ignores cancel requests. It closes the connection at the query
+// "close", and otherwise at the end of its stream. Before that, it answers the query "finish".
+func closingRig(t *testing.T) (*rig, *statements.List) {
 	address := upstream(t, func(c *net.TCPConn) {
 		request := make([]byte, 100)
 		if n, _ := c.Read(request); string(request[:n]) != pgStartup {
 			return
 		}
-		_, _ = io.WriteString(c, pgMessage('R', "\x00\x00\x00\x00")+pgMessage('K', keys[logins.Add(1)-1])+pgReady)
+		_, _ = io.WriteString(c, pgWelcome)
 
-		if n, _ := c.Read(request); !strings.Contains(string(request[:n]), "close now") {
+		n, _ := c.Read(request)
+		query := string(request[:n])
+		if query != pgMessage('Q', "close") {
 			_, _ = io.Copy(io.Discard, c)
+		}
+		if query == pgMessage('Q', "finish") {
+			_, _ = io.WriteString(c, pgMessage('C', "")+pgReady)
 		}
 	})
 
@@ -42,63 +45,110 @@ func closingRig(t *testing.T, keys ...string) (*rig, *statements.List) {
 	return r, list
 }
 
-// Without a login, a closed connection shows the end of a statement only if the server itself can have closed it.
-func TestWhichCloseEndsAStatement(t *testing.T) {
-	const poolerKey = "\x7f\x00\x12\x34secret12"
-	cases := map[string]struct {
-		keys   []string // the query is sent on the last connection
-		query  string
-		mayRun int
-	}{
-		"the server closes after the client":            {[]string{pgKey}, "slow", 0},
-		"a balancer closes at its timeout":              {[]string{pgKey}, "close now", 1},
-		"a pooler closes after the client":              {[]string{poolerKey}, "slow", 1},
-		"a pooler's ID happens to look like a real one": {[]string{poolerKey, pgKey}, "slow", 1},
-	}
-
-	for name, c := range cases {
+// A balancer or a pooler closes connections whose statements go on: at its timeout, or because the client has.
+func TestOnlyAnAnswerEndsAStatement(t *testing.T) {
+	for query, mayRun := range map[string]int{"finish": 0, "close": 1, "close after the client": 1} {
 		for relay, version := range tlsVersions {
-			t.Run(name+"/"+relay, func(t *testing.T) {
-				r, list := closingRig(t, c.keys...)
-				for i, key := range c.keys {
-					conn := r.dialVersion("db", version)
-					exchange(t, conn, pgStartup, pgMessage('R', "\x00\x00\x00\x00")+pgMessage('K', key)+pgReady)
-					if i == len(c.keys)-1 {
-						_, _ = io.WriteString(conn, pgMessage('Q', c.query))
-					}
-					if c.query != "close now" {
-						_ = conn.CloseWrite()
-					}
-					_, _ = io.Copy(io.Discard, conn)
-					conn.Close()
+			t.Run(query+"/"+relay, func(t *testing.T) {
+				r, list := closingRig(t)
+				conn := r.dialVersion("db", version)
+				pgLogIn(t, conn)
+				_, _ = io.WriteString(conn, pgMessage('Q', query))
+				if query != "close" {
+					_ = conn.CloseWrite()
 				}
+				_, _ = io.Copy(io.Discard, conn)
+				conn.Close()
 
-				kit.Eventually(t, "the end of the connections", func() bool {
+				kit.Eventually(t, "the end of the connection", func() bool {
 					_, _, released := r.events()
-					return len(released) == len(c.keys)
+					return len(released) == 1
 				})
-				if got, _ := list.Summary(); got != c.mayRun {
-					t.Errorf("%d statements may still run, want %d", got, c.mayRun)
+				if got, _ := list.Summary(); got != mayRun {
+					t.Errorf("%d statements may still run, want %d", got, mayRun)
 				}
 			})
 		}
 	}
 }
 
+// Without a key there is no cancel. But a short statement needs none, because its answer still arrives.
+func TestAnAnswerAfterAFailedCancelCounts(t *testing.T) {
+	const welcome = "R\x00\x00\x00\x08\x00\x00\x00\x00"
+	ending := make(chan bool)
+	address := upstream(t, func(c *net.TCPConn) {
+		request := make([]byte, 100)
+		for _, answer := range []string{welcome + pgReady, pgMessage('N', "")} {
+			_, _ = c.Read(request)
+			_, _ = io.WriteString(c, answer)
+		}
+
+		<-ending
+		time.Sleep(2 * lastChance) // the statement's work
+		_, _ = io.WriteString(c, pgMessage('C', "")+pgReady)
+	})
+	r := newRig(t, func(r *rig, c *Config) {
+		c.Services = []Service{{Name: "db", Protocol: ProtocolPostgres, Listen: []string{r.addr("db")},
+			Upstream: Upstream{Address: address}}}
+	})
+
+	conn := r.dial("db")
+	exchange(t, conn, pgStartup, welcome+pgReady)
+	exchange(t, conn, pgMessage('Q', "short"), pgMessage('N', ""))
+
+	_, relayed, _ := r.events()
+	result := make(chan session.Statements, 1)
+	relayed[0].Connection.Relay.(session.Canceller).Cancel(func(s session.Statements) { result <- s })
+	r.told()
+	close(ending)
+	if got := <-result; got != (session.Statements{}) {
+		t.Errorf("%+v", got)
+	}
+}
+
 // After its first error, a socket reads like one that the server has closed.
 func TestAFailedSocketEndsNoStatement(t *testing.T) {
-	for errno, want := range map[syscall.Errno]int{syscall.ECONNRESET: 0, syscall.ETIMEDOUT: 1, syscall.ECONNABORTED: 1} {
-		c := &conn{proxy: &Proxy{cfg: Config{Clock: newFakes()}}, service: &service{}, handler: fragile{}, record: session.NewConnection(session.ID{}),
-			session: new(session.Session)}
-		v, err := newConversation(c, wire.Opaque{}, nil, nil)
+	failing := func(errno syscall.Errno) func(*conversation) {
+		return func(v *conversation) { v.socketFailed(&net.OpError{Op: "write", Err: errno}) }
+	}
+	ending := func(cut bool) func(*conversation) { return func(v *conversation) { v.serverEnded(cut) } }
+	longAfter := func(sender int) func(*conversation) {
+		return func(v *conversation) {
+			v.lastSender = sender
+			v.lastSent = v.lastSent.Add(-time.Minute)
+		}
+	}
+	type events = []func(*conversation)
+
+	for name, c := range map[string]struct {
+		connector string
+		events    events
+		mayRun    int
+	}{
+		"the server resets":              {"", events{failing(syscall.ECONNRESET)}, 0},
+		"the server closes, then resets": {"", events{failing(syscall.EPIPE), ending(false)}, 0},
+		"a write meets the own shutdown": {"", events{failing(syscall.EPIPE)}, 1},
+		"the read is before the timeout": {"", events{ending(false), failing(syscall.ETIMEDOUT)}, 1},
+		"the socket is destroyed":        {"", events{failing(syscall.ECONNABORTED), ending(false)}, 1},
+		"the proxy resets it":            {"", events{(*conversation).disconnecting, failing(syscall.ECONNRESET)}, 1},
+		"an idle connection is closed":   {"", events{longAfter(upstreamEnd), ending(false)}, 0},
+		"a balancer gives up a request":  {"", events{longAfter(clientEnd), ending(false)}, 1},
+		"a connector passes on the end":  {"far", events{failing(syscall.ECONNRESET), ending(false)}, 0},
+		"a connector resets":             {"far", events{failing(syscall.ECONNRESET)}, 1},
+		"a connector is lost with a FIN": {"far", events{ending(true)}, 1},
+	} {
+		passthrough := &conn{proxy: &Proxy{cfg: Config{Clock: newFakes()}}, service: &service{connector: c.connector},
+			handler: fragile{}, record: session.NewConnection(session.ID{}), session: new(session.Session)}
+		v, err := newConversation(passthrough, wire.Opaque{}, nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		v.serverEnded(false) // the direction that reads can be faster than the one that has got the error
-		v.socketFailed(&net.OpError{Op: "write", Err: errno})
-		if got, _ := v.running(); got != want {
-			t.Errorf("after %v, %d statements may still run, want %d", errno, got, want)
+		for _, happen := range c.events {
+			happen(v)
+		}
+		if got, _ := v.running(); got != c.mayRun {
+			t.Errorf("%s: %d statements may still run, want %d", name, got, c.mayRun)
 		}
 	}
 }

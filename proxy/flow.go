@@ -304,9 +304,6 @@ func (f *flow) end(i int) error {
 		c.err = errTruncated
 	}
 	f.setCause(c)
-	if i == clientEnd {
-		f.talk.promptServer()
-	}
 	defer f.written[1-i].Store(true)
 	toConnector := i == clientEnd && f.service.connector != ""
 	if w.cut && (w.reset || dst.tls == nil || f.talk.hasStatements()) {

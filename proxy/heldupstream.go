@@ -74,7 +74,9 @@ func (h *heldUpstream) listen() {
 	for total := 0; !h.over && total < maxOverheard; {
 		c, err := from.read()
 		if err != nil {
-			if cut := errors.Is(err, io.ErrUnexpectedEOF); (cut || err == io.EOF) && h.openAtFirst {
+			cut := errors.Is(err, io.ErrUnexpectedEOF)
+			countsAsClose := h.openAtFirst || talk.isPassthrough() // see socketFailed
+			if (cut || err == io.EOF) && countsAsClose {
 				talk.serverEnded(cut && !outerLegEnded(from))
 			}
 			talk.socketFailed(err)
@@ -165,7 +167,6 @@ func (h *heldUpstream) SpokeLast() bool { return h.relay.talk.serverSpokeLast() 
 
 // CloseWrite implements wire.Server.
 func (h *heldUpstream) CloseWrite() {
-	h.relay.talk.promptServer()
 	h.use(func(fd int) {
 		if stateOf(fd) != unix.BPF_TCP_CLOSE && unix.Shutdown(fd, unix.SHUT_WR) == nil {
 			h.closedWrite = true
@@ -175,6 +176,7 @@ func (h *heldUpstream) CloseWrite() {
 
 // Disconnect implements wire.Server.
 func (h *heldUpstream) Disconnect() {
+	h.relay.talk.disconnecting()
 	h.use(func(fd int) {
 		if h.reader != nil {
 			h.reader.Close()

@@ -89,10 +89,6 @@ func (r *relay) ended(src, dst leg, err error) {
 
 // passEnd shows dst whether the stream of src was complete, cut short or reset. Any other error resets both at once.
 func (r *relay) passEnd(src, dst leg, err error) {
-	if src == r.clientLeg {
-		r.talk.promptServer()
-	}
-
 	switch {
 	case err == io.EOF:
 		r.setCause(&cause{reason: r.closedBy(src)})

@@ -65,7 +65,6 @@ type service struct {
 	connector    string // that reaches the upstream, or ""
 	accountNames []string
 	mysql        *mysql.Service // nil for other protocols
-	pooler       atomic.Bool    // see wire.Setup.Pooler
 }
 
 func newService(s Service, active *atomic.Int64, routes *atomic.Pointer[routes]) *service {

@@ -133,7 +133,6 @@ func (s *startup) startProtocol() (wire.Tracker, error) {
 		Accounts: s.service.accountNames, Account: s.chooseAccount,
 
 		ServerTLS: to.TLS != nil, Passthrough: s.service.Passthrough && to.TLS == nil, Timeout: to.Timeout,
-		Pooler: &s.service.pooler,
 	})
 }
 

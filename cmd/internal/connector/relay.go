@@ -146,21 +146,29 @@ func (r *relay) Write(p []byte) (n int, err error) {
 	return n, r.writeErr
 }
 
-// writeSawReset reports whether the end of the server's stream was a reset.
-func (r *relay) writeSawReset() bool {
+// causeOfEnd returns why the server's stream has ended, after a read has got io.EOF. That is io.EOF, unless a write has
+// taken a reset or a timeout from the socket.
+func (r *relay) causeOfEnd() error {
 	if !tcpstate.Of(r.server).Closed {
-		return false
+		return io.EOF
 	}
 	r.writing.Lock() // no write blocks on such a socket
 	defer r.writing.Unlock()
-	return errors.Is(r.writeErr, syscall.ECONNRESET)
+
+	if r.writeErr == nil || errors.Is(r.writeErr, syscall.EPIPE) { // that follows a FIN
+		return io.EOF
+	}
+	return r.writeErr
 }
 
 func (r *relay) toMember() {
 	readErr, writeErr := copyToMember(r.member, r.server)
-	closed := readErr == io.EOF && !r.writeSawReset()
-	reset := !closed && (readErr == io.EOF || errors.Is(readErr, syscall.ECONNRESET))
-	if closed || (reset && r.request.Passthrough) {
+	if readErr == io.EOF {
+		readErr = r.causeOfEnd()
+	}
+
+	resetCountsAsEnd := r.request.Passthrough && errors.Is(readErr, syscall.ECONNRESET)
+	if readErr == io.EOF || resetCountsAsEnd {
 		r.answered.Store(true)
 		readErr, writeErr = nil, r.member.CloseWrite()
 	}

@@ -63,9 +63,9 @@ func (t *tracker) canKill() bool { return t.service.cfg.KillAccount != nil || t.
 // Backend implements wire.Traceable.
 func (t *tracker) Backend() (wire.Backend, bool) { return t.backend, true }
 
-// EndsWithStream implements wire.Traceable. With an account for KILL, the proxy asks the server instead. An upstream
-// that has refused identityQuery may be a pooler, so its end shows nothing.
-func (t *tracker) EndsWithStream(prompted bool) bool { return !t.canKill() && (prompted || t.lost) }
+// EndsWithStream implements wire.Traceable. An answer is due for each statement. So only a connection that the tracker
+// cannot follow, and about which the proxy cannot ask, has nothing better to go by.
+func (t *tracker) EndsWithStream() bool { return t.lost && !t.canKill() }
 
 // cancel returns the function that stops the n statements of the connection.
 func (t *tracker) cancel(n int) wire.Cancel {
@@ -120,7 +120,7 @@ func (s *Service) killMethods(at wire.Server, hasAccount bool) (methods []killMe
 		methods = append(methods,
 			killMethod{account: at.Account, statement: plainKill},
 			killMethod{account: at.Canceller, statement: "CALL " + s.cfg.KillProcedure + "(%d)",
-				remedy: "as root at the server, apply the SQL that `curfew authority show SERVICE` prints"})
+				remedy: "as root at the server, apply the SQL for the service's authority again"})
 	}
 	return methods
 }

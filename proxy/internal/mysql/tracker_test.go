@@ -51,12 +51,17 @@ func trackerWith(c capabilities) *tracker {
 // A pooler may refuse identityQuery, and close a connection whose statement goes on.
 func TestRefusedIdentityLeavesNoEvidence(t *testing.T) {
 	tracker := trackerWith(0)
-	if !tracker.EndsWithStream(true) {
-		t.Error("without a login, the end of the stream is the only evidence")
+	if tracker.EndsWithStream() {
+		t.Error("the end of the stream counts in place of an answer")
+	}
+
+	tracker.lost = true
+	if !tracker.EndsWithStream() {
+		t.Error("without a login and a readable answer, the end of the stream is the only evidence")
 	}
 
 	tracker.backend.Login = true
-	if tracker.EndsWithStream(true) {
+	if tracker.EndsWithStream() {
 		t.Error("the end of the stream counts, although the upstream has not said what it is")
 	}
 }

@@ -49,7 +49,7 @@ func (h *Handler) startAs(s *wire.Setup) (wire.Tracker, error) {
 		return nil, err
 	}
 
-	t := newTracker(h.OnKey, s)
+	t := newTracker(h.OnKey, s.ServerTLS)
 	t.account = backend
 	t.FromServer(welcome)
 	_ = s.Client.SetDeadline(time.Now().Add(startupTimeout))

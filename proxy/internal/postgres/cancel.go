@@ -107,23 +107,21 @@ func (t *tracker) Backend() (b wire.Backend, known bool) {
 	if len(t.key) >= minKey {
 		b.Key = t.key
 		b.ID = binary.BigEndian.Uint32(t.key)
-	}
-	if t.account == nil {
-		b.Pooled = t.pooler.Load()
+		b.Pooled = b.Pooled || b.ID > maxPID
 	}
 	return b, t.barrier != loggingIn
 }
 
 // EndsWithStream implements wire.Traceable. With a login, the proxy can ask, so it need not trust the way to the server.
-func (t *tracker) EndsWithStream(prompted bool) bool {
+func (t *tracker) EndsWithStream() bool {
 	fromPooler := bytes.Contains(t.failure, []byte("\x00C08P01")) // PgBouncer's own errors have this code
 	if len(t.failure) > 0 && !fromPooler {
 		return true
 	}
 
 	b, _ := t.Backend()
-	owesAnswer := t.barrier != 0 && !t.lost
-	return !b.Login && !b.Pooled && (prompted || !owesAnswer)
+	answerIsDue := !t.lost && (t.barrier != 0 || t.flushed)
+	return !b.Login && !b.Pooled && !answerIsDue
 }
 
 // cancellation has the state of a connection at its end.

@@ -5,7 +5,6 @@ package postgres
 import (
 	"encoding/binary"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
@@ -31,7 +30,7 @@ func server(types string) string    { return "<" + empty(types) }
 func turns(t ...string) []string    { return t }
 
 func loggedIn() wire.Tracker {
-	t := newTracker(func(string) {}, &wire.Setup{Pooler: new(atomic.Bool)})
+	t := newTracker(func(string) {}, false)
 	t.FromServer([]byte(message('K', "12345678") + empty("Z")))
 	return t
 }

@@ -104,7 +104,7 @@ func (h *Handler) Start(s *wire.Setup) (wire.Tracker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newTracker(h.OnKey, s), l.begin(startup)
+	return newTracker(h.OnKey, s.ServerTLS), l.begin(startup)
 }
 
 // mirrorTLS gives a client in a tunnel TLS if the server has it, and returns its StartupMessage. The way to the server

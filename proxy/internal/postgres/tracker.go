@@ -4,7 +4,6 @@ package postgres
 
 import (
 	"bytes"
-	"encoding/binary"
 	"hash/maphash"
 	"slices"
 	"strings"
@@ -21,7 +20,6 @@ import (
 // the proxy until the server is ReadyForQuery.
 type tracker struct {
 	onKey     func(string)
-	pooler    *atomic.Bool // see wire.Setup.Pooler
 	serverTLS bool
 	key       []byte
 	account   *wire.Backend // what the login to an account has shown; nil if the user has logged in
@@ -72,8 +70,8 @@ const (
 	copyBoth          // replication
 )
 
-func newTracker(onKey func(string), s *wire.Setup) *tracker {
-	return &tracker{onKey: onKey, pooler: s.Pooler, serverTLS: s.ServerTLS, barrier: loggingIn}
+func newTracker(onKey func(string), serverTLS bool) *tracker {
+	return &tracker{onKey: onKey, serverTLS: serverTLS, barrier: loggingIn}
 }
 
 // FromClient implements wire.Tracker.
@@ -239,9 +237,6 @@ func (t *tracker) response(typ byte) {
 		}
 		if t.barrier == loggingIn && len(t.key) >= minKey {
 			t.onKey(string(t.key))
-			if binary.BigEndian.Uint32(t.key) > maxPID {
-				t.pooler.Store(true)
-			}
 		}
 		t.barrier, t.extended, t.executes, t.skipping, t.work, t.copy = 0, 0, 0, false, false, noCopy
 		t.earlyEnds = 0

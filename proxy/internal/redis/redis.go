@@ -81,7 +81,7 @@ func (t *tracker) Running() (int, wire.Cancel) {
 func (t *tracker) Backend() (wire.Backend, bool) { return wire.Backend{TLS: t.serverTLS}, true }
 
 // EndsWithStream implements wire.Traceable.
-func (t *tracker) EndsWithStream(bool) bool { return true }
+func (t *tracker) EndsWithStream() bool { return true }
 
 // Stop waits for the end of the commands of a connection that has gone. The server runs one command at a time, so its
 // answer to another client shows that.

@@ -35,8 +35,8 @@ type Traceable interface {
 	// Backend returns false until the login is complete.
 	Backend() (_ Backend, known bool)
 	// EndsWithStream reports whether an end of the server's stream now shows that no statement runs. Poolers and
-	// balancers close connections whose statements go on. Prompted means that the stream to the server had ended first.
-	EndsWithStream(prompted bool) bool
+	// balancers close connections whose statements go on, so it shows nothing while an answer is due.
+	EndsWithStream() bool
 }
 
 var (

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"sync/atomic"
 	"time"
 )
 
@@ -62,10 +61,6 @@ type Setup struct {
 	ServerTLS   bool          // the server must be reached with TLS
 	Passthrough bool          // a client's own encryption and compression go to the server unread
 	Timeout     time.Duration // for the first answers of the server
-
-	// Pooler is shared by the connections of a service. One of them sets it when the upstream has shown itself to be a
-	// pooler. A single connection can miss that: PgBouncer's random process IDs sometimes look like real ones.
-	Pooler *atomic.Bool
 }
 
 // Errors of Handlers. Match them with errors.Is.

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -166,6 +165,5 @@ func Setup(client, server *Conn, serverTLS bool) *wire.Setup {
 	return &wire.Setup{
 		Client: client, ServerTLS: serverTLS, Dial: func() (wire.Conn, error) { return server, nil },
 		Admit: func(wire.Conn) error { return nil }, Alive: func() error { return nil },
-		Pooler: new(atomic.Bool),
 	}
 }
