@@ -143,6 +143,7 @@ func testCancelUserCanOnlyEndThreads(t *testing.T, f *accountFixture) {
 		"DROP PROCEDURE curfew_cancel.end_thread":  "Error 1370",
 		"CREATE PROCEDURE curfew_cancel.p() DO 1":  "Error 1044",
 		"CALL curfew_cancel.end_thread(999999999)": "Error 1094",
+		"CALL curfew_cancel.end_thread(999999998)": "Error 1094", // a second call runs the cached procedure
 	} {
 		if _, err := db.ExecContext(t.Context(), statement); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %s", statement, err, want)

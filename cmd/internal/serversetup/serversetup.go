@@ -116,21 +116,25 @@ func postgres(path string, s *config.Service) []Part {
 	}
 }
 
+// cancelProcedures lends a MySQL user the privilege to end other users' threads. The privilege itself allows much more,
+// such as SET GLOBAL init_connect in MariaDB.
+//
+// A global EXECUTE also covers the procedure, so it checks its caller. Any other one ends its own connection. It cannot
+// check whose thread it ends: inside a stored program, the process list shows the definer.
+//
+// Each body is one statement, because only some clients know DELIMITER. KILL must get a bare variable: with a function
+// in its argument, MySQL 8.4.2 crashes at the second call.
+const cancelProcedures = `CREATE DATABASE IF NOT EXISTS ACCOUNT;
+DROP PROCEDURE IF EXISTS ACCOUNT.send_kill;
+CREATE PROCEDURE ACCOUNT.send_kill(id BIGINT UNSIGNED) SQL SECURITY INVOKER KILL CONNECTION id;
+DROP PROCEDURE IF EXISTS ` + session.CancelProcedure + `;
+CREATE PROCEDURE ` + session.CancelProcedure + `(id BIGINT UNSIGNED) SQL SECURITY DEFINER
+    CALL ACCOUNT.send_kill(IF(SUBSTRING_INDEX(USER(), '@', 1) = 'ACCOUNT', id, CONNECTION_ID()));
+GRANT EXECUTE ON PROCEDURE ` + session.CancelProcedure + ` TO 'ACCOUNT';`
+
 func mysql(path string, s *config.Service) []Part {
 	const create = "CREATE USER IF NOT EXISTS 'ACCOUNT';\nALTER USER 'ACCOUNT' IDENTIFIED BY '' " +
 		"REQUIRE SUBJECT '/CN=ACCOUNT' AND ISSUER '/CN=" + authority.Name + "';"
-
-	// The privilege to end other users' threads allows much more, such as SET GLOBAL init_connect in MariaDB. So a
-	// procedure lends it for KILL alone. Its body is one statement, because only some clients know DELIMITER.
-	//
-	// The procedure cannot check whose thread it ends: inside a stored program, the process list shows the definer.
-	// But it checks its caller, because a global EXECUTE covers it. Any other caller ends its own connection.
-	const mayKill = "CREATE DATABASE IF NOT EXISTS ACCOUNT;\n" +
-		"DROP PROCEDURE IF EXISTS " + session.CancelProcedure + ";\n" +
-		"CREATE PROCEDURE " + session.CancelProcedure + "(id BIGINT UNSIGNED) SQL SECURITY DEFINER\n" +
-		"    KILL CONNECTION IF(SUBSTRING_INDEX(USER(), '@', 1) = 'ACCOUNT', id, CONNECTION_ID());\n" +
-		"GRANT EXECUTE ON PROCEDURE " + session.CancelProcedure + " TO 'ACCOUNT';"
-
 	return []Part{
 		{"my.cnf", "In my.cnf, beside the server's own ssl_cert and ssl_key.\n" +
 			"Add the authorities of ssl_cert to the file, too. Without them, MySQL refuses ALTER INSTANCE RELOAD TLS.",
@@ -138,7 +142,7 @@ func mysql(path string, s *config.Service) []Part {
 		{"sql", "As root, create the accounts, and remove their passwords. Then grant them what they need.\n" +
 			"The agent uses " + session.CancelUser + " to stop procedures and triggers. Grant it nothing else.\n" +
 			"Its procedure runs with your privileges, so use an administrator whose user will stay.",
-			each(s.CertificateAccounts(), create) + each([]string{session.CancelUser}, create+"\n"+mayKill)},
+			each(s.CertificateAccounts(), create) + each([]string{session.CancelUser}, create+"\n"+cancelProcedures)},
 	}
 }
 
