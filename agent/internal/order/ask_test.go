@@ -61,18 +61,21 @@ type wallClock struct{ session.Clock }
 func (wallClock) Wall() time.Time       { return time.Now() }
 func (wallClock) Boot() session.Instant { return 1 }
 
-func TestStatementsThatANodeCannotPublishCountForEverybody(t *testing.T) {
-	running := make([]api.RunningStatement, maxLeftovers+3)
-	for i := range running {
-		running[i].Until = time.Now().Add(time.Hour)
+// A removed node may be stolen, so it must not make everybody's orders fail.
+func TestStatementsThatANodeCannotPublishCountForEverybodyUntilItsRemoval(t *testing.T) {
+	var running []api.RunningStatement
+	for range maxLeftovers + 3 {
+		running = append(running, api.RunningStatement{Until: time.Now().Add(time.Hour)})
 	}
-	published := encodeLeftovers(running, nil)
+	published := map[string][]byte{"db": encodeLeftovers(running, nil)}
+	x := New(Config{Clock: wallClock{}, Table: new(session.Table), OfStopped: func() map[string][]byte { return published }})
+	q := question{Request: api.KillRequest{Connection: 7}}
 
-	x := New(Config{Clock: wallClock{}})
-	for isMeant, want := range map[bool]int{true: len(running), false: 3} {
-		if a := x.addLeftovers(answer{}, published, "", func(leftover) bool { return isMeant }); a.MayRun != want {
-			t.Errorf("%d statements may run, want %d", a.MayRun, want)
-		}
+	stopped := answers{}
+	x.answerForStopped(q, stopped)
+	removed := x.answersOfRemoved(published, func(node string) leftoverFilter { return x.leftoversOf(q, node) })
+	if stopped["db"].MayRun != 3 || len(removed) != 0 {
+		t.Errorf("stopped: %+v, removed: %+v", stopped, removed)
 	}
 }
 

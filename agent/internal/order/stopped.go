@@ -82,7 +82,11 @@ func (x *Executor) addLeftovers(a answer, published []byte, why string, isMeant 
 			return answer{silent: true}
 		}
 
-		if x.Clock.Wall().Before(l.Until) && (l.Rest || isMeant(l)) {
+		now := x.Clock.Wall()
+		if l.Since.After(now) { // it would push true entries out of the list
+			l.Since = now
+		}
+		if now.Before(l.Until) && isMeant(l) {
 			l.Why = why
 			a.add(l.RunningStatement)
 		}
@@ -99,11 +103,13 @@ func (x *Executor) answerForStopped(q question, all answers) {
 
 	const why = "its node has stopped; end the statement at the server, and start the node so that it can see the end"
 	for node, published := range x.OfStopped() {
-		all[node] = x.addLeftovers(all[node], published, why, x.leftoversOf(q, node))
+		isMeant := x.leftoversOf(q, node)
+		all[node] = x.addLeftovers(all[node], published, why, func(l leftover) bool { return l.Rest || isMeant(l) })
 	}
 }
 
-// leftoversOf returns the filter of an order for the statements of another node.
+// leftoversOf returns the filter of an order for the statements of another node. It never selects the sum of the rest:
+// a removed node may be stolen, and must not make everybody's orders fail.
 func (x *Executor) leftoversOf(q question, node string) leftoverFilter {
 	there := Executor{Config: x.Config}
 	there.Node = node
@@ -114,13 +120,13 @@ func (x *Executor) leftoversOf(q question, node string) leftoverFilter {
 		if !known || owner.Identity.Subject == "" {
 			owner = session.Session{ID: l.Session, Identity: session.Identity{Issuer: l.Issuer, Subject: l.Subject}}
 		}
-		return selects(&owner, l.RunningStatement)
+		return !l.Rest && selects(&owner, l.RunningStatement)
 	}
 }
 
 // answersOfRemoved answers for those removed nodes that have left selected statements.
 func (x *Executor) answersOfRemoved(published map[string][]byte, filterFor func(node string) leftoverFilter) answers {
-	const why = "its node was removed; end the statement at the server, and then run curfew cluster confirm-stopped"
+	const why = "its node was removed; end the statement at the server, then run: curfew cluster confirm-stopped NODE"
 
 	all := answers{}
 	for node, leftovers := range published {
