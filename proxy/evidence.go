@@ -26,8 +26,8 @@ func (v *conversation) finishedLocked() bool {
 
 // closeLocked notes the end of the server's stream.
 func (v *conversation) closeLocked() {
-	// With passthrough, a client's last message gets no answer. Any other silence is a statement, and a server does not
-	// close in the middle of one without a word. A balancer does.
+	// With passthrough, a client's last message gets no answer. A longer silence can be a statement, and a server does
+	// not close in the middle of one without a word. A balancer does.
 	if !v.closed && v.isPassthrough() && v.lastSender == clientEnd {
 		waited := v.conn.proxy.cfg.Clock.Coarse().Sub(v.lastSent)
 		v.unreachable = v.unreachable || waited > maxCloseDelay

@@ -193,6 +193,7 @@ func TestAScriptWhoseClientHasGone(t *testing.T) {
 		_, _ = io.Copy(io.Discard, server)
 		orphaned <- true
 		<-finish
+		_, _ = io.WriteString(server, ":1\r\n")
 	})
 	m := newSite(t, service("cache", l.Addr().String(), "protocol: redis"))
 	connector := m.connect("a", m.behindAProxy(l.Addr().String()))

@@ -18,7 +18,7 @@ var connectorMutants = []mutant{
 	{"connectors: a connector that returns gets no cancel", "proxy/statements.go",
 		"&& p.cfg.Connectors.Away(s.connector, *t.Route):", "&& true:", inPackage("./test/connectors", "Crashed")},
 	{"connectors: a proxy's FIN passes for the server's", "proxy/conversation.go",
-		"if cut && ", "if false && ", inPackage("./test/connectors", "Crashed")},
+		"connectorLost := cut && ", "connectorLost := false && ", inPackage("./test/connectors", "Crashed")},
 	{"connectors: a removal hides a statement from kills", "proxy/cancel.go",
 		"list.Add(r.runningEntry(why), x.began)", "list.End(statements.KeyOf(r.record), 0)",
 		inPackage("./test/connectors", "ALostStatement")},

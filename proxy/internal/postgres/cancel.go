@@ -120,23 +120,25 @@ func (t *tracker) EndsWithStream() bool {
 	}
 
 	b, _ := t.Backend()
-	answerIsDue := !t.lost && (t.barrier != 0 || t.flushed)
+	answerIsDue := !t.lost && !t.askedToExit.Load()
 	return !b.Login && !b.Pooled && !answerIsDue
 }
 
 // cancellation has the state of a connection at its end.
 type cancellation struct {
-	backend    wire.Backend
-	completed  *atomic.Bool // of the tracker
-	lost       bool
-	incomplete bool // the only statement waits for more from the client, so it cannot commit
-	lastSent   bool // no statement was complete before the client's last bytes
-	owesAnswer bool // without a Sync, the server can keep the answer to itself
-	answered   bool // the server has shown the end on the connection itself
+	backend     wire.Backend
+	completed   *atomic.Bool // of the tracker
+	askedToExit *atomic.Bool // of the tracker
+	lost        bool
+	incomplete  bool // the only statement waits for more from the client, so it cannot commit
+	lastSent    bool // no statement was complete before the client's last bytes
+	owesAnswer  bool // without a Sync, the server can keep the answer to itself
+	answered    bool // the server has shown the end on the connection itself
 }
 
 func (t *tracker) cancellation(n int) *cancellation {
 	c := &cancellation{completed: &t.completed, lost: t.lost, lastSent: !t.trailing, owesAnswer: t.barrier != 0}
+	c.askedToExit = &t.askedToExit
 	c.backend, _ = t.Backend()
 	c.incomplete = t.copy == copyIn || n == 1 && t.clientLeft > 0 && t.inStatement
 	return c
@@ -206,12 +208,14 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 		}
 
 		if !c.owesAnswer && !c.backend.Pooled {
+			c.askedToExit.Store(true)
 			s.CloseWrite() // a backend that has finished then exits
 		}
 		if s.Ended(reactionTimeout) {
 			c.answered = true
 			return nil
 		}
+		c.askedToExit.Store(false)
 	}
 	return errNotShown
 }

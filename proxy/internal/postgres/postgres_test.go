@@ -150,3 +150,13 @@ func FuzzStart(f *testing.F) {
 		}
 	})
 }
+
+// An explicit COMMIT needs no Sync.
+func TestACloseEndsNoExecute(t *testing.T) {
+	tracker := newTracker(func(string) {}, false)
+	tracker.barrier = 0
+	tracker.request('E')
+	if tracker.EndsWithStream() {
+		t.Error("a balancer's close counts as the end of the statement")
+	}
+}

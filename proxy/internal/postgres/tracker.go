@@ -29,6 +29,8 @@ type tracker struct {
 
 	// completed says that the last statement has succeeded. A cancel reads it on another goroutine.
 	completed atomic.Bool
+	// askedToExit is set while a cancel waits for the backend to close the connection, in place of an answer.
+	askedToExit atomic.Bool
 
 	clientLeft  int      // bytes of the client's present message to come
 	clientUse   wire.Use // of that message

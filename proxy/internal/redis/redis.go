@@ -80,8 +80,8 @@ func (t *tracker) Running() (int, wire.Cancel) {
 // Backend implements wire.Traceable.
 func (t *tracker) Backend() (wire.Backend, bool) { return wire.Backend{TLS: t.serverTLS}, true }
 
-// EndsWithStream implements wire.Traceable.
-func (t *tracker) EndsWithStream() bool { return true }
+// EndsWithStream implements wire.Traceable. Only a script can outlast a balancer's timeout and still change data.
+func (t *tracker) EndsWithStream() bool { return t.opaque || t.lastScript <= t.answered }
 
 // Stop waits for the end of the commands of a connection that has gone. The server runs one command at a time, so its
 // answer to another client shows that.

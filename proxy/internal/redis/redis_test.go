@@ -95,3 +95,13 @@ func TestGoodbyeOnlyBetweenReplies(t *testing.T) {
 		}
 	}
 }
+
+func TestACloseEndsNoScript(t *testing.T) {
+	for command, want := range map[string]bool{"BLPOP jobs 0": true, "EVAL slow 0": false} {
+		tracker := &tracker{}
+		tracker.FromClient([]byte(commands(command)[1:]))
+		if got := tracker.EndsWithStream(); got != want {
+			t.Errorf("during %s, a close counts as the end: %t", command, got)
+		}
+	}
+}
