@@ -82,11 +82,7 @@ func (x *Executor) addLeftovers(a answer, published []byte, why string, isMeant 
 			return answer{silent: true}
 		}
 
-		now := x.Clock.Wall()
-		if l.Since.After(now) { // it would push true entries out of the list
-			l.Since = now
-		}
-		if now.Before(l.Until) && isMeant(l) {
+		if x.Clock.Wall().Before(l.Until) && isMeant(l) {
 			l.Why = why
 			a.add(l.RunningStatement)
 		}

@@ -120,7 +120,8 @@ func (t *tracker) EndsWithStream() bool {
 	}
 
 	b, _ := t.Backend()
-	answerIsDue := !t.lost && !t.askedToExit.Load()
+	exitsInSilence := t.barrier == 0 && !t.flushed && t.askedToExit.Load()
+	answerIsDue := !t.lost && !exitsInSilence
 	return !b.Login && !b.Pooled && !answerIsDue
 }
 
@@ -215,8 +216,9 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 			c.answered = true
 			return nil
 		}
-		c.askedToExit.Store(false)
 	}
+
+	c.askedToExit.Store(false) // a later close can be a balancer's timeout
 	return errNotShown
 }
 
