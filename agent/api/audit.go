@@ -29,12 +29,15 @@ const (
 	AuditKeepActive  = "keep-active" // a user kept a session active for a command
 	AuditStatement   = "statement"   // a database statement was running at the end of its connection
 	AuditOrder       = "order"       // the result of a deactivation, a provider's signal or a sign-out
+	AuditProcesses   = "processes"   // a node has ended what somebody had started through SSH
+	AuditKeep        = "keep"        // root has started a program that no order will end
 )
 
 // AuditActions lists all actions.
 func AuditActions() []string {
 	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy,
-		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive, AuditOrder, AuditStatement}
+		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive, AuditOrder, AuditStatement,
+		AuditProcesses, AuditKeep}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why.
@@ -76,6 +79,15 @@ type AuditRecord struct {
 	Account string `json:"account,omitempty"`
 	// UpstreamConnection is the ID of the connection in the logs of a MySQL server with accounts.
 	UpstreamConnection uint32 `json:"upstream_connection,omitempty"`
+
+	// Processes is set for AuditProcesses, and in the first record of an order that has found processes.
+	Processes *AuditedProcesses `json:"processes,omitempty"`
+}
+
+// AuditedProcesses describes ended processes. In the record of an order, they are those of all nodes.
+type AuditedProcesses struct {
+	ProcessCounts
+	List []Process `json:"list,omitempty"` // the first ones, beginning with those that are left
 }
 
 // AuditedRepeats sums up connections or refusals that have no record of their own. The other fields of the record

@@ -139,6 +139,9 @@ type KilledNode struct {
 	StatementsChecked   bool `json:"statements_checked"`
 	// StatementsUnseen means that the order has passed over a silent node with database services.
 	StatementsUnseen bool `json:"statements_unseen,omitempty"`
+
+	// Processes counts what people had started through SSH on this node's host.
+	Processes ProcessCounts `json:"processes,omitzero"`
 }
 
 // Settled reports whether the node has acknowledged an order, or will learn of it before it serves.

@@ -247,6 +247,12 @@ type KillResult struct {
 	Failure string `json:"failure,omitempty"`
 	// Running describes the newest statements that may still run, on all nodes.
 	Running []RunningStatement `json:"running_statements,omitempty"`
+	// Processes counts what people had started through SSH on this node's host. In a dry run it is about all nodes.
+	Processes ProcessCounts `json:"processes,omitzero"`
+	// ProcessList describes the first MaxListed processes of all nodes, those that are left first.
+	ProcessList []Process `json:"process_list,omitempty"`
+	// Untracked names the SSH services without the setting "processes". What was started there may still run.
+	Untracked []string `json:"untracked_services,omitempty"`
 	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.
 	RemovedMayServe []string `json:"removed_may_serve,omitempty"`
 	// Verdict says whether access is over. It is nil from agents of earlier releases: see Judged.

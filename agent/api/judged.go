@@ -66,8 +66,8 @@ func KillOutcome(res KillResult, err error) (KillResult, error) {
 	return res, nil
 }
 
-// Matched reports whether an order has found a session, a connection or a statement.
+// Matched reports whether an order has found a session, a connection, a statement or a process.
 func (r KillResult) Matched() bool {
 	statements := r.Statements()
-	return len(r.Sessions)+len(r.Connections)+statements.Cancelled+statements.MayRun > 0
+	return len(r.Sessions)+len(r.Connections)+statements.Cancelled+statements.MayRun+r.AllProcesses().Total() > 0
 }

@@ -7,10 +7,12 @@ import "slices"
 // ProblemKind is the kind of an OrderProblem. Later releases can add kinds.
 type ProblemKind string
 
-// Kinds of problems. The first six make an order fail.
+// Kinds of problems. The first eight make an order fail.
 const (
 	ProblemConnectionLeft  ProblemKind = "connection-left"   // a socket still exists
 	ProblemStatementMayRun ProblemKind = "statement-may-run" // a database has not shown the end of a statement
+	ProblemProcessLeft     ProblemKind = "process-left"      // a node has not shown the end of a process
+	ProblemProcessLost     ProblemKind = "process-lost"      // the kernel could not mark a process, so no order finds it
 	ProblemNodeSilent      ProblemKind = "node-silent"       // a member has not confirmed the order
 	ProblemNotStored       ProblemKind = "not-stored"        // a disk has failed, so a restart may undo the order
 	ProblemNodeOutdated    ProblemKind = "node-outdated"     // a member's release cannot carry out the order
@@ -19,6 +21,7 @@ const (
 	ProblemNotAwaited       ProblemKind = "not-awaited"            // the caller did not want to wait for this member
 	ProblemRemovedNode      ProblemKind = "removed-node-may-serve" // a removed node has not confirmed that it has stopped
 	ProblemStatementsUnseen ProblemKind = "statements-unseen"      // a silent member may have left statements
+	ProblemProcessesUnseen  ProblemKind = "processes-unseen"       // a stopped or silent member may have processes
 	ProblemNoPassword       ProblemKind = "no-password"            // a member's release asks for no password after a kill
 	ProblemNotRecorded      ProblemKind = "not-recorded"           // the audit trail lacks the order
 )
@@ -45,6 +48,10 @@ var problemRules = []problemRule{
 		"or end the sessions of all users on the agent's host: curfew kill --local --all"},
 	{ProblemStatementMayRun, fails, "", "repeat the kill to try again, or stop the statement at the database: " +
 		"see docs/guides/stolen-laptop.md"},
+	{ProblemProcessLeft, fails, "", "a process that outlives SIGKILL usually waits for a disk or a network file system; " +
+		"the agent goes on trying; see: curfew processes"},
+	{ProblemProcessLost, fails, "", "look for the user's processes on that host with ps, or restart the host: " +
+		"see docs/reference/processes.md"},
 	{ProblemNodeSilent, fails, "no answer from ", "repeat the command when they answer; see: curfew nodes"},
 	{ProblemNotStored, fails, "",
 		"the order holds there until a restart; make room on that disk, and repeat the command"},
@@ -60,6 +67,8 @@ var problemRules = []problemRule{
 		"no order reaches a removed node: stop its agent, or switch the host off; see: curfew status"},
 	{ProblemStatementsUnseen, warns, "database statements were not checked on silent nodes: ",
 		"look for the user's statements at those nodes' databases: see docs/guides/stolen-laptop.md"},
+	{ProblemProcessesUnseen, warns, "processes may still run on stopped or silent nodes: ",
+		"a node ends them when it is back; to end them now, repeat the kill on that host with --local"},
 	{ProblemNoPassword, warns, "too old to ask for a new authentication: ",
 		"people can sign in there without a password"},
 	{ProblemNotRecorded, warns, "", "see: curfew status"},

@@ -31,6 +31,7 @@ func Judge(req KillRequest, res KillResult) Verdict {
 	var problems []OrderProblem
 	for i, node := range res.everyNode() {
 		problems = append(problems, judgeLeftovers(node)...)
+		problems = append(problems, judgeProcesses(node)...)
 		problems = append(problems, judgeRelease(node, res.Lock != nil)...)
 		if i == 0 && res.Failure != "" {
 			problems = append(problems, ownFailure(node, res.Failure))
@@ -167,7 +168,7 @@ func (r KillResult) AsNode(name string) KilledNode {
 		Name: name, State: KillAcknowledged, Verified: r.Verified, Took: r.Took,
 		Destroyed: r.Destroyed, Gone: r.Gone, Left: r.Left,
 		StatementsCancelled: r.StatementsCancelled, StatementsMayRun: r.StatementsMayRun,
-		StatementsChecked: r.StatementsChecked,
+		StatementsChecked: r.StatementsChecked, Processes: r.Processes,
 	}
 	if r.Unstored != "" {
 		node.State = KillUnstored
@@ -220,6 +221,8 @@ func (v Verdict) ForUser() Verdict {
 		case ProblemStatementMayRun:
 			words.Text = "a database statement of yours may still run"
 			words.Hint = "if it must not finish, stop it at the database, or tell an operator"
+		case ProblemProcessLeft, ProblemProcessLost:
+			words.Text = "a process that you have started through SSH may still run"
 		case ProblemNodeSilent:
 			words.Text = "a node of the cluster has not confirmed the end of the session"
 			words.Hint = "the node ends the session when it is back; if somebody has a copy of your key, tell an operator"

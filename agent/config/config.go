@@ -223,6 +223,9 @@ type Service struct {
 	// GatewayAddresses are the networks from which sshd sees the nodes. Certificates work only from there.
 	GatewayAddresses []netip.Prefix `yaml:"gateway_addresses"`
 
+	// Processes says when the agent ends what people have started through an sshd on its own host. Empty: never.
+	Processes string `yaml:"processes" oneof:"end-on-kill|end-with-session" json:",omitempty"`
+
 	// The fields below are for web applications.
 
 	// PublicPort is the port in the application's URLs, if that is neither the gateway's nor one of Listen; or 0.
@@ -254,6 +257,12 @@ const (
 	ProtocolRedis    = "redis"
 	ProtocolSSH      = "ssh"
 	ProtocolHTTP     = "http"
+)
+
+// Values of Service.Processes.
+const (
+	EndOnKill      = "end-on-kill"      // kills, locks and deactivations end processes
+	EndWithSession = "end-with-session" // so does every other end of their session
 )
 
 // usualPorts are for hints about an upstream without a port. Other protocols have none.
