@@ -34,7 +34,7 @@ func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 		*list = append(*list, catalog.Service{Service: forUsers, Local: s.Local, Connectors: s.Connectors,
 			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow, Rule: ruleHash(s),
 			Ports: initial.portsOf(s), TrustedOrigins: s.TrustedOrigins, ReplicaGroup: s.ReplicaGroup,
-			AccountRules: accountRules(s), Authority: r.Authorities[s.Name]})
+			AccountRules: accountRules(s), Authority: r.Authorities[s.Name], Processes: s.Processes != ""})
 	}
 	return o
 }

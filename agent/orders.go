@@ -28,6 +28,8 @@ func (p *proxyProcess) setUpOrders() {
 		OfRemoved:    func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
 		ServedBy:     func(node string) []string { return p.fleet.Get().ServedBy(node) },
 		HasDatabases: func(node string) bool { return p.fleet.Get().HasDatabases(node) },
+		Logins:       p.logins,
+		Tracking:     func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
 		HasConnector: func(name string) bool {
 			_, known := p.hub.Labels(name)
 			return known

@@ -30,6 +30,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/store"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/logins"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -52,6 +53,7 @@ type sessionParts struct {
 	fleet      *fleet
 	hub        *hub.Hub
 	terminator *terminator.Terminator
+	logins     *logins.Tracker
 	orders     *order.Executor
 	authorizer *authz.Authorizer
 }
@@ -115,6 +117,7 @@ func (p *proxyProcess) openSessions() error {
 	}
 	p.hub = p.newHub()
 	p.auditSearch = auditSearch{p.initial.Audit.Dir, p.audit, p.cluster}
+	p.logins = p.newLoginTracker()
 	p.setUpTerminator()
 	p.setUpOrders()
 	if p.old != nil {
@@ -126,6 +129,7 @@ func (p *proxyProcess) openSessions() error {
 // sessionEnded is session.TableConfig.OnEnd. The connections come first.
 func (p *proxyProcess) sessionEnded(e session.Ending) {
 	p.terminator.End(e)
+	p.logins.Wake()
 	if e.OneOfMany {
 		memory.Burst()
 	}
@@ -136,6 +140,7 @@ func (p *proxyProcess) sessionEnded(e session.Ending) {
 // sessionTakenOver is session.TableConfig.OnSupersede. Policy is asked again, because the user may be in other groups now.
 func (p *proxyProcess) sessionTakenOver(o session.Takeover) {
 	p.terminator.TakenOver(o)
+	p.logins.Wake()
 	p.log.Info("session replaced by another", "session", o.Old.ID, "by", o.New.ID, "connections", len(o.Conns))
 	if len(o.Conns) > 0 {
 		p.authorizer.ReviewSoon(o.New.ID)
@@ -151,7 +156,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Stale:  func(c *session.Connection) bool { return p.authorizer.Stale(c) },
 		Watch:  func(c *session.Connection) error { return p.authorizer.Watch(c) },
 		Closed: p.audit.ConnectionClosed, Ended: p.audit.SessionEnded, StatementsCut: p.audit.StatementsCut,
-		KilledLocally: p.killedLocally, Statements: p.newStatementList(),
+		KilledLocally: p.killedLocally, Statements: p.newStatementList(), Claim: p.logins.Claim,
 	}
 	if p.kernel != nil {
 		c.Destroy = func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error) {

@@ -13,17 +13,21 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/internal/logins"
 )
 
 // runtimeConfig is the configuration of the proxy process. Its methods translate it for the parts.
-type runtimeConfig struct{ settings.Proxy }
+type runtimeConfig struct {
+	settings.Proxy
+	processPolicies map[string]logins.Policy // by service
+}
 
 func readRuntimeConfig(f *os.File) (*runtimeConfig, error) {
 	s, err := settings.Read(f)
 	if err != nil {
 		return nil, err
 	}
-	return &runtimeConfig{*s}, nil
+	return &runtimeConfig{Proxy: *s, processPolicies: processPolicies(s.Config)}, nil
 }
 
 // words returns the words of a file, such as a list of tokens with one a line.

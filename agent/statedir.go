@@ -47,7 +47,7 @@ func (p *proxyProcess) reportRestore() error {
 	p.audit.ConfigurationChanged(api.Caller{Name: "restore"}, what)
 	var err error
 	if p.cluster == nil { // nobody has the lost kills, so this counts as a kill of everybody
-		end := session.End{Reason: session.ReasonKilled, By: "restore", At: p.clock.Wall()}
+		end := session.End{Reason: session.ReasonKilled, By: session.ByRestore, At: p.clock.Wall()}
 		_, _, err = p.table.Raise(session.Cutoff{Before: session.OriginTime(p.clock.Boot()), End: end})
 	} else { // the other nodes may be lost, or restored too
 		err = errors.Join(p.table.RequireAuthentication(), cluster.NoteBehind(filepath.Join(p.initial.State, clusterDir)))

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/bpffs"
 )
 
 func init() { roles["capable"], roles["hidden"] = capableMain, hiddenMain }
@@ -115,7 +116,7 @@ func TestCapabilitiesSuffice(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	if _, err := needBPFFS(); err != nil { // needs CAP_SYS_ADMIN if it is not mounted
+	if _, err := bpffs.Need(); err != nil { // needs CAP_SYS_ADMIN if it is not mounted
 		t.Fatal(err)
 	}
 	hidden := startHidden(t, dir)

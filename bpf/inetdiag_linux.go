@@ -104,6 +104,25 @@ func parseSocket(b []byte) (f foundSocket, err error) {
 	return f, err
 }
 
+// FindSocket returns the open TCP socket with these addresses, in the network namespace of the calling thread. Found is
+// false if there is none. It never returns a listener.
+func FindSocket(t session.Tuple) (s session.Socket, found bool, err error) {
+	const anyCookie = ^uint64(0) // INET_DIAG_NOCOOKIE
+
+	req := nl.NewNetlinkRequest(nl.SOCK_DIAG_BY_FAMILY, 0)
+	req.AddData(new(requestFor(&session.Socket{Tuple: t, Cookie: anyCookie})))
+	answers, err := req.Execute(unix.NETLINK_SOCK_DIAG, nl.SOCK_DIAG_BY_FAMILY)
+	if errors.Is(err, unix.ENOENT) {
+		return s, false, nil
+	}
+	if err != nil || len(answers) == 0 {
+		return s, false, hint("look up a socket", err)
+	}
+
+	f, err := parseSocket(answers[0])
+	return f.Socket, err == nil && !f.remnant && f.Tuple == t, err // the kernel falls back to the listener
+}
+
 // socketsOf returns the open TCP sockets that were created in a cgroup, in the network namespace of the calling thread. It
 // leaves out listeners.
 func socketsOf(cgroupID uint64) (list []session.Socket, err error) {

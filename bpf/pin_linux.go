@@ -9,45 +9,9 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/bpffs"
 )
-
-const bpffsPath = "/sys/fs/bpf"
-
-// findBPFFS returns where the BPF file system is mounted. `ip netns exec` hides it behind a new /sys, but process 1 still
-// sees it. findBPFFS looks first at the mounts that the given processes see.
-func findBPFFS(pids ...int) (string, error) {
-	dirs := []string{bpffsPath, "/proc/1/root" + bpffsPath}
-	for _, pid := range pids {
-		dirs = append([]string{fmt.Sprintf("/proc/%d/root%s", pid, bpffsPath)}, dirs...)
-	}
-	for _, dir := range dirs {
-		var st unix.Statfs_t
-		if err := unix.Statfs(dir, &st); err == nil && st.Type == unix.BPF_FS_MAGIC {
-			return dir, nil
-		}
-	}
-	return "", fmt.Errorf("no bpffs at %s: %w", bpffsPath, os.ErrNotExist)
-}
-
-// needBPFFS returns where the BPF file system is mounted, and mounts it if necessary. A lock keeps two agents from mounting
-// it twice, which would hide the pins of one of them.
-func needBPFFS() (string, error) {
-	lock, err := os.Open(filepath.Dir(bpffsPath))
-	if err != nil {
-		return "", fmt.Errorf("mount bpffs: %w (hint: mount sysfs)", err)
-	}
-	defer lock.Close() // releases the lock
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
-		return "", fmt.Errorf("mount bpffs: lock: %w", err)
-	}
-	if dir, err := findBPFFS(); err == nil {
-		return dir, nil
-	}
-	if err := unix.Mount("bpf", bpffsPath, "bpf", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "mode=700"); err != nil {
-		return "", fmt.Errorf("mount bpffs: %w (hint: mount -t bpf bpf %s; a container needs that of the host)", err, bpffsPath)
-	}
-	return bpffsPath, nil
-}
 
 // pinDir is the directory with the pins of an instance. The agent holds a lock on it as long as it runs.
 type pinDir struct {
@@ -57,7 +21,7 @@ type pinDir struct {
 
 // takePinDir creates the directory of an instance if necessary, and locks it.
 func takePinDir(instance string) (*pinDir, error) {
-	root, err := needBPFFS()
+	root, err := bpffs.Need()
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/cilium/ebpf/link"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/bpffs"
 )
 
 // Pinned gives access to an instance through its pins. It works while the processes of the agent hang, are stopped, dead or
@@ -43,7 +44,7 @@ type PinnedReport struct {
 
 // Instances lists the names of the instances that have pins on this host.
 func Instances() ([]string, error) {
-	root, err := findBPFFS()
+	root, err := bpffs.Find()
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +69,7 @@ func OpenPinned(instance string, pids ...int) (*Pinned, error) {
 	if err := (&Config{Instance: instance}).Validate(); err != nil {
 		return nil, err
 	}
-	root, err := findBPFFS(pids...)
+	root, err := bpffs.Find(pids...)
 	if err != nil {
 		return nil, err
 	}
@@ -110,15 +111,8 @@ func openPinnedDir(path, instance string) (_ *Pinned, err error) {
 }
 
 func loadPinnedIter(path string) (*link.Iter, error) {
-	l, err := link.LoadPinnedLink(path, nil)
-	if err != nil {
-		return nil, hint("open pinned iterator", err)
-	}
-	it, ok := l.(*link.Iter)
-	if !ok {
-		return nil, errors.Join(fmt.Errorf("%s is a %T, not an iterator", path, l), l.Close())
-	}
-	return it, nil
+	it, err := bpffs.LoadIter(path)
+	return it, hint("open pinned iterator", err)
 }
 
 // gatedCgroup returns the ID of the cgroup that a pinned link of the gate is attached to, or 0 if there is no link.

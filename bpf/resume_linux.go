@@ -11,6 +11,8 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 	"github.com/cilium/ebpf/rlimit"
+
+	"github.com/curfew-proxy/curfew/internal/bpffs"
 )
 
 // An upgrade keeps the maps of an instance, and replaces its programs. No packet passes unchecked meanwhile.
@@ -54,7 +56,7 @@ func (o *Objects) loadWithPinnedMaps(cfg Config) (path string, err error) {
 	if err := errors.Join(cfg.Validate(), rlimit.RemoveMemlock()); err != nil {
 		return "", err
 	}
-	root, err := findBPFFS()
+	root, err := bpffs.Find()
 	if err != nil {
 		return "", err
 	}

@@ -190,5 +190,6 @@ func (h *Handler) SignInsAt() map[tokenstore.Provider]bool { return h.logins.sig
 
 // ProviderRemovedEnd returns the end of a session whose provider was removed from the configuration.
 func ProviderRemovedEnd() session.End {
-	return session.End{Reason: session.ReasonKilled, By: "configuration", Message: "its provider was removed from the configuration", At: time.Now()}
+	return session.End{Reason: session.ReasonKilled, By: session.ByConfiguration,
+		Message: "its provider was removed from the configuration", At: time.Now()}
 }

@@ -75,9 +75,13 @@ func (t *Table) markLocked(e *entry, end *End) {
 	if ofMachine {
 		mark.rule = machineMark
 	}
+	noted := End{Reason: end.Reason, Message: encodeNames(i), At: at.UTC()}
+	if end.isPrecaution() {
+		noted.By = end.By // for IsKill
+	}
 	t.keepLocked(mark.with(Cutoff{
 		Origin: e.origin(), Before: max(e.born+OriginTime(at.UnixNano()-e.created), 1),
-		Keep: ReauthenticateFor, Fresh: FreshFrom(at), End: End{Reason: end.Reason, Message: encodeNames(i), At: at.UTC()},
+		Keep: ReauthenticateFor, Fresh: FreshFrom(at), End: noted,
 	}))
 }
 

@@ -50,18 +50,24 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	if errors.Is(infoErr, atomicfile.ErrNewer) { // this program would misread the pinned objects
 		return api.KillResult{}, infoErr
 	}
+	if !req.DryRun {
+		outliveLogin()
+	}
 	pinned, instance, err := b.open(info)
 	if err != nil {
-		return api.KillResult{}, err
+		return api.KillResult{}, b.endProcessesAlone(info, req, err)
 	}
 	defer pinned.Close()
 	if req.DryRun {
-		return previewLocal(pinned, req)
+		result, err := previewLocal(pinned, req)
+		endProcesses(instance, info, req, &result)
+		return result, err
 	}
 	// The proxy process is stopped until the note is written. So it knows the reason when it notices the end of its connections.
 	defer pinned.Freeze()()
 	matcher := newLocalMatcher(req)
 	result, err := endInKernel(pinned, req.All, matcher, began)
+	endProcesses(instance, info, req, &result)
 	if infoErr == nil {
 		infoErr = b.note(info.State, newLocalKill(began, req, &result))
 	}

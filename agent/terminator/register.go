@@ -34,6 +34,9 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 		return nil, err
 	}
 	err = t.gate.admit(number, c, client, upstream)
+	if err == nil && t.Claim != nil {
+		err = t.Claim(c, upstream)
+	}
 	if err == nil && t.endingAll.Load() > 0 { // the sockets may have been tagged after ShutAll
 		err = errEndingAll
 	}

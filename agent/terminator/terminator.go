@@ -22,11 +22,13 @@
 //	handover.go   gives the entries to the process that an upgrade starts
 //	label.go      names of users in the kernel, for that command
 //	breakglass.go "curfew kill --local" itself, which needs no agent
+//	localprocesses.go  its part for the processes of SSH logins
 package terminator
 
 import (
 	"context"
 	"log/slog"
+	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -71,6 +73,9 @@ type Config struct {
 	// Watch lets policy call SetDeadline before the sockets of a connection are tagged. An error refuses the connection.
 	// It may be nil.
 	Watch func(*session.Connection) error
+	// Claim is called when both sockets are tagged, and before the upstream gets a byte of the client. An error refuses
+	// the connection. It may be nil.
+	Claim func(c *session.Connection, upstream *net.TCPConn) error
 
 	// Closed reports a relayed connection that is closed. Ended is the end of its session, or nil.
 	Closed func(c *session.Connection, reason session.Reason, err error, ended *session.End)

@@ -3,6 +3,9 @@
 #
 # Runs after the files were removed. dpkg says "purge" if everything is to go. rpm has nothing like it, and keeps configuration and state.
 set -e
+case "$1" in
+remove | purge | 0) rm -rf /sys/fs/bpf/curfew-processes ;; # the programs that mark processes outlive the agent
+esac
 if [ "$1" = purge ]; then
 	rm -rf /etc/curfew /var/lib/curfew /run/curfew /etc/systemd/system/curfew.service.d
 	rm -rf /var/lib/curfew-connector /var/lib/private/curfew-connector /etc/systemd/system/curfew-connector.service.d

@@ -62,6 +62,7 @@ type Service struct {
 	AccountRules []authz.AccountRule `json:"account_rules,omitempty"`
 	Authority    string              `json:"authority,omitempty"`  // its fingerprint
 	Connectors   map[string]string   `json:"connectors,omitempty"` // their labels
+	Processes    bool                `json:"processes,omitempty"`  // the member ends what SSH logins have started
 
 	// For web applications, as in identity.Site.
 	Ports          []uint16 `json:"ports,omitempty"`

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/logins"
 )
 
 // Sessions are known on all nodes. A connection, and a statement that has outlived its connection, are known only on
@@ -41,8 +42,14 @@ type question struct {
 	GoneConnectors bool   `json:"gone_connectors,omitempty"`
 	// OnlyReport forbids a new attempt to stop statements.
 	OnlyReport bool `json:"only_report,omitempty"`
+	// ListProcesses asks only for the processes that Request selects, also those of live sessions.
+	ListProcesses bool `json:"list_processes,omitempty"`
 
 	began session.Instant // zero on other nodes, which have only Age
+}
+
+func (q question) isAboutPeople() bool {
+	return q.Request.Connection == 0 && q.Connector == "" && !q.GoneConnectors
 }
 
 // answer is what one node has done about a question.
@@ -54,6 +61,8 @@ type answer struct {
 	Cut *api.KillResult `json:"cut,omitempty"`
 	// Removed has the statements that removed nodes have left, as far as this node knows them.
 	Removed answers `json:"removed,omitempty"`
+
+	Processes logins.Report `json:"processes,omitzero"`
 
 	silent bool
 }
@@ -70,7 +79,10 @@ func newest(list []api.RunningStatement, limit int) []api.RunningStatement {
 	return list[:min(len(list), limit)]
 }
 
-func (a answer) found() bool { return a.Cancelled+a.MayRun+len(a.Removed) > 0 || a.Cut != nil }
+func (a answer) found() bool {
+	hasProcesses := a.Processes.ProcessCounts != api.ProcessCounts{}
+	return a.Cancelled+a.MayRun+len(a.Removed) > 0 || a.Cut != nil || hasProcesses
+}
 
 // valid checks an answer of another node.
 func (a answer) valid() bool {
@@ -79,7 +91,8 @@ func (a answer) valid() bool {
 			return false
 		}
 	}
-	return a.Cancelled >= 0 && a.MayRun >= 0 && len(a.Running) <= maxRunning && len(a.Removed) <= maxRemoved
+	return a.Cancelled >= 0 && a.MayRun >= 0 && len(a.Running) <= maxRunning && len(a.Removed) <= maxRemoved &&
+		validProcesses(a.Processes)
 }
 
 // answers has the answers by the name of the node. A node of an earlier release has none.
@@ -102,9 +115,10 @@ func (all answers) removed() answers {
 	return fullest
 }
 
-// put replaces the earlier answer of a node, and keeps the count of what that has cancelled.
+// put replaces the earlier answer of a node, and keeps the count of what that has cancelled or ended.
 func (all answers) put(node string, a answer) {
 	a.Cancelled += all[node].Cancelled
+	a.Processes = laterProcesses(all[node].Processes, a.Processes)
 	all[node] = a
 }
 
@@ -131,7 +145,15 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 		return a
 	}
 
-	retryBefore := cmp.Or(q.began, x.Clock.Boot().Add(-max(q.Age, 0)))
+	began := cmp.Or(q.began, x.Clock.Boot().Add(-max(q.Age, 0)))
+	if q.ListProcesses {
+		return answer{Processes: x.processesFor(ctx, q, began)}
+	}
+
+	processes := make(chan logins.Report, 1)
+	go func() { processes <- x.processesFor(ctx, q, began) }()
+
+	retryBefore := began
 	if q.OnlyReport {
 		retryBefore = 0
 	}
@@ -145,10 +167,11 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 		a.add(s)
 	}
 
-	isAboutPeople := q.Request.Connection == 0 && q.Connector == "" && !q.GoneConnectors
-	if x.OfRemoved != nil && isAboutPeople {
+	if x.OfRemoved != nil && q.isAboutPeople() {
 		a.Removed = x.answersOfRemoved(x.OfRemoved(), func(node string) leftoverFilter { return x.leftoversOf(q, node) })
 	}
+
+	a.Processes = <-processes
 	return a
 }
 
@@ -217,7 +240,7 @@ func (r *run) addAnswers(all answers) {
 			res.Nodes = append(res.Nodes, api.KilledNode{Name: name, State: api.KillSilent})
 		case a.silent && res.Nodes[i].State == api.KillAcknowledged:
 			res.Nodes[i].State = api.KillUnconfirmed
-			res.Nodes[i].Error = "no answer about statements"
+			res.Nodes[i].Error = "no answer about statements and processes"
 		case res.DryRun && name != r.Node: // its result lists no node that has answered
 			res.StatementsMayRun += a.MayRun
 		case !a.silent && i >= 0:
@@ -232,6 +255,7 @@ func (r *run) addAnswers(all answers) {
 			res.Nodes[i].StatementsUnseen = r.HasDatabases(n.Name)
 		}
 	}
+	r.addProcesses(all)
 	r.addRemoved(all.removed())
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
+	"github.com/curfew-proxy/curfew/internal/logins"
 )
 
 // Members asks the other nodes about an order. Its methods also work on a node without a cluster.
@@ -55,6 +56,9 @@ type Config struct {
 	OfRemoved func() map[string][]byte
 	// HasDatabases reports whether a member has services whose statements can outlive their connections.
 	HasDatabases func(node string) bool
+	// Logins ends the processes on this host. Tracking says which members do that.
+	Logins   *logins.Tracker
+	Tracking func() Tracking
 	// HasConnector reports whether this node knows a connector. It is needed for Order.GoneConnectors.
 	HasConnector func(name string) bool
 	// RemovedMayServe returns api.KillResult.RemovedMayServe.

@@ -6,12 +6,9 @@ package privileged
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 
-	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/agent/internal/signer"
 )
 
@@ -65,10 +62,10 @@ func (a *authorities) follow(inUse *enforcer.Settings) {
 
 // resume reads the keys that the settings in use name, after an upgrade.
 func (a *authorities) resume(inUse enforcer.Settings) error {
-	r := settings.Proxy{Config: &config.Config{}}
-	if err := json.Unmarshal(inUse.Content, &r); err != nil {
+	c, err := configIn(&inUse)
+	if err != nil {
 		return err
 	}
-	services, unread := signer.Load(r.Config)
+	services, unread := signer.Load(c)
 	return errors.Join(unread, a.offer(services, nil))
 }

@@ -65,6 +65,7 @@ type recordsPair struct{ server, client *os.File }
 
 // start opens everything for a new agent.
 func start(o Options) (_ *process, err error) {
+	unmarkAgent(o.Log)
 	c, uid, gid, err := prepare(o)
 	if err != nil {
 		return nil, err
@@ -127,6 +128,7 @@ func (e *process) openTrail(l ownLimits) error {
 	}
 	e.loader = &settingsLoader{options: e.options, initial: e.config(), trail: writer}
 	e.loader.options.Join = e.Join
+	e.loader.tracking = &processTracking{fixed: &e.fixed, log: e.options.Log}
 	e.trail = trail.NewService(writer, e.options.Log)
 	e.loader.keys = &authorities{signingServer: signer.NewServer(signer.ServerConfig{
 		RunDir: e.Run, UID: e.UID, GID: e.GID, Node: e.Name, Record: e.trail.AddSignature})}
@@ -141,6 +143,7 @@ func (e *process) enforcerConfig(l ownLimits) enforcer.Config {
 		Load: e.loader.load, OnReload: e.loader.recordReload,
 		Refresh: func(inUse *enforcer.Settings) []byte {
 			e.loader.keys.follow(inUse)
+			e.loader.tracking.follow(inUse)
 			return watch.refresh(inUse)
 		},
 		Control: e.socket.Listener, Records: e.records.client,
@@ -178,6 +181,7 @@ func (r recordsPair) close() error { return errors.Join(r.server.Close(), r.clie
 func (e *process) close() {
 	if e.trail != nil {
 		e.loader.keys.Close()
+		e.loader.tracking.close()
 		if err := e.trail.Close(); err != nil {
 			e.options.Log.Error("audit trail", "error", err)
 		}

@@ -62,6 +62,7 @@ func Resuming() bool { return os.Getenv(resumeEnv) != "" }
 // replace executes the new program. It returns only if not even the old one can be executed.
 func (e *process) replace(r *enforcer.Replacement) error {
 	e.loader.keys.Close()
+	e.loader.tracking.close()
 	if err := e.trail.Pause(); err != nil {
 		e.options.Log.Error("audit trail", "error", err)
 	}
@@ -226,6 +227,7 @@ func (in *inheritance) open(o Options) (e *process, err error) {
 	if err := e.loader.keys.resume(in.Enforcer.Settings); err != nil {
 		o.Log.Error("accounts get no certificates until a reload", "error", err)
 	}
+	e.loader.tracking.follow(&in.Enforcer.Settings)
 	switch os.Getenv(faultEnv) {
 	case "panic":
 		panic("for a test")

@@ -33,6 +33,7 @@ type settingsLoader struct {
 	limits   atomic.Pointer[ownLimits] // of the last load
 	trail    *trail.Writer             // gets its limits from each configuration that is accepted
 	keys     *authorities              // nil in the check of an upgrade
+	tracking *processTracking          // likewise
 }
 
 func (l *settingsLoader) load() (enforcer.Settings, error) {
@@ -65,12 +66,26 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 		return enforcer.Settings{}, err
 	}
 	r.Authorities = services.Fingerprints()
+	offerTracking := checkTracking
+	if l.tracking != nil {
+		offerTracking = l.tracking.offer
+	}
+	if err := offerTracking(c); err != nil {
+		return enforcer.Settings{}, err
+	}
 	content, err := json.Marshal(r)
 	if err == nil && l.keys != nil {
 		err = l.keys.offer(services, content)
 	}
 	return enforcer.Settings{Content: content, Env: proxyEnv(r.HasTokens()), MaxAge: c.Limits.OldProcessAge,
 		DrainTimeout: c.Limits.DrainTimeout + drainMargin}, err
+}
+
+// configIn returns the configuration in settings that load has made.
+func configIn(s *enforcer.Settings) (*config.Config, error) {
+	r := settings.Proxy{Config: &config.Config{}}
+	err := json.Unmarshal(s.Content, &r)
+	return r.Config, err
 }
 
 // recordReload applies the limits of the audit trail, and writes the outcome of a reload for curfew reload.

@@ -8,11 +8,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"math/rand/v2"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -20,13 +18,13 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/authority"
+	"github.com/curfew-proxy/curfew/internal/childsocket"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
@@ -109,7 +107,7 @@ func (s *Server) Use(all Services) error {
 	if len(all) == 0 || s.stop != nil {
 		return nil
 	}
-	l, err := s.listen()
+	l, err := childsocket.Listen("unixpacket", SocketPath(s.cfg.RunDir), s.cfg.UID, s.cfg.GID)
 	if err != nil { // so nobody can ask for these services
 		return fmt.Errorf("the socket for certificates: %w", err)
 	}
@@ -132,21 +130,6 @@ func (s *Server) Close() {
 	}
 }
 
-func (s *Server) listen() (*net.UnixListener, error) {
-	path := SocketPath(s.cfg.RunDir)
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	l, err := net.ListenUnix("unixpacket", &net.UnixAddr{Name: path})
-	if err != nil {
-		return nil, err
-	}
-	if err := errors.Join(os.Chmod(path, 0o600), os.Chown(path, int(s.cfg.UID), int(s.cfg.GID))); err != nil {
-		return nil, errors.Join(err, l.Close())
-	}
-	return l, nil
-}
-
 func (s *Server) serve(ctx context.Context, l *net.UnixListener) {
 	var requests errgroup.Group
 	requests.SetLimit(requestsAtOnce)
@@ -160,7 +143,7 @@ func (s *Server) serve(ctx context.Context, l *net.UnixListener) {
 
 func (s *Server) answer(conn *net.UnixConn) error {
 	defer conn.Close()
-	if !isChild(conn) {
+	if !childsocket.IsChild(conn) {
 		return nil
 	}
 	_ = conn.SetDeadline(time.Now().Add(requestTimeout)) // fails on a closed connection only
@@ -176,18 +159,6 @@ func (s *Server) answer(conn *net.UnixConn) error {
 	}
 	_, err = conn.Write(answer)
 	return err
-}
-
-// isChild reports whether this process has started the peer. Another agent on the host can have the same user.
-func isChild(conn *net.UnixConn) bool {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return false
-	}
-	var peer *unix.Ucred
-	_ = raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	return err == nil && peer != nil &&
-		unix.Waitid(unix.P_PID, int(peer.Pid), new(unix.Siginfo), unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == nil
 }
 
 // sign returns the certificate for a request, and records it.

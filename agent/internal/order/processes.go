@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package order
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/logins"
+	"github.com/curfew-proxy/curfew/internal/reaper"
+)
+
+// What people have started through SSH is known only on its own host, as statements are. The same question asks for both.
+
+// maxPreviewed limits the sessions that the question of a dry run names.
+const maxPreviewed = 500
+
+// processesFor answers a question about the processes of this node.
+func (x *Executor) processesFor(ctx context.Context, q question, began session.Instant) logins.Report {
+	if x.Logins == nil || !q.isAboutPeople() {
+		return logins.Report{}
+	}
+
+	selects := x.statementsOf(q)
+	if q.ListProcesses {
+		selects = x.selectsStatement(q.Request)
+	}
+	means := func(s *session.Session, service string) bool {
+		return selects(s, api.RunningStatement{Service: service})
+	}
+
+	switch {
+	case q.ListProcesses:
+		return x.Logins.Running(ctx, means, api.MaxProcesses)
+	case q.Request.DryRun:
+		return x.Logins.Running(ctx, x.wouldEnd(q, means), api.MaxListed)
+	}
+
+	patience := cmp.Or(q.Request.Timeout.Duration(), reaper.Patience)
+	return x.Logins.Conclude(ctx, logins.Order{End: q.End, Began: began, Means: means, Patience: patience})
+}
+
+// wouldEnd narrows the filter of a dry run: the processes of a live session end only if that session does.
+func (x *Executor) wouldEnd(q question, means logins.Filter) logins.Filter {
+	var matched map[session.ID]bool
+	return func(s *session.Session, service string) bool {
+		if s.Ended != nil {
+			return means(s, service)
+		}
+
+		if matched == nil {
+			matched = map[session.ID]bool{}
+			here, _ := x.Match(q.Request) // the node that takes the order reports an error
+			for _, id := range slices.Concat(here, q.ByID) {
+				matched[id] = true
+			}
+		}
+		return matched[s.ID]
+	}
+}
+
+func validProcesses(r logins.Report) bool {
+	return r.Ended >= 0 && r.Left >= 0 && r.Lost >= 0 && len(r.List) <= api.MaxProcesses
+}
+
+// laterProcesses returns the second answer of a node to one order. That lists again what the order has ended, unless the
+// node has failed meanwhile.
+func laterProcesses(first, second logins.Report) logins.Report {
+	second.Ended = max(first.Ended, second.Ended)
+	if len(second.List) == 0 && first.Left == 0 {
+		second.List = first.List
+	}
+	return second
+}
+
+// missesTrackingNode reports whether a node that may have processes of the order's people has not answered.
+func (r *run) missesTrackingNode(all answers) bool {
+	if r.Tracking == nil || !r.End.IsKill() {
+		return false
+	}
+
+	return slices.ContainsFunc(r.Tracking().Nodes, func(node string) bool {
+		_, hasAnswered := all[node]
+		return !hasAnswered
+	})
+}
+
+// addProcesses adds the processes of all nodes to the result.
+func (r *run) addProcesses(all answers) {
+	res := &r.result
+	if !r.question().isAboutPeople() || r.Kind == Removal {
+		return
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		found := all[name].Processes
+		res.ProcessList = appendProcesses(res.ProcessList, name, found.List, api.MaxListed)
+		if name == r.Node || res.DryRun {
+			res.Processes = res.Processes.Plus(found.ProcessCounts)
+		}
+	}
+
+	var tracking Tracking
+	if r.Tracking != nil {
+		tracking = r.Tracking()
+	}
+	res.Untracked = tracking.Untracked
+
+	for i, n := range res.Nodes {
+		res.Nodes[i].Processes = all[n.Name].Processes.ProcessCounts
+		res.Nodes[i].Processes.Unseen = n.State == api.KillPassed && slices.Contains(tracking.Nodes, n.Name)
+	}
+}
+
+func appendProcesses(list []api.Process, node string, more []api.Process, limit int) []api.Process {
+	for _, p := range more {
+		p.Node = node
+		list = append(list, p)
+	}
+	return logins.First(list, limit)
+}
+
+// Tracking says where orders end processes. It has the fields of catalog.Processes.
+type Tracking struct {
+	Nodes              []string
+	Tracked, Untracked []string // services
+}
+
+// Processes lists what people have running on all nodes. It needs Config.Tracking.
+func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.ProcessList, error) {
+	tracking := x.Tracking()
+	list := api.ProcessList{Processes: []api.Process{}, Tracked: tracking.Tracked, Untracked: tracking.Untracked}
+
+	asked := slices.DeleteFunc(tracking.Nodes, func(node string) bool {
+		return query.Node != "" && !strings.EqualFold(query.Node, node)
+	})
+	answered := map[string]bool{}
+	add := func(node string, a answer) {
+		answered[node] = a.Processes.Error == ""
+		list.Total += a.Processes.Ended
+		list.Lost += a.Processes.Lost
+		list.Processes = appendProcesses(list.Processes, node, a.Processes.List, api.MaxProcesses)
+	}
+
+	req := api.KillRequest{DryRun: true, Subject: query.Subject, Service: query.Service}
+	req.All = req.Empty()
+	q := question{Request: req, OnlyReport: true, ListProcesses: true}
+	r := &run{Executor: x, Order: Order{Request: req}}
+	r.askOthers(ctx, q, func(node string) bool { return slices.Contains(asked, node) }, add)
+	if slices.Contains(asked, x.Node) {
+		add(x.Node, x.answer(ctx, q))
+	}
+
+	for i := range list.Processes {
+		list.Processes[i].Outcome = ""
+	}
+	list.Silent = slices.DeleteFunc(asked, func(node string) bool { return answered[node] })
+	return list, nil
+}

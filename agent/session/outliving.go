@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"slices"
+	"time"
+)
+
+// The processes that somebody starts through SSH can outlive their session, and also the table's memory of it. Their
+// keeper has a copy of the session, and asks the table what has happened since.
+
+// Values of End.By for ends that count as kills only to make people authenticate again. They are about nobody.
+const (
+	ByRestore       = "restore"
+	ByConfiguration = "configuration"
+)
+
+// IsKill reports whether an end comes from a kill, a lock or a deactivation.
+func (e *End) IsKill() bool {
+	return e != nil && e.Reason.after() == AfterKill && !e.isPrecaution()
+}
+
+func (e *End) isPrecaution() bool { return e.By == ByRestore || e.By == ByConfiguration }
+
+// Follow returns the present state of a session's last extension, or else of the session itself. Unlike Latest, it also
+// finds an extension that came after a timeout here. If the table has neither, it returns s, and known is false.
+func (t *Table) Follow(s Session) (latest Session, known bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	id := s.ID
+	last := t.byID[id]
+	for range maxTakeovers {
+		next := t.supersededBy[id]
+		wasKilled := last != nil && last.ended.IsKill()
+		if wasKilled || next == nil || next.identity == nil || !sameIdentity(next.identity.Identity, s.Identity) {
+			break
+		}
+		id = next.id
+		last = next
+	}
+
+	if last == nil || last.identity == nil {
+		return s, false
+	}
+	return t.sessionLocked(last), true
+}
+
+// KillsOf returns the newest kills, locks and deactivations of a session's person. Either can be nil.
+//
+// later has certainly come after the session's sign-in, or is a lock in force. For undated, only the wall clocks of the
+// nodes can tell. Orders that have certainly come before the sign-in are left out.
+func (t *Table) KillsOf(s *Session) (later, undated *End) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	var certain, uncertain []End
+	var earlier []time.Time
+	for w := range t.cutoffsOfLocked(&s.Identity, s.SID) {
+		end := w.End
+		if !end.IsKill() || w.rule == restoreMark || is[namesRule](w) {
+			continue
+		}
+		if is[markRule](w) {
+			end.Message = "" // it has the person's names
+		}
+
+		lock, isLock := w.rule.(lockRule)
+		switch {
+		case isLock && lock.inForce(t, &w.Cutoff):
+			certain = append(certain, end)
+		case (!isLock && !is[endRule](w)) || !t.canCompareLocked(s, &w.Cutoff):
+			uncertain = append(uncertain, end)
+		case t.bornBeforeLocked(s.Origin, s.Born, &w.Cutoff):
+			certain = append(certain, end)
+		default:
+			earlier = append(earlier, end.At)
+		}
+	}
+
+	if p := t.personLocked(s.Identity.Issuer, s.Identity.Subject); p != nil {
+		for e := range entriesOf(p) { // sessions that an operator has created leave no marks
+			if e.ended.IsKill() {
+				uncertain = append(uncertain, *e.ended)
+			}
+		}
+	}
+
+	uncertain = slices.DeleteFunc(uncertain, func(e End) bool { return slices.ContainsFunc(earlier, e.At.Equal) })
+	return newestEnd(certain), newestEnd(uncertain)
+}
+
+func (r lockRule) inForce(t *Table, w *Cutoff) bool {
+	_, ended := r.endedAt(t, w)
+	return !ended
+}
+
+// canCompareLocked reports whether bornBeforeLocked knows its answer. Otherwise that function is on the safe side for sessions.
+func (t *Table) canCompareLocked(s *Session, w *Cutoff) bool {
+	_, knowsBirth := t.cfg.Timebase.Local(s.Origin, s.Born)
+	_, knowsCutoff := t.cfg.Timebase.Local(w.Origin, w.Before)
+	return (knowsBirth && knowsCutoff) || (s.Origin == w.Origin && s.Origin != Origin{})
+}
+
+// newestEnd prefers the last of several ends with the same time.
+func newestEnd(list []End) (newest *End) {
+	for i := range list {
+		if newest == nil || !list[i].At.Before(newest.At) {
+			newest = &list[i]
+		}
+	}
+	return newest
+}

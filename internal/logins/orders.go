@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package logins
+
+import (
+	"context"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/reaper"
+)
+
+// Filter selects logins by their session and their service. Session.Ended is nil only if the session is live.
+type Filter func(s *session.Session, service string) bool
+
+// Order is an order whose sessions have ended on this node.
+type Order struct {
+	End   session.End
+	Began session.Instant
+	// Means selects the logins of the order's people. A kill ends those among them whose sessions are not live.
+	Means Filter
+	// Patience is how long to wait for processes to exit.
+	Patience time.Duration
+}
+
+// Conclude ends what is left to end for an order, and waits for that. It reports what the order has ended, no matter who
+// was faster, and all that earlier orders have left of the same people.
+func (t *Tracker) Conclude(ctx context.Context, o Order) Report {
+	r := newReport(t.Clock)
+	if !t.isOn() {
+		return r.Report
+	}
+
+	meant, err := t.applyOrder(ctx, o)
+	if err != nil {
+		r.Error = err.Error()
+	}
+	if len(meant) == 0 {
+		return r.Report
+	}
+
+	await := reaper.ListOptions{Patience: o.Patience}
+	for id := range meant {
+		await.Await = append(await.Await, id)
+	}
+	list, err := t.Keeper.List(ctx, await)
+	if err != nil {
+		r.Error = err.Error()
+	}
+
+	for i := range list {
+		status := &list[i]
+		if m, isMeant := meant[status.ID]; isMeant {
+			r.addOutcome(&m.owner, status, m.byThisOrder)
+		}
+	}
+	t.Wake() // for the audit trail
+	return r.sorted(reaper.MaxListed)
+}
+
+// meantLogin is a login that an order reports.
+type meantLogin struct {
+	owner       owner
+	byThisOrder bool
+}
+
+// applyOrder returns the logins that get SIGKILL and that the order means, by their IDs.
+func (t *Tracker) applyOrder(ctx context.Context, o Order) (map[uint64]meantLogin, error) {
+	t.reviewing.Lock()
+	defer t.reviewing.Unlock()
+
+	if err := t.refreshLocked(ctx, false); err != nil {
+		return nil, err
+	}
+	err := t.reviewLocked(ctx, func(l *login) *session.End {
+		if o.End.IsKill() && l.owner.Began < o.Began && o.Means(l.asEnded(), l.owner.Service) {
+			return &o.End
+		}
+		return nil
+	})
+
+	meant := map[uint64]meantLogin{}
+	for _, l := range t.all() {
+		if !l.killed && l.status.Ended == 0 {
+			continue
+		}
+
+		isCause := l.cause != nil && l.cause.At.Equal(o.End.At)
+		if isCause || o.Means(l.asEnded(), l.owner.Service) {
+			wasDone := l.isDone() && l.status.Outcome.Done < o.Began
+			meant[l.id] = meantLogin{owner: l.owner, byThisOrder: isCause || !wasDone}
+		}
+	}
+	return meant, err
+}
+
+// asEnded returns the session of a login that is not live, for a Filter.
+func (l *login) asEnded() *session.Session {
+	s := l.session
+	if s.Ended == nil {
+		s.Ended = &session.End{Reason: session.ReasonAbsolute, At: s.Deadline}
+	}
+	return &s
+}
+
+// Running reports the processes of some logins, as Report.Ended, with up to limit descriptions. It ends nothing.
+func (t *Tracker) Running(ctx context.Context, selects Filter, limit int) Report {
+	r := newReport(t.Clock)
+	if !t.isOn() {
+		return r.Report
+	}
+
+	t.reviewing.Lock()
+	defer t.reviewing.Unlock()
+
+	if err := t.refreshLocked(ctx, true); err != nil {
+		r.Error = err.Error()
+		return r.Report
+	}
+
+	for _, l := range t.all() {
+		s, known := t.Table.Follow(l.session)
+		l.session = s
+		if !known {
+			s = *l.asEnded()
+		}
+
+		if selects(&s, l.owner.Service) {
+			current := l.owner
+			current.setSession(&s)
+			r.addRunning(&current, &l.status)
+		}
+	}
+	return r.sorted(limit)
+}

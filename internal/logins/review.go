@@ -1,0 +1,219 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package logins
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/reaper"
+)
+
+// The rules read only the state of the session table. So it does not matter when, and by which message, this node learns
+// of an order.
+//
+//  1. Nothing ends while the session, or an extension of it, is live.
+//  2. A login ends if its session was killed, or if its person was killed after the session's sign-in.
+//  3. With EndWithSession, it also ends with its session.
+
+// reviewLocked ends the logins that the rules end, and those for which byOrder returns an end. ByOrder may be nil. The
+// function also brings the records up to date. It needs Tracker.reviewing.
+func (t *Tracker) reviewLocked(ctx context.Context, byOrder func(*login) *session.End) error {
+	policies := t.Policies()
+	kills := map[*login]*session.End{}
+	timeouts := map[*login]*session.End{}
+	changed := map[*login]owner{}
+
+	for _, l := range t.all() {
+		if l.killed || l.isDone() {
+			continue
+		}
+
+		s, known := t.Table.Follow(l.session)
+		l.session = s
+		isLive := known && s.Ended == nil
+		if o := t.ownerNow(l.owner, &s, isLive); !reflect.DeepEqual(o, l.owner) {
+			changed[l] = o
+		}
+
+		var end *session.End
+		if !isLive && byOrder != nil {
+			end = byOrder(l)
+		}
+		if !isLive && end == nil {
+			end = t.endOf(l, policies[l.service])
+		}
+
+		switch {
+		case end == nil:
+		case !end.Reason.Timeout():
+			kills[l] = end
+		case l.cause == nil:
+			timeouts[l] = end
+		}
+	}
+
+	// Ends come first, because they are urgent.
+	err := cmp.Or(t.endLocked(ctx, kills, false), t.endLocked(ctx, timeouts, true))
+	for _, l := range t.all() {
+		if err == nil {
+			err = t.storeLocked(ctx, l, changed, policies[l.service])
+		}
+	}
+	return err
+}
+
+// endOf returns why a login whose session is not live must end, or nil.
+func (t *Tracker) endOf(l *login, policy Policy) *session.End {
+	s := &l.session
+	if s.Ended.IsKill() {
+		return s.Ended
+	}
+
+	later, undated := t.Table.KillsOf(s)
+	switch {
+	case later != nil:
+		return later
+	case undated != nil && undated.At.After(l.owner.Spared):
+		return undated
+	case policy != EndWithSession:
+		return nil
+	}
+
+	end := s.Ended
+	if end == nil || end.Reason == session.ReasonSuperseded { // the table lacks the session, or its extension
+		if t.Clock.Boot() < s.Until {
+			return nil
+		}
+		end = &session.End{Reason: session.ReasonAbsolute, At: s.Deadline}
+	}
+	if end.Reason.Timeout() && !t.Informed() { // another node may have extended the session while this one was off
+		return nil
+	}
+	return end
+}
+
+// ownerNow returns an owner with the present state of its session.
+func (t *Tracker) ownerNow(o owner, s *session.Session, isLive bool) owner {
+	o.setSession(s)
+
+	if isLive {
+		if _, undated := t.Table.KillsOf(s); undated != nil && undated.At.After(o.Spared) {
+			o.Spared = undated.At
+		}
+	}
+
+	if names, _ := t.Table.Aliases(s.ID, 0); len(names) > 0 || isLive {
+		o.Names = names
+		return o
+	}
+	o.Names = slices.DeleteFunc(slices.Clone(o.Names), func(name string) bool { // the table has forgotten the session
+		meant, _ := t.Table.Resolve(session.Match{Issuer: s.Identity.Issuer, Name: name})
+		return len(meant) > 0 && !slices.ContainsFunc(meant, func(i session.Identity) bool { return samePerson(&i, &s.Identity) })
+	})
+	return o
+}
+
+// deadlineOf returns when the Keeper must end a login if this process hangs, or zero. An idle timeout does not count:
+// only this process can know whether the person is busy at another node.
+func deadlineOf(policy Policy, s *session.Session) session.Instant {
+	if policy != EndWithSession {
+		return 0
+	}
+	return s.Until
+}
+
+func (t *Tracker) endLocked(ctx context.Context, causes map[*login]*session.End, gently bool) error {
+	if len(causes) == 0 {
+		return nil
+	}
+
+	var ids []uint64
+	for l := range causes {
+		ids = append(ids, l.id)
+	}
+	if err := t.Keeper.End(ctx, ids, gently); err != nil {
+		return err
+	}
+
+	for l, cause := range causes {
+		l.cause = cause
+		l.killed = !gently
+		l.open.Store(nil)
+	}
+	return nil
+}
+
+// storeLocked updates the record of a login if its owner is in changed, or if its deadline has changed.
+func (t *Tracker) storeLocked(ctx context.Context, l *login, changed map[*login]owner, policy Policy) error {
+	if l.isEnding() {
+		return nil
+	}
+
+	deadline := deadlineOf(policy, &l.session)
+	if deadline != 0 && deadline <= t.Clock.Boot() { // see endOf
+		deadline = l.status.Deadline
+	}
+	o, hasChanged := changed[l]
+	if !hasChanged && deadline == l.status.Deadline {
+		return nil
+	}
+	if !hasChanged {
+		o = l.owner
+	}
+
+	data, err := o.encode()
+	if err != nil { // the old names must do
+		t.Log.Warn("record of an SSH login not updated", "session", o.Session.ID, "error", err)
+		data = l.status.Owner
+	}
+	if err := t.Keeper.Update(ctx, reaper.Record{Login: l.id, Owner: data, Deadline: deadline}); err != nil {
+		return err
+	}
+
+	l.owner = o
+	l.status.Deadline = deadline
+	if l.open.Load() != nil {
+		l.open.Store(&o.Session.ID)
+	}
+	return nil
+}
+
+func (l *login) isDone() bool { return l.status.Outcome != nil && l.status.Outcome.Done != 0 }
+
+// recordLocked reports the ends that are complete or stuck. It returns whether others are under way.
+func (t *Tracker) recordLocked() (isPending bool) {
+	for _, l := range t.all() {
+		if !l.isEnding() || l.recorded == allRecorded {
+			continue
+		}
+
+		progress := nothingRecorded
+		isStuck := l.status.Ended != 0 && t.Clock.Boot().Sub(l.status.Ended) > reaper.Patience
+		switch {
+		case l.isDone():
+			progress = allRecorded
+		case isStuck && l.status.Outcome != nil:
+			progress = survivorsRecorded
+		default:
+			isPending = true
+		}
+		if progress <= l.recorded {
+			continue
+		}
+		l.recorded = progress
+
+		r := newReport(t.Clock)
+		r.addOutcome(&l.owner, &l.status, true)
+		if r.Total() > 0 || r.Error != "" {
+			end := cmp.Or(l.cause, l.session.Ended, &session.End{Reason: session.ReasonAbsolute}) // by the Keeper
+			t.Ended(&l.session, l.owner.Service, *end, r.audited())
+		}
+	}
+	return isPending
+}
