@@ -23,9 +23,9 @@ func (e *End) IsKill() bool {
 
 func (e *End) isPrecaution() bool { return e.By == ByRestore || e.By == ByConfiguration }
 
-// Follow returns the present state of a session's last extension, or else of the session itself. Unlike Latest, it also
+// LastExtension returns the present state of a session's last extension, or else of the session itself. Unlike Latest, it also
 // finds an extension that came after a timeout here. If the table has neither, it returns s, and known is false.
-func (t *Table) Follow(s Session) (latest Session, known bool) {
+func (t *Table) LastExtension(s Session) (latest Session, known bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 

@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -60,17 +61,22 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	defer pinned.Close()
 	if req.DryRun {
 		result, err := previewLocal(pinned, req)
-		endProcesses(instance, info, req, &result)
+		selectProcesses(instance, info, req, result.Sessions).finish(req, &result)
 		return result, err
 	}
 	// The proxy process is stopped until the note is written. So it knows the reason when it notices the end of its connections.
-	defer pinned.Freeze()()
+	thaw := sync.OnceFunc(pinned.Freeze())
+	defer thaw()
 	matcher := newLocalMatcher(req)
 	result, err := endInKernel(pinned, req.All, matcher, began)
-	endProcesses(instance, info, req, &result)
+	processes := selectProcesses(instance, info, req, result.Sessions)
+	processes.end(frozenPatience, &result)
 	if infoErr == nil {
 		infoErr = b.note(info.State, newLocalKill(began, req, &result))
 	}
+	thaw()
+	processes.finish(req, &result)
+
 	result.Noted = infoErr == nil
 	if err == nil && infoErr != nil {
 		err = fmt.Errorf("instance %s: the connections are ended, but the agent has no note of it "+

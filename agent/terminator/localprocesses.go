@@ -5,18 +5,22 @@
 package terminator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/logins"
 	"github.com/curfew-proxy/curfew/internal/procmark"
+	"github.com/curfew-proxy/curfew/internal/reaper"
 )
 
 // outliveLogin lets "curfew kill --local" finish if it ends the SSH login in which it runs.
@@ -25,24 +29,50 @@ func outliveLogin() {
 	_, _ = procmark.Unmark() // without root, the kill fails with a better error
 }
 
-// endProcesses ends what the users of a local kill have started through SSH, and adds that to its result.
-func endProcesses(instance string, info rundir.Info, req api.KillRequest, result *api.KillResult) {
+// frozenPatience is how long a local kill waits for processes while it holds up the proxy process, and so all other users.
+const frozenPatience = 500 * time.Millisecond
+
+// localProcesses ends what the users of a local kill have started through SSH. The zero value finds none.
+type localProcesses struct {
+	marks *procmark.Marks
+	kill  *logins.LocalKill
+	err   error
+}
+
+// selectProcesses gets the sessions that the request has matched in the gate. The caller must call finish.
+func selectProcesses(instance string, info rundir.Info, req api.KillRequest, sessions []session.ID) localProcesses {
 	marks, err := procmark.Open(instance)
 	if errors.Is(err, os.ErrNotExist) && info.PID != 0 {
 		marks, err = procmark.Open(instance, info.PID)
 	}
-	if errors.Is(err, os.ErrNotExist) {
-		return // no service has the setting
-	}
-	if err != nil {
-		result.Processes.Error = err.Error()
-		return
-	}
-	defer marks.Close()
 
-	report := logins.KillLocal(marks, hostclock.Clock{}, req, result.Sessions)
-	result.Processes = report.ProcessCounts
-	result.ProcessList = report.List
+	switch {
+	case errors.Is(err, os.ErrNotExist): // no service has the setting
+		return localProcesses{}
+	case err != nil:
+		return localProcesses{err: err}
+	}
+	return localProcesses{marks: marks, kill: logins.NewLocalKill(marks, hostclock.Clock{}, req, sessions)}
+}
+
+// end waits for the processes for a time, and puts their state into the result.
+func (p localProcesses) end(patience time.Duration, result *api.KillResult) {
+	if p.err != nil {
+		result.Processes.Error = p.err.Error()
+	}
+	if p.kill != nil {
+		report := p.kill.Run(patience)
+		result.Processes = report.ProcessCounts
+		result.ProcessList = report.List
+	}
+}
+
+// finish is end with all the time that the request allows. Then it closes p.
+func (p localProcesses) finish(req api.KillRequest, result *api.KillResult) {
+	p.end(cmp.Or(req.Timeout.Duration(), reaper.Patience), result)
+	if p.kill != nil {
+		_ = errors.Join(p.kill.Close(), p.marks.Close()) // the pins stay
+	}
 }
 
 // endProcessesAlone is for an agent that has no gate, because it is stopped. The marks of its processes are still there.
@@ -59,7 +89,7 @@ func (b BreakGlass) endProcessesAlone(info rundir.Info, req api.KillRequest, noG
 	}
 
 	var result api.KillResult
-	endProcesses(instance, info, req, &result)
+	selectProcesses(instance, info, req, nil).finish(req, &result)
 	if result.Processes.Total() == 0 {
 		return noGate
 	}

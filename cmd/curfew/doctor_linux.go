@@ -23,7 +23,9 @@ func (a *app) newDoctorCmd() *cobra.Command {
 		Use:   "doctor",
 		Short: "Test what this host can enforce",
 		Long: `Test what this host can enforce. This tries each of the four layers of enforcement on
-loopback connections, and shows how the proxy process is confined.
+loopback connections, and shows how the proxy process is confined. If a service has the
+setting "processes", it also tests that a process is marked and ended, and that the upstream
+is OpenSSH's sshd on this host.
 
 If the agent runs, it tries what its configuration names from inside its sandbox: files,
 the syslog socket, host names and upstreams. It logs in as each account. The output warns
@@ -57,8 +59,9 @@ See docs/guides/providers.md.`,
 
 func (a *app) doctor(ctx context.Context) error {
 	list, canStart := agent.Examine()
-	verdict := judgeHost(list, canStart)
-	list = append(append(list, checkClock()), a.examineAgent(ctx)...)
+	processes, untracked := a.examineProcesses(ctx)
+	verdict := cmp.Or(untracked, judgeHost(list, canStart))
+	list = slices.Concat(list, processes, []agent.Finding{checkClock()}, a.examineAgent(ctx))
 	if a.json() {
 		if err := a.printJSON(list); err != nil {
 			return err

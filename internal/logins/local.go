@@ -7,34 +7,59 @@ package logins
 import (
 	"cmp"
 	"context"
-	"errors"
+	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/reaper"
 )
 
-// KillLocal ends processes by the kernel's records alone, and waits for that. The request can use All, Session, Subject,
-// DryRun and Timeout. Sessions are those that the request has matched in the gate, which also knows their earlier IDs.
-func KillLocal(kernel reaper.Kernel, clock session.Clock, req api.KillRequest, sessions []session.ID) Report {
-	r := newReport(clock)
-	own := reaper.New(kernel, clock.Boot)
+// LocalKill ends processes by the kernel's records alone. Only one goroutine may use it.
+type LocalKill struct {
+	reaper *reaper.Reaper
+	clock  session.Clock
+	dryRun bool
+	owners map[uint64]*owner // of the selected logins
+	err    error
+}
 
-	list, err := own.List(req.DryRun)
-	owners := selectLocally(list, req, sessions, clock.Boot())
-	if !req.DryRun && err == nil {
-		list, err = endLocally(own, owners, req)
+// NewLocalKill selects logins. The request can use All, Session, Subject and DryRun. Sessions are those that it has matched
+// in the gate, which also knows their earlier IDs. The caller must call Close.
+func NewLocalKill(kernel reaper.Kernel, clock session.Clock, req api.KillRequest, sessions []session.ID) *LocalKill {
+	k := &LocalKill{reaper: reaper.New(kernel, clock.Boot), clock: clock, dryRun: req.DryRun}
+
+	var list []reaper.Status
+	list, k.err = k.reaper.List(false)
+	k.owners = selectLocally(list, req, sessions, clock.Boot())
+	return k
+}
+
+// Run ends the processes, unless it is a dry run, and waits for them for a time. A further call goes on with that.
+func (k *LocalKill) Run(patience time.Duration) Report {
+	if !k.dryRun {
+		logins := slices.Collect(maps.Keys(k.owners))
+		for _, id := range logins {
+			k.err = cmp.Or(k.err, k.reaper.Begin(id, false))
+		}
+
+		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		defer cancel()
+		k.reaper.Wait(ctx, logins)
 	}
-	if err = errors.Join(err, own.Close()); err != nil {
+
+	r := newReport(k.clock)
+	list, err := k.reaper.List(k.dryRun)
+	if err = cmp.Or(k.err, err); err != nil {
 		r.Error = err.Error()
 	}
 
 	for i := range list {
-		switch o := owners[list[i].ID]; {
+		switch o := k.owners[list[i].ID]; {
 		case o == nil:
-		case req.DryRun:
+		case k.dryRun:
 			r.addRunning(o, &list[i])
 		default:
 			r.addOutcome(o, &list[i], true)
@@ -42,6 +67,9 @@ func KillLocal(kernel reaper.Kernel, clock session.Clock, req api.KillRequest, s
 	}
 	return r.sorted(api.MaxListed)
 }
+
+// Close releases what the kill has attached in the kernel. A running agent goes on with the processes that are left.
+func (k *LocalKill) Close() error { return k.reaper.Close() }
 
 // selectLocally returns the owners of the logins that a request means, by login.
 func selectLocally(list []reaper.Status, req api.KillRequest, sessions []session.ID, now session.Instant) map[uint64]*owner {
@@ -72,21 +100,4 @@ func selectLocally(list []reaper.Status, req api.KillRequest, sessions []session
 		}
 	}
 	return selected
-}
-
-// endLocally returns all logins after the end of some.
-func endLocally(own *reaper.Reaper, owners map[uint64]*owner, req api.KillRequest) ([]reaper.Status, error) {
-	var ids []uint64
-	var err error
-	for id := range owners {
-		ids = append(ids, id)
-		err = cmp.Or(err, own.Begin(id, false))
-	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(req.Timeout.Duration(), reaper.Patience))
-	defer cancel()
-	own.Wait(ctx, ids)
-
-	list, listErr := own.List(false)
-	return list, errors.Join(err, listErr)
 }

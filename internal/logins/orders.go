@@ -121,7 +121,7 @@ func (t *Tracker) Running(ctx context.Context, selects Filter, limit int) Report
 	}
 
 	for _, l := range t.all() {
-		s, known := t.Table.Follow(l.session)
+		s, known := t.Table.LastExtension(l.session)
 		l.session = s
 		if !known {
 			s = *l.asEnded()

@@ -34,7 +34,7 @@ func (t *Tracker) reviewLocked(ctx context.Context, byOrder func(*login) *sessio
 			continue
 		}
 
-		s, known := t.Table.Follow(l.session)
+		s, known := t.Table.LastExtension(l.session)
 		l.session = s
 		isLive := known && s.Ended == nil
 		if o := t.ownerNow(l.owner, &s, isLive); !reflect.DeepEqual(o, l.owner) {

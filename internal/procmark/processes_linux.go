@@ -144,3 +144,8 @@ func Unmark() (logins []uint64, err error) {
 	}
 	return slices.Compact(logins), nil
 }
+
+// IsSSHD reports whether the programs in the kernel take a process of root with this name for a part of sshd.
+func IsSSHD(program string) bool {
+	return program == "sshd" || program == "sshd-session" || program == "sshd-auth"
+}

@@ -8,6 +8,7 @@
 //	collect.go   deletes the records that are no longer needed
 //	peer.go      finds sshd's end of a connection
 //	server.go    the socket in the run directory; client.go is its other end, and message.go has the format
+//	selftest.go  the tests of "curfew doctor"
 //
 // The proxy process may be hostile. So it never names a process or one of sshd's sockets: it can only hand over a
 // connection of its own, and name the logins that came from such connections. The package does not read Login.Owner.

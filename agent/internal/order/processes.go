@@ -80,18 +80,6 @@ func laterProcesses(first, second logins.Report) logins.Report {
 	return second
 }
 
-// missesTrackingNode reports whether a node that may have processes of the order's people has not answered.
-func (r *run) missesTrackingNode(all answers) bool {
-	if r.Tracking == nil || !r.End.IsKill() {
-		return false
-	}
-
-	return slices.ContainsFunc(r.Tracking().Nodes, func(node string) bool {
-		_, hasAnswered := all[node]
-		return !hasAnswered
-	})
-}
-
 // addProcesses adds the processes of all nodes to the result.
 func (r *run) addProcesses(all answers) {
 	res := &r.result
@@ -113,9 +101,19 @@ func (r *run) addProcesses(all answers) {
 	}
 	res.Untracked = tracking.Untracked
 
+	isUnseen := func(n api.KilledNode) bool { return n.State == api.KillPassed && slices.Contains(tracking.Nodes, n.Name) }
+	if len(tracking.Nodes) > 0 && r.End.IsKill() { // a kill that has found nothing lists no node that it has passed over
+		for _, n := range r.allNodes(slices.Clone(res.Nodes)) {
+			isListed := slices.ContainsFunc(res.Nodes, func(listed api.KilledNode) bool { return listed.Name == n.Name })
+			if isUnseen(n) && !isListed {
+				res.Nodes = append(res.Nodes, n)
+			}
+		}
+	}
+
 	for i, n := range res.Nodes {
 		res.Nodes[i].Processes = all[n.Name].Processes.ProcessCounts
-		res.Nodes[i].Processes.Unseen = n.State == api.KillPassed && slices.Contains(tracking.Nodes, n.Name)
+		res.Nodes[i].Processes.Unseen = isUnseen(n)
 	}
 }
 

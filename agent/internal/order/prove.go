@@ -45,7 +45,7 @@ func (r *run) prove(ctx context.Context) {
 	}
 
 	hasEffect := len(r.Order.Locks)+len(r.result.Sessions) > 0 || statements.found()
-	if hasEffect || r.storeErr != nil || r.missesTrackingNode(statements) {
+	if hasEffect || r.storeErr != nil {
 		r.result.Nodes = r.allNodes(r.result.Nodes)
 	}
 	r.addAnswers(statements)

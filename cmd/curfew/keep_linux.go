@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/procmark"
+)
+
+func (a *app) newKeepCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "keep COMMAND [ARGUMENT...]",
+		Short: "Start a program that no kill will end",
+		Long: `Start a program that no kill will end. Use it for a daemon that you start by hand, in an SSH
+login through a service with the setting "processes". It needs root. Services that systemd
+starts do not need it.
+
+The audit trail gets your name and the program, without its arguments. So inside such a
+login, the agent must be running. Elsewhere, this only runs the command.
+
+The program still has your terminal, and gets SIGHUP when that closes. Put "setsid -f" before
+a program that does not detach by itself. See docs/guides/ssh.md.
+
+The exit code is that of the program, or 1 if it was not started.`,
+		Example: `  sudo curfew keep nginx
+  sudo curfew keep setsid -f /opt/backup/run --full`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return a.keep(c.Context(), args) },
+	}
+	cmd.Flags().SetInterspersed(false) // later flags belong to the program
+	return cmd
+}
+
+// keep returns only with an error.
+func (a *app) keep(ctx context.Context, command []string) error {
+	if os.Geteuid() != 0 {
+		return hint(errors.New("only root can start a program that no kill will end"), "run it with sudo")
+	}
+	path, err := exec.LookPath(command[0])
+	if err != nil {
+		return hint(err, "name a program, and then its arguments; for a line of the shell, begin with: sh -c")
+	}
+
+	logins, err := procmark.Unmark()
+	if err != nil {
+		return err
+	}
+	for _, login := range logins {
+		req := api.KeepRequest{Login: login, PID: os.Getpid(), Program: path}
+		if err := a.client().Keep(ctx, req); err != nil {
+			return fmt.Errorf("the program was not started, because the audit trail cannot record it: %w", err)
+		}
+	}
+
+	return fmt.Errorf("start %s: %w", path, syscall.Exec(path, command, os.Environ()))
+}
