@@ -20,6 +20,7 @@
 # make pictures     the pictures in the documents
 # make bench        speed beside HAProxy, nginx, ssh -L and ss -K, as ratios in one run (half an hour)
 # make bench-cluster  five agents with 100,000 sessions, thirty hosts, and 1,000 connectors (minutes)
+# make bench-vm     what the marks of SSH logins add to fork and exec, and the end of 1,000 processes, in virtual machines (minutes)
 
 GO ?= go
 VERSION ?= $(shell packaging/version.sh)
@@ -30,7 +31,7 @@ LDFLAGS := -X main.version=$(VERSION)
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell GO='$(GO)' bash -c '. test/scripts/goenv.sh && echo "$$GOFLAGS"')
 
-.PHONY: all build packages image demo setup quick test test-long test-race soak pictures mutants vm kubernetes wine bench bench-cluster check generate clean
+.PHONY: all build packages image demo setup quick test test-long test-race soak pictures mutants vm kubernetes wine bench bench-cluster bench-vm check generate clean
 
 all: build
 
@@ -85,8 +86,11 @@ bench: build
 
 KERNELS ?= 6.1 6.12
 vm:
-	test/vm/vm.sh $(KERNELS)
+	test/vm/vm.sh --all $(KERNELS)
 	test/vm/arm64.sh
+
+bench-vm:
+	test/vm/vm.sh --bench $(KERNELS)
 
 kubernetes:
 	test/vm/kubernetes.sh

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Boots Debian for arm64 in QEMU, installs the package, and plays a sign-in, a deadline and a kill under systemd.
+# Boots Debian for arm64 in QEMU, installs the package, and plays a sign-in, a deadline and a kill under systemd,
+# also of what SSH logins have started.
 # Only a whole guest applies the filters of system calls; qemu-user does not. It needs no KVM, and has no network.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-tests='FirstKill|Serves|EndsTheStream'
+tests='FirstKill|Serves|EndsTheStream|WhatLoginsStarted'
 limit=1200 # seconds for the guest
 work=$(mktemp -d)
 root=$work/root
@@ -25,7 +26,8 @@ unpack_system() {
 	: >"$work/apt/status"
 	for_arm64 apt-get update -qq
 	for_arm64 apt-get install -qqy --download-only --no-install-recommends \
-		'?essential' usr-is-merged apt passwd systemd mount kmod busybox-static
+		'?essential' usr-is-merged apt passwd systemd mount kmod busybox-static \
+		openssh-server sudo tmux libpam-systemd dbus dbus-user-session
 	for dir in bin sbin lib; do
 		mkdir -p "$root/usr/$dir"
 		ln -s "usr/$dir" "$root/$dir"
@@ -41,6 +43,20 @@ unpack_system() {
 	: >"$root/etc/machine-id"
 	echo guest >"$root/etc/hostname"
 	echo '127.0.0.1 localhost guest' >"$root/etc/hosts"
+}
+
+# prepare_logins does what the scripts of the packages for sshd, PAM and D-Bus would do.
+prepare_logins() {
+	cp "$root/usr/share/openssh/sshd_config" "$root/etc/ssh/"
+	ssh-keygen -q -t ecdsa -N '' -f "$root/etc/ssh/ssh_host_ecdsa_key"
+	echo 'sshd:x:100:65534::/run/sshd:/usr/sbin/nologin' >>"$root/etc/passwd"
+	echo 'messagebus:x:101:65534::/nonexistent:/usr/sbin/nologin' >>"$root/etc/passwd"
+
+	for kind in auth account password; do
+		echo "$kind required pam_unix.so" >"$root/etc/pam.d/common-$kind"
+	done
+	echo 'session required pam_unix.so' >"$root/etc/pam.d/common-session-noninteractive"
+	printf 'session required pam_unix.so\nsession optional pam_systemd.so\n' >"$root/etc/pam.d/common-session"
 }
 
 unpack() { # PACKAGE
@@ -64,6 +80,8 @@ add_tests() {
 	CGO_ENABLED=0 GOARCH=arm64 "${GO:-go}" test -c -trimpath -ldflags=-s -o "$root/root/vm.test" ./test/vm
 	cat >"$root/etc/systemd/system/tests.service" <<-UNIT
 		[Unit]
+		Wants=ssh.service systemd-user-sessions.service
+		After=ssh.service systemd-user-sessions.service
 		SuccessAction=poweroff-immediate
 		FailureAction=poweroff-immediate
 		[Service]
@@ -90,6 +108,7 @@ pack() {
 
 test/scripts/setup.sh vm-arm64
 unpack_system
+prepare_logins
 unpack_kernel
 add_tests
 pack

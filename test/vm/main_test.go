@@ -47,7 +47,7 @@ func run(name string, args ...string) (string, error) {
 }
 
 // must runs a command. The test fails if the command does.
-func must(t *testing.T, name string, args ...string) string {
+func must(t testing.TB, name string, args ...string) string {
 	t.Helper()
 	out, err := run(name, args...)
 	if err != nil {
@@ -62,7 +62,7 @@ func journal() string {
 }
 
 // configure writes the agent's configuration. more is YAML at its end.
-func configure(t *testing.T, more string) {
+func configure(t testing.TB, more string) {
 	t.Helper()
 	body := fmt.Sprintf("limits: {drain_timeout: 2s}\nservices:\n  - {name: echo, listen: ['%s'], upstream: '%s', allow: 'true'}\n%s", serviceAddr, upstreamAddr, more)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(configPath), 0o755), os.WriteFile(configPath, []byte(body), 0o600)); err != nil {
@@ -71,7 +71,7 @@ func configure(t *testing.T, more string) {
 }
 
 // mainPID returns the ID of the privileged process.
-func mainPID(t *testing.T) int {
+func mainPID(t testing.TB) int {
 	t.Helper()
 	pid, err := strconv.Atoi(must(t, "systemctl", "show", "-p", "MainPID", "--value", "curfew"))
 	if err != nil || pid == 0 {
@@ -81,7 +81,7 @@ func mainPID(t *testing.T) int {
 }
 
 // proxyPID returns the ID of the unprivileged process.
-func proxyPID(t *testing.T) int {
+func proxyPID(t testing.TB) int {
 	t.Helper()
 	pid, err := strconv.Atoi(must(t, "pgrep", "-P", strconv.Itoa(mainPID(t))))
 	if err != nil {
@@ -91,15 +91,19 @@ func proxyPID(t *testing.T) int {
 }
 
 // signIn creates a session with the command line.
-func signIn(t *testing.T, subject string, ttl time.Duration) harness.Credentials {
+func signIn(t testing.TB, subject string, ttl time.Duration) harness.Credentials {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "credentials")
 	must(t, "curfew", "sessions", "create", "--subject", subject, "--ttl", ttl.String(), "--out", dir)
-	return harness.Credentials{Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"), CA: filepath.Join(dir, "ca.pem")}
+	return credentialsIn(dir)
+}
+
+func credentialsIn(dir string) harness.Credentials {
+	return harness.Credentials{Cert: dir + "/cert.pem", Key: dir + "/key.pem", CA: dir + "/ca.pem"}
 }
 
 // startUpstream starts an echo server that runs until the test ends.
-func startUpstream(t *testing.T) {
+func startUpstream(t testing.TB) {
 	t.Helper()
 	l, err := net.Listen("tcp", upstreamAddr)
 	if err != nil {
@@ -109,7 +113,7 @@ func startUpstream(t *testing.T) {
 }
 
 // connect opens a stream through the proxy. It waits until the service is ready.
-func connect(t *testing.T, creds harness.Credentials) net.Conn {
+func connect(t testing.TB, creds harness.Credentials) net.Conn {
 	t.Helper()
 	var conn net.Conn
 	eventually(t, "a stream through the proxy", func() (err error) {
@@ -136,7 +140,7 @@ func roundTrip(conn net.Conn) error {
 }
 
 // mustEnd fails the test if a stream does not end, or if its client does not see the end.
-func mustEnd(t *testing.T, conn net.Conn) {
+func mustEnd(t testing.TB, conn net.Conn) {
 	t.Helper()
 	if err := conn.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
 		t.Fatal(err)
@@ -149,18 +153,23 @@ func mustEnd(t *testing.T, conn net.Conn) {
 	}
 }
 
-func eventually(t *testing.T, what string, f func() error) {
+func eventually(t testing.TB, what string, f func() error) {
 	t.Helper()
-	deadline := time.Now().Add(harness.Timeout)
+	eventuallyWithin(t, harness.Timeout, what, f)
+}
+
+func eventuallyWithin(t testing.TB, limit time.Duration, what string, f func() error) {
+	t.Helper()
+	deadline := time.Now().Add(limit)
 	for err := f(); err != nil; err = f() {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %v for %s: %v\n%s", harness.Timeout, what, err, journal())
+			t.Fatalf("waited %v for %s: %v\n%s", limit, what, err, journal())
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-func signalTo(t *testing.T, pid int, sig syscall.Signal) {
+func signalTo(t testing.TB, pid int, sig syscall.Signal) {
 	t.Helper()
 	if err := syscall.Kill(pid, sig); err != nil {
 		t.Fatalf("signal %v to process %d: %v", sig, pid, err)

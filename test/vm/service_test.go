@@ -108,7 +108,7 @@ func TestTimeoutEndsTheStream(t *testing.T) {
 func TestKilledProcessesComeBack(t *testing.T) {
 	startUpstream(t)
 	creds := signIn(t, "alice", time.Hour)
-	for name, pid := range map[string]func(*testing.T) int{"proxy": proxyPID, "enforcer": mainPID} {
+	for name, pid := range map[string]func(testing.TB) int{"proxy": proxyPID, "enforcer": mainPID} {
 		conn := connect(t, creds)
 		t.Log("kill -9 of the", name)
 		signalTo(t, pid(t), syscall.SIGKILL)

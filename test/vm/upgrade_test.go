@@ -61,13 +61,14 @@ func TestUpgrade(t *testing.T) {
 func TestPurge(t *testing.T) {
 	must(t, "apt-get", "purge", "-y", "curfew")
 	for _, pattern := range []string{
-		"/etc/curfew", "/var/lib/curfew*", "/var/lib/private/curfew*", "/run/curfew", "/sys/fs/bpf/curfew", "/usr/bin/curfew*",
+		"/etc/curfew", "/var/lib/curfew*", "/var/lib/private/curfew*", "/run/curfew", "/sys/fs/bpf/curfew*", "/usr/bin/curfew*",
 		"/etc/systemd/system/curfew*", "/etc/systemd/system/*/curfew*", "/sys/fs/cgroup/*/curfew*",
 	} {
 		if left, err := filepath.Glob(pattern); err != nil || len(left) > 0 {
 			t.Errorf("left after a purge: %v, %v", left, err)
 		}
 	}
+	awaitNoTracing(t)
 	if out, err := run("id", "curfew"); err == nil {
 		t.Errorf("the user is left: %s", out)
 	}

@@ -3,12 +3,30 @@
 #
 # Boots Debian with systemd in QEMU, installs the package, and runs the tests of this folder in it. It needs no KVM.
 #
-#	vm.sh KERNEL...     such as 6.1 or 6.12: Debian's cloud kernels, from the suites that apt uses on this machine
+#	vm.sh [--all | --bench] KERNEL...     such as 6.1 or 6.12: Debian's cloud kernels, from the suites that apt uses here
+#
+# Without an option, the guest has one processor, and leaves out the slow tests of what SSH logins start. With --all, it
+# has two, and runs all tests. LOGINS can then set the number of logins in the largest of them.
+# With --bench, it runs only the benchmarks. Its clock then counts instructions: one for each nanosecond.
 #
 # Images are built once and kept in ~/.cache/curfew-vm, or in $CURFEW_VM_CACHE. A guest works on a copy.
 # CURFEW_VM_FILES can name an archive from files.sh. Then this script compiles nothing, and leaves dist/ alone.
 set -euo pipefail
-[ $# -gt 0 ] || { echo "usage: vm.sh KERNEL..., such as 6.1" >&2; exit 2; }
+mode=short
+processors=(-accel tcg -smp 1)
+case ${1:-} in
+--all)
+	mode=all
+	processors=(-accel "tcg,thread=multi" -smp 2)
+	shift
+	;;
+--bench)
+	mode=bench
+	processors+=(-icount shift=0)
+	shift
+	;;
+esac
+[ $# -gt 0 ] || { echo "usage: vm.sh [--all | --bench] KERNEL..., such as 6.1" >&2; exit 2; }
 cd "$(dirname "$0")/../.."
 boot_timeout=600 # seconds; 30 are enough on an idle machine
 work=$(mktemp -d)
@@ -30,7 +48,7 @@ guest() {
 boot() {
 	port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
 	: >"$work/console" # deletes the output of an earlier boot
-	setpriv --pdeathsig KILL qemu-system-x86_64 -accel tcg -cpu max -smp 1 -m 1024 -nodefaults -no-reboot -display none -serial "file:$work/console" \
+	setpriv --pdeathsig KILL qemu-system-x86_64 "${processors[@]}" -cpu max -m 1024 -nodefaults -no-reboot -display none -serial "file:$work/console" \
 		-kernel "$image/vmlinuz" -initrd "$image/initrd" -append "console=ttyS0 quiet panic=5 net.ifnames=0 mitigations=off" \
 		-drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -drive "file=$files,format=raw,if=virtio,readonly=on" \
 		-netdev "user,id=n,hostfwd=tcp:127.0.0.1:$port-:22" -device virtio-net-pci,netdev=n,romfile= </dev/null >"$work/qemu" 2>&1 &
@@ -50,6 +68,33 @@ wait_for_boot() {
 	return 1
 }
 
+vm_test() { # FLAG...
+	guest CURFEW_TEST_GUEST=1 /root/vm.test -test.v -test.failfast "${@@Q}"
+}
+
+run_tests() {
+	local slow='^TestProcesses' late='AfterReboot|Purge' left_out=()
+
+	vm_test -test.skip "$slow|$late"
+	if [ "$mode" = all ]; then
+		vm_test -test.run "$slow" -test.skip "$late" ${LOGINS:+-logins "$LOGINS"}
+	else
+		left_out=(-test.skip "$slow")
+	fi
+	guest /root/bpf.test -test.v -test.run IPsec
+
+	guest systemctl reboot || true # the connection ends first
+	wait "$qemu" || true # QEMU ends instead of a reset (-no-reboot), because kernels hung after a reset under load
+	boot
+	wait_for_boot
+	vm_test -test.run "$late" "${left_out[@]}"
+}
+
+run_benchmarks() {
+	guest 'dpkg -i /root/curfew_*.deb' >/dev/null
+	vm_test -test.run '^$' -test.bench . -test.benchtime 1x
+}
+
 test_kernel() { # VERSION
 	local name image port
 	name=$(package "$1")
@@ -60,18 +105,17 @@ test_kernel() { # VERSION
 		return
 	fi
 	use_image "linux-image-$1" "$name" "$(. /etc/os-release && echo "$VERSION_CODENAME")" \
-		podman,crun,containernetworking-plugins
+		podman,crun,containernetworking-plugins,sudo,tmux,libpam-systemd,dbus-user-session
 	cp --sparse=always "$image/disk" "$work/disk"
 	boot
 	wait_for_boot
 	echo "vm: testing on kernel $(guest uname -r)"
-	guest "tar -xf /dev/vdb -C / 2>/dev/null; CURFEW_TEST_GUEST=1 /root/vm.test -test.v -test.failfast -test.skip 'AfterReboot|Purge'"
-	guest /root/bpf.test -test.v -test.run IPsec
-	guest systemctl reboot || true # the connection ends first
-	wait "$qemu" || true # QEMU ends instead of a reset (-no-reboot), because kernels hung after a reset under load
-	boot
-	wait_for_boot
-	guest CURFEW_TEST_GUEST=1 /root/vm.test -test.v -test.failfast -test.run "'AfterReboot|Purge'"
+	guest "tar -xf /dev/vdb -C / 2>/dev/null"
+	if [ "$mode" = bench ]; then
+		run_benchmarks
+	else
+		run_tests
+	fi
 	kill "$qemu" && wait "$qemu" || true
 	qemu=
 	echo "vm: kernel $1 passed"

@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vm
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// vm.sh --bench runs these benchmarks. The guest's clock then counts instructions, so other work on the machine does not
+// change the ratios. Each benchmark makes its own rounds, and reports the median.
+
+var rounds = flag.Int("rounds", 7, "the number of rounds in each benchmark")
+
+// ratios has one value for each round.
+type ratios []float64
+
+func (r ratios) report(b *testing.B, name string) {
+	sorted := slices.Sorted(slices.Values(r))
+	median := sorted[len(sorted)/2]
+
+	b.Logf("%s: median %.4f, from %.4f to %.4f", name, median, sorted[0], sorted[len(sorted)-1])
+	b.ReportMetric(median, name)
+	b.ReportMetric(0, "ns/op")
+}
+
+// steps are the cheapest ways for a shell to start a process, so the programs in the kernel weigh most.
+var steps = []struct{ name, command string }{{"fork", "(:)"}, {"fork+exec", "/bin/true"}}
+
+const stepsPerRound = 1000
+
+// timeSteps returns the time of one step in a login.
+func timeSteps(l login, command string) time.Duration {
+	l.t.Helper()
+	out := l.run(fmt.Sprintf(`began=$(date +%%s%%N); i=0
+		while [ $i -lt %d ]; do %s; i=$((i + 1)); done
+		echo $(($(date +%%s%%N) - began))`, stepsPerRound, command))
+
+	total, err := strconv.ParseInt(out, 10, 64)
+	check(l.t, err)
+	return time.Duration(total / stepsPerRound)
+}
+
+// timeLogins returns the time of each step, in a direct login and in one through the agent.
+func (h *host) timeLogins(p person, s sshService) map[string]time.Duration {
+	times := map[string]time.Duration{}
+	for kind, l := range map[string]login{"unmarked": h.directLogin(s), "marked": h.login(p, s)} {
+		for _, step := range steps {
+			times[kind+"-"+step.name] = timeSteps(l, step.command)
+		}
+		l.Close()
+	}
+	return times
+}
+
+// BenchmarkForkAndExec compares the same logins with and without the setting.
+func BenchmarkForkAndExec(b *testing.B) {
+	useNewAgent(b, "")
+	h := newHost(b)
+	startBareSSHD(b)
+	p := newPerson(b, "builder", 12*time.Hour)
+
+	untracked := bareSSH
+	untracked.processes = ""
+	results := map[string]ratios{}
+	for round := range *rounds {
+		useServices(b, untracked)
+		awaitNoTracing(b)
+		without := h.timeLogins(p, untracked)
+
+		useServices(b, bareSSH)
+		with := h.timeLogins(p, bareSSH)
+
+		for name := range with {
+			results[name] = append(results[name], float64(with[name])/float64(without[name]))
+		}
+		if round == 0 {
+			b.Log("without the programs:", without)
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(results)) {
+		results[name].report(b, name)
+	}
+}
+
+const processesToEnd = 1000
+
+// timeEnd starts processes in a login, and returns the time from the call of end until all have exited.
+func (h *host) timeEnd(subject string, end func(pids []string)) time.Duration {
+	l := h.login(newPerson(h.t, subject, time.Hour), bareSSH)
+	pids := strings.Fields(l.run(fmt.Sprintf(`for i in $(seq %d); do sleep 3000 >/dev/null 2>&1 & echo $!; done`, processesToEnd)))
+	l.Close()
+
+	var exits []unix.PollFd
+	for _, text := range pids {
+		pid, err := strconv.Atoi(text)
+		check(h.t, err)
+		eventually(h.t, "a sleeping process", func() error { return isAsleep(pid) })
+
+		fd, err := unix.PidfdOpen(pid, 0)
+		check(h.t, err)
+		defer unix.Close(fd)
+		exits = append(exits, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
+	}
+
+	began := time.Now()
+	end(pids)
+	for i := range exits {
+		ready, err := unix.Poll(exits[i:i+1], int(time.Minute.Milliseconds()))
+		for errors.Is(err, unix.EINTR) {
+			ready, err = unix.Poll(exits[i:i+1], int(time.Minute.Milliseconds()))
+		}
+		if ready != 1 {
+			h.t.Fatalf("process %s has not exited: %v", pids[i], err)
+		}
+	}
+	took := time.Since(began)
+
+	for _, text := range pids { // so the next round does not pay for these zombies
+		pid, _ := strconv.Atoi(text)
+		eventually(h.t, "systemd to collect a process", func() error { return gone(pid) })
+	}
+	return took
+}
+
+func isAsleep(pid int) error {
+	if state := stateOf(pid); state != "S" {
+		return fmt.Errorf("process %d is in state %q", pid, state)
+	}
+	return nil
+}
+
+// BenchmarkEndProcesses compares two commands, from their start until they have returned and all processes have exited.
+func BenchmarkEndProcesses(b *testing.B) {
+	useNewAgent(b, bareSSH.yaml())
+	h := newHost(b)
+	startBareSSHD(b)
+
+	var results ratios
+	for round := range *rounds {
+		byList := h.timeEnd("listed", func(pids []string) { must(b, "kill", append([]string{"-9"}, pids...)...) })
+
+		var result api.KillResult
+		byOrder := h.timeEnd("killed", func([]string) { result = kill(b, "--subject", "killed") })
+		if result.Processes.Ended != processesToEnd {
+			b.Fatalf("the kill counts %+v", result.Processes)
+		}
+
+		results = append(results, float64(byOrder)/float64(byList))
+		if round == 0 {
+			b.Logf("kill -9: %v; curfew kill: %v", byList, byOrder)
+		}
+	}
+	results.report(b, "curfew/kill-9")
+}

@@ -1,0 +1,191 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vm
+
+import (
+	"crypto/tls"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"strconv"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+var loginCount = flag.Int("logins", 500, "the number of SSH logins in TestProcessesOfManyLogins")
+
+const (
+	loginsPerPerson = 100
+	loginsAtOnce    = 4
+)
+
+// startBareSSHD starts the sshd of bareSSH. Without PAM, its logins are the cheapest.
+func startBareSSHD(t testing.TB) {
+	t.Helper()
+	startUnit(t, "bare-sshd", "/usr/sbin/sshd", "-D", "-p", strconv.Itoa(bareSSH.sshdPort), "-h", "/etc/ssh/ssh_host_ecdsa_key",
+		"-oUsePAM=no", "-oPidFile=none", "-oLogLevel=ERROR")
+	dial(t, bareSSH.sshdPort).Close()
+}
+
+// leaveProcess logs in, starts a process in the background, and logs out. It is safe for concurrent use.
+func (h *host) leaveProcess(config *tls.Config) (pid int, err error) {
+	conn, err := tls.Dial("tcp", loopback(bareSSH.port), config)
+	if err != nil {
+		return 0, err
+	}
+	client, err := h.handshake(conn, account)
+	if err != nil {
+		return 0, err
+	}
+	defer client.Close()
+
+	out, err := login{Client: client}.try("sleep 3000 >/dev/null 2>&1 & echo $!")
+	if err != nil {
+		return 0, fmt.Errorf("%w: %s", err, out)
+	}
+	return strconv.Atoi(out)
+}
+
+// flood begins the logins of one person. The returned function waits for them, and returns the processes that they left.
+func (h *host) flood(name string, count int) (wait func() []int) {
+	config := newPerson(h.t, name, time.Hour).TLS(h.t, bareSSH.name)
+	pids := make([]int, count)
+
+	var workers errgroup.Group
+	for first := range loginsAtOnce {
+		workers.Go(func() (err error) {
+			for i := first; i < count && err == nil; i += loginsAtOnce {
+				pids[i], err = h.leaveProcess(config)
+			}
+			return err
+		})
+	}
+	h.t.Cleanup(func() { _ = workers.Wait() }) // stopping the unit of sshd ends the processes
+
+	return func() []int {
+		if err := workers.Wait(); err != nil {
+			h.t.Fatalf("a login of %s: %v\n%s", name, err, journal())
+		}
+		return pids
+	}
+}
+
+// Each login leaves a process, and a kill must end each of them: so no mark is lost. The agent is upgraded during the
+// first logins.
+func TestProcessesOfManyLogins(t *testing.T) {
+	h := newHostWith(t, bareSSH)
+	startBareSSHD(t)
+	startUpstream(t)
+	h.startJob(h.login(newPerson(t, "early", time.Hour), bareSSH), "before-upgrade")
+	h.startJob(h.directLogin(bareSSH), "direct")
+
+	began := time.Now()
+	var slowestCut time.Duration
+	for done := 0; done < *loginCount; done += loginsPerPerson {
+		name := fmt.Sprint("many-", done)
+		stream := connect(t, signIn(t, "streaming", time.Hour))
+		wait := h.flood(name, min(loginsPerPerson, *loginCount-done))
+
+		slowestCut = max(slowestCut, kill(t, "--subject", "streaming").Took.Duration())
+		mustEnd(t, stream)
+		if done == 0 {
+			upgrade(t)
+		}
+
+		pids := wait()
+		mustAllRun(t, pids)
+		result := kill(t, "--subject", name)
+		for _, pid := range pids {
+			if isRunning(pid) {
+				t.Fatalf("process %d of %s still runs after a kill with the counts %+v", pid, name, result.Processes)
+			}
+		}
+	}
+	t.Logf("%d logins in %v; the slowest kill of a stream beside them took %v",
+		*loginCount, time.Since(began).Round(time.Second), slowestCut)
+
+	h.mustRun("before-upgrade")
+	kill(t, "--subject", "early")
+	h.mustBeGone("before-upgrade")
+	h.mustRun("direct")
+	awaitNoRecords(t)
+}
+
+func mustAllRun(t testing.TB, pids []int) {
+	t.Helper()
+	for _, pid := range pids {
+		if !isRunning(pid) {
+			t.Fatalf("process %d has ended before its kill\n%s", pid, journal())
+		}
+	}
+}
+
+// upgrade replaces both processes of the agent, and with them the programs in the kernel.
+func upgrade(t *testing.T) {
+	t.Helper()
+	before := pinnedProgram(t, "on_fork")
+	t.Log(must(t, "curfew", "upgrade"))
+	if pinnedProgram(t, "on_fork") == before {
+		t.Error("the upgrade has not replaced the programs")
+	}
+}
+
+// The loops end by themselves after two minutes, or with the test. Each of their processes inherits a lock on a file.
+var forkLoops = map[string]string{
+	"bomb":   `$SIG{CHLD} = "IGNORE"; while (goes_on()) { exit if fork and rand() < 0.3 }`,
+	"hopper": `while (goes_on()) { exit if fork; POSIX::setsid() }`,
+}
+
+const forkLoopFrame = `
+away flock %[1]s/%[2]s.lock prlimit --nproc=100 perl -MPOSIX -e '
+	sub goes_on { open my $file, ">", "%[1]s/%[2]s-runs" if ++$rounds == 50; time < $^T + 120 and -d "%[1]s" }
+	%[3]s'
+`
+
+// isLocked reports whether any process of a loop is left.
+func isLocked(t *testing.T, loop string) bool {
+	t.Helper()
+	file, err := os.Open(jobDir + "/" + loop + ".lock")
+	check(t, err)
+	defer file.Close()
+
+	return errors.Is(syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)
+}
+
+func TestProcessesThatForkWithoutPause(t *testing.T) {
+	startUpstream(t)
+	for loop, program := range forkLoops {
+		t.Run(loop, func(t *testing.T) {
+			h := newHostWith(t, systemSSH)
+			stream := connect(t, signIn(t, "streaming", time.Hour))
+			h.login(newPerson(t, loop, time.Hour), systemSSH).run(fmt.Sprintf(forkLoopFrame, jobDir, loop, program))
+			h.awaitFile(loop + "-runs")
+			if !isLocked(t, loop) {
+				t.Fatal("the loop has ended by itself")
+			}
+
+			var result api.KillResult
+			var killErr error
+			var killing sync.WaitGroup
+			defer killing.Wait()
+			killing.Go(func() { result, killErr = tryAsk[api.KillResult]("kill", "--subject", loop) })
+
+			cut := kill(t, "--subject", "streaming")
+			mustEnd(t, stream)
+			killing.Wait()
+
+			if killErr != nil || isLocked(t, loop) {
+				t.Fatalf("the loop has outlived the kill: %v, %+v\n%s", killErr, result.Processes, journal())
+			}
+			t.Logf("%d processes ended in %v, and another user's stream in %v",
+				result.Processes.Ended, result.Took.Duration(), cut.Took.Duration())
+		})
+	}
+}
