@@ -32,6 +32,7 @@ var ours = map[string][]string{
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
 		"cmd/internal/connector", "internal/dialout", "agent/atomicfile", "internal/proxyenv",
+		"internal/procmark", "internal/reaper", // keep and doctor
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
@@ -57,7 +58,14 @@ var ours = map[string][]string{
 
 	"cmd/internal/serversetup": {"agent/session", "agent/config", "internal/authority"},
 	"internal/authority":       {},
-	"agent/internal/signer":    {"agent/api", "agent/config", "agent/session", "internal/authority", "internal/dialout"},
+	"agent/internal/signer": {"agent/api", "agent/config", "agent/session", "internal/authority", "internal/dialout",
+		"internal/childsocket"},
+
+	"internal/bpffs":       {},
+	"internal/childsocket": {},
+	"internal/procmark":    {"agent/session", "internal/bpffs"},
+	"internal/reaper":      {"agent/session", "bpf", "internal/procmark"},
+	"internal/logins":      {"agent/api", "agent/session", "internal/procmark", "internal/reaper"},
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
 	"cmd/internal/logbuffer":  {},
@@ -75,6 +83,7 @@ var ours = map[string][]string{
 		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover", "agent/internal/limitchange",
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate",
+		"internal/logins", "internal/reaper",
 	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
@@ -85,6 +94,7 @@ var ours = map[string][]string{
 		"agent/api", "agent/internal/legacy", "agent/config", "agent/servercert", "agent/internal/signer",
 		"agent/authz", "agent/jose", "internal/proxyenv", // they check the configuration
 		"agent/cluster", "agent/memory", // a type and a constant for the proxy process
+		"internal/childsocket", "internal/procmark", "internal/reaper",
 	},
 	"agent/internal/limitchange": {"agent/config", "internal/listing"},
 
@@ -108,10 +118,11 @@ var ours = map[string][]string{
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
 	"agent/terminator": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf", // kill --local finds the agent by its run directory
-		"internal/recheck", "internal/tcpstate"},
+		"internal/recheck", "internal/tcpstate", "agent/hostclock", "internal/logins", "internal/procmark", "internal/reaper"},
 
 	// kills choose by expressions, and wait for the proof
-	"agent/internal/order": {"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"},
+	"agent/internal/order": {"internal/logins", "internal/reaper",
+		"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"},
 
 	// it stands between the proxy and the parts that decide
 	"agent/internal/handover": {"agent/session", "agent/api", "agent/authz", "agent/terminator", "bpf", "proxy"},
@@ -148,7 +159,7 @@ var ours = map[string][]string{
 		"agent/internal/textfile", "agent/identity/internal/groups", "agent/identity/internal/navigate",
 	},
 
-	"bpf": {"agent/session", "internal/fuse"},
+	"bpf": {"agent/session", "internal/bpffs", "internal/fuse"},
 	"proxy": {"internal/statements",
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout",
@@ -205,14 +216,15 @@ var ours = map[string][]string{
 // asRoot has the packages of the privileged process. They may not import the packages in facingStrangers, or those
 // below them, whatever ours says.
 var (
-	asRoot          = []string{"agent/internal/privileged", "agent/enforcer", "bpf", "agent/internal/signer"}
+	asRoot = []string{"agent/internal/privileged", "agent/enforcer", "bpf", "agent/internal/signer",
+		"internal/procmark", "internal/reaper"}
 	facingStrangers = []string{"proxy", "gossip", "agent/identity", "agent/gateway", "agent/revocation", "agent/control"}
 )
 
 // libraries lists the packages that may import a library, by the start of its path.
 var libraries = map[string][]string{
-	"github.com/cilium/ebpf":            {"bpf"},
-	"github.com/vishvananda/":           {"bpf", "internal/network"},
+	"github.com/cilium/ebpf":            {"bpf", "internal/bpffs", "internal/procmark"},
+	"github.com/vishvananda/":           {"bpf", "internal/reaper", "internal/network"},
 	"github.com/hashicorp/memberlist":   {"gossip"},
 	"github.com/quic-go/":               {"gossip/mesh"},
 	"google.golang.org/protobuf/":       {"agent/replication", "agent/replication/wire"},

@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package logins
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/reaper"
+)
+
+func TestWhichEndsOfASessionEndProcesses(t *testing.T) {
+	const none = unix.Signal(0)
+	for _, c := range []struct {
+		end                 session.End
+		onKill, withSession unix.Signal
+	}{
+		{session.End{Reason: session.ReasonKilled}, unix.SIGKILL, unix.SIGKILL},
+		{session.End{Reason: session.ReasonLocked}, unix.SIGKILL, unix.SIGKILL},
+		{session.End{Reason: session.ReasonLogout}, none, unix.SIGKILL},
+		{session.End{Reason: session.ReasonProvider}, none, unix.SIGKILL},
+		{session.End{Reason: session.ReasonIdle}, none, unix.SIGTERM},
+		{session.End{Reason: session.ReasonAbsolute}, none, unix.SIGTERM},
+		{session.End{Reason: session.ReasonKilled, By: session.ByConfiguration}, none, unix.SIGKILL},
+	} {
+		t.Run(string(c.end.Reason)+c.end.By, func(t *testing.T) {
+			r := newRig(t)
+			s := r.signIn("ann")
+			want := map[int]unix.Signal{r.job(s, onKill): c.onKill, r.job(s, withSession): c.withSession}
+			bystander := r.job(r.signIn("bob"), withSession)
+
+			r.end(s, c.end)
+			for pid, signal := range want {
+				if signal == none {
+					r.wantRunning("the job", pid)
+					continue
+				}
+
+				r.wantEnded("the job", pid)
+				if got := r.kernel.Signals(pid); !slices.Equal(got, []unix.Signal{signal}) {
+					t.Errorf("got %v, want %v", got, signal)
+				}
+			}
+			r.wantRunning("another person's job", bystander)
+		})
+	}
+}
+
+// No node asks about these orders. That is how a node learns of them after it was off.
+func TestLateOrdersEndYesterdaysProcesses(t *testing.T) {
+	for name, order := range map[string]func(*rig){
+		"name":    func(r *rig) { r.killByName("ann", r.endFor(session.ReasonKilled)) },
+		"subject": func(r *rig) { r.killByName("id-of-ann", r.endFor(session.ReasonKilled)) },
+		"today's session": func(r *rig) {
+			r.end(r.signIn("ann"), r.endFor(session.ReasonKilled))
+		},
+		"lock of a group": func(r *rig) {
+			lock := session.Lock{ID: "l", Group: "contractors", End: r.endFor(session.ReasonLocked)}
+			r.raise(lock.Cutoffs(r.Table.Origin(), r.clock.Boot())...)
+		},
+		"lock that was lifted meanwhile": func(r *rig) {
+			lock := session.Lock{ID: "l", Name: "ann", End: r.endFor(session.ReasonLocked)}
+			r.raise(lock.Cutoffs(r.Table.Origin(), r.clock.Boot())...)
+			r.raise(lock.Unlock(r.Table.Origin(), r.clock.Boot(), r.endFor("unlocked")))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			job := r.job(r.signIn("ann", "contractors"), onKill)
+			bystander := r.job(r.signIn("bob"), onKill)
+			r.pass(48 * time.Hour)
+			r.forgetSessions()
+			r.wantRunning("the job of an expired session", job)
+
+			order(r)
+			r.wantEnded("yesterday's job", job)
+			r.wantRunning("another person's job", bystander)
+		})
+	}
+}
+
+func TestOldOrderSparesALaterSignIn(t *testing.T) {
+	for name, order := range map[string]func(*rig, session.Session, session.End){
+		"name":    func(r *rig, _ session.Session, end session.End) { r.killByName("ann", end) },
+		"session": func(r *rig, s session.Session, end session.End) { r.end(s, end) },
+	} {
+		for _, skew := range []time.Duration{-time.Hour, 0, time.Hour} { // of the node that takes the order
+			t.Run(fmt.Sprint(name, skew), func(t *testing.T) {
+				r := newRig(t)
+				first := r.signIn("ann")
+				old := r.job(first, onKill)
+
+				end := r.endFor(session.ReasonKilled)
+				end.At = end.At.Add(skew)
+				order(r, first, end)
+				r.wantEnded("the old job", old)
+
+				second := r.signIn("ann")
+				job := r.job(second, onKill)
+				r.end(second, r.endFor(session.ReasonIdle))
+				r.wantRunning("the job of the later sign-in", job)
+
+				r.Tracker = New(r.Config)
+				r.wantRunning("that job, after a restart,", job)
+			})
+		}
+	}
+}
+
+func TestOrderThatArrivesAfterALaterSessionHasEnded(t *testing.T) {
+	r := newRig(t)
+	first := r.signIn("ann")
+	old := r.job(first, onKill)
+	r.end(first, r.endFor(session.ReasonIdle))
+
+	kill := session.Cutoff{Subject: "ann", End: r.endFor(session.ReasonKilled), Before: session.OriginTime(r.clock.Boot())}
+	kill.End.At = kill.End.At.Add(time.Hour)
+
+	second := r.signIn("ann")
+	job := r.job(second, onKill)
+	r.end(second, r.endFor(session.ReasonIdle))
+
+	r.raise(kill)
+	r.wantEnded("the job from before the order", old)
+	r.wantRunning("the job of the later sign-in", job)
+}
+
+func TestKillOfOneSessionSparesAnotherForGood(t *testing.T) {
+	r := newRig(t)
+	desktop := r.signIn("ann")
+	job := r.job(desktop, onKill)
+
+	r.end(r.signIn("ann"), r.endFor(session.ReasonKilled))
+	r.wantRunning("the job of the live session", job)
+
+	r.end(desktop, r.endFor(session.ReasonIdle))
+	r.wantRunning("that job, after its session's timeout,", job)
+}
+
+func TestRestoredBackupIsNoKill(t *testing.T) {
+	r := newRig(t)
+	job := r.job(r.signIn("ann"), onKill)
+	r.forgetSessions()
+
+	end := r.endFor(session.ReasonKilled)
+	end.By = session.ByRestore
+	r.killByName("", end)
+	if err := r.Table.RequireAuthentication(); err != nil {
+		t.Fatal(err)
+	}
+	r.wantRunning("the job", job)
+}
+
+func TestExtensionMovesTheLoginAndItsDeadline(t *testing.T) {
+	r := newRig(t)
+	first := r.signIn("ann")
+	job := r.job(first, withSession)
+
+	r.pass(30 * time.Minute)
+	second := r.extend(first)
+	r.wantRunning("the job", job)
+
+	list := must(r.Keeper.List(t.Context(), reaper.ListOptions{}))
+	if o := decodeOwner(&list[0].Login); o.Session.ID != second.ID || list[0].Deadline != second.Until {
+		t.Errorf("the record has %v until %v, want %v until %v", o.Session.ID, list[0].Deadline, second.ID, second.Until)
+	}
+
+	r.end(second, r.endFor(session.ReasonLogout))
+	r.wantEnded("the job", job)
+}
+
+func TestTimeoutWaitsForNewsFromTheCluster(t *testing.T) {
+	r := newRig(t)
+	s := r.signIn("ann")
+	job := r.job(s, withSession)
+
+	r.informed = false
+	r.end(s, r.endFor(session.ReasonAbsolute))
+	r.wantRunning("the job", job)
+
+	r.informed = true
+	r.wantEnded("the job", job)
+}
