@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// processMutants has the promises that a kill ends a person's processes, and nobody else's.
+var processMutants = []mutant{
+	{"processes: a late order ends nothing", "internal/logins/review.go",
+		"case later != nil:", "case later != nil && false:", inPackage("./internal/logins", "LateOrders")},
+	{"processes: an old order ends a later login", "internal/logins/review.go",
+		"case undated != nil && undated.At.After(l.owner.Spared):", "case undated != nil:",
+		inPackage("./internal/logins", "OldOrder")},
+	{"processes: a cutoff ends what began after it", "agent/session/outliving.go",
+		"case t.bornBeforeLocked(s.Origin, s.Born, &w.Cutoff):", "case true:", inPackage("./internal/logins", "OrderThatArrives")},
+	{"processes: a kill ends those of a live session", "internal/logins/review.go",
+		"if !isLive && byOrder != nil {", "if byOrder != nil {", inPackage("./internal/logins", "OnlyAKill")},
+	{"processes: a restored backup counts as a kill", "agent/session/outliving.go",
+		" && !e.isPrecaution()", "", inPackage("./internal/logins", "RestoredBackup")},
+	{"processes: a fork during the pass is missed", "internal/reaper/ending.go",
+		"case hasForked || !isEmpty", "case !isEmpty", inPackage("./internal/reaper", "Trapped")},
+	{"processes: root's sshd is signalled", "internal/reaper/ending.go",
+		"if !p.Command && p.UID == 0 {", "if false {", inPackage("./internal/reaper", "OnlyTheCommands")},
+	{"processes: a claim may lead anywhere", "internal/reaper/peer.go",
+		"if !leadsTo(own.Remote, upstream) {", "if false {", inPackage("./test/hostile", "CanBeClaimed")},
+	{"processes: the verdict ignores them", "agent/api/verdict.go",
+		"problems = append(problems, judgeProcesses(node)...)", "", inPackage("./internal/logins", "Survivors")},
+}
