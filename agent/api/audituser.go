@@ -40,6 +40,12 @@ func (r *AuditRecord) hasUser(match func(session.Identity) bool) bool {
 	if match(r.User()) || slices.ContainsFunc(r.Listed(), func(s AuditedSession) bool { return match(s.User()) }) {
 		return true
 	}
+	ownsProcess := func(p Process) bool {
+		return match(session.Identity{Issuer: p.Issuer, Subject: p.Subject, UserName: p.User})
+	}
+	if r.Processes != nil && slices.ContainsFunc(r.Processes.List, ownsProcess) {
+		return true
+	}
 	// The name that an administrator has typed can be of any kind, so its letter case does not count.
 	if r.Lock != nil {
 		return match(session.Identity{UserName: r.Lock.Subject}) || slices.ContainsFunc(r.Lock.Users, func(u LockedUser) bool {
@@ -52,6 +58,10 @@ func (r *AuditRecord) hasUser(match func(session.Identity) bool) bool {
 // hasSession reports whether a record is about a session whose ID begins with prefix.
 func (r *AuditRecord) hasSession(prefix string) bool {
 	match := func(s AuditedSession) bool { return strings.HasPrefix(s.ID.String(), prefix) }
+	hasStarted := func(p Process) bool { return match(AuditedSession{ID: p.Session}) }
+	if r.Processes != nil && slices.ContainsFunc(r.Processes.List, hasStarted) {
+		return true
+	}
 	return match(AuditedSession{ID: r.Session}) || slices.ContainsFunc(r.Listed(), match)
 }
 

@@ -48,6 +48,11 @@ func (r *Recorder) announceKill(req api.KillRequest, res api.KillResult, t api.K
 	attrs := []any{"by", by.Name, "request", req, "sessions", len(res.Sessions), "destroyed", t.Destroyed, "gone", t.Gone,
 		"left", t.Left, "verified", t.Verified, "took", res.Took,
 		"statements_cancelled", statements.Cancelled, "statements_may_run", statements.MayRun}
+	processes := res.AllProcesses()
+	if processes.Total() > 0 {
+		attrs = append(attrs, "processes_ended", processes.Ended, "processes_left", processes.Left,
+			"processes_lost", processes.Lost)
+	}
 	if len(t.Silent)+len(t.Unproven) > 0 {
 		attrs = append(attrs, "silent_nodes", t.Silent, "unproven_nodes", t.Unproven)
 	}
@@ -59,6 +64,9 @@ func (r *Recorder) announceKill(req api.KillRequest, res api.KillResult, t api.K
 	r.Log.Log(context.Background(), level, "kill", attrs...)
 	detail := fmt.Sprintf("sessions: %d, connections destroyed: %d, %s", len(res.Sessions), t.Destroyed,
 		t.Describe(*brief(res.Judged(req))))
+	if processes.Ended > 0 { // the verdict has the others
+		detail += fmt.Sprintf("; processes ended: %d", processes.Ended)
+	}
 	r.Publish(api.Event{Type: api.EventKill, By: by.Name, Source: by.Source, Detail: withStatements(detail, statements)})
 }
 
@@ -92,6 +100,12 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 			record = namesOf(&user).record(record)
 		}
 	}
+	processes := api.AuditedProcesses{ProcessCounts: res.AllProcesses(), List: res.ProcessList}
+	if len(res.Sessions) == 0 && record.Subject == "" && processes.Ended+processes.Left == len(processes.List) {
+		if owner, found := r.soleOwner(processes.List); found {
+			record = owner.record(record)
+		}
+	}
 	if killErr != nil {
 		record.Message = cut(killErr.Error(), maxKillError)
 	}
@@ -104,6 +118,11 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 		common.Nodes, nodes = nodes, nil
 	}
 	record.Kill = &common
+	laterFree := roomBeside(&record)
+	if processes.ProcessCounts != (api.ProcessCounts{}) {
+		addProcesses(&record, processes, recordSize*2/3) // the rest is for sessions and connections
+	}
+
 	sessions, conns := r.describeKilled(&res)
 	for free := roomBeside(&record); len(records) == 0 || len(nodes)+len(sessions)+len(conns) > 0; {
 		k, left := common, room{bytes: free, empty: true}
@@ -111,6 +130,9 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 		k.Sessions, k.Connections = fill(&left, &sessions), fill(&left, &conns)
 		record.Kill = &k
 		records = append(records, record)
+
+		record.Processes = nil
+		free = laterFree
 	}
 	return records
 }

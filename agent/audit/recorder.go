@@ -48,7 +48,7 @@ type Config struct {
 }
 
 // Recorder records events in the audit trail, in the log, in the metrics and for followers. Its methods are safe for concurrent use. Only
-// Killed blocks.
+// the methods that return an error block.
 type Recorder struct {
 	Config
 	refusals sampler

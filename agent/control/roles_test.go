@@ -36,6 +36,8 @@ var allowed = map[string][]string{
 	"POST /v1/cluster":       {api.AdminCluster},
 	"POST /v1/cluster/token": {api.AdminCluster},
 	"POST /v1/drain":         {api.AdminCluster},
+	"GET /v1/processes":      {api.AdminView},
+	"POST /v1/keep":          {rootOnly},
 	"POST /v1/streams":       {rootOnly},
 	"GET /v1/checks":         {rootOnly},
 	"POST /v1/trials":        {rootOnly},

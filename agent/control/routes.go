@@ -39,6 +39,8 @@ func (s *Server) routeTable() map[string]route {
 		"POST /v1/cluster":       {api.AdminCluster, answer(s.inCluster(s.changeCluster))},
 		"POST /v1/cluster/token": {api.AdminCluster, answer(s.inCluster(s.token))},
 		"POST /v1/drain":         {api.AdminCluster, answer(s.drain)},
+		"GET /v1/processes":      {api.AdminView, answer(s.processes)},
+		"POST /v1/keep":          {roleRoot, answer(s.keep)},
 		"POST /v1/streams":       {roleRoot, answer(s.streams)},
 		"POST /v1/trials":        {roleRoot, answer(s.beginTrial)},
 		"GET /v1/trials/{id}":    {roleRoot, answer(s.trial)},

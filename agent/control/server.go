@@ -50,6 +50,10 @@ type Config struct {
 		use func(node string, answer []byte) error) (silent, outdated []string)
 	// Drain takes the node out of service, or puts it back. The caller gets an *api.Error unchanged. It may be nil.
 	Drain func(req api.DrainRequest, by api.Caller) (api.DrainResult, error)
+	// Processes lists what people have started through SSH, on all nodes. It may be nil.
+	Processes func(context.Context, api.ProcessQuery) (api.ProcessList, error)
+	// Keep records that root starts a program which no order will end. It may be nil.
+	Keep func(context.Context, api.KeepRequest, api.Caller) error
 	// Checks tries the files and servers that the configuration names. It may be nil.
 	Checks func(context.Context) []api.Check
 	// Around gets the handler for root, and returns the one that Serve uses in its place. It may be nil.

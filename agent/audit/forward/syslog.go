@@ -144,7 +144,7 @@ func (s *syslog) confirm(ctx context.Context, tcp *net.TCPConn) (open bool, err 
 
 func (s *syslog) message(r *api.AuditRecord) []byte {
 	priority := priorityInfo
-	if r.Action == api.AuditKill || r.Action == api.AuditLock || r.Action == api.AuditRefusal {
+	if r.Action == api.AuditKill || r.Action == api.AuditLock || r.Action == api.AuditKeep || r.Action == api.AuditRefusal {
 		priority = priorityWarning
 	}
 	text, err := json.Marshal(r)

@@ -16,7 +16,7 @@ import (
 type class uint8
 
 const (
-	classSession    class = iota // sign-ins and ends
+	classSession    class = iota // sign-ins, and ends of sessions and of their processes
 	classAdmin                   // what administrators do, and gaps
 	classConnection              // connections and their ends
 	classRefusal                 // of known users
@@ -54,7 +54,7 @@ var errBudget = errors.New("used up their part of audit.max_size_mb")
 
 func classOf(r *api.AuditRecord) class {
 	switch r.Action {
-	case api.AuditSignIn, api.AuditEnd:
+	case api.AuditSignIn, api.AuditEnd, api.AuditProcesses:
 		return classSession
 	case api.AuditOrder:
 		if session.Reason(r.Reason) == session.ReasonLogout { // any user can cause these

@@ -61,7 +61,8 @@ func (c *Client) measure() {
 // trail is less than a quarter full.
 func (s *shares) take(r *api.AuditRecord, n int, now time.Time) error {
 	c := classOf(r)
-	ordered := r.Action == api.AuditEnd && slices.Contains([]session.Reason{session.ReasonKilled, session.ReasonLocked,
+	isEnd := r.Action == api.AuditEnd || r.Action == api.AuditProcesses
+	ordered := isEnd && slices.Contains([]session.Reason{session.ReasonKilled, session.ReasonLocked,
 		session.ReasonProvider}, session.Reason(r.Reason))
 	if s.limits == nil || r.Subject == "" || c == classAdmin || ordered {
 		return nil

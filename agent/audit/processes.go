@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package audit
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// maxProgram is the longest name of a program or a Unix user in a list of processes, in bytes.
+const maxProgram = 64
+
+// ProcessesEnded records that this node has ended what a session had started through a service. It does not wait for
+// the disk.
+func (r *Recorder) ProcessesEnded(s *session.Session, service string, end session.End, p api.AuditedProcesses) {
+	attrs := []any{"session", s.ID, "subject", s.Identity.Subject, "service", service, "reason", end.Reason,
+		"by", end.By, "ended", p.Ended, "left", p.Left, "lost", p.Lost}
+	if p.Error != "" {
+		attrs = append(attrs, "error", p.Error)
+	}
+
+	level := slog.LevelInfo
+	if p.Left+p.Lost > 0 || p.Error != "" {
+		level = slog.LevelWarn
+	}
+	r.Log.Log(context.Background(), level, "processes ended", attrs...)
+
+	record := r.dated(namesOf(&s.Identity).record(api.AuditRecord{Action: api.AuditProcesses, By: end.By, Session: s.ID,
+		Service: service, Reason: string(end.Reason), Message: cut(end.Message, maxProblemText)}))
+	addProcesses(&record, p, recordSize)
+	r.write(record)
+}
+
+// Kept records that root starts a program which no order will end. The session is the one whose login runs the
+// command, or nil if that is unknown. Kept returns when the record is on the disk, with an error if it is not.
+func (r *Recorder) Kept(s *session.Session, service string, req api.KeepRequest, by api.Caller) error {
+	program := cut(req.Program, maxMessage)
+	record := api.AuditRecord{Action: api.AuditKeep, By: by.Name, Source: by.Source, Service: service,
+		Message: fmt.Sprintf("no kill will end the program %q, PID %d", program, req.PID)}
+	attrs := []any{"by", by.Name, "program", program, "pid", req.PID, "service", service}
+
+	if s != nil {
+		record.Session = s.ID
+		record = r.complete(namesOf(&s.Identity)).record(record)
+		attrs = append(attrs, "session", s.ID, "subject", s.Identity.Subject)
+	}
+
+	r.Log.Warn("process kept", attrs...)
+	return r.addNow([]api.AuditRecord{r.dated(record)})
+}
+
+// addProcesses gives a record the counts, and as many processes as fit into a record of size bytes. The first one
+// always fits.
+func addProcesses(record *api.AuditRecord, p api.AuditedProcesses, size int) {
+	p.Error = cut(p.Error, maxProblemText)
+	record.Processes = &api.AuditedProcesses{ProcessCounts: p.ProcessCounts}
+	free := size - sizeOf(record) - len(`,"list":[]`)
+
+	for i, process := range tellingFirst(p.List) {
+		process.User = cut(process.User, maxName)
+		process.Issuer = cut(process.Issuer, maxName)
+		process.Subject = cut(process.Subject, maxName)
+		process.Program = cut(process.Program, maxProgram)
+		process.UnixUser = cut(process.UnixUser, maxProgram)
+
+		free -= sizeOf(&process) + len(",")
+		if free < 0 && i > 0 {
+			return
+		}
+		record.Processes.List = append(record.Processes.List, process)
+	}
+}
+
+// tellingFirst sorts processes so that a short list says the most: first those that are left, then one of each person,
+// then one of each program, and then the rest.
+func tellingFirst(list []api.Process) []api.Process {
+	type person struct{ issuer, subject string }
+	type program struct {
+		person
+		node, name, unixUser string
+	}
+
+	var left, ofNewPerson, ofNewProgram, rest []api.Process
+	people := map[person]bool{}
+	programs := map[program]bool{}
+	for _, p := range list {
+		who := person{p.Issuer, p.Subject}
+		what := program{who, p.Node, p.Program, p.UnixUser}
+
+		switch {
+		case p.Outcome == api.OutcomeLeft:
+			left = append(left, p)
+		case !people[who]:
+			ofNewPerson = append(ofNewPerson, p)
+		case !programs[what]:
+			ofNewProgram = append(ofNewProgram, p)
+		default:
+			rest = append(rest, p)
+		}
+		people[who] = true
+		programs[what] = true
+	}
+	return slices.Concat(left, ofNewPerson, ofNewProgram, rest)
+}
+
+// soleOwner returns the person who has started all processes of an order, if there is just one.
+func (r *Recorder) soleOwner(list []api.Process) (owner names, found bool) {
+	isOther := func(p api.Process) bool { return p.Issuer != list[0].Issuer || p.Subject != list[0].Subject }
+	if len(list) == 0 || slices.ContainsFunc(list, isOther) {
+		return names{}, false
+	}
+	return r.complete(namesOf(&session.Identity{Issuer: list[0].Issuer, Subject: list[0].Subject})), true
+}
