@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -50,21 +51,32 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	if errors.Is(infoErr, atomicfile.ErrNewer) { // this program would misread the pinned objects
 		return api.KillResult{}, infoErr
 	}
+	if !req.DryRun {
+		outliveLogin()
+	}
 	pinned, instance, err := b.open(info)
 	if err != nil {
-		return api.KillResult{}, err
+		return api.KillResult{}, b.endProcessesAlone(info, req, err)
 	}
 	defer pinned.Close()
 	if req.DryRun {
-		return previewLocal(pinned, req)
+		result, err := previewLocal(pinned, req)
+		selectProcesses(instance, info, req, result.Sessions).finish(req, &result)
+		return result, err
 	}
 	// The proxy process is stopped until the note is written. So it knows the reason when it notices the end of its connections.
-	defer pinned.Freeze()()
+	thaw := sync.OnceFunc(pinned.Freeze())
+	defer thaw()
 	matcher := newLocalMatcher(req)
 	result, err := endInKernel(pinned, req.All, matcher, began)
+	processes := selectProcesses(instance, info, req, result.Sessions)
+	processes.end(frozenPatience, &result)
 	if infoErr == nil {
 		infoErr = b.note(info.State, newLocalKill(began, req, &result))
 	}
+	thaw()
+	processes.finish(req, &result)
+
 	result.Noted = infoErr == nil
 	if err == nil && infoErr != nil {
 		err = fmt.Errorf("instance %s: the connections are ended, but the agent has no note of it "+
