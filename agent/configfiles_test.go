@@ -23,7 +23,7 @@ func TestProxyProcessGetsDecodedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		s, err := settings.New(&config.Config{Providers: []config.Provider{{ClientSecretFile: path}}})
-		if got := (&runtimeConfig{*s}).firstWord(path); err != nil || got != want {
+		if got := (&runtimeConfig{Proxy: *s}).firstWord(path); err != nil || got != want {
 			t.Errorf("%q: %q, %v", file, got, err)
 		}
 	}

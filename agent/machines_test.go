@@ -48,7 +48,7 @@ func TestMachinesAreTranslated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &runtimeConfig{*read}
+	b := &runtimeConfig{Proxy: *read}
 	list, err := b.machines()
 	if err != nil || len(list) != 1 || string(list[0].JWKS) != string(keys) {
 		t.Fatalf("%+v, %v", list, err)

@@ -39,7 +39,7 @@ func TestProviderIsRemoved(t *testing.T) {
 	with := func(list ...config.Provider) *runtimeConfig {
 		c := config.Default()
 		c.URL, c.Providers = "https://agent.example", list
-		return &runtimeConfig{settings.Proxy{Config: c}}
+		return &runtimeConfig{Proxy: settings.Proxy{Config: c}}
 	}
 	for name, tc := range map[string]struct {
 		before, after []config.Provider
@@ -116,7 +116,7 @@ func TestNeedRestart(t *testing.T) {
 		c.Providers = []config.Provider{{Name: "corp"}}
 		c.Cluster.Listen, c.Cluster.Advertise = netip.MustParseAddrPort("127.0.0.1:7946"), "localhost:7946"
 		change(c)
-		return &runtimeConfig{settings.Proxy{Config: c}}
+		return &runtimeConfig{Proxy: settings.Proxy{Config: c}}
 	}
 	begun := at(func(*config.Config) {})
 	for want, change := range map[string]func(*config.Config){

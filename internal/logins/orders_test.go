@@ -39,7 +39,8 @@ func TestOrderReportsWhatTheReviewHasEndedFirst(t *testing.T) {
 	if again := r.conclude("ann", r.endFor(session.ReasonKilled), r.clock.Boot()); again.Total() != 0 {
 		t.Errorf("a second kill: %+v", again)
 	}
-	if r.review(); len(r.audit) != 1 || r.audit[0].Ended != 1 {
+	r.review()
+	if len(r.audit) != 1 || r.audit[0].Ended != 1 {
 		t.Errorf("the trail has %+v", r.audit)
 	}
 }
