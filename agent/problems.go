@@ -63,7 +63,7 @@ func (p *proxyProcess) problems(c *runtimeConfig) (list []api.Problem, ready boo
 				"if it is gone, restart the agent")
 		}
 	}
-	list = slices.Concat(list, p.certs.problems(), p.fleet.problems(), p.statementProblems())
+	list = slices.Concat(list, p.certs.problems(), p.fleet.problems(), p.statementProblems(), p.logins.Problems())
 	for _, text := range c.Certificates().PasswordProblems {
 		add("password_file", text, "correct the file; the agent uses it within seconds")
 	}

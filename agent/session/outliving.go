@@ -2,10 +2,7 @@
 
 package session
 
-import (
-	"slices"
-	"time"
-)
+import "slices"
 
 // The processes that somebody starts through SSH can outlive their session, and also the table's memory of it. Their
 // keeper has a copy of the session, and asks the table what has happened since.
@@ -25,6 +22,7 @@ func (e *End) isPrecaution() bool { return e.By == ByRestore || e.By == ByConfig
 
 // LastExtension returns the present state of a session's last extension, or else of the session itself. Unlike Latest, it also
 // finds an extension that came after a timeout here. If the table has neither, it returns s, and known is false.
+// A session that is not live gets the names and groups of its person's newest session.
 func (t *Table) LastExtension(s Session) (latest Session, known bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,22 +39,40 @@ func (t *Table) LastExtension(s Session) (latest Session, known bool) {
 		last = next
 	}
 
-	if last == nil || last.identity == nil {
-		return s, false
+	known = last != nil && last.identity != nil
+	if known {
+		s = t.sessionLocked(last)
 	}
-	return t.sessionLocked(last), true
+
+	p := t.personLocked(s.Identity.Issuer, s.Identity.Subject)
+	if p != nil && (!known || s.Ended != nil) {
+		newest := unixNano(s.Created)
+		for e := range entriesOf(p) {
+			if e.created > newest {
+				newest = e.created
+				s.Identity = e.identity.Identity
+			}
+		}
+	}
+	return s, known
 }
 
-// KillsOf returns the newest kills, locks and deactivations of a session's person. Either can be nil.
-//
-// later has certainly come after the session's sign-in, or is a lock in force. For undated, only the wall clocks of the
-// nodes can tell. Orders that have certainly come before the sign-in are left out.
-func (t *Table) KillsOf(s *Session) (later, undated *End) {
+// Kills has the newest kills, locks and deactivations of a person, as seen from one session. Each field can be nil.
+type Kills struct {
+	// Later has certainly come after the session's sign-in, or is a lock in force.
+	Later *End
+	// Undated may have come before or after it. Only the wall clocks of the nodes can tell.
+	Undated *End
+	// Earlier has certainly come before it.
+	Earlier *End
+}
+
+// KillsOf returns the kills of a session's person.
+func (t *Table) KillsOf(s *Session) Kills {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	var certain, uncertain []End
-	var earlier []time.Time
+	var certain, uncertain, earlier []End
 	for w := range t.cutoffsOfLocked(&s.Identity, s.SID) {
 		end := w.End
 		if !end.IsKill() || w.rule == restoreMark || is[namesRule](w) {
@@ -75,7 +91,7 @@ func (t *Table) KillsOf(s *Session) (later, undated *End) {
 		case t.bornBeforeLocked(s.Origin, s.Born, &w.Cutoff):
 			certain = append(certain, end)
 		default:
-			earlier = append(earlier, end.At)
+			earlier = append(earlier, end)
 		}
 	}
 
@@ -87,8 +103,10 @@ func (t *Table) KillsOf(s *Session) (later, undated *End) {
 		}
 	}
 
-	uncertain = slices.DeleteFunc(uncertain, func(e End) bool { return slices.ContainsFunc(earlier, e.At.Equal) })
-	return newestEnd(certain), newestEnd(uncertain)
+	uncertain = slices.DeleteFunc(uncertain, func(e End) bool { // one order can leave several traces
+		return slices.ContainsFunc(earlier, func(same End) bool { return same.At.Equal(e.At) })
+	})
+	return Kills{Later: newestEnd(certain), Undated: newestEnd(uncertain), Earlier: newestEnd(earlier)}
 }
 
 func (r lockRule) inForce(t *Table, w *Cutoff) bool {

@@ -82,11 +82,14 @@ func (t *Terminator) setLimits(c *session.Connection) {
 	}
 }
 
-// refusal keeps the reason of a session that has ended. Any other error becomes a failed registration.
+// refusal keeps the reason of a session that has ended, and of a limit. Any other error becomes a failed registration.
 func refusal(err error) error {
 	var ended *session.EndedError
 	if errors.As(err, &ended) {
 		return ended
+	}
+	if session.ReasonOf(err) == session.ReasonTooMany {
+		return err
 	}
 	return session.Refuse(session.ReasonRegister, err)
 }

@@ -188,3 +188,13 @@ func TestOwnerOfTheFirstReleaseIsRead(t *testing.T) {
 		t.Errorf("%+v", o)
 	}
 }
+
+func TestOrderRightAfterALocalKillIsOver(t *testing.T) {
+	r := newRig(t)
+	r.job(r.signIn("ann"), onKill)
+	NewLocalKill(r.kernel, r.clock, api.KillRequest{All: true}, nil).Run(kit.Patience)
+
+	if got := r.conclude("ann", r.endFor(session.ReasonLogout), r.clock.Boot()); got.ProcessCounts != (api.ProcessCounts{}) {
+		t.Errorf("%+v", got)
+	}
+}

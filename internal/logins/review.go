@@ -75,12 +75,12 @@ func (t *Tracker) endOf(l *login, policy Policy) *session.End {
 		return s.Ended
 	}
 
-	later, undated := t.Table.KillsOf(s)
+	kills := t.Table.KillsOf(s)
 	switch {
-	case later != nil:
-		return later
-	case undated != nil && undated.At.After(l.owner.Spared):
-		return undated
+	case kills.Later != nil:
+		return kills.Later
+	case kills.Undated != nil && kills.Undated.At.After(l.owner.Spared):
+		return kills.Undated
 	case policy != EndWithSession:
 		return nil
 	}
@@ -103,8 +103,11 @@ func (t *Tracker) ownerNow(o owner, s *session.Session, isLive bool) owner {
 	o.setSession(s)
 
 	if isLive {
-		if _, undated := t.Table.KillsOf(s); undated != nil && undated.At.After(o.Spared) {
-			o.Spared = undated.At
+		kills := t.Table.KillsOf(s)
+		for _, kill := range []*session.End{kills.Undated, kills.Earlier} { // after a restart, Earlier can be undated
+			if kill != nil && kill.At.After(o.Spared) {
+				o.Spared = kill.At
+			}
 		}
 	}
 
@@ -188,6 +191,7 @@ func (l *login) isDone() bool { return l.status.Outcome != nil && l.status.Outco
 
 // recordLocked reports the ends that are complete or stuck. It returns whether others are under way.
 func (t *Tracker) recordLocked() (isPending bool) {
+	survivors := 0
 	for _, l := range t.all() {
 		if !l.isEnding() || l.recorded == allRecorded {
 			continue
@@ -200,6 +204,7 @@ func (t *Tracker) recordLocked() (isPending bool) {
 			progress = allRecorded
 		case isStuck && l.status.Outcome != nil:
 			progress = survivorsRecorded
+			survivors += l.status.Outcome.Left
 		default:
 			isPending = true
 		}
@@ -215,5 +220,7 @@ func (t *Tracker) recordLocked() (isPending bool) {
 			t.Ended(&l.session, l.owner.Service, *end, r.audited())
 		}
 	}
+
+	t.survivors.Store(int64(survivors))
 	return isPending
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/reaper"
+	"github.com/curfew-proxy/curfew/test/kit/fakemarks"
 )
 
 func TestWhichEndsOfASessionEndProcesses(t *testing.T) {
@@ -187,4 +188,30 @@ func TestTimeoutWaitsForNewsFromTheCluster(t *testing.T) {
 
 	r.informed = true
 	r.wantEnded("the job", job)
+}
+
+func TestTimeoutOutlivesAnUpgradeOfTheKeeper(t *testing.T) {
+	r := newRig(t)
+	s := r.signIn("ann")
+	job := r.start(s, withSession, fakemarks.IgnoresTERM)
+	r.end(s, r.endFor(session.ReasonIdle))
+
+	r.restartKeeper()
+	r.review()
+	r.pass(reaper.Grace)
+	r.wantEnded("the job", job)
+}
+
+func TestLockOfAGroupSparesAFormerMember(t *testing.T) {
+	r := newRig(t)
+	asContractor := r.signIn("ann", "contractors")
+	job := r.job(asContractor, onKill)
+	r.end(asContractor, r.endFor(session.ReasonIdle))
+	r.signIn("ann", "staff")
+	r.review()
+	r.forgetSessions()
+
+	lock := session.Lock{ID: "l", Group: "contractors", End: r.endFor(session.ReasonLocked)}
+	r.raise(lock.Cutoffs(r.Table.Origin(), r.clock.Boot())...)
+	r.wantRunning("the job", job)
 }

@@ -51,6 +51,8 @@ type rig struct {
 	sshd     net.Listener
 	informed bool
 	audit    []api.AuditedProcesses
+
+	restartKeeper, stopKeeper func()
 }
 
 func must[T any](value T, err error) T {
@@ -66,15 +68,25 @@ func newRig(t *testing.T) *rig {
 	run := must(os.MkdirTemp("", "logins")) // the path of a socket must be short
 	log := slog.New(slog.DiscardHandler)
 
-	keeper := reaper.NewKeeper(r.kernel, r.clock.Boot, log)
-	keeper.Use(map[string]string{onKill: r.sshd.Addr().String(), withSession: r.sshd.Addr().String()})
-	l := must(net.ListenUnix("unix", &net.UnixAddr{Name: reaper.SocketPath(run)}))
+	r.restartKeeper = func() {
+		r.stopKeeper()
+		keeper := reaper.NewKeeper(r.kernel, r.clock.Boot, log)
+		keeper.Use(map[string]string{onKill: r.sshd.Addr().String(), withSession: r.sshd.Addr().String()})
+		l := must(net.ListenUnix("unix", &net.UnixAddr{Name: reaper.SocketPath(run)}))
 
-	var running sync.WaitGroup
-	running.Go(func() { keeper.Serve(t.Context(), l, func(*net.UnixConn) bool { return true }) })
-	running.Go(func() { _ = keeper.Run(t.Context()) })
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { keeper.Serve(ctx, l, func(*net.UnixConn) bool { return true }) })
+		running.Go(func() { _ = keeper.Run(ctx) })
+		r.stopKeeper = func() {
+			cancel()
+			running.Wait()
+		}
+	}
+	r.stopKeeper = func() {}
+	r.restartKeeper()
 	t.Cleanup(func() {
-		running.Wait()
+		r.stopKeeper()
 		_ = r.sshd.Close()
 		_ = os.RemoveAll(run)
 	})

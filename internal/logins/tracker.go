@@ -57,8 +57,10 @@ type Config struct {
 // Tracker follows the logins of this host in the proxy process. It is safe for concurrent use.
 type Tracker struct {
 	Config
-	wake    chan struct{} // has room for one: a session has changed
-	isEmpty atomic.Bool   // there are no logins
+	wake      chan struct{}          // has room for one: a session has changed
+	isEmpty   atomic.Bool            // there are no logins
+	failure   atomic.Pointer[string] // of the last step of Run; nil after a success
+	survivors atomic.Int64           // processes that outlive SIGKILL
 
 	creating  sync.Mutex // held during the first claim of a login, so that a burst of connections shares it
 	reviewing sync.Mutex // held during a refresh or a review; guards the fields of each login that are not constant
@@ -227,6 +229,10 @@ func (t *Tracker) refreshLocked(ctx context.Context, withRunning bool) error {
 		}
 
 		l.status = status
+		if status.Outcome == nil && status.Ended == 0 { // in an upgrade, the Keeper forgets the ends that it has only begun
+			l.cause = nil
+			l.killed = false
+		}
 		if l.isEnding() {
 			l.open.Store(nil)
 		}
@@ -247,7 +253,6 @@ func (t *Tracker) Run(ctx context.Context) error {
 	defer timer.Stop()
 
 	var refreshAt session.Instant
-	failure := ""
 	for {
 		select {
 		case <-ctx.Done():
@@ -257,21 +262,43 @@ func (t *Tracker) Run(ctx context.Context) error {
 		}
 
 		err := t.step(ctx, &refreshAt)
-		if err != nil && err.Error() != failure && ctx.Err() == nil { // log each error once
-			t.Log.Error("processes of SSH logins may go on after their end", "error", err)
+		if ctx.Err() != nil {
+			return nil
 		}
+		t.noteResult(err)
 
-		failure = ""
-		switch {
-		case err != nil:
-			failure = err.Error()
-			timer.Reset(reviewEvery)
-		case t.isEmpty.Load():
+		if err == nil && t.isEmpty.Load() {
 			timer.Reset(refreshEvery)
-		default:
+		} else {
 			timer.Reset(reviewEvery)
 		}
 	}
+}
+
+// noteResult logs each error once.
+func (t *Tracker) noteResult(err error) {
+	if err == nil {
+		t.failure.Store(nil)
+		return
+	}
+
+	if last := t.failure.Swap(new(err.Error())); last == nil || *last != err.Error() {
+		t.Log.Error("processes of SSH logins may go on after their end", "error", err)
+	}
+}
+
+// Problems returns what an operator should correct.
+func (t *Tracker) Problems() (list []api.Problem) {
+	const about = "processes"
+	if failure := t.failure.Load(); failure != nil {
+		list = append(list, api.Problem{About: about, Text: "they may go on after their end: " + *failure,
+			Hint: "see the agent's log: journalctl -u curfew"})
+	}
+	if n := t.survivors.Load(); n > 0 {
+		list = append(list, api.Problem{About: about, Text: fmt.Sprintf("%d still exist after SIGKILL", n),
+			Hint: "they usually wait for a disk or a network file system; see: curfew processes"})
+	}
+	return list
 }
 
 // step reviews the logins. First it refreshes them if that is due, and sets the time of the next refresh.

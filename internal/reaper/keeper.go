@@ -159,6 +159,18 @@ func (k *Keeper) end(logins []uint64, gently bool) (err error) {
 	return err
 }
 
+// await is Reaper.Wait, also for the logins that "curfew kill --local" has ended since the last collection.
+func (k *Keeper) await(ctx context.Context, logins []uint64) {
+	for _, id := range logins {
+		if login, _, _ := k.kernel.Login(id); login.Ended != 0 {
+			_ = k.reaper.Begin(id, false) // the caller sees a login without an outcome
+		}
+	}
+
+	k.reaper.Wait(ctx, logins)
+	k.wakeUp() // Run goes on with what is left
+}
+
 func (k *Keeper) wakeUp() {
 	select {
 	case k.wake <- struct{}{}:

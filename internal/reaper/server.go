@@ -112,7 +112,7 @@ func (k *Keeper) carryOut(ctx context.Context, r request, socket int) (a answer,
 		if len(r.logins) > 0 {
 			waiting, stop := context.WithTimeout(ctx, r.patience)
 			defer stop()
-			k.reaper.Wait(waiting, r.logins)
+			k.await(waiting, r.logins)
 		}
 		a.Logins, err = k.list(r.verb == verbRunning)
 	default:

@@ -12,7 +12,7 @@ var accountMutants = []mutant{
 		"if !slices.Contains(configured, name) {", `if slices.Contains(configured, "") {`,
 		inPackage("./test/hostile", "SignerGives")},
 	{"accounts: the signer serves any process", "agent/internal/signer/server.go",
-		"if !isChild(conn) {", "if false {", inPackage("./test/hostile", "SignerGives")},
+		"if !childsocket.IsChild(conn) {", "if !childsocket.IsChild(conn) && false {", inPackage("./test/hostile", "SignerGives")},
 	{"accounts: the signer has no rate", "agent/internal/signer/server.go",
 		"rate.NewLimiter(requestsPerSecond,", "rate.NewLimiter(rate.Inf,", inPackage("./test/hostile", "FloodOfTheSigner")},
 	{"accounts: the proxy process can use the budget of signatures", "agent/audit/trail/server.go",

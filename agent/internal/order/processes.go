@@ -83,7 +83,7 @@ func laterProcesses(first, second logins.Report) logins.Report {
 // addProcesses adds the processes of all nodes to the result.
 func (r *run) addProcesses(all answers) {
 	res := &r.result
-	if !r.question().isAboutPeople() || r.Kind == Removal {
+	if r.Kind == Removal || r.Request.Connection != 0 {
 		return
 	}
 
@@ -101,7 +101,9 @@ func (r *run) addProcesses(all answers) {
 	}
 	res.Untracked = tracking.Untracked
 
-	isUnseen := func(n api.KilledNode) bool { return n.State == api.KillPassed && slices.Contains(tracking.Nodes, n.Name) }
+	isUnseen := func(n api.KilledNode) bool {
+		return n.State == api.KillPassed && slices.Contains(tracking.Nodes, n.Name)
+	}
 	if len(tracking.Nodes) > 0 && r.End.IsKill() { // a kill that has found nothing lists no node that it has passed over
 		for _, n := range r.allNodes(slices.Clone(res.Nodes)) {
 			isListed := slices.ContainsFunc(res.Nodes, func(listed api.KilledNode) bool { return listed.Name == n.Name })

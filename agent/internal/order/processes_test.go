@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package order
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/logins"
+)
+
+func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {
+	stored := func(name string) api.KilledNode {
+		return api.KilledNode{Name: name, State: api.KillAcknowledged, Verified: true}
+	}
+	stopped := func(name string) api.KilledNode {
+		return api.KilledNode{Name: name, State: api.KillPassed, Stopped: true}
+	}
+	all := []api.KilledNode{stored("here"), stored("there"), stopped("off"), stopped("gateway")}
+
+	for name, c := range map[string]struct {
+		there  api.ProcessCounts
+		listed []api.KilledNode
+		want   []api.ProblemKind
+	}{
+		"ended":    {api.ProcessCounts{Ended: 2}, all, []api.ProblemKind{api.ProblemProcessesUnseen}},
+		"left":     {api.ProcessCounts{Left: 1}, all, []api.ProblemKind{api.ProblemProcessLeft, api.ProblemProcessesUnseen}},
+		"lost":     {api.ProcessCounts{Lost: 1}, all, []api.ProblemKind{api.ProblemProcessLost, api.ProblemProcessesUnseen}},
+		"no look":  {api.ProcessCounts{Error: "x"}, all, []api.ProblemKind{api.ProblemProcessLeft, api.ProblemProcessesUnseen}},
+		"no match": {api.ProcessCounts{}, nil, []api.ProblemKind{api.ProblemProcessesUnseen}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := New(Config{
+				Node: "here", AllNodes: func([]api.KilledNode) []api.KilledNode { return all },
+				Tracking: func() Tracking { return Tracking{Nodes: []string{"off", "there"}, Untracked: []string{"jump"}} },
+			})
+			r := &run{Executor: x, Order: Order{Kind: Kill, End: session.End{Reason: session.ReasonKilled}}}
+			r.result = api.KillResult{Verified: true, Nodes: slices.Clone(c.listed)}
+
+			report := logins.Report{ProcessCounts: c.there, List: make([]api.Process, c.there.Ended)}
+			r.addAnswers(answers{"here": {}, "there": {Processes: report}})
+
+			verdict := api.Judge(r.Request, r.result)
+			var kinds []api.ProblemKind
+			for _, p := range verdict.Problems {
+				kinds = append(kinds, p.Kind)
+			}
+			if !slices.Equal(kinds, c.want) || verdict.Failed() != (len(c.want) > 1) {
+				t.Errorf("%+v", verdict)
+			}
+
+			elsewhere := func(p api.Process) bool { return p.Node != "there" }
+			res := r.result
+			if len(res.ProcessList) != c.there.Ended || slices.ContainsFunc(res.ProcessList, elsewhere) ||
+				res.Matched() != (c.there.Total() > 0) || !slices.Equal(res.Untracked, []string{"jump"}) {
+				t.Errorf("%+v", res)
+			}
+		})
+	}
+}
