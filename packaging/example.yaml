@@ -32,6 +32,13 @@ services:
   - name: web
     upstream: 10.0.0.7:80
     allow: '"staff" in identity.groups' # 'true' would admit everybody who can sign in
+#  - name: ssh
+#    upstream: 127.0.0.1:22
+#    protocol: ssh
+#    allow: '"ops" in identity.groups'
+#    # A kill also ends what the person has started on this host. On a shared account, that
+#    # includes other people's panes in a tmux server that the person has started.
+#    processes: end-on-kill # or end-with-session: timeouts and sign-outs end it, too
 
 # Who may end sessions and see connections from another machine. On this host, root may.
 #admins:

@@ -52,6 +52,7 @@ func (d *document) validate(c *Config, hooks Hooks) {
 		}
 	}
 	d.checkConnectorServices(c)
+	d.checkProcesses(c, hooks)
 	d.checkUnique("services", "service", len(c.Services), func(i int) string { return c.Services[i].Name })
 	d.checkHosts(c)
 	d.checkListeners(c)

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestProcessesNeedSSHOnThisHost(t *testing.T) {
+	longRun := "control_socket: /run/c.sock\nrun: /" + strings.Repeat("r", 100) + "\n"
+	for _, tc := range []struct{ top, keys, want string }{
+		{keys: "protocol: ssh, processes: end-on-kill"},
+		{keys: "protocol: ssh, processes: end-with-session"},
+		{keys: "protocol: ssh, processes: end-on-kil", want: `did you mean "end-on-kill"`},
+		{keys: "processes: end-on-kill", want: "services[0].processes: only what people start through SSH"},
+		{top: inCluster, keys: "protocol: ssh, processes: end-on-kill, connectors: {}", want: "a connector cannot"},
+		{top: "enforcement: userspace\n", keys: "protocol: ssh, processes: end-on-kill", want: "set enforcement: kernel"},
+		{top: longRun, keys: "protocol: ssh, processes: end-on-kill", want: "run: the path is too long"},
+		{top: longRun, keys: "protocol: ssh"},
+	} {
+		_, err := parseText(tc.top + "services: [{name: ssh, allow: true, upstream: '127.0.0.1:22', " + tc.keys + "}]")
+		if (err == nil) != (tc.want == "") || !strings.Contains(fmt.Sprint(err), tc.want) {
+			t.Errorf("%s%s: got %v, want %q", tc.top, tc.keys, err, tc.want)
+		}
+	}
+}
+
+func TestProcessesOnAnotherHostGetAWarning(t *testing.T) {
+	for _, tc := range []struct {
+		upstream        string
+		elsewhere, want bool // elsewhere: the file is for another host
+	}{
+		{upstream: "127.0.0.2:22"},
+		{upstream: "[::1]:22"},
+		{upstream: "db1.example:22"},
+		{upstream: "198.51.100.77:22", want: true},
+		{upstream: "198.51.100.77:22", elsewhere: true},
+	} {
+		warned := false
+		hooks := Hooks{Compile: compile, CompileClaims: compile, SkipFiles: tc.elsewhere, Warn: func(p *Problem) {
+			warned = warned || strings.Contains(p.Error(), "services[0].upstream: this is not an address of this host")
+		}}
+
+		text := "services: [{name: ssh, allow: true, protocol: ssh, processes: end-on-kill, upstream: '" + tc.upstream + "'}]"
+		if _, err := parse("f.yaml", "/", []byte(text), hooks); err != nil || warned != tc.want {
+			t.Errorf("%+v: warned: %v, %v", tc, warned, err)
+		}
+	}
+}
+
+func TestExampleOfTheSSHGuideLoads(t *testing.T) {
+	c, err := parseText(blocks(t, "guides/ssh.md")[0])
+	if err != nil || c.Services[0].Processes != EndOnKill {
+		t.Errorf("%+v, %v", c, err)
+	}
+}
