@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -40,6 +41,8 @@ type scriptAgent struct {
 	silent   bool // a node of the cluster
 	killed   api.KillRequest
 	created  api.CreateSessionRequest
+
+	answer []byte // JSON; if set, it answers kills, searches of the trail and lists of processes
 }
 
 type agentKey struct{}
@@ -65,7 +68,8 @@ func startAgent(env *testscript.Env) error {
 func serveAgent(socket string) (*scriptAgent, error) {
 	a := &scriptAgent{socket: socket, events: control.NewEvents(16)}
 	srv := control.New(control.Config{View: a, Actor: a, Cluster: a, Events: a.events, Log: slog.New(slog.DiscardHandler),
-		Owner: uint32(os.Geteuid())})
+		Owner: uint32(os.Geteuid()), Processes: answerOf[api.ProcessQuery, api.ProcessList](a),
+		Audit: answerOf[api.AuditQuery, api.AuditResult](a), Locks: noLocks{}})
 	ln, err := net.Listen("unix", socket)
 	if err != nil {
 		return nil, err
@@ -79,6 +83,24 @@ func serveAgent(socket string) (*scriptAgent, error) {
 	a.stop = func() { cancel(); <-done }
 	return a, nil
 }
+
+// answerOf returns a function that answers each query with what "agent answers" has set.
+func answerOf[Query, Answer any](a *scriptAgent) func(context.Context, Query) (Answer, error) {
+	return func(context.Context, Query) (answer Answer, err error) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+
+		err = json.Unmarshal(a.answer, &answer)
+		return answer, err
+	}
+}
+
+// noLocks knows no similar names. Scripts do not call its other methods.
+type noLocks struct{ otherMethods }
+
+type otherMethods = control.Locks
+
+func (noLocks) Near(string) []string { return nil }
 
 func agentCmd(ts *testscript.TestScript, _ bool, args []string) {
 	a := ts.Value(agentKey{}).(*scriptAgent)
@@ -100,6 +122,8 @@ func agentCmd(ts *testscript.TestScript, _ bool, args []string) {
 		n, err := strconv.Atoi(args[1])
 		ts.Check(err)
 		a.many = n
+	case "answers":
+		a.answer = []byte(ts.ReadFile(args[1]))
 	case "silent":
 		a.silent = true
 	case "unproven":
@@ -208,6 +232,11 @@ func (a *scriptAgent) Kill(_ context.Context, req api.KillRequest, _ api.Caller)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.killed = req
+	if a.answer != nil {
+		var res api.KillResult
+		err := json.Unmarshal(a.answer, &res)
+		return res, err
+	}
 	if req.Where == "bad" {
 		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Message: "where: 1:1: undeclared reference to 'bad'", Hint: "see docs/reference/policy.md"}
 	}

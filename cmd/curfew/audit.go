@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
 	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
@@ -32,7 +34,7 @@ refusals are summed up.
 
 ` + timeflag.SinceHelp + `
 --action is one of:
-  ` + strings.Join(actions[:len(actions)/2], ", ") + ",\n  " + strings.Join(actions[len(actions)/2:], ", ") + ".",
+  ` + strings.Join(actions[:len(actions)/2+1], ", ") + ",\n  " + strings.Join(actions[len(actions)/2+1:], ", ") + ".",
 		Example: `  curfew audit --since 7d --action kill
   curfew audit --since 2026-03-01 --subject alice
   curfew audit --by carol -o json | jq -r '.records[].kill.sessions[]?.subject'`,
@@ -103,6 +105,13 @@ func auditedWho(r *api.AuditRecord) string {
 			names = append(names, name)
 		}
 	}
+	if len(names) == 0 && r.Subject == "" && r.Processes != nil {
+		for _, p := range r.Processes.List {
+			if !slices.Contains(names, p.User) {
+				names = append(names, p.User)
+			}
+		}
+	}
 	if len(names) == 0 && r.Kill != nil {
 		return cmp.Or(r.User().Label(), r.Kill.Selected.Subject)
 	}
@@ -130,7 +139,22 @@ func auditedWhat(r *api.AuditRecord) string {
 	} else if r.Verdict != nil {
 		parts = append(parts, r.Verdict.String())
 	}
-	return strings.Join(nonEmpty(parts), ": ")
+
+	what := strings.Join(nonEmpty(parts), ": ")
+	return strings.Join(nonEmpty(append([]string{what}, auditedProcesses(r)...)), "; ")
+}
+
+func auditedProcesses(r *api.AuditRecord) []string {
+	p := r.Processes
+	if p == nil {
+		return nil
+	}
+
+	parts := []string{proclist.Report{Counts: p.ProcessCounts, List: p.List}.Brief()}
+	if p.Error != "" && r.Verdict == nil { // a verdict has it, too
+		parts = append(parts, "processes were not checked: "+p.Error)
+	}
+	return parts
 }
 
 func auditedAccount(r *api.AuditRecord) string {

@@ -39,21 +39,26 @@ The sessions end on every node, and their running database statements are cancel
 People must then authenticate again at their provider. Machines need only a new token.
 See docs/guides/kills.md.
 
---connection ends one connection in the same way, and leaves its session. The ID is in
-the last column of "curfew connections". It works with --node, but with no other selector,
-and not with --lock, --no-wait or --local.
+Where an SSH service has the setting "processes", a kill also ends what these sessions
+have started on that host, and what the same people have left running in sessions that
+ended before. That needs no live session. See docs/guides/ssh.md.
+
+--connection ends one connection in the same way, and leaves its session and its
+processes. The ID is in the last column of "curfew connections". It works with --node,
+but with no other selector, and not with --lock, --no-wait or --local.
 
 The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
-  1  nothing matches: no live session, and no statement that may still run
+  1  nothing matches: no live session, no process, and no statement that may still run
   3  something may be left: a connection could not be ended, the check was not possible,
-     a database statement may still run, a node did not answer, or the
-     agent was not reached or has refused the kill
+     a database statement or a tracked process may still run, a node did not answer,
+     or the agent was not reached or has refused the kill
 With --no-wait, the exit code is about this node alone.
 
 --local is for when the agent hangs, and needs root. --local --all also kills the proxy
 process, in case an attacker controls it; the agent starts a new one. --local does not
-check statements, and exits with 0 even if no connection matched.`,
+check statements, and exits with 0 even if no connection matched. It ends the processes
+on this host, also while the agent is stopped.`,
 		Example: `  curfew kill 4n6q2x
   curfew kill --subject alice --reason "laptop stolen"
   curfew kill 4n6q2x --lock --reason "password leaked"
@@ -117,7 +122,8 @@ func (f *killFlags) add(cmd *cobra.Command) {
 	flags.BoolVar(&f.req.All, "all", false, "every session")
 	flags.StringVar(&f.req.Reason, "reason", "", "the reason, for users and the audit log")
 	flags.BoolVar(&f.req.DryRun, "dry-run", false, "only show what would end")
-	flags.DurationVar(&f.wait, "wait", 0, "how long other nodes of the cluster may take to answer (default 5s and 1ms a session)")
+	flags.DurationVar(&f.wait, "wait", 0,
+		"how long other nodes may take to answer, and processes to exit (default 5s and 1ms a session)")
 	flags.BoolVar(&f.req.NoWait, "no-wait", false, "do not wait for other nodes of the cluster")
 	cmd.MarkFlagsMutuallyExclusive("wait", "no-wait")
 	flags.BoolVar(&f.req.Lock, "lock", false, "also lock out the subject, the group or the user of the session")

@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -32,18 +33,17 @@ func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillRe
 	endsNothing := len(res.Sessions)+len(res.Connections) == 0
 	switch {
 	case !res.Matched() && res.Lock == nil:
-		return nil // the error says so
+		a.printKilledProcesses(res) // the error says that nothing matches
+		return nil
 	case endsNothing:
-		if res.Matched() {
-			fmt.Fprintln(a.out, "the connections have ended before, and have left statements behind")
-		} else {
-			fmt.Fprintln(a.out, "no live session matches")
-		}
+		fmt.Fprintln(a.out, withoutSessions(res, local))
 		a.printStatements(res, local)
+		a.printKilledProcesses(res)
 		return a.printKilledNodes(res.Nodes)
 	case res.DryRun && !oneConnection:
 		err := a.printMatched(ctx, res)
 		a.printStatements(res, false)
+		a.printKilledProcesses(res)
 		return err
 	}
 
@@ -68,7 +68,37 @@ func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillRe
 	}
 	fmt.Fprintf(a.out, "check: %s%s\n", check(res), layers)
 	a.printStatements(res, local)
+	a.printKilledProcesses(res)
 	return a.printKilledNodes(res.Nodes)
+}
+
+// withoutSessions returns the first line of the report of a kill that has found no session and no connection.
+func withoutSessions(res api.KillResult, local bool) string {
+	hasProcesses := res.AllProcesses().Total() > 0
+	switch {
+	case hasProcesses && local: // it sees only the sessions with connections
+		return "no connection matches, but earlier logins have left processes behind"
+	case hasProcesses:
+		return "no live session matches, but earlier logins have left processes behind"
+	case res.Matched():
+		return "the connections have ended before, and have left statements behind"
+	}
+	return "no live session matches"
+}
+
+// printKilledProcesses prints the processes of all nodes, and the services whose processes no kill ends.
+func (a *app) printKilledProcesses(res api.KillResult) {
+	report := proclist.Of(res)
+	if summary := report.Summary(); summary != "" {
+		fmt.Fprintln(a.out, text.Clean(summary))
+	}
+	for _, line := range report.Lines(maxListed) {
+		fmt.Fprintf(a.out, "  %s\n", text.Clean(line))
+	}
+
+	if line := proclist.Untracked(res.Untracked); line != "" {
+		fmt.Fprintf(a.out, "%s; see docs/guides/ssh.md\n", text.Clean(line))
+	}
 }
 
 // printStatements prints the database statements of all nodes, and then those of each node that had some.
@@ -197,6 +227,9 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 		proof := n.Error
 		if proof == "" && n.Verified {
 			proof = "none left"
+			if p := n.Processes; p.Left+p.Lost > 0 || p.Error != "" {
+				proof = "no socket left, but processes may be"
+			}
 		}
 		t.row(n.Name, n.State, orNone(n.Acknowledged), strconv.Itoa(n.Destroyed), strconv.Itoa(n.Gone), strconv.Itoa(n.Left), orNone(n.Took), proof)
 	}

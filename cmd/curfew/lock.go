@@ -31,6 +31,7 @@ func (a *app) newLockCmd() *cobra.Command {
 		Short: "End the sessions of a user or a group, and refuse new ones",
 		Long: `End the sessions of a user or a group as kill does, and refuse every new one until
 curfew unlock. The user need not be signed in, and a rename does not escape the lock.
+Where an SSH service has the setting "processes", what they have started there ends, too.
 
 The exit code is one of:
   0  every node that can serve has stored the lock, and nothing is left

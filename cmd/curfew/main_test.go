@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 //	agent many N    the next kills destroy N more connections
 //	agent silent    a node of the cluster does not answer
 //	agent unproven  the next kills are not verified
+//	agent answers F the JSON in the file F answers the next kills, searches of the trail and lists of processes
 //	agent event     something happens
 //	agent killed    prints the last kill it was asked for
 //	agent created   prints the last session it was asked to create

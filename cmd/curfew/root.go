@@ -74,8 +74,8 @@ verified, 4 the session has ended, 5 an upgrade needs a restart.`,
 func (a *app) addCommands(root *cobra.Command) {
 	kill := a.newKillCmd()
 	remote := []*cobra.Command{a.newSessionsCmd(), kill, a.newLockCmd(), a.newUnlockCmd(), a.newLocksCmd(),
-		a.newConnectionsCmd(), a.newEventsCmd(), a.newTopCmd(), a.newAuditCmd(), a.newServicesCmd(), a.newNodesCmd(),
-		a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd()}
+		a.newConnectionsCmd(), a.newProcessesCmd(), a.newEventsCmd(), a.newTopCmd(), a.newAuditCmd(), a.newServicesCmd(),
+		a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd()}
 	for _, cmd := range remote {
 		cmd.PersistentFlags().StringVar(&a.agent, "agent", "", "HOST[:PORT] of an agent to administer over the network, after curfew login")
 	}

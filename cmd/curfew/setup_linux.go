@@ -41,7 +41,7 @@ type setup struct {
 }
 
 // firstService is the value of --service.
-type firstService struct{ name, upstream, protocol, listen, host, local string }
+type firstService struct{ name, upstream, protocol, listen, host, local, processes string }
 
 // setupResult is the JSON of setup.
 type setupResult struct {
@@ -72,6 +72,10 @@ secret is copied to a file beside the configuration, which only root can read.
 At a terminal, this proposes the protocol by the service's port. Otherwise a service
 without protocol= gets tcp, and a warning if its port is that of a database.
 
+For an ssh service on this host, it also asks whether a kill ends what the person has
+started there. Without a terminal, add processes=end-on-kill or
+processes=end-with-session to the service. See docs/guides/ssh.md.
+
 With --join, this host joins a cluster instead, and needs no provider: people sign in at
 another node. A service on loopback then belongs to this host, as ssh.HOSTNAME, unless it
 has local=false. Others get the address from which this host reaches the cluster.
@@ -83,7 +87,7 @@ After a mistake, nothing is written.`,
        --service name=db,upstream=10.0.0.5:5432,protocol=postgres \
        --allow '"dba" in identity.groups'
   sudo curfew setup --join curfew-join-1.… --allow '"ops" in identity.groups' \
-       --service name=ssh,upstream=127.0.0.1:22,protocol=ssh`,
+       --service name=ssh,upstream=127.0.0.1:22,protocol=ssh,processes=end-on-kill`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if c.Flags().Changed("join") && s.token == "" {
@@ -111,7 +115,8 @@ After a mistake, nothing is written.`,
 	return cmd
 }
 
-const serviceSyntax = "name=NAME,upstream=HOST:PORT[,protocol=PROTOCOL][,listen=IP:PORT][,host=WEB-HOST][,local=BOOL]"
+const serviceSyntax = "name=NAME,upstream=HOST:PORT[,protocol=PROTOCOL][,listen=IP:PORT][,host=WEB-HOST][,local=BOOL]" +
+	"[,processes=WHEN]"
 
 // serviceFlag implements pflag.Value. A further name begins a further service.
 type serviceFlag struct{ *setup }
@@ -125,11 +130,14 @@ func (s serviceFlag) Set(value string) error {
 		f = &s.more[len(s.more)-1]
 	}
 	keys := map[string]*string{"name": &f.name, "upstream": &f.upstream, "protocol": &f.protocol, "listen": &f.listen,
-		"host": &f.host, "local": &f.local}
+		"host": &f.host, "local": &f.local, "processes": &f.processes}
 	for field := range strings.SplitSeq(value, ",") {
 		key, text, _ := strings.Cut(field, "=")
 		if keys[key] == nil || text == "" || key == "local" && text != "true" && text != "false" {
 			return fmt.Errorf("%q: want %s", field, serviceSyntax)
+		}
+		if err := checkProcessesAnswer(text); key == "processes" && err != nil {
+			return fmt.Errorf("processes=%w", err)
 		}
 		*keys[key] = text
 	}

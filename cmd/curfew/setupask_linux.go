@@ -59,9 +59,15 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 			return err
 		}
 	}
+	if err := a.offerProcesses(ctx, &s.service, in, ask); err != nil {
+		return err
+	}
 	for i := range s.more {
 		q := question{flag: "service", answer: &s.more[i].upstream, check: s.online(checkUpstream)}
 		if err := a.put(ctx, q, in, false); err != nil {
+			return err
+		}
+		if err := a.offerProcesses(ctx, &s.more[i], in, ask); err != nil {
 			return err
 		}
 	}

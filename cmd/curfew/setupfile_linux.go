@@ -54,6 +54,7 @@ func (s *setup) yaml() string {
 			line("    local: true")
 		}
 		line("    allow: %s", quote(s.allow))
+		f.processesYAML(line)
 	}
 	return b.String()
 }

@@ -11,6 +11,7 @@ import (
 	tea "charm.land/bubbletea/v2"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -54,10 +55,9 @@ type killed struct {
 }
 
 func (k killed) String() string {
-	if statements := k.result.Statements().String(); statements != "" {
-		return k.verdict() + "; " + statements
-	}
-	return k.verdict()
+	parts := []string{k.verdict(), k.result.Statements().String(), proclist.Untracked(k.result.Untracked),
+		proclist.Of(k.result).Brief()}
+	return text.Clean(strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; "))
 }
 
 // verdict says whether access is over, or else names the problems, the worst first.
@@ -179,6 +179,9 @@ func (d *dialog) view(width int) string {
 			found = fmt.Sprintf("This ends %s. %s", text.Count(len(d.found.Sessions), "session"), found)
 		}
 	}
+	if d.found != nil && d.err == nil {
+		found += describeProcesses(*d.found)
+	}
 	keys := bad.Render("ctrl+l") + " ends all sessions of the user, and refuses new ones"
 	if d.connection != nil {
 		what = "the connection"
@@ -193,4 +196,24 @@ func (d *dialog) view(width int) string {
 		bad.Render("ctrl+k") + " ends " + what + "    esc: do nothing",
 		keys,
 	}, "\n"))
+}
+
+// maxPrograms limits the groups of processes in a dialog, so that its keys fit on a screen of 24 lines.
+const maxPrograms = 4
+
+// describeProcesses returns the lines about the processes of a dry run, each after a line break.
+func describeProcesses(found api.KillResult) string {
+	var b strings.Builder
+	report := proclist.Of(found)
+	if summary := report.Summary(); summary != "" {
+		b.WriteString("\n" + text.Clean(summary))
+	}
+	for _, line := range report.Lines(maxPrograms) {
+		b.WriteString("\n  " + text.Clean(line))
+	}
+
+	if line := proclist.Untracked(found.Untracked); line != "" {
+		b.WriteString("\n" + text.Clean(line))
+	}
+	return b.String()
 }

@@ -31,6 +31,35 @@ func TestAKillThatIsNotStoredHasEndedTheSession(t *testing.T) {
 	s.expect(t, "alice: ended, but NOT OVER: a restart may undo it")
 }
 
+// busyAgent finds processes in each kill.
+type busyAgent struct{ *agent }
+
+func (a busyAgent) Kill(ctx context.Context, req api.KillRequest) (api.KillResult, error) {
+	res, err := a.agent.Kill(ctx, req)
+	res.DryRun = req.DryRun
+	res.Processes.Ended = 40
+	for _, program := range []string{"sleep", "sleep", "a\x1b[2J", "b", "c", "d", "e"} {
+		res.ProcessList = append(res.ProcessList, api.Process{Program: program, UnixUser: "deploy"})
+	}
+	if req.DryRun {
+		res.Untracked = []string{"bastion"}
+	}
+	return res, err
+}
+
+func TestKillListsProcesses(t *testing.T) {
+	a := newAgent()
+	s := newScreen(t, a, false)
+	s.Agent = busyAgent{a}
+
+	s.press("k")
+	s.check(t, "the dialog", "processes: 40 would end", "sleep as deploy: 2", "a\uFFFD[2J as deploy: 1", "and 35 more",
+		"through bastion may still run", "esc: do nothing")
+
+	s.press("ctrl+k")
+	s.expect(t, "processes: 40 ended, 0 left (sleep as deploy")
+}
+
 func TestKillOfOneConnection(t *testing.T) {
 	a := newAgent()
 	s := newScreen(t, a, false)
