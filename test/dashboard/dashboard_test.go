@@ -134,6 +134,7 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 	}
 	b.Shows(t, "#notice", "3 connections destroyed", "none is left")
 	testVerdicts(t, b)
+	testProcesses(t, b)
 	testConnectionsView(t, b)
 	testAuditView(t, b)
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#nodes']")), chromedp.WaitVisible(chromedp.CSS("#nodes td.good")))

@@ -5,6 +5,7 @@ import { isolate } from "./bidi.js";
 import { byID, element, fill, notify, plural, words } from "./dom.js";
 import { label } from "./label.js";
 import { target } from "./locks.js";
+import { summary } from "./processes.js";
 import { statements } from "./statements.js";
 import { problems } from "./verdict.js";
 
@@ -48,13 +49,17 @@ function row(r) {
 function subjects(r) {
   if (r.lock) return target(r.lock);
   const names = [...new Set((r.kill?.sessions || r.sessions || []).map(label))];
+  if (!names.length && !r.subject) names.push(...new Set(r.processes?.list?.map((p) => isolate(p.user))));
   if (!names.length) return label(r) || isolate(r.kill?.selected?.subject);
   return names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${names.length - 3} more` : "");
 }
 
 function what(r) {
+  const processes = summary(r.processes);
   if (!r.kill) {
-    const parts = [words(r.action), isolate(words(r.reason)), isolate(r.message), r.verdict && problems(r.verdict)];
+    const unchecked = r.processes?.error && `not checked: ${isolate(r.processes.error)}`;
+    const parts = [words(r.action), isolate(words(r.reason)), isolate(r.message), r.verdict && problems(r.verdict),
+      processes, unchecked];
     return parts.filter(Boolean).join(": ");
   }
   const { destroyed, proof } = totals(r);
@@ -62,7 +67,8 @@ function what(r) {
   const part = r.kill.part > 1 ? ` (part ${r.kill.part} of the same kill)` : "";
   const reason = r.reason ? `“${isolate(r.reason)}”: ` : "";
   return `${reason}${plural(ended, "session")} ended, ` +
-    `${plural(destroyed, "connection")} destroyed, ${proof}${statements(r.kill).suffix}${part}`;
+    `${plural(destroyed, "connection")} destroyed, ${proof}${statements(r.kill).suffix}` +
+    `${processes && `; processes: ${processes}`}${part}`;
 }
 
 /**

@@ -2,8 +2,9 @@
 
 import { order, post } from "./api.js";
 import { caveats } from "./caveats.js";
-import { byID, notify, plural, took } from "./dom.js";
+import { byID, element, notify, plural, took } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
+import { forecast, lines, processesOf, summary, untracked } from "./processes.js";
 import { statements } from "./statements.js";
 import { explain } from "./verdict.js";
 
@@ -30,6 +31,7 @@ async function preview() {
   }
   confirm.disabled = true;
   text.textContent = "Looking for connections…";
+  byID("kill-processes").replaceChildren();
   try {
     const found = await post("kill", { ...request(), dry_run: true });
     if (number !== latest) return;
@@ -37,17 +39,33 @@ async function preview() {
     const to = services ? ` to ${services}` : "";
     const then = byID("kill-lock").checked ? "The user is locked out." : "The user can authenticate again.";
     text.textContent = `This ends ${plural((found.sessions || []).length, "session")} and destroys ${plural((found.connections || []).length, "connection")}${to} on this node, and all on other nodes. ${then}`;
+    showProcesses(found);
     confirm.disabled = false;
   } catch (error) {
     if (number === latest) text.textContent = error.message;
   }
 }
 
+/**
+ * showProcesses lists the processes of a dry run in the dialog.
+ * @param {import("./processes.js").KillResult} found
+ */
+function showProcesses(found) {
+  const report = processesOf(found);
+  const items = lines(report).map((line) => element("li", {}, line));
+  const paragraph = (/** @type {string} */ text) => text && element("p", {}, text);
+
+  const parts = [paragraph(forecast(report)), items.length && element("ul", {}, ...items), paragraph(untracked(found))];
+  byID("kill-processes").replaceChildren(...parts.filter(Boolean));
+}
+
 // outcome describes the result of a kill on all nodes. Bad says that the administrator has more to do.
 export function outcome(result) {
   const { text, bad } = endOf(result);
   const more = caveats(result);
-  return { text: [result.lock && "The lock is made.", text, ...more].filter(Boolean).join(" "), bad: bad || more.length > 0 };
+  const processes = summary(processesOf(result));
+  const sentences = [result.lock && "The lock is made.", text, processes && `Processes: ${processes}.`, untracked(result)];
+  return { text: [...sentences, ...more].filter(Boolean).join(" "), bad: bad || more.length > 0 };
 }
 
 function endOf(result) {

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dashboard
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
+)
+
+// fakeAnswer lets the page get an answer to all requests whose path begins with prefix, until restore is called. A real
+// agent tracks processes only in a virtual machine.
+func fakeAnswer(t *testing.T, b *sso.Tab, prefix string, answer any) (restore func()) {
+	t.Helper()
+	encoded, err := json.Marshal(answer)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	b.Eval(t, fmt.Sprintf(`(() => {
+		window.realFetch ??= fetch;
+		window.fetch = async (path, options) => path.startsWith(%q) ? Response.json(%s) : realFetch(path, options);
+	})()`, prefix, encoded))
+	return func() { b.Eval(t, `window.fetch = realFetch`) }
+}
+
+// testProcesses checks the processes in the dialog of a kill, in its result and in the trail.
+func testProcesses(t *testing.T, b *sso.Tab) {
+	t.Helper()
+	list := slices.Repeat([]api.Process{{Node: "db1", User: "erin", Program: "sleep", UnixUser: "deploy"}}, 3)
+	for i, program := range []string{"<img src=x>", "tmux: server", "a\u202Eb", "bash", "ssh", "dd"} {
+		list = append(list, api.Process{Node: "db2", User: "erin", PID: 4700 + i, Program: program, UnixUser: "root"})
+	}
+	res := api.KillResult{DryRun: true, Sessions: []session.ID{{1}}, Verified: true, ProcessList: list,
+		Processes: api.ProcessCounts{Ended: 120}, Untracked: []string{"bastion"}}
+
+	restore := fakeAnswer(t, b, "v1/kill", res)
+	defer restore()
+	b.PressInRow(t, "End the session of erin")
+	b.Shows(t, "#kill-processes", "It also ends 120 processes", "sleep as deploy on db1: 3",
+		"<img src=x> as root on db2: 1", "a\uFFFDb as root", "and 113 more", "through bastion may still run")
+	b.Screenshot(t, "dashboard-kill-processes", "light")
+	b.Size(t, 360, 740)
+	defer b.Size(t, 1320, 790)
+	b.Holds(t, fitsScreen)
+	b.Screenshot(t, "phone-kill-processes", "light")
+
+	res.DryRun = false
+	list[len(list)-1].Outcome = api.OutcomeLeft
+	res.Nodes = []api.KilledNode{res.AsNode("db1"), res.AsNode("db2")}
+	res.Nodes[1].Processes = api.ProcessCounts{Ended: 5, Left: 1}
+	res.Verdict = new(api.Judge(api.KillRequest{}, res))
+
+	fakeAnswer(t, b, "v1/kill", res)
+	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")))
+	b.Shows(t, "#notice.bad", "1 process could not be ended on db2", "through bastion may still run",
+		"Processes: 125 ended, 1 left (dd as root on db2: 1 left, PID 4705; sleep as deploy on db1: 3; <img src=x>")
+	b.Holds(t, fitsScreen)
+	b.Screenshot(t, "phone-killed-processes", "light")
+
+	ended := &api.AuditedProcesses{ProcessCounts: api.ProcessCounts{Ended: 3}, List: list[:3]}
+	fakeAnswer(t, b, "v1/audit", api.AuditResult{Records: []api.AuditRecord{
+		{Action: api.AuditKill, By: "carol", Kill: &api.AuditedKill{}, Verdict: &api.Verdict{Over: true}, Processes: ended},
+		{Action: api.AuditProcesses, Subject: "frank", Reason: "idle-timeout", Processes: ended},
+	}})
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")))
+	b.Shows(t, "#audit", "erin", "verified; processes: 3 ended, 0 left (sleep as deploy on db1: 3)",
+		"processes: idle timeout: 3 ended, 0 left")
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#sessions']")))
+}
