@@ -43,7 +43,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 
 	restore := fakeAnswer(t, b, "v1/kill", res)
 	defer restore()
-	b.PressInRow(t, "End the session of erin")
+	b.PressInRow(t, "End the session of bob")
 	b.Shows(t, "#kill-processes", "It also ends 120 processes", "sleep as deploy on db1: 3",
 		"<img src=x> as root on db2: 1", "a\uFFFDb as root", "and 113 more", "through bastion may still run")
 	b.Screenshot(t, "dashboard-kill-processes", "light")
@@ -61,7 +61,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 	fakeAnswer(t, b, "v1/kill", res)
 	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")))
 	b.Shows(t, "#notice.bad", "1 process could not be ended on db2", "through bastion may still run",
-		"Processes: 125 ended, 1 left (dd as root on db2: 1 left, PID 4705; sleep as deploy on db1: 3; <img src=x>")
+		"Processes: 125 ended, 1 left\n• dd as root on db2: 1 left, PID 4705\n• sleep as deploy on db1: 3\n• <img src=x>")
 	b.Holds(t, fitsScreen)
 	b.Screenshot(t, "phone-killed-processes", "light")
 

@@ -4,7 +4,7 @@ import { order, post } from "./api.js";
 import { caveats } from "./caveats.js";
 import { byID, element, notify, plural, took } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
-import { forecast, lines, processesOf, summary, untracked } from "./processes.js";
+import { counts, forecast, lines, processesOf, untracked } from "./processes.js";
 import { statements } from "./statements.js";
 import { explain } from "./verdict.js";
 
@@ -63,9 +63,11 @@ function showProcesses(found) {
 export function outcome(result) {
   const { text, bad } = endOf(result);
   const more = caveats(result);
-  const processes = summary(processesOf(result));
-  const sentences = [result.lock && "The lock is made.", text, processes && `Processes: ${processes}.`, untracked(result)];
-  return { text: [...sentences, ...more].filter(Boolean).join(" "), bad: bad || more.length > 0 };
+  const sentences = [result.lock && "The lock is made.", text, ...more].filter(Boolean).join(" ");
+
+  const report = processesOf(result);
+  const processes = counts(report) && [`Processes: ${counts(report)}`, ...lines(report)].join("\n• ");
+  return { text: [sentences, processes, untracked(result)].filter(Boolean).join("\n"), bad: bad || more.length > 0 };
 }
 
 function endOf(result) {

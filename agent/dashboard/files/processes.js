@@ -95,17 +95,27 @@ export function lines(report) {
 }
 
 /**
- * summary returns the counts after an order, and the first programs. It is empty if there were no processes.
+ * counts says how many processes an order has ended. It is empty if there were none.
+ * @param {Report} report
+ * @returns {string}
+ */
+export function counts(report) {
+  if (report.ended + report.left + report.lost === 0) return "";
+
+  const lost = report.lost ? `, ${count(report.lost)} lost track of` : "";
+  return `${count(report.ended)} ended, ${count(report.left)} left${lost}`;
+}
+
+/**
+ * summary puts the counts and the lines into one line.
  * @param {Report} [report]
  * @returns {string}
  */
 export function summary(report) {
-  if (!report || report.ended + report.left + report.lost === 0) return "";
+  if (!report) return "";
 
-  const lost = report.lost ? `, ${count(report.lost)} lost track of` : "";
-  const counts = `${count(report.ended)} ended, ${count(report.left)} left${lost}`;
   const programs = lines(report).join("; ");
-  return programs ? `${counts} (${programs})` : counts;
+  return programs ? `${counts(report)} (${programs})` : counts(report);
 }
 
 /**
