@@ -24,8 +24,8 @@ func (a *app) newDoctorCmd() *cobra.Command {
 		Short: "Test what this host can enforce",
 		Long: `Test what this host can enforce. This tries each of the four layers of enforcement on
 loopback connections, and shows how the proxy process is confined. If a service has the
-setting "processes", it also tests that a process is marked and ended, and that the upstream
-is OpenSSH's sshd on this host.
+setting "processes", it also tests that a process is marked and ended, and that the
+upstream is OpenSSH's sshd on this host.
 
 If the agent runs, it tries what its configuration names from inside its sandbox: files,
 the syslog socket, host names and upstreams. It logs in as each account. The output warns

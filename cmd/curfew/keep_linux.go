@@ -20,15 +20,15 @@ func (a *app) newKeepCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keep COMMAND [ARGUMENT...]",
 		Short: "Start a program that no kill will end",
-		Long: `Start a program that no kill will end. Use it for a daemon that you start by hand, in an SSH
-login through a service with the setting "processes". It needs root. Services that systemd
-starts do not need it.
+		Long: `Start a program that no kill will end. Use it for a daemon that you start by hand, in an
+SSH login through a service with the setting "processes". It needs root. Services that
+systemd starts do not need it.
 
 The audit trail gets your name and the program, without its arguments. So inside such a
 login, the agent must be running. Elsewhere, this only runs the command.
 
-The program still has your terminal, and gets SIGHUP when that closes. Put "setsid -f" before
-a program that does not detach by itself. See docs/guides/ssh.md.
+The program still has your terminal, and gets SIGHUP when that closes. Put "setsid -f"
+before a program that does not detach by itself. See docs/guides/ssh.md.
 
 The exit code is that of the program, or 1 if it was not started.`,
 		Example: `  sudo curfew keep nginx

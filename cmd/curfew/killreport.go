@@ -106,6 +106,7 @@ func (a *app) printStatements(res api.KillResult, local bool) {
 	if local {
 		fmt.Fprintln(a.out, "statements: not checked; the agent tries to stop them when it runs;",
 			"to see the result, repeat the kill without --local")
+		fmt.Fprintln(a.out, `processes started through an SSH service without the setting "processes" may still run`)
 		return
 	}
 	if summary := res.Statements().String(); summary != "" {

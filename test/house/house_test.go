@@ -32,11 +32,12 @@ var ours = map[string][]string{
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
 		"cmd/internal/connector", "internal/dialout", "agent/atomicfile", "internal/proxyenv",
-		"internal/procmark", "internal/reaper", // keep and doctor
+		"cmd/internal/proclist", "internal/procmark", "internal/reaper", // keep and doctor
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
-	"cmd/top":         {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing"},
+	"cmd/top": {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing",
+		"cmd/internal/proclist"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
 		"cmd/text", "internal/listing"},
@@ -69,6 +70,7 @@ var ours = map[string][]string{
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
 	"cmd/internal/logbuffer":  {},
+	"cmd/internal/proclist":   {"agent/api"},
 	"cmd/internal/namesakes":  {"agent/api"},
 	"agent/internal/textfile": {},
 	"agent/internal/spelling": {},
