@@ -39,7 +39,8 @@ func TestOrderReportsWhatTheReviewHasEndedFirst(t *testing.T) {
 	if again := r.conclude("ann", r.endFor(session.ReasonKilled), r.clock.Boot()); again.Total() != 0 {
 		t.Errorf("a second kill: %+v", again)
 	}
-	if r.review(); len(r.audit) != 1 || r.audit[0].Ended != 1 {
+	r.review()
+	if len(r.audit) != 1 || r.audit[0].Ended != 1 {
 		t.Errorf("the trail has %+v", r.audit)
 	}
 }
@@ -185,5 +186,15 @@ func TestOwnerOfTheFirstReleaseIsRead(t *testing.T) {
 	isWhole := o.Session.ID == session.ID{1} && o.Session.Born == 5 && o.Until == 7 && o.Service == "ssh.db1" && o.Began == 6
 	if !isWhole || !o.hasName("Ann") || !o.hasName("u1") || o.Spared.Year() != 2026 {
 		t.Errorf("%+v", o)
+	}
+}
+
+func TestOrderRightAfterALocalKillIsOver(t *testing.T) {
+	r := newRig(t)
+	r.job(r.signIn("ann"), onKill)
+	NewLocalKill(r.kernel, r.clock, api.KillRequest{All: true}, nil).Run(kit.Patience)
+
+	if got := r.conclude("ann", r.endFor(session.ReasonLogout), r.clock.Boot()); got.ProcessCounts != (api.ProcessCounts{}) {
+		t.Errorf("%+v", got)
 	}
 }
