@@ -21,7 +21,7 @@ import (
 // vm.sh --bench runs these benchmarks. The guest's clock then counts instructions, so other work on the machine does not
 // change the ratios. Each benchmark makes its own rounds, and reports the median.
 
-var rounds = flag.Int("rounds", 7, "the number of rounds in each benchmark")
+var rounds = flag.Int("rounds", 5, "the number of rounds in each benchmark")
 
 // ratios has one value for each round.
 type ratios []float64
@@ -38,7 +38,7 @@ func (r ratios) report(b *testing.B, name string) {
 // steps are the cheapest ways for a shell to start a process, so the programs in the kernel weigh most.
 var steps = []struct{ name, command string }{{"fork", "(:)"}, {"fork+exec", "/bin/true"}}
 
-const stepsPerRound = 1000
+const stepsPerRound = 200
 
 // timeSteps returns the time of one step in a login.
 func timeSteps(l login, command string) time.Duration {

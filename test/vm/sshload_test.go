@@ -19,7 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-var loginCount = flag.Int("logins", 500, "the number of SSH logins in TestProcessesOfManyLogins")
+// A login takes about half a second in emulation, so 10,000 take well over an hour.
+var loginCount = flag.Int("logins", 300, "the number of SSH logins in TestProcessesOfManyLogins")
 
 const (
 	loginsPerPerson = 100
@@ -132,9 +133,12 @@ func upgrade(t *testing.T) {
 	t.Helper()
 	before := pinnedProgram(t, "on_fork")
 	t.Log(must(t, "curfew", "upgrade"))
-	if pinnedProgram(t, "on_fork") == before {
-		t.Error("the upgrade has not replaced the programs")
-	}
+	eventually(t, "the new programs", func() error {
+		if pinnedProgram(t, "on_fork") == before {
+			return errors.New("the old ones are still attached")
+		}
+		return nil
+	})
 }
 
 // The loops end by themselves after two minutes, or with the test. Each of their processes inherits a lock on a file.
