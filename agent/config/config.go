@@ -224,7 +224,7 @@ type Service struct {
 	GatewayAddresses []netip.Prefix `yaml:"gateway_addresses"`
 
 	// Processes says when the agent ends what people have started through an sshd on its own host. Empty: never.
-	Processes string `yaml:"processes" oneof:"end-on-kill|end-with-session" json:",omitempty"`
+	Processes string `yaml:"processes" oneof:"end-on-kill|end-with-session"`
 
 	// The fields below are for web applications.
 
