@@ -265,6 +265,9 @@ func (t *Tracker) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
+		if !t.isOn() { // a reload can have taken the Keeper away during the step
+			err = nil
+		}
 		t.noteResult(err)
 
 		if err == nil && t.isEmpty.Load() {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
@@ -20,7 +21,9 @@ const pinRoot = "curfew-processes"
 
 // Marks gives access to the marks and records of one agent. It is safe for concurrent use, also by several processes.
 type Marks struct {
-	maps  marksMaps
+	maps marksMaps
+
+	mu    sync.RWMutex // only Renew changes the fields below
 	list  *link.Iter
 	trap  *ebpf.Program
 	links map[string]link.Link // by the name of the pin; nil after Open
@@ -148,6 +151,22 @@ func Open(instance string, pids ...int) (_ *Marks, err error) {
 		return nil, err
 	}
 	return m, nil
+}
+
+// Renew is Load for the result of Open. It replaces the programs that an earlier release has pinned, while m is in use.
+func (m *Marks) Renew(instance string) error {
+	other, err := Load(instance)
+	if err != nil {
+		return err
+	}
+
+	m.mu.Lock()
+	m.list, other.list = other.list, m.list
+	m.trap, other.trap = other.trap, m.trap
+	m.links, other.links = other.links, m.links
+	m.mu.Unlock()
+
+	return other.Close()
 }
 
 // Close releases the descriptors. What is pinned goes on working.

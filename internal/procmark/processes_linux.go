@@ -35,7 +35,9 @@ type Process struct {
 
 // Processes returns the marked processes. It can miss those that begin meanwhile: compare Login.Forks.
 func (m *Marks) Processes() ([]Process, error) {
+	m.mu.RLock()
 	output, err := m.list.Open()
+	m.mu.RUnlock()
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
@@ -112,6 +114,9 @@ func (m *Marks) Signal(p Process, signal unix.Signal) (sent bool, err error) {
 // Trap makes the kernel kill the commands of ended logins at their next system call, until the result is closed. That
 // stops processes which fork faster than they can be listed. Meanwhile, each system call on the host takes longer.
 func (m *Marks) Trap() (io.Closer, error) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+
 	attached, err := link.AttachTracing(link.TracingOptions{Program: m.trap})
 	if err != nil {
 		return nil, explain("attach the trap for system calls", err)

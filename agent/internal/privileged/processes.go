@@ -33,6 +33,8 @@ type processTracking struct {
 	// These are nil while no service has the setting.
 	keeper *reaper.Keeper
 	stop   func()
+
+	inherited *procmark.Marks // nil unless the Keeper still has the programs from before an upgrade
 }
 
 // trackedServices returns the upstreams of the services with the setting, and the names of all others.
@@ -54,7 +56,11 @@ func (t *processTracking) offer(c *config.Config) error {
 
 	tracked, _ := trackedServices(c)
 	if len(tracked) > 0 && t.keeper == nil {
-		if err := t.start(); err != nil {
+		marks, err := procmark.Load(instance(t.fixed.config()))
+		if err == nil {
+			err = t.start(marks, tracked)
+		}
+		if err != nil {
 			return lacksTracking(tracked, err)
 		}
 	}
@@ -66,6 +72,27 @@ func (t *processTracking) offer(c *config.Config) error {
 		t.keeper.Use(both)
 	}
 	return nil
+}
+
+// resume serves with the pinned programs after an upgrade. Loading the new ones takes time, in which logins and the ends
+// of sockets would wait. So follow does that.
+func (t *processTracking) resume(inUse *enforcer.Settings) {
+	c, err := configIn(inUse)
+	if err != nil {
+		return // follow reports it
+	}
+	tracked, _ := trackedServices(c)
+	if len(tracked) == 0 {
+		return
+	}
+
+	marks, err := procmark.Open(instance(t.fixed.config()))
+	if err != nil || t.start(marks, tracked) != nil { // the upgrade can have added the setting
+		t.follow(inUse)
+		return
+	}
+	t.accepted = tracked
+	t.inherited = marks
 }
 
 // follow applies the settings that the proxy process uses, unless it has done so before.
@@ -82,6 +109,13 @@ func (t *processTracking) follow(inUse *enforcer.Settings) {
 		t.log.Error("the setting processes is not applied; reload to try again", "error", err)
 	}
 	t.followed = inUse
+
+	if t.inherited != nil {
+		if err := t.inherited.Renew(instance(t.fixed.config())); err != nil {
+			t.log.Error("the programs that mark processes are still those from before the upgrade", "error", err)
+		}
+		t.inherited = nil
+	}
 }
 
 // use gives up the marks of services without the setting.
@@ -116,17 +150,16 @@ func unlessForbidden(err error) error {
 	return err
 }
 
-func (t *processTracking) start() error {
-	marks, err := procmark.Load(instance(t.fixed.config()))
-	if err != nil {
-		return err
-	}
+// start runs a Keeper, which owns marks.
+func (t *processTracking) start(marks *procmark.Marks, tracked map[string]string) error {
 	l, err := childsocket.Listen("unix", reaper.SocketPath(t.fixed.Run), t.fixed.UID, t.fixed.GID)
 	if err != nil {
 		return errors.Join(err, marks.Close())
 	}
 
 	keeper := reaper.NewKeeper(marks, bpf.Now, t.log)
+	keeper.Use(tracked) // claims can be waiting for the socket
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { keeper.Serve(ctx, l, childsocket.IsChild) })
@@ -148,6 +181,7 @@ func (t *processTracking) close() {
 	}
 	t.keeper = nil
 	t.stop = nil
+	t.inherited = nil
 }
 
 // checkTracking returns the error that offer would have, and changes nothing.

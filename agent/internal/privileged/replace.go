@@ -227,7 +227,7 @@ func (in *inheritance) open(o Options) (e *process, err error) {
 	if err := e.loader.keys.resume(in.Enforcer.Settings); err != nil {
 		o.Log.Error("accounts get no certificates until a reload", "error", err)
 	}
-	e.loader.tracking.follow(&in.Enforcer.Settings)
+	e.loader.tracking.resume(&in.Enforcer.Settings)
 	switch os.Getenv(faultEnv) {
 	case "panic":
 		panic("for a test")
