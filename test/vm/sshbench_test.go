@@ -21,7 +21,7 @@ import (
 // vm.sh --bench runs these benchmarks. The guest's clock then counts instructions, so other work on the machine does not
 // change the ratios. Each benchmark makes its own rounds, and reports the median.
 
-var rounds = flag.Int("rounds", 5, "the number of rounds in each benchmark")
+var rounds = flag.Int("rounds", 3, "the number of rounds in each benchmark")
 
 // ratios has one value for each round.
 type ratios []float64
@@ -35,21 +35,27 @@ func (r ratios) report(b *testing.B, name string) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// steps are the cheapest ways for a shell to start a process, so the programs in the kernel weigh most.
-var steps = []struct{ name, command string }{{"fork", "(:)"}, {"fork+exec", "/bin/true"}}
+// steps say what a child does, in Perl. They do as little as they can, so the programs in the kernel weigh most.
+var steps = []struct{ name, child string }{
+	{"fork", fmt.Sprintf("syscall %d, 0", unix.SYS_EXIT_GROUP)},
+	{"fork+exec", `exec "/bin/true"`},
+}
 
-const stepsPerRound = 200
+// stepsScript prints the median time of 101 steps in nanoseconds, which leaves out the guest's other work. Random
+// addresses would change the size of the page tables, and with it each fork, by more than the programs cost.
+const stepsScript = `setarch -R perl -e '
+	sub now { syscall %d, %d, my $time = "x" x 16; my ($s, $ns) = unpack "qq", $time; $s * 1000000000 + $ns }
+	for (0 .. 100) { my $began = now; fork or %s; wait; push @times, now() - $began }
+	print +(sort { $a <=> $b } @times)[50]'`
 
 // timeSteps returns the time of one step in a login.
-func timeSteps(l login, command string) time.Duration {
+func timeSteps(l login, child string) time.Duration {
 	l.t.Helper()
-	out := l.run(fmt.Sprintf(`began=$(date +%%s%%N); i=0
-		while [ $i -lt %d ]; do %s; i=$((i + 1)); done
-		echo $(($(date +%%s%%N) - began))`, stepsPerRound, command))
+	out := l.run(fmt.Sprintf(stepsScript, unix.SYS_CLOCK_GETTIME, unix.CLOCK_MONOTONIC, child))
 
-	total, err := strconv.ParseInt(out, 10, 64)
+	median, err := strconv.ParseInt(out, 10, 64)
 	check(l.t, err)
-	return time.Duration(total / stepsPerRound)
+	return time.Duration(median)
 }
 
 // timeLogins returns the time of each step, in a direct login and in one through the agent.
@@ -57,7 +63,7 @@ func (h *host) timeLogins(p person, s sshService) map[string]time.Duration {
 	times := map[string]time.Duration{}
 	for kind, l := range map[string]login{"unmarked": h.directLogin(s), "marked": h.login(p, s)} {
 		for _, step := range steps {
-			times[kind+"-"+step.name] = timeSteps(l, step.command)
+			times[kind+"-"+step.name] = timeSteps(l, step.child)
 		}
 		l.Close()
 	}
@@ -159,9 +165,7 @@ func BenchmarkEndProcesses(b *testing.B) {
 		}
 
 		results = append(results, float64(byOrder)/float64(byList))
-		if round == 0 {
-			b.Logf("kill -9: %v; curfew kill: %v", byList, byOrder)
-		}
+		b.Logf("round %d: kill -9: %v; curfew kill: %v", round+1, byList, byOrder)
 	}
 	results.report(b, "curfew/kill-9")
 }
