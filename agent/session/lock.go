@@ -95,11 +95,10 @@ type lockRule struct {
 func (lockRule) check(w *Cutoff) error { return checkDated(w) }
 
 func (r lockRule) ends(t *Table, w *Cutoff, s *Session) bool {
-	end, ended := r.endedAt(t, w)
-	if !ended {
+	if r.inForce(t, w) {
 		return true
 	}
-	if r.byClaim && s.Validated != 0 && s.wallOf(s.Validated).After(end) { // it may have got the claim since
+	if r.mayHaveMissed(t, w, s) {
 		return false
 	}
 	return s.evades(w, false) || t.bornBeforeLocked(s.Origin, s.Born, w)

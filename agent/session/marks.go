@@ -47,7 +47,8 @@ func mergeMarks(a, b Cutoff) Cutoff {
 // sessionEnd returns the end of the sessions that a cutoff ends. A mark has names in the place of a message.
 func (w *storedCutoff) sessionEnd() End {
 	if is[markRule](w) {
-		return End{Reason: ReasonKilled, Message: "it began after a kill, without a new authentication", At: w.End.At}
+		const why = "it began after a kill, without a new authentication"
+		return End{Reason: ReasonKilled, By: w.End.By, Message: why, At: w.End.At}
 	}
 	return w.End
 }
@@ -91,7 +92,7 @@ func (t *Table) RequireAuthentication() error {
 	now := t.cfg.Clock.Wall()
 	t.mu.Lock()
 	stored, _ := t.putCutoffLocked(meaning{rule: restoreMark}.with(Cutoff{Origin: t.self, Keep: ReauthenticateFor,
-		Before: OriginTime(t.cfg.Clock.Boot()), Fresh: FreshFrom(now), End: End{Reason: ReasonKilled, At: now}}))
+		Before: OriginTime(t.cfg.Clock.Boot()), Fresh: FreshFrom(now), End: End{Reason: ReasonKilled, By: ByRestore, At: now}}))
 	w := stored.Cutoff
 	t.mu.Unlock()
 	return t.saveCutoff(stored, w)

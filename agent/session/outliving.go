@@ -7,10 +7,11 @@ import "slices"
 // The processes that somebody starts through SSH can outlive their session, and also the table's memory of it. Their
 // keeper has a copy of the session, and asks the table what has happened since.
 
-// Values of End.By for ends that count as kills only to make people authenticate again. They are about nobody.
+// Values of End.By for ends that count as kills only to make people authenticate again. Nobody has ordered them.
 const (
 	ByRestore       = "restore"
 	ByConfiguration = "configuration"
+	ByJournal       = "journal" // the disk was full, so the true reason is lost
 )
 
 // IsKill reports whether an end comes from a kill, a lock or a deactivation.
@@ -18,11 +19,13 @@ func (e *End) IsKill() bool {
 	return e != nil && e.Reason.after() == AfterKill && !e.isPrecaution()
 }
 
-func (e *End) isPrecaution() bool { return e.By == ByRestore || e.By == ByConfiguration }
+func (e *End) isPrecaution() bool {
+	return e.By == ByRestore || e.By == ByConfiguration || e.By == ByJournal
+}
 
 // LastExtension returns the present state of a session's last extension, or else of the session itself. Unlike Latest, it also
 // finds an extension that came after a timeout here. If the table has neither, it returns s, and known is false.
-// A session that is not live gets the names and groups of its person's newest session.
+// A session that is not live loses the groups that its person has left, and the names that now mean others.
 func (t *Table) LastExtension(s Session) (latest Session, known bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,17 +47,40 @@ func (t *Table) LastExtension(s Session) (latest Session, known bool) {
 		s = t.sessionLocked(last)
 	}
 
-	p := t.personLocked(s.Identity.Issuer, s.Identity.Subject)
-	if p != nil && (!known || s.Ended != nil) {
-		newest := unixNano(s.Created)
-		for e := range entriesOf(p) {
-			if e.created > newest {
-				newest = e.created
-				s.Identity = e.identity.Identity
-			}
-		}
+	if !known || s.Ended != nil {
+		t.dropOutdatedLocked(&s)
 	}
 	return s, known
+}
+
+// dropOutdatedLocked adds nothing, because an old order for a name or a group would then select the session.
+func (t *Table) dropOutdatedLocked(s *Session) {
+	user := &s.Identity
+	self := t.personLocked(user.Issuer, user.Subject)
+
+	for _, name := range []*string{&user.UserName, &user.UPN, &user.Email} {
+		if *name == "" {
+			continue
+		}
+		meant, _ := t.resolveLocked(target{issuer: user.Issuer, name: *name})
+		if len(meant) > 0 && !slices.Contains(meant, self) {
+			*name = ""
+		}
+	}
+
+	if self == nil {
+		return
+	}
+	var newest *entry
+	for e := range entriesOf(self) {
+		if e.created > unixNano(s.Created) && (newest == nil || e.created > newest.created) {
+			newest = e
+		}
+	}
+	if newest != nil {
+		hasLeft := func(group string) bool { return !newest.identity.HasGroup(group) }
+		user.Groups = slices.DeleteFunc(slices.Clone(user.Groups), hasLeft)
+	}
 }
 
 // Kills has the newest kills, locks and deactivations of a person, as seen from one session. Each field can be nil.
@@ -86,6 +112,7 @@ func (t *Table) KillsOf(s *Session) Kills {
 		switch {
 		case isLock && lock.inForce(t, &w.Cutoff):
 			certain = append(certain, end)
+		case isLock && lock.mayHaveMissed(t, &w.Cutoff, s):
 		case (!isLock && !is[endRule](w)) || !t.canCompareLocked(s, &w.Cutoff):
 			uncertain = append(uncertain, end)
 		case t.bornBeforeLocked(s.Origin, s.Born, &w.Cutoff):
@@ -112,6 +139,12 @@ func (t *Table) KillsOf(s *Session) Kills {
 func (r lockRule) inForce(t *Table, w *Cutoff) bool {
 	_, ended := r.endedAt(t, w)
 	return !ended
+}
+
+// mayHaveMissed reports whether a session may have got the name or the group of a lock only after the lock's end.
+func (r lockRule) mayHaveMissed(t *Table, w *Cutoff, s *Session) bool {
+	end, _ := r.endedAt(t, w)
+	return r.byClaim && s.Validated != 0 && s.wallOf(s.Validated).After(end)
 }
 
 // canCompareLocked reports whether bornBeforeLocked knows its answer. Otherwise that function is on the safe side for sessions.

@@ -145,7 +145,8 @@ func (s *Store) applyJournal() error {
 			return damaged(s.db.Path(), err)
 		}
 		if v.Ended == nil {
-			v.Ended = &session.End{Reason: session.ReasonKilled, Message: "ended while the disk was full", At: s.cfg.Clock.Wall().Round(time.Second)}
+			v.Ended = &session.End{Reason: session.ReasonKilled, By: session.ByJournal,
+				Message: "ended while the disk was full", At: s.cfg.Clock.Wall().Round(time.Second)}
 			s.SaveSoon(v)
 		}
 	}

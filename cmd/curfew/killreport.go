@@ -33,17 +33,17 @@ func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillRe
 	endsNothing := len(res.Sessions)+len(res.Connections) == 0
 	switch {
 	case !res.Matched() && res.Lock == nil:
-		a.printKilledProcesses(res) // the error says that nothing matches
+		a.printKilledProcesses(res, local) // the error says that nothing matches
 		return nil
 	case endsNothing:
 		fmt.Fprintln(a.out, withoutSessions(res, local))
 		a.printStatements(res, local)
-		a.printKilledProcesses(res)
+		a.printKilledProcesses(res, local)
 		return a.printKilledNodes(res.Nodes)
 	case res.DryRun && !oneConnection:
 		err := a.printMatched(ctx, res)
 		a.printStatements(res, false)
-		a.printKilledProcesses(res)
+		a.printKilledProcesses(res, local)
 		return err
 	}
 
@@ -68,7 +68,7 @@ func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillRe
 	}
 	fmt.Fprintf(a.out, "check: %s%s\n", check(res), layers)
 	a.printStatements(res, local)
-	a.printKilledProcesses(res)
+	a.printKilledProcesses(res, local)
 	return a.printKilledNodes(res.Nodes)
 }
 
@@ -87,7 +87,7 @@ func withoutSessions(res api.KillResult, local bool) string {
 }
 
 // printKilledProcesses prints the processes of all nodes, and the services whose processes no kill ends.
-func (a *app) printKilledProcesses(res api.KillResult) {
+func (a *app) printKilledProcesses(res api.KillResult, local bool) {
 	report := proclist.Of(res)
 	if summary := report.Summary(); summary != "" {
 		fmt.Fprintln(a.out, text.Clean(summary))
@@ -99,6 +99,9 @@ func (a *app) printKilledProcesses(res api.KillResult) {
 	if line := proclist.Untracked(res.Untracked); line != "" {
 		fmt.Fprintf(a.out, "%s; see docs/guides/ssh.md\n", text.Clean(line))
 	}
+	if local { // it reads no configuration
+		fmt.Fprintln(a.out, `processes started through an SSH service without the setting "processes" may still run`)
+	}
 }
 
 // printStatements prints the database statements of all nodes, and then those of each node that had some.
@@ -106,7 +109,6 @@ func (a *app) printStatements(res api.KillResult, local bool) {
 	if local {
 		fmt.Fprintln(a.out, "statements: not checked; the agent tries to stop them when it runs;",
 			"to see the result, repeat the kill without --local")
-		fmt.Fprintln(a.out, `processes started through an SSH service without the setting "processes" may still run`)
 		return
 	}
 	if summary := res.Statements().String(); summary != "" {

@@ -61,7 +61,7 @@ func TestLocalKillOfOnlyProcesses(t *testing.T) {
 	var out strings.Builder
 	err := (&app{out: &out}).printKill(t.Context(), api.KillRequest{Subject: "alice"}, res, true)
 	if err != nil || !strings.HasPrefix(out.String(), "no connection matches, but") ||
-		!strings.HasSuffix(out.String(), "processes: 1 ended, 0 left\n  sleep as alice: 1 ended\n") {
+		!strings.Contains(out.String(), "processes: 1 ended, 0 left\n  sleep as alice: 1 ended\n") {
 		t.Errorf("%v:\n%s", err, &out)
 	}
 }

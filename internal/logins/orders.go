@@ -74,7 +74,7 @@ func (t *Tracker) applyOrder(ctx context.Context, o Order) (map[uint64]meantLogi
 	if err := t.refreshLocked(ctx, false); err != nil {
 		return nil, err
 	}
-	err := t.reviewLocked(ctx, func(l *login) *session.End {
+	_, err := t.reviewLocked(ctx, func(l *login) *session.End {
 		if o.End.IsKill() && l.owner.Began < o.Began && o.Means(l.asEnded(), l.owner.Service) {
 			return &o.End
 		}

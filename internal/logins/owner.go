@@ -36,6 +36,8 @@ type owner struct {
 	Names []string `json:"names,omitempty"`
 	// Spared is the time of the person's newest kill that the session has outlived, or else of its sign-in.
 	Spared time.Time `json:"spared"`
+	// WithSession means that the service had the policy EndWithSession while the session was live.
+	WithSession bool `json:"with_session,omitempty"`
 }
 
 // setSession keeps what the owner needs of a session.
@@ -43,7 +45,7 @@ func (o *owner) setSession(s *session.Session) {
 	o.Until = s.Until
 	o.Session = session.Session{
 		ID: s.ID, Identity: s.Identity, Facts: session.Facts{Method: s.Method, SID: s.SID},
-		Created: s.Created, Deadline: s.Deadline, Origin: s.Origin, Born: s.Born,
+		Created: s.Created, Deadline: s.Deadline, Origin: s.Origin, Born: s.Born, Ends: s.Ends, Validated: s.Validated,
 	}
 	if s.Ended != nil {
 		o.Session.Ended = &session.End{Reason: s.Ended.Reason, By: s.Ended.By, At: s.Ended.At}

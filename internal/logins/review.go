@@ -12,19 +12,23 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/reaper"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // The rules read only the state of the session table. So it does not matter when, and by which message, this node learns
 // of an order.
 //
 //  1. Nothing ends while the session, or an extension of it, is live.
-//  2. A login ends if its session was killed, or if its person was killed after the session's sign-in.
+//  2. A login ends if its session was killed, or if its person was killed after the session's sign-in. The kill of
+//     another session counts only if it came after this one's end.
 //  3. With EndWithSession, it also ends with its session.
 
+// storedAtOnce limits the records that one step updates, so that no order waits for all of them.
+const storedAtOnce = 100
+
 // reviewLocked ends the logins that the rules end, and those for which byOrder returns an end. ByOrder may be nil. The
-// function also brings the records up to date. It needs Tracker.reviewing.
-func (t *Tracker) reviewLocked(ctx context.Context, byOrder func(*login) *session.End) error {
-	policies := t.Policies()
+// function returns the owners that have changed. It needs Tracker.reviewing.
+func (t *Tracker) reviewLocked(ctx context.Context, byOrder func(*login) *session.End) (map[*login]owner, error) {
 	kills := map[*login]*session.End{}
 	timeouts := map[*login]*session.End{}
 	changed := map[*login]owner{}
@@ -46,7 +50,7 @@ func (t *Tracker) reviewLocked(ctx context.Context, byOrder func(*login) *sessio
 			end = byOrder(l)
 		}
 		if !isLive && end == nil {
-			end = t.endOf(l, policies[l.service])
+			end = t.endOf(l)
 		}
 
 		switch {
@@ -58,31 +62,18 @@ func (t *Tracker) reviewLocked(ctx context.Context, byOrder func(*login) *sessio
 		}
 	}
 
-	// Ends come first, because they are urgent.
-	err := cmp.Or(t.endLocked(ctx, kills, false), t.endLocked(ctx, timeouts, true))
-	for _, l := range t.all() {
-		if err == nil {
-			err = t.storeLocked(ctx, l, changed, policies[l.service])
-		}
-	}
-	return err
+	return changed, cmp.Or(t.endLocked(ctx, kills, false), t.endLocked(ctx, timeouts, true))
 }
 
 // endOf returns why a login whose session is not live must end, or nil.
-func (t *Tracker) endOf(l *login, policy Policy) *session.End {
+func (t *Tracker) endOf(l *login) *session.End {
 	s := &l.session
 	if s.Ended.IsKill() {
 		return s.Ended
 	}
-
 	kills := t.Table.KillsOf(s)
-	switch {
-	case kills.Later != nil:
+	if kills.Later != nil {
 		return kills.Later
-	case kills.Undated != nil && kills.Undated.At.After(l.owner.Spared):
-		return kills.Undated
-	case policy != EndWithSession:
-		return nil
 	}
 
 	end := s.Ended
@@ -95,7 +86,21 @@ func (t *Tracker) endOf(l *login, policy Policy) *session.End {
 	if end.Reason.Timeout() && !t.Informed() { // another node may have extended the session while this one was off
 		return nil
 	}
-	return end
+
+	if kill := kills.Undated; kill != nil && kill.At.After(l.owner.Spared) {
+		if kill.At.After(end.At) || kill.At.After(s.Deadline) { // a node that was off notices a timeout late
+			return kill
+		}
+	}
+	if t.endsWithSession(&l.owner) {
+		return end
+	}
+	return nil
+}
+
+// endsWithSession is false for the sessions that had ended before their service got that policy.
+func (t *Tracker) endsWithSession(o *owner) bool {
+	return o.WithSession && t.Policies()[servicename.Plain(o.Service)] == EndWithSession
 }
 
 // ownerNow returns an owner with the present state of its session.
@@ -103,6 +108,8 @@ func (t *Tracker) ownerNow(o owner, s *session.Session, isLive bool) owner {
 	o.setSession(s)
 
 	if isLive {
+		o.WithSession = t.Policies()[servicename.Plain(o.Service)] == EndWithSession
+
 		kills := t.Table.KillsOf(s)
 		for _, kill := range []*session.End{kills.Undated, kills.Earlier} { // after a restart, Earlier can be undated
 			if kill != nil && kill.At.After(o.Spared) {
@@ -124,11 +131,11 @@ func (t *Tracker) ownerNow(o owner, s *session.Session, isLive bool) owner {
 
 // deadlineOf returns when the Keeper must end a login if this process hangs, or zero. An idle timeout does not count:
 // only this process can know whether the person is busy at another node.
-func deadlineOf(policy Policy, s *session.Session) session.Instant {
-	if policy != EndWithSession {
+func (t *Tracker) deadlineOf(o *owner) session.Instant {
+	if !t.endsWithSession(o) {
 		return 0
 	}
-	return s.Until
+	return o.Until
 }
 
 func (t *Tracker) endLocked(ctx context.Context, causes map[*login]*session.End, gently bool) error {
@@ -152,24 +159,36 @@ func (t *Tracker) endLocked(ctx context.Context, causes map[*login]*session.End,
 	return nil
 }
 
-// storeLocked updates the record of a login if its owner is in changed, or if its deadline has changed.
-func (t *Tracker) storeLocked(ctx context.Context, l *login, changed map[*login]owner, policy Policy) error {
-	if l.isEnding() {
-		return nil
-	}
+// storeLocked updates the records whose owners are in changed, and those whose deadlines have changed.
+func (t *Tracker) storeLocked(ctx context.Context, changed map[*login]owner) error {
+	stored := 0
+	for _, l := range t.all() {
+		o, hasChanged := changed[l]
+		if !hasChanged {
+			o = l.owner
+		}
 
-	deadline := deadlineOf(policy, &l.session)
-	if deadline != 0 && deadline <= t.Clock.Boot() { // see endOf
-		deadline = l.status.Deadline
-	}
-	o, hasChanged := changed[l]
-	if !hasChanged && deadline == l.status.Deadline {
-		return nil
-	}
-	if !hasChanged {
-		o = l.owner
-	}
+		deadline := t.deadlineOf(&o)
+		if deadline != 0 && deadline <= t.Clock.Boot() { // see endOf
+			deadline = l.status.Deadline
+		}
+		if l.isEnding() || (!hasChanged && deadline == l.status.Deadline) {
+			continue
+		}
 
+		if stored == storedAtOnce {
+			t.Wake()
+			break
+		}
+		if err := t.updateLocked(ctx, l, o, deadline); err != nil {
+			return err
+		}
+		stored++
+	}
+	return nil
+}
+
+func (t *Tracker) updateLocked(ctx context.Context, l *login, o owner, deadline session.Instant) error {
 	data, err := o.encode()
 	if err != nil { // the old names must do
 		t.Log.Warn("record of an SSH login not updated", "session", o.Session.ID, "error", err)

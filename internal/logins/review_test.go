@@ -30,6 +30,7 @@ func TestWhichEndsOfASessionEndProcesses(t *testing.T) {
 		{session.End{Reason: session.ReasonIdle}, none, unix.SIGTERM},
 		{session.End{Reason: session.ReasonAbsolute}, none, unix.SIGTERM},
 		{session.End{Reason: session.ReasonKilled, By: session.ByConfiguration}, none, unix.SIGKILL},
+		{session.End{Reason: session.ReasonKilled, By: session.ByJournal}, none, unix.SIGKILL},
 	} {
 		t.Run(string(c.end.Reason)+c.end.By, func(t *testing.T) {
 			r := newRig(t)
@@ -214,4 +215,58 @@ func TestLockOfAGroupSparesAFormerMember(t *testing.T) {
 	lock := session.Lock{ID: "l", Group: "contractors", End: r.endFor(session.ReasonLocked)}
 	r.raise(lock.Cutoffs(r.Table.Origin(), r.clock.Boot())...)
 	r.wantRunning("the job", job)
+}
+
+// The node was off during both ends.
+func TestLateKillOfOneSessionSparesAnotherThatWasLive(t *testing.T) {
+	r := newRig(t)
+	desktop := r.signIn("ann")
+	job := r.job(desktop, onKill)
+
+	_, _ = r.Table.End(r.signIn("ann").ID, r.endFor(session.ReasonKilled))
+	r.end(desktop, r.endFor(session.ReasonIdle))
+	r.wantRunning("the job", job)
+}
+
+func TestOldOrderSparesWhoGetsItsNameOrGroupLater(t *testing.T) {
+	r := newRig(t)
+	first := r.signIn("ann")
+	job := r.job(first, onKill)
+	r.end(first, r.endFor(session.ReasonIdle))
+
+	r.killByName("sam", r.endFor(session.ReasonKilled))
+	lock := session.Lock{ID: "l", Group: "dba", End: r.endFor(session.ReasonLocked)}
+	r.raise(lock.Cutoffs(r.Table.Origin(), r.clock.Boot())...)
+	r.raise(lock.Unlock(r.Table.Origin(), r.clock.Boot(), r.endFor("unlocked")))
+
+	r.pass(time.Minute)
+	renamed := session.Identity{Issuer: "idp", Subject: "id-of-ann", UserName: "sam", Groups: []string{"dba"}}
+	must(r.Table.Create(session.Session{Identity: renamed, Key: session.Key{1}}, time.Hour))
+	r.wantRunning("the job", job)
+}
+
+func TestKillOfANamesakeSparesTheForgottenOwnerOfTheName(t *testing.T) {
+	r := newRig(t)
+	job := r.job(r.signIn("sam"), onKill)
+	r.pass(40 * 24 * time.Hour)
+	r.forgetSessions()
+
+	namesake := session.Identity{Issuer: "idp", Subject: "another", UserName: "sam"}
+	must(r.Table.Create(session.Session{Identity: namesake, Key: session.Key{1}}, time.Hour))
+	r.killByName("sam", r.endFor(session.ReasonKilled))
+	r.wantRunning("the job", job)
+}
+
+func TestStricterPolicySparesSessionsThatHadEnded(t *testing.T) {
+	r := newRig(t)
+	ended := r.signIn("ann")
+	old := r.job(ended, onKill)
+	r.end(ended, r.endFor(session.ReasonLogout))
+	live := r.signIn("bob")
+	job := r.job(live, onKill)
+
+	r.Policies = func() map[string]Policy { return map[string]Policy{onKill: EndWithSession} }
+	r.wantRunning("the job of the ended session", old)
+	r.end(live, r.endFor(session.ReasonLogout))
+	r.wantEnded("the job of the session that was live", job)
 }

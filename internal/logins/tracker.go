@@ -109,8 +109,7 @@ func (t *Tracker) isOn() bool { return len(t.Policies()) > 0 }
 // Claim makes the kernel mark what sshd starts for a connection, if the connection's service has a policy.
 func (t *Tracker) Claim(c *session.Connection, upstream *net.TCPConn) error {
 	service := servicename.Plain(c.Service)
-	policy := t.Policies()[service]
-	if policy == 0 {
+	if t.Policies()[service] == 0 {
 		return nil
 	}
 	s, err := t.Table.ByID(c.Session())
@@ -132,7 +131,7 @@ func (t *Tracker) Claim(c *session.Connection, upstream *net.TCPConn) error {
 	// The Keeper uses the owner only for a new login.
 	l := &login{service: service, person: s.Identity, session: s}
 	l.owner = t.ownerNow(owner{Service: c.Service, Began: t.Clock.Boot(), Spared: s.Created}, &s, true)
-	record := reaper.Record{Login: id, Deadline: deadlineOf(policy, &s)}
+	record := reaper.Record{Login: id, Deadline: t.deadlineOf(&l.owner)}
 	if record.Owner, err = l.owner.encode(); err == nil {
 		l.id, err = t.Keeper.Claim(context.Background(), service, upstream, record)
 	}
@@ -317,7 +316,10 @@ func (t *Tracker) step(ctx context.Context, refreshAt *session.Instant) error {
 		*refreshAt = now.Add(refreshEvery)
 	}
 
-	err := t.reviewLocked(ctx, nil)
+	changed, err := t.reviewLocked(ctx, nil)
+	if err == nil {
+		err = t.storeLocked(ctx, changed)
+	}
 	if isPending := t.recordLocked(); isPending {
 		*refreshAt = min(*refreshAt, now.Add(reviewEvery/2))
 	}

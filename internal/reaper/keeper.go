@@ -51,6 +51,7 @@ type Keeper struct {
 	log       *slog.Logger
 	upstreams atomic.Pointer[map[string]string] // by service
 	wake      chan struct{}                     // has room for one: there is a new end or deadline
+	lists     chan struct{}                     // has an element for each list that is being made or sent
 
 	mu        sync.Mutex // orders claims and deletions
 	deadlines map[uint64]session.Instant
@@ -62,7 +63,7 @@ type Keeper struct {
 func NewKeeper(kernel Kernel, now func() session.Instant, log *slog.Logger) *Keeper {
 	k := &Keeper{
 		kernel: kernel, reaper: New(kernel, now), now: now, log: log,
-		wake: make(chan struct{}, 1), deadlines: map[uint64]session.Instant{},
+		wake: make(chan struct{}, 1), lists: make(chan struct{}, listsAtOnce), deadlines: map[uint64]session.Instant{},
 	}
 	k.Use(nil)
 	return k

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -27,6 +28,9 @@ func PeerOf(fd int, upstream string) (session.Socket, error) {
 	if err != nil {
 		return session.Socket{}, err
 	}
+	if err := checkNamespace(fd); err != nil {
+		return session.Socket{}, err
+	}
 	if !leadsTo(own.Remote, upstream) {
 		return session.Socket{}, fmt.Errorf("the connection leads to %s, and not to the upstream %s", own.Remote, upstream)
 	}
@@ -41,6 +45,25 @@ func PeerOf(fd int, upstream string) (session.Socket, error) {
 		return session.Socket{}, errNotHere
 	}
 	return peer, nil
+}
+
+// checkNamespace refuses a socket of another network namespace. It can have the addresses of a direct login.
+func checkNamespace(fd int) error {
+	own, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return os.NewSyscallError("socket", err)
+	}
+	defer unix.Close(own)
+
+	here, ownErr := unix.GetsockoptUint64(own, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
+	there, err := unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
+	if err = errors.Join(ownErr, err); err != nil {
+		return fmt.Errorf("read the network namespace of a socket: %w", err)
+	}
+	if here != there {
+		return errors.New("the claimed socket belongs to another network namespace")
+	}
+	return nil
 }
 
 // tupleOf returns the addresses of a TCP socket that has completed its handshake, and is still connected.

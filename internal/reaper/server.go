@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -23,14 +24,33 @@ import (
 const (
 	requestsPerSecond = 1000
 	requestsAtOnce    = 128 // most of them wait for processes
+	listsAtOnce       = 2   // each can take over 100 MB
+	stopTimeout       = 2 * time.Second
 	transferTimeout   = 5 * time.Second
 )
 
 // Serve answers the requests of Clients until ctx is done, and then closes l. It ignores the peers that admit refuses.
+//
+// It waits only for a moment for the requests under way. A hostile peer can pass a socket whose close takes hours.
 func (k *Keeper) Serve(ctx context.Context, l *net.UnixListener, admit func(*net.UnixConn) bool) {
-	defer l.Close()
-	defer context.AfterFunc(ctx, func() { _ = l.SetDeadline(time.Unix(1, 0)) })() // ends Accept
+	var serving sync.WaitGroup
+	serving.Go(func() { k.accept(ctx, l, admit) })
+	<-ctx.Done()
 
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		_ = l.Close() // nothing waits to be sent
+		serving.Wait()
+	}()
+
+	select {
+	case <-stopped:
+	case <-time.After(stopTimeout):
+	}
+}
+
+func (k *Keeper) accept(ctx context.Context, l *net.UnixListener, admit func(*net.UnixConn) bool) {
 	var requests errgroup.Group
 	requests.SetLimit(requestsAtOnce)
 	for limit := rate.NewLimiter(requestsPerSecond, requestsAtOnce); limit.Wait(ctx) == nil; {
@@ -68,6 +88,11 @@ func (k *Keeper) serveOne(ctx context.Context, conn *net.UnixConn) error {
 	if err == nil {
 		a, err = k.carryOut(ctx, r, socket)
 	}
+	if err == nil && (r.verb == verbList || r.verb == verbRunning) {
+		k.lists <- struct{}{}
+		defer func() { <-k.lists }()
+		a.Logins, err = k.list(r.verb == verbRunning)
+	}
 	if ctx.Err() != nil && r.verb != verbClaim {
 		return ctx.Err()
 	}
@@ -100,6 +125,7 @@ func receiveFirstByte(conn *net.UnixConn) (first []byte, fd int, err error) {
 	return first[:n], fds[0], nil
 }
 
+// carryOut does all but making a list.
 func (k *Keeper) carryOut(ctx context.Context, r request, socket int) (a answer, err error) {
 	switch r.verb {
 	case verbClaim:
@@ -114,7 +140,6 @@ func (k *Keeper) carryOut(ctx context.Context, r request, socket int) (a answer,
 			defer stop()
 			k.await(waiting, r.logins)
 		}
-		a.Logins, err = k.list(r.verb == verbRunning)
 	default:
 		err = fmt.Errorf("a request of the kind %d", r.verb)
 	}

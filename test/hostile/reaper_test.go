@@ -5,15 +5,18 @@
 package hostile
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"syscall"
 	"testing"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/bpf"
@@ -32,6 +35,7 @@ type reaperRig struct {
 	kernel *fakemarks.Kernel
 	sshd   *net.TCPListener
 	socket string
+	stop   func()
 }
 
 func newReaperRig(t *testing.T, admit func(*net.UnixConn) bool) *reaperRig {
@@ -49,11 +53,16 @@ func newReaperRig(t *testing.T, admit func(*net.UnixConn) bool) *reaperRig {
 	keeper := reaper.NewKeeper(r.kernel, bpf.Now, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	keeper.Use(map[string]string{"box": r.sshd.Addr().String()})
 
+	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { keeper.Serve(t.Context(), l, admit) })
-	running.Go(func() { _ = keeper.Run(t.Context()) })
-	t.Cleanup(func() {
+	running.Go(func() { keeper.Serve(ctx, l, admit) })
+	running.Go(func() { _ = keeper.Run(ctx) })
+	r.stop = func() {
+		cancel()
 		running.Wait()
+	}
+	t.Cleanup(func() {
+		r.stop()
 		_ = os.RemoveAll(run)
 	})
 	return r
@@ -238,4 +247,66 @@ func TestReaperServesOnlyItsChildren(t *testing.T) {
 	if answer, _ := io.ReadAll(conn); len(answer) > 0 {
 		t.Errorf("a stranger got %q", answer)
 	}
+}
+
+// Any user of the host can make such a socket, and pass it to the proxy process.
+func TestClaimFromAnotherNamespaceIsRefused(t *testing.T) {
+	r := newReaperRig(t, anybody)
+	direct, _ := r.connect(r.sshd)
+
+	var twin net.Conn
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // never unlocked
+		err := unix.Unshare(unix.CLONE_NEWNET)
+		if err == nil {
+			err = netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}})
+		}
+		if err == nil {
+			r.listen(r.sshd.Addr().String())
+			twin, err = (&net.Dialer{LocalAddr: direct.LocalAddr()}).Dial("tcp4", r.sshd.Addr().String())
+		}
+		done <- err
+	}()
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	defer twin.Close()
+
+	if _, err := r.Claim(t.Context(), "box", twin.(*net.TCPConn), reaper.Record{}); err == nil {
+		t.Error("a direct login was claimed")
+	}
+}
+
+// The last close of a socket with SO_LINGER waits until its data is sent.
+func TestLingeringSocketHoldsUpNoStop(t *testing.T) {
+	r := newReaperRig(t, anybody)
+	stuck, _ := r.connect(r.sshd)
+	_ = stuck.SetLinger(3600)
+
+	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: r.socket})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	raw, _ := stuck.SyscallConn()
+	_ = raw.Control(func(fd uintptr) {
+		for err == nil { // until its buffers are full
+			_, err = unix.Write(int(fd), make([]byte, 1<<20))
+		}
+		_, _, err = conn.WriteMsgUnix([]byte{1}, unix.UnixRights(int(fd)), nil)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = stuck.Close()
+	r.login() // so the server has accepted the first connection, too
+
+	stopped := make(chan struct{}, 1)
+	go func() {
+		r.stop()
+		stopped <- struct{}{}
+	}()
+	kit.Eventually(t, "the server to stop", func() bool { return len(stopped) > 0 })
 }

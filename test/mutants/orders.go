@@ -27,7 +27,7 @@ var orderMutants = []mutant{
 		"for o.pending > 0 {", "for false {", inTable},
 	{"orders: the report lacks the sessions of other nodes", "agent/internal/order/prove.go",
 		"len(missed)+len(silent) == 0", "len(silent) == 0", inRevocation},
-	{"orders: a lifted lock ends a later member", "agent/session/lock.go", "if r.byClaim && ", "if false && ", inTable},
+	{"orders: a lifted lock ends a later member", "agent/session/outliving.go", "return r.byClaim && ", "return false && ", inTable},
 	{"orders: a machine comes back with an earlier token", "agent/identity/registry/registry.go",
 		"r.isNewMachineToken(n) && ", "false && ", inRegistry},
 	{"orders: an old cookie gains a second factor", "agent/identity/registry/registry.go",

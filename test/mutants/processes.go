@@ -5,9 +5,9 @@ package main
 // processMutants has the promises that a kill ends a person's processes, and nobody else's.
 var processMutants = []mutant{
 	{"processes: a late order ends nothing", "internal/logins/review.go",
-		"case kills.Later != nil:", "case false:", inPackage("./internal/logins", "LateOrders")},
+		"if kills.Later != nil {", "if false {", inPackage("./internal/logins", "LateOrders")},
 	{"processes: an old order ends a later login", "internal/logins/review.go",
-		" && kills.Undated.At.After(l.owner.Spared):", ":",
+		" && kill.At.After(l.owner.Spared) {", " {",
 		inPackage("./internal/logins", "OldOrder")},
 	{"processes: a cutoff ends what began after it", "agent/session/outliving.go",
 		"case t.bornBeforeLocked(s.Origin, s.Born, &w.Cutoff):", "case true:", inPackage("./internal/logins", "OrderThatArrives")},

@@ -44,6 +44,8 @@ type question struct {
 	OnlyReport bool `json:"only_report,omitempty"`
 	// ListProcesses asks only for the processes that Request selects, also those of live sessions.
 	ListProcesses bool `json:"list_processes,omitempty"`
+	// Matched has the first sessions that a dry run has found on all nodes.
+	Matched []session.ID `json:"matched,omitempty"`
 
 	began session.Instant // zero on other nodes, which have only Age
 }
@@ -125,7 +127,7 @@ func (all answers) put(node string, a answer) {
 func (r *run) question() question {
 	return question{
 		Request: r.Request, Who: r.Who, ByID: r.byID, Connector: r.Connector, GoneConnectors: r.GoneConnectors,
-		End: r.End, Age: r.Clock.Boot().Sub(r.began), began: r.began,
+		End: r.End, Age: r.Clock.Boot().Sub(r.began), began: r.began, Matched: r.previewed,
 		// The key of an ended session must not make the agent log in to a database again and again.
 		OnlyReport: r.Request.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
 	}

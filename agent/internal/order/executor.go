@@ -94,6 +94,7 @@ type run struct {
 	byID      []session.ID    // sessions that the order names, whose extensions must end too
 	ended     []session.Ended // here
 	elsewhere []session.ID    // that other nodes have named
+	previewed []session.ID    // the first that a dry run has found
 	silent    []string        // nodes
 
 	result   api.KillResult

@@ -50,7 +50,7 @@ func (r *run) preview(ctx context.Context) Result {
 	if s, _, err := r.Table.Get(req.Session); err == nil && req.Session != "" {
 		r.byID = append(r.byID, s.ID)
 	}
-	r.byID = append(r.byID, result.Sessions[:min(len(result.Sessions), maxPreviewed)]...)
+	r.previewed = result.Sessions[:min(len(result.Sessions), maxPreviewed)]
 	statements := answers{}
 	r.stopStatements(ctx, statements) // in a dry run, it only reports
 	r.addAnswers(statements)

@@ -28,14 +28,7 @@ func (x *Executor) processesFor(ctx context.Context, q question, began session.I
 		return logins.Report{}
 	}
 
-	selects := x.statementsOf(q)
-	if q.ListProcesses {
-		selects = x.selectsStatement(q.Request)
-	}
-	means := func(s *session.Session, service string) bool {
-		return selects(s, api.RunningStatement{Service: service})
-	}
-
+	means := x.loginsOf(q)
 	switch {
 	case q.ListProcesses:
 		return x.Logins.Running(ctx, means, api.MaxProcesses)
@@ -45,6 +38,27 @@ func (x *Executor) processesFor(ctx context.Context, q question, began session.I
 
 	patience := cmp.Or(q.Request.Timeout.Duration(), reaper.Patience)
 	return x.Logins.Conclude(ctx, logins.Order{End: q.End, Began: began, Means: means, Patience: patience})
+}
+
+// loginsOf returns the filter of a question. It is narrower than that for statements, because it ends people's work.
+func (x *Executor) loginsOf(q question) logins.Filter {
+	req := q.Request
+
+	// These selectors are about the connections of live sessions. So they mean only the people whose sessions they end.
+	if !q.ListProcesses && (req.Where != "" || req.Service != "" || req.Node != "") {
+		req = api.KillRequest{}
+	}
+	if q.Request.Selectors() != (api.KillRequest{Session: q.Request.Session}) { // another selector can rule the session out
+		q.ByID = nil
+	}
+
+	selects := x.ofPeople(q, req)
+	if q.ListProcesses {
+		selects = x.selectsStatement(req)
+	}
+	return func(s *session.Session, service string) bool {
+		return selects(s, api.RunningStatement{Service: service})
+	}
 }
 
 // wouldEnd narrows the filter of a dry run: the processes of a live session end only if that session does.
@@ -58,7 +72,7 @@ func (x *Executor) wouldEnd(q question, means logins.Filter) logins.Filter {
 		if matched == nil {
 			matched = map[session.ID]bool{}
 			here, _ := x.Match(q.Request) // the node that takes the order reports an error
-			for _, id := range slices.Concat(here, q.ByID) {
+			for _, id := range slices.Concat(here, q.Matched) {
 				matched[id] = true
 			}
 		}

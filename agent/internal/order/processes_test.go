@@ -7,8 +7,10 @@ package order
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/logins"
 )
@@ -60,5 +62,35 @@ func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {
 				t.Errorf("%+v", res)
 			}
 		})
+	}
+}
+
+func TestWhichKillsMeanTheLoginsOfAnEndedSession(t *testing.T) {
+	clock := hostclock.Clock{}
+	table, err := session.NewTable(session.TableConfig{Clock: clock})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ann := session.Identity{Issuer: "idp", Subject: "u1", UserName: "ann", Groups: []string{"ops"}}
+	today, err := table.Create(session.Session{Identity: ann, Key: session.Key{1}}, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	yesterday := session.Session{ID: session.NewID(), Identity: ann, Ended: &session.End{Reason: session.ReasonIdle}}
+
+	x := New(Config{Table: table, Clock: clock, Node: "here"})
+	for req, want := range map[api.KillRequest]bool{
+		{Subject: "ann"}: true, {Group: "ops"}: true, {All: true}: true, {Session: today.ID.String()}: true,
+		{Subject: "bob"}: false, {Service: "ssh"}: false, {Node: "here"}: false,
+		{Session: today.ID.String(), Subject: "bob"}:                      false,
+		{Where: `connections.exists(c, now - c.opened > duration("8h"))`}: false,
+	} {
+		q := question{Request: req}
+		if req.Session != "" {
+			q.ByID = []session.ID{today.ID}
+		}
+		if got := x.loginsOf(q)(&yesterday, "ssh"); got != want {
+			t.Errorf("%+v: %v", req, got)
+		}
 	}
 }

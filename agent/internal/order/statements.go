@@ -36,9 +36,14 @@ func (x *Executor) statementsOf(q question) statementFilter {
 		}
 	}
 
+	return x.ofPeople(q, q.Request)
+}
+
+// ofPeople selects what belongs to the people of an order, and what the selectors of a request select.
+func (x *Executor) ofPeople(q question, selectors api.KillRequest) statementFilter {
 	filter := sync.OnceValue(func() statementFilter { // there are hardly ever statements
 		people := x.peopleOf(q)
-		selects := x.selectsStatement(q.Request)
+		selects := x.selectsStatement(selectors)
 		var matchers []func(*session.Session) bool
 		for _, who := range q.Who {
 			matchers = append(matchers, x.Matcher(who))
@@ -62,7 +67,7 @@ func (x *Executor) peopleOf(q question) map[person]bool {
 	ids := q.ByID
 	if q.Request.DryRun { // it has ended nothing
 		matched, _ := x.Match(q.Request) // the node that takes the order reports an error
-		ids = slices.Concat(ids, matched)
+		ids = slices.Concat(ids, matched, q.Matched)
 	}
 	for _, id := range ids {
 		if s, _, err := x.Table.Get(id.String()); err == nil {
