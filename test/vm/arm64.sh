@@ -50,7 +50,9 @@ prepare_logins() {
 	cp "$root/usr/share/openssh/sshd_config" "$root/etc/ssh/"
 	ssh-keygen -q -t ecdsa -N '' -f "$root/etc/ssh/ssh_host_ecdsa_key"
 	echo 'sshd:x:100:65534::/run/sshd:/usr/sbin/nologin' >>"$root/etc/passwd"
-	echo 'messagebus:x:101:65534::/nonexistent:/usr/sbin/nologin' >>"$root/etc/passwd"
+	echo 'messagebus:x:101:101::/nonexistent:/usr/sbin/nologin' >>"$root/etc/passwd"
+	echo 'messagebus:x:101:' >>"$root/etc/group"
+	cp "$root/usr/share/libc-bin/nsswitch.conf" "$root/etc/"
 
 	for kind in auth account password; do
 		echo "$kind required pam_unix.so" >"$root/etc/pam.d/common-$kind"
@@ -80,14 +82,15 @@ add_tests() {
 	CGO_ENABLED=0 GOARCH=arm64 "${GO:-go}" test -c -trimpath -ldflags=-s -o "$root/root/vm.test" ./test/vm
 	cat >"$root/etc/systemd/system/tests.service" <<-UNIT
 		[Unit]
-		Wants=ssh.service systemd-user-sessions.service
-		After=ssh.service systemd-user-sessions.service
+		Wants=ssh.service dbus.service systemd-logind.service systemd-user-sessions.service
+		After=ssh.service dbus.service systemd-logind.service systemd-user-sessions.service
 		SuccessAction=poweroff-immediate
 		FailureAction=poweroff-immediate
 		[Service]
 		Environment=CURFEW_TEST_GUEST=1 HOME=/root
 		WorkingDirectory=/root
 		ExecStart=/root/vm.test -test.v -test.failfast -test.run $tests
+		ExecStopPost=journalctl --no-pager --priority=warning --lines=30
 		StandardOutput=tty
 	UNIT
 }
