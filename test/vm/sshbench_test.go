@@ -106,7 +106,8 @@ const processesToEnd = 1000
 // timeEnd starts processes in a login, and returns the time from the call of end until all have exited.
 func (h *host) timeEnd(subject string, end func(pids []string)) time.Duration {
 	l := h.login(newPerson(h.t, subject, time.Hour), bareSSH)
-	pids := strings.Fields(l.run(fmt.Sprintf(`for i in $(seq %d); do sleep 3000 >/dev/null 2>&1 & echo $!; done`, processesToEnd)))
+	script := fmt.Sprintf(`for i in $(seq %d); do LC_ALL=C sleep 3000 >/dev/null 2>&1 & echo $!; done`, processesToEnd)
+	pids := strings.Fields(l.run(script))
 	l.Close()
 
 	var exits []unix.PollFd

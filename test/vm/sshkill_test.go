@@ -14,7 +14,7 @@ const annsScript = `
 nohup job nohup >/dev/null 2>&1 &
 away job setsid
 tmux new-session -d job tmux
-away systemd-run --user --scope job user-scope
+systemd-run --quiet --user --scope away job user-scope
 away job loop sh -c 'while job respawned; [ -d ` + jobDir + ` ]; do :; done'
 away sudo job sudo
 away sudo su -c 'job su'

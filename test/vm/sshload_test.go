@@ -30,8 +30,8 @@ const (
 // startBareSSHD starts the sshd of bareSSH. Without PAM, its logins are the cheapest.
 func startBareSSHD(t testing.TB) {
 	t.Helper()
-	startUnit(t, "bare-sshd", "/usr/sbin/sshd", "-D", "-p", strconv.Itoa(bareSSH.sshdPort), "-h", "/etc/ssh/ssh_host_ecdsa_key",
-		"-oUsePAM=no", "-oPidFile=none", "-oLogLevel=ERROR")
+	startUnit(t, "bare-sshd", "/usr/sbin/sshd", "-D", "-p", strconv.Itoa(bareSSH.sshdPort),
+		"-h", "/etc/ssh/ssh_host_ecdsa_key", "-oUsePAM=no", "-oPidFile=none", "-oLogLevel=ERROR")
 	dial(t, bareSSH.sshdPort).Close()
 }
 
