@@ -32,7 +32,7 @@ type Process struct {
 	Outcome string `json:"outcome,omitempty"`
 }
 
-// OutcomeEnded means that a process got a signal from the agent, and has exited.
+// OutcomeEnded means that the order has found a process, which has then exited.
 const OutcomeEnded = "ended"
 
 // ProcessCounts says what an order has done to processes.

@@ -67,6 +67,8 @@ func (e *ending) signal(kernel Kernel, processes []procmark.Process, now session
 			e.err = cmp.Or(e.err, err)
 			if sent {
 				t.signal = due
+			}
+			if err == nil { // also if the end of another process has been faster, as that of a tmux server
 				e.count(&t)
 			}
 		}

@@ -56,7 +56,7 @@ const (
 type Outcome struct {
 	// Done is when a pass has shown that no process is left. It is zero before.
 	Done  session.Instant
-	Ended int // processes that got a signal, and are gone
+	Ended int // commands that a pass has found, and that are gone
 	Left  int
 	// EndedList and LeftList describe the first of them.
 	EndedList, LeftList []procmark.Process
