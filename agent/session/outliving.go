@@ -2,7 +2,10 @@
 
 package session
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // The processes that somebody starts through SSH can outlive their session, and also the table's memory of it. Their
 // keeper has a copy of the session, and asks the table what has happened since.
@@ -24,7 +27,8 @@ func (e *End) isPrecaution() bool {
 }
 
 // LastExtension returns the present state of a session's last extension, or else of the session itself. Unlike Latest, it also
-// finds an extension that came after a timeout here. If the table has neither, it returns s, and known is false.
+// finds an extension that came after a timeout here, and a sign-in with a new key that has replaced the session.
+// If the table has neither, it returns s, and known is false.
 // A session that is not live loses the groups that its person has left, and the names that now mean others.
 func (t *Table) LastExtension(s Session) (latest Session, known bool) {
 	t.mu.Lock()
@@ -34,6 +38,9 @@ func (t *Table) LastExtension(s Session) (latest Session, known bool) {
 	last := t.byID[id]
 	for range maxTakeovers {
 		next := t.supersededBy[id]
+		if next == nil && last != nil {
+			next = replacementOf(last)
+		}
 		wasKilled := last != nil && last.ended.IsKill()
 		if wasKilled || next == nil || next.identity == nil || !sameIdentity(next.identity.Identity, s.Identity) {
 			break
@@ -51,6 +58,28 @@ func (t *Table) LastExtension(s Session) (latest Session, known bool) {
 		t.dropOutdatedLocked(&s)
 	}
 	return s, known
+}
+
+// ReplacementTime is the longest time between a sign-in with a new key and the end of the session that it replaces.
+const ReplacementTime = time.Minute
+
+// replacementOf returns the sign-in with a new key that has replaced a session, or nil. No record links the two. So it is the
+// person's later session that began closest to that end. The table's lock is held.
+func replacementOf(old *entry) (next *entry) {
+	wasReplaced := old.identity != nil && old.ended != nil && old.ended.Reason == ReasonSuperseded && old.ended.By == ""
+	if !wasReplaced {
+		return nil
+	}
+
+	closest := ReplacementTime
+	for e := range entriesOf(old.identity.person) {
+		distance := time.Duration(unixNano(old.ended.At) - e.created).Abs()
+		if e.created > old.created && distance < closest {
+			closest = distance
+			next = e
+		}
+	}
+	return next
 }
 
 // dropOutdatedLocked adds nothing, because an old order for a name or a group would then select the session.

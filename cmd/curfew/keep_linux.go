@@ -8,6 +8,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -55,11 +58,21 @@ func (a *app) keep(ctx context.Context, command []string) error {
 		return err
 	}
 	for _, login := range logins {
-		req := api.KeepRequest{Login: login, PID: os.Getpid(), Program: path}
+		req := api.KeepRequest{Login: login, PID: os.Getpid(), Program: keptProgram(path, command[1:])}
 		if err := a.client().Keep(ctx, req); err != nil {
 			return fmt.Errorf("the program was not started, because the audit trail cannot record it: %w", err)
 		}
 	}
 
 	return fmt.Errorf("start %s: %w", path, syscall.Exec(path, command, os.Environ()))
+}
+
+// keptProgram returns the name for the audit trail. After setsid or nohup, that has the program which they start.
+func keptProgram(path string, args []string) string {
+	name := filepath.Base(path)
+	first := slices.IndexFunc(args, func(arg string) bool { return !strings.HasPrefix(arg, "-") })
+	if (name != "setsid" && name != "nohup") || first < 0 {
+		return path
+	}
+	return path + " " + keptProgram(args[first], args[first+1:])
 }

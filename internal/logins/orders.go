@@ -74,6 +74,7 @@ func (t *Tracker) applyOrder(ctx context.Context, o Order) (map[uint64]meantLogi
 	if err := t.refreshLocked(ctx, false); err != nil {
 		return nil, err
 	}
+	o.Means = t.byPersonLocked(o.Means)
 	_, err := t.reviewLocked(ctx, func(l *login) *session.End {
 		if o.End.IsKill() && l.owner.Began < o.Began && o.Means(l.asEnded(), l.owner.Service) {
 			return &o.End
@@ -96,6 +97,33 @@ func (t *Tracker) applyOrder(ctx context.Context, o Order) (map[uint64]meantLogi
 	return meant, err
 }
 
+// byPersonLocked widens a filter: if it selects a login whose session has ended, it selects all such logins of that person.
+// The others can be from before the person has joined a group. The function needs Tracker.reviewing.
+func (t *Tracker) byPersonLocked(selects Filter) Filter {
+	type person struct{ issuer, subject string }
+
+	people := map[person]bool{}
+	for _, l := range t.all() {
+		if s := t.followLocked(l); s.Ended != nil && selects(s, l.owner.Service) {
+			people[person{s.Identity.Issuer, s.Identity.Subject}] = true
+		}
+	}
+
+	return func(s *session.Session, service string) bool {
+		return (s.Ended != nil && people[person{s.Identity.Issuer, s.Identity.Subject}]) || selects(s, service)
+	}
+}
+
+// followLocked brings the session of a login up to date, and returns it for a Filter. It needs Tracker.reviewing.
+func (t *Tracker) followLocked(l *login) *session.Session {
+	s, known := t.Table.LastExtension(l.session)
+	l.session = s
+	if !known {
+		return l.asEnded()
+	}
+	return &s
+}
+
 // asEnded returns the session of a login that is not live, for a Filter.
 func (l *login) asEnded() *session.Session {
 	s := l.session
@@ -107,6 +135,16 @@ func (l *login) asEnded() *session.Session {
 
 // Running reports the processes of some logins, as Report.Ended, with up to limit descriptions. It ends nothing.
 func (t *Tracker) Running(ctx context.Context, selects Filter, limit int) Report {
+	return t.running(ctx, func() Filter { return selects }, limit)
+}
+
+// Preview is Running for the dry run of a kill. It also finds the other ended sessions of the same people, as Conclude does.
+func (t *Tracker) Preview(ctx context.Context, selects Filter) Report {
+	return t.running(ctx, func() Filter { return t.byPersonLocked(selects) }, reaper.MaxListed)
+}
+
+// running calls makeFilter after a refresh, with Tracker.reviewing held.
+func (t *Tracker) running(ctx context.Context, makeFilter func() Filter, limit int) Report {
 	r := newReport(t.Clock)
 	if !t.isOn() {
 		return r.Report
@@ -120,16 +158,11 @@ func (t *Tracker) Running(ctx context.Context, selects Filter, limit int) Report
 		return r.Report
 	}
 
+	selects := makeFilter()
 	for _, l := range t.all() {
-		s, known := t.Table.LastExtension(l.session)
-		l.session = s
-		if !known {
-			s = *l.asEnded()
-		}
-
-		if selects(&s, l.owner.Service) {
+		if s := t.followLocked(l); selects(s, l.owner.Service) {
 			current := l.owner
-			current.setSession(&s)
+			current.setSession(s)
 			r.addRunning(&current, &l.status)
 		}
 	}

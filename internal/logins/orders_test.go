@@ -198,3 +198,21 @@ func TestOrderRightAfterALocalKillIsOver(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestKillOfAGroupFindsWhatAMemberHasStartedBeforeJoining(t *testing.T) {
+	r := newRig(t)
+	for _, s := range []session.Session{r.signIn("bob"), r.signIn("bob", "contractors"), r.signIn("ann")} {
+		r.job(s, onKill)
+		r.end(s, r.endFor(session.ReasonIdle))
+	}
+
+	inGroup := func(s *session.Session, _ string) bool { return s.Identity.HasGroup("contractors") }
+	if got := r.Preview(t.Context(), inGroup); got.Ended != 2 {
+		t.Errorf("the dry run: %+v", got)
+	}
+
+	order := Order{End: r.endFor(session.ReasonKilled), Began: r.clock.Boot(), Means: inGroup, Patience: kit.Patience}
+	if got := r.Conclude(t.Context(), order); got.Ended != 2 {
+		t.Errorf("the kill: %+v", got)
+	}
+}

@@ -77,7 +77,13 @@ func (t *Tracker) endOf(l *login) *session.End {
 	}
 
 	end := s.Ended
-	if end == nil || end.Reason == session.ReasonSuperseded { // the table lacks the session, or its extension
+	isSuperseded := end != nil && end.Reason == session.ReasonSuperseded
+	switch {
+	case isSuperseded && end.By == "": // by another person's sign-in, unless the person's own is still on its way here
+		if t.Clock.Wall().Sub(end.At) < session.ReplacementTime || !t.Informed() {
+			return nil
+		}
+	case end == nil || isSuperseded: // the table lacks the session, or its extension
 		if t.Clock.Boot() < s.Until {
 			return nil
 		}

@@ -270,3 +270,35 @@ func TestStricterPolicySparesSessionsThatHadEnded(t *testing.T) {
 	r.end(live, r.endFor(session.ReasonLogout))
 	r.wantEnded("the job of the session that was live", job)
 }
+
+// A second curfew login makes a new key, and then signs the old one out as superseded.
+func TestSignInWithANewKeyTakesTheLoginOver(t *testing.T) {
+	r := newRig(t)
+	first := r.signIn("ann")
+	job := r.job(first, withSession)
+	r.pass(10 * time.Minute)
+	desktop := r.signIn("ann")
+
+	r.pass(10 * time.Minute)
+	second := r.signIn("ann")
+	r.end(first, session.End{Reason: session.ReasonSuperseded, At: r.clock.Wall()})
+	r.pass(10 * time.Minute)
+	r.end(desktop, r.endFor(session.ReasonLogout))
+	r.wantRunning("the job", job)
+
+	r.end(second, r.endFor(session.ReasonLogout))
+	r.wantEnded("the job", job)
+}
+
+func TestAnotherPersonsSignInEndsTheSession(t *testing.T) {
+	r := newRig(t)
+	s := r.signIn("ann")
+	job := r.job(s, withSession)
+
+	r.signIn("bob")
+	r.end(s, session.End{Reason: session.ReasonSuperseded, At: r.clock.Wall()})
+	r.wantRunning("the job, while a sign-in of hers may be on its way,", job)
+
+	r.pass(session.ReplacementTime)
+	r.wantEnded("the job", job)
+}

@@ -33,7 +33,7 @@ func (x *Executor) processesFor(ctx context.Context, q question, began session.I
 	case q.ListProcesses:
 		return x.Logins.Running(ctx, means, api.MaxProcesses)
 	case q.Request.DryRun:
-		return x.Logins.Running(ctx, x.wouldEnd(q, means), api.MaxListed)
+		return x.Logins.Preview(ctx, x.wouldEnd(q, means))
 	}
 
 	patience := cmp.Or(q.Request.Timeout.Duration(), reaper.Patience)
