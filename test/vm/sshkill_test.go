@@ -13,7 +13,7 @@ import (
 const annsScript = `
 nohup job nohup >/dev/null 2>&1 &
 away job setsid
-tmux new-session -d job tmux
+tmux new-session -d "trap '' HUP; job tmux"
 systemd-run --quiet --user --scope away job user-scope
 away job loop sh -c 'while job respawned; [ -d ` + jobDir + ` ]; do :; done'
 away sudo job sudo
