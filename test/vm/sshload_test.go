@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // A login takes about half a second in emulation, so 10,000 take well over an hour.
@@ -55,7 +56,7 @@ func (h *host) leaveProcess(config *tls.Config) (pid int, err error) {
 }
 
 // flood begins the logins of one person. The returned function waits for them, and returns the processes that they left.
-func (h *host) flood(name string, count int) (wait func() []int) {
+func (h *host) flood(name string, count int, leaveProcess func(*tls.Config) (int, error)) (wait func() []int) {
 	config := newPerson(h.t, name, time.Hour).TLS(h.t, bareSSH.name)
 	pids := make([]int, count)
 
@@ -63,7 +64,7 @@ func (h *host) flood(name string, count int) (wait func() []int) {
 	for first := range loginsAtOnce {
 		workers.Go(func() (err error) {
 			for i := first; i < count && err == nil; i += loginsAtOnce {
-				pids[i], err = h.leaveProcess(config)
+				pids[i], err = leaveProcess(config)
 			}
 			return err
 		})
@@ -78,21 +79,76 @@ func (h *host) flood(name string, count int) (wait func() []int) {
 	}
 }
 
-// Each login leaves a process, and a kill must end each of them: so no mark is lost. The agent is upgraded during the
-// first logins.
 func TestProcessesOfManyLogins(t *testing.T) {
 	h := newHostWith(t, bareSSH)
 	startBareSSHD(t)
-	startUpstream(t)
 	h.startJob(h.login(newPerson(t, "early", time.Hour), bareSSH), "before-upgrade")
 	h.startJob(h.directLogin(bareSSH), "direct")
 
+	h.floodAndKill(t, *loginCount, loginsPerPerson, h.leaveProcess)
+
+	h.mustRun("before-upgrade")
+	kill(t, "--subject", "early")
+	h.mustBeGone("before-upgrade")
+	h.mustRun("direct")
+	awaitNoRecords(t)
+}
+
+// standIn takes sshd's name and place, without its cryptography. For each connection it reads a line, starts a process,
+// and answers with the PID.
+const standIn = `use IO::Socket::INET;
+my $server = IO::Socket::INET->new(LocalAddr => shift, Listen => 100, ReuseAddr => 1) or die $!;
+$0 = "sshd";
+$SIG{CHLD} = $SIG{PIPE} = "IGNORE";
+fork;
+while (my $client = $server->accept) {
+	readline $client or next;
+	pipe my $started, my $closed_by_exec;
+	my $pid = fork // die $!;
+	exec "/bin/sleep", 3000 if !$pid;
+	close $closed_by_exec;
+	readline $started;
+	print $client "$pid\n";
+}`
+
+func leaveProcessAtStandIn(config *tls.Config) (pid int, err error) {
+	conn, err := tls.Dial("tcp", loopback(bareSSH.port), config)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+
+	_ = conn.SetDeadline(time.Now().Add(harness.Timeout)) // fails on a closed connection only
+	if _, err := fmt.Fprintln(conn, "SSH-2.0-test"); err != nil {
+		return 0, err
+	}
+	_, err = fmt.Fscanln(conn, &pid)
+	return pid, err
+}
+
+// The agent and the kernel do the same for these logins as for real ones.
+func TestProcessesOfTenThousandLoginsAtAStandIn(t *testing.T) {
+	h := newHostWith(t, bareSSH)
+	const script = "/run/stand-in.pl"
+	writeFile(t, script, standIn, 0o644)
+	startUnit(t, "stand-in", "/usr/bin/perl", script, loopback(bareSSH.sshdPort))
+	dial(t, bareSSH.sshdPort).Close()
+
+	h.floodAndKill(t, 10_000, 500, leaveProcessAtStandIn)
+	awaitNoRecords(t)
+}
+
+// floodAndKill makes logins that each leave a process. A kill must end all of these: so no mark is lost. The agent is
+// upgraded during the first logins.
+func (h *host) floodAndKill(t *testing.T, logins, perPerson int, leaveProcess func(*tls.Config) (int, error)) {
+	startUpstream(t)
+
 	began := time.Now()
 	var slowestCut time.Duration
-	for done := 0; done < *loginCount; done += loginsPerPerson {
+	for done := 0; done < logins; done += perPerson {
 		name := fmt.Sprint("many-", done)
 		stream := connect(t, signIn(t, "streaming", time.Hour))
-		wait := h.flood(name, min(loginsPerPerson, *loginCount-done))
+		wait := h.flood(name, min(perPerson, logins-done), leaveProcess)
 
 		slowestCut = max(slowestCut, kill(t, "--subject", "streaming").Took.Duration())
 		mustEnd(t, stream)
@@ -110,13 +166,7 @@ func TestProcessesOfManyLogins(t *testing.T) {
 		}
 	}
 	t.Logf("%d logins in %v; the slowest kill of a stream beside them took %v",
-		*loginCount, time.Since(began).Round(time.Second), slowestCut)
-
-	h.mustRun("before-upgrade")
-	kill(t, "--subject", "early")
-	h.mustBeGone("before-upgrade")
-	h.mustRun("direct")
-	awaitNoRecords(t)
+		logins, time.Since(began).Round(time.Second), slowestCut)
 }
 
 func mustAllRun(t testing.TB, pids []int) {
