@@ -60,21 +60,23 @@ func (t *Table) LastExtension(s Session) (latest Session, known bool) {
 	return s, known
 }
 
-// ReplacementTime is the longest time between a sign-in with a new key and the end of the session that it replaces.
-const ReplacementTime = time.Minute
+// replacementTime is the longest time between a sign-in with a new key and the end of the session that it replaces.
+const replacementTime = time.Minute
 
 // replacementOf returns the sign-in with a new key that has replaced a session, or nil. No record links the two. So it is the
-// person's later session that began closest to that end. The table's lock is held.
+// person's later sign-in of the same kind that is closest to that end. The table's lock is held.
 func replacementOf(old *entry) (next *entry) {
 	wasReplaced := old.identity != nil && old.ended != nil && old.ended.Reason == ReasonSuperseded && old.ended.By == ""
 	if !wasReplaced {
 		return nil
 	}
 
-	closest := ReplacementTime
+	closest := replacementTime
 	for e := range entriesOf(old.identity.person) {
 		distance := time.Duration(unixNano(old.ended.At) - e.created).Abs()
-		if e.created > old.created && distance < closest {
+		isSignIn := e.created > old.created && e.Method == old.Method && e.Supersedes.IsZero()
+		wasLive := e.ended == nil || e.ended.At.After(old.ended.At)
+		if isSignIn && wasLive && distance < closest {
 			closest = distance
 			next = e
 		}

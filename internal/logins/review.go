@@ -77,13 +77,7 @@ func (t *Tracker) endOf(l *login) *session.End {
 	}
 
 	end := s.Ended
-	isSuperseded := end != nil && end.Reason == session.ReasonSuperseded
-	switch {
-	case isSuperseded && end.By == "": // by another person's sign-in, unless the person's own is still on its way here
-		if t.Clock.Wall().Sub(end.At) < session.ReplacementTime || !t.Informed() {
-			return nil
-		}
-	case end == nil || isSuperseded: // the table lacks the session, or its extension
+	if end == nil || end.Reason == session.ReasonSuperseded { // the table lacks the session, or its successor
 		if t.Clock.Boot() < s.Until {
 			return nil
 		}

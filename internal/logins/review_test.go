@@ -290,15 +290,18 @@ func TestSignInWithANewKeyTakesTheLoginOver(t *testing.T) {
 	r.wantEnded("the job", job)
 }
 
-func TestAnotherPersonsSignInEndsTheSession(t *testing.T) {
+// Another person has signed in with that browser, or the new session has not reached this node.
+func TestReplacedSessionWithoutASuccessorLastsUntilItsDeadline(t *testing.T) {
 	r := newRig(t)
 	s := r.signIn("ann")
 	job := r.job(s, withSession)
 
-	r.signIn("bob")
-	r.end(s, session.End{Reason: session.ReasonSuperseded, At: r.clock.Wall()})
-	r.wantRunning("the job, while a sign-in of hers may be on its way,", job)
+	signedOut := r.signIn("ann")
+	r.end(signedOut, r.endFor(session.ReasonLogout))
+	r.end(s, session.End{Reason: session.ReasonSuperseded, At: r.clock.Wall().Add(time.Second)})
+	r.pass(50 * time.Minute)
+	r.wantRunning("the job", job)
 
-	r.pass(session.ReplacementTime)
+	r.pass(10 * time.Minute)
 	r.wantEnded("the job", job)
 }

@@ -81,13 +81,14 @@ func (r retryingReader) Read(b []byte) (int, error) {
 }
 
 // Signal sends a signal to a process that Processes has returned. It reads the mark again through the descriptor that it
-// signals, so it never hits another process with the same PID. Sent is false if the process has gone or changed.
-func (m *Marks) Signal(p Process, signal unix.Signal) (sent bool, err error) {
+// signals, so it never hits another process with the same PID. Done is true if the process has got the signal or
+// has gone, and false if it has another mark now, or none.
+func (m *Marks) Signal(p Process, signal unix.Signal) (done bool, err error) {
 	fd, err := unix.PidfdOpen(p.PID, 0)
 	if err != nil {
 		hasGone := errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT)
 		if hasGone { // the last two mean that a thread has the number now
-			return false, nil
+			return true, nil
 		}
 		return false, os.NewSyscallError("pidfd_open", err)
 	}
@@ -95,7 +96,7 @@ func (m *Marks) Signal(p Process, signal unix.Signal) (sent bool, err error) {
 
 	var mark marksMark
 	if err := m.maps.Marks.Lookup(new(int32(fd)), &mark); errors.Is(err, ebpf.ErrKeyNotExist) {
-		return false, nil
+		return true, nil // a process that drops its mark keeps an empty one
 	} else if err != nil {
 		return false, fmt.Errorf("read the mark of process %d: %w", p.PID, err)
 	}
@@ -108,7 +109,7 @@ func (m *Marks) Signal(p Process, signal unix.Signal) (sent bool, err error) {
 	if err != nil && !errors.Is(err, unix.ESRCH) {
 		return false, fmt.Errorf("signal process %d: %w", p.PID, err)
 	}
-	return err == nil, nil
+	return true, nil
 }
 
 // Trap makes the kernel kill the commands of ended logins at their next system call, until the result is closed. That

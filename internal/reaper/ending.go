@@ -63,12 +63,10 @@ func (e *ending) signal(kernel Kernel, processes []procmark.Process, now session
 		}
 
 		if due := e.signalFor(p, now); due != 0 && due != t.signal {
-			sent, err := kernel.Signal(p, due)
+			done, err := kernel.Signal(p, due)
 			e.err = cmp.Or(e.err, err)
-			if sent {
+			if done { // also if the end of another process has been faster, as that of a tmux server
 				t.signal = due
-			}
-			if err == nil { // also if the end of another process has been faster, as that of a tmux server
 				e.count(&t)
 			}
 		}

@@ -31,7 +31,7 @@ type Kernel interface {
 	Release(cookie uint64) error
 
 	Processes() ([]procmark.Process, error)
-	Signal(procmark.Process, unix.Signal) (sent bool, err error)
+	Signal(procmark.Process, unix.Signal) (done bool, err error)
 	Trap() (io.Closer, error)
 }
 

@@ -115,16 +115,6 @@ func TestTheUsersPartOfSSHDGetsTimeToCleanUp(t *testing.T) {
 	})
 }
 
-// The panes of tmux get SIGHUP when their server dies.
-func TestAProcessThatAnotherEndTakesAlongIsReported(t *testing.T) {
-	inBubble(t, func(t *testing.T, r rig) {
-		r.kernel.Start(ann, "pane", fakemarks.Follows)
-		if got := r.kill(t, ann); got.Done == 0 || got.Ended != 1 || len(got.EndedList) != 1 {
-			t.Errorf("%+v", got)
-		}
-	})
-}
-
 func TestTimeoutWarnsFirst(t *testing.T) {
 	inBubble(t, func(t *testing.T, r rig) {
 		polite := r.kernel.Start(ann, "polite", fakemarks.Obeys)

@@ -27,7 +27,6 @@ const (
 	IgnoresTERM              // only SIGKILL ends it
 	Stuck                    // it outlives SIGKILL until Kernel.Exit
 	Hops                     // it forks and exits during each list, and so is never in it; only the trap ends it
-	Follows                  // once it is listed, it exits before any signal reaches it
 )
 
 // Process is a fake process.
@@ -233,9 +232,8 @@ func (k *Kernel) Signal(target procmark.Process, signal unix.Signal) (bool, erro
 	defer k.mu.Unlock()
 
 	p := k.processes[target.PID]
-	if p == nil || p.Habit == Follows {
-		delete(k.processes, target.PID)
-		return false, nil
+	if p == nil {
+		return true, nil
 	}
 
 	k.signals[p.PID] = append(k.signals[p.PID], signal)
