@@ -28,8 +28,8 @@ func (a *app) offerProcesses(ctx context.Context, f *firstService, in *bufio.Rea
 	}
 
 	name := text.Clean(f.name)
-	if !ask {
-		fmt.Fprintf(a.err, "note: what people start through %s goes on after a kill; to end it, "+
+	if !ask { // as a comment, because a script can write both streams of --dry-run into the file
+		fmt.Fprintf(a.err, "# note: what people start through %s goes on after a kill; to end it, "+
 			"add processes=end-on-kill to its --service\n", name)
 		return nil
 	}
