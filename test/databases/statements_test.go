@@ -77,12 +77,19 @@ func testKillUnderLoad(t *testing.T, f *fixture) {
 }
 
 // testCaughtCancel has a statement that succeeds in spite of its cancel. It is over, but the kill has not cancelled it.
+//
+// PostgreSQL signals a backend twice for one request: by its PID, and by its process group. Now and then the second signal
+// comes after the handler, and does cancel the statement. So the table says which count is right.
 func testCaughtCancel(t *testing.T, f *fixture) {
+	f.ask(t, f.reset)
 	c := f.newClient(t, cell{ownPort, plainService})
-	c.open(t, "DO $$ BEGIN RAISE NOTICE 'begun'; PERFORM pg_sleep(600); EXCEPTION WHEN query_canceled THEN END $$").
+	c.open(t, "DO $$ BEGIN "+sqlWrite+"; "+
+		"BEGIN RAISE NOTICE 'begun'; PERFORM pg_sleep(600); EXCEPTION WHEN query_canceled THEN END; END $$").
 		waitFor(t, "begun")
 
-	if kill, res := c.agent.KillJSON(t, c.session); res.Code != 0 || kill.StatementsCancelled != 0 {
-		t.Errorf("%+v", res)
+	kill, res := c.agent.KillJSON(t, c.session)
+	committed := f.ask(t, f.written)
+	if res.Code != 0 || committed != strconv.Itoa(1-kill.StatementsCancelled) {
+		t.Errorf("committed: %s; %+v", committed, res)
 	}
 }
