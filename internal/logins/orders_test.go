@@ -216,3 +216,20 @@ func TestKillOfAGroupFindsWhatAMemberHasStartedBeforeJoining(t *testing.T) {
 		t.Errorf("the kill: %+v", got)
 	}
 }
+
+func TestOwnerThatNoLongerFitsLeavesTheRecordWhole(t *testing.T) {
+	r := newRig(t)
+	s := r.signIn("ann")
+	r.job(s, onKill)
+
+	l := r.all()[0]
+	tooLarge := l.owner
+	tooLarge.Session.Identity.Name = strings.Repeat("x", procmark.MaxOwner)
+	if err := r.updateLocked(t.Context(), l, tooLarge, 0); err != nil {
+		t.Fatal(err)
+	}
+
+	if o := decodeOwner(&must(r.kernel.Logins())[0]); o.Session.ID != s.ID || !o.hasName("ann") {
+		t.Errorf("the record has %+v", o)
+	}
+}

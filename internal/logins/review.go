@@ -199,6 +199,7 @@ func (t *Tracker) updateLocked(ctx context.Context, l *login, o owner, deadline 
 	}
 
 	l.owner = o
+	l.status.Owner = data
 	l.status.Deadline = deadline
 	if l.open.Load() != nil {
 		l.open.Store(&o.Session.ID)

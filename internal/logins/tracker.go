@@ -140,6 +140,7 @@ func (t *Tracker) Claim(c *session.Connection, upstream *net.TCPConn) error {
 	}
 
 	if l.id != id {
+		l.status.Owner = record.Owner
 		l.status.Deadline = record.Deadline
 		l.open.Store(&s.ID)
 		t.add(l, id)
