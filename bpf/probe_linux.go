@@ -39,7 +39,8 @@ func Probe() (items []ProbeItem) {
 		hint  string
 	}{
 		{"kernel", probeKernel, ""},
-		{"bpffs", func() (string, error) { return bpffs.Find() }, "mount -t bpf bpf " + bpffs.Path + " (the agent does it itself if it may; a container needs that of the host)"},
+		{"bpffs", func() (string, error) { return bpffs.Find() },
+			"mount -t bpf bpf " + bpffs.Path + " (the agent does it itself if it may; a container needs that of the host)"},
 		{"destroy", probeDestroy, "needs CAP_NET_ADMIN, CONFIG_INET_DIAG_DESTROY and, as a module, tcp_diag"},
 		{"sweep", withGate(probeSweep), needs},
 		{"gate", withGate(func(_ *Objects, t *Tagger) (string, error) { return "cgroup_skb", t.SelfTest(1) }), needs},

@@ -39,9 +39,9 @@ The sessions end on every node, and their running database statements are cancel
 People must then authenticate again at their provider. Machines need only a new token.
 See docs/guides/kills.md.
 
-Where an SSH service has the setting "processes", a kill also ends what these sessions
-have started on that host, and what the same people have left running in sessions that
-ended before. That needs no live session. See docs/guides/ssh.md.
+If an SSH service has the setting "processes", a kill also ends the person's processes on
+that host. This includes the jobs of sessions that have ended, even if the person has no
+live session. See docs/guides/ssh.md.
 
 --connection ends one connection in the same way, and leaves its session and its
 processes. The ID is in the last column of "curfew connections". It works with --node,

@@ -118,7 +118,9 @@ func (r *run) addProcesses(all answers) {
 	isUnseen := func(n api.KilledNode) bool {
 		return n.State == api.KillPassed && slices.Contains(tracking.Nodes, n.Name)
 	}
-	if len(tracking.Nodes) > 0 && (r.Kind == Kill || r.Kind == Webhook) { // a kill that has found nothing lists no node that it has passed over
+
+	// A kill that has found nothing lists no node that it has passed over.
+	if len(tracking.Nodes) > 0 && (r.Kind == Kill || r.Kind == Webhook) {
 		for _, n := range r.allNodes(slices.Clone(res.Nodes)) {
 			isListed := slices.ContainsFunc(res.Nodes, func(listed api.KilledNode) bool { return listed.Name == n.Name })
 			switch {
