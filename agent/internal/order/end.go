@@ -46,6 +46,9 @@ func (r *run) endSelected() error {
 	r.Request.Session = r.successor(r.Request.Session)
 	req := r.Request
 	r.End = session.End{Reason: session.ReasonKilled, By: r.By.Name, Message: req.Reason, At: r.End.At}
+	if !r.End.IsKill() { // the administrator's name is one that the agent gives to ends of its own
+		r.End.By += " (administrator)"
+	}
 	if req.Lock {
 		r.End.Reason = session.ReasonLocked
 		lock, err := r.newLock(req, r.End)

@@ -94,3 +94,23 @@ func TestWhichKillsMeanTheLoginsOfAnEndedSession(t *testing.T) {
 		}
 	}
 }
+
+func TestKillCountsWhateverItsAdministratorIsCalled(t *testing.T) {
+	clock := hostclock.Clock{}
+	for _, name := range []string{"ann", session.ByRestore, session.ByConfiguration, session.ByJournal} {
+		table, err := session.NewTable(session.TableConfig{Clock: clock})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := table.Create(session.Session{Identity: session.Identity{Subject: "bob"}, Key: session.Key{1}}, time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		kill := Order{Kind: Kill, By: api.Caller{Name: name}, Request: api.KillRequest{Subject: "bob"}, Proof: None}
+		res := New(Config{Table: table, Clock: clock}).Do(t.Context(), kill)
+		if s, _ = table.Latest(s.ID); res.Err != nil || !s.Ended.IsKill() {
+			t.Errorf("by %s: %+v, %v", name, s.Ended, res.Err)
+		}
+	}
+}
