@@ -36,7 +36,7 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 		Reconsider: func(ctx context.Context, who session.Match) ([]session.ID, error) {
 			return p.revoker.ReconsiderHere(ctx, who)
 		},
-		Outcome: p.outcome, Cut: p.cutServices, Audit: p.auditSearch.answer,
+		Outcome: p.outcome, Cut: p.cutServices,
 		AppKey:         func() ([]byte, error) { return p.appTokens.PublicKey() },
 		StrictAfter:    func() time.Duration { return p.config.Load().Cluster.StrictAfter },
 		StrictServices: func() []string { return p.config.Load().strictServices() },

@@ -112,11 +112,14 @@ func (p *proxyProcess) openSessions() error {
 		cc.IsConnector = p.isConnector
 		cc.TakesConnectors = func() bool { return len(p.fleet.Get().Hubs()) > 0 }
 		cc.Revoked = func() { p.hub.ApplyRemovals() }
+		cc.Topics = map[cluster.Topic]cluster.Answerer{}
+		p.answerSearches(&cc)
+		p.answerExplanations(&cc)
 		p.cluster = cluster.New(cc)
 		p.fleet.node = p.cluster
 	}
 	p.hub = p.newHub()
-	p.auditSearch = auditSearch{p.initial.Audit.Dir, p.audit, p.cluster}
+	p.setUpSearch()
 	p.logins = p.newLoginTracker()
 	p.setUpTerminator()
 	p.setUpOrders()
@@ -308,14 +311,18 @@ func (p *proxyProcess) setUpControl() error {
 	p.view = &control.TableView{Table: p.table, Clock: p.clock, AgentStatus: p.status,
 		ConfiguredServices: func() []api.ServiceInfo { return p.fleet.Get().Services() }}
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
-	p.control = control.New(control.Config{View: p.view, Actor: operator{p.orders, p.cluster, p.createSession},
-		Audit: p.auditSearch.everywhere, Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
+	c := control.Config{View: p.view, Actor: operator{p.orders, p.cluster, p.createSession},
+		Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
 		Trials: &trials{p.environment, p.signIn, p.registry, p.authorizer, p.scim, p.revalidation.hint, p.fleet},
 		Locks:  p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
 		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.allChecks, Connectors: p.connectors(),
 		Processes: p.orders.Processes, Keep: p.recordKeep,
 		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
 		FindNode:      func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },
-		Around:        func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }})
+		Around:        func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }}
+	p.offerSearch(&c)
+	p.offerExplanations(&c)
+
+	p.control = control.New(c)
 	return nil
 }

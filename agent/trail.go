@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -53,6 +54,20 @@ func (p *sessionParts) userNamed(name string) (user session.Identity) {
 		user = people[0]
 	}
 	return user
+}
+
+func (p *proxyProcess) setUpSearch() {
+	p.auditSearch = auditSearch{p.initial.Audit.Dir, p.audit, p.cluster}
+}
+
+// answerSearches lets other nodes search the trail of this one.
+func (p *proxyProcess) answerSearches(c *cluster.Config) {
+	c.Audit = p.auditSearch.answer
+}
+
+// offerSearch lets operators search the trails.
+func (p *proxyProcess) offerSearch(c *control.Config) {
+	c.Audit = p.auditSearch.everywhere
 }
 
 // auditSearch answers queries for audit records, from the trails of all nodes.

@@ -31,13 +31,14 @@ const (
 	AuditOrder       = "order"       // the result of a deactivation, a provider's signal or a sign-out
 	AuditProcesses   = "processes"   // a node has ended what somebody had started through SSH
 	AuditKeep        = "keep"        // root has started a program that no order will end
+	AuditDrill       = "drill"       // an administrator has tested that kills and deadlines work
 )
 
 // AuditActions lists all actions.
 func AuditActions() []string {
 	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy,
 		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive, AuditOrder, AuditStatement,
-		AuditProcesses, AuditKeep}
+		AuditProcesses, AuditKeep, AuditDrill}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why.
@@ -82,6 +83,8 @@ type AuditRecord struct {
 
 	// Processes is set for AuditProcesses, and in the first record of an order that has found processes.
 	Processes *AuditedProcesses `json:"processes,omitempty"`
+	// Drill is set for AuditDrill.
+	Drill *DrillResult `json:"drill,omitempty"`
 }
 
 // AuditedProcesses describes ended processes. In the record of an order, they are those of all nodes.

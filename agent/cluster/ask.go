@@ -35,6 +35,7 @@ const (
 	askTakeSecret  byte = 17 // take back such a secret
 	askOrder       byte = 18 // stop and report the statements of an order, or end one connection
 	askStopped     byte = 19 // take the proof that an earlier ID of the asking node is retired
+	askTopic       byte = 20 // answer a question of another package: see Topic
 )
 
 const (
@@ -90,6 +91,8 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 		return n.answerUnstored(body)
 	case askStopped:
 		return nil, n.answerStopped(ctx, from, body)
+	case askTopic:
+		return n.answerTopic(ctx, body)
 	case askRemove:
 		defer n.revoked() // also if anti-entropy has brought the removal a moment ago
 		return nil, n.learnRemovals(body)

@@ -97,6 +97,8 @@ type Config struct {
 	Leftovers func() []byte
 	// Order answers AskAboutOrder of another node. It may be nil.
 	Order func(ctx context.Context, question []byte) ([]byte, error)
+	// Topics answers AskTopic of another node. It must not change after Join.
+	Topics map[Topic]Answerer
 	// SCIM answers AskSCIM of another node.
 	SCIM func(request []byte) ([]byte, error)
 	// SignConnector answers Node.SignConnector at an authority. Optional.

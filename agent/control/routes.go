@@ -5,6 +5,7 @@ package control
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,7 +21,7 @@ type route struct {
 
 // routeTable returns all routes, by their patterns.
 func (s *Server) routeTable() map[string]route {
-	return map[string]route{
+	table := map[string]route{
 		"GET /v1/me":             {"", answer(s.me)},
 		"GET /v1/status":         {api.AdminView, answer(s.status)},
 		"GET /v1/services":       {api.AdminView, answer(s.services)},
@@ -52,6 +53,10 @@ func (s *Server) routeTable() map[string]route {
 		"POST /v1/connectors/token":   {api.AdminCluster, answer(s.withConnectors(s.connectorToken))},
 		"POST /v1/connectors/revoke":  {api.AdminCluster, answer(s.withConnectors(s.revokeConnector))},
 	}
+
+	maps.Copy(table, s.searchRoutes())
+	maps.Copy(table, s.explainRoutes())
+	return table
 }
 
 func (s *Server) routes() *http.ServeMux {

@@ -54,6 +54,10 @@ type Config struct {
 	Processes func(context.Context, api.ProcessQuery) (api.ProcessList, error)
 	// Keep records that root starts a program which no order will end. It may be nil.
 	Keep func(context.Context, api.KeepRequest, api.Caller) error
+	// Search reads the audit trails of all nodes, page by page. It may be nil.
+	Search Search
+	// Explainer says why users may connect, or may not. It may be nil.
+	Explainer Explainer
 	// Checks tries the files and servers that the configuration names. It may be nil.
 	Checks func(context.Context) []api.Check
 	// Around gets the handler for root, and returns the one that Serve uses in its place. It may be nil.
