@@ -5,7 +5,13 @@
 package agent
 
 import (
+	"context"
+
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+	"github.com/curfew-proxy/curfew/agent/internal/doctor"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
 )
 
@@ -34,4 +40,28 @@ func Examine() (findings []Finding, canStart bool) {
 		confined.Hint = "boot with landlock in the list of the kernel's parameter lsm="
 	}
 	return append(findings, confined), canStart
+}
+
+// newDoctor makes the part that tries files and servers for "curfew doctor".
+func (p *proxyProcess) newDoctor() *doctor.Doctor {
+	return doctor.New(doctor.Config{
+		Settings: func() *config.Config { return p.config.Load().Config }, Paths: sandboxPaths,
+		Hub: p.hub, Connectors: func() []catalog.Connector { return *p.fleet.connectors.Load() },
+		TryAccount: func(ctx context.Context, service, account string, user *session.Session) (string, error) {
+			return p.proxy.TryAccount(ctx, service, account, user)
+		},
+		TrySSH: func(ctx context.Context, s *config.Service, account string, user *session.Session) (string, error) {
+			return p.sshAccounts.try(ctx, p.proxy, s, account, user)
+		},
+	})
+}
+
+// newTrials makes the part that tries sign-ins for "curfew doctor".
+func (p *proxyProcess) newTrials() *doctor.Trials {
+	return &doctor.Trials{
+		Settings: func() *config.Config { return p.config.Load().Config }, Clock: p.clock,
+		SignIn: p.signIn, Registry: p.registry, Authorizer: p.authorizer, SCIM: p.scim,
+		RefreshHint: p.revalidation.hint, CatalogFor: p.fleet.CatalogFor,
+		HasSender: func(issuer string) bool { return p.config.Load().hasSender(issuer) },
+	}
 }

@@ -56,13 +56,3 @@ func (p *proxyProcess) orderDrain(req api.DrainRequest, by api.Caller) (api.Drai
 	}
 	return api.DrainResult{Node: p.initial.Name, Drain: p.draining.current()}, nil
 }
-
-// drainProblem describes a drain for the status.
-func drainProblem(d *api.Drain) api.Problem {
-	if d.By == "" {
-		return api.Problem{About: api.AboutDrain, Text: "the agent is stopping, and waits for connections to end",
-			Hint: "wait for limits.drain_timeout, or send a second SIGTERM"}
-	}
-	return api.Problem{About: api.AboutDrain, Hint: "put it back with: curfew drain --undo",
-		Text: d.By + " has taken this node out at " + d.Since.Local().Format(time.DateTime) + "; it still serves clients"}
-}

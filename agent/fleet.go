@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+	"github.com/curfew-proxy/curfew/agent/internal/health"
 	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servermark"
@@ -163,7 +164,7 @@ type comparedCluster struct {
 func (c comparedCluster) Nodes() api.ClusterInfo {
 	info := c.Node.Nodes()
 	if err := c.Waiting(); err != nil {
-		info.Ready, info.Waiting = false, err.Error()+"; "+hintOf(err)
+		info.Ready, info.Waiting = false, err.Error()+"; "+health.HintOf(err)
 	}
 	for _, p := range c.fleet.problems() {
 		info.Warnings = append(info.Warnings, p.String()+"; "+p.Hint)

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/providerlogout"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
+	"github.com/curfew-proxy/curfew/agent/internal/health"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/revocation/signals"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -31,6 +32,7 @@ const metricsListener = "metrics "
 type listeningParts struct {
 	handover *handover.Switch
 	view     *control.TableView
+	health   *health.Monitor
 	control  *control.Server
 	gateway  *gateway.Server
 	pages    *identity.Applications
@@ -60,7 +62,7 @@ func (p *proxyProcess) setUpProxy() error {
 	}
 	signIn := p.cluster.Forward(p.signIn)
 	p.gateway = gateway.New(gateway.Config{Addr: net.TCPAddrFromAddrPort(p.initial.Listen[0]), Revokes: revokes,
-		Handler: p.handover.Handler(handover.Gateway, p.gatewayHandler(signIn)), HealthCheck: p.healthCheck, Log: p.log,
+		Handler: p.handover.Handler(handover.Gateway, p.gatewayHandler(signIn)), HealthCheck: p.health.Check, Log: p.log,
 		Misdirected: func(host string) bool { return p.proxy.IsApplication(host) }})
 	p.pages = p.signIn.Applications(signIn, p.appTokens, p.appTokens.Keys(p.cluster.AppKeys, p.cluster.IsRemoved))
 	l := p.initial.Limits
@@ -71,7 +73,7 @@ func (p *proxyProcess) setUpProxy() error {
 		Accounts: p.handover, Signer: p.signer, Connectors: p.connectors(), Statements: p.terminator.Statements,
 		Certificate: p.certs.gateway.Get, Clock: p.clock, Logger: p.log,
 		Node: p.initial.Name, APIHTTP2: true, URL: func() string { return p.config.Load().URL },
-		TrustedProxy: p.trustsProxy, Declines: p.declines, HealthCheck: p.healthCheck,
+		TrustedProxy: p.trustsProxy, Declines: p.declines, HealthCheck: p.health.Check,
 		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated,
 			UnauthenticatedPerSource: l.UnauthenticatedPerSource},
 	})
@@ -134,7 +136,7 @@ func revokes(r *http.Request) bool {
 func (p *proxyProcess) listenForMetrics(kept map[string]*net.TCPListener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", p.metrics.Handler())
-	all := gateway.HealthCheck(p.healthCheck).Before(p.handover.Handler(handover.Metrics, mux)) // checks never wait
+	all := gateway.HealthCheck(p.health.Check).Before(p.handover.Handler(handover.Metrics, mux)) // checks never wait
 	p.metricsHandler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p.handover.Moved() {
 			w.Header().Set("Connection", "close")

@@ -66,8 +66,9 @@ func (p *proxyProcess) openSessions() error {
 	}
 	p.events = control.NewEvents(eventsKept)
 	p.metrics = metrics.New(p.version, metrics.Sources{Sessions: func() int { return p.table.Count() },
-		State: p.state, Gate: p.gateCounters, Enforcer: p.enforcerCounters, Unrevocable: p.revalidation.unrevocable,
-		Connectors: p.countConnectors, Statements: p.countStatements})
+		Gate: p.gateCounters, Enforcer: p.enforcerCounters, Unrevocable: p.revalidation.unrevocable,
+		Connectors: p.countConnectors, Statements: p.countStatements,
+		State: func() (bool, map[string]uint64) { return p.health.State() }})
 	if err := p.setUpAudit(); err != nil {
 		return err
 	}
@@ -313,9 +314,9 @@ func (p *proxyProcess) setUpControl() error {
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
 	c := control.Config{View: p.view, Actor: operator{p.orders, p.cluster, p.createSession},
 		Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
-		Trials: &trials{p.environment, p.signIn, p.registry, p.authorizer, p.scim, p.revalidation.hint, p.fleet},
+		Trials: p.newTrials(),
 		Locks:  p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
-		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.allChecks, Connectors: p.connectors(),
+		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.newDoctor().Checks, Connectors: p.connectors(),
 		Processes: p.orders.Processes, Keep: p.recordKeep,
 		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
 		FindNode:      func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },

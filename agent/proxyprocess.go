@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/url"
 	"os"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/agent/internal/signer"
 	"github.com/curfew-proxy/curfew/agent/memory"
+	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
@@ -97,6 +99,7 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"set up sign-in", p.setUpSignIn},
 		{"set up revocation", p.setUpRevocation},
 		{"set up handovers", p.setUpHandover},
+		{"set up health", p.setUpHealth},
 		{"set up control", p.setUpControl},
 	})
 	if err == nil {
@@ -109,6 +112,15 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		return err
 	}
 	return p.run()
+}
+
+// sandboxPaths returns the paths of c that the proxy process opens. The privileged process reads the others for it.
+func sandboxPaths(c *config.Config) sandbox.Paths {
+	paths := sandbox.Paths{Writable: c.State, Scratch: rundir.SlotDir(c.Run), Readable: c.Audit.Dir, Sockets: c.Run}
+	if u, err := url.Parse(c.Audit.Syslog); err == nil && u.Scheme == "unix" {
+		paths.Socket = u.Path
+	}
+	return paths
 }
 
 func (p *proxyProcess) enterSandbox() error {

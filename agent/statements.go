@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/internal/statements"
 )
@@ -31,14 +30,4 @@ func (p *proxyProcess) newStatementList() *statements.List {
 func (p *sessionParts) countStatements() int {
 	count, _ := p.terminator.Statements.Summary()
 	return count
-}
-
-func (p *sessionParts) statementProblems() []api.Problem {
-	count, oldest := p.terminator.Statements.Summary()
-	if count == 0 {
-		return nil
-	}
-	return []api.Problem{{About: "statements", Hint: "list them with: curfew audit --action statement",
-		Text: fmt.Sprintf("%d may still run without a connection; the oldest is of %s at %s: %s",
-			count, oldest.User, oldest.Service, oldest.Why)}}
 }

@@ -10,34 +10,42 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/health"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
 )
+
+// setUpHealth makes the part that judges this node. The proxy does not exist yet.
+func (p *proxyProcess) setUpHealth() error {
+	p.health = health.New(health.Config{
+		Settings: func() *settings.Proxy { return &p.config.Load().Proxy }, InKernel: p.kernel != nil, Log: p.log,
+		Cluster: p.cluster, Table: p.table, Statements: p.terminator.Statements,
+		Drain: p.draining.current, Moved: p.handover.Moved, Providers: p.providers,
+
+		Listeners: func() error { return p.proxy.Health() }, Trail: p.trail.Health,
+		Receivers:     func() error { return p.forward.Health() }, // an upgrade replaces it
+		EngineFailure: p.authorizer.EngineFailure, UpstreamError: p.audit.UpstreamError,
+
+		CatalogProblems: p.fleet.problems,
+		OtherProblems: func() []api.Problem {
+			return slices.Concat(p.certs.problems(), p.logins.Problems(), p.revalidation.clientProblems())
+		},
+	})
+	return nil
+}
 
 // status returns the status of the agent, without its numbers of sessions and connections.
 func (p *proxyProcess) status() api.Status {
 	c := p.config.Load()
 	s := api.Status{Node: c.Name, Version: p.version, Started: p.started, Enforcement: c.Enforcement, Gateway: c.gateway(),
 		Fingerprint: api.FingerprintOf(p.certs.gateway.Chain()...), Listen: p.listenAddrs(),
-		Layers: []string{"destroy", "sweep", "gate", "stack"}, Kills: p.audit.Kills()}
+		Layers: p.health.Layers(), Kills: p.audit.Kills()}
 	if authority := api.AuthorityOf(p.initial.GatewayHost(), p.certs.gateway.Chain()); authority != nil {
 		s.AuthorityFingerprint = new(api.FingerprintOf(authority))
 	}
-	if p.kernel == nil {
-		s.Layers = []string{"userspace"}
-	}
-	s.Problems, s.Ready = p.problems(c)
+	s.Problems, s.Ready = p.health.Problems()
 	s.Drain, s.OldProcesses = p.draining.current(), p.handover.OldProcesses()
 	s.Limitations = append(p.revalidation.limitations(), p.fleet.Get().DividedNames()...)
 	return s
-}
-
-// state implements metrics.Sources.
-func (p *proxyProcess) state() (ready bool, problems map[string]uint64) {
-	list, ready := p.problems(p.config.Load())
-	problems = map[string]uint64{}
-	for _, problem := range list {
-		problems[problem.About]++
-	}
-	return ready, problems
 }
 
 // listenAddrs returns the addresses that this agent listens on.

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package agent
+package doctor
 
 import (
 	"cmp"
@@ -19,18 +19,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 )
-
-// sandboxPaths returns the paths of c that the proxy process opens. The privileged process reads the others for it.
-func sandboxPaths(c *config.Config) sandbox.Paths {
-	paths := sandbox.Paths{Writable: c.State, Scratch: rundir.SlotDir(c.Run), Readable: c.Audit.Dir, Sockets: c.Run}
-	if u, err := url.Parse(c.Audit.Syslog); err == nil && u.Scheme == "unix" {
-		paths.Socket = u.Path
-	}
-	return paths
-}
 
 // checkTimeout limits all checks together. It is shorter than the time that clients wait for an answer.
 const checkTimeout = 6 * time.Second
@@ -59,9 +49,8 @@ func runChecks(ctx context.Context, checks []check) []api.Check {
 	return results
 }
 
-func checksOf(c *config.Config) []check {
+func checksOf(c *config.Config, paths sandbox.Paths) []check {
 	hintPath := "check that the user " + c.User + " may use it; if it is new or has moved, restart the agent"
-	paths := sandboxPaths(c)
 	checks := []check{
 		{"system files", "for names and authorities", hintPath, trySystemFiles},
 		{"state", paths.Writable, hintPath, tryWrite},

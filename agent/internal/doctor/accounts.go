@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package agent
+package doctor
 
 import (
 	"cmp"
@@ -25,44 +25,36 @@ const loginsAtOnce = 8
 // doctor is the user in the certificates of checks.
 var doctor = &session.Session{Identity: session.Identity{Subject: "doctor", Issuer: session.MethodControl}}
 
-// allChecks is control.Config.Checks.
-func (p *proxyProcess) allChecks(ctx context.Context) []api.Check {
-	accounts := make(chan []api.Check)
-	go func() { accounts <- p.checkAccounts(ctx) }()
-	checks := append(checksOf(p.config.Load().Config), p.connectorChecks()...)
-	return append(runChecks(ctx, checks), <-accounts...)
-}
-
 // checkAccounts logs in as each account.
-func (p *proxyProcess) checkAccounts(ctx context.Context) []api.Check {
+func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	var services []config.Service
-	for _, s := range p.config.Load().Services {
-		services = append(services, p.sampleOf(s)...)
+	for _, s := range d.Settings().Services {
+		services = append(services, d.sampleOf(s)...)
 	}
 	checks := make([][]api.Check, len(services))
 	var all sync.WaitGroup
 	for i, s := range services {
-		all.Go(func() { checks[i] = p.checkAccountsOf(ctx, &s) })
+		all.Go(func() { checks[i] = d.checkAccountsOf(ctx, &s) })
 	}
 	all.Wait()
 	return slices.Concat(checks...)
 }
 
 // checkAccountsOf begins with the first account that has a certificate, as proxy.Proxy.TryAccount asks.
-func (p *proxyProcess) checkAccountsOf(ctx context.Context, s *config.Service) []api.Check {
+func (d *Doctor) checkAccountsOf(ctx context.Context, s *config.Service) []api.Check {
 	checks := make([]api.Check, len(s.Accounts))
 	first := slices.IndexFunc(s.Accounts, func(a config.Account) bool { return a.PasswordFile == "" })
 	if first >= 0 {
-		checks[first] = p.checkAccount(ctx, s, s.Accounts[first])
+		checks[first] = d.checkAccount(ctx, s, s.Accounts[first])
 	}
 	var others errgroup.Group
 	others.SetLimit(loginsAtOnce)
 	for i, a := range s.Accounts {
 		if i != first {
 			others.Go(func() error {
-				checks[i] = p.checkAccount(ctx, s, a)
+				checks[i] = d.checkAccount(ctx, s, a)
 				return nil
 			})
 		}
@@ -71,14 +63,14 @@ func (p *proxyProcess) checkAccountsOf(ctx context.Context, s *config.Service) [
 	return checks
 }
 
-func (p *proxyProcess) checkAccount(ctx context.Context, s *config.Service, a config.Account) api.Check {
+func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.Account) api.Check {
 	c := api.Check{Name: "account " + s.Name + "/" + a.Name}
 	var remedy string
 	var err error
 	if s.Protocol == config.ProtocolSSH {
-		remedy, err = p.sshAccounts.try(ctx, p.proxy, s, a.Name, doctor)
+		remedy, err = d.TrySSH(ctx, s, a.Name, doctor)
 	} else {
-		remedy, err = p.proxy.TryAccount(ctx, s.Name, a.Name, doctor)
+		remedy, err = d.TryAccount(ctx, s.Name, a.Name, doctor)
 	}
 	switch op, _ := errors.AsType[*net.OpError](err); {
 	case op != nil && op.Op == "dial":

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package agent
+package doctor
 
 import (
 	"cmp"
@@ -25,20 +25,25 @@ import (
 // maxListed is how many groups or services a check names.
 const maxListed = 12
 
-// trials implements control.Trials: the sign-ins of "curfew doctor", which create no session.
-type trials struct {
-	*environment
-	signIn      *identity.Handler
-	registry    *registry.Registry
-	authorizer  *authz.Authorizer
-	scim        *scim.Service
-	refreshHint func(config.Provider) string
-	fleet       *fleet
+// Trials implements control.Trials: the sign-ins of "curfew doctor", which create no session.
+type Trials struct {
+	Settings   func() *config.Config // of the moment
+	Clock      session.Clock
+	SignIn     *identity.Handler
+	Registry   *registry.Registry
+	Authorizer *authz.Authorizer
+	SCIM       *scim.Service
+	// RefreshHint says how to get refresh tokens from a provider.
+	RefreshHint func(config.Provider) string
+	// HasSender reports whether a system is configured to tell the agent about the users of an issuer.
+	HasSender func(issuer string) bool
+	// CatalogFor returns the services of all nodes that a session may use.
+	CatalogFor func(session.Session, netip.AddrPort) api.Catalog
 }
 
 // BeginTrial implements control.Trials.
-func (ts *trials) BeginTrial(req api.TrialRequest) (api.Trial, error) {
-	id, err := ts.signIn.BeginTrial(req.Provider)
+func (ts *Trials) BeginTrial(req api.TrialRequest) (api.Trial, error) {
+	id, err := ts.SignIn.BeginTrial(req.Provider)
 	if err != nil {
 		return api.Trial{}, err
 	}
@@ -46,8 +51,8 @@ func (ts *trials) BeginTrial(req api.TrialRequest) (api.Trial, error) {
 }
 
 // Trial implements control.Trials.
-func (ts *trials) Trial(id string) (api.Trial, error) {
-	found, err := ts.signIn.Trial(id)
+func (ts *Trials) Trial(id string) (api.Trial, error) {
+	found, err := ts.SignIn.Trial(id)
 	if err != nil {
 		return api.Trial{}, err
 	}
@@ -55,26 +60,27 @@ func (ts *trials) Trial(id string) (api.Trial, error) {
 	if !found.Done {
 		return t, nil
 	}
-	c := ts.config.Load()
+	c := ts.Settings()
 	i := slices.IndexFunc(c.Providers, func(c config.Provider) bool { return c.Name == t.Provider })
 	if found.User == nil || i < 0 {
 		failed := api.Check{Name: "sign-in", Detail: cmp.Or(found.Failure, "the provider was removed"),
 			Hint: "check the client's ID, its secret or key, client_auth, and that the provider has the redirect URL " +
 				found.Provider.RedirectURL()}
 		if i >= 0 && strings.Contains(failed.Detail, "require_refresh_token") {
-			failed.Hint = ts.refreshHint(c.Providers[i])
+			failed.Hint = ts.RefreshHint(c.Providers[i])
 		}
 		t.Checks = []api.Check{failed}
 		return t, nil
 	}
-	r := trialReport{Trial: found, config: c, provider: c.Providers[i], refreshHint: ts.refreshHint(c.Providers[i])}
+	r := trialReport{Trial: found, config: c, provider: c.Providers[i], refreshHint: ts.RefreshHint(c.Providers[i])}
 	if provider, ok := found.Provider.(*openid.Provider); ok {
 		r.advice = provider.Advice()
 	}
 	r.provisioned = slices.ContainsFunc(c.SCIM, func(s config.SCIM) bool {
-		return ts.scim.Finds(scim.ProvisionerConfig{Name: s.Name, Issuer: s.Issuer, UserName: s.UserName,
+		return ts.SCIM.Finds(scim.ProvisionerConfig{Name: s.Name, Issuer: s.Issuer, UserName: s.UserName,
 			ExternalID: s.ExternalID}, *found.User)
 	})
+	r.hasSender = ts.HasSender(r.provider.Issuer)
 	t.Identity = found.User
 	t.Checks = slices.Concat([]api.Check{r.signIn(), r.names(), r.groups()}, ts.checkAccess(c, *found.User),
 		[]api.Check{r.refresh(), r.reauthentication(), r.disabledUser()})
@@ -82,26 +88,26 @@ func (ts *trials) Trial(id string) (api.Trial, error) {
 }
 
 // checkAccess says what the rules give to a user who connects from this host.
-func (ts *trials) checkAccess(c *runtimeConfig, user session.Identity) []api.Check {
-	now, source := ts.clock.Wall(), netip.MustParseAddrPort("127.0.0.1:0")
+func (ts *Trials) checkAccess(c *config.Config, user session.Identity) []api.Check {
+	now, source := ts.Clock.Wall(), netip.MustParseAddrPort("127.0.0.1:0")
 	s := session.Session{Identity: user, Facts: session.Facts{Method: session.MethodBrowser}, Created: now,
 		Deadline: now.Add(c.Sessions.AbsoluteTimeout)}
 	var names []string
-	for _, service := range ts.fleet.CatalogFor(s, source).Services {
+	for _, service := range ts.CatalogFor(s, source).Services {
 		if service.Missing != "" {
 			service.Name += " (after another sign-in)"
 		}
 		names = append(names, service.Name)
 	}
 	services := api.Check{Name: "services", OK: len(names) > 0, Detail: listed(names)}
-	if err := ts.registry.CheckLocks(user); err != nil {
+	if err := ts.Registry.CheckLocks(user); err != nil {
 		services.OK, services.Detail, services.Hint = false, "none: a lock applies to this user", "see: curfew locks"
 	} else if !services.OK {
 		services.Hint = "compare allow of the services with the names and groups above"
 	} else if slices.ContainsFunc(c.Services, func(s config.Service) bool { return s.OPA != nil }) {
 		services.Hint = "policy engines were not asked"
 	}
-	return []api.Check{services, {Name: "roles", OK: true, Detail: listed(ts.authorizer.Roles(s, source))}}
+	return []api.Check{services, {Name: "roles", OK: true, Detail: listed(ts.Authorizer.Roles(s, source))}}
 }
 
 func listed(names []string) string {
@@ -114,11 +120,12 @@ func listed(names []string) string {
 // trialReport turns what a trial with a user has found into checks.
 type trialReport struct {
 	identity.Trial
-	config      *runtimeConfig
+	config      *config.Config
 	provider    config.Provider
 	advice      openid.Advice // empty for SAML
 	refreshHint string
 	provisioned bool // a deactivation by SCIM would apply to the user
+	hasSender   bool // see Trials.HasSender
 }
 
 func (r *trialReport) signIn() api.Check {
@@ -204,7 +211,7 @@ func (r *trialReport) reauthentication() api.Check {
 
 func (r *trialReport) disabledUser() api.Check {
 	c, every := api.Check{Name: "disabled user"}, r.provider.Revalidate.Every
-	longest, sender := r.config.Sessions.AbsoluteTimeout, r.config.hasSender(r.provider.Issuer)
+	longest, sender := r.config.Sessions.AbsoluteTimeout, r.hasSender
 	switch {
 	case r.HasRefreshToken && r.RefreshError == nil && every > 0:
 		outage := min(cmp.Or(openid.Revalidation(r.provider.Revalidate).Timeout(), longest), longest)
