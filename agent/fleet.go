@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/internal/health"
@@ -34,6 +35,8 @@ type fleet struct {
 	configured atomic.Pointer[catalog.Offer] // the part of the offer that comes from the configuration
 	omitted    atomic.Int64                  // services and connectors that do not fit into the offer
 	connectors atomic.Pointer[[]catalog.Connector]
+	health     atomic.Pointer[api.Health]
+	drill      atomic.Pointer[api.LastDrill] // the last one that this node has led
 
 	// Each has room for one: the catalog has changed.
 	forRevoker, forRetired chan struct{}
@@ -45,12 +48,15 @@ func newFleet(env *environment, certs *certificates, draining *drainState) *flee
 	f.Source = catalog.NewSource(f.self, func() []cluster.Offer { return f.node.Offers() })
 	f.configured.Store(env.initial.offer(env.initial))
 	f.connectors.Store(new([]catalog.Connector))
+	f.health.Store(new(health.Enforcement(env.initial.Enforcement != config.EnforceUserspace, false)))
 	return f
 }
 
 func (f *fleet) self() catalog.Member {
 	o := *f.configured.Load()
 	o.Connectors = *f.connectors.Load()
+	o.Health = *f.health.Load()
+	o.Drill = f.drill.Load()
 	o.MarkKey = servermark.Key(f.certs.node.ResetKey())
 	o.Fingerprint, o.Draining = api.FingerprintOf(f.certs.gateway.Chain()...), f.draining.current() != nil
 	return catalog.Member{ID: f.certs.node.ID(), Name: f.initial.Name, Reachable: true, Offer: &o}
@@ -76,6 +82,16 @@ func (f *fleet) prepare(c *runtimeConfig) (use func(), err error) {
 func (f *fleet) publish() {
 	f.changed()
 	f.node.Publish()
+}
+
+func (f *fleet) publishHealth(h api.Health) {
+	f.health.Store(new(catalog.Brief(h)))
+	f.publish()
+}
+
+func (f *fleet) publishDrill(d *api.LastDrill) {
+	f.drill.Store(d)
+	f.publish()
 }
 
 // changed is cluster.Config.OffersChanged.
@@ -154,7 +170,7 @@ func (f *fleet) problems() []api.Problem {
 	return list
 }
 
-// comparedCluster is a control.Cluster whose list of nodes also warns of their settings.
+// comparedCluster is a control.Cluster whose list of nodes also has their health, and warns of their settings.
 type comparedCluster struct {
 	*cluster.Node
 	fleet *fleet
@@ -168,6 +184,14 @@ func (c comparedCluster) Nodes() api.ClusterInfo {
 	}
 	for _, p := range c.fleet.problems() {
 		info.Warnings = append(info.Warnings, p.String()+"; "+p.Hint)
+	}
+
+	members := c.fleet.Get()
+	info.Drill = members.LastDrill()
+	for i, n := range info.Nodes {
+		if n.State == api.NodeAlive {
+			info.Nodes[i].Health = members.HealthOf(n.ID)
+		}
 	}
 	return info
 }

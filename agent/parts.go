@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/drill"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
 	"github.com/curfew-proxy/curfew/agent/internal/hub"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
@@ -56,6 +57,8 @@ type sessionParts struct {
 	logins     *logins.Tracker
 	orders     *order.Executor
 	authorizer *authz.Authorizer
+
+	participant *drill.Participant
 }
 
 // openSessions makes the session table, fills it from the store, and makes the part that ends connections.
@@ -68,7 +71,7 @@ func (p *proxyProcess) openSessions() error {
 	p.metrics = metrics.New(p.version, metrics.Sources{Sessions: func() int { return p.table.Count() },
 		Gate: p.gateCounters, Enforcer: p.enforcerCounters, Unrevocable: p.revalidation.unrevocable,
 		Connectors: p.countConnectors, Statements: p.countStatements,
-		State: func() (bool, map[string]uint64) { return p.health.State() }})
+		Drill: p.lastDrill, State: func() (bool, map[string]uint64) { return p.health.State() }})
 	if err := p.setUpAudit(); err != nil {
 		return err
 	}
@@ -100,6 +103,7 @@ func (p *proxyProcess) openSessions() error {
 	if p.table, err = session.NewTable(c); err != nil {
 		return err
 	}
+	p.participant = p.newParticipant(c.Timebase)
 	p.fleet = newFleet(p.environment, &p.certs, &p.draining)
 	if timebase != nil {
 		cc := p.clusterConfig(timebase)
@@ -113,7 +117,7 @@ func (p *proxyProcess) openSessions() error {
 		cc.IsConnector = p.isConnector
 		cc.TakesConnectors = func() bool { return len(p.fleet.Get().Hubs()) > 0 }
 		cc.Revoked = func() { p.hub.ApplyRemovals() }
-		cc.Topics = map[cluster.Topic]cluster.Answerer{}
+		cc.Topics = map[cluster.Topic]cluster.Answerer{topicDrill: p.participant.Answer}
 		p.answerSearches(&cc)
 		p.answerExplanations(&cc)
 		p.cluster = cluster.New(cc)
@@ -159,7 +163,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Idle:   func(service string) (time.Duration, bool) { return p.config.Load().idleRules(service) },
 		Stale:  func(c *session.Connection) bool { return p.authorizer.Stale(c) },
 		Watch:  func(c *session.Connection) error { return p.authorizer.Watch(c) },
-		Closed: p.audit.ConnectionClosed, Ended: p.audit.SessionEnded, StatementsCut: p.audit.StatementsCut,
+		Closed: p.observer().ConnectionClosed, Ended: p.observer().SessionEnded, StatementsCut: p.audit.StatementsCut,
 		KilledLocally: p.killedLocally, Statements: p.newStatementList(), Claim: p.logins.Claim,
 	}
 	if p.kernel != nil {
@@ -303,7 +307,7 @@ func (p *proxyProcess) setUpHandover() error {
 	p.handover = handover.New(handover.Config{Version: p.version, Clock: p.clock, Log: p.log, Kernel: p.kernel,
 		MaxAge: func() time.Duration { return p.config.Load().Limits.OldProcessAge },
 		Table:  p.table, Terminator: p.terminator, Authorizer: p.authorizer, Sessions: p.registry, Policy: p.proxyPolicy(),
-		Observer: p.audit, Proxy: func() *proxy.Proxy { return p.proxy }, Lend: p.lendSpare,
+		Observer: p.observer(), Proxy: func() *proxy.Proxy { return p.proxy }, Lend: p.lendSpare,
 		KeyOf: func(r *http.Request) (session.Key, bool) { return p.pages.KeyOf(r) }})
 	return nil
 }
@@ -317,7 +321,7 @@ func (p *proxyProcess) setUpControl() error {
 		Trials: p.newTrials(),
 		Locks:  p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
 		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.newDoctor().Checks, Connectors: p.connectors(),
-		Processes: p.orders.Processes, Keep: p.recordKeep,
+		Processes: p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill,
 		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
 		FindNode:      func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },
 		Around:        func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }}

@@ -54,7 +54,8 @@ type proxyProcess struct {
 	draining     drainState
 	sshAccounts  sshAccounts
 
-	released bool // the session file and the cluster are closed: another process has them
+	serving  atomic.Bool // all parts exist and run
+	released bool        // the session file and the cluster are closed: another process has them
 }
 
 // environment is what all features of the proxy process share.
@@ -74,6 +75,7 @@ type inherited struct {
 	trail         *trail.Client
 	signer        *signer.Client
 	kernel        *bpf.Tagger // nil with enforcement in user space
+	testNumber    uint64      // of the session in tests of the gate; it is lower than all that the table uses
 }
 
 // RunProxy is the unprivileged process. The privileged process must have started it. It serves until that one says drain, or ctx is
@@ -203,8 +205,8 @@ func (p *proxyProcess) inherit() error {
 	if p.kernel, err = bpf.NewTagger(); err != nil {
 		return err
 	}
-	// Without a gate the proxy must not serve. The number is lower than all that the table uses.
-	return p.kernel.SelfTest(session.FirstNumber(p.clock.Boot()))
+	p.testNumber = session.FirstNumber(p.clock.Boot())
+	return p.kernel.SelfTest(p.testNumber) // without a gate the proxy must not serve
 }
 
 // close closes the parts that were opened, in reverse order.

@@ -5,6 +5,7 @@
 package agent
 
 import (
+	"context"
 	"maps"
 	"net/netip"
 	"slices"
@@ -19,7 +20,7 @@ func (p *proxyProcess) setUpHealth() error {
 	p.health = health.New(health.Config{
 		Settings: func() *settings.Proxy { return &p.config.Load().Proxy }, InKernel: p.kernel != nil, Log: p.log,
 		Cluster: p.cluster, Table: p.table, Statements: p.terminator.Statements,
-		Drain: p.draining.current, Moved: p.handover.Moved, Providers: p.providers,
+		Drain: p.draining.current, Moved: p.handover.Moved, Providers: p.providers, GateOpen: p.participant.GateOpen,
 
 		Listeners: func() error { return p.proxy.Health() }, Trail: p.trail.Health,
 		Receivers:     func() error { return p.forward.Health() }, // an upgrade replaces it
@@ -38,14 +39,24 @@ func (p *proxyProcess) status() api.Status {
 	c := p.config.Load()
 	s := api.Status{Node: c.Name, Version: p.version, Started: p.started, Enforcement: c.Enforcement, Gateway: c.gateway(),
 		Fingerprint: api.FingerprintOf(p.certs.gateway.Chain()...), Listen: p.listenAddrs(),
-		Layers: p.health.Layers(), Kills: p.audit.Kills()}
+		Layers: health.Enforcement(p.kernel != nil, p.participant.GateOpen()).Layers, Kills: p.audit.Kills()}
 	if authority := api.AuthorityOf(p.initial.GatewayHost(), p.certs.gateway.Chain()); authority != nil {
 		s.AuthorityFingerprint = new(api.FingerprintOf(authority))
 	}
 	s.Problems, s.Ready = p.health.Problems()
 	s.Drain, s.OldProcesses = p.draining.current(), p.handover.OldProcesses()
 	s.Limitations = append(p.revalidation.limitations(), p.fleet.Get().DividedNames()...)
+	s.MemberProblems = p.fleet.Get().MemberProblems()
+	s.Drill = p.lastDrill()
 	return s
+}
+
+// publishHealth tells the other members of each change in the health of this node, until ctx is done.
+func (p *proxyProcess) publishHealth(ctx context.Context) error {
+	if p.cluster == nil {
+		return nil
+	}
+	return p.health.Publish(ctx, p.fleet.publishHealth)
 }
 
 // listenAddrs returns the addresses that this agent listens on.

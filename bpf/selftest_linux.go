@@ -17,12 +17,21 @@ import (
 
 // SelfTest checks that the gate works for the sockets of this process. It sends data over loopback in a session with an
 // unused number, ends the session, and checks that no more data passes in either direction. It takes about 50 ms.
-func (t *Tagger) SelfTest(number uint64) error {
+func (t *Tagger) SelfTest(number uint64) error { return t.repeatSelfTest(number, 10*time.Millisecond) }
+
+// QuickTest is SelfTest for an agent that is serving. It does not wait for late data, so that the sweep hardly ever
+// finds its socket, and counts it. Loopback delivers data before the write returns, unless the host is overloaded.
+func (t *Tagger) QuickTest(number uint64) error { return t.repeatSelfTest(number, 0) }
+
+// ErrGateOpen means that a self-test has got payload through the gate.
+var ErrGateOpen = errors.New("payload passes after the end of its session")
+
+func (t *Tagger) repeatSelfTest(number uint64, wait time.Duration) error {
 	var err error
 	for attempt := range selfTests {
 		// A sweep goes on while it finds sockets, and would destroy those of the next attempt, too.
 		time.Sleep(time.Duration(attempt) * 10 * time.Millisecond)
-		if err = t.selfTest(number); !errors.Is(err, errSwept) {
+		if err = t.selfTest(number, wait); !errors.Is(err, errSwept) {
 			break
 		}
 	}
@@ -51,7 +60,7 @@ func isSlow(err error) bool {
 		errors.Is(err, errSwept) || errors.Is(err, ErrGone)
 }
 
-func (t *Tagger) selfTest(number uint64) error {
+func (t *Tagger) selfTest(number uint64, wait time.Duration) error {
 	near, far, err := loopbackPair()
 	if err != nil {
 		return err
@@ -73,9 +82,9 @@ func (t *Tagger) selfTest(number uint64) error {
 		}
 	}
 	for _, to := range []*net.TCPConn{near, far} {
-		switch err := receive(to, 10*time.Millisecond); {
+		switch err := receive(to, wait); {
 		case err == nil:
-			return errors.New("payload passes after the end of its session")
+			return ErrGateOpen
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return errSwept
 		}

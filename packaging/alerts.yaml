@@ -75,3 +75,16 @@ groups:
         annotations:
           summary: A database statement may have outlived its session on {{ $labels.instance }}
           description: The agent's log has the service and the reason. MySQL needs cancel_as.
+      - alert: CurfewDrillFailed
+        expr: curfew_drill_passed == 0
+        labels: {severity: critical}
+        annotations:
+          summary: The last drill has failed, so a kill may not work
+          description: Run curfew drill. It names the nodes, and says what to do.
+      - alert: CurfewDrillOverdue
+        # There is no value before the first drill. Change the time if your timer runs less often than daily.
+        expr: time() - curfew_drill_timestamp_seconds > 2 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: There has been no drill for two days
+          description: Check the timer that runs curfew drill.

@@ -94,6 +94,7 @@ var (
 // accepted serves a new connection of a listener.
 func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 	c := &conn{proxy: p, id: p.lastID.Add(1), client: tcp, service: b.service, since: p.cfg.Clock.Boot()}
+	c.session = b.drill
 	c.local = addrPortOf(tcp.LocalAddr())
 	c.source = tcp.RemoteAddr().(*net.TCPAddr).AddrPort()
 	c.source = netip.AddrPortFrom(c.source.Addr().Unmap(), c.source.Port())
@@ -107,7 +108,7 @@ func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 		return
 	}
 	slots := p.slots
-	if trusted := p.cfg.TrustedProxy; trusted != nil && trusted(c.source.Addr()) {
+	if trusted := p.cfg.TrustedProxy; trusted != nil && trusted(c.source.Addr()) && b.drill == nil {
 		c.via, slots = &balanced{}, p.headers
 	}
 	if err := c.takeSlot(slots); err != nil {
@@ -191,6 +192,9 @@ func (c *conn) authorize() error {
 
 func (c *conn) checkPolicy() (err error) {
 	c.owner = ownerOf(c.session)
+	if c.service.Name == session.DrillService { // it leads to no server
+		return nil
+	}
 	if len(c.service.Accounts) > 0 {
 		err = c.checkGrants()
 	} else {

@@ -9,6 +9,7 @@
 //
 //	listener.go, limits.go, registry.go   listeners, and limits of connections
 //	balancer.go, healthcheck.go           PROXY headers and health checks of load balancers
+//	drill.go                              the connections of "curfew drill"
 //	winddown.go                           serving until the last connection has ended
 //	handover.go                           sharing the services with another process after an upgrade
 //	handshake.go, keys.go                 TLS with any client key

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // kind says how a listener finds the service and the session of a connection.
@@ -29,7 +31,8 @@ const (
 // binding says what a listener serves. It is immutable; Update replaces it.
 type binding struct {
 	kind    kind
-	service *service // nil for shared
+	service *service         // nil for shared
+	drill   *session.Session // nil except in ServeDrill
 }
 
 // listener accepts plain TCP on one address.

@@ -46,6 +46,8 @@ type ClusterInfo struct {
 	Verdict *Verdict `json:"verdict,omitempty"`
 	// Running comes with Verdict, and is as in KillResult.
 	Running []RunningStatement `json:"running_statements,omitempty"`
+	// Drill is as in Status.
+	Drill *LastDrill `json:"drill,omitempty"`
 }
 
 // NodeInfo describes a node.
@@ -78,6 +80,8 @@ type NodeInfo struct {
 	Passed bool `json:"passed,omitempty"`
 	// Leased means that all its services are strict, and that this node can pass it over after a long silence.
 	Leased bool `json:"leased,omitempty"`
+	// Health is empty unless the node is alive.
+	Health
 }
 
 // TokenRequest requests a token with which nodes can join.

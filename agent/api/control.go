@@ -307,6 +307,10 @@ type Status struct {
 	Drain *Drain     `json:"drain,omitempty"` // nil unless the node drains
 	// OldProcesses still relay connections from before an upgrade.
 	OldProcesses []OldProcess `json:"old_processes,omitempty"`
+	// MemberProblems has the first MaxListed problems of the other members that are not known to be down.
+	MemberProblems []NodeProblem `json:"member_problems,omitempty"`
+	// Drill is the newest drill of any member, or nil.
+	Drill *LastDrill `json:"drill,omitempty"`
 }
 
 // Problem is something that an operator should correct.

@@ -17,6 +17,7 @@ const (
 	ProblemNotStored       ProblemKind = "not-stored"        // a disk has failed, so a restart may undo the order
 	ProblemNodeOutdated    ProblemKind = "node-outdated"     // a member's release cannot carry out the order
 	ProblemNotVerified     ProblemKind = "not-verified"      // a node has not shown that the sockets are gone
+	ProblemDataAfterEnd    ProblemKind = "data-after-end"    // in a drill, payload has passed after the end
 
 	ProblemNotAwaited       ProblemKind = "not-awaited"            // the caller did not want to wait for this member
 	ProblemRemovedNode      ProblemKind = "removed-node-may-serve" // a removed node has not confirmed that it has stopped
@@ -44,6 +45,8 @@ type problemRule struct {
 
 // problemRules has the worst problem first.
 var problemRules = []problemRule{
+	{ProblemDataAfterEnd, fails, "data has passed after the end on ",
+		"the gate does not work there: restart that agent, and repeat the drill"},
 	{ProblemConnectionLeft, fails, "", "the sessions are over and pass no data; repeat the kill, " +
 		"or end the sessions of all users on the agent's host: curfew kill --local --all"},
 	{ProblemStatementMayRun, fails, "", "repeat the kill to try again, or stop the statement at the database: " +

@@ -32,6 +32,7 @@ func (s *Server) routeTable() map[string]route {
 		"GET /v1/events":         {api.AdminView, s.events},
 		"GET /v1/audit":          {api.AdminView, answer(s.audit)},
 		"POST /v1/kill":          {api.AdminKill, answer(s.kill)},
+		"POST /v1/drill":         {api.AdminKill, answer(s.drill)},
 		"GET /v1/locks":          {api.AdminView, answer(s.locks)},
 		"POST /v1/locks":         {api.AdminKill, answer(s.lock)},
 		"POST /v1/unlock":        {api.AdminKill, answer(s.unlock)},

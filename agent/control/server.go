@@ -54,6 +54,8 @@ type Config struct {
 	Processes func(context.Context, api.ProcessQuery) (api.ProcessList, error)
 	// Keep records that root starts a program which no order will end. It may be nil.
 	Keep func(context.Context, api.KeepRequest, api.Caller) error
+	// Drill tests a kill and a deadline on all nodes. It may be nil.
+	Drill func(context.Context, api.Caller) (api.DrillResult, error)
 	// Search reads the audit trails of all nodes, page by page. It may be nil.
 	Search Search
 	// Explainer says why users may connect, or may not. It may be nil.

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servicename"
@@ -56,6 +57,8 @@ type Sources struct {
 	Connectors func() map[string]uint64
 	// Statements returns the number of statements that may still run without a connection. It may be nil.
 	Statements func() int
+	// Drill returns the newest drill of the cluster, or nil. It may be nil.
+	Drill func() *api.LastDrill
 }
 
 // fastBuckets are for durations from microseconds to seconds.
@@ -67,6 +70,7 @@ var fastBuckets = []float64{
 func New(version string, src Sources) *Metrics {
 	m := &Metrics{registry: prometheus.NewRegistry()}
 	m.gauges(version, src)
+	add(m, newDrillCollector(src.Drill))
 	m.connections = gaugeVec(m, "connections", "Live connections.", "service")
 	m.connectionsTotal = counterVec(m, "connections_total", "Relayed connections that have ended, by reason.", "service", "reason")
 	m.refused = counterVec(m, "refused_total", "Refused connections, by reason. The service is empty if it is unknown.", "service", "reason")

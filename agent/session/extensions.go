@@ -45,7 +45,7 @@ func (t *Table) predecessorsLocked(id ID, limit int) (list []ID) {
 
 // extensionsCutoff returns the cutoff for an end of a session, or nil if that end does not cover extensions.
 func extensionsCutoff(e *entry, user *Identity, end *End) *storedCutoff {
-	if !end.coversExtensions() || user.Subject == "" {
+	if !end.coversExtensions() || user.Subject == "" || e.Method == MethodDrill { // nobody extends a drill
 		return nil
 	}
 	m := meaning{extensionRule{e.id}, userTarget(user), true}

@@ -87,6 +87,9 @@ func (l List) selects(e *entry) bool {
 	if e.ended != nil && !l.Ended || l.InUse && len(e.conns) == 0 {
 		return false
 	}
+	if e.isSpentDrill() {
+		return false
+	}
 	has := func(shown string) bool { return strings.Contains(strings.ToLower(shown), l.Text) }
 	if l.Text == "" || has(user.Subject) || has(user.Name) || has(user.Email) || has(user.UserName) || has(user.UPN) ||
 		slices.ContainsFunc(user.Groups, has) || has(e.id.String()) || slices.ContainsFunc(e.Applications, has) {

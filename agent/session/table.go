@@ -324,7 +324,11 @@ func (t *Table) setAlarmLocked() {
 // forgetAtLocked returns when an ended entry is deleted: never before its deadline, so that no late message can bring
 // the session back.
 func (t *Table) forgetAtLocked(e *entry) Instant {
-	return max(e.until, t.cfg.Clock.Boot()).Add(t.cfg.Retention)
+	retention := t.cfg.Retention
+	if e.Method == MethodDrill {
+		retention = drillRetention
+	}
+	return max(e.until, t.cfg.Clock.Boot()).Add(retention)
 }
 
 func (t *Table) save(list ...Session) error {

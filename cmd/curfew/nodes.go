@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
@@ -31,7 +32,9 @@ func (a *app) newNodesCmd() *cobra.Command {
   left       it was stopped in order; a warning says if kills exit with 3 because of it
   removed    by an operator, within the last day
 
-CERTIFICATE is the day on which the certificate of the node expires.
+ENFORCES says how the node ends connections: in the kernel, or only in user space. It is
+unknown for an older release. CERTIFICATE is the day on which its certificate expires.
+The last drill and the problems of all nodes follow the list.
 
 With --links, the list shows the links between this node and the others. WALL is how far
 the wall clock of a node is ahead. CLOCK is the largest error when deadlines are converted
@@ -79,6 +82,12 @@ func (a *app) printNodes(info api.ClusterInfo, links bool) error {
 		}
 	}
 	fmt.Fprintf(a.out, "cluster %s: %s\n", text.Clean(info.ID[:min(shortID, len(info.ID))]), text.Clean(majority))
+	fmt.Fprintf(a.out, "last drill: %s\n", nodehealth.Drill(info.Drill))
+	for _, n := range info.Nodes {
+		for _, p := range n.Problems {
+			a.printMemberProblem(api.NodeProblem{Node: n.Name, Problem: p})
+		}
+	}
 	for _, w := range info.Warnings {
 		fmt.Fprintf(a.out, "warning: %s\n", text.Clean(a.aim(w)))
 	}
@@ -86,7 +95,7 @@ func (a *app) printNodes(info api.ClusterInfo, links bool) error {
 }
 
 func (a *app) showMembers(nodes []api.NodeInfo) error {
-	t := newTable(a.out, "NODE", "ADDRESS", "STATE", "ROLE", "SESSIONS", "CONNECTIONS", "CERTIFICATE", "VERSION")
+	t := newTable(a.out, "NODE", "ADDRESS", "STATE", "ROLE", "SESSIONS", "CONNECTIONS", "CERTIFICATE", "VERSION", "ENFORCES")
 	for _, n := range nodes {
 		expires, sessions, connections := "", strconv.Itoa(n.Sessions), strconv.Itoa(n.Connections)
 		if !n.Expires.IsZero() {
@@ -95,7 +104,7 @@ func (a *app) showMembers(nodes []api.NodeInfo) error {
 		if n.State == api.NodeRemoved {
 			sessions, connections = "", ""
 		}
-		t.row(nodeName(n), n.Address, nodeState(n), n.Role, sessions, connections, expires, n.Version)
+		t.row(nodeName(n), n.Address, nodeState(n), n.Role, sessions, connections, expires, n.Version, nodehealth.Enforcement(n))
 	}
 	return t.flush()
 }

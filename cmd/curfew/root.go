@@ -75,7 +75,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	kill := a.newKillCmd()
 	remote := []*cobra.Command{a.newSessionsCmd(), kill, a.newLockCmd(), a.newUnlockCmd(), a.newLocksCmd(),
 		a.newConnectionsCmd(), a.newProcessesCmd(), a.newEventsCmd(), a.newTopCmd(), a.newAuditCmd(), a.newServicesCmd(),
-		a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd()}
+		a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd(), a.newDrillCmd()}
 	for _, cmd := range remote {
 		cmd.PersistentFlags().StringVar(&a.agent, "agent", "", "HOST[:PORT] of an agent to administer over the network, after curfew login")
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/cmd/internal/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/listing"
 )
@@ -185,6 +186,7 @@ func (a *app) printAgent(st *api.Status) {
 	if f := st.AuthorityFingerprint; f != nil {
 		fmt.Fprintf(a.out, "%-12s %s (for login --fingerprint; outlasts renewals)\n", "authority:", f)
 	}
+	fmt.Fprintf(a.out, "%-12s %s\n", "last drill:", nodehealth.Drill(st.Drill))
 	for _, p := range st.OldProcesses {
 		fmt.Fprintf(a.out, "%-12s %d, version %s, relays %s until %s at the latest\n", "old process:", p.PID,
 			text.Clean(p.Version), text.Count(p.Connections, "connection"), when(p.Until))
@@ -192,7 +194,16 @@ func (a *app) printAgent(st *api.Status) {
 	for _, p := range st.Problems {
 		fmt.Fprintf(a.out, "%-12s %s\n%-12s hint: %s\n", "problem:", text.Clean(p.String()), "", text.Clean(a.aim(p.Hint)))
 	}
+	for _, p := range st.MemberProblems {
+		a.printMemberProblem(p)
+	}
 	for _, p := range st.Limitations {
 		fmt.Fprintf(a.out, "%-12s %s\n%-12s hint: %s\n", "warning:", text.Clean(p.String()), "", text.Clean(a.aim(p.Hint)))
 	}
+}
+
+// printMemberProblem leaves the commands in the hint as they are, because they are for that member's host.
+func (a *app) printMemberProblem(p api.NodeProblem) {
+	fmt.Fprintf(a.out, "%-12s %s\n", "problem:", text.Clean(p.String()))
+	fmt.Fprintf(a.out, "%-12s hint for that host: %s\n", "", text.Clean(p.Hint))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/internal/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -63,12 +64,15 @@ func rate(perSecond uint64) string {
 
 func (m *model) nodeTable() *table {
 	t := &table{width: m.width, empty: "this node is in no cluster",
-		columns: []column{{"NODE", 20}, {"STATE", 10}, {"ROLE", 10}, {"SESSIONS", 9}, {"CONNECTIONS", 12}, {"ADDRESS", 24}, {"VERSION", 0}}}
+		columns: []column{{"NODE", 20}, {"STATE", 11}, {"ROLE", 10}, {"SESSIONS", 9}, {"CONNECTIONS", 12}, {"ADDRESS", 24}, {"VERSION", 0}}}
 	for _, n := range m.cluster.Nodes {
 		style, state := bad, n.State
 		switch {
-		case enforces(n):
+		case n.Enforces():
 			style, state = plain, "enforcing"
+		case n.State == api.NodeAlive && n.Ready:
+			style = warning
+			state = nodehealth.Enforcement(n)
 		case n.State == api.NodeAlive:
 			style, state = warning, "not ready"
 		case n.State == api.NodeLeft || n.State == api.NodeRemoved:
@@ -78,8 +82,6 @@ func (m *model) nodeTable() *table {
 	}
 	return t
 }
-
-func enforces(n api.NodeInfo) bool { return n.State == api.NodeAlive && n.Ready }
 
 // eventTable has the newest event first.
 func (m *model) eventTable() *table {

@@ -12,6 +12,7 @@ import (
 	"charm.land/lipgloss/v2"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -61,22 +62,31 @@ func (m *model) fit(lines []string) string {
 // state says whether the agent and its cluster enforce.
 func (m *model) state() string {
 	members, enforcing, passed := 0, 0, 0
+	unknown := 0
 	for _, n := range m.cluster.Nodes {
 		if n.State != api.NodeRemoved {
 			members++
 		}
-		if enforces(n) {
+		switch {
+		case n.Enforces():
 			enforcing++
-		} else if n.State == api.NodeLeft && n.Passed {
+		case n.State == api.NodeLeft && n.Passed:
 			passed++
+		case n.State == api.NodeAlive && n.Enforcement == "":
+			unknown++
 		}
 	}
 	nodes := fmt.Sprintf("%d of %d nodes enforcing", enforcing, members)
+	if unknown > 0 {
+		nodes += fmt.Sprintf(", %d too old to tell", unknown)
+	}
 	switch {
 	case m.err != nil:
 		return bad.Render("no answer: " + text.Clean(m.err.Error()))
 	case m.status.Enforcement != "kernel":
 		return warning.Render("enforcing in user space only")
+	case len(m.status.Layers) > 0 && !slices.Contains(m.status.Layers, "gate"):
+		return bad.Render("the gate does not work")
 	case enforcing+passed < members:
 		return warning.Render(nodes)
 	case members > 1:
@@ -84,6 +94,9 @@ func (m *model) state() string {
 	}
 	return good.Render("enforcing")
 }
+
+// maxMemberProblems is how many problems of other nodes the header has room for.
+const maxMemberProblems = 3
 
 func (m *model) header() []string {
 	title := fmt.Sprintf(" %s · %s · %s", bold.Render("curfew top"), text.Clean(m.status.Node), m.state())
@@ -102,7 +115,19 @@ func (m *model) header() []string {
 		}
 	}
 	lines := []string{spread(title, now, m.width), figures}
+	if d := m.status.Drill; d != nil && d.Passed {
+		lines = append(lines, " last drill: "+nodehealth.Drill(d))
+	} else if d != nil {
+		lines = append(lines, " "+bad.Render("last drill: "+nodehealth.Drill(d)))
+	}
 	for _, p := range m.status.Problems {
+		lines = append(lines, " "+warning.Render(text.Clean(p.String())))
+	}
+	for i, p := range m.status.MemberProblems {
+		if i == maxMemberProblems {
+			lines = append(lines, " "+warning.Render("other nodes have more problems; see: curfew nodes"))
+			break
+		}
 		lines = append(lines, " "+warning.Render(text.Clean(p.String())))
 	}
 	if m.missing != "" && len(m.cluster.Nodes) > 1 {

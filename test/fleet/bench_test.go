@@ -27,8 +27,8 @@ var (
 	age    = flag.Duration("age", time.Second, "of the streams in BenchmarkFleet at the kill")
 )
 
-// BenchmarkFleet measures curfew status, and the time from a kill to the last byte on the last host. The peers are the
-// first host alone, and the start of the program.
+// BenchmarkFleet measures curfew status, curfew drill, and the time from a kill to the last byte on the last host. The
+// peers are the first host alone, and the start of the program.
 func BenchmarkFleet(b *testing.B) {
 	f := newFleet(b, *agents)
 	addHost := func() {
@@ -65,11 +65,26 @@ func BenchmarkFleet(b *testing.B) {
 			times[command] = append(times[command], time.Since(began))
 		}
 	}
+	for range rounds {
+		times["drill"] = append(times["drill"], f.timeDrill(b))
+	}
 	for name, list := range times {
 		slices.Sort(list)
 		b.ReportMetric(list[rounds/2].Seconds()*1000, name+"-median-ms")
 		b.ReportMetric(list[rounds-1].Seconds()*1000, name+"-max-ms")
 	}
+}
+
+// timeDrill returns how long the command takes. The drill must pass on all hosts.
+func (f *fleet) timeDrill(b *testing.B) time.Duration {
+	began := time.Now()
+	out := f.Nodes[0].MustCurfew(b, "drill").Stdout
+	took := time.Since(began)
+
+	if !strings.Contains(out, fmt.Sprintf("passed on %d nodes", len(f.Nodes))) {
+		b.Fatal(out)
+	}
+	return took
 }
 
 // timeKill kills a new session that has a stream on each host. The last byte of a stream belongs to its goodbye.

@@ -38,6 +38,9 @@ type Offer struct {
 
 	// ForbidKeepActive applies at all members to the sessions that began at this one.
 	ForbidKeepActive bool `json:"forbid_keep_active,omitempty"`
+
+	Health api.Health     `json:"health,omitzero"`
+	Drill  *api.LastDrill `json:"drill,omitempty"` // the last one that this member has led
 }
 
 // Provider is an identity provider of a member, with the settings of revalidate.
@@ -107,6 +110,7 @@ func decode(data []byte) *Offer {
 			return !s.valid()
 		})
 	o.Connectors = unpackConnectors(o.Connectors)
+	o.Health = Brief(o.Health)
 	return &o
 }
 

@@ -31,6 +31,8 @@ type Config struct {
 	Drain func() *api.Drain
 	// Moved reports whether an upgrade has given the sessions to another process.
 	Moved func() bool
+	// GateOpen reports whether a drill has got payload through the gate.
+	GateOpen func() bool
 	// Providers returns the identity providers of all protocols.
 	Providers func() []identity.Provider
 
@@ -49,14 +51,6 @@ type Monitor struct{ Config }
 
 // New returns a Monitor.
 func New(c Config) *Monitor { return &Monitor{c} }
-
-// Layers returns the layers of enforcement that work on this host.
-func (m *Monitor) Layers() []string {
-	if !m.InKernel {
-		return []string{"userspace"}
-	}
-	return []string{"destroy", "sweep", "gate", "stack"}
-}
 
 // State implements metrics.Sources.
 func (m *Monitor) State() (ready bool, problems map[string]uint64) {

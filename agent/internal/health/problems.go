@@ -86,17 +86,9 @@ func (m *Monitor) partProblems() (list problemList) {
 		list.add("password_file", text, "correct the file; the agent uses it within seconds")
 	}
 
-	return slices.Concat(m.enforcementProblems(), list, m.recordingProblems(), m.statementProblems(),
+	return slices.Concat(Enforcement(m.InKernel, m.GateOpen()).Problems, list, m.recordingProblems(), m.statementProblems(),
 		m.serviceProblems(c.Services), m.providerProblems(), m.OtherProblems(),
 		diskProblems("state", c.State), diskProblems("audit.dir", c.Audit.Dir))
-}
-
-func (m *Monitor) enforcementProblems() (list problemList) {
-	if !m.InKernel {
-		list.add("enforcement", "in user space only: a hung proxy enforces nothing",
-			"run `curfew doctor`, correct what it shows, and set enforcement: kernel")
-	}
-	return list
 }
 
 func (m *Monitor) recordingProblems() (list problemList) {

@@ -59,6 +59,8 @@ type Order struct {
 
 	// Request selects the sessions of a Kill. The other kinds use the fields below.
 	Request api.KillRequest
+	// Drill means that the caller records the result. The order is then neither recorded nor counted.
+	Drill bool
 
 	// Who selects people or sessions on all nodes, also sessions that are being created.
 	Who []session.Match

@@ -31,6 +31,9 @@ func (r *run) conclude(failure error) Result {
 		r.result.RemovedMayServe = r.RemovedMayServe()
 	}
 	r.judge()
+	if r.Drill {
+		return Result{KillResult: r.result, EndedHere: len(r.ended), Err: failure}
+	}
 
 	if err := r.record(failure); err != nil {
 		r.result.Unrecorded = err.Error()

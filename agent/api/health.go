@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+// Values of Health.Enforcement.
+const (
+	EnforcesInKernel    = "kernel"
+	EnforcesInUserspace = "userspace"
+	EnforcesWithoutGate = "gate-open" // a drill has found that the gate lets payload through
+)
+
+// Health is what a member publishes about itself. It is empty for a member of an earlier release.
+type Health struct {
+	Enforcement string   `json:"enforcement,omitempty"`
+	Layers      []string `json:"layers,omitempty"` // as in Status
+	// Problems has the first of those in its Status that are its own. Their hints are for its host.
+	Problems []Problem `json:"problems,omitempty"`
+}
+
+// NodeProblem is a problem that another member has published.
+type NodeProblem struct {
+	Node string `json:"node"`
+	Problem
+}
+
+func (p NodeProblem) String() string { return "on " + p.Node + ": " + p.Problem.String() }
+
+// Enforces reports whether a node serves users, and is known to end their connections in the kernel.
+func (n NodeInfo) Enforces() bool {
+	return n.State == NodeAlive && n.Ready && n.Enforcement == EnforcesInKernel
+}

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/internal/drill"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// topicDrill is for the questions of a drill's leader.
+const topicDrill cluster.Topic = "drill"
+
+// newParticipant makes the part that opens the streams of drills. The timebase is nil without a cluster.
+func (p *proxyProcess) newParticipant(timebase session.Timebase) *drill.Participant {
+	c := drill.ParticipantConfig{
+		Table: p.table, Clock: p.clock, Timebase: timebase,
+		Ready: func() error {
+			if !p.serving.Load() { // another node can ask before the listeners are open
+				return errors.New("the agent is starting")
+			}
+			return p.cluster.Ready()
+		},
+		Serve: func(client *net.TCPConn, s session.Session, upstream netip.AddrPort) error {
+			return p.proxy.ServeDrill(client, s, upstream)
+		},
+	}
+	if p.kernel != nil {
+		c.TestGate = func() error { return p.kernel.QuickTest(p.testNumber) }
+	}
+	return drill.NewParticipant(c)
+}
+
+// observer returns the recorder for sessions and connections. It leaves out those of drills.
+func (p *sessionParts) observer() drill.Observer {
+	return drill.Observer{Recorder: p.audit, Participant: p.participant}
+}
+
+// newLeader makes the part that leads drills.
+func (p *proxyProcess) newLeader() *drill.Leader {
+	return drill.NewLeader(drill.Config{
+		Node: p.initial.Name, State: p.initial.State, Table: p.table, Clock: p.clock, Log: p.log,
+		Participant: p.participant, Orders: p.orders,
+		Ask: func(ctx context.Context, question []byte, which func(node string) bool,
+			use func(node string, answer []byte) error) (silent, outdated []string) {
+			return p.cluster.AskTopic(ctx, topicDrill, question, which, use)
+		},
+		Record: p.audit.Drilled, Newest: p.lastDrill, Publish: p.fleet.publishDrill,
+	})
+}
+
+func (p *sessionParts) lastDrill() *api.LastDrill { return p.fleet.Get().LastDrill() }

@@ -1,0 +1,262 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package drill
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/listing"
+)
+
+const (
+	// answerTimeout is how long a node may take to answer, beyond the time that the question gives it.
+	answerTimeout = time.Second
+	// shortestLife and longestLife limit the time to the deadline of the second session. It is as short as the nodes allow.
+	shortestLife = time.Second
+	longestLife  = 5 * time.Second
+	// maxError limits the text from a node, in bytes.
+	maxError = 160
+)
+
+// Config is what a Leader needs.
+type Config struct {
+	Node  string // the name of this node
+	State string // the agent's state directory
+	Table *session.Table
+	Clock session.Clock
+	Log   *slog.Logger
+
+	Participant *Participant
+	Orders      order.Doer
+	// Ask calls Participant.Answer on the other nodes: see order.Config.Ask.
+	Ask func(ctx context.Context, question []byte, which func(node string) bool,
+		use func(node string, answer []byte) error) (silent, outdated []string)
+
+	// Record adds a drill to the audit trail, and waits for the disk.
+	Record func(res api.DrillResult, summary string, by api.Caller) error
+	// Newest returns the newest drill that any member has published, or nil. Publish sets that of this node.
+	Newest  func() *api.LastDrill
+	Publish func(*api.LastDrill)
+}
+
+// Leader leads drills. It is safe for concurrent use.
+type Leader struct {
+	Config
+	turn chan struct{} // has room for one: a drill is running
+}
+
+// NewLeader returns a Leader, and publishes the last result from the disk.
+func NewLeader(c Config) *Leader {
+	l := &Leader{Config: c, turn: make(chan struct{}, 1)}
+	l.restore()
+	return l
+}
+
+// Drill carries out a drill, after those that are running. Once it has begun, it ignores the end of ctx, so that it
+// leaves no session behind. Whatever fails is in the verdict.
+func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, error) {
+	select {
+	case l.turn <- struct{}{}:
+		defer func() { <-l.turn }()
+	case <-ctx.Done():
+		return api.DrillResult{}, ctx.Err()
+	}
+
+	began := l.Clock.Boot()
+	res := api.DrillResult{Time: l.Clock.Wall(), Node: l.Node}
+
+	r := &run{Leader: l, nodes: map[string]*api.DrilledNode{}}
+	kill := r.carryOut(context.WithoutCancel(ctx), by)
+	res.Nodes = r.list()
+	res.Verdict = api.JudgeDrill(res.Nodes, kill)
+	res.Took = api.Seconds(l.Clock.Boot().Sub(began))
+
+	last := l.summarize(res, by)
+	if err := l.Record(res, describe(last), by); err != nil {
+		res.Verdict.Problems = append(res.Verdict.Problems, api.OrderProblem{Kind: api.ProblemNotRecorded,
+			Text: "the audit trail does not have this drill: " + err.Error(), Hint: "see: curfew status"})
+	}
+	l.keep(last)
+	return res, nil
+}
+
+// run is a drill that is being carried out.
+type run struct {
+	*Leader
+	nodes map[string]*api.DrilledNode // by name; DrillPassed until the verdict
+}
+
+// carryOut tests a kill, and then a deadline. It returns the verdict on the kill.
+func (r *run) carryOut(ctx context.Context, by api.Caller) api.Verdict {
+	s, err := r.create(maxAge)
+	if err != nil {
+		r.node(r.Node).Kill = &api.DrilledStream{Error: err.Error()}
+		return api.Verdict{}
+	}
+
+	q := question{Session: s.ID, Kill: true}
+	slowest := r.open(ctx, q)
+
+	// The nodes measure while the kill waits for its proof, which can take seconds with a silent node.
+	q.Killed = session.OriginTime(r.Clock.Boot())
+	var reporting sync.WaitGroup
+	reporting.Go(func() { r.collect(ctx, q, 0) })
+	req := api.KillRequest{Session: s.ID.String(), Reason: "drill"}
+	kill := r.Orders.Do(ctx, order.Order{Kind: order.Kill, Request: req, By: by, Drill: true})
+	reporting.Wait()
+
+	life := min(max(4*slowest, shortestLife), longestLife)
+	if s, err = r.create(life); err != nil {
+		r.node(r.Node).Deadline = &api.DrilledStream{Error: err.Error()}
+	} else {
+		q = question{Session: s.ID}
+		r.open(ctx, q)
+		r.collect(ctx, q, life)
+	}
+	return r.takeKill(kill)
+}
+
+// create adds a session to the table of all nodes. Its key is random, so no client has it.
+func (r *run) create(life time.Duration) (session.Session, error) {
+	if err := r.Participant.Ready(); err != nil {
+		return session.Session{}, err
+	}
+
+	s := session.Session{ID: session.NewID(), Facts: session.Facts{Method: session.MethodDrill}}
+	s.Identity = session.Identity{Issuer: session.MethodControl, Subject: "drill " + s.ID.Short()}
+	_, _ = rand.Read(s.Key[:]) // it never fails
+	return r.Table.Create(s, life)
+}
+
+// open has the nodes open their streams. It returns the time that the slowest answer has taken.
+func (r *run) open(ctx context.Context, q question) (slowest time.Duration) {
+	began := r.Clock.Boot()
+	r.ask(ctx, q, openTimeout, func(slot **api.DrilledStream, answer api.DrilledStream) {
+		if answer.Error != "" {
+			*slot = &answer
+			return
+		}
+		slowest = r.Clock.Boot().Sub(began)
+	})
+	return slowest
+}
+
+// collect notes how the streams have ended. Life is the time until then.
+func (r *run) collect(ctx context.Context, q question, life time.Duration) {
+	q.Report = true
+	r.ask(ctx, q, life+endTimeout, func(slot **api.DrilledStream, answer api.DrilledStream) {
+		if *slot == nil { // otherwise it has the error of open
+			*slot = &answer
+		}
+	})
+}
+
+// ask asks this node, and all others that have answered so far. It calls use for one answer at a time.
+func (r *run) ask(ctx context.Context, q question, patience time.Duration,
+	use func(slot **api.DrilledStream, answer api.DrilledStream)) {
+	ctx, cancel := context.WithTimeout(ctx, patience+answerTimeout)
+	defer cancel()
+
+	var mu sync.Mutex
+	answered := map[string]bool{}
+	take := func(name string, data []byte) error {
+		var answer api.DrilledStream
+		if err := json.Unmarshal(data, &answer); err != nil {
+			return err
+		}
+		answer.Error = listing.Shorten(answer.Error, maxError)
+
+		mu.Lock()
+		defer mu.Unlock()
+
+		slot := &r.node(name).Deadline
+		if q.Kill {
+			slot = &r.node(name).Kill
+		}
+		if answered[name] { // the success of one must not hide the failure of the other
+			*slot = &api.DrilledStream{Error: "two nodes have this name"}
+			return nil
+		}
+		answered[name] = true
+		use(slot, answer)
+		return nil
+	}
+	takesPart := func(name string) bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return r.nodes[name] == nil || r.nodes[name].State == api.DrillPassed
+	}
+
+	request, _ := json.Marshal(q) // nothing in it can fail to encode
+	var here sync.WaitGroup
+	here.Go(func() {
+		answer, _ := r.Participant.Answer(ctx, request) // only an invalid question fails
+		_ = take(r.Node, answer)
+	})
+	silent, outdated := r.Ask(ctx, request, takesPart, take)
+	here.Wait()
+
+	for _, name := range silent {
+		r.node(name).State = api.DrillSilent
+	}
+	for _, name := range outdated {
+		r.node(name).State = api.DrillOutdated
+	}
+}
+
+// takeKill adds the members that only the kill has named, and returns its verdict.
+func (r *run) takeKill(kill order.Result) api.Verdict {
+	if kill.Verdict == nil {
+		r.node(r.Node).Kill = &api.DrilledStream{Error: "the kill was refused: " + kill.Problems()}
+		return api.Verdict{}
+	}
+
+	for _, n := range kill.Nodes {
+		wasAsked := r.nodes[n.Name] != nil
+		switch {
+		case n.State == api.KillPassed, n.Stopped && !wasAsked:
+			r.node(n.Name).State = api.DrillStopped
+		case n.State == api.KillSilent:
+			r.node(n.Name).State = api.DrillSilent
+		case !wasAsked: // it has just joined: the verdict misses its streams
+			r.node(n.Name)
+		}
+	}
+
+	for i, p := range kill.Verdict.Problems {
+		if p.Node == "" && p.Kind != api.ProblemRemovedNode {
+			kill.Verdict.Problems[i].Node = r.Node
+		}
+	}
+	return *kill.Verdict
+}
+
+func (r *run) node(name string) *api.DrilledNode {
+	if r.nodes[name] == nil {
+		r.nodes[name] = &api.DrilledNode{Name: name, State: api.DrillPassed}
+	}
+	return r.nodes[name]
+}
+
+// list returns this node, and then the others by name.
+func (r *run) list() []api.DrilledNode {
+	list := []api.DrilledNode{*r.node(r.Node)}
+	for _, name := range slices.Sorted(maps.Keys(r.nodes)) {
+		if name != r.Node {
+			list = append(list, *r.nodes[name])
+		}
+	}
+	return list
+}

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/text"
+)
+
+func (a *app) newDrillCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "drill",
+		Short: "Prove that a kill and a deadline end connections on every node",
+		Long: `Prove that a kill and a deadline end connections on every node. It is safe in production:
+it touches no user and no server.
+
+Each node opens a stream of a throw-away session through its own relay and gate. The
+session is then killed, as by curfew kill. A second session runs into its deadline.
+
+LAST BYTE is the time from the kill, or from the deadline, until the last byte arrived.
+BYTES AFTER counts those that were sent after the end and still arrived. It must be 0.
+
+The audit trail gets one record. The result also appears in curfew status, curfew nodes,
+the dashboard and the metrics. Over the network, this needs the role kill.
+
+The exit code is 0 if the drill has passed on every node, and 3 otherwise.`,
+		Example: `  sudo curfew drill
+  curfew drill --agent curfew.example.com -o json | jq .verdict`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return a.drill(c.Context()) },
+	}
+}
+
+func (a *app) drill(ctx context.Context) error {
+	res, err := a.client().Drill(ctx)
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
+		return hint(errors.New("the agent is too old for a drill"), "upgrade it: see docs/guides/upgrade.md")
+	}
+	if err != nil {
+		return err
+	}
+
+	if a.json() {
+		err = a.printJSON(res)
+	} else {
+		err = a.printDrill(res)
+	}
+	return cmp.Or(a.showVerdict(res.Verdict), err)
+}
+
+func (a *app) printDrill(res api.DrillResult) error {
+	t := newTable(a.out, "NODE", "RESULT", "KILL: LAST BYTE", "BYTES AFTER", "DEADLINE: LAST BYTE", "BYTES AFTER")
+	passed := 0
+	for _, n := range res.Nodes {
+		state := n.State
+		switch state {
+		case api.DrillPassed:
+			passed++
+		case api.DrillFailed:
+			state = "FAILED"
+		case api.DrillOutdated:
+			state = "too old"
+		}
+		t.row(slices.Concat([]string{n.Name, state}, drillCells(n.Kill), drillCells(n.Deadline))...)
+	}
+	if err := t.flush(); err != nil {
+		return err
+	}
+
+	took := text.Precise(res.Took.Duration())
+	if res.Verdict.Over {
+		fmt.Fprintf(a.out, "the drill has passed on %s in %s\n", text.Count(passed, "node"), took)
+	} else {
+		fmt.Fprintf(a.out, "the drill has FAILED: %d of %s passed\n", passed, text.Count(len(res.Nodes), "node"))
+	}
+	return nil
+}
+
+func drillCells(s *api.DrilledStream) []string {
+	if s == nil || s.Error != "" {
+		return []string{"", ""}
+	}
+
+	after := strconv.FormatUint(s.BytesAfterEnd, 10)
+	if s.GateOpen {
+		after += " (gate open)"
+	}
+	return []string{fmt.Sprintf("%.1f ms", s.LastByte.Duration().Seconds()*1000), after}
+}

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package nodehealth words the health of nodes and the last drill, for the commands and for "curfew top".
+package nodehealth
+
+import (
+	"fmt"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/text"
+)
+
+// Enforcement says in a word or two how a node enforces. It is empty for a node that is not alive.
+func Enforcement(n api.NodeInfo) string {
+	switch {
+	case n.State != api.NodeAlive:
+		return ""
+	case n.Enforcement == "":
+		return "unknown"
+	case n.Enforcement == api.EnforcesInUserspace:
+		return "user space"
+	case n.Enforcement == api.EnforcesWithoutGate:
+		return "GATE OPEN"
+	}
+	return n.Enforcement
+}
+
+// Drill describes the last drill, which may be nil. The text is safe for a terminal.
+func Drill(d *api.LastDrill) string {
+	switch {
+	case d == nil:
+		return "none yet"
+	case d.Passed:
+		return fmt.Sprintf("passed on %s, %s", text.Count(d.Nodes, "node"), text.Ago(d.Time))
+	}
+	return fmt.Sprintf("FAILED %s: %s", text.Ago(d.Time), text.Clean(d.Failures))
+}

@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package compat
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+func TestDrillNamesOlderNodes(t *testing.T) {
+	each(t, sinceFourth, func(t *testing.T, r release) {
+		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
+		now, old := c.Nodes[0], c.Nodes[1]
+
+		out := now.Curfew(t, "drill")
+		if out.Code != 3 || !strings.Contains(out.Stderr, old.Name+" is too old to take part") ||
+			!strings.Contains(out.Stdout, "1 of 2 nodes passed") {
+			t.Errorf("a drill: %+v", out)
+		}
+		if top := now.MustCurfew(t, "top", "--once").Stdout; !strings.Contains(top, "1 too old to tell") {
+			t.Errorf("top:\n%s", top)
+		}
+
+		out = now.Curfew(t, "drill", "--socket", old.Socket)
+		if out.Code != 3 || !strings.Contains(out.Stderr, "the agent is too old for a drill") {
+			t.Errorf("a drill at the older node: %+v", out)
+		}
+	})
+}
