@@ -6,7 +6,10 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
 	"reflect"
+	"regexp"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
@@ -44,6 +47,22 @@ func LoadConnector(path string) (c Connector, err error) {
 		p.Excerpt = "" // it can have the token
 	}
 	return c, d.problems.sorted()
+}
+
+// topKey matches a line that begins with a key.
+var topKey = regexp.MustCompile(`(?m)^["']?([a-z_]+)["']?[ \t]*:`)
+
+// IsConnectorFile reports whether a file is meant for a connector, and not for an agent. The file need not be valid.
+func IsConnectorFile(path string) bool {
+	text, _ := readConfig(path) // the caller learns of an error when it loads the file
+	d := newDocument(path, string(text))
+
+	keys := map[string]bool{}
+	for _, match := range topKey.FindAllStringSubmatch(strings.Join(d.lines, "\n"), -1) {
+		keys[match[1]] = true
+	}
+	looksLikeOne := keys["join"] || keys["allow"] || filepath.Base(path) == "connector.yaml"
+	return looksLikeOne && !keys["services"] && !keys["listen"]
 }
 
 // CheckConnectorUpstream returns an error unless an address can be in Connector.Allow.

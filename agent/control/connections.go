@@ -26,6 +26,10 @@ type connectionQuery struct {
 	Text    string     `json:"text,omitempty"` // in lower case
 	Sort    string     `json:"sort,omitempty"`
 	Limit   int        `json:"limit"` // 0: all
+	// Sum asks for the use of each session in place of single connections. Of selects the sessions; empty: all.
+	// Earlier releases ignore both.
+	Sum bool         `json:"sum,omitempty"`
+	Of  []session.ID `json:"of,omitempty"`
 
 	node string // only the asking node looks at it
 }
@@ -34,6 +38,7 @@ type connectionQuery struct {
 type connectionAnswer struct {
 	Connections []api.ConnectionInfo `json:"connections"`
 	Total       int                  `json:"total"`
+	Uses        []use                `json:"uses,omitempty"` // for Sum; Total still counts connections
 }
 
 // connectionQueryOf reads the parameters of a request. Session, service, node and subject select. Filter selects
@@ -92,7 +97,7 @@ func (q connectionQuery) run(view View) connectionAnswer {
 	if q.Limit > 0 {
 		list = list[:min(q.Limit, total)]
 	}
-	return connectionAnswer{list, total}
+	return connectionAnswer{Connections: list, Total: total}
 }
 
 func (q connectionQuery) compare(a, b api.ConnectionInfo) (order int) {
@@ -156,6 +161,9 @@ func AnswerConnections(view View, query []byte, size int) ([]byte, error) {
 	var q connectionQuery
 	if err := json.Unmarshal(query, &q); err != nil {
 		return nil, fmt.Errorf("read the query for connections: %w", err)
+	}
+	if q.Sum {
+		return q.answerUses(view, size)
 	}
 	for found := q.bounded().run(view); ; found.Connections = found.Connections[:len(found.Connections)*3/4] {
 		if answer, err := json.Marshal(found); err != nil || len(answer) <= size || len(found.Connections) == 0 {

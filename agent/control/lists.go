@@ -24,13 +24,18 @@ type part struct {
 //	sort=left  those that end soonest first
 //	limit=     at most so many
 func (s *Server) sessions(r *http.Request) (any, error) {
-	limit, err := limitOf(r)
+	l, err := sessionListOf(r)
 	if err != nil {
 		return nil, err
 	}
-	list, total := s.cfg.View.List(session.List{Ended: r.FormValue("all") == "true", Subject: r.FormValue("subject"),
-		Text: strings.ToLower(r.FormValue("filter")), Soonest: r.FormValue("sort") == SortByLeft, Limit: limit})
+	list, total := s.cfg.View.List(l)
 	return part{orEmpty(list), total}, nil
+}
+
+func sessionListOf(r *http.Request) (session.List, error) {
+	limit, err := limitOf(r)
+	return session.List{Ended: r.FormValue("all") == "true", Subject: r.FormValue("subject"),
+		Text: strings.ToLower(r.FormValue("filter")), Soonest: r.FormValue("sort") == SortByLeft, Limit: limit}, err
 }
 
 // limitOf returns the parameter limit of a request, or 0 if there is none.

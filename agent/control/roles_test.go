@@ -31,6 +31,7 @@ var allowed = map[string][]string{
 	"GET /v1/names":          {api.AdminView},
 	"POST /v1/sessions":      {api.AdminSessions},
 	"POST /v1/kill":          {api.AdminKill, api.AdminKillAll},
+	"POST /v1/drill":         {api.AdminKill, api.AdminKillAll},
 	"POST /v1/locks":         {api.AdminKill, api.AdminKillAll},
 	"POST /v1/unlock":        {api.AdminKill, api.AdminKillAll},
 	"POST /v1/cluster":       {api.AdminCluster},
@@ -45,6 +46,7 @@ var allowed = map[string][]string{
 	"GET /metrics":           {rootOnly},
 
 	"GET /v1/cluster/connections": {api.AdminView},
+	"GET /v1/cluster/sessions":    {api.AdminView},
 	"GET /v1/connectors":          {api.AdminView},
 	"POST /v1/connectors/token":   {api.AdminCluster},
 	"POST /v1/connectors/revoke":  {api.AdminCluster},

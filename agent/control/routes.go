@@ -50,6 +50,7 @@ func (s *Server) routeTable() map[string]route {
 		"GET /metrics":           {roleRoot, s.cfg.Metrics.ServeHTTP},
 
 		"GET /v1/cluster/connections": {api.AdminView, answer(s.clusterConnections)},
+		"GET /v1/cluster/sessions":    {api.AdminView, answer(s.clusterSessions)},
 		"GET /v1/connectors":          {api.AdminView, answer(s.withConnectors(s.connectors))},
 		"POST /v1/connectors/token":   {api.AdminCluster, answer(s.withConnectors(s.connectorToken))},
 		"POST /v1/connectors/revoke":  {api.AdminCluster, answer(s.withConnectors(s.revokeConnector))},

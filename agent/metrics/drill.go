@@ -8,40 +8,37 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// drillCollector reports the newest drill. It has no values before the first one.
-type drillCollector struct {
-	passed, time *prometheus.Desc
-	read         func() *api.LastDrill // may be nil
-}
-
-func newDrillCollector(read func() *api.LastDrill) *drillCollector {
-	return &drillCollector{
-		passed: prometheus.NewDesc(namespace+"_drill_passed",
-			"1 if the last drill of the cluster has passed, 0 if it has failed.", nil, nil),
-		time: prometheus.NewDesc(namespace+"_drill_timestamp_seconds",
-			"When the last drill of the cluster began, in seconds since 1970.", nil, nil),
-		read: read,
-	}
-}
-
-func (d *drillCollector) Describe(ch chan<- *prometheus.Desc) {
-	ch <- d.passed
-	ch <- d.time
-}
-
-func (d *drillCollector) Collect(ch chan<- prometheus.Metric) {
-	if d.read == nil {
-		return
-	}
-	last := d.read()
-	if last == nil {
+// drillGauges adds the metrics of the newest drill. Read may be nil.
+func (m *Metrics) drillGauges(read func() *api.LastDrill) {
+	if read == nil {
 		return
 	}
 
-	var passed float64
-	if last.Passed {
-		passed = 1
+	gauge := func(name, help string, value func(*api.LastDrill) float64) {
+		add(m, &drillGauge{prometheus.NewDesc(namespace+"_"+name, help, nil, nil), read, value})
 	}
-	ch <- prometheus.MustNewConstMetric(d.passed, prometheus.GaugeValue, passed)
-	ch <- prometheus.MustNewConstMetric(d.time, prometheus.GaugeValue, float64(last.Time.Unix()))
+	gauge("drill_passed", "1 if the last drill of the cluster has passed, 0 if it has failed.",
+		func(d *api.LastDrill) float64 {
+			if d.Passed {
+				return 1
+			}
+			return 0
+		})
+	gauge("drill_timestamp_seconds", "When the last drill of the cluster began, in seconds since 1970.",
+		func(d *api.LastDrill) float64 { return float64(d.Time.Unix()) })
+}
+
+// drillGauge is a collector for a number about the newest drill. It has no value before the first drill.
+type drillGauge struct {
+	desc  *prometheus.Desc
+	read  func() *api.LastDrill
+	value func(*api.LastDrill) float64
+}
+
+func (g *drillGauge) Describe(ch chan<- *prometheus.Desc) { ch <- g.desc }
+
+func (g *drillGauge) Collect(ch chan<- prometheus.Metric) {
+	if last := g.read(); last != nil {
+		ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value(last))
+	}
 }

@@ -70,7 +70,7 @@ var fastBuckets = []float64{
 func New(version string, src Sources) *Metrics {
 	m := &Metrics{registry: prometheus.NewRegistry()}
 	m.gauges(version, src)
-	add(m, newDrillCollector(src.Drill))
+	m.drillGauges(src.Drill)
 	m.connections = gaugeVec(m, "connections", "Live connections.", "service")
 	m.connectionsTotal = counterVec(m, "connections_total", "Relayed connections that have ended, by reason.", "service", "reason")
 	m.refused = counterVec(m, "refused_total", "Refused connections, by reason. The service is empty if it is unknown.", "service", "reason")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -25,6 +26,7 @@ func scrape(t *testing.T, m *Metrics) (status int, text string) {
 
 func sources() Sources {
 	return Sources{
+		Drill:       func() *api.LastDrill { return &api.LastDrill{Passed: true, Time: time.Unix(1700, 0)} },
 		Statements:  func() int { return 1 },
 		Connectors:  func() map[string]uint64 { return map[string]uint64{"away": 1} },
 		Unrevocable: func() map[string]uint64 { return map[string]uint64{"corp": 1} },
@@ -63,6 +65,8 @@ func TestCounts(t *testing.T) {
 		`curfew_build_info{version="v1.2.3"} 1`,
 		`curfew_sessions 7`,
 		`curfew_ready 1`,
+		`curfew_drill_passed 1`,
+		`curfew_drill_timestamp_seconds 1700`,
 		`curfew_problems{about="cluster"} 2`,
 		`curfew_connections{service="db"} 1`,
 		`curfew_connections_total{reason="killed",service="db"} 1`,

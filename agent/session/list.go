@@ -17,6 +17,8 @@ type List struct {
 	Text    string // only those with this text in lower case in their user, groups, services or addresses
 	Soonest bool   // those that end soonest first
 	Limit   int    // at most so many; 0: all
+	// Also has sessions that count as having Text, for their connections on other nodes. It may be nil.
+	Also *map[ID]bool
 }
 
 // place is the place of a session in a List: those with lower ranks are first.
@@ -89,6 +91,9 @@ func (l List) selects(e *entry) bool {
 	}
 	if e.isSpentDrill() {
 		return false
+	}
+	if l.Also != nil && (*l.Also)[e.id] {
+		return true
 	}
 	has := func(shown string) bool { return strings.Contains(strings.ToLower(shown), l.Text) }
 	if l.Text == "" || has(user.Subject) || has(user.Name) || has(user.Email) || has(user.UserName) || has(user.UPN) ||

@@ -21,9 +21,6 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/internal/logbuffer"
 )
 
-// defaultConfig is the default path of the agent's configuration.
-const defaultConfig = "/etc/curfew/curfew.yaml"
-
 // proxyVerb starts the unprivileged process. Only the agent runs it.
 const proxyVerb = "agent-proxy"
 

@@ -3,11 +3,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net/netip"
+	"os"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -17,6 +19,12 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/cmd/text"
+)
+
+// The default paths of the configurations of an agent and of a connector.
+const (
+	defaultConfig          = "/etc/curfew/curfew.yaml"
+	defaultConnectorConfig = "/etc/curfew/connector.yaml"
 )
 
 // serviceCredentials is ${CREDENTIALS_DIRECTORY} of the packaged service while it runs.
@@ -38,12 +46,15 @@ func (a *app) newConfigCmd() *cobra.Command {
 func (a *app) newConfigCheckCmd() *cobra.Command {
 	var noFiles bool
 	cmd := &cobra.Command{
-		Use:   "check FILE",
+		Use:   "check [FILE]",
 		Short: "Report everything that is wrong with a configuration",
 		Long: `Report everything that is wrong with a configuration: each mistake with its line and
 column, and a hint. This compiles the policies, reads the files that the configuration
 names, and checks its user and addresses on this host. The ports of the running agent
 count as free if root runs this.
+
+FILE can also be that of a connector. Without FILE, this checks /etc/curfew/curfew.yaml,
+or /etc/curfew/connector.yaml if only that exists.
 
 A warning names each certificate that has expired or is not valid yet, and each host of
 the gateway or of a web application that the certificates do not cover. Another names
@@ -51,15 +62,32 @@ each service with protocol: tcp and the port of a database, and each unknown tim
 in a rule. The agent starts all the same.
 
 The exit code is 0 if an agent accepts the file. What an agent has stored is not checked.`,
-		Example: `  curfew config check /etc/curfew/curfew.yaml
+		Example: `  curfew config check
   curfew config check --no-files curfew.yaml   # for another host`,
-		Args: cobra.ExactArgs(1),
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.checkConfig(args[0], configHooks(c.Context(), !noFiles))
+			path := cmp.Or(append(args, findConfig())...)
+			if config.IsConnectorFile(path) {
+				c, err := config.LoadConnector(path)
+				return a.reportConfig(path, err, func() string {
+					return "a connector that may reach " + text.Count(len(c.Allow), "server")
+				})
+			}
+			return a.checkConfig(path, configHooks(c.Context(), !noFiles))
 		},
 	}
 	cmd.Flags().BoolVar(&noFiles, "no-files", false, "check only the text, without the files, users and ports of this host")
 	return cmd
+}
+
+// findConfig returns the default configuration of this host.
+func findConfig() string {
+	_, agentErr := os.Stat(defaultConfig)
+	_, connectorErr := os.Stat(defaultConnectorConfig)
+	if errors.Is(agentErr, fs.ErrNotExist) && connectorErr == nil {
+		return defaultConnectorConfig
+	}
+	return defaultConfig
 }
 
 // configHooks returns the checks of a configuration. With host, they include the files, the user and the ports of this host.
@@ -90,6 +118,13 @@ func (a *app) checkConfig(path string, hooks config.Hooks) error {
 	hooks.Credentials = serviceCredentials
 	hooks.Warn = func(p *config.Problem) { a.warnf("%v", p) }
 	c, err := config.Load(path, hooks)
+	return a.reportConfig(path, err, func() string {
+		return text.Count(len(c.Services), "service") + ", " + text.Count(len(c.Providers), "provider")
+	})
+}
+
+// reportConfig prints the problems of a file, which are in err. Without any, it prints the summary.
+func (a *app) reportConfig(path string, err error, summary func() string) error {
 	var problems config.Problems
 	if err != nil && !errors.As(err, &problems) {
 		return err
@@ -101,7 +136,7 @@ func (a *app) checkConfig(path string, hooks config.Hooks) error {
 	} else if err != nil {
 		fmt.Fprintln(a.err, text.CleanLines(err.Error()))
 	} else {
-		fmt.Fprintf(a.out, "%s is right: %s, %s\n", path, text.Count(len(c.Services), "service"), text.Count(len(c.Providers), "provider"))
+		fmt.Fprintf(a.out, "%s is right: %s\n", path, summary())
 	}
 	if err != nil {
 		return fmt.Errorf("%s has %s", path, text.Count(len(problems), "problem"))

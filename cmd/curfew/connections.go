@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -20,12 +21,15 @@ func (a *app) newConnectionsCmd() *cobra.Command {
 	var allNodes bool
 	cmd := &cobra.Command{
 		Use:   "connections",
-		Short: "List the live connections of this node, oldest first",
-		Long: `List the live connections of this node, oldest first. SENT and RECEIVED
-count the bytes of the client. To end one: curfew kill --connection ID
+		Short: "List the live connections of the cluster, oldest first",
+		Long: `List the live connections of the cluster, oldest first. SENT and RECEIVED count the bytes
+of the client. To end one: curfew kill --connection ID
 
-With --all-nodes, it lists the oldest 1,000 connections of the whole cluster. It fails
-after the list if a node does not answer or is too old.`,
+The list has all connections of this node, and those of other nodes that are among the
+oldest 1,000. A warning says if some are missing.
+
+The JSON has only the connections of this node. With --all-nodes, both forms have the
+oldest 1,000 of the cluster, and the command fails if a node is silent or too old.`,
 		Example: `  curfew connections --service db
   curfew connections --session 4n6q2x -o json`,
 		Args: cobra.NoArgs,
@@ -33,21 +37,14 @@ after the list if a node does not answer or is too old.`,
 			if _, node := api.SplitService(f.Service); allNodes || node != "" || f.Node != "" {
 				return a.listClusterConnections(c.Context(), f)
 			}
-			list, err := a.client().Connections(c.Context(), f)
-			if err != nil {
-				return err
-			}
-			if a.json() {
-				return a.printJSON(list)
-			}
-			return a.printConnections(list)
+			return a.listConnections(c.Context(), f)
 		},
 	}
 	cmd.Flags().StringVar(&f.Session, "session", "", "only those of this session (its ID or the beginning of it)")
 	cmd.Flags().StringVar(&f.Service, "service", "", "only those to this service")
 	cmd.Flags().StringVar(&f.Subject, "subject", "", "only those of this user: "+subjectHelp)
 	cmd.Flags().StringVar(&f.Node, "node", "", "those of this node, in the format of --all-nodes")
-	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "also those of the other nodes of the cluster")
+	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "name the node of each, also in the JSON, and fail if a node is missing")
 	return cmd
 }
 
@@ -59,16 +56,101 @@ func connectionCells(c api.ConnectionInfo, names namesakes.Index) []string {
 		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream), strconv.FormatUint(c.ID, 10)}
 }
 
-func (a *app) printConnections(list []api.ConnectionInfo) error {
+func (a *app) printConnections(list []api.NodeConnection, withNodes bool) error {
 	names := namesakes.Index{}
 	for _, c := range list {
-		names.AddConnection(c)
+		names.AddConnection(c.ConnectionInfo)
 	}
-	t := newTable(a.out, connectionColumns...)
+
+	row := func(node string, cells []string) []string {
+		if withNodes {
+			return append([]string{node}, cells...)
+		}
+		return slices.Clone(cells)
+	}
+	t := newTable(a.out, row("NODE", connectionColumns)...)
 	for _, c := range list {
-		t.row(connectionCells(c, names)...)
+		t.row(row(c.Node, connectionCells(c.ConnectionInfo, names))...)
 	}
 	return t.flush()
+}
+
+func (a *app) listConnections(ctx context.Context, f control.ConnectionFilter) error {
+	if a.json() {
+		own, err := a.client().Connections(ctx, f)
+		if err != nil {
+			return err
+		}
+		return a.printJSON(own)
+	}
+
+	found, err := a.findConnections(ctx, f)
+	if err != nil {
+		return err
+	}
+	defer a.warnOfMissing(found)
+	return a.printConnections(found.Connections, found.hasOthers())
+}
+
+// tooOldForOtherNodes is the warning for an agent without a route about the whole cluster.
+const tooOldForOtherNodes = "the agent is too old to ask other nodes, so this shows only its own connections"
+
+// foundConnections has all connections of the agent, and the oldest ones of the other nodes.
+type foundConnections struct {
+	api.ClusterConnections
+	self   string // the name of the agent
+	tooOld bool   // the agent cannot ask other nodes
+}
+
+func (f foundConnections) hasOthers() bool {
+	return slices.ContainsFunc(f.Connections, func(c api.NodeConnection) bool { return c.Node != f.self })
+}
+
+func (a *app) findConnections(ctx context.Context, f control.ConnectionFilter) (found foundConnections, err error) {
+	agent := a.client()
+	own, err := agent.Connections(ctx, f)
+	if err != nil {
+		return found, err
+	}
+	status, err := agent.Status(ctx)
+	if err != nil {
+		return found, err
+	}
+	found.self = status.Node
+
+	found.ClusterConnections, err = agent.ClusterConnections(ctx, f, control.Filter{})
+	found.tooOld = isNotFound(err)
+	if err != nil && !found.tooOld {
+		return found, err
+	}
+	if !found.tooOld && found.Total == len(found.Connections) {
+		return found, nil
+	}
+
+	// The list of the cluster is cut short. That of this node never is.
+	found.Connections = slices.DeleteFunc(found.Connections, func(c api.NodeConnection) bool { return c.Node == found.self })
+	found.Connections = append(found.Connections, onNode(found.self, own)...)
+	slices.SortStableFunc(found.Connections, func(x, y api.NodeConnection) int { return x.Opened.Compare(y.Opened) })
+	return found, nil
+}
+
+func onNode(node string, connections []api.ConnectionInfo) (list []api.NodeConnection) {
+	for _, c := range connections {
+		list = append(list, api.NodeConnection{ConnectionInfo: c, Node: node})
+	}
+	return list
+}
+
+func (a *app) warnOfMissing(found foundConnections) {
+	if found.tooOld {
+		a.warnf(tooOldForOtherNodes)
+	}
+	if found.Total > len(found.Connections) {
+		a.warnf("these are %d of %d; choose fewer with --subject or --service", len(found.Connections), found.Total)
+	}
+	if missing := found.Missing(); missing != "" {
+		a.warnf("some connections may be missing: %s", missing)
+	}
 }
 
 // listClusterConnections prints the connections of all nodes. It returns an error if some nodes are missing.
@@ -80,15 +162,7 @@ func (a *app) listClusterConnections(ctx context.Context, f control.ConnectionFi
 	if a.json() {
 		err = a.printJSON(res)
 	} else {
-		names := namesakes.Index{}
-		for _, c := range res.Connections {
-			names.AddConnection(c.ConnectionInfo)
-		}
-		t := newTable(a.out, append([]string{"NODE"}, connectionColumns...)...)
-		for _, c := range res.Connections {
-			t.row(append([]string{c.Node}, connectionCells(c.ConnectionInfo, names)...)...)
-		}
-		err = t.flush()
+		err = a.printConnections(res.Connections, true)
 	}
 	if res.Total > len(res.Connections) {
 		a.warnf("these are %d of %d; choose fewer with --subject or --service", len(res.Connections), res.Total)

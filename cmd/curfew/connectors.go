@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -29,9 +28,9 @@ func (a *app) newConnectorsCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			list = slices.DeleteFunc(list, func(k api.ConnectorInfo) bool {
-				return !listing.Matches(strings.Join(words, " "), connectorCells(k)...)
-			})
+			if list, err = connectorList.search(a, list, words); err != nil {
+				return err
+			}
 			if a.json() {
 				return a.printJSON(list)
 			}
@@ -42,6 +41,12 @@ func (a *app) newConnectorsCmd() *cobra.Command {
 			return t.flush()
 		},
 	}
+}
+
+var connectorList = searchList[api.ConnectorInfo]{
+	noun: "connector", fields: connectorCells,
+	remove: func(name string) string { return "to remove one: curfew cluster remove " + shell.Quote(name) },
+	add:    "to add one, make its token: curfew cluster token --connector NAME",
 }
 
 func connectorCells(k api.ConnectorInfo) []string {

@@ -132,7 +132,7 @@ func (a *app) printDrain(r drainReport) error {
 		fmt.Fprintln(a.out, "no connection is left")
 	default:
 		fmt.Fprintf(a.out, "%s left:\n", text.Count(len(r.Connections), "connection"))
-		return a.printConnections(r.Connections)
+		return a.printConnections(onNode(r.Node, r.Connections), false)
 	}
 	return nil
 }

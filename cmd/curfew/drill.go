@@ -42,7 +42,7 @@ The exit code is 0 if the drill has passed on every node, and 3 otherwise.`,
 
 func (a *app) drill(ctx context.Context) error {
 	res, err := a.client().Drill(ctx)
-	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
+	if isNotFound(err) {
 		return hint(errors.New("the agent is too old for a drill"), "upgrade it: see docs/guides/upgrade.md")
 	}
 	if err != nil {

@@ -160,6 +160,9 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 			return hint(errors.New("the agent is too old to end a single connection"), "upgrade it, or end the whole session")
 		}
 	}
+	if err != nil && req.Session != "" {
+		return orSubject(err, "kill", req.Session)
+	}
 	if err != nil {
 		return err
 	}

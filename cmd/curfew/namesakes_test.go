@@ -30,6 +30,12 @@ func agentWithUsers(t *testing.T, users ...session.Identity) (*control.Client, a
 		kill.Connections = append(kill.Connections, api.KilledConnection{
 			ConnectionInfo: api.ConnectionInfo{Session: s.ID, Issuer: user.Issuer, Subject: user.Subject}})
 	}
+	var inCluster api.ClusterSessions
+	for _, s := range sessions {
+		inCluster.Sessions = append(inCluster.Sessions, api.ClusterSession{SessionInfo: s})
+	}
+	answers["/v1/cluster/sessions"] = inCluster
+
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, path, _ := strings.Cut(r.URL.Path, "/v1/")
 		if err := json.NewEncoder(w).Encode(answers["/v1/"+path]); err != nil {

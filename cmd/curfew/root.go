@@ -67,6 +67,7 @@ verified, 4 the session has ended, 5 an upgrade needs a restart.`,
 	a.addCommands(root)
 	a.guard(root)
 	a.guardKill(root)
+	a.addCompletions(root)
 	return root
 }
 
@@ -111,7 +112,10 @@ func (a *app) guard(cmd *cobra.Command) {
 					return err
 				}
 			}
-			return run(c, args)
+
+			err := run(c, args)
+			a.suggestAgentFlag(c, err)
+			return err
 		}
 	}
 	for _, sub := range cmd.Commands() {

@@ -28,9 +28,9 @@ CONNECTIONS counts those at this node.`,
 			if err != nil {
 				return err
 			}
-			list = slices.DeleteFunc(list, func(s api.ServiceInfo) bool {
-				return !listing.Matches(strings.Join(words, " "), s.Name, s.Protocol, s.Upstream, strings.Join(s.Nodes, " "))
-			})
+			if list, err = serviceList.search(a, list, words); err != nil {
+				return err
+			}
 			if a.json() {
 				return a.printJSON(list)
 			}
@@ -41,6 +41,18 @@ CONNECTIONS counts those at this node.`,
 			return err
 		},
 	}
+}
+
+// hintEditServices is for somebody who wants to add or remove a service with a command.
+const hintEditServices = "change the services in the agent's configuration, and run `curfew reload` on its host"
+
+var serviceList = searchList[api.ServiceInfo]{
+	noun: "service",
+	fields: func(s api.ServiceInfo) []string {
+		return []string{s.Name, s.Protocol, s.Upstream, strings.Join(s.Nodes, " ")}
+	},
+	remove: func(string) string { return hintEditServices },
+	add:    hintEditServices,
 }
 
 // serviceWarnings returns each warning once, because a service has the same one at all of its connectors.

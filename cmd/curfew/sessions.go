@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -34,13 +35,15 @@ func (a *app) newSessionsCmd() *cobra.Command {
 }
 
 type listFlags struct {
-	all     bool
-	subject string
+	all      bool
+	subject  string
+	allNodes bool
 }
 
 func (f *listFlags) register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.all, "all", false, "also sessions that ended recently")
 	cmd.Flags().StringVar(&f.subject, "subject", "", "only those of this user: "+subjectHelp)
+	cmd.Flags().BoolVar(&f.allNodes, "all-nodes", false, "with -o json: also count the connections of the other nodes")
 }
 
 func (a *app) newSessionsListCmd() *cobra.Command {
@@ -49,7 +52,9 @@ func (a *app) newSessionsListCmd() *cobra.Command {
 		Use:   "list",
 		Short: "List sessions, newest first",
 		Long: `List sessions, newest first. ENDS is when the session ends at the latest, IDLE when
-it ends without activity.`,
+it ends without activity. CONNECTIONS, SENT and RECEIVED cover all nodes of the cluster.
+
+The JSON counts only the connections of this node, unless you add --all-nodes.`,
 		Example: `  curfew sessions list --all
   curfew sessions list --subject alice -o json`,
 		Args: cobra.NoArgs,
@@ -60,16 +65,25 @@ it ends without activity.`,
 }
 
 func (a *app) listSessions(c *cobra.Command, f listFlags) error {
-	list, err := a.client().Sessions(c.Context(), f.subject, f.all)
+	res, err := a.findSessions(c.Context(), f)
 	if err != nil {
 		return err
 	}
-	if len(list) == 0 {
+	if len(res.Sessions) == 0 {
 		defer a.suggestNames(c.Context(), f.subject)
 	}
-	if a.json() {
+
+	list := res.Infos()
+	switch {
+	case a.json() && f.allNodes:
+		return a.printJSON(res)
+	case a.json():
 		return a.printJSON(list)
 	}
+	if missing := res.Missing(); missing != "" {
+		defer a.warnf("some connections may be missing: %s", missing)
+	}
+
 	t := newTable(a.out, "ID", "WHO", "METHOD", "CREATED", "ENDS", "IDLE", "CONNECTIONS", "SENT", "RECEIVED", "STATE")
 	names := namesakes.InSessions(list)
 	for _, s := range list {
@@ -84,6 +98,23 @@ func (a *app) listSessions(c *cobra.Command, f listFlags) error {
 			strconv.Itoa(s.Connections), text.Bytes(s.BytesFromClient), text.Bytes(s.BytesFromUpstream), stateText(s))
 	}
 	return t.flush()
+}
+
+// findSessions counts the connections of all nodes, unless the JSON of a script asks for this node alone.
+func (a *app) findSessions(ctx context.Context, f listFlags) (res api.ClusterSessions, err error) {
+	if !a.json() || f.allNodes {
+		res, err = a.client().ClusterSessions(ctx, f.subject, f.all, control.Filter{})
+		if !isNotFound(err) || f.allNodes {
+			return res, err
+		}
+		a.warnf(tooOldForOtherNodes)
+	}
+
+	own, err := a.client().Sessions(ctx, f.subject, f.all)
+	for _, s := range own {
+		res.Sessions = append(res.Sessions, api.ClusterSession{SessionInfo: s})
+	}
+	return res, err
 }
 
 // who returns the name of the user with the subject, because users can choose their names. --subject takes both.
@@ -104,31 +135,46 @@ func stateText(s api.SessionInfo) string {
 
 func (a *app) newSessionsShowCmd() *cobra.Command {
 	return &cobra.Command{
-		Use:     "show SESSION",
-		Short:   "Show one session and its connections",
-		Long:    `Show one session and its live connections. SESSION is its ID or the beginning of it.`,
+		Use:   "show SESSION",
+		Short: "Show one session and its connections",
+		Long: `Show one session and its live connections on all nodes. SESSION is its ID or the
+beginning of it. The JSON counts only the connections of this node.`,
 		Example: `  curfew sessions show 4n6q2x`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			s, err := a.client().Session(c.Context(), args[0])
 			if err != nil {
-				return err
+				return orSubject(err, "sessions", args[0])
 			}
 			if a.json() {
 				return a.printJSON(s)
 			}
-			conns, err := a.client().Connections(c.Context(), control.ConnectionFilter{Session: s.ID.String()})
-			if err != nil {
-				return err
-			}
-			a.printSession(s)
-			if len(conns) == 0 {
-				return nil
-			}
-			fmt.Fprintln(a.out)
-			return a.printConnections(conns)
+			return a.showSession(c.Context(), s)
 		},
 	}
+}
+
+// showSession prints a session, and its connections on all nodes.
+func (a *app) showSession(ctx context.Context, s api.SessionInfo) error {
+	found, err := a.findConnections(ctx, control.ConnectionFilter{Session: s.ID.String()})
+	if err != nil {
+		return err
+	}
+	defer a.warnOfMissing(found)
+
+	for _, c := range found.Connections {
+		if c.Node != found.self {
+			s.BytesFromClient += c.BytesFromClient
+			s.BytesFromUpstream += c.BytesFromUpstream
+		}
+	}
+	a.printSession(s)
+	if len(found.Connections) == 0 {
+		return nil
+	}
+
+	fmt.Fprintln(a.out)
+	return a.printConnections(found.Connections, found.hasOthers())
 }
 
 func (a *app) printSession(s api.SessionInfo) {

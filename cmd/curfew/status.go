@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/internal/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 func (a *app) newStatusCmd() *cobra.Command {
@@ -91,7 +92,8 @@ func (a *app) status(ctx context.Context, host, search string) error {
 	case report.Session != nil && report.Session.Ended != nil:
 		return withExitCode(client.Ended(*report.Session))
 	case report.Local != nil && report.Local.Drain != nil:
-		return hint(errors.New("the agent of this host drains"), "see what is left: curfew connections")
+		return hint(errors.New("the agent of this host drains"), "see what is left: curfew connections --node %s",
+			shell.Quote(report.Local.Node))
 	case report.Local != nil && !report.Local.Ready:
 		return hint(errors.New("the agent of this host is not ready"), "see its log: journalctl -u curfew")
 	}

@@ -92,7 +92,7 @@ func (m *model) fetchWith(ctx context.Context) tea.Cmd {
 		if !q.newest {
 			f.Sort = control.SortByLeft
 		}
-		if s.sessions, s.total, s.err = m.Agent.FindSessions(ctx, f); s.err == nil && q.page == pageConnections {
+		if s.err = s.findSessions(ctx, m.Agent, f); s.err == nil && q.page == pageConnections {
 			f.Sort = control.SortByTraffic
 			s.err = s.findConnections(ctx, m.Agent, f)
 		}

@@ -4,12 +4,15 @@ package top
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
@@ -72,13 +75,31 @@ func byPerson(sessions []api.SessionInfo) (rows []entry) {
 	return rows
 }
 
-func (m *model) sessionTable() *table {
-	connected := "CONNECTED TO"
-	if len(m.cluster.Nodes) > 1 {
-		connected = "ON THIS NODE"
+// sessionLister is an Agent that counts the connections of sessions on all nodes, as control.Client does.
+type sessionLister interface {
+	ClusterSessions(ctx context.Context, subject string, all bool, f control.Filter) (api.ClusterSessions, error)
+}
+
+// findSessions adds the sessions to a snapshot. An older agent counts only its own connections.
+func (s *snapshot) findSessions(ctx context.Context, agent Agent, f control.Filter) (err error) {
+	if lister, ok := agent.(sessionLister); ok {
+		res, err := lister.ClusterSessions(ctx, "", false, f)
+		if e, ok := errors.AsType[*api.Error](err); !ok || e.Code != api.CodeNotFound {
+			s.sessions = res.Infos()
+			s.total = res.Total
+			s.missing = res.Missing()
+			return err
+		}
 	}
+
+	s.sessions, s.total, err = agent.FindSessions(ctx, f)
+	s.missing = s.status.Node + " is too old to ask other nodes"
+	return err
+}
+
+func (m *model) sessionTable() *table {
 	t := &table{width: m.width, total: m.total, empty: "nobody is signed in",
-		columns: []column{{"WHO", 20}, {connected, 0}, {"TIME LEFT", 25}, {"RATE", 11}, {"GROUPS", 16}, {"FROM", 16}}}
+		columns: []column{{"WHO", 20}, {"CONNECTED TO", 0}, {"TIME LEFT", 25}, {"RATE", 11}, {"GROUPS", 16}, {"FROM", 16}}}
 	for _, e := range m.people {
 		who, groups := e.name(), groupsCell(e.Identity.Groups)
 		if e.provider != "" {

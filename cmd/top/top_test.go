@@ -66,7 +66,9 @@ func (a *agent) FindConnections(_ context.Context, f control.Filter) (list []api
 }
 
 func (a *agent) Nodes(context.Context) (api.ClusterInfo, error) {
-	return api.ClusterInfo{Nodes: []api.NodeInfo{{Name: "gw-1", State: api.NodeAlive, Ready: true}, {Name: "gw-2", State: api.NodeDead}, {Name: "gw-3", State: api.NodeLeft}}}, nil
+	return api.ClusterInfo{Nodes: []api.NodeInfo{
+		{Name: "gw-1", State: api.NodeAlive, Ready: true, Health: api.Health{Enforcement: api.EnforcesInKernel}},
+		{Name: "gw-2", State: api.NodeDead}, {Name: "gw-3", State: api.NodeLeft}}}, nil
 }
 
 func (a *agent) Kill(_ context.Context, req api.KillRequest) (api.KillResult, error) {

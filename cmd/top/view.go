@@ -105,7 +105,7 @@ func (m *model) header() []string {
 	for _, r := range m.sessionRates.perSecond {
 		in, out = in+r.in, out+r.out
 	}
-	figures := fmt.Sprintf(" sessions %s   connections %s   in %s/s   out %s/s", bold.Render(fmt.Sprint(m.status.Sessions)), bold.Render(fmt.Sprint(m.status.Connections)),
+	figures := fmt.Sprintf(" sessions %s   connections %s   in %s/s   out %s/s", bold.Render(fmt.Sprint(m.status.Sessions)), bold.Render(fmt.Sprint(m.connectionCount())),
 		text.Bytes(in), text.Bytes(out))
 	if kills := m.status.Kills; len(kills) > 0 {
 		k := kills[len(kills)-1]
@@ -134,6 +134,17 @@ func (m *model) header() []string {
 		lines = append(lines, " "+warning.Render(text.Clean("connections may be missing: "+m.missing)))
 	}
 	return append(lines, "")
+}
+
+// connectionCount returns the number of connections on all nodes that are alive.
+func (m *model) connectionCount() int {
+	count := m.status.Connections
+	for _, n := range m.cluster.Nodes {
+		if !n.Self && n.State == api.NodeAlive {
+			count += n.Connections
+		}
+	}
+	return count
 }
 
 // spread puts one text at the left end of a line and one at the right end.

@@ -7,7 +7,9 @@ package compat
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
@@ -28,6 +30,26 @@ func TestDrillNamesOlderNodes(t *testing.T) {
 		out = now.Curfew(t, "drill", "--socket", old.Socket)
 		if out.Code != 3 || !strings.Contains(out.Stderr, "the agent is too old for a drill") {
 			t.Errorf("a drill at the older node: %+v", out)
+		}
+	})
+}
+
+// Older nodes answer the question about sessions with single connections.
+func TestSessionsCountTheConnectionsOfOlderNodes(t *testing.T) {
+	each(t, sinceFourth, func(t *testing.T, r release) {
+		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
+		now, old := c.Nodes[0], c.Nodes[1]
+		_, files := now.CreateSession(t, subject, time.Hour)
+		must(connectAt(t, old, files))(t)
+
+		res, err := now.Control.ClusterSessions(t.Context(), "", false, control.Filter{})
+		if err != nil || res.Missing() != "" || res.Sessions[0].Connections != 1 {
+			t.Errorf("%+v, %v", res, err)
+		}
+
+		out := now.MustCurfew(t, "sessions", "--socket", old.Socket)
+		if !strings.Contains(out.Stdout, subject) || !strings.Contains(out.Stderr, "too old to ask other nodes") {
+			t.Errorf("at the older node: %+v", out)
 		}
 	})
 }

@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// maxNamedSessions is how many sessions a query names. For a longer list, it asks about all.
+const maxNamedSessions = 1000
+
+// use sums up the connections of a session at one node.
+type use struct {
+	Session      session.ID     `json:"session"`
+	Services     map[string]int `json:"services"` // the number of connections to each
+	Sources      []netip.Addr   `json:"sources"`
+	FromClient   uint64         `json:"from_client"`
+	FromUpstream uint64         `json:"from_upstream"`
+}
+
+// usesOf sums up connections by session.
+func usesOf(connections []api.ConnectionInfo) (uses []use) {
+	index := map[session.ID]int{}
+	for _, c := range connections {
+		i, known := index[c.Session]
+		if !known {
+			i = len(uses)
+			index[c.Session] = i
+			uses = append(uses, use{Session: c.Session, Services: map[string]int{}})
+		}
+
+		u := &uses[i]
+		u.Services[c.Service]++
+		u.Sources = withSources(u.Sources, c.Source.Addr().Unmap())
+		u.FromClient += c.BytesFromClient
+		u.FromUpstream += c.BytesFromUpstream
+	}
+	return uses
+}
+
+func withSources(list []netip.Addr, more ...netip.Addr) []netip.Addr {
+	for _, source := range more {
+		if !slices.Contains(list, source) {
+			list = append(list, source)
+		}
+	}
+	return list
+}
+
+func (u use) connections() (n int) {
+	for _, count := range u.Services {
+		n += count
+	}
+	return n
+}
+
+// addTo adds the use at a node to a session.
+func (u use) addTo(s *api.ClusterSession, node string) {
+	if s.Services == nil {
+		s.Services = map[string]int{}
+	}
+	for name, count := range u.Services {
+		s.Services[name] += count
+	}
+
+	s.Connections += u.connections()
+	s.Sources = withSources(s.Sources, u.Sources...)
+	s.BytesFromClient += u.FromClient
+	s.BytesFromUpstream += u.FromUpstream
+	s.Nodes = append(s.Nodes, node)
+}
+
+// answerUses answers a query with Sum in at most size bytes. It leaves out the last sessions if they do not fit.
+func (q connectionQuery) answerUses(view View, size int) ([]byte, error) {
+	q.Limit = 0
+	connections := q.run(view).Connections
+
+	if len(q.Of) > 0 {
+		named := map[session.ID]bool{}
+		for _, id := range q.Of {
+			named[id] = true
+		}
+		connections = slices.DeleteFunc(connections, func(c api.ConnectionInfo) bool { return !named[c.Session] })
+	}
+
+	found := connectionAnswer{Uses: usesOf(connections), Total: len(connections)}
+	for {
+		answer, err := json.Marshal(found)
+		if err != nil || len(answer) <= size || len(found.Uses) == 0 {
+			return answer, err
+		}
+		found.Uses = found.Uses[:len(found.Uses)*3/4]
+	}
+}
+
+// clusterSessions lists sessions as the method sessions does, with their connections on all nodes.
+func (s *Server) clusterSessions(r *http.Request) (any, error) {
+	l, err := sessionListOf(r)
+	if err != nil {
+		return nil, err
+	}
+
+	if l.Text != "" { // a service or an address can match on another node alone
+		matching := map[session.ID]bool{}
+		s.askUses(r.Context(), connectionQuery{Text: l.Text}, func(_ string, u use) { matching[u.Session] = true })
+		l.Also = &matching
+	}
+	own, total := s.cfg.View.List(l)
+
+	self := s.cfg.View.Status().Node
+	sessions := make([]api.ClusterSession, len(own))
+	byID := make(map[session.ID]*api.ClusterSession, len(own))
+	for i, info := range own {
+		sessions[i].SessionInfo = info
+		if info.Connections > 0 {
+			sessions[i].Nodes = []string{self}
+		}
+		byID[info.ID] = &sessions[i]
+	}
+
+	var res api.ClusterSessions
+	if len(own) > 0 || l.Text != "" {
+		var q connectionQuery
+		if len(own) <= maxNamedSessions {
+			q.Of = slices.Collect(maps.Keys(byID))
+		}
+		res = s.askUses(r.Context(), q, func(node string, u use) {
+			if listed := byID[u.Session]; listed != nil {
+				u.addTo(listed, node)
+			}
+		})
+	}
+
+	for _, listed := range sessions {
+		slices.Sort(listed.Nodes)
+	}
+	res.Sessions = sessions
+	res.Total = total
+	return res, nil
+}
+
+// askUses calls add for each use at the other nodes. The result only says which nodes are missing.
+func (s *Server) askUses(ctx context.Context, q connectionQuery, add func(node string, u use)) (res api.ClusterSessions) {
+	if s.cfg.AskConnections == nil {
+		return res
+	}
+
+	q.Sum = true
+	query, _ := json.Marshal(q) // nothing in it can fail to encode
+	res.Silent, res.Outdated = s.cfg.AskConnections(ctx, query, func(node string, answer []byte) error {
+		var found connectionAnswer
+		if err := json.Unmarshal(answer, &found); err != nil {
+			return err
+		}
+
+		counted := 0
+		for _, u := range append(found.Uses, usesOf(found.Connections)...) { // an earlier release sends connections
+			counted += u.connections()
+			add(node, u)
+		}
+		if counted < found.Total {
+			res.Partial = append(res.Partial, node)
+		}
+		return nil
+	})
+
+	slices.Sort(res.Partial)
+	return res
+}
+
+// ClusterSessions lists sessions as Sessions and FindSessions do, with their connections on all nodes. An agent that is
+// too old for this answers with api.CodeNotFound.
+func (c *Client) ClusterSessions(ctx context.Context, subject string, all bool, f Filter) (api.ClusterSessions, error) {
+	q := url.Values{"subject": {subject}, "all": {strconv.FormatBool(all)}, "filter": {f.Text}, "sort": {f.Sort}}
+	if f.Limit > 0 {
+		q.Set("limit", strconv.Itoa(f.Limit))
+	}
+
+	var res api.ClusterSessions
+	err := c.get(ctx, "/v1/cluster/sessions", q, &res)
+	return res, err
+}

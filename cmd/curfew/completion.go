@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/control"
+)
+
+// completionTimeout limits how long the shell waits for an agent.
+const completionTimeout = 2 * time.Second
+
+// maxCompletedSessions is how many sessions are read for the names of their users.
+const maxCompletedSessions = 1000
+
+// plainName matches the names that are offered. Users choose some of them, and shells evaluate what they complete.
+var plainName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+:/=-]*$`)
+
+// nameSource returns the candidates for a word. They need not begin with it.
+type nameSource func(ctx context.Context, c *cobra.Command, word string) ([]string, error)
+
+// addCompletions makes shells offer services, people, nodes and sessions for a command and those below it.
+func (a *app) addCompletions(cmd *cobra.Command) {
+	services := a.fromAgent(serviceNames)
+	if !administers(cmd) {
+		services = a.ownServiceNames
+	}
+
+	flags := map[string]nameSource{"service": services, "subject": a.fromAgent(userNames),
+		"node": a.fromAgent(nodeNames), "session": a.fromAgent(sessionIDs)}
+	for name, source := range flags {
+		if cmd.Flags().Lookup(name) != nil {
+			_ = cmd.RegisterFlagCompletionFunc(name, complete(source)) // it fails only for a flag that has one
+		}
+	}
+
+	arguments := map[string]nameSource{"SERVICE": services, "SESSION": a.fromAgent(sessionIDs),
+		"NODE": a.fromAgent(nodeAndConnectorNames)}
+	if usage := strings.Fields(cmd.Use); len(usage) > 1 && cmd.ValidArgsFunction == nil {
+		if source := arguments[strings.Trim(usage[1], "[]")]; source != nil {
+			cmd.ValidArgsFunction = completeFirst(source)
+		}
+	}
+
+	for _, sub := range cmd.Commands() {
+		a.addCompletions(sub)
+	}
+}
+
+// complete offers nothing after an error, because the shell has no place for it.
+func complete(source nameSource) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, word string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		ctx, cancel := context.WithTimeout(control.Polling(c.Context()), completionTimeout)
+		defer cancel()
+
+		names, _ := source(ctx, c, word)
+		names = slices.DeleteFunc(names, func(name string) bool {
+			return !strings.HasPrefix(name, word) || !plainName.MatchString(name)
+		})
+		slices.Sort(names)
+		return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// completeFirst is complete for the first argument. It leaves later ones to the shell.
+func completeFirst(source nameSource) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, word string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		return complete(source)(c, args, word)
+	}
+}
+
+// fromAgent asks the agent that the command line names.
+func (a *app) fromAgent(ask func(ctx context.Context, agent *control.Client, word string) ([]string, error)) nameSource {
+	return func(ctx context.Context, _ *cobra.Command, word string) ([]string, error) {
+		if a.agent != "" {
+			if err := a.connectRemote(ctx); err != nil {
+				return nil, err
+			}
+		}
+		return ask(ctx, a.client(), word)
+	}
+}
+
+// ownServiceNames returns the services that the user may use. For root on an agent's host, they are the agent's.
+func (a *app) ownServiceNames(ctx context.Context, c *cobra.Command, word string) (names []string, err error) {
+	host, _ := c.Flags().GetString("agent") // empty without that flag
+	agent, err := a.userAgent(ctx, host)
+	if err != nil {
+		return serviceNames(ctx, a.client(), word)
+	}
+
+	services, err := a.access(ctx, agent)
+	for _, s := range services {
+		names = append(names, s.Name)
+	}
+	return names, err
+}
+
+func serviceNames(ctx context.Context, agent *control.Client, _ string) (names []string, err error) {
+	services, err := agent.Services(ctx)
+	for _, s := range services {
+		names = append(names, s.Name)
+	}
+	return names, err
+}
+
+// userNames returns the names of people with a live session, and of those who are locked out.
+func userNames(ctx context.Context, agent *control.Client, word string) (names []string, err error) {
+	sessions, _, err := agent.FindSessions(ctx, control.Filter{Text: word, Limit: maxCompletedSessions})
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range sessions {
+		names = append(names, s.Identity.Label())
+		if word != "" { // each of them would fill an unfiltered list
+			names = append(names, s.Identity.Subject, s.Identity.UserName, s.Identity.Email)
+		}
+	}
+
+	locks, err := agent.Locks(ctx)
+	for _, l := range locks {
+		names = append(names, l.Subject)
+	}
+	return names, err
+}
+
+func sessionIDs(ctx context.Context, agent *control.Client, word string) (ids []string, err error) {
+	sessions, _, err := agent.FindSessions(ctx, control.Filter{Text: word, Limit: maxCompletedSessions})
+	for _, s := range sessions {
+		ids = append(ids, s.ID.Short())
+	}
+	return ids, err
+}
+
+// nodeNames first reads the services, because the list of nodes waits for silent ones.
+func nodeNames(ctx context.Context, agent *control.Client, _ string) (names []string, err error) {
+	services, err := agent.Services(ctx)
+	for _, s := range services {
+		names = append(names, s.Nodes...)
+	}
+
+	cluster, _ := agent.Nodes(ctx) // it adds the nodes without services
+	for _, n := range cluster.Nodes {
+		names = append(names, n.Name)
+	}
+	return names, err
+}
+
+func nodeAndConnectorNames(ctx context.Context, agent *control.Client, word string) (names []string, err error) {
+	connectors, _ := agent.Connectors(ctx) // there are none without a cluster
+	for _, k := range connectors {
+		names = append(names, k.Name)
+	}
+
+	nodes, err := nodeNames(ctx, agent, word)
+	return append(names, nodes...), err
+}

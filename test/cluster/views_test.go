@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package cluster
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+func TestViewsShowTheConnectionsOfOtherNodes(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 3})
+	gateway, busy, other := r.nodes[0], r.nodes[1], r.nodes[2]
+
+	bob, creds := gateway.CreateSession(t, "bob", time.Hour)
+	gateway.CreateSession(t, "idle", time.Hour)
+	for _, n := range []*node{busy, busy, other} {
+		n.mustOpen(t, creds, 0)
+	}
+
+	gateway.shows(t, "connections --subject bob", "NODE", busy.Name, other.Name)
+	gateway.shows(t, "sessions show "+bob.ID.Short(), "sent:      12B", busy.Name, other.Name)
+	gateway.shows(t, "top --once", "echo 3", "connections 3")
+	list := gateway.MustCurfew(t, "sessions", "--subject", "bob").Stdout
+	if !regexp.MustCompile(` 3 +12B +12B +live`).MatchString(list) {
+		t.Errorf("the list of sessions:\n%s", list)
+	}
+
+	// The service matches only at the other nodes.
+	found, err := gateway.Control.ClusterSessions(t.Context(), "", false, control.Filter{Text: "echo", Limit: 10})
+	nodes := slices.Sorted(slices.Values([]string{busy.Name, other.Name}))
+	if err != nil || found.Total != 1 || !slices.Equal(found.Sessions[0].Nodes, nodes) || found.Missing() != "" {
+		t.Errorf("%+v, %v", found, err)
+	}
+
+	// The released JSON is about this node.
+	if out := gateway.MustCurfew(t, "connections", "-o", "json"); out.Stdout != "[]\n" || out.Stderr != "" {
+		t.Errorf("%+v", out)
+	}
+	out := gateway.MustCurfew(t, "sessions", "--subject", "bob", "-o", "json")
+	if !strings.Contains(out.Stdout, `"connections": 0`) {
+		t.Errorf("%+v", out)
+	}
+
+	other.Kill(t)
+	for _, command := range []string{"sessions", "connections"} {
+		out := gateway.MustCurfew(t, command)
+		if !strings.Contains(out.Stderr, "may be missing: no answer from "+other.Name) {
+			t.Errorf("%s with a silent node: %+v", command, out)
+		}
+	}
+}
