@@ -52,7 +52,7 @@ type Authorizer struct {
 	admins  atomic.Pointer[[]adminRule]
 	engines atomic.Pointer[opa.Engines]
 	changes changes
-	issued  issued
+	issued  *issued
 	watches *watches
 
 	requests   atomic.Pointer[requestPolicy]
@@ -67,7 +67,7 @@ type Authorizer struct {
 // NewAuthorizer returns an Authorizer.
 func NewAuthorizer(c AuthorizerConfig) *Authorizer {
 	return &Authorizer{AuthorizerConfig: c, wake: make(chan struct{}, 1), due: map[session.ID]bool{},
-		watches: newWatches(), refusalLog: rate.NewLimiter(refusalsLogged, refusalsLogged)}
+		issued: new(issued), watches: newWatches(), refusalLog: rate.NewLimiter(refusalsLogged, refusalsLogged)}
 }
 
 // Prepare checks a policy, and returns a function that puts it into use. ReviewAll then applies it to live connections.

@@ -16,4 +16,11 @@
 //	permit.go     what policy engines have allowed, and until when
 //	askagain.go   asks them again
 //	adopt.go      carries their permissions through an upgrade
+//
+// Operators can ask what would happen. A second Authorizer then decides, with the same code and without any effect:
+//
+//	shadow.go      makes that Authorizer
+//	explain.go     what a new connection would get, and why
+//	conditions.go  splits a rule into its conditions
+//	sweep.go       what a new policy ends, or would end
 package authz

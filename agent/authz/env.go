@@ -118,6 +118,11 @@ func bareEnv(opts ...cel.EnvOption) (*cel.Env, error) {
 
 // compile compiles an expression within a budget, and also returns its checked tree. For errors, see Compile.
 func compile(env func() (*cel.Env, error), expr string, cost uint64) (cel.Program, *cel.Ast, error) {
+	return compileAs(env, expr, cost, false)
+}
+
+// compileAs is compile for an expression that need not be a bool, if anyType is set.
+func compileAs(env func() (*cel.Env, error), expr string, cost uint64, anyType bool) (cel.Program, *cel.Ast, error) {
 	e, err := env()
 	if err != nil {
 		return nil, nil, err
@@ -135,7 +140,7 @@ func compile(env func() (*cel.Env, error), expr string, cost uint64) (cel.Progra
 	if issues.Err() != nil {
 		return nil, nil, fromIssues(issues)
 	}
-	if t := ast.OutputType(); !t.IsExactType(cel.BoolType) {
+	if t := ast.OutputType(); !anyType && !t.IsExactType(cel.BoolType) {
 		message := fmt.Sprintf("the expression is a %s; want a bool: true allows", t)
 		return nil, nil, Errors{{Line: 1, Column: 1, Message: message}}
 	}
@@ -148,10 +153,10 @@ func compile(env func() (*cel.Env, error), expr string, cost uint64) (cel.Progra
 }
 
 // parse is e.Parse with CEL's Pratt parser, which takes linear time. The default one needs seconds for [-1, -1, ...].
-func parse(e *cel.Env, expr string) (*cel.Ast, error) {
-	p, err := parser.NewParser(parser.EnablePrattParser(true), parser.Macros(e.Macros()...),
+func parse(e *cel.Env, expr string, more ...parser.Option) (*cel.Ast, error) {
+	p, err := parser.NewParser(append(more, parser.EnablePrattParser(true), parser.Macros(e.Macros()...),
 		parser.EnableIdentEscapeSyntax(true),
-		parser.ExpressionSizeCodePointLimit(maxExpression), parser.MaxRecursionDepth(maxNesting))
+		parser.ExpressionSizeCodePointLimit(maxExpression), parser.MaxRecursionDepth(maxNesting))...)
 	if err != nil {
 		return nil, fmt.Errorf("build parser: %w", err)
 	}

@@ -26,6 +26,7 @@ type OpenRequest struct {
 
 	forecast forecast               // guarded by the lock of its watch
 	permit   atomic.Pointer[permit] // nil unless an engine decides about requests
+	ended    atomic.Pointer[error]  // why policy has ended it, or nil
 }
 
 func (r *OpenRequest) subject() subject { return subject{key: r.Key, service: r.Service} }
@@ -178,6 +179,7 @@ func (a *Authorizer) decideRequest(p *requestPolicy, r *OpenRequest) (decision s
 
 func (a *Authorizer) endRequest(r *OpenRequest, decision string, err error) {
 	a.Log.Warn("policy no longer allows a request", a.requestAttrs(r, decision, err)...)
+	r.ended.Store(&err)
 	r.End()
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/types"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -19,6 +20,7 @@ type Program struct {
 	prg         cel.Program
 	seesRequest bool      // the expression uses the method or the path
 	clock       *clockUse // a pointer, so that programs can be compared
+	text        string    // the expression
 }
 
 // Compile compiles a policy. The error is Errors, with everything that is wrong with the expression.
@@ -27,7 +29,7 @@ func Compile(expr string) (*Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Program{prg: prg, clock: clockUseOf(ast)}, nil
+	return &Program{prg: prg, clock: clockUseOf(ast), text: expr}, nil
 }
 
 // CompileWeb is Compile for the policy of a web application, which also has request.method and request.path.
@@ -36,7 +38,7 @@ func CompileWeb(expr string) (*Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Program{prg: prg, clock: clockUseOf(ast)}
+	p := &Program{prg: prg, clock: clockUseOf(ast), text: expr}
 	for _, ref := range ast.NativeRep().ReferenceMap() {
 		name := strings.TrimPrefix(ref.Name, ".")
 		p.seesRequest = p.seesRequest || name == varMethod || name == varPath
@@ -55,6 +57,10 @@ type Input struct {
 	Node    string // the name of the node that serves it
 	// Connector reaches the upstream. It is nil for other services.
 	Connector *Connector
+
+	// anySource means that the address is not known. The policy then allows unless it refuses every address. Only
+	// explanations set it.
+	anySource bool
 }
 
 // Allow evaluates the policy. With an error, it returns false. An address that is not verified can keep its user out,
@@ -70,7 +76,15 @@ func (p *Program) Allow(in Input) (bool, error) {
 }
 
 func (p *Program) allow(in Input, user session.Identity) (bool, error) {
-	ok, err := eval(p.prg, func(name string) any {
+	ok, err := eval(p.prg, in.variables(user))
+	if (in.Request == nil || in.anySource) && errors.Is(err, errUndecided) {
+		return true, nil
+	}
+	return ok, err
+}
+
+func (in Input) variables(user session.Identity) variables {
+	return func(name string) any {
 		switch name {
 		case "identity":
 			return user
@@ -83,6 +97,9 @@ func (p *Program) allow(in Input, user session.Identity) (bool, error) {
 		case "connector":
 			return *cmp.Or(in.Connector, &Connector{})
 		case "source":
+			if in.anySource {
+				return types.NewUnknown(0, types.NewAttributeTrail(name))
+			}
 			return addressText(in.Source)
 		case "now":
 			return in.Now.UTC()
@@ -90,11 +107,7 @@ func (p *Program) allow(in Input, user session.Identity) (bool, error) {
 			return in.Request.variable(name)
 		}
 		return nil
-	})
-	if in.Request == nil && errors.Is(err, errUndecided) {
-		return true, nil
 	}
-	return ok, err
 }
 
 // addressText formats an address for expressions: without a zone, and IPv4 addresses without an IPv6 prefix. So comparisons and cidr()

@@ -43,6 +43,8 @@ type Set struct {
 	now    func() time.Time
 	node   string
 	labels func(connector string) (map[string]string, bool) // may be nil
+
+	anySource bool // see Input
 }
 
 // NewSet compiles the rules of services, by their names. Now returns the wall clock. The error has the mistakes of all expressions.
@@ -106,6 +108,7 @@ func (s *Set) clockUseOf(service string) clockUse { return s.rules[servicename.P
 // find returns the rule of a service, and its input. Without such a service, the rule refuses everybody.
 func (s *Set) find(sess *session.Session, service string, source netip.AddrPort) (rule, Input) {
 	in := Input{Session: sess, Service: servicename.Plain(service), Node: s.node, Source: source.Addr(), Now: s.now()}
+	in.anySource = s.anySource
 	r, name := s.rules[in.Service], servicename.Host(service)
 	if r.connectors == nil || s.labels == nil {
 		in.Service = service

@@ -4,6 +4,7 @@ package opa
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,7 @@ type engine struct {
 	flight     singleflight.Group
 	cache      cache
 	health     health
+	lifetime   context.Context // ends all requests; nil: only the timeout does
 
 	revalidate Revalidate
 	reviewing  chan struct{} // holds one element for each request about a live connection
@@ -102,7 +104,7 @@ func outcomeOf(a answer, err error) string {
 
 // ask sends one request. The error is a *failure. With an error, the answer can still have the ID of the decision.
 func (e *engine) ask(in input, queue bool) (answer, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), e.timeout)
+	ctx, cancel := context.WithTimeout(cmp.Or(e.lifetime, context.Background()), e.timeout)
 	defer cancel()
 	if err := e.enter(ctx, queue); err != nil {
 		return answer{}, &failure{OutcomeBusy, err}

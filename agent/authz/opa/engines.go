@@ -53,6 +53,7 @@ type Engines struct {
 	node   string
 	clock  session.Clock
 	byName map[string]*engine
+	heard  func(Question, Result) // see Trial; may be nil
 }
 
 // New returns an Engines. Node is the name of this node in requests. Count is called with the outcome of each request, and must not block.
@@ -99,7 +100,12 @@ func (es *Engines) Decide(q Question) Result {
 	if !e.decides(q) {
 		return Result{}
 	}
-	return resultOf(e.decide(es.input(q), &e.flight, 0, false))
+
+	result := resultOf(e.decide(es.input(q), &e.flight, 0, false))
+	if es.heard != nil {
+		es.heard(q, result)
+	}
+	return result
 }
 
 // Timing returns the settings of a service's engine, or zeros if there is none.
