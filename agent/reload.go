@@ -10,31 +10,39 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/cuts"
 	"github.com/curfew-proxy/curfew/agent/internal/limitchange"
 	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/proxy"
 )
 
 // reloads uses each new configuration that the privileged process offers, until ctx is done.
 func (p *proxyProcess) reloads(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var reviews sync.WaitGroup // of reloads whose policy engines are slow
+	defer reviews.Wait()
+	defer cancel()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case r := <-p.enforcer.Reload():
-			if err := p.reload(ctx, r); err != nil {
+			if err := p.reload(ctx, r, &reviews); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// reload uses a new configuration and answers which keys need a restart. If anything in it is wrong, the old one stays in use, and the
-// answer says why.
-func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload) error {
+// reload uses a new configuration, and answers which keys need a restart and what was cut. If anything in it is wrong, the old one stays
+// in use, and the answer says why.
+func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *sync.WaitGroup) error {
 	next, err := readRuntimeConfig(r.Settings)
 	if err == nil && next.Renewal != nil {
 		return p.renew(r, next)
@@ -45,20 +53,21 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload) error {
 		err = p.use(next)
 	}
 	if err != nil {
-		p.audit.Publish(api.Event{Type: api.EventReload, Detail: "refused: " + err.Error()})
-		p.audit.ConfigurationChanged(root, "refused: "+err.Error())
+		p.recordReload("refused: " + err.Error())
 		return r.Refuse(err)
 	}
-	advice, briefAdvice := limitchange.Explain(old.Config, next.Config)
-	note := rundir.ReloadNote{NeedsRestart: append(needRestart(p.initial, next), moved...), Advice: advice}
-	note.Changed = slices.DeleteFunc(changedKeys(old, next), func(key string) bool { return slices.Contains(note.NeedsRestart, key) })
+	note, briefAdvice := p.compare(old, next, moved)
 	p.log.Info("configuration reloaded", "changed", note.Changed, "need_restart", note.NeedsRestart, "advice", note.Advice)
 	detail := "changed: " + cmp.Or(strings.Join(note.Changed, ", "), "nothing")
 	if len(note.NeedsRestart) > 0 {
 		detail += "; needs a restart: " + strings.Join(note.NeedsRestart, ", ")
 	}
-	p.audit.Publish(api.Event{Type: api.EventReload, Detail: detail})
-	p.audit.ConfigurationChanged(root, detail)
+	p.recordReload(detail)
+
+	old.reload.Finish()
+	note.Cut = new(next.reload.Review(ctx))
+	note.Cut.List = nil // the command fetches it
+	reviews.Go(next.reload.Wait)
 
 	const seeLog = "the agent's log says in full whom the new limits apply to"
 	for _, shorter := range []string{briefAdvice + "\n" + seeLog, seeLog} {
@@ -66,11 +75,20 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload) error {
 			note.Advice = shorter
 		}
 	}
-	if err := r.Accept(note.String()); err != nil {
-		return err
-	}
-	p.authorizer.ReviewAll(ctx) // last, because a policy engine can be slow
-	return nil
+	return r.Accept(note.String())
+}
+
+// compare says what differs between two configurations. Moved has further keys that need a restart.
+func (p *proxyProcess) compare(old, next *runtimeConfig, moved []string) (note rundir.ReloadNote, briefAdvice string) {
+	note.Advice, briefAdvice = limitchange.Explain(old.Config, next.Config)
+	note.NeedsRestart = append(needRestart(p.initial, next), moved...)
+	note.Changed = slices.DeleteFunc(changedKeys(old, next), func(key string) bool { return slices.Contains(note.NeedsRestart, key) })
+	return note, briefAdvice
+}
+
+func (p *proxyProcess) recordReload(detail string) {
+	p.audit.Publish(api.Event{Type: api.EventReload, Detail: detail})
+	p.audit.ConfigurationChanged(root, detail)
 }
 
 // maxReloadNote is what the message to the privileged process has room for, in bytes.
@@ -79,22 +97,30 @@ const maxReloadNote = 1024
 // root is the author of each reload in the audit trail. Nobody else can change the configuration.
 var root = api.Caller{Name: "root"}
 
-// use makes c the active configuration, or changes nothing. Each part first checks its share of c.
-func (p *proxyProcess) use(c *runtimeConfig) error {
-	services, err := p.services(c)
-	if err != nil {
-		return err
+// prepare lets each part check its share of c, and changes nothing. The uses put c into use.
+func (p *proxyProcess) prepare(c *runtimeConfig) (services []proxy.Service, uses []func(), err error) {
+	if services, err = p.services(c); err != nil {
+		return nil, nil, err
 	}
-	var uses []func()
 	for _, prepare := range []func(*runtimeConfig) (use func(), err error){
 		p.certs.prepare, p.fleet.prepare, p.prepareProviders, p.prepareMachines, p.preparePolicy, p.prepareSignals,
 	} {
 		use, err := prepare(c)
 		if err != nil {
-			return err
+			return nil, nil, err
 		}
 		uses = append(uses, use)
 	}
+	return services, uses, nil
+}
+
+// use makes c the active configuration, or changes nothing.
+func (p *proxyProcess) use(c *runtimeConfig) error {
+	services, uses, err := p.prepare(c)
+	if err != nil {
+		return err
+	}
+	c.reload = cuts.Begin(p.cutsConfig(c))
 	if err := p.proxy.Update(services); err != nil { // nothing after this can fail
 		return fmt.Errorf("services: %w", err)
 	}

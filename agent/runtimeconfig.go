@@ -6,12 +6,13 @@ package agent
 
 import (
 	"bytes"
-	"os"
+	"io"
 	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/cuts"
 	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/internal/logins"
 )
@@ -20,9 +21,10 @@ import (
 type runtimeConfig struct {
 	settings.Proxy
 	processPolicies map[string]logins.Policy // by service
+	reload          *cuts.Reload             // that has put it into use; nil for the first one
 }
 
-func readRuntimeConfig(f *os.File) (*runtimeConfig, error) {
+func readRuntimeConfig(f io.Reader) (*runtimeConfig, error) {
 	s, err := settings.Read(f)
 	if err != nil {
 		return nil, err

@@ -2,7 +2,152 @@
 
 package control
 
-// Explainer says why users may connect, or may not.
-type Explainer interface{}
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+	"time"
 
-func (s *Server) explainRoutes() map[string]route { return nil }
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+const (
+	// explainTimeout is longer than the agent waits for nodes and policy engines.
+	explainTimeout = 30 * time.Second
+	maxSettings    = 64 << 20 // bytes of a configuration with its files
+	maxParameter   = 4096     // bytes
+)
+
+// Explainer says why users may connect, or may not. Its functions change nothing, and are safe for concurrent use. Each
+// may be nil. The caller gets an *api.Error unchanged.
+type Explainer struct {
+	Explain func(context.Context, api.ExplainQuery) (api.Explanation, error)
+	// TryReload says what a reload would do. Only package agent knows the format of the settings.
+	TryReload func(ctx context.Context, settings io.Reader) (api.ReloadTrial, error)
+	// LastCuts returns what the last reload has ended, or nil if this process has had none.
+	LastCuts func() *api.ReloadCuts
+}
+
+var errNoExplainer = &api.Error{Code: api.CodeUnavailable, Message: "this agent gives no explanations"}
+
+func (s *Server) explainRoutes() map[string]route {
+	return map[string]route{
+		"GET /v1/explain":       {api.AdminView, answer(s.explain)},
+		"POST /v1/reload/trial": {roleRoot, s.tryReload},
+		"GET /v1/reload/cuts":   {roleRoot, answer(s.lastCuts)},
+	}
+}
+
+func (s *Server) explain(r *http.Request) (any, error) {
+	q, err := readExplainQuery(r.URL.Query())
+	if err != nil {
+		return nil, err
+	}
+	if s.cfg.Explainer.Explain == nil {
+		return nil, errNoExplainer
+	}
+	return s.cfg.Explainer.Explain(r.Context(), q)
+}
+
+func readExplainQuery(v url.Values) (q api.ExplainQuery, err error) {
+	for name := range v {
+		if len(v.Get(name)) > maxParameter {
+			return q, badRequest(fmt.Sprintf("a parameter has more than %d bytes", maxParameter), "shorten it")
+		}
+	}
+
+	q = api.ExplainQuery{Service: v.Get("service"), Subject: v.Get("subject"), Method: v.Get("method"), Path: v.Get("path")}
+	if q.Service == "" {
+		return q, badRequest("the parameter service is missing", "list the services with: curfew services")
+	}
+	if (q.Method == "") != (q.Path == "") || q.Path != "" && !strings.HasPrefix(q.Path, "/") {
+		return q, badRequest("a request needs a method, and a path that begins with a slash", "for example GET and /admin")
+	}
+	q.Path, _, _ = strings.Cut(q.Path, "?") // rules do not see the query
+
+	if text := v.Get("source"); text != "" {
+		source, err := netip.ParseAddr(text)
+		if err != nil {
+			return q, badRequest(fmt.Sprintf("source %q is no IP address", text), "for example 10.1.2.3")
+		}
+		q.Source = source.Unmap().WithZone("")
+	}
+
+	if text := v.Get("at"); text != "" {
+		q.At, err = time.Parse(time.RFC3339, text)
+		if err != nil || q.At.Year() < 1970 || q.At.Year() > 2200 {
+			return q, badRequest(fmt.Sprintf("at %q is no time from 1970 to 2200", text), "for example 2030-03-12T15:00:00Z")
+		}
+	}
+	return q, nil
+}
+
+// tryReload does without answer, because settings can be longer than other bodies.
+func (s *Server) tryReload(w http.ResponseWriter, r *http.Request) {
+	if s.cfg.Explainer.TryReload == nil {
+		writeError(w, errNoExplainer)
+		return
+	}
+
+	trial, err := s.cfg.Explainer.TryReload(r.Context(), http.MaxBytesReader(w, r.Body, maxSettings))
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	write(w, http.StatusOK, trial)
+}
+
+func (s *Server) lastCuts(*http.Request) (any, error) {
+	if s.cfg.Explainer.LastCuts == nil {
+		return nil, errNoExplainer
+	}
+	if cuts := s.cfg.Explainer.LastCuts(); cuts != nil {
+		return cuts, nil
+	}
+	return nil, &api.Error{Code: api.CodeNotFound, Message: "this process has finished no reload"}
+}
+
+// Explain says who may connect to a service, or why a person may not.
+func (c *Client) Explain(ctx context.Context, q api.ExplainQuery) (e api.Explanation, err error) {
+	v := url.Values{"service": {q.Service}, "subject": {q.Subject}, "method": {q.Method}, "path": {q.Path}}
+	if q.Source.IsValid() {
+		v.Set("source", q.Source.String())
+	}
+	if !q.At.IsZero() {
+		v.Set("at", q.At.Format(time.RFC3339Nano))
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	err = c.roundTrip(ctx, http.MethodGet, "/v1/explain?"+v.Encode(), nil, &e)
+	return e, orTooOld(err, "GET /v1/explain", "the agent is too old to explain its decisions")
+}
+
+// TryReload says what a reload with some settings would do. See agent.TryReload.
+func (c *Client) TryReload(ctx context.Context, settings []byte) (trial api.ReloadTrial, err error) {
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+
+	err = c.roundTrip(ctx, http.MethodPost, "/v1/reload/trial", settings, &trial)
+	return trial, orTooOld(err, "POST /v1/reload/trial", "the agent is too old for a dry run; nothing was reloaded")
+}
+
+// LastCuts returns what the last reload has ended.
+func (c *Client) LastCuts(ctx context.Context) (cuts api.ReloadCuts, err error) {
+	return cuts, c.get(ctx, "/v1/reload/cuts", nil, &cuts)
+}
+
+// orTooOld replaces the error of an agent that lacks a route.
+func orTooOld(err error, route, message string) error {
+	e, ok := errors.AsType[*api.Error](err)
+	if !ok || e.Code != api.CodeNotFound || e.Message != "there is no "+route {
+		return err
+	}
+	return &api.Error{Code: api.CodeUnavailable, Message: message, Cause: err,
+		Hint: "install this version on its host, and run there: curfew upgrade"}
+}

@@ -33,10 +33,13 @@ type ReloadNote struct {
 	NeedsRestart []string `json:"needs_restart"`
 	// Advice tells the operator whom the changed limits apply to, with a line for each. It may be empty.
 	Advice string `json:"advice,omitempty"`
+	// Cut says what the reload has ended. It is nil from earlier releases. The note of the proxy process has no room for
+	// its List.
+	Cut *api.ReloadCuts `json:"cut,omitempty"`
 }
 
 func (n ReloadNote) String() string {
-	text, _ := json.Marshal(n) // strings only
+	text, _ := json.Marshal(n) // strings and numbers only
 	return string(text)
 }
 
@@ -69,6 +72,16 @@ type ReloadResult struct {
 	Error string `json:"error,omitempty"`
 	// Warnings are doubts about the files that did not keep them from loading, as curfew config check prints them.
 	Warnings []string `json:"warnings,omitempty"`
+	// DryRun means that the result says what a reload would do. The old configuration is still in use.
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// Running returns the Info of the agent that runs with a run directory. It sends no signal.
+func Running(run string) (Info, error) {
+	if err := checkRunning(run); err != nil {
+		return Info{}, err
+	}
+	return Read(run)
 }
 
 // RequestReload makes the agent of a run directory read its configuration again. It returns when the new configuration is in

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/curfew-proxy/curfew/agent"
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
@@ -20,27 +24,38 @@ const reloadTimeout = 45 * time.Second
 
 func (a *app) newReloadCmd() *cobra.Command {
 	var run string
+	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "reload",
 		Short: "Make the agent use its changed configuration",
 		Long: `Make the agent of this host read its configuration again, with the files that it names.
-This waits until the new configuration is in use, and lists the changed keys that need a
-restart.
+This waits until the new configuration is in use. It lists the changed keys that need a
+restart, and the connections that the change has cut.
+
+With --dry-run, it lists what the change would cut, and changes nothing. The exit code is
+then 3 if a policy engine has not answered in time.
 
 After a mistake, the old configuration stays in use, and the exit code is 1.
 This needs root.`,
-		Example: `  curfew config check /etc/curfew/curfew.yaml && curfew reload`,
-		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return a.reload(c.Context(), run) },
+		Example: `  curfew reload --dry-run
+  curfew config check /etc/curfew/curfew.yaml && curfew reload`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return a.reload(c.Context(), run, dryRun) },
 	}
 	cmd.Flags().StringVar(&run, "run", defaultRun, "the agent's run directory")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what the reload would change and cut")
 	return cmd
 }
 
-func (a *app) reload(ctx context.Context, run string) error {
+func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
-	result, err := rundir.RequestReload(ctx, run)
+
+	request, state := a.requestReload, "is in use"
+	if dryRun {
+		request, state = agent.TryReload, "is valid; this is a dry run, and nothing has changed"
+	}
+	result, err := request(ctx, run)
 	if err != nil {
 		return err
 	}
@@ -50,7 +65,7 @@ func (a *app) reload(ctx context.Context, run string) error {
 	if a.json() {
 		err = a.printJSON(result)
 	} else if result.Error == "" {
-		_, err = fmt.Fprintf(a.out, "%s is in use\n", result.Config)
+		_, err = fmt.Fprintf(a.out, "%s %s\n", result.Config, state)
 		for _, key := range result.Changed {
 			fmt.Fprintf(a.out, "changed: %s\n", text.Clean(key))
 		}
@@ -65,9 +80,81 @@ func (a *app) reload(ctx context.Context, run string) error {
 		for line := range strings.Lines(result.Advice) {
 			fmt.Fprintf(a.out, "note: %s\n", text.Clean(a.aim(strings.TrimSpace(line))))
 		}
+		err = cmp.Or(err, a.printCuts(result.Cut, dryRun))
 	}
 	if result.Error != "" {
 		return hint(errors.New(result.Error), "the old configuration stays in use; correct %s and reload again", result.Config)
 	}
+	if err == nil && dryRun && result.Cut != nil && result.Cut.Undecided > 0 {
+		return &hinted{err: errQuiet, code: exitLeft}
+	}
 	return err
+}
+
+// requestReload is rundir.RequestReload with the list of cuts, for which the message to the privileged process has no
+// room.
+func (a *app) requestReload(ctx context.Context, run string) (rundir.ReloadResult, error) {
+	result, err := rundir.RequestReload(ctx, run)
+	if err != nil || result.Error != "" {
+		return result, err
+	}
+	if result.Cut == nil {
+		a.warnf("the agent is too old to say which connections the reload has cut")
+	}
+	if result.Cut == nil || result.Cut.Total() == 0 {
+		return result, nil
+	}
+
+	info, _ := rundir.Read(run) // after an error, the request fails
+	cuts, err := control.NewClient(info.Socket).LastCuts(ctx)
+	if err == nil && cuts.Reload == result.Cut.Reload { // otherwise the numbers must do
+		result.Cut = &cuts
+	}
+	return result, nil
+}
+
+// printCuts prints what a reload ends. It prints nothing for a real reload that has ended nothing.
+func (a *app) printCuts(c *api.ReloadCuts, dryRun bool) error {
+	if c == nil || c.Total() == 0 && !dryRun {
+		return nil
+	}
+
+	if dryRun {
+		fmt.Fprintf(a.out, "would cut: %s\n", c)
+	} else {
+		fmt.Fprintf(a.out, "cut: %s\n", c)
+	}
+	if c.Undecided > 0 {
+		fmt.Fprintf(a.out, "not known yet: %s, about which a policy engine has not answered\n",
+			text.Count(c.Undecided, "connection"))
+	}
+
+	if len(c.List) > 0 {
+		fmt.Fprintln(a.out)
+		t := newTable(a.out, "WHAT", "USER", "SESSION", "SERVICE", "SOURCE", "WHY")
+		for _, cut := range c.List {
+			t.row(describeCut(&cut), cut.User, cut.Session.Short(), cut.Service, address(cut.Source), cut.Why)
+		}
+		if err := t.flush(); err != nil {
+			return err
+		}
+	}
+
+	if more := c.Total() - len(c.List); more > 0 {
+		fmt.Fprintf(a.out, "not listed: %d\n", more)
+	}
+	if !dryRun && (c.Undecided > 0 || c.Total() > len(c.List)) {
+		fmt.Fprintln(a.err, a.aim("hint: the audit trail gets the rest: curfew audit --since 5m"))
+	}
+	return nil
+}
+
+func describeCut(c *api.Cut) string {
+	switch {
+	case c.Request != "":
+		return c.Request
+	case c.Connection != 0:
+		return fmt.Sprintf("connection %d", c.Connection)
+	}
+	return c.Kind
 }

@@ -49,7 +49,8 @@ func (a *app) newRootCmd() *cobra.Command {
 its session ends.
 
 Exit codes: 0 done, 1 error, 2 wrong usage, 3 not everything could be killed or
-verified, 4 the session has ended, 5 an upgrade needs a restart.`,
+verified, 4 the session has ended, 5 an upgrade needs a restart, 6 curfew explain
+has found a refusal.`,
 		Example: `  curfew login curfew.example.com
   curfew up
   curfew kill --subject alice --reason "laptop stolen"`,
@@ -75,7 +76,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	kill := a.newKillCmd()
 	remote := []*cobra.Command{a.newSessionsCmd(), kill, a.newLockCmd(), a.newUnlockCmd(), a.newLocksCmd(),
 		a.newConnectionsCmd(), a.newProcessesCmd(), a.newEventsCmd(), a.newTopCmd(), a.newAuditCmd(), a.newServicesCmd(),
-		a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd()}
+		a.newExplainCmd(), a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd()}
 	for _, cmd := range remote {
 		cmd.PersistentFlags().StringVar(&a.agent, "agent", "", "HOST[:PORT] of an agent to administer over the network, after curfew login")
 	}

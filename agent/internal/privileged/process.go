@@ -43,7 +43,7 @@ type fixed struct {
 	Join     string
 }
 
-// config returns a configuration for keepFixed.
+// config returns a configuration for settings.KeepFixed.
 func (f *fixed) config() *config.Config {
 	return &config.Config{Name: f.Name, State: f.State, Run: f.Run, User: f.User, ControlSocket: f.Socket,
 		Enforcement: f.Enforcement, Audit: config.Audit{Dir: f.AuditDir}}

@@ -51,7 +51,7 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 		return enforcer.Settings{}, err
 	}
 	l.limits.Store(new(ownLimitsOf(c)))
-	fixed := keepFixed(c, l.initial)
+	fixed := settings.KeepFixed(c, l.initial)
 	r, err := settings.New(c)
 	if err != nil {
 		return enforcer.Settings{}, err
@@ -116,25 +116,6 @@ func LoadConfig(path string, warn func(*config.Problem)) (*config.Config, error)
 
 		UnknownTimeZones: authz.UnknownTimeZones,
 	})
-}
-
-// keepFixed gives c the values that the privileged process started with, and returns the names of the keys that differed. A proxy
-// process that started with other values would not find its state.
-func keepFixed(c, initial *config.Config) (changed []string) {
-	for _, k := range []struct {
-		name     string
-		now, old *string
-	}{
-		{"name", &c.Name, &initial.Name}, {"state", &c.State, &initial.State}, {"run", &c.Run, &initial.Run}, {"user", &c.User, &initial.User},
-		{"control_socket", &c.ControlSocket, &initial.ControlSocket}, {"enforcement", &c.Enforcement, &initial.Enforcement},
-		{"audit.dir", &c.Audit.Dir, &initial.Audit.Dir},
-	} {
-		if *k.now != *k.old {
-			changed = append(changed, k.name)
-			*k.now = *k.old
-		}
-	}
-	return changed
 }
 
 // proxyEnv returns the environment of the proxy process: the variables that the Go runtime, TLS and HTTP clients read.

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -74,7 +75,7 @@ func New(c *config.Config) (*Proxy, error) {
 }
 
 // Read reads what the privileged process wrote.
-func Read(f *os.File) (*Proxy, error) {
+func Read(f io.Reader) (*Proxy, error) {
 	r := &Proxy{}
 	err := json.NewDecoder(f).Decode(r)
 	if r.Version > version {
@@ -114,3 +115,22 @@ func (r *Proxy) Certificates() (current Renewal) {
 
 // MarkPath returns the path of store.Config.Mark. It is beside the state directory, so a backup of that does not have it.
 func MarkPath(state string) string { return filepath.Clean(state) + ".mark" }
+
+// KeepFixed gives c the values that the privileged process started with, and returns the names of the keys that differed. A proxy
+// process that started with other values would not find its state.
+func KeepFixed(c, initial *config.Config) (changed []string) {
+	for _, k := range []struct {
+		name     string
+		now, old *string
+	}{
+		{"name", &c.Name, &initial.Name}, {"state", &c.State, &initial.State}, {"run", &c.Run, &initial.Run}, {"user", &c.User, &initial.User},
+		{"control_socket", &c.ControlSocket, &initial.ControlSocket}, {"enforcement", &c.Enforcement, &initial.Enforcement},
+		{"audit.dir", &c.Audit.Dir, &initial.Audit.Dir},
+	} {
+		if *k.now != *k.old {
+			changed = append(changed, k.name)
+			*k.now = *k.old
+		}
+	}
+	return changed
+}

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package privileged
+package settings
 
 import (
 	"slices"
@@ -15,7 +15,7 @@ import (
 func TestReloadKeepsSettingsOfThePrivilegedProcess(t *testing.T) {
 	begun, next := config.Default(), config.Default()
 	next.State, next.User, next.Enforcement, next.URL = "/elsewhere", "other", config.EnforceUserspace, "https://other.example"
-	changed := keepFixed(next, begun)
+	changed := KeepFixed(next, begun)
 	if want := []string{"state", "user", "enforcement"}; !slices.Equal(changed, want) {
 		t.Errorf("needs a restart: %v, want %v", changed, want)
 	}

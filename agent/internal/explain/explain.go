@@ -1,0 +1,230 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package explain tells operators who may connect to a service, and why a person may not. Each node that serves the
+// service answers for itself. Package authz decides about the rules; this package adds sessions, locks and the state of
+// the node. It must change nothing: no session, no lock, no record, no connection.
+package explain
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/spelling"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/listing"
+)
+
+const (
+	// workTimeout limits the work of one node on one question.
+	workTimeout = 5 * time.Second
+	// askTimeout limits the wait for other nodes.
+	askTimeout = workTimeout + 2*time.Second
+	// maxAtOnce is how many questions a node works on at the same time.
+	maxAtOnce = 4
+)
+
+// Config of an Explainer.
+type Config struct {
+	Node       string // the name of this node
+	Table      *session.Table
+	Clock      session.Clock
+	Authorizer *authz.Authorizer
+	// Service finds a service of this node by a name in Services, and returns the name that policy has for it. The
+	// service is nil if there is none.
+	Service func(name string) (_ *config.Service, forPolicy string)
+	// Services returns those of all nodes.
+	Services func() []api.ServiceInfo
+	// Admit returns an error if this node refuses all connections to a service.
+	Admit func(service string) error
+	// Near returns names of users that resemble a name.
+	Near func(name string) []string
+	// Unlisted reports whether a node is too old to publish its services.
+	Unlisted func(node string) bool
+	// Ask has some other nodes call Answer, and calls use for one answer after the other.
+	Ask func(ctx context.Context, question []byte, which func(node string) bool,
+		use func(node string, answer []byte) error) (silent, outdated []string)
+	MaxAnswer int // bytes
+}
+
+// Explainer answers questions about access. It is safe for concurrent use.
+type Explainer struct {
+	Config
+	turns chan struct{} // holds one element for each question that this node works on
+}
+
+// New returns an Explainer.
+func New(c Config) *Explainer { return &Explainer{Config: c, turns: make(chan struct{}, maxAtOnce)} }
+
+// Explain asks the nodes that serve a service. Mistakes in the query are an *api.Error.
+func (x *Explainer) Explain(ctx context.Context, q api.ExplainQuery) (api.Explanation, error) {
+	service, err := x.find(q.Service)
+	if err != nil {
+		return api.Explanation{}, err
+	}
+	if q.Path != "" && service.Protocol != config.ProtocolHTTP {
+		return api.Explanation{}, &api.Error{Code: api.CodeBadRequest, Hint: "leave out the request",
+			Message: service.Name + " is no web application, so its rule sees no requests"}
+	}
+
+	q.Service = service.Name
+	e, err := x.gather(ctx, q, service.Nodes)
+	if err != nil || q.Subject == "" {
+		return e, err
+	}
+
+	knowsPerson := func(n api.NodeExplanation) bool { return len(n.Access)+n.Omitted > 0 }
+	if len(e.Silent)+len(e.Outdated) == 0 && !slices.ContainsFunc(e.Nodes, knowsPerson) {
+		return e, notFound(fmt.Sprintf("nobody with the name %q has signed in lately, and no lock has that name", q.Subject),
+			x.Near(q.Subject), "rules need the claims of a sign-in: let the person run curfew login, and ask again")
+	}
+	e.Answer = sumUp(&e)
+	return e, nil
+}
+
+// find returns a service with the nodes to ask. NAME.NODE also selects one replica.
+func (x *Explainer) find(wanted string) (api.ServiceInfo, error) {
+	all := x.Services()
+	for _, s := range all {
+		if strings.EqualFold(s.Name, wanted) {
+			return s, nil
+		}
+	}
+
+	name, node := api.SplitService(strings.ToLower(wanted))
+	var near []string
+	for _, s := range all {
+		plain, host := api.SplitService(s.Name)
+		replica := slices.IndexFunc(s.Nodes, func(n string) bool { return strings.EqualFold(n, node) })
+		switch {
+		case s.Name == name && replica >= 0:
+			s.Nodes = []string{s.Nodes[replica]}
+			return s, nil
+		case plain == name && node == "" && s.Connector == "" && strings.EqualFold(host, x.Node):
+			return s, nil
+		case spelling.Distance(name, plain) <= min(len(name)/4+1, 3):
+			near = append(near, s.Name)
+		}
+	}
+	return api.ServiceInfo{}, notFound(fmt.Sprintf("there is no service %q", wanted), near, "list them with: curfew services")
+}
+
+func notFound(message string, near []string, hint string) *api.Error {
+	if len(near) > 0 {
+		hint = "did you mean: " + listing.FirstFew(near, ", ")
+	}
+	return &api.Error{Code: api.CodeNotFound, Message: message, Hint: hint}
+}
+
+// gather asks this node and the others at the same time.
+func (x *Explainer) gather(ctx context.Context, q api.ExplainQuery, nodes []string) (api.Explanation, error) {
+	e := api.Explanation{ExplainQuery: q, Nodes: []api.NodeExplanation{}}
+	question, err := json.Marshal(q)
+	if err != nil {
+		return e, fmt.Errorf("encode question: %w", err)
+	}
+
+	var own api.NodeExplanation
+	var ownErr error
+	var asking sync.WaitGroup
+	servesHere := slices.Contains(nodes, x.Node)
+	if servesHere {
+		asking.Go(func() { own, ownErr = x.explainHere(ctx, q) })
+	}
+
+	others, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	which := func(node string) bool { return slices.Contains(nodes, node) || x.Unlisted(node) }
+	e.Silent, e.Outdated = x.Ask(others, question, which, func(node string, answer []byte) error {
+		var n api.NodeExplanation
+		if err := json.Unmarshal(answer, &n); err != nil {
+			return err
+		}
+		n.Node = node
+		e.Nodes = append(e.Nodes, n)
+		return nil
+	})
+
+	asking.Wait()
+	if servesHere {
+		e.Nodes = append(e.Nodes, own)
+	}
+	slices.SortFunc(e.Nodes, func(a, b api.NodeExplanation) int { return cmp.Compare(a.Node, b.Node) })
+
+	for _, node := range nodes { // Ask leaves out stopped nodes
+		answered := slices.ContainsFunc(e.Nodes, func(n api.NodeExplanation) bool { return n.Node == node })
+		if !answered && !slices.Contains(e.Silent, node) && !slices.Contains(e.Outdated, node) {
+			e.Silent = append(e.Silent, node)
+		}
+	}
+	return e, ownErr
+}
+
+// Answer answers the question of another node. It leaves out the sessions that do not fit into Config.MaxAnswer.
+func (x *Explainer) Answer(ctx context.Context, question []byte) ([]byte, error) {
+	var q api.ExplainQuery
+	if err := json.Unmarshal(question, &q); err != nil {
+		return nil, fmt.Errorf("read question: %w", err)
+	}
+	n, err := x.explainHere(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+
+	for {
+		answer, err := json.Marshal(n)
+		if err != nil || len(answer) <= x.MaxAnswer || len(n.Access) == 0 {
+			return answer, err
+		}
+
+		keep := len(n.Access) * 3 / 4
+		n.Omitted += len(n.Access) - keep
+		n.Access = n.Access[:keep]
+	}
+}
+
+// rank orders the answers about a person's sessions. The best one counts, because one session is enough to connect.
+var rank = map[string]int{api.AccessRefused: 1, api.AccessUnknown: 2, api.AccessAllowed: 3}
+
+type person struct{ issuer, subject string }
+
+// sumUp returns the answer on which all nodes agree, for all people who have the name.
+func sumUp(e *api.Explanation) string {
+	answers := map[string]bool{api.AccessUnknown: len(e.Silent)+len(e.Outdated) > 0}
+	for _, n := range e.Nodes {
+		best := map[person]string{}
+		for _, a := range n.Access {
+			if who := (person{a.Issuer, a.Subject}); rank[a.Answer] > rank[best[who]] {
+				best[who] = a.Answer
+			}
+		}
+		if len(best) == 0 { // no session of the person has reached this node
+			best[person{}] = api.AccessRefused
+		}
+
+		for _, answer := range best {
+			if n.Omitted > 0 && answer != api.AccessAllowed {
+				answer = api.AccessUnknown
+			}
+			answers[answer] = true
+		}
+	}
+
+	switch {
+	case answers[api.AccessAllowed] && answers[api.AccessRefused]:
+		return api.AccessMixed
+	case answers[api.AccessUnknown]:
+		return api.AccessUnknown
+	case answers[api.AccessAllowed]:
+		return api.AccessAllowed
+	}
+	return api.AccessRefused
+}

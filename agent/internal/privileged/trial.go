@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package privileged
+
+import (
+	"encoding/json"
+
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/signer"
+)
+
+// TrialSettings reads a configuration as a reload does, and returns the settings for a dry run. It runs in root's
+// command, not in the agent, and changes nothing.
+func TrialSettings(path string) (content []byte, warnings []string, err error) {
+	c, err := LoadConfig(path, func(p *config.Problem) { warnings = append(warnings, p.Error()) })
+	if err != nil {
+		return nil, warnings, err
+	}
+
+	r, err := settings.New(c)
+	if err != nil {
+		return nil, warnings, err
+	}
+	services, err := signer.Load(c)
+	if err != nil {
+		return nil, warnings, err
+	}
+	r.Authorities = services.Fingerprints()
+
+	content, err = json.Marshal(r)
+	return content, warnings, err
+}

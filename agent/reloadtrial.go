@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"io"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/cuts"
+	"github.com/curfew-proxy/curfew/agent/internal/privileged"
+	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/rundir"
+)
+
+// TryReload says what a reload of the agent with a run directory would do, and changes nothing. It needs root.
+//
+// It reads the files itself, and asks the proxy process on the control socket. It sends no signal, so an agent of an
+// earlier release cannot take it for a reload.
+func TryReload(ctx context.Context, run string) (rundir.ReloadResult, error) {
+	info, err := rundir.Running(run)
+	if err != nil {
+		return rundir.ReloadResult{}, err
+	}
+
+	content, warnings, err := privileged.TrialSettings(info.Config)
+	result := rundir.ReloadResult{Config: info.Config, Warnings: warnings, DryRun: true}
+	if err != nil {
+		result.Error = err.Error()
+		return result, nil
+	}
+
+	trial, err := control.NewClient(info.Socket).TryReload(ctx, content)
+	result.Error = trial.Error
+	result.ReloadNote = rundir.ReloadNote{Changed: trial.Changed, NeedsRestart: trial.NeedsRestart, Advice: trial.Advice,
+		Cut: trial.Cut}
+	return result, err
+}
+
+// tryReload is the side of the proxy process. It takes the steps of reload that change nothing.
+func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.ReloadTrial, error) {
+	next, err := readRuntimeConfig(content)
+	if err != nil {
+		return api.ReloadTrial{}, &api.Error{Code: api.CodeBadRequest, Message: err.Error()}
+	}
+	next.Fixed = settings.KeepFixed(next.Config, p.initial.Config)
+
+	if _, _, err := p.prepare(next); err != nil {
+		return api.ReloadTrial{Error: err.Error()}, nil
+	}
+	note, _ := p.compare(p.config.Load(), next, p.cluster.NeedRestart(ctx))
+
+	cut, err := cuts.Try(ctx, p.cutsConfig(next))
+	return api.ReloadTrial{Changed: note.Changed, NeedsRestart: note.NeedsRestart, Advice: note.Advice, Cut: cut}, err
+}
+
+// cutsConfig asks the parts what a configuration would take away. It changes nothing.
+func (p *proxyProcess) cutsConfig(next *runtimeConfig) cuts.Config {
+	c := cuts.Config{Table: p.table, Authorizer: p.authorizer, Policy: next.policy(), Record: p.recordReload,
+		TooOld: p.handover.OlderThan(next.Limits.OldProcessAge)}
+
+	var removed []identity.Provider
+	for _, provider := range p.openID.Missing(next.openIDProviders(p.initial.URL)) {
+		removed = append(removed, provider)
+	}
+	for _, provider := range p.saml.Missing(next.samlProviders(p.initial.URL)) {
+		removed = append(removed, provider)
+	}
+
+	for _, provider := range removed {
+		c.Issuers = append(c.Issuers, provider.Issuer())
+		c.Orphans = append(c.Orphans, p.tokens.SessionsOf(provider)...)
+		c.Orphans = append(c.Orphans, p.revoker.Orphans(provider.Issuer(), next.issuers())...)
+	}
+	return c
+}

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
+)
+
+// exitRefused is the exit code of curfew explain for a person who may not connect.
+const exitRefused = 6
+
+type explainFlags struct{ subject, source, at, request string }
+
+func (a *app) newExplainCmd() *cobra.Command {
+	var f explainFlags
+	cmd := &cobra.Command{
+		Use:   "explain SERVICE",
+		Short: "Show who may connect to a service, or why a person may not",
+		Long: `List the people with a live session who may connect to a service. With --subject, show
+each condition with its values, mark those that refuse, and say until when access lasts.
+Each node that serves the service answers for itself. Nothing is changed or recorded.
+
+--at takes a duration from now (90m, 2d), a local date and time ("2030-03-01 10:00"), a
+time of today (22:00), or RFC 3339. It moves only the clock: rules and claims are today's.
+
+Exit codes: 0 the person may connect, or the list is complete; 6 the person may not;
+3 the answer is not known, is incomplete, or differs between nodes or namesakes;
+1 an error, such as an unknown service or name.`,
+		Example: `  curfew explain db
+  curfew explain db --subject bob
+  curfew explain db --subject bob --source 10.1.2.3 --at 22:00
+  curfew explain wiki --subject bob --request "POST /admin"`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("subject") && f.subject == "" {
+				return usage("--subject is empty: give a user name, an email address or a subject")
+			}
+			return a.explain(c.Context(), args[0], f)
+		},
+	}
+
+	flags := cmd.Flags()
+	flags.StringVar(&f.subject, "subject", "", "the person: a user name, an email address or a subject")
+	flags.StringVar(&f.source, "source", "", "the client's IP address; default: that of the session's newest connection")
+	flags.StringVar(&f.at, "at", "", "the time of the connection; default: now")
+	flags.StringVar(&f.request, "request", "", `a request to a web application, such as "GET /admin"`)
+	return cmd
+}
+
+func (a *app) explain(ctx context.Context, service string, f explainFlags) error {
+	q, err := f.query(service, time.Now())
+	if err != nil {
+		return err
+	}
+	e, err := a.client().Explain(ctx, q)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case a.json():
+		err = a.printJSON(e)
+	case q.Subject == "":
+		err = printPeople(a.out, &e)
+	default:
+		err = printExplanation(a.out, &e)
+	}
+	if err != nil {
+		return err
+	}
+
+	missing := a.warnOfGaps(&e)
+	switch {
+	case e.Answer == api.AccessRefused:
+		return &hinted{err: errQuiet, code: exitRefused}
+	case e.Answer == api.AccessAllowed, e.Answer == "" && !missing:
+		return nil
+	}
+	return &hinted{err: errQuiet, code: exitLeft}
+}
+
+func (f explainFlags) query(service string, now time.Time) (q api.ExplainQuery, err error) {
+	q = api.ExplainQuery{Service: service, Subject: f.subject}
+
+	if f.source != "" {
+		if q.Source, err = netip.ParseAddr(f.source); err != nil {
+			return q, usage("--source %q: want an IP address, such as 10.1.2.3", f.source)
+		}
+	}
+
+	if f.at != "" {
+		if q.At, err = parseAt(f.at, now); err != nil {
+			return q, usage("--at %q: %w", f.at, err)
+		}
+	}
+
+	if f.request != "" {
+		words := strings.Fields(f.request)
+		if len(words) != 2 || !strings.HasPrefix(words[1], "/") {
+			return q, usage(`--request %q: want a method and a path, such as "GET /admin"`, f.request)
+		}
+		q.Method = words[0]
+		q.Path = words[1]
+	}
+	return q, nil
+}
+
+// parseAt takes the forms of --since, but a plain duration counts forward.
+func parseAt(text string, now time.Time) (time.Time, error) {
+	if d, err := config.ParseDuration(strings.TrimPrefix(text, "+")); err == nil {
+		return now.Add(d), nil
+	}
+	return timeflag.Since(text, now)
+}
+
+// warnOfGaps says what an explanation lacks, and reports whether it lacks anything.
+func (a *app) warnOfGaps(e *api.Explanation) bool {
+	nodes := api.ClusterConnections{Silent: e.Silent, Outdated: e.Outdated}.Missing()
+	if nodes != "" {
+		a.warnf("nodes are missing, and may decide otherwise: %s", nodes)
+	}
+
+	for _, n := range e.Nodes {
+		if n.Omitted > 0 {
+			a.warnf("%s has left out %d of the sessions: there are too many, or the policy engine is too slow", n.Node, n.Omitted)
+		}
+	}
+	return nodes != "" || slices.ContainsFunc(e.Nodes, func(n api.NodeExplanation) bool { return n.Omitted > 0 })
+}
