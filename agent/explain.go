@@ -48,6 +48,7 @@ func (p *proxyProcess) newExplainer() *explain.Explainer {
 			use func(string, []byte) error) (silent, outdated []string) {
 			return p.cluster.AskTopic(ctx, topicExplain, question, which, use)
 		},
-		MaxAnswer: replication.MaxAnswer,
+		ConnectorReady: p.hub.Ready,
+		MaxAnswer:      replication.MaxAnswer,
 	})
 }

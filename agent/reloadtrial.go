@@ -7,6 +7,7 @@ package agent
 import (
 	"context"
 	"io"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
@@ -53,6 +54,9 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 		return api.ReloadTrial{Error: err.Error()}, nil
 	}
 	note, _ := p.compare(p.config.Load(), next, p.cluster.NeedRestart(ctx))
+	if p.cluster != nil && len(next.strictServices()) > 0 && !p.cluster.Nodes().Majority {
+		note.Advice = strings.TrimSpace(note.Advice + "\nthis node has no majority, so connections to strict services may end, too")
+	}
 
 	cut, err := cuts.Try(ctx, p.cutsConfig(next))
 	return api.ReloadTrial{Changed: note.Changed, NeedsRestart: note.NeedsRestart, Advice: note.Advice, Cut: cut}, err

@@ -20,7 +20,8 @@
 // Operators can ask what would happen. A second Authorizer then decides, with the same code and without any effect:
 //
 //	shadow.go      makes that Authorizer
-//	explain.go     what a new connection would get, and why
+//	explain.go     what a new connection would get
+//	checklist.go   lists the conditions behind that
 //	conditions.go  splits a rule into its conditions
 //	sweep.go       what a new policy ends, or would end
 package authz

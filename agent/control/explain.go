@@ -33,6 +33,8 @@ type Explainer struct {
 	LastCuts func() *api.ReloadCuts
 }
 
+const noDryRun = "the agent is too old for a dry run; nothing was reloaded"
+
 var errNoExplainer = &api.Error{Code: api.CodeUnavailable, Message: "this agent gives no explanations"}
 
 func (s *Server) explainRoutes() map[string]route {
@@ -130,11 +132,15 @@ func (c *Client) Explain(ctx context.Context, q api.ExplainQuery) (e api.Explana
 
 // TryReload says what a reload with some settings would do. See agent.TryReload.
 func (c *Client) TryReload(ctx context.Context, settings []byte) (trial api.ReloadTrial, err error) {
+	if c.socket == "" { // the first releases do not note it in their run directory
+		return trial, tooOld(noDryRun)
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 
 	err = c.roundTrip(ctx, http.MethodPost, "/v1/reload/trial", settings, &trial)
-	return trial, orTooOld(err, "POST /v1/reload/trial", "the agent is too old for a dry run; nothing was reloaded")
+	return trial, orTooOld(err, "POST /v1/reload/trial", noDryRun)
 }
 
 // LastCuts returns what the last reload has ended.
@@ -148,6 +154,10 @@ func orTooOld(err error, route, message string) error {
 	if !ok || e.Code != api.CodeNotFound || e.Message != "there is no "+route {
 		return err
 	}
-	return &api.Error{Code: api.CodeUnavailable, Message: message, Cause: err,
+	return tooOld(message)
+}
+
+func tooOld(message string) error {
+	return &api.Error{Code: api.CodeUnavailable, Message: message,
 		Hint: "install this version on its host, and run there: curfew upgrade"}
 }

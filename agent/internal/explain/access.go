@@ -35,11 +35,17 @@ func (in *inquiry) judge(id session.ID) (_ api.SessionAccess, found bool) {
 	_, err = in.Table.ByID(id)
 	gates := append([]gate{newGate("session", sessionText, err), in.lockGate(s.Identity)}, in.gates...)
 	d := in.trial.Decide(s, a.Source)
-	refusal := cmp.Or(firstError(gates), d.Err)
+	refusal := firstError(gates)
+	if refusal == nil && !d.Interrupted {
+		refusal = d.Err
+	}
 
 	switch {
 	case refusal != nil:
 		refuse(&a, refusal)
+	case d.Interrupted:
+		a.Answer = api.AccessUnknown
+		a.Why = fmt.Sprintf("the policy engine has not answered within the %s that an explanation may take", workTimeout)
 	case !in.at.Before(s.Deadline):
 		a.Answer = api.AccessUnknown
 		a.Why = "the session ends before that time; a new one with the same claims may be allowed"
@@ -186,6 +192,9 @@ func (in *inquiry) notes(s *session.Session, a *api.SessionAccess) (list []strin
 	idle("the session", s.IdleTimeout)
 	idle("a connection", in.service.IdleTimeout)
 
+	if _, connector := api.SplitService(in.name); connector != "" && !in.ConnectorReady(connector) {
+		list = append(list, "the connector is away from this node, so a connection would fail now")
+	}
 	if len(in.service.PlainListen) > 0 {
 		list = append(list, "the listeners without TLS "+in.plainAccess(s, a.Source))
 	}

@@ -45,6 +45,8 @@ type Config struct {
 	Services func() []api.ServiceInfo
 	// Admit returns an error if this node refuses all connections to a service.
 	Admit func(service string) error
+	// ConnectorReady reports whether a connector is connected to this node.
+	ConnectorReady func(name string) bool
 	// Near returns names of users that resemble a name.
 	Near func(name string) []string
 	// Unlisted reports whether a node is too old to publish its services.

@@ -96,7 +96,7 @@ func (in *inquiry) nodeGates() (list []gate) {
 		var err error
 		open := in.Table.ByService()[in.name]
 		if open >= limit {
-			err = session.Refuse(session.ReasonTooMany, fmt.Errorf("the service has %d open connections", open))
+			err = session.Refuse(session.ReasonTooMany, fmt.Errorf("the service has reached its limit: %d", open))
 		}
 		list = append(list, newGate("max_connections", fmt.Sprintf("fewer than %d connections are open", limit), err))
 	}
@@ -202,9 +202,6 @@ func (in *inquiry) judgeAll(ctx context.Context, ids []session.ID, use func(api.
 
 			mu.Lock()
 			defer mu.Unlock()
-			if ctx.Err() != nil { // the engine may have been interrupted
-				return nil
-			}
 			left--
 			if found {
 				use(a)
