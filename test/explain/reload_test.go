@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package explain
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit/oidc"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// startWithConnection returns an agent at which alice is connected to db, and that service without its last brace.
+func startWithConnection(t *testing.T) (_ *harness.Agent, _ link, service string) {
+	service = fmt.Sprintf(`  - {name: db, upstream: %s, allow: '"dba" in identity.groups'`, peers.StartEcho(t))
+	a := harness.Start(t, harness.Config{Services: service + "}"})
+
+	_, creds := a.CreateSession(t, "alice", time.Hour, "--group", "dba")
+	l := dial(t, a, creds, "db", "127.0.0.1")
+	if !l.works() {
+		t.Fatal("no connection")
+	}
+	return a, l, service
+}
+
+func waitForRecord(t *testing.T, a *harness.Agent, text string) {
+	t.Helper()
+	harness.Eventually(t, "the audit record", func() error {
+		if out := a.MustCurfew(t, "audit", "-o", "json").Stdout; !strings.Contains(out, text) {
+			return fmt.Errorf("no %q in %s", text, out)
+		}
+		return nil
+	})
+}
+
+func TestTypoInARule(t *testing.T) {
+	t.Parallel()
+	a, l, service := startWithConnection(t)
+	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing")
+
+	a.Configure(t, harness.Config{Services: service + ", protokol: tcp}"})
+	expect(t, reload(t, a, "--dry-run"), 1, `did you mean "protocol"?`)
+
+	a.Configure(t, harness.Config{Services: strings.Replace(service, "dba", "bda", 1) + "}"})
+	expect(t, reload(t, a, "--dry-run"), 0, "changed: services\nwould cut: 1 connection\n", l.LocalAddr().String())
+	if trail := a.MustCurfew(t, "audit").Stdout; !l.works() || strings.Contains(trail, "changed") {
+		t.Errorf("the dry run had an effect:\n%s", trail)
+	}
+
+	expect(t, reload(t, a), 0, "changed: services\ncut: 1 connection\n", l.LocalAddr().String())
+	waitForRecord(t, a, "the reload has cut 1 connection (db: alice)")
+}
+
+func TestSlowEngineDoesNotHoldUpAReload(t *testing.T) {
+	t.Parallel()
+	a, l, service := startWithConnection(t)
+
+	e := startEngine(t)
+	answer := make(chan struct{})
+	release := sync.OnceFunc(func() { close(answer) })
+	t.Cleanup(release)
+	e.use(func(question) any { <-answer; return false })
+
+	a.Configure(t, harness.Config{Services: service + fmt.Sprintf(", opa: {url: '%s', timeout: 10s}}", e.url)})
+	expect(t, reload(t, a), 0, "not known yet: 1 connection")
+
+	release()
+	waitForRecord(t, a, "in the end, the reload has cut 1 connection (db: alice)")
+	if l.works() {
+		t.Error("the connection goes on")
+	}
+}
+
+func TestConnectionsOfAnOldProcess(t *testing.T) {
+	t.Parallel()
+	a, l, service := startWithConnection(t)
+	a.MustCurfew(t, "upgrade", "--run", a.Dir+"/run")
+
+	a.Configure(t, harness.Config{Services: strings.Replace(service, "name: db", "name: renamed", 1) + "}"})
+	expect(t, reload(t, a, "--dry-run"), 0, "would cut: 1 connection", "the service has no policy")
+
+	a.Configure(t, harness.Config{Services: service + "}", Extra: "limits: {old_process_age: 1s}"})
+	harness.Eventually(t, "the old process to be too old", func() error {
+		if cuts := reloadCuts(t, a, "--dry-run"); cuts.Connections != 1 {
+			return fmt.Errorf("%+v", cuts)
+		}
+		return nil
+	})
+	if !l.works() {
+		t.Error("a dry run has cut the connection")
+	}
+
+	expect(t, reload(t, a), 0, "cut: 1 connection", "has reached limits.old_process_age")
+	if _, err := l.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
+		t.Errorf("the connection goes on: %v", err)
+	}
+}
+
+func TestRemovedProvider(t *testing.T) {
+	t.Parallel()
+	gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
+	provider := oidc.Start(t, sso.ProviderOptions(gateway))
+	config := harness.Config{Gateway: gateway,
+		Services: fmt.Sprintf("  - {name: echo, upstream: %s, allow: true}", peers.StartEcho(t)),
+		Extra: fmt.Sprintf("providers: [{name: corp, issuer: %q, client_id: curfew, client_secret_file: %s}]\n"+
+			"admins: [{allow: true, roles: [view]}]", provider.Issuer, sso.SecretFile(t, "s3cret"))}
+	a := harness.Start(t, config)
+
+	u := &sso.User{Agent: a, Home: t.TempDir(), Name: "alice"}
+	u.MustLogin(t)
+	open, err := u.DialService(t, "echo", "before")
+	must(t, err)
+	expect(t, u.Curfew(t, "explain", "echo", "--subject", "alice", "--agent", gateway), 0, "alice may connect")
+	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing")
+
+	for _, config.Extra = range []string{strings.Replace(config.Extra, "name: corp", "name: renamed", 1), ""} {
+		a.Configure(t, config)
+		expect(t, reload(t, a, "--dry-run"), 0, "would cut: 1 connection, 1 session")
+	}
+	must(t, sso.Exchange(open, "after the dry runs"))
+
+	expect(t, reload(t, a), 0, "cut: 1 connection, 1 session", "its provider is removed")
+	if sso.Exchange(open, "after the reload") == nil {
+		t.Error("the connection goes on")
+	}
+}
+
+// This process plays an agent of an earlier release, for which SIGHUP means a reload.
+func TestDryRunNeverReloadsAnOlderAgent(t *testing.T) {
+	run := t.TempDir()
+	info := rundir.Info{PID: os.Getpid(), Socket: filepath.Join(run, "s"), Config: filepath.Join(run, "curfew.yaml")}
+	must(t, os.WriteFile(info.Config, []byte("user: nobody\nservices: [{name: db, upstream: '127.0.0.1:1', allow: true}]"), 0o600))
+	claim, err := rundir.Claim(run, info)
+	must(t, err)
+	defer claim.Close()
+
+	listener, err := net.Listen("unix", info.Socket)
+	must(t, err)
+	defer listener.Close()
+	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(http.StatusNotFound)
+		fmt.Fprintf(w, `{"error": "not-found", "message": "there is no %s %s"}`, r.Method, r.URL.Path)
+	}))
+
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2)
+	defer signal.Stop(signals)
+
+	command := &harness.Agent{Program: harness.Binary(t), Socket: info.Socket}
+	expect(t, command.Curfew(t, "reload", "--dry-run", "--run", run), 1, "too old for a dry run; nothing was reloaded")
+	expect(t, command.Curfew(t, "explain", "db"), 1, "too old to explain")
+	if len(signals) > 0 {
+		t.Errorf("the agent got %v", <-signals)
+	}
+}
