@@ -48,6 +48,10 @@ var allowed = map[string][]string{
 	"GET /v1/connectors":          {api.AdminView},
 	"POST /v1/connectors/token":   {api.AdminCluster},
 	"POST /v1/connectors/revoke":  {api.AdminCluster},
+
+	"GET /v1/explain":       {api.AdminView},
+	"POST /v1/reload/trial": {rootOnly},
+	"GET /v1/reload/cuts":   {rootOnly},
 }
 
 // refusals is a Recorder, and Locks without any.

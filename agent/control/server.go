@@ -56,7 +56,7 @@ type Config struct {
 	Keep func(context.Context, api.KeepRequest, api.Caller) error
 	// Search reads the audit trails of all nodes, page by page. It may be nil.
 	Search Search
-	// Explainer says why users may connect, or may not. It may be nil.
+	// Explainer says why users may connect, or may not.
 	Explainer Explainer
 	// Checks tries the files and servers that the configuration names. It may be nil.
 	Checks func(context.Context) []api.Check

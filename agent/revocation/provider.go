@@ -51,8 +51,17 @@ func (r *Revoker) EndOrphaned(ids []session.ID, end session.End) {
 
 // orphaned returns the sessions whose users signed in at an issuer that no configured provider has. It leaves out
 // those that began at another member, whose configuration decides about them.
-func (r *Revoker) orphaned(which func(*session.Session) bool) (list []session.ID) {
-	issuers, all := r.Issuers(), r.providers()
+func (r *Revoker) orphaned(which func(*session.Session) bool) []session.ID {
+	return r.orphanedWith(r.Issuers(), which)
+}
+
+// Orphans returns the sessions that EndOfProvider would add to its IDs, if Config.Issuers returned issuers.
+func (r *Revoker) Orphans(issuer string, issuers map[string]time.Duration) []session.ID {
+	return r.orphanedWith(issuers, func(s *session.Session) bool { return s.Identity.Issuer == issuer })
+}
+
+func (r *Revoker) orphanedWith(issuers map[string]time.Duration, which func(*session.Session) bool) (list []session.ID) {
+	all := r.providers()
 	for _, s := range r.sessions(func(s *session.Session) bool {
 		_, configured := issuers[s.Identity.Issuer]
 		return (s.Method == session.MethodBrowser || s.Method == session.MethodDevice) && !configured && which(s) &&

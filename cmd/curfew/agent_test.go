@@ -69,7 +69,8 @@ func serveAgent(socket string) (*scriptAgent, error) {
 	a := &scriptAgent{socket: socket, events: control.NewEvents(16)}
 	srv := control.New(control.Config{View: a, Actor: a, Cluster: a, Events: a.events, Log: slog.New(slog.DiscardHandler),
 		Owner: uint32(os.Geteuid()), Processes: answerOf[api.ProcessQuery, api.ProcessList](a),
-		Audit: answerOf[api.AuditQuery, api.AuditResult](a), Locks: noLocks{}})
+		Audit: answerOf[api.AuditQuery, api.AuditResult](a), Locks: noLocks{},
+		Explainer: control.Explainer{Explain: answerOf[api.ExplainQuery, api.Explanation](a)}})
 	ln, err := net.Listen("unix", socket)
 	if err != nil {
 		return nil, err

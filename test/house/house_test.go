@@ -85,7 +85,7 @@ var ours = map[string][]string{
 		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover", "agent/internal/limitchange",
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate",
-		"internal/logins", "internal/reaper",
+		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
 	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
@@ -98,12 +98,15 @@ var ours = map[string][]string{
 		"agent/cluster", "agent/memory", // a type and a constant for the proxy process
 		"internal/childsocket", "internal/procmark", "internal/reaper",
 	},
+	"agent/internal/explain": {"agent/api", "agent/authz", "agent/config", "agent/session", "agent/internal/spelling",
+		"internal/listing"},
+	"agent/internal/cuts":        {"agent/api", "agent/authz", "agent/session"},
 	"agent/internal/limitchange": {"agent/config", "internal/listing"},
 
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
 
 	"agent/audit":              {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
-	"agent/authz":              {"internal/authority", "agent/session", "agent/authz/opa", "internal/dialout"},
+	"agent/authz":              {"agent/api", "internal/authority", "agent/session", "agent/authz/opa", "internal/dialout"},
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
 	"agent/internal/quorum":    {},
 	"agent/cluster":            {"agent/internal/quorum", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},

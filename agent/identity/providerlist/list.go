@@ -87,6 +87,16 @@ func (l *List[C, P]) Prepare(configs []C) (use func() (removed []P), err error) 
 	}, nil
 }
 
+// Missing returns the providers that a new configuration would remove. It changes nothing.
+func (l *List[C, P]) Missing(configs []C) []P {
+	missing := slices.Clone(l.All())
+	for _, c := range configs {
+		kept, _, _ := l.prepare(c) // Prepare reports mistakes
+		missing = slices.DeleteFunc(missing, func(p P) bool { return p == kept })
+	}
+	return missing
+}
+
 // Run runs all providers until ctx is done. It returns nil.
 func (l *List[C, P]) Run(ctx context.Context) error {
 	l.ForEach(ctx, func(ctx context.Context, p P) { _ = p.Run(ctx) }) // it returns nil

@@ -108,6 +108,22 @@ func (r *relay) tellAccounts() {
 	_ = r.link.tell(kindAccounts, r.owner.cfg.Proxy().CancelAccounts()) // the reader notices the end of the link
 }
 
+// OlderThan returns the connections of the old processes that have reached an age.
+func (s *Switch) OlderThan(age time.Duration) (list []*session.Connection) {
+	for _, r := range s.oldProcesses() {
+		if s.cfg.Clock.Boot().Sub(r.since) < age {
+			continue
+		}
+
+		r.mu.Lock()
+		for _, c := range r.conns {
+			list = append(list, c.record)
+		}
+		r.mu.Unlock()
+	}
+	return list
+}
+
 func (s *Switch) stopTooOld() {
 	for _, r := range s.oldProcesses() {
 		if age := s.cfg.Clock.Boot().Sub(r.since); age >= s.cfg.MaxAge() {
