@@ -58,7 +58,7 @@ type Config struct {
 	Drill func(context.Context, api.Caller) (api.DrillResult, error)
 	// Search reads the audit trails of all nodes, page by page. It may be nil.
 	Search Search
-	// Explainer says why users may connect, or may not. It may be nil.
+	// Explainer says why users may connect, or may not.
 	Explainer Explainer
 	// Checks tries the files and servers that the configuration names. It may be nil.
 	Checks func(context.Context) []api.Check
