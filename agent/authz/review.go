@@ -34,6 +34,9 @@ type liveConnection struct {
 
 func (a *Authorizer) liveConnections(sel session.Selector) (list []liveConnection) {
 	for _, e := range a.Table.Select(sel, false) {
+		if e.Session.Method == session.MethodDrill { // no rule applies to its streams
+			continue
+		}
 		for _, c := range e.Conns {
 			list = append(list, liveConnection{e.Session, c})
 		}

@@ -151,6 +151,7 @@ func TestDrillPassesAndTouchesNobody(t *testing.T) {
 	leader.shows(t, "status", "last drill:  passed on 3 nodes")
 }
 
+// The caller hangs up, and reloads and explanations run meanwhile. The drill does not notice them, and they do not see it.
 func TestInterruptedDrillFinishesByItself(t *testing.T) {
 	t.Parallel()
 	n := &node{&harness.Node{Agent: harness.Start(t, harness.Config{
@@ -168,6 +169,17 @@ func TestInterruptedDrillFinishesByItself(t *testing.T) {
 	interrupt()
 	drilling.Wait()
 
+	harness.Eventually(t, "the end of the drill", func() error {
+		for _, command := range [][]string{{"reload"}, {"explain", "db"}} {
+			if out := n.MustCurfew(t, command...).Stdout; strings.Contains(out, "drill ") {
+				t.Fatalf("%s:\n%s", command, out)
+			}
+		}
+		if st, err := n.Control.Status(t.Context()); err != nil || st.Drill == nil {
+			return fmt.Errorf("%+v, %v", st, err)
+		}
+		return nil
+	})
 	n.shows(t, "status", "0 sessions, 0 connections", "last drill:  passed on 1 node")
 }
 

@@ -21,10 +21,11 @@ const (
 	timeFormat  = "2006-01-02 15:04:05 MST"
 )
 
-// judge says what a new connection of a session would get. It returns false if the table no longer has the session.
+// judge says what a new connection of a session would get. It returns false if the table no longer has the session,
+// or if it is that of a drill.
 func (in *inquiry) judge(id session.ID) (_ api.SessionAccess, found bool) {
 	s, conns, err := in.Table.Get(id.String())
-	if err != nil {
+	if err != nil || s.Method == session.MethodDrill {
 		return api.SessionAccess{}, false
 	}
 
