@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/cuts"
@@ -28,7 +29,7 @@ func TryReload(ctx context.Context, run string) (rundir.ReloadResult, error) {
 		return rundir.ReloadResult{}, err
 	}
 
-	content, warnings, err := privileged.TrialSettings(info.Config)
+	content, warnings, err := privileged.TrialSettings(info.Config, config.ServiceCredentials)
 	result := rundir.ReloadResult{Config: info.Config, Warnings: warnings, DryRun: true}
 	if err != nil {
 		result.Error = err.Error()

@@ -12,6 +12,9 @@ import (
 // credentialsVariable names the directory where systemd puts the files of LoadCredential=.
 const credentialsVariable = "CREDENTIALS_DIRECTORY"
 
+// ServiceCredentials is that directory of the packaged service while it runs: see Hooks.Credentials.
+const ServiceCredentials = "/run/credentials/curfew.service"
+
 // credentialName returns the rest of a file name that begins with the variable. A directory in dir that is really
 // called like the variable comes first.
 func credentialName(dir, path string) (name string, ok bool) {

@@ -27,9 +27,6 @@ const (
 	defaultConnectorConfig = "/etc/curfew/connector.yaml"
 )
 
-// serviceCredentials is ${CREDENTIALS_DIRECTORY} of the packaged service while it runs.
-const serviceCredentials = "/run/credentials/curfew.service"
-
 func (a *app) newConfigCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
@@ -115,7 +112,7 @@ func heldBy(ctx context.Context, socket string) (held []netip.AddrPort, known bo
 }
 
 func (a *app) checkConfig(path string, hooks config.Hooks) error {
-	hooks.Credentials = serviceCredentials
+	hooks.Credentials = config.ServiceCredentials
 	hooks.Warn = func(p *config.Problem) { a.warnf("%v", p) }
 	c, err := config.Load(path, hooks)
 	return a.reportConfig(path, err, func() string {

@@ -20,7 +20,7 @@ import (
 // has that setting. The error means that the agent would refuse the file.
 func (a *app) examineProcesses(ctx context.Context) ([]agent.Finding, error) {
 	info, _ := rundir.Read(filepath.Dir(a.socket)) // without a running agent, the default file counts
-	c, err := agent.LoadConfig(cmp.Or(info.Config, defaultConfig))
+	c, err := config.Load(cmp.Or(info.Config, defaultConfig), configHooks(ctx, false))
 	if err != nil {
 		return nil, nil // curfew config check says why
 	}

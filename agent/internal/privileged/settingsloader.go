@@ -106,7 +106,11 @@ func (l *settingsLoader) recordReload(r enforcer.ReloadResult) {
 
 // LoadConfig is agent.LoadConfig. It also passes doubtful settings to warn, which may be nil.
 func LoadConfig(path string, warn func(*config.Problem)) (*config.Config, error) {
-	return config.Load(path, config.Hooks{
+	return config.Load(path, hooks(warn))
+}
+
+func hooks(warn func(*config.Problem)) config.Hooks {
+	return config.Hooks{
 		Warn:          warn,
 		Compile:       func(expr string) error { _, err := authz.Compile(expr); return err },
 		CompileWeb:    func(expr string) error { _, err := authz.CompileWeb(expr); return err },
@@ -115,7 +119,7 @@ func LoadConfig(path string, warn func(*config.Problem)) (*config.Config, error)
 		LookupUser:    config.LookupUser,
 
 		UnknownTimeZones: authz.UnknownTimeZones,
-	})
+	}
 }
 
 // proxyEnv returns the environment of the proxy process: the variables that the Go runtime, TLS and HTTP clients read.

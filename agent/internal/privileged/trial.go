@@ -13,9 +13,12 @@ import (
 )
 
 // TrialSettings reads a configuration as a reload does, and returns the settings for a dry run. It runs in root's
-// command, not in the agent, and changes nothing.
-func TrialSettings(path string) (content []byte, warnings []string, err error) {
-	c, err := LoadConfig(path, func(p *config.Problem) { warnings = append(warnings, p.Error()) })
+// command, not in the agent, and changes nothing. So credentials stands for ${CREDENTIALS_DIRECTORY} if that is not set.
+func TrialSettings(path, credentials string) (content []byte, warnings []string, err error) {
+	checks := hooks(func(p *config.Problem) { warnings = append(warnings, p.Error()) })
+	checks.Credentials = credentials
+
+	c, err := config.Load(path, checks)
 	if err != nil {
 		return nil, warnings, err
 	}
