@@ -6,18 +6,13 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
-	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/replication"
+	"github.com/curfew-proxy/curfew/agent/internal/search"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -57,83 +52,18 @@ func (p *sessionParts) userNamed(name string) (user session.Identity) {
 }
 
 func (p *proxyProcess) setUpSearch() {
-	p.auditSearch = auditSearch{p.initial.Audit.Dir, p.audit, p.cluster}
+	p.auditSearch = search.New(search.Config{Dir: p.initial.Audit.Dir, Pending: p.audit.Pending, Ask: p.cluster.Audit})
 }
 
 // answerSearches lets other nodes search the trail of this one.
 func (p *proxyProcess) answerSearches(c *cluster.Config) {
-	c.Audit = p.auditSearch.answer
+	c.Audit = func(ctx context.Context, q []byte) ([]byte, error) { return p.auditSearch.AnswerNewest(ctx, q) }
 }
 
 // offerSearch lets operators search the trails.
 func (p *proxyProcess) offerSearch(c *control.Config) {
-	c.Audit = p.auditSearch.everywhere
+	c.Audit = p.auditSearch.Newest
 }
 
-// auditSearch answers queries for audit records, from the trails of all nodes.
-type auditSearch struct {
-	dir     string
-	audit   *audit.Recorder
-	cluster *cluster.Node // nil: this node is in no cluster
-}
-
-// here searches the trail of this node, and the sums of repeated records that are not written yet.
-func (s *auditSearch) here(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
-	if res.Records, res.More, err = trail.Search(ctx, s.dir, q); err != nil {
-		return res, err
-	}
-	res.Records = append(res.Records, s.audit.Pending(&q)...)
-	return newest(res, q.Limit), nil
-}
-
-// newest sorts the records of a result by their time, and leaves out the oldest ones beyond a limit.
-func newest(res api.AuditResult, limit int) api.AuditResult {
-	slices.SortStableFunc(res.Records, func(a, b api.AuditRecord) int { return a.Time.Compare(b.Time) })
-	if extra := len(res.Records) - limit; extra > 0 {
-		res.Records, res.More = res.Records[extra:], true
-	}
-	return res
-}
-
-// everywhere implements control.Config.Audit. It also asks the other nodes.
-func (s *auditSearch) everywhere(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
-	if res, err = s.here(ctx, q); err != nil {
-		return res, err
-	}
-	query, err := json.Marshal(q)
-	if err != nil {
-		return res, err
-	}
-	replies, silent := s.cluster.Audit(query)
-	res.Silent = silent
-	res.KeepNode(q.Node)
-	for _, reply := range replies {
-		var other api.AuditResult
-		if err := json.Unmarshal(reply, &other); err != nil {
-			return res, fmt.Errorf("audit records of another node: %w", err)
-		}
-		other.KeepNode(q.Node)
-		res.Records, res.More = append(res.Records, other.Records...), res.More || other.More && len(other.Records) > 0
-	}
-	return newest(res, q.Limit), nil
-}
-
-// answer answers the query of another node. It leaves out the oldest records if there are too many.
-func (s *auditSearch) answer(ctx context.Context, query []byte) ([]byte, error) {
-	var q api.AuditQuery
-	if err := json.Unmarshal(query, &q); err != nil {
-		return nil, fmt.Errorf("query for audit records: %w", err)
-	}
-	q.Limit = min(max(q.Limit, 1), api.MaxAuditRecords)
-	res, err := s.here(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	for {
-		answer, err := json.Marshal(res)
-		if err != nil || len(answer) <= replication.MaxAnswer {
-			return answer, err
-		}
-		res.Records, res.More = res.Records[len(res.Records)/4+1:], true
-	}
-}
+// auditSearch is the part that searches the trails.
+type auditSearch = *search.Searcher
