@@ -85,6 +85,11 @@ type AuditRecord struct {
 	Processes *AuditedProcesses `json:"processes,omitempty"`
 	// Drill is set for AuditDrill.
 	Drill *DrillResult `json:"drill,omitempty"`
+
+	// Groups has the first groups of the user in a sign-in. It is a pointer, so that records can be compared.
+	Groups *[]string `json:"groups,omitempty"`
+	// GroupsLeftOut counts the groups that did not fit into the record.
+	GroupsLeftOut int `json:"groups_left_out,omitempty"`
 }
 
 // AuditedProcesses describes ended processes. In the record of an order, they are those of all nodes.

@@ -121,7 +121,9 @@ func (r *Recorder) SessionCreated(s session.Session, by string, source netip.Add
 	r.Log.Info("session created", "session", s.ID, "subject", s.Identity.Subject, "issuer", s.Identity.Issuer,
 		"method", s.Method, "deadline", s.Deadline, "idle_timeout", s.IdleTimeout, "by", by)
 	user := namesOf(&s.Identity)
+	groups, leftOut := recordedGroups(s.Identity.Groups)
 	r.add(user.record(api.AuditRecord{Action: api.AuditSignIn, By: by, Session: s.ID,
+		Groups: groups, GroupsLeftOut: leftOut,
 		Source: netip.AddrPortFrom(source, 0), Reason: s.Method}))
 	r.Publish(user.event(api.Event{Type: api.EventSessionCreated, Session: s.ID, By: by, Detail: s.Method}))
 }
