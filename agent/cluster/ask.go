@@ -7,9 +7,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/gossip"
 )
 
@@ -126,6 +128,32 @@ func (n *Node) Audit(query []byte) (results [][]byte, silent []string) {
 		}
 	}
 	return results, silent
+}
+
+// AskAudit is like AskTopic for Config.Audit, which all releases answer.
+func (n *Node) AskAudit(ctx context.Context, query []byte, which func(node string) bool,
+	use func(node string, answer []byte) error) (silent, outdated []string) {
+	return n.askEach(ctx, askAudit, query, which, use)
+}
+
+// Roster returns the other members, also those that are stopped, and all nodes that were ever removed. It asks no
+// node, so it sets only Name, State, and Since for a removal. A nil Node has none.
+func (n *Node) Roster() (list []api.NodeInfo) {
+	if n == nil {
+		return nil
+	}
+
+	for _, m := range n.members.Members() {
+		if m.Name != n.self() && !n.IsRemoved(m.Name) {
+			list = append(list, api.NodeInfo{Name: n.nameOf(m.Name), State: string(m.State)})
+		}
+	}
+	for _, r := range n.cfg.Identity.RemovedSince(time.Time{}, math.MaxInt) {
+		if r.Node != n.self() && !r.IsNote() && n.describeRevocation(r) == "" {
+			list = append(list, api.NodeInfo{Name: r.Name, State: api.NodeRemoved, Since: time.Unix(r.At, 0)})
+		}
+	}
+	return list
 }
 
 // AppKeys returns the keys with which the other nodes sign tokens for web applications, by the ID of the node.

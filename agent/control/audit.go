@@ -14,31 +14,52 @@ import (
 
 // audit returns records of the audit trail of all nodes. The parameters are the fields of api.AuditQuery.
 func (s *Server) audit(r *http.Request) (any, error) {
-	q := api.AuditQuery{Subject: r.FormValue("subject"), By: r.FormValue("by"), Person: strings.ToLower(r.FormValue("person")), Action: r.FormValue("action"), Service: r.FormValue("service"),
-		Session: strings.ToLower(r.FormValue("session")), Limit: api.MaxAuditRecords}
-	if q.Action != "" && !slices.Contains(api.AuditActions(), q.Action) { // an empty answer would look as if nothing had happened
-		return nil, badRequest("there is no action "+strconv.Quote(q.Action), "choose one of: "+strings.Join(api.AuditActions(), ", "))
-	}
-	var err error
-	if q.Service, q.Node, err = s.placeOf(q.Service, r.FormValue("node")); err != nil {
+	q, err := s.auditQueryOf(r, api.MaxAuditRecords, s.placeOf)
+	if err != nil {
 		return nil, err
 	}
-	if text := r.FormValue("since"); text != "" {
-		if q.Since, err = time.Parse(time.RFC3339, text); err != nil {
-			return nil, badRequest("since: want a time such as 2026-03-01T12:00:00Z", "")
-		}
+
+	found, err := s.cfg.Audit(r.Context(), q)
+	addVerdicts(found.Records)
+	return found, err
+}
+
+// auditQueryOf reads the parameters that all searches have. Limit is the default, and place is like placeOf.
+func (s *Server) auditQueryOf(r *http.Request, limit int,
+	place func(service, node string) (string, string, error)) (api.AuditQuery, error) {
+	q := api.AuditQuery{Subject: r.FormValue("subject"), By: r.FormValue("by"), Person: strings.ToLower(r.FormValue("person")), Action: r.FormValue("action"), Service: r.FormValue("service"),
+		Session: strings.ToLower(r.FormValue("session")), Limit: limit}
+	if q.Action != "" && !slices.Contains(api.AuditActions(), q.Action) { // an empty answer would look as if nothing had happened
+		return q, badRequest("there is no action "+strconv.Quote(q.Action), "choose one of: "+strings.Join(api.AuditActions(), ", "))
+	}
+	var err error
+	if q.Service, q.Node, err = place(q.Service, r.FormValue("node")); err != nil {
+		return q, err
+	}
+	if q.Since, err = timeOf(r, "since"); err != nil {
+		return q, err
 	}
 	if text := r.FormValue("limit"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > api.MaxAuditRecords {
-			return nil, badRequest("limit: want a number from 1 to "+strconv.Itoa(api.MaxAuditRecords), "")
+			return q, badRequest("limit: want a number from 1 to "+strconv.Itoa(api.MaxAuditRecords), "")
 		}
 		q.Limit = n
 	}
+	return q, nil
+}
 
-	found, err := s.cfg.Audit(r.Context(), q)
-	for i := range found.Records {
-		found.Records[i].Verdict = found.Records[i].Judged()
+// timeOf reads a parameter with a time. A missing one is zero.
+func timeOf(r *http.Request, name string) (t time.Time, err error) {
+	if text := r.FormValue(name); text != "" && t.UnmarshalText([]byte(text)) != nil {
+		return t, badRequest(name+": want a time such as 2026-03-01T12:00:00Z", "")
 	}
-	return found, err
+	return t, nil
+}
+
+// addVerdicts completes the kills of earlier releases.
+func addVerdicts(records []api.AuditRecord) {
+	for i := range records {
+		records[i].Verdict = records[i].Judged()
+	}
 }

@@ -1,89 +1,109 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package search answers questions about the audit trails of all nodes. It changes no trail.
+// Package search answers questions about the audit trails of all nodes: which records a period has, and who had access
+// to what. It changes no trail, and stores nothing on the disk.
+//
+// A search goes from the newest results to the oldest, page by page. Each node answers from a snapshot that it makes
+// for the first page, so later records cannot move a border between pages.
+//
+//	ask.go        asks all nodes for a page, and merges their answers
+//	older.go      asks nodes of earlier releases
+//	answer.go     answers for this node
+//	page.go       the order of results, and the cursor
+//	snapshot.go   what a node keeps between pages
+//	index.go      what a node knows about its files; lines.go reads them
+//	records.go    finds records
+//	accesses.go   finds accesses; tracker.go makes them from records
+//	notices.go    says what a search cannot know
 package search
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/audit/trail"
-	"github.com/curfew-proxy/curfew/agent/replication"
 )
 
-// Config of a Searcher.
+// Topic is the name under which nodes call Answer of each other.
+const Topic = "audit-search"
+
+// refreshInterval is how often Run looks for new files.
+const refreshInterval = 5 * time.Minute
+
+// Asker sends a question to the other members that which selects, and calls use for one answer after the other. It
+// returns the names of the members without a usable answer, and of those that do not know the question.
+type Asker func(ctx context.Context, question []byte, which func(node string) bool,
+	use func(node string, answer []byte) error) (silent, outdated []string)
+
+// Config of a Searcher. All fields are needed.
 type Config struct {
-	Dir     string
+	Node string // the name of this node
+	Dir  string // of its trail
+	// Pending returns the sums of repeated records that are not in the trail yet.
 	Pending func(*api.AuditQuery) []api.AuditRecord
-	Ask     func(query []byte) (results [][]byte, silent []string)
+	// Connections returns the live connections of this node.
+	Connections func() []api.ConnectionInfo
+	// Services returns the services that the members have now.
+	Services func() []api.ServiceInfo
+
+	// Roster returns the other members, and the removed nodes.
+	Roster func() []api.NodeInfo
+	// Ask reaches Answer at other nodes. AskNewest reaches AnswerNewest, which all releases have.
+	Ask, AskNewest Asker
+	// MaxAnswer is the maximum length of an answer to another node, in bytes.
+	MaxAnswer int
 }
 
 // Searcher searches the trails. It is safe for concurrent use.
-type Searcher struct{ cfg Config }
+type Searcher struct {
+	cfg       Config
+	indexer   *indexer
+	snapshots kept[*snapshot]            // of this node
+	older     kept[map[string]olderNode] // by name, for the searches that this node leads
+}
 
 // New returns a Searcher.
-func New(cfg Config) *Searcher { return &Searcher{cfg} }
+func New(cfg Config) *Searcher { return &Searcher{cfg: cfg, indexer: newIndexer(cfg.Dir)} }
 
-// here searches the trail of this node, and the sums of repeated records that are not written yet.
-func (s *Searcher) here(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
-	if res.Records, res.More, err = trail.Search(ctx, s.cfg.Dir, q); err != nil {
-		return res, err
-	}
-	res.Records = append(res.Records, s.cfg.Pending(&q)...)
-	return newest(res, q.Limit), nil
-}
-
-// newest sorts the records of a result by their time, and leaves out the oldest ones beyond a limit.
-func newest(res api.AuditResult, limit int) api.AuditResult {
-	slices.SortStableFunc(res.Records, func(a, b api.AuditRecord) int { return a.Time.Compare(b.Time) })
-	if extra := len(res.Records) - limit; extra > 0 {
-		res.Records, res.More = res.Records[extra:], true
-	}
-	return res
-}
-
-// Newest implements control.Config.Audit. It also asks the other nodes.
-func (s *Searcher) Newest(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
-	if res, err = s.here(ctx, q); err != nil {
-		return res, err
-	}
-	query, err := json.Marshal(q)
-	if err != nil {
-		return res, err
-	}
-	replies, silent := s.cfg.Ask(query)
-	res.Silent = silent
-	res.KeepNode(q.Node)
-	for _, reply := range replies {
-		var other api.AuditResult
-		if err := json.Unmarshal(reply, &other); err != nil {
-			return res, fmt.Errorf("audit records of another node: %w", err)
-		}
-		other.KeepNode(q.Node)
-		res.Records, res.More = append(res.Records, other.Records...), res.More || other.More && len(other.Records) > 0
-	}
-	return newest(res, q.Limit), nil
-}
-
-// AnswerNewest answers the query of another node. It leaves out the oldest records if there are too many.
-func (s *Searcher) AnswerNewest(ctx context.Context, query []byte) ([]byte, error) {
-	var q api.AuditQuery
-	if err := json.Unmarshal(query, &q); err != nil {
-		return nil, fmt.Errorf("query for audit records: %w", err)
-	}
-	q.Limit = min(max(q.Limit, 1), api.MaxAuditRecords)
-	res, err := s.here(ctx, q)
-	if err != nil {
-		return nil, err
-	}
+// Run reads the trail ahead of searches, until ctx is done. Without it, the first search has to read all files.
+func (s *Searcher) Run(ctx context.Context) error {
 	for {
-		answer, err := json.Marshal(res)
-		if err != nil || len(answer) <= replication.MaxAnswer {
-			return answer, err
+		_, _ = s.indexer.load(ctx) // a search meets the same error, and reports it
+
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(refreshInterval):
 		}
-		res.Records, res.More = res.Records[len(res.Records)/4+1:], true
 	}
+}
+
+// Records returns a page of the records that a search selects.
+func (s *Searcher) Records(ctx context.Context, q api.AuditSearch) (api.AuditPage, error) {
+	records, status, err := askAll(ctx, s, q, recordFinder, withCursor)
+	return api.AuditPage{Records: records, SearchStatus: status}, err
+}
+
+// Accesses returns a page of the accesses that overlap the period of a search.
+func (s *Searcher) Accesses(ctx context.Context, q api.AuditSearch) (api.AccessPage, error) {
+	accesses, status, err := askAll(ctx, s, q, accessFinder, withCursor)
+	return api.AccessPage{Accesses: accesses, SearchStatus: status}, err
+}
+
+// Newest returns the first page of records, for callers that know no further pages.
+func (s *Searcher) Newest(ctx context.Context, q api.AuditQuery) (api.AuditResult, error) {
+	records, status, err := askAll(ctx, s, api.AuditSearch{AuditQuery: q}, recordFinder, onePage)
+
+	isCut := func(n api.SearchNotice) bool { return n.Kind == api.NoticeOutdated && n.Incomplete }
+	more := status.More || slices.ContainsFunc(status.Notices, isCut)
+	return api.AuditResult{Records: records, More: more, Silent: status.Silent}, err
+}
+
+// WasRemoved reports whether a node with a name was removed from the cluster.
+func (s *Searcher) WasRemoved(node string) bool {
+	return slices.ContainsFunc(s.cfg.Roster(), func(n api.NodeInfo) bool {
+		return n.State == api.NodeRemoved && strings.EqualFold(n.Name, node)
+	})
 }

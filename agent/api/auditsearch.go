@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// AuditSearch asks for one page of a search. The first page has the newest results. Limit is the size of a page.
+type AuditSearch struct {
+	AuditQuery
+	Until  time.Time `json:"until,omitzero"`   // the first instant after the period; zero: the period has no end
+	Cursor string    `json:"cursor,omitempty"` // SearchStatus.Next of the page before
+}
+
+// SearchStatus says how a search goes on after a page, and what it cannot know.
+type SearchStatus struct {
+	More    bool           `json:"more,omitempty"`         // older results match, too
+	Next    string         `json:"next,omitempty"`         // the cursor for them
+	Silent  []string       `json:"silent_nodes,omitempty"` // they did not answer, so their results are missing
+	Notices []SearchNotice `json:"notices,omitempty"`      // collect those of all pages
+}
+
+// Kinds of a SearchNotice.
+const (
+	NoticeSilent         = "node-silent"     // a member did not answer
+	NoticeOutdated       = "node-outdated"   // a node of an earlier release cannot tell all
+	NoticeRemoved        = "node-removed"    // a node has left the cluster with its trail
+	NoticeGap            = "gap"             // a trail has lost records
+	NoticeBeforeTrail    = "before-trail"    // the period begins before the oldest record of a trail
+	NoticeUnknownService = "unknown-service" // no node has the service, or has a record of it
+	NoticeInterrupted    = "interrupted"     // a node has forgotten the search between two pages
+)
+
+// SearchNotice is something that a search cannot know.
+type SearchNotice struct {
+	Kind string `json:"kind"`
+	Node string `json:"node,omitempty"`
+	Text string `json:"text"` // for people
+	Hint string `json:"hint,omitempty"`
+	// Incomplete means that a member has results which the search did not get. A later search may get them.
+	Incomplete bool `json:"incomplete,omitempty"`
+}
+
+// AuditPage has records of all nodes, oldest first.
+type AuditPage struct {
+	Records []AuditRecord `json:"records"`
+	SearchStatus
+}
+
+// AccessPage has accesses at all nodes, in the order in which they began.
+type AccessPage struct {
+	Accesses []AuditedAccess `json:"accesses"`
+	SearchStatus
+}
+
+// Values of AuditedAccess.Ended besides the reasons of close records.
+const (
+	AccessOpen    = "open"    // a connection is still open
+	AccessClosed  = "closed"  // by the client or the upstream; a sum does not say by which
+	AccessUnknown = "unknown" // the trail has no record of the end
+)
+
+// AuditedAccess is a time in which one session had connections to a service: at one node, from one address, and
+// under one account. It goes on if a new sign-in takes over the connections.
+type AuditedAccess struct {
+	Node     string     `json:"node"`
+	Subject  string     `json:"subject"`
+	Issuer   string     `json:"issuer,omitempty"`
+	UserName string     `json:"user_name,omitempty"`
+	UPN      string     `json:"upn,omitempty"`
+	Email    string     `json:"email,omitempty"`
+	Session  session.ID `json:"session,omitzero"` // in which it began
+	Service  string     `json:"service"`
+	Account  string     `json:"account,omitempty"`
+	Source   netip.Addr `json:"source,omitzero"`
+
+	From time.Time `json:"from"`
+	// FromUnknown means that the trail lacks the opening of a connection, so the access may have begun earlier.
+	FromUnknown bool `json:"from_unknown,omitempty"`
+	// To is when the last connection was closed. It is zero for AccessOpen and AccessUnknown.
+	To    time.Time `json:"to,omitzero"`
+	Ended string    `json:"ended"`
+	// For AccessUnknown, the end lies between LastSeen and EndedBy. EndedBy is zero if no record limits it. Otherwise
+	// Limit says what happened then: "crash", or the reason for the end of the session.
+	LastSeen time.Time `json:"last_seen,omitzero"`
+	EndedBy  time.Time `json:"ended_by,omitzero"`
+	Limit    string    `json:"limited_by,omitempty"`
+
+	Connections int `json:"connections"`
+	// Summed means that some connections have no records of their own, so the access can have had pauses.
+	Summed bool `json:"summed,omitempty"`
+}
+
+// User returns the names of the user. Records of older agents have only the subject.
+func (a *AuditedAccess) User() session.Identity {
+	return session.Identity{Issuer: a.Issuer, Subject: a.Subject, UserName: a.UserName, UPN: a.UPN, Email: a.Email}
+}

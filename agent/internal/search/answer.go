@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package search
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/servicename"
+)
+
+// kind says what a question asks for.
+type kind string
+
+const (
+	kindRecords  kind = "records"
+	kindAccesses kind = "accesses"
+)
+
+// finder finds one kind of results.
+type finder[T any] struct {
+	kind kind
+	// find adds the results of one node to a page.
+	find func(context.Context, *snapshot, *api.AuditSearch, *page[T]) error
+	// olderQueries returns the queries whose records find needs from a node of an earlier release.
+	olderQueries func(api.AuditQuery) []api.AuditQuery
+}
+
+// question asks a node for its part of a page. Nodes send it to each other in JSON.
+type question struct {
+	Kind   kind            `json:"kind"`
+	Query  api.AuditSearch `json:"query"`
+	Search string          `json:"search,omitempty"` // empty: no further page will follow
+	Before position        `json:"before,omitzero"`
+}
+
+func (q *question) isFirstPage() bool { return q.Before.Time.IsZero() }
+
+// newPage returns an empty page for a question, with at most maxSize bytes.
+func newPage[T any](q *question, maxSize int) *page[T] {
+	return &page[T]{limit: min(max(q.Query.Limit, 1), api.MaxAuditRecords), maxSize: maxSize, before: q.Before}
+}
+
+// answer is a node's part of a page.
+type answer[T any] struct {
+	Results []result[T]        `json:"results"` // the newest first
+	More    bool               `json:"more,omitempty"`
+	Notices []api.SearchNotice `json:"notices,omitempty"`
+	// Services has the names in the node's trail that are equal or similar to the service of the query.
+	Services []string `json:"services,omitempty"`
+}
+
+// Answer answers the question of another node.
+func (s *Searcher) Answer(ctx context.Context, text []byte) ([]byte, error) {
+	var q question
+	if err := json.Unmarshal(text, &q); err != nil {
+		return nil, fmt.Errorf("read a search of the audit trail: %w", err)
+	}
+
+	switch q.Kind {
+	case kindRecords:
+		return encodeAnswer(ctx, s, &q, recordFinder, func(a answer[api.AuditRecord]) any { return a })
+	case kindAccesses:
+		return encodeAnswer(ctx, s, &q, accessFinder, func(a answer[api.AuditedAccess]) any { return a })
+	}
+	return nil, fmt.Errorf("this release cannot search the audit trail for %.32q", q.Kind)
+}
+
+// AnswerNewest answers the api.AuditQuery of a node of an earlier release with an api.AuditResult.
+func (s *Searcher) AnswerNewest(ctx context.Context, text []byte) ([]byte, error) {
+	q := question{Kind: kindRecords}
+	if err := json.Unmarshal(text, &q.Query.AuditQuery); err != nil {
+		return nil, fmt.Errorf("query for audit records: %w", err)
+	}
+
+	return encodeAnswer(ctx, s, &q, recordFinder, func(a answer[api.AuditRecord]) any {
+		return api.AuditResult{Records: oldestFirst(a.Results), More: a.More}
+	})
+}
+
+// encodeAnswer returns the JSON of form for the answer of this node. It leaves out old results until that fits.
+func encodeAnswer[T any](ctx context.Context, s *Searcher, q *question, f finder[T],
+	form func(answer[T]) any) ([]byte, error) {
+	a, err := answerHere(ctx, s, q, f, s.cfg.MaxAnswer*3/4)
+	if err != nil {
+		return nil, err
+	}
+
+	for {
+		text, err := json.Marshal(form(a))
+		if err != nil || len(text) <= s.cfg.MaxAnswer || len(a.Results) <= 1 {
+			return text, err
+		}
+		a.Results = a.Results[:len(a.Results)*3/4]
+		a.More = true
+	}
+}
+
+// answerHere returns this node's part of a page, with about maxSize bytes at most.
+func answerHere[T any](ctx context.Context, s *Searcher, q *question, f finder[T], maxSize int) (answer[T], error) {
+	snap, isKept := s.snapshots.get(q.Search)
+	if !isKept {
+		var err error
+		snap, err = s.takeSnapshot(ctx, f.kind == kindAccesses)
+		if err != nil {
+			return answer[T]{}, err
+		}
+	}
+	s.snapshots.put(q.Search, snap)
+
+	a, err := answerFrom(ctx, snap, q, f, maxSize)
+	a.Notices = snap.notices(&q.Query)
+	if !isKept && !q.isFirstPage() {
+		a.Notices = append(a.Notices, interruptedNotice(snap.node))
+	}
+	if q.Query.Service != "" {
+		a.Services = nearNames(servicename.Plain(q.Query.Service), snap.index.services)
+	}
+	return a, err
+}
+
+func answerFrom[T any](ctx context.Context, snap *snapshot, q *question, f finder[T], maxSize int) (answer[T], error) {
+	p := newPage[T](q, maxSize)
+	err := f.find(ctx, snap, &q.Query, p)
+	p.trim()
+	return answer[T]{Results: p.results, More: p.more}, err
+}
+
+// oldestFirst returns the values of results that have the newest first. The list is never nil.
+func oldestFirst[T any](results []result[T]) []T {
+	values := make([]T, 0, len(results))
+	for _, r := range slices.Backward(results) {
+		values = append(values, r.Value)
+	}
+	return values
+}

@@ -1,0 +1,237 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package search
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/agent/internal/auditline"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
+)
+
+// Limits of an index.
+const (
+	maxGapsPerFile = 64   // further ones are merged
+	maxServices    = 4096 // names
+)
+
+// index says which files a search must read. It has about a hundredth of their size, and never changes.
+type index struct {
+	files     []*file
+	unsettled tracker
+	services  map[string]bool // that had connections, by their plain names
+	sums      map[sumID]bool  // in the last file
+
+	lastLine uint64
+	lastTime time.Time // of the last record
+	lastUse  time.Time // of the last record of a connection or a close
+}
+
+// file describes a file of the trail.
+type file struct {
+	path     string
+	size     int64 // later lines are not in the index
+	modified time.Time
+	records  span
+	gaps     []span // in which records were lost
+
+	// The histories that were settled at the end of this file. Their lines can be in earlier files, too.
+	lines  []linesOfFile
+	begins span // of their accesses
+	reach  span
+}
+
+// linesOfFile has the offsets of some lines of a file, in ascending order.
+type linesOfFile struct {
+	file    uint32
+	offsets []uint32
+}
+
+// sumID identifies a sum, whether it still grows or is written.
+type sumID struct {
+	since   int64
+	session session.ID
+}
+
+func idOf(sum *api.AuditRecord) sumID { return sumID{sum.Repeats.Since.UnixNano(), sum.Session} }
+
+// indexer keeps the index of a trail up to date. It is safe for concurrent use.
+type indexer struct {
+	dir  string
+	turn chan struct{} // holds a value while somebody uses the fields below
+
+	complete *index // of all files but the last
+	latest   *index // of all files
+}
+
+func newIndexer(dir string) *indexer {
+	return &indexer{dir: dir, turn: make(chan struct{}, 1), complete: &index{}, latest: &index{}}
+}
+
+// load returns the index of the trail as it is now. If ctx ends first, the next call goes on with the work.
+func (x *indexer) load(ctx context.Context) (*index, error) {
+	select {
+	case x.turn <- struct{}{}:
+		defer func() { <-x.turn }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("read the audit trail: %w", ctx.Err())
+	}
+
+	files, err := listFiles(x.dir)
+	if err != nil {
+		return nil, err
+	}
+	if slices.EqualFunc(x.latest.files, files, isSameFile) {
+		return x.latest, nil
+	}
+
+	known := len(x.complete.files)
+	if known >= len(files) || !slices.EqualFunc(x.complete.files, files[:known], isSameFile) {
+		x.complete = &index{} // a file has expired, or somebody has changed the trail
+	}
+
+	next := x.complete
+	for _, f := range files[len(next.files):] {
+		x.complete = next
+		next, err = next.with(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+	}
+	x.latest = next
+	return next, nil
+}
+
+func listFiles(dir string) (files []*file, err error) {
+	paths, err := trail.Files(dir)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // it has expired just now
+		case err != nil:
+			return nil, fmt.Errorf("read the audit trail: %w", err)
+		case info.Size() > math.MaxUint32:
+			return nil, fmt.Errorf("%s is too large for a file of the audit trail: run `curfew audit verify`", path)
+		default:
+			files = append(files, &file{path: path, size: info.Size(), modified: info.ModTime()})
+		}
+	}
+	return files, nil
+}
+
+func isSameFile(a, b *file) bool {
+	return a.path == b.path && a.size == b.size && a.modified.Equal(b.modified)
+}
+
+// with returns an index that also has the next file. It completes f.
+func (x *index) with(ctx context.Context, f *file) (*index, error) {
+	next := *x
+	next.files = append(slices.Clip(x.files), f)
+	next.unsettled = x.unsettled.clone()
+	next.sums = map[sumID]bool{}
+	next.services = map[string]bool{}
+	maps.Copy(next.services, x.services)
+
+	damaged := false // a line since the last record
+	err := f.eachLine(ctx, func(offset uint32, text []byte) {
+		l, ok := auditline.Skim(text)
+		if !ok {
+			damaged = true
+			return
+		}
+
+		if damaged || (next.lastLine != 0 && l.N != next.lastLine+1) {
+			f.addGap(next.lastTime, l.Record.Time)
+		}
+		damaged = false
+		next.add(&l, place{uint32(len(x.files)), offset})
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	if damaged {
+		f.addGap(next.lastTime, f.modified)
+	}
+	f.keep(next.unsettled.settle(next.lastTime))
+	return &next, nil
+}
+
+// add adds a line of the last file.
+func (x *index) add(l *auditline.Line, at place) {
+	r, f := &l.Record, x.files[at.file]
+	x.lastLine = l.N
+	x.lastTime = r.Time
+	f.records.include(r.Time)
+	x.unsettled.add(r, l.N, at)
+
+	if !r.Repeats.Since.IsZero() {
+		x.sums[idOf(r)] = true
+	}
+
+	switch r.Action {
+	case api.AuditGap:
+		// An agent writes such a record at most once an hour, but not while its disk is full.
+		f.addGap(x.lastUse, r.Time.Add(-time.Hour), r.Time)
+	case api.AuditConnection, api.AuditClose:
+		x.lastUse = r.Time
+		if name := servicename.Plain(r.Service); !x.services[name] && len(x.services) < maxServices {
+			x.services[strings.Clone(name)] = true
+		}
+	}
+}
+
+// hasExpired reports whether the first file of the trail is gone. A file is named after the number of its first line.
+func (x *index) hasExpired() bool {
+	return len(x.files) > 0 && filepath.Base(x.files[0].path) != "audit-000000000001.jsonl"
+}
+
+// addGap notes that records between some times were lost. It ignores zero times.
+func (f *file) addGap(times ...time.Time) {
+	if len(f.gaps) < maxGapsPerFile {
+		f.gaps = append(f.gaps, span{})
+	}
+
+	for _, t := range times {
+		if !t.IsZero() {
+			f.gaps[len(f.gaps)-1].include(t)
+		}
+	}
+}
+
+// keep notes where the records of settled histories are, and which times they cover.
+func (f *file) keep(settled []*history) {
+	offsets := map[uint32][]uint32{}
+	for _, h := range settled {
+		for _, at := range h.lines {
+			offsets[at.file] = append(offsets[at.file], at.offset)
+		}
+		for _, a := range h.accesses {
+			f.begins.include(a.first)
+			f.reach.include(a.first)
+			f.reach.include(a.reach().last)
+		}
+	}
+
+	for _, number := range slices.Sorted(maps.Keys(offsets)) {
+		slices.Sort(offsets[number])
+		f.lines = append(f.lines, linesOfFile{number, slices.Clone(slices.Compact(offsets[number]))})
+	}
+}

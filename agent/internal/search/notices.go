@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package search
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/spelling"
+	"github.com/curfew-proxy/curfew/internal/servicename"
+)
+
+// formatTime writes a time for a notice. The node does not know the zone of the reader.
+func formatTime(t time.Time) string { return t.UTC().Format(time.DateTime + " MST") }
+
+// notices says what the trail of this node lacks in the period of a search.
+func (snap *snapshot) notices(q *api.AuditSearch) (list []api.SearchNotice) {
+	var held, lost span
+	gaps := 0
+	for _, f := range snap.index.files {
+		if held.first.IsZero() {
+			held = f.records
+		}
+		for _, gap := range f.gaps {
+			if gap.overlaps(q) {
+				gaps++
+				lost.include(gap.first)
+				lost.include(gap.last)
+			}
+		}
+	}
+
+	begins := cmp.Or(held.first, snap.taken)
+	endsEarlier := !q.Until.IsZero() && !q.Until.After(begins)
+	switch {
+	case snap.index.hasExpired() && q.Since.Before(begins):
+		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
+			Text: fmt.Sprintf("%s no longer has its records from before %s", snap.node, formatTime(begins)),
+			Hint: "audit.keep says how long records stay; look in your syslog server or backups"})
+	case endsEarlier:
+		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
+			Text: fmt.Sprintf("the trail of %s begins after this period, at %s", snap.node, formatTime(begins))})
+	}
+
+	if gaps > 0 {
+		what := "a gap"
+		if gaps > 1 {
+			what = fmt.Sprint(gaps, " gaps")
+		}
+		list = append(list, api.SearchNotice{Kind: api.NoticeGap, Node: snap.node,
+			Text: fmt.Sprintf("the trail of %s has %s between %s and %s, so records may be missing",
+				snap.node, what, formatTime(lost.first), formatTime(lost.last)),
+			Hint: "search for --action gap; if there is none, verify the trail on that node"})
+	}
+	return list
+}
+
+func interruptedNotice(node string) api.SearchNotice {
+	return api.SearchNotice{Kind: api.NoticeInterrupted, Node: node, Incomplete: true, Hint: "search again",
+		Text: node + " has lost track of this search, so its latest results may be missing or doubled"}
+}
+
+// noteAbsentNodes names the members that have not answered, and the nodes that were removed since the period began.
+func (s *Searcher) noteAbsentNodes(status *api.SearchStatus, q *question, answered map[string]int) {
+	roster := s.cfg.Roster()
+	for _, n := range roster {
+		switch {
+		case !q.selects(n.Name):
+		case n.State == api.NodeRemoved:
+			if !n.Since.Before(q.Query.Since.Truncate(time.Second)) || q.Query.Node != "" {
+				status.Notices = append(status.Notices, s.removedNotice(n, roster))
+			}
+		case answered[n.Name] > 0:
+			answered[n.Name]--
+		default:
+			status.Silent = append(status.Silent, n.Name)
+			status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeSilent, Node: n.Name,
+				Text: "no answer from " + n.Name + ": its records are missing", Hint: "run `curfew nodes` to see why",
+				Incomplete: true})
+		}
+	}
+	slices.Sort(status.Silent)
+}
+
+func (s *Searcher) removedNotice(removed api.NodeInfo, roster []api.NodeInfo) api.SearchNotice {
+	text := fmt.Sprintf("%s was removed from the cluster at %s, and its records are not searched",
+		removed.Name, formatTime(removed.Since))
+
+	isNamesake := func(n api.NodeInfo) bool { return n.State != api.NodeRemoved && n.Name == removed.Name }
+	if removed.Name == s.cfg.Node || slices.ContainsFunc(roster, isNamesake) {
+		text += ", unless the present node of that name has kept them"
+	}
+	return api.SearchNotice{Kind: api.NoticeRemoved, Node: removed.Name, Text: text,
+		Hint: "look in audit.dir on that host, or in your syslog server"}
+}
+
+// noteUnknownService adds a notice unless a member has a service, or it is among the recorded names. It changes these.
+func (s *Searcher) noteUnknownService(status *api.SearchStatus, service string, recorded map[string]bool) {
+	for _, info := range s.cfg.Services() {
+		recorded[servicename.Plain(info.Name)] = true
+	}
+	name := servicename.Plain(service)
+	if recorded[name] {
+		return
+	}
+
+	hint := "list the services with: curfew services"
+	if near := nearNames(name, recorded); len(near) > 0 {
+		hint = "did you mean: " + strings.Join(near, ", ")
+	}
+	status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeUnknownService, Hint: hint,
+		Text: fmt.Sprintf("no node has a service %.128q, and the searched trails have no connection to it", name)})
+}
+
+// nearNames returns the names that somebody can have meant, the most similar first.
+func nearNames(typed string, names map[string]bool) (near []string) {
+	const (
+		maxNames    = 5
+		maxDistance = 2
+		maxLength   = 256 // more than any service has
+	)
+
+	if len(typed) > maxLength {
+		return nil
+	}
+
+	typed = strings.ToLower(typed)
+	distance := map[string]int{}
+	for name := range names {
+		distance[name] = spelling.Distance(typed, name)
+		isPart := strings.Contains(name, typed) || strings.Contains(typed, name)
+		if name != "" && (distance[name] <= maxDistance || isPart) {
+			near = append(near, name)
+		}
+	}
+
+	slices.SortFunc(near, func(a, b string) int { return cmp.Or(distance[a]-distance[b], strings.Compare(a, b)) })
+	return near[:min(len(near), maxNames)]
+}

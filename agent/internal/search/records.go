@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package search
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/auditline"
+)
+
+var recordFinder = finder[api.AuditRecord]{kind: kindRecords, find: findRecords, olderQueries: recordQueries}
+
+func findRecords(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *page[api.AuditRecord]) error {
+	for i, r := range snap.unwritten {
+		at := position{r.Time, snap.node, firstUnwritten + uint64(i)}
+		if (span{r.Time, r.Time}).overlaps(q) && p.wants(at) && q.Matches(&r) {
+			text, _ := json.Marshal(r) // all types have a JSON form
+			p.add(result[api.AuditRecord]{at, r, len(text)})
+		}
+	}
+
+	for _, f := range slices.Backward(snap.index.files) {
+		if !f.records.overlaps(q) || !p.wantsAnyOf(f.records) {
+			continue
+		}
+		if err := findRecordsIn(ctx, f, snap.node, q, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findRecordsIn first finds the lines that can match. It decodes them from the newest on, until the page is full.
+func findRecordsIn(ctx context.Context, f *file, node string, q *api.AuditSearch, p *page[api.AuditRecord]) error {
+	type candidate struct {
+		at     position
+		offset uint32
+	}
+
+	var candidates []candidate
+	canMatch := auditline.Prefilter(&q.AuditQuery)
+	err := f.eachLine(ctx, func(offset uint32, text []byte) {
+		n, t, ok := auditline.Time(text)
+		at := position{t, node, n}
+		if ok && (span{t, t}).overlaps(q) && p.wants(at) && canMatch(text) {
+			candidates = append(candidates, candidate{at, offset})
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	slices.SortFunc(candidates, func(a, b candidate) int { return b.at.compare(a.at) })
+	offsets := make([]uint32, len(candidates))
+	for i, c := range candidates {
+		offsets[i] = c.offset
+	}
+
+	return f.linesAt(ctx, offsets, func(text []byte) bool {
+		l, ok := auditline.Skim(text)
+		at := position{l.Record.Time, node, l.N}
+		if ok && q.Matches(&l.Record) {
+			p.add(result[api.AuditRecord]{at, l.Record, len(text)})
+		}
+		return !ok || p.wants(at)
+	})
+}
+
+// recordQueries returns what to ask a node of an earlier release.
+func recordQueries(q api.AuditQuery) []api.AuditQuery { return []api.AuditQuery{q} }
