@@ -4,6 +4,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,7 +16,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
-	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -24,69 +24,64 @@ const defaultTrail = "/var/lib/curfew/audit"
 
 func (a *app) newAuditCmd() *cobra.Command {
 	actions := api.AuditActions()
-	var q api.AuditQuery
-	var since string
+	var q api.AuditSearch
+	var period periodFlags
 	cmd := &cobra.Command{
 		Use:   "audit",
 		Short: "Search the audit trail: who did what, when and why",
 		Long: `Search the audit trail of all nodes, oldest record first. Repeated connections and
 refusals are summed up.
 
-` + timeflag.SinceHelp + `
+` + periodHelp + `
 --action is one of:
   ` + strings.Join(actions[:len(actions)/2+1], ", ") + ",\n  " + strings.Join(actions[len(actions)/2+1:], ", ") + ".",
 		Example: `  curfew audit --since 7d --action kill
   curfew audit --since 2026-03-01 --subject alice
+  curfew audit --since 2026-03-03 --until 2026-03-04 --service db --limit 0
   curfew audit --by carol -o json | jq -r '.records[].kill.sessions[]?.subject'`,
 		Args: noSubcommand,
-		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if q.Since, err = a.parseSince(since); err != nil {
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := a.completeSearch(&q, period); err != nil {
 				return err
 			}
-			res, err := a.client().Audit(c.Context(), q)
-			if err != nil {
-				return err
-			}
-			if a.json() {
-				err = a.printJSON(res)
-			} else {
-				err = a.printAudit(res)
-			}
-			if len(res.Records) == 0 {
-				a.suggestNames(c.Context(), q.Subject)
-			}
-			if err == nil && len(res.Silent) > 0 {
-				err = hint(fmt.Errorf("no answer from %s: their records are missing", strings.Join(res.Silent, ", ")), "run `curfew nodes` to see why")
-			}
-			return err
+			return a.searchRecords(c.Context(), q)
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&since, "since", "24h", "only records after this time")
+	flags.StringVar(&period.since, "since", "24h", "only records after this time")
+	flags.StringVar(&period.until, "until", "", "only records before this time")
 	flags.StringVar(&q.Subject, "subject", "", "only about this user: subject, user name or email address")
 	flags.StringVar(&q.By, "by", "", "only records of this administrator (a part of the name)")
 	flags.StringVar(&q.Action, "action", "", "only this action")
 	flags.StringVar(&q.Service, "service", "", "only about this service")
 	flags.StringVar(&q.Session, "session", "", "only about this session (its ID or the beginning of it)")
 	flags.StringVar(&q.Node, "node", "", "only records of this node")
-	flags.IntVar(&q.Limit, "limit", 1000, "the maximum number of records; older ones are left out")
-	cmd.AddCommand(a.newAuditVerifyCmd())
+	flags.IntVar(&q.Limit, "limit", 1000, "the maximum number of records; older ones are left out (0: all)")
+	cmd.AddCommand(a.newAuditAccessesCmd(), a.newAuditVerifyCmd())
 	return cmd
 }
 
-func (a *app) printAudit(res api.AuditResult) error {
-	if res.More {
-		fmt.Fprintln(a.err, "older records match, too; for more of them: --limit")
-	}
-	t := newTable(a.out, "TIME", "NODE", "ACTION", "BY", "WHO", "SERVICE", "FROM", "WHAT")
-	for _, r := range res.Records {
-		from := ""
-		if r.Source.IsValid() {
-			from = r.Source.Addr().String()
+func (a *app) searchRecords(ctx context.Context, q api.AuditSearch) error {
+	client := a.client()
+	fetch := func(q api.AuditSearch) ([]api.AuditRecord, api.SearchStatus, error) {
+		page, err := client.AuditRecords(ctx, pageSize(q))
+		if isOlderAgent(err) && q.Cursor == "" {
+			page, err = recordsOfOlderAgent(ctx, client, q)
 		}
-		t.row(r.Time.Local().Format(time.DateTime), r.Node, r.Action, r.By, auditedWho(&r), r.Service, from, auditedWhat(&r))
+		return page.Records, page.SearchStatus, err
 	}
-	return t.flush()
+
+	return runSearch(ctx, a, q, searchView[api.AuditRecord]{name: "records", fetch: fetch, row: auditRow,
+		header: []string{"TIME", "NODE", "ACTION", "BY", "WHO", "SERVICE", "FROM", "WHAT"}})
+}
+
+func auditRow(r *api.AuditRecord) []string {
+	from := ""
+	if r.Source.IsValid() {
+		from = r.Source.Addr().String()
+	}
+	return []string{r.Time.Local().Format(time.DateTime), r.Node, r.Action, r.By, auditedWho(r), r.Service, from,
+		auditedWhat(r)}
 }
 
 // auditedWho returns the names of the users in a record.
@@ -122,7 +117,7 @@ func auditedWho(r *api.AuditRecord) string {
 }
 
 func auditedWhat(r *api.AuditRecord) string {
-	parts := []string{auditedAccount(r), r.Reason, r.Message}
+	parts := []string{auditedAccount(r), r.Reason, r.Message, auditedGroups(r)}
 	if k := r.Kill; k != nil {
 		t := k.Totals()
 		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(max(k.Ended, len(k.Sessions)), "session"),
@@ -155,6 +150,22 @@ func auditedProcesses(r *api.AuditRecord) []string {
 		parts = append(parts, "processes were not checked: "+p.Error)
 	}
 	return parts
+}
+
+// auditedGroups names the first groups of a sign-in. The JSON has more.
+func auditedGroups(r *api.AuditRecord) string {
+	const most = 5
+
+	if r.Groups == nil {
+		return ""
+	}
+
+	shown := (*r.Groups)[:min(len(*r.Groups), most)]
+	list := "groups " + strings.Join(shown, ", ")
+	if others := len(*r.Groups) - len(shown) + r.GroupsLeftOut; others > 0 {
+		list += fmt.Sprintf(" and %d more", others)
+	}
+	return list
 }
 
 func auditedAccount(r *api.AuditRecord) string {
