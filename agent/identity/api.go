@@ -38,6 +38,7 @@ func (h *Handler) addAPI() {
 
 		api.PathSSHCertificate: {"POST": h.sshCertificate},
 		api.PathKeepActive:     {"POST": h.keepActive},
+		api.PathRefusal:        {"POST": h.refusal},
 	} {
 		h.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { h.serve(w, r, byMethod) })
 	}

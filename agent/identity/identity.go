@@ -102,6 +102,8 @@ type Config struct {
 	SignSSH    SSHSigner      // nil: no service has accounts
 	KeepActive KeepActiveFunc // nil: forbidden
 
+	ServiceRefused RefusalRecorder // nil: such refusals leave no record
+
 	// Cluster knows the other nodes. Nil: there are only the Services and Providers of this one.
 	Cluster Cluster
 

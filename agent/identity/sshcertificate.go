@@ -30,6 +30,7 @@ func (h *Handler) sshCertificate(r *http.Request, key session.Key) (int, any, er
 	}
 	certificate, err := h.cfg.SignSSH(r.Context(), s, r.TLS.PeerCertificates[0].PublicKey, req.Service, sourceOf(r))
 	if err != nil {
+		h.certificateRefused(s, req.Service, sourceOf(r), err)
 		return 0, nil, err
 	}
 	if _, err := h.liveSessionOf(key); err != nil { // a kill has overtaken the signature

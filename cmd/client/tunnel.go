@@ -43,7 +43,10 @@ func OpenTunnel(ctx context.Context, agent *Agent, service string, log io.Writer
 	if err != nil {
 		return nil, err
 	}
-	return signedIn.openTunnel(ctx, service, log)
+
+	t, err := signedIn.openTunnel(ctx, service, log)
+	signedIn.ReportRefusal(ctx, service, err)
+	return t, err
 }
 
 // openTunnel is OpenTunnel for an agent with a client key.

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -25,11 +26,7 @@ The exit code is 4 if your session has ended.`,
   curfew env db -o json | jq -r .PGPORT`,
 		Args: oneService,
 		RunE: func(c *cobra.Command, args []string) error {
-			s, err := a.accessTo(c.Context(), host, args[0])
-			if err != nil {
-				return err
-			}
-			vars, err := s.Env()
+			vars, err := a.variablesOf(c.Context(), host, args[0])
 			if err != nil {
 				return err
 			}
@@ -48,4 +45,20 @@ The exit code is 4 if your session has ended.`,
 	}
 	agentFlag(cmd, &host)
 	return cmd
+}
+
+// variablesOf returns the variables for a service. If the user may not use it, the agent learns of the attempt.
+func (a *app) variablesOf(ctx context.Context, host, service string) (vars []client.Variable, err error) {
+	access, err := a.accessTo(ctx, host, service)
+	if err == nil {
+		vars, err = access.Env()
+	}
+	if err == nil {
+		return vars, nil
+	}
+
+	if agent, agentErr := a.userAgent(ctx, host); agentErr == nil {
+		agent.ReportRefusal(ctx, service, err)
+	}
+	return nil, err
 }
