@@ -230,3 +230,24 @@ func TestKillIsRecordedAsTheCommandReportsIt(t *testing.T) {
 		t.Error("a kill that failed is recorded as verified")
 	}
 }
+
+func TestSignInHasTheGroupsThatFit(t *testing.T) {
+	r, s := newRig(), erin
+	for _, count := range []int{0, 2, 5000} {
+		s.Identity.Groups = nil
+		for i := range count {
+			s.Identity.Groups = append(s.Identity.Groups, fmt.Sprint("<team>-", i))
+		}
+		r.SessionCreated(s, "sso", netip.Addr{})
+
+		record := r.records[len(r.records)-1]
+		var groups []string
+		if record.Groups != nil {
+			groups = *record.Groups
+		}
+		isWhole := len(groups) == count
+		if len(groups)+record.GroupsLeftOut != count || isWhole != (count < 5000) || sizeOf(record) > 2500 {
+			t.Errorf("of %d groups, %d are recorded in %d bytes: %+v", count, len(groups), sizeOf(record), record)
+		}
+	}
+}

@@ -126,7 +126,8 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 	}
 	if conn == nil {
 		<-asked
-		signedIn.ReportRefusal(ctx, cfg.Service, refusal)                                          // with a connection, the agent has seen the attempt
+		// With a connection, the agent would have seen the attempt itself.
+		signedIn.ReportRefusal(ctx, cfg.Service, refusal)
 		if refusal == nil && (!early || !reflect.DeepEqual(known, signedIn.Store.loadCluster())) { // it is new, or has moved
 			conn, err = t.dialToCarry(ctx, notShared)
 		}
