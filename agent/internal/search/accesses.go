@@ -22,7 +22,7 @@ func findAccesses(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *pa
 	list.addUnsettled()
 
 	for _, f := range slices.Backward(snap.index.files) {
-		if !f.reach.overlaps(q) || !p.wantsAnyOf(f.begins) {
+		if !f.reach.overlaps(q) || !p.wantsAnyOf(f.reach) {
 			continue
 		}
 
@@ -43,7 +43,11 @@ func findAccesses(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *pa
 func (x *index) replay(ctx context.Context, f *file) (tracker, error) {
 	t := tracker{}
 	for _, lines := range f.lines {
-		err := x.files[lines.file].linesAt(ctx, lines.offsets, func(text []byte) bool {
+		if lines.file < x.expired {
+			continue
+		}
+
+		err := x.files[lines.file-x.expired].linesAt(ctx, lines.offsets, func(text []byte) bool {
 			if l, ok := auditline.Skim(text); ok {
 				t.add(&l.Record, l.N, place{})
 			}

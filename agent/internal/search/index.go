@@ -31,6 +31,7 @@ const (
 // index says which files a search must read. It has about a hundredth of their size, and never changes.
 type index struct {
 	files     []*file
+	expired   uint32 // files that were before them. It is the number of files[0].
 	unsettled tracker
 	services  map[string]bool // that had connections, by their plain names
 	sums      map[sumID]bool  // in the last file
@@ -49,9 +50,8 @@ type file struct {
 	gaps     []span // in which records were lost
 
 	// The histories that were settled at the end of this file. Their lines can be in earlier files, too.
-	lines  []linesOfFile
-	begins span // of their accesses
-	reach  span
+	lines []linesOfFile
+	reach span // of their accesses
 }
 
 // linesOfFile has the offsets of some lines of a file, in ascending order.
@@ -98,9 +98,10 @@ func (x *indexer) load(ctx context.Context) (*index, error) {
 		return x.latest, nil
 	}
 
+	x.complete = x.complete.withoutExpired(files)
 	known := len(x.complete.files)
 	if known >= len(files) || !slices.EqualFunc(x.complete.files, files[:known], isSameFile) {
-		x.complete = &index{} // a file has expired, or somebody has changed the trail
+		x.complete = &index{} // somebody has changed the trail
 	}
 
 	next := x.complete
@@ -140,6 +141,21 @@ func isSameFile(a, b *file) bool {
 	return a.path == b.path && a.size == b.size && a.modified.Equal(b.modified)
 }
 
+// withoutExpired returns an index that begins with the first of the present files.
+func (x *index) withoutExpired(present []*file) *index {
+	gone := slices.IndexFunc(x.files, func(f *file) bool { return len(present) > 0 && f.path == present[0].path })
+	if gone <= 0 {
+		return x
+	}
+
+	next := *x
+	next.files = slices.Clone(x.files[gone:])
+	next.expired += uint32(gone)
+	next.unsettled = x.unsettled.clone()
+	next.unsettled.forgetBefore(next.expired)
+	return &next
+}
+
 // with returns an index that also has the next file. It completes f.
 func (x *index) with(ctx context.Context, f *file) (*index, error) {
 	next := *x
@@ -161,7 +177,7 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 			f.addGap(next.lastTime, l.Record.Time)
 		}
 		damaged = false
-		next.add(&l, place{uint32(len(x.files)), offset})
+		next.add(&l, place{x.expired + uint32(len(x.files)), offset})
 	})
 	if err != nil {
 		return nil, err
@@ -176,7 +192,7 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 
 // add adds a line of the last file.
 func (x *index) add(l *auditline.Line, at place) {
-	r, f := &l.Record, x.files[at.file]
+	r, f := &l.Record, x.files[at.file-x.expired]
 	x.lastLine = l.N
 	x.lastTime = r.Time
 	f.records.include(r.Time)
@@ -224,7 +240,6 @@ func (f *file) keep(settled []*history) {
 			offsets[at.file] = append(offsets[at.file], at.offset)
 		}
 		for _, a := range h.accesses {
-			f.begins.include(a.first)
 			f.reach.include(a.first)
 			f.reach.include(a.reach().last)
 		}

@@ -22,7 +22,7 @@ const (
 	limitCrash = "crash"
 )
 
-// place is where a line is: the number of its file in the index, and its offset in bytes.
+// place is where a line is: the number that the index has given to its file, and its offset in bytes.
 type place struct{ file, offset uint32 }
 
 // tracker makes accesses from the records of one node, by counting connections and closes. It takes the records in
@@ -234,6 +234,17 @@ func (t tracker) settle(now time.Time) (settled []*history) {
 		}
 	}
 	return settled
+}
+
+// forgetBefore removes the histories whose records are all in files before the one with a number.
+func (t tracker) forgetBefore(file uint32) {
+	for id, histories := range t {
+		for _, h := range slices.Clone(histories) {
+			if !slices.ContainsFunc(h.lines, func(at place) bool { return at.file >= file }) {
+				t.remove(id, h)
+			}
+		}
+	}
 }
 
 // reach returns the longest time that an access with a known end or limit can have lasted.

@@ -1,0 +1,220 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package search
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// The model is a list of all records at the moment of the first page. Meanwhile the trails grow, also with times in
+// the past, and sums grow or are written.
+func TestPagesHaveEachRecordOnce(t *testing.T) {
+	for seed := range uint64(25) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			anyTime := func() time.Time { return monday.Add(time.Duration(random.IntN(40)) * time.Minute) }
+			made := 0
+			record := func(at time.Time) api.AuditRecord {
+				made++
+				return api.AuditRecord{Time: at, Action: api.AuditRefusal, Subject: []string{"alice", `b"ob`}[random.IntN(2)],
+					Reason: fmt.Sprint(made), Message: strings.Repeat("x", random.IntN(300))}
+			}
+
+			c := newCluster(t, 3, 4000)
+			c.nodes[2].older = int(seed%2) * api.MaxAuditRecords
+			var model []api.AuditRecord
+			sums := map[*testNode][]api.AuditRecord{}
+			for _, n := range c.nodes {
+				now := monday
+				for range 100 {
+					now = now.Add(time.Duration(random.IntN(2)) * time.Minute)
+					if random.IntN(25) == 0 { // the clock is set
+						now = anyTime()
+					}
+					model = append(model, record(now))
+					n.write(model[len(model)-1])
+					if random.IntN(15) == 0 {
+						n.nextFile()
+					}
+				}
+
+				for i := range 8 {
+					sum := record(anyTime())
+					sum.Repeats = api.AuditedRepeats{Since: monday.Add(-time.Duration(i)), Count: 1}
+					sums[n] = append(sums[n], sum)
+				}
+				model = append(model, sums[n]...)
+				n.pending = func(*api.AuditQuery) []api.AuditRecord { return slices.Clone(sums[n]) }
+			}
+
+			q := period(anyTime().Add(-20*time.Minute), anyTime().Add(20*time.Minute), 1+random.IntN(40))
+			q.Subject = []string{"", "", `b"ob`}[random.IntN(3)]
+			got, _ := c.nodes[0].allRecords(q, func() {
+				n := c.nodes[random.IntN(3)]
+				n.write(record(anyTime()))
+				if len(sums[n]) > 1 {
+					sums[n][1].Time = anyTime()
+					n.write(sums[n][0])
+					sums[n] = sums[n][1:]
+					n.nextFile()
+				}
+			})
+
+			model = slices.DeleteFunc(model, func(r api.AuditRecord) bool {
+				return r.Time.Before(q.Since) || !r.Time.Before(q.Until) || (q.Subject != "" && r.Subject != q.Subject)
+			})
+			if !slices.IsSortedFunc(got, func(a, b api.AuditRecord) int { return a.Time.Compare(b.Time) }) {
+				t.Error("the records are not in the order of their times")
+			}
+			if got, want := sortedReasons(got), sortedReasons(model); !slices.Equal(got, want) {
+				t.Errorf("records:\n%v\nwant:\n%v", got, want)
+			}
+		})
+	}
+}
+
+func sortedReasons(records []api.AuditRecord) (list []string) {
+	for _, r := range records {
+		list = append(list, r.Reason)
+	}
+	return slices.Sorted(slices.Values(list))
+}
+
+// writeDays writes a file for each day, with a connection to wiki at noon.
+func (n *testNode) writeDays(days int) {
+	for day := range days {
+		noon := monday.AddDate(0, 0, day).Add(12 * time.Hour)
+		n.write(api.AuditRecord{Time: noon, Action: api.AuditConnection, Service: "wiki", Subject: "alice"})
+		n.nextFile()
+	}
+}
+
+func (n *testNode) deleteFile(first int) {
+	must(n.tb, os.Remove(fmt.Sprintf("%s/audit-%012d.jsonl", n.dir, first)))
+}
+
+func TestSearchSaysWhatItCannotKnow(t *testing.T) {
+	tuesday, wednesday := monday.AddDate(0, 0, 1), monday.AddDate(0, 0, 2)
+	for name, tc := range map[string]struct {
+		change func(*testCluster, *api.AuditSearch)
+		want   string // the notices with their kinds; ! marks an incomplete answer
+	}{
+		"nothing": {func(*testCluster, *api.AuditSearch) {}, ""},
+		"stopped": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].stopped = true }, "node-silent!: no answer from gw2"},
+		"stopped, but not asked": {func(c *testCluster, q *api.AuditSearch) {
+			c.nodes[1].stopped = true
+			q.Node = "GW1"
+		}, ""},
+		"removed": {func(c *testCluster, _ *api.AuditSearch) {
+			c.removed = []api.NodeInfo{{Name: "gw9", State: api.NodeRemoved, Since: monday.AddDate(0, 3, 0)}}
+		}, "node-removed: gw9 was removed from the cluster at 2026-06-02"},
+		"removed before the period": {func(c *testCluster, _ *api.AuditSearch) {
+			c.removed = []api.NodeInfo{{Name: "gw9", State: api.NodeRemoved, Since: monday}}
+		}, ""},
+		"earlier release": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].older = 100 }, "node-outdated: gw2"},
+		"earlier release with many records": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].older = 2 },
+			"node-outdated!: gw2 runs an earlier release, which sends only its newest records: those before 2026-03-05 12:00"},
+		"expired": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(1) },
+			"before-trail: gw2 no longer has its records from before 2026-03-03 12:00"},
+		"before the installation": {func(_ *testCluster, q *api.AuditSearch) { *q = period(time.Time{}, monday, 10) },
+			"before-trail: the trail of gw1 begins after this period"},
+		"deleted file": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(2) },
+			"gap: the trail of gw2 has a gap between 2026-03-02 12:00:00 UTC and 2026-03-04 12:00"},
+		"deleted file of another day": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(4) }, ""},
+		"gap that is recorded after the period": {func(c *testCluster, q *api.AuditSearch) {
+			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditGap})
+			*q = period(monday.AddDate(0, 0, 6), monday.AddDate(0, 0, 7), 10)
+		}, "gap: the trail of gw2"},
+		"damaged line": {func(c *testCluster, _ *api.AuditSearch) {
+			must(t, os.WriteFile(c.nodes[1].dir+"/audit-000000000002.jsonl", []byte(strings.Repeat("x", 1<<20)+"\n"), 0o600))
+		}, "gap: the trail of gw2"},
+		"misspelt service": {func(_ *testCluster, q *api.AuditSearch) { q.Service = "wiik" },
+			`unknown-service: no node has a service "wiik", and the searched trails have no connection to it; did you mean: wiki`},
+		"unused service": {func(_ *testCluster, q *api.AuditSearch) { q.Service = "ssh" }, ""},
+		"former service of another node": {func(c *testCluster, q *api.AuditSearch) {
+			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditConnection, Service: "crm"})
+			q.Service = "crm"
+		}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, q := newCluster(t, 2, 1<<20), period(tuesday, wednesday, 10)
+			for _, n := range c.nodes {
+				n.writeDays(5)
+			}
+			c.nodes[0].allRecords(q, func() {}) // the index must notice later changes
+			tc.change(c, &q)
+
+			records, err := c.nodes[0].Records(t.Context(), q)
+			must(t, err)
+			accesses, err := c.nodes[0].Accesses(t.Context(), q)
+			must(t, err)
+			for _, notices := range [][]api.SearchNotice{records.Notices, accesses.Notices} {
+				if got := describe(notices); !strings.Contains(got, tc.want) || (tc.want == "" && got != "") {
+					t.Errorf("notices:\n%swant: %s", got, tc.want)
+				}
+			}
+		})
+	}
+}
+
+func describe(notices []api.SearchNotice) (text string) {
+	for _, n := range notices {
+		if n.Incomplete {
+			n.Kind += "!"
+		}
+		text += fmt.Sprintf("%s: %s; %s\n", n.Kind, n.Text, n.Hint)
+	}
+	return text
+}
+
+func TestNodeThatHasForgottenASearchSaysSo(t *testing.T) {
+	c := newCluster(t, 2, 1<<20)
+	c.nodes[1].writeDays(5)
+
+	records, notices := c.nodes[0].allRecords(period(monday, time.Time{}, 3), c.nodes[1].snapshots.clear)
+	if got := describe(notices); len(records) != 5 || !strings.Contains(got, "interrupted!: gw2") {
+		t.Errorf("%d records, and the notices:\n%s", len(records), got)
+	}
+}
+
+func TestSearchOfAnotherNodeDoesNotReadThisTrail(t *testing.T) {
+	c := newCluster(t, 2, 1<<20)
+	c.nodes[1].writeDays(5)
+	must(t, os.RemoveAll(c.nodes[0].dir))
+
+	found, err := c.nodes[0].Newest(t.Context(), api.AuditQuery{Node: "gw2", Limit: 3})
+	if err != nil || len(found.Records) != 3 || !found.More {
+		t.Errorf("%+v, %v", found, err)
+	}
+}
+
+func TestEarlierReleaseGetsTheNewestRecords(t *testing.T) {
+	n := newCluster(t, 1, 500).nodes[0]
+	n.writeDays(9)
+
+	text, err := n.AnswerNewest(t.Context(), []byte(`{"service":"wiki","limit":10000}`))
+	must(t, err)
+	var found api.AuditResult
+	must(t, json.Unmarshal(text, &found))
+	if len(text) > 500 || !found.More || found.Records[len(found.Records)-1].Time.Day() != 10 {
+		t.Errorf("answer: %s", text)
+	}
+}
+
+func TestWrongCursorIsRefused(t *testing.T) {
+	n := newCluster(t, 1, 1<<20).nodes[0]
+	for _, text := range []string{"%", "e30", cursor{Before: position{Time: monday}}.String()} {
+		if _, err := n.Records(t.Context(), api.AuditSearch{Cursor: text}); err == nil {
+			t.Errorf("%q is accepted", text)
+		}
+	}
+}
