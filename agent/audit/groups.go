@@ -4,7 +4,7 @@ package audit
 
 import "slices"
 
-// maxGroupBytes limits the groups in the record of a sign-in, as JSON. It is enough for 50 of Entra's IDs.
+// maxGroupBytes limits the groups in the record of a sign-in, as JSON. It is enough for 50 UUIDs.
 const maxGroupBytes = 2048
 
 // recordedGroups returns the first groups that fit into a record, or nil, and the number of the others.

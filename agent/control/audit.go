@@ -36,7 +36,7 @@ func (s *Server) auditQueryOf(r *http.Request, limit int,
 	if q.Service, q.Node, err = place(q.Service, r.FormValue("node")); err != nil {
 		return q, err
 	}
-	if q.Since, err = timeOf(r, "since"); err != nil {
+	if q.Since, err = parseTime("since", r.FormValue("since")); err != nil {
 		return q, err
 	}
 	if text := r.FormValue("limit"); text != "" {
@@ -49,9 +49,9 @@ func (s *Server) auditQueryOf(r *http.Request, limit int,
 	return q, nil
 }
 
-// timeOf reads a parameter with a time. A missing one is zero.
-func timeOf(r *http.Request, name string) (t time.Time, err error) {
-	if text := r.FormValue(name); text != "" && t.UnmarshalText([]byte(text)) != nil {
+// parseTime reads the text of a parameter. An empty one is the zero time.
+func parseTime(name, text string) (t time.Time, err error) {
+	if text != "" && t.UnmarshalText([]byte(text)) != nil {
 		return t, badRequest(name+": want a time such as 2026-03-01T12:00:00Z", "")
 	}
 	return t, nil

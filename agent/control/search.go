@@ -68,7 +68,7 @@ func (s *Server) searchOf(r *http.Request) (q api.AuditSearch, err error) {
 		return q, err
 	}
 
-	q.Until, err = timeOf(r, "until")
+	q.Until, err = parseTime("until", r.FormValue("until"))
 	if err == nil && !q.Until.IsZero() && !q.Until.After(q.Since) {
 		err = badRequest("until is not after since", "until is the first instant after the period")
 	}

@@ -13,7 +13,7 @@ import (
 
 func TestUsersCannotFillTheClassOfAdministrators(t *testing.T) {
 	privileged := []string{api.AuditKill, api.AuditLock, api.AuditUnlock, api.AuditPolicy, api.AuditCluster, api.AuditGap,
-		api.AuditCertificate, api.AuditKeep}
+		api.AuditCertificate, api.AuditKeep, api.AuditDrill}
 	for _, action := range api.AuditActions() {
 		record := &api.AuditRecord{Action: action, Reason: "logout"}
 		if classOf(record) == classAdmin && !slices.Contains(privileged, action) {

@@ -41,7 +41,8 @@ func appendLower(to, text []byte) (_ []byte, ascii bool) {
 	to = append(to, text...)
 	var bits byte
 	for i, c := range to {
-		if bits |= c; c-'A' < 26 {
+		bits |= c
+		if c-'A' < 26 {
 			to[i] = c + 'a' - 'A'
 		}
 	}

@@ -12,17 +12,17 @@ import (
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
-// kind says what a question asks for.
-type kind string
+// resultKind says what a question asks for.
+type resultKind string
 
 const (
-	kindRecords  kind = "records"
-	kindAccesses kind = "accesses"
+	kindRecords  resultKind = "records"
+	kindAccesses resultKind = "accesses"
 )
 
 // finder finds one kind of results.
 type finder[T any] struct {
-	kind kind
+	kind resultKind
 	// find adds the results of one node to a page.
 	find func(context.Context, *snapshot, *api.AuditSearch, *page[T]) error
 	// olderQueries returns the queries whose records find needs from a node of an earlier release.
@@ -31,7 +31,7 @@ type finder[T any] struct {
 
 // question asks a node for its part of a page. Nodes send it to each other in JSON.
 type question struct {
-	Kind   kind            `json:"kind"`
+	Kind   resultKind      `json:"kind"`
 	Query  api.AuditSearch `json:"query"`
 	Search string          `json:"search,omitempty"` // empty: no further page will follow
 	Before position        `json:"before,omitzero"`

@@ -68,7 +68,7 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 	return oldestFirst(m.page.results), status, nil
 }
 
-func questionFor(search api.AuditSearch, k kind, pages paging) (*question, error) {
+func questionFor(search api.AuditSearch, k resultKind, pages paging) (*question, error) {
 	q := &question{Kind: k, Query: search}
 	q.Query.Cursor = ""
 

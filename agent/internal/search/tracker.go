@@ -105,7 +105,7 @@ func accessOf(r *api.AuditRecord, line uint64) access {
 }
 
 func (t tracker) historyOf(r *api.AuditRecord) *history {
-	h := t.find(r.Session, r.Service, r.Account, r.Source.Addr())
+	h := t.find(r.Session, r.Subject, r.Service, r.Account, r.Source.Addr())
 	if h == nil {
 		h = &history{service: strings.Clone(r.Service), account: strings.Clone(r.Account), source: r.Source.Addr()}
 		t[r.Session] = append(t[r.Session], h)
@@ -118,9 +118,10 @@ func (t tracker) historyOf(r *api.AuditRecord) *history {
 	return h
 }
 
-func (t tracker) find(id session.ID, service, account string, source netip.Addr) *history {
+func (t tracker) find(id session.ID, subject, service, account string, source netip.Addr) *history {
 	for _, h := range t[id] {
-		if h.service == service && h.account == account && h.source == source {
+		isOtherUser := subject != "" && h.user.Subject != "" && subject != h.user.Subject
+		if !isOtherUser && h.service == service && h.account == account && h.source == source {
 			return h
 		}
 	}
@@ -189,7 +190,7 @@ func (a *access) limitTo(end time.Time, why string) {
 
 // move gives a history to the session that has taken over its connections. That session can have records already.
 func (t tracker) move(h *history, from, to session.ID) {
-	if other := t.find(to, h.service, h.account, h.source); other != nil {
+	if other := t.find(to, h.user.Subject, h.service, h.account, h.source); other != nil {
 		t.remove(to, other)
 		for _, a := range other.accesses {
 			h.add(a)
