@@ -80,6 +80,7 @@ func (p *proxyProcess) run() error {
 		return p.cluster.Run(ctx)
 	})
 	t.stopDeciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
+		p.auditSearch.Run,
 		p.orders.Run, p.logins.Run, p.revoker.Run, p.signals.Run, p.scim.Run, p.hub.Run, p.reloads,
 		func(ctx context.Context) error { return p.fleet.endRetired(ctx, p.revoker) },
 		func(ctx context.Context) error { return p.certs.renew(ctx, p.cluster, p.metrics, p.fleet.publish) })

@@ -45,6 +45,8 @@ var allowed = map[string][]string{
 	"GET /metrics":           {rootOnly},
 
 	"GET /v1/cluster/connections": {api.AdminView},
+	"GET /v1/audit/records":       {api.AdminView},
+	"GET /v1/audit/accesses":      {api.AdminView},
 	"GET /v1/connectors":          {api.AdminView},
 	"POST /v1/connectors/token":   {api.AdminCluster},
 	"POST /v1/connectors/revoke":  {api.AdminCluster},

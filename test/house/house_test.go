@@ -75,10 +75,14 @@ var ours = map[string][]string{
 	"agent/internal/textfile": {},
 	"agent/internal/spelling": {},
 
+	"agent/internal/auditline": {"agent/api"},
+	"agent/internal/search": {"agent/api", "agent/session", "agent/internal/spelling",
+		"agent/audit/trail", "agent/internal/auditline"}, // it reads their files
+
 	"agent": {"internal/statements", // the only package that knows all parts
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
 		"agent/hostclock", "agent/identity", "agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/providerlogout", "agent/identity/registry", "agent/identity/saml",
-		"internal/servermark", "agent/internal/order",
+		"internal/servermark", "agent/internal/order", "agent/internal/search",
 		"agent/identity/tokenstore", "agent/memory", "agent/metrics", "agent/replication", "agent/revocation",
 		"agent/revocation/signals", "agent/rundir", "agent/sandbox", "agent/servercert", "agent/session", "agent/store", "agent/terminator",
 		"bpf", "gossip/pki", "proxy", "proxy/web", "agent/atomicfile", "agent/internal/legacy",
@@ -201,7 +205,7 @@ var ours = map[string][]string{
 		"internal/tcpstate", "internal/authority", "internal/loopback", "internal/dialout"},
 	// the limits of its HTTP client; it reads the trail
 	"agent/audit/forward": {"agent/api", "agent/atomicfile", "agent/jose", "agent/audit/trail"},
-	"agent/audit/trail":   {"agent/api", "agent/session", "agent/atomicfile"},
+	"agent/audit/trail":   {"agent/api", "agent/session", "agent/atomicfile", "agent/internal/auditline"},
 	"agent/dashboard":     {},
 	"agent/hostclock":     {"agent/session"},
 	"agent/indexheap":     {},
