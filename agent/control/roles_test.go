@@ -47,6 +47,8 @@ var allowed = map[string][]string{
 
 	"GET /v1/cluster/connections": {api.AdminView},
 	"GET /v1/cluster/sessions":    {api.AdminView},
+	"GET /v1/audit/records":       {api.AdminView},
+	"GET /v1/audit/accesses":      {api.AdminView},
 	"GET /v1/connectors":          {api.AdminView},
 	"POST /v1/connectors/token":   {api.AdminCluster},
 	"POST /v1/connectors/revoke":  {api.AdminCluster},

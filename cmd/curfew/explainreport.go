@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
@@ -71,7 +70,7 @@ func circumstances(e *api.Explanation) (words string) {
 		words = " for " + e.Method + " " + e.Path
 	}
 	if !e.At.IsZero() {
-		words += " at " + localTime(e.At)
+		words += " at " + when(e.At)
 	}
 	return words
 }
@@ -153,10 +152,8 @@ func describeConditions(b *strings.Builder, list []api.Condition, indent string)
 }
 
 func describeLimit(l api.AccessLimit) string {
-	return fmt.Sprintf("%s (%s)", localTime(l.At), cmp.Or(limitWords[l.By], l.By))
+	return fmt.Sprintf("%s (%s)", when(l.At), cmp.Or(limitWords[l.By], l.By))
 }
-
-func localTime(t time.Time) string { return t.Local().Format(time.DateTime + " MST") }
 
 // printPeople prints who may connect. Nodes that agree about a person share a row.
 func printPeople(w io.Writer, e *api.Explanation) error {
