@@ -6,6 +6,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -13,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/internal/search"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -31,7 +33,12 @@ func (p *proxyProcess) setUpAudit() (err error) {
 		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed,
 		Resolve: func(who session.Match) (_, _ []session.Identity) { return p.table.Resolve(who) }})
 	p.trail.AtEnd(p.audit.Flush)
-	p.trail.AfterEnd(p.audit.Stopped)
+	p.trail.AfterEnd(func() {
+		// A privileged process that is dying can still accept records, because its sockets close one after the other.
+		if !errors.Is(context.Cause(p.tasks.ctx), enforcer.ErrEnforcerGone) {
+			p.audit.Stopped()
+		}
+	})
 	p.trail.ShareOut(p.initial.Audit.Dir, func() (time.Duration, int64) {
 		c := p.config.Load().Audit
 		return c.Keep, int64(c.MaxSize) << 20
