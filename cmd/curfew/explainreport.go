@@ -6,10 +6,12 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/listing"
 )
@@ -94,7 +96,7 @@ func describeAccess(a *api.SessionAccess) string {
 	if a.Source.IsValid() {
 		field("source:", fmt.Sprintf("%s (%s)", a.Source, cmp.Or(sourceWords[a.SourceFrom], a.SourceFrom)))
 	} else {
-		field("source:", "not known; give one with --source (a policy engine gets 127.0.0.1)")
+		field("source:", "not known; give one with --source")
 	}
 
 	field("answer:", strings.TrimSuffix(a.Answer+": "+a.Why, ": "))
@@ -157,16 +159,15 @@ func describeLimit(l api.AccessLimit) string {
 
 // printPeople prints who may connect. Nodes that agree about a person share a row.
 func printPeople(w io.Writer, e *api.Explanation) error {
-	type row struct{ user, issuer, subject, session, source, accounts, answer string }
+	type row struct{ user, issuer, subject, session, accounts, answer string }
 	var rows []row
 	nodes := map[row][]string{}
+	sources := map[row]string{} // only the nodes with a connection know one
+	names := namesakes.Index{}
 
 	for _, n := range e.Nodes {
 		for _, a := range n.Access {
 			r := row{user: a.User, issuer: a.Issuer, subject: a.Subject, session: a.Session.Short(), answer: shortAnswer(&a)}
-			if a.Source.IsValid() {
-				r.source = a.Source.String()
-			}
 			for _, account := range a.Accounts {
 				r.accounts = strings.TrimPrefix(r.accounts+", "+account.Name, ", ")
 			}
@@ -175,23 +176,34 @@ func printPeople(w io.Writer, e *api.Explanation) error {
 				rows = append(rows, r)
 			}
 			nodes[r] = append(nodes[r], n.Node)
+			names.Add(a.User, a.Issuer)
+			if a.Source.IsValid() {
+				sources[r] = a.Source.String()
+			}
 		}
 	}
 	slices.SortStableFunc(rows, func(a, b row) int { return cmp.Compare(a.user, b.user) })
 
 	t := newTable(w, "USER", "SESSION", "SOURCE", "ACCOUNTS", "NODES", "MAY CONNECT")
 	for _, r := range rows {
-		t.row(r.user, r.session, r.source, r.accounts, listing.FirstFew(nodes[r], ", "), r.answer)
+		user := r.user + names.Suffix(r.user, r.issuer)
+		t.row(user, r.session, sources[r], r.accounts, listing.FirstFew(nodes[r], ", "), r.answer)
 	}
 	if err := t.flush(); err != nil {
 		return err
 	}
 
+	refusing := map[int][]string{} // by the number of people
 	for _, n := range e.Nodes {
 		if n.Refused > 0 {
-			fmt.Fprintf(w, "%s refuses %s with a live session\n", text.Clean(n.Node), text.Count(n.Refused, "other user"))
+			refusing[n.Refused] = append(refusing[n.Refused], n.Node)
 		}
 	}
+	for _, count := range slices.Sorted(maps.Keys(refusing)) {
+		fmt.Fprintf(w, "refused on %s: %s with a live session\n", text.Clean(listing.FirstFew(refusing[count], ", ")),
+			text.Count(count, "other user"))
+	}
+
 	_, err := fmt.Fprintln(w, "people without a live session are not listed")
 	return err
 }

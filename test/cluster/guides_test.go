@@ -5,22 +5,27 @@
 package cluster
 
 import (
+	"bytes"
+	"crypto/tls"
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 var (
 	guideHosts = []string{"gw", "db1", "db2"}
 
 	// varying matches numbers, times, addresses, IDs and tokens.
-	varying = regexp.MustCompile(`curfew-join-\S+|\b[0-9a-f]{12}\b|\b\d[\w.:-]*`)
+	varying = regexp.MustCompile(`curfew-join-\S+|\b[0-9a-f]{12}\b|\b[0-9a-z]{10}\b|\b\d[\w.:µ-]*( ago)?|\bnow\b`)
 )
 
 func normalized(output string) string {
@@ -42,7 +47,7 @@ func (r *rig) follow(t *testing.T, page, heading string, code int) {
 
 		run := func() error {
 			res := r.nodes[slices.Index(guideHosts, host)].Curfew(t, strings.Fields(command)...)
-			got := res.Stdout + res.Stderr
+			got := strings.ReplaceAll(res.Stdout+res.Stderr, r.nodes[1].ConfigPath(), "/etc/curfew/curfew.yaml")
 			for i, name := range guideHosts {
 				got = strings.ReplaceAll(got, r.nodes[i].Name, name)
 			}
@@ -90,4 +95,59 @@ func TestGuideOnALostNode(t *testing.T) {
 	r.waitJoined(t, r.nodes[:2]...)
 	r.follow(t, "lost-node.md", "When a node is lost", 0)
 	r.nodes[1].warnsOfRemoved(t, false)
+}
+
+func TestGuideForTheSecurityOfficer(t *testing.T) {
+	t.Parallel()
+	hosts := harness.NewNetwork(t, len(guideHosts))
+	upstream := hosts.Addr(1) + ":9100"
+	listener, err := hosts.Hosts[1].Listen(upstream)
+	if err != nil {
+		t.Fatal(err)
+	}
+	peers.Serve(t, listener, peers.Echo)
+
+	const rule = `"dba" in identity.groups && identity.subject != "guest"`
+	r := newRig(t, harness.ClusterConfig{Nodes: len(guideHosts), Net: hosts, Service: ", local: true",
+		Services: fmt.Sprintf("  - {name: db, upstream: %q, allow: '%s'}\n", upstream, rule)})
+	for _, n := range r.nodes[1:] {
+		r.nodes[0].MustCurfew(t, "cluster", "promote", n.Name)
+	}
+
+	// The random names must sort as those in the guide do.
+	slices.SortFunc(r.nodes, func(a, b *node) int { return strings.Compare(a.Name, b.Name) })
+	r.nodes = append(r.nodes[2:], r.nodes[:2]...)
+	gw, db1 := r.nodes[0], r.nodes[1]
+
+	connect := func(user, group string) {
+		_, creds := gw.CreateSession(t, user, 8*time.Hour, "--group", group)
+		tcp, err := gw.Host.Dial("", db1.Gateway, harness.Timeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { tcp.Close() })
+
+		s := &stream{conn: tls.Client(tcp, creds.TLS(t, "db"))}
+		if err := s.ask(); (err == nil) != (group == "dba") {
+			t.Fatalf("%s: %v", user, err)
+		}
+	}
+	connect("mallory", "dba")
+	gw.MustCurfew(t, "kill", "--subject", "mallory")
+	connect("alice", "dba")
+	connect("bob", "staff")
+
+	file, err := os.ReadFile(db1.ConfigPath())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(db1.ConfigPath(), bytes.ReplaceAll(file, []byte(`"dba"`), []byte(`"bda"`)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, question := range []string{"Does every node enforce?", "Would a kill work right now?", "Who is connected now?",
+		"Who can reach db?", "Why is bob refused?", "Whom would this change cut?", "Who was on db last Tuesday?",
+		"Who was refused?"} {
+		r.follow(t, "security-questions.md", question, 0)
+	}
 }

@@ -49,7 +49,7 @@ func TestQuestionsOfAnOfficer(t *testing.T) {
 	expect(t, ask("db", "--subject", "alice"), 0, "127.0.0.7 (assumed", "(the service's limit)\nlater:")
 	expect(t, ask("db", "--subject", "alice", "--source", "10.1.2.3"), 6, "isLoopback()   <-- refuses")
 	expect(t, ask("db", "--subject", "alice", "--at", "2h"), 3, "the session ends before that time")
-	expect(t, ask("db"), 0, "alice", "refuses 1 other user")
+	expect(t, ask("db"), 0, "alice", ": 1 other user")
 	expect(t, ask("one", "--subject", "bob"), 6, "fewer than 1 connections are open   <-- refuses")
 
 	expect(t, ask("wiki", "--subject", "bob"), 0, "each request gets its own answer")
@@ -86,7 +86,7 @@ func TestEachNodeAnswersForItself(t *testing.T) {
 		return nil
 	})
 	expect(t, here.Curfew(t, "explain", "echo", "--subject", "alice"), 3, "differs between nodes", "takes connections")
-	expect(t, here.Curfew(t, "explain", "echo"), 0, there.Name, here.Name+" refuses 1 other user")
+	expect(t, here.Curfew(t, "explain", "echo"), 0, there.Name, "refused on "+here.Name+": 1 other user")
 
 	there.Stop(t)
 	expect(t, here.Curfew(t, "explain", "echo", "--subject", "alice"), 3, "no answer from "+there.Name)

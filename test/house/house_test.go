@@ -91,6 +91,19 @@ var ours = map[string][]string{
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate",
 		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
 	},
+	"agent/internal/health": { // it reads the state of these parts
+		"agent/api", "agent/audit", "agent/cluster", "agent/config", "agent/identity", "agent/identity/saml",
+		"agent/internal/settings", "agent/session", "internal/statements",
+	},
+	"agent/internal/doctor": { // it tries these parts
+		"agent/api", "agent/authz", "agent/config", "agent/identity", "agent/identity/openid",
+		"agent/identity/registry", "agent/internal/catalog", "agent/internal/health", "agent/internal/hub",
+		"agent/internal/scim", "agent/sandbox", "agent/session", "proxy",
+	},
+	"agent/internal/drill": { // it uses the real proxy, and kills as an operator does
+		"agent/api", "agent/atomicfile", "agent/audit", "agent/internal/order", "agent/session", "agent/terminator",
+		"bpf", "internal/listing", "proxy",
+	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
 		"internal/listing", "internal/loopback", "internal/dialout", "internal/servermark", "internal/shell",
