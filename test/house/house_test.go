@@ -33,11 +33,12 @@ var ours = map[string][]string{
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
 		"cmd/internal/connector", "internal/dialout", "agent/atomicfile", "internal/proxyenv",
 		"cmd/internal/proclist", "internal/procmark", "internal/reaper", // keep and doctor
+		"cmd/internal/nodehealth",
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
 	"cmd/text":        {},
 	"cmd/top": {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing",
-		"cmd/internal/proclist"},
+		"cmd/internal/proclist", "cmd/internal/nodehealth"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
 		"cmd/text", "internal/listing"},
@@ -70,6 +71,7 @@ var ours = map[string][]string{
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
 	"cmd/internal/logbuffer":  {},
+	"cmd/internal/nodehealth": {"agent/api", "cmd/text"},
 	"cmd/internal/proclist":   {"agent/api"},
 	"cmd/internal/namesakes":  {"agent/api"},
 	"agent/internal/textfile": {},
@@ -89,6 +91,7 @@ var ours = map[string][]string{
 		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover", "agent/internal/limitchange",
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate",
+		"agent/internal/health", "agent/internal/doctor", "agent/internal/drill",
 		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
 	},
 	"agent/internal/health": { // it reads the state of these parts
@@ -227,7 +230,7 @@ var ours = map[string][]string{
 	"agent/indexheap":     {},
 	"agent/jose":          {},
 	"agent/memory":        {},
-	"agent/metrics":       {"agent/internal/order", "agent/session"},
+	"agent/metrics":       {"agent/internal/order", "agent/session", "agent/api"},
 	"agent/page":          {},
 	"agent/quota":         {},
 	"agent/sandbox":       {},

@@ -23,7 +23,7 @@ var documented = []struct {
 	{"route", "agent", `"((?:GET|POST|PUT|PATCH|DELETE) /\w[^"]*)"`, "api.md", "`NAME`"},
 	{"path", "agent", `\b[pP]ath[A-Z]\w* += (?:path\w+ \+ )?"([^"]+)"`, "api.md", "`[^`\n]*NAME"},
 	{"SCIM route", "agent/internal/scim", `" \+ base \+ "([^"]+)"`, "api.md", "/NAME`"},
-	{"field", "agent/api", `json:"(\w+)`, "api.md audit.md explain.md", "`NAME`"},
+	{"field", "agent/api", `json:"(\w+)`, "api.md audit.md explain.md drill.md", "`NAME`"},
 	{"error or event", "agent/api", `\t(?:Code|Event)\w+ += "([^"]+)"`, "api.md", "`NAME`"},
 	{"action", "agent/api", `\tAudit\w+ += "([^"]+)"`, "audit.md", "\n\\| `NAME` \\|"},
 	{"reason", "agent/session", ` Reason = "([^"]+)"`, "audit.md", "`NAME`"},
