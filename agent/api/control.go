@@ -31,6 +31,14 @@ type ServiceInfo struct {
 	Connector string `json:"connector,omitempty"`
 	// Warning is set if Nodes have different upstreams that are not declared replicas.
 	Warning *Problem `json:"warning,omitempty"`
+	// Accounts are those of the server that users get without a password.
+	Accounts []AccountInfo `json:"accounts,omitempty"`
+}
+
+// AccountInfo describes an account of a service to operators.
+type AccountInfo struct {
+	Name  string `json:"name"`
+	Allow string `json:"allow"` // the CEL expression, which must hold besides that of the service
 }
 
 // States of a session.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -34,5 +35,15 @@ func TestOnlyReplicasMayShareAnAuthority(t *testing.T) {
 		if got := newCatalog([]Member{member("a", s), member("b", s)}, nil).SharedAuthorities(); len(got) != want {
 			t.Errorf("local: %v: %v", local, got)
 		}
+	}
+}
+
+func TestOperatorsSeeAllAccountsWithTheirRules(t *testing.T) {
+	db := offered("db", "postgres", "db:5432", "true", false)
+	db.AccountRules = []authz.AccountRule{{Name: "owner", Allow: "false"}, {Name: "reader", Allow: "true"}}
+
+	got := newCatalog([]Member{member("gw"), member("a", db)}, nil).Services()[0].Accounts
+	if want := []api.AccountInfo{{Name: "owner", Allow: "false"}, {Name: "reader", Allow: "true"}}; !slices.Equal(got, want) {
+		t.Errorf("got %+v", got)
 	}
 }

@@ -175,8 +175,15 @@ func (c *Catalog) Services() (list []api.ServiceInfo) {
 		first := e.replicas[0]
 		connector, _ := e.connector()
 		list = append(list, api.ServiceInfo{Name: e.name, Protocol: first.Protocol, Listen: first.Listen,
-			PlainListen: first.PlainListen, Upstream: first.Upstream, Allow: first.Allow,
+			PlainListen: first.PlainListen, Upstream: first.Upstream, Allow: first.Allow, Accounts: first.accountInfos(),
 			Nodes: e.nodes(), Remote: first.member != c.Self(), Connector: connector, Warning: c.warning(e)})
+	}
+	return list
+}
+
+func (s *Service) accountInfos() (list []api.AccountInfo) {
+	for _, rule := range s.AccountRules {
+		list = append(list, api.AccountInfo{Name: rule.Name, Allow: rule.Allow})
 	}
 	return list
 }
