@@ -2,7 +2,10 @@
 
 package api
 
-import "time"
+import (
+	"net/netip"
+	"time"
+)
 
 // ConnectorInfo describes the connectors with one name.
 type ConnectorInfo struct {
@@ -13,6 +16,10 @@ type ConnectorInfo struct {
 	Nodes    []string          `json:"nodes,omitempty"`    // the members to which it is connected
 	// AwaySince is when it has left the last member. It is zero while there are Nodes.
 	AwaySince time.Time `json:"away_since,omitzero"`
+	// Version is what one of them claims, and Address is where a member sees it come from. Both can be a minute old.
+	// Earlier releases, and members with too many connectors, leave them empty.
+	Version string     `json:"version,omitempty"`
+	Address netip.Addr `json:"address,omitzero"`
 }
 
 // ConnectorTokenRequest requests a token with which connectors can join.

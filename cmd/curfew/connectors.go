@@ -34,7 +34,7 @@ func (a *app) newConnectorsCmd() *cobra.Command {
 			if a.json() {
 				return a.printJSON(list)
 			}
-			t := newTable(a.out, "NAME", "STATE", "LABELS", "SERVICES", "NODES", "TOKEN")
+			t := newTable(a.out, "NAME", "STATE", "LABELS", "SERVICES", "NODES", "TOKEN", "VERSION", "ADDRESS")
 			for _, k := range list {
 				t.row(connectorCells(k)...)
 			}
@@ -57,8 +57,13 @@ func connectorCells(k api.ConnectorInfo) []string {
 	if !k.AwaySince.IsZero() {
 		state += ", seen " + text.Ago(k.AwaySince)
 	}
+
+	address := ""
+	if k.Address.IsValid() {
+		address = k.Address.String()
+	}
 	return []string{k.Name, state, dialout.Labels(k.Labels).String(), strings.Join(k.Services, ", "),
-		listing.FirstFew(k.Nodes, ", "), k.Token}
+		listing.FirstFew(k.Nodes, ", "), k.Token, k.Version, address}
 }
 
 // connectorToken is curfew cluster token with --connector.

@@ -53,6 +53,7 @@ type Hello struct {
 	Join    *Join    `json:"join,omitempty"`    // in place of a certificate
 	Renew   bool     `json:"renew,omitempty"`   // its certificate
 	Members []string `json:"members,omitempty"` // the IDs of those that it dials
+	Version string   `json:"version,omitempty"` // of its program, with Spare; see Origin
 }
 
 // Join asks for the first certificate.

@@ -27,6 +27,8 @@ type Connector struct {
 	// An offer leaves these two out if the connector before has the same token.
 	Token  string         `json:"t,omitempty"`
 	Labels dialout.Labels `json:"l,omitempty"`
+
+	dialout.Origin // an offer that is too long leaves it out
 }
 
 func packConnectors(list []Connector) []Connector {
@@ -41,6 +43,10 @@ func packConnectors(list []Connector) []Connector {
 }
 
 func unpackConnectors(list []Connector) []Connector {
+	for i := range list {
+		list[i].Origin = list[i].Clean()
+	}
+
 	for i := 1; i < len(list); i++ {
 		if list[i].Token == "" {
 			list[i].Token, list[i].Labels = list[i-1].Token, list[i-1].Labels
@@ -184,9 +190,30 @@ func (c *Catalog) Connectors() (list []api.ConnectorInfo) {
 			info.AwaySince = time.Time{}
 		}
 		slices.Sort(info.Nodes)
+
+		origin := originOf(c.connectors[name])
+		info.Version = origin.Version
+		info.Address = origin.Address
 		list = append(list, info)
 	}
 	return list
+}
+
+// originOf returns the origin of a connector at a member to which it is connected, or else its last one. Members of
+// earlier releases know none.
+func originOf(seen []sighting) (origin dialout.Origin) {
+	var left time.Time
+	for _, s := range seen {
+		switch {
+		case !s.Address.IsValid():
+		case s.connected():
+			return s.Origin
+		case !s.AwaySince.Before(left):
+			origin = s.Origin
+			left = s.AwaySince
+		}
+	}
+	return origin
 }
 
 // DisputedConnectors reports the names of connectors that other hosts have, too.

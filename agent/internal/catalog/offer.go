@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
 // Offer is what a member publishes about itself, in JSON. All members store it, so fields may only be added.
@@ -72,8 +73,8 @@ type Service struct {
 	TrustedOrigins []string `json:"trusted_origins,omitempty"`
 }
 
-// Encode returns the offer in JSON. If that is longer than size, it leaves out the last connectors, and then the
-// last services. It counts both.
+// Encode returns the offer in JSON. If that is longer than size, it leaves out the origins of all connectors,
+// then the last connectors, and then the last services. It counts the connectors and services.
 func (o Offer) Encode(size int) (data []byte, omitted int) {
 	count := func() int { return len(o.Services) + len(o.Connectors) }
 	all := count()
@@ -83,6 +84,10 @@ func (o Offer) Encode(size int) (data []byte, omitted int) {
 		switch {
 		case len(data) <= size || count() == 0:
 			return data, all - count()
+		case slices.ContainsFunc(o.Connectors, func(c Connector) bool { return c.Origin != dialout.Origin{} }):
+			for i := range o.Connectors {
+				o.Connectors[i].Origin = dialout.Origin{}
+			}
 		case len(o.Connectors) > 0:
 			o.Connectors = o.Connectors[:len(o.Connectors)*9/10]
 		default:

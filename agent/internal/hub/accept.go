@@ -55,6 +55,7 @@ func (h *Hub) Accept(conn net.Conn, leaf *x509.Certificate, source netip.AddrPor
 		return nil, err
 	}
 	s := &spare{Spare: Spare{conn, InstanceOf(leaf)}, expires: leaf.NotAfter, news: news}
+	s.origin = dialout.Origin{Version: hello.Version, Address: source.Addr()}.Clean()
 	return func() { h.keep(claims, s, source) }, nil
 }
 

@@ -7,6 +7,7 @@
 //	spares.go    the connections that wait, and the dials that wait for them
 //	dial.go      turns a spare into an upstream connection
 //	roster.go    the connectors that this member knows
+//	origins.go   their versions and addresses
 //	removals.go  those that it refuses
 //	sign.go      their certificates, at an authority
 //	operate.go   tokens and removals, for operators
@@ -68,6 +69,7 @@ type Hub struct {
 	hosts        map[string]*host         // by name
 	spares       int                      // of all hosts
 	dirty        bool                     // the roster is not published
+	published    time.Time                // when it last was
 	cluster      string                   // to which the hosts belong
 	removals     map[string]pki.Removal   // the last one of each name
 	removedNodes map[string]bool          // by ID

@@ -34,8 +34,9 @@ const (
 // entry is what a member stores about the connectors with one name.
 type entry struct {
 	dialout.Claims
-	AwaySince   time.Time `json:"away_since,omitzero"`
-	OtherTokens []string  `json:"other_tokens,omitempty"` // of stand-ins
+	AwaySince   time.Time      `json:"away_since,omitzero"`
+	OtherTokens []string       `json:"other_tokens,omitempty"` // of stand-ins
+	Origin      dialout.Origin `json:"origin,omitzero"`
 }
 
 // stored is the content of rosterFile.
@@ -150,6 +151,7 @@ func (h *Hub) sweep() int {
 			host.AwaySince, h.dirty = now, true
 		}
 	}
+	h.updateOriginsLocked()
 	file, dirty, left := stored{Cluster: cluster}, h.dirty, len(h.hosts)
 	h.cluster, h.dirty = cluster, false
 	if dirty {
@@ -170,7 +172,7 @@ func (h *Hub) publish(file stored, lost bool) {
 	roster := make([]catalog.Connector, len(file.Connectors))
 	for i, e := range file.Connectors {
 		roster[i] = catalog.Connector{Name: e.Name, Labels: e.Labels, Token: e.Token, Holder: e.Holder,
-			AwaySince: e.AwaySince.Truncate(time.Second)}
+			AwaySince: e.AwaySince.Truncate(time.Second), Origin: e.Origin}
 	}
 	h.cfg.Publish(roster, lost)
 	body, _ := json.Marshal(file) // strings and numbers: never fails

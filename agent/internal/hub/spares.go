@@ -38,6 +38,7 @@ type spare struct {
 	expires time.Time  // with the connector's certificate
 	news    int64      // Hub.news before its Welcome
 	read    chan error // gets the result of that goroutine
+	origin  dialout.Origin
 }
 
 // waiter is a dial that needs a spare.

@@ -34,11 +34,14 @@ type Config struct {
 	Name  string   // for a token with a pattern; empty: the first label of the host's name
 	Allow []string // the upstreams that members may ask for
 	Log   *slog.Logger
+
+	Version string // of the program, which members show to operators
 }
 
 // connector is one running connector.
 type connector struct {
 	log       *slog.Logger
+	version   string
 	identity  *identity
 	upstreams *upstreams
 	resets    *resets
@@ -62,7 +65,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	defer identity.close()
 	c := &connector{log: cfg.Log, identity: identity, upstreams: newUpstreams(cfg.Allow), stopper: newStopper(),
-		members: map[string]*member{}, warned: map[string]time.Time{}}
+		members: map[string]*member{}, warned: map[string]time.Time{}, version: cfg.Version}
 	if c.resets, err = newResets(); err != nil {
 		return err
 	}

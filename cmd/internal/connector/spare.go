@@ -142,7 +142,7 @@ func (m *member) connect() (*tls.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := s.greet(m.ctx, conn, dialout.Hello{Spare: true})
+	w, err := s.greet(m.ctx, conn, dialout.Hello{Spare: true, Version: m.version})
 	if err == nil {
 		m.spread.Store(int64(min(max(0, time.Duration(w.Connectors)*dialout.SpreadEach), maxSpread)))
 		if !m.up.Swap(true) {
