@@ -126,6 +126,8 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 	}
 	if conn == nil {
 		<-asked
+		// With a connection, the agent would have seen the attempt itself.
+		signedIn.ReportRefusal(ctx, cfg.Service, refusal)
 		if refusal == nil && (!early || !reflect.DeepEqual(known, signedIn.Store.loadCluster())) { // it is new, or has moved
 			conn, err = t.dialToCarry(ctx, notShared)
 		}
