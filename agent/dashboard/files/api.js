@@ -21,6 +21,15 @@ export async function get(path) {
   return parse(await (await request(path)).text());
 }
 
+/**
+ * ask is get for a question of the administrator. Unlike polling, it keeps the session active.
+ * @param {string} path
+ * @returns {Promise<any>}
+ */
+export async function ask(path) {
+  return parse(await (await request(path, { headers: { "X-Curfew-Active": "1" } })).text());
+}
+
 export async function post(path, body) {
   const headers = { "Content-Type": "application/json" };
   return parse(await (await request(path, { method: "POST", headers, body: JSON.stringify(body) })).text());
@@ -39,12 +48,6 @@ export async function order(path, body) {
     if (error.kill) return error.kill;
     throw error;
   }
-}
-
-// list returns one page of a list, and the length of the whole list.
-export async function list(path) {
-  const response = await request(path);
-  return { items: parse(await response.text()), total: Number(response.headers.get("Curfew-Total")) };
 }
 
 // follow calls each for every event, from those that the agent still has, until the connection ends.

@@ -1,46 +1,27 @@
 // The audit trail of all nodes: who did what, to whom and why.
 
-import { get } from "./api.js";
 import { isolate } from "./bidi.js";
-import { byID, element, fill, notify, plural, words } from "./dom.js";
+import { byID, element, plural, words } from "./dom.js";
 import { label } from "./label.js";
 import { target } from "./locks.js";
+import { timeOf } from "./parts.js";
 import { summary } from "./processes.js";
+import { Search } from "./search.js";
 import { statements } from "./statements.js";
 import { problems } from "./verdict.js";
 
-const limit = 200;
-const day = 24 * 3600 * 1000; // ms
 const pause = 300; // ms without typing, before the search
 
-let latest = 0; // the number of the last search, because answers can overtake each other
 let timer;
 
-export async function loadAudit() {
-  const search = ++latest;
-  const since = new Date(Date.now() - byID("audit-days").value * day).toISOString();
-  const query = new URLSearchParams({ person: byID("audit-person").value, action: byID("audit-action").value, since, limit });
-  try {
-    const found = await get(`audit?${query}`);
-    if (search === latest) show(found);
-  } catch (error) {
-    notify(`The audit trail cannot be read: ${error.message}`, true);
-  }
-}
-
-function show(found) {
-  const records = found.records || [];
-  const none = element("tr", {}, element("td", { className: "empty", colSpan: 4 }, "No record matches."));
-  fill("audit", records.length ? records.toReversed().map(row) : [none]);
-  const silent = found.silent_nodes ? `, without ${found.silent_nodes.join(", ")}` : "";
-  byID("audit-shown").textContent = (found.more ? `the newest ${records.length} records` : plural(records.length, "record")) + silent;
-}
+export const auditSearch = new Search({
+  view: "audit", list: "records", noun: "record", days: 7, columns: 4, rows: (records) => records.map(row),
+});
 
 function row(r) {
-  const at = new Date(r.time);
   const place = [r.service, r.source?.replace(/:\d+$/, ""), r.node].filter(Boolean).join(" · ");
   return element("tr", {},
-    element("td", {}, element("time", { dateTime: r.time }, at.toLocaleTimeString("en-GB"), element("small", {}, at.toLocaleDateString("en-GB")))),
+    element("td", {}, timeOf(r.time)),
     element("td", {}, isolate(r.by) || "–"), element("td", {}, subjects(r) || "–"),
     element("td", {}, what(r), element("small", {}, place)));
 }
@@ -88,7 +69,6 @@ function totals({ kill, verdict }) {
 
 byID("audit-person").addEventListener("input", () => {
   clearTimeout(timer);
-  timer = setTimeout(loadAudit, pause);
+  timer = setTimeout(() => auditSearch.start(), pause);
 });
-byID("audit-action").addEventListener("change", loadAudit);
-byID("audit-days").addEventListener("change", loadAudit);
+byID("audit-action").addEventListener("change", () => auditSearch.start());

@@ -4,6 +4,7 @@ import { get } from "./api.js";
 import { cutButton } from "./cut.js";
 import { byID, bytes, count, duration, element, fill } from "./dom.js";
 import { label, namesakes } from "./label.js";
+import { missingNodes, say } from "./parts.js";
 
 const limit = 100;
 
@@ -31,12 +32,10 @@ export async function loadConnections(mayKill) {
  * @param {string} filter
  * @param {boolean} [mayKill]
  */
-export function showConnections({ connections, total, silent_nodes: silent, outdated_nodes: outdated }, filter, mayKill) {
-  const missing = [
-    silent && `No answer from ${silent.join(", ")}.`, outdated && `Too old to be asked: ${outdated.join(", ")}.`,
-  ].filter(Boolean).join(" ");
-  byID("connections-missing").hidden = missing === "";
-  byID("connections-missing").textContent = `${missing} Their connections are not in this list.`;
+export function showConnections(found, filter, mayKill) {
+  const { connections, total } = found;
+  const missing = missingNodes(found);
+  say("connections-missing", missing && `${missing} Their connections are not in this list.`);
   const nobody = missing ? "Nobody is connected to the other nodes." : "Nobody is connected.";
   const none = element("td", { className: "empty", colSpan: 7 }, filter ? "No connection matches the filter." : nobody);
   const users = connections.map((c) => ({ issuer: c.issuer, subject: c.subject, user_name: c.user }));

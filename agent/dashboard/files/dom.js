@@ -1,5 +1,7 @@
 // Small helpers for elements, texts and numbers.
 
+import { allowWrapping } from "./wrap.js";
+
 export const byID = (id) => document.getElementById(id);
 
 // element returns a new element. Properties are set on it; children are elements or texts. Texts are never parsed as HTML.
@@ -58,10 +60,18 @@ export function notify(text, bad = false) {
  * @param {string} id of the table's body
  * @param {HTMLTableRowElement[]} rows
  */
-export function fill(id, rows) {
-  const titles = byID(id).parentElement.tHead.rows[0].cells;
+export const fill = (id, rows) => fillBody(byID(id), rows);
+
+/**
+ * fillBody is fill for a table that need not be on the page.
+ * @param {HTMLTableSectionElement} body
+ * @param {HTMLTableRowElement[]} rows
+ */
+export function fillBody(body, rows) {
+  const titles = body.parentElement.tHead.rows[0].cells;
   for (const row of rows) {
-    for (const cell of [...row.cells].slice(1)) cell.dataset.title = titles[cell.cellIndex].textContent;
+    for (const cell of [...row.cells].slice(1)) cell.dataset.title = titles[cell.cellIndex].firstChild.textContent;
+    allowWrapping(row);
   }
-  byID(id).replaceChildren(...rows);
+  body.replaceChildren(...rows);
 }

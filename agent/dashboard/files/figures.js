@@ -1,23 +1,32 @@
 // The figures at the top of the page, and what needs attention.
 
 import { get } from "./api.js";
-import { byID, clock, count, element, plural, took } from "./dom.js";
+import { byID, clock, count, took } from "./dom.js";
+import { showLastDrill } from "./drill.js";
+import { problemItem } from "./health.js";
+import { missingNodes, say } from "./parts.js";
 
 const samples = 60; // in the small charts
 
 const history = { sessions: [], connections: [] };
 
+// loadFigures shows the figures that come from the status, and returns the status.
 export async function loadFigures() {
   const status = await get("status");
   byID("node").textContent = status.node;
   document.title = `${status.node} · Curfew`;
   showLine("sessions", status.sessions);
-  showLine("connections", status.connections);
   showKills(status.kills || []);
-  showProblems([...(status.problems || []), ...(status.limitations || [])]);
-  byID("figure-health").textContent = status.ready ? "Active" : "Not ready";
-  byID("figure-health").className = status.ready ? "good" : "warn";
-  byID("detail-health").textContent = status.enforcement === "kernel" ? "by the kernel of this host" : "in user space only";
+  showLastDrill(status.drill);
+  showProblems([...(status.problems || []), ...(status.member_problems || []), ...(status.limitations || [])]);
+  return status;
+}
+
+// countConnections shows the number of connections on all nodes. A silent node delays it.
+export async function countConnections() {
+  const found = await get("cluster/connections?limit=1");
+  showLine("connections", found.total);
+  say("detail-connections", missingNodes(found));
 }
 
 function showLine(name, value) {
@@ -46,15 +55,5 @@ function showKills(kills) {
 function showProblems(problems) {
   const section = byID("problems");
   section.hidden = problems.length === 0;
-  section.lastElementChild.replaceChildren(...problems.map((p) => element("li", {}, element("b", {}, p.about), `: ${p.text}`, element("small", {}, p.hint))));
-}
-
-// showEnforcing adds to the figures how many nodes of the cluster enforce.
-export function showEnforcing(nodes) {
-  const enforcing = nodes.filter((n) => n.state === "alive" && n.ready).length;
-  const passed = nodes.filter((n) => n.state === "left" && n.passed).length; // stopped, and kills need not wait for them
-  const clocks = Math.max(...nodes.map((n) => n.clock_error_seconds || 0));
-  byID("figure-health").textContent = `${enforcing} of ${plural(nodes.length, "node")}`;
-  byID("figure-health").className = enforcing + passed === nodes.length ? "good" : "warn";
-  byID("detail-health").textContent = clocks ? `clocks agree within ${(clocks * 1000).toFixed(1)} ms` : "enforcing";
+  section.lastElementChild.replaceChildren(...problems.map(problemItem));
 }

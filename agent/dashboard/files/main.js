@@ -1,15 +1,20 @@
 // The dashboard: fetches what the visible view shows, every few seconds and after events.
 
+import { accessSearch } from "./accesses.js";
 import { get } from "./api.js";
-import { loadAudit } from "./audit.js";
+import { auditSearch } from "./audit.js";
 import { isolate } from "./bidi.js";
 import { loadConnections } from "./connections.js";
+import { loadConnectors } from "./connectors.js";
 import { byID, element, notify } from "./dom.js";
+import { offerDrill } from "./drill.js";
 import { followEvents } from "./events.js";
-import { loadFigures, showEnforcing } from "./figures.js";
+import { openExplanation } from "./explain.js";
+import { countConnections, loadFigures } from "./figures.js";
+import { showEnforcing } from "./health.js";
 import { loadLocks } from "./locks.js";
 import { loadNodes } from "./nodes.js";
-import { loadServices } from "./services.js";
+import { loadServices, suggestServices } from "./services.js";
 import { countDown, loadSessions } from "./sessions.js";
 
 const interval = 5000; // ms between two updates
@@ -21,7 +26,7 @@ let roles = [];
 let view = "sessions";
 let last = 0;
 let nodesLast = -nodesInterval;
-let members = [];
+let members; // undefined until they are known
 let timer; // for the next update, at the time due
 let due = 0;
 let failed = false; // the notice is about the last update
@@ -33,10 +38,26 @@ const views = {
   locks: () => loadLocks(mayKill()),
   connections: () => loadConnections(mayKill()),
   services: loadServices,
+  connectors: loadConnectors,
   nodes: async () => {},
+  drill: async () => {},
+  explain: async () => {},
+  accesses: async () => {},
   audit: async () => {}, // a search reads much of the disk: only showView and events start one
   events: async () => {},
 };
+
+// forms has the views that ask their question when they are opened, and not at each update.
+const forms = {
+  explain: openExplanation,
+  accesses: (link) => accessSearch.open(link),
+  audit: (link) => auditSearch.open(link),
+};
+
+async function updateHealth() {
+  const [status] = await Promise.all([loadFigures(), updateNodes()]);
+  if (members) showEnforcing(status, members);
+}
 
 async function updateNodes() {
   if (view !== "nodes" && performance.now() - nodesLast < nodesInterval) return;
@@ -63,8 +84,7 @@ async function update() {
   last = performance.now();
   try {
     if (!document.hidden && !document.querySelector("dialog[open]")) { // the focus returns to a button of the list
-      await Promise.all([loadFigures(), updateNodes(), views[view]()]);
-      if (members.length > 1) showEnforcing(members);
+      await Promise.all([updateHealth(), countConnections(), views[view]()]);
       if (failed) notify("");
       failed = false;
     }
@@ -81,25 +101,28 @@ function signedOut(error) {
   notify(`${error.message}. `, error.status !== undefined);
   const href = `/.curfew/sign-in?keep=1&to=${encodeURIComponent(location.pathname)}${location.hash}`;
   byID("notice").append(element("a", { href }, "Sign in again"));
-  for (const rows of document.querySelectorAll("tbody")) rows.replaceChildren();
+  for (const rows of document.querySelectorAll("tbody, #explanation, .outcome, .notices")) rows.replaceChildren();
 }
 
 // changed updates soon, but not after each event if there are many.
 function changed(event) {
   if (event.type === "node") nodesLast = -nodesInterval;
-  if (["kill", "lock", "unlock"].includes(event.type) && view === "audit") loadAudit();
+  if (["kill", "lock", "unlock"].includes(event.type) && view === "audit") auditSearch.refresh();
   schedule(Math.max(minimum - (performance.now() - last), soon));
 }
 
 function showView() {
-  const name = location.hash.slice(1);
+  const [name, query] = location.hash.slice(1).split("?");
   view = name in views ? name : "sessions";
   for (const section of document.querySelectorAll(".view")) section.hidden = section.id !== `view-${view}`;
   for (const link of document.querySelectorAll("nav a")) {
     if (link.hash === `#${view}`) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
-  if (view === "audit") loadAudit();
+  if (view in forms) {
+    suggestServices();
+    forms[view](new URLSearchParams(query));
+  }
   update();
 }
 
@@ -117,6 +140,7 @@ async function start() {
   const me = await get("me");
   roles = me.roles || []; // without a role, the first update says why
   byID("me").textContent = roles.length ? `${isolate(me.name)} · may ${roles.join(", ")}` : isolate(me.name);
+  if (mayKill()) offerDrill(update);
   addEventListener("hashchange", showView);
   document.addEventListener("visibilitychange", () => !document.hidden && update());
   byID("filter").addEventListener("input", () => schedule(soon));

@@ -2,6 +2,7 @@
 
 import { get } from "./api.js";
 import { byID, count, element, fill, plural } from "./dom.js";
+import { enforces, problemItem, stateOf } from "./health.js";
 
 // loadNodes shows the nodes, and returns the members, also stopped ones. It returns none if this node is in no cluster.
 export async function loadNodes() {
@@ -10,10 +11,9 @@ export async function loadNodes() {
     return { nodes: [] };
   });
   const members = cluster.nodes.filter((n) => n.state !== "removed");
-  const alone = element("tr", {}, element("td", { className: "empty", colSpan: 6 }, "This node is in no cluster."));
+  const alone = element("tr", {}, element("td", { className: "empty", colSpan: 7 }, "This node is in no cluster."));
   fill("nodes", cluster.nodes.length ? cluster.nodes.map(row) : [alone]);
   byID("cluster").hidden = members.length < 2;
-  byID("connected-to").textContent = members.length < 2 ? "Connected to" : "On this node";
   byID("cluster-nodes").replaceChildren(...members.map(item));
   const warnings = cluster.warnings || [];
   byID("warnings").hidden = warnings.length === 0;
@@ -21,21 +21,21 @@ export async function loadNodes() {
   return members;
 }
 
-const healthy = (n) => n.state === "alive" && n.ready;
-const stateOf = (n) => (n.state === "alive" ? (n.ready ? "enforcing" : "not ready") : { suspect: "no answer", dead: "no answer", left: "stopped" }[n.state] || n.state);
-
 function row(n) {
   const gone = n.state === "left" || n.state === "removed";
   const clock = n.self ? "this node" : n.clock_error_seconds ? `within ${(n.clock_error_seconds * 1000).toFixed(1)} ms` : "–";
   const expires = n.certificate_expires ? new Date(n.certificate_expires).toLocaleDateString("en-GB") : "–";
+  const layers = n.state === "alive" && !n.enforcement ? "an earlier release does not tell" : n.layers?.join(", ");
+  const problems = (n.problems ?? []).map((p) => problemItem({ ...p, hint: p.hint && `On that host: ${p.hint}` }));
   return element("tr", {},
     element("td", {}, n.name, element("small", {}, [n.address, n.role, n.version].filter(Boolean).join(" · "))),
-    element("td", { className: healthy(n) ? "good" : gone ? "" : "warn" }, stateOf(n)),
+    element("td", { className: enforces(n) ? "good" : gone ? "" : "warn" }, stateOf(n), element("small", {}, layers)),
+    element("td", {}, problems.length ? element("ul", { className: "problems" }, ...problems) : "–"),
     element("td", {}, clock), element("td", { className: "number" }, count(n.sessions)), element("td", { className: "number" }, count(n.connections)),
     element("td", { className: n.certificate_overdue ? "warn" : "" }, expires));
 }
 
 function item(n) {
-  const detail = healthy(n) ? plural(n.connections, "connection") : stateOf(n);
-  return element("li", { className: healthy(n) ? "" : n.state === "dead" ? "bad" : "warn" }, element("div", {}, n.name, element("small", {}, detail)));
+  const detail = enforces(n) ? plural(n.connections, "connection") : stateOf(n);
+  return element("li", { className: enforces(n) ? "" : n.state === "dead" ? "bad" : "warn" }, element("div", {}, n.name, element("small", {}, detail)));
 }

@@ -1,6 +1,7 @@
 // The services of all nodes.
 import { get } from "./api.js";
 import { count, element, fill } from "./dom.js";
+import { matches, part } from "./parts.js";
 
 /**
  * @typedef {object} Service
@@ -9,6 +10,8 @@ import { count, element, fill } from "./dom.js";
  * @property {string} upstream
  * @property {string} allow
  * @property {number} connections at this node
+ * @property {{name: string, allow: string}[]} [accounts]
+ * @property {string} [connector]
  * @property {string[]} [nodes]
  * @property {boolean} [remote] this node does not serve it
  */
@@ -25,14 +28,26 @@ export async function loadServices() {
   show();
 }
 
+/** suggestServices offers the names of the services in the forms. The forms also work without them. */
+export async function suggestServices() {
+  /** @type {Service[]} */
+  const all = await get("services").catch(() => []);
+  part("service-names").replaceChildren(...all.map((s) => element("option", { value: s.name })));
+}
+
 function show() {
-  const words = filter.value.toLowerCase().split(/\s+/);
+  const body = part("services");
+  if (body.querySelector("a:active")) return; // a link that is replaced loses its click
+
   const rows = services.filter((s) => {
-    const text = [s.name, s.protocol, s.upstream, ...(s.nodes ?? [])].join(" ").toLowerCase();
-    return words.every((word) => text.includes(word));
+    const accounts = (s.accounts ?? []).map((account) => account.name);
+    return matches(filter.value, [s.name, s.protocol, s.upstream, ...(s.nodes ?? []), ...accounts]);
   }).map(row);
-  const none = element("tr", {}, element("td", { className: "empty", colSpan: 5 }, "No service matches."));
+  const none = element("tr", {}, element("td", { className: "empty", colSpan: 4 }, "No service matches."));
+
+  const focused = body.querySelector("a:focus")?.getAttribute("href");
   fill("services", rows.length ? rows : [none]);
+  [...body.querySelectorAll("a")].find((a) => a.getAttribute("href") === focused)?.focus({ preventScroll: true });
   shown.textContent = `${count(rows.length)} of ${count(services.length)}`;
 }
 
@@ -41,11 +56,19 @@ function show() {
  * @returns {HTMLTableRowElement}
  */
 function row(s) {
+  /** @type {(view: string, text: string) => HTMLElement} */
+  const link = (view, text) => element("a",
+    { href: `#${view}?${new URLSearchParams({ service: s.name })}`, ariaLabel: `${text}: ${s.name}` }, text);
+  const links = [link("explain", "Who may connect"), link("accesses", "Accesses")];
+  const accounts = (s.accounts ?? []).map((account) =>
+    element("div", { className: "account" }, element("small", {}, "Account ", element("b", {}, account.name)),
+      element("code", {}, account.allow)));
+
   return element("tr", {},
-    element("td", {}, s.name, element("small", {}, s.protocol)),
-    element("td", {}, s.nodes?.join(", ")),
-    element("td", {}, s.upstream),
-    element("td", {}, element("code", {}, s.allow)),
+    element("td", {}, s.name, element("small", {}, s.protocol), element("small", { className: "links" }, ...links)),
+    element("td", {}, s.upstream, element("small", {}, s.connector && `through the connector ${s.connector}`),
+      element("small", {}, s.nodes && `on ${s.nodes.join(", ")}`)),
+    element("td", {}, element("code", {}, s.allow), ...accounts),
     element("td", { className: "number" }, s.remote ? "–" : count(s.connections)));
 }
 

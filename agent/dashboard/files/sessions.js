@@ -1,21 +1,31 @@
 // The table of sessions: one row for each person, and the person's sessions below it.
 
-import { list } from "./api.js";
+import { get } from "./api.js";
 import { byID, bytes, count, duration, element, fill, plural } from "./dom.js";
 import { groupsOf } from "./groups.js";
 import { openKill } from "./kill.js";
 import { label, namesakes } from "./label.js";
+import { missingNodes, say } from "./parts.js";
 
 const pageSize = 100;
 const soon = 600; // seconds, as session.WarnBefore
 const shownSources = 3; // addresses in a row
 
 let fetched = 0; // when the sessions in the table were fetched
+let asked = 0; // the number of the last request, because a silent node delays answers
+let answered = 0;
 
 // loadSessions fetches the sessions that match the filter. mayKill adds the buttons that end them.
 export async function loadSessions(mayKill) {
   const query = new URLSearchParams({ filter: byID("filter").value, limit: pageSize, sort: byID("ending-soon").checked ? "left" : "created" });
-  const { items, total } = await list(`sessions?${query}`);
+  const request = ++asked;
+  const found = await get(`cluster/sessions?${query}`);
+  if (request < answered) return;
+  answered = request;
+
+  const { sessions: items, total } = found;
+  const missing = missingNodes(found);
+  say("sessions-missing", missing && `${missing} Connections and traffic there may be missing from this list.`);
   if (document.querySelector("dialog[open]")) return; // opened meanwhile: the focus will return to its button
   if (byID("sessions").querySelector("button:active")) return; // a button that is replaced loses the click
   fetched = performance.now();
@@ -86,9 +96,11 @@ function row(s, end) {
   const sources = s.sources ?? [];
   const from = sources.slice(0, shownSources).join(", ") + (sources.length > shownSources ? ", …" : "");
   const services = Object.entries(s.services || {}).map(([service, n]) => element("span", { className: "chip" }, `${service} ${n}`));
+  const none = byID("sessions-missing").hidden ? "no connection" : "no known connection";
+  const nodes = s.nodes ? element("small", {}, `on ${s.nodes.join(", ")}`) : "";
   return element("tr", { className: "session" },
     element("td", {}, element("small", {}, [s.id.slice(0, 8), s.method, from].filter(Boolean).join(" · "))),
-    element("td", {}, ...(services.length ? services : [element("small", {}, "no connection")])),
+    element("td", {}, ...(services.length ? services : [element("small", {}, none)]), nodes),
     element("td", {}, timeLeft(s)),
     element("td", { className: "number" }, bytes(s.bytes_from_client + s.bytes_from_upstream)),
     element("td", { className: "number action" }, end));

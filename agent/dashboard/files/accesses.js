@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// The timeline of accesses: who was connected to which service, from when to when, and how that ended.
+
+import { duration, element, plural, words } from "./dom.js";
+import { label, namesakes } from "./label.js";
+import { moment, part, timeOf } from "./parts.js";
+import { Search } from "./search.js";
+
+/** @typedef {import("./search.js").Period} Period */
+
+/**
+ * @typedef {object} Access see api.AuditedAccess
+ * @property {string} node
+ * @property {string} subject
+ * @property {string} service
+ * @property {string} [account]
+ * @property {string} [source]
+ * @property {string} from
+ * @property {boolean} [from_unknown]
+ * @property {string} [to]
+ * @property {string} ended "open", "closed", "unknown", or a reason
+ * @property {string} [last_seen]
+ * @property {string} [ended_by]
+ * @property {string} [limited_by]
+ * @property {number} connections
+ * @property {boolean} [summed]
+ */
+
+/** @type {Record<string, string>} */
+const endings = { open: "still lasts", unknown: "end not recorded" };
+
+/** @type {Record<string, string>} */
+const levels = { open: "good", unknown: "warn", killed: "bad", locked: "bad" };
+
+/** @type {Search<Access>} */
+export const accessSearch = new Search({ view: "accesses", list: "accesses", noun: "access", days: 1, columns: 6, rows });
+
+/**
+ * @param {Access[]} accesses
+ * @param {Period} period
+ * @returns {HTMLTableRowElement[]}
+ */
+function rows(accesses, period) {
+  const axis = { since: period.since, until: Math.min(period.until, Date.now()) };
+  part("accesses-axis").replaceChildren(...[axis.since, axis.until].map((time) => timeOf(new Date(time).toISOString())));
+
+  const suffix = namesakes(accesses);
+  return accesses.map((a) => {
+    const before = Date.parse(a.from) < period.since ? "began before the period" : "";
+    const start = a.from_unknown ? "may have begun earlier" : before;
+    const lasted = a.to ? `${duration((Date.parse(a.to) - Date.parse(a.from)) / 1000)}, ` : "";
+
+    return element("tr", {},
+      element("td", {}, label(a) + suffix(a), element("small", {}, a.source)),
+      element("td", {}, a.service, element("small", {}, `${a.account ? `as ${a.account} ` : ""}on ${a.node}`)),
+      element("td", {}, timeOf(a.from), element("small", { className: "warn" }, start)),
+      element("td", {}, a.to ? timeOf(a.to) : "–"),
+      element("td", { className: levels[a.ended] ?? "" }, endings[a.ended] ?? words(a.ended),
+        element("small", {}, lasted + plural(a.connections, "connection")),
+        ...doubts(a).map((text) => element("small", {}, text))),
+      element("td", {}, bar(a, axis)));
+  });
+}
+
+/**
+ * doubts says what the trail does not know about the course of an access.
+ * @param {Access} a
+ * @returns {string[]}
+ */
+function doubts(a) {
+  const list = [];
+  if (a.ended === "unknown" && a.last_seen) list.push(`last seen ${moment(a.last_seen)}`);
+  if (a.ended_by) list.push(`over by ${moment(a.ended_by)}: ${words(a.limited_by)}`);
+  if (a.summed) list.push("may have pauses");
+  return list;
+}
+
+/**
+ * bar draws an access. The time in which it may have ended is hatched. The other cells say the same in words.
+ * @param {Access} a
+ * @param {Period} axis
+ * @returns {HTMLElement}
+ */
+function bar(a, axis) {
+  /** place returns how far a time is along the axis, in percent. A missing time is at its end. */
+  const place = (/** @type {string | undefined} */ time) => {
+    const share = time ? (Date.parse(time) - axis.since) / Math.max(1, axis.until - axis.since) : 1;
+    return 100 * Math.min(1, Math.max(0, share));
+  };
+
+  /** @type {(from: string, to: string | undefined, className: string) => HTMLElement} */
+  const span = (from, to, className) => {
+    const e = element("span", { className });
+    e.style.left = `min(${place(from)}%, 100% - 3px)`;
+    e.style.width = `${place(to) - place(from)}%`;
+    return e;
+  };
+
+  const seen = a.last_seen ?? a.from;
+  const spans = a.ended === "unknown"
+    ? [span(a.from, seen, "warn"), span(seen, a.ended_by, "warn perhaps")]
+    : [span(a.from, a.to, levels[a.ended] ?? "")];
+  return element("div", { className: "timeline", ariaHidden: "true" }, ...spans);
+}

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// A form that searches the audit trails of all nodes, page by page.
+
+import { ask, get } from "./api.js";
+import { count, fill } from "./dom.js";
+import { emptyRow, field, part, say, showNotices } from "./parts.js";
+
+const pageSize = 200;
+
+/** @typedef {{since: number, until: number}} Period in ms since 1970; until is the first instant after it */
+/** @typedef {{text: string, hint?: string}} Notice */
+
+/**
+ * @template T
+ * @typedef {object} Options
+ * @property {string} view begins the IDs of its elements
+ * @property {"records" | "accesses"} list the route below audit/, and the field of its answer
+ * @property {string} noun for one result
+ * @property {number} days that the period has at first, with today
+ * @property {number} columns of the table
+ * @property {(results: T[], period: Period) => HTMLTableRowElement[]} rows gets the newest result first
+ */
+
+/**
+ * midnight returns the beginning of a day in the browser's zone.
+ * @param {string} date such as 2030-03-12
+ * @param {number} [later] days
+ * @returns {number}
+ */
+function midnight(date, later = 0) {
+  const time = new Date(`${date}T00:00`);
+  return time.setDate(time.getDate() + later);
+}
+
+/**
+ * daysAgo returns a date in the browser's zone, for a field.
+ * @param {number} days
+ * @returns {string}
+ */
+function daysAgo(days) {
+  const now = new Date();
+  return new Date(Date.UTC(now.getFullYear(), now.getMonth(), now.getDate() - days)).toISOString().slice(0, 10);
+}
+
+/**
+ * Search runs only when the reader asks for it, or after an event, because it reads much of the disk.
+ * @template T
+ */
+export class Search {
+  #options;
+  #latest = 0; // the number of the last request, because answers can overtake each other
+  #query = new URLSearchParams();
+  #period = { since: 0, until: 0 };
+  #next = ""; // the cursor of the older page
+  #pages = 0; // that are shown
+
+  /** @type {T[]} */
+  #results = [];
+
+  /** @type {Map<string, Notice>} */
+  #notices = new Map(); // of all pages, by text
+
+  /** @param {Options<T>} options */
+  constructor(options) {
+    this.#options = options;
+    this.#field("from").value = daysAgo(options.days - 1);
+
+    this.#field("form").addEventListener("submit", (event) => {
+      event.preventDefault();
+      this.start();
+    });
+    this.#field("older").addEventListener("click", () => this.#load(ask, this.#next));
+  }
+
+  #field(/** @type {string} */ name) {
+    return field(`${this.#options.view}-${name}`);
+  }
+
+  /**
+   * open searches when the view appears.
+   * @param {URLSearchParams} link can name a service
+   */
+  open(link) {
+    if (link.has("service")) {
+      this.#field("service").value = link.get("service") ?? "";
+      this.#field("person").value = "";
+      this.#field("person").focus();
+    }
+    this.start();
+  }
+
+  /** start searches for what the form says. */
+  start() {
+    const form = /** @type {HTMLFormElement} */ (part(`${this.#options.view}-form`));
+    if (!form.reportValidity()) return;
+
+    const lastDay = this.#field("until").value;
+    this.#period = { since: midnight(this.#field("from").value), until: lastDay ? midnight(lastDay, 1) : Infinity };
+    this.#query = new URLSearchParams({ limit: String(pageSize), since: new Date(this.#period.since).toISOString() });
+    if (lastDay) this.#query.set("until", new Date(this.#period.until).toISOString());
+    for (const [name, value] of new FormData(form)) this.#query.set(name, String(value).trim());
+
+    this.#pages = 0;
+    this.#field("older").hidden = true; // its cursor belongs to the last search
+    this.#load(ask, "");
+  }
+
+  /** refresh repeats the search after an event, unless older pages are shown. It does not count as activity. */
+  refresh() {
+    if (this.#pages <= 1) this.#load(get, "");
+  }
+
+  /**
+   * @param {(path: string) => Promise<any>} request
+   * @param {string} cursor empty for the first page
+   */
+  async #load(request, cursor) {
+    const number = ++this.#latest;
+    const { view, list } = this.#options;
+    say(`${view}-shown`, "searching…");
+
+    try {
+      const page = await request(`audit/${list}?${this.#query}&${new URLSearchParams({ cursor })}`);
+      if (number === this.#latest) this.#show(page, cursor === "");
+    } catch (error) {
+      if (number !== this.#latest) return;
+      if (cursor === "") fill(view, []); // the results of another search would mislead
+      say(`${view}-shown`, "the search has failed");
+      showNotices(`${view}-notices`, [{ text: `The audit trail cannot be read: ${/** @type {Error} */ (error).message}` }]);
+    }
+  }
+
+  /**
+   * @param {{records?: T[], accesses?: T[], more?: boolean, next?: string, notices?: Notice[]}} page
+   * @param {boolean} first
+   */
+  #show(page, first) {
+    const { view, list, noun, columns, rows } = this.#options;
+    if (first) {
+      this.#results = [];
+      this.#notices.clear();
+      this.#pages = 0;
+    }
+
+    this.#pages++;
+    this.#next = page.next ?? "";
+    this.#results.push(...(page[list] ?? []).reverse());
+    for (const notice of page.notices ?? []) this.#notices.set(notice.text, notice);
+
+    const n = this.#results.length;
+    const none = page.more ? "Nothing so far. The search can go on." : `No ${noun} matches.`;
+    const number = `${count(n)} ${n === 1 ? noun : list}`;
+    fill(view, n ? rows(this.#results, this.#period) : [emptyRow(columns, none)]);
+    showNotices(`${view}-notices`, [...this.#notices.values()]);
+    say(`${view}-shown`, page.more ? `the newest ${number}` : number);
+
+    const older = this.#field("older");
+    if (!this.#next && document.activeElement === older) this.#field("person").focus({ preventScroll: true });
+    older.hidden = !this.#next;
+  }
+}
