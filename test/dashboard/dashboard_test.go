@@ -153,6 +153,9 @@ func checkNoFault(t testing.TB, b *sso.Tab, agent *harness.Agent) {
 	for _, event := range b.Recorded() {
 		switch e := event.(type) {
 		case *network.EventRequestWillBeSent:
+			if strings.HasPrefix(e.Request.URL, "data:") { // the browser's own icon in a field for a date
+				continue
+			}
 			if strings.HasPrefix(e.DocumentURL, page) && !strings.HasPrefix(e.Request.URL, page) &&
 				!strings.HasPrefix(e.Request.URL, "https://"+agent.Gateway+"/.curfew/") {
 				t.Errorf("the dashboard requests %s", e.Request.URL)

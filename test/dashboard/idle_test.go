@@ -24,6 +24,10 @@ func TestOnlyActionsKeepAnAdministratorSignedIn(t *testing.T) {
 	b.PassProvider(t, d, "carol")
 	b.Await(t, "location.pathname", "/admin/")
 	s := d.OnlySession(t)
+	b.Shows(t, "#figures", "by the kernel of this host") // also without a cluster
+	b.Shows(t, "#figure-connections", "0")
+	b.Eval(t, `location.hash = "connectors"`)
+	b.Shows(t, "#connectors", "No connector has joined")
 	harness.Eventually(t, "actions to keep the session alive", func() error {
 		status := b.Eval(t, `fetch("v1/kill", {method: "POST", headers: {"Content-Type": "application/json"},
 			body: '{"subject": "carol", "dry_run": true}'}).then(r => r.status)`)
