@@ -185,6 +185,7 @@ func testAuditView(t testing.TB, b *sso.Tab) {
 	t.Helper()
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")), chromedp.WaitVisible(chromedp.CSS("#audit time")))
 	checkScreenReader(t, b, "searchbox", "combobox", "table")
+	b.Do(t, chromedp.Evaluate[chromedp.Void](`document.getElementById("notice").hidden = true`)) // of an earlier test
 	b.Screenshot(t, "dashboard-audit", "light")
 	b.Screenshot(t, "dashboard-audit", "dark")
 	for _, person := range []string{"Carol@", "alice", "nobody"} {
