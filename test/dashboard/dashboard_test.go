@@ -153,6 +153,9 @@ func checkNoFault(t testing.TB, b *sso.Tab, agent *harness.Agent) {
 	for _, event := range b.Recorded() {
 		switch e := event.(type) {
 		case *network.EventRequestWillBeSent:
+			if strings.HasPrefix(e.Request.URL, "data:") { // the browser's own icon in a field for a date
+				continue
+			}
 			if strings.HasPrefix(e.DocumentURL, page) && !strings.HasPrefix(e.Request.URL, page) &&
 				!strings.HasPrefix(e.Request.URL, "https://"+agent.Gateway+"/.curfew/") {
 				t.Errorf("the dashboard requests %s", e.Request.URL)
@@ -182,6 +185,7 @@ func testAuditView(t testing.TB, b *sso.Tab) {
 	t.Helper()
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")), chromedp.WaitVisible(chromedp.CSS("#audit time")))
 	checkScreenReader(t, b, "searchbox", "combobox", "table")
+	b.Do(t, chromedp.Evaluate[chromedp.Void](`document.getElementById("notice").hidden = true`)) // of an earlier test
 	b.Screenshot(t, "dashboard-audit", "light")
 	b.Screenshot(t, "dashboard-audit", "dark")
 	for _, person := range []string{"Carol@", "alice", "nobody"} {
