@@ -165,6 +165,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Watch:  func(c *session.Connection) error { return p.authorizer.Watch(c) },
 		Closed: p.observer().ConnectionClosed, Ended: p.observer().SessionEnded, StatementsCut: p.audit.StatementsCut,
 		KilledLocally: p.killedLocally, Statements: p.newStatementList(), Claim: p.logins.Claim,
+		GateOpen: p.participant.GateOpen,
 	}
 	if p.kernel != nil {
 		c.Destroy = func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error) {

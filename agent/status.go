@@ -19,7 +19,8 @@ import (
 func (p *proxyProcess) setUpHealth() error {
 	p.health = health.New(health.Config{
 		Settings: func() *settings.Proxy { return &p.config.Load().Proxy }, InKernel: p.kernel != nil, Log: p.log,
-		Cluster: p.cluster, Table: p.table, Statements: p.terminator.Statements,
+		MaxSessions: p.initial.Sessions.Max,
+		Cluster:     p.cluster, Table: p.table, Statements: p.terminator.Statements,
 		Drain: p.draining.current, Moved: p.handover.Moved, Providers: p.providers, GateOpen: p.participant.GateOpen,
 
 		Listeners: func() error { return p.proxy.Health() }, Trail: p.trail.Health,

@@ -52,7 +52,10 @@ groups:
           summary: "{{ $labels.instance }} cannot write its sessions to the disk"
           description: After a restart it would not know some sessions, and would refuse their users. Is the disk full?
       - alert: CurfewKillMissedNode
-        expr: increase(curfew_cluster_events_total{part="engine",event="kills_with_silent"}[5m]) > 0
+        # The second line leaves out drills, and kills that could pass over a stopped node.
+        expr: >
+          increase(curfew_cluster_events_total{part="engine",event="kills_with_silent"}[5m]) > 0
+          and ignoring(part, event, kind, verdict) increase(curfew_orders_total{verdict="not-over"}[5m]) > 0
         labels: {severity: critical}
         annotations:
           summary: A kill did not reach every node of the cluster

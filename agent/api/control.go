@@ -31,6 +31,8 @@ type ServiceInfo struct {
 	Connector string `json:"connector,omitempty"`
 	// Warning is set if Nodes have different upstreams that are not declared replicas.
 	Warning *Problem `json:"warning,omitempty"`
+	// RulesDiffer means that Allow and Accounts are those of one node, and that others have other rules or limits.
+	RulesDiffer bool `json:"rules_differ,omitempty"`
 	// Accounts are those of the server that users get without a password.
 	Accounts []AccountInfo `json:"accounts,omitempty"`
 }

@@ -13,7 +13,7 @@ type DrillResult struct {
 	Time time.Time `json:"time"` // when it began
 	Node string    `json:"node"` // that has led it
 	Took Seconds   `json:"took_seconds"`
-	// Nodes has all members, that node first. It is empty if the drill could not begin.
+	// Nodes has all members, that node first. It has only that node if the drill could not begin.
 	Nodes   []DrilledNode `json:"nodes"`
 	Verdict Verdict       `json:"verdict"` // Over means that the drill has passed
 }
@@ -50,6 +50,8 @@ type DrilledStream struct {
 	GateOpen bool `json:"gate_open,omitempty"`
 	// Error says why the stream could not be opened or measured. The figures mean nothing then.
 	Error string `json:"error,omitempty"`
+	// Disturbed means that Error is no sign of a kill that fails. A drill is repeated once after that.
+	Disturbed bool `json:"disturbed,omitempty"`
 }
 
 // LastDrill sums up a drill.

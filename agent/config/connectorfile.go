@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/agent/internal/spelling"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
@@ -57,12 +58,16 @@ func IsConnectorFile(path string) bool {
 	text, _ := readConfig(path) // the caller learns of an error when it loads the file
 	d := newDocument(path, string(text))
 
-	keys := map[string]bool{}
+	ofAgent := fieldsOf(reflect.TypeFor[Config]())
+	looksLikeOne := filepath.Base(path) == "connector.yaml"
 	for _, match := range topKey.FindAllStringSubmatch(strings.Join(d.lines, "\n"), -1) {
-		keys[match[1]] = true
+		key := match[1]
+		if _, known := ofAgent[key]; known && key != "name" {
+			return false
+		}
+		looksLikeOne = looksLikeOne || min(spelling.Distance(key, "join"), spelling.Distance(key, "allow")) <= 1
 	}
-	looksLikeOne := keys["join"] || keys["allow"] || filepath.Base(path) == "connector.yaml"
-	return looksLikeOne && !keys["services"] && !keys["listen"]
+	return looksLikeOne
 }
 
 // CheckConnectorUpstream returns an error unless an address can be in Connector.Allow.

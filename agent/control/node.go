@@ -21,6 +21,7 @@ func (s *Server) placeOf(name, node string) (string, string, error) {
 	if named != "" && node != "" && !strings.EqualFold(named, node) {
 		return "", "", badRequest(fmt.Sprintf("the service %q names another host than %q", name, node), "leave out the node")
 	}
+	service = strings.ToLower(service) // as all configured names are
 	node = cmp.Or(node, named)
 	isNode, _ := s.findNode(node)
 	switch known, served := s.findConnector(node, service); {

@@ -92,6 +92,12 @@ func New(version string, src Sources) *Metrics {
 	m.policyAnswers = counterVec(m, "policy_engine_answers_total", "Requests to the policy engine of a service, by result.", "service", "result")
 	m.storeErrors = counterVec(m, "store_errors_total", "Errors of the store that keeps sessions across restarts.", "operation")
 	m.cluster = counterVec(m, "cluster_events_total", "Events between the nodes of the cluster, by the part that reports them: mesh, gossip, engine or pki.", "part", "event")
+
+	// These series have alerts too.
+	m.storeErrors.WithLabelValues("flush")
+	m.Cluster("engine", "kills_with_silent", 0)
+	m.Cluster("engine", "messages_malformed", 0)
+
 	m.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -169,4 +170,23 @@ func described(t *testing.T, m *Metrics) map[string]string {
 		t.Errorf("%d of %d metrics were touched", len(rows), len(m.own))
 	}
 	return rows
+}
+
+// increase() sees no rise in a series that appears with the value 1.
+func TestCountersWithAlertsExistFromTheStart(t *testing.T) {
+	alerts, err := os.ReadFile("../../packaging/alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, text := scrape(t, New("v", sources()))
+
+	for _, counter := range regexp.MustCompile(`increase\((\w+)(?:\{(.*?)\})?`).FindAllStringSubmatch(string(alerts), -1) {
+		isSeries := func(line string) bool {
+			lacks := func(label string) bool { return !strings.Contains(line, label) }
+			return strings.HasPrefix(line, counter[1]) && !slices.ContainsFunc(strings.Split(counter[2], ","), lacks)
+		}
+		if !slices.ContainsFunc(strings.Split(text, "\n"), isSeries) {
+			t.Errorf("a new agent has no series for %s", counter[0])
+		}
+	}
 }

@@ -4,7 +4,8 @@ package session
 
 import "time"
 
-// MethodDrill is the Method of the throw-away sessions of "curfew drill". Nobody has their key, so they open no service.
+// MethodDrill is the Method and the issuer of the throw-away sessions of "curfew drill". Nobody has their key, so they
+// open no service.
 const MethodDrill = "drill"
 
 // DrillService is the Service of their connections. No configured service can have this name.

@@ -167,7 +167,8 @@ func (t *Terminator) carryOut(ctx context.Context, j *job) {
 	out := &j.outcome
 	if !j.begun {
 		j.begun = true
-		if out.Verified = true; t.Destroy != nil {
+		out.Verified = true
+		if t.Destroy != nil && !t.gateIsOpen() {
 			out.addLayer(LayerGate)
 		}
 		j.waiting.Store(1)              // the job must not resume during this step
@@ -185,12 +186,14 @@ func (t *Terminator) carryOut(ctx context.Context, j *job) {
 		t.checkClients(ctx, j)
 	}
 	out.Took = t.Clock.Boot().Sub(j.began)
-	if j.timeout && out.allGone() {
+	if j.timeout && out.allGone() && !t.gateIsOpen() {
 		// This process was stopped at the deadline. The gate was shut without it, and the sweep destroyed the sockets.
 		out.Swept, out.Late, out.Took, out.Layers = true, 0, 0, []string{LayerGate, LayerSweep}
 	}
 	t.finish(j)
 }
+
+func (t *Terminator) gateIsOpen() bool { return t.GateOpen != nil && t.GateOpen() }
 
 // finish reports the outcome of a job.
 func (t *Terminator) finish(j *job) {

@@ -59,6 +59,8 @@ type Config struct {
 	// Destroy makes the privileged process destroy sockets of a session, and check that they are gone. It returns an outcome for
 	// each socket. Nil with enforcement in user space.
 	Destroy func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error)
+	// GateOpen reports whether the gate is known not to work. No outcome then names it as a layer. It may be nil.
+	GateOpen func() bool
 
 	// Admit refuses connections to a service while the cluster does not allow them.
 	Admit func(service string) error

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 )
 
@@ -34,7 +35,8 @@ func (a *app) addCompletions(cmd *cobra.Command) {
 	}
 
 	flags := map[string]nameSource{"service": services, "subject": a.fromAgent(userNames),
-		"node": a.fromAgent(nodeNames), "session": a.fromAgent(sessionIDs)}
+		"node": a.fromAgent(nodeNames), "session": a.fromAgent(sessionIDs), "group": a.fromAgent(groupNames),
+		"action": func(context.Context, *cobra.Command, string) ([]string, error) { return api.AuditActions(), nil }}
 	for name, source := range flags {
 		if cmd.Flags().Lookup(name) != nil {
 			_ = cmd.RegisterFlagCompletionFunc(name, complete(source)) // it fails only for a flag that has one
@@ -130,6 +132,23 @@ func userNames(ctx context.Context, agent *control.Client, word string) (names [
 	locks, err := agent.Locks(ctx)
 	for _, l := range locks {
 		names = append(names, l.Subject)
+	}
+	return names, err
+}
+
+// groupNames returns the groups of people with a live session, and those that are locked out.
+func groupNames(ctx context.Context, agent *control.Client, word string) (names []string, err error) {
+	sessions, _, err := agent.FindSessions(ctx, control.Filter{Text: word, Limit: maxCompletedSessions})
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range sessions {
+		names = append(names, s.Identity.Groups...)
+	}
+
+	locks, err := agent.Locks(ctx)
+	for _, l := range locks {
+		names = append(names, l.Group)
 	}
 	return names, err
 }

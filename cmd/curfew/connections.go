@@ -4,9 +4,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 func (a *app) newConnectionsCmd() *cobra.Command {
@@ -81,6 +85,7 @@ func (a *app) listConnections(ctx context.Context, f control.ConnectionFilter) e
 		if err != nil {
 			return err
 		}
+		defer a.warnOfOtherNodes(ctx, f)
 		return a.printJSON(own)
 	}
 
@@ -88,8 +93,48 @@ func (a *app) listConnections(ctx context.Context, f control.ConnectionFilter) e
 	if err != nil {
 		return err
 	}
+	if len(found.Connections) == 0 {
+		defer a.suggestNames(ctx, f.Subject)
+		defer a.warnOfUnknownService(ctx, f.Service)
+	}
 	defer a.warnOfMissing(found)
 	return a.printConnections(found.Connections, found.hasOthers())
+}
+
+// otherNodesTimeout limits how long a silent node delays a script that has asked only about this one.
+const otherNodesTimeout = time.Second
+
+// warnOfOtherNodes follows JSON that counts only the connections of this node. It says if other nodes may have some.
+func (a *app) warnOfOtherNodes(ctx context.Context, f control.ConnectionFilter) {
+	status, err := a.client().Status(ctx)
+	if err != nil {
+		return // the list has been printed
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, otherNodesTimeout)
+	defer cancel()
+	all, err := a.client().ClusterConnections(ctx, f, control.Filter{})
+
+	found := foundConnections{ClusterConnections: all, self: status.Node}
+	mayHaveMore := all.Missing() != "" || all.Total > max(len(all.Connections), status.Connections)
+	if found.hasOthers() || mayHaveMore || errors.Is(err, context.DeadlineExceeded) {
+		a.warnf("this JSON leaves out the connections of other nodes; for those, add --all-nodes to `curfew sessions` " +
+			"or `curfew connections`")
+	}
+}
+
+// warnOfUnknownService explains an empty list for a service that no node has.
+func (a *app) warnOfUnknownService(ctx context.Context, wanted string) {
+	if wanted == "" {
+		return
+	}
+
+	services, err := a.client().Services(ctx)
+	name, _ := api.SplitService(strings.ToLower(wanted))
+	isWanted := func(s api.ServiceInfo) bool { return servicename.Matches(s.Name, name) }
+	if err == nil && !slices.ContainsFunc(services, isWanted) {
+		a.warnf("no node has a service %q; %s", wanted, a.aim("list them with: curfew services"))
+	}
 }
 
 // tooOldForOtherNodes is the warning for an agent without a route about the whole cluster.

@@ -45,6 +45,9 @@ func (a *app) drill(ctx context.Context) error {
 	if isNotFound(err) {
 		return hint(errors.New("the agent is too old for a drill"), "upgrade it: see docs/guides/upgrade.md")
 	}
+	if errors.Is(err, context.Canceled) {
+		return hint(err, "the agent completes the drill; see the result with: curfew audit --action drill")
+	}
 	if err != nil {
 		return err
 	}

@@ -46,6 +46,30 @@ var (
 	addingVerbs   = []string{"add", "create", "new", "join"}
 )
 
+// removers has the command that removes a row of a list, by the name of the list's command.
+var removers = map[string]string{
+	"nodes": "curfew cluster remove NODE", "locks": "curfew unlock LOCK", "sessions": "curfew kill SESSION",
+	"connections": "curfew kill --connection ID", "processes": "curfew kill --subject NAME",
+}
+
+// acceptGuesses lets a command that only lists take the verb "list", and names the right command for "remove".
+func acceptGuesses(cmd *cobra.Command) {
+	remover, check := removers[cmd.Name()], cmd.Args
+	if remover == "" {
+		return
+	}
+
+	cmd.Args = func(c *cobra.Command, args []string) error {
+		switch {
+		case len(args) == 1 && slices.Contains(listingVerbs, args[0]):
+			return nil
+		case len(args) > 0 && slices.Contains(removingVerbs, args[0]):
+			return hint(fmt.Errorf("%s has no command %q", c.CommandPath(), args[0]), "did you mean: %s", remover)
+		}
+		return check(c, args)
+	}
+}
+
 // searchList is a command whose arguments are words to search for.
 type searchList[T any] struct {
 	noun   string           // of a row

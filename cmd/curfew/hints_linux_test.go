@@ -49,7 +49,7 @@ func TestHintsAreValidCommands(t *testing.T) {
 		}
 	})
 	for command, where := range places {
-		if err := checkHint(t, command); err != nil {
+		if err := checkHint(t, strings.Replace(command, "--connection ID", "--connection 1", 1)); err != nil {
 			t.Errorf("%s: %s: %v", where, command, err)
 		}
 	}

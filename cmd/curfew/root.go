@@ -79,6 +79,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		a.newConnectionsCmd(), a.newProcessesCmd(), a.newEventsCmd(), a.newTopCmd(), a.newAuditCmd(), a.newServicesCmd(),
 		a.newExplainCmd(), a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd(), a.newDrillCmd()}
 	for _, cmd := range remote {
+		acceptGuesses(cmd)
 		cmd.PersistentFlags().StringVar(&a.agent, "agent", "", "HOST[:PORT] of an agent to administer over the network, after curfew login")
 	}
 	kill.MarkFlagsMutuallyExclusive("agent", "local")

@@ -61,6 +61,10 @@ func serviceWarnings(list []api.ServiceInfo) (warnings []string) {
 		if s.Warning != nil {
 			warnings = append(warnings, s.Warning.String()+"; "+s.Warning.Hint)
 		}
+		if name, _ := api.SplitService(s.Name); s.RulesDiffer {
+			warnings = append(warnings, "the rules of "+name+" differ between its nodes, and ALLOW is that of one; "+
+				"see: curfew nodes")
+		}
 	}
 	slices.Sort(warnings)
 	return slices.Compact(warnings)
@@ -74,7 +78,11 @@ func (a *app) printServiceInfos(list []api.ServiceInfo) error {
 		}
 		return cells[:len(cells)-1]
 	}
-	t := newTable(a.out, columns("NAME", "PROTOCOL", "LISTEN", "UPSTREAM", "CONNECTIONS", "ALLOW", "NODES")...)
+	counted := "CONNECTIONS"
+	if inCluster {
+		counted = "CONNECTIONS HERE"
+	}
+	t := newTable(a.out, columns("NAME", "PROTOCOL", "LISTEN", "UPSTREAM", counted, "ALLOW", "NODES")...)
 	for _, s := range list {
 		listen, connections := joinText(s.Listen), strconv.Itoa(s.Connections)
 		if len(s.Listen) == 0 {

@@ -78,6 +78,7 @@ func (a *app) listSessions(c *cobra.Command, f listFlags) error {
 	case a.json() && f.allNodes:
 		return a.printJSON(res)
 	case a.json():
+		defer a.warnOfOtherNodes(c.Context(), control.ConnectionFilter{Subject: f.subject})
 		return a.printJSON(list)
 	}
 	if missing := res.Missing(); missing != "" {
@@ -147,6 +148,7 @@ beginning of it. The JSON counts only the connections of this node.`,
 				return orSubject(err, "sessions", args[0])
 			}
 			if a.json() {
+				defer a.warnOfOtherNodes(c.Context(), control.ConnectionFilter{Session: s.ID.String()})
 				return a.printJSON(s)
 			}
 			return a.showSession(c.Context(), s)

@@ -22,7 +22,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 	if _, err := there.open(t, credentials, 0); err != nil {
 		t.Fatal(err)
 	}
-	if out := here.MustCurfew(t, "connections").Stdout; strings.Contains(out, "alice") {
+	if out := here.MustCurfew(t, "connections", "-o", "json").Stdout; strings.Contains(out, "alice") {
 		t.Errorf("without the flag: %s", out)
 	}
 	harness.Eventually(t, "the connection of the other node", func() error {

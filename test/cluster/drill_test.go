@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -183,6 +182,39 @@ func TestInterruptedDrillFinishesByItself(t *testing.T) {
 	n.shows(t, "status", "0 sessions, 0 connections", "last drill:  passed on 1 node")
 }
 
+func TestDrillIsRepeatedAfterAKillOfAll(t *testing.T) {
+	t.Parallel()
+	n := &node{&harness.Node{Agent: harness.Start(t, harness.Config{
+		Services: "  - {name: db, upstream: '127.0.0.1:1', allow: true}\n"})}}
+
+	var res api.DrillResult
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		res, err = n.Control.Drill(t.Context())
+	}()
+
+	harness.Eventually(t, "the session that waits for its deadline", func() error {
+		sessions, _ := n.Control.Sessions(t.Context(), "", false)
+		isSecond := len(sessions) == 1 && sessions[0].Deadline.Sub(sessions[0].Created) < 10*time.Second
+		if st, _ := n.Control.Status(t.Context()); !isSecond && st.Drill == nil {
+			return fmt.Errorf("%+v", sessions)
+		}
+		return nil
+	})
+	kill, _ := n.Control.Kill(t.Context(), api.KillRequest{All: true})
+	near, _ := n.Control.Near(t.Context(), "dril")
+	if len(kill.ComeBack)+len(near) > 0 {
+		t.Errorf("a drill is taken for a user: %+v, %q", kill.ComeBack, near)
+	}
+
+	<-done
+	if err != nil || !res.Verdict.Over {
+		t.Errorf("%+v, %v", res.Verdict, err)
+	}
+}
+
 func TestDrillFindsADetachedGate(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 2})
@@ -201,6 +233,12 @@ func TestDrillFindsADetachedGate(t *testing.T) {
 		if direction == "gate_ingress" { // a member publishes its health every few seconds, so once is enough
 			leader.shows(t, "nodes", "GATE OPEN", "on "+broken.Name+": enforcement: the gate does not work")
 			leader.shows(t, "top --once", "1 of 2 nodes enforcing", "last drill: FAILED")
+
+			_, creds := broken.CreateSession(t, "bob", time.Hour)
+			broken.mustOpen(t, creds, 0)
+			if kill, out := broken.KillJSON(t, "--subject", "bob"); !slices.Equal(kill.Layers, []string{"destroy"}) {
+				t.Errorf("a kill names a gate that does not work: %+v", out)
+			}
 		}
 		broken.shows(t, "status", "last drill:  FAILED", "enforcement: the gate does not work")
 		if !strings.Contains(broken.Metrics(t), "curfew_drill_passed 0") {
@@ -223,13 +261,7 @@ func TestNodeInUserSpaceIsVisibleAndFailsTheDrill(t *testing.T) {
 	gateway.shows(t, "top --once", "2 of 2 nodes enforcing")
 
 	weak.Stop(t)
-	file, err := os.ReadFile(weak.ConfigPath())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(weak.ConfigPath(), append([]byte("enforcement: userspace\n"), file...), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	weak.editConfig(t, "user: ", "enforcement: userspace\nuser: ")
 	weak.Run(t)
 	r.waitJoined(t)
 

@@ -5,10 +5,8 @@
 package cluster
 
 import (
-	"bytes"
 	"crypto/tls"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -136,14 +134,7 @@ func TestGuideForTheSecurityOfficer(t *testing.T) {
 	gw.MustCurfew(t, "kill", "--subject", "mallory")
 	connect("alice", "dba")
 	connect("bob", "staff")
-
-	file, err := os.ReadFile(db1.ConfigPath())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(db1.ConfigPath(), bytes.ReplaceAll(file, []byte(`"dba"`), []byte(`"bda"`)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	db1.editConfig(t, `"dba"`, `"bda"`)
 
 	for _, question := range []string{"Does every node enforce?", "Would a kill work right now?", "Who is connected now?",
 		"Who can reach db?", "Why is bob refused?", "Whom would this change cut?", "Who was on db last Tuesday?",

@@ -5,6 +5,7 @@
 package cluster
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -42,12 +43,17 @@ func TestViewsShowTheConnectionsOfOtherNodes(t *testing.T) {
 	}
 
 	// The released JSON is about this node.
-	if out := gateway.MustCurfew(t, "connections", "-o", "json"); out.Stdout != "[]\n" || out.Stderr != "" {
-		t.Errorf("%+v", out)
+	for command, want := range map[string]string{"connections": "[]\n", "sessions": `"connections": 0`} {
+		out := gateway.MustCurfew(t, command, "--subject", "bob", "-o", "json")
+		if !strings.Contains(out.Stdout, want) || !strings.Contains(out.Stderr, "leaves out the connections of other nodes") {
+			t.Errorf("%s: %+v", command, out)
+		}
 	}
-	out := gateway.MustCurfew(t, "sessions", "--subject", "bob", "-o", "json")
-	if !strings.Contains(out.Stdout, `"connections": 0`) {
-		t.Errorf("%+v", out)
+
+	gateway.shows(t, "connections --service ECHO", busy.Name)
+	out := gateway.MustCurfew(t, "connections", "--service", "ecko", "--subject", "bobb")
+	if !strings.Contains(out.Stderr, `no node has a service "ecko"`) || !strings.Contains(out.Stderr, "did you mean: bob") {
+		t.Errorf("with typing errors: %+v", out)
 	}
 
 	other.Kill(t)
@@ -57,4 +63,22 @@ func TestViewsShowTheConnectionsOfOtherNodes(t *testing.T) {
 			t.Errorf("%s with a silent node: %+v", command, out)
 		}
 	}
+}
+
+func TestViewsShowAFullTableAndRulesThatDiffer(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, harness.ClusterConfig{Nodes: 2, Extra: "sessions: {max: 1}", Service: ", replica_group: echo"})
+	gateway, other := r.nodes[0], r.nodes[1]
+
+	gateway.CreateSession(t, "alice", time.Hour)
+	other.shows(t, "status", "sessions: the limit of 1 is reached")
+
+	other.editConfig(t, "allow: 'true'", "allow: 'false'")
+	other.MustCurfew(t, "reload")
+	harness.Eventually(t, "the warning", func() error {
+		if out := gateway.MustCurfew(t, "services"); !strings.Contains(out.Stderr, "the rules of echo differ") {
+			return fmt.Errorf("%+v", out)
+		}
+		return nil
+	})
 }

@@ -7,7 +7,7 @@ func onRealNodes(test string) []string { return []string{"./test/cluster", "-run
 // drillMutants has the promises that a drill finds a node which does not enforce, and that it touches nobody.
 var drillMutants = []mutant{
 	{"drill: the gate is not tested alone", "agent/internal/drill/participant.go",
-		"open = errors.Is(err, bpf.ErrGateOpen)", "_, err = bpf.ErrGateOpen, nil", onRealNodes("DetachedGate")},
+		"p.gateOpen.Store(open)", "", onRealNodes("DetachedGate")},
 	{"drill: late bytes are not counted", "agent/internal/drill/stream.go",
 		"if a.sent > ended {", "if false {", []string{"./agent/internal/drill"}},
 	{"drill: its kill has a record of its own", "agent/internal/drill/leader.go",

@@ -26,6 +26,8 @@ const (
 	// shortestLife and longestLife limit the time to the deadline of the second session. It is as short as the nodes allow.
 	shortestLife = time.Second
 	longestLife  = 5 * time.Second
+	// repeatAfter is the pause before a drill that was disturbed is repeated.
+	repeatAfter = time.Second
 	// maxError limits the text from a node, in bytes.
 	maxError = 160
 )
@@ -77,10 +79,13 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 	began := l.Clock.Boot()
 	res := api.DrillResult{Time: l.Clock.Wall(), Node: l.Node}
 
-	r := &run{Leader: l, nodes: map[string]*api.DrilledNode{}}
-	kill := r.carryOut(context.WithoutCancel(ctx), by)
-	res.Nodes = r.list()
-	res.Verdict = api.JudgeDrill(res.Nodes, kill)
+	ctx = context.WithoutCancel(ctx)
+	res.Nodes, res.Verdict = l.attempt(ctx, by)
+	hasFailed := func(node api.DrilledNode) bool { return node.State == api.DrillFailed }
+	if slices.ContainsFunc(res.Nodes, hasFailed) && !slices.ContainsFunc(res.Nodes, hasRealFailure) {
+		time.Sleep(repeatAfter)
+		res.Nodes, res.Verdict = l.attempt(ctx, by)
+	}
 	res.Took = api.Seconds(l.Clock.Boot().Sub(began))
 
 	last := l.summarize(res, by)
@@ -90,6 +95,33 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 	}
 	l.keep(last)
 	return res, nil
+}
+
+func (l *Leader) attempt(ctx context.Context, by api.Caller) ([]api.DrilledNode, api.Verdict) {
+	r := &run{Leader: l, nodes: map[string]*api.DrilledNode{}}
+	kill := r.carryOut(ctx, by)
+
+	nodes := r.list()
+	return nodes, api.JudgeDrill(nodes, kill)
+}
+
+// hasRealFailure reports whether a node has failed by more than a disturbance. A repeat must not hide that.
+func hasRealFailure(node api.DrilledNode) bool {
+	if node.State != api.DrillFailed {
+		return node.State == api.DrillSilent || node.State == api.DrillOutdated
+	}
+
+	disturbed := false
+	for _, s := range []*api.DrilledStream{node.Kill, node.Deadline} {
+		switch {
+		case s == nil:
+		case s.GateOpen, !s.Disturbed && (s.Error != "" || s.BytesAfterEnd > 0 || !s.Verified):
+			return true
+		default:
+			disturbed = disturbed || s.Disturbed
+		}
+	}
+	return !disturbed
 }
 
 // run is a drill that is being carried out.
@@ -135,7 +167,7 @@ func (r *run) create(life time.Duration) (session.Session, error) {
 	}
 
 	s := session.Session{ID: session.NewID(), Facts: session.Facts{Method: session.MethodDrill}}
-	s.Identity = session.Identity{Issuer: session.MethodControl, Subject: "drill " + s.ID.Short()}
+	s.Identity = session.Identity{Issuer: session.MethodDrill, Subject: "drill " + s.ID.Short()}
 	_, _ = rand.Read(s.Key[:]) // it never fails
 	return r.Table.Create(s, life)
 }

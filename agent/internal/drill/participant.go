@@ -43,6 +43,9 @@ type question struct {
 	Killed session.OriginTime `json:"killed,omitzero"`
 }
 
+// disturbance is an error that says nothing about the end of connections. An upgrade or a "kill --all" can cause it.
+type disturbance struct{ error }
+
 // ParticipantConfig is what a Participant needs.
 type ParticipantConfig struct {
 	Table *session.Table
@@ -77,7 +80,6 @@ type part struct {
 	opened   chan struct{}
 	stream   *stream
 	deadline session.Instant
-	gateOpen bool
 }
 
 // NewParticipant returns a Participant.
@@ -103,8 +105,10 @@ func (p *Participant) Answer(ctx context.Context, request []byte) ([]byte, error
 		err = p.open(ctx, q)
 	}
 
+	answer.GateOpen = p.GateOpen()
 	if err != nil {
 		answer.Error = err.Error()
+		answer.Disturbed = errors.As(err, new(disturbance))
 	}
 	return json.Marshal(answer)
 }
@@ -112,7 +116,7 @@ func (p *Participant) Answer(ctx context.Context, request []byte) ([]byte, error
 // open returns when the stream of a session flows.
 func (p *Participant) open(ctx context.Context, q question) (err error) {
 	if err := p.Ready(); err != nil {
-		return err
+		return disturbance{err}
 	}
 
 	own, err := p.add(q.Session)
@@ -136,7 +140,7 @@ func (p *Participant) open(ctx context.Context, q question) (err error) {
 	own.deadline = s.Until
 
 	if q.Kill {
-		if own.gateOpen, err = p.testGate(); err != nil {
+		if err := p.testGate(); err != nil {
 			return err
 		}
 	}
@@ -162,13 +166,16 @@ func (own *part) explain(err error) error {
 	case err = <-own.refusal:
 	default:
 	}
-	return fmt.Errorf("open a stream: %w", err)
+	return disturbance{fmt.Errorf("open a stream: %w", err)}
 }
 
 // awaitSession waits until the session of the leader has reached this node.
 func (p *Participant) awaitSession(ctx context.Context, id session.ID) (session.Session, error) {
 	for {
 		s, err := p.Table.ByID(id)
+		if ended, ok := errors.AsType[*session.EndedError](err); ok && !ended.End.Reason.Timeout() {
+			return s, disturbance{err}
+		}
 		if !errors.Is(err, session.ErrNotFound) {
 			return s, err
 		}
@@ -182,28 +189,28 @@ func (p *Participant) awaitSession(ctx context.Context, id session.ID) (session.
 }
 
 // testGate tests the gate alone. A stream would rarely show a gate that is open, because the relay stops at once.
-func (p *Participant) testGate() (open bool, err error) {
+func (p *Participant) testGate() error {
 	if p.TestGate == nil {
-		return false, nil
+		return nil
 	}
 
 	p.testing.Lock()
 	defer p.testing.Unlock()
 
-	err = p.TestGate()
-	open = errors.Is(err, bpf.ErrGateOpen)
+	err := p.TestGate()
+	open := errors.Is(err, bpf.ErrGateOpen)
 	if err != nil && !open {
-		return false, err
+		return err
 	}
 	p.gateOpen.Store(open)
-	return open, nil
+	return nil
 }
 
 // report waits for the end of a stream, and measures it.
 func (p *Participant) report(ctx context.Context, q question) (figures api.DrilledStream, err error) {
 	own := p.find(q.Session)
 	if own == nil {
-		return figures, errors.New("the stream is gone: the agent has restarted, or the drill took too long")
+		return figures, disturbance{errors.New("the stream is gone: the agent has restarted, or the drill took too long")}
 	}
 	defer p.discard(q.Session)
 
@@ -221,7 +228,7 @@ func (p *Participant) report(ctx context.Context, q question) (figures api.Drill
 
 	out, err := own.awaitEnd(ctx)
 	if err != nil {
-		return api.DrilledStream{GateOpen: own.gateOpen}, err
+		return figures, err
 	}
 
 	s := &out.Ending.Session
@@ -232,13 +239,12 @@ func (p *Participant) report(ctx context.Context, q question) (figures api.Drill
 	}
 	figures.Verified = out.Verified
 	figures.Layers = out.Layers
-	figures.GateOpen = own.gateOpen
 
 	switch {
 	case q.Kill && len(out.Ending.Conns) == 0:
 		return figures, errBroken
 	case q.Kill != (s.Ended.Reason == session.ReasonKilled):
-		return figures, fmt.Errorf("its session ended for another reason: %s", s.Ended.Reason)
+		return figures, disturbance{fmt.Errorf("its session ended for another reason: %s", s.Ended.Reason)}
 	}
 	return figures, out.Err
 }

@@ -94,6 +94,10 @@ func (s *stream) connect(ctx context.Context, serve serveFunc) error {
 	if err != nil {
 		return err
 	}
+	if accepted.RemoteAddr().String() != s.transport.LocalAddr().String() {
+		accepted.Close()
+		return errors.New("another process has connected to the port of the drill")
+	}
 	if err := serve(accepted, address); err != nil {
 		return err
 	}

@@ -19,9 +19,10 @@ import (
 
 // Config has what a Monitor reads. Its functions must not block.
 type Config struct {
-	Settings func() *settings.Proxy // of the moment
-	InKernel bool                   // false with enforcement in user space
-	Log      *slog.Logger
+	Settings    func() *settings.Proxy // of the moment
+	InKernel    bool                   // false with enforcement in user space
+	MaxSessions int                    // sessions.max, which is read at the start
+	Log         *slog.Logger
 
 	Cluster    *cluster.Node // nil: this node is in no cluster
 	Table      *session.Table

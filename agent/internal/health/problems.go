@@ -70,6 +70,10 @@ func (m *Monitor) clusterProblems() (list problemList) {
 		list.add("cluster", "removed, but may still serve users: "+strings.Join(names, ", "),
 			"stop the agent there, or switch the host off; then run on an authority: curfew cluster confirm-stopped NODE")
 	}
+	if m.Table.Count() >= m.MaxSessions {
+		list.add("sessions", fmt.Sprintf("the limit of %d is reached, so only administrators can sign in", m.MaxSessions),
+			"raise sessions.max on each node, and run there: curfew upgrade")
+	}
 	return append(list, m.CatalogProblems()...)
 }
 

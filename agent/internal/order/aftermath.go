@@ -66,7 +66,7 @@ func (x *Executor) signedOut(name string) (list []session.Ended) {
 // wayBack returns why the user of a killed session can get a new one without a password, or "".
 func (x *Executor) wayBack(s session.Ended) string {
 	switch {
-	case s.Method == session.MethodControl || s.Method == "" || x.Reauthenticate == nil:
+	case s.Method == session.MethodControl || s.Method == session.MethodDrill || s.Method == "" || x.Reauthenticate == nil:
 		return ""
 	case x.Table.CheckLocks(*s.User) != nil:
 		return ""

@@ -27,6 +27,9 @@ func (x *Executor) Near(name string) []string {
 	}
 	var names []candidate
 	for _, i := range x.Table.People() {
+		if i.Issuer == session.MethodDrill {
+			continue
+		}
 		for _, own := range []string{i.UserName, i.UPN, i.Email, i.Subject} {
 			names = append(names, candidate{own, own})
 		}
