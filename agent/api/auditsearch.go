@@ -33,6 +33,7 @@ const (
 	NoticeBeforeTrail    = "before-trail"    // the period begins before the oldest record of a trail
 	NoticeUnknownService = "unknown-service" // no node has the service, or has a record of it
 	NoticeInterrupted    = "interrupted"     // a node has forgotten the search between two pages
+	NoticeIndexing       = "node-indexing"   // a node has started, and has not read its whole trail yet
 )
 
 // SearchNotice is something that a search cannot know.

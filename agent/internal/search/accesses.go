@@ -17,18 +17,21 @@ var accessFinder = finder[api.AuditedAccess]{kind: kindAccesses, find: findAcces
 // accessSize is about the length of an access as JSON, without its names.
 const accessSize = 400
 
-func findAccesses(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *page[api.AuditedAccess]) error {
+func findAccesses(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *page[api.AuditedAccess]) {
 	list := accessList{snap, q, p}
 	list.addUnsettled()
 
 	for _, f := range slices.Backward(snap.index.files) {
+		if f.err != nil && f.records.overlaps(q) {
+			p.unreadable = f.err
+		}
 		if !f.reach.overlaps(q) || !p.wantsAnyOf(f.reach) {
 			continue
 		}
 
 		settled, err := snap.index.replay(ctx, f)
 		if err != nil {
-			return err
+			p.unreadable = err
 		}
 		for _, histories := range settled {
 			for _, h := range histories {
@@ -36,7 +39,6 @@ func findAccesses(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *pa
 			}
 		}
 	}
-	return nil
 }
 
 // replay makes the histories again that were settled at the end of a file.

@@ -5,6 +5,7 @@ package search
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -18,13 +19,14 @@ type resultKind string
 const (
 	kindRecords  resultKind = "records"
 	kindAccesses resultKind = "accesses"
+	kindDone     resultKind = "done" // no results: the search is over, so its snapshot can go
 )
 
 // finder finds one kind of results.
 type finder[T any] struct {
 	kind resultKind
-	// find adds the results of one node to a page.
-	find func(context.Context, *snapshot, *api.AuditSearch, *page[T]) error
+	// find adds the results of one node to a page. It goes on after a file that it cannot read.
+	find func(context.Context, *snapshot, *api.AuditSearch, *page[T])
 	// olderQueries returns the queries whose records find needs from a node of an earlier release.
 	olderQueries func(api.AuditQuery) []api.AuditQuery
 }
@@ -61,13 +63,18 @@ func (s *Searcher) Answer(ctx context.Context, text []byte) ([]byte, error) {
 	}
 
 	switch q.Kind {
+	case kindDone:
+		s.snapshots.remove(q.Search)
+		return []byte("{}"), nil
 	case kindRecords:
-		return encodeAnswer(ctx, s, &q, recordFinder, func(a answer[api.AuditRecord]) any { return a })
+		return encodeAnswer(ctx, s, &q, recordFinder, wholeAnswer)
 	case kindAccesses:
-		return encodeAnswer(ctx, s, &q, accessFinder, func(a answer[api.AuditedAccess]) any { return a })
+		return encodeAnswer(ctx, s, &q, accessFinder, wholeAnswer)
 	}
 	return nil, fmt.Errorf("this release cannot search the audit trail for %.32q", q.Kind)
 }
+
+func wholeAnswer[T any](a answer[T]) ([]byte, error) { return json.Marshal(a) }
 
 // AnswerNewest answers the api.AuditQuery of a node of an earlier release with an api.AuditResult.
 func (s *Searcher) AnswerNewest(ctx context.Context, text []byte) ([]byte, error) {
@@ -76,21 +83,24 @@ func (s *Searcher) AnswerNewest(ctx context.Context, text []byte) ([]byte, error
 		return nil, fmt.Errorf("query for audit records: %w", err)
 	}
 
-	return encodeAnswer(ctx, s, &q, recordFinder, func(a answer[api.AuditRecord]) any {
-		return api.AuditResult{Records: oldestFirst(a.Results), More: a.More}
+	return encodeAnswer(ctx, s, &q, recordFinder, func(a answer[api.AuditRecord]) ([]byte, error) {
+		if i := slices.IndexFunc(a.Notices, isUnreadable); i >= 0 { // the result has no field for it
+			return nil, errors.New(a.Notices[i].Text)
+		}
+		return json.Marshal(api.AuditResult{Records: oldestFirst(a.Results), More: a.More})
 	})
 }
 
-// encodeAnswer returns the JSON of form for the answer of this node. It leaves out old results until that fits.
+// encodeAnswer encodes the answer of this node. It leaves out old results until that fits.
 func encodeAnswer[T any](ctx context.Context, s *Searcher, q *question, f finder[T],
-	form func(answer[T]) any) ([]byte, error) {
+	encode func(answer[T]) ([]byte, error)) ([]byte, error) {
 	a, err := answerHere(ctx, s, q, f, s.cfg.MaxAnswer*3/4)
 	if err != nil {
 		return nil, err
 	}
 
 	for {
-		text, err := json.Marshal(form(a))
+		text, err := encode(a)
 		if err != nil || len(text) <= s.cfg.MaxAnswer || len(a.Results) <= 1 {
 			return text, err
 		}
@@ -104,7 +114,10 @@ func answerHere[T any](ctx context.Context, s *Searcher, q *question, f finder[T
 	snap, isKept := s.snapshots.get(q.Search)
 	if !isKept {
 		var err error
-		snap, err = s.takeSnapshot(ctx, f.kind == kindAccesses)
+		snap, err = s.takeSnapshot(ctx, f.kind)
+		if errors.Is(err, errIndexing) {
+			return answer[T]{Notices: []api.SearchNotice{indexingNotice(s.cfg.Node, f.kind)}}, nil
+		}
 		if err != nil {
 			return answer[T]{}, err
 		}
@@ -112,7 +125,7 @@ func answerHere[T any](ctx context.Context, s *Searcher, q *question, f finder[T
 	s.snapshots.put(q.Search, snap)
 
 	a, err := answerFrom(ctx, snap, q, f, maxSize)
-	a.Notices = snap.notices(&q.Query)
+	a.Notices = append(a.Notices, snap.notices(&q.Query)...)
 	if !isKept && !q.isFirstPage() {
 		a.Notices = append(a.Notices, interruptedNotice(snap.node))
 	}
@@ -124,9 +137,17 @@ func answerHere[T any](ctx context.Context, s *Searcher, q *question, f finder[T
 
 func answerFrom[T any](ctx context.Context, snap *snapshot, q *question, f finder[T], maxSize int) (answer[T], error) {
 	p := newPage[T](q, maxSize)
-	err := f.find(ctx, snap, &q.Query, p)
+	f.find(ctx, snap, &q.Query, p)
+	if err := ctx.Err(); err != nil {
+		return answer[T]{}, fmt.Errorf("search the audit trail: %w", err)
+	}
+
 	p.trim()
-	return answer[T]{Results: p.results, More: p.more}, err
+	a := answer[T]{Results: p.results, More: p.more}
+	if p.unreadable != nil {
+		a.Notices = append(a.Notices, unreadableNotice(snap.node, p.unreadable))
+	}
+	return a, nil
 }
 
 // oldestFirst returns the values of results that have the newest first. The list is never nil.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -54,18 +55,34 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 	status := api.SearchStatus{More: m.page.more, Notices: m.notices}
 	if status.More && pages == withCursor {
 		status.Next = cursor{q.Search, m.page.oldest}.String()
+	} else if pages == withCursor {
+		s.release(ctx, q.Search, func(node string) bool { return m.answered[node] > 0 && older[node].snapshot == nil })
 	}
 
 	for name, node := range older {
 		status.Notices = append(status.Notices, node.notices(name, q, m.page.more, m.page.oldest.Time)...)
 	}
 	s.noteAbsentNodes(&status, q, m.answered)
-	if search.Service != "" && q.isFirstPage() && len(m.page.results) == 0 {
+	knowsAllServices := !slices.ContainsFunc(status.Notices, isIndexing)
+	if search.Service != "" && q.isFirstPage() && len(m.page.results) == 0 && knowsAllServices {
 		s.noteUnknownService(&status, search.Service, m.services)
 	}
 
 	slices.SortStableFunc(status.Notices, func(a, b api.SearchNotice) int { return strings.Compare(a.Node, b.Node) })
 	return oldestFirst(m.page.results), status, nil
+}
+
+// release frees the places of a search that has no further page, here and at some members. Only the node that leads a
+// search knows that: a member that has sent all its results may have to send some of them again.
+func (s *Searcher) release(ctx context.Context, search string, which func(node string) bool) {
+	s.snapshots.remove(search)
+	s.older.remove(search)
+
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // later searches push out a snapshot that stays
+	defer cancel()
+
+	text, _ := json.Marshal(question{Kind: kindDone, Search: search}) // all types have a JSON form
+	s.cfg.Ask(ctx, text, which, func(string, []byte) error { return nil })
 }
 
 func questionFor(search api.AuditSearch, k resultKind, pages paging) (*question, error) {

@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -26,6 +26,7 @@ import (
 const (
 	maxGapsPerFile = 64   // further ones are merged
 	maxServices    = 4096 // names
+	maxNewFiles    = 16   // that searches of records wait for
 )
 
 // index says which files a search must read. It has about a hundredth of their size, and never changes.
@@ -35,6 +36,7 @@ type index struct {
 	unsettled tracker
 	services  map[string]bool // that had connections, by their plain names
 	sums      map[sumID]bool  // in the last file
+	isOutline bool            // only the last file was read: see outline
 
 	lastLine uint64
 	lastTime time.Time // of the last record
@@ -46,7 +48,9 @@ type file struct {
 	path     string
 	size     int64 // later lines are not in the index
 	modified time.Time
-	records  span
+	records  span // only an estimate if isUnread or err is set
+	isUnread bool
+	err      error  // why the index lacks some or all of its lines
 	gaps     []span // in which records were lost
 
 	// The histories that were settled at the end of this file. Their lines can be in earlier files, too.
@@ -70,7 +74,9 @@ func idOf(sum *api.AuditRecord) sumID { return sumID{sum.Repeats.Since.UnixNano(
 
 // indexer keeps the index of a trail up to date. It is safe for concurrent use.
 type indexer struct {
-	dir  string
+	dir     string
+	isReady atomic.Bool // it has read the whole trail, so load is fast
+
 	turn chan struct{} // holds a value while somebody uses the fields below
 
 	complete *index // of all files but the last
@@ -95,6 +101,7 @@ func (x *indexer) load(ctx context.Context) (*index, error) {
 		return nil, err
 	}
 	if slices.EqualFunc(x.latest.files, files, isSameFile) {
+		x.isReady.Store(true)
 		return x.latest, nil
 	}
 
@@ -102,6 +109,9 @@ func (x *indexer) load(ctx context.Context) (*index, error) {
 	known := len(x.complete.files)
 	if known >= len(files) || !slices.EqualFunc(x.complete.files, files[:known], isSameFile) {
 		x.complete = &index{} // somebody has changed the trail
+	}
+	if len(files)-len(x.complete.files) > maxNewFiles {
+		x.isReady.Store(false)
 	}
 
 	next := x.complete
@@ -113,7 +123,24 @@ func (x *indexer) load(ctx context.Context) (*index, error) {
 		}
 	}
 	x.latest = next
+	x.isReady.Store(true)
 	return next, nil
+}
+
+// refresh is load for Run. It begins anew if a file has become readable.
+func (x *indexer) refresh(ctx context.Context) {
+	loaded, err := x.load(ctx)
+	isMended := func(f *file) bool { return f.err != nil && f.eachLine(ctx, func(uint32, []byte) {}) == nil }
+	if err != nil || !slices.ContainsFunc(loaded.files, isMended) { // a search meets the same error, and reports it
+		return
+	}
+
+	x.turn <- struct{}{}
+	x.complete = &index{}
+	x.latest = &index{}
+	<-x.turn
+
+	_, _ = x.load(ctx) // as above
 }
 
 func listFiles(dir string) (files []*file, err error) {
@@ -125,11 +152,9 @@ func listFiles(dir string) (files []*file, err error) {
 	for _, path := range paths {
 		info, err := os.Stat(path)
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // it has expired just now
-		case err != nil:
+		case errors.Is(err, fs.ErrPermission): // for the directory
 			return nil, fmt.Errorf("read the audit trail: %w", err)
-		case info.Size() > math.MaxUint32:
-			return nil, fmt.Errorf("%s is too large for a file of the audit trail: run `curfew audit verify`", path)
+		case err != nil: // it has expired just now, or the numbers of the lines show a gap
 		default:
 			files = append(files, &file{path: path, size: info.Size(), modified: info.ModTime()})
 		}
@@ -156,7 +181,7 @@ func (x *index) withoutExpired(present []*file) *index {
 	return &next
 }
 
-// with returns an index that also has the next file. It completes f.
+// with returns an index that also has the next file. It completes f. It fails only if ctx ends.
 func (x *index) with(ctx context.Context, f *file) (*index, error) {
 	next := *x
 	next.files = append(slices.Clip(x.files), f)
@@ -180,7 +205,12 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 		next.add(&l, place{x.expired + uint32(len(x.files)), offset})
 	})
 	if err != nil {
-		return nil, err
+		if ctx.Err() != nil {
+			return nil, err
+		}
+		f.err = err
+		f.records.include(earliestAfter(x.lastTime))
+		f.records.include(f.latest())
 	}
 
 	if damaged {
@@ -200,6 +230,7 @@ func (x *index) add(l *auditline.Line, at place) {
 
 	if !r.Repeats.Since.IsZero() {
 		x.sums[idOf(r)] = true
+		f.records.include(r.Repeats.Since)
 	}
 
 	switch r.Action {

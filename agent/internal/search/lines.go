@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"sync"
 
@@ -22,9 +23,13 @@ func (f *file) open(ctx context.Context) (*os.File, error) {
 		return nil, fmt.Errorf("read the audit trail: %w", err)
 	}
 
+	if f.size > math.MaxUint32 {
+		return nil, fmt.Errorf("%s is too large for a file of the audit trail", f.path)
+	}
+
 	opened, err := os.Open(f.path)
 	if err != nil {
-		return nil, fmt.Errorf("read the audit trail: %w; if the file has just expired, search again", err)
+		return nil, err // it has the path
 	}
 	return opened, nil
 }
@@ -48,7 +53,7 @@ func (f *file) eachLine(ctx context.Context, visit func(offset uint32, text []by
 			return nil
 		}
 		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
-			return fmt.Errorf("read the audit trail: %w", err)
+			return err // it has the path
 		}
 
 		visit(uint32(offset), text[:len(text)-1])
@@ -76,7 +81,7 @@ func (f *file) linesAt(ctx context.Context, offsets []uint32, visit func(text []
 
 		text, err := lines.ReadBytes('\n')
 		if err != nil {
-			return fmt.Errorf("read %s: %w; if it was changed just now, search again", f.path, err)
+			return fmt.Errorf("read %s: %w", f.path, err)
 		}
 		next += int64(len(text))
 		if !visit(text[:len(text)-1]) {

@@ -19,6 +19,10 @@ func formatTime(t time.Time) string { return t.UTC().Format(time.DateTime + " MS
 
 // notices says what the trail of this node lacks in the period of a search.
 func (snap *snapshot) notices(q *api.AuditSearch) (list []api.SearchNotice) {
+	if snap.index.isOutline {
+		return []api.SearchNotice{indexingNotice(snap.node, kindRecords)}
+	}
+
 	var held, lost span
 	gaps := 0
 	for _, f := range snap.index.files {
@@ -54,10 +58,29 @@ func (snap *snapshot) notices(q *api.AuditSearch) (list []api.SearchNotice) {
 		list = append(list, api.SearchNotice{Kind: api.NoticeGap, Node: snap.node,
 			Text: fmt.Sprintf("the trail of %s has %s between %s and %s, so records may be missing",
 				snap.node, what, formatTime(lost.first), formatTime(lost.last)),
-			Hint: "search for --action gap; if there is none, verify the trail on that node"})
+			Hint: "look for records with the action \"gap\"; if there is none, run `curfew audit verify` on that node"})
 	}
 	return list
 }
+
+func indexingNotice(node string, kind resultKind) api.SearchNotice {
+	result := "so it cannot say yet whether the trail has gaps"
+	if kind == kindAccesses {
+		result = "so its accesses are missing"
+	}
+	return api.SearchNotice{Kind: api.NoticeIndexing, Node: node, Incomplete: kind == kindAccesses,
+		Text: node + " is still indexing its trail, " + result, Hint: "search again in a minute"}
+}
+
+func isIndexing(n api.SearchNotice) bool { return n.Kind == api.NoticeIndexing }
+
+func unreadableNotice(node string, why error) api.SearchNotice {
+	return api.SearchNotice{Kind: api.NoticeGap, Node: node, Incomplete: true,
+		Text: fmt.Sprintf("%s cannot read a file of its trail, so records may be missing: %v", node, why),
+		Hint: "search again if the file has just expired; otherwise run `curfew audit verify` on that node"}
+}
+
+func isUnreadable(n api.SearchNotice) bool { return n.Kind == api.NoticeGap && n.Incomplete }
 
 func interruptedNotice(node string) api.SearchNotice {
 	return api.SearchNotice{Kind: api.NoticeInterrupted, Node: node, Incomplete: true, Hint: "search again",

@@ -65,6 +65,8 @@ type page[T any] struct {
 	size    int
 	more    bool     // results before oldest were left out
 	oldest  position // valid if more is true
+
+	unreadable error // about one of the files that may have more results
 }
 
 // wants reports whether a result at a position can belong to the page.
@@ -130,6 +132,11 @@ func (s *span) include(t time.Time) {
 	if t.After(s.last) {
 		s.last = t
 	}
+}
+
+// spanOf returns the time of a record. A sum covers the time from its first event to its last.
+func spanOf(r *api.AuditRecord) span {
+	return span{cmp.Or(r.Repeats.Since, r.Time), r.Time}
 }
 
 // overlaps reports whether the span has a time in the period of a search.

@@ -3,6 +3,7 @@
 package search
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"slices"
@@ -11,26 +12,27 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/auditline"
 )
 
-var recordFinder = finder[api.AuditRecord]{kind: kindRecords, find: findRecords, olderQueries: recordQueries}
+var recordFinder = finder[api.AuditRecord]{kind: kindRecords, find: findRecords,
+	olderQueries: func(q api.AuditQuery) []api.AuditQuery { return []api.AuditQuery{q} }}
 
-func findRecords(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *page[api.AuditRecord]) error {
+func findRecords(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *page[api.AuditRecord]) {
 	for i, r := range snap.unwritten {
 		at := position{r.Time, snap.node, firstUnwritten + uint64(i)}
-		if (span{r.Time, r.Time}).overlaps(q) && p.wants(at) && q.Matches(&r) {
+		if spanOf(&r).overlaps(q) && p.wants(at) && q.Matches(&r) {
 			text, _ := json.Marshal(r) // all types have a JSON form
 			p.add(result[api.AuditRecord]{at, r, len(text)})
 		}
 	}
 
-	for _, f := range slices.Backward(snap.index.files) {
-		if !f.records.overlaps(q) || !p.wantsAnyOf(f.records) {
+	isWanted := func(s span) bool { return s.overlaps(q) && p.wantsAnyOf(s) }
+	for i, f := range slices.Backward(snap.index.files) {
+		if !isWanted(f.records) || (f.isUnread && !isWanted(snap.index.estimate(ctx, i))) {
 			continue
 		}
 		if err := findRecordsIn(ctx, f, snap.node, q, p); err != nil {
-			return err
+			p.unreadable = err
 		}
 	}
-	return nil
 }
 
 // findRecordsIn first finds the lines that can match. It decodes them from the newest on, until the page is full.
@@ -45,7 +47,12 @@ func findRecordsIn(ctx context.Context, f *file, node string, q *api.AuditSearch
 	err := f.eachLine(ctx, func(offset uint32, text []byte) {
 		n, t, ok := auditline.Time(text)
 		at := position{t, node, n}
-		if ok && (span{t, t}).overlaps(q) && p.wants(at) && canMatch(text) {
+		if !ok || t.Before(q.Since) || !p.wants(at) {
+			return
+		}
+
+		canOverlap := (span{t, t}).overlaps(q) || bytes.Contains(text, []byte(`"repeats"`))
+		if canOverlap && canMatch(text) {
 			candidates = append(candidates, candidate{at, offset})
 		}
 	})
@@ -62,12 +69,9 @@ func findRecordsIn(ctx context.Context, f *file, node string, q *api.AuditSearch
 	return f.linesAt(ctx, offsets, func(text []byte) bool {
 		l, ok := auditline.Skim(text)
 		at := position{l.Record.Time, node, l.N}
-		if ok && q.Matches(&l.Record) {
+		if ok && spanOf(&l.Record).overlaps(q) && q.Matches(&l.Record) {
 			p.add(result[api.AuditRecord]{at, l.Record, len(text)})
 		}
 		return !ok || p.wants(at)
 	})
 }
-
-// recordQueries returns what to ask a node of an earlier release.
-func recordQueries(q api.AuditQuery) []api.AuditQuery { return []api.AuditQuery{q} }

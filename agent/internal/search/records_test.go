@@ -3,6 +3,7 @@
 package search
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -70,7 +71,8 @@ func TestPagesHaveEachRecordOnce(t *testing.T) {
 			})
 
 			model = slices.DeleteFunc(model, func(r api.AuditRecord) bool {
-				return r.Time.Before(q.Since) || !r.Time.Before(q.Until) || (q.Subject != "" && r.Subject != q.Subject)
+				began := cmp.Or(r.Repeats.Since, r.Time)
+				return r.Time.Before(q.Since) || !began.Before(q.Until) || (q.Subject != "" && r.Subject != q.Subject)
 			})
 			if !slices.IsSortedFunc(got, func(a, b api.AuditRecord) int { return a.Time.Compare(b.Time) }) {
 				t.Error("the records are not in the order of their times")
@@ -216,5 +218,42 @@ func TestWrongCursorIsRefused(t *testing.T) {
 		if _, err := n.Records(t.Context(), api.AuditSearch{Cursor: text}); err == nil {
 			t.Errorf("%q is accepted", text)
 		}
+	}
+}
+
+func TestSumBelongsToEachPeriodThatItOverlaps(t *testing.T) {
+	midnight := monday.AddDate(0, 0, 1)
+	sum := api.AuditRecord{Time: midnight.Add(5 * time.Minute), Action: api.AuditRefusal,
+		Repeats: api.AuditedRepeats{Since: midnight.Add(-50 * time.Minute), Count: 497}}
+
+	c := newCluster(t, 3, 1<<20)
+	c.nodes[0].write(sum)
+	c.nodes[1].pending = func(*api.AuditQuery) []api.AuditRecord { return []api.AuditRecord{sum} }
+	c.nodes[2].write(sum)
+	c.nodes[2].older = 10
+
+	for until, want := range map[time.Time]int{sum.Repeats.Since: 0, midnight: 3, midnight.Add(time.Hour): 3} {
+		if got, _ := c.nodes[0].allRecords(period(monday, until, 2), func() {}); len(got) != want {
+			t.Errorf("until %v: %d sums, want %d", until, len(got), want)
+		}
+	}
+}
+
+func TestSmallSearchesDoNotInterruptALongOne(t *testing.T) {
+	c := newCluster(t, 2, 1<<20)
+	for _, n := range c.nodes {
+		n.writeDays(5)
+	}
+
+	limit := 100 // one page has all
+	records, notices := c.nodes[0].allRecords(period(monday, time.Time{}, 3), func() {
+		for range 2 * maxKept {
+			_, err := c.nodes[1].Records(t.Context(), period(monday, time.Time{}, limit))
+			must(t, err)
+		}
+		limit = 1 // nobody asks for the second page
+	})
+	if len(records) != 10 || len(notices) > 0 {
+		t.Errorf("%d records, and the notices:\n%s", len(records), describe(notices))
 	}
 }

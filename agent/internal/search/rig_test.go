@@ -49,10 +49,11 @@ func newCluster(tb testing.TB, nodes, maxAnswer int) *testCluster {
 
 		n.Searcher = New(Config{Node: n.name, Dir: n.dir, MaxAnswer: maxAnswer,
 			Pending:     func(q *api.AuditQuery) []api.AuditRecord { return n.pending(q) },
-			Connections: func() []api.ConnectionInfo { return n.live },
+			Connections: func() []api.ConnectionInfo { return slices.Clone(n.live) },
 			Services:    func() []api.ServiceInfo { return []api.ServiceInfo{{Name: "db"}, {Name: "ssh.gw2"}} },
 			Roster:      func() []api.NodeInfo { return c.roster(n) },
 			Ask:         c.asker(n, false), AskNewest: c.asker(n, true)})
+		n.indexer.refresh(tb.Context())
 		c.nodes = append(c.nodes, n)
 	}
 	return c
@@ -100,6 +101,7 @@ func (n *testNode) answerAsEarlierRelease(ctx context.Context, question []byte) 
 	}
 
 	q.Limit = min(q.Limit, n.older)
+	//lint:ignore SA1019 earlier releases search this way
 	records, more, err := trail.Search(ctx, n.dir, q)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@
 //	page.go       the order of results, and the cursor
 //	snapshot.go   what a node keeps between pages
 //	index.go      what a node knows about its files; lines.go reads them
+//	outline.go    stands in for the index until that is ready
 //	records.go    finds records
 //	accesses.go   finds accesses; tracker.go makes them from records
 //	notices.go    says what a search cannot know
@@ -67,10 +68,10 @@ type Searcher struct {
 // New returns a Searcher.
 func New(cfg Config) *Searcher { return &Searcher{cfg: cfg, indexer: newIndexer(cfg.Dir)} }
 
-// Run reads the trail ahead of searches, until ctx is done. Without it, the first search has to read all files.
+// Run reads the trail ahead of searches, until ctx is done. Without it, the first search of accesses reads all files.
 func (s *Searcher) Run(ctx context.Context) error {
 	for {
-		_, _ = s.indexer.load(ctx) // a search meets the same error, and reports it
+		s.indexer.refresh(ctx)
 
 		select {
 		case <-ctx.Done():
@@ -95,6 +96,12 @@ func (s *Searcher) Accesses(ctx context.Context, q api.AuditSearch) (api.AccessP
 // Newest returns the first page of records, for callers that know no further pages.
 func (s *Searcher) Newest(ctx context.Context, q api.AuditQuery) (api.AuditResult, error) {
 	records, status, err := askAll(ctx, s, api.AuditSearch{AuditQuery: q}, recordFinder, onePage)
+
+	for _, n := range status.Notices {
+		if isUnreadable(n) { // only this field can say that records of a node are missing
+			status.Silent = append(status.Silent, n.Node)
+		}
+	}
 
 	isCut := func(n api.SearchNotice) bool { return n.Kind == api.NoticeOutdated && n.Incomplete }
 	more := status.More || slices.ContainsFunc(status.Notices, isCut)

@@ -3,12 +3,15 @@
 package search
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // snapshot is the trail of a node at one moment. It never changes.
@@ -21,18 +24,40 @@ type snapshot struct {
 	live      []api.ConnectionInfo
 }
 
-func (s *Searcher) takeSnapshot(ctx context.Context, withConnections bool) (*snapshot, error) {
-	if _, err := s.indexer.load(ctx); err != nil { // this can take long, and the steps below must be close in time
-		return nil, err
+// indexWait is how long a search of accesses waits for the index. Other nodes wait ten seconds for the answer.
+const indexWait = 6 * time.Second
+
+var errIndexing = errors.New("the index is not ready")
+
+// awaitIndex reads the whole trail, or returns errIndexing if that takes too long.
+func (s *Searcher) awaitIndex(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, indexWait, errIndexing)
+	defer cancel()
+
+	_, err := s.indexer.load(ctx)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+func (s *Searcher) takeSnapshot(ctx context.Context, kind resultKind) (*snapshot, error) {
+	load := s.indexer.forRecords
+	if kind == kindAccesses {
+		if err := s.awaitIndex(ctx); err != nil { // first, because the steps below must be close in time
+			return nil, err
+		}
+		load = s.indexer.load
 	}
 
 	snap := &snapshot{node: s.cfg.Node, taken: time.Now(), unwritten: s.cfg.Pending(&api.AuditQuery{})}
-	if withConnections {
-		snap.live = s.cfg.Connections()
+	if kind == kindAccesses {
+		isDrill := func(c api.ConnectionInfo) bool { return c.Service == session.DrillService }
+		snap.live = slices.DeleteFunc(s.cfg.Connections(), isDrill)
 	}
 
 	var err error
-	snap.index, err = s.indexer.load(ctx)
+	snap.index, err = load(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +81,7 @@ func sortByTime(records []api.AuditRecord) {
 
 // Limits of what a node keeps between the pages of searches.
 const (
-	maxKept  = 16 // searches
+	maxKept  = 16 // searches at their first page, and as many at a later one
 	keptTime = 10 * time.Minute
 )
 
@@ -69,8 +94,9 @@ type kept[T any] struct {
 }
 
 type keptSearch[T any] struct {
-	id    string
-	value T
+	id     string
+	value  T
+	goesOn bool // it has asked for a second page
 }
 
 func (k *kept[T]) get(id string) (value T, found bool) {
@@ -85,7 +111,8 @@ func (k *kept[T]) get(id string) (value T, found bool) {
 	return value, false
 }
 
-// put keeps a value, or keeps it longer. It does nothing for an empty ID.
+// put keeps a value, or keeps it longer. It does nothing for an empty ID. Many callers want only the first page, so a
+// new search never takes the place of one that goes on.
 func (k *kept[T]) put(id string, value T) {
 	if id == "" {
 		return
@@ -94,16 +121,36 @@ func (k *kept[T]) put(id string, value T) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
-	k.searches = slices.DeleteFunc(k.searches, func(s keptSearch[T]) bool { return s.id == id })
-	k.searches = append(k.searches, keptSearch[T]{id, value})
-	if len(k.searches) > maxKept {
-		k.searches = slices.Delete(k.searches, 0, 1)
+	goesOn := k.removeLocked(id)
+	k.searches = append(k.searches, keptSearch[T]{id, value, goesOn})
+
+	var alike []string
+	for _, s := range k.searches {
+		if s.goesOn == goesOn {
+			alike = append(alike, s.id)
+		}
+	}
+	if len(alike) > maxKept {
+		k.removeLocked(alike[0])
 	}
 
 	if k.timer == nil {
 		k.timer = time.AfterFunc(keptTime, k.clear)
 	}
 	k.timer.Reset(keptTime)
+}
+
+func (k *kept[T]) remove(id string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	k.removeLocked(id)
+}
+
+func (k *kept[T]) removeLocked(id string) (found bool) {
+	before := len(k.searches)
+	k.searches = slices.DeleteFunc(k.searches, func(s keptSearch[T]) bool { return s.id == id })
+	return len(k.searches) < before
 }
 
 func (k *kept[T]) clear() {
