@@ -83,6 +83,3 @@ func (p *proxyProcess) offerSearch(c *control.Config) {
 	c.Audit = p.auditSearch.Newest
 	c.Search = p.auditSearch
 }
-
-// auditSearch is the part that searches the trails.
-type auditSearch = *search.Searcher

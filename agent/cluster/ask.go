@@ -114,19 +114,18 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 	return nil, errUnknownRequest
 }
 
-// Audit sends a query for audit records to all other nodes that answer. It returns their results, and the names of the nodes without one.
+// Audit sends a query for audit records to the other nodes. It returns their results, and the names of the nodes
+// without one.
+//
+// Deprecated: Use AskAudit.
 func (n *Node) Audit(query []byte) (results [][]byte, silent []string) {
-	if n == nil {
-		return nil, nil
-	}
-	replies := n.askAllWithin(auditTimeout, askAudit, query)
-	for _, m := range n.members.Members() {
-		if reply, ok := replies[m.Name]; ok {
-			results = append(results, reply)
-		} else if m.Name != n.self() && !n.IsRemoved(m.Name) {
-			silent = append(silent, n.nameOf(m.Name))
-		}
-	}
+	ctx, cancel := context.WithTimeout(context.Background(), auditTimeout)
+	defer cancel()
+
+	silent, _ = n.AskAudit(ctx, query, func(string) bool { return true }, func(_ string, answer []byte) error {
+		results = append(results, answer)
+		return nil
+	})
 	return results, silent
 }
 

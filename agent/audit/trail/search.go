@@ -16,8 +16,10 @@ import (
 // Files returns the paths of the files of a trail, in the order of their lines. Only the last one can grow.
 func Files(dir string) ([]string, error) { return existingSegments(dir) }
 
-// Search returns the newest records that a query selects, oldest first. More says that older ones match, too. It reads the newest file first,
-// and stops when it has enough. It skips lines that are no records; see Verify.
+// Search returns the newest records that a query selects, oldest first. More says that older ones match, too. It reads
+// the newest file first, and stops when it has enough. It skips lines that are no records; see Verify.
+//
+// Deprecated: Use control.Client.AuditRecords, which searches all nodes page by page.
 func Search(ctx context.Context, dir string, q api.AuditQuery) (records []api.AuditRecord, more bool, err error) {
 	names, err := existingSegments(dir)
 	if err != nil {
