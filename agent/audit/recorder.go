@@ -145,8 +145,13 @@ const reasonMissingRole = "missing-role"
 // RoleMissing records that a person lacks the role for a request to the operators' API.
 func (r *Recorder) RoleMissing(by api.Caller, role, request string) {
 	request = cut(request, maxMessage)
-	r.addRepeated(api.AuditRecord{Action: api.AuditRefusal, By: by.Name, Source: by.Source, Reason: reasonMissingRole,
-		Message: request + " needs the role " + role}, occurrence{variant: role})
+	record := api.AuditRecord{Action: api.AuditRefusal, By: by.Name, Source: by.Source, Reason: reasonMissingRole,
+		Message: request + " needs the role " + role}
+	if by.User != nil { // the refusal is about this person, too
+		record = namesOf(by.User).record(record)
+	}
+
+	r.addRepeated(record, occurrence{variant: role})
 	if r.sampled(refusalKind{reasonMissingRole, len(by.Roles) == 0}) {
 		r.Log.Warn("request of an administrator refused", "by", by.Name, "role", role, "request", request)
 	}
