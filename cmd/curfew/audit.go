@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
@@ -39,7 +40,7 @@ refusals are summed up.
   curfew audit --since 2026-03-01 --subject alice
   curfew audit --since 2026-03-03 --until 2026-03-04 --service db --limit 0
   curfew audit --by carol -o json | jq -r '.records[].kill.sessions[]?.subject'`,
-		Args: noSubcommand,
+		Args: auditArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := a.completeSearch(&q, period); err != nil {
 				return err
@@ -61,41 +62,65 @@ refusals are summed up.
 	return cmd
 }
 
-func (a *app) searchRecords(ctx context.Context, q api.AuditSearch) error {
+// auditArgs refuses all arguments. It knows that somebody who types an action as a command wants --action.
+func auditArgs(c *cobra.Command, args []string) error {
+	err := noSubcommand(c, args)
+	if err == nil {
+		return nil
+	}
+
+	for _, action := range api.AuditActions() {
+		if args[0] == action || args[0] == action+"s" {
+			return hint(errors.New(err.Error()), "did you mean: curfew audit --action %s", action)
+		}
+	}
+	return err
+}
+
+func (a *app) searchRecords(ctx context.Context, asked api.AuditSearch) error {
 	client := a.client()
 	fetch := func(q api.AuditSearch) ([]api.AuditRecord, api.SearchStatus, error) {
 		page, err := client.AuditRecords(ctx, pageSize(q))
 		if isOlderAgent(err) && q.Cursor == "" {
 			page, err = recordsOfOlderAgent(ctx, client, q)
 		}
+		acceptCutAnswers(&page.SearchStatus, asked)
 		return page.Records, page.SearchStatus, err
 	}
 
-	return runSearch(ctx, a, q, searchView[api.AuditRecord]{name: "records", fetch: fetch, row: auditRow,
-		header: []string{"TIME", "NODE", "ACTION", "BY", "WHO", "SERVICE", "FROM", "WHAT"}})
+	return runSearch(ctx, a, asked, searchView[api.AuditRecord]{name: "records", fetch: fetch, row: auditRow,
+		users: auditedUsers, header: []string{"TIME", "NODE", "ACTION", "BY", "WHO", "SERVICE", "FROM", "WHAT"}})
 }
 
-func auditRow(r *api.AuditRecord) []string {
+func auditedUsers(r *api.AuditRecord) []session.Identity {
+	users := []session.Identity{r.User()}
+	for _, s := range r.Listed() {
+		users = append(users, s.User())
+	}
+	return users
+}
+
+func auditRow(r *api.AuditRecord, people auditedPeople) []string {
 	from := ""
 	if r.Source.IsValid() {
 		from = r.Source.Addr().String()
 	}
-	return []string{r.Time.Local().Format(time.DateTime), r.Node, r.Action, r.By, auditedWho(r), r.Service, from,
-		auditedWhat(r)}
+	return []string{r.Time.Local().Format(time.DateTime), r.Node, r.Action, r.By, auditedWho(r, people), r.Service,
+		from, auditedWhat(r)}
 }
 
 // auditedWho returns the names of the users in a record.
-func auditedWho(r *api.AuditRecord) string {
+func auditedWho(r *api.AuditRecord, people auditedPeople) string {
 	if r.Lock != nil {
 		return r.Lock.Target()
 	}
 	if r.Kill == nil && r.Sessions == nil {
-		return r.User().Label()
+		return people.label(r.User())
 	}
 	seen := map[string]bool{}
 	var names []string
 	for _, s := range r.Listed() {
-		if name := s.User().Label(); !seen[name] {
+		if name := people.label(s.User()); !seen[name] {
 			seen[name] = true
 			names = append(names, name)
 		}
@@ -108,7 +133,7 @@ func auditedWho(r *api.AuditRecord) string {
 		}
 	}
 	if len(names) == 0 && r.Kill != nil {
-		return cmp.Or(r.User().Label(), r.Kill.Selected.Subject)
+		return cmp.Or(people.label(r.User()), r.Kill.Selected.Subject)
 	}
 	if len(names) > 3 {
 		names = append(names[:3], fmt.Sprintf("%d more", len(names)-3))

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 func (a *app) newAuditAccessesCmd() *cobra.Command {
@@ -31,7 +32,7 @@ that are missing, for example because it does not answer.`,
 		Example: `  curfew audit accesses --service db --since 2026-03-03 --until 2026-03-04
   curfew audit accesses --subject alice --since 30d --csv > alice.csv
   curfew audit accesses -o json | jq -r '.accesses[] | select(.ended == "open") | .subject'`,
-		Args: cobra.NoArgs,
+		Args: accessesArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if asCSV && a.json() {
 				return usage("give either --csv or -o json")
@@ -54,6 +55,15 @@ that are missing, for example because it does not answer.`,
 	return cmd
 }
 
+// accessesArgs refuses all arguments, and says how to select a service or a user.
+func accessesArgs(c *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	return hint(errors.New(c.CommandPath()+" takes no arguments"),
+		"did you mean --service %[1]s, or --subject %[1]s?", args[0])
+}
+
 func (a *app) searchAccesses(ctx context.Context, q api.AuditSearch, asCSV bool) error {
 	client := a.client()
 	fetch := func(q api.AuditSearch) ([]api.AuditedAccess, api.SearchStatus, error) {
@@ -66,6 +76,7 @@ func (a *app) searchAccesses(ctx context.Context, q api.AuditSearch, asCSV bool)
 	}
 
 	view := searchView[api.AuditedAccess]{name: "accesses", fetch: fetch, row: accessRow,
+		users:  func(x *api.AuditedAccess) []session.Identity { return []session.Identity{x.User()} },
 		header: []string{"WHO", "SERVICE", "ACCOUNT", "NODE", "FROM", "TO", "CONNECTIONS", "ENDED"}}
 	if asCSV {
 		view.csv = true
@@ -76,16 +87,16 @@ func (a *app) searchAccesses(ctx context.Context, q api.AuditSearch, asCSV bool)
 	return runSearch(ctx, a, q, view)
 }
 
-func accessRow(x *api.AuditedAccess) []string {
+func accessRow(x *api.AuditedAccess, people auditedPeople) []string {
 	ended := x.Ended
 	if note := accessNote(x, time.DateTime); note != "" {
 		ended += " (" + note + ")"
 	}
-	return []string{x.User().Label(), x.Service, x.Account, x.Node, localTime(x.From, time.DateTime),
+	return []string{people.label(x.User()), x.Service, x.Account, x.Node, localTime(x.From, time.DateTime),
 		localTime(x.To, time.DateTime), strconv.Itoa(x.Connections), ended}
 }
 
-func accessCSVRow(x *api.AuditedAccess) []string {
+func accessCSVRow(x *api.AuditedAccess, _ auditedPeople) []string {
 	source := ""
 	if x.Source.IsValid() {
 		source = x.Source.String()

@@ -24,7 +24,7 @@ func printPagesAsCSV[T any](w io.Writer, view searchView[T], pages *pageStack[T]
 	_ = out.Write(view.header) // Error returns the first error of all writes
 	return pages.each(func(page []T) error {
 		for i := range page {
-			_ = out.Write(view.row(&page[i]))
+			_ = out.Write(view.row(&page[i], view.people))
 		}
 		out.Flush()
 		return out.Error()

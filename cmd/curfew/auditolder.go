@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,10 +19,26 @@ func isOlderAgent(err error) bool {
 	return ok && e.Code == api.CodeNotFound
 }
 
+// isReleasedSearch reports whether earlier releases of the command could make a search.
+func isReleasedSearch(q api.AuditSearch) bool {
+	return q.Until.IsZero() && q.Limit > 0 && q.Limit <= api.MaxAuditRecords
+}
+
+// acceptCutAnswers sets More if a member of an earlier release has left out older records. A search that asks only for
+// the newest records has never failed for that reason, and scripts rely on it.
+func acceptCutAnswers(status *api.SearchStatus, q api.AuditSearch) {
+	for i, n := range status.Notices {
+		if n.Kind == api.NoticeOutdated && n.Incomplete {
+			status.More = true
+			status.Notices[i].Incomplete = !isReleasedSearch(q)
+		}
+	}
+}
+
 // recordsOfOlderAgent searches at an agent that sends only its newest records, and knows no end of a period.
 func recordsOfOlderAgent(ctx context.Context, client *control.Client, q api.AuditSearch) (api.AuditPage, error) {
 	asked := q.AuditQuery
-	isKnownSearch := q.Until.IsZero() && q.Limit > 0 && q.Limit <= api.MaxAuditRecords
+	isKnownSearch := isReleasedSearch(q)
 	if !isKnownSearch {
 		asked.Limit = api.MaxAuditRecords
 	}
@@ -33,7 +50,8 @@ func recordsOfOlderAgent(ctx context.Context, client *control.Client, q api.Audi
 
 	page := api.AuditPage{Records: found.Records, SearchStatus: api.SearchStatus{More: found.More, Silent: found.Silent}}
 	if !q.Until.IsZero() {
-		page.Records = slices.DeleteFunc(page.Records, func(r api.AuditRecord) bool { return !r.Time.Before(q.Until) })
+		beginsLater := func(r api.AuditRecord) bool { return !cmp.Or(r.Repeats.Since, r.Time).Before(q.Until) }
+		page.Records = slices.DeleteFunc(page.Records, beginsLater)
 	}
 	if q.Limit > 0 && len(page.Records) > q.Limit {
 		page.Records = page.Records[len(page.Records)-q.Limit:]

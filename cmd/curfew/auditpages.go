@@ -89,7 +89,7 @@ func printPagesAsTable[T any](w io.Writer, view searchView[T], pages *pageStack[
 	t := newTable(out, view.header...)
 	return pages.each(func(page []T) error {
 		for i := range page {
-			t.row(view.row(&page[i])...)
+			t.row(view.row(&page[i], view.people)...)
 		}
 		if err := t.flush(); err != nil {
 			return err

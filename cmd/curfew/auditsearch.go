@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
@@ -52,8 +53,11 @@ type searchView[T any] struct {
 	// fetch returns a page, oldest result first. The limit of its search is that of all remaining pages, or 0.
 	fetch  func(api.AuditSearch) ([]T, api.SearchStatus, error)
 	header []string
-	row    func(*T) []string
+	row    func(*T, auditedPeople) []string
+	users  func(*T) []session.Identity
 	csv    bool // the rows are for a spreadsheet
+
+	people auditedPeople // of all pages; runSearch fills it
 }
 
 // pageSize returns a search with the limit of one page.
@@ -71,6 +75,7 @@ func runSearch[T any](ctx context.Context, a *app, q api.AuditSearch, view searc
 	var pages pageStack[T]
 	defer pages.close()
 
+	view.people = auditedPeople{}
 	status, err := fetchPages(a, q, view, &pages)
 	if err != nil {
 		return err
@@ -91,8 +96,11 @@ func runSearch[T any](ctx context.Context, a *app, q api.AuditSearch, view searc
 		return err
 	}
 
-	if pages.count == 0 {
+	if !view.people.has(q.Subject) { // a kill with the same misspelt name can be all that was found
 		a.suggestNames(ctx, q.Subject)
+	}
+	if pages.count == 0 && q.Session != "" {
+		fmt.Fprintln(a.err, "hint: --session takes the ID of a session; for a user, give --subject", text.Clean(q.Session))
 	}
 	return a.reportNotices(status)
 }
@@ -111,6 +119,9 @@ func fetchPages[T any](a *app, q api.AuditSearch, view searchView[T], pages *pag
 		}
 		if err := pages.push(results); err != nil {
 			return whole, err
+		}
+		for i := range results {
+			view.people.add(view.users(&results[i])...)
 		}
 
 		whole.More = status.More

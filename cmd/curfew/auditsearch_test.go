@@ -4,12 +4,18 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
 )
 
 func TestPagesArePrintedAsOneAnswer(t *testing.T) {
@@ -37,7 +43,8 @@ func TestPagesArePrintedAsOneAnswer(t *testing.T) {
 		var got, want bytes.Buffer
 		q := api.AuditSearch{AuditQuery: api.AuditQuery{Limit: tc.limit}}
 		a := &app{out: &got, err: io.Discard, output: "json"}
-		if err := runSearch(t.Context(), a, q, searchView[api.AuditRecord]{name: "records", fetch: fetch}); err != nil {
+		view := searchView[api.AuditRecord]{name: "records", fetch: fetch, users: auditedUsers}
+		if err := runSearch(t.Context(), a, q, view); err != nil {
 			t.Fatal(err)
 		}
 
@@ -74,5 +81,49 @@ func TestTextStaysTextInASpreadsheet(t *testing.T) {
 	err := printPagesAsCSV(&out, searchView[api.AuditedAccess]{row: accessCSVRow, header: []string{"person"}}, &pages)
 	if err != nil || !bytes.Contains(out.Bytes(), []byte("\r\n"+`"a"",=1,""b",`)) {
 		t.Errorf("%q, %v", &out, err)
+	}
+}
+
+// searchAt runs a search at an agent that has one page, and knows bob.
+func searchAt(t *testing.T, page api.AuditPage, q api.AuditSearch) (output string, err error) {
+	agent := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var answer any = page
+		if strings.HasSuffix(r.URL.Path, "/v1/names") {
+			answer = []string{"bob"}
+		}
+		_ = json.NewEncoder(w).Encode(answer) // the client reports a broken answer
+	}))
+	defer agent.Close()
+
+	var out bytes.Buffer
+	client := control.NewRemoteClient(agent.Listener.Addr().String(), agent.Client().Transport)
+	a := &app{out: &out, err: &out, output: "json", remote: client}
+	err = a.searchRecords(t.Context(), q)
+	return out.String(), err
+}
+
+func TestCutAnswerOfAnOlderMemberMeansMore(t *testing.T) {
+	var page api.AuditPage
+	page.Notices = []api.SearchNotice{{Kind: api.NoticeOutdated, Incomplete: true}}
+
+	for q, fails := range map[api.AuditSearch]bool{
+		{AuditQuery: api.AuditQuery{Limit: 10000}}:                    false,
+		{AuditQuery: api.AuditQuery{Limit: 10000}, Until: time.Now()}: true,
+		{}: true,
+	} {
+		out, err := searchAt(t, page, q)
+		if (err != nil) != fails || !strings.Contains(out, `"more": true`) {
+			t.Errorf("%+v: %v\n%s", q, err, out)
+		}
+	}
+}
+
+func TestMisspeltNameGetsAHint(t *testing.T) {
+	kill := api.AuditRecord{Kill: &api.AuditedKill{Selected: api.KillRequest{Subject: "bobb"}}}
+	for _, records := range [][]api.AuditRecord{nil, {kill}} {
+		q := api.AuditSearch{AuditQuery: api.AuditQuery{Subject: "bobb"}}
+		if out, err := searchAt(t, api.AuditPage{Records: records}, q); !strings.Contains(out, "did you mean: bob") {
+			t.Errorf("%v\n%s", err, out)
+		}
 	}
 }
