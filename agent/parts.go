@@ -212,7 +212,8 @@ func (p *proxyProcess) restoreSessions() error {
 
 func (p *proxyProcess) setUpPolicy() error {
 	p.authorizer = authz.NewAuthorizer(authz.AuthorizerConfig{Table: p.table, Clock: p.clock, Log: p.log,
-		Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut, SetDeadline: p.terminator.SetDeadline, Labels: p.hub.Labels})
+		Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut, SetDeadline: p.terminator.SetDeadline, Labels: p.hub.Labels,
+		RequestRefused: p.recordRefusedRequest})
 	return useNow(p.authorizer.Prepare(p.initial.policy()))
 }
 

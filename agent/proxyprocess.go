@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
+	"github.com/curfew-proxy/curfew/agent/internal/search"
 	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/agent/internal/signer"
 	"github.com/curfew-proxy/curfew/agent/memory"
@@ -50,7 +51,7 @@ type proxyProcess struct {
 	// Features that draw on several parts.
 	certs        certificates
 	revalidation revalidationReport
-	auditSearch  auditSearch
+	auditSearch  *search.Searcher
 	draining     drainState
 	sshAccounts  sshAccounts
 

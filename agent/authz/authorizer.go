@@ -32,6 +32,8 @@ type AuthorizerConfig struct {
 	SetDeadline func(*session.Connection, session.ConnectionEnd)
 	// Labels returns those of a connector, if this node knows it. It may be nil without rules for connectors.
 	Labels func(connector string) (labels map[string]string, known bool)
+	// RequestRefused records that policy has refused or ended a web request. It must not block, and may be nil.
+	RequestRefused func(r *OpenRequest, s session.Session, decision string, why error)
 }
 
 // Policy has the rules of the services, and their policy engines.

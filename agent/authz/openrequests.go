@@ -139,6 +139,7 @@ func (a *Authorizer) BeginRequest(r *OpenRequest) error {
 	decision, err := a.decideRequest(p, r)
 	if err != nil {
 		a.open.remove(r)
+		a.recordRefusal(r, decision, err)
 		if a.refusalLog.Allow() {
 			a.Log.Info("request refused", a.requestAttrs(r, decision, err)...)
 		}
@@ -181,6 +182,14 @@ func (a *Authorizer) endRequest(r *OpenRequest, decision string, err error) {
 	a.Log.Warn("policy no longer allows a request", a.requestAttrs(r, decision, err)...)
 	r.ended.Store(&err)
 	r.End()
+	a.recordRefusal(r, decision, err)
+}
+
+func (a *Authorizer) recordRefusal(r *OpenRequest, decision string, why error) {
+	s, err := a.Table.ByKey(r.Key)
+	if err == nil && a.RequestRefused != nil { // the end of a session has a record of its own
+		a.RequestRefused(r, s, decision, why)
+	}
 }
 
 // maxLogged is how many bytes of a method or a path are logged.

@@ -189,6 +189,7 @@ func TestStoredAuditTrail(t *testing.T) {
 		for line := range bytes.Lines(must(os.ReadFile(filepath.Join(dir, "audit-000000000001.jsonl")))(t)) {
 			stored = append(stored, decode(t, line).(map[string]any)["record"])
 		}
+		//lint:ignore SA1019 it is released, and must read what all releases have stored
 		records, _, err := trail.Search(t.Context(), dir, api.AuditQuery{Limit: api.MaxAuditRecords})
 		check(t, err)
 		keeps(t, "records", stored, asJSON(t, records))

@@ -92,6 +92,7 @@ func TestWebSettings(t *testing.T) {
 	b.Holds(t, onlyA)
 	b.Holds(t, `Promise.all(["/b/", "/a/..%2Fb/", "/a/"].map(p => fetch(p).then(r => r.status)))`+
 		`.then(all => all.join() == "403,403,200")`)
+	sso.MustAudit(t, d.Agent, "refusal", `alice .* denied: GET /b/\S*: the service's policy does not allow it`)
 	b.Holds(t, onlyA)
 
 	testRuleAboutTheTime(t, b, func(allow string) {
