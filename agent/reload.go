@@ -66,7 +66,8 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 
 	old.reload.Finish()
 	note.Cut = new(next.reload.Review(ctx))
-	note.Cut.List = nil // the command fetches it
+	note.Cut.List = nil // the command fetches both
+	note.Cut.FailingEngines = nil
 	reviews.Go(next.reload.Wait)
 
 	const seeLog = "the agent's log says in full whom the new limits apply to"

@@ -17,11 +17,23 @@ type ReloadCuts struct {
 	Connections int    `json:"connections"`
 	Requests    int    `json:"requests"` // to web applications, on connections that go on
 	Sessions    int    `json:"sessions"` // of removed providers
-	// Undecided counts the connections about which a policy engine has not answered yet. They may be cut, too.
+	// Undecided counts the connections and requests about which a policy engine has given no decision. They may be
+	// cut later.
 	Undecided int `json:"undecided"`
 	// List has the first 1,000 of all these.
 	List []Cut `json:"list,omitempty"`
+	// FailingEngines has the policy engines that have failed or have yet to answer, by the name of the service.
+	FailingEngines []EngineFailure `json:"failing_engines,omitempty"`
 }
+
+// EngineFailure says why the policy engine of a service gives no decision. New connections are refused meanwhile.
+type EngineFailure struct {
+	Service string `json:"service"`
+	Error   string `json:"error"`
+}
+
+// Certain reports whether all policy engines have decided.
+func (c *ReloadCuts) Certain() bool { return c.Undecided == 0 && len(c.FailingEngines) == 0 }
 
 // Total returns the length that List would have without a limit.
 func (c *ReloadCuts) Total() int { return c.Connections + c.Requests + c.Sessions + c.Undecided }
@@ -51,7 +63,7 @@ const (
 	CutConnection = "connection"
 	CutRequest    = "request"
 	CutSession    = "session"
-	CutUndecided  = "undecided" // a connection
+	CutUndecided  = "undecided" // a connection or a request
 )
 
 // Cut is one thing that a reload ends.

@@ -46,7 +46,7 @@ func (a *Authorizer) eachPermit(c *session.Connection, use func(*assessment, per
 	x := a.assess(subjectOf(&s, c.Service), s.ID)
 	defer x.watch.mu.Unlock()
 	x.session = s
-	for _, key := range x.permitsOf(c) {
+	for _, key := range permitsOf(x.policy.engines, c) {
 		use(x, key)
 	}
 }

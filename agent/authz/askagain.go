@@ -81,7 +81,7 @@ func (a *Authorizer) askAgain(ctx context.Context, round *opa.Round, of subject,
 func (x *assessment) questionsAbout(conns []*session.Connection, requests []*OpenRequest) map[permitKey]opa.Question {
 	all := map[permitKey]opa.Question{}
 	for _, c := range conns {
-		for _, key := range x.permitsOf(c) {
+		for _, key := range permitsOf(x.policy.engines, c) {
 			all[key] = opa.Question{Session: x.session, Service: c.Service, Source: c.Source, Account: key.account}
 		}
 	}

@@ -70,7 +70,8 @@ func NewAuthorizer(c AuthorizerConfig) *Authorizer {
 		issued: new(issued), watches: newWatches(), refusalLog: rate.NewLimiter(refusalsLogged, refusalsLogged)}
 }
 
-// Prepare checks a policy, and returns a function that puts it into use. ReviewAll then applies it to live connections.
+// Prepare checks a policy, and returns a function that puts it into use. From then on, it decides about new
+// connections. A Sweep applies it to the open ones.
 func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 	rules, err := newSet(p.Rules, p.Web, a.Clock.Wall)
 	if err != nil {

@@ -240,7 +240,7 @@ func (x *assessment) endOfConnection(c *session.Connection) session.ConnectionEn
 	}
 	end := x.endByRules(f, check)
 
-	for _, key := range x.permitsOf(c) {
+	for _, key := range permitsOf(x.policy.engines, c) {
 		end = end.OrEarlier(x.endByEngine(key))
 	}
 	for _, certificate := range certificates {

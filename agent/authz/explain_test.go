@@ -169,7 +169,7 @@ func TestTriedSweepAgreesWithTheRealOne(t *testing.T) {
 		"a rule":                 {nil, nil, "false", "true", "connection"},
 		"a rule about requests":  {nil, nil, `request.path != "/admin"`, "true", "request"},
 		"an engine says no":      {engines{usualEngine}, engines{usualEngine}, "true", "false", "connection"},
-		"an old engine is down":  {engines{usualEngine}, engines{usualEngine}, "true", engineDown, ""},
+		"an old engine is down":  {engines{usualEngine}, engines{usualEngine}, "true", engineDown, "undecided"},
 		"a shorter grace time":   {engines{usualEngine}, engines{impatient}, "true", engineDown, "connection"},
 		"a new engine is down":   {nil, engines{usualEngine}, "true", engineDown, "connection"},
 		"a new engine says yes ": {nil, engines{usualEngine}, "true", "true", ""},
@@ -227,7 +227,7 @@ func kinds(s *Sweep) string {
 	var list []string
 	for _, e := range s.Endings() {
 		switch {
-		case e.Why == nil:
+		case e.Undecided:
 			list = append(list, "undecided")
 		case e.Request != nil:
 			list = append(list, "request")

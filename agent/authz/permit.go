@@ -40,6 +40,7 @@ func permitKeyOf(q opa.Question) permitKey {
 // permit is the last answer of an engine to a question.
 type permit struct {
 	refusal   error            // nil: the engine allows it
+	failure   error            // why the engine has given no answer since this one, or nil
 	until     time.Time        // the end that it has named, or zero
 	identity  session.Identity // in the question
 	asked     session.Instant
@@ -100,6 +101,7 @@ func (x *assessment) record(key permitKey, user session.Identity, result opa.Res
 		return
 	}
 	if x.outlasts(p, user, result, why) {
+		p.failure = result.Err
 		x.planQuestions(p)
 		x.planQuestion(x.watch.nextTurn(x.now, retryAfter))
 		x.planQuestionBefore(x.graceEnd(p))
@@ -196,8 +198,8 @@ func (x *assessment) planQuestion(at session.Instant) {
 }
 
 // permitsOf returns the permits that a connection needs to begin.
-func (x *assessment) permitsOf(c *session.Connection) (keys []permitKey) {
-	if engines := x.policy.engines; !engines.Has(c.Service) || engines.PerRequest(c.Service) {
+func permitsOf(engines *opa.Engines, c *session.Connection) (keys []permitKey) {
+	if !engines.Has(c.Service) || engines.PerRequest(c.Service) {
 		return nil
 	}
 	if len(c.Accounts) == 0 {
@@ -213,7 +215,7 @@ func (x *assessment) permitsOf(c *session.Connection) (keys []permitKey) {
 // hasPermits reports whether the answers about a new connection are still known, and plans the next questions. A slow
 // client can take longer than they are kept.
 func (x *assessment) hasPermits(c *session.Connection) bool {
-	for _, key := range x.permitsOf(c) {
+	for _, key := range permitsOf(x.policy.engines, c) {
 		p := x.watch.permitLocked(key)
 		if p == nil {
 			return false

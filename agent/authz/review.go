@@ -110,13 +110,11 @@ func (a *Authorizer) reviewOnTime(ctx context.Context, asking *sync.WaitGroup) {
 }
 
 // ReviewAll asks policy about every live connection and open request. It ends those that policy no longer allows, and
-// moves the deadlines of the others.
+// moves the deadlines of the others. It is a Sweep whose report nobody reads.
 func (a *Authorizer) ReviewAll(ctx context.Context) {
-	a.changes.note(a.Clock.Boot())
-
-	var asking sync.WaitGroup
-	a.review(ctx, a.subjectsOf(a.liveConnections(session.Selector{All: true}), nil), afterChange, &asking)
-	asking.Wait()
+	s := a.NewSweep()
+	s.Start(ctx)
+	s.Wait()
 }
 
 // ReviewConnectors ends the connections of the connectors that this node no longer knows. It asks no policy engine.

@@ -3,22 +3,33 @@
 package authz
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 
+	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
-// Ending is a connection or a request that a Sweep has ended.
+var (
+	errNoAnswerYet = errors.New("it has not answered yet")
+	errNotKnownYet = errors.New("not known yet: the policy engine has not answered")
+)
+
+// Ending is a connection or a request that a Sweep has ended, or about which a policy engine has not decided.
 type Ending struct {
 	Session    session.Session
 	Connection *session.Connection // nil for a request
 	Request    *OpenRequest        // nil for a connection
-	Why        error               // nil: the policy engine has not answered yet
+	Why        error
+	Undecided  bool // it is still open
 }
 
-// Sweep is ReviewAll with a report. Call Start once, and then Wait. The other methods are safe for concurrent use.
+// Sweep applies policy to all open connections and requests, and reports what that ends. Call Start once, and then
+// Wait. The other methods are safe for concurrent use.
 type Sweep struct {
 	authorizer *Authorizer
 	// endOf returns the end that the review has given to a connection.
@@ -28,14 +39,17 @@ type Sweep struct {
 	conns    map[*session.Connection]session.Session
 	requests map[*OpenRequest]session.Session
 
+	before, engines *opa.Engines // at NewSweep, and at Start
+
 	running sync.WaitGroup
 	done    chan struct{}
 	waiting sync.Map // has the names of the services whose engines are being asked
+	failed  sync.Map // has the error of each service whose engine does not work
 }
 
 // NewSweep notes what is open. Call it before a new policy is put into use, and Start afterwards.
 func (a *Authorizer) NewSweep() *Sweep {
-	s := &Sweep{authorizer: a, endOf: (*session.Connection).End, done: make(chan struct{}),
+	s := &Sweep{authorizer: a, endOf: (*session.Connection).End, done: make(chan struct{}), before: a.engines.Load(),
 		conns: map[*session.Connection]session.Session{}, requests: map[*OpenRequest]session.Session{}}
 	s.noteOpen()
 	return s
@@ -64,6 +78,7 @@ func (a *Authorizer) TrySweep(ctx context.Context, p Policy) (*Sweep, error) {
 	b.copyOpen(a)
 
 	s := b.NewSweep()
+	s.before = a.engines.Load()
 	s.endOf = func(c *session.Connection) session.ConnectionEnd {
 		stored, _ := ends.Load(c)
 		end, _ := stored.(session.ConnectionEnd)
@@ -99,7 +114,12 @@ func (s *Sweep) Start(ctx context.Context) {
 	a := s.authorizer
 	a.changes.note(a.Clock.Boot())
 
+	s.engines = a.engines.Load()
 	byService := map[string]subjects{}
+	for _, name := range s.engines.Services() { // also those with nothing open
+		byService[name] = subjects{}
+		s.waiting.Store(name, true)
+	}
 	for of, id := range a.subjectsOf(s.noteOpen(), nil) {
 		name := servicename.Plain(of.service)
 		if byService[name] == nil {
@@ -109,18 +129,13 @@ func (s *Sweep) Start(ctx context.Context) {
 	}
 
 	for name, all := range byService {
-		if a.engines.Load().Has(name) {
-			s.waiting.Store(name, true)
-		}
-
 		asking := new(sync.WaitGroup)
 		a.review(ctx, all, afterChange, asking)
-		s.running.Go(func() {
-			asking.Wait()
-			if ctx.Err() == nil { // otherwise answers may be missing
-				s.waiting.Delete(name)
-			}
-		})
+		if s.engines.Has(name) {
+			s.running.Go(func() { s.await(ctx, name, asking) })
+		} else {
+			s.running.Go(asking.Wait) // a later reload may have added an engine
+		}
 	}
 
 	go func() {
@@ -129,36 +144,95 @@ func (s *Sweep) Start(ctx context.Context) {
 	}()
 }
 
+// await waits for the answers of a service's engine, and notes whether the engine works.
+func (s *Sweep) await(ctx context.Context, service string, asking *sync.WaitGroup) {
+	asking.Wait()
+	err := s.engines.Check(ctx, service, s.before)
+	if ctx.Err() != nil {
+		return // answers may be missing
+	}
+
+	if err != nil {
+		s.failed.Store(service, err)
+	}
+	s.waiting.Delete(service)
+}
+
 // Done is closed when no engine is being asked any more.
 func (s *Sweep) Done() <-chan struct{} { return s.done }
 
 // Wait waits for Done.
 func (s *Sweep) Wait() { <-s.done }
 
-// Endings returns what policy has ended so far, and the connections about which an engine has yet to answer.
+// EngineFailures returns, by service, the errors of the engines that have failed or have yet to answer.
+func (s *Sweep) EngineFailures() map[string]error {
+	all := map[string]error{}
+	for key := range s.waiting.Range { // first, because an answer can arrive meanwhile
+		name := key.(string)
+		all[name] = cmp.Or(s.engines.Failure(name), errNoAnswerYet)
+	}
+	for name, err := range s.failed.Range {
+		all[name.(string)] = err.(error)
+	}
+	return all
+}
+
+// Endings returns what policy has ended so far, and what is open although its engine has given no decision.
 func (s *Sweep) Endings() (list []Ending) {
 	waiting := map[any]bool{} // first, because an answer can arrive meanwhile
 	for name := range s.waiting.Range {
 		waiting[name] = true
+	}
+	addOpen := func(e Ending, of subject, keys []permitKey) {
+		e.Undecided = true
+		e.Why = s.failureOf(of, keys)
+		if e.Why == nil && len(keys) > 0 && waiting[servicename.Plain(of.service)] {
+			e.Why = errNotKnownYet
+		}
+		if e.Why != nil {
+			list = append(list, e)
+		}
 	}
 
 	now := s.authorizer.Clock.Boot()
 	for c, owner := range s.conns {
 		end := s.endOf(c)
 		switch reason := session.ReasonOf(end.Why); {
-		case end.Reached(now) && (reason == session.ReasonPolicy || reason == session.ReasonStepUp):
+		case !end.Reached(now):
+			addOpen(Ending{Session: owner, Connection: c}, subjectOf(&owner, c.Service), permitsOf(s.engines, c))
+		case reason == session.ReasonPolicy || reason == session.ReasonStepUp:
 			list = append(list, Ending{Session: owner, Connection: c, Why: end.Why})
-		case !end.Reached(now) && waiting[servicename.Plain(c.Service)]:
-			list = append(list, Ending{Session: owner, Connection: c})
 		}
 	}
 
 	for r, owner := range s.requests {
 		if why := r.ended.Load(); why != nil {
 			list = append(list, Ending{Session: owner, Request: r, Why: *why})
+		} else if s.engines.PerRequest(r.Service) {
+			addOpen(Ending{Session: owner, Request: r}, r.subject(), []permitKey{{request: r}})
 		}
 	}
 	return list
+}
+
+// failureOf returns nil, or why the engine has not renewed one of some permits, and what follows from that.
+func (s *Sweep) failureOf(of subject, keys []permitKey) (err error) {
+	s.authorizer.watches.read(of, func(w *watch) {
+		for _, key := range keys {
+			if p := w.permitLocked(key); p != nil {
+				err = cmp.Or(err, p.failure)
+			}
+		}
+	})
+	if err == nil {
+		return nil
+	}
+
+	revalidate, _ := s.engines.Timing(of.service)
+	if revalidate.Every == 0 || revalidate.Grace == 0 {
+		return fmt.Errorf("goes on, because the grace time has no limit: %s", Why(err))
+	}
+	return fmt.Errorf("ends after the grace time of %s, unless the engine answers: %s", revalidate.Grace, Why(err))
 }
 
 // Open returns the connections that were open before the review, with their sessions. Do not change the map.

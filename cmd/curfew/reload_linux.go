@@ -7,6 +7,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"strings"
 	"time"
 
@@ -22,6 +24,8 @@ import (
 // reloadTimeout is longer than the agent itself waits for its proxy process.
 const reloadTimeout = 45 * time.Second
 
+const hintReloadOnNode = "a reload needs root on the node, also for a dry run: sign in to that host, and use sudo"
+
 func (a *app) newReloadCmd() *cobra.Command {
 	var run string
 	var dryRun bool
@@ -33,10 +37,10 @@ This waits until the new configuration is in use. It lists the changed keys that
 restart, and the connections that the change has cut.
 
 With --dry-run, it lists what the change would cut, and changes nothing. The exit code is
-then 3 if a policy engine has not answered in time.
+then 3 if a policy engine fails, or has not answered in time.
 
 After a mistake, the old configuration stays in use, and the exit code is 1.
-This needs root.`,
+This needs root on the node.`,
 		Example: `  curfew reload --dry-run
   curfew config check /etc/curfew/curfew.yaml && curfew reload`,
 		Args: cobra.NoArgs,
@@ -44,7 +48,23 @@ This needs root.`,
 	}
 	cmd.Flags().StringVar(&run, "run", defaultRun, "the agent's run directory")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what the reload would change and cut")
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
+		if err.Error() == "unknown flag: --agent" {
+			return hint(errors.New("a reload does not work over the network"), hintReloadOnNode)
+		}
+		return err
+	})
 	return cmd
+}
+
+// orOnNode replaces the advice to start an agent, if this host has no configuration for one.
+func orOnNode(err error, config string) error {
+	e, ok := errors.AsType[*api.Error](err)
+	_, statErr := os.Stat(config)
+	if ok && e.Code == api.CodeUnreachable && errors.Is(statErr, fs.ErrNotExist) {
+		e.Hint = hintReloadOnNode + "; if its agent runs here, name the run directory with --run"
+	}
+	return err
 }
 
 func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
@@ -56,6 +76,9 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 		request, state = agent.TryReload, "is valid; this is a dry run, and nothing has changed"
 	}
 	result, err := request(ctx, run)
+	if run == defaultRun {
+		err = orOnNode(err, defaultConfig)
+	}
 	if err != nil {
 		return err
 	}
@@ -85,14 +108,14 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 	if result.Error != "" {
 		return hint(errors.New(result.Error), "the old configuration stays in use; correct %s and reload again", result.Config)
 	}
-	if err == nil && dryRun && result.Cut != nil && result.Cut.Undecided > 0 {
+	if err == nil && dryRun && result.Cut != nil && !result.Cut.Certain() {
 		return &hinted{err: errQuiet, code: exitLeft}
 	}
 	return err
 }
 
-// requestReload is rundir.RequestReload with the list of cuts, for which the message to the privileged process has no
-// room.
+// requestReload is rundir.RequestReload with the lists of cuts and engines, for which the message to the privileged
+// process has no room.
 func (a *app) requestReload(ctx context.Context, run string) (rundir.ReloadResult, error) {
 	result, err := rundir.RequestReload(ctx, run)
 	if err != nil || result.Error != "" {
@@ -100,8 +123,6 @@ func (a *app) requestReload(ctx context.Context, run string) (rundir.ReloadResul
 	}
 	if result.Cut == nil {
 		a.warnf("the agent is too old to say which connections the reload has cut")
-	}
-	if result.Cut == nil || result.Cut.Total() == 0 {
 		return result, nil
 	}
 
@@ -113,9 +134,9 @@ func (a *app) requestReload(ctx context.Context, run string) (rundir.ReloadResul
 	return result, nil
 }
 
-// printCuts prints what a reload ends. It prints nothing for a real reload that has ended nothing.
+// printCuts prints what a reload ends. It prints nothing for a real reload that has put nothing at risk.
 func (a *app) printCuts(c *api.ReloadCuts, dryRun bool) error {
-	if c == nil || c.Total() == 0 && !dryRun {
+	if c == nil || c.Total() == 0 && c.Certain() && !dryRun {
 		return nil
 	}
 
@@ -125,8 +146,12 @@ func (a *app) printCuts(c *api.ReloadCuts, dryRun bool) error {
 		fmt.Fprintf(a.out, "cut: %s\n", c)
 	}
 	if c.Undecided > 0 {
-		fmt.Fprintf(a.out, "not known yet: %s, about which a policy engine has not answered\n",
+		fmt.Fprintf(a.out, "not known yet: %s, about which a policy engine has given no decision\n",
 			text.Count(c.Undecided, "connection"))
+	}
+	for _, e := range c.FailingEngines {
+		fmt.Fprintf(a.out, "%s refuses new connections until its policy engine decides: %s\n",
+			text.Clean(e.Service), text.Clean(e.Error))
 	}
 
 	if len(c.List) > 0 {

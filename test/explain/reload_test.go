@@ -85,6 +85,32 @@ func TestSlowEngineDoesNotHoldUpAReload(t *testing.T) {
 	}
 }
 
+func TestTypoInTheURLOfAnEngine(t *testing.T) {
+	t.Parallel()
+	upstream := peers.StartEcho(t)
+	config := func(url string) harness.Config {
+		return harness.Config{Services: fmt.Sprintf(`
+  - {name: db, upstream: %[1]s, allow: true, opa: {url: '%[2]s', timeout: 1s, revalidate: {grace: 5m}}}
+  - {name: unused, upstream: %[1]s, allow: true, opa: {url: '%[2]s', timeout: 1s}}
+`, upstream, url)}
+	}
+
+	a := harness.Start(t, config(startEngine(t).url))
+	_, creds := a.CreateSession(t, "alice", time.Hour)
+	if !dial(t, a, creds, "db", "127.0.0.1").works() {
+		t.Fatal("no connection")
+	}
+	a.Configure(t, config(startEngine(t).url))
+	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing")
+
+	a.Configure(t, config(fmt.Sprintf("http://127.0.0.1:%d/v1/data/allow", peers.FreePort(t))))
+	want := []string{"not known yet: 1 connection", "ends after the grace time of 5m", "connection refused",
+		"db refuses new connections", "unused refuses new connections"}
+	expect(t, reload(t, a, "--dry-run"), 3, want...)
+	expect(t, reload(t, a), 0, want...)
+	waitForRecord(t, a, "no decision from the policy engine of db and 1 more")
+}
+
 func TestConnectionsOfAnOldProcess(t *testing.T) {
 	t.Parallel()
 	a, l, service := startWithConnection(t)

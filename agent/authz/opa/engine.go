@@ -48,6 +48,7 @@ func (f *failure) Unwrap() error { return f.err }
 // engine asks the policy engine of one service. It is safe for concurrent use.
 type engine struct {
 	url, token string
+	ca         []byte
 	timeout    time.Duration
 	perRequest bool
 	client     *http.Client

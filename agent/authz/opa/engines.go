@@ -5,6 +5,8 @@ package opa
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/jose"
@@ -67,7 +69,7 @@ func New(list []Config, node string, clock session.Clock, count func(service, ou
 			continue
 		}
 		es.byName[c.Service] = &engine{
-			url: c.URL, token: c.Token, timeout: c.Timeout, client: client, perRequest: c.PerRequest,
+			url: c.URL, token: c.Token, ca: c.CA, timeout: c.Timeout, client: client, perRequest: c.PerRequest,
 			count:      func(outcome string) { count(c.Service, outcome) },
 			asking:     make(chan struct{}, maxAsking),
 			revalidate: c.Revalidate, reviewing: make(chan struct{}, maxReviewing),
@@ -76,6 +78,9 @@ func New(list []Config, node string, clock session.Clock, count func(service, ou
 	}
 	return es, errors.Join(errs...)
 }
+
+// Services returns the names of the services that have an engine.
+func (es *Engines) Services() []string { return slices.Collect(maps.Keys(es.byName)) }
 
 // Has reports whether the service has an engine.
 func (es *Engines) Has(service string) bool { return es.engineOf(service) != nil }

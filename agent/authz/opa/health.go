@@ -33,6 +33,13 @@ func (h *health) note(err error, now session.Instant) {
 	h.at = now
 }
 
+// known reports whether the engine has been asked.
+func (h *health) known() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.at != 0
+}
+
 // Failure returns the error of the last request to the engine of a service. It returns nil if that has worked, or was
 // long ago.
 func (es *Engines) Failure(service string) error {

@@ -66,10 +66,14 @@ func Try(ctx context.Context, c Config) (*api.ReloadCuts, error) {
 
 // Reload follows a real reload. Call Review once, and then Wait. The other methods are safe for concurrent use.
 type Reload struct {
+	// Finish clears these three, because they hold sessions with their keys and claims.
 	cfg      Config
-	id       string
 	sweep    *authz.Sweep
 	sessions []session.Entry // that may end; after Review, those that have ended
+
+	id       string
+	done     <-chan struct{} // of the sweep
+	late     bool            // Review has not waited for all engines
 	cancel   context.CancelFunc
 	finished sync.Once
 	last     atomic.Pointer[api.ReloadCuts]
@@ -84,6 +88,7 @@ func Begin(c Config) *Reload {
 // engines. Slower ones are asked until ctx is done.
 func (r *Reload) Review(ctx context.Context) api.ReloadCuts {
 	ctx, r.cancel = context.WithCancel(ctx)
+	r.done = r.sweep.Done()
 	r.sweep.Start(ctx)
 	r.sessions = slices.DeleteFunc(r.sessions, func(e session.Entry) bool {
 		s, _, err := r.cfg.Table.Get(e.Session.ID.String())
@@ -91,12 +96,13 @@ func (r *Reload) Review(ctx context.Context) api.ReloadCuts {
 	})
 
 	select {
-	case <-r.sweep.Done():
+	case <-r.done:
 	case <-time.After(reloadPatience):
+		r.late = true
 	}
 
 	cuts := r.update()
-	if cuts.Total() > 0 {
+	if cuts.Total() > 0 || !cuts.Certain() {
 		r.cfg.Record("the reload has cut " + summary(cuts))
 	}
 	return *cuts
@@ -104,22 +110,26 @@ func (r *Reload) Review(ctx context.Context) api.ReloadCuts {
 
 // Wait returns when all engines have answered or failed, and calls Finish.
 func (r *Reload) Wait() {
-	r.sweep.Wait()
+	<-r.done
 	r.Finish()
 }
 
-// Finish asks no engine any more, and records the result if that was not complete before. Call it before a later reload
-// reviews the connections. It does nothing for a nil r.
+// Finish asks no engine any more, and records the result if that was not complete before. Only the report is kept.
+// Call it before a later reload reviews the connections. It does nothing for a nil r.
 func (r *Reload) Finish() {
 	if r == nil {
 		return
 	}
 
 	r.finished.Do(func() {
-		if r.Cuts().Undecided > 0 {
+		if r.late && !r.Cuts().Certain() {
 			r.cfg.Record("in the end, the reload has cut " + summary(r.update()))
 		}
 		r.cancel()
+
+		r.cfg = Config{}
+		r.sweep = nil
+		r.sessions = nil
 	})
 }
 

@@ -31,26 +31,26 @@ var (
 func report(sweep *authz.Sweep, orphans []session.Entry, tooOld []*session.Connection) *api.ReloadCuts {
 	var list []api.Cut
 	listed := map[*session.Connection]bool{}
-	addConnection := func(c *session.Connection, why error) {
+	addConnection := func(c *session.Connection, kind string, why error) {
 		owner, wasOpen := sweep.Open()[c]
 		if wasOpen && !listed[c] {
 			listed[c] = true
-			list = append(list, connectionCut(&owner, c, why))
+			list = append(list, connectionCut(kind, &owner, c, why))
 		}
 	}
 
 	for _, e := range orphans {
 		list = append(list, newCut(api.CutSession, &e.Session, errOrphan))
 		for _, c := range e.Conns {
-			addConnection(c, errOrphan)
+			addConnection(c, api.CutConnection, errOrphan)
 		}
 	}
 	for _, c := range tooOld {
-		addConnection(c, errTooOld)
+		addConnection(c, api.CutConnection, errTooOld)
 	}
 	for _, e := range sweep.Endings() {
 		if e.Request == nil {
-			addConnection(e.Connection, e.Why)
+			addConnection(e.Connection, kindOf(&e), e.Why)
 		} else {
 			list = append(list, requestCut(&e))
 		}
@@ -66,26 +66,39 @@ func report(sweep *authz.Sweep, orphans []session.Entry, tooOld []*session.Conne
 	}
 	return &api.ReloadCuts{Connections: count[api.CutConnection], Requests: count[api.CutRequest],
 		Sessions: count[api.CutSession], Undecided: count[api.CutUndecided],
-		List: slices.Clone(list[:min(len(list), maxListed)])}
+		List: slices.Clone(list[:min(len(list), maxListed)]), FailingEngines: failingEngines(sweep)}
 }
 
-// newCut returns a cut without a connection. Why is nil if a policy engine has yet to answer.
+func failingEngines(sweep *authz.Sweep) (list []api.EngineFailure) {
+	failures := sweep.EngineFailures()
+	for _, service := range slices.Sorted(maps.Keys(failures)) {
+		list = append(list, api.EngineFailure{Service: service, Error: authz.Why(failures[service])})
+	}
+	return list
+}
+
+func kindOf(e *authz.Ending) string {
+	switch {
+	case e.Undecided:
+		return api.CutUndecided
+	case e.Request != nil:
+		return api.CutRequest
+	}
+	return api.CutConnection
+}
+
+// newCut returns a cut without a connection.
 func newCut(kind string, s *session.Session, why error) api.Cut {
 	cut := api.Cut{Kind: kind, User: s.Identity.Label(), Issuer: s.Identity.Issuer, Subject: s.Identity.Subject,
-		Session: s.ID}
-	if why == nil {
-		cut.Kind = api.CutUndecided
-		cut.Why = "not known yet: the policy engine has not answered"
-		return cut
+		Session: s.ID, Why: authz.Why(why)}
+	if kind != api.CutUndecided {
+		cut.Reason = string(session.ReasonOf(why))
 	}
-
-	cut.Reason = string(session.ReasonOf(why))
-	cut.Why = authz.Why(why)
 	return cut
 }
 
-func connectionCut(s *session.Session, c *session.Connection, why error) api.Cut {
-	cut := newCut(api.CutConnection, s, why)
+func connectionCut(kind string, s *session.Session, c *session.Connection, why error) api.Cut {
+	cut := newCut(kind, s, why)
 	cut.Connection = c.ID
 	cut.Service = c.Service
 	cut.Source = c.Source
@@ -96,7 +109,7 @@ func connectionCut(s *session.Session, c *session.Connection, why error) api.Cut
 func requestCut(e *authz.Ending) api.Cut {
 	request := e.Request.Method + " " + e.Request.Path
 
-	cut := newCut(api.CutRequest, &e.Session, e.Why)
+	cut := newCut(kindOf(e), &e.Session, e.Why)
 	cut.Service = e.Request.Service
 	cut.Source = e.Request.Source
 	cut.Request = request[:min(len(request), maxRequest)]
@@ -127,7 +140,13 @@ func summary(c *api.ReloadCuts) string {
 		text += " (" + names + ")"
 	}
 	if c.Undecided > 0 {
-		text += fmt.Sprintf("; a policy engine has not answered about %d more", c.Undecided)
+		text += fmt.Sprintf("; a policy engine has not decided about %d more", c.Undecided)
+	}
+	if len(c.FailingEngines) > 0 {
+		text += "; no decision from the policy engine of " + c.FailingEngines[0].Service
+	}
+	if more := len(c.FailingEngines) - 1; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text
 }
