@@ -16,7 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/replication"
 )
 
-// topicExplain has an api.ExplainQuery as its question, and an api.NodeExplanation as its answer.
+// topicExplain carries the questions and answers of package explain.
 const topicExplain cluster.Topic = "explain"
 
 // answerExplanations lets other nodes ask about the rules of this one.

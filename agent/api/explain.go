@@ -14,7 +14,7 @@ type ExplainQuery struct {
 	Service string     `json:"service"`
 	Subject string     `json:"subject,omitempty"` // a name of the person; empty: all with a live session
 	Source  netip.Addr `json:"source,omitzero"`
-	At      time.Time  `json:"at,omitzero"` // zero: now
+	At      time.Time  `json:"at,omitzero"` // zero: now; not in the past
 	// Method and Path describe a request to a web application. Both are set, or neither.
 	Method string `json:"method,omitempty"`
 	Path   string `json:"path,omitempty"`
@@ -37,6 +37,8 @@ type Explanation struct {
 	// Silent names the nodes that have not answered, and Outdated those that are too old for the question.
 	Silent   []string `json:"silent_nodes,omitempty"`
 	Outdated []string `json:"outdated_nodes,omitempty"`
+	// Stopped names the nodes of the service that were stopped in order. They serve nobody, so they do not count.
+	Stopped []string `json:"stopped_nodes,omitempty"`
 }
 
 // NodeExplanation is the answer of one node.
@@ -54,9 +56,9 @@ type NodeExplanation struct {
 // Values of SessionAccess.SourceFrom.
 const (
 	SourceGiven      = "given"      // by the query
-	SourceConnection = "connection" // the newest open connection of the session on this node
+	SourceConnection = "connection" // the newest open connection of the session on this node, or else on another
 	SourceBound      = "bound"      // the address that the session has for plain listeners
-	SourceNone       = "none"       // rules leave the address open, and a policy engine gets 127.0.0.1
+	SourceNone       = "none"       // rules leave the address open, and a policy engine gets two assumed ones
 )
 
 // SessionAccess says what a new connection of one session would get.

@@ -18,7 +18,7 @@ import (
 // Conditions returns the conditions behind a decision, in the order in which they are checked. It asks no engine. The
 // session may have ended; d is then the zero value.
 func (t *Trial) Conditions(s session.Session, source netip.Addr, d Decision) (list []api.Condition) {
-	policy, from := t.from(source)
+	policy, from := t.from(source, AssumedSources[0])
 	r, in := policy.rules.find(&s, t.service, from)
 	in.Request = t.request
 
@@ -125,6 +125,9 @@ func engineCondition(answer opa.Result) api.Condition {
 	case outcomeInterrupted:
 		c.Result = api.ConditionUnknown
 		c.Detail = "it has not answered yet"
+	case outcomeAssumed:
+		c.Result = api.ConditionUnknown
+		c.Detail = "for an assumed address: " + Why(answer.Err)
 	case opa.OutcomeAllowed:
 	case opa.OutcomeDenied:
 		c.Detail = Why(answer.Err)

@@ -22,8 +22,11 @@ const explainAhead = 8 * 24 * time.Hour
 // outcomeInterrupted means that a Trial has stopped waiting for an engine before the timeout of that engine.
 const outcomeInterrupted = "interrupted"
 
-// noSource is the address that an engine gets if the real one is not known.
-var noSource = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+// outcomeAssumed means that an engine has refused an assumed address. That says nothing about the real one.
+const outcomeAssumed = "assumed"
+
+// AssumedSources are the addresses that an engine gets if the real one is not known: a local one and a foreign one.
+var AssumedSources = [2]netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("203.0.113.1")}
 
 // Trial decides about connections to one service at one time, and changes nothing. It is safe for concurrent use, but
 // must decide about each session only once.
@@ -44,8 +47,12 @@ type Decision struct {
 	Err error // as from Authorize, Grants or BeginRequest
 	// Interrupted means that the Trial has ended before the engine has answered. Err then says nothing.
 	Interrupted bool
-	// NeedsSource means that the rules allow some addresses at most, and the address is not known.
+	// NeedsSource means that policy allows some addresses at most, and the address is not known.
 	NeedsSource bool
+	// AssumedSource means that an engine was asked about AssumedSources.
+	AssumedSource bool
+	// AssumedRefusal is the engine's refusal of one of those. NeedsSource is then set, and Err is nil.
+	AssumedRefusal error
 	// NeedsRequest means that each request gets its own answer, and the Trial has no request.
 	NeedsRequest bool
 	Accounts     []api.AccountAccess
@@ -97,20 +104,65 @@ func (t *Trial) listen(id session.ID) (stop func() map[string]opa.Result) {
 	}
 }
 
-// from returns the policy and the address for a source, which may be the zero value.
-func (t *Trial) from(source netip.Addr) (*requestPolicy, netip.AddrPort) {
+// from returns the policy and the address for a source. The zero source stays open for the rules, and an engine
+// gets the assumed one.
+func (t *Trial) from(source, assumed netip.Addr) (*requestPolicy, netip.AddrPort) {
 	policy := t.policy
 	if !source.IsValid() {
 		policy.rules = new(*policy.rules)
 		policy.rules.anySource = true
-		source = noSource
+		source = assumed
 	}
 	return &policy, netip.AddrPortFrom(source, 0)
 }
 
 // Decide asks policy what the proxy asks about a new connection. The zero source means that it is not known.
-func (t *Trial) Decide(s session.Session, source netip.Addr) (d Decision) {
-	policy, from := t.from(source)
+func (t *Trial) Decide(s session.Session, source netip.Addr) Decision {
+	d := t.decide(s, source, AssumedSources[0])
+	if source.IsValid() || len(d.answers) == 0 {
+		return d
+	}
+
+	d.AssumedSource = true
+	if d.Err == nil {
+		d.narrow(t.decide(s, source, AssumedSources[1]))
+	}
+
+	refused := false
+	for account, answer := range d.answers {
+		if answer.Outcome == opa.OutcomeDenied || answer.Outcome == opa.OutcomeUndefined {
+			refused = true
+			answer.Outcome = outcomeAssumed
+			d.answers[account] = answer
+		}
+	}
+	if refused && d.Err != nil {
+		d.NeedsSource = true
+		d.AssumedRefusal = d.Err
+		d.Err = nil
+	}
+	return d
+}
+
+// narrow leaves only what another decision allows, too.
+func (d *Decision) narrow(other Decision) {
+	d.Err = other.Err
+	d.Interrupted = d.Interrupted || other.Interrupted
+	for account, answer := range other.answers {
+		if answer.Outcome != opa.OutcomeAllowed {
+			d.answers[account] = answer
+		}
+	}
+
+	hadAccounts := len(d.Accounts) > 0
+	d.Accounts = slices.DeleteFunc(d.Accounts, func(a api.AccountAccess) bool {
+		return !slices.ContainsFunc(other.Accounts, func(b api.AccountAccess) bool { return a.Name == b.Name })
+	})
+	d.NeedsSource = d.NeedsSource || hadAccounts && len(d.Accounts) == 0
+}
+
+func (t *Trial) decide(s session.Session, source, assumed netip.Addr) (d Decision) {
+	policy, from := t.from(source, assumed)
 	b := t.live.shadow(nil)
 	b.decideBy(policy)
 	r, in := policy.rules.find(&s, t.service, from)

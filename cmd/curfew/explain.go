@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
+	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // exitRefused is the exit code of curfew explain for a person who may not connect.
@@ -31,7 +34,8 @@ each condition with its values, mark those that refuse, and say until when acces
 Each node that serves the service answers for itself. Nothing is changed or recorded.
 
 --at takes a duration from now (90m, 2d), a local date and time ("2030-03-01 10:00"), a
-time of today (22:00), or RFC 3339. It moves only the clock: rules and claims are today's.
+time of day (the next 22:00), or RFC 3339. It moves only the clock: rules and claims are
+today's. For the past, use curfew audit accesses.
 
 Exit codes: 0 the person may connect, or the list is complete; 6 the person may not;
 3 the answer is not known, is incomplete, or differs between nodes or namesakes;
@@ -40,7 +44,14 @@ Exit codes: 0 the person may connect, or the list is complete; 6 the person may 
   curfew explain db --subject bob
   curfew explain db --subject bob --source 10.1.2.3 --at 22:00
   curfew explain wiki --subject bob --request "POST /admin"`,
-		Args: cobra.ExactArgs(1),
+		Args: func(c *cobra.Command, args []string) error {
+			err := cobra.ExactArgs(1)(c, args)
+			if len(args) == 2 {
+				return hint(err, "to ask about a person, run: curfew explain %s --subject %s",
+					shell.Quote(args[0]), shell.Quote(args[1]))
+			}
+			return err
+		},
 		RunE: func(c *cobra.Command, args []string) error {
 			if c.Flags().Changed("subject") && f.subject == "" {
 				return usage("--subject is empty: give a user name, an email address or a subject")
@@ -115,12 +126,20 @@ func (f explainFlags) query(service string, now time.Time) (q api.ExplainQuery, 
 	return q, nil
 }
 
-// parseAt takes the forms of --since, but a plain duration counts forward.
+// timeOfDay matches a time without a date.
+var timeOfDay = regexp.MustCompile(`^\s*\d\d?:`)
+
+// parseAt takes the forms of --since, but a plain duration counts forward, and a time of day is the next such time.
 func parseAt(text string, now time.Time) (time.Time, error) {
 	if d, err := config.ParseDuration(strings.TrimPrefix(text, "+")); err == nil {
 		return now.Add(d), nil
 	}
-	return timeflag.Since(text, now)
+
+	at, err := timeflag.Since(text, now)
+	for err == nil && timeOfDay.MatchString(text) && at.Before(now) {
+		at = at.AddDate(0, 0, 1)
+	}
+	return at, err
 }
 
 // warnOfGaps says what an explanation lacks, and reports whether it lacks anything.
@@ -129,11 +148,16 @@ func (a *app) warnOfGaps(e *api.Explanation) bool {
 	if nodes != "" {
 		a.warnf("nodes are missing, and may decide otherwise: %s", nodes)
 	}
+	if len(e.Stopped) > 0 {
+		a.warnf("stopped, and serving nobody: %s", listing.FirstFew(e.Stopped, ", "))
+	}
 
 	for _, n := range e.Nodes {
 		if n.Omitted > 0 {
 			a.warnf("%s has left out %d of the sessions: there are too many, or the policy engine is too slow", n.Node, n.Omitted)
 		}
 	}
-	return nodes != "" || slices.ContainsFunc(e.Nodes, func(n api.NodeExplanation) bool { return n.Omitted > 0 })
+
+	omits := func(n api.NodeExplanation) bool { return n.Omitted > 0 }
+	return nodes != "" || len(e.Nodes) == 0 || slices.ContainsFunc(e.Nodes, omits)
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
@@ -132,7 +133,7 @@ func describeConditions(b *strings.Builder, list []api.Condition, indent string)
 			line = c.Kind + ": " + c.Needs + " of"
 		case len(c.Parts) > 0:
 			line = c.Needs + " of"
-		case c.Kind != "":
+		case c.Kind == "allow" || c.Kind == "require": // the others are sentences
 			line = c.Kind + ": " + line
 		}
 
@@ -164,19 +165,20 @@ func printPeople(w io.Writer, e *api.Explanation) error {
 	nodes := map[row][]string{}
 	sources := map[row]string{} // only the nodes with a connection know one
 	names := namesakes.Index{}
+	subjects := map[[2]string][]string{} // by name and issuer
 
 	for _, n := range e.Nodes {
 		for _, a := range n.Access {
-			r := row{user: a.User, issuer: a.Issuer, subject: a.Subject, session: a.Session.Short(), answer: shortAnswer(&a)}
-			for _, account := range a.Accounts {
-				r.accounts = strings.TrimPrefix(r.accounts+", "+account.Name, ", ")
-			}
+			r := row{user: a.User, issuer: a.Issuer, subject: a.Subject, session: a.Session.Short(), answer: shortAnswer(&a),
+				accounts: shortAccounts(&a)}
 
 			if nodes[r] == nil {
 				rows = append(rows, r)
 			}
 			nodes[r] = append(nodes[r], n.Node)
 			names.Add(a.User, a.Issuer)
+			name := [2]string{a.User, a.Issuer}
+			subjects[name] = append(subjects[name], a.Subject)
 			if a.Source.IsValid() {
 				sources[r] = a.Source.String()
 			}
@@ -187,6 +189,9 @@ func printPeople(w io.Writer, e *api.Explanation) error {
 	t := newTable(w, "USER", "SESSION", "SOURCE", "ACCOUNTS", "NODES", "MAY CONNECT")
 	for _, r := range rows {
 		user := r.user + names.Suffix(r.user, r.issuer)
+		if slices.ContainsFunc(subjects[[2]string{r.user, r.issuer}], func(s string) bool { return s != r.subject }) {
+			user += " (subject " + r.subject + ")"
+		}
 		t.row(user, r.session, sources[r], r.accounts, listing.FirstFew(nodes[r], ", "), r.answer)
 	}
 	if err := t.flush(); err != nil {
@@ -214,6 +219,20 @@ func shortAnswer(a *api.SessionAccess) string {
 	}
 
 	end := a.Limits[0]
-	answer := fmt.Sprintf("until %s (%s)", end.At.Local().Format("2006-01-02 15:04"), cmp.Or(limitWords[end.By], end.By))
+	answer := fmt.Sprintf("until %s (%s)", shortTime(end.At), cmp.Or(limitWords[end.By], end.By))
 	return strings.Join(append([]string{answer}, a.Notes...), "; ")
 }
+
+// shortAccounts lists the accounts, with the end of each that ends before the access does.
+func shortAccounts(a *api.SessionAccess) string {
+	var list []string
+	for _, account := range a.Accounts {
+		if end := account.Limit; end != nil && (len(a.Limits) == 0 || end.At.Before(a.Limits[0].At)) {
+			account.Name += " (until " + shortTime(end.At) + ")"
+		}
+		list = append(list, account.Name)
+	}
+	return strings.Join(list, ", ")
+}
+
+func shortTime(t time.Time) string { return t.Local().Format("2006-01-02 15:04") }

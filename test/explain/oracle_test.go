@@ -202,7 +202,8 @@ func (w *world) compareConnections(service string) {
 		}
 
 		certain := anywhere.SourceFrom == api.SourceNone && anywhere.Answer != api.AccessUnknown
-		if certain && !strings.Contains(w.config[service], "opa:") && (anywhere.Answer == api.AccessAllowed) != works {
+		assumed := anywhere.Answer == api.AccessAllowed && strings.Contains(w.config[service], "opa:")
+		if certain && !assumed && (anywhere.Answer == api.AccessAllowed) != works {
 			w.t.Errorf("%s at %s from %s: the connection works: %t, but for all addresses: %+v", q.Subject, service, source,
 				works, anywhere)
 		}

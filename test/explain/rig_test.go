@@ -39,6 +39,11 @@ func dial(t *testing.T, a *harness.Agent, creds harness.Credentials, service, so
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
 	tcp, err := dialer.Dial("tcp", a.Gateway)
 	must(t, err)
+	return secure(t, tcp, creds, service)
+}
+
+// secure begins TLS on a connection to a gateway.
+func secure(t *testing.T, tcp net.Conn, creds harness.Credentials, service string) link {
 	t.Cleanup(func() { tcp.Close() })
 
 	config := creds.TLS(t, service)

@@ -52,15 +52,22 @@ func (in *inquiry) judge(id session.ID) (_ api.SessionAccess, found bool) {
 		a.Why = "the session ends before that time; a new one with the same claims may be allowed"
 		gates[0].Result = api.ConditionUnknown
 		gates[0].Detail = "it ends at " + s.Deadline.UTC().Format(timeFormat)
+	case d.AssumedRefusal != nil:
+		a.Answer = api.AccessUnknown
+		a.Why = "no address is known; for an assumed one, " + authz.Why(d.AssumedRefusal)
 	case d.NeedsSource:
 		a.Answer = api.AccessUnknown
-		a.Why = "it depends on the address, and the session has no connection here that shows one"
+		a.Why = "it depends on the address, and the session has no connection that shows one"
 	default:
 		a.Answer = api.AccessAllowed
 		a.Limits = in.limits(&s, &d)
 	}
 	if refusal == nil {
 		a.Accounts = d.Accounts
+	}
+	if d.AssumedSource && (a.Answer == api.AccessAllowed || in.query.Subject != "") {
+		a.Notes = append(a.Notes, fmt.Sprintf("assumed for the policy engine: the address %s or %s",
+			authz.AssumedSources[0], authz.AssumedSources[1]))
 	}
 	if refusal == nil && d.NeedsRequest {
 		a.Notes = append(a.Notes, "each request gets its own answer")
@@ -90,7 +97,7 @@ func (in *inquiry) withoutSession(user session.Identity, last session.Session) a
 
 	if last.Ended == nil && lock.err == nil {
 		lock.Result = api.ConditionUnknown
-		lock.Detail = "none has the person's names, but one on a group may apply"
+		lock.Detail = "a lock on a group may apply; none has the person's names"
 	}
 	a.Conditions = conditionsOf(append([]gate{signedOut, lock}, in.gates...))
 
@@ -122,17 +129,22 @@ func (in *inquiry) sourceOf(s *session.Session, conns []*session.Connection) (ne
 	case in.query.Source.IsValid():
 		return in.query.Source, api.SourceGiven
 	case len(conns) > 0:
-		newest := slices.MaxFunc(conns, func(a, b *session.Connection) int { return a.Opened.Compare(b.Opened) })
-		return newest.Source.Addr(), api.SourceConnection
+		return newestSource(conns), api.SourceConnection
+	case in.query.Sources[s.ID].IsValid():
+		return in.query.Sources[s.ID], api.SourceConnection
 	case len(s.BindAddrs) > 0:
 		return s.BindAddrs[0], api.SourceBound
 	}
 	return netip.Addr{}, api.SourceNone
 }
 
+func newestSource(conns []*session.Connection) netip.Addr {
+	return slices.MaxFunc(conns, func(a, b *session.Connection) int { return a.Opened.Compare(b.Opened) }).Source.Addr()
+}
+
 // lockGate looks for a lock that is in force now, and still at the time of the question.
 func (in *inquiry) lockGate(user session.Identity) gate {
-	const text = "no lock applies"
+	const text = "the person is free of locks"
 
 	l, locked := in.Table.LockOf(user, in.at)
 	if !locked {

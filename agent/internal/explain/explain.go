@@ -6,13 +6,11 @@
 package explain
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -21,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/spelling"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 const (
@@ -30,6 +29,8 @@ const (
 	askTimeout = workTimeout + 2*time.Second
 	// maxAtOnce is how many questions a node works on at the same time.
 	maxAtOnce = 4
+	// stillNow is how far in the past the time of a question may be. Clocks differ, and forms have no seconds.
+	stillNow = 2 * time.Minute
 )
 
 // Config of an Explainer.
@@ -76,17 +77,22 @@ func (x *Explainer) Explain(ctx context.Context, q api.ExplainQuery) (api.Explan
 		return api.Explanation{}, &api.Error{Code: api.CodeBadRequest, Hint: "leave out the request",
 			Message: service.Name + " is no web application, so its rule sees no requests"}
 	}
+	if !q.At.IsZero() && x.Clock.Wall().Sub(q.At) > stillNow {
+		return api.Explanation{}, &api.Error{Code: api.CodeBadRequest,
+			Message: "that time is in the past, and today's rules and sessions say nothing about it",
+			Hint: "see who was connected, and give the period with --since and --until: curfew audit accesses --service " +
+				shell.Quote(service.Name)}
+	}
 
 	q.Service = service.Name
-	e, err := x.gather(ctx, q, service.Nodes)
+	e, err := x.askNodes(ctx, q, service.Nodes)
 	if err != nil || q.Subject == "" {
 		return e, err
 	}
 
 	knowsPerson := func(n api.NodeExplanation) bool { return len(n.Access)+n.Omitted > 0 }
-	if len(e.Silent)+len(e.Outdated) == 0 && !slices.ContainsFunc(e.Nodes, knowsPerson) {
-		return e, notFound(fmt.Sprintf("nobody with the name %q has signed in lately, and no lock has that name", q.Subject),
-			x.Near(q.Subject), "rules need the claims of a sign-in: let the person run curfew login, and ask again")
+	if complete(&e) && !slices.ContainsFunc(e.Nodes, knowsPerson) {
+		return e, x.unknownPerson(q.Subject)
 	}
 	e.Answer = sumUp(&e)
 	return e, nil
@@ -102,7 +108,7 @@ func (x *Explainer) find(wanted string) (api.ServiceInfo, error) {
 	}
 
 	name, node := api.SplitService(strings.ToLower(wanted))
-	var near []string
+	var near, ofConnectors []string
 	for _, s := range all {
 		plain, host := api.SplitService(s.Name)
 		replica := slices.IndexFunc(s.Nodes, func(n string) bool { return strings.EqualFold(n, node) })
@@ -112,11 +118,35 @@ func (x *Explainer) find(wanted string) (api.ServiceInfo, error) {
 			return s, nil
 		case plain == name && node == "" && s.Connector == "" && strings.EqualFold(host, x.Node):
 			return s, nil
+		case plain == name && s.Connector != "":
+			ofConnectors = append(ofConnectors, s.Name)
 		case spelling.Distance(name, plain) <= min(len(name)/4+1, 3):
 			near = append(near, s.Name)
 		}
 	}
+
+	if own, _ := x.Service(name); len(ofConnectors) > 0 || own != nil && own.Connectors != nil {
+		return api.ServiceInfo{}, needsConnector(name, ofConnectors)
+	}
 	return api.ServiceInfo{}, notFound(fmt.Sprintf("there is no service %q", wanted), near, "list them with: curfew services")
+}
+
+// needsConnector is the error for a service of connectors without the name of one that has it.
+func needsConnector(service string, names []string) error {
+	message := service + " exists once for each connector"
+	if len(names) == 0 {
+		return notFound(message+", and no connector with its labels has joined", nil, "list them with: curfew connectors")
+	}
+	return notFound(message+": "+listing.FirstFew(names, ", "), nil,
+		"ask about one of these: curfew explain "+shell.Quote(names[0]))
+}
+
+// unknownPerson is the error for a name that no node knows.
+func (x *Explainer) unknownPerson(name string) error {
+	err := notFound(fmt.Sprintf("nobody with the name %q has signed in lately, and no lock has that name", name),
+		x.Near(name), "rules need the claims of a sign-in: let the person run curfew login, and ask again")
+	err.Hint += "; if a sign-in was refused, see why: curfew audit --action refusal --subject " + shell.Quote(name)
+	return err
 }
 
 func notFound(message string, near []string, hint string) *api.Error {
@@ -126,54 +156,10 @@ func notFound(message string, near []string, hint string) *api.Error {
 	return &api.Error{Code: api.CodeNotFound, Message: message, Hint: hint}
 }
 
-// gather asks this node and the others at the same time.
-func (x *Explainer) gather(ctx context.Context, q api.ExplainQuery, nodes []string) (api.Explanation, error) {
-	e := api.Explanation{ExplainQuery: q, Nodes: []api.NodeExplanation{}}
-	question, err := json.Marshal(q)
-	if err != nil {
-		return e, fmt.Errorf("encode question: %w", err)
-	}
-
-	var own api.NodeExplanation
-	var ownErr error
-	var asking sync.WaitGroup
-	servesHere := slices.Contains(nodes, x.Node)
-	if servesHere {
-		asking.Go(func() { own, ownErr = x.explainHere(ctx, q) })
-	}
-
-	others, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	which := func(node string) bool { return slices.Contains(nodes, node) || x.Unlisted(node) }
-	e.Silent, e.Outdated = x.Ask(others, question, which, func(node string, answer []byte) error {
-		var n api.NodeExplanation
-		if err := json.Unmarshal(answer, &n); err != nil {
-			return err
-		}
-		n.Node = node
-		e.Nodes = append(e.Nodes, n)
-		return nil
-	})
-
-	asking.Wait()
-	if servesHere {
-		e.Nodes = append(e.Nodes, own)
-	}
-	slices.SortFunc(e.Nodes, func(a, b api.NodeExplanation) int { return cmp.Compare(a.Node, b.Node) })
-
-	for _, node := range nodes { // Ask leaves out stopped nodes
-		answered := slices.ContainsFunc(e.Nodes, func(n api.NodeExplanation) bool { return n.Node == node })
-		if !answered && !slices.Contains(e.Silent, node) && !slices.Contains(e.Outdated, node) {
-			e.Silent = append(e.Silent, node)
-		}
-	}
-	return e, ownErr
-}
-
 // Answer answers the question of another node. It leaves out the sessions that do not fit into Config.MaxAnswer.
-func (x *Explainer) Answer(ctx context.Context, question []byte) ([]byte, error) {
-	var q api.ExplainQuery
-	if err := json.Unmarshal(question, &q); err != nil {
+func (x *Explainer) Answer(ctx context.Context, body []byte) ([]byte, error) {
+	var q question
+	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("read question: %w", err)
 	}
 	n, err := x.explainHere(ctx, q)
@@ -198,9 +184,12 @@ var rank = map[string]int{api.AccessRefused: 1, api.AccessUnknown: 2, api.Access
 
 type person struct{ issuer, subject string }
 
+// complete reports whether a node runs that serves the service, and all such nodes have answered.
+func complete(e *api.Explanation) bool { return len(e.Nodes) > 0 && len(e.Silent)+len(e.Outdated) == 0 }
+
 // sumUp returns the answer on which all nodes agree, for all people who have the name.
 func sumUp(e *api.Explanation) string {
-	answers := map[string]bool{api.AccessUnknown: len(e.Silent)+len(e.Outdated) > 0}
+	answers := map[string]bool{api.AccessUnknown: !complete(e)}
 	for _, n := range e.Nodes {
 		best := map[person]string{}
 		for _, a := range n.Access {

@@ -29,7 +29,7 @@ const (
 // inquiry is one question at a node that serves the service.
 type inquiry struct {
 	*Explainer
-	query   api.ExplainQuery
+	query   question
 	at      time.Time
 	service *config.Service
 	name    string // of the service, for policy
@@ -54,7 +54,7 @@ func newGate(kind, text string, err error) gate {
 }
 
 // explainHere returns the answer of this node.
-func (x *Explainer) explainHere(ctx context.Context, q api.ExplainQuery) (api.NodeExplanation, error) {
+func (x *Explainer) explainHere(ctx context.Context, q question) (api.NodeExplanation, error) {
 	ctx, cancel := context.WithTimeout(ctx, workTimeout)
 	defer cancel()
 
@@ -98,7 +98,8 @@ func (in *inquiry) nodeGates() (list []gate) {
 		if open >= limit {
 			err = session.Refuse(session.ReasonTooMany, fmt.Errorf("the service has reached its limit: %d", open))
 		}
-		list = append(list, newGate("max_connections", fmt.Sprintf("fewer than %d connections are open", limit), err))
+		text := fmt.Sprintf("the service has room for a connection (max_connections: %d)", limit)
+		list = append(list, newGate("max_connections", text, err))
 	}
 	return list
 }
