@@ -89,6 +89,7 @@ function headline(e) {
  */
 function noticesOf(e) {
   const notices = missingNodes(e) ? [`${missingNodes(e)} They may decide otherwise.`] : [];
+  if (e.stopped_nodes?.length) notices.push(`Stopped, and serving nobody: ${e.stopped_nodes.join(", ")}.`);
   for (const n of e.nodes ?? []) {
     if (n.omitted_sessions) {
       notices.push(`${n.node} has left out ${plural(n.omitted_sessions, "session")}, because there are too many.`);

@@ -47,6 +47,7 @@ import { emptyRow, moment } from "./parts.js";
  * @property {{node: string, access?: Access[], refused_people?: number, omitted_sessions?: number}[]} [nodes]
  * @property {string[]} [silent_nodes]
  * @property {string[]} [outdated_nodes]
+ * @property {string[]} [stopped_nodes]
  */
 
 // Texts for the values in an explanation. A value of a later release is shown as it is.
@@ -149,8 +150,20 @@ function titleOf(c) {
   const kind = c.kind ? element("b", {}, `${c.kind}: `) : "";
   if (c.parts?.length) return [kind, `${c.needs} of`];
 
-  const isRule = !c.kind || c.kind === "allow";
-  return [kind, isRule ? element("code", {}, isolate(c.text)) : isolate(c.text)];
+  if (!c.kind || c.kind === "allow") return [kind, element("code", {}, isolate(c.text))];
+  return [c.kind === "require" ? kind : "", isolate(c.text)]; // the others are sentences
+}
+
+/**
+ * shortAccounts lists the accounts, with the end of each that ends before the access does.
+ * @param {Access} a
+ * @returns {string | undefined}
+ */
+function shortAccounts(a) {
+  const end = a.limits?.length ? Date.parse(a.limits[0].at) : Infinity;
+  return a.accounts
+    ?.map(({ name, limit }) => limit && Date.parse(limit.at) < end ? `${name} (until ${moment(limit.at)})` : name)
+    .join(", ");
 }
 
 /**
@@ -162,17 +175,22 @@ function titleOf(c) {
 export function describePeople(e, choose) {
   const nodes = e.nodes ?? [];
   const userOf = (/** @type {Access} */ a) => ({ issuer: a.issuer, user_name: a.user });
-  const suffix = namesakes(nodes.flatMap((n) => n.access ?? []).map(userOf));
+  const all = nodes.flatMap((n) => n.access ?? []);
+  const suffix = namesakes(all.map(userOf));
+  const nameOf = (/** @type {Access} */ a) => {
+    const collides = all.some((b) => b.user === a.user && b.issuer === a.issuer && b.subject !== a.subject);
+    return isolate(a.user) + suffix(userOf(a)) + (collides ? ` (subject ${isolate(a.subject)})` : "");
+  };
 
   const rows = merge(e, (a, names) => {
     const onclick = () => choose(a.subject ?? a.user);
     const until = a.limits?.length ? `until ${describeLimit(a.limits[0])}` : `perhaps: ${isolate(a.why)}`;
     return element("tr", {},
       element("td", {},
-        element("button", { type: "button", className: "link", onclick }, isolate(a.user) + suffix(userOf(a))),
+        element("button", { type: "button", className: "link", onclick }, nameOf(a)),
         element("small", {}, [a.session?.slice(0, 8), a.source].filter(Boolean).join(" · "))),
       element("td", {}, until, ...(a.notes ?? []).map((note) => element("small", {}, isolate(note)))),
-      element("td", {}, a.accounts?.map((account) => account.name).join(", ") ?? "–"),
+      element("td", {}, shortAccounts(a) ?? "–"),
       element("td", {}, names));
   });
 
