@@ -119,7 +119,7 @@ var ours = map[string][]string{
 		"internal/childsocket", "internal/procmark", "internal/reaper",
 	},
 	"agent/internal/explain": {"agent/api", "agent/authz", "agent/config", "agent/session", "agent/internal/spelling",
-		"internal/listing"},
+		"internal/listing", "internal/shell"},
 	"agent/internal/cuts":        {"agent/api", "agent/authz", "agent/session"},
 	"agent/internal/limitchange": {"agent/config", "internal/listing"},
 
