@@ -322,8 +322,9 @@ func (p *proxyProcess) setUpControl() error {
 		Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
 		Trials: p.newTrials(),
 		Locks:  p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
-		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.newDoctor().Checks, Connectors: p.connectors(),
-		Processes: p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill,
+		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.newDoctor().Checks,
+		Connectors: p.connectors(),
+		Processes:  p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill,
 		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
 		FindNode:      func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },
 		Around:        func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }}

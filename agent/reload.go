@@ -40,8 +40,8 @@ func (p *proxyProcess) reloads(ctx context.Context) error {
 	}
 }
 
-// reload uses a new configuration, and answers which keys need a restart and what was cut. If anything in it is wrong, the old one stays
-// in use, and the answer says why.
+// reload uses a new configuration, and answers which keys need a restart and what was cut. If anything in it is
+// wrong, the old one stays in use, and the answer says why.
 func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *sync.WaitGroup) error {
 	next, err := readRuntimeConfig(r.Settings)
 	if err == nil && next.Renewal != nil {
@@ -83,7 +83,8 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 func (p *proxyProcess) compare(old, next *runtimeConfig, moved []string) (note rundir.ReloadNote, briefAdvice string) {
 	note.Advice, briefAdvice = limitchange.Explain(old.Config, next.Config)
 	note.NeedsRestart = append(needRestart(p.initial, next), moved...)
-	note.Changed = slices.DeleteFunc(changedKeys(old, next), func(key string) bool { return slices.Contains(note.NeedsRestart, key) })
+	note.Changed = slices.DeleteFunc(changedKeys(old, next),
+		func(key string) bool { return slices.Contains(note.NeedsRestart, key) })
 	return note, briefAdvice
 }
 

@@ -56,7 +56,8 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 	}
 	note, _ := p.compare(p.config.Load(), next, p.cluster.NeedRestart(ctx))
 	if p.cluster != nil && len(next.strictServices()) > 0 && !p.cluster.Nodes().Majority {
-		note.Advice = strings.TrimSpace(note.Advice + "\nthis node has no majority, so connections to strict services may end, too")
+		const risk = "this node has no majority, so connections to strict services may end, too"
+		note.Advice = strings.TrimSpace(note.Advice + "\n" + risk)
 	}
 
 	cut, err := cuts.Try(ctx, p.cutsConfig(next))

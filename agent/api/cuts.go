@@ -30,6 +30,8 @@ type ReloadCuts struct {
 type EngineFailure struct {
 	Service string `json:"service"`
 	Error   string `json:"error"`
+	// Waiting means that the engine has not failed, but still owes answers. It may accept new connections.
+	Waiting bool `json:"waiting,omitempty"`
 }
 
 // Certain reports whether all policy engines have decided.

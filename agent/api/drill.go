@@ -50,7 +50,7 @@ type DrilledStream struct {
 	GateOpen bool `json:"gate_open,omitempty"`
 	// Error says why the stream could not be opened or measured. The figures mean nothing then.
 	Error string `json:"error,omitempty"`
-	// Disturbed means that Error is no sign of a kill that fails. A drill is repeated once after that.
+	// Disturbed means that something like an upgrade or another kill has caused Error. The drill is then repeated once.
 	Disturbed bool `json:"disturbed,omitempty"`
 }
 

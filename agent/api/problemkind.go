@@ -25,6 +25,7 @@ const (
 	ProblemProcessesUnseen  ProblemKind = "processes-unseen"       // a stopped or silent member may have processes
 	ProblemNoPassword       ProblemKind = "no-password"            // a member's release asks for no password after a kill
 	ProblemNotRecorded      ProblemKind = "not-recorded"           // the audit trail lacks the order
+	ProblemDrillRepeated    ProblemKind = "drill-repeated"         // the first attempt of a drill was disturbed
 )
 
 // effect is what a problem does to the answer.
@@ -75,6 +76,7 @@ var problemRules = []problemRule{
 	{ProblemNoPassword, warns, "too old to ask for a new authentication: ",
 		"people can sign in there without a password"},
 	{ProblemNotRecorded, warns, "", "see: curfew status"},
+	{ProblemDrillRepeated, warns, "", ""},
 }
 
 // rank returns the index of k in problemRules, or -1 for a kind of a later release.

@@ -50,6 +50,9 @@ func keyOf(r *api.AuditRecord, variant string) (key seriesKey, stranger bool) {
 	}
 	key.session, key.issuer, key.subject, key.by = r.Session, r.Issuer, r.Subject, r.By
 	key.service, key.account, key.source = r.Service, r.Account, r.Source.Addr()
+	if variant == variantRequest {
+		key.source = netip.Addr{}
+	}
 	if reason := session.Reason(r.Reason); r.Action == api.AuditClose &&
 		(reason == session.ReasonClientClosed || reason == session.ReasonUpstreamClosed) {
 		key.action, key.reason = api.AuditConnection, "" // one sum has the connections and their ordinary ends

@@ -15,13 +15,20 @@ import (
 // maxMethod is how many bytes of a request's method are recorded.
 const maxMethod = 32
 
+// variantRequest marks the refusals of requests. They cost a user no connection, so their series ignore the address.
+const variantRequest = "request"
+
 // RequestRefused records that policy has refused one request to a web application. The path has no query. Its
 // connection stays open, so the metrics and the events do not count it. The refusal must have a session and an error.
 func (r *Recorder) RequestRefused(c proxy.Refused, method, path string) {
+	if i := strings.IndexAny(path, ";#"); i >= 0 { // what follows can be a secret, as in ;jsessionid=
+		path = path[:i+1] + "..."
+	}
+
 	why := strings.TrimPrefix(c.Err.Error(), string(c.Reason)+": ")
 	message := fmt.Sprintf("%s %s: %s", cut(method, maxMethod), cut(path, maxMessage), cut(why, maxMessage))
 
 	record := api.AuditRecord{Action: api.AuditRefusal, Session: c.Session.ID, Service: c.Service, Source: c.Source,
 		Reason: string(c.Reason), Message: message, Decision: c.Decision}
-	r.addRepeated(namesOf(&c.Session.Identity).record(record), occurrence{variant: "request"})
+	r.addRepeated(namesOf(&c.Session.Identity).record(record), occurrence{variant: variantRequest})
 }

@@ -7,6 +7,7 @@ package audit
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -20,14 +21,15 @@ func TestRefusedRequestsAreOneSeries(t *testing.T) {
 	refused := proxy.Refused{Service: "wiki", Session: &erin, Reason: session.ReasonDenied,
 		Err: session.Refuse(session.ReasonDenied, errors.New("no"))}
 
-	r.RequestRefused(refused, "GET", "/admin")
+	r.RequestRefused(refused, "GET", "/admin;jsessionid=SECRET")
 	for i := range 100 {
 		long := fmt.Sprint(i, strings.Repeat("x", 9000))
+		refused.Source = netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 1)
 		r.RequestRefused(refused, long, "/"+long)
 	}
 	r.Flush()
 
-	if len(r.records) != listedRefusals+1 || r.records[0].Message != "GET /admin: no" {
+	if len(r.records) != listedRefusals+1 || r.records[0].Message != "GET /admin;...: no" {
 		t.Fatalf("%d records, the first: %+v", len(r.records), r.records[0])
 	}
 	for _, record := range r.records {

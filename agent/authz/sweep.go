@@ -15,7 +15,8 @@ import (
 )
 
 var (
-	errNoAnswerYet = errors.New("it has not answered yet")
+	// ErrNoAnswerYet is in the result of Sweep.EngineFailures for an engine that is only slow.
+	ErrNoAnswerYet = errors.New("it has not answered yet")
 	errNotKnownYet = errors.New("not known yet: the policy engine has not answered")
 )
 
@@ -169,7 +170,7 @@ func (s *Sweep) EngineFailures() map[string]error {
 	all := map[string]error{}
 	for key := range s.waiting.Range { // first, because an answer can arrive meanwhile
 		name := key.(string)
-		all[name] = cmp.Or(s.engines.Failure(name), errNoAnswerYet)
+		all[name] = cmp.Or(s.engines.Failure(name), ErrNoAnswerYet)
 	}
 	for name, err := range s.failed.Range {
 		all[name.(string)] = err.(error)

@@ -27,11 +27,14 @@ func (s *Server) audit(r *http.Request) (any, error) {
 // auditQueryOf reads the parameters that all searches have. Limit is the default, and place is like placeOf.
 func (s *Server) auditQueryOf(r *http.Request, limit int,
 	place func(service, node string) (string, string, error)) (api.AuditQuery, error) {
-	lower := func(name string) string { return strings.ToLower(r.FormValue(name)) }
-	q := api.AuditQuery{Subject: r.FormValue("subject"), By: r.FormValue("by"), Person: lower("person"),
-		Action: r.FormValue("action"), Service: lower("service"), Session: lower("session"), Limit: limit}
+	q := api.AuditQuery{
+		Subject: r.FormValue("subject"), By: r.FormValue("by"), Person: strings.ToLower(r.FormValue("person")),
+		Action: r.FormValue("action"), Service: strings.ToLower(r.FormValue("service")),
+		Session: strings.ToLower(r.FormValue("session")), Limit: limit,
+	}
 	if q.Action != "" && !slices.Contains(api.AuditActions(), q.Action) { // an empty answer would look as if nothing had happened
-		return q, badRequest("there is no action "+strconv.Quote(q.Action), "choose one of: "+strings.Join(api.AuditActions(), ", "))
+		return q, badRequest("there is no action "+strconv.Quote(q.Action),
+			"choose one of: "+strings.Join(api.AuditActions(), ", "))
 	}
 	var err error
 	if q.Service, q.Node, err = place(q.Service, r.FormValue("node")); err != nil {

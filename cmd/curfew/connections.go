@@ -48,7 +48,8 @@ oldest 1,000 of the cluster, and the command fails if a node is silent or too ol
 	cmd.Flags().StringVar(&f.Service, "service", "", "only those to this service")
 	cmd.Flags().StringVar(&f.Subject, "subject", "", "only those of this user: "+subjectHelp)
 	cmd.Flags().StringVar(&f.Node, "node", "", "those of this node, in the format of --all-nodes")
-	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "name the node of each, also in the JSON, and fail if a node is missing")
+	cmd.Flags().BoolVar(&allNodes, "all-nodes", false,
+		"name the node of each, also in the JSON, and fail if a node is missing")
 	return cmd
 }
 

@@ -136,7 +136,7 @@ func parseAt(text string, now time.Time) (time.Time, error) {
 	}
 
 	at, err := timeflag.Since(text, now)
-	for err == nil && timeOfDay.MatchString(text) && at.Before(now) {
+	for err == nil && timeOfDay.MatchString(text) && at.Before(now.Add(-time.Minute)) { // the present minute counts
 		at = at.AddDate(0, 0, 1)
 	}
 	return at, err

@@ -104,7 +104,8 @@ func (a *app) showMembers(nodes []api.NodeInfo) error {
 		if n.State == api.NodeRemoved {
 			sessions, connections = "", ""
 		}
-		t.row(nodeName(n), n.Address, nodeState(n), n.Role, sessions, connections, expires, n.Version, nodehealth.Enforcement(n))
+		t.row(nodeName(n), n.Address, nodeState(n), n.Role, sessions, connections, expires, n.Version,
+			nodehealth.Enforcement(n))
 	}
 	return t.flush()
 }

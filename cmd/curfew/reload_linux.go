@@ -150,6 +150,10 @@ func (a *app) printCuts(c *api.ReloadCuts, dryRun bool) error {
 			text.Count(c.Undecided, "connection"))
 	}
 	for _, e := range c.FailingEngines {
+		if e.Waiting {
+			fmt.Fprintf(a.out, "the policy engine of %s has not answered all questions yet\n", text.Clean(e.Service))
+			continue
+		}
 		fmt.Fprintf(a.out, "%s refuses new connections until its policy engine decides: %s\n",
 			text.Clean(e.Service), text.Clean(e.Error))
 	}

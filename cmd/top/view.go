@@ -105,8 +105,8 @@ func (m *model) header() []string {
 	for _, r := range m.sessionRates.perSecond {
 		in, out = in+r.in, out+r.out
 	}
-	figures := fmt.Sprintf(" sessions %s   connections %s   in %s/s   out %s/s", bold.Render(fmt.Sprint(m.status.Sessions)), bold.Render(fmt.Sprint(m.connectionCount())),
-		text.Bytes(in), text.Bytes(out))
+	figures := fmt.Sprintf(" sessions %s   connections %s   in %s/s   out %s/s",
+		bold.Render(fmt.Sprint(m.status.Sessions)), bold.Render(fmt.Sprint(m.connectionCount())), text.Bytes(in), text.Bytes(out))
 	if kills := m.status.Kills; len(kills) > 0 {
 		k := kills[len(kills)-1]
 		figures += "   last kill " + text.Precise(k.Took.Duration())

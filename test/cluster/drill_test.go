@@ -132,7 +132,8 @@ func TestDrillPassesAndTouchesNobody(t *testing.T) {
 		}
 
 		metrics := n.Metrics(t)
-		if !strings.Contains(metrics, "curfew_drill_passed 1") || !strings.Contains(metrics, "curfew_drill_timestamp_seconds") {
+		if !strings.Contains(metrics, "curfew_drill_passed 1") ||
+			!strings.Contains(metrics, "curfew_drill_timestamp_seconds") {
 			t.Errorf("%s has no metrics of the drill", n.Name)
 		}
 		if strings.Contains(metrics, session.DrillService) || strings.Contains(metrics, "curfew_sessions_ended_total{") {
@@ -212,6 +213,11 @@ func TestDrillIsRepeatedAfterAKillOfAll(t *testing.T) {
 	<-done
 	if err != nil || !res.Verdict.Over {
 		t.Errorf("%+v, %v", res.Verdict, err)
+	}
+
+	// On a starved host, the kill can come after the drill.
+	if len(kill.Sessions) > 0 && !res.Verdict.Has(api.ProblemDrillRepeated) {
+		t.Errorf("the repeat is not reported: %+v", res.Verdict)
 	}
 }
 

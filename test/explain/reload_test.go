@@ -108,7 +108,7 @@ func TestTypoInTheURLOfAnEngine(t *testing.T) {
 		"db refuses new connections", "unused refuses new connections"}
 	expect(t, reload(t, a, "--dry-run"), 3, want...)
 	expect(t, reload(t, a), 0, want...)
-	waitForRecord(t, a, "no decision from the policy engine of db and 1 more")
+	waitForRecord(t, a, "missing answers from the policy engine of db and 1 more")
 }
 
 func TestConnectionsOfAnOldProcess(t *testing.T) {

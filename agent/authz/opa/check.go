@@ -9,10 +9,10 @@ import (
 )
 
 // Check returns why the engine of a service does not work, or nil. The last request to the engine decides. If there was
-// none, and before does not have the same engine, Check asks about a session without an identity. That counts nowhere.
+// none since these engines took the place of before, Check asks about a session without an identity. That counts nowhere.
 func (es *Engines) Check(ctx context.Context, service string, before *Engines) error {
 	e := es.engineOf(service)
-	if e.health.known() || e.sameAs(before.engineOf(service)) {
+	if e.health.known() || es == before {
 		return es.Failure(service)
 	}
 
@@ -21,6 +21,11 @@ func (es *Engines) Check(ctx context.Context, service string, before *Engines) e
 		q.Request = &Request{Method: "GET", Path: "/"}
 	}
 	_, err := es.Trial(ctx, es.clock, nil).engineOf(service).ask(es.input(q), false)
+
+	// A wrong path gives no decision, and so does a policy without a default. Only a change makes that suspicious.
+	if outcomeOf(answer{}, err) == OutcomeUndefined && e.sameAs(before.engineOf(service)) {
+		return nil
+	}
 	return err
 }
 

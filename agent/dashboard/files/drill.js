@@ -58,7 +58,7 @@ export function offerDrill(ended) {
 async function run() {
   part("drill-table").hidden = true;
   showNotices("drill-problems", []);
-  showOutcome("The drill is running. It takes up to 15 seconds.", "");
+  showOutcome("The drill is running. That usually takes a few seconds.", "");
 
   try {
     showResult(await post("drill", {}));

@@ -92,7 +92,7 @@ function noticesOf(e) {
   if (e.stopped_nodes?.length) notices.push(`Stopped, and serving nobody: ${e.stopped_nodes.join(", ")}.`);
   for (const n of e.nodes ?? []) {
     if (n.omitted_sessions) {
-      notices.push(`${n.node} has left out ${plural(n.omitted_sessions, "session")}, because there are too many.`);
+      notices.push(`${n.node} has left out ${plural(n.omitted_sessions, "session")}: too many, or a slow policy engine.`);
     } else if (e.subject && !n.access?.length) {
       notices.push(`${n.node} knows nobody with that name.`);
     }

@@ -177,8 +177,14 @@ export function describePeople(e, choose) {
   const userOf = (/** @type {Access} */ a) => ({ issuer: a.issuer, user_name: a.user });
   const all = nodes.flatMap((n) => n.access ?? []);
   const suffix = namesakes(all.map(userOf));
+
+  /** @type {Map<string, Set<string | undefined>>} */
+  const subjects = new Map();
+  const keyOf = (/** @type {Access} */ a) => JSON.stringify([a.user, a.issuer]);
+  for (const a of all) subjects.set(keyOf(a), (subjects.get(keyOf(a)) ?? new Set()).add(a.subject));
+
   const nameOf = (/** @type {Access} */ a) => {
-    const collides = all.some((b) => b.user === a.user && b.issuer === a.issuer && b.subject !== a.subject);
+    const collides = (subjects.get(keyOf(a))?.size ?? 0) > 1;
     return isolate(a.user) + suffix(userOf(a)) + (collides ? ` (subject ${isolate(a.subject)})` : "");
   };
 
@@ -196,7 +202,10 @@ export function describePeople(e, choose) {
 
   const titles = ["Who", "May connect", "Accounts", "Nodes"].map((title) => element("th", { scope: "col" }, title));
   const table = element("table", { ariaLabel: "Who may connect" }, element("thead", {}, element("tr", {}, ...titles)));
-  const none = emptyRow(titles.length, "Nobody with a live session may connect.");
+  const isComplete = nodes.length > 0 && !e.silent_nodes?.length && !e.outdated_nodes?.length &&
+    !nodes.some((n) => n.omitted_sessions);
+  const none = emptyRow(titles.length,
+    isComplete ? "Nobody with a live session may connect." : "The list is not complete, and has nobody so far.");
   fillBody(table.createTBody(), rows.length ? /** @type {HTMLTableRowElement[]} */ (rows) : [none]);
 
   const refusals = nodes.filter((n) => n.refused_people)

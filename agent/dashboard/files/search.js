@@ -29,8 +29,8 @@ const pageSize = 200;
  * @returns {number}
  */
 function midnight(date, later = 0) {
-  const time = new Date(`${date}T00:00`);
-  return time.setDate(time.getDate() + later);
+  const [year, month, day] = date.split("-").map(Number);
+  return new Date(year, month - 1, day + later).getTime();
 }
 
 /**

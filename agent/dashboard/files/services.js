@@ -12,6 +12,7 @@ import { matches, part } from "./parts.js";
  * @property {number} connections at this node
  * @property {{name: string, allow: string}[]} [accounts]
  * @property {string} [connector]
+ * @property {boolean} [rules_differ] allow and accounts are those of one node
  * @property {string[]} [nodes]
  * @property {boolean} [remote] this node does not serve it
  */
@@ -68,7 +69,8 @@ function row(s) {
     element("td", {}, s.name, element("small", {}, s.protocol), element("small", { className: "links" }, ...links)),
     element("td", {}, s.upstream, element("small", {}, s.connector && `through the connector ${s.connector}`),
       element("small", {}, s.nodes && `on ${s.nodes.join(", ")}`)),
-    element("td", {}, element("code", {}, s.allow), ...accounts),
+    element("td", {}, element("code", {}, s.allow), ...accounts,
+      element("small", {}, s.rules_differ && "This is the rule of one node. Other nodes have another.")),
     element("td", { className: "number" }, s.remote ? "–" : count(s.connections)));
 }
 

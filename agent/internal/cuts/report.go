@@ -72,7 +72,9 @@ func report(sweep *authz.Sweep, orphans []session.Entry, tooOld []*session.Conne
 func failingEngines(sweep *authz.Sweep) (list []api.EngineFailure) {
 	failures := sweep.EngineFailures()
 	for _, service := range slices.Sorted(maps.Keys(failures)) {
-		list = append(list, api.EngineFailure{Service: service, Error: authz.Why(failures[service])})
+		err := failures[service]
+		list = append(list,
+			api.EngineFailure{Service: service, Error: authz.Why(err), Waiting: errors.Is(err, authz.ErrNoAnswerYet)})
 	}
 	return list
 }
@@ -143,7 +145,7 @@ func summary(c *api.ReloadCuts) string {
 		text += fmt.Sprintf("; a policy engine has not decided about %d more", c.Undecided)
 	}
 	if len(c.FailingEngines) > 0 {
-		text += "; no decision from the policy engine of " + c.FailingEngines[0].Service
+		text += "; missing answers from the policy engine of " + c.FailingEngines[0].Service
 	}
 	if more := len(c.FailingEngines) - 1; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)

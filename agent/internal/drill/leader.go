@@ -28,9 +28,13 @@ const (
 	longestLife  = 5 * time.Second
 	// repeatAfter is the pause before a drill that was disturbed is repeated.
 	repeatAfter = time.Second
+	// longestAttempt is what a repeat can take if each step runs into its timeout.
+	longestAttempt = 40 * time.Second
 	// maxError limits the text from a node, in bytes.
 	maxError = 160
 )
+
+const hintRepeated = "an upgrade or another kill causes that; if there was none, see the log of that node"
 
 // Config is what a Leader needs.
 type Config struct {
@@ -79,12 +83,18 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 	began := l.Clock.Boot()
 	res := api.DrillResult{Time: l.Clock.Wall(), Node: l.Node}
 
+	deadline, isLimited := ctx.Deadline()
 	ctx = context.WithoutCancel(ctx)
-	res.Nodes, res.Verdict = l.attempt(ctx, by)
-	hasFailed := func(node api.DrilledNode) bool { return node.State == api.DrillFailed }
-	if slices.ContainsFunc(res.Nodes, hasFailed) && !slices.ContainsFunc(res.Nodes, hasRealFailure) {
+
+	var disturbed bool
+	res.Nodes, res.Verdict, disturbed = l.attempt(ctx, by)
+	if disturbed && (!isLimited || time.Until(deadline) > longestAttempt) {
+		repeated := api.OrderProblem{Kind: api.ProblemDrillRepeated, Hint: hintRepeated,
+			Text: "the drill was repeated after: " + listing.Shorten(res.Verdict.String(), maxFailures)}
+
 		time.Sleep(repeatAfter)
-		res.Nodes, res.Verdict = l.attempt(ctx, by)
+		res.Nodes, res.Verdict, _ = l.attempt(ctx, by)
+		res.Verdict.Problems = append(res.Verdict.Problems, repeated)
 	}
 	res.Took = api.Seconds(l.Clock.Boot().Sub(began))
 
@@ -97,12 +107,14 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 	return res, nil
 }
 
-func (l *Leader) attempt(ctx context.Context, by api.Caller) ([]api.DrilledNode, api.Verdict) {
+// attempt tests a kill and a deadline once. Disturbed means that it has failed by disturbances alone.
+func (l *Leader) attempt(ctx context.Context, by api.Caller) (_ []api.DrilledNode, _ api.Verdict, disturbed bool) {
 	r := &run{Leader: l, nodes: map[string]*api.DrilledNode{}}
 	kill := r.carryOut(ctx, by)
 
 	nodes := r.list()
-	return nodes, api.JudgeDrill(nodes, kill)
+	verdict := api.JudgeDrill(nodes, kill)
+	return nodes, verdict, !verdict.Over && !kill.Failed() && !slices.ContainsFunc(nodes, hasRealFailure)
 }
 
 // hasRealFailure reports whether a node has failed by more than a disturbance. A repeat must not hide that.
@@ -115,7 +127,7 @@ func hasRealFailure(node api.DrilledNode) bool {
 	for _, s := range []*api.DrilledStream{node.Kill, node.Deadline} {
 		switch {
 		case s == nil:
-		case s.GateOpen, !s.Disturbed && (s.Error != "" || s.BytesAfterEnd > 0 || !s.Verified):
+		case s.GateOpen, s.BytesAfterEnd > 0, !s.Disturbed && (s.Error != "" || !s.Verified):
 			return true
 		default:
 			disturbed = disturbed || s.Disturbed

@@ -24,7 +24,8 @@ func TestOnlyADisturbedDrillIsRepeated(t *testing.T) {
 		"silent":                    {api.DrillSilent, nil, nil, true},
 		"a problem of the kill":     {api.DrillFailed, good, good, true},
 		"late bytes, and disturbed": {api.DrillFailed, &api.DrilledStream{Verified: true, BytesAfterEnd: 8}, disturbed, true},
-		"a stream that goes on":     {api.DrillFailed, &api.DrilledStream{Error: "it has outlived its session"}, disturbed, true},
+		"both in one stream":        {api.DrillFailed, good, &api.DrilledStream{Disturbed: true, BytesAfterEnd: 8}, true},
+		"a stream that goes on":     {api.DrillFailed, &api.DrilledStream{Error: "it lasts"}, disturbed, true},
 		"an open gate":              {api.DrillFailed, &api.DrilledStream{Disturbed: true, GateOpen: true}, nil, true},
 	} {
 		if got := hasRealFailure(api.DrilledNode{State: c.state, Kill: c.kill, Deadline: c.deadline}); got != c.isReal {

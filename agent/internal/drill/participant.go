@@ -243,10 +243,12 @@ func (p *Participant) report(ctx context.Context, q question) (figures api.Drill
 	switch {
 	case q.Kill && len(out.Ending.Conns) == 0:
 		return figures, errBroken
+	case out.Err != nil || !out.Verified:
+		return figures, out.Err
 	case q.Kill != (s.Ended.Reason == session.ReasonKilled):
 		return figures, disturbance{fmt.Errorf("its session ended for another reason: %s", s.Ended.Reason)}
 	}
-	return figures, out.Err
+	return figures, nil
 }
 
 // awaitEnd waits until the session has ended, and both ends of the stream have seen that.
