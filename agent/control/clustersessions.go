@@ -117,7 +117,7 @@ func (s *Server) clusterSessions(r *http.Request) (any, error) {
 	}
 	own, total := s.cfg.View.List(l)
 
-	self := s.cfg.View.Status().Node
+	self := s.node()
 	sessions := make([]api.ClusterSession, len(own))
 	byID := make(map[session.ID]*api.ClusterSession, len(own))
 	for i, info := range own {

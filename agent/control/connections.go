@@ -70,7 +70,7 @@ func (s *Server) connections(r *http.Request) (any, error) {
 		return nil, err
 	}
 	var found connectionAnswer
-	if q.node == "" || strings.EqualFold(q.node, s.cfg.View.Status().Node) {
+	if q.node == "" || strings.EqualFold(q.node, s.node()) {
 		found = q.run(s.cfg.View)
 	}
 	return part{orEmpty(found.Connections), found.Total}, nil
@@ -135,7 +135,7 @@ func (s *Server) clusterConnections(r *http.Request) (any, error) {
 		})
 		res.Connections, res.Total = res.Connections[:min(q.Limit, len(res.Connections))], res.Total+found.Total
 	}
-	add(s.cfg.View.Status().Node, q.run(s.cfg.View))
+	add(s.node(), q.run(s.cfg.View))
 	if s.cfg.AskConnections == nil {
 		return res, nil
 	}

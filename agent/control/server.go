@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -72,7 +73,8 @@ type Config struct {
 type Server struct {
 	cfg  Config
 	mux  *http.ServeMux
-	root http.Handler // for callers that are known to be root
+	root http.Handler  // for callers that are known to be root
+	node func() string // returns the name of this node
 }
 
 // New returns a Server.
@@ -81,6 +83,7 @@ func New(cfg Config) *Server {
 		cfg.Metrics = http.NotFoundHandler()
 	}
 	s := &Server{cfg: cfg}
+	s.node = sync.OnceValue(func() string { return cfg.View.Status().Node }) // a status looks at all sessions
 	s.mux = s.routes()
 	s.root = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.mux.ServeHTTP(w, withCaller(r, root)) })
 	if cfg.Around != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // defaultTrail is the directory of the audit trail unless configured otherwise.
@@ -71,7 +72,7 @@ func auditArgs(c *cobra.Command, args []string) error {
 
 	for _, action := range api.AuditActions() {
 		if args[0] == action || args[0] == action+"s" {
-			return hint(errors.New(err.Error()), "did you mean: curfew audit --action %s", action)
+			return hint(errors.New(err.Error()), "did you mean: curfew audit --action %s", shell.Quote(action))
 		}
 	}
 	return err
