@@ -50,7 +50,7 @@ type DrilledStream struct {
 	GateOpen bool `json:"gate_open,omitempty"`
 	// Error says why the stream could not be opened or measured. The figures mean nothing then.
 	Error string `json:"error,omitempty"`
-	// Disturbed means that something like an upgrade or another kill has caused Error. The drill is then repeated once.
+	// Disturbed means that an upgrade or another kill may have caused Error. The leader may then repeat the drill.
 	Disturbed bool `json:"disturbed,omitempty"`
 }
 

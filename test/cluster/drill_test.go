@@ -219,6 +219,9 @@ func TestDrillIsRepeatedAfterAKillOfAll(t *testing.T) {
 	if len(kill.Sessions) > 0 && !res.Verdict.Has(api.ProblemDrillRepeated) {
 		t.Errorf("the repeat is not reported: %+v", res.Verdict)
 	}
+	if len(kill.Sessions) > 0 {
+		n.shows(t, "audit --action drill", "this was the second attempt")
+	}
 }
 
 func TestDrillFindsADetachedGate(t *testing.T) {

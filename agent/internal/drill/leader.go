@@ -99,7 +99,11 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 	res.Took = api.Seconds(l.Clock.Boot().Sub(began))
 
 	last := l.summarize(res, by)
-	if err := l.Record(res, describe(last), by); err != nil {
+	summary := describe(last)
+	if res.Verdict.Has(api.ProblemDrillRepeated) {
+		summary += "; this was the second attempt, because the first was disturbed"
+	}
+	if err := l.Record(res, summary, by); err != nil {
 		res.Verdict.Problems = append(res.Verdict.Problems, api.OrderProblem{Kind: api.ProblemNotRecorded,
 			Text: "the audit trail does not have this drill: " + err.Error(), Hint: "see: curfew status"})
 	}
