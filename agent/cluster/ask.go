@@ -119,13 +119,17 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 //
 // Deprecated: Use AskAudit.
 func (n *Node) Audit(query []byte) (results [][]byte, silent []string) {
-	ctx, cancel := context.WithTimeout(context.Background(), auditTimeout)
-	defer cancel()
-
-	silent, _ = n.AskAudit(ctx, query, func(string) bool { return true }, func(_ string, answer []byte) error {
-		results = append(results, answer)
-		return nil
-	})
+	if n == nil {
+		return nil, nil
+	}
+	replies := n.askAllWithin(auditTimeout, askAudit, query)
+	for _, m := range n.members.Members() {
+		if reply, ok := replies[m.Name]; ok {
+			results = append(results, reply)
+		} else if m.Name != n.self() && !n.IsRemoved(m.Name) {
+			silent = append(silent, n.nameOf(m.Name))
+		}
+	}
 	return results, silent
 }
 
