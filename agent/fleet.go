@@ -180,7 +180,8 @@ type comparedCluster struct {
 func (c comparedCluster) Nodes() api.ClusterInfo {
 	info := c.Node.Nodes()
 	if err := c.Waiting(); err != nil {
-		info.Ready, info.Waiting = false, err.Error()+"; "+health.HintOf(err)
+		info.Ready = false
+		info.Waiting = err.Error() + "; " + health.HintOf(err)
 	}
 	for _, p := range c.fleet.problems() {
 		info.Warnings = append(info.Warnings, p.String()+"; "+p.Hint)

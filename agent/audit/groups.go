@@ -9,7 +9,8 @@ const maxGroupBytes = 2048
 
 // recordedGroups returns the first groups that fit into a record, or nil, and the number of the others.
 func recordedGroups(groups []string) (first *[]string, leftOut int) {
-	n, size := 0, 0
+	n := 0
+	size := 0
 	for ; n < len(groups); n++ {
 		size += escapedSize(groups[n]) + len(`"",`)
 		if size > maxGroupBytes {

@@ -13,6 +13,7 @@ import (
 	"cel.dev/cel-go/parser"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 // Limits of the explanation of one rule.
@@ -198,9 +199,4 @@ func rootOf(e ast.Expr) string {
 	return strings.TrimPrefix(e.AsIdent(), ".")
 }
 
-func shorten(text string) string {
-	if len(text) <= maxShownText {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxShownText], "") + "…"
-}
+func shorten(text string) string { return listing.Shorten(text, maxShownText) }

@@ -49,7 +49,8 @@ func TestRuleIsSplitIntoConditions(t *testing.T) {
 		`has(connector.labels.team) || connector.labels.team == "a"`: `error: any(` +
 			`false: has(connector.labels.team) {connector.labels = {}}; ` +
 			`error: connector.labels.team == "a" {connector.labels.team = (no such key: team)})`,
-		`true && request.path == "/"`:       `unknown: all(true: true; unknown: request.path == "/" {request.path = (not known)})`,
+		`true && request.path == "/"`: `unknown: all(true: true; unknown: request.path == "/" ` +
+			`{request.path = (not known)})`,
 		`identity.email == "bob@corp.test"`: `false: identity.email == "bob@corp.test" {identity.email = ""}`,
 	} {
 		p, err := CompileWeb(rule)
@@ -69,7 +70,7 @@ func TestLongRuleStaysWhole(t *testing.T) {
 	}
 
 	c := p.conditions(Input{Session: &session.Session{}})
-	if c.Parts != nil || len(c.Text) > maxShownText+len("…") || len(c.Values) != 1 || c.Result != api.ConditionFalse {
+	if c.Parts != nil || len(c.Text) > maxShownText || len(c.Values) != 1 || c.Result != api.ConditionFalse {
 		t.Errorf("%+v", c)
 	}
 }

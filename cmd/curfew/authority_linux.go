@@ -87,7 +87,8 @@ configuration file, so it works before a reload. It prints no secret.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			hooks := configHooks(c.Context(), true)
-			hooks.Held, hooks.Credentials = nil, config.ServiceCredentials
+			hooks.Held = nil
+			hooks.Credentials = config.ServiceCredentials
 			loaded, err := config.Load(configPath, hooks)
 			if err != nil {
 				return err

@@ -54,11 +54,12 @@ var removers = map[string]string{
 
 // acceptGuesses lets a command that only lists take the verb "list", and names the right command for "remove".
 func acceptGuesses(cmd *cobra.Command) {
-	remover, check := removers[cmd.Name()], cmd.Args
+	remover := removers[cmd.Name()]
 	if remover == "" {
 		return
 	}
 
+	check := cmd.Args
 	cmd.Args = func(c *cobra.Command, args []string) error {
 		switch {
 		case len(args) == 1 && slices.Contains(listingVerbs, args[0]):

@@ -71,10 +71,13 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
 
-	request, state := a.requestReload, "is in use"
+	request := a.requestReload
+	state := "is in use"
 	if dryRun {
-		request, state = agent.TryReload, "is valid; this is a dry run, and nothing has changed"
+		request = agent.TryReload
+		state = "is valid; this is a dry run, and nothing has changed"
 	}
+
 	result, err := request(ctx, run)
 	if run == defaultRun {
 		err = orOnNode(err, defaultConfig)

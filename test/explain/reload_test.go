@@ -169,7 +169,8 @@ func TestRemovedProvider(t *testing.T) {
 func TestDryRunNeverReloadsAnOlderAgent(t *testing.T) {
 	run := t.TempDir()
 	info := rundir.Info{PID: os.Getpid(), Socket: filepath.Join(run, "s"), Config: filepath.Join(run, "curfew.yaml")}
-	must(t, os.WriteFile(info.Config, []byte("user: nobody\nservices: [{name: db, upstream: '127.0.0.1:1', allow: true}]"), 0o600))
+	const file = "user: nobody\nservices: [{name: db, upstream: '127.0.0.1:1', allow: true}]"
+	must(t, os.WriteFile(info.Config, []byte(file), 0o600))
 	claim, err := rundir.Claim(run, info)
 	must(t, err)
 	defer claim.Close()

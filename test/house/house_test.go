@@ -125,8 +125,9 @@ var ours = map[string][]string{
 
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
 
-	"agent/audit":              {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
-	"agent/authz":              {"agent/api", "internal/authority", "agent/session", "agent/authz/opa", "internal/dialout"},
+	"agent/audit": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
+	"agent/authz": {"agent/api", "internal/authority", "agent/session", "agent/authz/opa", "internal/dialout",
+		"internal/listing"},
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
 	"agent/internal/quorum":    {},
 	"agent/cluster":            {"agent/internal/quorum", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},

@@ -89,7 +89,8 @@ func (ts *Trials) Trial(id string) (api.Trial, error) {
 
 // checkAccess says what the rules give to a user who connects from this host.
 func (ts *Trials) checkAccess(c *config.Config, user session.Identity) []api.Check {
-	now, source := ts.Clock.Wall(), netip.MustParseAddrPort("127.0.0.1:0")
+	now := ts.Clock.Wall()
+	source := netip.MustParseAddrPort("127.0.0.1:0")
 	s := session.Session{Identity: user, Facts: session.Facts{Method: session.MethodBrowser}, Created: now,
 		Deadline: now.Add(c.Sessions.AbsoluteTimeout)}
 	var names []string
@@ -211,7 +212,7 @@ func (r *trialReport) reauthentication() api.Check {
 
 func (r *trialReport) disabledUser() api.Check {
 	c, every := api.Check{Name: "disabled user"}, r.provider.Revalidate.Every
-	longest, sender := r.config.Sessions.AbsoluteTimeout, r.hasSender
+	longest := r.config.Sessions.AbsoluteTimeout
 	switch {
 	case r.HasRefreshToken && r.RefreshError == nil && every > 0:
 		outage := min(cmp.Or(openid.Revalidation(r.provider.Revalidate).Timeout(), longest), longest)
@@ -223,7 +224,7 @@ func (r *trialReport) disabledUser() api.Check {
 		}
 	case r.provisioned:
 		c.OK, c.Detail = true, "keeps access until the directory sends the deactivation by SCIM"
-	case sender:
+	case r.hasSender:
 		c.Detail = "may keep access for up to " + span(longest) + ": no user from SCIM matches this one"
 		c.Hint = "provision the user, and check user_name and external_id; this trial cannot test signals"
 	case r.HasRefreshToken && every > 0: // all sessions end early

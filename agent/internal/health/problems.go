@@ -187,6 +187,8 @@ func diskProblems(key, dir string) []api.Problem {
 	if free >= leastFree {
 		return nil
 	}
-	return []api.Problem{{About: "disk", Text: fmt.Sprintf("the disk of %s (%s) is nearly full: %.0f %% is free", dir, key, 100*free),
+
+	text := fmt.Sprintf("the disk of %s (%s) is nearly full: %.0f %% is free", dir, key, 100*free)
+	return []api.Problem{{About: "disk", Text: text,
 		Hint: "make room: without it nobody can sign in, and audit records get lost"}}
 }

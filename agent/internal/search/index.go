@@ -222,7 +222,8 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 
 // add adds a line of the last file.
 func (x *index) add(l *auditline.Line, at place) {
-	r, f := &l.Record, x.files[at.file-x.expired]
+	r := &l.Record
+	f := x.files[at.file-x.expired]
 	x.lastLine = l.N
 	x.lastTime = r.Time
 	f.records.include(r.Time)

@@ -29,7 +29,8 @@ func (s *Searcher) olderNodes(ctx context.Context, q *question, names []string,
 	}
 
 	kept, _ := s.older.get(q.Search)
-	nodes, fetched := map[string]olderNode{}, map[string]olderNode{}
+	nodes := map[string]olderNode{}
+	fetched := map[string]olderNode{}
 	for _, name := range names {
 		if node, isKept := kept[name]; isKept {
 			nodes[name] = node

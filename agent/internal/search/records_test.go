@@ -140,7 +140,8 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 			must(t, os.WriteFile(c.nodes[1].dir+"/audit-000000000002.jsonl", []byte(strings.Repeat("x", 1<<20)+"\n"), 0o600))
 		}, "gap: the trail of gw2"},
 		"misspelt service": {func(_ *testCluster, q *api.AuditSearch) { q.Service = "wiik" },
-			`unknown-service: no node has a service "wiik", and the searched trails have no connection to it; did you mean: wiki`},
+			`unknown-service: no node has a service "wiik", and the searched trails have no connection to it; ` +
+				`did you mean: wiki`},
 		"unused service": {func(_ *testCluster, q *api.AuditSearch) { q.Service = "ssh" }, ""},
 		"former service of another node": {func(c *testCluster, q *api.AuditSearch) {
 			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditConnection, Service: "crm"})

@@ -123,7 +123,8 @@ func KeepFixed(c, initial *config.Config) (changed []string) {
 		name     string
 		now, old *string
 	}{
-		{"name", &c.Name, &initial.Name}, {"state", &c.State, &initial.State}, {"run", &c.Run, &initial.Run}, {"user", &c.User, &initial.User},
+		{"name", &c.Name, &initial.Name}, {"state", &c.State, &initial.State},
+		{"run", &c.Run, &initial.Run}, {"user", &c.User, &initial.User},
 		{"control_socket", &c.ControlSocket, &initial.ControlSocket}, {"enforcement", &c.Enforcement, &initial.Enforcement},
 		{"audit.dir", &c.Audit.Dir, &initial.Audit.Dir},
 	} {
