@@ -144,12 +144,15 @@ func TestConnectionsOfASessionShareOneRecord(t *testing.T) {
 
 func TestOnePersonCannotUseUpTheRecords(t *testing.T) {
 	r := newRig(t)
+
+	r.stopKeeper() // it would delete a record that has neither a claim nor a process yet
 	for id := range uint64(MaxPerPerson) {
 		o := owner{Until: r.clock.Boot().Add(time.Hour)}
 		o.Session = session.Session{ID: session.NewID(), Identity: session.Identity{Issuer: "idp", Subject: "id-of-ann"}}
 		_ = r.kernel.Put(1<<60+id, onKill, must(o.encode()))
 		r.kernel.Start(1<<60+id, "job", fakemarks.Obeys)
 	}
+	r.restartKeeper()
 	r.review()
 
 	if err := r.connect(r.signIn("ann"), onKill); session.ReasonOf(err) != session.ReasonTooMany {
