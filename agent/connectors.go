@@ -5,10 +5,14 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
@@ -24,7 +28,8 @@ import (
 func (p *proxyProcess) newHub() *hub.Hub {
 	return hub.New(hub.Config{Dir: filepath.Join(p.initial.State, clusterDir), Identity: p.certs.node, Cluster: p.cluster,
 		Catalog: p.fleet.Get, Now: p.clock.Wall, Log: p.log.With("part", "connectors"),
-		Publish: p.publishConnectors, Record: p.audit.ClusterChanged, Conclude: p.concludeRemoval, Borrow: p.borrowSpare})
+		ProbeEvery: func() time.Duration { return p.config.Load().KeepAlive },
+		Publish:    p.publishConnectors, Record: p.audit.ClusterChanged, Conclude: p.concludeRemoval, Borrow: p.borrowSpare})
 }
 
 func (p *sessionParts) loadConnectors() error {
@@ -113,4 +118,22 @@ func (p *sessionParts) countConnectors() map[string]uint64 {
 		}
 	}
 	return counts
+}
+
+// maxAwaySeries limits the series of curfew_connector_away_seconds.
+const maxAwaySeries = 100
+
+// awayConnectors is metrics.Sources.AwayConnectors. It prefers those that have left last, so that each loss is shown.
+func (p *proxyProcess) awayConnectors() map[string]uint64 {
+	away := p.fleet.Get().AwayConnectors()
+	latest := slices.SortedFunc(maps.Keys(away), func(a, b string) int {
+		return cmp.Or(away[b].Compare(away[a]), cmp.Compare(a, b))
+	})
+
+	seconds := map[string]uint64{}
+	for _, name := range latest[:min(len(latest), maxAwaySeries)] {
+		since := cmp.Or(away[name], p.clock.Wall())
+		seconds[name] = uint64(max(0, p.clock.Wall().Sub(since).Seconds()))
+	}
+	return seconds
 }

@@ -70,7 +70,7 @@ func (p *proxyProcess) openSessions() error {
 	p.events = control.NewEvents(eventsKept)
 	p.metrics = metrics.New(p.version, metrics.Sources{Sessions: func() int { return p.table.Count() },
 		Gate: p.gateCounters, Enforcer: p.enforcerCounters, Unrevocable: p.revalidation.unrevocable,
-		Connectors: p.countConnectors, Statements: p.countStatements,
+		Connectors: p.countConnectors, AwayConnectors: p.awayConnectors, Statements: p.countStatements,
 		Drill: p.lastDrill, State: func() (bool, map[string]uint64) { return p.health.State() }})
 	if err := p.setUpAudit(); err != nil {
 		return err

@@ -29,7 +29,8 @@ func (p *proxyProcess) setUpHealth() error {
 
 		CatalogProblems: p.fleet.problems,
 		OtherProblems: func() []api.Problem {
-			return slices.Concat(p.certs.problems(), p.logins.Problems(), p.revalidation.clientProblems())
+			return slices.Concat(p.certs.problems(), p.logins.Problems(), p.revalidation.clientProblems(),
+				p.hub.Problems())
 		},
 	})
 	return nil

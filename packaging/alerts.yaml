@@ -31,6 +31,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a problem: {{ $labels.about }}"
           description: Run curfew status on the host, or open the dashboard.
+      - alert: CurfewConnectorAway
+        expr: min by (connector) (curfew_connector_away_seconds) > 300
+        labels: {severity: warning}
+        annotations:
+          summary: The connector {{ $labels.connector }} is away
+          description: Users cannot reach its services. Read its log, or remove it if its host is gone for good.
       - alert: CurfewSessionsUnrevocable
         expr: curfew_sessions_unrevocable > 0
         for: 1h

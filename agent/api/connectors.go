@@ -28,12 +28,16 @@ type ConnectorTokenRequest struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	TTL    Seconds           `json:"ttl_seconds"` // zero: an hour
 	Uses   int               `json:"uses"`        // with a star: how many names it gives at a time; zero: 1,000
+	// Replace lets a host take the name of a connector with the same labels that is away. That one is removed.
+	Replace bool `json:"replace,omitempty"`
 }
 
 // ConnectorTokenResult is the answer to a ConnectorTokenRequest. The ID is no secret.
 type ConnectorTokenResult struct {
 	TokenResult
 	ID string `json:"id"`
+	// Replace repeats that of the request. Earlier releases never set it.
+	Replace bool `json:"replace,omitempty"`
 }
 
 // ConnectorRevocation removes connectors, or withdraws a token. Either Name or Token is set.

@@ -4,7 +4,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/keyhome"
 )
 
 // A node is its key. If two hosts have the same key, one acknowledges a kill while the other goes on serving. There are
@@ -24,37 +24,14 @@ import (
 
 // Files in Config.Dir.
 const (
-	homeFile   = "home.json" // where the key belongs
-	behindFile = "behind"    // see NoteBehind
+	homeFile   = keyhome.File // where the key belongs
+	behindFile = "behind"     // see NoteBehind
 )
 
 // Host identifies a computer. A field is empty if it is unknown.
 type Host struct {
 	Hardware string `json:"hardware,omitempty"` // of the board or the virtual machine
 	System   string `json:"system,omitempty"`   // of the installation; a disk image may have it
-}
-
-// home is the content of homeFile.
-type home struct {
-	Host
-	Inode   uint64 `json:"inode"`   // of Config.Dir; a copy of the files has another one
-	Address string `json:"address"` // Config.Advertise
-}
-
-// whyCopy returns why a key that was at home is a copy now, or "". The same files may move to another address, and a
-// backup may replace them at the same address.
-func (was home) whyCopy(now home) string {
-	before, after := was.System, now.System
-	if was.Hardware != "" && now.Hardware != "" { // some systems make a new ID at each boot
-		before, after = was.Hardware, now.Hardware
-	}
-	switch {
-	case before != "" && after != "" && before != after:
-		return "from another host"
-	case was.Inode != now.Inode && was.Address != now.Address:
-		return "from the node at " + was.Address
-	}
-	return ""
 }
 
 // Enrolment is what Enrol needs.
@@ -77,14 +54,14 @@ func Enrol(ctx context.Context, e Enrolment) error {
 	if err != nil {
 		return err
 	}
-	now := home{Host: e.Host, Inode: info.Sys().(*syscall.Stat_t).Ino, Address: e.Advertise}
+	now := keyhome.Home{Host: keyhome.Host(e.Host), Inode: info.Sys().(*syscall.Stat_t).Ino, Address: e.Advertise}
 	path := filepath.Join(e.Dir, homeFile)
-	was, err := readHome(path)
+	was, err := keyhome.Read(path)
 	if err != nil {
 		return err
 	}
-	why := was.whyCopy(now)
-	copied := was != (home{}) && why != "" && e.Identity.Cluster() != ""
+	why := was.WhyCopy(now)
+	copied := why != "" && e.Identity.Cluster() != ""
 	if e.Secret != "" {
 		err = e.joinBySecret(copied)
 	} else if copied {
@@ -95,26 +72,10 @@ func Enrol(ctx context.Context, e Enrolment) error {
 	if err != nil || was == now {
 		return err
 	}
-	body, _ := json.Marshal(now)                         // strings and numbers: never fails
-	if err := atomicfile.Write(path, body); err != nil { // the agent must start on a full disk
+	if err := now.Write(path); err != nil { // the agent must start on a full disk
 		e.Log.Warn("the host of this node is not noted: a copy of the node may start", "error", err)
 	}
 	return nil
-}
-
-// readHome returns the zero home if there is no file.
-func readHome(path string) (h home, err error) {
-	body, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return h, nil
-	}
-	if err != nil {
-		return h, err
-	}
-	if err := json.Unmarshal(body, &h); err != nil {
-		return h, fmt.Errorf("%s: %w; delete the file, unless this node is a copy of another one", path, err)
-	}
-	return h, nil
 }
 
 // replaceCopiedKey joins with a new key. The error says what an operator can do.

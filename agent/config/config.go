@@ -43,6 +43,9 @@ type Config struct {
 	Services      []Service      `yaml:"services" required:"true"`
 	// TrustedProxies are the load balancers. They must name their clients with PROXY headers, and nobody else may.
 	TrustedProxies []netip.Prefix `yaml:"trusted_proxies"`
+	// KeepAlive is the longest silence on a connection with a connector or a client's tunnel. It must be shorter than
+	// the idle timeout of each balancer and proxy on the way.
+	KeepAlive time.Duration `yaml:"keep_alive" min:"1s"`
 	// Certificates come in addition to TLS. The server name that a client sends chooses among all of them.
 	Certificates []TLS `yaml:"certificates"`
 }

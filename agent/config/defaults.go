@@ -23,6 +23,7 @@ func Default() *Config {
 		Run:         "/run/curfew",
 		User:        "curfew",
 		Enforcement: EnforceKernel,
+		KeepAlive:   30 * time.Second,
 		Sessions: Sessions{
 			AbsoluteTimeout: 12 * time.Hour,
 			IdleTimeout:     time.Hour,

@@ -55,6 +55,8 @@ type Sources struct {
 	Unrevocable func() map[string]uint64
 	// Connectors returns the numbers of connectors by state. It may be nil.
 	Connectors func() map[string]uint64
+	// AwayConnectors returns for how many seconds connectors have been connected to no member, by name. It may be nil.
+	AwayConnectors func() map[string]uint64
 	// Statements returns the number of statements that may still run without a connection. It may be nil.
 	Statements func() int
 	// Drill returns the newest drill of the cluster, or nil. It may be nil.
@@ -141,6 +143,15 @@ func (m *Metrics) gauges(version string, src Sources) {
 				"Names of connectors that this node knows, by state: connected or away.", []string{"state"}, nil),
 			kind: prometheus.GaugeValue,
 			read: src.Connectors,
+		})
+	}
+	if src.AwayConnectors != nil {
+		add(m, &labelled{
+			desc: prometheus.NewDesc(namespace+"_connector_away_seconds",
+				"For how long a connector has been connected to no member. Only the last 100 to leave have a value.",
+				[]string{"connector"}, nil),
+			kind: prometheus.GaugeValue,
+			read: src.AwayConnectors,
 		})
 	}
 	m.enforcer("sweeps_total", "Sweeps: passes of the privileged process over all sockets, to find those of ended sessions.", func() uint64 { n, _, _ := src.Enforcer(); return n })

@@ -27,14 +27,15 @@ func scrape(t *testing.T, m *Metrics) (status int, text string) {
 
 func sources() Sources {
 	return Sources{
-		Drill:       func() *api.LastDrill { return &api.LastDrill{Passed: true, Time: time.Unix(1700, 0)} },
-		Statements:  func() int { return 1 },
-		Connectors:  func() map[string]uint64 { return map[string]uint64{"away": 1} },
-		Unrevocable: func() map[string]uint64 { return map[string]uint64{"corp": 1} },
-		Sessions:    func() int { return 7 },
-		Gate:        func() map[string]uint64 { return map[string]uint64{"session-over": 3} },
-		State:       func() (bool, map[string]uint64) { return true, map[string]uint64{"cluster": 2} },
-		Enforcer:    func() (uint64, uint64, uint64) { return 5, 4, 1 },
+		Drill:          func() *api.LastDrill { return &api.LastDrill{Passed: true, Time: time.Unix(1700, 0)} },
+		Statements:     func() int { return 1 },
+		AwayConnectors: func() map[string]uint64 { return map[string]uint64{"web1": 60} },
+		Connectors:     func() map[string]uint64 { return map[string]uint64{"away": 1} },
+		Unrevocable:    func() map[string]uint64 { return map[string]uint64{"corp": 1} },
+		Sessions:       func() int { return 7 },
+		Gate:           func() map[string]uint64 { return map[string]uint64{"session-over": 3} },
+		State:          func() (bool, map[string]uint64) { return true, map[string]uint64{"cluster": 2} },
+		Enforcer:       func() (uint64, uint64, uint64) { return 5, 4, 1 },
 	}
 }
 

@@ -67,7 +67,7 @@ The token goes to standard output, and the command for a new host to standard er
 					req.Uses = 0
 				}
 				return a.connectorToken(c.Context(),
-					api.ConnectorTokenRequest{Name: connector, TTL: req.TTL, Uses: req.Uses}, labels)
+					api.ConnectorTokenRequest{Name: connector, TTL: req.TTL, Uses: req.Uses, Replace: replace}, labels)
 			}
 			if len(labels) > 0 {
 				return usage("--label is for connectors: add --connector NAME")
@@ -79,8 +79,7 @@ The token goes to standard output, and the command for a new host to standard er
 	cmd.Flags().IntVar(&req.Uses, "uses", 1, "how many nodes may join with it; connectors: 1,000 unless given")
 	cmd.Flags().StringVar(&connector, "connector", "", "make it for connectors with this name; * stands for any characters")
 	cmd.Flags().StringSliceVar(&labels, "label", nil, "a KEY=VALUE of those connectors; repeatable")
-	cmd.Flags().BoolVar(&replace, "replace", false, "let a node take a known name, as every token does")
-	cmd.Flags().Lookup("replace").Hidden = true
+	cmd.Flags().BoolVar(&replace, "replace", false, "let a rebuilt host take the name of a connector that is away")
 	return cmd
 }
 

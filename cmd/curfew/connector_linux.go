@@ -41,6 +41,7 @@ root nor an open port, and honours HTTPS_PROXY. See docs/guides/connectors.md.`,
 	flags.StringVar(&cfg.Name, "name", "", "its name, if the token has a pattern; default: the host's")
 	flags.StringVar(&file, "config", "", "a YAML file with join, allow and name")
 	flags.StringVar(&cfg.Dir, "state", "", "the directory for its key; default: ~/.config/curfew-connector")
+	flags.StringVar(&cfg.Ready, "ready-listen", "", "a HOST:PORT at which /readyz answers with 200 while it is connected")
 	logFlags(cmd, &level, &format)
 	return cmd
 }

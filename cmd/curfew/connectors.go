@@ -80,6 +80,9 @@ func (a *app) connectorToken(ctx context.Context, req api.ConnectorTokenRequest,
 	if err != nil {
 		return err
 	}
+	if req.Replace && !res.Replace {
+		fmt.Fprintln(a.err, "warning: this agent is too old for --replace, so the token replaces no connector")
+	}
 	if a.json() {
 		return a.printJSON(res)
 	}

@@ -56,7 +56,7 @@ var anyToken = regexp.MustCompile(`^curfew-join-([1-9][0-9]{0,8})\.`)
 
 // ParseToken decodes the result of Text.
 func ParseToken(text string) (t Token, err error) {
-	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
+	encoded, ok := strings.CutPrefix(strings.Join(strings.Fields(text), ""), tokenPrefix) // a mail program can wrap it
 	if m := anyToken.FindStringSubmatch(encoded); !ok && m != nil {
 		return Token{}, fmt.Errorf("the token has version %s, from a newer Curfew: upgrade this node", m[1])
 	}

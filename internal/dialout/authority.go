@@ -38,6 +38,9 @@ func AuthorityOf(node *pki.Identity) (*Authority, error) {
 func (a *Authority) Secret(g Grant) []byte {
 	mac := hmac.New(sha256.New, a.secret)
 	fmt.Fprintf(mac, "%s %q %q %q %d %d %d", TokenPrefix, g.ID, g.Name, g.Labels, g.MaxNames, g.Expires, g.Generation)
+	if g.Replace {
+		fmt.Fprint(mac, " replace")
+	}
 	return mac.Sum(nil)[:16]
 }
 
@@ -47,6 +50,7 @@ func (a *Authority) Redeem(text string, now time.Time) (Grant, error) {
 	if err != nil {
 		return Grant{}, err
 	}
+	t.Grant.Replace = !hmac.Equal(t.Secret, a.Secret(t.Grant)) // the secret must then fit with it
 	if t.Grant.Check() != nil || !hmac.Equal(t.Secret, a.Secret(t.Grant)) {
 		return Grant{}, errors.New("the token is damaged, or from another cluster")
 	}

@@ -13,6 +13,17 @@
 //	Answer         ----->
 //	payload        <---->     payload
 //
+// A member of this release does not use up the last spare. It asks there for a new connection, which saves a burst of
+// users one round trip:
+//
+//	               <-----     Request with ActionCallBack, on the spare
+//	Hello          ----->     on the new connection, with the request's ID
+//	Answer         ----->
+//	payload        <---->     payload
+//
+// A balancer or proxy can hide the loss of either end. So the member also sends ActionProbe on each spare, and both
+// ends give up a spare that stays silent.
+//
 // The member ends its payload in one of three ways:
 //
 //	close_notify   the stream is complete; the other direction goes on
@@ -42,7 +53,11 @@ const (
 	MaxFromMember    = 64 << 10 // bytes of a message
 	MaxMembers       = 64       // that a connector dials
 	// Spares is how many connections a connector keeps at each member while it is at rest.
-	Spares = 3
+	Spares = 4
+	// MaxCallbacks is how many callbacks a member awaits from the connectors with one name.
+	MaxCallbacks = 32
+	// ProbePatience is how late a probe or its answer may be.
+	ProbePatience = 15 * time.Second
 	// SpreadEach times Welcome.Connectors is the time over which connectors spread their return to a member.
 	SpreadEach = 8 * time.Millisecond
 )
@@ -54,6 +69,14 @@ type Hello struct {
 	Renew   bool     `json:"renew,omitempty"`   // its certificate
 	Members []string `json:"members,omitempty"` // the IDs of those that it dials
 	Version string   `json:"version,omitempty"` // of its program, with Spare; see Origin
+
+	// Process is random, and tells two running copies of one key apart. Only a connector that sends it knows
+	// ActionProbe and ActionCallBack.
+	Process string `json:"process,omitempty"`
+	// Renamed means that its host had another name when it made its key. Of two copies, the other one is the original.
+	Renamed bool `json:"renamed,omitempty"`
+	// Callback is the ID of a Request with ActionCallBack. The Answer follows, and there is no Welcome.
+	Callback string `json:"callback,omitempty"`
 }
 
 // Join asks for the first certificate.
@@ -71,6 +94,9 @@ type Welcome struct {
 	Members     []Member      `json:"members,omitempty"`     // those that accept connectors
 	Removals    []pki.Removal `json:"removals,omitempty"`    // of Hello.Members, and of the connector itself
 	Connectors  int           `json:"connectors,omitempty"`  // how many the member knows
+
+	ProbeEvery time.Duration `json:"probe_every,omitempty"` // zero: the member sends no ActionProbe
+	Duplicate  bool          `json:"duplicate,omitempty"`   // with Error: another running connector has this key
 }
 
 // Member is a node that accepts connectors.
@@ -84,7 +110,7 @@ type Member struct {
 // Action is what a Request asks for.
 type Action string
 
-// The actions. Only ActionOpen has an Answer.
+// The actions. Only ActionOpen and ActionCallBack have an Answer.
 const (
 	ActionOpen Action = "open" // connect to an upstream
 	// ActionRedial asks for another spare in place of this one, without hurry. Its Welcome has news, or comes from a new
@@ -93,11 +119,16 @@ const (
 	// ActionHandshake begins TLS anew on the same socket, which an old process of the member gets. Its first message is
 	// the next Request.
 	ActionHandshake Action = "handshake"
+	// ActionProbe asks for one byte of any value. The spare goes on waiting.
+	ActionProbe Action = "probe"
+	// ActionCallBack is ActionOpen on a new connection. The spare goes on waiting.
+	ActionCallBack Action = "call-back"
 )
 
 // Request uses a spare.
 type Request struct {
 	Action   Action        `json:"action"`
+	ID       string        `json:"id,omitempty"`       // with ActionCallBack
 	Upstream string        `json:"upstream,omitempty"` // a host:port, or the path of a Unix socket
 	Server   string        `json:"server,omitempty"`   // from an earlier Answer: a cancel must reach the same one
 	Timeout  time.Duration `json:"timeout,omitempty"`  // of the dial

@@ -69,3 +69,8 @@ func Network(upstream string) string {
 	}
 	return "tcp"
 }
+
+// SameUpstream reports whether two spellings mean one upstream. Letter case counts only in the path of a Unix socket.
+func SameUpstream(a, b string) bool {
+	return a == b || (Network(a) == "tcp" && strings.EqualFold(a, b))
+}

@@ -37,6 +37,9 @@ type Grant struct {
 	MaxNames   int        `json:"m"` // that a member knows at a time
 	Expires    int64      `json:"e"` // in seconds since 1970
 	Generation Generation `json:"g,omitempty"`
+	// Replace lets a connector take the name of one that is away. Only Token.Secret shows it, because connectors of
+	// earlier releases would drop a new field from the token.
+	Replace bool `json:"-"`
 }
 
 // IsPattern reports whether connectors choose their names.
@@ -64,9 +67,9 @@ func (t Token) Text() string {
 	return TokenPrefix + base64.RawURLEncoding.EncodeToString(body)
 }
 
-// ParseToken decodes the result of Text. Only an Authority can tell whether the token is valid.
+// ParseToken decodes the result of Text, also if that was wrapped. Only an Authority can tell whether the token is valid.
 func ParseToken(text string) (t Token, err error) {
-	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), TokenPrefix)
+	encoded, ok := strings.CutPrefix(strings.Join(strings.Fields(text), ""), TokenPrefix)
 	if strings.HasPrefix(encoded, "curfew-join-") {
 		return t, errors.New("this token is for a member of the cluster, not for a connector")
 	}

@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -96,7 +99,7 @@ func BenchmarkFleet(b *testing.B) {
 		if time.Since(began) > harness.Timeout {
 			b.Fatalf("the connectors do not return: the member has %d descriptors", len(open))
 		}
-		return n > 0 && len(open) >= 3**connectors
+		return n > 0 && len(open) >= dialout.Spares**connectors
 	})
 	b.ReportMetric(time.Since(began).Seconds(), "s-to-return")
 	for name, times := range map[string][]float64{"calm": calm, "returning": busy} {
@@ -119,23 +122,20 @@ func BenchmarkRoundTrips(b *testing.B) {
 	peers.Serve(b, l, peers.Echo)
 	m := newSite(b, service("echo", up)+direct(up))
 	m.connect("far", harness.Connector{Host: line.Far, Allow: []string{up}})
-	for _, name := range []string{"echo.far", "direct"} {
-		took := make(chan time.Duration)
-		const burst = 20 // first, while the connector has only the spares of its rest
+	burst := func(name string) float64 {
+		var users errgroup.Group
 		began := time.Now()
-		for range burst {
-			go func() {
-				if err := m.try(name); err != nil {
-					b.Error(err)
-				}
-				took <- time.Since(began)
-			}()
+		for range 20 {
+			users.Go(func() error { return m.try(name) })
 		}
-		var slowest time.Duration
-		for range burst {
-			slowest = max(slowest, <-took)
-		}
-		b.ReportMetric(slowest.Seconds()*1000/roundTrip, "trips-burst-"+name)
+		must(b, users.Wait())
+		return time.Since(began).Seconds() * 1000 / roundTrip
+	}
+	for _, name := range []string{"echo.far", "direct"} {
+		time.Sleep(time.Second) // the connector has the spares of its rest
+		b.ReportMetric(burst(name), "trips-burst-"+name)
+		time.Sleep(time.Second)
+		b.ReportMetric(burst(name), "trips-second-burst-"+name)
 	}
 	m.connect("new", harness.Connector{Host: line.Far, Allow: []string{up}})
 	for _, name := range []string{"echo.new", "direct"} {

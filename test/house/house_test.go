@@ -43,12 +43,13 @@ var ours = map[string][]string{
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
 		"cmd/text", "internal/listing"},
 
-	"cmd/internal/connector": {"agent/api", "agent/atomicfile", "cmd/internal/dialer", "gossip/pki", "internal/dialout",
+	"internal/keyhome": {"agent/atomicfile"},
+	"cmd/internal/connector": {"internal/keyhome", "internal/shell", "agent/api", "agent/atomicfile", "cmd/internal/dialer", "gossip/pki", "internal/dialout",
 		"internal/tcpstate"},
 	"cmd/internal/dialer": {"agent/api", "internal/proxyenv"},
 	"internal/proxyenv":   {},
 	"internal/dialout":    {"gossip/pki"},
-	"agent/internal/hub": {"agent/api", "agent/atomicfile", "agent/session", "gossip/pki", "internal/dialout",
+	"agent/internal/hub": {"internal/shell", "agent/api", "agent/atomicfile", "agent/session", "gossip/pki", "internal/dialout",
 		"agent/internal/order", "agent/internal/catalog", "proxy"}, // it publishes to the first, and dials for the second
 
 	"cmd/internal/demo": {
@@ -111,7 +112,7 @@ var ours = map[string][]string{
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
 		"internal/listing", "internal/loopback", "internal/dialout", "internal/servermark", "internal/shell",
 	},
-	"agent/internal/privileged": {
+	"agent/internal/privileged": {"internal/keyhome",
 		"agent/internal/settings", "agent/enforcer", "bpf", "agent/audit/trail", "agent/rundir", "agent/atomicfile",
 		"agent/api", "agent/internal/legacy", "agent/config", "agent/servercert", "agent/internal/signer",
 		"agent/authz", "agent/jose", "internal/proxyenv", // they check the configuration
@@ -130,7 +131,7 @@ var ours = map[string][]string{
 		"internal/listing"},
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
 	"agent/internal/quorum":    {},
-	"agent/cluster":            {"agent/internal/quorum", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
+	"agent/cluster":            {"internal/keyhome", "agent/internal/quorum", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf", "internal/fuse"},
 	"agent/gateway":            {"agent/quota", "internal/h2limit"},

@@ -39,7 +39,7 @@ want() { # GROUP
 	main)
 		want unit
 		packages+=(
-			[/usr/sbin/pgbouncer]=pgbouncer [/usr/sbin/haproxy]=haproxy
+			[/usr/sbin/pgbouncer]=pgbouncer [/usr/sbin/haproxy]=haproxy [/usr/sbin/squid]=squid
 			[mariadb]=mariadb-client [/usr/sbin/mariadbd]=mariadb-server
 			[/usr/sbin/sshd]=openssh-server [rsync]=rsync
 			[/usr/sbin/ip]=iproute2 [/usr/sbin/nft]=nftables [ss]=iproute2

@@ -147,12 +147,20 @@ func (c *Catalog) CheckConnector(name, holder string) error {
 	if found, _ := c.Find(name); found {
 		return fmt.Errorf("a member of the cluster is called %s; give the connector another name", name)
 	}
-	for _, s := range c.connectors[name] {
-		if s.Holder != holder && s.member != c.Self() {
-			return NameTaken(name)
-		}
+	if len(c.OtherHolders(name, holder)) > 0 {
+		return NameTaken(name)
 	}
 	return nil
+}
+
+// OtherHolders returns what other members know of other hosts with a name.
+func (c *Catalog) OtherHolders(name, holder string) (list []Connector) {
+	for _, s := range c.connectors[name] {
+		if s.Holder != holder && s.member != c.Self() {
+			list = append(list, *s.Connector)
+		}
+	}
+	return list
 }
 
 // NameTaken returns the error for a connector whose name has another holder.
@@ -197,6 +205,18 @@ func (c *Catalog) Connectors() (list []api.ConnectorInfo) {
 		list = append(list, info)
 	}
 	return list
+}
+
+// AwayConnectors returns the connectors that are connected to no member, and when each has left the last one. The time
+// is zero if only silent members know the connector.
+func (c *Catalog) AwayConnectors() map[string]time.Time {
+	away := map[string]time.Time{}
+	for name, seen := range c.connectors {
+		if !slices.ContainsFunc(seen, sighting.connected) {
+			away[name] = slices.MaxFunc(seen, func(a, b sighting) int { return a.AwaySince.Compare(b.AwaySince) }).AwaySince
+		}
+	}
+	return away
 }
 
 // originOf returns the origin of a connector at a member to which it is connected, or else its last one. Members of

@@ -40,6 +40,10 @@ func (h *Hub) Accept(conn net.Conn, leaf *x509.Certificate, source netip.AddrPor
 	if err := dialout.Receive(conn, dialout.MaxFromConnector, &hello); err != nil {
 		return nil, err
 	}
+	if hello.Callback != "" {
+		return h.acceptCallback(conn, leaf, hello.Callback)
+	}
+
 	news := h.news.Load()
 	var w dialout.Welcome
 	var claims dialout.Claims
@@ -48,13 +52,19 @@ func (h *Hub) Accept(conn net.Conn, leaf *x509.Certificate, source netip.AddrPor
 	} else {
 		claims, err = h.welcome(ctx, hello, leaf, &w)
 	}
+	if err == nil && hello.Join == nil && hello.Spare && hello.Process != "" {
+		w.ProbeEvery = h.cfg.ProbeEvery()
+		err = h.refuseCopy(ctx, claims.Name, processOf(hello, leaf), source.Addr())
+		w.Duplicate = errors.Is(err, errDuplicate)
+	}
 	if err != nil {
 		w.Error = err.Error()
 	}
 	if err := errors.Join(err, dialout.Send(conn, w)); err != nil || hello.Join != nil || !hello.Spare {
 		return nil, err
 	}
-	s := &spare{Spare: Spare{conn, InstanceOf(leaf)}, expires: leaf.NotAfter, news: news}
+	s := &spare{Conn: conn, process: processOf(hello, leaf), expires: leaf.NotAfter, news: news}
+	s.probes = newProbes(w.ProbeEvery)
 	s.origin = dialout.Origin{Version: hello.Version, Address: source.Addr()}.Clean()
 	return func() { h.keep(claims, s, source) }, nil
 }
@@ -64,13 +74,18 @@ func InstanceOf(leaf *x509.Certificate) string {
 	return fmt.Sprintf("%.16x", sha256.Sum256(leaf.RawSubjectPublicKeyInfo))
 }
 
+// verify returns the claims in a certificate, which can be nil.
+func (h *Hub) verify(leaf *x509.Certificate) (dialout.Claims, error) {
+	if leaf == nil {
+		return dialout.Claims{}, errors.New("the connector has neither a certificate nor a token")
+	}
+	return dialout.Verify(leaf, h.cfg.Identity.Root(), h.cfg.Now())
+}
+
 // welcome answers a connector with a certificate.
 func (h *Hub) welcome(ctx context.Context, hello dialout.Hello, leaf *x509.Certificate,
 	w *dialout.Welcome) (claims dialout.Claims, err error) {
-	if leaf == nil {
-		return claims, errors.New("the connector has neither a certificate nor a token")
-	}
-	if claims, err = dialout.Verify(leaf, h.cfg.Identity.Root(), h.cfg.Now()); err != nil {
+	if claims, err = h.verify(leaf); err != nil {
 		return claims, err
 	}
 	if w.Removals = h.removalsOf(claims); w.Removals != nil {

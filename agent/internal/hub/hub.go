@@ -5,11 +5,15 @@
 //
 //	accept.go    a new connection of a connector
 //	spares.go    the connections that wait, and the dials that wait for them
+//	probes.go    finds the spares whose connector is lost
 //	dial.go      turns a spare into an upstream connection
+//	callback.go  gets such a connection without using up a spare
+//	copies.go    refuses the second connector with one key
 //	roster.go    the connectors that this member knows
 //	origins.go   their versions and addresses
 //	removals.go  those that it refuses
 //	sign.go      their certificates, at an authority
+//	replace.go   gives the name of an absent connector to a rebuilt host
 //	operate.go   tokens and removals, for operators
 package hub
 
@@ -44,6 +48,9 @@ type Config struct {
 	Catalog  func() *catalog.Catalog
 	Now      func() time.Time // the wall clock
 	Log      *slog.Logger
+
+	// ProbeEvery returns the longest time for which a new spare stays silent.
+	ProbeEvery func() time.Duration
 
 	// Publish gets the roster after a change. Lost says that a connector was removed or forgotten. Calls do not overlap.
 	Publish func(roster []catalog.Connector, lost bool)
@@ -97,6 +104,7 @@ func (h *Hub) Run(ctx context.Context) error {
 			told = news
 			redial(h.takeOutdated(news))
 		}
+		h.probeDue(time.Now())
 		if h.sweep() == 0 {
 			select {
 			case <-ctx.Done():

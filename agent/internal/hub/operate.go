@@ -29,6 +29,7 @@ func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.Conne
 	g := dialout.Grant{ID: dialout.NewTokenID(cluster), Name: req.Name, Labels: req.Labels,
 		MaxNames: cmp.Or(req.Uses, defaultNames), Expires: h.cfg.Now().Add(ttl).Unix()}
 	g.Generation = h.generationOf(req.Name)
+	g.Replace = req.Replace && g.IsPattern() // without a star, a rebuilt host is a stand-in anyway
 	switch err := g.Check(); {
 	case err != nil:
 		return res, badRequest(err.Error(), "for example: curfew cluster token --connector 'web*' --label env=prod")
@@ -48,8 +49,14 @@ func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.Conne
 	}
 	res.ID, res.Expires = g.ID, time.Unix(g.Expires, 0)
 	res.Token = dialout.Token{Addresses: h.addresses(), Root: cluster, Grant: g, Secret: authority.Secret(g)}.Text()
-	h.cfg.Record(by, fmt.Sprintf("token %s for connectors called %s with the labels {%v}, until %s",
-		g.ID, g.Name, g.Labels, res.Expires.Format(time.DateTime)))
+	res.Replace = req.Replace
+
+	change := fmt.Sprintf("token %s for connectors called %s with the labels {%v}, until %s",
+		g.ID, g.Name, g.Labels, res.Expires.Format(time.DateTime))
+	if g.Replace {
+		change += "; they may replace absent ones"
+	}
+	h.cfg.Record(by, change)
 	return res, nil
 }
 
@@ -95,6 +102,11 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 	}
 
 	o.End.Message = change
+	return h.remove(o, id, name)
+}
+
+// remove signs and spreads a removal, and judges the result.
+func (h *Hub) remove(o order.Order, id, name string) (res api.ConnectorRevocationResult, err error) {
 	if o.Removed, err = h.cfg.Cluster.RemoveConnector(context.Background(), id, name); err != nil {
 		return res, err
 	}

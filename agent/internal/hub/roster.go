@@ -51,6 +51,9 @@ type host struct {
 	spares   []*spare  // the oldest first
 	waiting  []*waiter // in the order in which they are served
 	expected time.Time // until then, dials wait for a spare
+
+	callbacks []*callback // that dials wait for
+	copy      refusedCopy // the last one
 }
 
 // Load reads the roster, and publishes it. A damaged file is no error, because connectors return by themselves.

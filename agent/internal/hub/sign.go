@@ -37,6 +37,7 @@ type signRequest struct {
 type signAnswer struct {
 	Certificate []byte `json:"certificate,omitempty"`
 	Refusal     string `json:"refusal,omitempty"`
+	Later       bool   `json:"later,omitempty"` // see laterError
 }
 
 // askAuthority puts a new certificate into w.
@@ -56,8 +57,9 @@ func (h *Hub) askAuthority(ctx context.Context, r signRequest, w *dialout.Welcom
 	if err := json.Unmarshal(body, &a); err != nil {
 		return err
 	}
-	w.Certificate, w.Final = a.Certificate, a.Refusal != ""
-	if w.Final {
+	w.Certificate = a.Certificate
+	if a.Refusal != "" {
+		w.Final = !a.Later
 		return errors.New(a.Refusal)
 	}
 	return nil
@@ -80,6 +82,7 @@ func (h *Hub) Sign(request []byte) ([]byte, error) {
 		return nil, err
 	} else if err != nil {
 		a.Refusal = err.Error()
+		_, a.Later = errors.AsType[laterError](err)
 	}
 	return json.Marshal(a)
 }
@@ -105,6 +108,11 @@ func (h *Hub) join(authority *dialout.Authority, j *dialout.Join, source netip.A
 	certificate, err := authority.Issue(claims, j.Key, h.cfg.Now())
 	if err != nil {
 		return nil, err
+	}
+	if grant.Replace {
+		if err := h.makeRoom(claims, joins); err != nil {
+			return nil, err
+		}
 	}
 	if err := h.enter(claims); err != nil { // this reserves the name
 		return nil, err

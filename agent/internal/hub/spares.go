@@ -5,11 +5,13 @@ package hub
 import (
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/dialout"
@@ -34,17 +36,28 @@ type Spare struct {
 
 // spare is a Spare with a goroutine that notices its end.
 type spare struct {
-	Spare
+	net.Conn
+	process
 	expires time.Time  // with the connector's certificate
 	news    int64      // Hub.news before its Welcome
 	read    chan error // gets the result of that goroutine
 	origin  dialout.Origin
+
+	lost   chan struct{} // closed if it ends while it waits
+	probes probes        // Hub.mu guards it
+
+	sending sync.Mutex // held for the whole of send
+	claimed bool
 }
 
 // waiter is a dial that needs a spare.
 type waiter struct {
 	wants func(instance string) bool
 	got   chan *spare // has room for one
+
+	urgent      bool      // it passes the other waiters
+	mayCallBack bool      // it can do without a spare
+	callback    *callback // set by enqueue in place of a spare
 }
 
 // checkRoom returns the number of names, and an error if a connector may bring no further spare.
@@ -67,8 +80,10 @@ func (h *Hub) checkRoomLocked(c dialout.Claims) error {
 // keep takes over a spare.
 func (h *Hub) keep(c dialout.Claims, s *spare, source netip.AddrPort) {
 	s.read = make(chan error, 1)
+	s.lost = make(chan struct{})
 	h.mu.Lock()
-	if h.isRetired() || s.news != h.news.Load() || h.checkRoomLocked(c) != nil {
+	isOutdated := h.isRetired() || s.news != h.news.Load()
+	if isOutdated || h.checkRoomLocked(c) != nil || slices.ContainsFunc(h.hosts[c.Name].spares, s.isRival) {
 		h.mu.Unlock()
 		s.Close()
 		return
@@ -80,24 +95,60 @@ func (h *Hub) keep(c dialout.Claims, s *spare, source netip.AddrPort) {
 		h.changedLocked()
 	}
 	go h.watch(host, s) // on a new stack: that of the handshake is large
-	if i := slices.IndexFunc(host.waiting, func(w *waiter) bool { return w.wants(s.Instance) }); i >= 0 {
-		host.waiting[i].got <- s
-		host.waiting, host.expected = slices.Delete(host.waiting, i, i+1), time.Now().Add(afterUse)
-	} else {
-		host.spares = append(host.spares, s)
-		h.spares++
-	}
+	host.spares = append(host.spares, s)
+	h.spares++
+	h.serveWaiterLocked(host, s)
 	h.mu.Unlock()
 	if returned {
 		h.cfg.Log.Info("connector connected", "connector", c.Name, "source", source)
 	}
 }
 
-// watch drops a spare when the connector closes it, or sends anything.
+// serveWaiterLocked gives a spare to the first dial that waits for it, if there is one.
+func (h *Hub) serveWaiterLocked(host *host, s *spare) {
+	i := slices.IndexFunc(host.waiting, func(w *waiter) bool { return w.wants(s.instance) })
+	if i >= 0 {
+		h.giveLocked(host, s, host.waiting[i])
+		host.waiting = slices.Delete(host.waiting, i, i+1)
+	}
+}
+
+func (h *Hub) giveLocked(host *host, s *spare, w *waiter) {
+	w.got <- h.takeAllLocked(host, func(other *spare) bool { return other == s })[0]
+	host.expected = time.Now().Add(afterUse)
+}
+
+// watch drops a spare when the connector closes it, or sends anything but the answer to a probe.
 func (h *Hub) watch(host *host, s *spare) {
-	_, err := s.Read(make([]byte, 1))
+	answer := make([]byte, 1)
+	_, err := s.Read(answer)
+	for err == nil && h.noteAnswer(host, s) {
+		_, err = s.Read(answer)
+	}
+
+	if !errors.Is(err, os.ErrDeadlineExceeded) { // that comes from claim
+		close(s.lost)
+	}
 	s.read <- err
 	h.drop(host, func(other *spare) bool { return other == s })
+}
+
+// send writes a request after which a spare goes on waiting. It returns false if a dial has claimed the spare, or after
+// an error.
+func (s *spare) send(r dialout.Request) bool {
+	s.sending.Lock()
+	defer s.sending.Unlock()
+
+	if s.claimed {
+		return false
+	}
+
+	_ = s.SetWriteDeadline(time.Now().Add(time.Second)) // after an error the write fails, too
+	if dialout.Send(s, r) != nil || s.SetWriteDeadline(time.Time{}) != nil {
+		s.Close()
+		return false
+	}
+	return true
 }
 
 // drop closes some spares that still wait.
@@ -113,6 +164,10 @@ func (h *Hub) drop(host *host, which func(*spare) bool) {
 
 // claim ends the watch of a spare that was taken. It closes a broken one, and returns false.
 func (s *spare) claim() bool {
+	s.sending.Lock()
+	s.claimed = true
+	s.sending.Unlock()
+
 	_ = s.SetReadDeadline(time.Unix(1, 0)) // after an error the read fails, too
 	if errors.Is(<-s.read, os.ErrDeadlineExceeded) && s.SetReadDeadline(time.Time{}) == nil {
 		return true
@@ -133,45 +188,58 @@ func (h *Hub) takeAllLocked(host *host, which func(*spare) bool) (taken []*spare
 	return taken
 }
 
-// take returns a spare of a wanted instance. It waits while the connector is expected. An urgent dial passes the others.
-func (h *Hub) take(ctx context.Context, name string, wants func(instance string) bool, urgent bool) (Spare, error) {
+// take returns a spare of a wanted instance. It waits while the connector is expected. With w.mayCallBack, it can also
+// return a callback, and then a Spare without a connection.
+func (h *Hub) take(ctx context.Context, name string, w waiter) (Spare, *callback, error) {
+	w.got = make(chan *spare, 1)
 	for {
-		w := &waiter{wants, make(chan *spare, 1)}
-		host := h.enqueue(name, w, urgent)
+		host := h.enqueue(name, &w)
 		if host == nil {
-			return Spare{}, errAway
+			return Spare{}, nil, errAway
 		}
-		s, err := h.await(ctx, host, w)
+		if w.callback != nil {
+			return Spare{Instance: w.callback.via.instance}, w.callback, nil
+		}
+
+		s, err := h.await(ctx, host, &w)
 		if err != nil {
-			return Spare{}, err
+			return Spare{}, nil, err
 		}
 		if s.claim() {
-			return s.Spare, nil
+			return Spare{s.Conn, s.instance}, nil, nil
 		}
 	}
 }
 
 // enqueue serves a waiter at once if it can. It chooses a random instance, and its newest spare: older ones can be from
 // before a reboot.
-func (h *Hub) enqueue(name string, w *waiter, urgent bool) *host {
+func (h *Hub) enqueue(name string, w *waiter) *host {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	host := h.hosts[name]
 	if host == nil {
 		return nil
 	}
-	newest, instances := map[string]*spare{}, []string{}
-	for _, s := range slices.Backward(host.spares) {
-		if newest[s.Instance] == nil && w.wants(s.Instance) {
-			newest[s.Instance], instances = s, append(instances, s.Instance)
+
+	usable := map[string][]*spare{} // by instance
+	for _, s := range host.spares {
+		if !s.probes.isOpen() && w.wants(s.instance) {
+			usable[s.instance] = append(usable[s.instance], s)
 		}
 	}
+
 	switch {
-	case len(instances) > 0:
-		chosen := newest[instances[rand.IntN(len(instances))]]
-		w.got <- h.takeAllLocked(host, func(s *spare) bool { return s == chosen })[0]
-		host.expected = time.Now().Add(afterUse)
-	case urgent:
+	case len(usable) > 0:
+		own := slices.Collect(maps.Values(usable))[rand.IntN(len(usable))]
+		newest := own[len(own)-1]
+		if len(own) == 1 && w.mayCallBack {
+			w.callback = host.newCallback(newest)
+		}
+		if w.callback == nil {
+			h.giveLocked(host, newest, w)
+		}
+	case w.urgent:
 		host.waiting = slices.Insert(host.waiting, 0, w)
 	default:
 		host.waiting = append(host.waiting, w)
@@ -206,16 +274,16 @@ func (h *Hub) await(ctx context.Context, host *host, w *waiter) (*spare, error) 
 	}
 }
 
-// hasSpare reports whether a wanted instance has a spare now.
-func (h *Hub) hasSpare(name string, wants func(instance string) bool) bool {
+// hasSpare reports whether the connectors with a name have a wanted spare now.
+func (h *Hub) hasSpare(name string, wants func(*spare) bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	host := h.hosts[name]
-	return host != nil && slices.ContainsFunc(host.spares, func(s *spare) bool { return wants(s.Instance) })
+	return host != nil && slices.ContainsFunc(host.spares, wants)
 }
 
 // Ready reports whether a dial to a connector would not wait.
-func (h *Hub) Ready(name string) bool { return h.hasSpare(name, func(string) bool { return true }) }
+func (h *Hub) Ready(name string) bool { return h.hasSpare(name, func(*spare) bool { return true }) }
 
 // takeOutdated takes the newest spare of each connector that has not heard the news.
 func (h *Hub) takeOutdated(news int64) (taken []*spare) {
@@ -224,10 +292,10 @@ func (h *Hub) takeOutdated(news int64) (taken []*spare) {
 	for _, host := range h.hosts {
 		newest := map[string]*spare{}
 		for _, s := range host.spares {
-			newest[s.Instance] = s
+			newest[s.instance] = s
 		}
 		taken = append(taken, h.takeAllLocked(host, func(s *spare) bool {
-			return newest[s.Instance] == s && s.news < news
+			return newest[s.instance] == s && s.news < news
 		})...)
 	}
 	return taken

@@ -5,9 +5,7 @@
 package privileged
 
 import (
-	"crypto/sha256"
 	"encoding/json"
-	"fmt"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -22,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/internal/keyhome"
 	"github.com/curfew-proxy/curfew/internal/proxyenv"
 )
 
@@ -144,15 +143,5 @@ func proxyEnv(hasTokens bool) []string {
 
 // readHost returns what tells this host from one with a copy of its disk. Only root can read the ID of the hardware.
 func readHost() cluster.Host {
-	return cluster.Host{Hardware: hashOfFile("/sys/class/dmi/id/product_uuid"), System: hashOfFile("/etc/machine-id")}
-}
-
-// hashOfFile returns a hash of an ID in a file, which is confidential, or "" if the host has none.
-func hashOfFile(path string) string {
-	id, err := os.ReadFile(path)
-	text := strings.TrimSpace(string(id))
-	if err != nil || text == "" {
-		return ""
-	}
-	return fmt.Sprintf("%.16x", sha256.Sum256([]byte("curfew host "+text)))
+	return cluster.Host{Hardware: keyhome.HashOf(keyhome.HardwareID), System: keyhome.HashOf(keyhome.SystemID)}
 }

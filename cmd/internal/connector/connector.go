@@ -3,13 +3,16 @@
 //go:build linux
 
 // Package connector is the program that dials out to the members of a cluster, and connects them to local servers. It
-// has no privileges, no listener, no sessions and no policy. Package dialout has the protocol.
+// has no privileges, no sessions and no policy, and accepts no user's connection. Package dialout has the protocol.
 //
 //	identity.go   its key and certificate, and their file
 //	enrol.go      joining and renewing
+//	copy.go       keeps a clone of its host from using the key
 //	greet.go      the handshake with a member
 //	members.go    which members it dials
-//	spare.go      the connections that wait at one member
+//	member.go     its dials to one member, and their retries
+//	spare.go      a connection that waits there
+//	ready.go      tells a service manager whether it is connected
 //	upstreams.go  the servers that it may reach
 //	relay.go      one user's connection; resets.go notices the end of its session
 //	memberconn.go copies its payload
@@ -18,6 +21,7 @@ package connector
 
 import (
 	"context"
+	cryptorand "crypto/rand"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
@@ -36,12 +40,15 @@ type Config struct {
 	Log   *slog.Logger
 
 	Version string // of the program, which members show to operators
+	Ready   string // the host:port of /readyz; empty: none
 }
 
 // connector is one running connector.
 type connector struct {
 	log       *slog.Logger
 	version   string
+	process   string // see dialout.Hello.Process
+	home      *home
 	identity  *identity
 	upstreams *upstreams
 	resets    *resets
@@ -59,13 +66,25 @@ type connector struct {
 // Run joins the cluster if need be, and serves until ctx is done. It then resets all connections. It returns an error if
 // it cannot join or is refused for good, and otherwise keeps trying.
 func Run(ctx context.Context, cfg Config) error {
+	err := run(ctx, cfg)
+	if errors.Is(err, errFoundCopy) {
+		return run(ctx, cfg) // it joins under a name of its own, or says why not
+	}
+	return err
+}
+
+func run(ctx context.Context, cfg Config) error {
 	identity, err := openIdentity(cfg.Dir)
 	if err != nil {
 		return err
 	}
 	defer identity.close()
 	c := &connector{log: cfg.Log, identity: identity, upstreams: newUpstreams(cfg.Allow), stopper: newStopper(),
-		members: map[string]*member{}, warned: map[string]time.Time{}, version: cfg.Version}
+		members: map[string]*member{}, warned: map[string]time.Time{}, version: cfg.Version,
+		process: cryptorand.Text()}
+	if c.home, err = readHome(identity.dir); err != nil {
+		return err
+	}
 	if c.resets, err = newResets(); err != nil {
 		return err
 	}
@@ -75,7 +94,9 @@ func Run(ctx context.Context, cfg Config) error {
 		c.fail(nil)
 	})()
 	c.work.Go(func() { c.resets.run(c.ctx) })
-	if err := c.enrol(cfg.Token, cfg.Name); err != nil {
+	if err := c.serveReadiness(cfg.Ready); err != nil {
+		c.fail(err)
+	} else if err := c.enrol(cfg.Token, cfg.Name); err != nil {
 		c.fail(err)
 	} else {
 		c.work.Go(c.findMembers)

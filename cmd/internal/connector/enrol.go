@@ -29,9 +29,22 @@ func problem(err error, hint string) error {
 	return &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Hint: hint, Cause: err}
 }
 
-// enrol joins with a token, unless the connector has a good certificate of that cluster. So the token may stay in its
+// enrol makes sure that the connector has a key of its own, with a certificate.
+func (c *connector) enrol(token, name string) error {
+	if why := c.home.whyCopy(); why != "" {
+		return c.replaceCopiedKey(why, token, name)
+	}
+
+	if err := c.joinIfNeeded(token, name); err != nil {
+		return err
+	}
+	c.noteHome(c.home.renewed())
+	return nil
+}
+
+// joinIfNeeded joins with a token, unless the connector has a good certificate of that cluster. So the token may stay in its
 // configuration. After a removal, it joins only with another token.
-func (c *connector) enrol(text, name string) error {
+func (c *connector) joinIfNeeded(text, name string) error {
 	s := c.identity.now.Load()
 	valid := s.leaf != nil && time.Now().Before(s.leaf.NotAfter)
 	switch {
@@ -45,7 +58,7 @@ func (c *connector) enrol(text, name string) error {
 		return problem(err, "give the whole output of: curfew cluster token --connector NAME")
 	}
 	if !valid || s.Cluster != t.Root {
-		return c.join(t, name)
+		return c.join(s, t, name)
 	}
 	if err := c.identity.change(func(s *state) { s.Addresses = t.Addresses }); err != nil {
 		return err
@@ -54,7 +67,7 @@ func (c *connector) enrol(text, name string) error {
 		if err := c.identity.makeKey(); err != nil { // a thief may have the old one
 			return err
 		}
-		return c.join(t, name)
+		return c.join(c.identity.now.Load(), t, name)
 	}
 	own := s.claims
 	if cmp.Or(name, own.Name) != own.Name || t.Grant.Allows(own.Name) != nil || !maps.Equal(t.Grant.Labels, own.Labels) {
@@ -71,16 +84,27 @@ func (c *connector) wasRemoved() bool {
 	return s.isRemovedBy(w.Removals)
 }
 
-func (c *connector) join(t dialout.Token, name string) error {
-	if name == "" && t.Grant.IsPattern() {
-		host, _ := os.Hostname() // Allows refuses an empty name
-		name, _, _ = strings.Cut(strings.ToLower(host), ".")
+// nameFor returns the name with which the connector joins. The configured one can be empty.
+func nameFor(t dialout.Token, configured string) string {
+	if configured == "" && t.Grant.IsPattern() {
+		return hostLabel()
 	}
-	name = cmp.Or(name, t.Grant.Name)
+	return cmp.Or(configured, t.Grant.Name)
+}
+
+// hostLabel returns the first label of the host's name, or "" after an error.
+func hostLabel() string {
+	host, _ := os.Hostname()
+	label, _, _ := strings.Cut(strings.ToLower(host), ".")
+	return label
+}
+
+// join gets a certificate for the key of own, and then makes both the connector's.
+func (c *connector) join(own *state, t dialout.Token, name string) error {
+	name = nameFor(t, name)
 	if err := t.Grant.Allows(name); err != nil {
 		return problem(err, "set a name that fits, with --name or in the connector's file")
 	}
-	own := c.identity.now.Load()
 	key, err := x509.MarshalPKIXPublicKey(&own.key.PublicKey)
 	if err != nil {
 		return err
@@ -93,8 +117,12 @@ func (c *connector) join(t dialout.Token, name string) error {
 		case err == nil && w.Certificate != nil:
 			next.Certificate, next.Root = w.Certificate, root.Raw
 			c.log.Info("joined", "name", name, "labels", t.Grant.Labels.String())
-			return c.identity.change(func(s *state) { *s = next })
-		case w.Final:
+			if err := c.identity.change(func(s *state) { *s = next }); err != nil {
+				return err
+			}
+			c.noteHome(c.home.now)
+			return nil
+		case w.Final, w.Error != "" && time.Since(began) > joinPatience:
 			return problem(fmt.Errorf("the cluster refuses the connector: %w", err), "see docs/guides/connectors.md")
 		case time.Since(began) > joinPatience:
 			return problem(fmt.Errorf("join the cluster: %w", err),
@@ -102,7 +130,7 @@ func (c *connector) join(t dialout.Token, name string) error {
 		}
 		c.warn("not joined yet", err, "addresses", t.Addresses)
 	}
-	return nil
+	return c.ctx.Err()
 }
 
 // renewCheck is the longest time between two looks at the certificate.

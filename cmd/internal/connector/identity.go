@@ -123,15 +123,22 @@ func (i *identity) read() (err error) {
 
 // makeKey stores a new key. That comes before the join, so a lost answer does not lose the name.
 func (i *identity) makeKey() error {
+	fresh, err := i.now.Load().withNewKey()
+	if err != nil {
+		return err
+	}
+	return i.change(func(s *state) { *s = *fresh })
+}
+
+// withNewKey returns a state that has not joined yet.
+func (s *state) withNewKey() (*state, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return err
+		return nil, err
 	}
+
 	der, err := x509.MarshalECPrivateKey(key)
-	if err != nil {
-		return err
-	}
-	return i.change(func(s *state) { *s = state{Key: der, Distrusted: s.Distrusted} })
+	return &state{Key: der, key: key, Distrusted: s.Distrusted}, err
 }
 
 // change calls f with a copy of the state. It uses a valid result, also if the disk fails.

@@ -114,7 +114,7 @@ func (c *connector) followLocked(list []dialout.Member, distrusted []string, fro
 }
 
 func (c *connector) addLocked(l dialout.Member) {
-	m := &member{connector: c, extras: make(chan struct{}, maxExtras)}
+	m := &member{connector: c, extras: make(chan struct{}, maxExtras), retrying: make(chan struct{}, 1)}
 	m.listed.Store(&l)
 	if slices.Contains(c.identity.now.Load().Members, l) { // from before a restart
 		m.seen = time.Now()

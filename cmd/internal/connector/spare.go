@@ -10,150 +10,147 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
-	"sync/atomic"
+	"os"
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
-// Each spare that is used gets replaced by two, and the last one by many, so that a burst of connections soon finds
-// enough. The extra ones expire.
+// Each user's connection adds an extra spare for a while, so that the next burst finds enough.
 const (
-	burstExtras = 16
-	maxExtras   = 32
-	extraLife   = time.Minute
-	maxSpread   = time.Minute
+	maxExtras = 32
+	extraLife = time.Minute
 )
 
-// spareProbes keep firewalls open, and notice a lost member within half a minute.
-var spareProbes = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}
+// maxCallbacks leaves room for callbacks that the member has given up.
+const maxCallbacks = 2 * dialout.MaxCallbacks
+
+// spareKeepAlive notices a lost member within half a minute, unless a balancer or proxy answers in its place.
+var spareKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}
 
 var (
 	errRedial = errors.New("the member wants a new connection")
 	errClosed = errors.New("the spare was closed")
+	errSilent = errors.New("the member has fallen silent")
 )
 
-// member is a member that the connector dials. It is safe for concurrent use.
-type member struct {
-	*connector
-	ctx  context.Context // done when the member is dropped
-	stop context.CancelFunc
-	seen time.Time // when it was last known to be up; connector.mu guards it
-
-	listed  atomic.Pointer[dialout.Member]
-	reached atomic.Pointer[string] // the address that has worked last
-	up      atomic.Bool            // the last dial has worked
-	spread  atomic.Int64           // a time.Duration: see dialout.SpreadEach
-	spares  atomic.Int64
-	relays  atomic.Int64
-	extras  chan struct{} // has an element for each extra spare
+// spare is a connection that waits at a member.
+type spare struct {
+	*member
+	conn       *tls.Conn
+	probeEvery time.Duration // zero: the member sends no probes
 }
 
-// keepSpare keeps one spare at the member, until that is dropped.
-func (m *member) keepSpare() {
-	var backoff, wait time.Duration
-	for pause(m.ctx, wait) {
-		err := m.offerSpare(time.Time{})
-		spread := time.Duration(m.spread.Load())
-		if m.relays.Load() > 0 { // their cancels must not wait
-			spread = 0
-		}
-		switch err {
-		case nil:
-			backoff, wait = 0, 0
-		case errRedial:
-			backoff, wait = 0, spread
-		case errClosed: // by a balancer, as idle; if the member has stopped, the next dial fails
-			backoff, wait = 0, minBackoff
+// wait returns nil when the member has used the spare. It does not wait for the relay. Until may be zero.
+func (s *spare) wait(until time.Time) error {
+	socket := tcpstate.Socket(s.conn)
+	defer context.AfterFunc(s.ctx, func() { socket.Close() })()
+	_ = socket.SetKeepAliveConfig(spareKeepAlive) // after an error the read fails, too
+
+	s.spares.Add(1)
+	defer s.spares.Add(-1)
+
+	for {
+		r, err := s.receive(until)
+		switch {
+		case err != nil:
+		case r.Action == dialout.ActionOpen, r.Action == dialout.ActionHandshake:
+			s.work.Go(func() { s.serve(s.conn, r) })
+			return nil
+		case r.Action == dialout.ActionProbe:
+			_, _ = s.conn.Write([]byte{0}) // after an error the read fails, too
+		case r.Action == dialout.ActionCallBack:
+			s.beginCallback(r)
+		case r.Action == dialout.ActionRedial:
+			err = errRedial
 		default:
-			backoff = longer(backoff)
-			wait = backoff + spread
-			m.up.Store(false)
-			m.warn("no connection to a member", err, "member", m.listed.Load().Name)
+			err = fmt.Errorf("the member asks for %.40q: upgrade this connector", r.Action)
+		}
+
+		if err != nil {
+			socket.Close()
+			return err
 		}
 	}
 }
 
-func (m *member) addExtras() {
-	n := 1
-	if m.spares.Load() == 0 {
-		n = burstExtras
+// receive waits for the next request, and no longer than for the next probe.
+func (s *spare) receive(until time.Time) (r dialout.Request, err error) {
+	overdue := time.Now().Add(s.probeEvery + dialout.ProbePatience)
+	if s.probeEvery > 0 && (until.IsZero() || overdue.Before(until)) {
+		until = overdue
 	}
-	for range n {
-		select {
-		case m.extras <- struct{}{}:
-			m.work.Go(func() {
-				for m.offerSpare(time.Now().Add(extraLife)) == nil {
-				}
-				<-m.extras
-			})
-		default:
-		}
-	}
-}
+	_ = tcpstate.Socket(s.conn).SetDeadline(until) // after an error the read fails, too
 
-// offerSpare connects, and waits until the member asks for an upstream. It does not wait for the relay.
-func (m *member) offerSpare(until time.Time) error {
-	conn, err := m.connect()
-	if err != nil {
-		return err
-	}
-	socket := tcpstate.Socket(conn)
-	defer context.AfterFunc(m.ctx, func() { socket.Close() })()
-	_, _ = socket.SetKeepAliveConfig(spareProbes), socket.SetDeadline(until) // the read fails, too
-	var r dialout.Request
-	m.spares.Add(1)
-	err = dialout.Receive(conn, dialout.MaxFromMember, &r)
-	m.spares.Add(-1)
-	switch {
+	switch err := dialout.Receive(s.conn, dialout.MaxFromMember, &r); {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return r, errSilent
 	case err != nil:
-		err = errClosed
-	case r.Action == dialout.ActionOpen, r.Action == dialout.ActionHandshake:
-		m.work.Go(func() { m.serve(conn, r) })
-		m.addExtras()
-		return nil
-	case r.Action == dialout.ActionRedial:
-		err = errRedial
+		return r, errClosed
+	}
+	return r, nil
+}
+
+func (m *member) addExtra() {
+	select {
+	case m.extras <- struct{}{}:
 	default:
-		err = fmt.Errorf("the member asks for %.40q: upgrade this connector", r.Action)
+		return
 	}
-	socket.Close()
-	return err
-}
 
-// connect returns a connection that the member has accepted as a spare.
-func (m *member) connect() (*tls.Conn, error) {
-	s, listed := m.identity.now.Load(), m.listed.Load()
-	addresses := slices.Compact([]string{listed.Direct, listed.Address})
-	if last := m.reached.Load(); last != nil {
-		addresses = append([]string{*last}, slices.DeleteFunc(addresses, func(a string) bool { return a == *last })...)
-	}
-	conn, err := dialer.FirstOf(m.ctx, addresses, func(ctx context.Context, address string) (*tls.Conn, error) {
-		conn, err := s.dialMember(ctx, address, listed.ID)
-		if err == nil {
-			m.reached.Store(&address)
+	m.work.Go(func() {
+		defer func() { <-m.extras }()
+		for m.up.Load() {
+			s, err := m.connect()
+			if err != nil || s.wait(time.Now().Add(extraLife)) != nil {
+				return
+			}
 		}
-		return conn, err
 	})
-	if err != nil {
-		return nil, err
-	}
-	w, err := s.greet(m.ctx, conn, dialout.Hello{Spare: true, Version: m.version})
-	if err == nil {
-		m.spread.Store(int64(min(max(0, time.Duration(w.Connectors)*dialout.SpreadEach), maxSpread)))
-		if !m.up.Swap(true) {
-			m.log.Info("connected", "name", s.claims.Name, "member", listed.Name, "address", *m.reached.Load())
-		}
-	}
-	m.learn(w, listed.ID)
-	return conn, err
 }
 
-// serve connects a spare to its upstream, and relays until the end.
+// beginCallback serves a request on a new connection.
+func (m *member) beginCallback(r dialout.Request) {
+	if m.callbacks.Add(1) > maxCallbacks {
+		m.callbacks.Add(-1)
+		return
+	}
+
+	m.work.Go(func() {
+		until := time.Now().Add(r.Timeout)
+		conn := m.callBack(until, r.ID)
+		m.callbacks.Add(-1)
+
+		if conn != nil {
+			r.Timeout = time.Until(until)
+			m.serve(conn, r)
+		}
+	})
+}
+
+// callBack returns a connection that waits for the Answer to a request, or nil if the time is up.
+func (m *member) callBack(until time.Time, id string) *tls.Conn {
+	ctx, cancel := context.WithDeadline(m.ctx, until)
+	defer cancel()
+
+	for backoff := time.Duration(0); pause(ctx, backoff); backoff = longer(backoff) {
+		conn, _, err := m.dial(ctx)
+		if err != nil {
+			m.warn("no further connection to a member", err, "member", m.listed.Load().Name)
+			continue
+		}
+
+		if dialout.Send(conn, dialout.Hello{Callback: id}) == nil {
+			return conn
+		}
+		closeNow(conn)
+	}
+	return nil
+}
+
+// serve connects a spare or a callback to its upstream, and relays until the end.
 func (m *member) serve(conn *tls.Conn, r dialout.Request) {
 	m.relays.Add(1)
 	defer m.relays.Add(-1)
@@ -176,6 +173,7 @@ func (m *member) serve(conn *tls.Conn, r dialout.Request) {
 		return
 	}
 	defer release()
+	m.addExtra()
 	if err := newRelay(conn, server, r).run(ctx, m.resets); err != nil {
 		m.warn("connection not relayed", err)
 	}

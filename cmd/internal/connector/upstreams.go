@@ -52,7 +52,9 @@ func (u *upstreams) dial(ctx context.Context, r dialout.Request) (_ stream, rele
 	if network == "tcp" {
 		address = cmp.Or(r.Server, address)
 	}
-	if !slices.Contains(u.allowed, r.Upstream) || !u.leadsTo(ctx, server{r.Upstream, address}) {
+
+	isRequested := func(allowed string) bool { return dialout.SameUpstream(allowed, r.Upstream) }
+	if !slices.ContainsFunc(u.allowed, isRequested) || !u.leadsTo(ctx, server{r.Upstream, address}) {
 		return nil, nil, fmt.Errorf("the connector does not allow %.128s", address)
 	}
 	conn, err := dialPatiently(ctx, network, address)

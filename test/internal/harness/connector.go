@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -41,6 +43,9 @@ type Connector struct {
 	Env         []string
 	Host        *network.Host // nil: that of the test
 	Dir         string        // of its state; Start makes one if it is empty
+	Args        []string      // further ones
+	// Hostname and MachineID are those of its host. Both or none must be set.
+	Hostname, MachineID string
 
 	*peers.Process
 }
@@ -60,10 +65,31 @@ func (c *Connector) Start(t testing.TB) *Connector {
 	defer program.Close()
 	cmd := exec.Command("/proc/self/fd/3", "connector", "--join", c.Token, "--name", c.Name, "--state", c.Dir,
 		"--allow", strings.Join(c.Allow, ","), "--log-format", "text")
-	cmd.ExtraFiles, cmd.Env = []*os.File{program}, append([]string{}, c.Env...)
+	cmd.Args = append(cmd.Args, c.Args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user}}
+	if c.Hostname != "" {
+		cmd = c.onOwnMachine(t, user, cmd.Args)
+	}
+	cmd.ExtraFiles, cmd.Env = []*os.File{program}, append([]string{}, c.Env...)
 	c.Process = (&Agent{host: c.Host}).start(t, cmd)
 	return c
+}
+
+// onOwnMachine returns a command that runs another one as a user, with Hostname and MachineID.
+func (c *Connector) onOwnMachine(t testing.TB, user int, command []string) *exec.Cmd {
+	t.Helper()
+	kit.Need(t, kit.Mounts)
+
+	etc := filepath.Join(c.Dir, "etc") // the host may have no machine-id to cover
+	err := errors.Join(os.MkdirAll(etc, 0o755), os.WriteFile(filepath.Join(etc, "machine-id"), []byte(c.MachineID), 0o644))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const script = `echo "$0" >/proc/sys/kernel/hostname && mount --bind "$1" /etc && shift && exec "$@"`
+	id := fmt.Sprint(user)
+	wrapper := []string{"-um", "sh", "-c", script, c.Hostname, etc, "setpriv", "--reuid", id, "--regid", id, "--clear-groups"}
+	return exec.Command("unshare", slices.Concat(wrapper, command)...)
 }
 
 // PID returns the ID of the connector's process.

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -72,6 +73,19 @@ func NewLine(t testing.TB, roundTrip time.Duration) *Line {
 func (l *Line) Pause() (resume func()) {
 	l.pauses.Add(1)
 	return func() { l.pauses.Add(-1) }
+}
+
+// PowerCut calls kill, which ends the programs of the far host, and lets that host forget their connections. No packet
+// tells the peers. The line stays paused until resume is called.
+func (l *Line) PowerCut(t testing.TB, kill func()) (resume func()) {
+	t.Helper()
+	resume = l.Pause()
+	kill()
+
+	if err := l.Far.Do(exec.Command("ss", "--kill", "--tcp", "state", "connected").Run); err != nil {
+		t.Fatal(err)
+	}
+	return resume
 }
 
 type packet struct {

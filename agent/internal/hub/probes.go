@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hub
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/internal/dialout"
+)
+
+// TCP's keep-alives end at a balancer or proxy. A probe goes through it: so it keeps a spare open, and shows both ends
+// that the other one still runs. No dial gets a spare while its probe is open, or the answer would pass for payload.
+
+// probes is the state of one spare's probes.
+type probes struct {
+	every    time.Duration // zero: the connector knows no probes
+	due      time.Time     // of the next one
+	sent     time.Time     // of the open one, or zero
+	answered time.Time     // of the last answer
+}
+
+// newProbes makes the first probe due at a random time, so that the spares of a connector take turns.
+func newProbes(every time.Duration) probes {
+	return probes{every: every, due: time.Now().Add(every - rand.N(every/2+1))}
+}
+
+func (p *probes) isOpen() bool { return !p.sent.IsZero() }
+
+// probeDue sends the probes that are due, and closes the spares whose answer is overdue.
+func (h *Hub) probeDue(now time.Time) {
+	isDue := func(s *spare) bool { return now.After(s.probes.due) }
+	isLost := func(s *spare) bool { return s.probes.isOpen() && now.Sub(s.probes.sent) > dialout.ProbePatience }
+
+	var due, lost []*spare
+	h.mu.Lock()
+	for _, host := range h.hosts {
+		lost = append(lost, h.takeAllLocked(host, isLost)...)
+		due = append(due, host.beginProbes(now, isDue)...)
+	}
+	h.mu.Unlock()
+
+	closeAll(lost)
+	sendProbes(due)
+}
+
+// suspect probes some spares at once. Closing them would cost a slow connector new handshakes, and make it slower
+// still. So that happens only to a connector that knows no probes.
+func (h *Hub) suspect(name string, which func(*spare) bool) {
+	var due []*spare
+	h.mu.Lock()
+	host := h.hosts[name]
+	if host != nil {
+		due = host.beginProbes(time.Now(), which)
+	}
+	h.mu.Unlock()
+
+	if host != nil {
+		h.drop(host, func(s *spare) bool { return s.probes.every == 0 && which(s) })
+	}
+	sendProbes(due)
+}
+
+// beginProbes returns the chosen spares that can get a probe now. Hub.mu must be held.
+func (h *host) beginProbes(now time.Time, which func(*spare) bool) (due []*spare) {
+	for _, s := range h.spares {
+		if s.probes.every > 0 && !s.probes.isOpen() && which(s) {
+			s.probes.sent = now
+			s.probes.due = now.Add(s.probes.every)
+			due = append(due, s)
+		}
+	}
+
+	if answered := now.Add(afterLoss); len(due) > 0 && answered.After(h.expected) { // a dial waits for the answer
+		h.expected = answered
+	}
+	return due
+}
+
+func sendProbes(list []*spare) {
+	for _, s := range list {
+		s.send(dialout.Request{Action: dialout.ActionProbe})
+	}
+}
+
+// noteAnswer makes a spare usable again. It returns false if no answer was due.
+func (h *Hub) noteAnswer(host *host, s *spare) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if !s.probes.isOpen() || !slices.Contains(host.spares, s) {
+		return false
+	}
+
+	s.probes.sent = time.Time{}
+	s.probes.answered = time.Now()
+	h.serveWaiterLocked(host, s)
+	return true
+}

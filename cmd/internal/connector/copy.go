@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package connector
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/keyhome"
+	"github.com/curfew-proxy/curfew/internal/shell"
+)
+
+// A connector is its key, so a clone of its host would get its connections. As for members, there are two defences. The
+// connector notes where its key is, and does not use a copy. And a member refuses the second process with one key.
+
+// The systemd unit passes the ID of the hardware as a credential, because only root can read it.
+const (
+	hardwareCredential = "hardware-id"
+	noHardware         = "none" // the credential on a host without such an ID
+)
+
+var errFoundCopy = errors.New("a member has shown that this connector is a copy")
+
+// home says where the key was made, and where it is now.
+type home struct {
+	path     string
+	was, now keyhome.Home
+}
+
+func readHome(dir *os.File) (*home, error) {
+	info, err := dir.Stat()
+	if err != nil {
+		return nil, err
+	}
+
+	h := &home{path: filepath.Join(dir.Name(), keyhome.File)}
+	h.now = keyhome.Home{Host: thisHost(), Inode: info.Sys().(*syscall.Stat_t).Ino, Address: hostLabel()}
+	h.was, err = keyhome.Read(h.path)
+	return h, err
+}
+
+func thisHost() keyhome.Host {
+	hardware := keyhome.HardwareID
+	if dir := os.Getenv("CREDENTIALS_DIRECTORY"); dir != "" {
+		hardware = filepath.Join(dir, hardwareCredential)
+	}
+
+	var host keyhome.Host
+	if id, _ := os.ReadFile(hardware); string(id) != noHardware { // HashOf handles an error
+		host.Hardware = keyhome.HashOf(hardware)
+	}
+
+	var system unix.Statfs_t
+	if unix.Statfs(keyhome.SystemID, &system) == nil && system.Type != unix.TMPFS_MAGIC { // that one lasts for one boot
+		host.System = keyhome.HashOf(keyhome.SystemID)
+	}
+	return host
+}
+
+func (h *home) whyCopy() string { return h.was.WhyCopy(h.now) }
+
+// isRenamed is dialout.Hello.Renamed.
+func (h *home) isRenamed() bool { return h.was.Address != h.now.Address }
+
+// renewed returns the note for a key that stays. It keeps the host's first name.
+func (h *home) renewed() keyhome.Home {
+	next := h.now
+	if h.was != (keyhome.Home{}) {
+		next.Address = h.was.Address
+	}
+	return next
+}
+
+// noteHome stores where the key belongs. Only enrol may call it.
+func (c *connector) noteHome(next keyhome.Home) {
+	if next == c.home.was {
+		return
+	}
+
+	c.home.was = next
+	if err := next.Write(c.home.path); err != nil { // the connector must start on a full disk
+		c.log.Warn("the host of this connector is not noted: a copy of it may start", "error", err)
+	}
+}
+
+// replaceCopiedKey joins with a new key, under another name. The old key stays until then, in case the host has only
+// moved. The error says what an operator can do.
+func (c *connector) replaceCopiedKey(why, token, name string) error {
+	old := c.identity.now.Load()
+	if old.leaf == nil { // the key has no name yet
+		c.home.was = keyhome.Home{}
+		if err := c.identity.makeKey(); err != nil {
+			return err
+		}
+		return c.enrol(token, name)
+	}
+
+	refusal := fmt.Errorf("the key of connector %s was copied %s, and two hosts must not share a key", old.claims.Name, why)
+	hint := fmt.Sprintf("give this host a name of its own, and a valid token for that name; to make it a stand-in for %s: "+
+		"rm %s; if the connector has moved here, and will never run at its old place again: rm %s",
+		old.claims.Name, shell.Quote(c.identity.path()), shell.Quote(c.home.path))
+
+	t, err := dialout.ParseToken(token)
+	if err != nil || nameFor(t, name) == old.claims.Name {
+		return problem(refusal, hint)
+	}
+
+	fresh, err := old.withNewKey()
+	if err != nil {
+		return err
+	}
+	if err := c.join(fresh, t, name); err != nil {
+		return problem(fmt.Errorf("%w; %w", refusal, err), hint)
+	}
+
+	c.log.Warn("this host was a copy of another one, and has joined with a key of its own", "original", old.claims.Name)
+	return nil
+}
+
+// refusedAsDuplicate handles a member that knows another running connector with this key. Further dials would get the
+// other one's connections at its next restart. The member may be stolen, so its word alone affects no other member.
+func (m *member) refusedAsDuplicate() {
+	if !m.isRefused.CompareAndSwap(false, true) {
+		return
+	}
+
+	if m.home.isRenamed() {
+		note := m.home.was
+		note.Inode = 0 // with the other name, that makes it a copy at each start
+		m.fail(errors.Join(errFoundCopy, note.Write(m.home.path)))
+		return
+	}
+
+	m.log.Error("another running connector has the key of this one, so this one no longer dials a member",
+		"member", m.listed.Load().Name,
+		"hint", "on the copy, delete "+m.identity.path()+", and restart the connector with a name of its own; "+
+			"if this host is the original, restart its connector afterwards")
+	m.stop()
+}
