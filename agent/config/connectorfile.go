@@ -31,10 +31,11 @@ func LoadConnector(path string) (c Connector, err error) {
 	if len(bytes.TrimSpace(text)) == 0 {
 		return c, nil // the flags may have everything
 	}
-	d := newDocument(path, string(text))
+	d := newDocument(path, unwrapToken(string(text)))
 	if top := d.parse(); top != nil {
 		d.decode("", top, reflect.ValueOf(&c).Elem())
 	}
+	c.Name = strings.ToLower(c.Name)
 	if err := dialout.CheckName(c.Name); c.Name != "" && err != nil {
 		d.wrong("name", err.Error(), "for example web17")
 	}
@@ -48,6 +49,17 @@ func LoadConnector(path string) (c Connector, err error) {
 		p.Excerpt = "" // it can have the token
 	}
 	return c, d.problems.sorted()
+}
+
+// wrappedToken matches the key join with a token that a mail program has broken into lines, which is no valid YAML.
+var wrappedToken = regexp.MustCompile(`(?m)^join:[ \t\n]+curfew-[\w.-]*(?:[ \t]*\n[ \t]*[\w.-]+[ \t]*$)*`)
+
+// unwrapToken puts the token on one line. All other lines keep their numbers.
+func unwrapToken(text string) string {
+	return wrappedToken.ReplaceAllStringFunc(lineBreaks.Replace(text), func(wrapped string) string {
+		token := strings.Join(strings.Fields(strings.TrimPrefix(wrapped, "join:")), "")
+		return "join: " + token + strings.Repeat("\n", strings.Count(wrapped, "\n"))
+	})
 }
 
 // topKey matches a line that begins with a key.

@@ -86,6 +86,7 @@ func (d *document) note(p *Problem) {
 	if len(d.problems) == maxProblems {
 		p = &Problem{Message: fmt.Sprintf("there are more than %d problems", maxProblems), Hint: "correct these first"}
 	}
+	d.blameNoBreakSpace(p)
 	p.File = d.file
 	p.Message, p.Hint = shorten(p.Message), shorten(p.Hint)
 	p.Excerpt = excerpt(d.lines, p.Line, p.Column)

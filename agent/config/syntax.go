@@ -52,8 +52,6 @@ func (d *document) explain(p *Problem) *Problem {
 	}
 	line := d.lines[p.Line-1]
 	switch column, hint := d.unquoted(p.Line); {
-	case strings.Contains(line, ":\u00a0"):
-		p.Message, p.Hint = "a no-break space follows the colon", "replace it with a space"
 	case strings.Contains(line, " ${"):
 		p.Hint = `within { } a name with a variable needs quotes: "${` + credentialsVariable + `}/NAME"`
 	case d.blameIndentation(p, p.Line+1): // the scanner takes such a line for the rest of the value before it
@@ -63,6 +61,35 @@ func (d *document) explain(p *Problem) *Problem {
 		p.Hint = `an IPv6 address needs quotes: "[::]:8443"`
 	}
 	return p
+}
+
+// blameNoBreakSpace rewrites a problem in a line that has a no-break space outside quotes and comments. Mail programs and
+// web pages put them in, and nobody can see them. The scanner can take such a line for the start of the next one.
+func (d *document) blameNoBreakSpace(p *Problem) {
+	for _, number := range []int{p.Line, p.Line - 1} {
+		if number < 1 || number > len(d.lines) {
+			continue
+		}
+
+		before, _, found := strings.Cut(d.lines[number-1], "\u00a0")
+		followsColon := strings.HasSuffix(before, ":")
+		if !found || strings.ContainsAny(before, `#"'`) || (number != p.Line && !followsColon) {
+			continue
+		}
+
+		p.Line = number
+		p.Column = utf8.RuneCountInString(before) + 1
+		p.Hint = "replace it with a space"
+		switch {
+		case followsColon:
+			p.Message = "a no-break space follows the colon"
+		case strings.TrimSpace(before) == "":
+			p.Message = "this line is indented with a no-break space"
+		default:
+			p.Message = "there is a no-break space here"
+		}
+		return
+	}
 }
 
 // blameIndentation rewrites p and returns true if a line is indented with a character that only looks like spaces.

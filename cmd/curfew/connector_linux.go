@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -60,6 +61,7 @@ func completeConnector(cfg *connector.Config, path string) (err error) {
 		}
 	}
 	cfg.Token, cfg.Name = cmp.Or(cfg.Token, os.Getenv("CURFEW_JOIN"), file.Join), cmp.Or(cfg.Name, file.Name)
+	cfg.Name = strings.ToLower(cfg.Name)
 	cfg.Allow = append(cfg.Allow, file.Allow...)
 	if len(cfg.Allow) == 0 {
 		return usage("the connector may reach nothing: list its servers in its file, or as in --allow 127.0.0.1:22")

@@ -9,18 +9,24 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
+
+// delayEach times the number of open callbacks is how long a further request may wait for others. TCP sends only ten
+// packets in the first round trip after a rest, so the requests of a burst must share them.
+const delayEach = time.Millisecond
 
 var errSpareLost = errors.New("the spare was lost")
 
 // callback is a dial that waits for a new connection of one connector.
 type callback struct {
-	id   string
-	host *host
-	via  *spare        // carries the request
-	got  chan net.Conn // has room for one
+	id    string
+	host  *host
+	via   *spare        // carries the request
+	got   chan net.Conn // has room for one
+	delay time.Duration // see delayEach
 }
 
 // newCallback returns nil if the connector knows no callbacks, or has too many. Hub.mu must be held.
@@ -30,6 +36,7 @@ func (h *host) newCallback(via *spare) *callback {
 	}
 
 	c := &callback{id: rand.Text(), host: h, via: via, got: make(chan net.Conn, 1)}
+	c.delay = time.Duration(len(h.callbacks)) * delayEach
 	h.callbacks = append(h.callbacks, c)
 	return c
 }
@@ -40,7 +47,7 @@ func (h *Hub) callBack(ctx context.Context, c *callback, r dialout.Request) (net
 	r.ID = c.id
 
 	err := errSpareLost
-	if c.via.send(r) {
+	if c.via.send(r, c.delay) {
 		select {
 		case conn := <-c.got:
 			return conn, nil

@@ -5,6 +5,7 @@
 //
 //	accept.go    a new connection of a connector
 //	spares.go    the connections that wait, and the dials that wait for them
+//	outbox.go    what a spare carries while it waits
 //	probes.go    finds the spares whose connector is lost
 //	dial.go      turns a spare into an upstream connection
 //	callback.go  gets such a connection without using up a spare

@@ -25,6 +25,7 @@ func (h *Hub) List() []api.ConnectorInfo { return h.cfg.Catalog().Connectors() }
 
 // Token implements control.Connectors.
 func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.ConnectorTokenResult, err error) {
+	req.Name = strings.ToLower(req.Name)
 	ttl, cluster := cmp.Or(req.TTL.Duration(), time.Hour), h.cfg.Identity.Cluster()
 	g := dialout.Grant{ID: dialout.NewTokenID(cluster), Name: req.Name, Labels: req.Labels,
 		MaxNames: cmp.Or(req.Uses, defaultNames), Expires: h.cfg.Now().Add(ttl).Unix()}

@@ -80,7 +80,7 @@ func (h *host) beginProbes(now time.Time, which func(*spare) bool) (due []*spare
 
 func sendProbes(list []*spare) {
 	for _, s := range list {
-		s.send(dialout.Request{Action: dialout.ActionProbe})
+		s.send(dialout.Request{Action: dialout.ActionProbe}, 0)
 	}
 }
 

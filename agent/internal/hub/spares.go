@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/dialout"
@@ -46,8 +45,7 @@ type spare struct {
 	lost   chan struct{} // closed if it ends while it waits
 	probes probes        // Hub.mu guards it
 
-	sending sync.Mutex // held for the whole of send
-	claimed bool
+	outbox outbox
 }
 
 // waiter is a dial that needs a spare.
@@ -133,24 +131,6 @@ func (h *Hub) watch(host *host, s *spare) {
 	h.drop(host, func(other *spare) bool { return other == s })
 }
 
-// send writes a request after which a spare goes on waiting. It returns false if a dial has claimed the spare, or after
-// an error.
-func (s *spare) send(r dialout.Request) bool {
-	s.sending.Lock()
-	defer s.sending.Unlock()
-
-	if s.claimed {
-		return false
-	}
-
-	_ = s.SetWriteDeadline(time.Now().Add(time.Second)) // after an error the write fails, too
-	if dialout.Send(s, r) != nil || s.SetWriteDeadline(time.Time{}) != nil {
-		s.Close()
-		return false
-	}
-	return true
-}
-
 // drop closes some spares that still wait.
 func (h *Hub) drop(host *host, which func(*spare) bool) {
 	h.mu.Lock()
@@ -164,10 +144,7 @@ func (h *Hub) drop(host *host, which func(*spare) bool) {
 
 // claim ends the watch of a spare that was taken. It closes a broken one, and returns false.
 func (s *spare) claim() bool {
-	s.sending.Lock()
-	s.claimed = true
-	s.sending.Unlock()
-
+	s.closeOutbox()
 	_ = s.SetReadDeadline(time.Unix(1, 0)) // after an error the read fails, too
 	if errors.Is(<-s.read, os.ErrDeadlineExceeded) && s.SetReadDeadline(time.Time{}) == nil {
 		return true
