@@ -44,8 +44,8 @@ func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 	return r.Accept("")
 }
 
-// renewPasswords uses the changed passwords of accounts. A timer can bring a new token every few minutes, so only the
-// log gets them, and not the audit trail.
+// renewPasswords uses the changed passwords of accounts and of cancel_as. A timer can bring a new token every few
+// minutes, so only the log gets them, and not the audit trail.
 func (p *proxyProcess) renewPasswords(old, next *runtimeConfig) error {
 	for _, problem := range next.Renewal.PasswordProblems {
 		if !slices.Contains(old.Certificates().PasswordProblems, problem) {

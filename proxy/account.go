@@ -20,8 +20,13 @@ import (
 // Account is an account at the server of a service, as which the proxy logs users in.
 type Account struct {
 	Name     string
-	Password string // empty: the proof is a certificate
+	Password string // empty: the proof is a certificate, unless AwaitsPassword is set
+	// AwaitsPassword says that the proof is a password which is not known yet. Users are refused until
+	// Proxy.UseCancelAccounts brings it.
+	AwaitsPassword bool
 }
+
+func (a Account) usesCertificate() bool { return a.Password == "" && !a.AwaitsPassword }
 
 // AccountPolicy takes the place of Policy for services with accounts. Grants returns the accounts that a session may
 // use, in their configured order: at least one, or an error as from Policy.Authorize.
@@ -71,7 +76,7 @@ func (c *conn) accountsInUse() []string {
 	return c.granted()
 }
 
-// chooseAccount implements wire.Setup.Account.
+// chooseAccount returns the account for a user name, as wire.Setup.Account does.
 func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 	if c.sharedPort {
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
@@ -108,7 +113,18 @@ func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *
 	if user != nil {
 		a.Holder = session.Holder(user.Identity.Verified().Label(), user.ID)
 	}
-	if a.Password = s.presentPassword(s.Accounts[i]); a.Password != "" {
+	if account := s.Accounts[i]; !account.usesCertificate() {
+		a.Password = s.presentPassword(account)
+		a.PresentPassword = func() string { return s.presentPassword(account) }
+
+		// A cancel can still try the password from before a reload.
+		_, known := s.passwordIn(s.routes.Load().accounts, name)
+		disabled := account.AwaitsPassword && !known && user != nil
+		if disabled || a.Password == "" {
+			return nil, session.Refuse(session.ReasonUpstreamLogin, &wire.AccountError{
+				Message: "the account " + name + " of " + s.Name + " is disabled, because its password_file cannot be used",
+				Hint:    "Tell the operator."})
+		}
 		return a, nil
 	}
 	var err error
@@ -121,26 +137,35 @@ func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *
 
 // presentPassword returns the last known password of an account, or "". A connection can be much older than that.
 func (s *service) presentPassword(a Account) string {
-	same := func(c CancelAccount) bool {
-		return c.AccountOf == servicename.Plain(s.Name) && c.User == a.Name && c.Upstream == s.Upstream.Address
-	}
 	r := s.routes.Load()
 	for _, list := range [][]CancelAccount{r.accounts, r.formerAccounts} {
-		if i := slices.IndexFunc(list, same); i >= 0 {
-			return list[i].Password
+		if password, known := s.passwordIn(list, a.Name); known {
+			return password
 		}
 	}
 	return a.Password
 }
 
-// CancelAccountsOf returns the value for Proxy.UseCancelAccounts. New logins use its passwords, too.
+func (s *service) passwordIn(list []CancelAccount, account string) (_ string, known bool) {
+	for _, c := range list {
+		if c.AccountOf == servicename.Plain(s.Name) && c.User == account && c.Upstream == s.Upstream.Address {
+			return c.Password, true
+		}
+	}
+	return "", false
+}
+
+// CancelAccountsOf returns the value for Proxy.UseCancelAccounts. New logins use its passwords, too. It leaves out the
+// accounts whose password is not known, so that older connections keep the one that they have.
 func CancelAccountsOf(services []Service) (list []CancelAccount) {
 	for _, s := range services {
-		if s.CancelUser != "" {
+		if s.CancelUser != "" && s.CancelPassword != "" {
 			list = append(list, CancelAccount{s.Name, s.Upstream.Address, s.CancelUser, s.CancelPassword, ""})
 		}
 		for _, a := range s.Accounts {
-			list = append(list, CancelAccount{"", s.Upstream.Address, a.Name, a.Password, s.Name})
+			if !a.AwaitsPassword {
+				list = append(list, CancelAccount{"", s.Upstream.Address, a.Name, a.Password, s.Name})
+			}
 		}
 	}
 	return list

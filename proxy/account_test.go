@@ -14,10 +14,10 @@ func TestCancelHasTheLastPassword(t *testing.T) {
 	}
 	var p Proxy
 	p.routes.Store(&routes{})
-	old := newService(db(Account{"reader", "first"})[0], new(atomic.Int64), &p.routes)
-	p.UseCancelAccounts(CancelAccountsOf(db(Account{"reader", "token"})))
+	old := newService(db(Account{Name: "reader", Password: "first"})[0], new(atomic.Int64), &p.routes)
+	p.UseCancelAccounts(CancelAccountsOf(db(Account{Name: "reader", Password: "token"})))
 	renewed := old.presentPassword(old.Accounts[0])
-	p.UseCancelAccounts(CancelAccountsOf([]Service{{Name: "db", Accounts: []Account{{"other", "x"}}}}))
+	p.UseCancelAccounts(CancelAccountsOf([]Service{{Name: "db", Accounts: []Account{{Name: "other", Password: "x"}}}}))
 	if removed := old.presentPassword(old.Accounts[0]); renewed != "token" || removed != "token" {
 		t.Errorf("after a renewal: %q; after its removal: %q", renewed, removed)
 	}

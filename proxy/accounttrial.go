@@ -28,7 +28,7 @@ func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *s
 		return "", err
 	}
 	dial := func() (wire.Conn, error) { return p.dialForTrial(ctx, s) }
-	first := slices.IndexFunc(s.Accounts, func(a Account) bool { return a.Password == "" })
+	first := slices.IndexFunc(s.Accounts, Account.usesCertificate)
 	err = s.protocol.tryAccount(s, wire.Trial{Account: a, Dial: dial, ServerTLS: s.Upstream.TLS != nil,
 		First:  first >= 0 && s.Accounts[first].Name == account,
 		Server: trialServer{formerUpstream{conn: &conn{proxy: p, service: s, account: account}}, dial}})

@@ -63,7 +63,7 @@ func dialRedisAccount(t *testing.T, version uint16, protocols []string) net.Conn
 	r := newRig(t, func(r *rig, c *Config) {
 		c.Accounts = readerForAll{}
 		c.Services = []Service{{Name: "db", Listen: []string{r.addr("db")}, Protocol: ProtocolRedis, TLS12: true,
-			Upstream: Upstream{Address: server}, Accounts: []Account{{"reader", "secret"}}}}
+			Upstream: Upstream{Address: server}, Accounts: []Account{{Name: "reader", Password: "secret"}}}}
 	})
 
 	config := r.tlsConfig(r.client)

@@ -108,7 +108,7 @@ func (u formerUpstream) Account(ctx context.Context) (*wire.Account, error) {
 
 func (u formerUpstream) Canceller(ctx context.Context) (*wire.Account, error) {
 	s := u.conn.service
-	if !slices.ContainsFunc(s.Accounts, func(a Account) bool { return a.Password == "" }) {
+	if !slices.ContainsFunc(s.Accounts, Account.usesCertificate) {
 		return nil, nil
 	}
 

@@ -60,17 +60,6 @@ func (s *Service) ReadAuthority() (*authority.Authority, error) {
 	return a, nil
 }
 
-// ReadPassword returns the password in a file. It refuses the files that Load refuses.
-func ReadPassword(path string) (string, error) {
-	content, err := readSecret(path)
-	if err != nil {
-		return "", err
-	}
-	d := newDocument("", "")
-	d.checkPassword("password_file", path, content)
-	return PasswordIn(content), d.firstProblem()
-}
-
 // readSecret is document.readFile for a file that may have changed since Load.
 func readSecret(path string) ([]byte, error) {
 	if fi, err := os.Stat(path); err == nil && !fi.Mode().IsRegular() { // opening a pipe would block

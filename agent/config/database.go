@@ -3,6 +3,7 @@
 package config
 
 import (
+	"os"
 	"strings"
 )
 
@@ -15,6 +16,60 @@ type CancelAs struct {
 // PasswordIn returns the password in the contents of a password file, without what editors add around it.
 func PasswordIn(file []byte) string {
 	return strings.TrimSpace(strings.TrimPrefix(string(DecodeText(file)), "\ufeff"))
+}
+
+// PasswordUsers returns the accounts and the cancel_as keys that use each password file, by its path. They are named
+// for messages, such as "the account reader of db".
+func (c *Config) PasswordUsers() map[string][]string {
+	users := map[string][]string{}
+	for _, s := range c.Services {
+		for _, a := range s.Accounts {
+			if a.PasswordFile != "" {
+				users[a.PasswordFile] = append(users[a.PasswordFile], "the account "+a.Name+" of "+s.Name)
+			}
+		}
+		if a := s.CancelAs; a != nil {
+			users[a.PasswordFile] = append(users[a.PasswordFile], "cancel_as of "+s.Name)
+		}
+	}
+	return users
+}
+
+// ReadPassword returns the password in a file. It refuses the files about which Load warns.
+func ReadPassword(path string) (string, error) {
+	d := newDocument("", "")
+	password := d.readPassword(path)
+	return password, d.firstProblem()
+}
+
+// readPassword returns "" after it has reported a problem. D must be a new document.
+func (d *document) readPassword(path string) string {
+	const key = "password_file"
+	if fi, err := os.Stat(path); err == nil && !fi.Mode().IsRegular() { // opening a pipe would block
+		d.wrong(key, path+" is not a regular file", "")
+		return ""
+	}
+
+	content := d.readFile(key, path, true)
+	d.checkPassword(key, path, content)
+	if len(d.problems) > 0 {
+		return ""
+	}
+	return PasswordIn(content)
+}
+
+// warnOfPasswordFile does not keep the configuration from loading. A timer may write the file, and one failed run must
+// not stop the other services.
+func (d *document) warnOfPasswordFile(key, path string) {
+	if d.unchecked[key] || d.bad[key] {
+		return
+	}
+
+	trial := newDocument("", "")
+	trial.readPassword(path)
+	for _, p := range trial.problems {
+		d.warnOf(key, p.Message+"; the agent cannot log in with it until that is corrected", p.Hint)
+	}
 }
 
 func (d *document) checkPassword(key, path string, file []byte) {

@@ -83,6 +83,10 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 	if content == "pair" { // see checkPair
 		return
 	}
+	if content == "password" {
+		d.warnOfPasswordFile(key, path)
+		return
+	}
 	b := d.readFile(key, path, !slices.Contains([]string{"ca", "keys", "metadata"}, content))
 	if b == nil {
 		return
@@ -110,8 +114,6 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 			d.wrong(key, fmt.Sprintf("%s: %v", path, err),
 				"it must have a private key in PEM, and may have its certificate")
 		}
-	case "password":
-		d.checkPassword(key, path, b)
 	case "cluster-secret":
 		d.checkClusterSecret(key, path, b)
 	case "tokens":

@@ -20,21 +20,18 @@ type passwordChange struct {
 	last  string
 }
 
-// passwordsOf returns the passwords of all accounts, by path.
-func passwordsOf(r *settings.Proxy) map[string]string {
-	passwords := map[string]string{}
-	for _, s := range r.Services {
-		for _, a := range s.Accounts {
-			if a.PasswordFile != "" {
-				passwords[a.PasswordFile] = r.Password(a.PasswordFile)
-			}
-		}
+// followPasswords notes which password files new settings have, and their passwords.
+func (w *renewalWatch) followPasswords(r *settings.Proxy) {
+	w.passwordUsers = r.PasswordUsers()
+	w.inUse.Passwords = map[string]string{}
+	for path := range w.passwordUsers {
+		w.inUse.Passwords[path] = r.Password(path)
 	}
-	return passwords
 }
 
-// lookAtPasswords returns the passwords to use. A new one counts if it was the same at the last look, because its file
-// can be half written. The problems are about the files that have been unusable for renewalPatience.
+// lookAtPasswords returns the passwords to use. A new one replaces another only if it was the same at the last look,
+// because its file can be half written. The problems are about the unusable files: at once if there is no password to go
+// on with, and otherwise after renewalPatience.
 func (w *renewalWatch) lookAtPasswords() (passwords map[string]string, problems []string) {
 	passwords = maps.Clone(w.inUse.Passwords)
 	for _, path := range slices.Sorted(maps.Keys(passwords)) {
@@ -49,8 +46,10 @@ func (w *renewalWatch) lookAtPasswords() (passwords map[string]string, problems 
 			w.passwordChanges[path] = change
 		}
 		switch {
-		case err == nil && found == change.last:
+		case err == nil && (found == change.last || passwords[path] == ""):
 			passwords[path] = found
+		case err != nil && passwords[path] == "":
+			problems = append(problems, settings.NoPassword(w.passwordUsers[path], err))
 		case err != nil && w.now().Sub(change.since) >= renewalPatience:
 			problems = append(problems, fmt.Sprintf("the old password stays in use: %v", err))
 		}

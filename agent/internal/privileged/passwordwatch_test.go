@@ -7,9 +7,11 @@ package privileged
 import (
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,6 +46,43 @@ func TestPasswordFollowsItsFile(t *testing.T) {
 		now, offers := r.look(step.looks)
 		if now.Passwords[path] != step.want || offers != step.offers || len(now.PasswordProblems) != step.problems {
 			t.Fatalf("%+v: %d offers, and then %+v", step, offers, now)
+		}
+	}
+}
+
+func TestBadPasswordFileIsReportedUntilItIsGood(t *testing.T) {
+	for name, spoil := range map[string]func(path string) error{
+		"missing":   func(string) error { return nil },
+		"empty":     func(path string) error { return os.WriteFile(path, nil, 0o600) },
+		"directory": func(path string) error { return os.Mkdir(path, 0o700) },
+		"too open": func(path string) error {
+			return errors.Join(os.WriteFile(path, []byte("open"), 0o600), os.Chmod(path, 0o644))
+		},
+	} {
+		path := filepath.Join(t.TempDir(), "password")
+		r := &watchRig{t: t, now: time.Now()}
+		r.watch = &renewalWatch{log: slog.New(slog.DiscardHandler), now: func() time.Time { return r.now }}
+		r.must(spoil(path))
+
+		service := config.Service{Name: "db", TLSMin: tls.VersionTLS13, CancelAs: &config.CancelAs{PasswordFile: path}}
+		c, err := settings.New(&config.Config{Services: []config.Service{service}})
+		r.must(err)
+		problems := c.Certificates().PasswordProblems
+		if c.Password(path) != "" || len(problems) != 1 || !strings.HasSuffix(problems[0], "disables cancel_as of db") {
+			t.Fatalf("%s: the password is %q, and the problems are %q", name, c.Password(path), problems)
+		}
+
+		content, err := json.Marshal(c)
+		r.must(err)
+		r.settings = &enforcer.Settings{Content: content}
+		if now, offers := r.look(12); offers != 0 {
+			t.Errorf("%s: nothing has changed, but the watch offers %+v", name, now)
+		}
+
+		r.must(os.RemoveAll(path))
+		r.must(os.WriteFile(path, []byte("good"), 0o600))
+		if now, _ := r.look(3); now.Passwords[path] != "good" || len(now.PasswordProblems) != 0 {
+			t.Errorf("%s: after the repair: %+v", name, now)
 		}
 	}
 }

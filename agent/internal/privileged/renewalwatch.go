@@ -34,6 +34,7 @@ type renewalWatch struct {
 	changes map[config.TLS]*fileChange // of the files that differ from those in use
 
 	passwordChanges map[string]*passwordChange // the same, by path
+	passwordUsers   map[string][]string        // see config.Config.PasswordUsers
 }
 
 // fileChange is what the watch remembers of a pair between two looks.
@@ -76,7 +77,7 @@ func (w *renewalWatch) follow(source *enforcer.Settings) {
 		return
 	}
 	w.files, w.inUse = r.AllCertificates(), r.Certificates()
-	w.inUse.Passwords = passwordsOf(&r)
+	w.followPasswords(&r)
 	if r.Renewal == nil || w.changes == nil { // a reload has read all files
 		w.changes, w.passwordChanges = map[config.TLS]*fileChange{}, map[string]*passwordChange{}
 	}

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
@@ -40,6 +41,8 @@ type Proxy struct {
 	Authorities map[string]string `json:"authorities,omitempty"`
 	// Owner is the user of the privileged process. It is 0 unless the agent runs without root.
 	Owner uint32 `json:",omitzero"`
+	// PasswordProblems says why password files are missing from FileContents. Renewal replaces it.
+	PasswordProblems []string `json:"password_problems,omitempty"`
 }
 
 // Renewal has the operator's certificates and the passwords of accounts, as the privileged process has found them since
@@ -62,16 +65,31 @@ const TokenKeySize = tokenstore.KeySize
 // WallOffsetEnv sets the wall clock of an agent wrong, for tests: a duration. No deadline may depend on it.
 const WallOffsetEnv = "CURFEW_TEST_WALL_OFFSET"
 
-// New reads the files that c names.
+// New reads the files that c names. A password file that cannot be used is no error: see Proxy.PasswordProblems.
 func New(c *config.Config) (*Proxy, error) {
 	r := &Proxy{Config: c, FileContents: map[string][]byte{}, Version: version}
 	var errs []error
+	passwordUsers := c.PasswordUsers()
 	for _, path := range slices.Compact(c.Files()) {
+		if users := passwordUsers[path]; users != nil {
+			if _, err := config.ReadPassword(path); err != nil {
+				r.PasswordProblems = append(r.PasswordProblems, NoPassword(users, err))
+				continue
+			}
+		}
+
 		content, err := os.ReadFile(path)
-		errs = append(errs, err)
+		if passwordUsers[path] == nil { // the watch reports a password file that has just gone
+			errs = append(errs, err)
+		}
 		r.FileContents[path] = config.DecodeText(content)
 	}
 	return r, errors.Join(errs...)
+}
+
+// NoPassword returns the problem of a file from which the agent has no password. Users are from Config.PasswordUsers.
+func NoPassword(users []string, why error) string {
+	return fmt.Sprintf("%v; this disables %s", why, strings.Join(users, ", "))
 }
 
 // Read reads what the privileged process wrote.
@@ -93,7 +111,7 @@ func Read(f io.Reader) (*Proxy, error) {
 // HasTokens reports whether the proxy process handles tokens of providers or machines.
 func (r *Proxy) HasTokens() bool { return len(r.Providers)+len(r.Machines) > 0 }
 
-// Password returns the password of an account that is to be used, by the path of its file.
+// Password returns the password that is to be used, by the path of its file. It is empty if there is none.
 func (r *Proxy) Password(path string) string {
 	if r.Renewal != nil && r.Renewal.Passwords[path] != "" {
 		return r.Renewal.Passwords[path]
@@ -106,6 +124,7 @@ func (r *Proxy) Certificates() (current Renewal) {
 	if r.Renewal != nil {
 		return *r.Renewal
 	}
+	current.PasswordProblems = r.PasswordProblems
 	for _, t := range r.AllCertificates() {
 		current.Pairs = append(current.Pairs,
 			servercert.Pair{Certificate: r.FileContents[t.Certificate], Key: r.FileContents[t.Key]})

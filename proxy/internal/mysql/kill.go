@@ -30,9 +30,10 @@ const (
 )
 
 var (
-	errNoAccount = errors.New("MySQL needs an account for KILL: add cancel_as to the service")
-	errUnknown   = errors.New("the server has not said which one it is")
-	errPooled    = errors.New("the upstream is a pooler with its own connection IDs, so KILL could hit another person")
+	errNoAccount  = errors.New("MySQL needs an account for KILL: add cancel_as to the service")
+	errNoPassword = errors.New("cancel_as is disabled, because its password_file cannot be used: see curfew status")
+	errUnknown    = errors.New("the server has not said which one it is")
+	errPooled     = errors.New("the upstream is a pooler with its own connection IDs, so KILL could hit another person")
 )
 
 // Running implements wire.Tracker. KILL CONNECTION also stops the statements that wait behind the running one.
@@ -163,6 +164,9 @@ func (s *Service) Stop(ctx context.Context, at wire.Server, v wire.Backend) (thr
 
 func (s *Service) killAccount(context.Context) (*wire.Account, error) {
 	user, password := s.cfg.KillAccount()
+	if password == "" {
+		return nil, errNoPassword
+	}
 	return &wire.Account{Name: user, Password: password}, nil
 }
 

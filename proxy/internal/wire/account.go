@@ -13,6 +13,8 @@ type Account struct {
 	Holder      string // the person and the session, for the server's log; it needs no quotes
 	Password    string
 	Certificate *tls.Certificate
+	// PresentPassword returns the password for a later login, because it can be renewed. It is nil with a certificate.
+	PresentPassword func() string
 }
 
 // ErrDistrust is wrapped by the errors of a Conn whose server has refused the certificate of an Account.
