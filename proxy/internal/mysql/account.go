@@ -29,10 +29,16 @@ func (h *Handler) authenticateAs(s *wire.Setup, srv *server, c credentials, with
 	if ok, err = h.Service.logInAs(a, srv, c, withTLS); err != nil {
 		return nil, err
 	}
-	if c.plugin == cachingSHA2 && len(c.proof) == proofSizes[cachingSHA2] { // such a client waits for this before the OK
+	srv.relogin = newRelogin(a, c.user, srv.greeting.capabilities)
+	if c.awaitsFastOK() {
 		err = h.sequence.write(s.Client, fastAuthOK)
 	}
 	return ok, err
+}
+
+// awaitsFastOK reports whether the client waits for fastAuthOK before the OK.
+func (c *credentials) awaitsFastOK() bool {
+	return c.plugin == cachingSHA2 && len(c.proof) == proofSizes[cachingSHA2]
 }
 
 // loginErrors are the numbers with which servers refuse an account or its proof.

@@ -34,7 +34,7 @@ func (t *tracker) beginChange(p []byte) wire.Step {
 		return s
 	}
 	c, err := parseChangeUser(body, t.response.capabilities, t.collation)
-	if t.hasAccount() {
+	if t.hasAccount() && !t.relogin.keepsAccount(c.user) {
 		err = deny(wire.FixedAccount)
 	}
 	if err == nil && !t.service.beginChange() {
@@ -45,6 +45,11 @@ func (t *tracker) beginChange(p []byte) wire.Step {
 		return s
 	}
 	t.changing, t.toClient, t.toServer, t.keepAlive = true, 1, 0, 0
+	if t.hasAccount() {
+		t.relogin.begin(&c)
+		s.Drop = 0
+		s.Wait = true
+	}
 	t.auth.begin(&c)
 	c.capabilities |= clientPluginAuth // as in the login
 	s.Send = t.toServer.frame(c.changeUser())
@@ -82,6 +87,10 @@ func (t *tracker) proofFromServer(p []byte) wire.Step {
 	}
 	t.toServer = sequence(p[3] + 1)
 	toClient, done, err := t.auth.fromServer(body)
+	if t.hasAccount() && !done { // the question is for the proxy
+		s.Err = err
+		return s
+	}
 	if s.Err = err; t.noteFailure(&s) {
 		toClient = body // the client's answer will be replaced
 	}
@@ -91,6 +100,10 @@ func (t *tracker) proofFromServer(p []byte) wire.Step {
 		}
 		t.changing, t.failure = false, nil
 		t.service.endChange(body[0] == okPacket || parseError(body).number == accessDenied.number)
+	}
+	if t.hasAccount() {
+		s.Send = t.resultOfRelogin(toClient)
+		return s
 	}
 	s.Send = t.toClient.frame(toClient)
 	return s

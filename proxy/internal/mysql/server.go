@@ -17,6 +17,7 @@ type server struct {
 	sequence sequence
 	auth     auth
 	phase    phase
+	relogin  *relogin // nil unless the proxy has logged in for a client
 }
 
 type phase uint8

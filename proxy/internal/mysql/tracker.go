@@ -52,11 +52,12 @@ type tracker struct {
 	preparedUse wire.Use // of the last COM_STMT_PREPARE
 
 	userChange
+	relogin *relogin // nil without an account
 }
 
 func newTracker(s *Service, aliases Aliases, srv *server, c credentials) *tracker {
 	return &tracker{
-		service: s, aliases: aliases, backend: srv.backend(),
+		service: s, aliases: aliases, backend: srv.backend(), relogin: srv.relogin,
 		response: response{capabilities: c.capabilities}, userChange: userChange{auth: srv.auth, collation: c.collation},
 	}
 }
@@ -82,6 +83,8 @@ func (t *tracker) stepClient(p []byte) wire.Step {
 	case t.clientLeft > 0:
 	case len(p) < headerSize:
 		return wire.Step{}
+	case t.relogin != nil && t.relogin.pending:
+		return t.continueRelogin(p)
 	case t.changing:
 		return t.proofFromClient(p)
 	case t.clientGoesOn, t.response.upload:
