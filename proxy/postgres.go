@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -16,7 +17,17 @@ import (
 // postgresKey is a cancel key in Proxy.names. Its value is the *conn, or an *elsewhere.
 type postgresKey string
 
-func newPostgres(c *conn) wire.Handler {
+// postgresHandlers implements protocol.handlers.
+func postgresHandlers(*service) func(*conn) wire.Handler {
+	indirect := new(atomic.Bool)
+	return func(c *conn) wire.Handler {
+		h := newPostgres(c)
+		h.Indirect = indirect
+		return h
+	}
+}
+
+func newPostgres(c *conn) *postgres.Handler {
 	return &postgres.Handler{OnKey: func(key string) { c.publish(postgresKey(key), c) }}
 }
 

@@ -42,7 +42,7 @@ type protocol struct {
 var protocols = map[string]*protocol{
 	ProtocolTCP: {},
 	ProtocolSSH: {keepAlives: func() wire.Tracker { return ssh.NewTracker() }, refusal: sshrefusal.Message},
-	ProtocolPostgres: {alpn: []string{postgres.ALPN}, handlers: forAnyService(newPostgres),
+	ProtocolPostgres: {alpn: []string{postgres.ALPN}, handlers: postgresHandlers,
 		tryAccount: func(_ *service, t wire.Trial) error { return postgres.Try(t) },
 		stop:       func(*service) stopFunc { return postgres.Stop }},
 	ProtocolMySQL: {handlers: mysqlHandlers, tryAccount: func(s *service, t wire.Trial) error { return s.mysql.Try(t) },

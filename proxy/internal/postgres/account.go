@@ -32,28 +32,19 @@ func (h *Handler) startAs(s *wire.Setup) (wire.Tracker, error) {
 	if err != nil {
 		return nil, err
 	}
-	server, err := s.Dial()
+	l, err := h.logInVisibly(s, a, m)
 	if err != nil {
 		return nil, err
 	}
-	_ = server.SetDeadline(time.Now().Add(s.Timeout))
-	if err := logInAs(a, m, server, s.ServerTLS, s.Client); err != nil {
-		return nil, err
-	}
-
-	backend, welcome, err := identify(server, a, m)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", wire.ErrServer, err)
-	}
-	if err := s.Admit(server); err != nil {
+	if err := s.Admit(l.server); err != nil {
 		return nil, err
 	}
 
 	t := newTracker(h.OnKey, s.ServerTLS)
-	t.account = backend
-	t.FromServer(welcome)
+	t.account = l.backend
+	t.FromServer(l.welcome)
 	_ = s.Client.SetDeadline(time.Now().Add(startupTimeout))
-	_, err = s.Client.Write(welcome)
+	_, err = s.Client.Write(append(l.negotiation.Bytes(), l.welcome...))
 	return t, err
 }
 
@@ -113,12 +104,15 @@ func parseStartup(b []byte) (startupFields, error) {
 	return m, nil
 }
 
-// sendAs sends the message with an account in place of the client's user.
+// sendAs sends the message with an account in place of the client's user. The account's holder, if it has one, comes
+// before the client's application_name.
 func (m startupFields) sendAs(a *wire.Account, server io.Writer) error {
 	parameters := map[string]string{}
 	maps.Copy(parameters, m.parameters)
 	parameters["user"] = a.Name
-	parameters["application_name"] = strings.TrimSpace(a.Holder + " " + m.parameters["application_name"])
+	if a.Holder != "" {
+		parameters["application_name"] = nameWithHolder(a.Holder, m.parameters["application_name"])
+	}
 	return send(server, &pgproto3.StartupMessage{ProtocolVersion: m.version, Parameters: parameters})
 }
 

@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -26,6 +27,8 @@ const startupTimeout = time.Minute
 type Handler struct {
 	// OnKey is called once with the cancel key of the connection, when the server sends it.
 	OnKey func(key string)
+	// Indirect is shared by the connections of a service: its last login with a certificate has met a pooler. It may be nil.
+	Indirect *atomic.Bool
 
 	askedGSS, askedTLS bool // a client may ask for each once
 	started            bool // the client has sent its StartupMessage

@@ -197,7 +197,7 @@ func (w *witness) judge(p process) (own, possible bool) {
 		return false, false
 	}
 	// Some poolers show the real process ID, and give the backend to their next client.
-	return p.named || p.earlyEnough, !p.idle
+	return w.backend.Direct || p.named || p.earlyEnough, !p.idle
 }
 
 // terminate ends a process, unless it has begun another statement meanwhile.

@@ -30,3 +30,16 @@ func TestNobodyElsesBackendIsEnded(t *testing.T) {
 		}
 	}
 }
+
+// A statement that the client has sent ahead can begin after the end of its connection.
+func TestBackendWithTheCertificateNeedsNoName(t *testing.T) {
+	for _, direct := range []bool{false, true} {
+		w := &witness{backend: wire.Backend{Direct: direct, LoggedIn: 2}}
+		if own, _ := w.judge(process{started: 1, lateEnough: true}); own != direct {
+			t.Errorf("direct: %t, but own: %t", direct, own)
+		}
+		if own, _ := w.judge(process{started: 3, lateEnough: true}); own {
+			t.Errorf("direct: %t: a later backend with the same ID would be ended", direct)
+		}
+	}
+}

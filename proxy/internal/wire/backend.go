@@ -28,6 +28,8 @@ type Backend struct {
 	Holder   string `json:"holder,omitzero"`
 	Started  int64  `json:"started,omitzero"`   // the start of the server, by its own clock
 	LoggedIn int64  `json:"logged_in,omitzero"` // by the same clock
+	// Direct says that the backend has shown the certificate of the login. So it serves no other client.
+	Direct bool `json:"direct,omitzero"`
 }
 
 // Traceable is a Tracker whose statements can be looked for without their connection.
