@@ -216,17 +216,22 @@ func (c *conn) admit() (release func(session.Reason, error), err error) {
 		if release, err = c.register(); !errors.Is(err, session.ErrStale) {
 			return release, err
 		}
-		c.since = c.proxy.cfg.Clock.Boot()
-		s, err := c.find()
-		if err != nil {
-			return nil, err
-		}
-		c.session = &s
-		if err := c.checkPolicy(); err != nil {
+		if err := c.checkAgain(); err != nil {
 			return nil, err
 		}
 	}
 	return nil, session.Refuse(session.ReasonDenied, err)
+}
+
+// checkAgain reads the session and evaluates the policy anew.
+func (c *conn) checkAgain() error {
+	c.since = c.proxy.cfg.Clock.Boot()
+	s, err := c.find()
+	if err != nil {
+		return err
+	}
+	c.session = &s
+	return c.checkPolicy()
 }
 
 // find returns the present state of the session.

@@ -23,7 +23,8 @@ type startup struct {
 	toClient, toUpstream *link                       // nil until there is one
 	release              func(session.Reason, error) // nil until the connection is admitted
 	talk                 *conversation
-	uncount              func() // removes the connection from Proxy.starting
+	uncount              func()          // removes the connection from Proxy.starting
+	waitingSince         session.Instant // when keepWaiting was first called, or zero
 }
 
 // serve authenticates and authorises a connection, and starts the relay.
@@ -130,7 +131,7 @@ func (s *startup) startProtocol() (wire.Tracker, error) {
 		Admit:  s.admitWith,
 		Alive:  func() error { _, err := s.find(); return err },
 
-		Accounts: s.service.accountNames, Account: s.chooseAccount,
+		Accounts: s.service.accountNames, Account: s.chooseAfterWait, KeepWaiting: s.keepWaiting,
 
 		ServerTLS: to.TLS != nil, Passthrough: s.service.Passthrough && to.TLS == nil, Timeout: to.Timeout,
 	})

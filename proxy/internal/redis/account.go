@@ -15,16 +15,15 @@ import (
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
-// firstCommandTimeout is how long a silent client keeps the proxy from choosing its account. Clients that name a user
-// do so at once.
-const firstCommandTimeout = time.Second
+// waitStep is how often the proxy looks whether it should go on waiting for the first command.
+const waitStep = time.Second
 
 // defaultUser is the user of a new connection, and the only one before Redis 6.
 const defaultUser = "default"
 
 // startAs is Start for a service with accounts.
 func startAs(s *wire.Setup) (wire.Tracker, error) {
-	asked, err := namedUser(s.Client)
+	asked, err := namedUser(s)
 	if err != nil {
 		return nil, err
 	}
@@ -46,14 +45,21 @@ func startAs(s *wire.Setup) (wire.Tracker, error) {
 	return &tracker{serverTLS: s.ServerTLS, guard: &guard{a.Name, s.Accounts}}, s.Admit(server)
 }
 
-// namedUser returns the user in the client's first command, or "". It leaves the command unread.
-func namedUser(client wire.Conn) (string, error) {
-	_ = client.SetDeadline(time.Now().Add(firstCommandTimeout))
+// namedUser returns the user in the client's first command, or "". It leaves the command unread. Pools open connections
+// long before their first use, so it waits for as long as s.KeepWaiting says.
+func namedUser(s *wire.Setup) (string, error) {
+	client := s.Client
+	_ = client.SetDeadline(time.Now().Add(waitStep))
 	defer client.SetDeadline(time.Time{})
+
 	for have := 0; have <= wire.MaxLookahead; {
 		p, err := client.Peek(have + 1)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			break
+			if wait, err := s.KeepWaiting(); !wait {
+				return "", err
+			}
+			_ = client.SetDeadline(time.Now().Add(waitStep))
+			continue
 		}
 		if err != nil {
 			return "", err

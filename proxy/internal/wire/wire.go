@@ -57,6 +57,9 @@ type Setup struct {
 	Accounts []string
 	// Account chooses the account for the user name that the client has sent. For "", that is the first allowed one.
 	Account func(asked string) (*Account, error)
+	// KeepWaiting reports whether to wait longer for a client that has not named its user. Call it about once a second
+	// before Account. After false without an error, the name makes no difference.
+	KeepWaiting func() (bool, error)
 
 	ServerTLS   bool          // the server must be reached with TLS
 	Passthrough bool          // a client's own encryption and compression go to the server unread

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"errors"
+	"net"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// A client of Redis can stay silent for hours before its first command names its user. Until then, it has no connection
+// to the server, and the kernel does not know it. It counts for Service.MaxConnections and for maxStarting. This file
+// does for it what the gate does for an admitted connection.
+
+// undecidedKeepAlive finds a client that has vanished, after about as long as the default pause_timeout.
+var undecidedKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: time.Minute, Count: 30}
+
+// keepWaiting implements wire.Setup.KeepWaiting.
+func (s *startup) keepWaiting() (bool, error) {
+	if len(s.grants) == 1 || s.sharedPort {
+		return false, nil
+	}
+
+	now := s.proxy.cfg.Clock.Boot()
+	if s.waitingSince == 0 {
+		s.waitingSince = now
+		_ = s.client.SetKeepAliveConfig(undecidedKeepAlive) // fails on a closed socket only
+	}
+
+	s.mu.Lock()
+	aborted := s.cause != nil
+	s.mu.Unlock()
+	limit := s.service.MaxDuration
+	switch {
+	case aborted:
+		return false, errAborted
+	case s.proxy.isClosed(): // after an upgrade or a stop, this process admits no connection
+		return false, session.Refuse(session.ReasonDrain, nil)
+	case limit > 0 && now >= s.waitingSince.Add(limit):
+		return false, session.Refuse(session.ReasonHandshakeTime, errors.New("no command within absolute_timeout"))
+	}
+
+	_, err := s.find()
+	return err == nil, err
+}
+
+// chooseAfterWait implements wire.Setup.Account. After a wait, it asks the policy again.
+func (s *startup) chooseAfterWait(asked string) (*wire.Account, error) {
+	if s.waitingSince != 0 {
+		if err := s.checkAgain(); err != nil {
+			return nil, err
+		}
+	}
+	return s.chooseAccount(asked)
+}
+
+func (p *Proxy) isClosed() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.closed
+}
