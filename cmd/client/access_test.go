@@ -5,6 +5,7 @@ package client
 import (
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,6 +41,7 @@ func accessOf(t *testing.T, s api.Service, up *Up) *Access {
 }
 
 func TestWays(t *testing.T) {
+	t.Setenv("PGDATABASE", "")
 	up := &Up{Agent: Address{host: "db.example.com", port: DefaultPort}, Services: map[string]string{"x": "127.0.0.1:23456"}}
 	other := &Up{Agent: Address{host: "other.example.com", port: DefaultPort}, Services: up.Services}
 	for name, tc := range map[string]struct {
@@ -47,12 +49,12 @@ func TestWays(t *testing.T) {
 		up      *Up
 		want    string
 	}{
-		"postgres": {api.Service{Protocol: "postgres", Address: ":5432"}, up, `psql "host=127.0.0.1 port=23456 sslmode=disable"
-jdbc:postgresql://127.0.0.1:23456/?sslmode=disable
-psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full sslcert='DIR/cert.pem' sslkey='DIR/key.pem' sslrootcert='DIR/ca.pem'"
+		"postgres": {api.Service{Protocol: "postgres", Address: ":5432"}, up, `psql "host=127.0.0.1 port=23456 sslmode=disable dbname=postgres"
+jdbc:postgresql://127.0.0.1:23456/postgres?sslmode=disable
+psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full sslcert='DIR/cert.pem' sslkey='DIR/key.pem' sslrootcert='DIR/ca.pem' dbname=postgres"
 `},
-		"postgres by name": {api.Service{Protocol: "postgres"}, nil, `curfew connect x -- psql "host={host} port={port} sslmode=disable"`},
-		"up of another":    {api.Service{Protocol: "postgres"}, other, `curfew connect x -- psql "host={host} port={port} sslmode=disable"`},
+		"postgres by name": {api.Service{Protocol: "postgres"}, nil, `curfew connect x -- psql "host={host} port={port} sslmode=disable dbname=postgres"`},
+		"up of another":    {api.Service{Protocol: "postgres"}, other, `curfew connect x -- psql "host={host} port={port} sslmode=disable dbname=postgres"`},
 		"mysql": {api.Service{Protocol: "mysql", Address: ":3306"}, nil,
 			`mariadb --host=db.example.com --port=3306 "--ssl-cert=DIR/cert.pem" "--ssl-key=DIR/key.pem" "--ssl-ca=DIR/ca.pem" --ssl-verify-server-cert` + "\njdbc:mariadb://db.example.com:3306/?useSsl=true&sslMode=verify-full&"},
 		"redis":        {api.Service{Protocol: "redis"}, up, "redis-cli -h 127.0.0.1 -p 23456\nredis://127.0.0.1:23456\ncurfew connect x -- redis-cli -h {host} -p {port}\n"},
@@ -62,7 +64,7 @@ psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full 
 		"web, 443":     {api.Service{Protocol: "http", Host: "wiki.example.com", Address: ":443"}, nil, "https://wiki.example.com/"},
 		"step-up":      {api.Service{Protocol: "postgres", Missing: "mfa"}, up, "curfew login --service x"},
 		"postgres account": {api.Service{Protocol: "postgres", Accounts: &[]string{"-c", "$(id)", "a b"}}, up,
-			`psql "host=127.0.0.1 port=23456 sslmode=disable" -U "a b"` + "\njdbc:postgresql://127.0.0.1:23456/?sslmode=disable&user=a+b\n"},
+			`psql "host=127.0.0.1 port=23456 sslmode=disable dbname=postgres" -U "a b"` + "\njdbc:postgresql://127.0.0.1:23456/postgres?sslmode=disable&user=a+b\n"},
 		"mysql account": {api.Service{Protocol: "mysql", Accounts: &[]string{"reader"}}, nil,
 			"curfew connect x -- mariadb --host={host} --port={port} --skip-ssl -u reader\n"},
 		"ssh account":     {api.Service{Protocol: "ssh", Accounts: &[]string{"deploy"}}, up, "ssh deploy@x\n"},
@@ -135,6 +137,23 @@ func TestHostileNamesOfServices(t *testing.T) {
 		}
 		if list, err := signedIn.Services(t.Context()); (err == nil) != tc.good {
 			t.Errorf("%+v: %v, %v", tc.service, list, err)
+		}
+	}
+}
+
+func TestEnvKeepsTheUsersChoiceAmongAccounts(t *testing.T) {
+	service := api.Service{Name: "x", Protocol: "postgres", Address: ":1", Accounts: &[]string{"reader", "owner"}}
+	for _, c := range []struct{ user, database, wantUser, wantDatabase string }{
+		{"", "", "reader", "postgres"},
+		{"owner", "shop", "owner", "shop"},
+		{"alice", "", "reader", "postgres"},
+	} {
+		t.Setenv("PGUSER", c.user)
+		t.Setenv("PGDATABASE", c.database)
+		vars, err := accessOf(t, service, nil).Env()
+		if !slices.Contains(vars, Variable{"PGUSER", c.wantUser}) ||
+			!slices.Contains(vars, Variable{"PGDATABASE", c.wantDatabase}) {
+			t.Errorf("%+v: %v, %v", c, vars, err)
 		}
 	}
 }

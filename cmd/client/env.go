@@ -19,17 +19,22 @@ func (a *Access) Env() ([]Variable, error) {
 		return nil, stepUp(a.Service)
 	}
 	p := programsFor(a.Protocol)
+	var login []Variable
+	if a.Account() != "" && p.accountEnv != nil {
+		login = p.accountEnv(a)
+	}
+
 	if a.Local != "" {
 		host, port, _ := net.SplitHostPort(a.Local) // of a listener
 		vars := []Variable{{"CURFEW_HOST", host}, {"CURFEW_PORT", port}}
 		if p.env != nil {
 			vars = append(p.env(host, port), vars...)
 		}
-		return vars, nil
+		return append(vars, login...), nil
 	}
 	if p.directEnv != nil && a.Address != "" && !a.otherCA {
 		host, port := a.direct()
-		return p.directEnv(host, port, a.files), nil
+		return append(p.directEnv(host, port, a.files), login...), nil
 	}
 	return nil, &api.Error{Code: api.CodeUnavailable, Message: fmt.Sprintf("%s has no local port", a.Name), Hint: "run `curfew up` first"}
 }

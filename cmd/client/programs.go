@@ -3,8 +3,11 @@
 package client
 
 import (
+	"cmp"
 	"net"
 	"net/url"
+	"os"
+	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/shell"
@@ -19,7 +22,8 @@ type program struct {
 	env       func(host, port string) []Variable                 // with an address without TLS; nil: none
 	directEnv func(host, port string, files keyPaths) []Variable // with TLS and the user's key; nil: not possible
 
-	asAccount func(w Way, account string) string // the line of a way with a user name; nil: it takes none
+	asAccount  func(w Way, account string) string // the line of a way with a user name; nil: it takes none
+	accountEnv func(a *Access) []Variable         // for a service with accounts; nil: programs read no user name
 
 	framed bool // the protocol marks the end of each message, so programs notice one that is cut short
 }
@@ -27,7 +31,7 @@ type program struct {
 // programs has the programs for each protocol.
 var programs = map[string]program{
 	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres,
-		directEnv: directEnvPostgres, asAccount: withUser(" -U "), framed: true},
+		directEnv: directEnvPostgres, asAccount: withUser(" -U "), accountEnv: accountEnvPostgres, framed: true},
 	"mysql": {plain: plainMySQL, direct: directMySQL, connect: connectWith(plainMySQL), env: envMySQL,
 		asAccount: withUser(" -u "), framed: true},
 	"redis": {plain: plainRedis, direct: directRedis, connect: connectWith(plainRedis), env: envRedis, framed: true},
@@ -62,10 +66,27 @@ func withUser(flag string) func(Way, string) string {
 	}
 }
 
+// postgresDatabase returns the database that commands name. Without one, clients ask for a database with the name of the
+// user, which few servers have. Each new server has the database postgres.
+func postgresDatabase() string { return cmp.Or(os.Getenv("PGDATABASE"), "postgres") }
+
+func jdbcPostgres(host, port string) string {
+	return "jdbc:postgresql://" + net.JoinHostPort(host, port) + "/" + url.QueryEscape(postgresDatabase()) + "?"
+}
+
+// accountEnvPostgres keeps the user's own PGUSER if that names one of their accounts.
+func accountEnvPostgres(a *Access) []Variable {
+	user := os.Getenv("PGUSER")
+	if !slices.Contains(a.AccountNames(), user) {
+		user = a.Account()
+	}
+	return []Variable{{"PGUSER", user}, {"PGDATABASE", postgresDatabase()}}
+}
+
 func plainPostgres(host, port string) []Way {
 	// The way to the agent has TLS already.
-	return []Way{{"psql", "psql " + Quote("host="+host+" port="+port+" sslmode=disable")},
-		{"JDBC", "jdbc:postgresql://" + net.JoinHostPort(host, port) + "/?sslmode=disable"}}
+	dsn := "host=" + host + " port=" + port + " sslmode=disable dbname=" + quoteConninfo(postgresDatabase())
+	return []Way{{"psql", "psql " + Quote(dsn)}, {"JDBC", jdbcPostgres(host, port) + "sslmode=disable"}}
 }
 
 func directPostgres(host, port string, files keyPaths) []Way {
@@ -76,9 +97,10 @@ func directPostgres(host, port string, files keyPaths) []Way {
 			dsn += " " + s[0] + "=" + quoteConninfo(s[1])
 		}
 	}
+	dsn += " dbname=" + quoteConninfo(postgresDatabase())
 	settings[2][1] = files.pkcs8 // the driver reads PEM only from 42.7.9 on
 	return []Way{{"psql", "psql " + Quote(dsn)},
-		{"JDBC", "jdbc:postgresql://" + net.JoinHostPort(host, port) + "/?" + query(settings)}}
+		{"JDBC", jdbcPostgres(host, port) + query(settings)}}
 }
 
 func envPostgres(host, port string) []Variable {

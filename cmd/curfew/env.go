@@ -21,6 +21,9 @@ PostgreSQL, MYSQL_HOST and MYSQL_TCP_PORT, or REDIS_URL; and CURFEW_HOST and CUR
 They have the local port of curfew up. If that does not run, there are only the variables
 of PostgreSQL, for services with an address of their own.
 
+For PostgreSQL with accounts, PGUSER is your first account, and PGDATABASE is postgres.
+To choose another account or database, export these variables first.
+
 The exit code is 4 if your session has ended.`,
 		Example: `  eval "$(curfew env db)" && psql
   curfew env db -o json | jq -r .PGPORT`,

@@ -135,7 +135,7 @@ func usersCommands(host, fp string) []commandTest {
 		{"status", 0, "your session ends in 1h30m unless it is used; at the latest Thu 18:22 (in 12h)", ""},
 		{"status", 0, "db       psql \"host=127.0.0.1 port=5432 channel_binding=disable sslmode=require sslcert=", "note: 10.0.0.7 is shared"},
 		{"status", 0, "vault    curfew login --service vault\n", ""},
-		{"status db", 0, "jdbc:postgresql://127.0.0.1:5432/?sslmode=require&sslcert=", ""},
+		{"status db", 0, "jdbc:postgresql://127.0.0.1:5432/postgres?sslmode=require&sslcert=", ""},
 		{"status vault", 0, "vault asks for another sign-in: amr lacks\uFFFD otp", ""},
 		{"status nothing", 1, "", "`curfew status` lists"},
 		{"status db -o json", 0, `"program": "JDBC"`, ""},
