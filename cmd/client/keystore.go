@@ -178,19 +178,26 @@ func (s *Store) LoadSession() (api.Session, error) {
 func (s *Store) WipeKey() error {
 	for _, file := range []string{KeyFile, PKCS8File, PKCS12File, CertFile} {
 		path := s.Path(file)
-		if f, err := os.OpenFile(path, os.O_WRONLY, 0); err == nil {
-			// Best effort: not every file system writes in place.
-			if info, err := f.Stat(); err == nil {
-				_, _ = f.Write(make([]byte, info.Size()))
-				_ = f.Sync()
-			}
-			_ = f.Close()
-		}
+		overwrite(path)
 		if err := retryInUse(func() error { return os.Remove(path) }); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("wipe client key: %w", err)
 		}
 	}
 	return s.removeSSHFiles()
+}
+
+// overwrite fills a file with zeros. That is best effort: not every file system writes in place.
+func overwrite(path string) {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+
+	if info, err := f.Stat(); err == nil {
+		_, _ = f.Write(make([]byte, info.Size()))
+		_ = f.Sync()
+	}
 }
 
 // CurrentAgent returns the address of the agent of the last sign-in.

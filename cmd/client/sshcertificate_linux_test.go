@@ -21,7 +21,7 @@ func TestSSHCertificateGoesWithItsKey(t *testing.T) {
 	store := tunnel.agent.Store
 	expect := func(when string, stored bool) {
 		t.Helper()
-		for _, path := range []string{store.SSHCertificatePath("db"), store.Path(sshPublicKeyFile)} {
+		for _, path := range []string{store.SSHCertificatePath("db"), store.SSHKeyPath("db"), store.Path(sshPublicKeyFile)} {
 			if _, err := os.Stat(path); (err == nil) != stored {
 				t.Errorf("%s: %s: %v", when, path, err)
 			}

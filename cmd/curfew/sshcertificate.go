@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,7 +20,7 @@ import (
 )
 
 func (a *app) newSSHCertificateCmd() *cobra.Command {
-	var host string
+	var host, storedFor string
 	var match, login bool
 	cmd := &cobra.Command{
 		Use:   "ssh-certificate SERVICE",
@@ -35,6 +37,8 @@ It is 4 if your session has ended.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			name := strings.ToLower(args[0])
 			switch {
+			case c.Flags().Changed("stored-for"):
+				return a.checkStoredCertificate(host, name, storedFor)
 			case match && login:
 				return a.sshCertificateForMatch(c.Context(), host, name, client.OpenBrowser)
 			case match:
@@ -48,7 +52,29 @@ It is 4 if your session has ended.`,
 	agentFlag(cmd, &host)
 	cmd.Flags().BoolVar(&match, "match", false, "for ssh's Match exec: print only errors")
 	cmd.Flags().BoolVar(&login, "login", false, "with --match: at a terminal, sign in if the service needs that")
+	cmd.Flags().StringVar(&storedFor, "stored-for", "",
+		"for ssh's Match exec: only check that the stored certificate is for `UID:USER`")
 	return cmd
+}
+
+// checkStoredCertificate returns errQuiet unless the stored certificate for a host is for the remote user. It asks no
+// agent. For the form of remote, see remoteUserTokens.
+func (a *app) checkStoredCertificate(agentFlag, host, remote string) error {
+	uid, user, ok := strings.Cut(remote, ":")
+	if !ok {
+		return usage("--stored-for needs UID:USER, such as 1000:deploy")
+	}
+	cfg, err := a.clientConfig(cmp.Or(agentFlag, os.Getenv(agentEnv)))
+	if err != nil {
+		return errQuiet // the ProxyCommand reports it
+	}
+
+	accounts := client.OpenStore(cfg.Home, cfg.Agent).SSHAccounts(host)
+	anyUser := uid == unknownUID && len(accounts) > 0
+	if anyUser || slices.Contains(accounts, user) {
+		return nil
+	}
+	return errQuiet
 }
 
 // sshCertificateReport is the JSON of ssh-certificate. Without accounts, it has only the service.
@@ -69,7 +95,7 @@ func (a *app) sshCertificate(ctx context.Context, host, service string) error {
 		return withExitCode(err)
 	}
 	cert, err := tunnel.SSHCertificate(ctx, service)
-	report := sshCertificateReport{service, &cert, agent.Store.SSHCertificatePath(service), agent.Store.Path(client.KeyFile)}
+	report := sshCertificateReport{service, &cert, agent.Store.SSHCertificatePath(service), agent.Store.SSHKeyPath(service)}
 	line := fmt.Sprintf("the certificate for %s is in %s", strings.Join(cert.Accounts, ", "), report.CertificateFile)
 	var result error
 	if errors.Is(err, client.ErrNoAccounts) {

@@ -14,11 +14,20 @@ import (
 
 // sshLogin has the settings with which ssh logs in under an account. Tokens such as %h are those of ssh_config(5).
 type sshLogin struct {
-	MatchExec       string `json:"match_exec"`
+	MatchExec       string `json:"match_exec"`   // gets the certificate
+	AccountExec     string `json:"account_exec"` // succeeds if the certificate is for the remote user
 	IdentityFile    string `json:"identity_file"`
 	CertificateFile string `json:"certificate_file"`
 	User            string `json:"user,omitempty"` // the user's only account
 }
+
+// remoteUserTokens is the value of --stored-for in ~/.ssh/config: the local user's ID, and the remote user.
+//
+// Paramiko reads the file before it knows the remote user, and has the local one for %r. It leaves %i as it is, which
+// tells the command that the name means nothing.
+const remoteUserTokens = unknownUID + ":%r"
+
+const unknownUID = "%i"
 
 // newSSHLogin returns the settings for a host, which can be %h, or nil if none of its services has accounts.
 func newSSHLogin(agent *client.Agent, host string, services ...client.Access) *sshLogin {
@@ -36,11 +45,16 @@ func newSSHLogin(agent *client.Agent, host string, services ...client.Access) *s
 	}
 	literal := strings.NewReplacer("%", "%%")
 	path := func(file string) string { return literal.Replace(filepath.ToSlash(file)) }
+	pathOfHost := func(file func(host string) string) string {
+		return strings.Replace(path(file("\x00")), "\x00", host, 1)
+	}
+	address := literal.Replace(agent.Address.String())
 	l := &sshLogin{
-		MatchExec: "curfew ssh-certificate --agent " + quoteForMatch(literal.Replace(agent.Address.String())) +
-			" --login --match " + quoteForMatch(host),
-		IdentityFile:    path(agent.Store.Path(client.KeyFile)),
-		CertificateFile: strings.Replace(path(agent.Store.SSHCertificatePath("\x00")), "\x00", host, 1),
+		MatchExec: "curfew ssh-certificate --agent " + quoteForMatch(address) + " --login --match " + quoteForMatch(host),
+		AccountExec: "curfew ssh-certificate --agent " + quoteForMatch(address) + " --stored-for " +
+			quoteForMatch(remoteUserTokens) + " " + quoteForMatch(host),
+		IdentityFile:    pathOfHost(agent.Store.SSHKeyPath),
+		CertificateFile: pathOfHost(agent.Store.SSHCertificatePath),
 	}
 	if len(slices.Compact(users)) == 1 {
 		l.User = users[0]
@@ -56,9 +70,14 @@ func quoteForMatch(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// patternBlock is block for a command with %h. It leaves out the host names that would not stay text in a shell. On
-// Windows, that is cmd.exe, which knows no single quotes.
+// patternBlock is block for a command with %h.
 func (l *sshLogin) patternBlock(patterns ...string) string {
+	return l.block("host", withoutShellText(patterns...)...) // unlike originalhost, this tests the value of %h
+}
+
+// withoutShellText adds patterns that leave out the names that would not stay text in a shell. On Windows, that is
+// cmd.exe, which knows no single quotes.
+func withoutShellText(patterns ...string) []string {
 	special := "'"
 	if runtime.GOOS == "windows" {
 		special = " &|<>^%()"
@@ -66,11 +85,12 @@ func (l *sshLogin) patternBlock(patterns ...string) string {
 	for _, c := range special {
 		patterns = append(patterns, "!*"+string(c)+"*")
 	}
-	return l.block("host", patterns...) // unlike originalhost, this tests the value of %h
+	return patterns
 }
 
-// block returns the text for ~/.ssh/config, or nothing if l is nil. The settings apply only if the command has stored
-// a certificate. Otherwise ssh keeps its default identities.
+// block returns the text for ~/.ssh/config, or nothing if l is nil. Its first part gets a certificate, and sets the
+// default user. The second applies only if that certificate is for the remote user, because any IdentityFile turns off
+// the default identities of ssh. So other users of the host keep their keys.
 func (l *sshLogin) block(criterion string, patterns ...string) string {
 	if l == nil {
 		return ""
@@ -78,15 +98,19 @@ func (l *sshLogin) block(criterion string, patterns ...string) string {
 	quote := func(s string) string {
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(text.Clean(s)) + `"`
 	}
-	lines := []string{
-		"Match " + criterion + " " + quote(strings.Join(patterns, ",")) + " exec " + quote(l.MatchExec),
+	match := "Match " + criterion + " " + quote(strings.Join(patterns, ","))
+
+	fetch := []string{match + " exec " + quote(l.MatchExec)}
+	if l.User != "" {
+		fetch = append(fetch, "User "+quote(l.User))
+	}
+
+	use := []string{
+		match + " user " + quote(strings.Join(withoutShellText("*"), ",")) + " exec " + quote(l.AccountExec),
 		"IdentityFile " + quote(l.IdentityFile),
 		"CertificateFile " + quote(l.CertificateFile),
 		"IdentitiesOnly yes", // the keys of ssh-agent would use up the server's MaxAuthTries
 		"AddKeysToAgent no",  // there, the key would outlast its session
 	}
-	if l.User != "" {
-		lines = append(lines, "User "+quote(l.User))
-	}
-	return strings.Join(lines, "\n    ") + "\n"
+	return strings.Join(fetch, "\n    ") + "\n" + strings.Join(use, "\n    ") + "\n"
 }

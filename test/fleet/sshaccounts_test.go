@@ -36,7 +36,7 @@ func TestSSHCertificateComesFromItsHost(t *testing.T) {
 	f.settle(t)
 	expect := func(n *harness.Node, account string) {
 		t.Helper()
-		ssh := f.start(t, "ssh", "-F", config, "-G", "ssh."+n.Name)
+		ssh := f.start(t, "ssh", "-F", config, "-G", account+"@ssh."+n.Name)
 		kit.Eventually(t, "ssh has read its settings", func() bool { return exited(ssh) })
 		file := regexp.MustCompile(`certificatefile (.*)`).FindStringSubmatch(ssh.Output())
 		if file == nil {

@@ -71,6 +71,8 @@ want() { # GROUP
 			[/usr/sbin/mosquitto]=mosquitto [mosquitto_sub]=mosquitto-clients [etcd]=etcd-server [etcdctl]=etcd-client
 			[Xtigervnc]=tigervnc-standalone-server [xtigervncviewer]=tigervnc-viewer [xdotool]=xdotool [xclock]=x11-apps
 			[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
+			[/usr/lib/python3/dist-packages/paramiko/__init__.py]=python3-paramiko
+			[/usr/lib/python3/dist-packages/invoke/__init__.py]=python3-invoke
 			[spin]=spin [curl]=curl
 		)
 		environments+=([tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34")

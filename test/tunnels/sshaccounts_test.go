@@ -112,8 +112,18 @@ var outlive = flag.Bool("outlive", false, "also wait two minutes, until a stolen
 
 const denied = "Permission denied (publickey)"
 
+// withParamiko reads the settings without naming a user, and then logs in as root. Fabric does the same.
+const withParamiko = `import paramiko
+host = paramiko.SSHConfig.from_path("config").lookup("prod")
+c = paramiko.SSHClient()
+c.set_missing_host_key_policy(paramiko.AutoAddPolicy())
+c.connect("prod", username="root", sock=paramiko.ProxyCommand(host["proxycommand"]), key_filename=host["identityfile"])
+print(c.exec_command("id -un")[1].read().decode())
+c.close()`
+
 func TestSSHLogsInWithTheSessionAlone(t *testing.T) {
 	t.Parallel()
+	peers.Need(t, "/usr/lib/python3/dist-packages/paramiko/__init__.py", "/usr/lib/python3/dist-packages/invoke/__init__.py")
 	s := newAccountSite(t)
 	s.expect(s.curfew("status"), 0, "ssh root@prod")
 	for _, line := range []string{
@@ -124,6 +134,12 @@ func TestSSHLogsInWithTheSessionAlone(t *testing.T) {
 		`git init -q r && git -c core.sshCommand='ssh -F config' ls-remote "root@prod:$PWD/r"`,
 		"seq 4 | xargs -P4 -n1 ssh -nF config root@prod echo",
 		"ssh -F config -i " + s.box.Key + " box true",
+		`ssh -GF config rescue@prod >out && grep -qx 'identityfile ~/.ssh/id_ed25519' out && grep -qx 'identitiesonly no' out`,
+		`ssh -GF config "x';touch hacked;'@prod" >out 2>&1; ! test -e hacked`,
+		"LOGNAME=alice /usr/bin/python3 -c '" + withParamiko + "' | grep -x root",
+		// The settings of earlier releases name these files.
+		"ssh -F plain -oIdentitiesOnly=yes -i curfew/*/key.pem -oCertificateFile=$(echo curfew/*/ssh/prod-cert.pub) " +
+			s.prod.at() + " true",
 		"! curfew ssh-certificate --match box >out 2>&1 && ! test -s out",
 		`ssh-agent sh -ec 'for k in $(seq 7); do ssh-keygen -qN "" -t ed25519 -f k$k; ssh-add -q k$k; done
 			ssh -F config root@prod true'`,
@@ -196,7 +212,7 @@ func TestSSHAccountsEndWithTheSession(t *testing.T) {
 	s.expect(s.sh(restore+stolen+"-oProxyCommand='curfew connect --stdio prod' root@prod true"), 255, "laptop stolen")
 	s.expect(s.sh(restore+"curfew ssh-certificate prod"), 4, "laptop stolen")
 	s.expect(s.sh(restore+"ssh -F config -MS socket -oControlPersist=60 root@prod true"), 255, "laptop stolen")
-	s.expect(s.sh("find curfew -name '*.pub' -o -name key.pem | wc -l | grep -x 0"), 0, "")
+	s.expect(s.sh("find curfew -name '*.pub' -o -name key.pem -o -name prod | wc -l | grep -x 0"), 0, "")
 
 	const ssh = "ssh -nF config root@prod echo hello"
 	r := s.run(s.sh("script -qec '" + ssh + " & " + ssh + " & " + ssh + "; wait' /dev/null"))
