@@ -5,6 +5,8 @@ package databases
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -78,7 +80,37 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 			plain.accounts += passwordAccount(u.name, file)
 		}
 	}
-	a := f.startAgent(t, harness.Config{}, withTLS, plain, wrong)
+	lateFile := filepath.Join(t.TempDir(), "token")
+	writeFile(t, lateFile, "")
+	late := service{name: "late", tls: true, accounts: passwordAccount(users[0].name, lateFile)}
+	a := f.startAgent(t, harness.Config{}, withTLS, plain, wrong, late)
+
+	t.Run("BadFileDisablesOnlyItsAccount", func(t *testing.T) {
+		c := a.newClient(t, cell{ownPort, late}).asking(users[0].name)
+		wantDisabled := func() {
+			t.Helper()
+			c.wantRefusal(t, "is disabled, because its password_file cannot be used")
+			if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "this disables the account") {
+				t.Errorf("status: %+v", status)
+			}
+		}
+		wantDisabled()
+		if res := a.Curfew(t, "config", "check", a.ConfigPath()); res.Code != 0 || !strings.Contains(res.Stderr, "is empty") {
+			t.Errorf("config check: %+v", res)
+		}
+
+		writeFile(t, lateFile, stored)
+		c.waitAccount(t, users[0].name)
+		if status := a.Curfew(t, "status"); strings.Contains(status.Stdout, "this disables") {
+			t.Errorf("status after the repair: %+v", status)
+		}
+
+		if err := os.Remove(lateFile); err != nil {
+			t.Fatal(err)
+		}
+		a.MustCurfew(t, "reload", "--run", filepath.Join(a.Dir, "run"))
+		wantDisabled()
+	})
 
 	t.Run("EachMethodWorks", func(t *testing.T) {
 		for _, at := range []cell{{ownPort, withTLS}, {localPort, plain}} {
@@ -88,10 +120,19 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 					f.coolCache(t)
 					c.asking(u.name).wantAccount(t, u.name)
 					c.as(peers.Account{User: u.name, Password: leftover}).wantAccount(t, u.name)
+					if f.protocol == "mysql" {
+						f.coolCache(t)
+						c.asking(u.name).wantSameUserAgain(t, u.name)
+					}
 				}
 			}
 		}
 	})
+	if f.protocol == "postgres" {
+		t.Run("NameBeginsWithThePerson", func(t *testing.T) {
+			a.newStaff(t, cell{ownPort, withTLS}, intern).asking(users[0].name).wantPersonInName(t)
+		})
+	}
 	name := users[0].name
 	t.Run("WrongPasswordIsExplained", func(t *testing.T) {
 		// The client's own password is right, and must not reach the server.
@@ -109,21 +150,59 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 	t.Run("ChangedFileCutsNothing", func(t *testing.T) {
 		c := a.newClient(t, cell{ownPort, withTLS}).asking(name)
 		idle := c.stay(t)
+		var pooled *mysqlConn
+		if f.protocol == "mysql" {
+			pooled = logInToMySQL(t, c, 0)
+		}
 		wantKillCancels(t, c, func() {
 			f.admin().mustRun(t, fmt.Sprintf(changePassword[f.protocol], name, "changed"))
 			writeFile(t, file, "changed\n")
-			harness.Eventually(t, "the new password to be in use", func() error {
-				if got := c.whoAmI(t); got != name {
-					return errors.New(got)
-				}
-				return nil
-			})
+			c.waitAccount(t, name)
 			idle.wantOpen(t)
+			if pooled != nil {
+				pooled.write(0, "\x11"+name+"\x00\x00shop\x00\x2d\x00mysql_native_password\x00")
+				if result := pooled.read(); result[0] != 0 {
+					t.Errorf("a change to the same user has not got the new password: %q", result)
+				}
+			}
 		})
 	})
 	if strings.Contains(a.Log(), stored) {
 		t.Error("the agent has logged the password")
 	}
+}
+
+// waitAccount waits until a new connection gets an account.
+func (c *client) waitAccount(t *testing.T, account string) {
+	t.Helper()
+	harness.Eventually(t, "a login as "+account, func() error {
+		if got := c.whoAmI(t); got != account {
+			return errors.New(got)
+		}
+		return nil
+	})
+}
+
+// testCancelAsFollowsItsFile has an agent that starts before the file of cancel_as exists.
+func testCancelAsFollowsItsFile(t *testing.T, f *accountFixture) {
+	file := filepath.Join(t.TempDir(), "token")
+	s := service{name: "db", tls: true, noCancelAs: true,
+		extra: fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Canceller.User, file)}
+	a := f.startAgent(t, harness.Config{}, s)
+	if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "this disables cancel_as of db") {
+		t.Errorf("status: %+v", status)
+	}
+
+	s.noCancelAs = false // the kill must now cancel
+	wantKillCancels(t, a.newClient(t, cell{ownPort, s}), func() {
+		writeFile(t, file, peers.Canceller.Password)
+		harness.Eventually(t, "the password to be in use", func() error {
+			if !strings.Contains(a.Log(), "passwords renewed") {
+				return errors.New("not in the log")
+			}
+			return nil
+		})
+	})
 }
 
 func testMD5IsRefused(t *testing.T, f *fixture) {
