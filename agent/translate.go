@@ -44,10 +44,12 @@ func (r *runtimeConfig) proxyServices() ([]proxy.Service, error) {
 			Passthrough: s.Passthrough, CountKeepAlives: s.CountKeepAlives, PauseTimeout: s.PauseTimeout,
 		}
 		for _, a := range s.Accounts {
-			list[i].Accounts = append(list[i].Accounts, proxy.Account{Name: a.Name, Password: r.Password(a.PasswordFile)})
+			account := proxy.Account{Name: a.Name, Password: r.Password(a.PasswordFile)}
+			account.AwaitsPassword = a.PasswordFile != "" && account.Password == ""
+			list[i].Accounts = append(list[i].Accounts, account)
 		}
 		if a := s.CancelAs; a != nil {
-			list[i].CancelUser, list[i].CancelPassword = a.User, config.PasswordIn(r.FileContents[a.PasswordFile])
+			list[i].CancelUser, list[i].CancelPassword = a.User, r.Password(a.PasswordFile)
 		}
 	}
 	return list, nil
