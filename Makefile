@@ -15,7 +15,7 @@
 # make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (three hours)
 # make mutants      removes one promise at a time from the code: a test must notice (up to an hour)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12, and on arm64 (over an hour)
-# make kubernetes   the commands of the Kubernetes guide, on a real cluster in virtual machines (micromamba, 20 minutes)
+# make kubernetes   the commands of the Kubernetes guide, on a real cluster in virtual machines (micromamba, half an hour)
 # make wine         the Windows program under Wine, against a real agent (minutes)
 # make pictures     the pictures in the documents
 # make bench        speed beside HAProxy, nginx, ssh -L and ss -K, as ratios in one run (half an hour)

@@ -45,6 +45,29 @@ for port in "" 9443; do
 		fail "the Service lacks the port of the url"
 done
 
+has() { # VALUES TEXT
+	[[ $(render "$1") == *"$2"* ]] || fail "$1 makes no \"$2\""
+}
+checksum() { render "$1" | grep -o 'checksum/config[^}]*'; }
+with_client_id() { # YAML
+	helm template curfew "${chart[@]}" --set "$gateway" -f - 2>&1 <<<"gateway: {config: {providers: [{client_id: $1}]}}" || true
+}
+
+[ "$(checksum "$gateway,gateway.replicas=2")" = "$(checksum "$gateway,gateway.replicas=5")" ] ||
+	fail "scaling restarts the gateways"
+[ "$(checksum "$gateway")" != "$(checksum "$gateway:9443")" ] || fail "a new configuration restarts no gateway"
+has "$gateway,enabled=true" "unhealthyPodEvictionPolicy: AlwaysAllow"
+has "$connector" "httpGet: {path: /readyz, port: 8080}"
+has "$connector,connector.readyPort=0" minReadySeconds
+[[ $(helm template curfew "${chart[@]}" --set "$gateway" -f "${chart[0]}/values-aws-nlb.yaml") == *'loadBalancerClass: "service'* ]] ||
+	fail "the values for Amazon's NLB set no class"
+
+for id in 123456789012345678 1234567890.1234567890 123456789012345678901234; do
+	[[ $(with_client_id "$id") == *"put gateway.config.providers.0.client_id in quotes"* ]] || fail "$id is rounded"
+	[[ $(with_client_id "'$id'") == *"client_id: \"$id\""* ]] || fail "$id in quotes is changed"
+done
+[[ $(with_client_id 123456789012345) == *"client_id: 123456789012345"$'\n'* ]] || fail "a short number is changed"
+
 refuses gateway.enabled=false "nothing to install"
 refuses "$gateway,image=" "set image"
 refuses gateway.enabled=true "set gateway.config.url"
@@ -55,5 +78,6 @@ refuses "$gateway,gateway.config.cluster.size=2" "delete gateway.config.cluster.
 refuses "$gateway,gateway.podMonitor.enabled=true" "needs gateway.metrics.enabled"
 refuses "$gateway,gateway.config.cluster.serve_removed=true" "delete gateway.config.cluster.serve_removed"
 refuses "$gateway,gateway.service.type=ClusterIP,gateway.service.nodePort=30000" "needs the type"
+refuses "$gateway,gateway.service.type=NodePort,gateway.service.loadBalancerClass=a" "needs the type"
 refuses connector.enabled=true "set connector.allow"
 refuses "$connector,connector.allow={db}" "not HOST:PORT"

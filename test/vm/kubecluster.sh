@@ -82,14 +82,14 @@ start_control_plane() {
 }
 
 # balance does what a cloud does for a Service of the type LoadBalancer: it gives it an address, and routes that to the
-# nodes that pass the health check.
+# nodes that pass the health check. It looks for a new Service when the file $work/balanced is deleted.
 balance() {
-	local port given='' n hops
+	local port n hops
 	while sleep 2; do
-		if [ -z "$given" ]; then
+		if [ ! -e "$work/balanced" ]; then
 			port=$(kubectl -n curfew patch service curfew-gateway --subresource status -o 'jsonpath={.spec.healthCheckNodePort}' \
 				-p "status: {loadBalancer: {ingress: [{ip: $balancer}]}}") || continue
-			given=yes
+			touch "$work/balanced"
 		fi
 		hops=()
 		for n in 1 2 3; do

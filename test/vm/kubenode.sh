@@ -14,7 +14,7 @@ sysctl -q net.ipv4.ip_forward=1
 rm -f /etc/resolv.conf
 echo "nameserver $2" >/etc/resolv.conf
 mkdir -p /etc/cni/net.d
-mkdir -m 777 /srv/volume{1,2} # the mode of common provisioners
+mkdir -m 777 /srv/volume{1..5} # the mode of common provisioners
 
 cat >/etc/cni/net.d/ptp.conflist <<END
 {"cniVersion": "1.0.0", "name": "ptp", "plugins": [{"type": "ptp",

@@ -1,19 +1,24 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs the commands of docs/guides/kubernetes.md on a real cluster with two nodes, as root. It needs neither KVM nor a
+# Runs the commands of docs/guides/kubernetes.md on a real cluster with up to three nodes, as root. It needs neither KVM nor a
 # registry. After a failure, the logs are in dist/kubernetes.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 repository=$PWD guide=$PWD/docs/guides/kubernetes.md tools=/opt/curfew-test-kubernetes/bin
+release=8a8cc5f2 # the first one with a chart
 
-# build_images writes two versions of the product, and the image that holds the namespaces of a pod.
+# build_images writes the image of the release as version 1.0, that of this tree as 1.1, and the image that holds the
+# namespaces of a pod.
 build_images() {
-	local version pod=(podman --root "$work/podman" --runroot "$work/podman-run" --storage-driver vfs)
-	for version in 1.1 1.0; do
-		VERSION=$version.0 CLIENTS='' packaging/build.sh --image amd64 >/dev/null
-		cp dist/*.oci.tar "$work/images/curfew:$version"
-	done
+	local pod=(podman --root "$work/podman" --runroot "$work/podman-run" --storage-driver vfs)
+	git clone -q --shared --no-checkout . "$work/release"
+	git -C "$work/release" checkout -q "$release"
+	VERSION=1.0.0 CLIENTS='' "$work/release/packaging/build.sh" --image amd64 >/dev/null
+	cp "$work"/release/dist/*.oci.tar "$work/images/curfew:1.0"
+	VERSION=1.1.0 CLIENTS='' FORMATS=deb packaging/build.sh --image amd64 >/dev/null
+	cp dist/*.oci.tar "$work/images/curfew:1.1"
+
 	cp dist/amd64/* "$(command -v busybox)" "$work/bin/"
 	tar -C "$work" -c bin/busybox | "${pod[@]}" import -q -c 'CMD ["/bin/busybox", "sleep", "30d"]' - sandbox >/dev/null
 	"${pod[@]}" save -q --format oci-archive -o "$work/sandbox.tar" sandbox
@@ -54,12 +59,15 @@ keep_logs() {
 	echo "kubernetes: FAILED; the logs are in dist/kubernetes" >&2
 }
 
+# The guide installs version 1.0. That is this tree, except in the test of an upgrade.
+version=1.1
+
 # fill_in replaces the examples that a reader replaces, too. Nobody is there to confirm a fingerprint, and the nodes
 # are slow.
 fill_in() {
-	sed -E 's/registry\.example\.com/localhost/; s/curfew\.example\.com/curfew.test/; s/\bdba\b/demo/
+	sed -E -e 's/registry\.example\.com/localhost/; s/curfew\.example\.com/curfew.test/; s/\bdba\b/demo/
 		s|https://login\.example\.com|http://127.0.0.1:9000|; s/(replicas|size): 3/\1: 2/; s/^curfew login .*/& --accept-new/
-		s/ --wait/& --timeout 14m/; s/curfew kill .*/& --wait 1m/'
+		s/ --wait/& --timeout 14m/; s/curfew kill .*/& --wait 1m/' -e "s/curfew:1\.0/curfew:$version/"
 }
 
 # block prints the block of the guide that has a name after its language.
@@ -83,16 +91,18 @@ sleeping() { [ "$(psql -h "$host" -Atc "select count(*) from pg_stat_activity wh
 node_of() { kubectl -n curfew get pod "$1" -o 'jsonpath={.spec.nodeName}'; }
 pod_on() { kubectl -n curfew get pods --field-selector "spec.nodeName=$1" -o name; }
 balanced() { [ "$(ip route show "$balancer" | grep -c nexthop)" = 2 ]; }
+containers() { kubectl -n curfew get pods "$@" -o 'jsonpath={.items[*].status.containerStatuses[*].containerID}'; }
+connectors_are() { kubectl -n connector wait --for "condition=Ready=$1" pods --all --timeout 0; }
 
-two_authorities() { # POD VERSION
-	at "$1" nodes -o json | jq -e --arg version "$2" '[.nodes[] | select(.state != "removed")] | debug |
-		length == 2 and all(.ready and .role == "authority" and .version == $version)'
+authorities() { # POD VERSION NUMBER
+	at "$1" nodes -o json | jq -e --arg version "$2" --argjson n "$3" '[.nodes[] | select(.state != "removed")] | debug |
+		length == $n and all(.ready and .role == "authority" and .version == $version)'
 }
 
 # one_cluster waits until both gateways serve, and checks that clients know them as before.
 one_cluster() { # VERSION
 	local pod
-	eventually two_authorities curfew-gateway-1 "$1"
+	eventually authorities curfew-gateway-1 "$1" 2
 	for pod in curfew-gateway-{0,1}; do
 		known=${known:-$(fingerprint "$pod")}
 		expect "the fingerprint of $pod" "$(fingerprint "$pod")" "$known"
@@ -100,7 +110,7 @@ one_cluster() { # VERSION
 	eventually balanced
 }
 
-# start_servers starts the provider, and PostgreSQL behind the Service db.prod. It also adds two volumes, which are empty
+# start_servers starts the provider, and PostgreSQL behind the Service db.prod. It also adds volumes, which are empty
 # on each new node.
 start_servers() {
 	local n bin as=(setpriv --reuid postgres --regid postgres --clear-groups env -C /)
@@ -119,7 +129,7 @@ start_servers() {
 		{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: db, labels: {kubernetes.io/service-name: db}},
 		 addressType: IPv4, ports: [{port: 5432}], endpoints: [{addresses: [$host]}]}
 	END
-	for n in 1 2; do
+	for n in {1..5}; do
 		kubectl create -f - <<-END
 			---
 			{apiVersion: v1, kind: PersistentVolume, metadata: {name: volume$n},
@@ -132,7 +142,7 @@ test_install() {
 	echo demo >client-secret
 	block values >values.yaml
 	play install
-	one_cluster 1.0.0
+	one_cluster 1.1.0
 	play login
 	curl -fsS "http://${host}1:9464/metrics" | grep -c ^curfew_
 	! helm -n curfew template curfew packaging/helm/curfew -f values.yaml -s templates/secret.yaml |
@@ -146,8 +156,9 @@ test_install() {
 test_connector() {
 	block service >>values.yaml
 	play token
-	one_cluster 1.0.0
+	one_cluster 1.1.0
 	play connector
+	[[ $(at curfew-gateway-0 connectors) =~ east\ +connected ]] || fail "the pods are ready, but not connected"
 	eventually query db.east 'select 1'
 	[[ $(query db.east 'select inet_client_addr()') == 10.81.* ]] || fail "the connection is not from a connector's pod"
 }
@@ -178,11 +189,19 @@ session_works() {
 	eventually query db.east 'select 1'
 }
 
-test_new_image() {
-	sed -i 's/curfew:1.0/curfew:1.1/' values.yaml
-	play upgrade
-	kubectl -n connector exec deployment/curfew-connector -- curfew version | grep -F 1.1.0
+# test_scale adds a gateway on a third node, and removes it again. The others must keep their containers.
+test_scale() {
+	local before
+	before=$(containers curfew-gateway-{0,1})
+	add_nodes node3
+	sed -i 's/replicas: 2/replicas: 3/' values.yaml
+	play scale
+	eventually authorities curfew-gateway-2 1.1.0 3
+
+	sed -i 's/replicas: 3/replicas: 2/' values.yaml
+	play shrink 's/gateway-3/gateway-2/'
 	one_cluster 1.1.0
+	expect "the containers after scaling" "$(containers curfew-gateway-{0,1})" "$before"
 	session_works
 }
 
@@ -195,19 +214,43 @@ test_replace() {
 	at curfew-gateway-1 kill --subject backup || status=$?
 	expect "the status of a kill without $lost" "$status" 3
 	play replace "s/node1/$lost/"
-	add_nodes node3
 	eventually kubectl -n curfew wait --for 'jsonpath={.spec.nodeName}=node3' pod/curfew-gateway-0
 	one_cluster 1.1.0
 	at curfew-gateway-0 locks | grep mallory
 	session_works
 }
 
-test_uninstall() {
+test_uninstall() { # [SED-SCRIPT]
 	local node
-	play uninstall
+	play uninstall "${1:-}"
+	rm "$work/balanced"
 	for node in $(kubectl get nodes -o 'jsonpath={.items[*].metadata.name}'); do
 		expect "what is left on $node" "$(guest "$node" 'pgrep -a curfew; find /sys/fs/bpf -type f -path "*curfew*"')" ""
 	done
+}
+
+# test_upgrade installs the release with its own chart, and upgrades both to this tree.
+test_upgrade() {
+	local version=1.0 old_chart="s|packaging/helm|$work/release/&|"
+	known=
+	rm -rf .config/curfew
+	{ block values && block service; } >values.yaml
+	play install "$old_chart"
+	one_cluster 1.0.0
+	play login
+	play token '/^helm/d'
+	play connector "$old_chart"
+	at curfew-gateway-0 lock --subject mallory --reason "has left" --wait 1m
+
+	sed -i 's/curfew:1.0/curfew:1.1/' values.yaml
+	play upgrade
+	kubectl -n connector exec deployment/curfew-connector -- curfew version | grep -F 1.1.0
+	one_cluster 1.1.0
+	at curfew-gateway-0 locks | grep mallory
+	session_works
+
+	helm -n curfew uninstall curfew --wait --timeout 14m
+	eventually connectors_are false
 }
 
 # test_daemonset also has a node with Windows. The rollout would never end with a pod for it.
@@ -219,7 +262,7 @@ test_daemonset() {
 	fill_in <packaging/kubernetes/curfew.yaml | sed -E 's/#(cluster|metrics)/\1/' >curfew.yaml
 	play daemonset
 	pod=$(pod_on node3)
-	eventually two_authorities "$pod" 1.0.0
+	eventually authorities "$pod" 1.1.0 2
 	curl -fsS "http://${host}3:9464/metrics" | grep -c ^curfew_
 	known=$(fingerprint "$(pod_on "$lost")")
 	power_off "$lost"
@@ -244,10 +287,12 @@ ln -s "$repository/packaging" .
 test_install
 test_connector
 test_kill
-test_new_image
+test_scale
 test_replace
 test_kill
 test_uninstall
+test_upgrade
+test_uninstall '/helm -n curfew/d'
 test_daemonset
 expect "the blocks that were played" "$(sort -u "$work/played")" "$(sed -n 's/^```sh //p' "$guide" | sort)"
 trap - EXIT

@@ -2,6 +2,8 @@
 #
 # Enable gateway, connector or both; see docs/guides/kubernetes.md.
 
+enabled: true # for the condition of a parent chart; this chart does not read it
+
 image: "" # required, with its tag or digest
 imagePullPolicy: IfNotPresent
 imagePullSecrets: [] # such as {name: registry}
@@ -10,7 +12,7 @@ gateway:
   enabled: false
   replicas: 3 # at least 2; each needs a node of its own
   # The agents' configuration, with at least url: docs/reference/configuration.md. The chart sets name, listen, metrics,
-  # the directories, and how the cluster forms.
+  # the directories, and how the cluster forms. Put IDs in quotes, or Helm takes 0123 and 1.10 for numbers.
   config: {}
   # false: a change of config restarts no pod. Run curfew reload in each, once the kubelet has updated the file.
   restartOnChange: true
@@ -28,6 +30,7 @@ gateway:
     port: 0 # 0: that of url
     nodePort: 0 # 0: any
     annotations: {}
+    loadBalancerClass: "" # default: that of the cluster; values-aws-nlb.yaml has an example
     loadBalancerSourceRanges: [] # they do not guard the nodes' own port
   storage: # for sessions, locks and the audit trail; Kubernetes refuses later changes here
     size: 4Gi
@@ -53,6 +56,7 @@ connector:
   replicas: 2
   tokenSecret: curfew-connector # a Secret whose key token is from: curfew cluster token --connector NAME
   allow: [] # required: each HOST:PORT that the gateways may reach
+  readyPort: 8080 # of the pod, for its readiness probe; 0: none, for an image that lacks --ready-listen
   runAsUser: 28444 # null lets OpenShift choose
   resources:
     requests: {cpu: 10m, memory: 32Mi}

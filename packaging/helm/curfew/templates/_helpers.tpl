@@ -42,3 +42,16 @@ imagePullSecrets: {{ toJson . }}
 {{- end }}
 {{- mergeOverwrite (deepCopy $g.config) $own | toYaml }}
 {{- end }}
+
+{{- /* Fails if Helm may have rounded a number in a value. This takes a list: the value's path, and the value. */}}
+{{- define "curfew.checkNumbers" -}}
+{{- $path := first . }}
+{{- $value := index . 1 }}
+{{- if or (kindIs "map" $value) (kindIs "slice" $value) }}
+  {{- range $key, $inner := $value }}
+    {{- include "curfew.checkNumbers" (list (printf "%s.%v" $path $key) $inner) }}
+  {{- end }}
+{{- else if and (kindIs "float64" $value) (regexMatch "([0-9][.]?){16}|e" (toJson $value)) }}
+  {{- fail (printf "put %s in quotes: Helm rounds a number with more than 15 digits" $path) }}
+{{- end }}
+{{- end }}

@@ -9,6 +9,7 @@ metadata:
   {{- include "curfew.metadata" (list $ $name) | nindent 2 }}
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow # a pod that crashes must not block the drain of its node
   selector:
     matchLabels:
       {{- include "curfew.selector" (list $ $name) | nindent 6 }}

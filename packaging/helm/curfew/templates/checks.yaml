@@ -28,6 +28,10 @@
   {{- if and $g.service.loadBalancerSourceRanges (ne $g.service.type "LoadBalancer") }}
     {{- fail "gateway.service.loadBalancerSourceRanges needs the type LoadBalancer" }}
   {{- end }}
+  {{- if and $g.service.loadBalancerClass (ne $g.service.type "LoadBalancer") }}
+    {{- fail "gateway.service.loadBalancerClass needs the type LoadBalancer" }}
+  {{- end }}
+  {{- include "curfew.checkNumbers" (list "gateway.config" $g.config) }}
   {{- if and $g.podMonitor.enabled (not $g.metrics.enabled) }}
     {{- fail "gateway.podMonitor needs gateway.metrics.enabled" }}
   {{- end }}

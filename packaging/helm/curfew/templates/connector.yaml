@@ -1,6 +1,7 @@
 {{- /* SPDX-License-Identifier: Apache-2.0 */}}
 {{- if .Values.connector.enabled }}
 {{- $c := .Values.connector }}
+{{- $readyPort := int (dig "readyPort" 8080 $c) }}
 {{- $part := list . "connector" }}
 apiVersion: apps/v1
 kind: Deployment
@@ -9,8 +10,9 @@ metadata:
   {{- include "curfew.metadata" $part | nindent 2 }}
 spec:
   replicas: {{ $c.replicas }}
-  # A connector has no port for a probe. One that cannot join exits in this time, and the old pods stay.
-  minReadySeconds: 45
+  {{- if not $readyPort }}
+  minReadySeconds: 45 # a connector that cannot join exits in this time, and the old pods stay
+  {{- end }}
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 100%}
   selector:
@@ -41,6 +43,13 @@ spec:
             {{- range $c.allow }}
             - {{ printf "--allow=%s" . | quote }}
             {{- end }}
+          {{- with $readyPort }}
+            - --ready-listen=:{{ . }}
+          readinessProbe:
+            httpGet: {path: /readyz, port: {{ . }}}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          {{- end }}
           env:
             - {name: CURFEW_JOIN, valueFrom: {secretKeyRef: {name: {{ quote $c.tokenSecret }}, key: token}}}
             {{- range $c.env }}

@@ -28,7 +28,10 @@ spec:
     metadata:
       labels:
         {{- include "curfew.selector" $part | nindent 8 }}
-      {{- $restart := dict "checksum/config" (include "curfew.config" . | sha256sum) }}
+      {{- /* Only a gateway that starts reads the cluster's size, so scaling restarts none. */}}
+      {{- $config := include "curfew.config" . | fromYaml }}
+      {{- $_ := unset $config.cluster "size" }}
+      {{- $restart := dict "checksum/config" (toJson $config | sha256sum) }}
       annotations: {{ merge (ternary $restart dict $g.restartOnChange) (default dict $g.podAnnotations) | toJson }}
     spec:
       {{- include "curfew.pod" $part | nindent 6 }}

@@ -13,6 +13,9 @@ spec:
   {{- if ne $service.type "ClusterIP" }}
   externalTrafficPolicy: Local # keeps the addresses of clients
   {{- end }}
+  {{- with $service.loadBalancerClass }}
+  loadBalancerClass: {{ quote . }}
+  {{- end }}
   {{- with $service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
