@@ -8,6 +8,7 @@ import (
 	"go/constant"
 	"go/types"
 	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -21,7 +22,14 @@ import (
 // be downloaded.
 func (l lists) addSource(t *testing.T, dir string) {
 	config := &packages.Config{Dir: dir, Mode: packages.LoadSyntax, Env: append(os.Environ(), "CGO_ENABLED=0")}
-	all := must(packages.Load(config, "./agent/...", "./bpf/...", "./cmd/...", "./gossip/...", "./proxy/..."))(t)
+	patterns := []string{"./agent/...", "./bpf/...", "./cmd/...", "./gossip/...", "./proxy/..."}
+	for _, withFormats := range []string{"./internal/dialout", "./internal/keyhome"} { // earlier releases lack them
+		if _, err := os.Stat(filepath.Join(dir, withFormats)); err == nil {
+			patterns = append(patterns, withFormats)
+		}
+	}
+
+	all := must(packages.Load(config, patterns...))(t)
 	for _, p := range all {
 		if len(p.Errors) > 0 {
 			t.Fatal(p.Errors)
@@ -30,7 +38,7 @@ func (l lists) addSource(t *testing.T, dir string) {
 		if name == "cmd/internal/demo" {
 			continue // it plays a provider and a user, whose routes and files are not ours
 		}
-		if p.Name != "main" && !strings.Contains(name+"/", "/internal/") {
+		if p.Name != "main" && !strings.Contains("/"+name+"/", "/internal/") {
 			l.add("packages", name)
 			l.addNames(name, p.Types.Scope())
 		}
@@ -105,7 +113,7 @@ func (l lists) addKeys(prefix string, typ types.Type) {
 // are listed without a name or a package, so that they can be renamed and moved.
 func (l lists) addFields(pkg string, parent ast.Node, s *types.Struct) {
 	owner := "private"
-	if spec, ok := parent.(*ast.TypeSpec); ok && spec.Name.IsExported() && !strings.Contains(pkg, "/internal/") {
+	if spec, ok := parent.(*ast.TypeSpec); ok && spec.Name.IsExported() && !strings.Contains("/"+pkg, "/internal/") {
 		owner = pkg + "." + spec.Name.Name
 	}
 	if !strings.Contains(s.String(), `json:\"`) {

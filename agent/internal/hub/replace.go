@@ -19,7 +19,9 @@ import (
 
 const (
 	// replaceAfter is how long a connector must be away. One that has just joined is away for a moment, too.
-	replaceAfter = 5 * time.Second
+	replaceAfter = 2 * time.Second
+	// removalShows is how long other members may still list a connector after its removal.
+	removalShows = 5 * time.Second
 	// maxReplacements keeps half of the cluster's removals for its operators.
 	maxReplacements = 9000
 )
@@ -46,7 +48,7 @@ func (h *Hub) makeRoom(c dialout.Claims, join *rate.Limiter) error {
 	}
 
 	removing := laterError{fmt.Errorf("the earlier connector %s is being removed", c.Name)}
-	if last := time.Unix(int64(c.Generation), 0); now.Sub(last).Abs() < replaceAfter { // see dialout.Generation.Next
+	if last := time.Unix(int64(c.Generation), 0); now.Sub(last).Abs() < removalShows { // see dialout.Generation.Next
 		return removing
 	}
 	if len(h.cfg.Identity.RemovedSince(time.Time{}, maxReplacements)) == maxReplacements {

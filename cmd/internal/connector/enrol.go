@@ -129,6 +129,9 @@ func (c *connector) join(own *state, t dialout.Token, name string) error {
 				"check that this host reaches one of "+strings.Join(t.Addresses, ", ")+", and that an authority runs")
 		}
 		c.warn("not joined yet", err, "addresses", t.Addresses)
+		if w.Error != "" { // a member answers, and the name may be free in a moment
+			backoff = min(backoff, time.Second)
+		}
 	}
 	return c.ctx.Err()
 }
