@@ -25,6 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/upstreamcert"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -72,6 +73,9 @@ func (r *runtimeConfig) upstreamTLS(s config.Service) (*tls.Config, error) {
 		if !c.RootCAs.AppendCertsFromPEM(r.FileContents[u.CA]) {
 			return nil, fmt.Errorf("%s has no certificate", u.CA)
 		}
+	}
+	if u.CAOnly {
+		upstreamcert.CheckAuthorityOnly(c)
 	}
 	if u.Certificate != "" {
 		pair, err := tls.X509KeyPair(r.FileContents[u.Certificate], r.FileContents[u.Key])

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/upstreamcert"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
@@ -63,7 +64,7 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 		conn := tls.Client(up.Conn, config)
 		if err := conn.HandshakeContext(ctx); err != nil {
 			up.Close()
-			return nil, upstreamRefusal(session.ReasonUpstreamTLS, err)
+			return nil, upstreamRefusal(session.ReasonUpstreamTLS, upstreamcert.Explain(err))
 		}
 		up.Conn = conn
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/curfew-proxy/curfew/internal/upstreamcert"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -129,7 +130,7 @@ func (l *link) StartTLS() (tls.ConnectionState, error) {
 	}
 	state, err := l.dialTLS()
 	if err != nil {
-		err = fmt.Errorf("%w: %w", wire.ErrServerTLS, l.noteDistrust(err))
+		err = fmt.Errorf("%w: %w", wire.ErrServerTLS, l.noteDistrust(upstreamcert.Explain(err)))
 	}
 	return state, err
 }

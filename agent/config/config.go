@@ -274,4 +274,5 @@ type UpstreamTLS struct {
 	Certificate string `yaml:"certificate" file:"pair"` // PEM, the agent's client certificate
 	Key         string `yaml:"key" file:"pair"`         // PEM
 	ServerName  string `yaml:"server_name"`             // default: the host of upstream
+	CAOnly      bool   `yaml:"ca_only"`                 // each certificate from CA passes, whatever host it names
 }

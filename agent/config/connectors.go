@@ -83,7 +83,8 @@ func (d *document) checkConnectorService(key string, s *Service) {
 		d.wrongKey(key+".plain_listen", ownPort, "delete the key: clients use the gateway's port")
 	case s.Local:
 		d.wrongKey(key+".local", "the service belongs to each connector, not to this node", "delete the line")
-	case dialout.Network(s.Upstream) == "unix" && s.UpstreamTLS != nil && s.UpstreamTLS.ServerName == "":
+	case dialout.Network(s.Upstream) == "unix" && s.UpstreamTLS != nil && s.UpstreamTLS.ServerName == "" &&
+		!s.UpstreamTLS.CAOnly:
 		d.wrongKey(key+".upstream_tls", "a Unix socket has no name for the server's certificate", "add server_name")
 	}
 	if s.CancelAs != nil || len(s.CertificateAccounts()) < len(s.Accounts) {
