@@ -75,13 +75,15 @@ func (a *app) createAuthority(path string) error {
 }
 
 func (a *app) newAuthorityShowCmd() *cobra.Command {
-	var configPath, serverPath string
+	var configPath string
+	var server serversetup.Options
 	cmd := &cobra.Command{
 		Use:   "show SERVICE",
 		Short: "Print what the server of a service needs to trust its authority",
 		Long: `Print the public part of a service's authority, and the settings with which its server
-accepts the service's accounts by certificate and in no other way. This reads the
-configuration file, so it works before a reload. It prints no secret.`,
+accepts the service's accounts by certificate and in no other way. The steps keep the
+server's other users and authorities. This reads the configuration file, so it works
+before a reload. It prints no secret.`,
 		Example: `  sudo curfew authority show db
   sudo curfew authority show db -o json | jq -r '.parts[0].content' > curfew-db.crt`,
 		Args: cobra.ExactArgs(1),
@@ -93,15 +95,16 @@ configuration file, so it works before a reload. It prints no secret.`,
 			if err != nil {
 				return err
 			}
-			return a.showAuthority(loaded, args[0], serverPath)
+			return a.showAuthority(loaded, args[0], server)
 		},
 	}
 	cmd.Flags().StringVar(&configPath, "config", defaultConfig, "the configuration file")
-	cmd.Flags().StringVar(&serverPath, "path", "", "the server's file with the public part; default: beside its settings")
+	cmd.Flags().StringVar(&server.Path, "path", "", "the server's file with the public part; default: beside its settings")
+	cmd.Flags().BoolVar(&server.PgBouncer, "pgbouncer", false, "print the steps for an upstream that is PgBouncer")
 	return cmd
 }
 
-func (a *app) showAuthority(c *config.Config, name, serverPath string) error {
+func (a *app) showAuthority(c *config.Config, name string, server serversetup.Options) error {
 	services := slices.DeleteFunc(c.Services, func(s config.Service) bool { return s.AuthorityFile == "" })
 	i := slices.IndexFunc(services, func(s config.Service) bool {
 		return s.Name == name || s.Connectors != nil && s.Name == servicename.Plain(name)
@@ -118,7 +121,7 @@ func (a *app) showAuthority(c *config.Config, name, serverPath string) error {
 		}
 		service = service.At(servicename.Host(name))
 	}
-	setup, err := serversetup.For(&service, serverPath)
+	setup, err := serversetup.For(&service, server)
 	if err != nil {
 		return err
 	}
