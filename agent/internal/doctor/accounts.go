@@ -7,9 +7,11 @@ package doctor
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -60,7 +62,32 @@ func (d *Doctor) checkAccountsOf(ctx context.Context, s *config.Service) []api.C
 		}
 	}
 	_ = others.Wait() // no function returns an error
+
+	if len(checks) > 0 {
+		checks = append(checks, api.Check{Name: "other logins " + s.Name, OK: true,
+			Detail: "not checked: " + unseen(s), Hint: "see docs/reference/servers.md#what-doctor-cannot-see"})
+	}
 	return checks
+}
+
+// unseenByProtocol has the ways to an account with a certificate that no login from the agent's host can find.
+var unseenByProtocol = map[string]string{
+	config.ProtocolPostgres: "rules for the Unix socket and other addresses, and other authorities",
+	config.ProtocolMySQL:    "users with other names",
+	config.ProtocolRedis:    "older passwords, and other authorities",
+	config.ProtocolSSH:      "other keys and authorities, and rules for other addresses",
+}
+
+func unseen(s *config.Service) string {
+	var ways []string
+	withCertificate := len(s.CertificateAccounts())
+	if withCertificate > 0 {
+		ways = append(ways, unseenByProtocol[s.Protocol])
+	}
+	if withCertificate < len(s.Accounts) {
+		ways = append(ways, "who else knows an account's password")
+	}
+	return strings.Join(ways, "; ")
 }
 
 func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.Account) api.Check {
@@ -75,6 +102,9 @@ func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.A
 	switch op, _ := errors.AsType[*net.OpError](err); {
 	case op != nil && op.Op == "dial":
 		c.Detail, c.Hint = err.Error(), api.HintUpstream
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		c.Detail = err.Error()
+		c.Hint = "see docs/reference/servers.md#the-servers-own-certificate"
 	case err != nil && a.PasswordFile != "":
 		c.Detail, c.Hint = err.Error(), cmp.Or(remedy, "check the account at the server, and "+a.PasswordFile)
 	case err != nil:

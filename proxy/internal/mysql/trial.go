@@ -13,26 +13,41 @@ import (
 // Try logs in as an account, and checks that the server insists on its proof.
 func (s *Service) Try(t wire.Trial) error {
 	name := t.Account.Name
-	if _, err := s.definitionOf(&wire.Account{Name: name}, t); err == nil { // first, because a login clears its count
+	if _, err := s.inspect(&wire.Account{Name: name}, t); err == nil { // first, because a login clears its count
 		return &wire.WayAround{Finding: "the server lets " + name + " in without a certificate or a password",
 			Remedy: "give the user REQUIRE SUBJECT and ISSUER, or a password; remove anonymous users"}
 	}
 	if t.First {
 		s.trust.tryAgain()
 	}
-	definition, err := s.definitionOf(t.Account, t)
-	exact := strings.Contains(definition, "SUBJECT '") && strings.Contains(definition, "ISSUER '")
-	if err == nil && t.Account.Certificate != nil && definition != "" && !exact {
-		return &wire.WayAround{Finding: "the server accepts other certificates for " + name,
-			Remedy: "give the user both REQUIRE SUBJECT and ISSUER"}
-	}
+
+	user, err := s.inspect(t.Account, t)
 	if r, ok := errors.AsType[*reported](err); ok {
 		return t.Account.Refused(r.text)
 	}
-	if err == nil && t.First {
-		return s.tryKill(t)
+	if err != nil || t.Account.Certificate == nil {
+		return err
 	}
-	return err
+
+	exact := strings.Contains(user.definition, "SUBJECT '") && strings.Contains(user.definition, "ISSUER '")
+	if user.definition != "" && !exact {
+		return &wire.WayAround{Finding: "the server accepts other certificates for " + name,
+			Remedy: "give the user both REQUIRE SUBJECT and ISSUER"}
+	}
+	if user.openHosts != "" {
+		return &wire.WayAround{Finding: "another user " + name + " needs no certificate, at the host " + user.openHosts,
+			Remedy: "drop that user, or apply the SQL again"}
+	}
+
+	if t.First {
+		if err := s.tryKill(t); err != nil {
+			return err
+		}
+	}
+	if !user.sawNamesakes {
+		return wire.Advice("not checked whether " + name + " has a password at another host: apply the SQL again")
+	}
+	return nil
 }
 
 // tryKill logs in as the account, and stops that connection as a kill does during a procedure.
@@ -66,14 +81,34 @@ type withoutAccount struct{ wire.Server }
 
 func (withoutAccount) Account(context.Context) (*wire.Account, error) { return nil, nil }
 
-// definitionOf logs in, and returns the statement that would create the user, or "" if the server does not show it.
-func (s *Service) definitionOf(a *wire.Account, t wire.Trial) (string, error) {
+// namesakesView is among the settings that "curfew authority show" prints.
+const namesakesView = "curfew_cancel.open_hosts"
+
+// inspection is what a server shows a user about itself.
+type inspection struct {
+	definition   string // the statement that would create the user, or "" if the server does not show it
+	sawNamesakes bool   // the server has namesakesView
+	openHosts    string // at which users of the same name need no certificate
+}
+
+// inspect logs in, and asks about the user.
+func (s *Service) inspect(a *wire.Account, t wire.Trial) (user inspection, err error) {
 	srv, err := s.logInForTrial(a, t)
 	if err != nil {
-		return "", err
+		return user, err
 	}
 	defer srv.abandon(t.ServerTLS)
-	return srv.queryValue("SHOW CREATE USER CURRENT_USER()", ownCredentials.capabilities)
+
+	user.definition, err = srv.queryValue("SHOW CREATE USER CURRENT_USER()", ownCredentials.capabilities)
+	if err != nil || a.Certificate == nil {
+		return user, err
+	}
+
+	// The prefix tells an empty list from an error.
+	const hosts = "SELECT CONCAT('=', IFNULL(GROUP_CONCAT(QUOTE(host) SEPARATOR ', '), '')) FROM " + namesakesView
+	answer, err := srv.queryValue(hosts, ownCredentials.capabilities)
+	user.openHosts, user.sawNamesakes = strings.CutPrefix(answer, "=")
+	return user, err
 }
 
 // logInForTrial returns a connection that the caller must abandon.

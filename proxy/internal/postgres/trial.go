@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -18,7 +19,7 @@ var trialStartup = startupFields{pgproto3.ProtocolVersion30, map[string]string{"
 // Try logs in as an account. Then it asks whether the server has another way in for that account, with and without TLS.
 func Try(t wire.Trial) error {
 	result := tryLogin(t)
-	if result != nil && result != adviseCheck {
+	if _, advice := errors.AsType[wire.Advice](result); result != nil && !advice {
 		return result
 	}
 	for _, withTLS := range []bool{false, true} {
@@ -29,7 +30,7 @@ func Try(t wire.Trial) error {
 				Remedy: "remove trust from pg_hba.conf, or from PgBouncer's auth_type"}
 		case method > 0 && t.Account.Certificate != nil:
 			return &wire.WayAround{Finding: "the server takes a password for " + t.Account.Name + " " + way +
-				", and users can set one", Remedy: "put the lines with cert and reject first in pg_hba.conf"}
+				", and users can set one", Remedy: "put the lines with cert and reject first in pg_hba.conf, or in PgBouncer's auth_hba_file"}
 		}
 	}
 	return result
@@ -55,14 +56,49 @@ func tryLogin(t wire.Trial) error {
 
 	// The login has worked. The database can be closed to the account, and servers before version 14 lack the setting.
 	if login, err := readReply(server, true); err != nil || login.err != nil {
-		return nil
+		return cannotLook(t)
 	}
 	_ = server.SetDeadline(time.Now().Add(time.Second)) // a pool can be full
+	if err := checkBackendsProof(t, server); err != nil {
+		return err
+	}
+
 	a, err := ask(server, "SHOW client_connection_check_interval", 1)
 	if err == nil && len(a.rows) == 1 && a.rows[0][0] == "0" {
 		return adviseCheck
 	}
 	return nil
+}
+
+// hasNoProof is true in a backend whose connection came over TCP without a client certificate.
+const hasNoProof = "SELECT inet_client_addr() IS NOT NULL AND client_dn IS NULL " +
+	"FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
+
+// checkBackendsProof finds a pooler that takes the certificate, and then logs in with a password or by trust.
+func checkBackendsProof(t wire.Trial, server wire.Conn) error {
+	if t.Account.Certificate == nil {
+		return nil
+	}
+
+	a, err := ask(server, hasNoProof, 1)
+	switch {
+	case err != nil || len(a.rows) != 1:
+		return cannotLook(t)
+	case a.rows[0][0] == "t":
+		return &wire.WayAround{
+			Finding: "PostgreSQL lets the pooler in as " + t.Account.Name + " by a password or by trust, " +
+				"and users can set a password",
+			Remedy: "let PgBouncer log in at the Unix socket or with a certificate, as the steps of --pgbouncer do"}
+	}
+	return nil
+}
+
+// cannotLook is the result if the account can run no query in the database of trialStartup.
+func cannotLook(t wire.Trial) error {
+	if t.Account.Certificate == nil {
+		return nil
+	}
+	return wire.Advice("not checked whether a pooler logs in with a password: let the account use the database postgres")
 }
 
 // methodWithoutProof returns how the server would authenticate a client without a certificate, or -1 if it refuses.

@@ -163,7 +163,7 @@ func Try(t wire.Trial) error {
 		}
 		if replies[0] == "+OK" {
 			return &wire.WayAround{Finding: "the server's user " + user + " needs no password",
-				Remedy: "remove nopass from the server's users, and set: user default off"}
+				Remedy: "give that user a password, or turn it off if no application uses it"}
 		}
 	}
 	replies, err := ask(server, []string{"CONFIG", "GET", "requirepass"}) // the last command: its reply can be longer
