@@ -22,7 +22,7 @@ import (
 
 // refusedAtServer matches what clients print when the server itself turns them away, by protocol.
 var refusedAtServer = map[string]*regexp.Regexp{
-	"postgres": regexp.MustCompile(`pg_hba.conf rejects|valid client certificate|SSL required|alert`),
+	"postgres": regexp.MustCompile(`pg_hba.conf rejects|valid client certificate|SSL required|login rejected|certificate authentication failed|alert`),
 	"mysql":    regexp.MustCompile(`ERROR (1045|1698|2013|2026)`),
 	"redis":    regexp.MustCompile(`NOAUTH|alert|Connection refused|reset by peer|Broken pipe|closed the connection`),
 }
@@ -61,7 +61,7 @@ func testOwnPasswordFailsAtTheServer(t *testing.T, f *accountFixture) {
 		c.mustRun(t, "ALTER ROLE owner PASSWORD 'mine'")
 	case "mysql":
 		c.mustRun(t, map[string]string{"mysql": "SET PASSWORD = 'mine'", "mariadb": "SET PASSWORD = PASSWORD('mine')"}[f.name])
-		defer f.admin().mustRun(t, "ALTER USER owner IDENTIFIED BY ''")
+		defer f.applySQL(t)
 		c.wantRefusal(t, "the server refuses Curfew's login as owner")
 	case "redis":
 		if got, _ := c.run(t, "ACL SETUSER owner >mine"); !strings.Contains(got, "NOPERM") {
@@ -69,6 +69,7 @@ func testOwnPasswordFailsAtTheServer(t *testing.T, f *accountFixture) {
 		}
 	}
 	f.wantNoWayAround(t, own, c.keys)
+	f.wantNoBackDoor(t, own)
 }
 
 // testStolenLaptopOpensNothing has a thief with a copy of the user's home directory.
@@ -208,8 +209,8 @@ func testDoctorFindsAWayAround(t *testing.T, f *accountFixture) {
 		defer f.admin().mustRun(t, "ALTER USER owner "+required)
 		f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": "REQUIRE"})
 	case f.protocol == "redis":
-		f.admin().mustRun(t, "ACL SETUSER default on nopass +@all")
-		defer f.admin().mustRun(t, "ACL SETUSER default reset")
+		f.admin().mustRun(t, "ACL SETUSER default nopass")
+		defer f.admin().mustRun(t, "ACL SETUSER default >"+peers.Alice.Password)
 		f.agent.wantFindings(t, map[string]string{"db/reader": "default", "db/owner": "default"})
 	}
 }

@@ -84,6 +84,7 @@ func testKillFindsAStatementBehindAPooler(t *testing.T, f *accountFixture) {
 
 	p := c.open(t, "SET client_connection_check_interval = 0", f.write)
 	f.waitAnswer(t, f.writers, "blocked_clients:1")
+	p.waitFor(t, f.notice) // with unread data, its end would be a reset
 	harness.Signal(t, p.Process.Process.Pid, syscall.SIGKILL)
 	c.waitStatementRecord(t, "may-run")
 

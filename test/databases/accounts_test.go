@@ -49,6 +49,14 @@ var accountChecks = []struct {
 	{"UploadHidesNoCommand", "mysql mariadb", testUploadHidesNoCommand},
 	{"RedisKeepsTheAccount", "redis valkey", testRedisKeepsTheAccount},
 	{"OwnPasswordFailsAtTheServer", "", testOwnPasswordFailsAtTheServer},
+	{"OlderPasswordOpensNothing", "", testOlderPasswordOpensNothing},
+	{"DoctorFindsANamesake", "mysql mariadb", testDoctorFindsANamesake},
+	{"DoctorLooksBehindAPooler", "pgbouncer", testDoctorLooksBehindAPooler},
+	{"AccountMayAskForInfo", "redis valkey", testAccountMayAskForInfo},
+	{"SettingsFileKeepsTheDefaultUser", "redis", testSettingsFileKeepsTheDefaultUser},
+	{"CertificateIsCheckedByItsAuthority", "mysql postgres redis", testCertificateIsCheckedByItsAuthority},
+	{"GuideOnAccounts", "postgres", testGuideOnAccounts},
+	{"GuideOnStatements", "postgres", testGuideOnStatements},
 	{"StolenLaptopOpensNothing", "", testStolenLaptopOpensNothing},
 	{"OlderClientIsRefused", "redis", testOlderClientIsRefused},
 	{"KillCancels", "", testKillCancels},
@@ -140,7 +148,10 @@ func newAccountFixture(t *testing.T, s accountServer) *accountFixture {
 		trusted:   service{name: "db", tls: true, accounts: bothAccounts, authority: newAuthority(t)},
 		untrusted: service{name: "untrusted", tls: true, accounts: readerAccount, authority: newAuthority(t)},
 	}
-	f.trusting = s.start(t, func(path string) peers.Parts { return f.show(t, f.trusted.authority, path) })
+	f.trusting = s.start(t, func(path string, flags ...string) peers.Parts {
+		return f.show(t, f.trusted.authority, path, flags...)
+	})
+	f.nameless = f.trusting.Nameless
 	f.db, f.adminAddr, f.services = f.trusting.Database, f.trusting.AdminAddr, []service{f.trusted}
 	f.untrusted.upstream = f.trusting.RemoteAddr
 	f.admin().mustRun(t, slices.Concat(f.schema, grants[f.protocol])...)
@@ -172,7 +183,7 @@ func newAuthority(t *testing.T) string {
 }
 
 // show returns what "curfew authority show" prints for a service with both accounts.
-func (f *accountFixture) show(t *testing.T, authority, path string) peers.Parts {
+func (f *accountFixture) show(t *testing.T, authority, path string, flags ...string) peers.Parts {
 	t.Helper()
 	config := filepath.Join(t.TempDir(), "curfew.yaml")
 	name, way := "db", `listen: ["127.0.0.1:8444"]`
@@ -190,7 +201,8 @@ services:
 	var shown struct {
 		Parts []struct{ Name, Content string }
 	}
-	out := curfewOutput(t, "authority", "show", name, "--config", config, "--path", path, "-o", "json")
+	args := []string{"authority", "show", name, "--config", config, "--path", path, "-o", "json"}
+	out := curfewOutput(t, append(args, flags...)...)
 	if err := json.Unmarshal(out, &shown); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -70,7 +70,7 @@ func (f *fixture) serviceYAML(t *testing.T, s service, listen string) string {
 	upstream, more := f.db.Addr, s.extra
 	if s.tls {
 		upstream = f.db.TLSAddr
-		more += fmt.Sprintf(", upstream_tls: {ca: %q, server_name: localhost}", f.db.CA)
+		more += fmt.Sprintf(", upstream_tls: {ca: %q, server_name: localhost, ca_only: %t}", f.db.CA, f.nameless)
 	}
 	if s.authority != "" {
 		more += fmt.Sprintf(", authority_file: %q", s.authority)

@@ -121,7 +121,10 @@ func TestCertificateForOneConnectorOpensNoOther(t *testing.T) {
 			t.Parallel()
 			f := &accountFixture{fixture: &fixture{server: server{name: s.name, dialect: s.dialect}}, connector: "db1"}
 			db := service{name: "db", tls: true, accounts: bothAccounts, authority: newAuthority(t)}
-			server := s.start(t, func(path string) peers.Parts { return f.show(t, db.authority, path) })
+			server := s.start(t, func(path string, flags ...string) peers.Parts {
+				return f.show(t, db.authority, path, flags...)
+			})
+			f.nameless = server.Nameless
 			f.db, f.adminAddr = server.Database, server.AdminAddr
 			f.admin().mustRun(t, slices.Concat(f.schema, grants[f.protocol])...)
 			a, _ := f.startWithConnectors(t, []string{"db1", "db2"}, db)

@@ -85,6 +85,7 @@ type fixture struct {
 	java     *javaClasses
 	// adminAddr is set if peers.Admin logs in at an address of its own.
 	adminAddr string
+	nameless  bool    // the server's certificate names no host
 	observer  *sql.DB // see connectObserver
 }
 

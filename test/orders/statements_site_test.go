@@ -3,7 +3,6 @@
 package orders
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -166,7 +165,7 @@ func (s *databaseSite) startDatabase(v *databaseService, d *dialect,
 	start func(testing.TB, peers.Show) *peers.Trusting) *peers.Trusting {
 	v.database = &database{dialect: d}
 	v.authority = filepath.Join(s.dir, v.name+".authority")
-	server := start(s.t, func(path string) peers.Parts { return s.createAuthority(v, path) })
+	server := start(s.t, func(path string, flags ...string) peers.Parts { return s.createAuthority(v, path, flags) })
 	v.upstream = server.Database
 
 	logIn := func() sqlClient {
@@ -196,8 +195,8 @@ services:
 `
 
 // createAuthority returns what "curfew authority show" prints for a server that has the authority at path.
-func (s *databaseSite) createAuthority(v *databaseService, path string) peers.Parts {
-	offline := &harness.Agent{Program: cmp.Or(*program, harness.Binary(s.t))}
+func (s *databaseSite) createAuthority(v *databaseService, path string, flags []string) peers.Parts {
+	offline := &harness.Agent{Program: harness.Binary(s.t)} // the servers need the steps of this release
 	offline.MustCurfew(s.t, "authority", "create", v.authority)
 
 	way := `listen: ["127.0.0.1:8444"]`
@@ -210,7 +209,8 @@ func (s *databaseSite) createAuthority(v *databaseService, path string) peers.Pa
 	var shown struct {
 		Parts []struct{ Name, Content string }
 	}
-	res := offline.MustCurfew(s.t, "authority", "show", v.fullName(), "--config", config, "--path", path, "-o", "json")
+	args := []string{"authority", "show", v.fullName(), "--config", config, "--path", path, "-o", "json"}
+	res := offline.MustCurfew(s.t, append(args, flags...)...)
 	s.must(json.Unmarshal([]byte(res.Stdout), &shown))
 
 	parts := peers.Parts{}

@@ -38,8 +38,9 @@ func (s *accountServer) service() string {
 		"accounts: [{name: root, allow: 'true'}, {name: daemon, allow: 'true'}, {name: bin, allow: 'false'}]")
 }
 
-// start runs sshd with the settings from curfew authority show. Before those, it accepted the key of authorizedKeys,
-// from the file and from a command, and offered GSSAPI and host-based logins.
+// start runs sshd, and then gives it the settings from curfew authority show. Before those, it accepted the key of
+// authorizedKeys, from the file and from a command, and that key's certificates. It offered GSSAPI and host-based logins.
+// An application that logs in as the user sync must not notice the change.
 func (s *accountServer) start(t *testing.T, site *harness.Agent, authorizedKeys string) {
 	var shown struct {
 		Parts []struct{ Name, Content string }
@@ -53,16 +54,47 @@ func (s *accountServer) start(t *testing.T, site *harness.Agent, authorizedKeys 
 	// Debian's sshd_config includes further settings at its top, as here.
 	config := fmt.Sprintf("Include %[1]s/curfew.conf\nListenAddress %[2]s\nHostKey %[1]s/host\nAuthorizedKeysFile %[3]s\n"+
 		"StrictModes no\nUsePAM no\nPidFile none\nSetEnv HOME=%[1]s\nSubsystem sftp internal-sftp\n", s.dir, s.addr, authorizedKeys)
+	config += "AuthorizedPrincipalsCommand /bin/echo staff\nAuthorizedPrincipalsCommandUser root\n"
 	config += "AuthorizedKeysCommand /bin/cat " + authorizedKeys + "\nAuthorizedKeysCommandUser root\n" +
 		"GSSAPIAuthentication yes\nHostbasedAuthentication yes\n"
-	for file, content := range map[string]string{"ca.pub": parts["authority"], "curfew.conf": parts["sshd_config"], "config": config} {
-		must(t, os.WriteFile(filepath.Join(s.dir, file), []byte(content), 0o600))
-	}
+	config += fmt.Sprintf("TrustedUserCAKeys %s\nAuthorizedPrincipalsFile %s/principals\n", authorizedKeys, s.dir) +
+		"AuthenticationMethods publickey,password\nMatch User sync\nAuthenticationMethods publickey\n"
+	write := func(file, content string) { must(t, os.WriteFile(filepath.Join(s.dir, file), []byte(content), 0o644)) }
+	write("config", config)
+	write("principals", "staff\ndaemon\n")
+	write("curfew.conf", "")
 	must(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/host").Run())
 	cmd := exec.Command(peers.Find(t, "/usr/sbin/sshd"), "-D", "-e", "-f", s.dir+"/config")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID} // its users' processes end with it
 	s.Process = peers.Start(t, cmd)
 	s.WaitDial(t, s.addr)
+
+	// Only the other authority knows the application's key.
+	must(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/app").Run())
+	must(t, exec.Command("ssh-keygen", "-qs", strings.TrimSuffix(authorizedKeys, ".pub"), "-I", "app", "-n", "staff,root",
+		s.dir+"/app.pub").Run())
+	application := func(args ...string) *exec.Cmd {
+		return exec.Command("ssh", append(args, "-Fnone", "-oBatchMode=yes", "-oStrictHostKeyChecking=no",
+			"-oUserKnownHostsFile=/dev/null", "-i", s.dir+"/app", "ssh://sync@"+s.addr)...)
+	}
+	connected := peers.Start(t, application("-NMS", s.dir+"/socket"))
+	kit.Eventually(t, "the application to log in", func() bool {
+		_, err := os.Stat(s.dir + "/socket")
+		return err == nil
+	})
+
+	write("ca.pub", parts["authority"])
+	write("curfew.conf", parts["sshd_config"])
+	must(t, s.Process.Process.Signal(syscall.SIGHUP))
+	kit.Eventually(t, "sshd to reload", func() bool { return strings.Count(s.Output(), "Server listening") == 2 })
+
+	// The user has no shell, so the old connection and a new one each open a tunnel to sshd itself.
+	for _, way := range [][]string{{"-S", s.dir + "/socket", "-oProxyCommand=false"}, {"-Snone"}} {
+		cmd := application(append(way, "-W", s.addr)...)
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "SSH-2.0") {
+			t.Fatalf("the application is locked out: %q: %v: %s%s", way, err, out, connected.Output())
+		}
+	}
 }
 
 // at returns the arguments with which ssh goes to the server's own port.
@@ -138,6 +170,7 @@ func TestSSHLogsInWithTheSessionAlone(t *testing.T) {
 	for _, line := range []string{
 		"ssh -F config bin@prod true",
 		"ssh -F plain -i " + s.box.Key + " " + s.prod.at() + " true",
+		"ssh -F plain -i " + s.prod.dir + "/app " + s.prod.at() + " true",
 		stolen + "-oProxyCommand='curfew connect --stdio staging' root@staging true",
 		stolen + "-b 127.0.0.2 " + s.prod.at() + " true",
 	} {

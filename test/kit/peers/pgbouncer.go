@@ -41,22 +41,43 @@ func PgBouncer(t testing.TB, postgres Database) Database {
 	return db
 }
 
-// TrustingPgBouncer starts a pooler with the settings for an authority, and a server behind it. The pooler logs in at
-// the server's Unix socket, where it needs no password.
+// TrustingPgBouncer starts a pooler with the settings for an authority, and a server behind it.
 func TrustingPgBouncer(t testing.TB, show Show) *Trusting {
 	t.Helper()
-	s, parts := newTrusting(t, "postgres", show)
+	s, parts := newTrusting(t, "postgres", show, "--pgbouncer")
 	serverDir := newServerDir(t, "postgres")
-	server, _ := startSecurePostgres(t, serverDir)
-	runPSQL(t, serverDir, server.Addr, parts.get(t, "sql"))
-	// A second header would reset the section.
-	settings := strings.Replace(parts.get(t, "pgbouncer.ini"), "[pgbouncer]\n", "", 1)
-	db, p := startPgBouncer(t, s.dir, serverDir.path, netip.MustParseAddrPort(server.Addr).Port(),
-		parts.get(t, "userlist.txt"), settings)
-	s.Database, s.AdminAddr = db, server.Addr
+	server, reloadServer := startUsedPostgres(t, serverDir, "", "")
+	port := netip.MustParseAddrPort(server.Addr).Port()
+
+	other := s.dir.otherAuthority(t)
+	applications := fmt.Sprintf("%q %q\n", Alice.User, Alice.Password)
+	db, p := startPgBouncer(t, s.dir, serverDir.path, port,
+		applications+fmt.Sprintf("%q %q\n", Namesake.User, Namesake.Password), "client_tls_ca_file = "+other.ca+"\n")
+	s.Database = db
+	s.AdminAddr = server.Addr
+	s.Socket = serverDir.path
 	s.reload = func(t testing.TB) { p.hangUp(t, "got SIGHUP") }
+
+	whileInUse(t, postgresApplications(t, db.Addr, other, Alice.User+":"+Alice.Password), func() {
+		runPSQL(t, serverDir, server.Addr, parts.get(t, "sql"))
+		serverDir.write(t, "data/pg_ident.conf", parts.get(t, "pg_ident.conf"))
+		serverDir.write(t, HBAFile, parts.get(t, "pg_hba.conf")+serverDir.read(t, HBAFile))
+		reloadServer(t)
+
+		s.dir.keepAuthorities(t, parts, "sed", "sed")
+		s.dir.write(t, "pgbouncer_hba.conf", parts.get(t, "auth_hba_file")+parts.get(t, "other-clients"))
+		s.dir.write(t, "userlist.txt", applications+parts.get(t, "userlist.txt"))
+		databases := strings.Replace(parts.get(t, "databases"), "/var/run/postgresql",
+			fmt.Sprintf("%s port=%d", serverDir.path, port), 1)
+		s.Edit(t, PoolerFile, func(old string) string {
+			return strings.Replace(old, "[pgbouncer]\n", databases+"[pgbouncer]\n", 1) + parts.get(t, "pgbouncer.ini")
+		})
+	})
 	return s
 }
+
+// PoolerFile has the settings of TrustingPgBouncer. See Trusting.Edit.
+const PoolerFile = "pgbouncer.ini"
 
 // startPgBouncer starts a pooler for the server at host and port. The settings in more override pgbouncerConfig.
 func startPgBouncer(t testing.TB, dir serverDir, host string, port uint16, users, more string) (Database, *Process) {
@@ -64,7 +85,7 @@ func startPgBouncer(t testing.TB, dir serverDir, host string, port uint16, users
 	cert, key, ca := dir.certificate(t)
 	own := FreePort(t)
 	config := fmt.Sprintf(pgbouncerConfig, host, port, own, dir.write(t, "userlist.txt", users), cert, key)
-	p := Start(t, dir.command(Find(t, "pgbouncer", "/usr/sbin/pgbouncer"), dir.write(t, "pgbouncer.ini", config+more)))
+	p := Start(t, dir.command(Find(t, "pgbouncer", "/usr/sbin/pgbouncer"), dir.write(t, PoolerFile, config+more)))
 	p.WaitDial(t, loopback(own))
 	return Database{loopback(own), loopback(own), ca}, p
 }

@@ -40,13 +40,52 @@ func SecurePostgres(t testing.TB) Database {
 func TrustingPostgres(t testing.TB, show Show) *Trusting {
 	t.Helper()
 	s, parts := newTrusting(t, "postgres", show)
-	db, p := startSecurePostgres(t, s.dir)
-	s.Database, s.AdminAddr = db, db.Addr
-	s.reload = func(t testing.TB) { p.hangUp(t, "received SIGHUP") }
-	runPSQL(t, s.dir, db.Addr, parts.get(t, "sql"))
-	s.Edit(t, "data/postgresql.conf", func(old string) string { return old + parts.get(t, "postgresql.conf") })
-	s.Edit(t, HBAFile, func(old string) string { return parts.get(t, "pg_hba.conf") + old })
+	other := s.dir.otherAuthority(t)
+	db, reload := startUsedPostgres(t, s.dir, "ssl_ca_file = '../"+filepath.Base(other.ca)+"'\n", "hostssl all app all cert\n")
+	s.Database = db
+	s.AdminAddr = db.Addr
+	s.Socket = s.dir.path
+	s.reload = reload
+
+	_, port, _ := net.SplitHostPort(db.Addr) // startPostgres has joined it
+	whileInUse(t, postgresApplications(t, db.Addr, other, "app"), func() {
+		s.dir.keepAuthorities(t, parts, "psql", "psql -h "+s.dir.path+" -p "+port)
+		runPSQL(t, s.dir, db.Addr, parts.get(t, "sql"))
+		s.dir.write(t, postgresConfig, s.dir.read(t, postgresConfig)+parts.get(t, "postgresql.conf"))
+		s.Edit(t, HBAFile, func(old string) string { return parts.get(t, "pg_hba.conf") + old })
+	})
 	return s
+}
+
+const postgresConfig = "data/postgresql.conf"
+
+// startUsedPostgres is SecurePostgres with more settings and rules, the users "app" and Namesake, passwords at the Unix
+// socket, and a password policy for what the superuser does.
+func startUsedPostgres(t testing.TB, dir serverDir, settings, rules string) (_ Database, reload func(testing.TB)) {
+	t.Helper()
+	db, p := startSecurePostgres(t, dir)
+	runPSQL(t, dir, db.Addr, fmt.Sprintf(`CREATE USER app; CREATE USER %s REPLICATION PASSWORD '%s';
+ALTER USER postgres SET session_preload_libraries = passwordcheck;`, Namesake.User, Namesake.Password))
+
+	dir.write(t, postgresConfig, dir.read(t, postgresConfig)+settings)
+	dir.write(t, HBAFile, rules+"local all postgres peer\nlocal all,replication all scram-sha-256\n"+
+		"host all,replication all samenet scram-sha-256\n")
+
+	reload = func(t testing.TB) { p.hangUp(t, "received SIGHUP") }
+	reload(t)
+	return db, reload
+}
+
+// postgresApplications returns one with a password and without TLS, and one with a certificate and a login.
+func postgresApplications(t testing.TB, addr string, other otherAuthority, login string) []application {
+	psql := func(user, options string) application {
+		url := "postgres://" + user + "@" + addr + "/shop?" + options
+		return application{[]string{Find(t, "psql"), "-XAtw", url}, "SELECT 1;"} // psql exits without its connection
+	}
+	return []application{
+		psql(Alice.User+":"+Alice.Password, "sslmode=disable"),
+		psql(login, "sslmode=require&sslcert="+other.cert+"&sslkey="+other.key),
+	}
 }
 
 // HBAFile has the rules of TrustingPostgres for logins. See Trusting.Edit.

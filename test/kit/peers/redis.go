@@ -5,6 +5,7 @@ package peers
 import (
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -30,37 +31,65 @@ func SecureRedis(t testing.TB) Database {
 
 // The servers that test/scripts/setup.sh installs from conda-forge. Debian's Redis takes no user from a certificate.
 const (
-	newRedisServer = "/opt/curfew-test-redis/bin/redis-server"
+	NewRedisServer = "/opt/curfew-test-redis/bin/redis-server"
 	valkeyServer   = "/opt/curfew-test-valkey/bin/valkey-server"
 )
 
-// TrustingRedis starts Redis 8 with the settings for an authority. Its only other user is Admin.
+// TrustingRedis starts Redis 8 with the settings for an authority. Its other users are Admin, and the default user
+// with Alice's password.
 func TrustingRedis(t testing.TB, show Show) *Trusting {
 	t.Helper()
-	return startTrustingRedis(t, Find(t, newRedisServer), show)
+	return startTrustingRedis(t, Find(t, NewRedisServer), "no", show)
 }
 
-// TrustingValkey is TrustingRedis with Valkey.
+// TrustingValkey is TrustingRedis with Valkey. Its TLS port has always insisted on a certificate.
 func TrustingValkey(t testing.TB, show Show) *Trusting {
 	t.Helper()
-	return startTrustingRedis(t, Find(t, valkeyServer), show)
+	return startTrustingRedis(t, Find(t, valkeyServer), "yes", show)
 }
 
-func startTrustingRedis(t testing.TB, program string, show Show) *Trusting {
+func startTrustingRedis(t testing.TB, program, authClients string, show Show) *Trusting {
 	t.Helper()
 	s, parts := newTrusting(t, "root", show)
 	cert, key, ca := s.dir.certificate(t)
 	port, tlsPort := FreePort(t), FreePort(t)
 	s.Database, s.AdminAddr = Database{loopback(port), loopback(tlsPort), ca}, s.dir.file("s")
-	config := fmt.Sprintf("port %d\nuser %s on >%s ~* &* +@all\n", port, Admin.User, Admin.Password)
-	p := Start(t, s.dir.command(program, s.dir.write(t, "redis.conf", config+parts.get(t, "redis.conf")),
+	other := s.dir.otherAuthority(t)
+	config := fmt.Sprintf("port %d\nrequirepass %s\ntls-auth-clients %s\ntls-ca-cert-file %q\n", port, Alice.Password,
+		authClients, other.ca)
+	config += fmt.Sprintf("user %s on >%s ~* &* +@all\n", Admin.User, Admin.Password)
+	config += fmt.Sprintf("user %s on >%s ~* +@read\n", Namesake.User, Namesake.Password)
+	p := Start(t, s.dir.command(program, s.dir.write(t, "redis.conf", config),
 		"--bind", "127.0.0.1", "--unixsocket", s.AdminAddr, "--save", "",
 		"--tls-port", strconv.Itoa(tlsPort), "--tls-cert-file", cert, "--tls-key-file", key))
-	s.reload = func(t testing.TB) {
-		s.dir.run(t, Find(t, "redis-cli"), "-e", "-s", s.AdminAddr, "--user", Admin.User, "--pass", Admin.Password,
-			"CONFIG", "SET", "tls-ca-cert-file", s.dir.file(AuthorityFile))
-	}
 	kit.Eventually(t, "the server to be ready", func() bool { return strings.Contains(p.Output(), "Ready to accept") })
+
+	cli := Find(t, "redis-cli")
+	admin := []string{"-e", "-s", s.AdminAddr, "--no-auth-warning", "--user", Admin.User, "--pass", Admin.Password}
+	run := func(t testing.TB, commands string) {
+		for line := range strings.Lines(strings.TrimSpace(commands)) {
+			s.dir.run(t, cli, slices.Concat(admin, strings.Fields(line))...)
+		}
+	}
+	s.reload = func(t testing.TB) { run(t, "CONFIG SET tls-ca-cert-file "+s.dir.file(AuthorityFile)) }
+
+	app := func(port int, options ...string) application {
+		login := []string{cli, "-p", strconv.Itoa(port), "--no-auth-warning", "--pass", Alice.Password}
+		return application{append(login, options...), "CLIENT ID"}
+	}
+	applications := []application{app(port), app(tlsPort, "--tls", "--cacert", ca, "--cert", other.cert, "--key", other.key)}
+	if authClients == "no" {
+		applications = append(applications, app(tlsPort, "--tls", "--cacert", ca))
+	}
+
+	whileInUse(t, applications, func() {
+		s.dir.keepAuthorities(t, parts, "redis-cli", cli+" "+strings.Join(admin, " "))
+		run(t, parts.get(t, "redis-cli"))
+		if authClients == "no" {
+			run(t, parts.get(t, "tls-auth-clients"))
+		}
+		run(t, parts.get(t, "save"))
+	})
 	return s
 }
 

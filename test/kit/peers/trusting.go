@@ -6,6 +6,9 @@ import "testing"
 
 // Trusting is a Database that also accepts the certificates of an authority of Curfew. All its settings for that are
 // those that "curfew authority show" prints.
+//
+// It was in use before it got them. It had another authority, the user Namesake, and a password policy if the server
+// can have one. The test fails if the steps disturb its applications.
 type Trusting struct {
 	Database
 	// AdminAddr is where Admin logs in with a password. For Redis, it is the path of a Unix socket.
@@ -13,6 +16,10 @@ type Trusting struct {
 	// RemoteAddr is a second address of MySQL and MariaDB. Clients there come from another host than localhost, so the
 	// server counts their errors.
 	RemoteAddr string
+	// Socket is the directory of PostgreSQL's Unix socket. Its port is that of AdminAddr.
+	Socket string
+	// Nameless says that the server's certificate names no host.
+	Nameless bool
 
 	dir    serverDir
 	reload func(testing.TB) // returns when new connections get the changed files
@@ -21,8 +28,9 @@ type Trusting struct {
 // Parts has the contents that "curfew authority show" prints, by the names of the parts.
 type Parts map[string]string
 
-// Show returns the parts for a server that has the authority's public part at path.
-type Show func(path string) Parts
+// Show returns the parts for a server that has the authority's public part at path. The flags are further
+// ones for the command.
+type Show func(path string, flags ...string) Parts
 
 // AuthorityFile has the authorities that the server trusts. See Trusting.Edit.
 const AuthorityFile = "curfew.crt"
@@ -36,10 +44,10 @@ func (p Parts) get(t testing.TB, name string) string {
 }
 
 // newTrusting prepares the directory of a server that runs as a system user.
-func newTrusting(t testing.TB, user string, show Show) (*Trusting, Parts) {
+func newTrusting(t testing.TB, user string, show Show, flags ...string) (*Trusting, Parts) {
 	t.Helper()
 	s := &Trusting{dir: newServerDir(t, user)}
-	parts := show(s.dir.file(AuthorityFile))
+	parts := show(s.dir.file(AuthorityFile), flags...)
 	s.dir.write(t, AuthorityFile, parts.get(t, "authority"))
 	return s, parts
 }

@@ -3,65 +3,108 @@
 package peers
 
 import (
-	"encoding/pem"
 	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 )
 
 // TrustingMariaDB is SecureMariaDB with the settings for an authority. The test needs a network namespace of its own.
+//
+// To spare a restart, the authority goes into the file that the server has as its ssl_ca.
 func TrustingMariaDB(t testing.TB, show Show) *Trusting {
 	t.Helper()
-	return mysqlFlavor{initialize: initializeMariaDB, client: "mariadb", killPrivilege: "CONNECTION ADMIN",
-		reloadTLS: "FLUSH SSL"}.startTrusting(t, show)
+	s, parts := newTrusting(t, "mysql", show)
+	cert, key, ca := s.dir.certificate(t)
+	other := s.dir.otherAuthority(t)
+	before := s.dir.read(t, filepath.Base(other.ca)) + "\n"
+	s.dir.write(t, AuthorityFile, before)
+	s.CA = ca
+
+	mysqlFlavor{
+		program: initializeMariaDB(t, s.dir), client: "mariadb", settings: parts.get(t, "my.cnf"),
+		args:          []string{"--ssl-cert=" + cert, "--ssl-key=" + key},
+		killPrivilege: "CONNECTION ADMIN", reloadTLS: "FLUSH SSL", other: other,
+		strictPolicy: "INSTALL SONAME 'simple_password_check'",
+		mildPolicy: "SET GLOBAL simple_password_check_digits = 0, simple_password_check_letters_same_case = 0, " +
+			"simple_password_check_other_characters = 0, simple_password_check_minimal_length = 4",
+		useAuthority: func() string {
+			s.dir.write(t, AuthorityFile, before+parts.get(t, "authority"))
+			return "FLUSH SSL"
+		},
+	}.start(t, s, parts)
+	return s
 }
 
-// TrustingMySQL is TrustingMariaDB with MySQL. Accounts may also use mysql_native_password.
+// TrustingMySQL is TrustingMariaDB with MySQL, which has the certificates of its own making. Accounts may also use
+// mysql_native_password.
 func TrustingMySQL(t testing.TB, show Show) *Trusting {
 	t.Helper()
 	NeedMySQL(t)
-	return mysqlFlavor{initialize: initializeMySQL, client: filepath.Join(MySQLPrograms, "mysql"),
+	s, parts := newTrusting(t, "mysql", show)
+	program := initializeMySQL(t, s.dir)
+	s.CA = s.dir.write(t, "root.pem", s.dir.read(t, "data/ca.pem"))
+	s.Nameless = true
+
+	mysqlFlavor{
+		program: program, client: filepath.Join(MySQLPrograms, "mysql"),
+		args:          []string{"--mysqlx=OFF", "--sync-binlog=0", "--mysql-native-password=ON"},
 		killPrivilege: "CONNECTION_ADMIN", reloadTLS: "ALTER INSTANCE RELOAD TLS",
-		args: []string{"--mysqlx=OFF", "--sync-binlog=0", "--mysql-native-password=ON"}}.startTrusting(t, show)
+		other:        otherAuthority{cert: s.dir.file("data/client-cert.pem"), key: s.dir.file("data/client-key.pem")},
+		strictPolicy: "INSTALL COMPONENT 'file://component_validate_password'",
+		mildPolicy:   "SET GLOBAL validate_password.policy = LOW, GLOBAL validate_password.length = 4",
+		useAuthority: func() string { return parts.get(t, "reload-tls") },
+	}.start(t, s, parts)
+	return s
 }
 
 // mysqlFlavor has what differs between MySQL and MariaDB.
 type mysqlFlavor struct {
-	initialize                       func(testing.TB, serverDir) (program string)
-	client, killPrivilege, reloadTLS string
-	args                             []string
+	program, client, settings string
+	args                      []string
+	killPrivilege, reloadTLS  string
+	other                     otherAuthority
+	// The printed steps meet the server's default password policy. Later, a mild one lets tests use short passwords.
+	strictPolicy, mildPolicy string
+	useAuthority             func() (sql string)
 }
 
-func (f mysqlFlavor) startTrusting(t testing.TB, show Show) *Trusting {
+func (f mysqlFlavor) start(t testing.TB, s *Trusting, parts Parts) {
 	t.Helper()
-	s, parts := newTrusting(t, "mysql", show)
-	cert, key, ca := s.dir.certificate(t)
-	// MySQL reloads its TLS settings only if ssl_ca also has the authorities of its own certificate.
-	_, intermediate := pem.Decode([]byte(s.dir.read(t, filepath.Base(cert))))
-	s.dir.write(t, AuthorityFile, string(intermediate)+s.dir.read(t, filepath.Base(ca))+parts.get(t, "authority"))
 	port, remote := FreePort(t), addAddress(t)
-	s.Database = Database{loopback(port), loopback(port), ca}
+	s.Database = Database{loopback(port), loopback(port), s.CA}
 	s.AdminAddr, s.RemoteAddr = s.Addr, fmt.Sprintf("%s:%d", remote, port)
+
+	users := accountsSQL(f.killPrivilege) +
+		fmt.Sprintf("CREATE USER app IDENTIFIED BY '%s' REQUIRE X509;\n", Alice.Password) +
+		fmt.Sprintf("CREATE USER %s IDENTIFIED BY '%s' PASSWORD EXPIRE;\n", Namesake.User, Namesake.Password) +
+		fmt.Sprintf("CREATE USER %s@'%s' IDENTIFIED BY '%s';\n", Namesake.User, remote, Namesake.Password)
 
 	// The server counts errors only for hosts whose name it has found. So it gets an /etc/hosts of its own.
 	hosts := s.dir.write(t, "hosts", "127.0.0.1 localhost\n"+remote+" gateway.curfew.test\n")
 	p := Start(t, exec.Command(Find(t, "unshare"), slices.Concat(
-		[]string{"--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, hosts, f.initialize(t, s.dir),
-			"--defaults-file=" + s.dir.write(t, "my.cnf", parts.get(t, "my.cnf")), "--user=mysql",
-			"--bind-address=127.0.0.1," + remote, "--ssl-cert=" + cert, "--ssl-key=" + key,
-			"--innodb-lock-wait-timeout=600"},
-		mysqldArgs(t, s.dir, port, accountsSQL(f.killPrivilege)), f.args)...))
+		[]string{"--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, hosts, f.program,
+			"--defaults-file=" + s.dir.write(t, "my.cnf", f.settings), "--user=mysql",
+			"--bind-address=127.0.0.1," + remote, "--innodb-lock-wait-timeout=600"},
+		mysqldArgs(t, s.dir, port, users), f.args)...))
 	p.WaitDial(t, s.Addr)
 
-	run := func(t testing.TB, sql string) {
-		s.dir.run(t, Find(t, f.client), "--no-defaults", "--socket="+s.dir.file("s"), "--user=root", "--execute="+sql)
-	}
-	run(t, parts.get(t, "sql"))
+	client := Find(t, f.client)
+	root := []string{"--no-defaults", "--socket=" + s.dir.file("s"), "--user=root"}
+	run := func(t testing.TB, sql string) { s.dir.run(t, client, append(root, "--execute="+sql)...) }
 	s.reload = func(t testing.TB) { run(t, f.reloadTLS) }
-	return s
+	run(t, f.strictPolicy)
+
+	app := application{[]string{client, "--no-defaults", "-Nn", "--host=127.0.0.1", fmt.Sprint("--port=", port),
+		"--user=app", "--ssl-cert=" + f.other.cert, "--ssl-key=" + f.other.key}, "SELECT connection_id();"}
+	whileInUse(t, []application{app}, func() {
+		s.dir.keepAuthorities(t, parts, "mysql", client+" "+strings.Join(root, " "))
+		run(t, f.useAuthority())
+		run(t, parts.get(t, "sql")+f.mildPolicy)
+	})
 }
 
 var lastAddress atomic.Uint32

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package databases
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
+)
+
+// varying matches the IDs of sessions, addresses and durations.
+var varying = regexp.MustCompile(`(?m)^[0-9a-z]{10} |\b[\d.]+(:\d+|[µm]?s)\b`)
+
+// wantShown compares the output of a command with that in a guide. There, "…" stands for any text.
+func wantShown(t *testing.T, shown, got string) {
+	t.Helper()
+	normalized := func(text string) string {
+		return strings.Join(strings.Fields(varying.ReplaceAllString(text, "N ")), " ")
+	}
+
+	pattern := regexp.MustCompile(" ?… ?").ReplaceAllString(regexp.QuoteMeta(normalized(shown)), ".*")
+	if !regexp.MustCompile("^" + pattern + "$").MatchString(normalized(got)) {
+		t.Errorf("the guide shows:\n%sbut the command prints:\n%s", shown, got)
+	}
+}
+
+func testGuideOnStatements(t *testing.T, f *accountFixture) {
+	c := f.agent.newOwner(t, f.trusted)
+	release := f.blockWrites(t)
+	c.open(t, f.write)
+	f.waitAnswer(t, f.writers, "blocked_clients:1")
+
+	line, shown, _ := strings.Cut(kit.ManualBlocks(t, "docs/guides/databases.md", "Running statements", "console")[0], "\n")
+	args := strings.Fields(strings.ReplaceAll(strings.TrimPrefix(line, "gw# curfew "), "alice", c.subject))
+	wantShown(t, strings.ReplaceAll(shown, "alice", c.subject), f.agent.MustCurfew(t, args...).Stdout)
+	release(0)
+}
+
+// testGuideOnAccounts runs the commands for a database. The fixture has applied the printed steps.
+func testGuideOnAccounts(t *testing.T, f *accountFixture) {
+	const guidesFile = "/etc/curfew/db.authority"
+	file := filepath.Join(t.TempDir(), "db.authority")
+
+	for _, block := range kit.ManualBlocks(t, "docs/guides/accounts.md", "A database", "console") {
+		line, shown, _ := strings.Cut(block, "\n")
+		prompt, arguments, _ := strings.Cut(line, " curfew ")
+		args := strings.Fields(strings.ReplaceAll(arguments, guidesFile, file))
+
+		var got string
+		if prompt == "laptop$" {
+			// The shell reads the quotes.
+			cmd := f.agent.userCommand(t, f.interns[0].home)
+			got = start(t, command("sh", []string{"-c", `exec "$0" ` + arguments, cmd.Path}, cmd.Env...)).finish(t)
+		} else {
+			if strings.HasPrefix(arguments, "authority show") {
+				args = append(args, "--config", f.agent.ConfigPath())
+			}
+			res := f.agent.Curfew(t, args...)
+			got = strings.NewReplacer(file, guidesFile, f.agent.ConfigPath(), "/etc/curfew/curfew.yaml").
+				Replace(res.Stdout + res.Stderr)
+		}
+		wantShown(t, shown, got)
+	}
+}
