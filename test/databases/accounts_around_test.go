@@ -22,9 +22,10 @@ import (
 
 // refusedAtServer matches what clients print when the server itself turns them away, by protocol.
 var refusedAtServer = map[string]*regexp.Regexp{
-	"postgres": regexp.MustCompile(`pg_hba.conf rejects|valid client certificate|SSL required|login rejected|certificate authentication failed|alert`),
-	"mysql":    regexp.MustCompile(`ERROR (1045|1698|2013|2026)`),
-	"redis":    regexp.MustCompile(`NOAUTH|alert|Connection refused|reset by peer|Broken pipe|closed the connection`),
+	"postgres": regexp.MustCompile(`pg_hba.conf rejects|valid client certificate|SSL required|` +
+		`login rejected|certificate authentication failed|alert`),
+	"mysql": regexp.MustCompile(`ERROR (1045|1698|2013|2026)`),
+	"redis": regexp.MustCompile(`NOAUTH|alert|Connection refused|reset by peer|Broken pipe|closed the connection`),
 }
 
 // wantNoWayAround tries an account at the server's own ports: with the client's defaults, without TLS, and with the

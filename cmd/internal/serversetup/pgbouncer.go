@@ -37,9 +37,9 @@ func pgbouncer(file string, s *config.Service) []Part {
 			"For PostgreSQL on another host, see docs/reference/servers.md#pgbouncer.",
 			"postgres = host=/var/run/postgresql\n"},
 		{"pg_ident.conf", "In PostgreSQL's pg_ident.conf. Replace postgres if PgBouncer runs as another system user.",
-			each(accounts, `curfew postgres "ACCOUNT"`)},
+			each(accounts, `curfew_pooler postgres "ACCOUNT"`)},
 		{"pg_hba.conf", "As the first lines of PostgreSQL's pg_hba.conf. Then no password opens these accounts.",
-			"local   all " + names + " peer map=curfew\n" + rejectOthers(accounts)},
+			"local   all " + names + " peer map=curfew_pooler\n" + rejectOthers(accounts)},
 		createRoles(accounts),
 	}
 }

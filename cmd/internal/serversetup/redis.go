@@ -29,7 +29,8 @@ func redis(path string, s *config.Service) []Part {
 			"redis-cli -e --raw CONFIG GET tls-ca-cert-file | sed 1d"),
 		{"redis-cli", "In redis-cli. The server needs a tls-port and its own certificate. New users can only read.\n" +
 			"Redis 7 lacks tls-auth-clients-user, and needs password_file.",
-			"CONFIG SET tls-ca-cert-file " + path + " tls-auth-clients-user CN\n" + each(accounts, "ACL SETUSER "+redisRules)},
+			"CONFIG SET tls-ca-cert-file " + path + " tls-auth-clients-user CN\n" +
+				each(accounts, "ACL SETUSER "+redisRules)},
 		askForCertificates,
 	}
 
@@ -41,8 +42,10 @@ func redis(path string, s *config.Service) []Part {
 	}
 
 	return append(parts,
-		Part{"save", "Keep the changes after a restart. If the server has an aclfile, also run ACL SAVE.", "CONFIG REWRITE\n"},
-		Part{"redis.conf", "Only if the server cannot rewrite its file: in redis.conf or valkey.conf, in place of older lines\n" +
-			"for these users. With an aclfile, the users belong there. Also add the optional changes that you have made.",
+		Part{"save", "Keep the changes after a restart. If the server has an aclfile, also run ACL SAVE.",
+			"CONFIG REWRITE\n"},
+		Part{"redis.conf",
+			"Only if the server cannot rewrite its file: in redis.conf or valkey.conf, in place of older lines\n" +
+				"for these users. With an aclfile, the users belong there. Also add the optional changes that you have made.",
 			"tls-ca-cert-file " + path + "\n" + optional + "tls-auth-clients-user CN\n" + each(accounts, "user "+redisRules)})
 }

@@ -92,8 +92,9 @@ func For(s *config.Service, o Options) (Setup, error) {
 	if err != nil {
 		return Setup{}, err
 	}
-	public := Part{"authority", "These steps reserve the accounts for people: " + strings.Join(s.CertificateAccounts(), ", ") +
-		".\nIf an application logs in as one of them, stop here, and give that account another name.\n" +
+	public := Part{"authority", "These steps reserve the accounts for people: " +
+		strings.Join(s.CertificateAccounts(), ", ") + ".\n" +
+		"If an application logs in as one of them, stop here, and give that account another name.\n" +
 		"On the server, add this to " + path + ". Everybody may read that file.", a.Certificate()}
 	if s.Protocol == config.ProtocolSSH {
 		public.Content = a.SSHKey()

@@ -30,7 +30,8 @@ func Try(t wire.Trial) error {
 				Remedy: "remove trust from pg_hba.conf, or from PgBouncer's auth_type"}
 		case method > 0 && t.Account.Certificate != nil:
 			return &wire.WayAround{Finding: "the server takes a password for " + t.Account.Name + " " + way +
-				", and users can set one", Remedy: "put the lines with cert and reject first in pg_hba.conf, or in PgBouncer's auth_hba_file"}
+				", and users can set one",
+				Remedy: "put the lines with cert and reject first in pg_hba.conf, or in PgBouncer's auth_hba_file"}
 		}
 	}
 	return result

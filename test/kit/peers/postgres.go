@@ -41,7 +41,8 @@ func TrustingPostgres(t testing.TB, show Show) *Trusting {
 	t.Helper()
 	s, parts := newTrusting(t, "postgres", show)
 	other := s.dir.otherAuthority(t)
-	db, reload := startUsedPostgres(t, s.dir, "ssl_ca_file = '../"+filepath.Base(other.ca)+"'\n", "hostssl all app all cert\n")
+	db, reload := startUsedPostgres(t, s.dir, "ssl_ca_file = '../"+filepath.Base(other.ca)+"'\n",
+		"hostssl all app all cert\n")
 	s.Database = db
 	s.AdminAddr = db.Addr
 	s.Socket = s.dir.path
