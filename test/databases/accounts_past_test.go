@@ -41,6 +41,9 @@ func (f *accountFixture) wantNoBackDoor(t *testing.T, account peers.Account) {
 func testOlderPasswordOpensNothing(t *testing.T, f *accountFixture) {
 	f.wantNoWayAround(t, peers.Namesake, f.interns[0].keys)
 	f.wantNoBackDoor(t, peers.Namesake)
+	f.wantNoBackDoor(t, peers.Account{User: peers.Namesake.User})
+
+	f.agent.wantFindings(t, map[string]string{"db/reader": ""})
 	f.agent.wantAdvice(t, "other logins db true not checked", true)
 	f.agent.wantAdvice(t, "not checked whether", false)
 }

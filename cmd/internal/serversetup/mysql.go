@@ -31,10 +31,13 @@ SET @sql = (SELECT CONCAT('ALTER USER ', GROUP_CONCAT('''ACCOUNT''@', QUOTE(host
     ' REQUIRE SUBJECT ''/CN=ACCOUNT'' AND ISSUER ''/CN=` + authority.Name + `'' PASSWORD EXPIRE NEVER')
     FROM mysql.user WHERE user = 'ACCOUNT' AND (user, host) <> ('root', 'localhost'));` + run
 
+	// emptyInMariaDB changes only users who need the certificate, because a client may go on after an error.
 	emptyInMariaDB = `SET @sql = IF(@mariadb, 'UPDATE mysql.global_priv SET priv = JSON_SET(JSON_REMOVE(priv, ''$.auth_or''),
     ''$.plugin'', ''mysql_native_password'', ''$.authentication_string'', '''',
     ''$.password_last_changed'', UNIX_TIMESTAMP())
-    WHERE user IN (''ACCOUNT'') AND host <> '''' AND (user, host) <> (''root'', ''localhost'')', 'DO 0');` + run + `
+    WHERE user IN (''ACCOUNT'') AND JSON_VALUE(priv, ''$.ssl_type'') = 3
+    AND JSON_VALUE(priv, ''$.x509_issuer'') = ''/CN=` + authority.Name + `''',
+    'DO 0');` + run + `
 SET @sql = IF(@mariadb, 'FLUSH PRIVILEGES', 'DO 0');` + run
 )
 
