@@ -14,15 +14,10 @@ import (
 // varying matches the IDs of sessions, addresses and durations.
 var varying = regexp.MustCompile(`(?m)^[0-9a-z]{10} |\b[\d.]+(:\d+|[µm]?s)\b`)
 
-// wantShown compares the output of a command with that in a guide. There, "…" stands for any text.
+// wantShown compares the output of a command with that in a guide.
 func wantShown(t *testing.T, shown, got string) {
 	t.Helper()
-	normalized := func(text string) string {
-		return strings.Join(strings.Fields(varying.ReplaceAllString(text, "N ")), " ")
-	}
-
-	pattern := regexp.MustCompile(" ?… ?").ReplaceAllString(regexp.QuoteMeta(normalized(shown)), ".*")
-	if !regexp.MustCompile("^" + pattern + "$").MatchString(normalized(got)) {
+	if !kit.IsShown(shown, got, varying) {
 		t.Errorf("the guide shows:\n%sbut the command prints:\n%s", shown, got)
 	}
 }

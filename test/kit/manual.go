@@ -33,3 +33,16 @@ func ManualBlocks(t testing.TB, page, heading, language string) (blocks []string
 	}
 	return blocks
 }
+
+var anyText = regexp.MustCompile(" ?… ?")
+
+// IsShown reports whether the output of a command is the one that a guide shows. There, "…" stands for any text. Spaces
+// do not count, and neither does what matches varying.
+func IsShown(shown, got string, varying *regexp.Regexp) bool {
+	normalized := func(text string) string {
+		return strings.Join(strings.Fields(varying.ReplaceAllString(text, "N ")), " ")
+	}
+
+	pattern := anyText.ReplaceAllString(regexp.QuoteMeta(normalized(shown)), ".*")
+	return regexp.MustCompile("^" + pattern + "$").MatchString(normalized(got))
+}
