@@ -16,11 +16,14 @@ const Known = runtime.GOOS == "linux"
 // State is the state of a TCP socket.
 type State struct {
 	Closed         bool // the connection is over; received data can still be read
+	Established    bool // neither side has closed it
 	Unacknowledged int  // bytes that the peer has not confirmed, sent or not; the end of the stream counts as one
 	PeerFull       bool // they wait because the peer does not read
 	Unread         int  // received bytes
 
 	SinceData  time.Duration // since the last payload of the peer
+	SinceSent  time.Duration // since our last payload
+	SinceAck   time.Duration // since the last acknowledgement of the peer, also of a probe
 	Silence    time.Duration // since the last packet of the peer, if it has missed several of ours; otherwise zero
 	RetryAfter time.Duration // between two retransmissions
 }

@@ -17,15 +17,18 @@ func OfDescriptor(fd int) State {
 		return State{Closed: true}
 	}
 	s := State{
-		Closed:     info.State == unix.BPF_TCP_CLOSE,
-		PeerFull:   info.Unacked == 0 && info.Notsent_bytes > 0,
-		SinceData:  time.Duration(info.Last_data_recv) * time.Millisecond,
-		RetryAfter: time.Duration(info.Rto) * time.Microsecond,
+		Closed:      info.State == unix.BPF_TCP_CLOSE,
+		Established: info.State == unix.BPF_TCP_ESTABLISHED,
+		PeerFull:    info.Unacked == 0 && info.Notsent_bytes > 0,
+		SinceData:   time.Duration(info.Last_data_recv) * time.Millisecond,
+		SinceSent:   time.Duration(info.Last_data_sent) * time.Millisecond,
+		SinceAck:    time.Duration(info.Last_ack_recv) * time.Millisecond,
+		RetryAfter:  time.Duration(info.Rto) * time.Microsecond,
 	}
 	s.Unacknowledged, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) // these fail on listeners only
 	s.Unread, _ = unix.IoctlGetInt(fd, unix.SIOCINQ)
 	// The counts have eight bits. A peer that does not read is probed only every two minutes.
-	silence := min(time.Duration(info.Last_ack_recv)*time.Millisecond, s.SinceData)
+	silence := min(s.SinceAck, s.SinceData)
 	if info.Probes > 1 || info.Retransmits > 1 || silence > 5*time.Minute {
 		s.Silence = silence
 	}
