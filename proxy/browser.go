@@ -50,6 +50,7 @@ var _ interface {
 func (c *conn) serveBrowser(conn *tls.Conn) {
 	c.mu.Lock()
 	c.browser = true
+	c.sockets = new(socketSet)
 	aborted := c.cause != nil
 	c.mu.Unlock()
 	if aborted { // the HTTP server would not notice
@@ -58,7 +59,6 @@ func (c *conn) serveBrowser(conn *tls.Conn) {
 		return
 	}
 
-	c.sockets = new(socketSet)
 	c.sockets.add(c.client)
 	c.proxy.web.Take(conn, c.client, &browser{conn: c, registering: make(chan struct{}, 1),
 		upstreams: map[*upstreamConn]bool{}, end: cause{reason: session.ReasonClientClosed}})

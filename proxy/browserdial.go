@@ -51,6 +51,7 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 		return nil, err
 	}
 	_ = l.SetDeadline(time.Time{}) // fails on a closed socket only
+	b.sockets.keep(socketOf(l.leg))
 	up := &upstreamConn{Conn: c.upstream, tcp: c.upstream, activity: &b.registered.Load().Activity}
 	if l.route != nil {
 		up.Conn, up.viaConnector = newConnectorStream(l), true
@@ -103,6 +104,7 @@ func (b *browser) admitUpstream(ctx context.Context, c *conn) (release func(), e
 	b.patience.Stop()
 	b.state.Unlock()
 	b.registered.Store(c.record)
+	b.sockets.keep(b.sock)
 	b.proxy.cfg.Observer.Relayed(Relayed{Connection: c.record, Session: *c.session, Decision: c.decision})
 	return func() {}, nil
 }

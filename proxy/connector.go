@@ -104,7 +104,10 @@ func (p *Proxy) ResumeConnector(ctx context.Context, tcp *net.TCPConn) (net.Conn
 	}
 	in, keys := newRecordConn(sock), new(secrets)
 	conn := tls.Server(in, &tls.Config{
-		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) { return p.connectorConfig(hello, keys) }})
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			sock.takesFillers = takesFillers(hello)
+			return p.connectorConfig(hello, keys)
+		}})
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, nil, err
 	}

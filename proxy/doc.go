@@ -34,6 +34,7 @@
 //	  splice.go                           in the kernel, if both legs are plain and the protocol is not followed
 //	  leg.go, pumps.go, socket.go         two goroutines, for all other legs
 //	reset.go, tcpinfo.go                  peers that reset their connections, or are out of reach
+//	fillers.go, keptlegs.go               keep quiet legs open at balancers and proxies
 //	crash.go                              resets the sockets if this process dies
 //	lostreset.go                          repeats a reset that the gate has dropped
 //	tls13.go, stdtls.go, nestedtls.go     legs with TLS: our own record layer, or crypto/tls

@@ -42,6 +42,7 @@ func useSockets(use func(fd int) error, sockets ...*net.TCPConn) (err error) {
 type socketSet struct {
 	mu   sync.Mutex
 	list []*net.TCPConn
+	kept []*socket // those of list that get fillers
 }
 
 func (s *socketSet) add(tcp *net.TCPConn) {
@@ -54,6 +55,28 @@ func (s *socketSet) remove(tcp *net.TCPConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.list = slices.DeleteFunc(s.list, func(other *net.TCPConn) bool { return other == tcp })
+	s.kept = slices.DeleteFunc(s.kept, func(other *socket) bool { return other.tcp == tcp })
+}
+
+// keep lets a registered socket of the set get fillers, if its peer takes them.
+func (s *socketSet) keep(sock *socket) {
+	if !sock.takesFillers {
+		return
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.kept = append(s.kept, sock)
+}
+
+func (s *socketSet) keptLegs() (legs []keptLeg) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, sock := range s.kept {
+		legs = append(legs, keptSocket{socket: sock})
+	}
+	return legs
 }
 
 // each implements session.Connection.EachSocket.

@@ -46,11 +46,12 @@ const edge = unix.EPOLLET & (1<<32 - 1)
 
 // flowEnd is one socket. Only the loop waits for it. The poller of Go would also wake up for each packet.
 type flowEnd struct {
-	fd   int
-	mask uint32 // what epoll waits for
-	gone bool   // the peer has reset the connection
-	leg  leg
-	tls  *tls13Leg // leg, if it is a tls13Leg
+	fd           int
+	mask         uint32 // what epoll waits for
+	gone         bool   // the peer has reset the connection
+	takesFillers bool   // see socket
+	leg          leg
+	tls          *tls13Leg // leg, if it is a tls13Leg
 }
 
 // flowWay is one direction.

@@ -36,6 +36,7 @@ func (c *conn) detach(f *flow) error {
 		e := &f.ends[i]
 		e.leg = l
 		e.tls, _ = l.(*tls13Leg)
+		e.takesFillers = socketOf(l).takesFillers
 		var err error
 		if e.fd, err = dupToKeep(l); err != nil {
 			if i > 0 {

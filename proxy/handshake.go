@@ -12,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/filler"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -83,6 +84,9 @@ func (h *handshake) finish(conn *tls.Conn, in *recordConn, b *binding) (leg, err
 		}
 	}
 	if c.service.protocol.browsers {
+		if in.sock.takesFillers { // the socket must know of each write
+			in.Conn = webSocket{legSocket{in.Conn, in.sock}}
+		}
 		c.serveBrowser(conn)
 		return nil, nil
 	}
@@ -155,6 +159,7 @@ func (h *handshake) serverConfig() *tls.Config {
 
 // route implements tls.Config.GetConfigForClient for the shared port.
 func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	h.conn.sock.takesFillers = takesFillers(hello)
 	if p := h.conn.proxy; p.cfg.Connectors != nil && slices.Contains(hello.SupportedProtos, dialout.ALPN) {
 		config, err := p.connectorConfig(hello, &h.secrets)
 		h.connector, h.refusal = true, err
@@ -180,6 +185,10 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		return &tls.Config{}, nil // no certificate: crypto/tls sends unrecognized_name
 	}
 	return h.apiConfig(hello), nil
+}
+
+func takesFillers(hello *tls.ClientHelloInfo) bool {
+	return slices.Contains(hello.SupportedProtos, filler.ALPN)
 }
 
 func (h *handshake) declines(hello *tls.ClientHelloInfo) bool {

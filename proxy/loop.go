@@ -18,10 +18,11 @@ type loop struct {
 
 	wake int // an eventfd: there are calls
 
-	mu    sync.Mutex
-	slots []slot
-	free  []int32
-	calls map[*flow]func() // to be called by the goroutine of the loop
+	mu     sync.Mutex
+	slots  []slot
+	free   []int32
+	calls  map[*flow]func() // to be called by the goroutine of the loop
+	chores []func()         // the same, but they can wait
 }
 
 // slot is the place of a flow in a loop. Events have its index and generation. So an event of a socket that was closed in the same batch
@@ -71,6 +72,34 @@ func (l *loop) call(f *flow, fn func()) bool {
 	return true
 }
 
+// addChore makes the goroutine of the loop call fn, unless f has ended or not begun. It does not take the place of
+// f's call, which a goodbye needs.
+func (l *loop) addChore(f *flow, fn func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if int(f.slot) >= len(l.slots) || l.slots[f.slot].flow != f {
+		return
+	}
+
+	l.chores = append(l.chores, fn)
+	if len(l.chores) == 1 {
+		l.wakeLocked()
+	}
+}
+
+// takeChoresLocked removes and returns at most n chores.
+func (l *loop) takeChoresLocked(n int) []func() {
+	due := l.chores
+	if len(due) <= n {
+		l.chores = nil
+		return due
+	}
+
+	l.chores = due[n:]
+	l.wakeLocked()
+	return due[:n]
+}
+
 func (l *loop) wakeLocked() {
 	_, _ = unix.Write(l.wake, binary.NativeEndian.AppendUint64(nil, 1)) // fails only after 2^64 calls
 }
@@ -78,7 +107,7 @@ func (l *loop) wakeLocked() {
 // maxCalls is how many calls a loop makes before it serves the other flows again.
 const maxCalls = 32
 
-// runCalls makes some of the calls that are due. Only the goroutine of the loop may call it.
+// runCalls makes some of the calls that are due, and then chores. Only the goroutine of the loop may call it.
 func (l *loop) runCalls() {
 	var due []func()
 	l.mu.Lock()
@@ -90,6 +119,7 @@ func (l *loop) runCalls() {
 		due = append(due, fn)
 		delete(l.calls, f)
 	}
+	due = append(due, l.takeChoresLocked(maxCalls-len(due))...)
 	l.mu.Unlock()
 	for _, fn := range due {
 		fn()

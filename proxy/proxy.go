@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -126,6 +127,9 @@ type Config struct {
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	// Clock dates connections and their service limits.
 	Clock session.Clock
+	// KeepAlive returns the longest silence on a leg to a tunnel's client or a connector, which must be positive. Nil:
+	// the proxy sends no keep-alives.
+	KeepAlive func() time.Duration
 
 	Limits Limits
 	Logger *slog.Logger
@@ -232,6 +236,12 @@ func (p *Proxy) Run(ctx context.Context) error {
 		return nil
 	})
 	group.Go(func() error { return p.web.Run(ctx) })
+	if p.cfg.KeepAlive != nil {
+		group.Go(func() error {
+			p.sendFillers(ctx)
+			return nil
+		})
+	}
 	err := group.Wait()
 	p.live.abortAll()
 	_ = p.live.waitEmpty(context.Background()) // cannot fail without a deadline

@@ -22,6 +22,10 @@ type socket struct {
 	raw syscall.RawConn
 	// toConnector means that a FIN ends both directions: see package dialout.
 	toConnector bool
+	// takesFillers means that the peer has offered filler.ALPN.
+	takesFillers bool
+	// midWrite means that a send has not written all its records. The mutex writing guards it.
+	midWrite bool
 
 	reader struct {
 		bulk  bool   // the last read was large, so the next one gets a bulk chunk
@@ -156,6 +160,7 @@ func (s *socket) trySend(fd uintptr) bool {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	w := &s.writer
+	defer func() { s.midWrite = len(w.bufs) > 0 }()
 	for len(w.bufs) > 0 {
 		var n int
 		var err error
