@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/filler"
 )
 
 // ALPN is the protocol that a tunnel negotiates with the agent.
@@ -72,15 +73,16 @@ func (t *Tunnel) Dial(ctx context.Context) (*tls.Conn, error) {
 	return t.dial(ctx, func(raw net.Conn) net.Conn { return requireCloseNotify{raw} }, notShared)
 }
 
-// dialToCarry is Dial for a connection without write deadlines.
+// dialToCarry is Dial for a connection without write deadlines, which the agent keeps open while it is quiet.
 func (t *Tunnel) dialToCarry(ctx context.Context, shared sharing) (*tls.Conn, error) {
-	return t.dial(ctx, func(raw net.Conn) net.Conn { return patientConn{requireCloseNotify{raw}} }, shared)
+	wrap := func(raw net.Conn) net.Conn { return patientConn{requireCloseNotify{filler.Strip(raw)}} }
+	return t.dial(ctx, wrap, shared, filler.ALPN)
 }
 
-func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, shared sharing) (*tls.Conn, error) {
-	marks := []string{api.ALPNAccounts}
-	if shared {
-		marks = nil
+func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, shared sharing,
+	marks ...string) (*tls.Conn, error) {
+	if !shared {
+		marks = append(marks, api.ALPNAccounts)
 	}
 	return t.agent.dial(ctx, t.agent.toService(t.service), t.service, wrap, marks...)
 }

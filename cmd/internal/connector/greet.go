@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/filler"
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
@@ -28,7 +29,7 @@ const (
 
 // tlsConfig accepts the member with an ID, or any member if that is empty.
 func (s *state) tlsConfig(id string) *tls.Config {
-	config := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{dialout.ALPN},
+	config := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{dialout.ALPN, filler.ALPN},
 		Certificates: s.certificates(), DynamicRecordSizingDisabled: true,
 		InsecureSkipVerify: true, // a member has no host name in its certificate
 		VerifyConnection: func(c tls.ConnectionState) error {
@@ -55,7 +56,7 @@ func (s *state) dialMember(ctx context.Context, address, id string) (conn *tls.C
 	config := s.tlsConfig(id)
 	config.ServerName, _, _ = net.SplitHostPort(address) // for balancers; the dial reports an error
 	for range balancerTries {
-		conn, err = dialer.TLS(ctx, address, config, func(raw net.Conn) net.Conn { return &memberConn{Conn: raw} })
+		conn, err = dialer.TLS(ctx, address, config, newMemberConn)
 		if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "remote error" {
 			break
 		}

@@ -12,6 +12,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/filler"
 )
 
 // crypto/tls makes a system call for each record. A fast stream gets larger buffers, so that eight records share one.
@@ -33,6 +35,8 @@ type memberConn struct {
 	batching bool
 	batch    []byte
 }
+
+func newMemberConn(raw net.Conn) net.Conn { return &memberConn{Conn: filler.Strip(raw)} }
 
 func (c *memberConn) Read(p []byte) (n int, err error) {
 	if c.in == nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/filler"
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
@@ -107,6 +108,10 @@ func (r *relay) complete() {
 		for _, tcp := range r.sockets() {
 			_ = tcp.SetLinger(-1) // fails on a closed socket only
 		}
+		r.server.Close()
+
+		// The kernel would answer a filler for a closed socket with a reset, and drop what it has not delivered.
+		tcpstate.AwaitDelivery(func() (tcpstate.State, bool) { return tcpstate.Of(r.member), false })
 		r.close()
 	}
 }
@@ -116,7 +121,7 @@ func (r *relay) toServer() {
 	if readErr == io.EOF || r.request.Database && r.isFIN(readErr) {
 		if writeErr = r.server.CloseWrite(); writeErr == nil {
 			r.complete()
-			_, readErr = r.member.NetConn().Read(make([]byte, 1)) // waits for a FIN
+			_, readErr = r.member.NetConn().Read(make([]byte, filler.MinRead)) // waits for a FIN
 		}
 		if r.isFIN(readErr) && writeErr == nil && (r.request.Database || r.answered.Load()) {
 			return // toMember goes on
