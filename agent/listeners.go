@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
@@ -74,6 +75,7 @@ func (p *proxyProcess) setUpProxy() error {
 		Certificate: p.certs.gateway.Get, Clock: p.clock, Logger: p.log,
 		Node: p.initial.Name, APIHTTP2: true, URL: func() string { return p.config.Load().URL },
 		TrustedProxy: p.trustsProxy, Declines: p.declines, HealthCheck: p.health.Check,
+		KeepAlive: p.keepAlive,
 		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated,
 			UnauthenticatedPerSource: l.UnauthenticatedPerSource},
 	})
@@ -84,6 +86,8 @@ func (p *proxyProcess) setUpProxy() error {
 	p.proxy.ContinueAfter(order.StartOfConnectionIDs(0))
 	return nil
 }
+
+func (p *proxyProcess) keepAlive() time.Duration { return p.config.Load().KeepAlive }
 
 // switchedPages are the pages on the hosts of web applications. Those that need sessions follow a handover.
 type switchedPages struct {

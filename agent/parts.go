@@ -320,8 +320,8 @@ func (p *proxyProcess) setUpControl() error {
 	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
 	c := control.Config{View: p.view, Actor: operator{p.orders, p.cluster, p.createSession},
 		Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
-		Trials: p.newTrials(),
-		Locks:  p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
+		Trials: p.newTrials(), KeepAlive: p.keepAlive,
+		Locks: p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
 		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.newDoctor().Checks,
 		Connectors: p.connectors(),
 		Processes:  p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill,

@@ -191,6 +191,7 @@ func (c *Client) events(ctx context.Context, since uint64, follow bool, each fun
 	q := url.Values{"since": {strconv.FormatUint(since, 10)}, "follow": {strconv.FormatBool(follow)}}
 	if follow {
 		ctx = Polling(ctx)
+		q.Set("keep_alive", "true")
 	}
 	resp, err := c.send(ctx, http.MethodGet, "/v1/events?"+q.Encode(), nil)
 	if err != nil {

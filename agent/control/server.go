@@ -67,6 +67,8 @@ type Config struct {
 	Around func(http.Handler) http.Handler
 	// Owner is the user who has started the agent, and has root's rights on the socket. Zero admits only root.
 	Owner uint32
+	// KeepAlive returns the longest silence on a stream of events whose caller asks for keep-alives. It may be nil.
+	KeepAlive func() time.Duration
 }
 
 // Server serves the operators' API.

@@ -35,6 +35,9 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 		}
 		evs, lost = reader.Available()
 	}
+	if r.FormValue("keep_alive") == "true" {
+		out.keepAlive = s.cfg.KeepAlive
+	}
 	if r.FormValue("follow") == "true" {
 		_ = out.follow(ctx, reader) // the caller has hung up or may no longer see this, or the agent stops
 	}
@@ -44,11 +47,14 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 type stream struct {
 	enc *json.Encoder
 	rc  *http.ResponseController
+
+	w         io.Writer
+	keepAlive func() time.Duration // nil: a quiet stream stays silent
 }
 
 func newStream(w http.ResponseWriter) *stream {
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	s := &stream{enc: json.NewEncoder(io.Writer(w)), rc: http.NewResponseController(w)}
+	s := &stream{enc: json.NewEncoder(io.Writer(w)), rc: http.NewResponseController(w), w: w}
 	s.enc.SetEscapeHTML(false)
 	_ = s.rc.SetReadDeadline(time.Time{}) // otherwise readTimeout would end the stream
 	_ = s.rc.Flush()                      // shows the caller that it is connected
@@ -57,12 +63,37 @@ func newStream(w http.ResponseWriter) *stream {
 
 func (s *stream) follow(ctx context.Context, r *Reader) error {
 	for {
-		evs, lost, err := r.Next(ctx)
+		evs, lost, err := s.next(ctx, r)
 		if err != nil {
 			return err
 		}
 		if err := s.send(evs, lost); err != nil {
 			return err
+		}
+	}
+}
+
+// next waits for events. Meanwhile, it writes spaces, so that no balancer or proxy cuts the stream. They begin the next
+// line, where JSON allows them.
+func (s *stream) next(ctx context.Context, r *Reader) (evs []api.Event, lost uint64, err error) {
+	if s.keepAlive == nil {
+		return r.Next(ctx)
+	}
+
+	for {
+		quiet, cancel := context.WithTimeout(ctx, s.keepAlive())
+		evs, lost, err = r.Next(quiet)
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			return evs, lost, err
+		}
+
+		_ = s.rc.SetWriteDeadline(time.Now().Add(writeTimeout)) // as in send
+		if _, err := io.WriteString(s.w, " "); err != nil {
+			return nil, 0, err
+		}
+		if err := s.rc.Flush(); err != nil {
+			return nil, 0, err
 		}
 	}
 }

@@ -52,7 +52,7 @@ export async function order(path, body) {
 
 // follow calls each for every event, from those that the agent still has, until the connection ends.
 export async function follow(since, each) {
-  const response = await request(`events?follow=true&since=${since}`);
+  const response = await request(`events?follow=true&keep_alive=true&since=${since}`);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = ""; ;) {
     const { value, done } = await reader.read();
