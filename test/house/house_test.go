@@ -41,11 +41,11 @@ var ours = map[string][]string{
 		"cmd/internal/proclist", "cmd/internal/nodehealth"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
-		"cmd/text", "internal/listing"},
+		"cmd/text", "internal/listing", "internal/filler"},
 
 	"internal/keyhome": {"agent/atomicfile"},
 	"cmd/internal/connector": {"internal/keyhome", "internal/shell", "agent/api", "agent/atomicfile", "cmd/internal/dialer", "gossip/pki", "internal/dialout",
-		"internal/tcpstate"},
+		"internal/tcpstate", "internal/filler"},
 	"cmd/internal/dialer": {"agent/api", "internal/proxyenv"},
 	"internal/proxyenv":   {},
 	"internal/dialout":    {"gossip/pki"},
@@ -189,7 +189,7 @@ var ours = map[string][]string{
 	"bpf": {"agent/session", "internal/bpffs", "internal/fuse"},
 	"proxy": {"internal/statements",
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
-		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout",
+		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout", "internal/filler",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
 	"proxy/web": {"agent/session", "internal/h2limit", "proxy/internal/heartbeat"},
@@ -205,6 +205,7 @@ var ours = map[string][]string{
 	"internal/recheck":           {},
 	"internal/sshrefusal":        {},
 	"internal/fuse":              {},
+	"internal/filler":            {},
 	"internal/tcpstate":          {"internal/recheck"},
 	"proxy/internal/proxyheader": {},
 

@@ -4,6 +4,10 @@ package main
 
 // connectorMutants has the promises that a connector is only its own host, and changes nothing about an end.
 var connectorMutants = []mutant{
+	{"connectors: quiet connections get no keep-alives", "cmd/internal/connector/greet.go",
+		"dialout.ALPN, filler.ALPN}", "dialout.ALPN, filler.ALPN[1:]}", inPackage("./test/connectors", "Quiet")},
+	{"keep-alives are sent into a pause", "proxy/fillers.go",
+		"SinceAck <= tcpstate.HurriedProbes", "SinceAck >= 0", inPackage("./test/tunnels", "IntoAPause")},
 	{"connectors: a slow server gets its backlog after a kill", "cmd/internal/connector/relay.go",
 		"r.sessionEnded)", "func() {})", inPackage("./test/connectors", "AfterAKill")},
 	{"connectors: any address is allowed", "cmd/internal/connector/upstreams.go",

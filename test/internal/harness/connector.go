@@ -6,6 +6,7 @@ package harness
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -44,6 +45,7 @@ type Connector struct {
 	Host        *network.Host // nil: that of the test
 	Dir         string        // of its state; Start makes one if it is empty
 	Args        []string      // further ones
+	Program     string        // the path of curfew; empty: Binary
 	// Hostname and MachineID are those of its host. Both or none must be set.
 	Hostname, MachineID string
 
@@ -53,8 +55,8 @@ type Connector struct {
 // Start starts the connector, also again. It does not wait. The end of the test stops it.
 func (c *Connector) Start(t testing.TB) *Connector {
 	t.Helper()
-	const user = 28444                 // not nobody: the limit on the threads of an agent counts all of its user
-	program, err := os.Open(Binary(t)) // that user may not enter its directory
+	const user = 28444                                    // not nobody: the limit on the threads of an agent counts all of its user
+	program, err := os.Open(cmp.Or(c.Program, Binary(t))) // that user may not enter its directory
 	if err == nil && c.Dir == "" {
 		c.Dir, err = os.MkdirTemp("", "curfew-test-")
 		t.Cleanup(func() { os.RemoveAll(c.Dir) })
