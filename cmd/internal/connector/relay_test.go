@@ -69,7 +69,9 @@ func TestALateFillerDropsNothingOfACompleteAnswer(t *testing.T) {
 	if err := errors.Join(err, member.CloseWrite()); err != nil {
 		t.Fatal(err)
 	}
-	kit.Eventually(t, "the end of both streams", func() bool { return tcpstate.Of(toServer).Closed && r.open.Load() == 0 })
+	kit.Eventually(t, "the end of both streams", func() bool {
+		return tcpstate.Of(toServer).Closed && r.open.Load() == 0
+	})
 
 	_ = atMember.SetWriteDeadline(time.Time{}) // CloseWrite has set one
 	if _, err := io.WriteString(atMember, filler.Record); err != nil {
