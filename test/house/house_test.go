@@ -41,11 +41,11 @@ var ours = map[string][]string{
 		"cmd/internal/proclist", "cmd/internal/nodehealth"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
-		"cmd/text", "internal/listing"},
+		"cmd/text", "internal/listing", "internal/filler"},
 
 	"internal/keyhome": {"agent/atomicfile"},
 	"cmd/internal/connector": {"internal/keyhome", "internal/shell", "agent/api", "agent/atomicfile", "cmd/internal/dialer", "gossip/pki", "internal/dialout",
-		"internal/tcpstate"},
+		"internal/tcpstate", "internal/filler"},
 	"cmd/internal/dialer": {"agent/api", "internal/proxyenv"},
 	"internal/proxyenv":   {},
 	"internal/dialout":    {"gossip/pki"},
@@ -190,6 +190,7 @@ var ours = map[string][]string{
 	"proxy": {"internal/statements",
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout", "internal/upstreamcert",
+		"internal/filler",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
 	"proxy/web": {"agent/session", "internal/h2limit", "proxy/internal/heartbeat"},
@@ -206,6 +207,7 @@ var ours = map[string][]string{
 	"internal/sshrefusal":        {},
 	"internal/upstreamcert":      {},
 	"internal/fuse":              {},
+	"internal/filler":            {},
 	"internal/tcpstate":          {"internal/recheck"},
 	"proxy/internal/proxyheader": {},
 

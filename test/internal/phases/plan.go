@@ -92,6 +92,8 @@ var plan = []row{
 	{longAgents, "test/databases", rest},
 	{longAgents, "test/web", "Test(Morning.*|KeysInAFrameAreActivity|.*ServiceWorker.*)"},
 	{longAgents, "test/tunnels", "Test(SameAsADirectConnection|ConnectionsOutliveAPause|IdleWithRealPrograms)"},
+	{longAgents, "test/tunnels", "TestQuietTunnelsOutliveAMiddleboxsIdleTimeout"}, // these two need an old release
+	{longAgents, "test/connectors", "TestQuietConnectionsAndSparesOutliveAMiddleboxsIdleTimeout"},
 	{longAgents, "test/ontime", rest},
 	{longAgents, "test/soak", rest},
 	{longAgents, "test/signin", "Test(ProvidersWithTheirDefaults|StolenLaptop|TokensAreWiped|Outage)"},
