@@ -123,7 +123,7 @@ func (p *sessionParts) countConnectors() map[string]uint64 {
 // maxAwaySeries limits the series of curfew_connector_away_seconds.
 const maxAwaySeries = 100
 
-// awayConnectors is metrics.Sources.AwayConnectors. It prefers those that have left last, so that each loss is shown.
+// awayConnectors is metrics.Sources.AwayConnectors. It prefers those that have left last.
 func (p *proxyProcess) awayConnectors() map[string]uint64 {
 	away := p.fleet.Get().AwayConnectors()
 	latest := slices.SortedFunc(maps.Keys(away), func(a, b string) int {

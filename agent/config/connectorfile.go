@@ -52,12 +52,13 @@ func LoadConnector(path string) (c Connector, err error) {
 }
 
 // wrappedToken matches the key join with a token that a mail program has broken into lines, which is no valid YAML.
-var wrappedToken = regexp.MustCompile(`(?m)^join:[ \t\n]+curfew-[\w.-]*(?:[ \t]*\n[ \t]*[\w.-]+[ \t]*$)*`)
+var wrappedToken = regexp.MustCompile(`(?m)^join:[ \t\n]+curfew-[\w.-]*(?:[ \t]*\n[ \t]*[.-]*\w[\w.-]*(?:[ \t]+#.*|[ \t]*$))*`)
 
 // unwrapToken puts the token on one line. All other lines keep their numbers.
 func unwrapToken(text string) string {
 	return wrappedToken.ReplaceAllStringFunc(lineBreaks.Replace(text), func(wrapped string) string {
-		token := strings.Join(strings.Fields(strings.TrimPrefix(wrapped, "join:")), "")
+		pieces, _, _ := strings.Cut(strings.TrimPrefix(wrapped, "join:"), "#")
+		token := strings.Join(strings.Fields(pieces), "")
 		return "join: " + token + strings.Repeat("\n", strings.Count(wrapped, "\n"))
 	})
 }

@@ -24,6 +24,7 @@ func TestConnectorFileWithAWrappedToken(t *testing.T) {
 		"join: " + token,
 		"join: curfew-connector-1.abc\n-def\n_ghi",
 		"join: curfew-connector-1.abc \r\n  -def_ghi\r",
+		"join: curfew-connector-1.abc\n-def_ghi # only for the first start",
 		"join:\ncurfew-connector-1.abc-def\n_ghi",
 		"join: curfew-\nconnector-1.abc-def_ghi",
 	} {
@@ -36,6 +37,12 @@ func TestConnectorFileWithAWrappedToken(t *testing.T) {
 		if want := fmt.Sprintf(":%d:9:", strings.Count(join, "\n")+2); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want a problem at %s", join, err, want)
 		}
+	}
+}
+
+func TestTheEndOfADocumentIsNoPartOfAToken(t *testing.T) {
+	if c, err := loadConnectorText(t, "join: curfew-connector-1.abc\n...\n"); err != nil || c.Join != "curfew-connector-1.abc" {
+		t.Errorf("%+v, %v", c, err)
 	}
 }
 

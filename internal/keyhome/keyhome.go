@@ -46,6 +46,8 @@ type Home struct {
 	Host
 	Inode   uint64 `json:"inode"`   // of the directory; a copy of the files has another one
 	Address string `json:"address"` // a member's cluster address, or the name of a connector's host
+	// FirstAddress is the name that a connector's host had when the key was made, if that is not Address.
+	FirstAddress string `json:"first_address,omitempty"`
 }
 
 // WhyCopy returns why a key that was at h is a copy now, or "". The same files may move to another address, and a

@@ -99,6 +99,13 @@ func TestAConnectorCanMoveOrBeRenamed(t *testing.T) {
 	c.Hostname = "renamed"
 	restart()
 
+	t.Log("a backup replaces its directory")
+	backup := c.Dir + ".backup"
+	must(t, exec.Command("cp", "-a", c.Dir, backup).Run())
+	must(t, os.RemoveAll(c.Dir))
+	must(t, os.Rename(backup, c.Dir))
+	restart()
+
 	c.MachineID = "two"
 	note := filepath.Join(c.Dir, "home.json")
 	failsWith(t, c.Start(t), "rm "+note)

@@ -69,6 +69,7 @@ type Hub struct {
 	news    atomic.Int64  // counts the changes and removals of members, which connectors must hear of
 	asking  chan struct{} // has an element for each request to an authority
 	changed chan struct{} // has room for one: the roster has changed
+	spared  chan struct{} // has room for one: a spare has arrived
 	retired chan struct{} // closed by Retire
 
 	publishing sync.Mutex // held for the whole of sweep
@@ -87,7 +88,7 @@ type Hub struct {
 // New returns a Hub without connectors. Call Load before Run.
 func New(c Config) *Hub {
 	return &Hub{cfg: c, joins: map[string]*rate.Limiter{}, changed: make(chan struct{}, 1),
-		asking: make(chan struct{}, maxAsking), retired: make(chan struct{}), hosts: map[string]*host{}}
+		spared: make(chan struct{}, 1), asking: make(chan struct{}, maxAsking), retired: make(chan struct{}), hosts: map[string]*host{}}
 }
 
 // sweepEvery also limits how often connectors can make this member store and publish its roster.
@@ -95,6 +96,10 @@ const sweepEvery = time.Second
 
 // Run keeps the roster up to date, until ctx is done. Without connectors it sleeps.
 func (h *Hub) Run(ctx context.Context) error {
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	probing.Go(func() { h.probe(ctx) })
+
 	defer h.sweep()
 	before, told := h.cfg.Catalog(), h.news.Load()
 	for {
@@ -105,7 +110,6 @@ func (h *Hub) Run(ctx context.Context) error {
 			told = news
 			redial(h.takeOutdated(news))
 		}
-		h.probeDue(time.Now())
 		if h.sweep() == 0 {
 			select {
 			case <-ctx.Done():

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -77,5 +78,21 @@ func TestJoinsOfOneTokenHaveALimit(t *testing.T) {
 	}
 	if err := join("other"); err != nil {
 		t.Errorf("another token: %v", err)
+	}
+}
+
+// The test's hub has no cluster, so a removal would panic.
+func TestAUsedUpTokenReplacesNoConnector(t *testing.T) {
+	h := newTestHub(t)
+	must(0, h.enter(dialout.Claims{Name: "web0", Holder: "old", Token: "other", MaxNames: 1}))
+	must(0, h.enter(dialout.Claims{Name: "web1", Holder: "own", Token: "replacing", MaxNames: 1}))
+	h.cfg.Now = func() time.Time { return time.Now().Add(time.Hour) }
+
+	err := h.makeRoom(dialout.Claims{Name: "web0", Holder: "new", Token: "replacing", MaxNames: 1}, nil)
+	if err == nil || !strings.Contains(err.Error(), "limit of names") {
+		t.Errorf("another name: %v", err)
+	}
+	if err := h.checkNamesOf(dialout.Claims{Name: "web1", Token: "replacing", MaxNames: 1}); err != nil {
+		t.Errorf("the token's own name: %v", err)
 	}
 }

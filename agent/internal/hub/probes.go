@@ -3,6 +3,7 @@
 package hub
 
 import (
+	"context"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -28,8 +29,27 @@ func newProbes(every time.Duration) probes {
 
 func (p *probes) isOpen() bool { return !p.sent.IsZero() }
 
-// probeDue sends the probes that are due, and closes the spares whose answer is overdue.
-func (h *Hub) probeDue(now time.Time) {
+// probe calls probeDue each second until ctx is done, and sleeps while there is no spare. It must not wait for the disk,
+// or all connectors would give up their spares at once.
+func (h *Hub) probe(ctx context.Context) {
+	for ctx.Err() == nil {
+		var tick <-chan time.Time
+		arrival := h.spared
+		if h.probeDue(time.Now()) > 0 {
+			tick = time.After(time.Second)
+			arrival = nil
+		}
+
+		select {
+		case <-ctx.Done():
+		case <-tick:
+		case <-arrival:
+		}
+	}
+}
+
+// probeDue sends the probes that are due, and closes the spares whose answer is overdue. It returns how many are left.
+func (h *Hub) probeDue(now time.Time) (left int) {
 	isDue := func(s *spare) bool { return now.After(s.probes.due) }
 	isLost := func(s *spare) bool { return s.probes.isOpen() && now.Sub(s.probes.sent) > dialout.ProbePatience }
 
@@ -39,10 +59,12 @@ func (h *Hub) probeDue(now time.Time) {
 		lost = append(lost, h.takeAllLocked(host, isLost)...)
 		due = append(due, host.beginProbes(now, isDue)...)
 	}
+	left = h.spares
 	h.mu.Unlock()
 
 	closeAll(lost)
 	sendProbes(due)
+	return left
 }
 
 // suspect probes some spares at once. Closing them would cost a slow connector new handshakes, and make it slower

@@ -47,6 +47,10 @@ func (h *Hub) makeRoom(c dialout.Claims, join *rate.Limiter) error {
 		}
 	}
 
+	if err := h.checkNamesOf(c); err != nil {
+		return err
+	}
+
 	removing := laterError{fmt.Errorf("the earlier connector %s is being removed", c.Name)}
 	if last := time.Unix(int64(c.Generation), 0); now.Sub(last).Abs() < removalShows { // see dialout.Generation.Next
 		return removing
@@ -77,4 +81,19 @@ func (h *Hub) otherHolders(c dialout.Claims) []catalog.Connector {
 		list = append(list, catalog.Connector{Labels: known.Labels, AwaySince: known.AwaySince})
 	}
 	return list
+}
+
+// checkNamesOf returns an error if a token could not give a name, even after the removal of its holder.
+func (h *Hub) checkNamesOf(c dialout.Claims) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	names := h.namesOfLocked(c.Token)
+	if known := h.hosts[c.Name]; known != nil && known.Token == c.Token {
+		names--
+	}
+	if names >= c.MaxNames {
+		return tooManyNames(c)
+	}
+	return nil
 }

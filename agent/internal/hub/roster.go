@@ -101,11 +101,15 @@ func (h *Hub) enter(c dialout.Claims) error {
 	case len(h.hosts) >= maxNames:
 		return fmt.Errorf("the member knows %d connectors, which is its limit", maxNames)
 	case h.namesOfLocked(c.Token) >= c.MaxNames:
-		return fmt.Errorf("the token has reached its limit of names, %d; make another one", c.MaxNames)
+		return tooManyNames(c)
 	}
 	h.hosts[c.Name] = &host{entry: entry{Claims: c, AwaySince: h.cfg.Now()}}
 	h.changedLocked()
 	return nil
+}
+
+func tooManyNames(c dialout.Claims) error {
+	return fmt.Errorf("the token has reached its limit of names, %d; make another one", c.MaxNames)
 }
 
 func (h *Hub) namesOfLocked(token string) (n int) {

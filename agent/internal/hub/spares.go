@@ -97,6 +97,11 @@ func (h *Hub) keep(c dialout.Claims, s *spare, source netip.AddrPort) {
 	h.spares++
 	h.serveWaiterLocked(host, s)
 	h.mu.Unlock()
+
+	select {
+	case h.spared <- struct{}{}:
+	default:
+	}
 	if returned {
 		h.cfg.Log.Info("connector connected", "connector", c.Name, "source", source)
 	}

@@ -5,6 +5,7 @@
 package connector
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -21,13 +22,10 @@ import (
 // A connector is its key, so a clone of its host would get its connections. As for members, there are two defences. The
 // connector notes where its key is, and does not use a copy. And a member refuses the second process with one key.
 
-// The systemd unit passes the ID of the hardware as a credential, because only root can read it.
-const (
-	hardwareCredential = "hardware-id"
-	noHardware         = "none" // the credential on a host without such an ID
-)
+// hardwareFile is where the systemd unit puts the ID of the hardware, in $RUNTIME_DIRECTORY. Only root can read the original.
+const hardwareFile = "hardware-id"
 
-var errFoundCopy = errors.New("a member has shown that this connector is a copy")
+var errFoundCopy = errors.New("the members have shown that this connector is a copy")
 
 // home says where the key was made, and where it is now.
 type home struct {
@@ -48,14 +46,9 @@ func readHome(dir *os.File) (*home, error) {
 }
 
 func thisHost() keyhome.Host {
-	hardware := keyhome.HardwareID
-	if dir := os.Getenv("CREDENTIALS_DIRECTORY"); dir != "" {
-		hardware = filepath.Join(dir, hardwareCredential)
-	}
-
-	var host keyhome.Host
-	if id, _ := os.ReadFile(hardware); string(id) != noHardware { // HashOf handles an error
-		host.Hardware = keyhome.HashOf(hardware)
+	host := keyhome.Host{Hardware: keyhome.HashOf(keyhome.HardwareID)}
+	if dir := os.Getenv("RUNTIME_DIRECTORY"); dir != "" && host.Hardware == "" {
+		host.Hardware = keyhome.HashOf(filepath.Join(dir, hardwareFile))
 	}
 
 	var system unix.Statfs_t
@@ -68,13 +61,13 @@ func thisHost() keyhome.Host {
 func (h *home) whyCopy() string { return h.was.WhyCopy(h.now) }
 
 // isRenamed is dialout.Hello.Renamed.
-func (h *home) isRenamed() bool { return h.was.Address != h.now.Address }
+func (h *home) isRenamed() bool { return h.was.FirstAddress != "" }
 
 // renewed returns the note for a key that stays. It keeps the host's first name.
 func (h *home) renewed() keyhome.Home {
 	next := h.now
-	if h.was != (keyhome.Home{}) {
-		next.Address = h.was.Address
+	if first := cmp.Or(h.was.FirstAddress, h.was.Address); first != next.Address {
+		next.FirstAddress = first
 	}
 	return next
 }
@@ -126,16 +119,15 @@ func (c *connector) replaceCopiedKey(why, token, name string) error {
 }
 
 // refusedAsDuplicate handles a member that knows another running connector with this key. Further dials would get the
-// other one's connections at its next restart. The member may be stolen, so its word alone affects no other member.
+// other one's connections at its next restart. One member may be stolen, so only the word of all has a lasting effect.
 func (m *member) refusedAsDuplicate() {
 	if !m.isRefused.CompareAndSwap(false, true) {
 		return
 	}
 
-	if m.home.isRenamed() {
-		note := m.home.was
-		note.Inode = 0 // with the other name, that makes it a copy at each start
-		m.fail(errors.Join(errFoundCopy, note.Write(m.home.path)))
+	if m.home.isRenamed() && m.isRefusedByAll() {
+		elsewhere := keyhome.Home{Address: m.home.was.FirstAddress} // that makes it a copy at each start
+		m.fail(errors.Join(errFoundCopy, elsewhere.Write(m.home.path)))
 		return
 	}
 
@@ -143,5 +135,16 @@ func (m *member) refusedAsDuplicate() {
 		"member", m.listed.Load().Name,
 		"hint", "on the copy, delete "+m.identity.path()+", and restart the connector with a name of its own; "+
 			"if this host is the original, restart its connector afterwards")
-	m.stop()
+}
+
+func (c *connector) isRefusedByAll() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for _, m := range c.members {
+		if !m.isRefused.Load() {
+			return false
+		}
+	}
+	return true
 }

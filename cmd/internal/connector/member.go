@@ -7,6 +7,7 @@ package connector
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -42,9 +43,9 @@ type member struct {
 	backoff  time.Duration // belongs to that goroutine
 }
 
-// keepSpare keeps one spare at the member, until that is dropped.
+// keepSpare keeps one spare at the member, until that is dropped, or refuses this connector as a copy.
 func (m *member) keepSpare() {
-	for wait := time.Duration(0); pause(m.ctx, wait); {
+	for wait := time.Duration(0); pause(m.ctx, wait) && !m.isRefused.Load(); {
 		s := m.connectInTurn()
 		if s == nil {
 			wait = 0
@@ -60,7 +61,7 @@ func (m *member) keepSpare() {
 			wait = minBackoff
 		case errSilent:
 			m.warn("a connection to a member was lost", err, "member", m.listed.Load().Name)
-			wait = 0
+			wait = m.returnSpread()
 		default:
 			m.noteDown(err)
 			wait = maxBackoff
@@ -100,13 +101,17 @@ func (m *member) connectInTurn() *spare {
 
 func (m *member) noteDown(err error) {
 	m.up.Store(false)
-	if m.ctx.Err() == nil {
+	if m.ctx.Err() == nil && !m.isRefused.Load() {
 		m.warn("no connection to a member", err, "member", m.listed.Load().Name)
 	}
 }
 
 // connect returns a connection that the member has accepted as a spare.
 func (m *member) connect() (*spare, error) {
+	if m.isRefused.Load() {
+		return nil, errors.New("the member takes this connector for a copy")
+	}
+
 	conn, address, err := m.dial(m.ctx)
 	if err != nil {
 		return nil, err

@@ -22,6 +22,8 @@ import (
 const (
 	maxExtras = 32
 	extraLife = time.Minute
+	// cancelExtras replace the last spares that cancels use. A kill can bring many at once, and they get no callbacks.
+	cancelExtras = 16
 )
 
 // maxCallbacks leaves room for callbacks that the member has given up.
@@ -173,7 +175,15 @@ func (m *member) serve(conn *tls.Conn, r dialout.Request) {
 		return
 	}
 	defer release()
-	m.addExtra()
+
+	extras := 1
+	if r.Server != "" && m.spares.Load() <= 1 {
+		extras = cancelExtras
+	}
+	for range extras {
+		m.addExtra()
+	}
+
 	if err := newRelay(conn, server, r).run(ctx, m.resets); err != nil {
 		m.warn("connection not relayed", err)
 	}
