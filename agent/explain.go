@@ -36,7 +36,7 @@ func (p *proxyProcess) offerExplanations(c *control.Config) {
 func (p *proxyProcess) newExplainer() *explain.Explainer {
 	return explain.New(explain.Config{
 		Node: p.initial.Name, Table: p.table, Clock: p.clock, Authorizer: p.authorizer,
-		Service:  func(name string) (*config.Service, string) { return p.config.Load().ownService(name) },
+		Service:  func(name string) (*config.Service, string) { return p.config.Load().FindService(name) },
 		Services: func() []api.ServiceInfo { return p.fleet.Get().Services() },
 		Admit:    p.cluster.Admit,
 		Near:     p.orders.Near,

@@ -17,7 +17,7 @@ import (
 // left when a client vanishes, and nothing needs to move to another node or process.
 func (p *proxyProcess) keepActive(s session.Session, req api.KeepActiveRequest,
 	source netip.AddrPort) (api.KeptActive, error) {
-	service, name := p.config.Load().ownService(req.Service)
+	service, name := p.config.Load().FindService(req.Service)
 	if service == nil || p.authorizer.CheckOpen(s, name, source) != nil {
 		return api.KeptActive{}, &api.Error{Code: api.CodeForbidden,
 			Message: fmt.Sprintf("this node has no service %.128q that you may use", req.Service),

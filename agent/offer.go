@@ -5,6 +5,7 @@
 package agent
 
 import (
+	"cmp"
 	"net"
 	"strconv"
 
@@ -25,18 +26,26 @@ func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 	for _, m := range r.Machines {
 		o.Machines = append(o.Machines, m.Name)
 	}
-	for i, forUsers := range r.userServices() {
+	for i := range r.Services {
 		s := &r.Services[i]
 		list := &o.Services
 		if s.Connectors != nil {
 			list = &o.ForConnectors
 		}
-		*list = append(*list, catalog.Service{Service: forUsers, Local: s.Local, Connectors: s.Connectors,
+		*list = append(*list, catalog.Service{Service: userService(s), Local: s.Local, Connectors: s.Connectors,
 			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow, Rule: ruleHash(s),
 			Ports: initial.portsOf(s), TrustedOrigins: s.TrustedOrigins, ReplicaGroup: s.ReplicaGroup,
-			AccountRules: accountRules(s), Authority: r.Authorities[s.Name], Processes: s.Processes != ""})
+			AccountRules: accountRules(s), Authority: r.authorityOf(s), Processes: s.Processes != ""})
 	}
 	return o
+}
+
+// authorityOf returns the fingerprint of a service's authority, or "".
+func (r *runtimeConfig) authorityOf(s *config.Service) string {
+	if r.ServiceOf(s.Name) == nil { // no namesake, so the settings can be those of an earlier release
+		return cmp.Or(r.Authorities[s.Key()], r.Authorities[s.Name])
+	}
+	return r.Authorities[s.Key()]
 }
 
 // directAddress returns the host:port at which clients reach this node and no other, or "" without a cluster.

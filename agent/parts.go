@@ -326,6 +326,7 @@ func (p *proxyProcess) setUpControl() error {
 		Connectors: p.connectors(),
 		Processes:  p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill,
 		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
+		SharesName:    func(node, service string) bool { return p.fleet.Get().SharesName(node, service) },
 		FindNode:      func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },
 		Around:        func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }}
 	p.offerSearch(&c)

@@ -29,9 +29,9 @@ func processPolicies(c *config.Config) map[string]logins.Policy {
 	for _, s := range c.Services {
 		switch s.Processes {
 		case config.EndOnKill:
-			policies[s.Name] = logins.EndOnKill
+			policies[s.Key()] = logins.EndOnKill
 		case config.EndWithSession:
-			policies[s.Name] = logins.EndWithSession
+			policies[s.Key()] = logins.EndWithSession
 		}
 	}
 	return policies

@@ -17,7 +17,7 @@ import (
 func (p *proxyProcess) recordRefusal(s session.Session, requested string, source netip.AddrPort, why error) {
 	check := identity.RefusalCheck{Services: p.fleet.Get().Services(), Catalog: p.fleet.CatalogFor(s, source).Services}
 	check.OwnRules = func(requested string) error {
-		service, name := p.config.Load().ownService(requested)
+		service, name := p.config.Load().FindService(requested)
 		if service == nil {
 			return nil
 		}

@@ -58,7 +58,7 @@ func (p *proxyProcess) renewPasswords(old, next *runtimeConfig) error {
 	if len(changed) == 0 {
 		return nil
 	}
-	services, err := next.proxyServices()
+	services, err := p.services(next)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // portsOf returns the ports that the URLs of a web application can have, and none for other services.
@@ -43,16 +42,13 @@ func (r *runtimeConfig) portsOf(s *config.Service) (ports []uint16) {
 
 // applicationName returns the name that the catalog has for a web application, and "" for other services.
 func (r *runtimeConfig) applicationName(service string) string {
-	for i := range r.Services {
-		switch s := &r.Services[i]; {
-		case s.Name != servicename.Plain(service) || s.Protocol != config.ProtocolHTTP:
-		case s.Local:
-			return api.ServiceAt(service, r.Name)
-		default:
-			return service
-		}
+	switch s := r.ServiceOf(service); {
+	case s == nil || s.Protocol != config.ProtocolHTTP:
+		return ""
+	case s.Local:
+		return api.ServiceAt(service, r.Name)
 	}
-	return ""
+	return service
 }
 
 // rememberingPolicy is a proxy.Policy that also notes the web applications that sessions use. The note comes before

@@ -73,7 +73,7 @@ func (a *sshAccounts) signFor(ctx context.Context, s session.Session, key crypto
 
 // findService returns the name under which this node serves a service with accounts for SSH.
 func (a *sshAccounts) findService(service string) (name string, err error) {
-	s, name := a.config.Load().ownService(service)
+	s, name := a.config.Load().FindService(service)
 	switch {
 	case s == nil:
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("this node has no service %.128q", service),

@@ -24,7 +24,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
 	"github.com/curfew-proxy/curfew/internal/upstreamcert"
 	"github.com/curfew-proxy/curfew/proxy"
 )
@@ -136,11 +135,11 @@ func (r *runtimeConfig) policy() authz.Policy {
 		p.Admins = append(p.Admins, authz.AdminRule(a))
 	}
 	for _, s := range r.Services {
-		p.Rules[s.Name] = authz.Rule{Allow: s.Allow, Require: session.Requirement(s.Require), Accounts: accountRules(&s),
+		p.Rules[s.Key()] = authz.Rule{Allow: s.Allow, Require: session.Requirement(s.Require), Accounts: accountRules(&s),
 			Connectors: s.Connectors}
-		p.Web[s.Name] = s.Protocol == config.ProtocolHTTP
+		p.Web[s.Key()] = s.Protocol == config.ProtocolHTTP
 		if o := s.OPA; o != nil {
-			p.Engines = append(p.Engines, opa.Config{Service: s.Name, URL: o.URL, Timeout: o.Timeout, Cache: o.Cache,
+			p.Engines = append(p.Engines, opa.Config{Service: s.Key(), URL: o.URL, Timeout: o.Timeout, Cache: o.Cache,
 				PerRequest: o.PerRequest, CA: r.FileContents[o.CAFile], Token: r.firstWord(o.TokenFile),
 				Revalidate: opa.Revalidate(o.Revalidate)})
 		}
@@ -169,45 +168,48 @@ func (r *runtimeConfig) registry(now time.Time) registry.Settings {
 
 // connectionLimits translates the limits of a service's connections for package terminator.
 func (r *runtimeConfig) connectionLimits(name string) (maxDuration time.Duration, countUpstream bool) {
-	for _, s := range r.Services {
-		if s.Name == servicename.Plain(name) {
-			return s.AbsoluteTimeout, s.IdleCounts == config.IdleCountsBoth
-		}
+	if s := r.ServiceOf(name); s != nil {
+		return s.AbsoluteTimeout, s.IdleCounts == config.IdleCountsBoth
 	}
 	return 0, r.Sessions.IdleCounts == config.IdleCountsBoth
 }
 
 // idleRules translates the idle settings of a service for package terminator.
 func (r *runtimeConfig) idleRules(name string) (timeout time.Duration, ignored bool) {
-	for i := range r.Services {
-		if s := &r.Services[i]; s.Name == servicename.Plain(name) {
-			return s.IdleTimeout, s.IgnoreActivity
-		}
+	if s := r.ServiceOf(name); s != nil {
+		return s.IdleTimeout, s.IgnoreActivity
 	}
 	return 0, false
 }
 
-// userServices describes the services to users, without their upstreams. An address without a host is on the agent's host.
-func (r *runtimeConfig) userServices() []api.Service {
-	list := make([]api.Service, len(r.Services))
-	for i, s := range r.Services {
-		list[i] = api.Service{Name: s.Name, Protocol: s.Protocol, Host: s.Host, Require: api.RequireOf(session.Requirement(s.Require))}
-		list[i].PauseTimeout = api.Seconds(s.PauseTimeout)
-		if len(s.Accounts) > 0 {
-			list[i].Accounts = &[]string{} // each session has its own
-		}
-		if len(s.Listen) > 0 {
-			list[i].Address = fmt.Sprintf(":%d", s.Listen[0].Port())
+// userServices describes the node's own services to users. Only the catalog has those of connectors.
+func (r *runtimeConfig) userServices() (list []api.Service) {
+	for i := range r.Services {
+		if s := &r.Services[i]; s.Connectors == nil {
+			list = append(list, userService(s))
 		}
 	}
 	return list
 }
 
-// strictServices returns the services that a node without a majority does not serve.
+// userService describes a service to users, without its upstream. An address without a host is on the agent's host.
+func userService(s *config.Service) api.Service {
+	described := api.Service{Name: s.Name, Protocol: s.Protocol, Host: s.Host,
+		Require: api.RequireOf(session.Requirement(s.Require)), PauseTimeout: api.Seconds(s.PauseTimeout)}
+	if len(s.Accounts) > 0 {
+		described.Accounts = &[]string{} // each session has its own
+	}
+	if len(s.Listen) > 0 {
+		described.Address = fmt.Sprintf(":%d", s.Listen[0].Port())
+	}
+	return described
+}
+
+// strictServices returns the keys of the services that a node without a majority does not serve.
 func (r *runtimeConfig) strictServices() (list []string) {
 	for _, s := range r.Services {
 		if s.Partition == config.PartitionStrict {
-			list = append(list, s.Name)
+			list = append(list, s.Key())
 		}
 	}
 	return list

@@ -148,7 +148,7 @@ func (s *service) presentPassword(a Account) string {
 
 func (s *service) passwordIn(list []CancelAccount, account string) (_ string, known bool) {
 	for _, c := range list {
-		if c.AccountOf == servicename.Plain(s.Name) && c.User == account && c.Upstream == s.Upstream.Address {
+		if c.User == account && c.isFor(s, c.AccountOf) {
 			return c.Password, true
 		}
 	}
@@ -158,13 +158,26 @@ func (s *service) passwordIn(list []CancelAccount, account string) (_ string, kn
 // CancelAccountsOf returns the value for Proxy.UseCancelAccounts. New logins use its passwords, too. It leaves out the
 // accounts whose password is not known, so that older connections keep the one that they have.
 func CancelAccountsOf(services []Service) (list []CancelAccount) {
+	uses := map[string]int{}
 	for _, s := range services {
+		uses[s.Name]++
+	}
+
+	for _, s := range services {
+		name, key := s.Name, s.Name
+		if s.At != nil {
+			key = servicename.KeyForConnectors(s.Name)
+		}
+		if uses[name] > 1 {
+			name += "." // a process of an earlier release cannot tell the two apart, so it must find neither
+		}
+
 		if s.CancelUser != "" && s.CancelPassword != "" {
-			list = append(list, CancelAccount{s.Name, s.Upstream.Address, s.CancelUser, s.CancelPassword, ""})
+			list = append(list, CancelAccount{name, s.Upstream.Address, s.CancelUser, s.CancelPassword, "", key})
 		}
 		for _, a := range s.Accounts {
 			if !a.AwaitsPassword {
-				list = append(list, CancelAccount{"", s.Upstream.Address, a.Name, a.Password, s.Name})
+				list = append(list, CancelAccount{"", s.Upstream.Address, a.Name, a.Password, name, key})
 			}
 		}
 	}

@@ -4,6 +4,8 @@ package proxy
 
 import (
 	"maps"
+	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -50,4 +52,37 @@ func (p *Proxy) addConnectorsLocked(r *routes, kept map[string]*service) {
 func (r *routes) ofConnector(name, rest string) *service {
 	connector, _, _ := strings.Cut(rest, ".")
 	return r.services[name+"."+connector]
+}
+
+// isForConnectors reports whether a service with connectors has a name.
+func (r *routes) isForConnectors(name string) bool {
+	return slices.ContainsFunc(r.forConnectors, func(s Service) bool { return s.Name == name })
+}
+
+// chooseNamesake returns the service for the server name NAME.REST, if both the node and its connectors have NAME. The
+// node's own service does not take just any REST here: it would get the clients of a connector that is gone.
+func (r *routes) chooseNamesake(own *service, rest string) *service {
+	s := own
+	namesNode := rest == "" || rest == r.gateway || strings.HasPrefix(rest+".", r.node+".")
+	if !namesNode {
+		s = r.ofConnector(own.Name, rest)
+	}
+
+	if s == nil || s.Application.Host != "" {
+		return nil
+	}
+	return s
+}
+
+// gatewayHost returns the host of the gateway's URL in lower case, or "".
+func (p *Proxy) gatewayHost() string {
+	if p.cfg.URL == nil {
+		return ""
+	}
+
+	u, err := url.Parse(p.cfg.URL())
+	if err != nil {
+		return ""
+	}
+	return strings.ToLower(u.Hostname())
 }

@@ -5,9 +5,11 @@ package proxy
 import (
 	"errors"
 	"net"
+	"strings"
 	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // After an upgrade, two proxies serve the same services: the new one has the listeners, and the old one its connections.
@@ -66,6 +68,20 @@ type CancelAccount struct {
 	// AccountOf takes the place of Service for one of Service.Accounts, which stops only its own statements. So a process
 	// of an earlier release does not take it for the account of all.
 	AccountOf string
+	// Key tells the node's own service from that of connectors: NAME or NAME.*. Earlier releases neither send nor read it.
+	Key string
+}
+
+// isFor reports whether the account belongs to a service. Name is c.Service or c.AccountOf.
+func (c *CancelAccount) isFor(s *service, name string) bool {
+	if name == "" || !strings.EqualFold(c.Upstream, s.Upstream.Address) {
+		return false
+	}
+
+	if c.Key == "" {
+		return name == servicename.Plain(s.Name)
+	}
+	return c.Key == servicename.Key(s.Name)
 }
 
 // CancelAccounts returns the accounts of the present services. Callers must not change them.

@@ -6,7 +6,6 @@ import (
 	"context"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
 	"github.com/curfew-proxy/curfew/proxy/internal/mysql"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
@@ -31,7 +30,7 @@ func mysqlHandlers(s *service) func(*conn) wire.Handler {
 // killAccount returns the account of the last reload, because a connection can be older than the password.
 func (s *service) killAccount() (user, password string) {
 	for _, now := range s.routes.Load().accounts {
-		if now.Service == servicename.Plain(s.Name) && now.Upstream == s.Upstream.Address {
+		if now.isFor(s, now.Service) {
 			return now.User, now.Password
 		}
 	}

@@ -281,6 +281,7 @@ func (p *Proxy) Update(services []Service) error {
 func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, error) {
 	r := &routes{services: make(map[string]*service, len(services)), hosts: make(map[string]*service), api: p.cfg.API != nil}
 	r.node = strings.ToLower(p.cfg.Node)
+	r.gateway = p.gatewayHost()
 	r.accounts = CancelAccountsOf(services)
 	if before := p.routes.Load(); before != nil {
 		r.formerAccounts = before.accounts

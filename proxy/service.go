@@ -109,6 +109,7 @@ type routes struct {
 	hosts    map[string]*service // by Application.Host
 	api      bool
 	node     string // Config.Node in lower case
+	gateway  string // the host of Config.URL in lower case
 	accounts []CancelAccount
 	// formerAccounts are those before the last change, which may have removed an account whose statements still run.
 	formerAccounts []CancelAccount
@@ -136,6 +137,9 @@ func (r *routes) lookup(serverName string, tunnel bool) *service {
 	}
 	if s := r.hosts[serverName]; s != nil {
 		return s
+	}
+	if own := r.services[name]; own != nil && !tunnel && r.isForConnectors(name) {
+		return r.chooseNamesake(own, node)
 	}
 	if s := r.ofConnector(name, node); s != nil && (tunnel && node == s.connector || !tunnel && s.Application.Host == "") {
 		return s

@@ -123,6 +123,8 @@ type AuditQuery struct {
 	Session string    `json:"session,omitempty"` // an ID, or the beginning of one
 	Limit   int       `json:"limit"`             // the maximum number of records; the newest ones are returned
 	Node    string    `json:"node,omitempty"`
+
+	OwnService bool `json:"own_service,omitempty"` // as in KillRequest
 }
 
 // Matches reports whether q selects a record.
@@ -131,7 +133,7 @@ func (q *AuditQuery) Matches(r *AuditRecord) bool {
 	case r.Time.Before(q.Since), q.Action != "" && r.Action != q.Action,
 		q.Service != "" && !servicename.Matches(r.Service, q.Service):
 		return false
-	case !isNode(r.Node, q.Node):
+	case !isNode(r.Node, q.Node), q.OwnService && servicename.Host(r.Service) != "":
 		return false
 	case !strings.Contains(strings.ToLower(r.By), strings.ToLower(q.By)):
 		return false

@@ -171,6 +171,9 @@ type KillRequest struct {
 	// Node selects the sessions that are connected to this node, or have used one of its web applications. They end on
 	// all nodes. With Service, only that service counts.
 	Node string `json:"node,omitempty"`
+	// OwnService leaves out the service of connectors that has the same name as the node's own. The agent sets it if
+	// Service is given as SERVICE.NODE.
+	OwnService bool `json:"own_service,omitempty"`
 
 	// Connection is a ConnectionInfo.ID. Only this connection ends, on any node, and its session goes on. Node can name
 	// the node that has it. No other selector may be set.

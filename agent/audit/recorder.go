@@ -216,7 +216,7 @@ func (r *Recorder) Relayed(opened proxy.Relayed) {
 	attrs = WithDecision(attrs, opened.Decision)
 	r.Log.Info("connection opened", attrs...)
 	r.Metrics.ConnectionOpened(c.Service)
-	r.upstreams.failed.Delete(servicename.Plain(c.Service))
+	r.upstreams.failed.Delete(servicename.Key(c.Service))
 	user := namesOf(&opened.Session.Identity)
 	r.users.remember(c, user)
 	record := user.record(api.AuditRecord{Action: api.AuditConnection, Session: c.Session(), Service: c.Service,

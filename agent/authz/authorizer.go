@@ -6,6 +6,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -36,7 +37,8 @@ type AuthorizerConfig struct {
 	RequestRefused func(r *OpenRequest, s session.Session, decision string, why error)
 }
 
-// Policy has the rules of the services, and their policy engines.
+// Policy has the rules of the services, and their policy engines. A service with connectors may be called NAME.* in
+// all fields, which leaves NAME to another service.
 type Policy struct {
 	Rules   map[string]Rule // by service
 	Admins  []AdminRule
@@ -84,7 +86,12 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	engines, err := opa.New(p.Engines, p.Node, a.Clock, a.Count)
+
+	configs := slices.Clone(p.Engines)
+	for i, c := range configs {
+		configs[i].Service = p.Rules[c.Service].key(c.Service)
+	}
+	engines, err := opa.New(configs, p.Node, a.Clock, a.Count)
 	if err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ func (t *Trial) Conditions(s session.Session, source netip.Addr, d Decision) (li
 	r, in := policy.rules.find(&s, t.service, from)
 	in.Request = t.request
 
-	if wanted := policy.rules.rules[servicename.Plain(t.service)].connectors; wanted != nil {
+	if wanted := policy.rules.rules[servicename.Key(t.service)].connectors; wanted != nil {
 		list = append(list, t.connectorCondition(wanted, in.Connector != nil))
 	}
 	if r.program == nil {

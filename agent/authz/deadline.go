@@ -193,7 +193,7 @@ func (x *assessment) listConnections() (_ []*session.Connection, live bool) {
 }
 
 func (x *assessment) openRequests() []*OpenRequest {
-	if !x.policy.checked[servicename.Plain(x.watch.service)] {
+	if !x.policy.checked[servicename.Key(x.watch.service)] {
 		return nil
 	}
 	return x.open.of(x.watch.subject)

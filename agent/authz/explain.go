@@ -73,7 +73,7 @@ func (a *Authorizer) Trial(ctx context.Context, service string, request *Request
 		t.hear(q, result)
 	})
 	t.readsSource = sync.OnceValue(func() bool {
-		return t.policy.rules.rules[servicename.Plain(service)].program.readsSource()
+		return t.policy.rules.rules[servicename.Key(service)].program.readsSource()
 	})
 	return t
 }

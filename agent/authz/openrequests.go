@@ -32,7 +32,7 @@ type OpenRequest struct {
 func (r *OpenRequest) subject() subject { return subject{key: r.Key, service: r.Service} }
 
 // rule returns the name of the service in the policy.
-func (r *OpenRequest) rule() string { return servicename.Plain(r.Service) }
+func (r *OpenRequest) rule() string { return servicename.Key(r.Service) }
 
 // openRequests has all requests that are under way, because a reload can add a rule about any of them. The zero value
 // is ready; safe for concurrent use.

@@ -28,6 +28,14 @@ type Rule struct {
 	Connectors map[string]string
 }
 
+// key returns the servicename.Key of the connections to the rule's service.
+func (r Rule) key(service string) string {
+	if r.Connectors != nil {
+		return servicename.KeyForConnectors(service)
+	}
+	return service
+}
+
 type rule struct {
 	program *Program
 	require session.Requirement
@@ -76,7 +84,7 @@ func newSet(rules map[string]Rule, web map[string]bool, now func() time.Time) (*
 		for _, account := range accounts {
 			clock = clock.with(*account.program.clock)
 		}
-		s.rules[service] = rule{p, r.Require, accounts, r.Connectors, clock}
+		s.rules[r.key(service)] = rule{p, r.Require, accounts, r.Connectors, clock}
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -103,13 +111,13 @@ func (s *Set) at(now time.Time) *Set {
 }
 
 // clockUseOf returns how the rules of a service depend on the time.
-func (s *Set) clockUseOf(service string) clockUse { return s.rules[servicename.Plain(service)].clock }
+func (s *Set) clockUseOf(service string) clockUse { return s.rules[servicename.Key(service)].clock }
 
 // find returns the rule of a service, and its input. Without such a service, the rule refuses everybody.
 func (s *Set) find(sess *session.Session, service string, source netip.AddrPort) (rule, Input) {
 	in := Input{Session: sess, Service: servicename.Plain(service), Node: s.node, Source: source.Addr(), Now: s.now()}
 	in.anySource = s.anySource
-	r, name := s.rules[in.Service], servicename.Host(service)
+	r, name := s.rules[servicename.Key(service)], servicename.Host(service)
 	if r.connectors == nil || s.labels == nil {
 		in.Service = service
 		return s.rules[service], in

@@ -122,7 +122,7 @@ func (s *Sweep) Start(ctx context.Context) {
 		s.waiting.Store(name, true)
 	}
 	for of, id := range a.subjectsOf(s.noteOpen(), nil) {
-		name := servicename.Plain(of.service)
+		name := servicename.Key(of.service)
 		if byService[name] == nil {
 			byService[name] = subjects{}
 		}
@@ -187,7 +187,7 @@ func (s *Sweep) Endings() (list []Ending) {
 	addOpen := func(e Ending, of subject, keys []permitKey) {
 		e.Undecided = true
 		e.Why = s.failureOf(of, keys)
-		if e.Why == nil && len(keys) > 0 && waiting[servicename.Plain(of.service)] {
+		if e.Why == nil && len(keys) > 0 && waiting[servicename.Key(of.service)] {
 			e.Why = errNotKnownYet
 		}
 		if e.Why != nil {

@@ -115,7 +115,8 @@ type Config struct {
 	// OffersChanged is called when the result of Node.Offers may have changed. It must not block.
 	OffersChanged func()
 
-	StrictAfter    func() time.Duration
+	StrictAfter func() time.Duration
+	// A service with connectors is called NAME.* there.
 	StrictServices func() []string
 
 	// OnlyStrict reports whether all services are strict, so that this node can take a lease. Optional.
@@ -208,7 +209,7 @@ func New(cfg Config) *Node {
 	n.strict = newStrict(strictConfig{
 		after: cfg.StrictAfter, services: cfg.StrictServices, changed: n.suspended,
 		cut: func(ctx context.Context, services []string, reason session.Reason) {
-			cfg.Cut(ctx, func(s string) bool { return slices.Contains(services, servicename.Plain(s)) }, reason)
+			cfg.Cut(ctx, func(s string) bool { return slices.Contains(services, servicename.Key(s)) }, reason)
 		},
 	})
 	cfg.Table.SetIdleGrace(idleGrace)

@@ -63,7 +63,7 @@ func (s *strict) admit(service string) error {
 	s.mu.Lock()
 	refuses := s.refuses
 	s.mu.Unlock()
-	if refuses && slices.Contains(s.services(), servicename.Plain(service)) {
+	if refuses && slices.Contains(s.services(), servicename.Key(service)) {
 		return session.Refuse(session.ReasonNoMajority, errNoMajority)
 	}
 	return nil
@@ -76,7 +76,14 @@ func (s *strict) suspended() []string {
 	if !s.refuses {
 		return nil
 	}
-	return s.services()
+
+	var names []string
+	for _, key := range s.services() {
+		if name := servicename.Plain(key); !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // Run suspends services while there is no majority, until ctx is done.

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -62,4 +63,18 @@ func TestStrict(t *testing.T) {
 		cancel()
 		synctest.Wait()
 	})
+}
+
+func TestStrictTellsNamesakesApart(t *testing.T) {
+	s := newStrict(strictConfig{services: func() []string { return []string{"db", "ssh.*"} }})
+	s.refuses = true
+
+	for service, refused := range map[string]bool{"db": true, "db.web1": false, "ssh": false, "ssh.web1": true} {
+		if err := s.admit(service); (err != nil) != refused {
+			t.Errorf("%s: %v", service, err)
+		}
+	}
+	if got := strings.Join(s.suspended(), " "); got != "db ssh" {
+		t.Errorf("operators read %q", got)
+	}
 }

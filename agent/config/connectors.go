@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // MaxConnectorServices limits the services with Connectors, because each one exists for thousands of hosts.
@@ -16,6 +17,63 @@ const placeholder = "{connector}"
 
 // ForConnector puts the name of a connector into a Host or a ServerName.
 func ForConnector(text, name string) string { return strings.ReplaceAll(text, placeholder, name) }
+
+// Key tells s from a service with the same name. It equals servicename.Key for each connection to s.
+func (s *Service) Key() string {
+	if s.Connectors != nil {
+		return servicename.KeyForConnectors(s.Name)
+	}
+	return s.Name
+}
+
+// ServiceOf returns the settings for a connection's service, or nil.
+func (c *Config) ServiceOf(name string) *Service {
+	plain, key := servicename.Plain(name), servicename.Key(name)
+	for i := range c.Services {
+		if s := &c.Services[i]; s.Name == plain && s.Key() == key {
+			return s
+		}
+	}
+	return nil
+}
+
+// FindService finds a service by a name that people use, such as db, ssh.NODE or ssh.CONNECTOR. It also returns the
+// name that its connections have. The service is nil if there is none. It does not check that a connector exists.
+func (c *Config) FindService(requested string) (_ *Service, name string) {
+	plain, host := servicename.Plain(requested), servicename.Host(requested)
+	if own := c.ServiceOf(plain); own != nil && (host == "" || strings.EqualFold(host, c.Name)) {
+		return own, plain
+	}
+
+	s := c.ServiceOf(servicename.KeyForConnectors(plain))
+	switch {
+	case s == nil:
+		return nil, ""
+	case host == "":
+		return s, plain
+	}
+	return s, plain + "." + strings.ToLower(host)
+}
+
+// checkServiceNames allows a name once for a service with connectors, and once for a service without.
+func (d *document) checkServiceNames(services []Service) {
+	first := map[string]int{}
+	for i := range services {
+		s := &services[i]
+		j, taken := first[s.Key()]
+		if !taken || s.Name == "" {
+			first[s.Key()] = i
+			continue
+		}
+
+		hint := "give each a name of its own"
+		if line, _ := d.whereValue(fmt.Sprintf("services[%d].name", j)); line > 0 {
+			hint = fmt.Sprintf("the first is in line %d", line)
+		}
+		hint += "; two services can share a name only if exactly one has connectors"
+		d.wrong(fmt.Sprintf("services[%d].name", i), fmt.Sprintf("a second service is called %q", s.Name), hint)
+	}
+}
 
 // At returns the service that s is at one connector, as NAME.CONNECTOR.
 func (s Service) At(connector string) Service {

@@ -63,3 +63,27 @@ func TestConnectorExamplesLoad(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAServiceWithConnectorsAndOneWithoutShareAName(t *testing.T) {
+	const (
+		own = "  - {name: ssh, upstream: 'a:1', allow: true}\n"
+		far = "  - {name: ssh, upstream: 'a:1', allow: true, connectors: {}}\n"
+	)
+	for _, services := range []string{own + own, far + far, own + far + own} {
+		_, err := parseText(inCluster + "services:\n" + services)
+		if !strings.Contains(fmt.Sprint(err), "only if exactly one has connectors") {
+			t.Errorf("%s: %v", services, err)
+		}
+	}
+
+	c, err := parseText("name: GW.example.com\n" + inCluster + "services:\n" + far + own)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for requested, want := range map[string]string{"ssh": "ssh", "ssh.gw.Example.com": "ssh", "ssh.Web1": "ssh.web1"} {
+		s, name := c.FindService(requested)
+		if name != want || s != c.ServiceOf(name) || (s.Connectors == nil) != (name == "ssh") {
+			t.Errorf("%s is %s: %+v", requested, name, s)
+		}
+	}
+}

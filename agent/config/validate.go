@@ -53,7 +53,7 @@ func (d *document) validate(c *Config, hooks Hooks) {
 	}
 	d.checkConnectorServices(c)
 	d.checkProcesses(c, hooks)
-	d.checkUnique("services", "service", len(c.Services), func(i int) string { return c.Services[i].Name })
+	d.checkServiceNames(c.Services)
 	d.checkHosts(c)
 	d.checkListeners(c)
 	d.checkHost(c, hooks)

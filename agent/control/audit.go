@@ -37,6 +37,7 @@ func (s *Server) auditQueryOf(r *http.Request, limit int,
 			"choose one of: "+strings.Join(api.AuditActions(), ", "))
 	}
 	var err error
+	q.OwnService = s.meansOwn(q.Service)
 	if q.Service, q.Node, err = place(q.Service, r.FormValue("node")); err != nil {
 		return q, err
 	}

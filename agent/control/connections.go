@@ -31,6 +31,8 @@ type connectionQuery struct {
 	Sum bool         `json:"sum,omitempty"`
 	Of  []session.ID `json:"of,omitempty"`
 
+	OwnService bool `json:"own_service,omitempty"` // as in api.KillRequest
+
 	node string // only the asking node looks at it
 }
 
@@ -50,6 +52,7 @@ func (s *Server) connectionQueryOf(r *http.Request) (q connectionQuery, err erro
 	if q.Limit, err = limitOf(r); err != nil {
 		return q, err
 	}
+	q.OwnService = s.meansOwn(q.Service)
 	if q.Service, q.node, err = s.placeLive(q.Service, r.FormValue("node")); err != nil {
 		return q, err
 	}
@@ -88,6 +91,7 @@ func (q connectionQuery) run(view View) connectionAnswer {
 	list := slices.DeleteFunc(view.Connections(), func(c api.ConnectionInfo) bool {
 		return !q.Session.IsZero() && c.Session != q.Session ||
 			q.Service != "" && !servicename.Matches(c.Service, q.Service) ||
+			q.OwnService && servicename.Host(c.Service) != "" ||
 			q.Subject != "" && c.Subject != q.Subject && !theirs[c.Session] ||
 			q.Text != "" && !strings.Contains(
 				strings.ToLower(fmt.Sprintln(c.Subject, c.User, c.Session, c.Service, c.Source)), q.Text)

@@ -39,6 +39,12 @@ func (s *Server) placeOf(name, node string) (string, string, error) {
 	return "", "", badRequest(fmt.Sprintf("there is no node %q", node), "list them with: curfew nodes")
 }
 
+// meansOwn returns the value of api.KillRequest.OwnService for the name in a request.
+func (s *Server) meansOwn(name string) bool {
+	service, node := api.SplitService(strings.ToLower(name))
+	return node != "" && s.cfg.SharesName != nil && s.cfg.SharesName(node, service)
+}
+
 // placeLive is placeOf for live connections, which only known connectors have.
 func (s *Server) placeLive(name, node string) (string, string, error) {
 	name, node, err := s.placeOf(name, node)
@@ -51,6 +57,7 @@ func (s *Server) placeLive(name, node string) (string, string, error) {
 
 // placeKill is placeOf for a kill, which the node itself must understand.
 func (s *Server) placeKill(req *api.KillRequest) (err error) {
+	req.OwnService = s.meansOwn(req.Service)
 	if req.Service, req.Node, err = s.placeOf(req.Service, req.Node); err != nil {
 		return err
 	}

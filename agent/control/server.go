@@ -41,6 +41,8 @@ type Config struct {
 	Trials   Trials // nil: there are none
 	// FindNode reports whether a member has a name, and whether its release knows api.KillRequest.Node. Optional.
 	FindNode func(name string) (found, current bool)
+	// SharesName reports whether a member has a service of its own and one for connectors under one name. Optional.
+	SharesName func(node, service string) bool
 	// Connectors is nil if this node is in no cluster.
 	Connectors Connectors
 	// FindConnector reports whether a connector has a name, and whether a service is one for connectors. Optional.

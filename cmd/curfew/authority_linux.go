@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -105,21 +104,18 @@ before a reload. It prints no secret.`,
 }
 
 func (a *app) showAuthority(c *config.Config, name string, server serversetup.Options) error {
-	services := slices.DeleteFunc(c.Services, func(s config.Service) bool { return s.AuthorityFile == "" })
-	i := slices.IndexFunc(services, func(s config.Service) bool {
-		return s.Name == name || s.Connectors != nil && s.Name == servicename.Plain(name)
-	})
-	if i < 0 {
+	found, served := c.FindService(name)
+	if found == nil || found.AuthorityFile == "" {
 		return hint(fmt.Errorf("the configuration has no service %q with an authority_file", name),
 			"give the service accounts and authority_file, as docs/guides/accounts.md shows")
 	}
-	service := services[i]
+	service := *found
 	if service.Connectors != nil {
-		if dialout.CheckName(servicename.Host(name)) != nil {
+		if dialout.CheckName(servicename.Host(served)) != nil {
 			return hint(fmt.Errorf("each connector of %s has its own settings", service.Name),
 				"add the name of one, as in: curfew authority show %s", shell.Quote(service.Name+".web17"))
 		}
-		service = service.At(servicename.Host(name))
+		service = service.At(servicename.Host(served))
 	}
 	setup, err := serversetup.For(&service, server)
 	if err != nil {

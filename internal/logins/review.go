@@ -100,7 +100,7 @@ func (t *Tracker) endOf(l *login) *session.End {
 
 // endsWithSession is false for the sessions that had ended before their service got that policy.
 func (t *Tracker) endsWithSession(o *owner) bool {
-	return o.WithSession && t.Policies()[servicename.Plain(o.Service)] == EndWithSession
+	return o.WithSession && t.Policies()[servicename.Key(o.Service)] == EndWithSession
 }
 
 // ownerNow returns an owner with the present state of its session.
@@ -108,7 +108,7 @@ func (t *Tracker) ownerNow(o owner, s *session.Session, isLive bool) owner {
 	o.setSession(s)
 
 	if isLive {
-		o.WithSession = t.Policies()[servicename.Plain(o.Service)] == EndWithSession
+		o.WithSession = t.Policies()[servicename.Key(o.Service)] == EndWithSession
 
 		kills := t.Table.KillsOf(s)
 		for _, kill := range []*session.End{kills.Undated, kills.Earlier} { // after a restart, Earlier can be undated

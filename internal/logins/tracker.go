@@ -108,7 +108,7 @@ func (t *Tracker) isOn() bool { return len(t.Policies()) > 0 }
 
 // Claim makes the kernel mark what sshd starts for a connection, if the connection's service has a policy.
 func (t *Tracker) Claim(c *session.Connection, upstream *net.TCPConn) error {
-	service := servicename.Plain(c.Service)
+	service := servicename.Key(c.Service)
 	if t.Policies()[service] == 0 {
 		return nil
 	}

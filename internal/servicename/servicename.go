@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package servicename reads the names of services. One that belongs to a node or a connector is SERVICE.HOST, such as
-// ssh.web17. Its settings are those of the plain name, ssh.
+// ssh.web17.
+//
+// A node can have two services with one plain name: its own, and one for connectors. Look up settings by Key. Use Plain
+// only for what people and policies see.
 package servicename
 
 import "strings"
@@ -11,6 +14,18 @@ func Plain(name string) string {
 	plain, _, _ := strings.Cut(name, ".")
 	return plain
 }
+
+// Key returns the key of the settings for a connection's service: ssh for the node's own service, and ssh.* for
+// ssh.web17. A node knows its own services by their plain names, so any host is a connector. A key is its own key.
+func Key(name string) string {
+	if strings.Contains(name, ".") {
+		return KeyForConnectors(name)
+	}
+	return name
+}
+
+// KeyForConnectors returns the Key that a service has at all connectors.
+func KeyForConnectors(name string) string { return Plain(name) + ".*" }
 
 // Host returns the node or the connector in a name, or "".
 func Host(name string) string {

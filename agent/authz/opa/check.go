@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"context"
 	"net/netip"
+
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Check returns why the engine of a service does not work, or nil. The last request to the engine decides. If there was
@@ -16,7 +18,7 @@ func (es *Engines) Check(ctx context.Context, service string, before *Engines) e
 		return es.Failure(service)
 	}
 
-	q := Question{Service: service, Source: netip.MustParseAddrPort("127.0.0.1:0")}
+	q := Question{Service: servicename.Plain(service), Source: netip.MustParseAddrPort("127.0.0.1:0")}
 	if e.perRequest {
 		q.Request = &Request{Method: "GET", Path: "/"}
 	}

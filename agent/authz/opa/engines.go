@@ -16,7 +16,7 @@ import (
 
 // Config of the engine of a service.
 type Config struct {
-	Service string
+	Service string        // NAME.* for the service of connectors
 	URL     string        // of the document with the decision: https://HOST/v1/data/PACKAGE/RULE
 	Timeout time.Duration // of one request; at most jose.Timeout
 	Cache   time.Duration // for which a permission is stored; 0: not at all
@@ -70,7 +70,7 @@ func New(list []Config, node string, clock session.Clock, count func(service, ou
 		}
 		es.byName[c.Service] = &engine{
 			url: c.URL, token: c.Token, ca: c.CA, timeout: c.Timeout, client: client, perRequest: c.PerRequest,
-			count:      func(outcome string) { count(c.Service, outcome) },
+			count:      func(outcome string) { count(servicename.Plain(c.Service), outcome) },
 			asking:     make(chan struct{}, maxAsking),
 			revalidate: c.Revalidate, reviewing: make(chan struct{}, maxReviewing),
 			cache: cache{life: c.Cache, clock: clock, kept: map[key]kept{}},
@@ -85,7 +85,7 @@ func (es *Engines) Services() []string { return slices.Collect(maps.Keys(es.byNa
 // Has reports whether the service has an engine.
 func (es *Engines) Has(service string) bool { return es.engineOf(service) != nil }
 
-func (es *Engines) engineOf(service string) *engine { return es.byName[servicename.Plain(service)] }
+func (es *Engines) engineOf(service string) *engine { return es.byName[servicename.Key(service)] }
 
 // PerRequest reports whether the service has an engine that decides about requests.
 func (es *Engines) PerRequest(service string) bool {

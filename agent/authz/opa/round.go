@@ -52,7 +52,7 @@ func (r *Round) Ask(ctx context.Context, q Question) (decision string, err error
 
 // Decide is Ask with the whole result.
 func (r *Round) Decide(ctx context.Context, q Question) Result {
-	e := r.engine(servicename.Plain(q.Service))
+	e := r.engine(servicename.Key(q.Service))
 	if e == nil || !e.decides(q) {
 		return Result{}
 	}

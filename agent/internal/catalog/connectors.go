@@ -169,6 +169,13 @@ func NameTaken(name string) error {
 		"run on an authority: curfew cluster remove %s", name, shell.Quote(name))
 }
 
+// SharesName reports whether a member has a service of its own and one for connectors under one name.
+func (c *Catalog) SharesName(node, service string) bool {
+	return slices.ContainsFunc(c.namesakes[strings.ToLower(node)], func(m *Member) bool {
+		return m.service(service, false) != nil && m.service(service, true) != nil
+	})
+}
+
 // FindConnector reports whether a member knows a connector, and whether a member has a service for connectors.
 func (c *Catalog) FindConnector(name, service string) (known, served bool) {
 	return c.connectors[name] != nil, slices.ContainsFunc(c.members, func(m *Member) bool {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Processes says where orders end the processes that people have started through SSH. All lists are sorted.
@@ -29,6 +30,8 @@ func (c *Catalog) Processes() (p Processes) {
 			case r.Processes:
 				p.Tracked = append(p.Tracked, e.name)
 			case r.Protocol != config.ProtocolSSH:
+			case r.connector != nil && r.member.service(r.Name, false) != nil:
+				p.Untracked = append(p.Untracked, servicename.Key(e.name)) // the plain name is the member's own service
 			case r.connector != nil:
 				p.Untracked = append(p.Untracked, r.Name) // one name for all connectors
 			default:

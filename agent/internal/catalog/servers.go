@@ -19,7 +19,7 @@ import (
 // It does not count which members run, or which of them admit a user: a name would then change its server with a stop.
 
 // server describes what a member's service leads to. Services are replicas if their names and servers are equal.
-func (m *Member) server(s *Service) string {
+func (m *Member) server(s *Service, forConnectors bool) string {
 	if s.ReplicaGroup != "" {
 		return "replica group " + s.ReplicaGroup
 	}
@@ -31,7 +31,7 @@ func (m *Member) server(s *Service) string {
 
 	upstream := strings.ToLower(s.Upstream)
 	onDialingHost := loopback.Is(upstream) || net.ParseIP(host).IsUnspecified()
-	if onDialingHost && m.service(s.Name, false) != nil {
+	if onDialingHost && !forConnectors {
 		return upstream + " on " + m.host()
 	}
 	return upstream
@@ -73,7 +73,7 @@ func (c *Catalog) identifyServers() {
 			for i, s := range list {
 				differs := func(other *Member) bool { return m.differs(other, s.Name, forConnectors) }
 				if !slices.ContainsFunc(namesakes, differs) {
-					c.serverIDs[replica{Service: &list[i], member: m}] = Hash(m.server(&s))
+					c.serverIDs[replica{Service: &list[i], member: m}] = Hash(m.server(&s, forConnectors))
 				}
 			}
 		}
@@ -112,7 +112,7 @@ func (c *Catalog) addAbsentServers() {
 func (m *Member) differs(other *Member, name string, forConnectors bool) bool {
 	own := m.service(name, forConnectors)
 	theirs := other.service(name, forConnectors)
-	return own != nil && theirs != nil && m.server(own) != other.server(theirs)
+	return own != nil && theirs != nil && m.server(own, forConnectors) != other.server(theirs, forConnectors)
 }
 
 // DiffersFrom reports whether a service of this node leads to another server than it does at the named node.
@@ -131,7 +131,7 @@ func (c *Catalog) DiffersFromMark(mark, service string) bool {
 		return false
 	}
 
-	server := Hash(c.Self().server(own))
+	server := Hash(c.Self().server(own, connector != ""))
 	for _, m := range c.byID {
 		hasKey := m.Offer != nil && m.MarkKey != ""
 		if hasKey && hmac.Equal([]byte(mark), []byte(servermark.New(m.MarkKey, server))) {
@@ -179,7 +179,7 @@ func (c *Catalog) warning(e entry) *api.Problem {
 
 	nodes := map[string][]string{}
 	for _, r := range slices.Concat(e.replicas, e.absent) {
-		server := r.member.server(r.Service)
+		server := r.member.server(r.Service, e.replicas[0].connector != nil)
 		nodes[server] = append(nodes[server], r.member.Name)
 	}
 	if len(nodes) == 1 {

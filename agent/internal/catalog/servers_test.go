@@ -42,6 +42,11 @@ func TestOnlyOneServerMakesReplicas(t *testing.T) {
 		{"declared by one", "one:1", "two:1", groups("x", ""), false},
 		{"declared different", "db:1", "db:1", groups("x", "y"), false},
 		{"loopback of a connector", "localhost:1", "localhost:1", connector, true},
+		{"loopback of a connector, beside a local namesake", "localhost:1", "localhost:1", func(a, b *Member) {
+			connector(a, b)
+			a.Name = "z" // so the service of the connector is listed first
+			a.Services = []Service{offered("db", "tcp", "localhost:1", "true", true)}
+		}, true},
 		{"socket of a connector", "/run/db", "/run/db", connector, true},
 		{"sockets of a connector", "/run/db", "/run/DB", connector, false},
 	} {

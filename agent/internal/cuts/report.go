@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Limits of a report, and of its summary for the audit trail.
@@ -73,8 +74,8 @@ func failingEngines(sweep *authz.Sweep) (list []api.EngineFailure) {
 	failures := sweep.EngineFailures()
 	for _, service := range slices.Sorted(maps.Keys(failures)) {
 		err := failures[service]
-		list = append(list,
-			api.EngineFailure{Service: service, Error: authz.Why(err), Waiting: errors.Is(err, authz.ErrNoAnswerYet)})
+		list = append(list, api.EngineFailure{Service: servicename.Plain(service), Error: authz.Why(err),
+			Waiting: errors.Is(err, authz.ErrNoAnswerYet)})
 	}
 	return list
 }

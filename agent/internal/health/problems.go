@@ -124,13 +124,13 @@ func (m *Monitor) statementProblems() (list problemList) {
 
 func (m *Monitor) serviceProblems(services []config.Service) (list problemList) {
 	for _, s := range services {
-		if err := m.EngineFailure(s.Name); err != nil {
+		if err := m.EngineFailure(s.Key()); err != nil {
 			list.add("policy engine of "+s.Name, "new connections are refused, because it gives no decision: "+err.Error(),
 				"check the engine at opa.url; open connections go on for the time in opa.revalidate.grace")
 		}
 
 		about := api.AboutUpstream + s.Name
-		switch err := m.UpstreamError(s.Name); {
+		switch err := m.UpstreamError(s.Key()); {
 		case err == nil:
 		case errors.Is(err, audit.ErrLogin):
 			list.add(about, err.Error(), "try each account with: curfew doctor")

@@ -42,7 +42,7 @@ func Explain(old, now *config.Config) (full, brief string) {
 	for was, is := range pairs(old.Machines, now.Machines, func(m *config.Machine) string { return m.Name }) {
 		r.note("max_age", is.Name, was.MaxAge != is.MaxAge, newSignIns)
 	}
-	for was, is := range pairs(old.Services, now.Services, func(s *config.Service) string { return s.Name }) {
+	for was, is := range pairs(old.Services, now.Services, (*config.Service).Key) {
 		r.compareService(was, is)
 	}
 	return r.full(), r.brief()
@@ -125,7 +125,7 @@ func (r *report) note(key, owner string, changed bool, effect string) {
 		i = len(*r)
 		*r = append(*r, change{key: key, effect: effect})
 	}
-	if owner != "" {
+	if owner != "" && !slices.Contains((*r)[i].owners, owner) { // two services can share a name
 		(*r)[i].owners = append((*r)[i].owners, owner)
 	}
 }

@@ -20,7 +20,7 @@ func (x *Executor) selector(req api.KillRequest) (sel session.Selector, whereErr
 		Issuer: req.Issuer}
 	if req.Node != "" {
 		sel.Service, _ = api.SplitService(req.Service) // see findElsewhere
-		sel.Where = x.usesNode(sel.Service, req.Node)
+		sel.Where = x.usesNode(sel.Service, req.Node, req.OwnService)
 	}
 	if req.Where == "" {
 		return sel, func() error { return nil }, nil
@@ -55,14 +55,17 @@ func (x *Executor) selector(req api.KillRequest) (sel session.Selector, whereErr
 }
 
 // usesNode returns the condition of api.KillRequest.Node. An empty service stands for all.
-func (x *Executor) usesNode(service, node string) func(session.Session, []*session.Connection) bool {
+func (x *Executor) usesNode(service, node string, own bool) func(session.Session, []*session.Connection) bool {
 	here := strings.EqualFold(node, x.Node)
 	var served []string
 	if x.ServedBy != nil {
 		served = x.ServedBy(node)
 	}
 	wanted := func(name string) bool {
-		plain, _ := api.SplitService(name)
+		plain, host := api.SplitService(name)
+		if own && host != "" && !strings.EqualFold(host, node) {
+			return false
+		}
 		return service == "" || plain == service
 	}
 	connected := func(c *session.Connection) bool { return here && wanted(c.Service) }

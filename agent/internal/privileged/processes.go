@@ -42,9 +42,9 @@ func trackedServices(c *config.Config) (tracked map[string]string, others []stri
 	tracked = map[string]string{}
 	for _, s := range c.Services {
 		if s.Processes != "" {
-			tracked[s.Name] = s.Upstream
+			tracked[s.Key()] = s.Upstream
 		} else {
-			others = append(others, s.Name)
+			others = append(others, s.Key())
 		}
 	}
 	return tracked, others

@@ -121,7 +121,7 @@ func recordOf(c api.ConnectionInfo) *api.AuditRecord {
 
 // add adds the accesses of a history. If it is live, its latest access still lasts.
 func (l accessList) add(h *history, isLive bool) {
-	filter := api.AuditQuery{Subject: l.q.Subject, Person: l.q.Person, Service: l.q.Service}
+	filter := api.AuditQuery{Subject: l.q.Subject, Person: l.q.Person, Service: l.q.Service, OwnService: l.q.OwnService}
 	user := &h.user
 	if !filter.Matches(&api.AuditRecord{Service: h.service, Issuer: user.Issuer, Subject: user.Subject,
 		UserName: user.UserName, UPN: user.UPN, Email: user.Email}) {

@@ -36,7 +36,7 @@ const (
 	requestTimeout    = 2 * time.Second
 )
 
-// Services has the services that have an authority, by name.
+// Services has the services that have an authority, by config.Service.Key.
 type Services map[string]service
 
 type service struct {
@@ -56,7 +56,7 @@ func Load(c *config.Config) (Services, error) {
 		if a, err := s.ReadAuthority(); err != nil {
 			errs = append(errs, fmt.Errorf("service %s: %w", s.Name, err))
 		} else {
-			all[s.Name] = service{s, a}
+			all[s.Key()] = service{s, a}
 		}
 	}
 	return all, errors.Join(errs...)
@@ -217,11 +217,9 @@ func (c *configuration) serviceFor(r *Request) (service, error) {
 
 // find returns the service of a request, if all its accounts are configured there, and have no password.
 func (all Services) find(r *Request) (service, error) {
-	s, ok := all[servicename.Plain(r.Service)]
+	s, ok := all[servicename.Key(r.Service)]
 	if ok && s.Connectors != nil {
 		ok = dialout.CheckName(servicename.Host(r.Service)) == nil
-	} else if ok {
-		ok = r.Service == servicename.Plain(r.Service)
 	}
 	if !ok {
 		return s, fmt.Errorf("the service %q has no authority", r.Service)
