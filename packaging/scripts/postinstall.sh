@@ -13,6 +13,12 @@ esac
 if ! id curfew >/dev/null 2>&1; then
 	useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin --comment "Curfew proxy process" curfew
 fi
+# A firewall rule can name only a lasting user. systemd takes this one in place of a dynamic one, from the connector's
+# next start on. The variable hides the dynamic user of a connector that runs, which has the same name.
+if ! SYSTEMD_NSS_DYNAMIC_BYPASS=1 id curfew-connector >/dev/null 2>&1; then
+	SYSTEMD_NSS_DYNAMIC_BYPASS=1 useradd --system --user-group --no-create-home --home-dir /nonexistent \
+		--shell /usr/sbin/nologin --comment "Curfew connector" curfew-connector
+fi
 if [ ! -e "$config" ] && [ ! -e /etc/curfew/connector.yaml ]; then
 	echo "curfew: to configure and start it, run: curfew setup"
 fi

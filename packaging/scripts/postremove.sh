@@ -11,9 +11,11 @@ if [ "$1" = purge ]; then
 	rm -rf /var/lib/curfew-connector /var/lib/private/curfew-connector /etc/systemd/system/curfew-connector.service.d
 	rm -f /etc/systemd/system/*.wants/curfew.service /etc/systemd/system/*.wants/curfew-connector.service
 	rm -rf /sys/fs/bpf/curfew # an agent that was killed leaves its pins
-	if id curfew >/dev/null 2>&1; then
-		userdel curfew
-	fi
+	for user in curfew curfew-connector; do
+		if id "$user" >/dev/null 2>&1; then
+			userdel "$user"
+		fi
+	done
 fi
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload

@@ -69,8 +69,10 @@ func TestPurge(t *testing.T) {
 		}
 	}
 	awaitNoTracing(t)
-	if out, err := run("id", "curfew"); err == nil {
-		t.Errorf("the user is left: %s", out)
+	for _, user := range []string{"curfew", "curfew-connector"} {
+		if out, err := run("id", user); err == nil {
+			t.Errorf("the user is left: %s", out)
+		}
 	}
 	if out, err := run("pgrep", "-l", "curfew"); err == nil {
 		t.Errorf("processes are left: %s", out)
