@@ -31,7 +31,9 @@ type fleet struct {
 	alice   *sso.User
 	browser *oidc.Browser
 
-	provider string // further keys of the provider
+	provider  string   // further keys of the provider
+	redirects []string // further redirect URLs at the provider
+	issuer    string
 }
 
 func newFleet(t testing.TB, hosts int) *fleet {
@@ -53,7 +55,10 @@ func (f *fleet) add(t testing.TB, extra string, services func() string) *harness
 	if i == 0 {
 		options := sso.ProviderOptions(c.Gateway)
 		options.On = host.Do
-		c.Extra = sso.ProviderYAML(t, oidc.Start(t, options).Issuer, f.provider, c.Extra)
+		client := options.Clients[0]
+		client["redirect_uris"] = append(client["redirect_uris"].([]string), f.redirects...)
+		f.issuer = oidc.Start(t, options).Issuer
+		c.Extra = sso.ProviderYAML(t, f.issuer, f.provider, c.Extra)
 	} else {
 		c.Args = []string{"--join", f.Token(t)}
 	}
