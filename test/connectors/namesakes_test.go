@@ -135,7 +135,10 @@ func TestServerNamesChooseAmongNamesakes(t *testing.T) {
 	greeter := func(text string) string {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		must(t, err)
-		peers.Serve(t, l, func(c net.Conn) { fmt.Fprint(c, text) })
+		peers.Serve(t, l, func(c net.Conn) {
+			fmt.Fprint(c, text)
+			_, _ = io.Copy(io.Discard, c) // until the client closes
+		})
 		return l.Addr().String()
 	}
 	far := greeter("far")
@@ -147,6 +150,7 @@ func TestServerNamesChooseAmongNamesakes(t *testing.T) {
 		var got []byte
 		if conn, err := tls.Dial("tcp", m.Gateway, m.alice.TLS(t, name)); err == nil {
 			must(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
+			fmt.Fprint(conn, "?\r\n\r\n")
 			got, _ = io.ReadAll(io.LimitReader(conn, 3))
 			conn.Close()
 		}
