@@ -8,6 +8,7 @@ import (
 	"context"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -42,7 +43,8 @@ func (p *proxyProcess) meetPredecessor() (err error) {
 		return err
 	}
 	old.needsRestart = slices.Clone(p.initial.Fixed)
-	if was, now := old.offered.Cluster, p.initial.Cluster; was.Listen != now.Listen || was.Advertise != now.Advertise {
+	was, now := old.offered.Cluster, p.initial.Cluster
+	if was.Listen != now.Listen || !strings.EqualFold(was.Advertise, now.Advertise) {
 		running := *p.initial.Config
 		running.Cluster, old.needsRestart = was, append(old.needsRestart, "cluster")
 		p.initial.Config = &running

@@ -5,7 +5,6 @@ package proxy
 import (
 	"errors"
 	"net"
-	"strings"
 	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -74,7 +73,7 @@ type CancelAccount struct {
 
 // isFor reports whether the account belongs to a service. Name is c.Service or c.AccountOf.
 func (c *CancelAccount) isFor(s *service, name string) bool {
-	if name == "" || !strings.EqualFold(c.Upstream, s.Upstream.Address) {
+	if name == "" || !s.Upstream.is(c.Upstream) {
 		return false
 	}
 

@@ -50,6 +50,11 @@ type Upstream struct {
 	Timeout       time.Duration // for the connection and its TLS handshake. Default: 10 s
 }
 
+// is reports whether an address is that of u. A host name has no case, but the path of a connector's socket has.
+func (u *Upstream) is(address string) bool {
+	return u.Address == address || !strings.HasPrefix(address, "/") && strings.EqualFold(u.Address, address)
+}
+
 // service is a Service with its derived settings and its counter.
 type service struct {
 	Service

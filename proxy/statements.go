@@ -64,7 +64,8 @@ func (p *Proxy) StopStatement(ctx context.Context, e statements.Entry) (cancelle
 	s := routes.services[e.Service]
 	refusedWith, _ := p.refused.Load(accountOf{e.Service, e.Account})
 	switch {
-	case s == nil, s.protocol.stop == nil, s.Upstream.Address != t.Upstream, (s.connector == "") != (t.Route == nil):
+	case s == nil, s.protocol.stop == nil, !s.Upstream.is(t.Upstream),
+		(s.connector == "") != (t.Route == nil):
 		return 0, fmt.Errorf("%w: the service no longer leads to %s", statements.ErrNotTried, t.Upstream)
 	case t.Route != nil && p.cfg.Connectors.Away(s.connector, *t.Route): // a dial would hold up other cancels
 		return 0, fmt.Errorf("%w: the connector %s is away", statements.ErrNotTried, s.connector)

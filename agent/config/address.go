@@ -98,7 +98,7 @@ func (d *document) checkSource(key, text, what, hint string) {
 		d.wrong(key, fmt.Sprintf("%q is not %s", text, what), hint)
 		return
 	}
-	local := u.Hostname() == "localhost"
+	local := strings.EqualFold(u.Hostname(), "localhost")
 	if a, err := netip.ParseAddr(u.Hostname()); err == nil {
 		local = a.IsLoopback()
 	}

@@ -87,3 +87,27 @@ func TestOnlyAServiceWithConnectorsAndOneWithoutShareAName(t *testing.T) {
 		}
 	}
 }
+
+func TestHostNamesHaveNoCase(t *testing.T) {
+	c, err := parseText(`
+name: GW.Example.com
+url: https://Gateway.Example.COM:8443
+cluster: {listen: '0.0.0.0:7946', advertise: 'GW.Example.com:7946', seeds: ['DB1.Example.com:7946']}
+providers: [{name: corp, issuer: 'http://LocalHost:1/Realm', client_id: curfew}]
+services:
+  - {name: a, protocol: http, upstream: 'Wiki.Internal:80', allow: true, host: Wiki.Example.com,
+     trusted_origins: ['https://Portal.Example.com'], upstream_tls: {server_name: Wiki.Internal}}
+  - {name: b, protocol: http, upstream: 'a:1', allow: true, host: 'B-{connector}.Example.com', connectors: {}}
+`)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	got := []string{c.Services[0].Host, c.Services[0].TrustedOrigins[0], c.Services[1].At("web1").Host,
+		c.Name, c.URL, c.Providers[0].Issuer}
+	want := []string{"wiki.example.com", "https://portal.example.com", "b-web1.example.com",
+		"GW.Example.com", "https://Gateway.Example.COM:8443", "http://LocalHost:1/Realm"} // others compare these exactly
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

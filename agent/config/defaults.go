@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
@@ -106,8 +107,15 @@ func (c *Config) complete() {
 		}
 	}
 	for i := range c.Services {
-		if s := &c.Services[i]; s.IdleCounts == "" {
+		s := &c.Services[i]
+		if s.IdleCounts == "" {
 			s.IdleCounts = c.Sessions.IdleCounts
+		}
+
+		// Browsers send host names and origins in lower case.
+		s.Host = strings.ToLower(s.Host)
+		for j, origin := range s.TrustedOrigins {
+			s.TrustedOrigins[j] = strings.ToLower(origin)
 		}
 	}
 }

@@ -20,16 +20,16 @@ func (d *document) checkWebApplication(key string, s *Service) {
 		d.wrongKey(key+".identity_token", "only web applications get tokens", "set protocol: http, or delete the line")
 	case !isWeb && len(s.TrustedOrigins) > 0:
 		d.wrongKey(key+".trusted_origins", "only web applications have trusted origins", "set protocol: http, or delete the line")
-	case isWeb && (s.Host != strings.ToLower(s.Host) || strings.ContainsAny(s.Host, ":/* ")):
-		d.wrong(key+".host", fmt.Sprintf("%q is not a host name in lower case", s.Host), "write it as in the URL, without https:// and port")
+	case isWeb && strings.ContainsAny(s.Host, ":/* "):
+		d.wrong(key+".host", fmt.Sprintf("%q is not a host name", s.Host), "write it as in the URL, without https:// and port")
 	case isWeb && len(s.PlainListen) > 0:
 		d.wrongKey(key+".plain_listen", "web applications are served over TLS only", "delete the line")
 	case isWeb && len(s.ALPN) > 0:
 		d.wrongKey(key+".alpn", "web applications are served with HTTP only", "delete the line")
 	}
 	for i, origin := range s.TrustedOrigins {
-		if u, err := url.Parse(origin); err != nil || origin != "https://"+strings.ToLower(u.Host) || u.Hostname() == "" || strings.Contains(u.Host, "*") || u.Port() == "443" {
-			d.wrong(fmt.Sprintf("%s.trusted_origins[%d]", key, i), fmt.Sprintf("%q is not the origin of a page", origin), "write https:// and the host name, in lower case, without a path or port 443")
+		if u, err := url.Parse(origin); err != nil || origin != "https://"+u.Host || u.Hostname() == "" || strings.Contains(u.Host, "*") || u.Port() == "443" {
+			d.wrong(fmt.Sprintf("%s.trusted_origins[%d]", key, i), fmt.Sprintf("%q is not the origin of a page", origin), "write https:// and the host name, without a path or port 443")
 		}
 	}
 }

@@ -49,6 +49,8 @@ func (a *Agent) ClaimSSHNames(names []string) (map[string]Address, error) {
 // That can be another agent: a pattern such as bastion.*.example.com also matches the long names of agents that the
 // user adds later, and ssh takes the first block that matches.
 func SSHTarget(home string, agent Address, host string) (Address, string) {
+	host = strings.ToLower(host) // OpenSSH does that itself, but other programs read its settings, too
+
 	var owners map[string]Address
 	_ = (&Store{home: home, dir: home}).readJSON(sshNamesFile, &owners) // without the file, there are none
 	_, listed := OpenStore(home, agent).loadCluster().find(host, agent)

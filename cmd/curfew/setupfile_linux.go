@@ -83,7 +83,7 @@ func (s *setup) listen() string {
 		return ""
 	}
 	address, port := s.anyAddress(), u.Port()
-	if u.Hostname() == "localhost" {
+	if strings.EqualFold(u.Hostname(), "localhost") {
 		address = "127.0.0.1"
 	}
 	if port == "" {

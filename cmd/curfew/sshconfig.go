@@ -67,10 +67,7 @@ type sshHost struct {
 
 // blocks returns the text for ~/.ssh/config.
 func (h sshHost) blocks() string {
-	user := ""
-	if h.inPattern && h.Login != nil && h.Login.User != "" { // the hosts of a pattern can have different ones
-		user = `    User "` + h.Login.User + "\"\n"
-	}
+	user := h.userLine()
 	block := func(names, command string) string {
 		return "Host " + names + "\n    ProxyCommand " + text.Clean(command) + "\n" + user
 	}
@@ -81,6 +78,27 @@ func (h sshHost) blocks() string {
 		return block(h.Host+" "+h.LongHost, h.ProxyCommand)
 	}
 	return block(h.Host, h.shortCommand) + block(h.LongHost, h.ProxyCommand)
+}
+
+// userLine returns the default user of a host in a pattern, or "". The hosts of a pattern can have different ones.
+func (h sshHost) userLine() string {
+	if !h.inPattern || h.Login == nil || h.Login.User == "" {
+		return ""
+	}
+	return `    User "` + h.Login.User + "\"\n"
+}
+
+// anyCase returns the block for LongHost with capitals, unless that of its pattern is enough.
+func (h sshHost) anyCase() string {
+	if h.inPattern && h.userLine() == "" {
+		return ""
+	}
+	return anyCaseBlock(h.ProxyCommand, h.LongHost) + h.userLine()
+}
+
+// anyCaseBlock repeats a Host block for names with capitals. ssh compares Host exactly, and Match in any case.
+func anyCaseBlock(command string, patterns ...string) string {
+	return `Match originalhost "` + strings.Join(patterns, ",") + "\"\n    ProxyCommand " + text.Clean(command) + "\n"
 }
 
 // match returns the Match block for ~/.ssh/config, if the host needs its own.
@@ -145,7 +163,7 @@ func (a *app) printSSHConfig(agent *client.Agent, list []client.Access) error {
 			Hint: "the operator marks them with protocol: ssh in the agent's configuration"}
 	}
 	for _, h := range hosts {
-		if _, err := fmt.Fprint(a.out, h.match(), h.blocks()); err != nil {
+		if _, err := fmt.Fprint(a.out, h.match(), h.blocks(), h.anyCase()); err != nil {
 			return err
 		}
 	}

@@ -82,16 +82,19 @@ func TestLongSSHNameReachesItsOwnAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 		for host, want := range map[string]string{
-			"bastion.staging.example.com":  "staging.example.com",
-			"bastion.test":                 "test",
-			"bastion.lab":                  "lab",
-			"bastion.lab.prod.example.com": "prod.example.com",
-			"bastion.db2.prod.example.com": "prod.example.com",
-			"bastion.db2.eu.example.com":   "eu.example.com",
-			"bastion.db1.example.com":      "prod.example.com",
-			"bastion.new.example.com":      "prod.example.com",
-			"bastion.new.prod.example.com": "prod.example.com",
-			"bastion.new.eu.example.com":   "eu.example.com",
+			"bastion.staging.example.com":    "staging.example.com",
+			"bastion.Staging.Example.com":    "staging.example.com",
+			"bastion.web17.Prod.Example.COM": "prod.example.com",
+			"bastion.db2.EU.example.com":     "eu.example.com",
+			"bastion.test":                   "test",
+			"bastion.lab":                    "lab",
+			"bastion.lab.prod.example.com":   "prod.example.com",
+			"bastion.db2.prod.example.com":   "prod.example.com",
+			"bastion.db2.eu.example.com":     "eu.example.com",
+			"bastion.db1.example.com":        "prod.example.com",
+			"bastion.new.example.com":        "prod.example.com",
+			"bastion.new.prod.example.com":   "prod.example.com",
+			"bastion.new.eu.example.com":     "eu.example.com",
 		} {
 			cmd := exec.Command(ssh, "-F", file, host)
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // at a terminal, curfew would open the sign-in

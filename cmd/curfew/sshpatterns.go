@@ -75,6 +75,9 @@ func (a *app) printSSHPatterns(agent *client.Agent, list []client.Access) error 
 			_, err = fmt.Fprintf(a.out, "%sHost %s %s \"!*'*\"\n    ProxyCommand %s\n",
 				login.patternBlock(append([]string{pattern, deeper}, matched...)...),
 				pattern, deeper, text.Clean(connect))
+			if hasDomain := !strings.HasSuffix(pattern, "*"); err == nil && hasDomain {
+				_, err = fmt.Fprint(a.out, anyCaseBlock(connect, withoutShellText(pattern, deeper)...))
+			}
 		}
 	}
 	return err

@@ -63,7 +63,7 @@ func (h Home) WhyCopy(now Home) string {
 		return ""
 	case before != "" && after != "" && before != after:
 		return "from another host"
-	case h.Inode != now.Inode && h.Address != now.Address:
+	case h.Inode != now.Inode && !strings.EqualFold(h.Address, now.Address):
 		return "from " + h.Address
 	}
 	return ""

@@ -29,7 +29,7 @@ func (c *Catalog) add(m *Member) {
 }
 
 func (m *Member) sameHost(other *Member) bool {
-	return m.Address == other.Address && m.Direct == other.Direct
+	return strings.EqualFold(m.Address, other.Address) && strings.EqualFold(m.Direct, other.Direct)
 }
 
 // SharedNames reports the names that several hosts have.

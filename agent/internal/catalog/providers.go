@@ -5,6 +5,7 @@ package catalog
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -18,7 +19,7 @@ func (c *Catalog) Gateways() []api.CatalogNode {
 	for _, m := range c.members {
 		switch {
 		case len(m.Providers) == 0:
-		case m.Address == c.Self().Address:
+		case strings.EqualFold(m.Address, c.Self().Address):
 			sameURL = append(sameURL, m.describe())
 		default:
 			others = append(others, m.describe())
