@@ -4,6 +4,7 @@ package catalog
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -100,5 +101,17 @@ func TestNameOfAConnectorStaysDividedWithoutAMember(t *testing.T) {
 				t.Errorf("operators get %v", warnings)
 			}
 		})
+	}
+}
+
+func TestCapitalsDoNotMakeAnotherHost(t *testing.T) {
+	was := member("a", offered("ssh", "ssh", "127.0.0.1:22", "true", true))
+	is := member("a", offered("ssh", "ssh", "127.0.0.1:22", "true", true))
+	was.ID = "earlier"
+	was.Address = strings.ToUpper(was.Address)
+	was.Reachable = false
+
+	if problems := newCatalog([]Member{is, was}, nil).SharedNames(); problems != nil {
+		t.Error(problems)
 	}
 }
