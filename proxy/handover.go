@@ -67,7 +67,7 @@ type CancelAccount struct {
 	// AccountOf takes the place of Service for one of Service.Accounts, which stops only its own statements. So a process
 	// of an earlier release does not take it for the account of all.
 	AccountOf string
-	// Key tells the node's own service from that of connectors: NAME or NAME.*. Earlier releases neither send nor read it.
+	// Key tells the node's own service from that of connectors: NAME or NAME.*. Earlier releases lack it.
 	Key string
 }
 

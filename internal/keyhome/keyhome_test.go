@@ -13,7 +13,7 @@ func TestCopiesAreToldFromMoves(t *testing.T) {
 		"rebooted or renamed":                {func(*Home) {}, false},
 		"another address":                    {func(h *Home) { h.Address = "10.0.0.2:7946" }, false},
 		"restored from a backup":             {func(h *Home) { h.Inode = 2 }, false},
-		"restored, with other capitals":      {func(h *Home) { *h = Home{Host: h.Host, Inode: 2, Address: "GW.test:7946"} }, false},
+		"restored, with other capitals":      {func(h *Home) { h.Inode, h.Address = 2, "GW.test:7946" }, false},
 		"a new system ID at each boot":       {func(h *Home) { h.System = "b" }, false},
 		"moved into a container":             {func(h *Home) { h.Host = Host{} }, false},
 		"a disk image, unchanged":            {func(h *Home) { h.Hardware = "vm2" }, true},

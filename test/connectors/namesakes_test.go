@@ -145,8 +145,11 @@ func TestServerNamesChooseAmongNamesakes(t *testing.T) {
 	m := newSite(t, ownService("db", greeter("own"))+service("db", far))
 	m.connect("a", allowing(far))
 
-	for name, want := range map[string]string{"db": "own", "db." + m.Name: "own", "db." + m.Name + ".Example.test": "own",
-		"db." + harness.SiteIP(t): "own", "db.a": "far", "db.a.Example.test": "far", "db.b": "", "db.b.example.test": ""} {
+	for name, want := range map[string]string{
+		"db": "own", "db." + m.Name: "own", "db." + m.Name + ".Example.test": "own", "db." + harness.SiteIP(t): "own",
+		"db.a": "far", "db.a.Example.test": "far",
+		"db.b": "", "db.b.example.test": "",
+	} {
 		var got []byte
 		if conn, err := tls.Dial("tcp", m.Gateway, m.alice.TLS(t, name)); err == nil {
 			must(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
