@@ -4,6 +4,7 @@ package tunnels
 
 import (
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -16,11 +17,14 @@ func TestSSHCertificateForOneConnectorOpensNoOther(t *testing.T) {
 	t.Parallel()
 	rule := newAccountServer(t, "ssh")
 	site := newSite(t, strings.Replace(rule.service(), "protocol:", "connectors: {}, protocol:", 1), harness.OwnCluster(t))
+	earlier := t.TempDir() + "/earlier" // the key that the servers trusted before
+	must(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", earlier).Run())
+
 	var last *harness.Connector
 	for _, name := range []string{"web1", "web2"} {
 		host := netfault.NewLine(t, 0).Far
 		must(t, host.Do(func() error {
-			(&accountServer{name: "ssh." + name, addr: rule.addr, dir: t.TempDir()}).start(t, site, "none")
+			(&accountServer{name: "ssh." + name, addr: rule.addr, dir: t.TempDir()}).start(t, site, earlier+".pub")
 			return nil
 		}))
 		last = (&harness.Connector{Token: site.ConnectorToken(t, name), Allow: []string{rule.addr}, Host: host}).Start(t)
