@@ -50,6 +50,11 @@ type Upstream struct {
 	Timeout       time.Duration // for the connection and its TLS handshake. Default: 10 s
 }
 
+// is reports whether an address is that of u. A host name has no case, but the path of a connector's socket has.
+func (u *Upstream) is(address string) bool {
+	return u.Address == address || !strings.HasPrefix(address, "/") && strings.EqualFold(u.Address, address)
+}
+
 // service is a Service with its derived settings and its counter.
 type service struct {
 	Service
@@ -109,6 +114,7 @@ type routes struct {
 	hosts    map[string]*service // by Application.Host
 	api      bool
 	node     string // Config.Node in lower case
+	gateway  string // the host of Config.URL in lower case
 	accounts []CancelAccount
 	// formerAccounts are those before the last change, which may have removed an account whose statements still run.
 	formerAccounts []CancelAccount
@@ -136,6 +142,9 @@ func (r *routes) lookup(serverName string, tunnel bool) *service {
 	}
 	if s := r.hosts[serverName]; s != nil {
 		return s
+	}
+	if own := r.services[name]; own != nil && !tunnel && r.isForConnectors(name) {
+		return r.chooseNamesake(own, node)
 	}
 	if s := r.ofConnector(name, node); s != nil && (tunnel && node == s.connector || !tunnel && s.Application.Host == "") {
 		return s

@@ -4,6 +4,7 @@ package catalog
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,6 +43,11 @@ func TestOnlyOneServerMakesReplicas(t *testing.T) {
 		{"declared by one", "one:1", "two:1", groups("x", ""), false},
 		{"declared different", "db:1", "db:1", groups("x", "y"), false},
 		{"loopback of a connector", "localhost:1", "localhost:1", connector, true},
+		{"loopback of a connector, beside a local namesake", "localhost:1", "localhost:1", func(a, b *Member) {
+			connector(a, b)
+			a.Name = "z" // so the service of the connector is listed first
+			a.Services = []Service{offered("db", "tcp", "localhost:1", "true", true)}
+		}, true},
 		{"socket of a connector", "/run/db", "/run/db", connector, true},
 		{"sockets of a connector", "/run/db", "/run/DB", connector, false},
 	} {
@@ -95,5 +101,17 @@ func TestNameOfAConnectorStaysDividedWithoutAMember(t *testing.T) {
 				t.Errorf("operators get %v", warnings)
 			}
 		})
+	}
+}
+
+func TestCapitalsDoNotMakeAnotherHost(t *testing.T) {
+	was := member("a", offered("ssh", "ssh", "127.0.0.1:22", "true", true))
+	is := member("a", offered("ssh", "ssh", "127.0.0.1:22", "true", true))
+	was.ID = "earlier"
+	was.Address = strings.ToUpper(was.Address)
+	was.Reachable = false
+
+	if problems := newCatalog([]Member{is, was}, nil).SharedNames(); problems != nil {
+		t.Error(problems)
 	}
 }
