@@ -37,11 +37,11 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 			return p.revoker.ReconsiderHere(ctx, who)
 		},
 		Outcome: p.outcome, Cut: p.cutServices,
-		AppKey:         func() ([]byte, error) { return p.appTokens.PublicKey() },
-		StrictAfter:    func() time.Duration { return p.config.Load().Cluster.StrictAfter },
-		StrictServices: func() []string { return p.config.Load().strictServices() },
-		OnlyStrict:     func() bool { return p.config.Load().onlyStrict() },
-		NodeTagOf:      identity.NodeTagOf, Unreachable: identity.WriteNodeUnreachable,
+		AppKey:      func() ([]byte, error) { return p.appTokens.PublicKey() },
+		StrictAfter: func() time.Duration { return p.config.Load().Cluster.StrictAfter },
+		StrictKeys:  func() []string { return p.config.Load().strictServices() },
+		OnlyStrict:  func() bool { return p.config.Load().onlyStrict() },
+		NodeTagOf:   identity.NodeTagOf, Unreachable: identity.WriteNodeUnreachable,
 		Tokens: tokenKeys{&p.signInParts, c.TokenKey},
 	}
 }

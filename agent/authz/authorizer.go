@@ -90,6 +90,7 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 	configs := slices.Clone(p.Engines)
 	for i, c := range configs {
 		configs[i].Service = p.Rules[c.Service].key(c.Service)
+		configs[i].OwnOnly = true
 	}
 	engines, err := opa.New(configs, p.Node, a.Clock, a.Count)
 	if err != nil {

@@ -116,8 +116,10 @@ type Config struct {
 	OffersChanged func()
 
 	StrictAfter func() time.Duration
-	// A service with connectors is called NAME.* there.
+	// StrictServices returns plain names. Each also covers that service at connectors.
 	StrictServices func() []string
+	// StrictKeys, if set, takes its place. NAME covers only the node's own service there, and NAME.* that of connectors.
+	StrictKeys func() []string
 
 	// OnlyStrict reports whether all services are strict, so that this node can take a lease. Optional.
 	OnlyStrict func() bool
@@ -207,7 +209,7 @@ func New(cfg Config) *Node {
 	n.lease = &lease{clock: cfg.Clock, state: quorum.Lease{Self: n.self(), Grants: map[string]quorum.Grant{}}}
 	n.leasing, n.witness.last = make(chan struct{}, 1), map[string]renewal{}
 	n.strict = newStrict(strictConfig{
-		after: cfg.StrictAfter, services: cfg.StrictServices, changed: n.suspended,
+		after: cfg.StrictAfter, services: cfg.strictKeys, changed: n.suspended,
 		cut: func(ctx context.Context, services []string, reason session.Reason) {
 			cfg.Cut(ctx, func(s string) bool { return slices.Contains(services, servicename.Key(s)) }, reason)
 		},

@@ -154,3 +154,15 @@ func (s *strict) suspend(refuses bool) {
 		s.changed(s.suspended())
 	}
 }
+
+// strictKeys returns the servicename.Key of each strict service.
+func (c Config) strictKeys() (keys []string) {
+	if c.StrictKeys != nil {
+		return c.StrictKeys()
+	}
+
+	for _, name := range c.StrictServices() {
+		keys = append(keys, name, servicename.KeyForConnectors(name))
+	}
+	return keys
+}

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -76,5 +77,12 @@ func TestStrictTellsNamesakesApart(t *testing.T) {
 	}
 	if got := strings.Join(s.suspended(), " "); got != "db ssh" {
 		t.Errorf("operators read %q", got)
+	}
+}
+
+func TestAPlainStrictNameCoversConnectors(t *testing.T) {
+	c := Config{StrictServices: func() []string { return []string{"db"} }}
+	if keys := c.strictKeys(); !slices.Equal(keys, []string{"db", "db.*"}) {
+		t.Errorf("%q", keys)
 	}
 }

@@ -26,10 +26,6 @@ var (
 	varying = regexp.MustCompile(`curfew-join-\S+|\b[0-9a-f]{12}\b|\b[0-9a-z]{10}\b|\b\d[\w.:µ-]*( ago)?|\bnow\b`)
 )
 
-func normalized(output string) string {
-	return strings.Join(strings.Fields(varying.ReplaceAllString(output, "N")), " ")
-}
-
 // follow runs the commands in a section of a guide, and compares their output. There, "…" stands for any text.
 // Commands that change the cluster must exit with code.
 func (r *rig) follow(t *testing.T, page, heading string, code int) {
@@ -40,7 +36,6 @@ func (r *rig) follow(t *testing.T, page, heading string, code int) {
 		for i, name := range guideHosts {
 			command = strings.ReplaceAll(command, " "+name, " "+r.nodes[i].Name)
 		}
-		pattern := regexp.MustCompile(" ?… ?").ReplaceAllString(regexp.QuoteMeta(normalized(shown)), ".*")
 		changes := strings.HasPrefix(command, "cluster ")
 
 		run := func() error {
@@ -49,7 +44,7 @@ func (r *rig) follow(t *testing.T, page, heading string, code int) {
 			for i, name := range guideHosts {
 				got = strings.ReplaceAll(got, r.nodes[i].Name, name)
 			}
-			if !regexp.MustCompile("^"+pattern+"$").MatchString(normalized(got)) || (changes && res.Code != code) {
+			if !kit.IsShown(shown, got, varying) || (changes && res.Code != code) {
 				return fmt.Errorf("%s shows:\n%sbut the command exits with %d, and prints:\n%s", page, block, res.Code, got)
 			}
 			return nil

@@ -66,4 +66,10 @@ func testConnectorUnit(t *testing.T, socket string) {
 		defer conn.Close()
 		return roundTrip(conn)
 	})
+
+	_, err := os.Stat("/sys/class/dmi/id/product_uuid")
+	hasHardwareID := err == nil
+	if home := must(t, "cat", "/var/lib/curfew-connector/home.json"); strings.Contains(home, "hardware") != hasHardwareID {
+		t.Errorf("the unit must pass on the ID of the hardware: %s", home)
+	}
 }

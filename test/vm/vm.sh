@@ -49,6 +49,7 @@ boot() {
 	port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
 	: >"$work/console" # deletes the output of an earlier boot
 	setpriv --pdeathsig KILL qemu-system-x86_64 "${processors[@]}" -cpu max -m 1024 -nodefaults -no-reboot -display none -serial "file:$work/console" \
+		-uuid 00000000-0000-4000-8000-000000000001 \
 		-kernel "$image/vmlinuz" -initrd "$image/initrd" -append "console=ttyS0 quiet panic=5 net.ifnames=0 mitigations=off" \
 		-drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -drive "file=$files,format=raw,if=virtio,readonly=on" \
 		-netdev "user,id=n,hostfwd=tcp:127.0.0.1:$port-:22" -device virtio-net-pci,netdev=n,romfile= </dev/null >"$work/qemu" 2>&1 &

@@ -47,6 +47,8 @@ func (f *failure) Unwrap() error { return f.err }
 
 // engine asks the policy engine of one service. It is safe for concurrent use.
 type engine struct {
+	ownOnly bool // see Config.OwnOnly
+
 	url, token string
 	ca         []byte
 	timeout    time.Duration

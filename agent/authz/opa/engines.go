@@ -16,7 +16,10 @@ import (
 
 // Config of the engine of a service.
 type Config struct {
-	Service string        // NAME.* for the service of connectors
+	// Service is a plain name, which also covers that service at connectors; or NAME.*, which covers only those.
+	Service string
+	OwnOnly bool // a plain Service covers no connectors
+
 	URL     string        // of the document with the decision: https://HOST/v1/data/PACKAGE/RULE
 	Timeout time.Duration // of one request; at most jose.Timeout
 	Cache   time.Duration // for which a permission is stored; 0: not at all
@@ -70,6 +73,7 @@ func New(list []Config, node string, clock session.Clock, count func(service, ou
 		}
 		es.byName[c.Service] = &engine{
 			url: c.URL, token: c.Token, ca: c.CA, timeout: c.Timeout, client: client, perRequest: c.PerRequest,
+			ownOnly:    c.OwnOnly,
 			count:      func(outcome string) { count(servicename.Plain(c.Service), outcome) },
 			asking:     make(chan struct{}, maxAsking),
 			revalidate: c.Revalidate, reviewing: make(chan struct{}, maxReviewing),
@@ -85,7 +89,17 @@ func (es *Engines) Services() []string { return slices.Collect(maps.Keys(es.byNa
 // Has reports whether the service has an engine.
 func (es *Engines) Has(service string) bool { return es.engineOf(service) != nil }
 
-func (es *Engines) engineOf(service string) *engine { return es.byName[servicename.Key(service)] }
+func (es *Engines) engineOf(service string) *engine { return es.byName[es.nameFor(service)] }
+
+// nameFor returns the Config.Service that covers a connection's service, if any does.
+func (es *Engines) nameFor(service string) string {
+	key := servicename.Key(service)
+	plain := servicename.Plain(service)
+	if e := es.byName[plain]; es.byName[key] == nil && e != nil && !e.ownOnly {
+		return plain
+	}
+	return key
+}
 
 // PerRequest reports whether the service has an engine that decides about requests.
 func (es *Engines) PerRequest(service string) bool {

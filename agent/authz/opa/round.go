@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // Round asks engines again about live connections. It uses no answers from before its start.
@@ -52,7 +51,7 @@ func (r *Round) Ask(ctx context.Context, q Question) (decision string, err error
 
 // Decide is Ask with the whole result.
 func (r *Round) Decide(ctx context.Context, q Question) Result {
-	e := r.engine(servicename.Key(q.Service))
+	e := r.engine(r.nameFor(q.Service))
 	if e == nil || !e.decides(q) {
 		return Result{}
 	}

@@ -16,7 +16,8 @@ func (es *Engines) Trial(ctx context.Context, clock session.Clock, heard func(Qu
 	trial := &Engines{Labels: es.Labels, node: es.node, clock: clock, heard: heard, byName: map[string]*engine{}}
 	for service, e := range es.byName {
 		trial.byName[service] = &engine{
-			url: e.url, token: e.token, ca: e.ca, timeout: e.timeout, client: e.client, perRequest: e.perRequest,
+			ownOnly: e.ownOnly,
+			url:     e.url, token: e.token, ca: e.ca, timeout: e.timeout, client: e.client, perRequest: e.perRequest,
 			revalidate: e.revalidate,
 			lifetime:   ctx,
 			count:      func(string) {},
