@@ -25,7 +25,7 @@ func (p *proxyProcess) setUpHealth() error {
 
 		Listeners: func() error { return p.proxy.Health() }, Trail: p.trail.Health,
 		Receivers:     func() error { return p.forward.Health() }, // an upgrade replaces it
-		EngineFailure: p.authorizer.EngineFailure, UpstreamError: p.audit.UpstreamError,
+		EngineFailure: p.authorizer.EngineFailure, UpstreamError: p.audit.UpstreamErrorByKey,
 
 		CatalogProblems: p.fleet.problems,
 		OtherProblems: func() []api.Problem {

@@ -5,6 +5,7 @@
 package audit
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -88,8 +89,14 @@ func (r *Recorder) LastRefusal(id session.ID, service string) string {
 }
 
 // UpstreamError returns the error of the last connection to a service, if that did not reach the upstream.
+// A plain name also covers that service at connectors.
 func (r *Recorder) UpstreamError(service string) error {
-	err, _ := r.upstreams.failed.Load(service)
+	return cmp.Or(r.UpstreamErrorByKey(service), r.UpstreamErrorByKey(servicename.KeyForConnectors(service)))
+}
+
+// UpstreamErrorByKey is UpstreamError for either the node's own service, as NAME, or that of connectors, as NAME.*.
+func (r *Recorder) UpstreamErrorByKey(key string) error {
+	err, _ := r.upstreams.failed.Load(key)
 	failed, _ := err.(error) // nil if there is none
 	return failed
 }

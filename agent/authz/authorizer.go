@@ -141,4 +141,6 @@ func (a *Authorizer) Stale(c *session.Connection) bool { return a.changes.since(
 func (a *Authorizer) CloseIdle() { a.engines.Load().CloseIdle() }
 
 // EngineFailure returns why the policy engine of a service does not answer, or nil.
-func (a *Authorizer) EngineFailure(service string) error { return a.engines.Load().Failure(service) }
+func (a *Authorizer) EngineFailure(service string) error {
+	return a.engines.Load().Failure(a.rules.Load().keyOf(service))
+}

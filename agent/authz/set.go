@@ -113,14 +113,25 @@ func (s *Set) at(now time.Time) *Set {
 // clockUseOf returns how the rules of a service depend on the time.
 func (s *Set) clockUseOf(service string) clockUse { return s.rules[servicename.Key(service)].clock }
 
+// keyOf is servicename.Key. But a plain name means the service of connectors if the node has none of its own.
+func (s *Set) keyOf(service string) string {
+	if _, isOwn := s.rules[service]; isOwn {
+		return service
+	}
+	return servicename.KeyForConnectors(service)
+}
+
 // find returns the rule of a service, and its input. Without such a service, the rule refuses everybody.
 func (s *Set) find(sess *session.Session, service string, source netip.AddrPort) (rule, Input) {
 	in := Input{Session: sess, Service: servicename.Plain(service), Node: s.node, Source: source.Addr(), Now: s.now()}
 	in.anySource = s.anySource
-	r, name := s.rules[servicename.Key(service)], servicename.Host(service)
+	r, name := s.rules[s.keyOf(service)], servicename.Host(service)
 	if r.connectors == nil || s.labels == nil {
 		in.Service = service
-		return s.rules[service], in
+		if name != "" && r.connectors != nil { // no connector is known
+			return rule{}, in
+		}
+		return r, in
 	}
 	labels, known := s.labels(name)
 	if !known || !dialout.Labels(labels).Include(r.connectors) {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
@@ -174,6 +175,13 @@ func (s *Sweep) EngineFailures() map[string]error {
 	}
 	for name, err := range s.failed.Range {
 		all[name.(string)] = err.(error)
+	}
+
+	for key, err := range maps.Clone(all) { // only a namesake's failure needs the key
+		if plain := servicename.Plain(key); all[plain] == nil {
+			delete(all, key)
+			all[plain] = err
+		}
 	}
 	return all
 }

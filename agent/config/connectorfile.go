@@ -52,7 +52,7 @@ func LoadConnector(path string) (c Connector, err error) {
 }
 
 // wrappedToken matches the key join with a token that a mail program has broken into lines, which is no valid YAML.
-var wrappedToken = regexp.MustCompile(`(?m)^join:[ \t\n]+curfew-[\w.-]*(?:[ \t]*\n[ \t]*[.-]*\w[\w.-]*(?:[ \t]+#.*|[ \t]*$))*`)
+var wrappedToken = regexp.MustCompile(`(?m)^join:[ \t\n]+curfew-[\w.-]*(?:[ \t]*\n[ \t\n]*[.-]*\w[\w.-]*(?:[ \t]+#.*|[ \t]*$))*`)
 
 // unwrapToken puts the token on one line. All other lines keep their numbers.
 func unwrapToken(text string) string {

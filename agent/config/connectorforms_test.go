@@ -25,6 +25,7 @@ func TestConnectorFileWithAWrappedToken(t *testing.T) {
 		"join: curfew-connector-1.abc\n-def\n_ghi",
 		"join: curfew-connector-1.abc \r\n  -def_ghi\r",
 		"join: curfew-connector-1.abc\n-def_ghi # only for the first start",
+		"join: curfew-connector-1.abc\n\n-def_ghi",
 		"join:\ncurfew-connector-1.abc-def\n_ghi",
 		"join: curfew-\nconnector-1.abc-def_ghi",
 	} {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // audit returns records of the audit trail of all nodes. The parameters are the fields of api.AuditQuery.
@@ -37,10 +38,11 @@ func (s *Server) auditQueryOf(r *http.Request, limit int,
 			"choose one of: "+strings.Join(api.AuditActions(), ", "))
 	}
 	var err error
-	q.OwnService = s.meansOwn(q.Service)
+	namesHost := servicename.Host(q.Service) != ""
 	if q.Service, q.Node, err = place(q.Service, r.FormValue("node")); err != nil {
 		return q, err
 	}
+	q.OwnService = namesHost && servicename.Host(q.Service) == "" // the host is a node, whatever it serves today
 	if q.Since, err = parseTime("since", r.FormValue("since")); err != nil {
 		return q, err
 	}

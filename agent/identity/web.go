@@ -133,7 +133,10 @@ func (h *Handler) mayEnter(r *http.Request, v *cookieSession) bool {
 		return false
 	}
 	name, host := api.SplitService(site.Service)
-	own := func(s api.Service) bool { return s.Name == name && s.Missing == "" }
+	own := func(s api.Service) bool {
+		isNamesake := s.Host != "" && s.Host != site.Host // the site is that of a connector
+		return s.Name == name && !isNamesake && s.Missing == ""
+	}
 	ofConnector := func(s api.Service) bool { return s.Name == site.Service && s.Connector != "" && s.Missing == "" }
 	return slices.ContainsFunc(h.cfg.Services.ServicesFor(v.Session, sourceOf(r)), own) ||
 		host != "" && slices.ContainsFunc(h.cfg.allServices(v.Session, sourceOf(r)), ofConnector)

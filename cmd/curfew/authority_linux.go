@@ -105,6 +105,10 @@ before a reload. It prints no secret.`,
 
 func (a *app) showAuthority(c *config.Config, name string, server serversetup.Options) error {
 	found, served := c.FindService(name)
+	if other := c.ServiceOf(servicename.KeyForConnectors(name)); found != nil && found.AuthorityFile == "" &&
+		name == found.Name && other != nil {
+		found = other // only that one can be meant
+	}
 	if found == nil || found.AuthorityFile == "" {
 		return hint(fmt.Errorf("the configuration has no service %q with an authority_file", name),
 			"give the service accounts and authority_file, as docs/guides/accounts.md shows")

@@ -53,6 +53,7 @@ func (p process) isRival(s *spare) bool {
 type refusedCopy struct {
 	at              time.Time
 	served, refused netip.Addr
+	renamed         bool // the refused host was, so it can join under its own name
 }
 
 // refuseCopy returns errDuplicate if another process with the same key runs, and keeps its place. The spares of a host
@@ -63,11 +64,11 @@ func (h *Hub) refuseCopy(ctx context.Context, name string, p process, source net
 		alive, pending := h.findRival(name, p, began)
 		switch {
 		case alive != nil && alive.renamed && !p.renamed: // the copy came first
-			h.noteCopy(name, refusedCopy{at: began, served: source, refused: alive.origin.Address})
+			h.noteCopy(name, refusedCopy{at: began, served: source, refused: alive.origin.Address, renamed: true})
 			h.dropRivals(name, p)
 			return nil
 		case alive != nil:
-			h.noteCopy(name, refusedCopy{at: began, served: alive.origin.Address, refused: source})
+			h.noteCopy(name, refusedCopy{at: began, served: alive.origin.Address, refused: source, renamed: p.renamed})
 			return errDuplicate
 		case !pending:
 			return nil
@@ -138,9 +139,12 @@ func (h *Hub) Problems() (list []api.Problem) {
 	h.mu.Unlock()
 
 	for _, name := range slices.Sorted(maps.Keys(copies))[:min(len(copies), maxCopiesShown)] {
-		list = append(list, api.Problem{About: "connectors", Text: copies[name].describe(name),
-			Hint: "on the copy, delete the connector's state, and restart both connectors; if neither is a copy of " +
-				"yours, run: curfew cluster remove --connector " + shell.Quote(name)})
+		hint := "on the copy, delete the connector's state, and restart both connectors"
+		if copies[name].renamed {
+			hint = "the copy joins under its own name if it has a token; if `curfew connectors` lacks it, read its log"
+		}
+		hint += "; if neither is a copy of yours, run: curfew cluster remove --connector " + shell.Quote(name)
+		list = append(list, api.Problem{About: "connectors", Text: copies[name].describe(name), Hint: hint})
 	}
 	return list
 }

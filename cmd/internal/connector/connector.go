@@ -26,6 +26,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -49,6 +50,7 @@ type connector struct {
 	version   string
 	process   string // see dialout.Hello.Process
 	home      *home
+	isCopy    atomic.Bool // see stopDialsIfConfirmed
 	identity  *identity
 	upstreams *upstreams
 	resets    *resets

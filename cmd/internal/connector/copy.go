@@ -119,13 +119,13 @@ func (c *connector) replaceCopiedKey(why, token, name string) error {
 }
 
 // refusedAsDuplicate handles a member that knows another running connector with this key. Further dials would get the
-// other one's connections at its next restart. One member may be stolen, so only the word of all has a lasting effect.
+// other one's connections at its next restart. One member may be stolen, so its word alone affects no other member.
 func (m *member) refusedAsDuplicate() {
 	if !m.isRefused.CompareAndSwap(false, true) {
 		return
 	}
 
-	if m.home.isRenamed() && m.isRefusedByAll() {
+	if m.stopDialsIfConfirmed() && m.home.isRenamed() {
 		elsewhere := keyhome.Home{Address: m.home.was.FirstAddress} // that makes it a copy at each start
 		m.fail(errors.Join(errFoundCopy, elsewhere.Write(m.home.path)))
 		return
@@ -137,14 +137,25 @@ func (m *member) refusedAsDuplicate() {
 			"if this host is the original, restart its connector afterwards")
 }
 
-func (c *connector) isRefusedByAll() bool {
+// stopDialsIfConfirmed stops the dials to all members, if two of them or the only one have refused this connector. A
+// member that is down could otherwise meet the copy first when it returns.
+func (c *connector) stopDialsIfConfirmed() (confirmed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	refusals := 0
 	for _, m := range c.members {
-		if !m.isRefused.Load() {
-			return false
+		if m.isRefused.Load() {
+			refusals++
 		}
 	}
+	if refusals < min(2, len(c.members)) {
+		return false
+	}
+
+	c.isCopy.Store(true)
 	return true
 }
+
+// mayDial is false if this connector counts as a copy, at the member or at all.
+func (m *member) mayDial() bool { return !m.isRefused.Load() && !m.isCopy.Load() }

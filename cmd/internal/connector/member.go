@@ -45,7 +45,7 @@ type member struct {
 
 // keepSpare keeps one spare at the member, until that is dropped, or refuses this connector as a copy.
 func (m *member) keepSpare() {
-	for wait := time.Duration(0); pause(m.ctx, wait) && !m.isRefused.Load(); {
+	for wait := time.Duration(0); pause(m.ctx, wait) && m.mayDial(); {
 		s := m.connectInTurn()
 		if s == nil {
 			wait = 0
@@ -101,14 +101,14 @@ func (m *member) connectInTurn() *spare {
 
 func (m *member) noteDown(err error) {
 	m.up.Store(false)
-	if m.ctx.Err() == nil && !m.isRefused.Load() {
+	if m.ctx.Err() == nil && m.mayDial() {
 		m.warn("no connection to a member", err, "member", m.listed.Load().Name)
 	}
 }
 
 // connect returns a connection that the member has accepted as a spare.
 func (m *member) connect() (*spare, error) {
-	if m.isRefused.Load() {
+	if !m.mayDial() {
 		return nil, errors.New("the member takes this connector for a copy")
 	}
 
