@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -124,10 +123,6 @@ func (a *app) showAuthority(c *config.Config, name string, server serversetup.Op
 	if a.json() {
 		return a.printJSON(setup)
 	}
-	var parts []string
-	for _, p := range setup.Parts {
-		parts = append(parts, p.String())
-	}
-	_, err = fmt.Fprintf(a.out, "%s\n# %s\n", strings.Join(parts, "\n"), setup.Last)
+	_, err = fmt.Fprint(a.out, setup)
 	return err
 }

@@ -20,13 +20,16 @@ const askMySQL = `mysql -NBre "SELECT IF(@@ssl_ca LIKE '/%', @@ssl_ca, CONCAT(@@
 const (
 	run = "\nPREPARE step FROM @sql; EXECUTE step;"
 
-	prepareUsers = `SET SESSION group_concat_max_len = 1000000;
+	// A mode such as ORACLE changes the syntax. Without NO_AUTO_CREATE_USER, MariaDB's GRANT can create an open user.
+	prepareUsers = `SET @former_mode = @@SESSION.sql_mode;
+SET SESSION sql_mode = IF(VERSION() LIKE '%MariaDB%', 'NO_AUTO_CREATE_USER', '');
+SET SESSION group_concat_max_len = 1000000;
 SET @mariadb = VERSION() LIKE '%MariaDB%';
 SET @random = CONCAT(' IDENTIFIED BY ''QZXWqzxw7391!#%+', UUID(), '''');
 SET @empty = IF(@mariadb, '', ' IDENTIFIED WITH caching_sha2_password AS ''''');
 `
 	// requireCertificate changes the account's namesakes at all hosts. The host's own administrator stays.
-	requireCertificate = `SET @sql = CONCAT('CREATE USER IF NOT EXISTS ''ACCOUNT''', @random);` + run + `
+	requireCertificate = `SET @sql = CONCAT('CREATE USER IF NOT EXISTS ''ACCOUNT''@''%''', @random);` + run + `
 SET @sql = (SELECT CONCAT('ALTER USER ', GROUP_CONCAT('''ACCOUNT''@', QUOTE(host), @empty),
     ' REQUIRE SUBJECT ''/CN=ACCOUNT'' AND ISSUER ''/CN=` + authority.Name + `'' PASSWORD EXPIRE NEVER')
     FROM mysql.user WHERE user = 'ACCOUNT' AND (user, host) <> ('root', 'localhost'));` + run
@@ -55,14 +58,16 @@ CREATE PROCEDURE ACCOUNT.send_kill(id BIGINT UNSIGNED) SQL SECURITY INVOKER KILL
 DROP PROCEDURE IF EXISTS ` + session.CancelProcedure + `;
 CREATE PROCEDURE ` + session.CancelProcedure + `(id BIGINT UNSIGNED) SQL SECURITY DEFINER
     CALL ACCOUNT.send_kill(IF(SUBSTRING_INDEX(USER(), '@', 1) = 'ACCOUNT', id, CONNECTION_ID()));
-GRANT EXECUTE ON PROCEDURE ` + session.CancelProcedure + ` TO 'ACCOUNT';`
+GRANT EXECUTE ON PROCEDURE ` + session.CancelProcedure + ` TO 'ACCOUNT'@'%';`
 
 // namesakesView has the same name in proxy/internal/mysql.
 const namesakesView = session.CancelUser + ".open_hosts"
 
 // createNamesakesView lets "curfew doctor" see at which hosts the caller's own user name needs no certificate.
+// MariaDB lists its roles without a host.
 const createNamesakesView = `CREATE OR REPLACE SQL SECURITY DEFINER VIEW ` + namesakesView + ` AS SELECT host FROM mysql.user
     WHERE CONCAT(user, '@', SUBSTRING_INDEX(USER(), '@', -1)) = USER()
+    AND (host <> '' OR VERSION() NOT LIKE '%MariaDB%')
     AND (ssl_type <> 'SPECIFIED' OR x509_subject = '' OR x509_issuer = '');
 `
 
@@ -74,7 +79,8 @@ func mysql(path string, s *config.Service) []Part {
 		each([]string{strings.Join(users, "'', ''")}, emptyInMariaDB) +
 		each([]string{session.CancelUser}, cancelProcedures) +
 		createNamesakesView +
-		each(accounts, "GRANT SELECT ON "+namesakesView+" TO 'ACCOUNT';")
+		each(accounts, "GRANT SELECT ON "+namesakesView+" TO 'ACCOUNT'@'%';") + // in MariaDB, a bare name can be a role
+		"SET SESSION sql_mode = @former_mode;\n"
 
 	return []Part{
 		keepAuthorities(path, "Run this in a shell. Give mysql, or mariadb, the options that it needs to log in.", askMySQL),

@@ -8,6 +8,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 )
 
+// doctorDatabase has the same name in proxy/internal/postgres.
+const doctorDatabase = "curfew_doctor"
+
 // pgbouncer asks only the accounts for a certificate. The pooler logs in at PostgreSQL by its system user, because each
 // user of a role can change that role's password.
 func pgbouncer(file string, s *config.Service) []Part {
@@ -21,9 +24,11 @@ func pgbouncer(file string, s *config.Service) []Part {
 		{"pgbouncer.ini", "In the section [pgbouncer] of pgbouncer.ini. If it has an auth_hba_file, keep that one.\n" +
 			"PgBouncer needs its own certificate, and a client_tls_sslmode other than disable.",
 			"client_tls_ca_file = " + file + "\nauth_type = hba\nauth_hba_file = " + rules + "\n"},
-		{"auth_hba_file", "As the first lines of the auth_hba_file.",
-			"hostssl all " + names + " 0.0.0.0/0 cert\n" +
-				"hostssl all " + names + " ::/0 cert\n" +
+		{"auth_hba_file", "As the first lines of the auth_hba_file. Replace DATABASES by the accounts' names in\n" +
+			"[databases], with commas between them. Never write all, or a database whose line has user=.\n" +
+			"An account would become that user, and could set its password.",
+			"hostssl " + doctorDatabase + ",DATABASES " + names + " 0.0.0.0/0 cert\n" +
+				"hostssl " + doctorDatabase + ",DATABASES " + names + " ::/0 cert\n" +
 				"host    all " + names + " 0.0.0.0/0 reject\n" +
 				"host    all " + names + " ::/0 reject\n" +
 				"local   all " + names + " reject\n"},
@@ -33,9 +38,10 @@ func pgbouncer(file string, s *config.Service) []Part {
 		{"userlist.txt", "In PgBouncer's auth_file, in place of older lines for these users.",
 			each(accounts, `"ACCOUNT" ""`)},
 		{"databases", "In the section [databases]. curfew doctor uses this line. Add one like it for each database of\n" +
-			"the accounts. If applications use a name already, take a new one: shop_people = host=... dbname=shop\n" +
+			"the accounts, without user=. If applications use a name already, take a new one, such as shop_people.\n" +
+			"The commands that curfew status shows use the name postgres.\n" +
 			"For PostgreSQL on another host, see docs/reference/servers.md#pgbouncer.",
-			"postgres = host=/var/run/postgresql\n"},
+			doctorDatabase + " = host=/var/run/postgresql dbname=postgres\n"},
 		{"pg_ident.conf", "In PostgreSQL's pg_ident.conf. Replace postgres if PgBouncer runs as another system user.",
 			each(accounts, `curfew_pooler postgres "ACCOUNT"`)},
 		{"pg_hba.conf", "As the first lines of PostgreSQL's pg_hba.conf. Then no password opens these accounts.",

@@ -21,11 +21,20 @@ func postgres(path string, s *config.Service) []Part {
 			askPostgres),
 		{"postgresql.conf", "At the end of postgresql.conf. The server needs its own certificate, and ssl = on.",
 			"ssl_ca_file = '" + path + "'\nlog_connections = on\n"},
+		{"alter-system", "As a superuser. A value from ALTER SYSTEM would override that line.",
+			"ALTER SYSTEM RESET ssl_ca_file;\n"},
 		{"pg_hba.conf", "As the first lines of pg_hba.conf. Without reject, users can set a password and log in with it.",
 			"hostssl all " + hbaNames(accounts) + " all cert\n" + rejectOthers(accounts)},
 		createRoles(accounts),
+	}
+}
+
+// retiredPoolerParts are what earlier releases printed for PgBouncer.
+func retiredPoolerParts(path string, s *config.Service) []Part {
+	accounts := s.CertificateAccounts()
+	return []Part{
 		{"pgbouncer.ini", "If the upstream is PgBouncer, follow the steps of --pgbouncer in place of all these.\n" +
-			"The last two parts suit only a PgBouncer that has no other clients, and logs in without a password.",
+			"This part and userlist.txt suit only a PgBouncer that has no other clients, and logs in without a password.",
 			"auth_type = cert\nclient_tls_sslmode = verify-full\nclient_tls_ca_file = " + path + "\n"},
 		{"userlist.txt", "Only for such a PgBouncer: in its auth_file.", each(accounts, `"ACCOUNT" ""`)},
 	}
@@ -50,6 +59,7 @@ func createRoles(accounts []string) Part {
 		"EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN NULL; END $$;"
 
 	return Part{"sql", "As a superuser, create the accounts that are missing. Then grant them what they need.\n" +
+		"Grant privileges, never a role that can log in: its members can set its password.\n" +
 		"The interval makes the server stop a statement whose connection is lost.",
 		each(accounts, fmt.Sprintf(ifMissing, `CREATE ROLE "ACCOUNT" LOGIN`)) + each(accounts, checkClient)}
 }

@@ -8,8 +8,18 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 )
 
-// redisRules take the passwords from an older user of the same name. Many clients send INFO when they connect.
-const redisRules = "ACCOUNT on resetpass ~* +@read +@connection -@admin +acl|whoami +info"
+const (
+	// newUserRules would widen the permissions of an older user.
+	newUserRules = "~* +@read +@connection"
+
+	// accountRules open no key. They remove selectors, because -@admin does not reach into them. The agent sends
+	// ACL WHOAMI and CLIENT SETNAME, and many clients send INFO when they connect.
+	accountRules = "on resetpass clearselectors -@admin +acl|whoami +client|setname +info"
+)
+
+// askRedis prints tls-ca-cert-file, which can be relative to dir. The server answers in any order.
+const askRedis = `redis-cli -e --raw CONFIG GET dir tls-ca-cert-file |
+    awk '{ getline value; v[$0] = value } END { f = v["tls-ca-cert-file"]; print (f ~ "^[^/]" ? v["dir"] "/" f : f) }'`
 
 // redis changes the running server, because a restart can lose its data.
 func redis(path string, s *config.Service) []Part {
@@ -26,11 +36,14 @@ func redis(path string, s *config.Service) []Part {
 
 	parts := []Part{
 		keepAuthorities(path, "Run this in a shell. Give redis-cli the options that it needs to log in as an administrator.",
-			"redis-cli -e --raw CONFIG GET tls-ca-cert-file | sed 1d"),
-		{"redis-cli", "In redis-cli. The server needs a tls-port and its own certificate. New users can only read.\n" +
+			askRedis),
+		{"new-users", "In redis-cli, only for the users that ACL USERS does not list yet. They can then read all keys.\n" +
+			"Leave out the line of a user that exists: it would widen that user's permissions.",
+			each(accounts, "ACL SETUSER ACCOUNT "+newUserRules)},
+		{"redis-cli", "In redis-cli, for all users. The server needs a tls-port and its own certificate.\n" +
 			"Redis 7 lacks tls-auth-clients-user, and needs password_file.",
 			"CONFIG SET tls-ca-cert-file " + path + " tls-auth-clients-user CN\n" +
-				each(accounts, "ACL SETUSER "+redisRules)},
+				each(accounts, "ACL SETUSER ACCOUNT "+accountRules)},
 		askForCertificates,
 	}
 
@@ -45,7 +58,9 @@ func redis(path string, s *config.Service) []Part {
 		Part{"save", "Keep the changes after a restart. If the server has an aclfile, also run ACL SAVE.",
 			"CONFIG REWRITE\n"},
 		Part{"redis.conf",
-			"Only if the server cannot rewrite its file: in redis.conf or valkey.conf, in place of older lines\n" +
-				"for these users. With an aclfile, the users belong there. Also add the optional changes that you have made.",
-			"tls-ca-cert-file " + path + "\n" + optional + "tls-auth-clients-user CN\n" + each(accounts, "user "+redisRules)})
+			"Only if the server cannot rewrite its file: in redis.conf or valkey.conf. With an aclfile, the\n" +
+				"users belong there. Also add the optional changes that you have made.\n" +
+				"If a user has a line already, replace that by the user's line in ACL LIST, and not by the one below.",
+			"tls-ca-cert-file " + path + "\n" + optional + "tls-auth-clients-user CN\n" +
+				each(accounts, "user ACCOUNT "+newUserRules+" "+accountRules)})
 }

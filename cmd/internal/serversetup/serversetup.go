@@ -21,9 +21,28 @@ import (
 type Setup struct {
 	Service  string `json:"service"`
 	Protocol string `json:"protocol"`
-	Path     string `json:"path"` // of the public part on the server
-	Parts    []Part `json:"parts"`
+	Path     string `json:"path"`  // of the public part on the server
+	Parts    []Step `json:"parts"` // those of earlier releases first, because scripts may index them
 	Last     string `json:"last_step"`
+}
+
+// Step is a part with its place in the order of work.
+type Step struct {
+	Part
+	Number int `json:"step,omitempty"` // from 1; zero for a part that is left only for scripts of earlier releases
+}
+
+// String returns the steps in their order.
+func (s Setup) String() string {
+	byNumber := func(a, b Step) int { return cmp.Compare(a.Number, b.Number) }
+
+	var text strings.Builder
+	for _, step := range slices.SortedFunc(slices.Values(s.Parts), byNumber) {
+		if step.Number > 0 {
+			text.WriteString(step.String() + "\n")
+		}
+	}
+	return text.String() + "# " + s.Last + "\n"
 }
 
 // Part is text for one place on the server.
@@ -34,7 +53,7 @@ type Part struct {
 }
 
 // commentMarks has the marks of the parts in which # begins no comment.
-var commentMarks = map[string]string{"sql": "-- ", "reload-tls": "-- ", "userlist.txt": "; "}
+var commentMarks = map[string]string{"sql": "-- ", "reload-tls": "-- ", "alter-system": "-- ", "userlist.txt": "; "}
 
 // String returns the content below the instruction, as a comment. So both can be pasted together.
 func (p Part) String() string {
@@ -47,16 +66,23 @@ type server struct {
 	path   string // with %s for the service
 	parts  func(path string, s *config.Service) []Part
 	reload string
+
+	released []string                                    // the parts that have a fixed index in JSON, from 1
+	retired  func(path string, s *config.Service) []Part // parts that are only in JSON; may be nil
 }
 
 var servers = map[string]server{
-	config.ProtocolPostgres: {"/etc/postgresql/curfew-%s.crt", postgres, "Reload the server"},
-	config.ProtocolMySQL:    {"/etc/mysql/curfew-%s.pem", mysql, "Grant the accounts what they need"},
-	config.ProtocolRedis:    {"/etc/redis/curfew-%s.crt", redis, "Grant the accounts what they need"},
-	config.ProtocolSSH:      {"/etc/ssh/curfew-%s.pub", sshd, "Reload sshd"},
+	config.ProtocolPostgres: {path: "/etc/postgresql/curfew-%s.crt", parts: postgres, reload: "Reload the server",
+		released: []string{"postgresql.conf", "pg_hba.conf", "sql", "pgbouncer.ini", "userlist.txt"},
+		retired:  retiredPoolerParts},
+	config.ProtocolMySQL: {path: "/etc/mysql/curfew-%s.pem", parts: mysql, reload: "Grant the accounts what they need",
+		released: []string{"my.cnf", "sql"}},
+	config.ProtocolRedis: {path: "/etc/redis/curfew-%s.crt", parts: redis, reload: "Grant the accounts what they need",
+		released: []string{"redis.conf"}},
+	config.ProtocolSSH: {path: "/etc/ssh/curfew-%s.pub", parts: sshd, reload: "Reload sshd"},
 }
 
-var pooler = server{"/etc/pgbouncer/curfew-%s.crt", pgbouncer, "Reload PostgreSQL and PgBouncer"}
+var pooler = server{path: "/etc/pgbouncer/curfew-%s.crt", parts: pgbouncer, reload: "Reload PostgreSQL and PgBouncer"}
 
 // Options describe the server.
 type Options struct {
@@ -96,12 +122,37 @@ func For(s *config.Service, o Options) (Setup, error) {
 		strings.Join(s.CertificateAccounts(), ", ") + ".\n" +
 		"If an application logs in as one of them, stop here, and give that account another name.\n" +
 		"On the server, add this to " + path + ". Everybody may read that file.", a.Certificate()}
+	if s.Protocol == config.ProtocolPostgres && !o.PgBouncer {
+		public.Instruction = "If the upstream is PgBouncer, run this command with --pgbouncer instead.\n" + public.Instruction
+	}
 	if s.Protocol == config.ProtocolSSH {
 		public.Content = a.SSHKey()
 	}
 	return Setup{Service: s.Name, Protocol: s.Protocol, Path: path,
-		Parts: append([]Part{public}, server.parts(path, s)...),
+		Parts: append([]Step{{public, 1}}, server.laterSteps(path, s)...),
 		Last:  server.reload + ". Then run here: curfew reload && curfew doctor"}, nil
+}
+
+// laterSteps returns all parts but the authority, in the order of Setup.Parts.
+func (v server) laterSteps(path string, s *config.Service) []Step {
+	var steps []Step
+	for i, part := range v.parts(path, s) {
+		steps = append(steps, Step{part, i + 2})
+	}
+	if v.retired != nil {
+		for _, part := range v.retired(path, s) {
+			steps = append(steps, Step{Part: part})
+		}
+	}
+
+	position := func(step Step) int {
+		if i := slices.Index(v.released, step.Name); i >= 0 {
+			return i
+		}
+		return len(v.released)
+	}
+	slices.SortStableFunc(steps, func(a, b Step) int { return cmp.Compare(position(a), position(b)) })
+	return steps
 }
 
 // each returns a line for each account. Package config allows only names that need no escapes within quotes.
@@ -120,7 +171,8 @@ func each(accounts []string, line string) string {
 // OpenSSL stops reading.
 func keepAuthorities(path, where, ask string) Part {
 	return Part{"other-authorities",
-		"Copy the authorities that the server trusts now into that file, so that their clients still get in.\n" + where,
+		"Copy the authorities that the server trusts now into that file, so that their clients still get in.\n" + where +
+			"\nIf it prints an error, stop here: the next steps would lock those clients out.",
 		ask + " |\n    grep -vxF -e '' -e " + path + ` | xargs -rd '\n' awk '/BEGIN.*CERTIFICATE/,/END.*CERTIFICATE/' >> ` +
 			path + "\n"}
 }

@@ -65,10 +65,12 @@ func TrustingPgBouncer(t testing.TB, show Show) *Trusting {
 		reloadServer(t)
 
 		s.dir.keepAuthorities(t, parts, "sed", "sed")
-		s.dir.write(t, "pgbouncer_hba.conf", parts.get(t, "auth_hba_file")+parts.get(t, "other-clients"))
+		rules := strings.ReplaceAll(parts.get(t, "auth_hba_file"), "DATABASES", "shop,postgres")
+		s.dir.write(t, PoolerRules, rules+parts.get(t, "other-clients"))
 		s.dir.write(t, "userlist.txt", applications+parts.get(t, "userlist.txt"))
 		databases := strings.Replace(parts.get(t, "databases"), "/var/run/postgresql",
 			fmt.Sprintf("%s port=%d", serverDir.path, port), 1)
+		databases += fmt.Sprintf("postgres = host=%s port=%d\n", serverDir.path, port)
 		s.Edit(t, PoolerFile, func(old string) string {
 			return strings.Replace(old, "[pgbouncer]\n", databases+"[pgbouncer]\n", 1) + parts.get(t, "pgbouncer.ini")
 		})
@@ -78,6 +80,9 @@ func TrustingPgBouncer(t testing.TB, show Show) *Trusting {
 
 // PoolerFile has the settings of TrustingPgBouncer. See Trusting.Edit.
 const PoolerFile = "pgbouncer.ini"
+
+// PoolerRules is the auth_hba_file of TrustingPgBouncer.
+const PoolerRules = "pgbouncer_hba.conf"
 
 // startPgBouncer starts a pooler for the server at host and port. The settings in more override pgbouncerConfig.
 func startPgBouncer(t testing.TB, dir serverDir, host string, port uint16, users, more string) (Database, *Process) {

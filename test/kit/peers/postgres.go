@@ -41,7 +41,7 @@ func TrustingPostgres(t testing.TB, show Show) *Trusting {
 	t.Helper()
 	s, parts := newTrusting(t, "postgres", show)
 	other := s.dir.otherAuthority(t)
-	db, reload := startUsedPostgres(t, s.dir, "ssl_ca_file = '../"+filepath.Base(other.ca)+"'\n",
+	db, reload := startUsedPostgres(t, s.dir, "ALTER SYSTEM SET ssl_ca_file = '../"+filepath.Base(other.ca)+"';",
 		"hostssl all app all cert\n")
 	s.Database = db
 	s.AdminAddr = db.Addr
@@ -51,7 +51,7 @@ func TrustingPostgres(t testing.TB, show Show) *Trusting {
 	_, port, _ := net.SplitHostPort(db.Addr) // startPostgres has joined it
 	whileInUse(t, postgresApplications(t, db.Addr, other, "app"), func() {
 		s.dir.keepAuthorities(t, parts, "psql", "psql -h "+s.dir.path+" -p "+port)
-		runPSQL(t, s.dir, db.Addr, parts.get(t, "sql"))
+		runPSQL(t, s.dir, db.Addr, parts.get(t, "alter-system")+parts.get(t, "sql"))
 		s.dir.write(t, postgresConfig, s.dir.read(t, postgresConfig)+parts.get(t, "postgresql.conf"))
 		s.Edit(t, HBAFile, func(old string) string { return parts.get(t, "pg_hba.conf") + old })
 	})
@@ -60,15 +60,14 @@ func TrustingPostgres(t testing.TB, show Show) *Trusting {
 
 const postgresConfig = "data/postgresql.conf"
 
-// startUsedPostgres is SecurePostgres with more settings and rules, the users "app" and Namesake, passwords at the Unix
+// startUsedPostgres is SecurePostgres with more SQL and rules, the users "app" and Namesake, passwords at the Unix
 // socket, and a password policy for what the superuser does.
-func startUsedPostgres(t testing.TB, dir serverDir, settings, rules string) (_ Database, reload func(testing.TB)) {
+func startUsedPostgres(t testing.TB, dir serverDir, sql, rules string) (_ Database, reload func(testing.TB)) {
 	t.Helper()
 	db, p := startSecurePostgres(t, dir)
 	runPSQL(t, dir, db.Addr, fmt.Sprintf(`CREATE USER app; CREATE USER %s REPLICATION PASSWORD '%s';
-ALTER USER postgres SET session_preload_libraries = passwordcheck;`, Namesake.User, Namesake.Password))
+ALTER USER postgres SET session_preload_libraries = passwordcheck;`, Namesake.User, Namesake.Password)+sql)
 
-	dir.write(t, postgresConfig, dir.read(t, postgresConfig)+settings)
 	dir.write(t, HBAFile, rules+"local all postgres peer\nlocal all,replication all scram-sha-256\n"+
 		"host all,replication all samenet scram-sha-256\n")
 

@@ -5,6 +5,7 @@ package peers
 import (
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,9 +57,11 @@ func startTrustingRedis(t testing.TB, program, authClients string, show Show) *T
 	s.Database, s.AdminAddr = Database{loopback(port), loopback(tlsPort), ca}, s.dir.file("s")
 	other := s.dir.otherAuthority(t)
 	config := fmt.Sprintf("port %d\nrequirepass %s\ntls-auth-clients %s\ntls-ca-cert-file %q\n", port, Alice.Password,
-		authClients, other.ca)
+		authClients, "../"+filepath.Base(other.ca))
+	config += "dir " + s.dir.file("data") + "\n"
+	s.dir.run(t, "mkdir", "data")
 	config += fmt.Sprintf("user %s on >%s ~* &* +@all\n", Admin.User, Admin.Password)
-	config += fmt.Sprintf("user %s on >%s ~* +@read\n", Namesake.User, Namesake.Password)
+	config += fmt.Sprintf("user %s on >%s ~* +@read +@connection (~* +config|get)\n", Namesake.User, Namesake.Password)
 	p := Start(t, s.dir.command(program, s.dir.write(t, "redis.conf", config),
 		"--bind", "127.0.0.1", "--unixsocket", s.AdminAddr, "--save", "",
 		"--tls-port", strconv.Itoa(tlsPort), "--tls-cert-file", cert, "--tls-key-file", key))
@@ -84,6 +87,11 @@ func startTrustingRedis(t testing.TB, program, authClients string, show Show) *T
 
 	whileInUse(t, applications, func() {
 		s.dir.keepAuthorities(t, parts, "redis-cli", cli+" "+strings.Join(admin, " "))
+		for line := range strings.Lines(parts.get(t, "new-users")) {
+			if !slices.Contains(strings.Fields(line), Namesake.User) {
+				run(t, line)
+			}
+		}
 		run(t, parts.get(t, "redis-cli"))
 		if authClients == "no" {
 			run(t, parts.get(t, "tls-auth-clients"))
