@@ -3,8 +3,10 @@
 package proxy
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -44,6 +46,9 @@ func (s *startup) keepWaiting() (bool, error) {
 	}
 
 	_, err := s.find()
+	if err == nil {
+		err = s.checkSettings()
+	}
 	return err == nil, err
 }
 
@@ -53,8 +58,41 @@ func (s *startup) chooseAfterWait(asked string) (*wire.Account, error) {
 		if err := s.checkAgain(); err != nil {
 			return nil, err
 		}
+		if err := s.checkSettings(); err != nil {
+			return nil, err
+		}
 	}
 	return s.chooseAccount(asked)
+}
+
+// checkSettings refuses a connection that would log in with settings that a reload has replaced.
+func (s *startup) checkSettings() error {
+	present := s.proxy.routes.Load().services[s.service.Name]
+	if present != nil && present.logsInLike(s.service) {
+		return nil
+	}
+
+	return session.Refuse(session.ReasonDenied, &wire.AccountError{
+		Message: "the settings of " + s.service.Name + " have just changed", Hint: "Connect again."})
+}
+
+// logsInLike reports whether both services reach the same server in the same way, with the same accounts. Passwords do
+// not count, because each login takes the present one.
+func (s *service) logsInLike(other *service) bool {
+	sameAccount := func(a, b Account) bool { return a.Name == b.Name && a.usesCertificate() == b.usesCertificate() }
+
+	return s.protocol == other.protocol &&
+		s.Upstream.is(other.Upstream.Address) &&
+		s.Upstream.ProxyProtocol == other.Upstream.ProxyProtocol &&
+		sameTrust(s.Upstream.TLS, other.Upstream.TLS) &&
+		slices.EqualFunc(s.Accounts, other.Accounts, sameAccount)
+}
+
+func sameTrust(a, b *tls.Config) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.ServerName == b.ServerName && a.InsecureSkipVerify == b.InsecureSkipVerify && a.RootCAs.Equal(b.RootCAs)
 }
 
 func (p *Proxy) isClosed() bool {
