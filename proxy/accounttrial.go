@@ -17,7 +17,7 @@ import (
 // TryAccount logs in at the server of a database as an account, in the name of a user, and looks for settings there that
 // leave a way around the proxy. After an error, remedy says what to change, if the protocol knows. Ctx must have a
 // deadline. Try the first account with a certificate before the others: only it ends a pause after a refused authority.
-// A remedy without an error names a setting that would help to stop statements.
+// A remedy without an error is a wire.Advice.
 func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *session.Session) (remedy string, err error) {
 	s := p.routes.Load().services[service]
 	if s == nil || s.protocol.tryAccount == nil {
@@ -30,8 +30,9 @@ func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *s
 	dial := func() (wire.Conn, error) { return p.dialForTrial(ctx, s) }
 	first := slices.IndexFunc(s.Accounts, Account.usesCertificate)
 	err = s.protocol.tryAccount(s, wire.Trial{Account: a, Dial: dial, ServerTLS: s.Upstream.TLS != nil,
-		First:  first >= 0 && s.Accounts[first].Name == account,
-		Server: trialServer{formerUpstream{conn: &conn{proxy: p, service: s, account: account}}, dial}})
+		Reserved: p.reservedUsers(s),
+		First:    first >= 0 && s.Accounts[first].Name == account,
+		Server:   trialServer{formerUpstream{conn: &conn{proxy: p, service: s, account: account}}, dial}})
 	if advice, ok := errors.AsType[wire.Advice](err); ok {
 		return string(advice), nil
 	}
@@ -39,6 +40,22 @@ func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *s
 		remedy = around.Remedy
 	}
 	return remedy, err
+}
+
+// reservedUsers returns the accounts with a certificate, of all services that have the same server as s.
+func (p *Proxy) reservedUsers(s *service) (names []string) {
+	for _, other := range p.routes.Load().services {
+		if other.connector != s.connector || !other.Upstream.is(s.Upstream.Address) {
+			continue
+		}
+
+		for _, a := range other.Accounts {
+			if a.usesCertificate() {
+				names = append(names, a.Name)
+			}
+		}
+	}
+	return names
 }
 
 // trialServer is wire.Trial.Server.

@@ -72,10 +72,11 @@ func (d *Doctor) checkAccountsOf(ctx context.Context, s *config.Service) []api.C
 
 // unseenByProtocol has the ways to an account with a certificate that no login from the agent's host can find.
 var unseenByProtocol = map[string]string{
-	config.ProtocolPostgres: "rules for the Unix socket and other addresses, and other authorities",
-	config.ProtocolMySQL:    "users with other names",
-	config.ProtocolRedis:    "older passwords, and other authorities",
-	config.ProtocolSSH:      "other keys and authorities, and rules for other addresses",
+	config.ProtocolPostgres: "users with other names, rules for the Unix socket and other addresses, " +
+		"other authorities, and a pooler's databases with user=",
+	config.ProtocolMySQL: "users with other names",
+	config.ProtocolRedis: "users with other names, older passwords, and other authorities",
+	config.ProtocolSSH:   "users with other names, other keys and authorities, and rules for other addresses",
 }
 
 func unseen(s *config.Service) string {
@@ -99,7 +100,14 @@ func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.A
 	} else {
 		remedy, err = d.TryAccount(ctx, s.Name, a.Name, doctor)
 	}
+
+	refusal, _ := errors.AsType[*session.Refusal](err)
+	hasNoProof := refusal != nil && refusal.Reason == session.ReasonUpstreamLogin && refusal.Err != nil
+
 	switch op, _ := errors.AsType[*net.OpError](err); {
+	case hasNoProof && a.PasswordFile != "": // the server was not asked
+		c.Detail = refusal.Err.Error()
+		c.Hint = "correct " + a.PasswordFile + "; curfew status says what is wrong with it"
 	case op != nil && op.Op == "dial":
 		c.Detail, c.Hint = err.Error(), api.HintUpstream
 	case errors.As(err, new(*tls.CertificateVerificationError)):

@@ -196,6 +196,10 @@ func poolerLacksDatabase(e *pgproto3.ErrorResponse) bool {
 	return strings.HasPrefix(e.Message, "no such database: ")
 }
 
+// poolerRejects recognizes PgBouncer's error for a rule with reject. The printed rules give it for each database that
+// they do not list, so a user's typo is enough.
+func poolerRejects(e *pgproto3.ErrorResponse) bool { return e.Message == "login rejected" }
+
 // refusal returns the error for an ErrorResponse in a login, or nil if the client should get it as it is.
 func refusal(a *wire.Account, message []byte) error {
 	var e pgproto3.ErrorResponse
@@ -203,7 +207,8 @@ func refusal(a *wire.Account, message []byte) error {
 		return fmt.Errorf("%w: %w", wire.ErrServer, err)
 	}
 	inClass := func(class string) bool { return strings.HasPrefix(e.Code, class) }
-	ownChoice := poolerLacksDatabase(&e) || strings.HasPrefix(e.Message, "unsupported startup parameter") ||
+	ownChoice := poolerLacksDatabase(&e) || poolerRejects(&e) ||
+		strings.HasPrefix(e.Message, "unsupported startup parameter") ||
 		strings.Contains(e.Message, "replication connection") // pg_hba.conf has lines of its own for that
 	if ownChoice || slices.ContainsFunc(passedOn, inClass) {
 		return nil

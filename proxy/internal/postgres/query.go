@@ -23,6 +23,8 @@ type reply struct {
 	rows [][]string
 	pid  uint32 // from BackendKeyData
 	err  error  // wraps errRefused
+
+	failure pgproto3.ErrorResponse // behind err
 }
 
 // readReply reads up to ReadyForQuery. A login also ends with an ErrorResponse.
@@ -51,9 +53,8 @@ func (a *reply) decode(typ byte, body []byte) (err error) {
 		err = key.Decode(body)
 		a.pid = key.ProcessID
 	case 'E':
-		var e pgproto3.ErrorResponse
-		err = e.Decode(body)
-		a.err = fmt.Errorf("%w: %s", errRefused, e.Message)
+		err = a.failure.Decode(body)
+		a.err = fmt.Errorf("%w: %s", errRefused, a.failure.Message)
 	case 'D':
 		var row pgproto3.DataRow
 		err = row.Decode(body)

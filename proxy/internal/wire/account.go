@@ -5,6 +5,7 @@ package wire
 import (
 	"crypto/tls"
 	"errors"
+	"strings"
 )
 
 // Account is what the proxy logs in as. It has either a password or a certificate.
@@ -30,6 +31,7 @@ func (e *AccountError) Error() string { return e.Message }
 
 // Refused says that the server does not let the proxy in.
 func (a *Account) Refused(why string) error {
+	why = strings.TrimSuffix(why, ".") // Notice.String adds one
 	return &AccountError{"the server refuses Curfew's login as " + a.Name + ": " + why, "Tell the operator."}
 }
 
@@ -40,6 +42,8 @@ type Trial struct {
 	ServerTLS bool
 	// First says that this is the first account with a certificate. Its trial comes before those of the others.
 	First bool
+	// Reserved has the server's users that are accounts with a certificate. Each has its own trial.
+	Reserved []string
 	// Server is for trying a cancel.
 	Server Server
 }
@@ -50,6 +54,7 @@ type WayAround struct{ Finding, Remedy string }
 func (w *WayAround) Error() string { return "the login works, but " + w.Finding }
 
 // Advice is the result of a Trial whose login works, but whose server lacks a setting that helps to stop statements.
+// It can also name a risk that the operator may have chosen, or something that the trial could not check.
 type Advice string
 
 func (a Advice) Error() string { return string(a) }
