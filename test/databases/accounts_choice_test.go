@@ -42,7 +42,12 @@ func testUnknownDatabaseIsTheUsersError(t *testing.T, f *accountFixture) {
 	for i, arg := range cmd.Args {
 		cmd.Args[i] = strings.Replace(arg, "shop", "typo", 1)
 	}
-	if got := start(t, cmd).finish(t); !strings.Contains(got, "typo") || strings.Contains(got, "operator") {
+
+	want := "typo"
+	if f.name == "pgbouncer" { // its rules list the accounts' databases
+		want = "login rejected"
+	}
+	if got := start(t, cmd).finish(t); !strings.Contains(got, want) || strings.Contains(got, "operator") {
 		t.Error(got)
 	}
 }

@@ -3,11 +3,14 @@
 package databases
 
 import (
+	"bufio"
+	"cmp"
 	"fmt"
 	"net"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -44,7 +47,7 @@ func testOlderPasswordOpensNothing(t *testing.T, f *accountFixture) {
 	f.wantNoBackDoor(t, peers.Account{User: peers.Namesake.User})
 
 	f.agent.wantFindings(t, map[string]string{"db/reader": ""})
-	f.agent.wantAdvice(t, "other logins db true not checked", true)
+	f.agent.wantAdvice(t, "other logins db true not checked: users with other names", true)
 	f.agent.wantAdvice(t, "not checked whether", false)
 }
 
@@ -61,14 +64,148 @@ func testDoctorFindsANamesake(t *testing.T, f *accountFixture) {
 
 func testDoctorLooksBehindAPooler(t *testing.T, f *accountFixture) {
 	host, port, _ := net.SplitHostPort(f.adminAddr)
-	overTCP := fmt.Sprintf("postgres = host=%s port=%s user=%s password=%s", host, port, peers.Bob.User, peers.Bob.Password)
-	line := regexp.MustCompile(`(?m)^postgres = .*`)
+	overTCP := fmt.Sprintf("host=%s port=%s dbname=postgres user=%s password=%s", host, port, peers.Bob.User,
+		peers.Bob.Password)
+	atSocket := fmt.Sprintf("host=%s port=%s", f.trusting.Socket, port)
 
-	defer f.trusting.Edit(t, peers.PoolerFile, func(old string) string { return line.ReplaceAllString(old, overTCP) })()
+	use := f.poolerDatabases(t)
+
+	// Applications have the name postgres.
+	undo := f.trusting.Edit(t, peers.PoolerRules, func(old string) string { return strings.ReplaceAll(old, ",postgres", "") })
+	use("curfew_doctor = dbname=postgres " + atSocket + "\npostgres = " + overTCP)
+	f.agent.wantFindings(t, map[string]string{"db/reader": ""})
+	f.agent.wantAdvice(t, "not checked whether", false)
+	undo()
+
+	// Earlier steps had no curfew_doctor.
+	use("postgres = " + overTCP)
 	f.agent.wantFindings(t, map[string]string{"db/reader": "lets the pooler in as reader by a password"})
 
-	f.trusting.Edit(t, peers.PoolerFile, func(old string) string { return line.ReplaceAllString(old, "") })
-	f.agent.wantAdvice(t, "not checked whether a pooler logs in with a password", true)
+	use("")
+	f.agent.wantAdvice(t, "the account has (no such database: postgres)", true)
+
+	// The pooler refuses the first login to curfew_doctor, and lets the second one wait.
+	use("* = " + atSocket)
+	f.agent.wantFindings(t, map[string]string{"db/reader": ""})
+	f.agent.wantAdvice(t, "not checked whether", false)
+}
+
+// poolerDatabases returns a function that replaces the pooler's databases but shop, until the test ends. It drops them
+// first, because a reload does not take user= from a database.
+func (f *accountFixture) poolerDatabases(t *testing.T) func(lines string) {
+	var original string
+	use := func(lines string) {
+		f.trusting.Edit(t, peers.PoolerFile, func(old string) string {
+			original = cmp.Or(original, old)
+			return regexp.MustCompile(`(?m)^(postgres|curfew_doctor) = .*\n`).ReplaceAllString(original, "")
+		})
+		f.trusting.Edit(t, peers.PoolerFile, func(old string) string {
+			return strings.Replace(old, "[pgbouncer]\n", lines+"\n[pgbouncer]\n", 1)
+		})
+	}
+
+	t.Cleanup(func() {
+		use("")
+		f.trusting.Edit(t, peers.PoolerFile, func(string) string { return original })
+	})
+	return use
+}
+
+func testForcedUserIsOutOfReach(t *testing.T, f *accountFixture) {
+	_, port, _ := net.SplitHostPort(f.adminAddr)
+	forced := fmt.Sprintf("host=%s port=%s dbname=shop user=%s password=%s\n", f.trusting.Socket, port,
+		peers.Bob.User, peers.Bob.Password)
+	f.poolerDatabases(t)("app = " + forced + "curfew_doctor = " + forced)
+
+	c := f.interns[0]
+	cmd := c.command(c, whoAmI["postgres"])
+	for i, arg := range cmd.Args {
+		cmd.Args[i] = strings.Replace(arg, "dbname=shop", "dbname=app", 1)
+	}
+	if got := start(t, cmd).finish(t); !strings.Contains(got, "login rejected") {
+		t.Errorf("the application's database answers %q", got)
+	}
+
+	f.agent.wantFindings(t, map[string]string{"db/reader": `becomes the role "` + peers.Bob.User})
+	f.agent.wantAdvice(t, "a pooler's databases with user=", true)
+}
+
+func testDoctorFindsRolesToTakeOver(t *testing.T, f *accountFixture) {
+	const administers = "owner can administer roles"
+	f.change(t, "CREATE ROLE staff ROLE owner", "DROP ROLE staff")
+	f.change(t, "GRANT reader TO owner", "REVOKE reader FROM owner")
+	f.agent.wantFindings(t, map[string]string{"db/owner": ""})
+	f.agent.wantAdvice(t, administers, false)
+
+	f.change(t, "ALTER ROLE staff CREATEROLE", "ALTER ROLE staff NOCREATEROLE")
+	f.agent.wantAdvice(t, administers, true)
+
+	f.ask(t, "GRANT app TO staff")
+	f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": `is a member of "app"`})
+
+	f.change(t, "ALTER ROLE owner SUPERUSER", "ALTER ROLE owner NOSUPERUSER")
+	f.agent.wantFindings(t, map[string]string{"db/owner": ""})
+	f.agent.wantAdvice(t, administers, true)
+}
+
+func testDoctorFindsARoleWithoutLogin(t *testing.T, f *accountFixture) {
+	f.change(t, "ALTER ROLE owner NOLOGIN", "ALTER ROLE owner LOGIN")
+	f.change(t, "REVOKE CONNECT ON DATABASE postgres FROM public", "GRANT CONNECT ON DATABASE postgres TO public")
+
+	f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": "not permitted to log in"})
+	f.agent.wantAdvice(t, "permission denied for database", true)
+}
+
+func testSQLSuitsARoleAndAnotherMode(t *testing.T, f *accountFixture) {
+	f.ask(t, "REVOKE SELECT ON curfew_cancel.open_hosts FROM owner@'%'")
+	f.change(t, "CREATE ROLE owner", "DROP ROLE owner")
+
+	sql := f.show(t, f.trusted.authority, "unused")["sql"]
+	if mode := f.admin().mustRun(t, "SET sql_mode = ORACLE;\n"+sql+"SELECT @@sql_mode"); !strings.Contains(mode, "ORACLE") {
+		t.Errorf("the SQL leaves the mode %q", mode)
+	}
+
+	f.agent.wantFindings(t, map[string]string{"db/owner": ""})
+	f.agent.wantAdvice(t, "not checked whether", false)
+}
+
+func testLockedRoleIsExplained(t *testing.T, f *accountFixture) {
+	f.change(t, "ALTER USER owner ACCOUNT LOCK", "ALTER USER owner ACCOUNT UNLOCK") // as CREATE ROLE leaves it
+	f.dbas[0].asking(owner).wantRefusal(t, "Account is locked. Tell the operator.")
+}
+
+func testStepsWidenNoUser(t *testing.T, f *accountFixture) {
+	f.admin().mustRun(t, "ACL SETUSER reader resetkeys ~public:*")
+	defer f.admin().mustRun(t, "ACL SETUSER reader ~*")
+
+	steps := f.show(t, f.trusted.authority, "unused")["redis-cli"]
+	f.admin().mustRun(t, regexp.MustCompile(`(?m)^ACL SETUSER .*`).FindAllString(steps, -1)...)
+
+	if got := f.admin().mustRun(t, "ACL GETUSER reader"); strings.Contains(got, "~*") {
+		t.Errorf("the user may use all keys: %s", got)
+	}
+}
+
+func testReloadEndsAWaitingConnection(t *testing.T, f *accountFixture) {
+	a := f.startAgent(t, harness.Config{}, f.trusted)
+	c := a.newStaff(t, cell{localPort, f.trusted}, dba)
+	kept := c.dial(t)
+	ended := c.dial(t)
+	time.Sleep(1500 * time.Millisecond) // the silence is under test: the proxy looks once a second
+
+	a.reload(t, f.trusted)
+	kept.send(redisCommand("AUTH owner x"))
+	if line, err := bufio.NewReader(kept).ReadString('\n'); line != "+OK\r\n" {
+		t.Errorf("after a reload without a change: %q, %v", line, err)
+	}
+
+	moved := f.trusted
+	moved.upstream = freeAddr(t)
+	a.reload(t, moved)
+	ended.send(redisCommand("AUTH owner x"))
+	if line, err := bufio.NewReader(ended).ReadString('\n'); !strings.Contains(line, "have just changed") {
+		t.Errorf("after a change of the upstream: %q, %v", line, err)
+	}
 }
 
 func testAccountMayAskForInfo(t *testing.T, f *accountFixture) {
