@@ -71,7 +71,9 @@ func testDoctorLooksBehindAPooler(t *testing.T, f *accountFixture) {
 	use := f.poolerDatabases(t)
 
 	// Applications have the name postgres.
-	undo := f.trusting.Edit(t, peers.PoolerRules, func(old string) string { return strings.ReplaceAll(old, ",postgres", "") })
+	undo := f.trusting.Edit(t, peers.PoolerRules, func(old string) string {
+		return strings.ReplaceAll(old, ",postgres", "")
+	})
 	use("curfew_doctor = dbname=postgres " + atSocket + "\npostgres = " + overTCP)
 	f.agent.wantFindings(t, map[string]string{"db/reader": ""})
 	f.agent.wantAdvice(t, "not checked whether", false)

@@ -123,7 +123,8 @@ func For(s *config.Service, o Options) (Setup, error) {
 		"If an application logs in as one of them, stop here, and give that account another name.\n" +
 		"On the server, add this to " + path + ". Everybody may read that file.", a.Certificate()}
 	if s.Protocol == config.ProtocolPostgres && !o.PgBouncer {
-		public.Instruction = "If the upstream is PgBouncer, run this command with --pgbouncer instead.\n" + public.Instruction
+		public.Instruction = "If the upstream is PgBouncer, run this command with --pgbouncer instead.\n" +
+			public.Instruction
 	}
 	if s.Protocol == config.ProtocolSSH {
 		public.Content = a.SSHKey()
