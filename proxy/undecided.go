@@ -58,9 +58,9 @@ func (s *startup) chooseAfterWait(asked string) (*wire.Account, error) {
 		if err := s.checkAgain(); err != nil {
 			return nil, err
 		}
-		if err := s.checkSettings(); err != nil {
-			return nil, err
-		}
+	}
+	if err := s.checkSettings(); err != nil {
+		return nil, err
 	}
 	return s.chooseAccount(asked)
 }

@@ -21,8 +21,8 @@
 //	Answer         ----->
 //	payload        <---->     payload
 //
-// A balancer or proxy can hide the loss of either end. So the member also sends ActionProbe on each spare, and both
-// ends give up a spare that stays silent.
+// A balancer or proxy can hide the loss of either end. So the member also sends ActionProbe or ActionKeepAlive on each
+// spare, and both ends give up the spares of a silent peer.
 //
 // The member ends its payload in one of three ways:
 //
@@ -71,7 +71,7 @@ type Hello struct {
 	Version string   `json:"version,omitempty"` // of its program, with Spare; see Origin
 
 	// Process is random, and tells two running copies of one key apart. Only a connector that sends it knows
-	// ActionProbe and ActionCallBack.
+	// ActionProbe, ActionKeepAlive and ActionCallBack.
 	Process string `json:"process,omitempty"`
 	// Renamed means that its host had another name when it made its key. Of two copies, the other one is the original.
 	Renamed bool `json:"renamed,omitempty"`
@@ -95,7 +95,7 @@ type Welcome struct {
 	Removals    []pki.Removal `json:"removals,omitempty"`    // of Hello.Members, and of the connector itself
 	Connectors  int           `json:"connectors,omitempty"`  // how many the member knows
 
-	ProbeEvery time.Duration `json:"probe_every,omitempty"` // zero: the member sends no ActionProbe
+	ProbeEvery time.Duration `json:"probe_every,omitempty"` // the longest silence on the spare; zero: no limit
 	Duplicate  bool          `json:"duplicate,omitempty"`   // with Error: another running connector has this key
 }
 
@@ -121,6 +121,8 @@ const (
 	ActionHandshake Action = "handshake"
 	// ActionProbe asks for one byte of any value. The spare goes on waiting.
 	ActionProbe Action = "probe"
+	// ActionKeepAlive only shows that the member runs. The spare goes on waiting.
+	ActionKeepAlive Action = "keep-alive"
 	// ActionCallBack is ActionOpen on a new connection. The spare goes on waiting.
 	ActionCallBack Action = "call-back"
 )

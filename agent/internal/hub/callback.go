@@ -16,7 +16,10 @@ import (
 
 // delayEach times the number of open callbacks is how long a further request may wait for others. TCP sends only ten
 // packets in the first round trip after a rest, so the requests of a burst must share them.
-const delayEach = time.Millisecond
+const (
+	delayEach = time.Millisecond
+	maxDelay  = 6 * time.Millisecond
+)
 
 var errSpareLost = errors.New("the spare was lost")
 
@@ -36,7 +39,7 @@ func (h *host) newCallback(via *spare) *callback {
 	}
 
 	c := &callback{id: rand.Text(), host: h, via: via, got: make(chan net.Conn, 1)}
-	c.delay = time.Duration(len(h.callbacks)) * delayEach
+	c.delay = min(time.Duration(len(h.callbacks))*delayEach, maxDelay)
 	h.callbacks = append(h.callbacks, c)
 	return c
 }

@@ -13,6 +13,9 @@ import (
 
 // TCP's keep-alives end at a balancer or proxy. A probe goes through it: so it keeps a spare open, and shows both ends
 // that the other one still runs. No dial gets a spare while its probe is open, or the answer would pass for payload.
+//
+// Each answer wakes this process, which is the main cost at rest. So only the oldest spare of a connector gets probes.
+// The others get keep-alives, which have no answer.
 
 // probes is the state of one spare's probes.
 type probes struct {
@@ -48,61 +51,77 @@ func (h *Hub) probe(ctx context.Context) {
 	}
 }
 
-// probeDue sends the probes that are due, and closes the spares whose answer is overdue. It returns how many are left.
+// probeDue sends the probes and keep-alives that are due, and closes the spares of connectors whose answer is overdue. It
+// returns how many spares are left.
 func (h *Hub) probeDue(now time.Time) (left int) {
-	isDue := func(s *spare) bool { return now.After(s.probes.due) }
-	isLost := func(s *spare) bool { return s.probes.isOpen() && now.Sub(s.probes.sent) > dialout.ProbePatience }
+	isOverdue := func(s *spare) bool { return s.probes.isOpen() && now.Sub(s.probes.sent) > dialout.ProbePatience }
 
-	var due, lost []*spare
+	var probed, kept, lost []*spare
 	h.mu.Lock()
 	for _, host := range h.hosts {
-		lost = append(lost, h.takeAllLocked(host, isLost)...)
-		due = append(due, host.beginProbes(now, isDue)...)
+		if i := slices.IndexFunc(host.spares, isOverdue); i >= 0 {
+			lost = append(lost, h.takeAllLocked(host, host.spares[i].isOfSameProcess)...)
+		}
+
+		for i, s := range host.spares {
+			switch {
+			case s.probes.every == 0 || s.probes.isOpen() || now.Before(s.probes.due):
+			case slices.ContainsFunc(host.spares[:i], s.isOfSameProcess):
+				s.probes.due = now.Add(s.probes.every)
+				kept = append(kept, s)
+			default:
+				host.beginProbe(s, now)
+				probed = append(probed, s)
+			}
+		}
 	}
 	left = h.spares
 	h.mu.Unlock()
 
 	closeAll(lost)
-	sendProbes(due)
+	sendAll(kept, dialout.ActionKeepAlive)
+	sendAll(probed, dialout.ActionProbe)
 	return left
 }
+
+func (s *spare) isOfSameProcess(other *spare) bool { return s.process == other.process }
 
 // suspect probes some spares at once. Closing them would cost a slow connector new handshakes, and make it slower
 // still. So that happens only to a connector that knows no probes.
 func (h *Hub) suspect(name string, which func(*spare) bool) {
-	var due []*spare
 	h.mu.Lock()
 	host := h.hosts[name]
-	if host != nil {
-		due = host.beginProbes(time.Now(), which)
+	if host == nil {
+		h.mu.Unlock()
+		return
+	}
+
+	var probed []*spare
+	for _, s := range host.spares {
+		if s.probes.every > 0 && !s.probes.isOpen() && which(s) {
+			host.beginProbe(s, time.Now())
+			probed = append(probed, s)
+		}
 	}
 	h.mu.Unlock()
 
-	if host != nil {
-		h.drop(host, func(s *spare) bool { return s.probes.every == 0 && which(s) })
-	}
-	sendProbes(due)
+	h.drop(host, func(s *spare) bool { return s.probes.every == 0 && which(s) })
+	sendAll(probed, dialout.ActionProbe)
 }
 
-// beginProbes returns the chosen spares that can get a probe now. Hub.mu must be held.
-func (h *host) beginProbes(now time.Time, which func(*spare) bool) (due []*spare) {
-	for _, s := range h.spares {
-		if s.probes.every > 0 && !s.probes.isOpen() && which(s) {
-			s.probes.sent = now
-			s.probes.due = now.Add(s.probes.every)
-			due = append(due, s)
-		}
-	}
+// beginProbe notes a probe that the caller will send. Hub.mu must be held.
+func (h *host) beginProbe(s *spare, now time.Time) {
+	s.probes.sent = now
+	s.probes.due = now.Add(s.probes.every)
 
-	if answered := now.Add(afterLoss); len(due) > 0 && answered.After(h.expected) { // a dial waits for the answer
+	if answered := now.Add(afterLoss); answered.After(h.expected) { // a dial waits for the answer
 		h.expected = answered
 	}
-	return due
 }
 
-func sendProbes(list []*spare) {
+func sendAll(list []*spare, action dialout.Action) {
 	for _, s := range list {
-		s.send(dialout.Request{Action: dialout.ActionProbe}, 0)
+		s.send(dialout.Request{Action: action}, 0)
 	}
 }
 

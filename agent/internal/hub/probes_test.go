@@ -77,6 +77,7 @@ func TestASilentSpareIsClosed(t *testing.T) {
 		h := newTestHub(t)
 		old := addSpare(t, h, "")
 		current := addSpare(t, h, "p")
+		newer := addSpare(t, h, "p")
 		after := func(d time.Duration) {
 			time.Sleep(d + time.Second)
 			h.probeDue(time.Now())
@@ -87,12 +88,15 @@ func TestASilentSpareIsClosed(t *testing.T) {
 			after(30 * time.Second)
 			current.want(t, dialout.ActionProbe)
 			must(current.Write([]byte{0}))
+			newer.want(t, dialout.ActionKeepAlive)
 		}
 
 		after(30 * time.Second)
 		current.want(t, dialout.ActionProbe)
 		after(dialout.ProbePatience)
 		current.want(t, closed)
+		newer.want(t, dialout.ActionKeepAlive)
+		newer.want(t, closed)
 
 		if len(old.requests) > 0 || !h.Ready("web0") {
 			t.Error("a connector of an earlier release must get no probe, and keep its spare")

@@ -78,12 +78,16 @@ func (m *member) returnSpread() time.Duration {
 }
 
 // connectInTurn returns a new spare, or nil after a failure. If the member is down, it first waits for its turn and for
-// the backoff.
+// the backoff. One spare is enough to serve users, so the further ones return more slowly still.
 func (m *member) connectInTurn() *spare {
+	wasDown := !m.up.Load()
 	m.retrying <- struct{}{} // the holder leaves when the member is dropped
 	if m.up.Load() {
 		m.backoff = minBackoff
 		<-m.retrying
+		if wasDown && !pause(m.ctx, (dialout.Spares-1)*m.returnSpread()) {
+			return nil
+		}
 	} else {
 		defer func() { <-m.retrying }()
 		if m.backoff > 0 && !pause(m.ctx, m.backoff+m.returnSpread()) {

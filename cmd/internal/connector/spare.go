@@ -61,6 +61,7 @@ func (s *spare) wait(until time.Time) error {
 		case r.Action == dialout.ActionOpen, r.Action == dialout.ActionHandshake:
 			s.work.Go(func() { s.serve(s.conn, r) })
 			return nil
+		case r.Action == dialout.ActionKeepAlive:
 		case r.Action == dialout.ActionProbe:
 			_, _ = s.conn.Write([]byte{0}) // after an error the read fails, too
 		case r.Action == dialout.ActionCallBack:

@@ -24,8 +24,9 @@ func pgbouncer(file string, s *config.Service) []Part {
 		{"pgbouncer.ini", "In the section [pgbouncer] of pgbouncer.ini. If it has an auth_hba_file, keep that one.\n" +
 			"PgBouncer needs its own certificate, and a client_tls_sslmode other than disable.",
 			"client_tls_ca_file = " + file + "\nauth_type = hba\nauth_hba_file = " + rules + "\n"},
-		{"auth_hba_file", "As the first lines of the auth_hba_file. Replace DATABASES by the accounts' names in\n" +
-			"[databases], with commas between them. Never write all, or a database whose line has user=.\n" +
+		{"auth_hba_file", "As the first lines of the auth_hba_file. Replace DATABASES by the databases that the\n" +
+			"accounts may use, as [databases] names them, such as postgres,shop_people. curfew doctor does not check\n" +
+			"this list. Never write all, or a database whose line has user=.\n" +
 			"An account would become that user, and could set its password.",
 			"hostssl " + doctorDatabase + ",DATABASES " + names + " 0.0.0.0/0 cert\n" +
 				"hostssl " + doctorDatabase + ",DATABASES " + names + " ::/0 cert\n" +
@@ -39,7 +40,8 @@ func pgbouncer(file string, s *config.Service) []Part {
 			each(accounts, `"ACCOUNT" ""`)},
 		{"databases", "In the section [databases]. curfew doctor uses this line. Add one like it for each database of\n" +
 			"the accounts, without user=. If applications use a name already, take a new one, such as shop_people.\n" +
-			"The commands that curfew status shows use the name postgres.\n" +
+			"The commands that curfew status shows use the name postgres. If no application uses that name, add\n" +
+			"postgres = host=/var/run/postgresql, too. Otherwise, tell users which name to export as PGDATABASE.\n" +
 			"For PostgreSQL on another host, see docs/reference/servers.md#pgbouncer.",
 			doctorDatabase + " = host=/var/run/postgresql dbname=postgres\n"},
 		{"pg_ident.conf", "In PostgreSQL's pg_ident.conf. Replace postgres if PgBouncer runs as another system user.",

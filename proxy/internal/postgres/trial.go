@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +46,16 @@ func Try(t wire.Trial) error {
 		return result
 	}
 
+	for _, name := range slices.Compact([]string{database, usualDatabase}) { // a pooler's rules can differ for them
+		if err := findLoginWithoutProof(t, name); err != nil {
+			return err
+		}
+	}
+	return result
+}
+
+// findLoginWithoutProof returns a *wire.WayAround, or nil.
+func findLoginWithoutProof(t wire.Trial, database string) error {
 	for _, withTLS := range []bool{false, true} {
 		way := map[bool]string{false: "without TLS", true: "with TLS"}[withTLS]
 		switch method := methodWithoutProof(t, database, withTLS); {
@@ -57,7 +68,7 @@ func Try(t wire.Trial) error {
 				Remedy: "put the lines with cert and reject first in pg_hba.conf, or in PgBouncer's auth_hba_file"}
 		}
 	}
-	return result
+	return nil
 }
 
 const adviseCheck wire.Advice = "set client_connection_check_interval for the account, so that the server stops " +
@@ -67,6 +78,11 @@ const adviseCheck wire.Advice = "set client_connection_check_interval for the ac
 type closedDatabase string
 
 func (c closedDatabase) Error() string { return string(c) }
+
+// poolerRefusal is a refusal by the pooler's own rules, which can be for one database alone.
+type poolerRefusal struct{ error }
+
+func (r poolerRefusal) Unwrap() error { return r.error }
 
 // openEitherDatabase is openDatabase for ownDatabase, or else for usualDatabase. It also returns the last name it tried.
 func openEitherDatabase(t wire.Trial) (_ wire.Conn, database string, _ error) {
@@ -88,6 +104,13 @@ func openEitherDatabase(t wire.Trial) (_ wire.Conn, database string, _ error) {
 		if own == nil {
 			return server, ownDatabase, nil
 		}
+	}
+
+	// The pooler lacks usualDatabase, so only the other login has reached the server.
+	_, ownRefused := errors.AsType[*wire.AccountError](own)
+	_, byPooler := errors.AsType[poolerRefusal](own)
+	if closed && ownRefused && !byPooler {
+		return nil, ownDatabase, own
 	}
 
 	if refused && err.Error() != own.Error() { // a pooler with the printed rules can refuse usualDatabase in any case
@@ -134,7 +157,7 @@ func finishLogin(t wire.Trial, server wire.Conn, database string) error {
 			return closedDatabase(e.Message)
 		}
 		if poolerRejects(&e) {
-			return t.Account.Refused("the pooler's rules reject it in the database " + database)
+			return poolerRefusal{t.Account.Refused("the pooler's rules reject it in the database " + database)}
 		}
 		return fmt.Errorf("%w: %s", wire.ErrServer, e.Message)
 	}

@@ -51,7 +51,7 @@ func checkRoles(t wire.Trial, server wire.Conn) error {
 	}
 
 	switch {
-	case len(logins) > 0:
+	case len(logins) > 0 && a.rows[0][2] != "t": // since version 16, CREATEROLE makes it a member of each role it creates
 		return &wire.WayAround{
 			Finding: account + " is a member of " + strings.Join(logins, ", ") +
 				", and users can set the password of such a role and log in with it",
