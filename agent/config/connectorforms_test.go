@@ -42,7 +42,8 @@ func TestConnectorFileWithAWrappedToken(t *testing.T) {
 }
 
 func TestTheEndOfADocumentIsNoPartOfAToken(t *testing.T) {
-	if c, err := loadConnectorText(t, "join: curfew-connector-1.abc\n...\n"); err != nil || c.Join != "curfew-connector-1.abc" {
+	c, err := loadConnectorText(t, "join: curfew-connector-1.abc\n...\n")
+	if err != nil || c.Join != "curfew-connector-1.abc" {
 		t.Errorf("%+v, %v", c, err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -62,6 +63,12 @@ func (m *member) timeConnections(service string, enough func(n int) bool) (times
 	return times
 }
 
+// descriptors returns how many files the proxy process has open.
+func (m *member) descriptors() int {
+	open, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", m.ProxyPID(m.t))) // none after an error
+	return len(open)
+}
+
 func direct(upstream string) string {
 	return fmt.Sprintf("  - {name: direct, upstream: %q, allow: true}\n", upstream)
 }
@@ -83,6 +90,7 @@ func BenchmarkFleet(b *testing.B) {
 	}
 	for _, m := range members {
 		m.WaitConnector(b, names...)
+		kit.Eventually(b, "all spares", func() bool { return m.descriptors() >= dialout.Spares**connectors })
 	}
 	kib, percent := atRest(b, members)
 	b.ReportMetric((kib-emptyKiB)/float64(*connectors), "KiB/connector")
@@ -93,13 +101,13 @@ func BenchmarkFleet(b *testing.B) {
 	calm := first.timeConnections("direct", func(n int) bool { return n == 200 })
 	first.Stop(b)
 	first.Run(b)
-	began, descriptors := time.Now(), fmt.Sprintf("/proc/%d/fd", first.ProxyPID(b))
+	began := time.Now()
 	busy := first.timeConnections("direct", func(n int) bool {
-		open, _ := os.ReadDir(descriptors)
+		open := first.descriptors()
 		if time.Since(began) > harness.Timeout {
-			b.Fatalf("the connectors do not return: the member has %d descriptors", len(open))
+			b.Fatalf("the connectors do not return: the member has %d descriptors", open)
 		}
-		return n > 0 && len(open) >= dialout.Spares**connectors
+		return n > 0 && open >= dialout.Spares**connectors
 	})
 	b.ReportMetric(time.Since(began).Seconds(), "s-to-return")
 	for name, times := range map[string][]float64{"calm": calm, "returning": busy} {

@@ -88,7 +88,8 @@ type Hub struct {
 // New returns a Hub without connectors. Call Load before Run.
 func New(c Config) *Hub {
 	return &Hub{cfg: c, joins: map[string]*rate.Limiter{}, changed: make(chan struct{}, 1),
-		spared: make(chan struct{}, 1), asking: make(chan struct{}, maxAsking), retired: make(chan struct{}), hosts: map[string]*host{}}
+		spared: make(chan struct{}, 1), asking: make(chan struct{}, maxAsking),
+		retired: make(chan struct{}), hosts: map[string]*host{}}
 }
 
 // sweepEvery also limits how often connectors can make this member store and publish its roster.

@@ -27,19 +27,23 @@ type probes struct {
 
 // newProbes makes the first probe due at a random time, so that the spares of a connector take turns.
 func newProbes(every time.Duration) probes {
-	return probes{every: every, due: time.Now().Add(every - rand.N(every/2+1))}
+	latest := every - passEvery(every)
+	return probes{every: every, due: time.Now().Add(latest - rand.N(latest/2+1))}
 }
 
 func (p *probes) isOpen() bool { return !p.sent.IsZero() }
 
-// probe calls probeDue each second until ctx is done, and sleeps while there is no spare. It must not wait for the disk,
+// passEvery returns the time between two calls of probeDue. Few large passes cost much less than many small ones.
+func passEvery(probeEvery time.Duration) time.Duration { return min(probeEvery/6, 5*time.Second) }
+
+// probe calls probeDue until ctx is done, and sleeps while there is no spare. It must not wait for the disk,
 // or all connectors would give up their spares at once.
 func (h *Hub) probe(ctx context.Context) {
 	for ctx.Err() == nil {
 		var tick <-chan time.Time
 		arrival := h.spared
 		if h.probeDue(time.Now()) > 0 {
-			tick = time.After(time.Second)
+			tick = time.After(passEvery(h.cfg.ProbeEvery()))
 			arrival = nil
 		}
 
@@ -65,7 +69,7 @@ func (h *Hub) probeDue(now time.Time) (left int) {
 
 		for i, s := range host.spares {
 			switch {
-			case s.probes.every == 0 || s.probes.isOpen() || now.Before(s.probes.due):
+			case s.probes.every == 0 || s.probes.isOpen() || s.probes.due.Sub(now) > passEvery(s.probes.every)/2:
 			case slices.ContainsFunc(host.spares[:i], s.isOfSameProcess):
 				s.probes.due = now.Add(s.probes.every)
 				kept = append(kept, s)

@@ -52,6 +52,8 @@ type host struct {
 	waiting  []*waiter // in the order in which they are served
 	expected time.Time // until then, dials wait for a spare
 
+	firstExpiry time.Time // no spare expires earlier, so sweep need not look at them
+
 	callbacks []*callback // that dials wait for
 	copy      refusedCopy // the last one
 }
@@ -150,7 +152,10 @@ func (h *Hub) sweep() int {
 	for name, host := range h.hosts {
 		away := !host.AwaySince.IsZero()
 		gone := cluster != h.cluster || h.isRemovedLocked(host.entry) || away && now.Sub(host.AwaySince) > forgetAfter
-		invalid = append(invalid, h.takeAllLocked(host, func(s *spare) bool { return gone || now.After(s.expires) })...)
+		if gone || now.After(host.firstExpiry) {
+			invalid = append(invalid, h.takeAllLocked(host, func(s *spare) bool { return gone || now.After(s.expires) })...)
+			host.noteFirstExpiry()
+		}
 		if gone {
 			delete(h.hosts, name)
 			h.dirty = true
@@ -172,6 +177,15 @@ func (h *Hub) sweep() int {
 		h.publish(file, left < before)
 	}
 	return left
+}
+
+// noteFirstExpiry needs Hub.mu.
+func (h *host) noteFirstExpiry() {
+	for i, s := range h.spares {
+		if i == 0 || s.expires.Before(h.firstExpiry) {
+			h.firstExpiry = s.expires
+		}
+	}
 }
 
 func (h *Hub) publish(file stored, lost bool) {

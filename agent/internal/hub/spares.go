@@ -94,6 +94,7 @@ func (h *Hub) keep(c dialout.Claims, s *spare, source netip.AddrPort) {
 	}
 	go h.watch(host, s) // on a new stack: that of the handshake is large
 	host.spares = append(host.spares, s)
+	host.noteFirstExpiry()
 	h.spares++
 	h.serveWaiterLocked(host, s)
 	h.mu.Unlock()

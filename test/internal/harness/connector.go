@@ -55,7 +55,8 @@ type Connector struct {
 // Start starts the connector, also again. It does not wait. The end of the test stops it.
 func (c *Connector) Start(t testing.TB) *Connector {
 	t.Helper()
-	const user = 28444                                    // not nobody: the limit on the threads of an agent counts all of its user
+	// Not nobody: the limit on the threads of an agent counts all of its user.
+	const user = 28444
 	program, err := os.Open(cmp.Or(c.Program, Binary(t))) // that user may not enter its directory
 	if err == nil && c.Dir == "" {
 		c.Dir, err = os.MkdirTemp("", "curfew-test-")
