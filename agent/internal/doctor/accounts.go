@@ -107,7 +107,7 @@ func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.A
 	switch op, _ := errors.AsType[*net.OpError](err); {
 	case hasNoProof && a.PasswordFile != "": // the server was not asked
 		c.Detail = refusal.Err.Error()
-		c.Hint = "correct " + a.PasswordFile + "; curfew status says what is wrong with it"
+		c.Hint = "correct " + a.PasswordFile + "; to see what is wrong with it, run: curfew status"
 	case op != nil && op.Op == "dial":
 		c.Detail, c.Hint = err.Error(), api.HintUpstream
 	case errors.As(err, new(*tls.CertificateVerificationError)):
