@@ -107,10 +107,10 @@ func TestLongSSHNameReachesItsOwnAgent(t *testing.T) {
 	}
 }
 
-// fakeCurfew notes its arguments, and has a certificate for each host except ssh.plain.
+// fakeCurfew notes the hosts for which it gets a certificate. Only ssh.plain has none, and the user other is no account.
 const fakeCurfew = `#!/bin/sh
-printf '%s\n' "$6" >>"$0.hosts"
-test "$6" != ssh.plain
+test "$4" = --stored-for || printf '%s\n' "$6" >>"$0.hosts"
+test "$6" != ssh.plain && test "${5#*:}" != other
 `
 
 func TestSSHUsesTheSessionOnlyWithAccounts(t *testing.T) {
@@ -130,7 +130,7 @@ func TestSSHUsesTheSessionOnlyWithAccounts(t *testing.T) {
 		certificate         bool
 	}{
 		{"prod", "prod", "deploy", true},
-		{"other@prod", "prod", "other", true},
+		{"other@prod", "prod", "other", false},
 		{"prod.--1-1", "prod", "deploy", true},
 		{"two", "two", "", true},
 		{"odd", "odd", "", true},
