@@ -102,13 +102,14 @@ func testPrintedCommands(t *testing.T, f *fixture) {
 	for _, s := range f.services {
 		c := f.newClient(t, cell{localPort, s})
 		status := c.agent.userCommand(t, c.home, "status", "-o", "json", s.name)
+		status.Env = append(status.Env, "PGDATABASE=shop") // the pooler has no database postgres
 		out, err := status.Output()
 		var access curfew.Access
 		if err := errors.Join(err, json.Unmarshal(out, &access)); err != nil || len(access.Ways) < 4 {
 			t.Fatalf("status: %s, %v", out, err)
 		}
 		password := c.account.Password
-		env := append(status.Env, "PATH="+path, "PGUSER=alice", "PGDATABASE=shop",
+		env := append(status.Env, "PATH="+path, "PGUSER=alice",
 			"PGPASSWORD="+password, "MYSQL_PWD="+password, "REDISCLI_AUTH="+password)
 		for _, way := range access.Ways {
 			if question := questions[way.Program]; question != "" {
