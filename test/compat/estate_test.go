@@ -129,7 +129,7 @@ func loggedIn(conn net.Conn) error {
 func (d *desk) signer(t *testing.T) string {
 	t.Helper()
 	d.run(t, 0, "ssh-certificate", "shell")
-	files := must(filepath.Glob(filepath.Join(d.home(), "*", "*", "shell*")))(t)
+	files := must(filepath.Glob(filepath.Join(d.home(), "*", "*", "shell*-cert.pub")))(t)
 	if len(files) != 1 {
 		t.Fatalf("certificates: %v", files)
 	}
