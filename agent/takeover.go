@@ -43,7 +43,9 @@ func (p *proxyProcess) meetPredecessor() (err error) {
 		return err
 	}
 	old.needsRestart = slices.Clone(p.initial.Fixed)
-	was, now := old.offered.Cluster, p.initial.Cluster
+
+	was := old.offered.Cluster
+	now := p.initial.Cluster
 	if was.Listen != now.Listen || !strings.EqualFold(was.Advertise, now.Advertise) {
 		running := *p.initial.Config
 		running.Cluster, old.needsRestart = was, append(old.needsRestart, "cluster")

@@ -49,7 +49,8 @@ func (r *runtimeConfig) proxyServices() ([]proxy.Service, error) {
 			list[i].Accounts = append(list[i].Accounts, account)
 		}
 		if a := s.CancelAs; a != nil {
-			list[i].CancelUser, list[i].CancelPassword = a.User, r.Password(a.PasswordFile)
+			list[i].CancelUser = a.User
+			list[i].CancelPassword = r.Password(a.PasswordFile)
 		}
 	}
 	return list, nil

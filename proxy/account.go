@@ -164,7 +164,8 @@ func CancelAccountsOf(services []Service) (list []CancelAccount) {
 	}
 
 	for _, s := range services {
-		name, key := s.Name, s.Name
+		name := s.Name
+		key := s.Name
 		if s.At != nil {
 			key = servicename.KeyForConnectors(s.Name)
 		}

@@ -46,7 +46,8 @@ const (
 var ErrLogin = errors.New("the last login has failed, as")
 
 func (u *upstreams) note(c proxy.Refused) {
-	why, service := "", servicename.Key(c.Service)
+	why := ""
+	service := servicename.Key(c.Service)
 	switch c.Reason {
 	case session.ReasonUpstreamRefused, session.ReasonUpstreamTimeout, session.ReasonUpstreamTLS:
 		u.failed.Store(service, c.Err)

@@ -125,7 +125,9 @@ func (s *Set) keyOf(service string) string {
 func (s *Set) find(sess *session.Session, service string, source netip.AddrPort) (rule, Input) {
 	in := Input{Session: sess, Service: servicename.Plain(service), Node: s.node, Source: source.Addr(), Now: s.now()}
 	in.anySource = s.anySource
-	r, name := s.rules[s.keyOf(service)], servicename.Host(service)
+
+	r := s.rules[s.keyOf(service)]
+	name := servicename.Host(service)
 	if r.connectors == nil || s.labels == nil {
 		in.Service = service
 		if name != "" && r.connectors != nil { // no connector is known

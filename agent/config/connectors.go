@@ -28,7 +28,9 @@ func (s *Service) Key() string {
 
 // ServiceOf returns the settings for a connection's service, or nil.
 func (c *Config) ServiceOf(name string) *Service {
-	plain, key := servicename.Plain(name), servicename.Key(name)
+	plain := servicename.Plain(name)
+	key := servicename.Key(name)
+
 	for i := range c.Services {
 		if s := &c.Services[i]; s.Name == plain && s.Key() == key {
 			return s
@@ -40,7 +42,8 @@ func (c *Config) ServiceOf(name string) *Service {
 // FindService finds a service by a name that people use, such as db, ssh.NODE or ssh.CONNECTOR. It also returns the
 // name that its connections have. The service is nil if there is none. It does not check that a connector exists.
 func (c *Config) FindService(requested string) (_ *Service, name string) {
-	plain, host := servicename.Plain(requested), servicename.Host(requested)
+	plain := servicename.Plain(requested)
+	host := servicename.Host(requested)
 	if own := c.ServiceOf(plain); own != nil && (host == "" || strings.EqualFold(host, c.Name)) {
 		return own, plain
 	}

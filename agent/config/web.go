@@ -28,8 +28,9 @@ func (d *document) checkWebApplication(key string, s *Service) {
 		d.wrongKey(key+".alpn", "web applications are served with HTTP only", "delete the line")
 	}
 	for i, origin := range s.TrustedOrigins {
-		if u, err := url.Parse(origin); err != nil || origin != "https://"+u.Host || u.Hostname() == "" || strings.Contains(u.Host, "*") || u.Port() == "443" {
-			d.wrong(fmt.Sprintf("%s.trusted_origins[%d]", key, i), fmt.Sprintf("%q is not the origin of a page", origin), "write https:// and the host name, without a path or port 443")
+		if !isOrigin(origin) {
+			d.wrong(fmt.Sprintf("%s.trusted_origins[%d]", key, i), fmt.Sprintf("%q is not the origin of a page", origin),
+				"write https:// and the host name, without a path or port 443")
 		}
 	}
 }
@@ -50,4 +51,13 @@ func (d *document) checkHosts(c *Config) {
 		}
 		taken[s.Host] = "the service " + s.Name
 	}
+}
+
+// isOrigin reports whether a browser can send a text as the origin of a page with HTTPS.
+func isOrigin(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil || text != "https://"+u.Host {
+		return false
+	}
+	return u.Hostname() != "" && !strings.Contains(u.Host, "*") && u.Port() != "443"
 }

@@ -13,13 +13,8 @@
 //	Answer         ----->
 //	payload        <---->     payload
 //
-// A member of this release does not use up the last spare. It asks there for a new connection, which saves a burst of
-// users one round trip:
-//
-//	               <-----     Request with ActionCallBack, on the spare
-//	Hello          ----->     on the new connection, with the request's ID
-//	Answer         ----->
-//	payload        <---->     payload
+// A member keeps the last spare, and sends ActionCallBack on it. The connector then opens a new connection. There it
+// sends a Hello with the request's ID, and at once the Answer. That saves a burst of users one round trip.
 //
 // A balancer or proxy can hide the loss of either end. So the member also sends ActionProbe or ActionKeepAlive on each
 // spare, and both ends give up the spares of a silent peer.

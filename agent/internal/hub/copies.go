@@ -53,7 +53,7 @@ func (p process) isRival(s *spare) bool {
 type refusedCopy struct {
 	at              time.Time
 	served, refused netip.Addr
-	renamed         bool // the refused host was, so it can join under its own name
+	renamed         bool // the refused host has a new name, under which it can join
 }
 
 // refuseCopy returns errDuplicate if another process with the same key runs, and keeps its place. The spares of a host

@@ -14,7 +14,7 @@ import (
 // TCP's keep-alives end at a balancer or proxy. A probe goes through it: so it keeps a spare open, and shows both ends
 // that the other one still runs. No dial gets a spare while its probe is open, or the answer would pass for payload.
 //
-// Each answer wakes this process, which is the main cost at rest. So only the oldest spare of a connector gets probes.
+// Each answer wakes this process, which costs CPU time at rest. So only the oldest spare of a connector gets probes.
 // The others get keep-alives, which have no answer.
 
 // probes is the state of one spare's probes.

@@ -73,7 +73,8 @@ func (c *Connector) Start(t testing.TB) *Connector {
 	if c.Hostname != "" {
 		cmd = c.onOwnMachine(t, user, cmd.Args)
 	}
-	cmd.ExtraFiles, cmd.Env = []*os.File{program}, append([]string{}, c.Env...)
+	cmd.ExtraFiles = []*os.File{program}
+	cmd.Env = append([]string{}, c.Env...)
 	c.Process = (&Agent{host: c.Host}).start(t, cmd)
 	return c
 }
