@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // occupy listens as another program would.
@@ -284,5 +285,19 @@ func TestUpForgetsALongGoneService(t *testing.T) {
 	u.now(t)
 	if err := table.read(); err != nil || len(table.ports)+len(table.private)+len(table.gone) != 2 {
 		t.Errorf("the table has %+v: %v", table, err)
+	}
+}
+
+func TestPortIsNotChosenWithoutAnAnswerOfUp(t *testing.T) {
+	a, _ := newFakeAgent(t, "127.0.0.1:0")
+	agent := signedIn(t, a)
+	silent, err := listenUp(agent.Store.home)
+	if err != nil {
+		t.Fatal(err)
+	}
+	peers.Serve(t, silent, func(c net.Conn) { _ = c.Close() })
+
+	if stored, err := agent.ChoosePorts(t.Context(), map[string]int{"db": AnyPort}); err == nil {
+		t.Errorf("stored %v, although the ports of curfew up are unknown", stored)
 	}
 }
