@@ -107,7 +107,7 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		received <- copied{local: write, remote: read}
 	}()
 	r := awaitPumps(ctx, sent, received, local)
-	if !r.broken() && (r.local != nil || mayLoseEnd(watched)) {
+	if !r.broken() && (r.local != nil || unacknowledged(conn) > closeNotifyBytes) {
 		awaitDelivery(ctx, conn)
 		if s := tcpstate.Of(conn); r.local == nil && s.Closed && s.Unacknowledged >= backlogBytes {
 			r.remote = errUploadRefused
@@ -119,8 +119,8 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 	case pausedTooLong.Load():
 		r.remote = errPause
 	}
-	if resets := tcpstate.Known && !r.broken() && !sentAll.Load(); resets && watched.isSuspect(ownAddresses()) {
-		// Nobody repeats a reset that the network loses.
+	if resets := tcpstate.Known && !r.broken() && !sentAll.Load(); resets {
+		// Nobody repeats a reset that the network loses. If it has arrived, the agent ignores the report.
 		lostTunnels.reportLater(watched)
 	}
 	switch {
@@ -133,15 +133,6 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		return &localError{r.local}
 	}
 	return nil
-}
-
-// mayLoseEnd reports whether the last bytes of a tunnel could be lost unnoticed if it were closed now.
-func mayLoseEnd(t *watchedTunnel) bool {
-	queued := unacknowledged(t.conn)
-	if queued >= backlogBytes {
-		return true
-	}
-	return queued > closeNotifyBytes && t.isSuspect(ownAddresses())
 }
 
 var (

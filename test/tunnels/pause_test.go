@@ -93,21 +93,48 @@ func TestConnectionsOutliveAPause(t *testing.T) {
 func TestSilentTunnelEndsBehindANewNAT(t *testing.T) {
 	t.Parallel()
 	upstream := peers.StartEcho(t)
-	site := newSite(t, service("app", upstream, "max_connections: 1")+service("other", upstream), "")
+	site := newSite(t, service("app", upstream, "max_connections: 1")+service("other", upstream)+
+		service("sink", startSink(t)), "")
 	l := newLaptop(t, site, netfault.NewLine(t, 0))
 	ports := l.up()
 	lost := l.open(ports["app"])
 	good := l.open(ports["other"])
 	must(t, errors.Join(echo(lost), echo(good)))
 
+	// The job's last line closes its tunnel in both directions, before a packet has been missed.
+	script := `exec 3<>/dev/tcp/$CURFEW_HOST/$CURFEW_PORT; cat <&3; echo listening; read; echo last >&3`
+	cmd := l.curfew("connect", "sink", "--", "bash", "-c", script)
+	input, err := cmd.StdinPipe()
+	must(t, err)
+	job := l.start(cmd)
+	kit.Eventually(t, "the sink has no more to say", func() bool { return strings.Contains(job.Output(), "listening") })
+	l.line.Forget(sourceOf(t, site, "sink").Port())
+	must(t, input.Close())
+
 	l.line.Forget(sourceOf(t, site, "app").Port())
-	_, err := lost.Write([]byte("x"))
+	_, err = lost.Write([]byte("x"))
 	must(t, errors.Join(err, lost.SetDeadline(time.Now().Add(3*time.Minute))))
 	if _, err := lost.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatalf("the program reads %v, want a reset", err)
 	}
 
 	must(t, errors.Join(echo(good), echo(l.open(ports["app"]))))
+
+	<-job.Exited()
+	if code := job.ProcessState.ExitCode(); code != 1 || !strings.Contains(job.Output(), "may not have received") {
+		t.Errorf("the job exits with %d: %s", code, job.Output())
+	}
+}
+
+// startSink starts a server that ends its own stream at once, and goes on reading.
+func startSink(t *testing.T) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	peers.Serve(t, listener, func(c net.Conn) {
+		_ = c.(*net.TCPConn).CloseWrite()
+		_, _ = io.Copy(io.Discard, c)
+	})
+	return listener.Addr().String()
 }
 
 // A NAT or the laptop's own system resets the laptop's end, and the agent hears nothing.
@@ -122,6 +149,37 @@ func TestAgentLearnsOfAResetOnTheLaptop(t *testing.T) {
 	l.expect(l.command("ss", "--kill", "--tcp", "src", source.String()), 0, source.String())
 
 	kit.Eventually(t, "the agent ends its side", func() bool { return connectionsTo(t, site, "app") == 0 })
+}
+
+// The client cannot know whether its reset arrives, so it reports both tunnels. That must cost the good one no data.
+func TestAgentLearnsThatAProgramGaveUpBehindANewNAT(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer listener.Close()
+	site := newSite(t, service("lost", peers.StartEcho(t))+service("slow", listener.Addr().String()), "")
+	l := newLaptop(t, site, netfault.NewLine(t, 0))
+	ports := l.up()
+	lost := l.open(ports["lost"])
+	must(t, echo(lost))
+
+	upload := l.open(ports["slow"])
+	const size = 100_000
+	_, err = upload.Write(make([]byte, size))
+	must(t, err)
+	server, err := listener.Accept()
+	must(t, err)
+	defer server.Close()
+
+	l.line.Forget(sourceOf(t, site, "lost").Port())
+	for _, c := range []*net.TCPConn{upload, lost} {
+		must(t, errors.Join(c.SetLinger(0), c.Close()))
+	}
+
+	kit.Eventually(t, "the agent ends its side", func() bool { return connectionsTo(t, site, "lost") == 0 })
+	if n, _ := io.Copy(io.Discard, server); n != size {
+		t.Errorf("the slow server has got %d of %d bytes", n, size)
+	}
 }
 
 // sourceOf returns the client's address on the only connection to a service.
