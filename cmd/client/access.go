@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/shell"
@@ -52,7 +53,9 @@ type keyPaths struct {
 
 var (
 	serviceName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9_.-]+)?$`)
-	accountName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+ -]*$`)
+	accountName = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+ -]*$`)
+	})
 	hostAndPort = regexp.MustCompile(`^([A-Za-z0-9.:\[][A-Za-z0-9.:_\[\]-]*)?$`)
 )
 
@@ -137,7 +140,7 @@ func (a *Access) ways() []Way {
 // Account returns the account that commands name, or "". It is the first one whose name no program can take for an
 // option, a token or another line. It can contain spaces.
 func (a *Access) Account() string {
-	if i := slices.IndexFunc(a.AccountNames(), accountName.MatchString); i >= 0 {
+	if i := slices.IndexFunc(a.AccountNames(), accountName().MatchString); i >= 0 {
 		return a.AccountNames()[i]
 	}
 	return ""

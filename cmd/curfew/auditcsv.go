@@ -6,6 +6,7 @@ import (
 	"encoding/csv"
 	"io"
 	"regexp"
+	"sync"
 
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
@@ -33,8 +34,10 @@ func printPagesAsCSV[T any](w io.Writer, view searchView[T], pages *pageStack[T]
 
 var (
 	// A spreadsheet can take these for a formula, a number, a truth value or a date.
-	notPlainText = regexp.MustCompile(`(?i)^\PL|^(true|false) *$|` +
-		`^(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-/., ]*\d[-/., \d]*$`)
+	notPlainText = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`(?i)^\PL|^(true|false) *$|` +
+			`^(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-/., ]*\d[-/., \d]*$`)
+	})
 	// In many countries, a spreadsheet begins a new cell after a semicolon.
 	formulaAfterSemicolon = regexp.MustCompile(`;([ "]*[-=+@])`)
 )
@@ -42,7 +45,7 @@ var (
 // spreadsheetText returns a cell that a spreadsheet shows as text. It has no line break, and is safe for terminals.
 func spreadsheetText(s string) string {
 	s = formulaAfterSemicolon.ReplaceAllString(text.Clean(s), ";'$1")
-	if notPlainText.MatchString(s) {
+	if notPlainText().MatchString(s) {
 		return "'" + s
 	}
 	return s

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +23,9 @@ const completionTimeout = 2 * time.Second
 const maxCompletedSessions = 1000
 
 // plainName matches the names that are offered. Users choose some of them, and shells evaluate what they complete.
-var plainName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+:/=-]*$`)
+var plainName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+:/=-]*$`)
+})
 
 // nameSource returns the candidates for a word. They need not begin with it.
 type nameSource func(ctx context.Context, c *cobra.Command, word string) ([]string, error)
@@ -64,7 +67,7 @@ func complete(source nameSource) cobra.CompletionFunc {
 
 		names, _ := source(ctx, c, word)
 		names = slices.DeleteFunc(names, func(name string) bool {
-			return !strings.HasPrefix(name, word) || !plainName.MatchString(name)
+			return !strings.HasPrefix(name, word) || !plainName().MatchString(name)
 		})
 		slices.Sort(names)
 		return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp

@@ -8,18 +8,23 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 const maxLabels = 16
 
 var (
-	namePattern  = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
-	labelPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$`)
+	namePattern = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+	})
+	labelPattern = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$`)
+	})
 )
 
 // CheckName returns an error unless a connector can have a name. It becomes a part of host names.
 func CheckName(name string) error {
-	if !namePattern.MatchString(name) {
+	if !namePattern().MatchString(name) {
 		return fmt.Errorf("%.80q cannot be the name of a connector: use up to 63 lower-case letters, digits and "+
 			"inner hyphens", name)
 	}
@@ -35,7 +40,7 @@ func (l Labels) Check() error {
 		return fmt.Errorf("%d labels are too many: use at most %d", len(l), maxLabels)
 	}
 	for key, value := range l {
-		if !labelPattern.MatchString(key) || !labelPattern.MatchString(value) {
+		if !labelPattern().MatchString(key) || !labelPattern().MatchString(value) {
 			return fmt.Errorf("%.160q cannot be a label: give its key and its value 1 to 63 letters, digits "+
 				"and . _ / -", key+"="+value)
 		}

@@ -5,6 +5,7 @@ package dialout
 import (
 	"net/netip"
 	"regexp"
+	"sync"
 )
 
 // Origin tells operators where a connection of a connector comes from. No decision may depend on it. An offer has
@@ -14,11 +15,13 @@ type Origin struct {
 	Address netip.Addr `json:"ip,omitzero"` // as the member sees it
 }
 
-var validVersion = regexp.MustCompile(`^[0-9A-Za-z.+~_()-]{1,64}$`)
+var validVersion = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[0-9A-Za-z.+~_()-]{1,64}$`)
+})
 
 // Clean returns o without a version that is too long or has odd characters, and with the plain form of its address.
 func (o Origin) Clean() Origin {
-	if !validVersion.MatchString(o.Version) {
+	if !validVersion().MatchString(o.Version) {
 		o.Version = ""
 	}
 	o.Address = o.Address.Unmap().WithZone("")

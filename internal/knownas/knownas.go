@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // MaxPerService limits the entries of one service.
@@ -35,7 +36,9 @@ func (a Address) IP() (ip netip.Addr, ok bool) {
 }
 
 var (
-	hostName = regexp.MustCompile(`^([A-Za-z0-9_][A-Za-z0-9_-]{0,62}\.)*[A-Za-z0-9_][A-Za-z0-9_-]{0,62}$`)
+	hostName = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^([A-Za-z0-9_][A-Za-z0-9_-]{0,62}\.)*[A-Za-z0-9_][A-Za-z0-9_-]{0,62}$`)
+	})
 	// Resolvers take names such as 127.1 and 0x7f000001 for addresses.
 	endsInNumber = regexp.MustCompile(`(^|\.)([0-9]+|0x[0-9a-f]*)$`)
 	localName    = regexp.MustCompile(`(^|\.)localhost$|^localhost[46]?(\.localdomain[46]?)?$|^ip6-(localhost|loopback)$`)
@@ -68,7 +71,7 @@ func checkHost(host string) error {
 	switch {
 	case strings.ContainsAny(host, "*/"):
 		return errors.New("wildcards and ranges are not allowed")
-	case len(host) > maxName || !hostName.MatchString(host):
+	case len(host) > maxName || !hostName().MatchString(host):
 		return errors.New("a name has only letters, digits, hyphens and underscores, with dots between them")
 	case endsInNumber.MatchString(lower):
 		return errors.New("the host is neither a name nor a complete IPv4 address")

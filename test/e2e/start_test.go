@@ -7,15 +7,18 @@ import (
 	"os/exec"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // The start of the command is most of the time of a kill. A regular expression such as \pL{1,300} can double it.
+// Compile such ones at their first use, with sync.OnceValue.
 func TestNoPackageDoesMuchAtTheStart(t *testing.T) {
 	t.Parallel()
-	const mostBytes = 512 << 10
+	const mostOwnBytes = 64 << 10
+	const mostLibraryBytes = 512 << 10
 
 	cmd := exec.Command(harness.Binary(t), "version")
 	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
@@ -26,6 +29,11 @@ func TestNoPackageDoesMuchAtTheStart(t *testing.T) {
 		t.Fatalf("%v: %s", err, trace)
 	}
 	for _, p := range packages {
+		mostBytes := mostLibraryBytes
+		if name := string(p[1]); name == "main" || strings.Contains(name, "/curfew/") {
+			mostBytes = mostOwnBytes
+		}
+
 		if allocated, _ := strconv.Atoi(string(p[2])); allocated > mostBytes {
 			t.Errorf("%s allocates %d bytes at each start", p[1], allocated)
 		}

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
+	"sync"
 
 	"github.com/curfew-proxy/curfew/internal/knownas"
 )
@@ -60,13 +61,15 @@ func ReadPlan(r io.Reader) (Plan, error) {
 }
 
 var (
-	agentAddress = regexp.MustCompile(`^[\pL\pN_.:%\[\]-]+$`)
-	serviceName  = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]*$`)
+	agentAddress = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^[\pL\pN_.:%\[\]-]+$`)
+	})
+	serviceName = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]*$`)
 )
 
 func (p Plan) check() error {
 	removesAll := p.Agent == "" && len(p.Redirects) == 0
-	if !removesAll && (len(p.Agent) > maxName || !agentAddress.MatchString(p.Agent)) {
+	if !removesAll && (len(p.Agent) > maxName || !agentAddress().MatchString(p.Agent)) {
 		return fmt.Errorf("%.80q is not the address of an agent", p.Agent)
 	}
 	if len(p.Redirects) > maxRedirects {
