@@ -17,12 +17,23 @@ const Patience = 60 * time.Second
 // a condition can ask an agent.
 func Eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
-	for began := time.Now(); !holds(); time.Sleep(2*time.Millisecond + time.Since(began)/100) {
-		if time.Since(began) > Patience {
+	for began := time.Now(); ; {
+		asked := time.Now()
+		if holds() {
+			return
+		}
+
+		waited := time.Since(began)
+		if waited > Patience {
 			t.Fatalf("waited %v for this in vain: %s", Patience, what)
 		}
+		time.Sleep(max(2*time.Millisecond+waited/100, RestAfter(time.Since(asked))))
 	}
 }
+
+// RestAfter returns how long to sleep after a look at a condition that took this long. A look that starts a program
+// would otherwise take a whole processor from the agents that the test waits for.
+func RestAfter(look time.Duration) time.Duration { return min(2*look, 250*time.Millisecond) }
 
 // Short is testing.Short, also for TestMain.
 func Short() bool {

@@ -358,6 +358,7 @@ const SlowHandshakes = "limits: {handshake_timeout: 1m}\n"
 func Eventually(t testing.TB, what string, f func() error) {
 	t.Helper()
 	for began := time.Now(); ; {
+		asked := time.Now()
 		err := f()
 		if err == nil {
 			return
@@ -366,6 +367,7 @@ func Eventually(t testing.TB, what string, f func() error) {
 		if waited > Timeout {
 			t.Fatalf("waited %v for %s: %v", Timeout, what, err)
 		}
-		time.Sleep(min(10*time.Millisecond+waited/10, 500*time.Millisecond))
+		pause := min(10*time.Millisecond+waited/10, 500*time.Millisecond)
+		time.Sleep(max(pause, kit.RestAfter(time.Since(asked))))
 	}
 }

@@ -69,7 +69,9 @@ var plan = []row{
 	{agents, "test/connectors", rest},
 	{agents, "test/upgrade", rest},
 	{agents, "test/dashboard", rest},
+	{agents, "test/fleet", rest},
 	{agents, "test/tunnels", rest},
+	{agents, "test/saml", rest},
 	{agents, "bpf", rest},
 	{agents, "test/compat", "Test(Stored.*|EachReleaseHasASample)"},
 	{agents, "proxy", "TestIdleMemory"}, // the race detector would spoil the measurement
