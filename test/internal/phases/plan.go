@@ -55,6 +55,8 @@ var plan = []row{
 	{unit, "proxy", rest},
 	{unit, "agent/replication", rest},
 	{unit, "cmd/client", rest},
+	{unit, "cmd/curfew", rest},
+	{unit, "gossip/mesh", rest},
 	{unit, "gossip", rest},
 	{unit, "test/kit", rest},
 
@@ -93,6 +95,7 @@ var plan = []row{
 
 	{longAgents, "test/databases", rest},
 	{longAgents, "test/web", "Test(Morning.*|KeysInAFrameAreActivity|.*ServiceWorker.*)"},
+	{longAgents, "test/compat", rest},
 	{longAgents, "test/tunnels", "Test(SameAsADirectConnection|ConnectionsOutliveAPause|IdleWithRealPrograms)"},
 	{longAgents, "test/tunnels", "TestSilentTunnelEndsBehindANewNAT"},
 	{longAgents, "test/tunnels", "TestRealAddresses"},
@@ -102,10 +105,9 @@ var plan = []row{
 	{longAgents, "test/soak", rest},
 	{longAgents, "test/signin", "Test(ProvidersWithTheirDefaults|StolenLaptop|TokensAreWiped|Outage)"},
 	{longAgents, "test/clients", rest},
-	{longAgents, "test/cluster", "Test(KillsWhenTheReserve.*|KillPassesOverASilentStrictNode|MinorityRestarts)"},
-	{longAgents, "test/compat", rest},
 	{longAgents, "test/orders", rest},
 	{longAgents, "test/verdict", rest},
+	{longAgents, "test/cluster", "Test(KillsWhenTheReserve.*|KillPassesOverASilentStrictNode|MinorityRestarts)"},
 	{longAgents, "test/requests", rest},
 	{longAgents, "test/opa", rest},
 }
