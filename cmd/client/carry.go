@@ -119,8 +119,7 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 	case pausedTooLong.Load():
 		r.remote = errPause
 	}
-	if resets := tcpstate.Known && !r.broken() && !sentAll.Load(); resets {
-		// Nobody repeats a reset that the network loses. If it has arrived, the agent ignores the report.
+	if resets := tcpstate.Known && !r.broken() && !sentAll.Load(); resets && mayLoseReset(watched, local) {
 		lostTunnels.reportLater(watched)
 	}
 	switch {
@@ -133,6 +132,26 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		return &localError{r.local}
 	}
 	return nil
+}
+
+// mayLoseReset reports whether the agent should be told of a tunnel's reset. Nobody repeats a reset that the network
+// loses.
+func mayLoseReset(t *watchedTunnel, local closeWriter) bool {
+	if t.isSuspect(ownAddresses()) {
+		return true
+	}
+
+	program, followed := local.(*localConn)
+	return followed && mayHideOutage(tcpstate.Of(t.conn), program.snapshot().unanswered)
+}
+
+// mayHideOutage reports whether a tunnel that has missed no packet is worth a report. That is so if nothing shows that
+// it still works. But an upload can be on its way to a slow service, and a needless report would cut it short.
+func mayHideOutage(s tcpstate.State, unanswered int64) bool {
+	const quietAfter = time.Second
+
+	isQuiet := min(s.SinceAck, s.SinceData) > quietAfter
+	return (isQuiet || s.Closed) && unanswered < backlogBytes // a new NAT can have closed it
 }
 
 var (

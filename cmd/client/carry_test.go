@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
 const lastLine = "-ERR max number of clients reached\r\n"
@@ -110,4 +112,23 @@ func TestProgramThatOnlySendsHeartbeatsSeesTheEnd(t *testing.T) {
 			t.Error("the tunnel waits for ever")
 		}
 	})
+}
+
+func TestResetIsReportedOnlyIfThatCanHelpAndNotHarm(t *testing.T) {
+	quiet := tcpstate.State{SinceAck: 5 * time.Second, SinceData: time.Minute}
+	for name, c := range map[string]struct {
+		state      tcpstate.State
+		unanswered int64
+		want       bool
+	}{
+		"a quiet tunnel":               {quiet, 100, true},
+		"a tunnel that a NAT has shut": {tcpstate.State{Closed: true}, 100, true},
+		"a download":                   {tcpstate.State{SinceAck: time.Minute}, 0, false},
+		"a request just acknowledged":  {tcpstate.State{SinceData: time.Minute}, 100, false},
+		"an upload to a slow service":  {quiet, backlogBytes, false},
+	} {
+		if got := mayHideOutage(c.state, c.unanswered); got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
 }

@@ -140,14 +140,18 @@ func (w *tunnelWatch) look() {
 func suspectsAmong(open []*watchedTunnel) (suspects []*watchedTunnel) {
 	own := ownAddresses()
 	for _, t := range open {
-		isSuspect := own.lacks(t.local) || tcpstate.Of(t.conn).Silence > 0
-		if !isSuspect {
+		if !t.isSuspect(own) {
 			t.giveUp = time.Time{}
 		} else if !t.lost.Load() {
 			suspects = append(suspects, t)
 		}
 	}
 	return suspects
+}
+
+// isSuspect reports whether the packets of a tunnel do not seem to arrive.
+func (t *watchedTunnel) isSuspect(own addressSet) bool {
+	return own.lacks(t.local) || tcpstate.Of(t.conn).Silence > 0
 }
 
 // endLost tests whether the agent answers, and then ends those of the suspects that are lost.

@@ -151,35 +151,23 @@ func TestAgentLearnsOfAResetOnTheLaptop(t *testing.T) {
 	kit.Eventually(t, "the agent ends its side", func() bool { return connectionsTo(t, site, "app") == 0 })
 }
 
-// The client cannot know whether its reset arrives, so it reports both tunnels. That must cost the good one no data.
+// The network loses the reset, and the tunnel has not missed a packet before.
 func TestAgentLearnsThatAProgramGaveUpBehindANewNAT(t *testing.T) {
 	t.Parallel()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer listener.Close()
-	site := newSite(t, service("lost", peers.StartEcho(t))+service("slow", listener.Addr().String()), "")
+	site := newSite(t, service("app", peers.StartEcho(t)), "")
 	l := newLaptop(t, site, netfault.NewLine(t, 0))
-	ports := l.up()
-	lost := l.open(ports["lost"])
-	must(t, echo(lost))
+	program := l.open(l.up()["app"])
+	must(t, echo(program))
 
-	upload := l.open(ports["slow"])
-	const size = 100_000
-	_, err = upload.Write(make([]byte, size))
-	must(t, err)
-	server, err := listener.Accept()
-	must(t, err)
-	defer server.Close()
+	source := sourceOf(t, site, "app")
+	l.line.Forget(source.Port())
+	twoSecondsAgo := regexp.MustCompile(`lastack:([2-9]\d{3}|\d{5,})`)
+	kit.Eventually(t, "the tunnel is quiet", func() bool {
+		return twoSecondsAgo.MatchString(l.run(l.command("ss", "--info", "--tcp", "src", source.String())).Stdout)
+	})
+	must(t, errors.Join(program.SetLinger(0), program.Close()))
 
-	l.line.Forget(sourceOf(t, site, "lost").Port())
-	for _, c := range []*net.TCPConn{upload, lost} {
-		must(t, errors.Join(c.SetLinger(0), c.Close()))
-	}
-
-	kit.Eventually(t, "the agent ends its side", func() bool { return connectionsTo(t, site, "lost") == 0 })
-	if n, _ := io.Copy(io.Discard, server); n != size {
-		t.Errorf("the slow server has got %d of %d bytes", n, size)
-	}
+	kit.Eventually(t, "the agent ends its side", func() bool { return connectionsTo(t, site, "app") == 0 })
 }
 
 // sourceOf returns the client's address on the only connection to a service.
