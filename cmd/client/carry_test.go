@@ -125,6 +125,7 @@ func TestResetIsReportedOnlyIfThatCanHelpAndNotHarm(t *testing.T) {
 		"a tunnel that a NAT has shut": {tcpstate.State{Closed: true}, 100, true},
 		"a download":                   {tcpstate.State{SinceAck: time.Minute}, 0, false},
 		"a request just acknowledged":  {tcpstate.State{SinceData: time.Minute}, 100, false},
+		"an upload that was refused":   {tcpstate.State{Closed: true}, backlogBytes, false},
 		"an upload to a slow service":  {quiet, backlogBytes, false},
 	} {
 		if got := mayHideOutage(c.state, c.unanswered); got != c.want {

@@ -120,7 +120,11 @@ func TestSilentTunnelEndsBehindANewNAT(t *testing.T) {
 
 	must(t, errors.Join(echo(good), echo(l.open(ports["app"]))))
 
-	<-job.Exited()
+	select {
+	case <-job.Exited():
+	case <-time.After(kit.Patience):
+		t.Fatalf("the job still runs: %s", job.Output())
+	}
 	if code := job.ProcessState.ExitCode(); code != 1 || !strings.Contains(job.Output(), "may not have received") {
 		t.Errorf("the job exits with %d: %s", code, job.Output())
 	}
@@ -161,7 +165,7 @@ func TestAgentLearnsThatAProgramGaveUpBehindANewNAT(t *testing.T) {
 
 	source := sourceOf(t, site, "app")
 	l.line.Forget(source.Port())
-	twoSecondsAgo := regexp.MustCompile(`lastack:([2-9]\d{3}|\d{5,})`)
+	twoSecondsAgo := regexp.MustCompile(`lastrcv:([2-9]\d{3}|\d{5,}) lastack:([2-9]\d{3}|\d{5,})`)
 	kit.Eventually(t, "the tunnel is quiet", func() bool {
 		return twoSecondsAgo.MatchString(l.run(l.command("ss", "--info", "--tcp", "src", source.String())).Stdout)
 	})
