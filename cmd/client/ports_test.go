@@ -14,7 +14,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit"
-	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // occupy listens as another program would.
@@ -295,7 +294,12 @@ func TestPortIsNotChosenWithoutAnAnswerOfUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	peers.Serve(t, silent, func(c net.Conn) { _ = c.Close() })
+	defer silent.Close()
+	go func() {
+		if c, err := silent.Accept(); err == nil {
+			_ = c.Close()
+		}
+	}()
 
 	if stored, err := agent.ChoosePorts(t.Context(), map[string]int{"db": AnyPort}); err == nil {
 		t.Errorf("stored %v, although the ports of curfew up are unknown", stored)
