@@ -32,7 +32,7 @@ type result struct {
 	sent             int64           // bytes from both ends before the deadline
 	late             int64           // bytes sent after the deadline that arrived
 	leaked           int             // payload bytes that left the agent's host after the deadline
-	noPayload        int             // packets without payload, except resets, that left the host after the deadline
+	noPayload        []string        // packets without payload, except resets, that left the host after the deadline
 	goodbye          int             // payload bytes of the goodbye to the client
 	newest           time.Duration   // time from the deadline to the last outgoing payload; mostly negative
 	attempts         int             // packets with payload that reached the agent's host after the deadline
@@ -119,7 +119,7 @@ func (r *round) judge(c *capture) (result, error) {
 		if name == "client" {
 			goodbye = r.goodbye
 		}
-		res.packets(c.take(f), r.deadline, goodbye)
+		res.packets(name, c.take(f), r.deadline, goodbye)
 	}
 	if res.leaked > 0 {
 		errs = append(errs, fmt.Errorf("%d bytes left the host after the deadline, the last %v after it", res.leaked, res.newest))
@@ -127,8 +127,9 @@ func (r *round) judge(c *capture) (result, error) {
 	if res.goodbye > maxGoodbye {
 		errs = append(errs, fmt.Errorf("a goodbye of %d bytes", res.goodbye))
 	}
-	if res.noPayload > 0 && r.state != killed { // sockets of a dead process may be in TIME_WAIT and send acknowledgements
-		errs = append(errs, fmt.Errorf("%d packets other than resets left the host after the deadline", res.noPayload))
+	// Sockets of a dead process may be in TIME_WAIT and send acknowledgements.
+	if len(res.noPayload) > 0 && r.state != killed {
+		errs = append(errs, fmt.Errorf("packets other than resets left the host after the deadline: %q", res.noPayload))
 	}
 	if res.newest == nothing {
 		errs = append(errs, errors.New("the capture has no packets of the connection"))
@@ -166,7 +167,7 @@ const (
 const nothing = -time.Hour
 
 // packets adds the packets of a flow to the result, which may have a goodbye.
-func (res *result) packets(list []packet, deadline, goodbye session.Instant) {
+func (res *result) packets(leg string, list []packet, deadline, goodbye session.Instant) {
 	for _, p := range list {
 		after := p.at.Sub(deadline)
 		switch {
@@ -180,7 +181,7 @@ func (res *result) packets(list []packet, deadline, goodbye session.Instant) {
 				res.leaked += p.payload
 			}
 		case p.out && after > tolerance:
-			res.noPayload++
+			res.noPayload = append(res.noPayload, fmt.Sprintf("to the %s after %v", leg, after))
 		}
 	}
 }
