@@ -18,7 +18,7 @@
 # make kubernetes   the commands of the Kubernetes guide, on a real cluster in virtual machines (micromamba, half an hour)
 # make wine         the Windows program under Wine, against a real agent (minutes)
 # make pictures     the pictures in the documents
-# make bench        speed beside HAProxy, nginx, ssh -L and ss -K, as ratios in one run (half an hour)
+# make bench        speed beside HAProxy, nginx, ssh -L and ss -K, as ratios in one run (over an hour)
 # make bench-cluster  five agents with 100,000 sessions, thirty hosts, and 1,000 connectors (minutes)
 # make bench-vm     what the marks of SSH logins add to fork and exec, and the end of 1,000 processes, in virtual machines (minutes)
 
