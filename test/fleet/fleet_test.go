@@ -55,6 +55,7 @@ func (f *fleet) add(t testing.TB, extra string, services func() string) *harness
 	if i == 0 {
 		options := sso.ProviderOptions(c.Gateway)
 		options.On = host.Do
+		options.Port = peers.FreePort(t) // curfew login never gets this port, so dial can tell the two apart
 		client := options.Clients[0]
 		client["redirect_uris"] = append(client["redirect_uris"].([]string), f.redirects...)
 		f.issuer = oidc.Start(t, options).Issuer
