@@ -197,7 +197,8 @@ func (e *estate) addServices(t *testing.T) {
 
 	out := e.expect(t, aliceID, "echo yes | sudo curfew addresses --install", 0,
 		"This hides the port of any device at 10.90.0.7.")
-	if strings.Contains(out, "mongo1.internal:27017 (") {
+	_, question, asked := strings.Cut(out, "Your connections to these addresses")
+	if !asked || strings.Contains(question, "mongo1.internal:27017") {
 		t.Errorf("the question has an address that is installed:\n%s", out)
 	}
 	if owned := e.expect(t, rootID, "find /run/5001 -user root", 0); owned != "" {
