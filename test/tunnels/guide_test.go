@@ -12,9 +12,11 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// varyingInGuide matches what differs between the guide's site and that of the test.
+// varyingInGuide matches what differs between the guide's site and that of the test. The time left
+// shrinks while the test runs.
 var varyingInGuide = regexp.MustCompile(
-	`(gw\.example\.com|10\.[\d.]+):\d+|session \w{10}\b|\w{3} \d\d:\d\d|\b(corp|sso)\b|ended: .*?\);`)
+	`(gw\.example\.com|10\.[\d.]+):\d+|session \w{10}\b|\w{3} \d\d:\d\d|\b(corp|sso)\b|ended: .*?\);|` +
+		`ends in (1h|59m(\d+s)?) unless|\(in (12h|11h59m(\d+s)?)\)`)
 
 func TestUsersGuideShowsTheRealOutput(t *testing.T) {
 	t.Parallel()
