@@ -27,6 +27,7 @@ type packet struct {
 	at      session.Instant
 	payload int
 	out     bool // it left the agent's host; otherwise it came in and has not passed the gate yet
+	syn     bool // it opens a connection
 }
 
 // flow identifies a socket on the agent's host by its own address and its peer's.
@@ -227,11 +228,15 @@ func (c *capture) record(b []byte, at session.Instant, out bool) {
 	defer c.mu.Unlock()
 	c.newest = max(c.newest, at)
 	if payload := total - header; payload > 0 || tcp[13]&tcpReset == 0 {
-		c.packets[f] = append(c.packets[f], packet{at, payload, out})
+		c.packets[f] = append(c.packets[f], packet{at: at, payload: payload, out: out, syn: tcp[13]&tcpSyn != 0})
 	}
 }
 
-const tcpReset = 1 << 2 // the reset bit of the flags (RFC 9293, section 3.1)
+// Bits of a segment's flags (RFC 9293, section 3.1).
+const (
+	tcpSyn   = 1 << 1
+	tcpReset = 1 << 2
+)
 
 // parseIP returns the TCP header with its payload, and the length of both in the packet.
 func parseIP(b []byte) (src, dst netip.Addr, tcp []byte, total int, ok bool) {
@@ -255,13 +260,22 @@ func parseIP(b []byte) (src, dst netip.Addr, tcp []byte, total int, ok bool) {
 	return src, dst, tcp, total, len(tcp) >= 20 && total >= 20
 }
 
-// take removes and returns the packets of a flow. Call drained first.
-func (c *capture) take(f flow) []packet {
+// take removes the packets of a flow, and returns those of the connection that ended at a deadline. Call drained first.
+//
+// A later connection can get the same ports. The agent's host sends its SYN only when the old socket is gone, so no
+// packet after that belongs to the old connection.
+func (c *capture) take(f flow, deadline session.Instant) []packet {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := c.packets[f]
+
+	packets := c.packets[f]
 	delete(c.packets, f)
-	return p
+
+	opensNext := func(p packet) bool { return p.out && p.syn && p.at > deadline }
+	if next := slices.IndexFunc(packets, opensNext); next >= 0 {
+		return packets[:next]
+	}
+	return packets
 }
 
 // drained waits until all packets so far are recorded. The test fails if one was lost.

@@ -119,7 +119,7 @@ func (r *round) judge(c *capture) (result, error) {
 		if name == "client" {
 			goodbye = r.goodbye
 		}
-		res.packets(name, c.take(f), r.deadline, goodbye)
+		res.packets(name, c.take(f, r.deadline), r.deadline, goodbye)
 	}
 	if res.leaked > 0 {
 		errs = append(errs, fmt.Errorf("%d bytes left the host after the deadline, the last %v after it", res.leaked, res.newest))

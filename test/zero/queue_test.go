@@ -146,7 +146,7 @@ func (r *round) queued(b *testing.B, c *capture, shut session.Instant) (after in
 		}
 	}
 	for _, f := range r.flows {
-		for _, p := range c.take(f) {
+		for _, p := range c.take(f, shut) {
 			if p.out && p.payload > 0 && p.at > shut {
 				after += p.payload
 				last = max(last, p.at.Sub(shut))

@@ -13,6 +13,7 @@ package zero
 import (
 	"flag"
 	"math/rand/v2"
+	"os"
 	"testing"
 	"time"
 )
@@ -63,6 +64,26 @@ func TestZeroBytesAfterTheDeadline(t *testing.T) {
 	t.Logf("%d rounds, dropped by the gate: %v packets\n\n%s", len(all), dropped, table(all))
 	if len(all) < enough {
 		t.Errorf("only %d of %d rounds ended while the agent was in the planned state", len(all), planned)
+	}
+}
+
+// After each round, the client tries its ended session again. Now and then, its kernel gives that attempt the port of
+// the ended connection. The agent must refuse it all the same, and the handshake must not count as a leak.
+func TestNewConnectionFromTheSamePort(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+
+	// One port is enough, because each round has its own address.
+	err := f.client.Do(func() error {
+		return os.WriteFile("/proc/sys/net/ipv4/ip_local_port_range", []byte("40001 40001"), 0)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	results, _ := f.run(stopped, 1, explicit)
+	if want := len(transports) * len(families); len(results) != want {
+		t.Errorf("%d of %d rounds were judged", len(results), want)
 	}
 }
 
