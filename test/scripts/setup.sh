@@ -4,6 +4,7 @@
 # Installs the servers and tools for tests and measurements, as root on Debian or Ubuntu. If none is missing, it contacts no package
 # server. The tests themselves install the npm packages that they need. A package that the system lacks is left out, and
 # its tests are skipped: see kit.Unavailable. It first says what it will install; with DRY_RUN=1 it stops there.
+# With LIST=1 it only prints the programs and files of the groups.
 #
 #	setup.sh [GROUP...]     default: long
 #
@@ -41,10 +42,12 @@ want() { # GROUP
 		packages+=(
 			[/usr/sbin/pgbouncer]=pgbouncer [/usr/sbin/haproxy]=haproxy [/usr/sbin/squid]=squid
 			[mariadb]=mariadb-client [/usr/sbin/mariadbd]=mariadb-server
-			[/usr/sbin/sshd]=openssh-server [rsync]=rsync
+			[/usr/sbin/sshd]=openssh-server [rsync]=rsync [curl]=curl
 			[/usr/sbin/ip]=iproute2 [/usr/sbin/nft]=nftables [ss]=iproute2
 			[fsfreeze]=util-linux [mkfs.ext4]=e2fsprogs [python3]=python3-minimal
 			[/usr/lib/python3/dist-packages/psycopg2/__init__.py]=python3-psycopg2
+			[/usr/lib/python3/dist-packages/paramiko/__init__.py]=python3-paramiko
+			[/usr/lib/python3/dist-packages/invoke/__init__.py]=python3-invoke
 		)
 		# Ubuntu has Chromium only as a snap. Google's build works, too.
 		command -v google-chrome >/dev/null || packages+=([chromium]=chromium)
@@ -71,10 +74,8 @@ want() { # GROUP
 			[/usr/sbin/mosquitto]=mosquitto [mosquitto_sub]=mosquitto-clients [etcd]=etcd-server [etcdctl]=etcd-client
 			[Xtigervnc]=tigervnc-standalone-server [xtigervncviewer]=tigervnc-viewer [xdotool]=xdotool [xclock]=x11-apps
 			[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
-			[/usr/lib/python3/dist-packages/paramiko/__init__.py]=python3-paramiko
-			[/usr/lib/python3/dist-packages/invoke/__init__.py]=python3-invoke
 			[/usr/lib/python3/dist-packages/redis/__init__.py]=python3-redis
-			[spin]=spin [curl]=curl [sudo]=sudo
+			[spin]=spin [sudo]=sudo
 		)
 		environments+=([tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34")
 		;;
@@ -110,7 +111,6 @@ want() { # GROUP
 	kubernetes)
 		want main
 		want vm
-		packages+=([curl]=curl)
 		environments+=(
 			[helm/bin/helm]="kubernetes-helm=4"
 			[kubernetes/bin/kubelet]="kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd coredns"
@@ -129,6 +129,11 @@ want() { # GROUP
 for group in "${@:-long}"; do
 	want "$group"
 done
+if [ -n "${LIST:-}" ]; then
+	printf '%s\n' "${!packages[@]}"
+	for file in "${!environments[@]}"; do echo "/opt/curfew-test-$file"; done
+	exit 0
+fi
 
 missing=()
 for tool in "${!packages[@]}"; do

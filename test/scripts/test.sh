@@ -42,6 +42,11 @@ set_up() {
 	fi
 }
 
+# long_only_programs prints the programs that make test-long installs, and make test does not.
+long_only_programs() {
+	LIST=1 test/scripts/setup.sh long | grep -vxFf <(LIST=1 test/scripts/setup.sh main)
+}
+
 # phase runs the tests of a phase. The variable "under" can have a command that starts each test program.
 phase() { # NAME TITLE FLAG...
 	local list packages
@@ -90,6 +95,8 @@ for dir in /usr/lib/postgresql/*/bin; do PATH=$dir:$PATH; done # Debian's wrappe
 failed=()
 case $part in
 main)
+	CURFEW_TEST_LONG_ONLY=$(long_only_programs)
+	export CURFEW_TEST_LONG_ONLY # see peers.Find
 	phase tools "builds and rules for the source"
 	unit_tests
 	under=$as_shipped \

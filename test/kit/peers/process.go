@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -30,6 +32,9 @@ func Find(t testing.TB, patterns ...string) string {
 	t.Helper()
 	kit.SkipIfShort(t, "needs a program that make setup installs")
 	for _, p := range patterns {
+		if isLongOnly(p) {
+			t.Fatalf("make test does not install %s: move it to the group main in test/scripts/setup.sh", p)
+		}
 		if path, err := exec.LookPath(p); err == nil && !strings.HasPrefix(path, "/snap/") { // a snap has its own /tmp
 			return path
 		}
@@ -39,6 +44,12 @@ func Find(t testing.TB, patterns ...string) string {
 	}
 	kit.Unavailable(t, strings.Join(patterns, " or ")+" is missing: make setup installs it if this system has a package")
 	return ""
+}
+
+// isLongOnly reports whether make test runs, and only make test-long installs a program. CI has all programs, so it
+// would not notice otherwise that make test fails on a fresh machine.
+func isLongOnly(program string) bool {
+	return slices.Contains(strings.Fields(os.Getenv("CURFEW_TEST_LONG_ONLY")), program)
 }
 
 // Need ends the test like Find, unless all these programs or files are installed.
