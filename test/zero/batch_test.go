@@ -250,7 +250,7 @@ func (b *batch) deadlineOf(r *round) session.Instant {
 	if r.ending == byRule {
 		return r.due.Add(rulePrecision)
 	}
-	return b.watch.of(r.id).Deadline
+	return b.watch.deadlineOf(r.id)
 }
 
 // leave lets the agent run again. Some attempts to use ended sessions begin before that.

@@ -8,25 +8,37 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/cilium/ebpf"
+
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/bpffs"
 )
 
-// watch polls the kernel's session map. It keeps the last deadline and gate statistics of each session.
+// watch polls the kernel's session map, and keeps the last deadline of each session. It reads the map itself, because
+// bpf.Pinned also walks all sockets of the host, which would keep a processor busy.
 type watch struct {
-	pinned *bpf.Pinned
-	stop   chan struct{}
-	done   chan struct{}
+	sessions *ebpf.Map
+	stop     chan struct{}
+	done     chan struct{}
+	err      error // of the last read; valid when done is closed
 
-	mu   sync.Mutex
-	last map[session.ID]bpf.PinnedSession
-	err  error
+	mu        sync.Mutex
+	deadlines map[session.ID]session.Instant
+}
+
+// kernelSession is struct session of bpf/types.h.
+type kernelSession struct {
+	Deadline session.Instant
+	Opened   session.Instant
+	ID       session.ID
+	Subject  [128]byte
 }
 
 // watchInterval is much shorter than the time between the last change of an idle deadline and the session's end.
@@ -34,16 +46,26 @@ const watchInterval = 2 * time.Millisecond
 
 func startWatch(t testing.TB, instance string) *watch {
 	t.Helper()
-	p, err := bpf.OpenPinned(instance)
+	root, err := bpffs.Find()
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &watch{pinned: p, stop: make(chan struct{}), done: make(chan struct{}), last: map[session.ID]bpf.PinnedSession{}}
+	sessions, err := ebpf.LoadPinnedMap(filepath.Join(root, "curfew", instance, "sessions"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	w := &watch{
+		sessions:  sessions,
+		stop:      make(chan struct{}),
+		done:      make(chan struct{}),
+		deadlines: map[session.ID]session.Instant{},
+	}
 	go w.run()
 	t.Cleanup(func() {
 		close(w.stop)
 		<-w.done
-		if err := errors.Join(w.err, p.Close()); err != nil {
+		if err := errors.Join(w.err, sessions.Close()); err != nil {
 			t.Errorf("watch sessions: %v", err)
 		}
 	})
@@ -60,20 +82,27 @@ func (w *watch) run() {
 			return
 		case <-tick.C:
 		}
-		list, err := w.pinned.Sessions()
-		w.mu.Lock()
-		for _, s := range list {
-			w.last[s.Label.Session] = s
-		}
-		w.err = err // the map can change during a read; the next read tries again
-		w.mu.Unlock()
+		w.read()
 	}
 }
 
-func (w *watch) of(id session.ID) bpf.PinnedSession {
+func (w *watch) read() {
+	var number uint64
+	var entry kernelSession
+
+	entries := w.sessions.Iterate()
+	for entries.Next(&number, &entry) {
+		w.mu.Lock()
+		w.deadlines[entry.ID] = entry.Deadline
+		w.mu.Unlock()
+	}
+	w.err = entries.Err() // the map can change during a read; the next read tries again
+}
+
+func (w *watch) deadlineOf(id session.ID) session.Instant {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.last[id]
+	return w.deadlines[id]
 }
 
 // timeWaitTimer marks a TIME_WAIT entry, which has no payload and answers with a reset. The state column alone is ambiguous, because it can
