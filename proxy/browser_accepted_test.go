@@ -42,6 +42,7 @@ func TestUploadGoesOnAfterACompleteAcceptance(t *testing.T) {
 }
 
 func TestAcceptedUploadThatStallsFailsAtBothEnds(t *testing.T) {
+	t.Parallel()
 	kit.SkipIfShort(t, "is slow")
 	received := make(chan string, 1)
 	r, _ := webRig(t, acceptUpload("ok", received))
@@ -103,6 +104,7 @@ func TestUploadSurvivesTheCloseOfItsClientDuringTheAnswer(t *testing.T) {
 
 // Neither end pauses, but the kernel wakes a writer only when a third of its buffer is free.
 func TestAcceptedUploadReachesASlowApplication(t *testing.T) {
+	t.Parallel()
 	kit.SkipIfShort(t, "is slow")
 	received := make(chan string, 1)
 	r, _ := webRig(t, func(w http.ResponseWriter, req *http.Request) {

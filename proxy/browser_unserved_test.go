@@ -12,6 +12,7 @@ import (
 
 // net/http answers these requests itself, so they take no slots. The connection ends after 10 seconds.
 func TestUnreadAnswersToInvalidRequestsAreLimited(t *testing.T) {
+	t.Parallel()
 	kit.SkipIfShort(t, "is slow")
 	r, _ := webRig(t, eventStream)
 	frames := r.stalledBrowser(t).frames

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -100,12 +101,25 @@ func TestDataAndReset(t *testing.T) {
 		_, _ = c.Write([]byte("last"))
 		_ = c.(*net.TCPConn).SetLinger(0)
 	})
-	for i := range 200 {
-		c := w.open(r)
-		_, _ = c.Write([]byte("x"))
-		_, _ = io.Copy(io.Discard, c)
-		c.Close()
-		r.wantRelease(i+1, session.ReasonUpstreamClosed)
+
+	// Several run at a time, because each reset waits for a delayed acknowledgement of the data.
+	const total, atATime = 200, 10
+	for ended := 0; ended < total; {
+		var clients sync.WaitGroup
+		for range atATime {
+			c := w.open(r)
+			clients.Go(func() {
+				defer c.Close()
+				_, _ = c.Write([]byte("x"))
+				_, _ = io.Copy(io.Discard, c)
+			})
+		}
+		clients.Wait()
+
+		for range atATime {
+			ended++
+			r.wantRelease(ended, session.ReasonUpstreamClosed)
+		}
 	}
 }
 

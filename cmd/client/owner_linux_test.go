@@ -34,9 +34,7 @@ func echoesForOthers(t *testing.T, addr string) bool {
 		return false
 	}
 	defer c.Close()
-	_, _ = c.Write([]byte("x"))
-	_, err = c.Read(make([]byte, 1))
-	return err == nil
+	return getsEcho(c)
 }
 
 func TestTunnelServesOnlyItsUser(t *testing.T) {

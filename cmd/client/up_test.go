@@ -65,10 +65,19 @@ func echoes(t *testing.T, addr string) bool {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
+	return getsEcho(c)
+}
+
+// getsEcho sends as much as PostgreSQL's shortest request. A port that refuses would wait seconds for the rest.
+func getsEcho(c net.Conn) bool {
+	const request = "12345678"
+
 	_ = c.SetDeadline(time.Now().Add(kit.Patience))
-	_, _ = c.Write([]byte("x"))
-	_, err = io.ReadFull(c, make([]byte, 1))
-	return err == nil
+	_, _ = io.WriteString(c, request) // the read fails, too
+
+	answer := make([]byte, len(request))
+	_, err := io.ReadFull(c, answer)
+	return err == nil && string(answer) == request
 }
 
 // A port is configured once in a program, and works again after each sign-in. In between, the user reads why it does not.

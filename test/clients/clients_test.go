@@ -74,6 +74,7 @@ func terminalClients(d *desk) []client {
 }
 
 func TestClientsShowWhy(t *testing.T) {
+	t.Parallel()
 	d := newDesk(t)
 	var table strings.Builder
 	table.WriteString("| client | settings | what it shows when the session ends |\n|---|---|---|\n")

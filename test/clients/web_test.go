@@ -192,6 +192,7 @@ func TestAllStreamsEndWithTheProxyStopped(t *testing.T) {
 }
 
 func TestExtensionKeepsTheStreamsAndTheLimit(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, "curfew.test", "sessions: {connections: 3}")
 	u := s.newUser(t)
 	u.login()
@@ -269,6 +270,7 @@ func TestConnectSaysWhyARequestWasCut(t *testing.T) {
 
 // The table learns the last activity of a connection when it closes. The kernel must learn it, too.
 func TestActivityOfAClosedConnectionCounts(t *testing.T) {
+	t.Parallel()
 	const idle = 8 * time.Second
 	s := newSite(t, "curfew.test", "")
 	_, files := s.CreateSession(t, "alice", time.Hour, "--idle", idle.String())

@@ -36,6 +36,7 @@ type office struct {
 
 // TestDashboardForASecurityOfficer asks an officer's questions about a cluster whose second node lacks the kernel.
 func TestDashboardForASecurityOfficer(t *testing.T) {
+	t.Parallel()
 	o := &office{echo: peers.StartEcho(t)}
 	shared := fmt.Sprintf("  - {name: orders-db, upstream: %q, replica_group: orders, allow: '%s'}\n", o.echo, longRule)
 	services := shared + fmt.Sprintf(`  - {name: ssh, upstream: %q, connectors: {}, allow: 'true'}

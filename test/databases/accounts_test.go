@@ -94,6 +94,7 @@ var accountChecks = []struct {
 
 // TestAccounts has servers whose settings for certificates are only those that "curfew authority show" prints.
 func TestAccounts(t *testing.T) {
+	t.Parallel()
 	java := &javaClasses{source: "programs/WhoAmI.java", dir: t.TempDir()}
 	t.Run("older-redis", testOlderRedis)
 	for _, s := range accountServers {

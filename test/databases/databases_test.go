@@ -63,6 +63,7 @@ var checks = []struct {
 }
 
 func TestDatabases(t *testing.T) {
+	t.Parallel()
 	java := &javaClasses{source: "programs/QueryTimeout.java", dir: t.TempDir()}
 	for _, s := range servers {
 		t.Run(s.name, func(t *testing.T) {

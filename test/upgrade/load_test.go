@@ -49,14 +49,13 @@ func newLoad(t testing.TB, r *rig) *load {
 // repeat calls f with pauses until the load stops, or f fails.
 func (l *load) repeat(what string, pause time.Duration, f func(round int) error) {
 	l.running.Go(func() {
-		for round := 0; ; round++ {
+		for round := 0; l.ctx.Err() == nil; round++ {
 			if err := f(round); err != nil {
 				l.t.Errorf("%s: %s: %v", time.Now().Format("15:04:05.000"), what, err)
 				return
 			}
 			select {
 			case <-l.ctx.Done():
-				return
 			case <-time.After(pause):
 			}
 		}
