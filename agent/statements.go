@@ -18,6 +18,7 @@ func (p *proxyProcess) newStatementList() *statements.List {
 	return statements.New(statements.Config{Clock: p.clock, Log: p.log,
 		Dir: filepath.Join(p.initial.State, "statements"), SlotDir: rundir.SlotDir(p.initial.Run),
 		Session: p.table.Latest, Changed: p.audit.StatementChanged,
+		Alone: func() bool { return len(p.handover.OldProcesses()) == 0 },
 		Stop: func(ctx context.Context, e statements.Entry) (int, error) {
 			if p.proxy == nil { // an order from the cluster can come before the listeners are open
 				return 0, fmt.Errorf("%w: the agent is starting", statements.ErrNotTried)

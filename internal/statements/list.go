@@ -84,6 +84,8 @@ type Config struct {
 	Stop func(context.Context, Entry) (cancelled int, err error)
 	// Changed reports a change. It must not block, or call the List.
 	Changed func(Entry, Change)
+	// Alone reports whether no other proxy process runs that could leave entries. Without it, Run never rests.
+	Alone func() bool
 }
 
 // List is safe for concurrent use.
@@ -91,7 +93,8 @@ type List struct {
 	cfg   Config
 	slots slotFile
 
-	retired atomic.Bool
+	retired  atomic.Bool
+	inserted chan struct{} // ends a rest of Run
 
 	endingMu sync.Mutex       // may be taken with mu held
 	ending   map[string]Entry // see Begin
@@ -122,7 +125,7 @@ type item struct {
 func New(c Config) *List {
 	return &List{cfg: c, slots: slotFile{dirs: []string{c.SlotDir, c.Dir}},
 		items: map[string]*item{}, perPerson: map[person]int{}, ended: map[string]time.Time{},
-		ending: map[string]Entry{}}
+		ending: map[string]Entry{}, inserted: make(chan struct{}, 1)}
 }
 
 // Begin notes that the first cancel of a connection is under way. Add or End must follow. Most cancels succeed at once,
@@ -243,6 +246,11 @@ func (l *List) insertLocked(e Entry, tried session.Instant) *item {
 	it.unreported = l.retired.Load()
 	l.items[e.Key] = it
 	l.perPerson[e.person()]++
+
+	select {
+	case l.inserted <- struct{}{}:
+	default:
+	}
 	return it
 }
 

@@ -19,6 +19,10 @@ const (
 	maxPause   = time.Minute
 )
 
+// restAfter is how long Run goes on reading the files each second when it has no work. A process that has just ended can
+// still hold the lock of its slots. Without a rest, these reads are a fifth of an idle agent's CPU time.
+const restAfter = 10 * time.Second
+
 // Errors of Config.Stop that change what happens next.
 var (
 	// ErrStillListed is a sign that the statement runs, so its Lifetime begins anew.
@@ -143,14 +147,37 @@ func (l *List) finish(it *item, cancelled int, err error) {
 
 // Run repeats attempts, and forgets entries that have expired, until ctx is done.
 func (l *List) Run(ctx context.Context) error {
-	for {
+	for lastBusy := time.Now(); ; {
 		l.tick(ctx)
+		if l.mayHaveWork() {
+			lastBusy = time.Now()
+		}
+
+		pause := firstPause
+		var inserted <-chan struct{}
+		if time.Since(lastBusy) >= restAfter {
+			pause = maxPause
+			inserted = l.inserted
+		}
+
 		select {
-		case <-time.After(firstPause):
+		case <-time.After(pause):
+		case <-inserted:
 		case <-ctx.Done():
 			return nil
 		}
 	}
+}
+
+// mayHaveWork reports whether there are entries, or another process could leave some.
+func (l *List) mayHaveWork() bool {
+	if l.cfg.Alone == nil || !l.cfg.Alone() {
+		return true
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.items) > 0
 }
 
 func (l *List) tick(ctx context.Context) {
