@@ -21,6 +21,7 @@ type localPort struct {
 	portConfig
 	listeners []*drainingListener
 	service   atomic.Pointer[api.Service] // as the agent has last described it
+	closing   sync.Once
 }
 
 // portConfig says how a localPort serves. Its functions must be safe for concurrent use.
@@ -61,11 +62,14 @@ func (p *localPort) drain() {
 	}
 }
 
-// close closes the listeners. The connections go on.
+// close closes the listeners. The connections go on. When it returns, the port is free, even if another goroutine has
+// begun to close it.
 func (p *localPort) close() {
-	for _, l := range p.listeners {
-		_ = l.Close() // it may be closed already
-	}
+	p.closing.Do(func() {
+		for _, l := range p.listeners {
+			_ = l.Close() // it may be closed already
+		}
+	})
 }
 
 // serve returns when the listeners are closed, and the connections have ended. The end of ctx brings about both. The
