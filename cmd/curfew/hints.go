@@ -43,7 +43,7 @@ func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
 // targetFor returns what a suggested command needs to reach the agent of the running one, with a space before it.
 func (a *app) targetFor(words []string) string {
 	c, args, err := a.running.Root().Find(words)
-	if err != nil {
+	if err != nil || slices.Contains(args, "--agent") {
 		return ""
 	}
 	host := a.given("agent")

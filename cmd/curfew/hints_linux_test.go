@@ -190,6 +190,8 @@ func TestHintsKeepTheirAgent(t *testing.T) {
 		{"nodes --agent h", "run: curfew cluster remove[ --agent h] -- -x"},
 		{"kill --agent h", "run on that node: curfew unlock x; run `curfew connections` there"},
 		{"kill --agent h", "run: curfew kill --local --all"},
+		{"up --agent h", "move it with: curfew up --port db=auto --agent h"},
+		{"addresses --install --agent h", "run: curfew addresses --remove --agent other"},
 		{"kill --local --run /r --instance i", "run: curfew kill --local --all[ --run /r --instance i]"},
 		{"reload --run /r", "try `curfew upgrade[ --run /r]` first"},
 		{"login h", "run `curfew login --device[ h]` again, or `curfew login h --forget`"},
