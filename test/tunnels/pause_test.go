@@ -32,7 +32,8 @@ func connectionsTo(t *testing.T, site *harness.Agent, service string) int {
 func TestConnectionsOutliveAPause(t *testing.T) {
 	t.Parallel()
 	upstream := peers.StartEcho(t)
-	services := service("patient", upstream) + service("hasty", upstream, "pause_timeout: 1s")
+	services := service("patient", upstream) + service("hasty", upstream, "pause_timeout: 1s") +
+		service("sink", startSink(t), "pause_timeout: 1s")
 	line := netfault.NewLine(t, 0)
 	var sites []*harness.Agent
 	var open, hasty, stalled []*net.TCPConn
@@ -53,6 +54,7 @@ func TestConnectionsOutliveAPause(t *testing.T) {
 	for _, c := range stalled {
 		go func() { _, _ = c.Write(make([]byte, download)) }() // the read fails, too
 	}
+	job, input := newLaptop(t, sites[0], line).startJobAtSink()
 
 	resume := line.Pause()
 	line.LeaveNetwork(t) // the same address comes back
@@ -60,7 +62,9 @@ func TestConnectionsOutliveAPause(t *testing.T) {
 		_, err := open[i].Write([]byte("in flight"))
 		must(t, err)
 	}
+	must(t, input.Close())
 	time.Sleep(*pause)
+	expectLoss(t, job) // the pause has outlasted its last bytes
 	for _, site := range sites {
 		harness.Eventually(t, "the end at pause_timeout", func() error {
 			if n := connectionsTo(t, site, "hasty"); n != 1 {
@@ -101,25 +105,37 @@ func TestSilentTunnelEndsBehindANewNAT(t *testing.T) {
 	good := l.open(ports["other"])
 	must(t, errors.Join(echo(lost), echo(good)))
 
-	// The job's last line closes its tunnel in both directions, before a packet has been missed.
-	script := `exec 3<>/dev/tcp/$CURFEW_HOST/$CURFEW_PORT; cat <&3; echo listening; read; echo last >&3`
-	cmd := l.curfew("connect", "sink", "--", "bash", "-c", script)
-	input, err := cmd.StdinPipe()
-	must(t, err)
-	job := l.start(cmd)
-	kit.Eventually(t, "the sink has no more to say", func() bool { return strings.Contains(job.Output(), "listening") })
+	job, input := l.startJobAtSink()
 	l.line.Forget(sourceOf(t, site, "sink").Port())
 	must(t, input.Close())
 
 	l.line.Forget(sourceOf(t, site, "app").Port())
-	_, err = lost.Write([]byte("x"))
+	_, err := lost.Write([]byte("x"))
 	must(t, errors.Join(err, lost.SetDeadline(time.Now().Add(3*time.Minute))))
 	if _, err := lost.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatalf("the program reads %v, want a reset", err)
 	}
 
 	must(t, errors.Join(echo(good), echo(l.open(ports["app"]))))
+	expectLoss(t, job)
+}
 
+// startJobAtSink starts a job that sends its last line when its input is closed. That closes its tunnel in both
+// directions, before a packet has been missed.
+func (l *laptop) startJobAtSink() (job *peers.Process, input io.Closer) {
+	script := `exec 3<>/dev/tcp/$CURFEW_HOST/$CURFEW_PORT; cat <&3; echo listening; read; echo last >&3`
+	cmd := l.curfew("connect", "sink", "--", "bash", "-c", script)
+	input, err := cmd.StdinPipe()
+	must(l.t, err)
+
+	job = l.start(cmd)
+	kit.Eventually(l.t, "the sink has no more to say", func() bool { return strings.Contains(job.Output(), "listening") })
+	return job, input
+}
+
+// expectLoss waits until a job has failed because its last bytes may be lost.
+func expectLoss(t *testing.T, job *peers.Process) {
+	t.Helper()
 	select {
 	case <-job.Exited():
 	case <-time.After(kit.Patience):
