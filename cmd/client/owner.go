@@ -29,7 +29,22 @@ func peerOf(local net.Conn) (result func() (peerSocket, error)) {
 		return func() (peerSocket, error) { return peerSocket{uid: uint32(os.Geteuid())}, nil }
 	}
 	defer releaseClosedSocket(tcp)
-	return socketOwner(dialled(tcp))
+
+	sources, destination := dialled(tcp)
+	var lookUps []func() (peerSocket, error)
+	for _, source := range sources {
+		lookUps = append(lookUps, socketOwner(source, destination))
+	}
+
+	return func() (peer peerSocket, err error) {
+		for _, lookUp := range lookUps {
+			peer, err = lookUp()
+			if err == nil {
+				break
+			}
+		}
+		return peer, err
+	}
 }
 
 // ownerCheck returns a function that fails unless a program of this user has made a connection to a private port. If

@@ -13,13 +13,14 @@ import (
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
-// dialled returns both addresses of a connection to a local port, as the program's socket has them.
-func dialled(tcp *net.TCPConn) (from, to netip.AddrPort) {
-	from = tcp.RemoteAddr().(*net.TCPAddr).AddrPort()
+// dialled returns the addresses of a connection to a local port, as the program's socket has them. A redirect hides
+// the source, so there can be several candidates.
+func dialled(tcp *net.TCPConn) (from []netip.AddrPort, to netip.AddrPort) {
+	seen := tcp.RemoteAddr().(*net.TCPAddr).AddrPort()
 	if to, redirected := originalDestination(tcp); redirected {
-		return addresses.OriginalSource(from, to), to
+		return addresses.OriginalSources(seen, to), to
 	}
-	return from, tcp.LocalAddr().(*net.TCPAddr).AddrPort()
+	return []netip.AddrPort{seen}, tcp.LocalAddr().(*net.TCPAddr).AddrPort()
 }
 
 // checkRedirect refuses a connection that a rule of `curfew addresses` has meant for another service. Only root can

@@ -166,8 +166,8 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 		fmt.Fprintf(a.out, "\nYour accounts, which need no password: %s\n", text.Clean(strings.Join(s.AccountNames(), ", ")))
 	}
 	if known := s.KnownAddresses(); len(known) > 0 && addresses.Supported {
-		fmt.Fprintf(a.out, "\nTo let programs use %s, %s\n", text.Clean(strings.Join(known, " or ")),
-			a.aim("run once: curfew addresses --install"))
+		fmt.Fprintf(a.out, "\nPrograms can also use %s. %s\n", text.Clean(strings.Join(known, " or ")),
+			a.aim("To see whether that is set up, run: curfew addresses"))
 	}
 	a.noteSSHConfig(s)
 	a.warnOfPorts(localProblems(s)...)

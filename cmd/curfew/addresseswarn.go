@@ -61,7 +61,8 @@ func (a *app) warnOfAddressesInStatus(ctx context.Context, agent *client.Agent, 
 
 // hintAtAddresses names the command that makes the addresses of a report work, if there is one.
 func (a *app) hintAtAddresses(report addresses.Report) {
-	needsInstall := len(report.In(addresses.New, addresses.Lost, addresses.Outdated, addresses.Obsolete)) > 0
+	needsInstall := len(report.In(addresses.New, addresses.Lost, addresses.Outdated, addresses.Obsolete,
+		addresses.Unrouted)) > 0
 	switch {
 	case !report.UpRuns && len(report.In(addresses.Installed)) > 0:
 		fmt.Fprintln(a.err, a.aim("hint: the installed addresses work only with: curfew up"))

@@ -60,6 +60,8 @@ func TestRealAddresses(t *testing.T) {
 		{"SameAsADirectConnection", e.playScripts},
 		{"OneSourcePortReachesAllAddresses", e.shareSourcePort},
 		{"EachUserHasOwnAddresses", e.keepUsersApart},
+		{"ChangeOfNetworkEndsConnections", e.changeNetwork},
+		{"LostRoutingRulesAreNamed", e.loseRoutingRules},
 		{"HostsFileIsRestored", e.restoreHosts},
 		{"ClientsWorkUnchanged", e.useClients},
 		{"WritesGoOnAfterFailovers", e.failOver},
@@ -120,7 +122,8 @@ func (e *estate) expectShown(t *testing.T, heading string) {
 
 func (e *estate) expectNothingInstalled(t *testing.T) {
 	t.Helper()
-	left := e.expect(t, rootID, "nft list ruleset; ls -A /etc | grep curfew-; true", 0)
+	left := e.expect(t, rootID, "nft list ruleset; ls -A /etc | grep curfew-; "+
+		"{ ip rule; ip route show table all; } | grep 12764; true", 0)
 	if hosts := e.hosts(t); hosts != usualHosts || left != "" {
 		t.Fatalf("the hosts file is %q, and this is left: %s", hosts, left)
 	}
@@ -293,16 +296,18 @@ func (e *estate) keepUsersApart(t *testing.T) {
 	}
 	expectRefused()
 
-	held := e.open(t, aliceID, echoName)
+	held := e.openBoth(t, aliceID)
 	e.expect(t, bobID, "sudo curfew addresses --install", 1, "curfew login")
 	e.signIn(t, bobID)
 	e.up(t, bobID)
 	e.expect(t, rootID, "XDG_CONFIG_HOME=/root curfew addresses --install --yes --user user5002", 0)
 	must(t, errors.Join(e.echo(t, bobID, echoName), e.echo(t, bobID, echoIP), e.echo(t, aliceID, echoName)))
 
+	removed := e.openBoth(t, bobID)
 	e.expect(t, bobID, "sudo curfew addresses --remove", 0, "removed "+echoName)
+	expectResets(t, removed)
 	expectRefused()
-	must(t, echo(held))
+	must(t, errors.Join(echo(held[0]), echo(held[1])))
 }
 
 // killingNFT stands for an interruption right after the rules have changed.
@@ -513,7 +518,10 @@ func (e *estate) remove(t *testing.T) {
 		t.Error("a dry run has changed the hosts file")
 	}
 
+	open := e.openBoth(t, aliceID)
 	e.expect(t, aliceID, "curfew addresses --remove", 0)
+	expectResets(t, open)
+	harness.Eventually(t, "the agent to end its sides", e.hasConnections(t, 0))
 	e.expectNothingInstalled(t)
 
 	impatient := strings.Replace(mongoClient(t), "rs0", "rs0&serverSelectionTimeoutMS=200", 1)

@@ -30,6 +30,10 @@ func (sys System) Apply(uid uint32, p Plan) error {
 		return fmt.Errorf("lock %s: %w", lockPath, err)
 	}
 
+	before, err := sys.State()
+	if err != nil {
+		return err
+	}
 	next, err := sys.Check(uid, p)
 	if err != nil {
 		return err
@@ -39,9 +43,9 @@ func (sys System) Apply(uid uint32, p Plan) error {
 	}
 
 	if len(next.Installations) == 0 {
-		return sys.removeAll()
+		return sys.removeAll(before, next)
 	}
-	return sys.install(next)
+	return sys.install(before, next)
 }
 
 // dropOldNames leaves only the lines that are also in names. It fails early if the new ones cannot be written.
@@ -68,7 +72,7 @@ func (sys System) setNames(names map[string]netip.Addr) error {
 	return replaceFile(sys.path(hostsPath), hosts.with(names))
 }
 
-func (sys System) install(next State) error {
+func (sys System) install(before, next State) error {
 	encoded, err := json.MarshalIndent(next, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", statePath, err)
@@ -87,8 +91,17 @@ func (sys System) install(next State) error {
 		_ = os.Remove(dir) // only an empty one
 		return fmt.Errorf("load the rules: %w", err)
 	}
+	if err := sys.setRoutes(next); err != nil {
+		return err
+	}
+	if err := sys.disconnect(before, next); err != nil {
+		return err
+	}
 
 	if err := replaceFile(sys.path(rulesPath), rules); err != nil {
+		return err
+	}
+	if err := replaceFile(sys.path(routesPath), next.routes()); err != nil {
 		return err
 	}
 	if err := replaceFile(sys.path(statePath), string(encoded)+"\n"); err != nil {
@@ -101,18 +114,32 @@ func (sys System) install(next State) error {
 }
 
 // removeAll deletes the directory last, for HasLeftovers.
-func (sys System) removeAll() error {
+func (sys System) removeAll(before, empty State) error {
 	if err := sys.removeUnit(); err != nil {
 		return err
 	}
+	if err := sys.setRoutes(empty); err != nil {
+		return err
+	}
 
-	if nft := sys.find("nft"); nft != "" {
-		if err := sys.run(dropTable, nft, "-f", "-"); err != nil {
+	if sys.find("nft") != "" {
+		if err := sys.removeTable(before, empty); err != nil {
 			return fmt.Errorf("remove the rules: %w", err)
 		}
-	} else if state, _ := sys.State(); state.Probe.IsValid() && sys.loaded(state.Probe) { // Check has read it before
+	} else if before.Probe.IsValid() && sys.loaded(before.Probe) {
 		return errors.New("the rules stay until the next boot, because the program nft is missing")
 	}
 
 	return os.RemoveAll(sys.path(stateDir))
+}
+
+// removeTable first empties the table, so that a program which connects again after its reset is not redirected.
+func (sys System) removeTable(before, empty State) error {
+	if err := sys.run(empty.rules(), sys.find("nft"), "-f", "-"); err != nil {
+		return err
+	}
+	if err := sys.disconnect(before, empty); err != nil {
+		return err
+	}
+	return sys.run(dropTable, sys.find("nft"), "-f", "-")
 }

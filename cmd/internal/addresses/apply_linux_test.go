@@ -30,12 +30,14 @@ type fakeSystem struct {
 	failing  string   // the beginning of commands that fail
 	dns      map[string][]netip.Addr
 	offline  bool
+	routed   int // routing rules
 }
 
 func newFakeSystem(t *testing.T, hosts string) *fakeSystem {
 	f := &fakeSystem{t: t}
 	f.System = System{root: t.TempDir(), run: f.record,
-		loaded: func(probe netip.Addr) bool { return strings.Contains(f.rules, " "+probe.String()+" ") },
+		countRouted: func() int { return f.routed },
+		loaded:      func(probe netip.Addr) bool { return strings.Contains(f.rules, " "+probe.String()+" ") },
 		lookUp: func(_ context.Context, name string) ([]netip.Addr, error) {
 			if f.dns[name] == nil {
 				return nil, errors.New("no such host")
@@ -52,6 +54,7 @@ func newFakeSystem(t *testing.T, hosts string) *fakeSystem {
 	for _, name := range []string{"/usr/sbin/nft", "/usr/bin/systemctl", "/run/systemd/system/a", "/etc/systemd/system/a"} {
 		f.write(name, "")
 	}
+	f.write("/usr/sbin/ip", "")
 	f.write(hostsPath, hosts)
 	return f
 }
@@ -63,8 +66,11 @@ func (f *fakeSystem) record(input, program string, args ...string) error {
 		return errors.New("it has failed")
 	}
 
-	if input != "" {
+	switch filepath.Base(program) {
+	case "nft":
 		f.rules = input
+	case "ip":
+		f.routed += strings.Count(input, "rule add") - strings.Count(input, "rule delete")
 	}
 	return nil
 }
@@ -245,7 +251,7 @@ func TestBootUnit(t *testing.T) {
 
 	f.must(f.Apply(alice, Plan{}))
 	want := "[nft -f - systemctl enable --now " + unitName + " systemctl disable --now " + unitName +
-		" systemctl daemon-reload nft -f -]"
+		" systemctl daemon-reload nft -f - nft -f -]"
 	if got := fmt.Sprint(f.commands); got != want || f.BootCommand() != "" {
 		t.Errorf("got %s\nwant %s", got, want)
 	}
@@ -253,6 +259,23 @@ func TestBootUnit(t *testing.T) {
 	f.must(os.RemoveAll(f.path("/run/systemd")))
 	f.must(f.Apply(alice, planOf("gw:1", "db:1")))
 	if f.has(unitPath) || f.BootCommand() != "/usr/sbin/nft -f "+rulesPath {
+		t.Errorf("without systemd, the command is %q", f.BootCommand())
+	}
+}
+
+func TestRoutingRulesAreLoadedAtBoot(t *testing.T) {
+	const load = "/usr/sbin/ip -force -batch " + routesPath
+
+	f := newFakeSystem(t, "")
+	for range 2 {
+		f.must(f.Apply(alice, planOf("gw:1", "db:1", "10.0.0.1:2")))
+	}
+	if !strings.Contains(f.read(unitPath), "\nExecStart=-"+load+"\n") || f.routed != 1 {
+		t.Errorf("%d routing rules, and the unit is\n%s", f.routed, f.read(unitPath))
+	}
+
+	f.must(os.RemoveAll(f.path("/run/systemd")))
+	if !strings.HasSuffix(f.BootCommand(), " && "+load) {
 		t.Errorf("without systemd, the command is %q", f.BootCommand())
 	}
 }

@@ -8,3 +8,5 @@ import "errors"
 
 // Apply works only on Linux.
 func (sys System) Apply(uint32, Plan) error { return errors.ErrUnsupported }
+
+func countRoutingRules() int { return 0 }

@@ -33,7 +33,7 @@ func (s State) rules() string {
 					d.Addr(), d.Port(), in.UID, r.Port)
 				fmt.Fprintf(&postrouting,
 					"\t\tip daddr 127.0.0.1 tcp dport %d ct original ip daddr %s ct original proto-dst %d snat to %s\n",
-					r.Port, d.Addr(), d.Port(), hashInto(sourceRange, d.String()))
+					r.Port, d.Addr(), d.Port(), sourceFor(in.UID, d))
 			}
 		}
 	}
@@ -46,6 +46,11 @@ func (s State) rules() string {
 	return "# Written by curfew addresses --install.\n" + dropTable + "table ip curfew_addresses {\n" +
 		"\tchain output {\n\t\ttype nat hook output priority -110;\n" + output.String() + "\t}\n" +
 		"\tchain postrouting {\n\t\ttype nat hook postrouting priority 90;\n" + postrouting.String() + "\t}\n}\n"
+}
+
+// sourceFor returns the address from which a user's connections to a destination seem to come at the local port.
+func sourceFor(uid uint32, destination netip.AddrPort) netip.Addr {
+	return hashInto(sourceRange, fmt.Sprint(uid, destination))
 }
 
 // probeTimeout matters only if a firewall drops packets on loopback.
@@ -69,7 +74,8 @@ func rulesAreLoaded(probe netip.Addr) bool {
 	return true
 }
 
-// routeSource returns the source address that the kernel chooses for a destination. It sends no packet.
+// routeSource returns the source address that the kernel chooses for a destination without a routing rule, because
+// those match only TCP. It sends no packet.
 func routeSource(destination netip.AddrPort) (netip.Addr, error) {
 	conn, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(destination))
 	if err != nil {
@@ -79,16 +85,18 @@ func routeSource(destination netip.AddrPort) (netip.Addr, error) {
 	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr(), nil
 }
 
-// OriginalSource returns the address of the program's socket for a redirected connection. Seen is its remote address at
-// the local port, and destination is what the program has connected to.
-func OriginalSource(seen, destination netip.AddrPort) netip.AddrPort {
+// OriginalSources returns the addresses that the program's socket can have for a redirected connection, the usual one
+// first. Seen is its remote address at the local port, and destination is what the program has connected to.
+func OriginalSources(seen, destination netip.AddrPort) []netip.AddrPort {
 	if !sourceRange.Contains(seen.Addr().Unmap()) { // somebody else's rule
-		return seen
+		return []netip.AddrPort{seen}
 	}
 
-	source, err := routeSource(destination)
-	if err != nil {
-		return seen
+	sources := []netip.AddrPort{netip.AddrPortFrom(routedSource, seen.Port())}
+
+	// The routing rule can be gone, and that of a VPN can come first.
+	if other, err := routeSource(destination); err == nil && other != routedSource {
+		sources = append(sources, netip.AddrPortFrom(other, seen.Port()))
 	}
-	return netip.AddrPortFrom(source, seen.Port())
+	return sources
 }

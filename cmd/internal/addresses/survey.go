@@ -41,10 +41,12 @@ type survey struct {
 	state     State
 	hosts     hostsFile
 	hasRules  bool
+	hasRoutes bool
 	installed map[string]Redirect // by KnownAs
 	gateways  map[string][]string // their ports, by host
 
-	gatewayIPs map[uint16]map[netip.Addr]bool // see gatewaysAt
+	otherAgents map[string]string              // says where an address leads that the user has installed for another agent
+	gatewayIPs  map[uint16]map[netip.Addr]bool // see gatewaysAt
 }
 
 // Survey compares the addresses of an agent's services with those that a user has installed, and tests the rules.
@@ -88,15 +90,19 @@ func (sys System) Survey(ctx context.Context, uid uint32, c Catalog) (Report, er
 
 func (sys System) newSurvey(uid uint32, c Catalog) (*survey, error) {
 	s := &survey{System: sys, Catalog: c, installed: map[string]Redirect{}, gateways: map[string][]string{},
-		gatewayIPs: map[uint16]map[netip.Addr]bool{}}
+		otherAgents: map[string]string{}, gatewayIPs: map[uint16]map[netip.Addr]bool{}}
 	var err error
 	if s.state, err = sys.State(); err != nil {
 		return nil, err
 	}
 
-	for _, in := range s.state.Of(uid, c.Agent) {
+	for _, in := range s.state.Of(uid, "") {
 		for _, r := range in.Redirects {
-			s.installed[r.KnownAs] = r
+			if in.Agent == c.Agent {
+				s.installed[r.KnownAs] = r
+			} else {
+				s.otherAgents[r.KnownAs] = fmt.Sprintf("it leads to %s at %s; remove it there first", r.Service, in.Agent)
+			}
 		}
 	}
 	if len(s.installed)+len(c.Offers) == 0 {
@@ -111,6 +117,7 @@ func (sys System) newSurvey(uid uint32, c Catalog) (*survey, error) {
 	}
 
 	s.hasRules = len(s.installed) > 0 && sys.loaded(s.state.Probe)
+	s.hasRoutes = sys.countRouted() >= len(s.state.routingRules())
 	s.hosts, err = sys.hosts()
 	return s, err
 }
@@ -134,7 +141,7 @@ func groupOffers(offers []Redirect) map[string][]Redirect {
 func (s *survey) judgeOffers(ctx context.Context, claims []Redirect) Entry {
 	wanted, err := s.redirectFor(ctx, claims)
 	old, hasRule := s.installed[wanted.KnownAs]
-	entry := Entry{State: New}
+	entry := Entry{State: New, Problem: s.otherAgents[wanted.KnownAs]}
 	if hasRule {
 		entry = s.judgeRule(old)
 	}
@@ -192,9 +199,13 @@ func (s *survey) judgeRule(r Redirect) Entry {
 	case r.needsHostsLine() && s.hosts.own[name] != s.state.Names[name]:
 		entry.State = Lost
 		entry.Problem = "its line in " + hostsPath + " is gone"
+	case r.needsHostsLine() || s.hasRoutes: // it is on loopback
 	case slices.ContainsFunc(s.state.destinations(r), isUnrouted):
 		entry.State = Unrouted
-		entry.Problem = "this computer has no route to it, which a redirect needs"
+		entry.Problem = "this computer has no route to it, and its routing rule is missing"
+	default:
+		entry.State = Outdated
+		entry.Problem = "its routing rule is missing, so its connections would hang after a change of network"
 	}
 
 	entry.isLost = entry.State == Lost

@@ -55,6 +55,15 @@ func TestWhatCanBeInstalled(t *testing.T) {
 	}
 }
 
+func TestAddressOfAnotherAgentIsNamed(t *testing.T) {
+	f := newFakeSystem(t, "")
+	f.must(f.Apply(alice, planOf("staging:1", "db:1")))
+
+	if entry := f.survey(catalogOf("db:1")).Addresses[0]; !strings.Contains(entry.Problem, "at staging:1") {
+		t.Errorf("got %+v", entry)
+	}
+}
+
 func TestBadEntriesLeaveTheRestUsable(t *testing.T) {
 	f := newFakeSystem(t, "10.0.0.9 shop wiki\n")
 	c := catalogOf("db:1", "shop:443", "wiki:443", "wiki:22", "odd:1")
@@ -107,7 +116,12 @@ func TestSurveyFindsWhatHasChanged(t *testing.T) {
 		{func(_ *fakeSystem, c *Catalog) { *c = Catalog{Agent: c.Agent, Unknown: true} }, "installed installed", "", 0},
 		{func(f *fakeSystem, _ *Catalog) { f.rules = "" }, "lost lost", "db:1, gw:2 are lost", 0},
 		{func(f *fakeSystem, _ *Catalog) { f.write(hostsPath, "") }, "lost installed", "db:1 are lost", 0},
-		{func(f *fakeSystem, _ *Catalog) { f.offline = true }, "installed unrouted", "gw:2: this computer has no route", 0},
+		{func(f *fakeSystem, _ *Catalog) { f.offline = true }, "installed installed", "", 0},
+		{func(f *fakeSystem, _ *Catalog) { f.routed = 0 }, "installed outdated", "gw:2: its routing rule is missing", 0},
+		{func(f *fakeSystem, _ *Catalog) {
+			f.offline = true
+			f.routed = 0
+		}, "installed unrouted", "gw:2: this computer has no route", 0},
 		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].Port = 5 }, "outdated installed", "s0 has port 5 now", 0},
 		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].Port = 0 }, "unusable installed",
 			"another program can answer at port 20000, because s0 has no open port", 0},

@@ -23,10 +23,11 @@ import (
 const Supported = runtime.GOOS == "linux"
 
 const (
-	hostsPath = "/etc/hosts"
-	stateDir  = "/etc/curfew-addresses"
-	statePath = stateDir + "/addresses.json"
-	rulesPath = stateDir + "/rules.nft"
+	hostsPath  = "/etc/hosts"
+	stateDir   = "/etc/curfew-addresses"
+	statePath  = stateDir + "/addresses.json"
+	rulesPath  = stateDir + "/rules.nft"
+	routesPath = stateDir + "/routes"
 )
 
 // System is the computer whose files and rules are read or changed.
@@ -36,6 +37,8 @@ type System struct {
 	lookUp func(ctx context.Context, name string) ([]netip.Addr, error)
 	loaded func(probe netip.Addr) bool
 	source func(destination netip.AddrPort) (netip.Addr, error)
+
+	countRouted func() int // see countRoutingRules
 }
 
 // Local returns this computer.
@@ -43,7 +46,8 @@ func Local() System {
 	lookUp := func(ctx context.Context, name string) ([]netip.Addr, error) {
 		return net.DefaultResolver.LookupNetIP(ctx, "ip4", name)
 	}
-	return System{root: "/", run: runProgram, lookUp: lookUp, loaded: rulesAreLoaded, source: routeSource}
+	return System{root: "/", run: runProgram, lookUp: lookUp, loaded: rulesAreLoaded, source: routeSource,
+		countRouted: countRoutingRules}
 }
 
 func runProgram(input, program string, args ...string) error {
@@ -145,6 +149,11 @@ func (sys System) Check(uid uint32, p Plan) (State, error) {
 		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "the program nft is missing",
 			Hint: "install the package nftables; its service need not run"}
 	}
+	needsIP := Supported && len(next.routingRules())+sys.countRouted() > 0
+	if needsIP && sys.find("ip") == "" {
+		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "the program ip is missing",
+			Hint: "install the package iproute2, which some systems call iproute"}
+	}
 	return next, nil
 }
 
@@ -153,7 +162,21 @@ func (sys System) BootCommand() string {
 	if sys.hasSystemd() {
 		return ""
 	}
-	return sys.find("nft") + " -f " + rulesPath
+
+	command := sys.find("nft") + " -f " + rulesPath
+	if routes := sys.routesCommand(); routes != "" {
+		command += " && " + routes
+	}
+	return command
+}
+
+// routesCommand returns the command that loads the stored routing rules, or "" if there are none. It goes on after a
+// rule that exists already, but then exits with 1.
+func (sys System) routesCommand() string {
+	if info, err := os.Stat(sys.path(routesPath)); err != nil || info.Size() == 0 {
+		return ""
+	}
+	return sys.find("ip") + " -force -batch " + routesPath
 }
 
 // hasSystemd is sd_booted(3).

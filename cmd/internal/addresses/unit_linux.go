@@ -26,7 +26,7 @@ Type=oneshot
 RemainAfterExit=yes
 ExecStart=%[1]s -f %[2]s
 ExecReload=%[1]s -f %[2]s
-
+%[3]s
 [Install]
 WantedBy=multi-user.target nftables.service
 `
@@ -37,7 +37,13 @@ func (sys System) installUnit() error {
 		return nil
 	}
 
-	if err := replaceFile(sys.path(unitPath), fmt.Sprintf(unitText, sys.find("nft"), rulesPath)); err != nil {
+	var loadRoutes string
+	if command := sys.routesCommand(); command != "" {
+		loadRoutes = "ExecStart=-" + command + "\n" // the minus allows rules that exist already
+	}
+
+	unit := fmt.Sprintf(unitText, sys.find("nft"), rulesPath, loadRoutes)
+	if err := replaceFile(sys.path(unitPath), unit); err != nil {
 		return err
 	}
 	return sys.run("", sys.find("systemctl"), "enable", "--now", unitName)

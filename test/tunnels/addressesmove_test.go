@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tunnels
+
+import (
+	"errors"
+	"net"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
+)
+
+// These steps of TestRealAddresses change the network or the rules below open connections.
+
+// openBoth returns working connections to the name and to the IP address of the service echo.
+func (e *estate) openBoth(t *testing.T, uid int) []*net.TCPConn {
+	t.Helper()
+	conns := []*net.TCPConn{e.open(t, uid, echoName), e.open(t, uid, echoIP)}
+	must(t, errors.Join(echo(conns[0]), echo(conns[1])))
+	return conns
+}
+
+// expectResets fails the test unless programs that only wait learn of the end of their connections.
+func expectResets(t *testing.T, conns []*net.TCPConn) {
+	t.Helper()
+	for _, conn := range conns {
+		must(t, conn.SetDeadline(time.Now().Add(kit.Patience)))
+		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+			t.Fatalf("the program at %s reads %v, want a reset", conn.RemoteAddr(), err)
+		}
+	}
+}
+
+func (e *estate) changeNetwork(t *testing.T) {
+	open := e.openBoth(t, aliceID)
+	moveTo := func(host byte) {
+		e.line.LeaveNetwork(t)
+		e.line.JoinNetwork(t, host)
+	}
+
+	moveTo(2) // the same address, so it is a pause
+	must(t, errors.Join(echo(open[0]), echo(open[1])))
+
+	for _, host := range []byte{3, 2} { // shutOut knows only the first address
+		moveTo(host)
+		expectResets(t, open)
+		open = e.openBoth(t, aliceID)
+	}
+}
+
+func (e *estate) loseRoutingRules(t *testing.T) {
+	e.expect(t, rootID, "ip rule flush table 12764 && ip route flush table 12764", 0)
+	e.expect(t, aliceID, "curfew status", 0, echoIP+": its routing rule is missing", "curfew addresses --install")
+	must(t, e.echo(t, aliceID, echoIP))
+
+	e.expect(t, rootID, "ip -force -batch /etc/curfew-addresses/routes", 0) // as at boot
+	e.expectNoWarning(t)
+	if source := e.open(t, aliceID, echoIP).LocalAddr(); !source.(*net.TCPAddr).IP.IsLoopback() {
+		t.Errorf("the connection comes from %s", source)
+	}
+}
