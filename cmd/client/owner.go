@@ -29,22 +29,7 @@ func peerOf(local net.Conn) (result func() (peerSocket, error)) {
 		return func() (peerSocket, error) { return peerSocket{uid: uint32(os.Geteuid())}, nil }
 	}
 	defer releaseClosedSocket(tcp)
-
-	sources, destination := dialled(tcp)
-	var lookUps []func() (peerSocket, error)
-	for _, source := range sources {
-		lookUps = append(lookUps, socketOwner(source, destination))
-	}
-
-	return func() (peer peerSocket, err error) {
-		for _, lookUp := range lookUps {
-			peer, err = lookUp()
-			if err == nil {
-				break
-			}
-		}
-		return peer, err
-	}
+	return socketOwner(dialled(tcp))
 }
 
 // ownerCheck returns a function that fails unless a program of this user has made a connection to a private port. If

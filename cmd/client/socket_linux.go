@@ -4,6 +4,7 @@ package client
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -17,14 +18,22 @@ import (
 // ChecksOwner says whether local ports can keep other users out on this system.
 const ChecksOwner = true
 
-// socketOwner is peerOf for the TCP socket that is connected from one address to another.
-func socketOwner(from, to netip.AddrPort) (result func() (peerSocket, error)) {
-	peer, err := ownerByDiag(from, to)
-	return func() (peerSocket, error) {
-		if err != nil && !peer.closed {
-			peer.uid, err = ownerByProc(from, to) // slower, but some kernels and sandboxes lack sock_diag
+// socketOwner is peerOf for the TCP socket that is connected to an address, from the first of the sources that has one.
+func socketOwner(sources []netip.AddrPort, to netip.AddrPort) (result func() (peerSocket, error)) {
+	for _, from := range sources {
+		if peer, err := ownerByDiag(from, to); err == nil || peer.closed {
+			return func() (peerSocket, error) { return peer, err }
 		}
-		return peer, err
+	}
+
+	return func() (peerSocket, error) {
+		for _, from := range sources {
+			uid, err := ownerByProc(from, to) // slower, but some kernels and sandboxes lack sock_diag
+			if !errors.Is(err, errNoSocket) {
+				return peerSocket{uid: uid}, err
+			}
+		}
+		return peerSocket{}, errNoSocket
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // ChecksOwner says whether local ports can keep other users out on this system.
 const ChecksOwner = false
 
-func socketOwner(_, _ netip.AddrPort) func() (peerSocket, error) { return nil }
+func socketOwner([]netip.AddrPort, netip.AddrPort) func() (peerSocket, error) { return nil }
 
 func holdClosedSockets(net.Listener) {}
 

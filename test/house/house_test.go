@@ -263,7 +263,7 @@ var (
 // libraries lists the packages that may import a library, by the start of its path.
 var libraries = map[string][]string{
 	"github.com/cilium/ebpf":            {"bpf", "internal/bpffs", "internal/procmark"},
-	"github.com/vishvananda/":           {"bpf", "internal/reaper", "internal/network"},
+	"github.com/vishvananda/":           {"bpf", "internal/reaper", "internal/network", "cmd/internal/addresses"},
 	"github.com/hashicorp/memberlist":   {"gossip"},
 	"github.com/quic-go/":               {"gossip/mesh"},
 	"google.golang.org/protobuf/":       {"agent/replication", "agent/replication/wire"},

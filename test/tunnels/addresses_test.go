@@ -61,6 +61,7 @@ func TestRealAddresses(t *testing.T) {
 		{"OneSourcePortReachesAllAddresses", e.shareSourcePort},
 		{"EachUserHasOwnAddresses", e.keepUsersApart},
 		{"ChangeOfNetworkEndsConnections", e.changeNetwork},
+		{"DirectConnectionGoesOn", e.keepDirectConnection},
 		{"LostRoutingRulesAreNamed", e.loseRoutingRules},
 		{"HostsFileIsRestored", e.restoreHosts},
 		{"ClientsWorkUnchanged", e.useClients},

@@ -4,7 +4,9 @@ package tunnels
 
 import (
 	"errors"
+	"fmt"
 	"net"
+	"net/netip"
 	"syscall"
 	"testing"
 	"time"
@@ -50,10 +52,27 @@ func (e *estate) changeNetwork(t *testing.T) {
 	}
 }
 
+// keepDirectConnection installs an address at which a program has reached the real server, as in the office.
+func (e *estate) keepDirectConnection(t *testing.T) {
+	server := netip.MustParseAddrPort(startEcho(t))
+	direct := e.open(t, aliceID, server.String())
+	must(t, echo(direct))
+
+	plan := fmt.Sprintf(`{"agent": "office:1",
+		"redirects": [{"known_as": %q, "real_addresses": [%q], "service": "a", "local_port": 1}]}`, server, server.Addr())
+	e.expect(t, aliceID, "echo '"+plan+"' | sudo curfew addresses --apply", 0)
+	must(t, echo(direct))
+
+	e.expect(t, aliceID, "curfew addresses --remove --agent office:1", 0, "removed")
+	must(t, echo(direct))
+}
+
 func (e *estate) loseRoutingRules(t *testing.T) {
-	e.expect(t, rootID, "ip rule flush table 12764 && ip route flush table 12764", 0)
-	e.expect(t, aliceID, "curfew status", 0, echoIP+": its routing rule is missing", "curfew addresses --install")
-	must(t, e.echo(t, aliceID, echoIP))
+	for _, part := range []string{"route", "rule"} {
+		e.expect(t, rootID, "ip "+part+" flush table 12764", 0)
+		e.expect(t, aliceID, "curfew status", 0, echoIP+": its routing rule is missing", "curfew addresses --install")
+		must(t, e.echo(t, aliceID, echoIP))
+	}
 
 	e.expect(t, rootID, "ip -force -batch /etc/curfew-addresses/routes", 0) // as at boot
 	e.expectNoWarning(t)

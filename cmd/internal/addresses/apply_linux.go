@@ -101,7 +101,7 @@ func (sys System) install(before, next State) error {
 	if err := replaceFile(sys.path(rulesPath), rules); err != nil {
 		return err
 	}
-	if err := replaceFile(sys.path(routesPath), next.routes()); err != nil {
+	if err := replaceFile(sys.path(routesPath), routing{}.changeTo(next.routing())); err != nil {
 		return err
 	}
 	if err := replaceFile(sys.path(statePath), string(encoded)+"\n"); err != nil {

@@ -30,14 +30,19 @@ type fakeSystem struct {
 	failing  string   // the beginning of commands that fail
 	dns      map[string][]netip.Addr
 	offline  bool
-	routed   int // routing rules
+	routed   bool // the kernel has the routing of the stored state
 }
 
 func newFakeSystem(t *testing.T, hosts string) *fakeSystem {
 	f := &fakeSystem{t: t}
 	f.System = System{root: t.TempDir(), run: f.record,
-		countRouted: func() int { return f.routed },
-		loaded:      func(probe netip.Addr) bool { return strings.Contains(f.rules, " "+probe.String()+" ") },
+		routing: func() routing {
+			if state, _ := f.State(); f.routed {
+				return state.routing()
+			}
+			return routing{}
+		},
+		loaded: func(probe netip.Addr) bool { return strings.Contains(f.rules, " "+probe.String()+" ") },
 		lookUp: func(_ context.Context, name string) ([]netip.Addr, error) {
 			if f.dns[name] == nil {
 				return nil, errors.New("no such host")
@@ -70,7 +75,7 @@ func (f *fakeSystem) record(input, program string, args ...string) error {
 	case "nft":
 		f.rules = input
 	case "ip":
-		f.routed += strings.Count(input, "rule add") - strings.Count(input, "rule delete")
+		f.routed = true
 	}
 	return nil
 }
@@ -267,16 +272,33 @@ func TestRoutingRulesAreLoadedAtBoot(t *testing.T) {
 	const load = "/usr/sbin/ip -force -batch " + routesPath
 
 	f := newFakeSystem(t, "")
-	for range 2 {
-		f.must(f.Apply(alice, planOf("gw:1", "db:1", "10.0.0.1:2")))
-	}
-	if !strings.Contains(f.read(unitPath), "\nExecStart=-"+load+"\n") || f.routed != 1 {
-		t.Errorf("%d routing rules, and the unit is\n%s", f.routed, f.read(unitPath))
+	f.must(f.Apply(alice, planOf("gw:1", "db:1", "10.0.0.1:2")))
+	if !strings.Contains(f.read(unitPath), "\nExecStart=-"+load+"\n") {
+		t.Errorf("the unit is\n%s", f.read(unitPath))
 	}
 
 	f.must(os.RemoveAll(f.path("/run/systemd")))
 	if !strings.HasSuffix(f.BootCommand(), " && "+load) {
 		t.Errorf("without systemd, the command is %q", f.BootCommand())
+	}
+}
+
+func TestChangeTouchesOnlyItsOwnAddresses(t *testing.T) {
+	stateOf := func(addresses ...string) State {
+		return State{Installations: []Installation{{UID: alice, Plan: planOf("gw:1", addresses...)}}}
+	}
+	before := stateOf("10.0.0.1:1", "10.0.0.2:2")
+	next := stateOf("10.0.0.3:65535", "10.0.0.2:2")
+
+	script := before.routing().changeTo(next.routing())
+	if strings.Count(script, "\n") != 2 || strings.Count(script, " to 10.0.0.1 ") != 2 {
+		t.Errorf("the script is\n%s", script)
+	}
+
+	source := sourceFor(netip.MustParseAddrPort("10.0.0.1:1"))
+	want := fmt.Sprintf("[( dst %s and sport = :%d )]", source, before.Installations[0].Redirects[0].Port)
+	if got := fmt.Sprint(removedSockets(before, next)); got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

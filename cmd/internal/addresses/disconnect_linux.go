@@ -5,6 +5,7 @@ package addresses
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -19,8 +20,8 @@ func (sys System) disconnect(before, next State) error {
 		return nil
 	}
 
-	for sources := range slices.Chunk(removedSources(before, next), filterSize) {
-		filter := "dst " + strings.Join(sources, " or dst ") // the sockets of `curfew up`
+	for filters := range slices.Chunk(removedSockets(before, next), filterSize) {
+		filter := strings.Join(filters, " or ")
 		if err := sys.run("", sys.find("ss"), "--kill", "--tcp", "--numeric", filter); err != nil {
 			return fmt.Errorf("end the redirected connections: %w", err)
 		}
@@ -28,27 +29,33 @@ func (sys System) disconnect(before, next State) error {
 	return nil
 }
 
-// removedSources returns the addresses or networks from which the connections of removed redirects seem to come.
-func removedSources(before, next State) []string {
+// removedSockets returns filters of ss for the sockets that `curfew up` has accepted through removed redirects.
+func removedSockets(before, next State) []string {
 	if len(next.Installations) == 0 {
-		return []string{sourceRange.String()} // also after an interrupted installation, which has stored no state
+		return []string{"dst " + sourceRange.String()} // also after an interrupted installation, which has no state
 	}
 
-	removed := before.sources()
-	for kept := range next.sources() {
+	removed := before.socketFilters()
+	for kept := range next.socketFilters() {
 		delete(removed, kept)
 	}
-	return slices.Sorted(maps.Keys(removed))
+	return slices.Sorted(maps.Values(removed))
 }
 
-func (s State) sources() map[string]bool {
-	all := map[string]bool{}
+// userDestination identifies a redirect. Its connections go on if only its local port changes.
+type userDestination struct {
+	uid         uint32
+	destination netip.AddrPort
+}
+
+func (s State) socketFilters() map[userDestination]string {
+	filters := map[userDestination]string{}
 	for _, in := range s.Installations {
 		for _, r := range in.Redirects {
-			for _, destination := range s.destinations(r) {
-				all[sourceFor(in.UID, destination).String()] = true
+			for _, d := range s.destinations(r) {
+				filters[userDestination{in.UID, d}] = fmt.Sprintf("( dst %s and sport = :%d )", sourceFor(d), r.Port)
 			}
 		}
 	}
-	return all
+	return filters
 }

@@ -4,6 +4,7 @@ package addresses
 
 import (
 	"fmt"
+	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -21,44 +22,85 @@ const (
 // routedSource is the source address of connections that match a routing rule.
 var routedSource = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// routingRules returns the commands of `ip -batch` that add the routing rules. Names on loopback need none.
-func (s State) routingRules() (commands []string) {
+// routingRule sends a user's TCP packets from one source to one destination to routeTable.
+type routingRule struct {
+	uid         uint32
+	source      netip.Addr
+	destination netip.AddrPort
+}
+
+// routing is what the kernel has, or should have. The zero value is a computer without addresses.
+type routing struct {
+	rules    map[routingRule]bool
+	hasRoute bool // the only route of routeTable, which leads to loopback
+}
+
+// routingRules returns the rules for a user's redirect. A name on loopback needs none.
+func (r Redirect) routingRules(uid uint32) (rules []routingRule) {
+	port := r.address().Port
+	if port == math.MaxUint16 { // the kernel refuses a rule for this port
+		return nil
+	}
+
+	for _, ip := range r.Real {
+		// A socket has no source while it connects. One that was connected directly has another, and is left alone.
+		for _, source := range []netip.Addr{netip.IPv4Unspecified(), routedSource} {
+			rules = append(rules, routingRule{uid: uid, source: source, destination: netip.AddrPortFrom(ip, port)})
+		}
+	}
+	return rules
+}
+
+func (s State) routing() routing {
+	rules := map[routingRule]bool{}
 	for _, in := range s.Installations {
 		for _, r := range in.Redirects {
-			for _, ip := range r.Real {
-				match := fmt.Sprintf("iif lo to %s ipproto tcp dport %d uidrange %d-%[3]d", ip, r.address().Port, in.UID)
-
-				// systemd-networkd deletes other programs' rules, unless they have the protocol "kernel".
-				commands = append(commands,
-					fmt.Sprintf("rule add priority %d %s table %d protocol kernel\n", routePriority, match, routeTable))
+			for _, rule := range r.routingRules(in.UID) {
+				rules[rule] = true
 			}
+		}
+	}
+	return routing{rules: rules, hasRoute: len(rules) > 0}
+}
+
+// covers reports whether all these rules are in effect.
+func (r routing) covers(rules []routingRule) bool {
+	return !slices.ContainsFunc(rules, func(rule routingRule) bool { return !r.hasRoute || !r.rules[rule] })
+}
+
+// changeTo returns a script for `ip -batch`, or "" if nothing differs. It does not touch the rules that stay, because
+// programs use them meanwhile.
+func (r routing) changeTo(next routing) string {
+	script := r.commandsForRest("delete", next) + next.commandsForRest("add", r)
+
+	// The route comes last: a kernel without policy routing refuses the rules, but would put it into the main table.
+	route := fmt.Sprintf("default dev lo src %s table %d protocol kernel\n", routedSource, routeTable)
+	switch {
+	case next.hasRoute && !r.hasRoute:
+		script += "route add " + route
+	case r.hasRoute && !next.hasRoute:
+		script += "route delete " + route
+	}
+	return script
+}
+
+// commandsForRest returns a command for each rule that the other routing lacks.
+func (r routing) commandsForRest(verb string, other routing) string {
+	var commands []string
+	for rule := range r.rules {
+		if !other.rules[rule] {
+			commands = append(commands, rule.command(verb))
 		}
 	}
 
 	slices.Sort(commands)
-	return slices.Compact(commands) // two names of a service can have one IP address
+	return strings.Join(commands, "")
 }
 
-// routes returns the script of `ip -batch` for a computer without any of the routing rules.
-func (s State) routes() string {
-	rules := s.routingRules()
-	if len(rules) == 0 {
-		return ""
-	}
-	return strings.Join(rules, "") + routeCommand("replace")
-}
+func (r routingRule) command(verb string) string {
+	match := fmt.Sprintf("iif lo from %s/32 to %s ipproto tcp dport %d uidrange %d-%d",
+		r.source, r.destination.Addr(), r.destination.Port(), r.uid, r.uid)
 
-// dropRoutes returns a script that deletes this many routing rules, and their route. Old versions of `ip rule flush`
-// would delete those of the system, too.
-func dropRoutes(rules int) string {
-	if rules == 0 {
-		return ""
-	}
-
-	dropOne := fmt.Sprintf("rule delete priority %d table %d\n", routePriority, routeTable)
-	return routeCommand("replace") + routeCommand("delete") + strings.Repeat(dropOne, rules)
-}
-
-func routeCommand(verb string) string {
-	return fmt.Sprintf("route %s default dev lo src %s table %d protocol kernel\n", verb, routedSource, routeTable)
+	// systemd-networkd deletes other programs' rules, unless they have the protocol "kernel".
+	return fmt.Sprintf("rule %s priority %d %s table %d protocol kernel\n", verb, routePriority, match, routeTable)
 }

@@ -33,7 +33,7 @@ func (s State) rules() string {
 					d.Addr(), d.Port(), in.UID, r.Port)
 				fmt.Fprintf(&postrouting,
 					"\t\tip daddr 127.0.0.1 tcp dport %d ct original ip daddr %s ct original proto-dst %d snat to %s\n",
-					r.Port, d.Addr(), d.Port(), sourceFor(in.UID, d))
+					r.Port, d.Addr(), d.Port(), sourceFor(d))
 			}
 		}
 	}
@@ -48,9 +48,9 @@ func (s State) rules() string {
 		"\tchain postrouting {\n\t\ttype nat hook postrouting priority 90;\n" + postrouting.String() + "\t}\n}\n"
 }
 
-// sourceFor returns the address from which a user's connections to a destination seem to come at the local port.
-func sourceFor(uid uint32, destination netip.AddrPort) netip.Addr {
-	return hashInto(sourceRange, fmt.Sprint(uid, destination))
+// sourceFor returns the address from which connections to a destination seem to come at the local port.
+func sourceFor(destination netip.AddrPort) netip.Addr {
+	return hashInto(sourceRange, destination.String())
 }
 
 // probeTimeout matters only if a firewall drops packets on loopback.

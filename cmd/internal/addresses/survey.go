@@ -41,7 +41,8 @@ type survey struct {
 	state     State
 	hosts     hostsFile
 	hasRules  bool
-	hasRoutes bool
+	routed    routing
+	uid       uint32
 	installed map[string]Redirect // by KnownAs
 	gateways  map[string][]string // their ports, by host
 
@@ -89,7 +90,7 @@ func (sys System) Survey(ctx context.Context, uid uint32, c Catalog) (Report, er
 }
 
 func (sys System) newSurvey(uid uint32, c Catalog) (*survey, error) {
-	s := &survey{System: sys, Catalog: c, installed: map[string]Redirect{}, gateways: map[string][]string{},
+	s := &survey{System: sys, Catalog: c, uid: uid, installed: map[string]Redirect{}, gateways: map[string][]string{},
 		otherAgents: map[string]string{}, gatewayIPs: map[uint16]map[netip.Addr]bool{}}
 	var err error
 	if s.state, err = sys.State(); err != nil {
@@ -117,7 +118,7 @@ func (sys System) newSurvey(uid uint32, c Catalog) (*survey, error) {
 	}
 
 	s.hasRules = len(s.installed) > 0 && sys.loaded(s.state.Probe)
-	s.hasRoutes = sys.countRouted() >= len(s.state.routingRules())
+	s.routed = sys.routing()
 	s.hosts, err = sys.hosts()
 	return s, err
 }
@@ -199,13 +200,14 @@ func (s *survey) judgeRule(r Redirect) Entry {
 	case r.needsHostsLine() && s.hosts.own[name] != s.state.Names[name]:
 		entry.State = Lost
 		entry.Problem = "its line in " + hostsPath + " is gone"
-	case r.needsHostsLine() || s.hasRoutes: // it is on loopback
+	case s.routed.covers(r.routingRules(s.uid)): // it needs no network
 	case slices.ContainsFunc(s.state.destinations(r), isUnrouted):
 		entry.State = Unrouted
 		entry.Problem = "this computer has no route to it, and its routing rule is missing"
 	default:
 		entry.State = Outdated
-		entry.Problem = "its routing rule is missing, so its connections would hang after a change of network"
+		entry.Problem = "its routing rule is missing, so its connections would hang after a change of network; " +
+			"if you have just upgraded, restart curfew up before you install"
 	}
 
 	entry.isLost = entry.State == Lost

@@ -117,10 +117,10 @@ func TestSurveyFindsWhatHasChanged(t *testing.T) {
 		{func(f *fakeSystem, _ *Catalog) { f.rules = "" }, "lost lost", "db:1, gw:2 are lost", 0},
 		{func(f *fakeSystem, _ *Catalog) { f.write(hostsPath, "") }, "lost installed", "db:1 are lost", 0},
 		{func(f *fakeSystem, _ *Catalog) { f.offline = true }, "installed installed", "", 0},
-		{func(f *fakeSystem, _ *Catalog) { f.routed = 0 }, "installed outdated", "gw:2: its routing rule is missing", 0},
+		{func(f *fakeSystem, _ *Catalog) { f.routed = false }, "installed outdated", "gw:2: its routing rule is missing", 0},
 		{func(f *fakeSystem, _ *Catalog) {
 			f.offline = true
-			f.routed = 0
+			f.routed = false
 		}, "installed unrouted", "gw:2: this computer has no route", 0},
 		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].Port = 5 }, "outdated installed", "s0 has port 5 now", 0},
 		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].Port = 0 }, "unusable installed",

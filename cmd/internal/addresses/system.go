@@ -38,7 +38,7 @@ type System struct {
 	loaded func(probe netip.Addr) bool
 	source func(destination netip.AddrPort) (netip.Addr, error)
 
-	countRouted func() int // see countRoutingRules
+	routing func() routing
 }
 
 // Local returns this computer.
@@ -47,7 +47,7 @@ func Local() System {
 		return net.DefaultResolver.LookupNetIP(ctx, "ip4", name)
 	}
 	return System{root: "/", run: runProgram, lookUp: lookUp, loaded: rulesAreLoaded, source: routeSource,
-		countRouted: countRoutingRules}
+		routing: kernelRouting}
 }
 
 func runProgram(input, program string, args ...string) error {
@@ -122,7 +122,7 @@ func (sys System) HasLeftovers() bool {
 	}
 
 	hosts, _ := sys.hosts() // without the file, there are no lines
-	return sys.has(stateDir) || len(hosts.own) > 0
+	return sys.has(stateDir) || len(hosts.own) > 0 || len(sys.routing().rules) > 0
 }
 
 // Check returns the state that a user's plan would lead to, or the reason why it cannot be applied. It changes nothing.
@@ -149,7 +149,7 @@ func (sys System) Check(uid uint32, p Plan) (State, error) {
 		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "the program nft is missing",
 			Hint: "install the package nftables; its service need not run"}
 	}
-	needsIP := Supported && len(next.routingRules())+sys.countRouted() > 0
+	needsIP := Supported && len(next.routing().rules)+len(sys.routing().rules) > 0
 	if needsIP && sys.find("ip") == "" {
 		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "the program ip is missing",
 			Hint: "install the package iproute2, which some systems call iproute"}
