@@ -263,6 +263,8 @@ func (a *app) printManualSteps(report addresses.Report) error {
 type removeResult struct {
 	Addresses []addresses.Redirect `json:"addresses"`
 	Applied   bool                 `json:"applied"`
+
+	leftovers bool // see addresses.System.HasLeftovers
 }
 
 // removeAddresses needs neither a session nor the agent.
@@ -286,12 +288,12 @@ func (a *app) removeAddresses(ctx context.Context, owner localUser, f addressesF
 	if err != nil {
 		return err
 	}
-	result := removeResult{Addresses: []addresses.Redirect{}}
+	result := removeResult{Addresses: []addresses.Redirect{}, leftovers: system.HasLeftovers()}
 	for _, in := range state.Of(owner.uid, plan.Agent) {
 		result.Addresses = append(result.Addresses, in.Redirects...)
 	}
 
-	hasWork := len(result.Addresses) > 0 || system.HasLeftovers()
+	hasWork := len(result.Addresses) > 0 || result.leftovers
 	if hasWork && !f.dryRun {
 		if err := a.applyPlan(ctx, owner, plan); err != nil {
 			return err
@@ -315,7 +317,9 @@ func (a *app) printRemoved(r removeResult, owner localUser, before []addresses.I
 	for _, redirect := range r.Addresses {
 		fmt.Fprintln(&lines, verb, redirect.KnownAs)
 	}
-	if len(r.Addresses) == 0 {
+	if r.leftovers {
+		fmt.Fprintln(&lines, verb, "the rest of an earlier installation")
+	} else if len(r.Addresses) == 0 {
 		fmt.Fprintln(&lines, "there are no addresses to remove")
 		for _, in := range before {
 			agent := text.Clean(in.Agent)

@@ -61,6 +61,7 @@ func TestRealAddresses(t *testing.T) {
 		{"OneSourcePortReachesAllAddresses", e.shareSourcePort},
 		{"EachUserHasOwnAddresses", e.keepUsersApart},
 		{"ChangeOfNetworkEndsConnections", e.changeNetwork},
+		{"VPNCutsNothing", e.startVPN},
 		{"DirectConnectionGoesOn", e.keepDirectConnection},
 		{"LostRoutingRulesAreNamed", e.loseRoutingRules},
 		{"HostsFileIsRestored", e.restoreHosts},
@@ -124,7 +125,7 @@ func (e *estate) expectShown(t *testing.T, heading string) {
 func (e *estate) expectNothingInstalled(t *testing.T) {
 	t.Helper()
 	left := e.expect(t, rootID, "nft list ruleset; ls -A /etc | grep curfew-; "+
-		"{ ip rule; ip route show table all; } | grep 12764; true", 0)
+		"{ ip rule; ip route show table all; } | grep -e 12764 -e "+routedSource+"; true", 0)
 	if hosts := e.hosts(t); hosts != usualHosts || left != "" {
 		t.Fatalf("the hosts file is %q, and this is left: %s", hosts, left)
 	}
@@ -335,7 +336,7 @@ func (e *estate) restoreHosts(t *testing.T) {
 	e.expectNothingInstalled(t)
 
 	interrupt(install)
-	e.expect(t, aliceID, remove, 0)
+	e.expect(t, aliceID, remove, 0, "removed the rest of an earlier installation")
 	e.expectNothingInstalled(t)
 
 	// From here on, the file is a mount point, as in a container.

@@ -16,6 +16,9 @@ import (
 
 // These steps of TestRealAddresses change the network or the rules below open connections.
 
+// routedSource is the address from which programs connect to a redirected IP address.
+const routedSource = "240.127.64.1"
+
 // openBoth returns working connections to the name and to the IP address of the service echo.
 func (e *estate) openBoth(t *testing.T, uid int) []*net.TCPConn {
 	t.Helper()
@@ -52,6 +55,18 @@ func (e *estate) changeNetwork(t *testing.T) {
 	}
 }
 
+// startVPN adds a routing rule without a priority, as wg-quick does. It comes before all others.
+func (e *estate) startVPN(t *testing.T) {
+	open := e.open(t, aliceID, echoIP)
+	must(t, echo(open))
+
+	e.expect(t, rootID, "ip rule add table main", 0)
+	must(t, errors.Join(echo(open), e.echo(t, aliceID, echoIP)))
+
+	e.expect(t, rootID, "ip rule delete priority 4095", 0)
+	must(t, echo(open))
+}
+
 // keepDirectConnection installs an address at which a program has reached the real server, as in the office.
 func (e *estate) keepDirectConnection(t *testing.T) {
 	server := netip.MustParseAddrPort(startEcho(t))
@@ -74,9 +89,10 @@ func (e *estate) loseRoutingRules(t *testing.T) {
 		must(t, e.echo(t, aliceID, echoIP))
 	}
 
+	e.expect(t, rootID, "ip route delete local "+routedSource, 0)
 	e.expect(t, rootID, "ip -force -batch /etc/curfew-addresses/routes", 0) // as at boot
 	e.expectNoWarning(t)
-	if source := e.open(t, aliceID, echoIP).LocalAddr(); !source.(*net.TCPAddr).IP.IsLoopback() {
+	if source := e.open(t, aliceID, echoIP).LocalAddr(); source.(*net.TCPAddr).IP.String() != routedSource {
 		t.Errorf("the connection comes from %s", source)
 	}
 }

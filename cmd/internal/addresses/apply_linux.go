@@ -91,11 +91,8 @@ func (sys System) install(before, next State) error {
 		_ = os.Remove(dir) // only an empty one
 		return fmt.Errorf("load the rules: %w", err)
 	}
-	if err := sys.setRoutes(next); err != nil {
-		return err
-	}
-	if err := sys.disconnect(before, next); err != nil {
-		return err
+	if err := sys.reroute(before, next); err != nil {
+		return fmt.Errorf("%w; to undo what is installed, run: curfew addresses --remove", err)
 	}
 
 	if err := replaceFile(sys.path(rulesPath), rules); err != nil {
@@ -113,12 +110,24 @@ func (sys System) install(before, next State) error {
 	return sys.setNames(next.Names)
 }
 
+// reroute changes the routing, and ends the connections of removed redirects.
+func (sys System) reroute(before, next State) error {
+	// The resets must still reach the programs' source address.
+	meanwhile := next.routing()
+	meanwhile.hasSource = meanwhile.hasSource || sys.routing().hasSource
+	if err := sys.setRouting(meanwhile); err != nil {
+		return err
+	}
+
+	if err := sys.disconnect(before, next); err != nil {
+		return err
+	}
+	return sys.setRouting(next.routing())
+}
+
 // removeAll deletes the directory last, for HasLeftovers.
 func (sys System) removeAll(before, empty State) error {
 	if err := sys.removeUnit(); err != nil {
-		return err
-	}
-	if err := sys.setRoutes(empty); err != nil {
 		return err
 	}
 
@@ -128,6 +137,8 @@ func (sys System) removeAll(before, empty State) error {
 		}
 	} else if before.Probe.IsValid() && sys.loaded(before.Probe) {
 		return errors.New("the rules stay until the next boot, because the program nft is missing")
+	} else if err := sys.reroute(before, empty); err != nil {
+		return err
 	}
 
 	return os.RemoveAll(sys.path(stateDir))
@@ -138,7 +149,7 @@ func (sys System) removeTable(before, empty State) error {
 	if err := sys.run(empty.rules(), sys.find("nft"), "-f", "-"); err != nil {
 		return err
 	}
-	if err := sys.disconnect(before, empty); err != nil {
+	if err := sys.reroute(before, empty); err != nil {
 		return err
 	}
 	return sys.run(dropTable, sys.find("nft"), "-f", "-")

@@ -7,13 +7,18 @@ import (
 	"net/netip"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 )
 
 // kernelRouting returns what the kernel has. It needs no privileges. What cannot be read counts as missing, as on a
 // kernel without policy routing.
 func kernelRouting() routing {
-	routes, _ := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: routeTable}, netlink.RT_FILTER_TABLE)
-	found := routing{rules: map[routingRule]bool{}, hasRoute: len(routes) > 0}
+	source := netlink.NewIPNet(routedSource.AsSlice())
+	found := routing{
+		rules:     map[routingRule]bool{},
+		hasRoute:  hasRoute(&netlink.Route{Table: routeTable}, 0),
+		hasSource: hasRoute(&netlink.Route{Table: unix.RT_TABLE_LOCAL, Dst: source}, netlink.RT_FILTER_DST),
+	}
 
 	rules, _ := netlink.RuleListFiltered(netlink.FAMILY_V4, &netlink.Rule{Table: routeTable}, netlink.RT_FILTER_TABLE)
 	for _, r := range rules {
@@ -30,9 +35,14 @@ func kernelRouting() routing {
 	return found
 }
 
-// setRoutes replaces the routing rules with those of a state.
-func (sys System) setRoutes(next State) error {
-	script := sys.routing().changeTo(next.routing())
+// hasRoute reports whether a table has a route that is equal in these further fields.
+func hasRoute(like *netlink.Route, fields uint64) bool {
+	routes, _ := netlink.RouteListFiltered(netlink.FAMILY_V4, like, netlink.RT_FILTER_TABLE|fields)
+	return len(routes) > 0
+}
+
+func (sys System) setRouting(next routing) error {
+	script := sys.routing().changeTo(next)
 	if script == "" {
 		return nil
 	}

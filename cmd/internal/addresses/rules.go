@@ -92,10 +92,13 @@ func OriginalSources(seen, destination netip.AddrPort) []netip.AddrPort {
 		return []netip.AddrPort{seen}
 	}
 
-	sources := []netip.AddrPort{netip.AddrPortFrom(routedSource, seen.Port())}
+	var sources []netip.AddrPort
+	if !destination.Addr().IsLoopback() {
+		sources = append(sources, netip.AddrPortFrom(routedSource, seen.Port()))
+	}
 
-	// The routing rule can be gone, and that of a VPN can come first.
-	if other, err := routeSource(destination); err == nil && other != routedSource {
+	// A name has no routing rule. That of an IP address can be gone, or a VPN can have put its own first.
+	if other, err := routeSource(destination); err == nil {
 		sources = append(sources, netip.AddrPortFrom(other, seen.Port()))
 	}
 	return sources

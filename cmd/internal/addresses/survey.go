@@ -203,8 +203,8 @@ func (s *survey) judgeRule(r Redirect) Entry {
 	case s.routed.covers(r.routingRules(s.uid)): // it needs no network
 	case slices.ContainsFunc(s.state.destinations(r), isUnrouted):
 		entry.State = Unrouted
-		entry.Problem = "this computer has no route to it, and its routing rule is missing"
-	default:
+		entry.Problem = "this computer has no route to it, which a redirect needs"
+	case len(r.routingRules(s.uid)) > 0:
 		entry.State = Outdated
 		entry.Problem = "its routing rule is missing, so its connections would hang after a change of network; " +
 			"if you have just upgraded, restart curfew up before you install"

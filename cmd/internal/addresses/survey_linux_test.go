@@ -55,6 +55,19 @@ func TestWhatCanBeInstalled(t *testing.T) {
 	}
 }
 
+func TestHighestPortNeedsARoute(t *testing.T) {
+	f := newFakeSystem(t, "")
+	c := catalogOf("10.0.0.1:65535", "10.0.0.1:1")
+	f.must(f.Apply(alice, f.survey(c).Plan()))
+
+	for offline, want := range map[bool]Condition{false: Installed, true: Unrouted} {
+		f.offline = offline
+		if got := f.survey(c).Addresses[0]; got.State != want {
+			t.Errorf("offline %t: got %+v", offline, got)
+		}
+	}
+}
+
 func TestAddressOfAnotherAgentIsNamed(t *testing.T) {
 	f := newFakeSystem(t, "")
 	f.must(f.Apply(alice, planOf("staging:1", "db:1")))

@@ -122,7 +122,7 @@ func (sys System) HasLeftovers() bool {
 	}
 
 	hosts, _ := sys.hosts() // without the file, there are no lines
-	return sys.has(stateDir) || len(hosts.own) > 0 || len(sys.routing().rules) > 0
+	return sys.has(stateDir) || len(hosts.own) > 0 || !sys.routing().isEmpty()
 }
 
 // Check returns the state that a user's plan would lead to, or the reason why it cannot be applied. It changes nothing.
@@ -149,8 +149,8 @@ func (sys System) Check(uid uint32, p Plan) (State, error) {
 		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "the program nft is missing",
 			Hint: "install the package nftables; its service need not run"}
 	}
-	needsIP := Supported && len(next.routing().rules)+len(sys.routing().rules) > 0
-	if needsIP && sys.find("ip") == "" {
+	needsIP := !next.routing().isEmpty() || !sys.routing().isEmpty()
+	if Supported && needsIP && sys.find("ip") == "" {
 		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "the program ip is missing",
 			Hint: "install the package iproute2, which some systems call iproute"}
 	}
