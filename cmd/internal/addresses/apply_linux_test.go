@@ -255,7 +255,7 @@ func TestBootUnit(t *testing.T) {
 	}
 
 	f.must(f.Apply(alice, Plan{}))
-	want := "[nft -f - systemctl enable --now " + unitName + " systemctl disable --now " + unitName +
+	want := "[nft -f - systemctl enable " + unitName + " systemctl disable --now " + unitName +
 		" systemctl daemon-reload nft -f - nft -f -]"
 	if got := fmt.Sprint(f.commands); got != want || f.BootCommand() != "" {
 		t.Errorf("got %s\nwant %s", got, want)
@@ -265,6 +265,23 @@ func TestBootUnit(t *testing.T) {
 	f.must(f.Apply(alice, planOf("gw:1", "db:1")))
 	if f.has(unitPath) || f.BootCommand() != "/usr/sbin/nft -f "+rulesPath {
 		t.Errorf("without systemd, the command is %q", f.BootCommand())
+	}
+}
+
+func TestTableFollowsEachFlushOfTheFirewall(t *testing.T) {
+	f := newFakeSystem(t, "")
+	f.must(f.Apply(alice, planOf("gw:1", "db:1")))
+	for _, step := range []string{"ExecStartPost", "ExecReload", "ExecStopPost"} {
+		if text := f.read(dropInPath); !strings.Contains(text, "\n"+step+"=-/usr/sbin/nft -f "+rulesPath+"\n") {
+			t.Errorf("%s is missing in\n%s", step, text)
+		}
+	}
+
+	const foreign = dropInDir + "/override.conf"
+	f.write(foreign, "")
+	f.must(f.Apply(alice, Plan{}))
+	if f.has(dropInPath) || !f.has(foreign) {
+		t.Errorf("our drop-in is left: %t; that of the operator: %t", f.has(dropInPath), f.has(foreign))
 	}
 }
 

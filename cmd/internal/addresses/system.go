@@ -163,12 +163,15 @@ func (sys System) BootCommand() string {
 		return ""
 	}
 
-	command := sys.find("nft") + " -f " + rulesPath
+	command := sys.rulesCommand()
 	if routes := sys.routesCommand(); routes != "" {
 		command += " && " + routes
 	}
 	return command
 }
+
+// rulesCommand returns the command that loads the stored nftables table.
+func (sys System) rulesCommand() string { return sys.find("nft") + " -f " + rulesPath }
 
 // routesCommand returns the command that loads the stored routing rules, or "" if there are none. It goes on after a
 // rule that exists already, but then exits with 1.

@@ -8,27 +8,35 @@ import (
 )
 
 const (
-	unitName = "curfew-addresses.service"
-	unitPath = "/etc/systemd/system/" + unitName
+	unitName   = "curfew-addresses.service"
+	unitPath   = "/etc/systemd/system/" + unitName
+	dropInDir  = "/etc/systemd/system/nftables.service.d"
+	dropInPath = dropInDir + "/curfew-addresses.conf"
 )
 
-// unitText runs nft and not curfew, which may be in a directory that its user can write. The usual nftables.conf
-// flushes all rules, so the unit follows each start and reload of that service.
+// unitText runs nft and not curfew, which may be in a directory that its user can write.
 const unitText = `# Written by curfew addresses --install.
 [Unit]
 Description=Redirects to the local ports of Curfew
 After=nftables.service
-PartOf=nftables.service
-ReloadPropagatedFrom=nftables.service
 
 [Service]
 Type=oneshot
 RemainAfterExit=yes
-ExecStart=%[1]s -f %[2]s
-ExecReload=%[1]s -f %[2]s
-%[3]s
+ExecStart=%[1]s
+ExecReload=%[1]s
+%[2]s
 [Install]
-WantedBy=multi-user.target nftables.service
+WantedBy=multi-user.target
+`
+
+// dropInText loads the table again whenever nftables.service has flushed all rules. With the minus, a failure does not
+// affect the firewall.
+const dropInText = `# Written by curfew addresses --install.
+[Service]
+ExecStartPost=-%[1]s
+ExecReload=-%[1]s
+ExecStopPost=-%[1]s
 `
 
 // installUnit makes systemd load the rules at boot. Without systemd, it does nothing: see BootCommand.
@@ -41,18 +49,30 @@ func (sys System) installUnit() error {
 	if command := sys.routesCommand(); command != "" {
 		loadRoutes = "ExecStart=-" + command + "\n" // the minus allows rules that exist already
 	}
-
-	unit := fmt.Sprintf(unitText, sys.find("nft"), rulesPath, loadRoutes)
-	if err := replaceFile(sys.path(unitPath), unit); err != nil {
+	if err := replaceFile(sys.path(unitPath), fmt.Sprintf(unitText, sys.rulesCommand(), loadRoutes)); err != nil {
 		return err
 	}
-	return sys.run("", sys.find("systemctl"), "enable", "--now", unitName)
+
+	if err := sys.makeReadableDir(dropInDir); err != nil {
+		return err
+	}
+	if err := replaceFile(sys.path(dropInPath), fmt.Sprintf(dropInText, sys.rulesCommand())); err != nil {
+		return err
+	}
+
+	return sys.run("", sys.find("systemctl"), "enable", unitName) // it also reads the drop-in
 }
 
 func (sys System) removeUnit() error {
 	if !sys.has(unitPath) {
 		return nil
 	}
+
+	if err := os.RemoveAll(sys.path(dropInPath)); err != nil {
+		return err
+	}
+	_ = os.Remove(sys.path(dropInDir)) // only an empty one
+
 	if !sys.hasSystemd() {
 		return os.Remove(sys.path(unitPath))
 	}
