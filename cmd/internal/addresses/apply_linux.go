@@ -78,13 +78,17 @@ func (sys System) install(before, next State) error {
 		return fmt.Errorf("encode %s: %w", statePath, err)
 	}
 
-	if err := sys.makeReadableDir(stateDir); err != nil { // first, for HasLeftovers
+	dir := sys.path(stateDir) // first, for HasLeftovers
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if err := os.Chmod(dir, 0o755); err != nil { // whatever the umask is
 		return err
 	}
 
 	rules := next.rules()
 	if err := sys.run(rules, sys.find("nft"), "-f", "-"); err != nil {
-		_ = os.Remove(sys.path(stateDir)) // only an empty one
+		_ = os.Remove(dir) // only an empty one
 		return fmt.Errorf("load the rules: %w", err)
 	}
 	if err := sys.reroute(before, next); err != nil {
@@ -104,14 +108,6 @@ func (sys System) install(before, next State) error {
 		return err
 	}
 	return sys.setNames(next.Names)
-}
-
-// makeReadableDir makes a directory that all users can read, whatever the umask is.
-func (sys System) makeReadableDir(name string) error {
-	if err := os.MkdirAll(sys.path(name), 0o755); err != nil {
-		return err
-	}
-	return os.Chmod(sys.path(name), 0o755)
 }
 
 // reroute changes the routing, and ends the connections of removed redirects.

@@ -24,7 +24,6 @@ After=nftables.service
 Type=oneshot
 RemainAfterExit=yes
 ExecStart=%[1]s
-ExecReload=%[1]s
 %[2]s
 [Install]
 WantedBy=multi-user.target
@@ -53,7 +52,7 @@ func (sys System) installUnit() error {
 		return err
 	}
 
-	if err := sys.makeReadableDir(dropInDir); err != nil {
+	if err := os.MkdirAll(sys.path(dropInDir), 0o755); err != nil {
 		return err
 	}
 	if err := replaceFile(sys.path(dropInPath), fmt.Sprintf(dropInText, sys.rulesCommand())); err != nil {
@@ -64,15 +63,14 @@ func (sys System) installUnit() error {
 }
 
 func (sys System) removeUnit() error {
-	if !sys.has(unitPath) {
-		return nil
-	}
-
 	if err := os.RemoveAll(sys.path(dropInPath)); err != nil {
 		return err
 	}
 	_ = os.Remove(sys.path(dropInDir)) // only an empty one
 
+	if !sys.has(unitPath) {
+		return nil
+	}
 	if !sys.hasSystemd() {
 		return os.Remove(sys.path(unitPath))
 	}
