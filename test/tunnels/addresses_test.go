@@ -61,7 +61,7 @@ func TestRealAddresses(t *testing.T) {
 		{"OneSourcePortReachesAllAddresses", e.shareSourcePort},
 		{"EachUserHasOwnAddresses", e.keepUsersApart},
 		{"ChangeOfNetworkEndsConnections", e.changeNetwork},
-		{"VPNCutsNothing", e.startVPN},
+		{"EarlierRoutingRuleCutsNothing", e.addEarlierRule},
 		{"DirectConnectionGoesOn", e.keepDirectConnection},
 		{"LostRoutingRulesAreNamed", e.loseRoutingRules},
 		{"HostsFileIsRestored", e.restoreHosts},

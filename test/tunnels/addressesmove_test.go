@@ -55,8 +55,9 @@ func (e *estate) changeNetwork(t *testing.T) {
 	}
 }
 
-// startVPN adds a routing rule without a priority, as wg-quick does. It comes before all others.
-func (e *estate) startVPN(t *testing.T) {
+// addEarlierRule adds a routing rule without a priority, as some VPNs do, so it comes before ours. It leaves out the
+// firewall rules of wg-quick, which block new connections.
+func (e *estate) addEarlierRule(t *testing.T) {
 	open := e.open(t, aliceID, echoIP)
 	must(t, echo(open))
 

@@ -285,6 +285,17 @@ func TestTableFollowsEachFlushOfTheFirewall(t *testing.T) {
 	}
 }
 
+func TestDropInIsRemovedWithoutItsUnit(t *testing.T) {
+	f := newFakeSystem(t, "")
+	f.must(f.Apply(alice, planOf("gw:1", "db:1")))
+	f.must(os.Remove(f.path(unitPath)))
+
+	f.must(f.Apply(alice, Plan{}))
+	if f.has(dropInDir) {
+		t.Errorf("%s is left", dropInDir)
+	}
+}
+
 func TestRoutingRulesAreLoadedAtBoot(t *testing.T) {
 	const load = "/usr/sbin/ip -force -batch " + routesPath
 
