@@ -15,7 +15,7 @@ import (
 // the connection's end. So a routing rule gives each such connection a source that never changes.
 
 const (
-	routeTable    = 12764 // after ownRange
+	routeTable    = 12764 // the digits of 127.64.0.0/10; any unused number would do
 	routePriority = 4096  // before the main table, and the rules of most VPNs
 )
 

@@ -35,7 +35,7 @@ func kernelRouting() routing {
 	return found
 }
 
-// hasRoute reports whether a table has a route that is equal in these further fields.
+// hasRoute reports whether a route matches like in its table, and in the fields that a mask of RT_FILTER flags names.
 func hasRoute(like *netlink.Route, fields uint64) bool {
 	routes, _ := netlink.RouteListFiltered(netlink.FAMILY_V4, like, netlink.RT_FILTER_TABLE|fields)
 	return len(routes) > 0
