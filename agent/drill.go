@@ -5,7 +5,6 @@
 package agent
 
 import (
-	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -49,10 +48,7 @@ func (p *proxyProcess) newLeader() *drill.Leader {
 	return drill.NewLeader(drill.Config{
 		Node: p.initial.Name, State: p.initial.State, Table: p.table, Clock: p.clock, Log: p.log,
 		Participant: p.participant, Orders: p.orders,
-		Ask: func(ctx context.Context, question []byte, which func(node string) bool,
-			use func(node string, answer []byte) error) (silent, outdated []string) {
-			return p.cluster.AskTopic(ctx, topicDrill, question, which, use)
-		},
+		ID: p.fleet.selfID, Ask: p.cluster.ByID().AskTopic(string(topicDrill)),
 		Record: p.audit.Drilled, Newest: p.lastDrill, Publish: p.fleet.publishDrill,
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/internal/health"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servermark"
@@ -61,6 +62,8 @@ func (f *fleet) self() catalog.Member {
 	o.Fingerprint, o.Draining = api.FingerprintOf(f.certs.gateway.Chain()...), f.draining.current() != nil
 	return catalog.Member{ID: f.certs.node.ID(), Name: f.initial.Name, Reachable: true, Offer: &o}
 }
+
+func (f *fleet) selfID() roster.ID { return roster.ID(f.certs.node.ID()) }
 
 // encodeOffer is cluster.Config.Offer.
 func (f *fleet) encodeOffer() []byte {

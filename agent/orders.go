@@ -13,23 +13,26 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // setUpOrders makes the part that carries out kills and all other orders.
 func (p *proxyProcess) setUpOrders() {
 	view := &control.TableView{Table: p.table, Clock: p.clock}
+	members := p.cluster.ByID()
 	c := order.Config{
 		Table: p.table, Clock: p.clock, Terminator: p.terminator, Describe: view.Connection,
 		Recorder: p.audit, RecordRemoval: p.audit.Removed, Count: p.metrics.Order,
 
 		Node: p.initial.Name, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
-		Ask: p.cluster.AskAboutOrder, OfStopped: p.cluster.Leftovers, RemovedMayServe: p.cluster.RemovedMayServe,
-		OfRemoved:    func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
-		ServedBy:     func(node string) []string { return p.fleet.Get().ServedBy(node) },
-		HasDatabases: func(node string) bool { return p.fleet.Get().HasDatabases(node) },
-		Logins:       p.logins,
-		Tracking:     func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
+		ID: p.fleet.selfID, Ask: members.AskAboutOrder, OfStopped: members.Leftovers,
+		RemovedMayServe: p.cluster.RemovedMayServe,
+		OfRemoved:       func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
+		ServedBy:        func(node string) []string { return p.fleet.Get().ServedBy(node) },
+		HasDatabases:    func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
+		Logins:          p.logins,
+		Tracking:        func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
 		HasConnector: func(name string) bool {
 			_, known := p.hub.Labels(name)
 			return known

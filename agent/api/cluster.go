@@ -146,6 +146,9 @@ type KilledNode struct {
 
 	// Processes counts what people had started through SSH on this node's host.
 	Processes ProcessCounts `json:"processes,omitzero"`
+
+	// ID is NodeInfo.ID. Several members can have the same name.
+	ID string `json:"id,omitempty"`
 }
 
 // Settled reports whether the node has acknowledged an order, or will learn of it before it serves.

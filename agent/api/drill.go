@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/nodelabel"
 )
 
 // DrillResult is the result of a drill: a kill and a deadline, each with a stream through every node.
@@ -34,6 +36,8 @@ type DrilledNode struct {
 	// Kill and Deadline are nil if the node has not reported on that stream.
 	Kill     *DrilledStream `json:"kill,omitempty"`
 	Deadline *DrilledStream `json:"deadline,omitempty"`
+
+	ID string `json:"id,omitempty"` // as in KilledNode
 }
 
 // DrilledStream says how a stream of a drill has ended. Times count from the start of the kill, or from the deadline.
@@ -69,14 +73,21 @@ type LastDrill struct {
 // JudgeDrill returns the verdict on a drill. Kill is the verdict on its kill. A node whose state is DrillPassed
 // gets DrillFailed if there is a problem with it.
 func JudgeDrill(nodes []DrilledNode, kill Verdict) Verdict {
+	labels := nodelabel.All(nodes, func(n DrilledNode) (name, id string) { return n.Name, n.ID })
+
 	var problems []OrderProblem
-	for _, node := range nodes {
-		problems = append(problems, node.judge()...)
+	for i, node := range nodes {
+		node.Name = labels[i] // for the texts
+		found := node.judge()
+		attribute(found, nodes[i].Name, node.ID)
+		problems = append(problems, found...)
 	}
 
 	// A real kill would have these problems too. Its warnings about a person's statements and processes do not apply.
 	for _, p := range kill.Problems {
-		isKnown := slices.ContainsFunc(problems, func(q OrderProblem) bool { return q.Kind == p.Kind && q.Node == p.Node })
+		isKnown := slices.ContainsFunc(problems, func(q OrderProblem) bool {
+			return q.Kind == p.Kind && q.Node == p.Node && q.NodeID == p.NodeID
+		})
 		if !isKnown && (kill.failsFor(p) || p.Kind == ProblemRemovedNode) {
 			problems = append(problems, p)
 		}
@@ -91,7 +102,7 @@ func JudgeDrill(nodes []DrilledNode, kill Verdict) Verdict {
 		verdict.Over = false
 
 		for i, node := range nodes {
-			if node.Name == p.Node && node.State == DrillPassed {
+			if node.Name == p.Node && node.ID == p.NodeID && node.State == DrillPassed {
 				nodes[i].State = DrillFailed
 			}
 		}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/nodelabel"
 )
 
 // Verdict says whether an order has taken access away. An order is a kill, a lock, a webhook, a deactivation, a
@@ -23,13 +25,29 @@ type OrderProblem struct {
 	Node string      `json:"node,omitempty"` // empty for the node that took the order, if it is not listed by name
 	Text string      `json:"text"`           // for people; it names the node
 	Hint string      `json:"hint,omitempty"` // what to do
+
+	NodeID string `json:"node_id,omitempty"` // KilledNode.ID
+}
+
+// attribute notes which node the problems are about.
+func attribute(problems []OrderProblem, name, id string) {
+	for i := range problems {
+		problems[i].Node = name
+		problems[i].NodeID = id
+	}
 }
 
 // Judge returns the verdict on the result of an order. No other code decides whether an order has succeeded.
 // The request only shapes the hints.
 func Judge(req KillRequest, res KillResult) Verdict {
+	nodes := res.everyNode()
+	labels := nodelabel.All(nodes, func(n KilledNode) (name, id string) { return n.Name, n.ID })
+
 	var problems []OrderProblem
-	for i, node := range res.everyNode() {
+	for i, node := range nodes {
+		first := len(problems)
+		node.Name = labels[i] // for the texts
+
 		problems = append(problems, judgeLeftovers(node)...)
 		problems = append(problems, judgeProcesses(node)...)
 		problems = append(problems, judgeRelease(node, res.Lock != nil)...)
@@ -38,6 +56,7 @@ func Judge(req KillRequest, res KillResult) Verdict {
 		} else {
 			problems = append(problems, judgeAnswer(req, node)...)
 		}
+		attribute(problems[first:], nodes[i].Name, node.ID)
 	}
 
 	inDoubt := func(p OrderProblem) bool { return p.Kind.rule().effect != warns }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/gossip"
 )
 
@@ -29,43 +30,72 @@ func (n *Node) AskAboutOrder(ctx context.Context, question []byte, which func(no
 
 var errDown = errors.New("the node is down")
 
-// askEach leaves out stopped members, which have no connections.
+// ByID gives the agent's own packages the members by their IDs. It also works for a nil Node.
+func (n *Node) ByID() roster.Cluster {
+	asker := func(what byte, prefix string) roster.Ask {
+		return func(ctx context.Context, question []byte, which func(roster.Member) bool,
+			use func(roster.Member, []byte) error) (silent, outdated []roster.Member) {
+			return n.askMembers(ctx, what, append([]byte(prefix), question...), which, use)
+		}
+	}
+
+	return roster.Cluster{
+		AskAboutOrder: asker(askOrder, ""),
+		AskTopic:      func(topic string) roster.Ask { return asker(askTopic, topic+"\n") },
+		Leftovers:     n.leftoversByMember,
+	}
+}
+
+func (n *Node) memberOf(id string) roster.Member {
+	return roster.Member{ID: roster.ID(id), Name: n.nameOf(id)}
+}
+
+// askEach is askMembers for callers that only show the names.
 func (n *Node) askEach(ctx context.Context, what byte, body []byte, which func(node string) bool,
 	use func(node string, answer []byte) error) (silent, outdated []string) {
+	silentMembers, outdatedMembers := n.askMembers(ctx, what, body,
+		func(m roster.Member) bool { return which(m.Name) },
+		func(m roster.Member, answer []byte) error { return use(m.Name, answer) })
+	return roster.Names(silentMembers), roster.Names(outdatedMembers)
+}
+
+// askMembers leaves out stopped members, which have no connections.
+func (n *Node) askMembers(ctx context.Context, what byte, body []byte, which func(roster.Member) bool,
+	use func(roster.Member, []byte) error) (silent, outdated []roster.Member) {
 	if n == nil {
 		return nil, nil
 	}
 
 	var mu sync.Mutex
-	take := func(name string, answer []byte, err error) {
+	take := func(member roster.Member, answer []byte, err error) {
 		mu.Lock()
 		defer mu.Unlock()
 
 		switch {
 		case isUnknownRequest(err):
-			outdated = append(outdated, name)
-		case err != nil || use(name, answer) != nil:
-			n.cfg.Log.Debug("no usable answer", "node", name, "request", what, "error", err)
-			silent = append(silent, name)
+			outdated = append(outdated, member)
+		case err != nil || use(member, answer) != nil:
+			n.cfg.Log.Debug("no usable answer", "node", member.Name, "request", what, "error", err)
+			silent = append(silent, member)
 		}
 	}
 
 	var asking sync.WaitGroup
 	for _, m := range n.members.Members() {
-		switch name := n.nameOf(m.Name); {
-		case m.Name == n.self() || m.State == gossip.Left || n.IsRemoved(m.Name) || !which(name):
+		switch member := n.memberOf(m.Name); {
+		case m.Name == n.self() || m.State == gossip.Left || n.IsRemoved(m.Name) || !which(member):
 		case m.State == gossip.Alive || m.State == gossip.Suspect:
 			asking.Go(func() {
 				answer, err := n.ask(ctx, m.Name, what, body)
-				take(name, answer, err)
+				take(member, answer, err)
 			})
 		default:
-			take(name, nil, errDown)
+			take(member, nil, errDown)
 		}
 	}
 	asking.Wait()
 
-	slices.Sort(silent)
-	slices.Sort(outdated)
+	slices.SortFunc(silent, roster.Compare)
+	slices.SortFunc(outdated, roster.Compare)
 	return silent, outdated
 }

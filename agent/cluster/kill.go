@@ -174,7 +174,7 @@ func (n *Node) killedElsewhere(outcomes []replication.NodeKill, missing []peer, 
 		list = append(list, node)
 	}
 	for _, p := range missing {
-		node := api.KilledNode{Name: p.Name}
+		node := api.KilledNode{ID: p.ID, Name: p.Name}
 		describeMissing(&node, p)
 		list = append(list, node)
 	}
@@ -188,7 +188,7 @@ func (n *Node) killedAt(k replication.NodeKill) api.KilledNode {
 	node := api.KilledNode{Name: n.nameOf(k.Node), State: api.KillAcknowledged, Acknowledged: api.Seconds(k.AckedAfter),
 		Destroyed: k.Destroyed, Gone: k.Gone, Left: k.Left, Took: api.Seconds(k.Took), Verified: k.Verified, Error: k.Err,
 		StatementsCancelled: k.Statements.Cancelled, StatementsMayRun: k.Statements.MayRun,
-		StatementsChecked: k.StatementsChecked}
+		StatementsChecked: k.StatementsChecked, ID: k.Node}
 	if k.Silent || k.Reported < k.Sessions {
 		node.State = api.KillUnconfirmed
 	}
@@ -198,7 +198,8 @@ func (n *Node) killedAt(k replication.NodeKill) api.KilledNode {
 // killSent returns the other nodes for a kill that does not wait for them.
 func (n *Node) killSent() (list []api.KilledNode) {
 	for _, x := range n.engine.Nodes() {
-		list = append(list, api.KilledNode{Name: n.nameOf(x.Name), State: api.KillSent, Stopped: x.State == replication.Left})
+		list = append(list, api.KilledNode{ID: x.Name, Name: n.nameOf(x.Name), State: api.KillSent,
+			Stopped: x.State == replication.Left})
 	}
 	return list
 }
@@ -226,7 +227,7 @@ func (n *Node) silentNodes(silent []string, outcomes []replication.NodeKill, ask
 func (n *Node) killedHere(res api.KillResult, began session.Instant) api.KilledNode {
 	node := api.KilledNode{Name: n.cfg.Name, State: api.KillAcknowledged, Destroyed: res.Destroyed, Gone: res.Gone, Left: res.Left,
 		Took: res.Took, Verified: res.Verified, StatementsChecked: res.StatementsChecked,
-		StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun}
+		StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun, ID: n.self()}
 	if res.Unstored != "" {
 		node.State, node.Error = api.KillUnstored, res.Unstored
 	}

@@ -42,12 +42,12 @@ func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
 	}
 	view := n.view()
 	for _, m := range n.members.Members() {
-		name := n.nameOf(m.Name)
-		i := slices.IndexFunc(list, func(k api.KilledNode) bool { return k.Name == name })
+		i := slices.IndexFunc(list, func(k api.KilledNode) bool { return k.ID == m.Name })
 		if i < 0 {
-			stored := storedAt(name)
+			stored := n.storedAt(m.Name)
 			if view.WouldPass(n.factsOf(m.Name)) { // Confirming does not name these
-				stored = api.KilledNode{Name: name, State: api.KillPassed, Stopped: n.records.get(m.Name).Stopped}
+				stored = api.KilledNode{ID: m.Name, Name: stored.Name, State: api.KillPassed,
+					Stopped: n.records.get(m.Name).Stopped}
 			}
 			if i = len(list); m.Name == n.self() {
 				i = 0
@@ -60,6 +60,6 @@ func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
 }
 
 // storedAt describes a member that has stored an order, and had no session to end.
-func storedAt(name string) api.KilledNode {
-	return api.KilledNode{Name: name, State: api.KillAcknowledged, Verified: true, StatementsChecked: true}
+func (n *Node) storedAt(id string) api.KilledNode {
+	return api.KilledNode{ID: id, Name: n.nameOf(id), State: api.KillAcknowledged, Verified: true, StatementsChecked: true}
 }

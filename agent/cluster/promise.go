@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/internal/quorum"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/gossip"
 )
@@ -142,10 +143,21 @@ func (n *Node) Leftovers() map[string][]byte {
 	}
 
 	all := map[string][]byte{}
+	for m, leftovers := range n.leftoversByMember() {
+		all[m.Name] = append(all[m.Name], leftovers...)
+	}
+	return all
+}
+
+func (n *Node) leftoversByMember() map[roster.Member][]byte {
+	if n == nil {
+		return nil
+	}
+
+	all := map[roster.Member][]byte{}
 	for _, id := range n.memberIDs() {
 		if r := n.records.get(id); id != n.self() && (r.passable() || len(r.Leftovers) > 0) {
-			name := n.nameOf(id)
-			all[name] = append(all[name], r.Leftovers...)
+			all[n.memberOf(id)] = r.Leftovers
 		}
 	}
 	return all

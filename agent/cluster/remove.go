@@ -154,7 +154,7 @@ func (n *Node) spreadRemoval(ctx context.Context, ids []string, unstored error) 
 
 	for _, member := range stored {
 		if !slices.ContainsFunc(missing, func(p peer) bool { return p.ID == member }) {
-			res.Nodes = append(res.Nodes, storedAt(n.nameOf(member)))
+			res.Nodes = append(res.Nodes, n.storedAt(member))
 		}
 	}
 	for i, p := range missing {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/nodelabel"
 )
 
 func (a *app) newDrillCmd() *cobra.Command {
@@ -63,7 +64,8 @@ func (a *app) drill(ctx context.Context) error {
 func (a *app) printDrill(res api.DrillResult) error {
 	t := newTable(a.out, "NODE", "RESULT", "KILL: LAST BYTE", "BYTES AFTER", "DEADLINE: LAST BYTE", "BYTES AFTER")
 	passed := 0
-	for _, n := range res.Nodes {
+	labels := nodelabel.All(res.Nodes, func(n api.DrilledNode) (name, id string) { return n.Name, n.ID })
+	for i, n := range res.Nodes {
 		state := n.State
 		switch state {
 		case api.DrillPassed:
@@ -73,7 +75,7 @@ func (a *app) printDrill(res api.DrillResult) error {
 		case api.DrillOutdated:
 			state = "too old"
 		}
-		t.row(slices.Concat([]string{n.Name, state}, drillCells(n.Kill), drillCells(n.Deadline))...)
+		t.row(slices.Concat([]string{labels[i], state}, drillCells(n.Kill), drillCells(n.Deadline))...)
 	}
 	if err := t.flush(); err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/nodelabel"
 )
 
 // maxListed limits the sessions or connections in a list for people. JSON has all of them.
@@ -213,7 +214,9 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 		return nil
 	}
 	t := newTable(a.out, "NODE", "STATE", "AFTER", "DESTROYED", "GONE", "LEFT", "TOOK", "CHECK")
-	for _, n := range nodes {
+	labels := nodelabel.All(nodes, func(n api.KilledNode) (name, id string) { return n.Name, n.ID })
+	for i, n := range nodes {
+		n.Name = labels[i]
 		if n.State == api.KillPassed {
 			why := "strict, and its time is over"
 			if n.Stopped {

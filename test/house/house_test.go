@@ -31,6 +31,7 @@ var ours = map[string][]string{
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
+		"internal/nodelabel",
 		"cmd/internal/connector", "internal/dialout", "agent/atomicfile", "internal/proxyenv",
 		"cmd/internal/proclist", "internal/procmark", "internal/reaper", // keep and doctor
 		"cmd/internal/nodehealth", "cmd/internal/sshinclude", "cmd/internal/addresses",
@@ -98,7 +99,7 @@ var ours = map[string][]string{
 		"agent/internal/directory", "agent/internal/scim", "agent/internal/handover", "agent/internal/limitchange",
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate", "internal/upstreamcert",
-		"agent/internal/health", "agent/internal/doctor", "agent/internal/drill",
+		"agent/internal/health", "agent/internal/doctor", "agent/internal/drill", "agent/internal/roster",
 		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
 		"agent/internal/losttunnels",
 	},
@@ -114,12 +115,12 @@ var ours = map[string][]string{
 	},
 	"agent/internal/drill": { // it uses the real proxy, and kills as an operator does
 		"agent/api", "agent/atomicfile", "agent/audit", "agent/internal/order", "agent/session", "agent/terminator",
-		"bpf", "internal/listing", "proxy",
+		"bpf", "internal/listing", "proxy", "agent/internal/roster",
 	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
 		"internal/listing", "internal/loopback", "internal/dialout", "internal/servermark", "internal/shell",
-		"internal/knownas",
+		"internal/knownas", "agent/internal/roster",
 	},
 	"agent/internal/privileged": {"internal/keyhome",
 		"agent/internal/settings", "agent/enforcer", "bpf", "agent/audit/trail", "agent/rundir", "agent/atomicfile",
@@ -140,7 +141,9 @@ var ours = map[string][]string{
 		"internal/listing"},
 	"agent/authz/opa":          {"agent/session", "agent/jose"},
 	"agent/internal/quorum":    {},
-	"agent/cluster":            {"internal/keyhome", "agent/internal/quorum", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
+	"agent/internal/roster":    {},
+	"internal/nodelabel":       {},
+	"agent/cluster":            {"internal/keyhome", "agent/internal/quorum", "agent/internal/roster", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf", "internal/fuse"},
 	"agent/gateway":            {"agent/quota", "internal/h2limit"},
@@ -157,7 +160,7 @@ var ours = map[string][]string{
 		"internal/recheck", "internal/tcpstate", "agent/hostclock", "internal/logins", "internal/procmark", "internal/reaper"},
 
 	// kills choose by expressions, and wait for the proof
-	"agent/internal/order": {"internal/logins", "internal/reaper",
+	"agent/internal/order": {"internal/logins", "internal/reaper", "agent/internal/roster",
 		"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"},
 
 	// it stands between the proxy and the parts that decide
@@ -232,7 +235,7 @@ var ours = map[string][]string{
 	"gossip/mesh": {},
 	"gossip/pki":  {"agent/atomicfile"},
 
-	"agent/api":        {"internal/shell", "agent/session"},
+	"agent/api":        {"internal/nodelabel", "internal/shell", "agent/session"},
 	"agent/atomicfile": {},
 	"agent/config": {"agent/internal/textfile", "agent/internal/spelling", "agent/identity/openid", "agent/servercert", // its checks
 		"internal/tcpstate", "internal/authority", "internal/loopback", "internal/dialout", "internal/knownas"},

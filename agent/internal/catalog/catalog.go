@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/internal/loopback"
@@ -243,14 +244,12 @@ func (c *Catalog) ServedBy(node string) (names []string) {
 }
 
 // HasDatabases reports whether a member relays a database protocol, also through connectors.
-func (c *Catalog) HasDatabases(node string) bool {
+func (c *Catalog) HasDatabases(id roster.ID) bool {
 	isDatabase := func(s Service) bool {
 		return slices.Contains([]string{config.ProtocolPostgres, config.ProtocolMySQL, config.ProtocolRedis}, s.Protocol)
 	}
-	return slices.ContainsFunc(c.members, func(m *Member) bool {
-		services := slices.Concat(m.Services, m.ForConnectors)
-		return strings.EqualFold(m.Name, node) && slices.ContainsFunc(services, isDatabase)
-	})
+	m := c.byID[string(id)]
+	return m != nil && m.Offer != nil && slices.ContainsFunc(slices.Concat(m.Services, m.ForConnectors), isDatabase)
 }
 
 // Find reports whether a member has this name, and whether it is of a release that publishes offers.

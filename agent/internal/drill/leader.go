@@ -5,17 +5,18 @@
 package drill
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/listing"
 )
@@ -38,17 +39,17 @@ const hintRepeated = "an upgrade or another kill causes that; if there was none,
 
 // Config is what a Leader needs.
 type Config struct {
-	Node  string // the name of this node
-	State string // the agent's state directory
+	Node  string           // the name of this node
+	ID    func() roster.ID // of this node
+	State string           // the agent's state directory
 	Table *session.Table
 	Clock session.Clock
 	Log   *slog.Logger
 
 	Participant *Participant
 	Orders      order.Doer
-	// Ask calls Participant.Answer on the other nodes: see order.Config.Ask.
-	Ask func(ctx context.Context, question []byte, which func(node string) bool,
-		use func(node string, answer []byte) error) (silent, outdated []string)
+	// Ask calls Participant.Answer on the other nodes.
+	Ask roster.Ask
 
 	// Record adds a drill to the audit trail, and waits for the disk.
 	Record func(res api.DrillResult, summary string, by api.Caller) error
@@ -113,7 +114,7 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 
 // attempt tests a kill and a deadline once. Disturbed means that it has failed by disturbances alone.
 func (l *Leader) attempt(ctx context.Context, by api.Caller) (_ []api.DrilledNode, _ api.Verdict, disturbed bool) {
-	r := &run{Leader: l, nodes: map[string]*api.DrilledNode{}}
+	r := &run{Leader: l, self: roster.Member{ID: l.ID(), Name: l.Node}, nodes: map[roster.ID]*api.DrilledNode{}}
 	kill := r.carryOut(ctx, by)
 
 	nodes := r.list()
@@ -143,14 +144,15 @@ func hasRealFailure(node api.DrilledNode) bool {
 // run is a drill that is being carried out.
 type run struct {
 	*Leader
-	nodes map[string]*api.DrilledNode // by name; DrillPassed until the verdict
+	self  roster.Member
+	nodes map[roster.ID]*api.DrilledNode // DrillPassed until the verdict
 }
 
 // carryOut tests a kill, and then a deadline. It returns the verdict on the kill.
 func (r *run) carryOut(ctx context.Context, by api.Caller) api.Verdict {
 	s, err := r.create(maxAge)
 	if err != nil {
-		r.node(r.Node).Kill = &api.DrilledStream{Error: err.Error()}
+		r.node(r.self).Kill = &api.DrilledStream{Error: err.Error()}
 		return api.Verdict{}
 	}
 
@@ -167,7 +169,7 @@ func (r *run) carryOut(ctx context.Context, by api.Caller) api.Verdict {
 
 	life := min(max(4*slowest, shortestLife), longestLife)
 	if s, err = r.create(life); err != nil {
-		r.node(r.Node).Deadline = &api.DrilledStream{Error: err.Error()}
+		r.node(r.self).Deadline = &api.DrilledStream{Error: err.Error()}
 	} else {
 		q = question{Session: s.ID}
 		r.open(ctx, q)
@@ -218,8 +220,7 @@ func (r *run) ask(ctx context.Context, q question, patience time.Duration,
 	defer cancel()
 
 	var mu sync.Mutex
-	answered := map[string]bool{}
-	take := func(name string, data []byte) error {
+	take := func(m roster.Member, data []byte) error {
 		var answer api.DrilledStream
 		if err := json.Unmarshal(data, &answer); err != nil {
 			return err
@@ -229,82 +230,84 @@ func (r *run) ask(ctx context.Context, q question, patience time.Duration,
 		mu.Lock()
 		defer mu.Unlock()
 
-		slot := &r.node(name).Deadline
+		slot := &r.node(m).Deadline
 		if q.Kill {
-			slot = &r.node(name).Kill
+			slot = &r.node(m).Kill
 		}
-		if answered[name] { // the success of one must not hide the failure of the other
-			*slot = &api.DrilledStream{Error: "two nodes have this name"}
-			return nil
-		}
-		answered[name] = true
 		use(slot, answer)
 		return nil
 	}
-	takesPart := func(name string) bool {
+	takesPart := func(m roster.Member) bool {
 		mu.Lock()
 		defer mu.Unlock()
-		return r.nodes[name] == nil || r.nodes[name].State == api.DrillPassed
+		return r.nodes[m.ID] == nil || r.nodes[m.ID].State == api.DrillPassed
 	}
 
 	request, _ := json.Marshal(q) // nothing in it can fail to encode
 	var here sync.WaitGroup
 	here.Go(func() {
 		answer, _ := r.Participant.Answer(ctx, request) // only an invalid question fails
-		_ = take(r.Node, answer)
+		_ = take(r.self, answer)
 	})
 	silent, outdated := r.Ask(ctx, request, takesPart, take)
 	here.Wait()
 
-	for _, name := range silent {
-		r.node(name).State = api.DrillSilent
+	for _, m := range silent {
+		r.node(m).State = api.DrillSilent
 	}
-	for _, name := range outdated {
-		r.node(name).State = api.DrillOutdated
+	for _, m := range outdated {
+		r.node(m).State = api.DrillOutdated
 	}
 }
 
 // takeKill adds the members that only the kill has named, and returns its verdict.
 func (r *run) takeKill(kill order.Result) api.Verdict {
 	if kill.Verdict == nil {
-		r.node(r.Node).Kill = &api.DrilledStream{Error: "the kill was refused: " + kill.Problems()}
+		r.node(r.self).Kill = &api.DrilledStream{Error: "the kill was refused: " + kill.Problems()}
 		return api.Verdict{}
 	}
 
 	for _, n := range kill.Nodes {
-		wasAsked := r.nodes[n.Name] != nil
+		m := roster.Member{ID: roster.ID(n.ID), Name: n.Name}
+		wasAsked := r.nodes[m.ID] != nil
 		switch {
 		case n.State == api.KillPassed, n.Stopped && !wasAsked:
-			r.node(n.Name).State = api.DrillStopped
+			r.node(m).State = api.DrillStopped
 		case n.State == api.KillSilent:
-			r.node(n.Name).State = api.DrillSilent
+			r.node(m).State = api.DrillSilent
 		case !wasAsked: // it has just joined: the verdict misses its streams
-			r.node(n.Name)
+			r.node(m)
 		}
 	}
 
 	for i, p := range kill.Verdict.Problems {
 		if p.Node == "" && p.Kind != api.ProblemRemovedNode {
 			kill.Verdict.Problems[i].Node = r.Node
+			kill.Verdict.Problems[i].NodeID = string(r.self.ID)
 		}
 	}
 	return *kill.Verdict
 }
 
-func (r *run) node(name string) *api.DrilledNode {
-	if r.nodes[name] == nil {
-		r.nodes[name] = &api.DrilledNode{Name: name, State: api.DrillPassed}
+func (r *run) node(m roster.Member) *api.DrilledNode {
+	if r.nodes[m.ID] == nil {
+		r.nodes[m.ID] = &api.DrilledNode{ID: string(m.ID), Name: m.Name, State: api.DrillPassed}
 	}
-	return r.nodes[name]
+	return r.nodes[m.ID]
 }
 
 // list returns this node, and then the others by name.
 func (r *run) list() []api.DrilledNode {
-	list := []api.DrilledNode{*r.node(r.Node)}
-	for _, name := range slices.Sorted(maps.Keys(r.nodes)) {
-		if name != r.Node {
-			list = append(list, *r.nodes[name])
+	self := r.node(r.self)
+	list := []api.DrilledNode{*self}
+	for _, node := range r.nodes {
+		if node != self {
+			list = append(list, *node)
 		}
 	}
+
+	slices.SortFunc(list[1:], func(a, b api.DrilledNode) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+	})
 	return list
 }

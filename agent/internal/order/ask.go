@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/logins"
 )
@@ -62,10 +63,11 @@ type answer struct {
 	// Cut is the result for Request.Connection. It is nil if the node does not have that connection.
 	Cut *api.KillResult `json:"cut,omitempty"`
 	// Removed has the statements that removed nodes have left, as far as this node knows them.
-	Removed answers `json:"removed,omitempty"`
+	Removed removedAnswers `json:"removed,omitempty"`
 
 	Processes logins.Report `json:"processes,omitzero"`
 
+	from   roster.Member
 	silent bool
 }
 
@@ -97,16 +99,37 @@ func (a answer) valid() bool {
 		validProcesses(a.Processes)
 }
 
-// answers has the answers by the name of the node. A node of an earlier release has none.
-type answers map[string]answer
+// answers has the answers of the members. A node of an earlier release has none.
+type answers map[roster.ID]answer
+
+// removedAnswers has the answers for removed nodes by name. Namesakes share one, which has the statements of all.
+type removedAnswers map[string]answer
+
+func (all answers) sorted() []answer {
+	return slices.SortedFunc(maps.Values(all), func(a, b answer) int { return roster.Compare(a.from, b.from) })
+}
+
+// indexOf returns the place of a member in a result, or -1. Only a revocation.Killer does not know its node's ID.
+func indexOf(nodes []api.KilledNode, m roster.Member) int {
+	return slices.IndexFunc(nodes, func(n api.KilledNode) bool {
+		if m.ID == "" {
+			return n.Name == m.Name
+		}
+		return roster.ID(n.ID) == m.ID
+	})
+}
+
+func inState(m roster.Member, state string) api.KilledNode {
+	return api.KilledNode{ID: string(m.ID), Name: m.Name, State: state}
+}
 
 func (all answers) found() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(all)), answer.found)
 }
 
 // removed returns the fullest answer about each removed node. Several members can know the same one.
-func (all answers) removed() answers {
-	fullest := answers{}
+func (all answers) removed() removedAnswers {
+	fullest := removedAnswers{}
 	for _, a := range all {
 		for node, removed := range a.Removed {
 			if removed.MayRun > fullest[node].MayRun {
@@ -118,10 +141,11 @@ func (all answers) removed() answers {
 }
 
 // put replaces the earlier answer of a node, and keeps the count of what that has cancelled or ended.
-func (all answers) put(node string, a answer) {
-	a.Cancelled += all[node].Cancelled
-	a.Processes = laterProcesses(all[node].Processes, a.Processes)
-	all[node] = a
+func (all answers) put(node roster.Member, a answer) {
+	a.from = node
+	a.Cancelled += all[node.ID].Cancelled
+	a.Processes = laterProcesses(all[node.ID].Processes, a.Processes)
+	all[node.ID] = a
 }
 
 func (r *run) question() question {
@@ -179,9 +203,9 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 
 // stopStatements makes this node, and all that have confirmed the order, stop and report the people's statements.
 func (r *run) stopStatements(ctx context.Context, all answers) {
-	hasAnswered := func(node string) bool {
+	hasAnswered := func(node roster.Member) bool {
 		return !r.Request.NoWait && !slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool {
-			return n.Name == node && (n.State == api.KillSilent || n.State == api.KillPassed)
+			return roster.ID(n.ID) == node.ID && (n.State == api.KillSilent || n.State == api.KillPassed)
 		})
 	}
 
@@ -194,16 +218,16 @@ func (r *run) stopStatements(ctx context.Context, all answers) {
 	for _, node := range silent {
 		latest.put(node, answer{silent: true})
 	}
-	latest.put(r.Node, <-here)
+	latest.put(r.self(), <-here)
 	r.answerForStopped(q, latest)
 
-	for node, a := range latest {
-		all.put(node, a)
+	for _, a := range latest {
+		all.put(a.from, a)
 	}
 }
 
-func (r *run) askOthers(ctx context.Context, q question, which func(node string) bool,
-	use func(node string, a answer)) (silent, outdated []string) {
+func (r *run) askOthers(ctx context.Context, q question, which func(roster.Member) bool,
+	use func(roster.Member, answer)) (silent, outdated []roster.Member) {
 	if r.Ask == nil {
 		return nil, nil
 	}
@@ -212,7 +236,7 @@ func (r *run) askOthers(ctx context.Context, q question, which func(node string)
 	defer cancel()
 	request, _ := json.Marshal(q) // nothing in it can fail to encode
 
-	return r.Ask(ctx, request, which, func(node string, reply []byte) error {
+	return r.Ask(ctx, request, which, func(node roster.Member, reply []byte) error {
 		var a answer
 		if err := json.Unmarshal(reply, &a); err != nil {
 			return err
@@ -229,21 +253,21 @@ func (r *run) askOthers(ctx context.Context, q question, which func(node string)
 // also counts the statements that those have left.
 func (r *run) addAnswers(all answers) {
 	res := &r.result
-	res.StatementsCancelled += all[r.Node].Cancelled
-	res.StatementsMayRun = all[r.Node].MayRun
+	self := r.self().ID
+	res.StatementsCancelled += all[self].Cancelled
+	res.StatementsMayRun = all[self].MayRun
 
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		a := all[name]
-		r.describeRunning(name, a)
+	for _, a := range all.sorted() {
+		r.describeRunning(a.from.Name, a)
 
-		i := slices.IndexFunc(res.Nodes, func(n api.KilledNode) bool { return n.Name == name })
+		i := indexOf(res.Nodes, a.from)
 		switch {
 		case a.silent && i < 0:
-			res.Nodes = append(res.Nodes, api.KilledNode{Name: name, State: api.KillSilent})
+			res.Nodes = append(res.Nodes, inState(a.from, api.KillSilent))
 		case a.silent && res.Nodes[i].State == api.KillAcknowledged:
 			res.Nodes[i].State = api.KillUnconfirmed
 			res.Nodes[i].Error = "no answer about statements and processes"
-		case res.DryRun && name != r.Node: // its result lists no node that has answered
+		case res.DryRun && a.from.ID != self: // its result lists no node that has answered
 			res.StatementsMayRun += a.MayRun
 		case !a.silent && i >= 0:
 			res.Nodes[i].StatementsCancelled += a.Cancelled
@@ -252,9 +276,9 @@ func (r *run) addAnswers(all answers) {
 	}
 
 	for i, n := range res.Nodes {
-		_, hasAnswer := all[n.Name]
+		_, hasAnswer := all[roster.ID(n.ID)]
 		if n.State == api.KillPassed && !hasAnswer && r.HasDatabases != nil {
-			res.Nodes[i].StatementsUnseen = r.HasDatabases(n.Name)
+			res.Nodes[i].StatementsUnseen = r.HasDatabases(roster.ID(n.ID))
 		}
 	}
 	r.addProcesses(all)

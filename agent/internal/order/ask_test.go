@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -26,7 +27,7 @@ func TestTheNewestStatementIsAlwaysListed(t *testing.T) {
 		if i == nodes-1 {
 			a.add(api.RunningStatement{Since: now})
 		}
-		all[fmt.Sprint("node", i)] = a
+		all[roster.ID(fmt.Sprint("node", i))] = a
 	}
 
 	r := run{Executor: New(Config{})}
@@ -38,12 +39,12 @@ func TestTheNewestStatementIsAlwaysListed(t *testing.T) {
 
 func TestAnOrderWarnsOfTheDatabasesOfASilentNode(t *testing.T) {
 	r := run{Executor: New(Config{
-		HasDatabases: func(node string) bool { return node != "web" },
-		OfStopped:    func() map[string][]byte { return map[string][]byte{"stopped": nil} },
+		HasDatabases: func(node roster.ID) bool { return node != "web" },
+		OfStopped:    stoppedMember("stopped", nil),
 	})}
 	r.result.Verified = true
 	for _, name := range []string{"db", "web", "stopped"} {
-		r.result.Nodes = append(r.result.Nodes, api.KilledNode{Name: name, State: api.KillPassed})
+		r.result.Nodes = append(r.result.Nodes, api.KilledNode{ID: name, Name: name, State: api.KillPassed})
 	}
 
 	all := answers{}
@@ -53,6 +54,12 @@ func TestAnOrderWarnsOfTheDatabasesOfASilentNode(t *testing.T) {
 	v := api.Judge(api.KillRequest{}, r.result)
 	if !v.Over || len(v.Problems) != 1 || v.Problems[0].Kind != api.ProblemStatementsUnseen || v.Problems[0].Node != "db" {
 		t.Errorf("the verdict is %+v", v)
+	}
+}
+
+func stoppedMember(name string, leftovers []byte) func() map[roster.Member][]byte {
+	return func() map[roster.Member][]byte {
+		return map[roster.Member][]byte{{ID: roster.ID(name), Name: name}: leftovers}
 	}
 }
 
@@ -68,7 +75,7 @@ func TestStatementsThatANodeCannotPublishCountForEverybodyUntilItsRemoval(t *tes
 		running = append(running, api.RunningStatement{Until: time.Now().Add(time.Hour)})
 	}
 	published := map[string][]byte{"db": encodeLeftovers(running, nil)}
-	x := New(Config{Clock: wallClock{}, Table: new(session.Table), OfStopped: func() map[string][]byte { return published }})
+	x := New(Config{Clock: wallClock{}, Table: new(session.Table), OfStopped: stoppedMember("db", published["db"])})
 	q := question{Request: api.KillRequest{Connection: 7}}
 
 	stopped := answers{}
@@ -86,7 +93,7 @@ func TestANodeDoesNotHideTheStatementsOfAStoppedNamesake(t *testing.T) {
 	}
 	left := []api.RunningStatement{{Connection: 7, Until: time.Now().Add(time.Hour)}}
 	r := run{Executor: New(Config{Node: "db", Table: table, Clock: wallClock{},
-		OfStopped: func() map[string][]byte { return map[string][]byte{"db": encodeLeftovers(left, nil)} }})}
+		OfStopped: stoppedMember("db", encodeLeftovers(left, nil))})}
 	r.Request.Connection = 7
 
 	all := answers{}

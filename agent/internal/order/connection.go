@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -49,57 +50,60 @@ func (r *run) killConnection(ctx context.Context) Result {
 	// The figures of the result are about the connection, wherever it was.
 	r.result.StatementsCancelled += a.Cancelled
 	r.result.StatementsMayRun = a.MayRun
-	r.describeRunning(node, a)
+	r.describeRunning(node.Name, a)
 	if req.DryRun {
 		return Result{KillResult: r.result}
 	}
 
 	if a.found() && inCluster {
-		r.result.Nodes = []api.KilledNode{r.result.AsNode(node)}
+		r.result.Nodes = []api.KilledNode{r.result.AsNode(node.Name)}
+		r.result.Nodes[0].ID = string(node.ID)
 	}
 	return r.conclude(nil)
 }
 
 // findConnection returns the answer of the node that has the connection or its statements. If there is none, it
 // returns the nodes that could not be asked.
-func (r *run) findConnection(ctx context.Context) (owner string, found answer, unsure []api.KilledNode) {
-	mayHaveIt := func(node string) bool { return r.Request.Node == "" || strings.EqualFold(node, r.Request.Node) }
-	if mayHaveIt(r.Node) {
+func (r *run) findConnection(ctx context.Context) (owner roster.Member, found answer, unsure []api.KilledNode) {
+	mayHaveIt := func(node roster.Member) bool {
+		return r.Request.Node == "" || strings.EqualFold(node.Name, r.Request.Node)
+	}
+	if mayHaveIt(r.self()) {
 		if a := r.answer(ctx, r.question()); a.found() {
-			return r.Node, a, nil
+			return r.self(), a, nil
 		}
 	}
 
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	silent, outdated := r.askOthers(ctx, r.question(), mayHaveIt, func(node string, a answer) {
-		if a.found() && owner == "" {
+	silent, outdated := r.askOthers(ctx, r.question(), mayHaveIt, func(node roster.Member, a answer) {
+		if a.found() && !found.found() {
 			owner = node
 			found = a
 			stop()
 		}
 	})
-	if owner != "" {
+	if found.found() {
 		return owner, found, nil
 	}
 
 	stopped := answers{}
 	r.answerForStopped(r.question(), stopped)
-	for node, a := range stopped {
-		if a.found() && mayHaveIt(node) {
-			return node, a, nil
+	for _, a := range stopped {
+		if a.found() && mayHaveIt(a.from) {
+			return a.from, a, nil
 		}
 	}
 
 	for _, node := range silent {
-		unsure = append(unsure, api.KilledNode{Name: node, State: api.KillSilent})
+		unsure = append(unsure, inState(node, api.KillSilent))
 	}
 	for _, node := range outdated {
 		if r.Request.Connection < minUniqueID {
-			unsure = append(unsure, api.KilledNode{Name: node, State: api.KillUnsupported})
+			unsure = append(unsure, inState(node, api.KillUnsupported))
 		}
 	}
-	return "", answer{}, unsure
+	return roster.Member{}, answer{}, unsure
 }
 
 // cutConnection ends the connection of a request, and waits for the proof. It returns nil if this node does not have it.

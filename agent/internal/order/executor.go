@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/internal/logins"
@@ -46,16 +47,14 @@ type Config struct {
 	AllNodes func([]api.KilledNode) []api.KilledNode
 	// Announce sends many ends to other nodes at once. Done is called when the table has settled them.
 	Announce func([]session.Ending) (done func())
-	// Ask calls Answer on the other nodes that which selects by name, and use for each answer as it arrives.
-	// It returns the nodes without a usable answer, and those whose release has no such request.
-	Ask func(ctx context.Context, question []byte, which func(node string) bool,
-		use func(node string, answer []byte) error) (silent, outdated []string)
-	// OfStopped returns the result of Executor.Leftovers for each stopped member, by name.
-	OfStopped func() map[string][]byte
-	// OfRemoved is OfStopped for removed nodes. Often only the authority that has taken a node's report knows it.
+	// Ask calls Answer on other nodes.
+	Ask roster.Ask
+	// OfStopped returns the result of Executor.Leftovers for each stopped member.
+	OfStopped func() map[roster.Member][]byte
+	// OfRemoved is OfStopped for removed nodes, by name. Often only the authority that has taken a node's report knows it.
 	OfRemoved func() map[string][]byte
 	// HasDatabases reports whether a member has services whose statements can outlive their connections.
-	HasDatabases func(node string) bool
+	HasDatabases func(roster.ID) bool
 	// Logins ends the processes on this host. Tracking says which members do that.
 	Logins   *logins.Tracker
 	Tracking func() Tracking
@@ -69,8 +68,9 @@ type Config struct {
 	RecordRemoval func(by api.Caller, change string, verdict api.Verdict)
 	// Count counts an order with a verdict.
 	Count func(kind string, over bool)
-	// Node is the name of this node. ServedBy returns the services of any node.
+	// Node is the name of this node, and ID returns its ID. ServedBy returns the services of any node.
 	Node     string
+	ID       func() roster.ID
 	ServedBy func(node string) []string
 	// RaiseKill takes the place of the cutoffs of kills, for a revocation.Killer without a Revoker. There are no locks then.
 	RaiseKill func(api.KillRequest, session.End) ([]session.Ending, error)
@@ -84,6 +84,13 @@ type Executor struct {
 
 // New returns an Executor.
 func New(c Config) *Executor { return &Executor{c, make(chan *run, maxUnproven)} }
+
+func (x *Executor) self() roster.Member {
+	if x.ID == nil {
+		return roster.Member{Name: x.Node}
+	}
+	return roster.Member{ID: x.ID(), Name: x.Node}
+}
 
 // run is an order that is being carried out.
 type run struct {

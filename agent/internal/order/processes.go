@@ -7,11 +7,11 @@ package order
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/logins"
 	"github.com/curfew-proxy/curfew/internal/reaper"
@@ -101,10 +101,10 @@ func (r *run) addProcesses(all answers) {
 		return
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		found := all[name].Processes
-		res.ProcessList = appendProcesses(res.ProcessList, name, found.List, api.MaxListed)
-		if name == r.Node || res.DryRun {
+	for _, a := range all.sorted() {
+		found := a.Processes
+		res.ProcessList = appendProcesses(res.ProcessList, a.from.Name, found.List, api.MaxListed)
+		if a.from.ID == r.self().ID || res.DryRun {
 			res.Processes = res.Processes.Plus(found.ProcessCounts)
 		}
 	}
@@ -116,13 +116,13 @@ func (r *run) addProcesses(all answers) {
 	res.Untracked = tracking.Untracked
 
 	isUnseen := func(n api.KilledNode) bool {
-		return n.State == api.KillPassed && slices.Contains(tracking.Nodes, n.Name)
+		return n.State == api.KillPassed && hasMember(tracking.Nodes, roster.ID(n.ID))
 	}
 
 	// A kill that has found nothing lists no node that it has passed over.
 	if len(tracking.Nodes) > 0 && (r.Kind == Kill || r.Kind == Webhook) {
 		for _, n := range r.allNodes(slices.Clone(res.Nodes)) {
-			isListed := slices.ContainsFunc(res.Nodes, func(listed api.KilledNode) bool { return listed.Name == n.Name })
+			isListed := slices.ContainsFunc(res.Nodes, func(listed api.KilledNode) bool { return listed.ID == n.ID })
 			switch {
 			case !isUnseen(n):
 			case res.DryRun:
@@ -134,9 +134,13 @@ func (r *run) addProcesses(all answers) {
 	}
 
 	for i, n := range res.Nodes {
-		res.Nodes[i].Processes = all[n.Name].Processes.ProcessCounts
+		res.Nodes[i].Processes = all[roster.ID(n.ID)].Processes.ProcessCounts
 		res.Nodes[i].Processes.Unseen = isUnseen(n)
 	}
+}
+
+func hasMember(list []roster.Member, id roster.ID) bool {
+	return slices.ContainsFunc(list, func(m roster.Member) bool { return m.ID == id })
 }
 
 func appendProcesses(list []api.Process, node string, more []api.Process, limit int) []api.Process {
@@ -149,7 +153,7 @@ func appendProcesses(list []api.Process, node string, more []api.Process, limit 
 
 // Tracking says where orders end processes. It has the fields of catalog.Processes.
 type Tracking struct {
-	Nodes              []string
+	Nodes              []roster.Member
 	Tracked, Untracked []string // services
 }
 
@@ -158,29 +162,29 @@ func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.P
 	tracking := x.Tracking()
 	list := api.ProcessList{Processes: []api.Process{}, Tracked: tracking.Tracked, Untracked: tracking.Untracked}
 
-	asked := slices.DeleteFunc(tracking.Nodes, func(node string) bool {
-		return query.Node != "" && !strings.EqualFold(query.Node, node)
+	asked := slices.DeleteFunc(tracking.Nodes, func(node roster.Member) bool {
+		return query.Node != "" && !strings.EqualFold(query.Node, node.Name)
 	})
-	answered := map[string]bool{}
-	add := func(node string, a answer) {
-		answered[node] = a.Processes.Error == ""
+	answered := map[roster.ID]bool{}
+	add := func(node roster.Member, a answer) {
+		answered[node.ID] = a.Processes.Error == ""
 		list.Total += a.Processes.Ended
 		list.Lost += a.Processes.Lost
-		list.Processes = appendProcesses(list.Processes, node, a.Processes.List, api.MaxProcesses)
+		list.Processes = appendProcesses(list.Processes, node.Name, a.Processes.List, api.MaxProcesses)
 	}
 
 	req := api.KillRequest{DryRun: true, Subject: query.Subject, Service: query.Service}
 	req.All = req.Empty()
 	q := question{Request: req, OnlyReport: true, ListProcesses: true}
 	r := &run{Executor: x, Order: Order{Request: req}}
-	r.askOthers(ctx, q, func(node string) bool { return slices.Contains(asked, node) }, add)
-	if slices.Contains(asked, x.Node) {
-		add(x.Node, x.answer(ctx, q))
+	r.askOthers(ctx, q, func(node roster.Member) bool { return hasMember(asked, node.ID) }, add)
+	if hasMember(asked, x.self().ID) {
+		add(x.self(), x.answer(ctx, q))
 	}
 
 	for i := range list.Processes {
 		list.Processes[i].Outcome = ""
 	}
-	list.Silent = slices.DeleteFunc(asked, func(node string) bool { return answered[node] })
+	list.Silent = roster.Names(slices.DeleteFunc(asked, func(node roster.Member) bool { return answered[node.ID] }))
 	return list, nil
 }

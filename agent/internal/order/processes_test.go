@@ -11,16 +11,17 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/logins"
 )
 
 func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {
 	stored := func(name string) api.KilledNode {
-		return api.KilledNode{Name: name, State: api.KillAcknowledged, Verified: true}
+		return api.KilledNode{ID: name, Name: name, State: api.KillAcknowledged, Verified: true}
 	}
 	stopped := func(name string) api.KilledNode {
-		return api.KilledNode{Name: name, State: api.KillPassed, Stopped: true}
+		return api.KilledNode{ID: name, Name: name, State: api.KillPassed, Stopped: true}
 	}
 	all := []api.KilledNode{stored("here"), stored("there"), stopped("off"), stopped("gateway")}
 
@@ -38,13 +39,15 @@ func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			x := New(Config{
 				Node: "here", AllNodes: func([]api.KilledNode) []api.KilledNode { return all },
-				Tracking: func() Tracking { return Tracking{Nodes: []string{"off", "there"}, Untracked: []string{"jump"}} },
+				Tracking: func() Tracking {
+					return Tracking{Nodes: []roster.Member{{ID: "off"}, {ID: "there"}}, Untracked: []string{"jump"}}
+				},
 			})
 			r := &run{Executor: x, Order: Order{Kind: Kill, End: session.End{Reason: session.ReasonKilled}}}
 			r.result = api.KillResult{Verified: true, Nodes: slices.Clone(c.listed)}
 
 			report := logins.Report{ProcessCounts: c.there, List: make([]api.Process, c.there.Ended)}
-			r.addAnswers(answers{"here": {}, "there": {Processes: report}})
+			r.addAnswers(answers{"here": {}, "there": {from: roster.Member{ID: "there", Name: "there"}, Processes: report}})
 
 			verdict := api.Judge(r.Request, r.result)
 			var kinds []api.ProblemKind

@@ -90,8 +90,7 @@ func (x *Executor) addLeftovers(a answer, published []byte, why string, isMeant 
 	return a
 }
 
-// answerForStopped adds the answers of the stopped nodes. A host that was set up again answers under the same name, but
-// knows nothing of its predecessor's statements.
+// answerForStopped adds the answers of the stopped nodes.
 func (x *Executor) answerForStopped(q question, all answers) {
 	if x.OfStopped == nil {
 		return
@@ -99,8 +98,10 @@ func (x *Executor) answerForStopped(q question, all answers) {
 
 	const why = "its node has stopped; end the statement at the server, and start the node so that it can see the end"
 	for node, published := range x.OfStopped() {
-		isMeant := x.leftoversOf(q, node)
-		all[node] = x.addLeftovers(all[node], published, why, func(l leftover) bool { return l.Rest || isMeant(l) })
+		isMeant := x.leftoversOf(q, node.Name)
+		a := x.addLeftovers(all[node.ID], published, why, func(l leftover) bool { return l.Rest || isMeant(l) })
+		a.from = node
+		all[node.ID] = a
 	}
 }
 
@@ -121,10 +122,11 @@ func (x *Executor) leftoversOf(q question, node string) leftoverFilter {
 }
 
 // answersOfRemoved answers for those removed nodes that have left selected statements.
-func (x *Executor) answersOfRemoved(published map[string][]byte, filterFor func(node string) leftoverFilter) answers {
+func (x *Executor) answersOfRemoved(published map[string][]byte,
+	filterFor func(node string) leftoverFilter) removedAnswers {
 	const why = "its node was removed; end the statement at the server, then run: curfew cluster confirm-stopped NODE"
 
-	all := answers{}
+	all := removedAnswers{}
 	for node, leftovers := range published {
 		if a := x.addLeftovers(answer{}, leftovers, why, filterFor(node)); a.MayRun > 0 && len(all) < maxRemoved {
 			all[node] = a
@@ -134,7 +136,7 @@ func (x *Executor) answersOfRemoved(published map[string][]byte, filterFor func(
 }
 
 // addRemoved adds the statements of removed nodes to the result.
-func (r *run) addRemoved(removed answers) {
+func (r *run) addRemoved(removed removedAnswers) {
 	for _, node := range slices.Sorted(maps.Keys(removed)) {
 		a := removed[node]
 		r.describeRunning(node, a)
