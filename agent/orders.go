@@ -27,12 +27,12 @@ func (p *proxyProcess) setUpOrders() {
 
 		Node: p.initial.Name, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
 		ID: p.fleet.selfID, Ask: members.AskAboutOrder, OfStopped: members.Leftovers,
-		RemovedMayServe: p.cluster.RemovedMayServe,
-		OfRemoved:       func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
-		ServedBy:        func(node string) []string { return p.fleet.Get().ServedBy(node) },
-		HasDatabases:    func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
-		Logins:          p.logins,
-		Tracking:        func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
+		AskToClear: members.AskTopic(order.ClearTopic), RemovedMayServe: p.cluster.RemovedMayServe,
+		OfRemoved:    func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
+		ServedBy:     func(node string) []string { return p.fleet.Get().ServedBy(node) },
+		HasDatabases: func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
+		Logins:       p.logins,
+		Tracking:     func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
 		HasConnector: func(name string) bool {
 			_, known := p.hub.Labels(name)
 			return known

@@ -120,6 +120,9 @@ func (p *proxyProcess) openSessions() error {
 		cc.Revoked = func() { p.hub.ApplyRemovals() }
 		cc.Topics = map[cluster.Topic]cluster.Answerer{topicDrill: p.participant.Answer}
 		cc.Topics[losttunnels.Topic] = p.newLostTunnels().Answer
+		cc.Topics[order.ClearTopic] = func(ctx context.Context, request []byte) ([]byte, error) {
+			return p.orders.AnswerClear(ctx, request)
+		}
 		p.answerSearches(&cc)
 		p.answerExplanations(&cc)
 		p.cluster = cluster.New(cc)
@@ -326,7 +329,7 @@ func (p *proxyProcess) setUpControl() error {
 		Locks: p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
 		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.newDoctor().Checks,
 		Connectors: p.connectors(),
-		Processes:  p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill,
+		Processes:  p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill, ClearStatements: p.orders.Clear,
 		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
 		SharesName:    func(node, service string) bool { return p.fleet.Get().SharesName(node, service) },
 		FindNode:      func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },

@@ -135,5 +135,6 @@ func (p *proxyProcess) drain(ctx context.Context) error {
 	if err := p.proxy.WindDown(ctx); err != nil {
 		p.log.Warn("connections cut at the end of draining", "error", err)
 	}
+	p.terminator.Statements.Close()
 	return p.enforcer.Goodbye()
 }

@@ -9,13 +9,15 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
 // newStatementList makes the list of statements that may still run.
 func (p *proxyProcess) newStatementList() *statements.List {
-	return statements.New(statements.Config{Clock: p.clock, Log: p.log,
+	bootID, _ := hostclock.BootID() // the session table has read it, too
+	return statements.New(statements.Config{Clock: p.clock, Log: p.log, BootID: bootID,
 		Dir: filepath.Join(p.initial.State, "statements"), SlotDir: rundir.SlotDir(p.initial.Run),
 		Session: p.table.Latest, Changed: p.audit.StatementChanged,
 		Alone: func() bool { return len(p.handover.OldProcesses()) == 0 },

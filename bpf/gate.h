@@ -8,8 +8,8 @@
 // kernel sends for the first time after the request. So a compromised proxy process gains 512 bytes to the client,
 // and nothing from it. A proxy process that hangs has sent nothing that could pass.
 //
-// An upstream socket can listen for one second (REQUEST_HOLD), so that the proxy process sees whether a
-// database has ended a statement. It then receives, and sends only segments without payload.
+// An upstream socket can listen for one second at a time (REQUEST_HOLD), so that the proxy process sees
+// whether a database has ended a statement. It then receives, and sends only segments without payload.
 //
 // Behind the host's IPsec, outgoing packets are encrypted before they reach the gate: see after_end_encrypted.
 #pragma once

@@ -71,6 +71,19 @@ func TestHeldSocketOnlyReceivesAndOnlyForASecond(t *testing.T) {
 	if receives() {
 		t.Error("payload arrives after the hold")
 	}
+
+	kit.Eventually(t, "payload arrives after a renewal", func() bool {
+		r.proxy.do(order{Do: "renew", Conn: p.conn})
+		return receives()
+	})
+	kit.Eventually(t, "the renewal lapses", func() bool {
+		done, _ := r.objects.walker.Sweep()
+		return len(done) > 0
+	})
+	_ = p.far.SetReadDeadline(time.Now().Add(session.CancelTimeout))
+	if n, _ := p.far.Read(make([]byte, 1)); n > 0 {
+		t.Error("payload leaves after a renewal")
+	}
 }
 
 func TestHoldIsForUpstreamsOnly(t *testing.T) {

@@ -131,6 +131,7 @@ var orders = map[string]func(*proxyState, order, *answer) error{
 		return err
 	},
 	"goodbye": func(p *proxyState, o order, _ *answer) error { return control(p.conns[o.Conn], p.tagger.Goodbye) },
+	"renew":   func(p *proxyState, o order, _ *answer) error { return control(p.conns[o.Conn], p.tagger.RenewHold) },
 	"hold":    func(p *proxyState, o order, _ *answer) error { return control(p.conns[o.Conn], p.tagger.HoldUpstream) },
 	"relabel": func(p *proxyState, o order, _ *answer) error { return p.tagger.Relabel(o.Number, labelOf(o.Bytes)) },
 	"movesocket": func(p *proxyState, o order, _ *answer) error {

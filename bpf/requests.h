@@ -154,8 +154,8 @@ static __always_inline int begin_goodbye(struct bpf_sock *sk, __u64 now)
 	return 0;
 }
 
-// Keeps the sweep from an upstream socket while the proxy process cancels its statements. There is one
-// hold for each socket, and no socket gets both a hold and a goodbye. See also gate.h.
+// Keeps the sweep from an upstream socket while the proxy process cancels its statements. A hold lapses
+// unless that process renews it. No socket gets both a hold and a goodbye. See also gate.h.
 static __always_inline int hold_upstream(struct bpf_sock *sk, const struct request *req, __u64 now)
 {
 	struct tag *tag;
@@ -167,7 +167,7 @@ static __always_inline int hold_upstream(struct bpf_sock *sk, const struct reque
 		return -EINVAL;
 	if (sk->state == BPF_TCP_CLOSE)
 		return tag->reset_lost ? -ECOMM : -ENOENT;
-	if (tag->hold_until_boot_ns)
+	if (tag->hold_until_boot_ns && !req->renews)
 		return -EEXIST;
 	tag->listens = req->listens;
 	tag->hold_until_boot_ns = now + HOLD_NS;

@@ -134,6 +134,14 @@ func (t *Tagger) HoldUpstream(fd int) error {
 	return nil
 }
 
+// RenewHold lets the time of HoldUpstream begin anew. So the sweep still takes the sockets of a process that hangs.
+func (t *Tagger) RenewHold(fd int) error {
+	if err := request(fd, curfewRequestKindREQUEST_HOLD, &curfewRequest{Listens: 1, Renews: 1}); err != nil {
+		return fmt.Errorf("renew the hold of an upstream socket: %w", err)
+	}
+	return nil
+}
+
 func newLabel(label Label) curfewLabel {
 	l := curfewLabel{SessionId: label.Session}
 	copy(l.Subject[:len(l.Subject)-1], label.Subject)

@@ -102,6 +102,10 @@ func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 	return c.proxy.credentials(ctx, c.service, c.account, c.session)
 }
 
+func holderOf(user *session.Session) string {
+	return session.Holder(user.Identity.Verified().Label(), user.ID)
+}
+
 // credentials returns an account with its proof. The user is as for a Signer.
 func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *session.Session) (*wire.Account, error) {
 	i := slices.Index(s.accountNames, name)
@@ -111,7 +115,7 @@ func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *
 	}
 	a := &wire.Account{Name: name}
 	if user != nil {
-		a.Holder = session.Holder(user.Identity.Verified().Label(), user.ID)
+		a.Holder = holderOf(user)
 	}
 	if account := s.Accounts[i]; !account.usesCertificate() {
 		a.Password = s.presentPassword(account)

@@ -3,14 +3,13 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -19,8 +18,7 @@ import (
 //
 //	stop the client's bytes, keep the upstream's socket -> order the goodbye -> cancel -> reset the upstream's socket
 //
-// Statements whose end the server has not shown go to Config.Statements before the connection is released. If the client
-// has broken the connection, the proxy also goes on listening for that end: without a login, nothing else can show it.
+// If the cancel does not show their end, outcome.go goes on before the last step.
 
 const (
 	// maxCancels and maxRetries limit the first and the later attempts of one service at the same time.
@@ -28,8 +26,10 @@ const (
 	maxRetries = 8
 	// After a cancel has failed, statements may still end by themselves: until answerTimeout after its beginning, which
 	// leaves time for the report within a kill's second, and for lastChance at least.
-	answerTimeout = 800 * time.Millisecond
+	answerTimeout = 700 * time.Millisecond
 	lastChance    = 50 * time.Millisecond
+	// echoTime is how soon a balancer closes when the proxy has ended its stream, beyond a round trip.
+	echoTime = 150 * time.Millisecond
 )
 
 var (
@@ -40,28 +40,39 @@ var (
 
 // cancellation is the cancel at the end of a relay.
 type cancellation struct {
-	once    sync.Once
-	running int
-	proceed func()        // lets the cancel begin: the server's reaction can no longer come before the goodbye
-	hurry   func()        // the agent ends the connection, so nothing waits for the server to finish
-	done    chan struct{} // closed when the upstream's socket is reset, and result is set
-	result  session.Statements
-	work    sync.WaitGroup // a slow cancel goes on after done
-	giveUp  func()         // ends that work
-
-	server *heldUpstream
-	began  session.Instant
-	listed bool // Config.Statements has got the statements
+	once        sync.Once
+	running     int
+	*cancelWork // nil if no statement runs
 }
 
-// wait waits until the upstream's socket is reset, if a statement was running.
+type cancelWork struct {
+	server  *heldUpstream
+	began   session.Instant
+	listens bool // the socket can stay after the report
+
+	proceed       func() // lets the cancel begin: the server's reaction can no longer come before the goodbye
+	hurry         func() // the agent ends the connection, so the report does not wait for the server to finish
+	stopListening func()
+	giveUp        func() // ends a slow cancel
+	work          sync.WaitGroup
+
+	tried     chan struct{} // closed when the cancel has returned, and the next two fields are set
+	cancelled int
+	err       error
+
+	done   chan struct{} // closed when result is set
+	result session.Statements
+	listed atomic.Bool // Config.Statements has got the statements
+}
+
+// wait waits for the report, if a statement was running.
 func (x *cancellation) wait() {
 	if x.running > 0 {
 		<-x.done
 	}
 }
 
-// finish waits for the end of a slow cancel.
+// finish waits for the end of a slow cancel, and of the listening.
 func (x *cancellation) finish() {
 	if x.running > 0 {
 		x.work.Wait()
@@ -83,6 +94,12 @@ func (c *conn) Cancel(done func(session.Statements)) int {
 		done(x.result)
 	}()
 	return x.running
+}
+
+// Listens is for statements.Listens.
+func (c *conn) Listens() bool {
+	x := c.prepareCancel()
+	return x != nil && x.listens && !isClosed(x.server.heard)
 }
 
 // cancelAtEnd begins to cancel the running statements, and reports whether there are any. Call it before the
@@ -111,6 +128,7 @@ func (c *conn) cancelNow(why error) {
 // cancelAtStop is cancelNow for an agent that stops.
 func (c *conn) cancelAtStop() {
 	if x := c.prepareCancel(); x != nil {
+		x.stopListening()
 		time.AfterFunc(lastCancelsTime, x.giveUp)
 	}
 	c.cancelNow(nil)
@@ -138,37 +156,27 @@ func (c *conn) prepareCancel() *cancellation {
 }
 
 func (r *relay) startCancel(cancel wire.Cancel) {
-	x := &r.cancellation
-	x.server = r.holdUpstream()
-	x.began = r.proxy.cfg.Clock.Boot()
-	x.done = make(chan struct{})
+	x := &cancelWork{server: r.holdUpstream(), began: r.proxy.cfg.Clock.Boot(),
+		tried: make(chan struct{}), done: make(chan struct{})}
+	r.cancellation.cancelWork = x
 	if list := r.proxy.cfg.Statements; list != nil {
+		x.listens = r.talk.awaitable() && !x.server.Unsent() // the server would wait for the rest
 		list.Begin(r.runningEntry(errSlowCancel))
 	}
 
-	var ordered, patient, wanted context.Context
+	var ordered, listening, patient, wanted context.Context
 	ordered, x.proceed = context.WithTimeout(context.Background(), session.CancelTimeout)
-	patient, x.hurry = context.WithCancel(context.Background())
+	listening, x.stopListening = context.WithCancel(context.Background())
+	patient, x.hurry = context.WithCancel(listening)
 	wanted, x.giveUp = context.WithCancel(context.Background())
 
-	var once sync.Once
-	late := time.AfterFunc(session.CancelTimeout, func() {
-		once.Do(func() { r.reportCancel(patient, 0, errSlowCancel) })
-	})
 	x.work.Go(func() {
-		defer late.Stop()
+		defer close(x.tried)
 		<-ordered.Done()
-		cancelled, err := r.firstCancel(wanted, patient, cancel)
-
-		inTime := false
-		once.Do(func() {
-			inTime = true
-			r.reportCancel(patient, cancelled, err)
-		})
-		if !inTime && err == nil {
-			r.unlistStatements(cancelled)
-		}
+		x.cancelled, x.err = r.firstCancel(wanted, patient, cancel)
 	})
+	x.work.Go(func() { r.findOutcome(listening, patient) })
+	x.work.Go(func() { r.watchHeld(listening, patient) })
 }
 
 // firstCancel runs and logs the cancel. Patient is done if the agent ends the connection.
@@ -194,56 +202,15 @@ func (r *relay) firstCancel(ctx, patient context.Context, cancel wire.Cancel) (c
 	if x.server.Ended(timeout) {
 		return 0, nil
 	}
-	r.proxy.log.Warn("statements may still run",
-		append(attrs, "statements", x.running, "after", r.proxy.cfg.Clock.Boot().Sub(x.began), "error", err)...)
+	if x.listens && x.server.hangUp() && x.server.Ended(echoTime) {
+		return 0, nil
+	}
+
+	if mayRun(orNotVisible(err, x.closedByUpstream())) {
+		r.proxy.log.Warn("statements may still run",
+			append(attrs, "statements", x.running, "after", r.proxy.cfg.Clock.Boot().Sub(x.began), "error", err)...)
+	}
 	return 0, err
-}
-
-// reportCancel resets the upstream's socket, and sets the result.
-func (r *relay) reportCancel(patient context.Context, cancelled int, err error) {
-	x := &r.cancellation
-	defer close(x.done)
-
-	if err != nil && patient.Err() == nil {
-		r.listStatements(err)
-		x.server.CloseWrite()
-		if x.server.awaitEnd(patient) {
-			err = nil
-		}
-	}
-
-	x.server.Disconnect()
-	if !r.repeatLostReset() {
-		err = cmp.Or(err, errResetLost)
-	}
-	if err != nil {
-		r.listStatements(err)
-		x.result.MayRun = x.running
-		return
-	}
-	r.unlistStatements(cancelled)
-	x.result.Cancelled = cancelled
-}
-
-func (r *relay) runningEntry(why error) statements.Entry {
-	e := r.entry(r.talk.backend())
-	e.Count = r.cancellation.running
-	e.Why = statements.Explain(why)
-	return e
-}
-
-func (r *relay) listStatements(why error) {
-	x := &r.cancellation
-	if list := r.proxy.cfg.Statements; list != nil && !x.listed {
-		list.Add(r.runningEntry(why), x.began)
-		x.listed = true
-	}
-}
-
-func (r *relay) unlistStatements(cancelled int) {
-	if list := r.proxy.cfg.Statements; list != nil {
-		list.End(statements.KeyOf(r.record), cancelled)
-	}
 }
 
 // runCancel calls cancel when places has room.

@@ -39,7 +39,7 @@ type ConnectorDial struct {
 	Route               ConnectorRoute // of an earlier connection, for a cancel; zero: any
 	Pause               time.Duration  // see Service.PauseTimeout
 	Database            bool           // the proxy follows its statements
-	Passthrough         bool           // see Service.Passthrough
+	Passthrough         bool           // a reset of the server arrives as an end of its stream
 }
 
 // ConnectorRoute says which of the connectors with one name has reached which server.
@@ -116,8 +116,9 @@ func (p *Proxy) ResumeConnector(ctx context.Context, tcp *net.TCPConn) (net.Conn
 
 // dialConnector is dialUpstream for the service of a connector.
 func (p *Proxy) dialConnector(ctx context.Context, s *service, route ConnectorRoute) (*link, error) {
+	needsResets := s.Protocol == ProtocolPostgres || s.Protocol == ProtocolMySQL // see closedByUpstream
 	conn, route, err := p.cfg.Connectors.Dial(ctx, ConnectorDial{Connector: s.connector, Upstream: s.Upstream.Address,
-		Route: route, Pause: s.PauseTimeout, Database: s.newHandler != nil, Passthrough: s.Passthrough})
+		Route: route, Pause: s.PauseTimeout, Database: s.newHandler != nil, Passthrough: needsResets})
 	if err != nil {
 		return nil, err
 	}

@@ -45,6 +45,8 @@ type conversation struct {
 	slot        *statements.Slot
 	watched     bool            // a slot was asked for
 	unreachable bool            // the way to the server is lost, so the end of its stream is not its own
+	reset       bool            // the upstream has reset the connection
+	closedLate  bool            // see closeLocked
 	lastSender  int             // the end whose payload came last
 	lastSent    session.Instant // when it came; only if opaque
 }

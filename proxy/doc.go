@@ -27,6 +27,7 @@
 //	upstream.go, dial.go, proxyproto.go   connections to upstreams
 //	alpn.go                               the protocol to negotiate with them
 //	connector.go, connectorroutes.go      upstreams that connectors reach, and their services
+//	outcome.go, heldupstream.go           wait for their end if the cancel has not shown it
 //	evidence.go, statements.go            the end of statements, and those that outlive their connections
 //	relay.go                              starts one of three relays:
 //	  flow.go, loop.go                    an event loop, for legs that have TLS 1.3 or are plain

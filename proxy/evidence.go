@@ -17,11 +17,28 @@ const maxCloseDelay = 2 * time.Second
 
 // finishedLocked reports whether the server has ended its stream in a way that shows that no statement runs.
 func (v *conversation) finishedLocked() bool {
-	if !v.closed || v.unreachable {
+	if !v.closed || v.unreachable || v.closedLate {
 		return false
 	}
 	t, traceable := v.tracker.(wire.Traceable)
 	return !traceable || t.EndsWithStream()
+}
+
+// closedByUpstream reports whether the upstream itself has ended the connection. A server that exits with unread bytes
+// does that with a reset.
+func (v *conversation) closedByUpstream() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return (v.closed || v.reset) && !v.unreachable
+}
+
+// awaitable is wire.Traceable.Awaitable.
+func (v *conversation) awaitable() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	t, traceable := v.tracker.(wire.Traceable)
+	return traceable && t.Awaitable()
 }
 
 // closeLocked notes the end of the server's stream.
@@ -30,7 +47,7 @@ func (v *conversation) closeLocked() {
 	// not close in the middle of one without a word. A balancer does.
 	if !v.closed && v.isPassthrough() && v.lastSender == clientEnd {
 		waited := v.conn.proxy.cfg.Clock.Coarse().Sub(v.lastSent)
-		v.unreachable = v.unreachable || waited > maxCloseDelay
+		v.closedLate = waited > maxCloseDelay
 	}
 	v.closed = true
 }
@@ -66,8 +83,11 @@ func (v *conversation) socketFailed(err error) {
 	switch {
 	case errno != syscall.ECONNRESET:
 		v.unreachable = true
-	case v.isPassthrough() && v.conn.service.connector == "":
+	case v.conn.service.connector != "":
+	case v.isPassthrough():
 		v.closeLocked()
+	default:
+		v.reset = true
 	}
 	v.updateLocked()
 }
@@ -140,7 +160,7 @@ func (v *conversation) watchLocked() {
 	v.watched = true
 
 	var err error
-	if v.slot, err = list.Watch(c.entry(b)); err != nil {
+	if v.slot, err = list.Watch(c.entry(b, false)); err != nil {
 		c.proxy.log.Error("a crash would hide the statements of this connection", "connection", c.id, "error", err,
 			"hint", "is the file system of the run directory full?")
 	}

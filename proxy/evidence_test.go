@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
@@ -47,7 +48,7 @@ func closingRig(t *testing.T) (*rig, *statements.List) {
 
 // A balancer or a pooler closes connections whose statements go on: at its timeout, or because the client has.
 func TestOnlyAnAnswerEndsAStatement(t *testing.T) {
-	for query, mayRun := range map[string]int{"finish": 0, "close": 1, "close after the client": 1} {
+	for query, notVisible := range map[string]int{"finish": 0, "close": 1, "close after the client": 1} {
 		for relay, version := range tlsVersions {
 			t.Run(query+"/"+relay, func(t *testing.T) {
 				r, list := closingRig(t)
@@ -64,11 +65,27 @@ func TestOnlyAnAnswerEndsAStatement(t *testing.T) {
 					_, _, released := r.events()
 					return len(released) == 1
 				})
-				if got, _ := list.Summary(); got != mayRun {
-					t.Errorf("%d statements may still run, want %d", got, mayRun)
+				mayRun, _ := list.Summary()
+				got := list.NotVisible(func(*session.Session, api.RunningStatement) bool { return true })
+				if mayRun != 0 || len(got) != notVisible {
+					t.Errorf("%d statements may still run, and %d are not visible", mayRun, len(got))
 				}
 			})
 		}
+	}
+}
+
+// The statement has outlasted its cancel, and the close only answers the proxy's own.
+func TestABalancerThatClosesAfterAKillShowsNothing(t *testing.T) {
+	r, _ := closingRig(t)
+	conn := r.dial("db")
+	pgLogIn(t, conn)
+	_, _ = io.WriteString(conn, pgMessage('Q', "stubborn"))
+
+	_, relayed, _ := r.events()
+	kit.Eventually(t, "the statement", relayed[0].Connection.Activity.Pending)
+	if got := r.kill(); got.MayRun != 1 {
+		t.Errorf("%+v", got)
 	}
 }
 

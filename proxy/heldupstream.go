@@ -3,7 +3,6 @@
 package proxy
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net"
@@ -25,18 +24,23 @@ type heldUpstream struct {
 	// A socket that was reset reports that once, perhaps to the relay, and then reads like one that the server has closed.
 	openAtFirst bool
 
-	heard chan struct{} // closed when nothing more is read
-	over  bool          // the server has shown the end of the statements; valid after heard is closed
+	heard  chan struct{} // closed when nothing more is read
+	over   bool          // the server has shown the end of the statements; valid after heard is closed
+	closed bool          // see closedByUpstream; valid at the same time
 
 	mu          sync.Mutex
 	fd          int      // -1 after Disconnect
 	reader      net.Conn // another descriptor for listen, or nil
 	closedWrite bool
+	echoUntil   time.Time // see hangUp
 }
 
-// maxOverheard is how much of an answer is discarded. It is more than the buffers of both ends hold. A server that sends
-// more notices the reset.
-const maxOverheard = 64 << 20
+const (
+	// maxOverheard is how much of an answer is kept until listen begins. It is more than the buffers of both ends hold.
+	maxOverheard = 64 << 20
+	// maxDiscarded is how much listen reads. Without a login, only its end shows that an interrupted dump is over.
+	maxDiscarded = 4 << 30
+)
 
 func (r *relay) holdUpstream() *heldUpstream {
 	h := &heldUpstream{formerUpstream: formerUpstream{conn: r.conn}, relay: r, heard: make(chan struct{}), fd: -1}
@@ -64,6 +68,7 @@ func (h *heldUpstream) listen() {
 	defer close(h.heard)
 	talk := h.relay.talk
 	from := h.relay.upstreamLeg
+	defer func() { h.closed = talk.closedByUpstream() && !h.isEcho() }()
 
 	over, closed := talk.overhear()
 	h.over = over
@@ -71,9 +76,12 @@ func (h *heldUpstream) listen() {
 		return
 	}
 
-	for total := 0; !h.over && total < maxOverheard; {
+	for total := int64(0); !h.over && total < maxDiscarded; {
 		c, err := from.read()
 		if err != nil {
+			if isAlert(err) {
+				err = h.skipToEnd(from, err)
+			}
 			cut := errors.Is(err, io.ErrUnexpectedEOF)
 			countsAsClose := h.openAtFirst || talk.isPassthrough() // see socketFailed
 			if (cut || err == io.EOF) && countsAsClose {
@@ -84,11 +92,30 @@ func (h *heldUpstream) listen() {
 			return
 		}
 
-		total += c.payload()
+		total += int64(c.payload())
 		_ = talk.filter(upstreamEnd, c) // it only keeps the bytes
 		c.free()
 		h.over, _ = talk.overhear()
 	}
+}
+
+func isAlert(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return errors.Is(err, errAlert) || (ok && op.Op == "remote error") // that is from crypto/tls
+}
+
+// skipToEnd waits for the end of the stream below the server's TLS, and returns io.EOF or the error. OpenSSL sends an
+// alert for a stream without close_notify, but only the close shows that the server is done.
+func (h *heldUpstream) skipToEnd(from leg, alert error) error {
+	var below io.Reader = h.reader
+	if nested, ok := from.(*nestedLeg); ok {
+		below = nested.under
+	} else if h.relay.service.connector != "" { // the alert is the connector's
+		return alert
+	}
+
+	_, err := io.CopyN(io.Discard, below, maxOverheard)
+	return err
 }
 
 func stateOf(fd int) uint8 {
@@ -102,7 +129,7 @@ func stateOf(fd int) uint8 {
 // attach makes a leg read from the held socket.
 func (h *heldUpstream) attach(l leg) (ok bool) {
 	h.use(func(fd int) {
-		h.openAtFirst = stateOf(fd) != unix.BPF_TCP_CLOSE || h.closedWrite
+		h.openAtFirst = stateOf(fd) != unix.BPF_TCP_CLOSE || h.closedWrite || h.relay.written[upstreamEnd].Load()
 		own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 		if err != nil {
 			return
@@ -137,17 +164,10 @@ func (h *heldUpstream) SessionOver() bool { return h.withSession.Load() }
 
 // Ended implements wire.Server.
 func (h *heldUpstream) Ended(timeout time.Duration) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	return h.awaitEnd(ctx)
-}
-
-// awaitEnd reports whether the server shows the end of the statements before ctx is done.
-func (h *heldUpstream) awaitEnd(ctx context.Context) bool {
 	select {
 	case <-h.heard:
 		return h.over
-	case <-ctx.Done():
+	case <-time.After(timeout):
 		return false
 	}
 }
@@ -172,6 +192,28 @@ func (h *heldUpstream) CloseWrite() {
 			h.closedWrite = true
 		}
 	})
+}
+
+// hangUp is CloseWrite for a statement that has outlasted its cancel. A server notices that at its next check, if at
+// all. An upstream that closes at once is a balancer, and has not done so by itself. HangUp returns false if the stream
+// has ended before.
+func (h *heldUpstream) hangUp() (first bool) {
+	h.use(func(fd int) {
+		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		first = err == nil && info.State == unix.BPF_TCP_ESTABLISHED
+		if first {
+			h.echoUntil = time.Now().Add(echoTime + time.Duration(info.Rtt)*time.Microsecond)
+		}
+	})
+
+	h.CloseWrite()
+	return first
+}
+
+func (h *heldUpstream) isEcho() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return time.Now().Before(h.echoUntil)
 }
 
 // Disconnect implements wire.Server.

@@ -14,9 +14,7 @@ import (
 func mysqlHandlers(s *service) func(*conn) wire.Handler {
 	to := &s.Upstream
 	config := mysql.Config{TLS: to.TLS, NamesUser: to.ProxyProtocol, KillProcedure: session.CancelProcedure}
-	if s.CancelUser != "" {
-		config.KillAccount = s.killAccount
-	}
+	config.HasCancelAs = s.CancelUser != ""
 	if before := s.routes.Load(); before != nil && before.services[s.Name] != nil {
 		config.Before = before.services[s.Name].mysql
 	}
@@ -25,16 +23,6 @@ func mysqlHandlers(s *service) func(*conn) wire.Handler {
 		dial := func(ctx context.Context) (wire.Conn, error) { return c.dialAside(ctx, s, nil, nil) }
 		return &mysql.Handler{Service: s.mysql, Aliases: mysqlAliases{c}, DialSpare: dial}
 	}
-}
-
-// killAccount returns the account of the last reload, because a connection can be older than the password.
-func (s *service) killAccount() (user, password string) {
-	for _, now := range s.routes.Load().accounts {
-		if now.isFor(s, now.Service) {
-			return now.User, now.Password
-		}
-	}
-	return s.CancelUser, s.CancelPassword
 }
 
 // mysqlAliases implements mysql.Aliases for the user of a connection.

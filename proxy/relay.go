@@ -182,6 +182,7 @@ func (r *relay) finish() {
 	r.talk.freeSlot()
 	growStack() // not before the waits, in which thousands of connections can be
 	r.release(end.reason, end.err)
+	r.freePlace()
 	r.cancellation.finish()
 	r.repeatLostReset()
 	r.leave()

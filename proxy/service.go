@@ -31,7 +31,7 @@ type Service struct {
 	MaxDuration    time.Duration // of each connection; 0: no limit
 	PauseTimeout   time.Duration // how long a peer may be out of reach; 0: 30 minutes
 
-	CancelUser, CancelPassword string // the account with which statements on MySQL are cancelled; may be empty
+	CancelUser, CancelPassword string // the account with which statements are cancelled; may be empty
 	Passthrough                bool   // a database client's own TLS goes to the upstream unread; not with Upstream.TLS
 	CountKeepAlives            bool   // keep-alives are activity in people's sessions, too
 

@@ -124,8 +124,15 @@ func (s *startup) startProtocol() (wire.Tracker, error) {
 		return nil, session.Refuse(session.ReasonTooMany, errors.New("unfinished logins of this session"))
 	}
 	defer s.uncount()
+
+	var holder string
+	if s.service.CancelUser != "" {
+		holder = holderOf(s.session)
+	}
+
 	to := &s.service.Upstream
 	return s.handler.Start(&wire.Setup{
+		Holder: holder,
 		Client: s.toClient,
 		Dial:   func() (wire.Conn, error) { return s.dial() },
 		Admit:  s.admitWith,

@@ -28,12 +28,14 @@ type target struct {
 	// For the PROXY header.
 	Source      netip.AddrPort `json:"source,omitzero"`
 	Destination netip.AddrPort `json:"destination,omitzero"`
+	// Closed says that the upstream has closed the connection by itself.
+	Closed bool `json:"closed,omitzero"`
 }
 
 type stopFunc func(context.Context, wire.Server, wire.Backend) (cancelled int, err error)
 
-// entry describes the statements of c. The backend is nil if the payload cannot be read.
-func (c *conn) entry(b *wire.Backend) statements.Entry {
+// entry describes the statements of c. The backend is nil if the payload cannot be read. Closed is as in target.
+func (c *conn) entry(b *wire.Backend, closed bool) statements.Entry {
 	e := statements.EntryOf(c.record)
 	e.Owner.Identity = session.Identity{Issuer: c.owner.issuer, Subject: c.owner.subject}
 	if b == nil {
@@ -43,7 +45,7 @@ func (c *conn) entry(b *wire.Backend) statements.Entry {
 	if !b.Pooled {
 		e.ServerID = uint64(b.ID)
 	}
-	t := target{Backend: *b, Upstream: c.service.Upstream.Address, Peer: c.server, Route: c.route}
+	t := target{Backend: *b, Upstream: c.service.Upstream.Address, Peer: c.server, Route: c.route, Closed: closed}
 	if c.service.Upstream.ProxyProtocol {
 		t.Source = c.source
 		t.Destination = c.destination()
@@ -77,7 +79,16 @@ func (p *Proxy) StopStatement(ctx context.Context, e statements.Entry) (cancelle
 	c := &conn{proxy: p, id: e.Connection, service: s, account: e.Account, owner: ownerOf(&e.Owner),
 		server: t.Peer, route: t.Route, source: t.Source, local: t.Destination}
 	stop := func(ctx context.Context, at wire.Server) (int, error) { return s.protocol.stop(s)(ctx, at, t.Backend) }
-	return c.runCancel(ctx, s.retries, stop, formerUpstream{conn: c, sessionOver: e.Owner.Ended != nil})
+	cancelled, err = c.runCancel(ctx, s.retries, stop, formerUpstream{conn: c, sessionOver: e.Owner.Ended != nil})
+	return cancelled, orNotVisible(err, t.Closed)
+}
+
+// orNotVisible returns the outcome for the error of a cancel. Closed is as in target.
+func orNotVisible(err error, closed bool) error {
+	if closed && errors.Is(err, wire.ErrNoLogin) {
+		return statements.ErrNotVisible
+	}
+	return err
 }
 
 // accountOf is a key of Proxy.refused.
@@ -118,6 +129,28 @@ func (u formerUpstream) Canceller(ctx context.Context) (*wire.Account, error) {
 		return nil, err
 	}
 	return &wire.Account{Name: session.CancelUser, Certificate: certificate}, nil
+}
+
+func (u formerUpstream) CancelAs(context.Context) (*wire.Account, error) {
+	if u.conn.service.CancelUser == "" {
+		return nil, nil
+	}
+
+	user, password := u.conn.service.killAccount()
+	if password == "" {
+		return nil, errors.New("cancel_as is disabled, because its password_file cannot be used: see curfew status")
+	}
+	return &wire.Account{Name: user, Password: password}, nil
+}
+
+// killAccount returns the account of the last reload, because a connection can be older than the password.
+func (s *service) killAccount() (user, password string) {
+	for _, now := range s.routes.Load().accounts {
+		if now.isFor(s, now.Service) {
+			return now.User, now.Password
+		}
+	}
+	return s.CancelUser, s.CancelPassword
 }
 
 func (u formerUpstream) SessionOver() bool      { return u.sessionOver }

@@ -270,6 +270,15 @@ type KillResult struct {
 	RemovedMayServe []string `json:"removed_may_serve,omitempty"`
 	// Verdict says whether access is over. It is nil from agents of earlier releases: see Judged.
 	Verdict *Verdict `json:"verdict,omitempty"`
+
+	// StatementsNotVisible counts, on all nodes, the statements whose upstream has closed the connection without an
+	// answer, and about which the agent cannot ask. NotVisible describes the newest.
+	StatementsNotVisible int                `json:"statements_not_visible,omitempty"`
+	NotVisible           []RunningStatement `json:"not_visible_statements,omitempty"`
+	// StatementsUnknownOn names the nodes that have lost their knowledge of earlier statements in the last hour.
+	StatementsUnknownOn []string `json:"statements_unknown_on,omitempty"`
+	// Listening counts the sockets of this node that only wait for the end of a statement. They send no payload.
+	Listening int `json:"listening,omitempty"`
 }
 
 // CreateSessionRequest creates a session without a sign-in: for machines and emergencies. The client keeps its key, and sends only the

@@ -69,5 +69,6 @@ func KillOutcome(res KillResult, err error) (KillResult, error) {
 // Matched reports whether an order has found a session, a connection, a statement or a process.
 func (r KillResult) Matched() bool {
 	statements := r.Statements()
-	return len(r.Sessions)+len(r.Connections)+statements.Cancelled+statements.MayRun+r.AllProcesses().Total() > 0
+	found := statements.Cancelled + statements.MayRun + r.StatementsNotVisible
+	return len(r.Sessions)+len(r.Connections)+found+r.AllProcesses().Total() > 0
 }

@@ -26,6 +26,9 @@ const (
 	ProblemNoPassword       ProblemKind = "no-password"            // a member's release asks for no password after a kill
 	ProblemNotRecorded      ProblemKind = "not-recorded"           // the audit trail lacks the order
 	ProblemDrillRepeated    ProblemKind = "drill-repeated"         // the first attempt of a drill was disturbed
+
+	ProblemStatementNotVisible ProblemKind = "statement-not-visible" // see KillResult.StatementsNotVisible
+	ProblemStatementsUnknown   ProblemKind = "statements-unknown"    // see KillResult.StatementsUnknownOn
 )
 
 // effect is what a problem does to the answer.
@@ -50,8 +53,8 @@ var problemRules = []problemRule{
 		"the gate does not work there: restart that agent, and repeat the drill"},
 	{ProblemConnectionLeft, fails, "", "the sessions are over and pass no data; repeat the kill, " +
 		"or end the sessions of all users on the agent's host: curfew kill --local --all"},
-	{ProblemStatementMayRun, fails, "", "repeat the kill to try again, or stop the statement at the database: " +
-		"see docs/guides/stolen-laptop.md"},
+	{ProblemStatementMayRun, fails, "", "repeat the kill to try again, or stop the statement at the database; " +
+		"if it is gone there and still reported: curfew clear-statement CONNECTION --reason TEXT"},
 	{ProblemProcessLeft, fails, "", "a process that outlives SIGKILL usually waits for a disk or a network file system; " +
 		"the agent goes on trying; see: curfew processes"},
 	{ProblemProcessLost, fails, "", "look for the user's processes on that host with ps, or restart the host: " +
@@ -71,6 +74,10 @@ var problemRules = []problemRule{
 		"no order reaches a removed node: stop its agent, or switch the host off; see: curfew status"},
 	{ProblemStatementsUnseen, warns, "database statements were not checked on silent nodes: ",
 		"look for the user's statements at those nodes' databases: see docs/guides/stolen-laptop.md"},
+	{ProblemStatementsUnknown, warns, "database statements from before a power cut or a crash are unknown on ",
+		"look for the user's statements at the databases: see docs/guides/stolen-laptop.md"},
+	{ProblemStatementNotVisible, warns, "", "such a statement is over, unless a balancer or a pooler is in front of " +
+		"the server; with cancel_as, the agent can check: see docs/guides/databases.md"},
 	{ProblemProcessesUnseen, warns, "processes may still run on stopped or silent nodes: ",
 		"a node ends them when it is back; to end them now, repeat the kill on that host with --local"},
 	{ProblemNoPassword, warns, "too old to ask for a new authentication: ",

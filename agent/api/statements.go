@@ -28,6 +28,18 @@ type RunningStatement struct {
 	Until time.Time `json:"until"`
 }
 
+// ClearRequest says that an administrator has checked at the server that some statements are over.
+type ClearRequest struct {
+	Connections []uint64 `json:"connections"` // RunningStatement.Connection; MaxListed at most
+	Reason      string   `json:"reason"`
+}
+
+// ClearResult is the answer to a ClearRequest.
+type ClearResult struct {
+	Cleared []RunningStatement `json:"cleared"`
+	Silent  []string           `json:"silent,omitempty"` // nodes that have not answered, or are too old for this
+}
+
 // StatementSummary adds up the database statements of a kill over nodes.
 type StatementSummary struct {
 	Cancelled, MayRun int

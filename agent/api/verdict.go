@@ -66,6 +66,12 @@ func Judge(req KillRequest, res KillResult) Verdict {
 	for _, name := range res.RemovedMayServe {
 		problems = append(problems, ProblemRemovedNode.at(name))
 	}
+	for _, name := range res.StatementsUnknownOn {
+		problems = append(problems, ProblemStatementsUnknown.at(name))
+	}
+	if n := res.StatementsNotVisible; n > 0 {
+		problems = append(problems, ProblemStatementNotVisible.about("", "the end of "+count(n, "statement")+" was not visible"))
+	}
 	if res.Unrecorded != "" {
 		problems = append(problems, ProblemNotRecorded.about("", "the audit trail does not have this order: "+res.Unrecorded))
 	}

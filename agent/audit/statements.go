@@ -38,6 +38,12 @@ func (r *Recorder) StatementChanged(e statements.Entry, change statements.Change
 	case statements.Listed, statements.Expired:
 		a.StatementsMayRun = e.Count
 		a.Message += ": " + e.Why
+	case statements.NotVisible:
+		a.Message += ": " + e.Why
+	case statements.Cleared:
+		a.By = e.ClearedBy.Name
+		a.Source = e.ClearedBy.Source
+		a.Message += ": " + e.Why
 	case statements.Stopped:
 		a.StatementsCancelled = e.Count
 	}

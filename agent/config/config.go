@@ -199,7 +199,7 @@ type Service struct {
 	Partition string `yaml:"partition" oneof:"available|strict"`
 	// AllowCancel has no effect: cancel requests for live connections are always forwarded.
 	AllowCancel bool      `yaml:"allow_cancel"`
-	CancelAs    *CancelAs `yaml:"cancel_as"` // nil: statements on MySQL cannot be cancelled
+	CancelAs    *CancelAs `yaml:"cancel_as"` // nil: only accounts give a login for cancels
 	// Passthrough lets the TLS of a database client on a local port go to the database unread.
 	Passthrough bool `yaml:"passthrough"`
 	// CountKeepAlives makes keep-alives activity in people's sessions, too.

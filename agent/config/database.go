@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// CancelAs is the account with which the agent stops statements on MySQL and MariaDB.
+// CancelAs is the account with which the agent stops statements on PostgreSQL, MySQL and MariaDB.
 type CancelAs struct {
 	User         string `yaml:"user" required:"true"`
 	PasswordFile string `yaml:"password_file" required:"true" file:"password"`
@@ -92,9 +92,9 @@ func (d *document) checkDatabase(key string, s *Service) {
 	if s.AllowCancel && s.Protocol != ProtocolPostgres {
 		d.wrongKey(key+".allow_cancel", "only PostgreSQL has cancel requests", "set protocol: postgres, or delete the line")
 	}
-	if s.CancelAs != nil && s.Protocol != mysql {
-		d.wrongKey(key+".cancel_as", "only MySQL and MariaDB need an account to cancel statements",
-			"set protocol: mysql, or delete the key")
+	if s.CancelAs != nil && s.Protocol != mysql && s.Protocol != ProtocolPostgres {
+		d.wrongKey(key+".cancel_as", "only MySQL, MariaDB and PostgreSQL take an account to cancel statements",
+			"set protocol to mysql or postgres, or delete the key")
 	}
 	switch {
 	case s.Passthrough && s.Protocol != ProtocolPostgres && s.Protocol != mysql:

@@ -57,6 +57,8 @@ type Config struct {
 	Processes func(context.Context, api.ProcessQuery) (api.ProcessList, error)
 	// Keep records that root starts a program which no order will end. It may be nil.
 	Keep func(context.Context, api.KeepRequest, api.Caller) error
+	// ClearStatements takes statements off the lists of all nodes. It may be nil.
+	ClearStatements func(context.Context, api.ClearRequest, api.Caller) api.ClearResult
 	// Drill tests a kill and a deadline on all nodes. It may be nil.
 	Drill func(context.Context, api.Caller) (api.DrillResult, error)
 	// Search reads the audit trails of all nodes, page by page. It may be nil.

@@ -66,6 +66,8 @@ type Connection struct {
 	// HoldUpstream keeps the sweep from destroying the upstream socket fd for CancelTimeout. It only receives meanwhile.
 	// The gate in the kernel sets it, or it is nil.
 	HoldUpstream func(fd int) error
+	// RenewHold lets that time begin anew. It may be nil.
+	RenewHold func(fd int) error
 	// EachSocket calls use with each open socket, and returns its errors. Use must not block. The proxy sets it, or it
 	// is nil.
 	EachSocket func(use func(fd int) error) error

@@ -4,7 +4,7 @@ package session
 
 import "time"
 
-// CancelTimeout is the longest time for which a cancel delays the destruction of an upstream socket.
+// CancelTimeout is the longest time for which a cancel delays the report of an end.
 const CancelTimeout = time.Second
 
 // Statements counts the database statements that were running when their connections were ended.
@@ -21,7 +21,7 @@ type Canceller interface {
 	//
 	// If the number is not zero, the relay resets the upstream socket itself, and then calls done on another goroutine,
 	// after CancelTimeout at the latest. Leave that socket alone until then: a connection pooler ignores the cancel
-	// request of a client that has gone.
+	// request of a client that has gone. If statements may still run, the relay can keep the socket to hear their end.
 	Cancel(done func(Statements)) (running int)
 }
 

@@ -21,19 +21,20 @@ const sweepInterval = time.Second
 // cancellation is a relay's attempt to stop the running statements of its connection.
 type cancellation struct {
 	conn     *session.Connection
+	relay    session.Relay
 	running  int
 	reported atomic.Pointer[session.Statements] // nil until the relay is done
 	counted  atomic.Bool                        // its job no longer waits
 }
 
 // beginCancel makes a relay stop its running statements. It returns nil if there are none. Otherwise, done is called at
-// most once, on another goroutine, when the relay has reset the upstream socket.
+// most once, on another goroutine, when the relay reports.
 func (t *Terminator) beginCancel(conn *session.Connection, of session.Relay, done func()) *cancellation {
 	relay, ok := of.(session.Canceller)
 	if !ok {
 		return nil
 	}
-	c := &cancellation{conn: conn}
+	c := &cancellation{conn: conn, relay: of}
 	c.running = relay.Cancel(func(s session.Statements) {
 		if c.reported.CompareAndSwap(nil, &s) {
 			if s.MayRun == 0 && c.counted.Load() {
@@ -79,12 +80,13 @@ func (t *Terminator) cancelStatements(j *job, relays []session.Relay, upstreams 
 }
 
 // checkCancels counts the statements of a job, and destroys the upstream sockets that were spared for their cancels. It
-// counts first, because a connection pooler ignores a cancel that arrives after the destruction.
+// counts first, because a connection pooler ignores a cancel that arrives after the destruction. A socket on which the
+// relay waits for the end of a statement stays: it sends no payload, and the sweep takes it if the relay hangs.
 func (t *Terminator) checkCancels(ctx context.Context, j *job) {
 	out := &j.outcome
-	owned := make([]ownedSocket, len(j.cancels))
+	var owned []ownedSocket
 	var left []statements.Entry
-	for i, c := range j.cancels {
+	for _, c := range j.cancels {
 		c.counted.Store(true)
 		s := c.result()
 		if s.MayRun > 0 {
@@ -92,7 +94,12 @@ func (t *Terminator) checkCancels(ctx context.Context, j *job) {
 		}
 		out.Statements.Cancelled += s.Cancelled
 		out.Statements.MayRun += s.MayRun
-		owned[i] = ownedSocket{c.conn.Upstream, c.conn, session.UpstreamLeg}
+
+		if s.MayRun > 0 && statements.Listens(c.relay) {
+			out.Listening++
+			continue
+		}
+		owned = append(owned, ownedSocket{c.conn.Upstream, c.conn, session.UpstreamLeg})
 	}
 	t.destroyAll(ctx, j, owned)
 

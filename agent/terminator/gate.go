@@ -24,7 +24,7 @@ type gate struct {
 	table  *session.Table
 	kernel *bpf.Tagger // nil with enforcement in user space: only the table knows connections
 
-	permitGoodbye, holdUpstream func(fd int) error // for session.Connection
+	permitGoodbye, holdUpstream, renewHold func(fd int) error // for session.Connection
 
 	retired atomic.Bool // another process has the entries
 
@@ -53,6 +53,7 @@ func newGate(table *session.Table, kernel *bpf.Tagger) *gate {
 	g := &gate{table: table, kernel: kernel, entries: map[uint64]*entry{}}
 	if kernel != nil {
 		g.permitGoodbye, g.holdUpstream = kernel.Goodbye, kernel.HoldUpstream
+		g.renewHold = kernel.RenewHold
 	}
 	return g
 }
@@ -113,6 +114,7 @@ func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net
 	e.open = true
 	e.setDeadline(&s)
 	c.PermitGoodbye, c.HoldUpstream = g.permitGoodbye, g.holdUpstream
+	c.RenewHold = g.renewHold
 	if c.Client.Cookie == 0 { // otherwise it is tagged, and has got another upstream connection
 		tagged, err := g.tag(c, client, session.ClientLeg)
 		if err != nil {

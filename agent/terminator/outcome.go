@@ -29,13 +29,14 @@ type Outcome struct {
 	Ending      session.Ending
 	Connections map[*session.Connection]string // api.OutcomeDestroyed, api.OutcomeGone or api.OutcomeLeft of each
 	Statements  session.Statements             // that were running on the connections
-	Verified    bool                           // the kernel has no socket of the session any more
+	Verified    bool                           // the kernel has no socket of the session any more, except for Listening
 	Shut        session.Instant                // when the gate was shut
 	Late        time.Duration                  // from the deadline, or the call, to Shut
 	Took        time.Duration                  // from the deadline, or the call, until the end was verified
 	Swept       bool                           // the sweep destroyed all sockets, at an unknown time: Late and Took are zero
 	Layers      []string                       // the layers that took part
 	Err         error
+	Listening   int // upstream sockets that only wait for the end of a statement
 }
 
 // allGone reports whether there were connections and all of them were gone already.

@@ -121,16 +121,21 @@ func (a *app) printStatements(res api.KillResult, local bool) {
 		}
 	}
 	a.printRunning(res.Running)
+
+	if res.StatementsNotVisible > 0 {
+		fmt.Fprintf(a.out, "statements whose end was not visible: %d\n", res.StatementsNotVisible)
+		a.printRunning(res.NotVisible)
+	}
 }
 
 func (a *app) printRunning(list []api.RunningStatement) {
 	for _, s := range list[:min(len(list), maxListed)] {
-		fmt.Fprintf(a.out, "  %s\n", text.Clean(describeRunning(s)))
+		fmt.Fprintf(a.out, "  %s\n", text.Clean(nameStatement(s)+": "+s.Why))
 	}
 }
 
-// describeRunning says how to find a statement at its server, and why it may still run.
-func describeRunning(s api.RunningStatement) string {
+// nameStatement says how to find a statement, at its server and in commands.
+func nameStatement(s api.RunningStatement) string {
 	line := s.User + " on " + s.Service
 	if s.Account != "" {
 		line += " as " + s.Account
@@ -138,7 +143,7 @@ func describeRunning(s api.RunningStatement) string {
 	if s.ServerID != 0 {
 		line += fmt.Sprintf(", ID %d at the server", s.ServerID)
 	}
-	return line + ": " + s.Why
+	return fmt.Sprintf("%s, connection %d", line, s.Connection)
 }
 
 // printMatched lists the sessions that a dry run found, with or without connections.
@@ -270,6 +275,8 @@ func check(res api.KillResult) string {
 	switch {
 	case res.Left > 0:
 		return text.Count(res.Left, "connection") + " left" + where
+	case res.Verified && res.Listening > 0:
+		return fmt.Sprintf("the sockets were listed, none is left%s but %d waiting for a statement's end", where, res.Listening)
 	case res.Verified:
 		return "the sockets were listed, none is left" + where
 	}

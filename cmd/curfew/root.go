@@ -77,7 +77,8 @@ func (a *app) addCommands(root *cobra.Command) {
 	kill := a.newKillCmd()
 	remote := []*cobra.Command{a.newSessionsCmd(), kill, a.newLockCmd(), a.newUnlockCmd(), a.newLocksCmd(),
 		a.newConnectionsCmd(), a.newProcessesCmd(), a.newEventsCmd(), a.newTopCmd(), a.newAuditCmd(), a.newServicesCmd(),
-		a.newExplainCmd(), a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd(), a.newDrillCmd()}
+		a.newExplainCmd(), a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd(), a.newDrillCmd(),
+		a.newClearStatementCmd()}
 	for _, cmd := range remote {
 		acceptGuesses(cmd)
 		cmd.PersistentFlags().StringVar(&a.agent, "agent", "", "HOST[:PORT] of an agent to administer over the network, after curfew login")

@@ -133,7 +133,7 @@ type Request struct {
 	// Database makes a FIN end the stream to the server in order. The member can then wait for a statement's end.
 	Database bool `json:"database,omitempty"`
 	// Passthrough makes a reset of the server end the stream to the member in order. The member can then tell it from
-	// the loss of the connector. The client's own TLS still shows a cut.
+	// the loss of the connector. A database's client still notices a cut, because its answer is missing.
 	Passthrough bool `json:"passthrough,omitempty"`
 }
 

@@ -74,10 +74,6 @@ func (l *List) loadLocked(key string, tried session.Instant) {
 	if err != nil {
 		return
 	}
-	if _, over := l.ended[key]; over {
-		l.deleteFile(key)
-		return
-	}
 
 	var e savedEntry
 	if err := json.Unmarshal(content, &e); err != nil || e.Key != key {
@@ -86,7 +82,19 @@ func (l *List) loadLocked(key string, tried session.Instant) {
 		return
 	}
 
-	if it := l.items[key]; it != nil {
+	if _, over := l.ended[key]; over && !e.NotVisible {
+		l.deleteFile(key)
+		return
+	}
+
+	switch it := l.items[key]; {
+	case it == nil:
+	case e.NotVisible:
+		l.dropLocked(it)
+	case it.Awaited && e.Awaited: // see Renew
+		it.Until = e.Until
+		return
+	default:
 		it.learn(e.Entry)
 		return
 	}
@@ -95,7 +103,7 @@ func (l *List) loadLocked(key string, tried session.Instant) {
 	it := l.insertLocked(e.Entry, tried)
 	it.saved = true
 	if e.Unreported { // the file stays as it is: a write could bring it back just after the old process has deleted it
-		l.reportLocked(it.Entry, Listed)
+		l.reportLocked(it.Entry, it.listing())
 	}
 }
 
@@ -104,6 +112,7 @@ func (l *List) refreshLocked() {
 	if l.cfg.Dir == "" || l.retired.Load() {
 		return
 	}
+	l.findGapLocked()
 	defer l.readSlotsLocked()
 
 	files, err := os.ReadDir(l.cfg.Dir)
@@ -115,7 +124,7 @@ func (l *List) refreshLocked() {
 	for _, f := range files {
 		key, isEntry := strings.CutSuffix(f.Name(), fileSuffix)
 		present[key] = isEntry
-		if it := l.items[key]; isEntry && (it == nil || it.secondHand()) {
+		if it := l.items[key]; isEntry && (it == nil || it.secondHand() || it.Awaited) {
 			l.loadLocked(key, 0)
 		}
 	}

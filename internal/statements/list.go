@@ -5,13 +5,17 @@
 //
 //	list.go   the entries and their limits
 //	retry.go  further attempts to stop them, and their expiry
+//	await.go  entries whose relays wait for the server's answer
+//	clear.go  entries that an administrator has checked
 //	files.go  a file for each entry, which other proxy processes read
 //	slots.go  which open connections are busy, for the process after a crash
+//	gap.go    the time after a power cut, in which the slots are missing
 package statements
 
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -34,6 +38,10 @@ const (
 	maxEntries   = 16384
 	overflowKey  = "overflow"
 
+	// Statements that are not visible have lower limits and sums of their own, so that they never make an order fail.
+	maxNotVisiblePerPerson = 64
+	notVisibleKey          = "not-visible"
+
 	// rememberEnd is longer than the report of a cancel can be late.
 	rememberEnd = time.Minute
 )
@@ -45,6 +53,31 @@ type Entry struct {
 	Owner session.Session `json:"owner"`
 	// Target tells Config.Stop how to find the statement. It is empty if nothing can be tried.
 	Target json.RawMessage `json:"target,omitempty"`
+	// Awaited says that the relay still reads the server's connection, and will update the entry.
+	Awaited bool `json:"awaited,omitempty"`
+	// NotVisible says that the entry is only a warning: see ErrNotVisible.
+	NotVisible bool `json:"not_visible,omitempty"`
+	// ClearedBy is set for the change Cleared. Why then has the administrator's reason.
+	ClearedBy api.Caller `json:"-"`
+}
+
+// SetOutcome notes why an attempt has not shown the end.
+func (e *Entry) SetOutcome(err error) {
+	e.NotVisible = errors.Is(err, ErrNotVisible)
+	e.Why = Explain(err)
+	if e.NotVisible {
+		e.Why = err.Error()
+		e.Target = nil
+		e.Awaited = false
+	}
+}
+
+// listing returns the change that adds an entry.
+func (e *Entry) listing() Change {
+	if e.NotVisible {
+		return NotVisible
+	}
+	return Listed
 }
 
 // KeyOf returns a name for a connection that is the same in all processes, and is not used again.
@@ -63,12 +96,14 @@ func EntryOf(c *session.Connection) Entry {
 // Change says what has happened to an entry.
 type Change string
 
-// The changes of an entry. All but Listed remove it.
+// The changes of an entry. All but Listed and NotVisible remove it.
 const (
-	Listed  Change = "may-run"
-	Stopped Change = "stopped"
-	Ended   Change = "ended"
-	Expired Change = "expired"
+	Listed     Change = "may-run"
+	NotVisible Change = "not-visible"
+	Cleared    Change = "cleared"
+	Stopped    Change = "stopped"
+	Ended      Change = "ended"
+	Expired    Change = "expired"
 )
 
 // Config of a List. Only Clock and Log are needed.
@@ -78,6 +113,8 @@ type Config struct {
 	// Dir is for the entries, and SlotDir for the slots. SlotDir should be in memory. If it cannot be used, the slots
 	// go to Dir: the privileged process of an earlier release starts the new proxy process without making SlotDir.
 	Dir, SlotDir string
+	// BootID differs after each start of the host.
+	BootID string
 	// Session returns a session, also one that has ended.
 	Session func(session.ID) (session.Session, bool)
 	// Stop tries to stop the statements of an entry. Without an error, the server has shown their end.
@@ -103,11 +140,17 @@ type List struct {
 	items     map[string]*item
 	perPerson map[person]int
 	ended     map[string]time.Time // keys, for rememberEnd
+	gap       gap
 }
 
-type person struct{ issuer, subject string }
+type person struct {
+	issuer, subject string
+	notVisible      bool
+}
 
-func (e *Entry) person() person { return person{e.Owner.Identity.Issuer, e.Owner.Identity.Subject} }
+func (e *Entry) person() person {
+	return person{e.Owner.Identity.Issuer, e.Owner.Identity.Subject, e.NotVisible}
+}
 
 // item is an entry with the state of its attempts.
 type item struct {
@@ -123,7 +166,7 @@ type item struct {
 
 // New returns a List. It reads what other processes have left when Run or Stop is called.
 func New(c Config) *List {
-	return &List{cfg: c, slots: slotFile{dirs: []string{c.SlotDir, c.Dir}},
+	return &List{cfg: c, slots: slotFile{dirs: []string{c.SlotDir, c.Dir}, created: make(chan struct{})},
 		items: map[string]*item{}, perPerson: map[person]int{}, ended: map[string]time.Time{},
 		ending: map[string]Entry{}, inserted: make(chan struct{}, 1)}
 }
@@ -144,15 +187,17 @@ func (l *List) Begin(e Entry) {
 
 // listEnding lists the selected entries of Begin. It calls selects without a lock.
 func (l *List) listEnding(selects func(Entry) bool) {
-	l.endingMu.Lock()
-	ending := slices.Collect(maps.Values(l.ending))
-	l.endingMu.Unlock()
-
-	for _, e := range ending {
+	for _, e := range l.allEnding() {
 		if selects(e) {
 			l.listIfEnding(e)
 		}
 	}
+}
+
+func (l *List) allEnding() []Entry {
+	l.endingMu.Lock()
+	defer l.endingMu.Unlock()
+	return slices.Collect(maps.Values(l.ending))
 }
 
 func (l *List) listIfEnding(e Entry) {
@@ -191,11 +236,17 @@ func (l *List) addLocked(e Entry, tried session.Instant) {
 	if _, over := l.ended[e.Key]; over {
 		return
 	}
-	if it := l.items[e.Key]; it != nil {
-		if e.Why != WhyUnreported {
-			it.learn(e)
-			l.saveLocked(it)
-		}
+	switch it := l.items[e.Key]; {
+	case it == nil:
+	case it.NotVisible, e.Why == WhyUnreported:
+		return
+	case e.NotVisible:
+		e.Since = it.Since
+		e.Owner = it.Owner
+		l.dropLocked(it)
+	default:
+		it.learn(e)
+		l.saveLocked(it)
 		return
 	}
 
@@ -204,33 +255,49 @@ func (l *List) addLocked(e Entry, tried session.Instant) {
 	}
 	e.Until = time.Now().Add(Lifetime)
 	l.findOwner(&e)
-	l.reportLocked(e, Listed)
+	l.reportLocked(e, e.listing())
 
-	if len(l.items) >= maxEntries || l.perPerson[e.person()] >= maxPerPerson {
+	if inAll, perPerson := e.limits(); len(l.items) >= inAll || l.perPerson[e.person()] >= perPerson {
+		l.deleteFile(e.Key)
 		l.countLocked(e)
 		return
 	}
 	l.saveLocked(l.insertLocked(e, tried))
 }
 
+func (e *Entry) limits() (inAll, perPerson int) {
+	if e.NotVisible {
+		return maxEntries / 2, maxNotVisiblePerPerson
+	}
+	return maxEntries, maxPerPerson
+}
+
 func (it *item) learn(e Entry) {
+	it.Awaited = e.Awaited
 	it.Target = e.Target
 	it.ServerID = e.ServerID
 	it.Why = e.Why
 }
 
-// countLocked adds statements for which there is no room to a sum, which only expires.
+// countLocked adds statements for which there is no room to a sum, which expires or is cleared.
 func (l *List) countLocked(e Entry) {
 	l.ended[e.Key] = time.Now() // so that it counts once
 
-	sum := Entry{Key: overflowKey + "-" + e.Session.String(), Owner: e.Owner}
+	key := overflowKey
+	if e.NotVisible {
+		key = notVisibleKey
+	}
+
+	sum := Entry{Key: key + "-" + e.Session.String(), Owner: e.Owner}
 	sum.RunningStatement = api.RunningStatement{Session: e.Session, User: e.User}
-	if l.items[sum.Key] == nil && len(l.items) >= maxEntries {
-		sum = Entry{Key: overflowKey}
+	if inAll, _ := e.limits(); l.items[sum.Key] == nil && len(l.items) >= inAll {
+		sum = Entry{Key: key}
 	}
 
 	it := l.items[sum.Key]
 	if it == nil {
+		sum.NotVisible = e.NotVisible
+		sum.Connection = e.Connection // for Clear
 		sum.Service = e.Service
 		sum.Since = e.Since
 		sum.Why = "there are too many statements to list; find them in the audit trail, and end them at their servers"
@@ -277,7 +344,7 @@ func (l *List) endLocked(key string, cancelled int) {
 	l.takeEnding(key)
 	l.ended[key] = time.Now()
 	switch it := l.items[key]; {
-	case it == nil:
+	case it == nil, it.NotVisible: // the terminator takes the report of that outcome for an end
 	case cancelled > 0:
 		l.removeLocked(it, Stopped)
 	default:
@@ -286,14 +353,19 @@ func (l *List) endLocked(key string, cancelled int) {
 }
 
 func (l *List) removeLocked(it *item, why Change) {
+	l.dropLocked(it)
+	l.deleteFile(it.Key)
+	if why == Cleared || !it.NotVisible { // that outcome has its record
+		l.reportLocked(it.Entry, why)
+	}
+}
+
+func (l *List) dropLocked(it *item) {
 	delete(l.items, it.Key)
 	l.perPerson[it.person()]--
 	if l.perPerson[it.person()] == 0 {
 		delete(l.perPerson, it.person())
 	}
-
-	l.deleteFile(it.Key)
-	l.reportLocked(it.Entry, why)
 }
 
 func (l *List) reportLocked(e Entry, c Change) {
@@ -308,12 +380,15 @@ func (l *List) Retire() {
 	l.listEnding(func(Entry) bool { return true })
 }
 
-// Summary returns the number of statements, and the oldest entry.
+// Summary returns the number of statements that may run, and the oldest entry.
 func (l *List) Summary() (count int, oldest api.RunningStatement) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	for _, it := range l.items {
+		if it.NotVisible {
+			continue
+		}
 		if count == 0 || it.Since.Before(oldest.Since) {
 			oldest = it.RunningStatement
 		}

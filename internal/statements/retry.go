@@ -29,6 +29,10 @@ var (
 	ErrStillListed = errors.New("the server still lists the statement")
 	// ErrNotTried says that nothing was sent, so the pause does not grow.
 	ErrNotTried = errors.New("the server cannot be asked now")
+	// ErrNotVisible says that nothing more can be done or learnt: there is no login, the upstream has closed the
+	// connection by itself, and a cancel was delivered if the protocol has one. A server closes only when the statement
+	// is over, but a balancer or a pooler does so earlier. The entry stays as a warning.
+	ErrNotVisible = errors.New("the upstream has closed the connection without an answer")
 )
 
 // Explain returns the value for Entry.Why.
@@ -43,12 +47,12 @@ type attempt struct {
 }
 
 // Stop tries again to stop the selected entries whose last attempt began before since. It waits until ctx is done at
-// most, and returns the selected entries that are left, the oldest first. It calls which without a lock.
+// most, and returns the selected entries that may run, the oldest first. It calls which without a lock.
 func (l *List) Stop(ctx context.Context, since session.Instant,
 	which func(*session.Session, api.RunningStatement) bool) (cancelled int, running []api.RunningStatement) {
-	selects := func(e Entry) bool {
-		l.findOwner(&e)
-		return e.Key == overflowKey || which(&e.Owner, e.RunningStatement)
+	selects := l.selector(which)
+	if since != 0 {
+		l.awaitEnding(selects)
 	}
 	l.listEnding(selects)
 	selected := slices.DeleteFunc(l.entries(), func(e Entry) bool { return !selects(e) })
@@ -66,12 +70,48 @@ func (l *List) Stop(ctx context.Context, since session.Instant,
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range selected {
-		if it := l.items[e.Key]; it != nil {
+		if it := l.items[e.Key]; it != nil && !it.NotVisible {
 			running = append(running, it.RunningStatement)
 		}
 	}
 	slices.SortFunc(running, func(a, b api.RunningStatement) int { return a.Since.Compare(b.Since) })
 	return cancelled, running
+}
+
+// NotVisible returns the selected entries with ErrNotVisible. Call it after Stop, which can add some.
+func (l *List) NotVisible(which func(*session.Session, api.RunningStatement) bool) (list []api.RunningStatement) {
+	var all []Entry
+	l.mu.Lock()
+	for _, it := range l.items {
+		if it.NotVisible {
+			all = append(all, it.Entry)
+		}
+	}
+	l.mu.Unlock()
+
+	selects := l.selector(which)
+	for _, e := range all {
+		if selects(e) {
+			list = append(list, e.RunningStatement)
+		}
+	}
+	return list
+}
+
+func (l *List) selector(which func(*session.Session, api.RunningStatement) bool) func(Entry) bool {
+	return func(e Entry) bool {
+		l.findOwner(&e)
+		return e.Key == overflowKey || e.Key == notVisibleKey || which(&e.Owner, e.RunningStatement)
+	}
+}
+
+// awaitEnding gives the selected entries of Begin some time. An order just after a closed terminal would otherwise
+// report a statement whose end is on its way.
+func (l *List) awaitEnding(selects func(Entry) bool) {
+	until := time.Now().Add(session.CancelTimeout / 2)
+	for slices.ContainsFunc(l.allEnding(), selects) && time.Now().Before(until) {
+		time.Sleep(5 * time.Millisecond)
+	}
 }
 
 func (l *List) entries() (all []Entry) {
@@ -134,6 +174,13 @@ func (l *List) finish(it *item, cancelled int, err error) {
 		return
 	}
 
+	if errors.Is(err, ErrNotVisible) {
+		e := it.Entry
+		e.SetOutcome(err)
+		l.updateLocked(e)
+		return
+	}
+
 	it.Why = Explain(err)
 	if !errors.Is(err, ErrNotTried) {
 		it.pause = min(2*it.pause, maxPause)
@@ -147,6 +194,7 @@ func (l *List) finish(it *item, cancelled int, err error) {
 
 // Run repeats attempts, and forgets entries that have expired, until ctx is done.
 func (l *List) Run(ctx context.Context) error {
+	firstSlot := l.slots.created
 	for lastBusy := time.Now(); ; {
 		l.tick(ctx)
 		if l.mayHaveWork() {
@@ -163,6 +211,9 @@ func (l *List) Run(ctx context.Context) error {
 		select {
 		case <-time.After(pause):
 		case <-inserted:
+		case <-firstSlot:
+			firstSlot = nil
+			l.markInUse()
 		case <-ctx.Done():
 			return nil
 		}

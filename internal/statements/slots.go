@@ -60,7 +60,8 @@ func (c *slotContent) entry() Entry {
 
 // slotFile is the file of this process.
 type slotFile struct {
-	dirs []string // the first that works gets the file
+	dirs    []string      // the first that works gets the file
+	created chan struct{} // closed when the file exists
 
 	mu     sync.Mutex
 	file   *os.File
@@ -156,6 +157,7 @@ func (f *slotFile) growLocked() (err error) {
 			return err
 		}
 		f.free = map[int][][]byte{}
+		close(f.created)
 	}
 
 	// On a full file system, a store into a hole would end the process.

@@ -41,6 +41,7 @@ var checks = []struct {
 	{"Kill", "", inEachCell(testKill)},
 	{"KillWithoutCancelAs", "mysql", testKillWithoutCancelAs},
 	{"KillBehindAPooler", "mysql", testKillBehindAPooler},
+	{"CancelAs", "postgres", testCancelAsAtPostgres},
 	{"CaughtCancel", "postgres", testCaughtCancel},
 	{"KillUnderLoad", "postgres", testKillUnderLoad},
 	{"KillInUserSpace", "", testKillInUserSpace},

@@ -160,11 +160,11 @@ var ours = map[string][]string{
 		"internal/recheck", "internal/tcpstate", "agent/hostclock", "internal/logins", "internal/procmark", "internal/reaper"},
 
 	// kills choose by expressions, and wait for the proof
-	"agent/internal/order": {"internal/logins", "internal/reaper", "agent/internal/roster",
+	"agent/internal/order": {"internal/statements", "internal/logins", "internal/reaper", "agent/internal/roster",
 		"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"},
 
 	// it stands between the proxy and the parts that decide
-	"agent/internal/handover": {"agent/session", "agent/api", "agent/authz", "agent/terminator", "bpf", "proxy"},
+	"agent/internal/handover": {"internal/statements", "agent/session", "agent/api", "agent/authz", "agent/terminator", "bpf", "proxy"},
 
 	"agent/identity": { // it uses all that it takes to create a session, and to end it
 		"agent/session", "agent/api", "agent/jose", "agent/page", "agent/quota", "agent/internal/order",
@@ -213,7 +213,7 @@ var ours = map[string][]string{
 	"internal/shell":    {},
 
 	everywhere:                   {},
-	"internal/statements":        {"agent/session", "agent/api"},
+	"internal/statements":        {"agent/atomicfile", "agent/session", "agent/api"},
 	"internal/servermark":        {},
 	"internal/recheck":           {},
 	"internal/sshrefusal":        {},

@@ -29,5 +29,5 @@ var emergency = []mutant{
 	{"enter after a reason closes the question of top", "cmd/top/kill.go",
 		`d.reason != ""; !d.entered {`, `d.reason != ""; true {`, []string{"./cmd/top"}},
 	{"a list of connections hides a silent node", "agent/cluster/connections.go",
-		"silent = append(silent, name)", "", []string{"./test/cluster", "-run", "TestConnectionsOfAllNodes"}},
+		"silent = append(silent, member)", "", []string{"./test/cluster", "-run", "TestConnectionsOfAllNodes"}},
 }

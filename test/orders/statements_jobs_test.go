@@ -9,7 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/control"
@@ -69,6 +71,7 @@ type job struct {
 
 	abandoned bool // its client has gone
 	cut       bool // a mishap has ended its connection
+	lost      bool // that was on Curfew's side of the connection to the server
 }
 
 func (j *job) disturbed() bool { return j.abandoned || j.cut }
@@ -82,8 +85,15 @@ func (j *job) sql(templates ...string) (statements []string) {
 
 // begin starts random work. It returns when the work can go no further.
 func (r *round) begin(l *laptop, v *databaseService) {
+	works := slices.DeleteFunc(slices.Clone(v.works), func(w work) bool {
+		return w.transfer && len(r.jobs) == 0 // the order is prepared while the first connection is open
+	})
+	r.beginWork(l, v, pick(works, r.random.Int()))
+}
+
+func (r *round) beginWork(l *laptop, v *databaseService, w work) {
 	j := &job{
-		work:     pick(v.works, r.random.Int()),
+		work:     w,
 		label:    fmt.Sprint(l.subject, "-", len(r.jobs)),
 		laptop:   l,
 		service:  v,
@@ -110,7 +120,33 @@ func (r *round) begin(l *laptop, v *databaseService) {
 		defer close(j.answered)
 		_, j.err = j.client(j.sql(j.blocked...)...)
 	}()
+	if j.transfer {
+		j.abandoned = true
+		r.waitAnswered(j)
+		if j.name == "upload" { // an order would cut off its last bytes, and so lose the connection
+			r.waitCount(j, v.busy, "0")
+		}
+		return
+	}
 	r.waitCount(j, v.waiting, "1")
+}
+
+// transferLimit is the number of bytes after which a client dies. Only transfers get that far.
+const transferLimit = 200_000
+
+type dyingConn struct {
+	net.Conn
+	bytes atomic.Int64
+}
+
+func (c *dyingConn) Read(p []byte) (int, error)  { return c.count(c.Conn.Read(p)) }
+func (c *dyingConn) Write(p []byte) (int, error) { return c.count(c.Conn.Write(p)) }
+
+func (c *dyingConn) count(n int, err error) (int, error) {
+	if c.bytes.Add(int64(n)) > transferLimit {
+		c.Close()
+	}
+	return n, err
 }
 
 func (r *round) connect(j *job) error {
@@ -122,6 +158,7 @@ func (r *round) connect(j *job) error {
 	r.must(err)
 	r.must(conn.SetDeadline(time.Now().Add(harness.Timeout)))
 	j.socket = conn.(*net.TCPConn)
+	conn = &dyingConn{Conn: conn}
 	j.stream = conn
 
 	secure := &tls.Config{Certificates: []tls.Certificate{j.laptop.key}, InsecureSkipVerify: true}

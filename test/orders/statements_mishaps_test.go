@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
@@ -26,6 +27,8 @@ var mishaps = []struct {
 	{"the connector is lost", (*round).loseConnector},
 	{"the connector is lost and returns", (*round).restartConnector},
 	{"the account is at its limit", (*round).limitAccount},
+	{"an administrator kills at the server", (*round).killAtServer},
+	{"the server crashes", (*round).crashServer},
 }
 
 // mishap lets one random mishap happen.
@@ -69,6 +72,54 @@ func (r *round) noteCut(isHit func(*job) bool) {
 	}
 }
 
+// noteLost is noteCut for a mishap that takes the server's connection from Curfew.
+func (r *round) noteLost(isHit func(*job) bool) {
+	for _, j := range r.jobs {
+		j.lost = j.lost || isHit(j)
+	}
+	r.noteCut(isHit)
+}
+
+func (r *round) killAtServer(j *job) bool {
+	if j.blocked == nil || j.cut {
+		return false
+	}
+	_, _ = j.service.observer(j.sql(j.service.kill)...) // Curfew may have been faster
+
+	r.noteCut(func(other *job) bool { return other == j })
+	return true
+}
+
+// crashServer leaves PgBouncer out, as limitAccount does.
+func (r *round) crashServer(j *job) bool {
+	db := j.service.database
+	if j.service.pooled {
+		return false
+	}
+
+	if db.dialect == mariadb {
+		r.ask(db.observer, "FLUSH ENGINE LOGS")
+		db.server.Crash()
+	} else { // it ends all backends if one dies
+		pid, err := strconv.Atoi(r.ask(db.observer, db.thread))
+		r.must(err)
+		harness.Signal(r.t, pid, syscall.SIGKILL)
+		_, _ = db.gatekeeper("SELECT pg_sleep(60)")
+	}
+
+	for _, other := range r.jobs {
+		if other.service.database == db {
+			other.thread = "0"                   // the server counts anew
+			other.lost = other.lost || other.cut // a close just after a cut looks like a balancer's
+		}
+	}
+	r.noteCut(func(other *job) bool { return other.service.database == db })
+
+	r.connectJudge(db)
+	r.ask(db.gatekeeper, shutGate...)
+	return true
+}
+
 func (r *round) cutByPolicy(j *job) bool {
 	n := r.Nodes[j.node]
 	n.Configure(r.t, r.configWith(j.node, fmt.Sprintf("identity.subject != %q", j.laptop.subject)))
@@ -103,7 +154,7 @@ func (r *round) crashProxy(j *job) bool {
 	n.WaitReady(r.t)
 	r.waitJoined()
 
-	r.noteCut(func(other *job) bool { return other.node == j.node })
+	r.noteLost(func(other *job) bool { return other.node == j.node })
 	return true
 }
 
@@ -118,7 +169,7 @@ func (r *round) restartNode(j *job) bool {
 	r.Nodes[j.node].Run(r.t)
 	r.waitJoined()
 
-	r.noteCut(func(other *job) bool { return other.node == j.node })
+	r.noteLost(func(other *job) bool { return other.node == j.node })
 	return true
 }
 
@@ -130,7 +181,7 @@ func (r *round) loseConnector(j *job) bool {
 	<-r.connector.Exited()
 	r.connectorLost = true
 
-	r.noteCut(func(other *job) bool { return other.service.far })
+	r.noteLost(func(other *job) bool { return other.service.far })
 	return true
 }
 

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -27,6 +28,7 @@ scim: [{name: hr, issuer: '%[1]s', token_file: %[2]s/token, external_id: subject
 type database struct {
 	*dialect
 	observer, gatekeeper sqlClient
+	server               *peers.Trusting
 }
 
 // databaseService is one way to a database.
@@ -37,9 +39,14 @@ type databaseService struct {
 	authority string         // its file; empty: the service has no accounts
 	cancelAs  string         // the file of the password, or ""
 	pooled    bool
+	balanced  bool
 	far       bool      // behind the connector
 	listen    [2]string // at each node, unless the service is far
 }
+
+func (v *databaseService) hasLogin() bool { return v.authority != "" || v.cancelAs != "" }
+
+func (v *databaseService) isDirect() bool { return !v.pooled && !v.balanced }
 
 // fullName returns the name that clients use.
 func (v *databaseService) fullName() string {
@@ -138,18 +145,37 @@ func (s *databaseSite) startDatabases() {
 		s.startDatabase(pg, postgres, peers.TrustingPostgres)
 		s.add(databaseService{name: "postgres-" + place, far: far, database: pg.database,
 			upstream: peers.Database{Addr: pg.upstream.Addr}})
+		s.add(databaseService{name: "postgres-cancel-as-" + place, far: far, database: pg.database,
+			upstream: pg.upstream, cancelAs: peers.Canceller.PasswordFile(s.t)})
 
 		maria := s.add(databaseService{name: "mariadb-accounts-" + place, far: far})
 		s.startDatabase(maria, mariadb, peers.TrustingMariaDB)
 		s.add(databaseService{name: "mariadb-" + place, far: far, database: maria.database, upstream: maria.upstream})
 		s.add(databaseService{name: "mariadb-cancel-as-" + place, far: far, database: maria.database,
 			upstream: peers.Database{Addr: maria.upstream.Addr}, cancelAs: peers.Canceller.PasswordFile(s.t)})
+
+		if !far {
+			s.addDetours("postgres", pg)
+			s.addDetours("mariadb", maria)
+		}
 	}
 
 	pooler := s.add(databaseService{name: "pgbouncer-accounts", pooled: true})
 	server := s.startDatabase(pooler, postgres, peers.TrustingPgBouncer)
-	s.add(databaseService{name: "pgbouncer", pooled: true, database: pooler.database,
+	withPasswords := s.add(databaseService{name: "pgbouncer", pooled: true, database: pooler.database,
 		upstream: peers.PgBouncer(s.t, peers.Database{Addr: server.AdminAddr})})
+	s.add(databaseService{name: "pgbouncer-cancel-as", pooled: true, database: pooler.database,
+		upstream: withPasswords.upstream, cancelAs: peers.Canceller.PasswordFile(s.t)})
+}
+
+// addDetours adds two services without a login: over a slow line, and behind a balancer.
+func (s *databaseSite) addDetours(name string, to *databaseService) {
+	slow := to.upstream
+	slow.Addr = peers.SlowLine(s.t, slow.Addr, 80*time.Millisecond)
+	s.add(databaseService{name: name + "-slow", database: to.database, upstream: slow})
+
+	s.add(databaseService{name: name + "-balancer", balanced: true, database: to.database,
+		upstream: peers.Database{Addr: peers.Balancer(s.t, to.upstream.Addr)}})
 }
 
 func (s *databaseSite) add(v databaseService) *databaseService {
@@ -167,22 +193,26 @@ func (s *databaseSite) startDatabase(v *databaseService, d *dialect,
 	v.authority = filepath.Join(s.dir, v.name+".authority")
 	server := start(s.t, func(path string, flags ...string) peers.Parts { return s.createAuthority(v, path, flags) })
 	v.upstream = server.Database
-
-	logIn := func() sqlClient {
-		conn, err := net.Dial("tcp", server.AdminAddr)
-		s.must(err)
-		s.t.Cleanup(func() { conn.Close() })
-
-		client, err := d.logIn(s.t.Context(), conn, peers.Admin, nil)
-		s.must(err)
-		return client
-	}
-	v.observer = logIn()
-	v.gatekeeper = logIn()
+	v.server = server
+	s.connectJudge(v.database)
 
 	s.ask(v.observer, slices.Concat(tables, d.schema)...)
 	s.databases = append(s.databases, v.database)
 	return server
+}
+
+// connectJudge waits until the server takes logins.
+func (s *databaseSite) connectJudge(db *database) {
+	for _, client := range []*sqlClient{&db.observer, &db.gatekeeper} {
+		harness.Eventually(s.t, "the judge's login", func() error {
+			conn, err := net.Dial("tcp", db.server.AdminAddr)
+			s.must(err)
+			s.t.Cleanup(func() { conn.Close() })
+
+			*client, err = db.logIn(s.t.Context(), conn, peers.Admin, nil)
+			return err
+		})
+	}
 }
 
 const configForShow = `listen: ["127.0.0.1:8443"]

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -27,6 +28,7 @@ type dialect struct {
 	works          []work
 	thread         string
 	waiting, busy  string // count a job's statements: at the gate, and in any state
+	kill           string // an administrator ends the job's connection
 	limit, unlimit string // refuse and allow further logins of the account writer
 }
 
@@ -40,6 +42,7 @@ type work struct {
 	blocked  []string // waits at the gate
 	after    []string // is sent when the gate is open
 	stubborn bool     // one cancel request of PostgreSQL does not end it
+	transfer bool     // it does not wait at the gate: its client dies in the middle of the data
 }
 
 var tables = []string{
@@ -85,10 +88,16 @@ var postgres = &dialect{
 		{name: "loop", stubborn: true, blocked: []string{postgresLoop}},
 		{name: "loop with own settings", stubborn: true, blocked: []string{
 			"SET LOCAL client_connection_check_interval = 0; SET LOCAL application_name = report; " + postgresLoop}},
+		{name: "insert that watches its client", before: []string{"SET client_connection_check_interval = 100"},
+			blocked: []string{postgresInsert}},
+		{name: "dump", transfer: true, blocked: []string{
+			"COPY (SELECT 'LABEL', repeat('x', 10000) FROM generate_series(1, 10000)) TO STDOUT"}},
+		{name: "restore", transfer: true, blocked: []string{"COPY arrivals /* 'LABEL' */ FROM STDIN"}},
 	},
 	thread:  "SELECT pg_backend_pid()",
 	waiting: postgresList + " AND wait_event_type = 'Lock'",
 	busy:    postgresList + " AND state <> 'idle'",
+	kill:    strings.Replace(postgresList, "*", "pg_terminate_backend(pid)", 1) + " AND state <> 'idle'",
 	limit:   "ALTER ROLE writer CONNECTION LIMIT 0",
 	unlimit: "ALTER ROLE writer CONNECTION LIMIT -1",
 }
@@ -111,13 +120,19 @@ var mariadb = &dialect{
 		{name: "trigger", blocked: []string{"INSERT INTO inbox VALUES ('LABEL')"}},
 		{name: "block", blocked: []string{
 			"BEGIN NOT ATOMIC DECLARE EXIT HANDLER FOR SQLEXCEPTION " + mariadbInsert + "; " + mariadbInsert + "; END"}},
+		{name: "dump", transfer: true, blocked: []string{"SELECT repeat('x', 10000) FROM seq_1_to_10000"}},
+		{name: "restore", transfer: true, blocked: []string{insertNow + strings.Repeat(", ('row')", transferLimit)}},
+		{name: "upload", transfer: true, blocked: []string{"LOAD DATA LOCAL INFILE 'Reader::rows' INTO TABLE arrivals"}},
 	},
 	thread:  "SELECT connection_id()",
 	waiting: mariadbList + " AND info LIKE 'INSERT%FROM gate%'",
 	busy:    mariadbList + " AND command <> 'Sleep'",
+	kill:    "KILL THREAD",
 	limit:   "ALTER USER writer WITH MAX_USER_CONNECTIONS -1",
 	unlimit: "ALTER USER writer WITH MAX_USER_CONNECTIONS 0",
 }
+
+func manyRows() io.Reader { return strings.NewReader(strings.Repeat("row\n", transferLimit)) }
 
 // dialOnce keeps a driver from helping the agent with a cancel request of its own.
 func dialOnce(conn net.Conn) func(context.Context, string, string) (net.Conn, error) {
@@ -159,6 +174,11 @@ func logInAtPostgres(ctx context.Context, conn net.Conn, as peers.Account, secur
 			return "", errors.Join(pipeline.Flush(), pipeline.Close())
 		}
 
+		if strings.HasSuffix(statements[0], "FROM STDIN") {
+			_, err := server.CopyFrom(ctx, manyRows(), statements[0])
+			return "", err
+		}
+
 		results, err := server.Exec(ctx, statements[0]).ReadAll()
 		for _, result := range results {
 			for _, row := range result.Rows {
@@ -171,6 +191,7 @@ func logInAtPostgres(ctx context.Context, conn net.Conn, as peers.Account, secur
 
 // logInAtMariaDB returns a client that takes one statement at a time.
 func logInAtMariaDB(ctx context.Context, conn net.Conn, as peers.Account, secure *tls.Config) (sqlClient, error) {
+	mysql.RegisterReaderHandler("rows", manyRows)
 	config := mysql.NewConfig()
 	config.User = as.User
 	config.Passwd = as.Password

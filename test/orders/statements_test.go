@@ -31,7 +31,8 @@ const (
 )
 
 // TestStatements judges orders by the databases' own tables. After a success, no row of that person may arrive. The
-// rows of bystanders must arrive, and ordinary orders must succeed. All rounds share one site.
+// rows of bystanders must arrive, and ordinary orders must succeed. When the servers have ended all statements, no
+// alarm may be left. All rounds share one site.
 func TestStatements(t *testing.T) {
 	t.Parallel()
 	s := startDatabaseSite(t)
@@ -52,7 +53,11 @@ func TestStatements(t *testing.T) {
 		}
 	}()
 	for played := uint64(0); more(played) && s.counts[countFailed] < maxFailedRounds; played++ {
-		s.playRound(*seed + played)
+		s.playRound(*seed+played, (*round).setScene)
+	}
+	if !timed {
+		s.playEverydayScenes()
+		s.killManyOverASlowLine()
 	}
 
 	// An attempt that takes over a second is "not over". A busy machine explains a few of those.
@@ -71,13 +76,14 @@ type round struct {
 	order  statementOrder
 	jobs   []*job // the order is aimed at the first
 
+	lastReply     reply
 	connectorLost bool
 	limited       *databaseService
 
 	story, faults []string
 }
 
-func (s *databaseSite) playRound(seed uint64) {
+func (s *databaseSite) playRound(seed uint64, setScene func(*round) (send func() reply)) {
 	r := &round{databaseSite: s, seed: seed, random: rand.New(rand.NewPCG(seed, 0)), homes: filepath.Join(s.dir, "homes")}
 	r.front = pick(s.Nodes, r.random.Int())
 	r.order = pick(statementOrders, int(seed%1e9)) // a short run has each kind
@@ -95,12 +101,13 @@ func (s *databaseSite) playRound(seed uint64) {
 		}
 	}()
 
-	r.atGates("BEGIN", "UPDATE gate SET turns = turns + 1")
-	success := r.giveOrder(r.setScene())
+	r.atGates(shutGate...)
+	success := r.giveOrder(setScene(r))
 	r.atGates("COMMIT")
 	r.judge(success)
 
 	r.repair()
+	r.judgeAlarm()
 	r.must(os.RemoveAll(r.homes))
 	completed = true
 }
@@ -114,6 +121,8 @@ func (r *round) tell(format string, args ...any) {
 func (r *round) fault(format string, args ...any) {
 	r.faults = append(r.faults, fmt.Sprintf(format, args...))
 }
+
+var shutGate = []string{"BEGIN", "UPDATE gate SET turns = turns + 1"}
 
 func (r *round) atGates(statements ...string) {
 	for _, db := range r.databases {
@@ -158,6 +167,7 @@ func (r *round) setScene() (send func() reply) {
 func (r *round) giveOrder(send func() reply) (success bool) {
 	try := func() bool {
 		got := send()
+		r.lastReply = got
 		r.tell("%s at node %d: %d %.400q", r.order.name, slices.Index(r.Nodes, r.front), got.status, got.text)
 		r.story = slices.Compact(r.story)
 		r.counts[fmt.Sprintf("order: %s: %d", r.order.name, got.status)]++
@@ -212,11 +222,10 @@ func (r *round) isOrdinary() bool {
 // canStop reports whether the manual promises that Curfew ends a job's statement, and sees that end.
 func (r *round) canStop(j *job) bool {
 	v := j.service
-	hasLogin := v.authority != "" || v.cancelAs != ""
 	switch {
 	case j.blocked == nil:
 		return true
-	case hasLogin && !v.pooled && r.reachable(v):
+	case v.hasLogin() && !v.pooled && r.reachable(v):
 		return true
 	}
 	return v.dialect == postgres && !j.stubborn && !j.disturbed() // a cancel request, and the server's answer
@@ -242,6 +251,8 @@ func (r *round) judge(success bool) {
 
 		var class string
 		switch {
+		case r.covers(j) && success && arrived && !j.service.isDirect() && r.wasWarned(j):
+			class = "behind a balancer or a pooler, after a warning"
 		case r.covers(j) && success:
 			class = "after a success"
 			if arrived {

@@ -99,6 +99,7 @@ func (s *site) startDatabase(t *testing.T) {
 		t.Cleanup(func() { server.Close() }) // not earlier: the server would notice it, and end a SLEEP
 		go io.Copy(agent, server)
 		_, _ = io.Copy(server, agent)
+		<-t.Context().Done() // a busy server does not close
 	})
 }
 

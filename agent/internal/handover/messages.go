@@ -229,6 +229,7 @@ type progress struct {
 type begun struct {
 	Running int
 	Tells   bool
+	Listens bool // see statements.Listens
 }
 
 type goodbye struct{ Told, Interrupted bool }

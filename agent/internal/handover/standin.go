@@ -250,6 +250,9 @@ func (e *ending) Cancel(done func(session.Statements)) int {
 	return e.result.Running
 }
 
+// Listens is for statements.Listens.
+func (e *ending) Listens() bool { return e.result.Listens }
+
 func (e *ending) Goodbye(_ error, done func(told bool)) bool {
 	if e.result.Tells {
 		e.told.then(done)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -103,6 +104,7 @@ func (n *successor) register(c *session.Connection, client, server *net.TCPConn)
 	cfg := &n.owner.cfg
 	if c.Activity.Now = cfg.Clock.Coarse; cfg.Kernel != nil {
 		c.PermitGoodbye, c.HoldUpstream = cfg.Kernel.Goodbye, cfg.Kernel.HoldUpstream
+		c.RenewHold = cfg.Kernel.RenewHold
 	}
 	n.mu.Lock()
 	n.conns[c.ID] = &reported{Connection: c, late: true} // an order can overtake the reply
@@ -283,6 +285,7 @@ func (n *successor) end(id uint64, o order) {
 	if c := n.find(o.Connection); c != nil && o.Why != nil {
 		if relay, ok := c.Relay.(session.Canceller); ok {
 			b.Running = relay.Cancel(func(s session.Statements) { n.reply(id, progress{Cancelled: &s}) })
+			b.Listens = statements.Listens(c.Relay)
 		}
 		b.Tells = c.Relay.Goodbye(o.Why, func(told bool) { n.reply(id, progress{Goodbye: &goodbye{told, c.Interrupted()}}) })
 	}

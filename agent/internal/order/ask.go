@@ -10,7 +10,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -55,99 +54,6 @@ func (q question) isAboutPeople() bool {
 	return q.Request.Connection == 0 && q.Connector == "" && !q.GoneConnectors
 }
 
-// answer is what one node has done about a question.
-type answer struct {
-	Cancelled int                    `json:"cancelled,omitempty"` // by a new attempt
-	MayRun    int                    `json:"may_run,omitempty"`   // all of the people's statements on the node
-	Running   []api.RunningStatement `json:"running,omitempty"`
-	// Cut is the result for Request.Connection. It is nil if the node does not have that connection.
-	Cut *api.KillResult `json:"cut,omitempty"`
-	// Removed has the statements that removed nodes have left, as far as this node knows them.
-	Removed removedAnswers `json:"removed,omitempty"`
-
-	Processes logins.Report `json:"processes,omitzero"`
-
-	from   roster.Member
-	silent bool
-}
-
-func (a *answer) add(s api.RunningStatement) {
-	a.MayRun += max(s.Count, 1)
-	a.Running = newest(append(a.Running, s), maxRunning)
-}
-
-// newest sorts statements by the end of their connections, the latest first, and keeps some. A caller that waits for
-// statements only for a time can then tell from a short list whether any is recent.
-func newest(list []api.RunningStatement, limit int) []api.RunningStatement {
-	slices.SortStableFunc(list, func(a, b api.RunningStatement) int { return b.Since.Compare(a.Since) })
-	return list[:min(len(list), limit)]
-}
-
-func (a answer) found() bool {
-	hasProcesses := a.Processes.ProcessCounts != api.ProcessCounts{}
-	return a.Cancelled+a.MayRun+len(a.Removed) > 0 || a.Cut != nil || hasProcesses
-}
-
-// valid checks an answer of another node.
-func (a answer) valid() bool {
-	for _, removed := range a.Removed {
-		if len(removed.Removed) > 0 || !removed.valid() {
-			return false
-		}
-	}
-	return a.Cancelled >= 0 && a.MayRun >= 0 && len(a.Running) <= maxRunning && len(a.Removed) <= maxRemoved &&
-		validProcesses(a.Processes)
-}
-
-// answers has the answers of the members. A node of an earlier release has none.
-type answers map[roster.ID]answer
-
-// removedAnswers has the answers for removed nodes by name. Namesakes share one, which has the statements of all.
-type removedAnswers map[string]answer
-
-func (all answers) sorted() []answer {
-	return slices.SortedFunc(maps.Values(all), func(a, b answer) int { return roster.Compare(a.from, b.from) })
-}
-
-// indexOf returns the place of a member in a result, or -1. Only a revocation.Killer does not know its node's ID.
-func indexOf(nodes []api.KilledNode, m roster.Member) int {
-	return slices.IndexFunc(nodes, func(n api.KilledNode) bool {
-		if m.ID == "" {
-			return n.Name == m.Name
-		}
-		return roster.ID(n.ID) == m.ID
-	})
-}
-
-func inState(m roster.Member, state string) api.KilledNode {
-	return api.KilledNode{ID: string(m.ID), Name: m.Name, State: state}
-}
-
-func (all answers) found() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(all)), answer.found)
-}
-
-// removed returns the fullest answer about each removed node. Several members can know the same one.
-func (all answers) removed() removedAnswers {
-	fullest := removedAnswers{}
-	for _, a := range all {
-		for node, removed := range a.Removed {
-			if removed.MayRun > fullest[node].MayRun {
-				fullest[node] = removed
-			}
-		}
-	}
-	return fullest
-}
-
-// put replaces the earlier answer of a node, and keeps the count of what that has cancelled or ended.
-func (all answers) put(node roster.Member, a answer) {
-	a.from = node
-	a.Cancelled += all[node.ID].Cancelled
-	a.Processes = laterProcesses(all[node.ID].Processes, a.Processes)
-	all[node.ID] = a
-}
-
 func (r *run) question() question {
 	return question{
 		Request: r.Request, Who: r.Who, ByID: r.byID, Connector: r.Connector, GoneConnectors: r.GoneConnectors,
@@ -187,11 +93,16 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 		a.Cut = x.cutConnection(ctx, q.Request)
 	}
 
-	cancelled, running := x.Terminator.StopStatements(ctx, retryBefore, x.statementsOf(q))
+	isMeant := x.statementsOf(q)
+	cancelled, running := x.Terminator.StopStatements(ctx, retryBefore, isMeant)
 	a.Cancelled = cancelled
 	for _, s := range running {
 		a.add(s)
 	}
+	for _, s := range x.Terminator.Statements.NotVisible(isMeant) {
+		a.addNotVisible(s)
+	}
+	a.Unknown = q.isAboutPeople() && !x.Terminator.Statements.UnknownUntil().IsZero()
 
 	if x.OfRemoved != nil && q.isAboutPeople() {
 		a.Removed = x.answersOfRemoved(x.OfRemoved(), func(node string) leftoverFilter { return x.leftoversOf(q, node) })
@@ -285,11 +196,22 @@ func (r *run) addAnswers(all answers) {
 	r.addRemoved(all.removed())
 }
 
-// describeRunning adds the statements in the answer of a node to the list in the result.
+// describeRunning adds the statements in the answer of a node to the lists in the result.
 func (r *run) describeRunning(node string, a answer) {
 	for _, s := range a.Running {
 		s.Node = node
 		r.result.Running = append(r.result.Running, s)
 	}
 	r.result.Running = newest(r.result.Running, api.MaxListed)
+
+	for _, s := range a.NotVisibleList {
+		s.Node = node
+		r.result.NotVisible = append(r.result.NotVisible, s)
+	}
+	r.result.NotVisible = newest(r.result.NotVisible, api.MaxListed)
+	r.result.StatementsNotVisible += a.NotVisible
+
+	if a.Unknown {
+		r.result.StatementsUnknownOn = append(r.result.StatementsUnknownOn, node)
+	}
 }

@@ -47,8 +47,8 @@ type Config struct {
 	AllNodes func([]api.KilledNode) []api.KilledNode
 	// Announce sends many ends to other nodes at once. Done is called when the table has settled them.
 	Announce func([]session.Ending) (done func())
-	// Ask calls Answer on other nodes.
-	Ask roster.Ask
+	// Ask calls Answer on other nodes, and AskToClear calls AnswerClear.
+	Ask, AskToClear roster.Ask
 	// OfStopped returns the result of Executor.Leftovers for each stopped member.
 	OfStopped func() map[roster.Member][]byte
 	// OfRemoved is OfStopped for removed nodes, by name. Often only the authority that has taken a node's report knows it.

@@ -7,6 +7,7 @@
 //	end.go, lock.go           cutoffs, locks and the session table
 //	prove.go                  sockets, disks and members
 //	ask.go, statements.go     statements that may still run, on all nodes; stopped.go for stopped ones
+//	answer.go, clear.go       what each node says about them; those that an administrator has checked
 //	processes.go              what people have started through SSH, on all nodes
 //	connection.go             the kill of one connection
 //	record.go                 the audit record, the event and the metric

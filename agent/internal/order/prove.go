@@ -180,6 +180,7 @@ func (x *Executor) add(result *api.KillResult, out *terminator.Outcome) {
 	result.Destroyed += destroyed
 	result.Gone += gone
 	result.Left += left
+	result.Listening += out.Listening
 	result.StatementsCancelled += out.Statements.Cancelled
 	result.StatementsMayRun += out.Statements.MayRun
 	for c, outcome := range out.Connections {

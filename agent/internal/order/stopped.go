@@ -10,9 +10,11 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
 // No order can ask a node that was stopped or removed. But its statements may still run. So it publishes them at its
@@ -28,6 +30,10 @@ type leftover struct {
 	Subject string `json:"subject"`
 	// Rest marks the sum of the statements beyond maxLeftovers. They can be anybody's.
 	Rest bool `json:"rest,omitempty"`
+
+	// Lines that are only warnings have one of these in place of Until, so that earlier releases skip them.
+	NotVisibleUntil time.Time `json:"not_visible_until,omitzero"`
+	UnknownUntil    time.Time `json:"unknown_until,omitzero"`
 }
 
 type leftoverFilter = func(leftover) bool
@@ -42,7 +48,26 @@ func (x *Executor) Leftovers() []byte {
 		return true
 	}
 	_, running := x.Terminator.StopStatements(context.Background(), 0, noteOwner)
-	return encodeLeftovers(running, owners)
+	lines := bytes.NewBuffer(encodeLeftovers(running, owners))
+	encoder := json.NewEncoder(lines) // nothing in a leftover can fail to encode
+
+	list := x.Terminator.Statements
+	for _, r := range newest(list.NotVisible(noteOwner), max(maxLeftovers-len(running), 0)) {
+		l := leftoverOf(r, owners)
+		l.NotVisibleUntil = r.Until
+		l.Until = time.Time{}
+		_ = encoder.Encode(l)
+	}
+	if until := list.UnknownUntil(); !until.IsZero() {
+		_ = encoder.Encode(leftover{UnknownUntil: until})
+	}
+	return lines.Bytes()
+}
+
+func leftoverOf(r api.RunningStatement, owners map[uint64]person) leftover {
+	r.Why = "" // the reader knows best
+	owner := owners[r.Connection]
+	return leftover{RunningStatement: r, Issuer: owner.issuer, Subject: owner.subject}
 }
 
 // encodeLeftovers returns one line of JSON for each leftover.
@@ -53,9 +78,7 @@ func encodeLeftovers(running []api.RunningStatement, owners map[uint64]person) [
 
 	for i, r := range newest(running, len(running)) {
 		if i < maxLeftovers {
-			r.Why = "" // the reader knows best
-			owner := owners[r.Connection]
-			_ = encoder.Encode(leftover{RunningStatement: r, Issuer: owner.issuer, Subject: owner.subject})
+			_ = encoder.Encode(leftoverOf(r, owners))
 			continue
 		}
 
@@ -82,9 +105,16 @@ func (x *Executor) addLeftovers(a answer, published []byte, why string, isMeant 
 			return answer{silent: true}
 		}
 
-		if x.Clock.Wall().Before(l.Until) && isMeant(l) {
+		switch now := x.Clock.Wall(); {
+		case now.Before(l.UnknownUntil):
+			a.Unknown = true
+		case now.Before(l.Until) && isMeant(l):
 			l.Why = why
 			a.add(l.RunningStatement)
+		case now.Before(l.NotVisibleUntil) && isMeant(l):
+			l.Why = statements.ErrNotVisible.Error()
+			l.Until = l.NotVisibleUntil
+			a.addNotVisible(l.RunningStatement)
 		}
 	}
 	return a
@@ -128,7 +158,7 @@ func (x *Executor) answersOfRemoved(published map[string][]byte,
 
 	all := removedAnswers{}
 	for node, leftovers := range published {
-		if a := x.addLeftovers(answer{}, leftovers, why, filterFor(node)); a.MayRun > 0 && len(all) < maxRemoved {
+		if a := x.addLeftovers(answer{}, leftovers, why, filterFor(node)); a.found() && len(all) < maxRemoved {
 			all[node] = a
 		}
 	}

@@ -111,7 +111,7 @@ func (h *Handler) UpstreamID() uint32 {
 	return h.tracker.backend.ID
 }
 
-var errPassthrough = errors.New("with passthrough, the server of the connection is not known")
+var errPassthrough = fmt.Errorf("with passthrough, %w", wire.ErrNoLogin)
 
 // connect returns a connection on which the server has greeted.
 func (h *Handler) connect(s *wire.Setup) (*server, error) {

@@ -30,10 +30,9 @@ const (
 )
 
 var (
-	errNoAccount  = errors.New("MySQL needs an account for KILL: add cancel_as to the service")
-	errNoPassword = errors.New("cancel_as is disabled, because its password_file cannot be used: see curfew status")
-	errUnknown    = errors.New("the server has not said which one it is")
-	errPooled     = errors.New("the upstream is a pooler with its own connection IDs, so KILL could hit another person")
+	errNoAccount = fmt.Errorf("%w: add cancel_as to the service", wire.ErrNoLogin)
+	errUnknown   = errors.New("the server has not said which one it is")
+	errPooled    = errors.New("the upstream is a pooler with its own connection IDs, so KILL could hit another person")
 )
 
 // Running implements wire.Tracker. KILL CONNECTION also stops the statements that wait behind the running one.
@@ -44,8 +43,16 @@ func (t *tracker) Running() (int, wire.Cancel) {
 		return max(n, 1), t.cancel(max(n, 1))
 	case n == 0:
 		return 0, nil
+	case t.isIncomplete(): // the reset is enough
+		return 1, func(context.Context, wire.Server) (int, error) { return 1, nil }
 	}
 	return n, t.cancel(n)
+}
+
+// isIncomplete reports whether the server lacks the end of the only command, so that it cannot have begun.
+func (t *tracker) isIncomplete() bool {
+	moreToCome := t.clientLeft > 0 || t.clientGoesOn
+	return moreToCome && t.count == 1 && t.clientAsks && !t.response.hasUpload
 }
 
 // statements counts those in the queue.
@@ -59,14 +66,19 @@ func (t *tracker) statements() (n int) {
 }
 
 // canKill reports whether there is an account for KILL. Each account may end its own connections.
-func (t *tracker) canKill() bool { return t.service.cfg.KillAccount != nil || t.hasAccount() }
+func (t *tracker) canKill() bool { return t.service.cfg.HasCancelAs || t.hasAccount() }
 
 // Backend implements wire.Traceable.
 func (t *tracker) Backend() (wire.Backend, bool) { return t.backend, true }
 
-// EndsWithStream implements wire.Traceable. An answer is due for each statement. So only a connection that the tracker
-// cannot follow, and about which the proxy cannot ask, has nothing better to go by.
-func (t *tracker) EndsWithStream() bool { return t.lost && !t.canKill() }
+// EndsWithStream implements wire.Traceable. An answer is due for each statement.
+func (t *tracker) EndsWithStream() bool { return false }
+
+// Awaitable implements wire.Traceable. The statements within one query go on after a reset, too.
+func (t *tracker) Awaitable() bool {
+	uploadIsComplete := t.response.hasUpload && !t.response.upload // its rest can wait in a connector
+	return !t.lost && t.count == 1 && !uploadIsComplete
+}
 
 // cancel returns the function that stops the n statements of the connection.
 func (t *tracker) cancel(n int) wire.Cancel {
@@ -114,8 +126,8 @@ var setupErrors = append([]uint16{1044, 1305, 1370, 1449}, loginErrors...)
 // killMethods returns cancel_as, the connection's own account, and the user that "curfew authority show" prints. An
 // account cannot end its own thread inside another definer's procedure or trigger.
 func (s *Service) killMethods(at wire.Server, hasAccount bool) (methods []killMethod) {
-	if s.cfg.KillAccount != nil {
-		methods = append(methods, killMethod{account: s.killAccount, statement: plainKill})
+	if s.cfg.HasCancelAs {
+		methods = append(methods, killMethod{account: at.CancelAs, statement: plainKill})
 	}
 	if hasAccount {
 		methods = append(methods,
@@ -160,14 +172,6 @@ func (s *Service) Stop(ctx context.Context, at wire.Server, v wire.Backend) (thr
 		}
 	}
 	return 0, err
-}
-
-func (s *Service) killAccount(context.Context) (*wire.Account, error) {
-	user, password := s.cfg.KillAccount()
-	if password == "" {
-		return nil, errNoPassword
-	}
-	return &wire.Account{Name: user, Password: password}, nil
 }
 
 // stopAs repeats the statement of a killMethod until the thread is unknown. That needs no privilege to list threads.

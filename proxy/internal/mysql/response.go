@@ -83,12 +83,14 @@ type response struct {
 	cursor       bool   // the command asks for a cursor
 	outParams    bool   // the rows are the OUT parameters of a procedure
 	upload       bool   // the client sends a file
+	hasUpload    bool   // or has sent one
 	left         uint64 // packets of definitions to come
 	statement    uint32 // the ID of the last prepared statement
 }
 
 func (r *response) begin(c command) {
 	r.expects, r.cursor, r.outParams = responseTo(c.code), c.cursor, false
+	r.hasUpload = false
 }
 
 // packet takes the start of the next packet, whose body has size bytes.
@@ -113,6 +115,7 @@ func (r *response) packet(start []byte, size int) {
 	case r.expects != resultStart:
 	case first == localInfile:
 		r.upload = true
+		r.hasUpload = true
 	case r.capabilities.has(clientDeprecateEOF):
 		r.expects = rows // nothing marks the end of the columns
 	default:

@@ -35,9 +35,9 @@ type Config struct {
 	TLS *tls.Config
 	// NamesUser says that each connection begins with a header that names its user. So no client can use a spare.
 	NamesUser bool
-	// KillAccount returns the present account for KILL. If it is nil, only the statements of connections with an
+	// HasCancelAs says that the service has cancel_as. Without it, only the statements of connections with an
 	// account can be cancelled.
-	KillAccount func() (user, password string)
+	HasCancelAs bool
 	// KillProcedure is what the user of wire.Server.Canceller calls in place of KILL.
 	KillProcedure string
 	// Before is the Service that this one replaces after a reload, or nil.

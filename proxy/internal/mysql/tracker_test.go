@@ -48,21 +48,17 @@ func trackerWith(c capabilities) *tracker {
 	return newTracker(NewService(Config{}), aliasMap{2000000000: 9}, srv, credentials{capabilities: basic | c})
 }
 
-// A pooler may refuse identityQuery, and close a connection whose statement goes on.
-func TestRefusedIdentityLeavesNoEvidence(t *testing.T) {
-	tracker := trackerWith(0)
-	if tracker.EndsWithStream() {
-		t.Error("the end of the stream counts in place of an answer")
-	}
+// A restore that is interrupted leaves such a statement.
+func TestAnIncompleteStatementNeedsNoLogin(t *testing.T) {
+	query := []byte(packets(0, "\x03INSERT "+strings.Repeat("x", 2*wire.MaxKeepAlive)))
+	for missing, want := range []error{errNoAccount, nil} {
+		tracker := trackerWith(0)
+		tracker.FromClient(query[:len(query)-missing])
 
-	tracker.lost = true
-	if !tracker.EndsWithStream() {
-		t.Error("without a login and a readable answer, the end of the stream is the only evidence")
-	}
-
-	tracker.backend.Login = true
-	if tracker.EndsWithStream() {
-		t.Error("the end of the stream counts, although the upstream has not said what it is")
+		_, cancel := tracker.Running()
+		if _, err := cancel(t.Context(), nil); err != want {
+			t.Errorf("with %d bytes missing: %v", missing, err)
+		}
 	}
 }
 

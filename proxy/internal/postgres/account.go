@@ -42,6 +42,9 @@ func (h *Handler) startAs(s *wire.Setup) (wire.Tracker, error) {
 
 	t := newTracker(h.OnKey, s.ServerTLS)
 	t.account = l.backend
+	if s.Holder != "" {
+		t.account.User = a.Name
+	}
 	t.FromServer(l.welcome)
 	_ = s.Client.SetDeadline(time.Now().Add(startupTimeout))
 	_, err = s.Client.Write(append(l.negotiation.Bytes(), l.welcome...))

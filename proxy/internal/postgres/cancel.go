@@ -66,7 +66,7 @@ const (
 	// maxCancelRounds is how often a request is sent. The server ignores one that comes between two statements.
 	maxCancelRounds = 3
 	// reactionTimeout is how long the server may take to report a cancelled statement, in each round.
-	reactionTimeout = 280 * time.Millisecond
+	reactionTimeout = 250 * time.Millisecond
 	// loginPatience is how long a cancel request waits for the attempt to end the backend.
 	loginPatience = 300 * time.Millisecond
 	// maxPID is Linux's limit. PgBouncer makes up process IDs, of which nearly all are greater.
@@ -112,34 +112,38 @@ func (t *tracker) Backend() (b wire.Backend, known bool) {
 	return b, t.barrier != loggingIn
 }
 
-// EndsWithStream implements wire.Traceable. With a login, the proxy can ask, so it need not trust the way to the server.
+// EndsWithStream implements wire.Traceable. Only the server's own error before the close is evidence.
 func (t *tracker) EndsWithStream() bool {
 	fromPooler := bytes.Contains(t.failure, []byte("\x00C08P01")) // PgBouncer's own errors have this code
-	if len(t.failure) > 0 && !fromPooler {
-		return true
-	}
+	return t.exited || (len(t.failure) > 0 && !fromPooler)
+}
 
-	b, _ := t.Backend()
-	exitsInSilence := t.barrier == 0 && !t.flushed && t.askedToExit.Load()
-	answerIsDue := !t.lost && !exitsInSilence
-	return !b.Login && !b.Pooled && !answerIsDue
+// Awaitable implements wire.Traceable.
+func (t *tracker) Awaitable() bool { return !t.lost }
+
+func hasLogin(b wire.Backend) bool { return b.Login || b.User != "" }
+
+// withoutLogin completes the error after a delivered cancel request. PgBouncer ignores one for a closed connection.
+func withoutLogin(b wire.Backend, err error) error {
+	if b.Pooled {
+		return fmt.Errorf("%w, and behind a pooler only a login can show that: add cancel_as to the service", err)
+	}
+	return fmt.Errorf("%w, and %w", err, wire.ErrNoLogin)
 }
 
 // cancellation has the state of a connection at its end.
 type cancellation struct {
-	backend     wire.Backend
-	completed   *atomic.Bool // of the tracker
-	askedToExit *atomic.Bool // of the tracker
-	lost        bool
-	incomplete  bool // the only statement waits for more from the client, so it cannot commit
-	lastSent    bool // no statement was complete before the client's last bytes
-	owesAnswer  bool // without a Sync, the server can keep the answer to itself
-	answered    bool // the server has shown the end on the connection itself
+	backend    wire.Backend
+	completed  *atomic.Bool // of the tracker
+	lost       bool
+	incomplete bool // the only statement waits for more from the client, so it cannot commit
+	lastSent   bool // no statement was complete before the client's last bytes
+	owesAnswer bool // without a Sync, the server can keep the answer to itself
+	answered   bool // the server has shown the end on the connection itself
 }
 
 func (t *tracker) cancellation(n int) *cancellation {
 	c := &cancellation{completed: &t.completed, lost: t.lost, lastSent: !t.trailing, owesAnswer: t.barrier != 0}
-	c.askedToExit = &t.askedToExit
 	c.backend, _ = t.Backend()
 	c.incomplete = t.copy == copyIn || n == 1 && t.clientLeft > 0 && t.inStatement
 	return c
@@ -157,8 +161,12 @@ func (c *cancellation) run(ctx context.Context, s wire.Server) (int, error) {
 
 func (c *cancellation) stop(ctx context.Context, s wire.Server) (int, error) {
 	switch b := c.backend; {
-	case !b.Login:
-		return 1, c.request(ctx, s, maxCancelRounds)
+	case !hasLogin(b):
+		err := c.request(ctx, s, maxCancelRounds)
+		if err == errNotShown || err == wire.ErrLost {
+			err = withoutLogin(b, err)
+		}
+		return 1, err
 	case !b.Pooled:
 		return c.endOrRequest(ctx, s)
 	case c.request(ctx, s, 1) == nil:
@@ -209,7 +217,6 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 		}
 
 		if !c.owesAnswer && !c.backend.Pooled {
-			c.askedToExit.Store(true)
 			s.CloseWrite() // a backend that has finished then exits
 		}
 		if s.Ended(reactionTimeout) {
@@ -217,8 +224,6 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 			return nil
 		}
 	}
-
-	c.askedToExit.Store(false) // a later close can be a balancer's timeout
 	return errNotShown
 }
 
@@ -232,11 +237,11 @@ func sendCancel(ctx context.Context, s wire.Server, b wire.Backend) error {
 // Stop tries to stop the statement of a connection that has gone. Only a login can show its end. A cancel request can
 // hit nobody else, because it has the backend's secret.
 func Stop(ctx context.Context, s wire.Server, b wire.Backend) (cancelled int, err error) {
-	if !b.Login {
+	if !hasLogin(b) {
 		if err := sendCancel(ctx, s, b); err != nil {
 			return 0, err
 		}
-		return 0, fmt.Errorf("%w, and without accounts Curfew cannot ask", errNotShown)
+		return 0, withoutLogin(b, errNotShown)
 	}
 
 	if cancelled, err = endBackend(ctx, s, b); err != nil && !b.Pooled {

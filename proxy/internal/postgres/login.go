@@ -35,6 +35,7 @@ type login struct {
 	client, server wire.Conn
 	serverTLS      *tls.ConnectionState // nil without TLS
 	innerTLS       bool                 // the client has TLS inside its tunnel
+	clientsTurn    bool                 // the client has a request to answer
 }
 
 // begin sends the client's StartupMessage, and takes part in the login if the server offers channel binding.
@@ -47,6 +48,7 @@ func (l *login) begin(startup []byte) error {
 		return err
 	}
 	if l.serverTLS == nil || !slices.Contains(offer.AuthMechanisms, scramPlus) {
+		l.clientsTurn = true
 		return send(l.client, offer)
 	}
 	if !l.innerTLS { // such a client does not choose its settings for Curfew, and not all accept a second request

@@ -107,7 +107,12 @@ func (h *Handler) Start(s *wire.Setup) (wire.Tracker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newTracker(h.OnKey, s.ServerTLS), l.begin(startup)
+
+	t := newTracker(h.OnKey, s.ServerTLS)
+	if s.Holder != "" {
+		return t, l.trace(t, startup, s.Holder)
+	}
+	return t, l.begin(startup)
 }
 
 // mirrorTLS gives a client in a tunnel TLS if the server has it, and returns its StartupMessage. The way to the server

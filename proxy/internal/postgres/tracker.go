@@ -22,15 +22,14 @@ type tracker struct {
 	onKey     func(string)
 	serverTLS bool
 	key       []byte
-	account   *wire.Backend // what the login to an account has shown; nil if the user has logged in
+	account   *wire.Backend // what the login has shown; nil without an account and without cancel_as
 
 	failure  []byte // the start of the server's last message, if that is an ErrorResponse
+	exited   bool   // the backend has sent a fatal error; a pooler can add one of its own
 	trailing bool   // the client's last bytes came while a complete statement was at the server
 
 	// completed says that the last statement has succeeded. A cancel reads it on another goroutine.
 	completed atomic.Bool
-	// askedToExit is set while a cancel waits for the backend to close the connection, in place of an answer.
-	askedToExit atomic.Bool
 
 	clientLeft  int      // bytes of the client's present message to come
 	clientUse   wire.Use // of that message
@@ -242,6 +241,7 @@ func (t *tracker) response(typ byte) {
 		}
 		t.barrier, t.extended, t.executes, t.skipping, t.work, t.copy = 0, 0, 0, false, false, noCopy
 		t.earlyEnds = 0
+		t.exited = false
 	case 'C', 'I', 's': // CommandComplete, EmptyQueryResponse, PortalSuspended
 		t.completed.Store(true)
 		t.lost = t.lost || t.barrier == 0 && t.extended == 0
@@ -249,6 +249,7 @@ func (t *tracker) response(typ byte) {
 	case '1', '2', '3', 'T', 'n': // ParseComplete, BindComplete, CloseComplete, RowDescription, NoData
 		t.extended = max(t.extended-1, 0)
 	case 'E': // ErrorResponse
+		t.exited = t.exited || bytes.Contains(t.failure, []byte("\x00VFATAL\x00"))
 		t.completed.Store(false)
 		if t.extended > 0 && t.barrier != 'S' {
 			t.skipping, t.barrier = true, 0

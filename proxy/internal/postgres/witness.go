@@ -19,6 +19,9 @@ import (
 
 // Each account may list and end its own backends, but many people share an account. So a backend is ended only if it is
 // surely the one of the connection, or of its ended session. A statement is over when no backend could be running it.
+//
+// The role of cancel_as does the same for other roles. It needs pg_signal_backend to end a backend, and
+// pg_read_all_stats for the times and states that tell it from another person's.
 
 const (
 	// witnessName is the application_name of the proxy's own logins.
@@ -31,9 +34,13 @@ const (
 	maxTravel = 250 * time.Millisecond
 )
 
-var errUnsure = errors.New("the server runs a statement of this account that could be this one, or another person's")
+var (
+	errUnsure     = errors.New("the server runs a statement of this account that could be this one, or another person's")
+	errNoStats    = errors.New("the role of cancel_as cannot see the backend: grant it pg_read_all_stats")
+	errNoCancelAs = errors.New("the service no longer has cancel_as")
+)
 
-// witness is a login of the proxy's own, as the account of a backend.
+// witness is a login of the proxy's own, as the account of a backend or as cancel_as.
 type witness struct {
 	server      wire.Conn
 	backend     wire.Backend
@@ -46,6 +53,29 @@ func endBackend(ctx context.Context, s wire.Server, b wire.Backend) (stopped int
 		b.Until = time.Now()
 	}
 
+	if b.User != "" {
+		stopped, err = endBackendAs(ctx, s.CancelAs, s, b)
+		hasSeenIt := err == wire.ErrStillListed || err == errUnsure
+		if err == nil || hasSeenIt || !b.Login {
+			return stopped, err
+		}
+	}
+
+	stopped, asAccount := endBackendAs(ctx, s.Account, s, b)
+	if err != nil && asAccount != nil {
+		return stopped, fmt.Errorf("%w; %w", err, asAccount)
+	}
+	return stopped, asAccount
+}
+
+func endBackendAs(ctx context.Context, account func(context.Context) (*wire.Account, error), s wire.Server,
+	b wire.Backend) (stopped int, err error) {
+	a, err := account(ctx)
+	if a == nil || err != nil {
+		return 0, cmp.Or(err, errNoCancelAs)
+	}
+	a.Holder = witnessName
+
 	for range maxLogins {
 		w := &witness{backend: b, sessionOver: s.SessionOver()}
 		if w.server, err = s.Dial(ctx); err != nil {
@@ -53,8 +83,8 @@ func endBackend(ctx context.Context, s wire.Server, b wire.Backend) (stopped int
 		}
 		defer w.close() // not sooner: a balancer that counts connections then chooses another server
 
-		if err := w.logIn(ctx, s); err != nil {
-			return 0, err
+		if err := w.logIn(a); err != nil {
+			return 0, fmt.Errorf("log in as %s: %w", a.Name, err)
 		}
 		if b.Pooled {
 			return w.end()
@@ -74,15 +104,15 @@ func endBackend(ctx context.Context, s wire.Server, b wire.Backend) (stopped int
 	return 0, wire.ErrOtherServer
 }
 
-func (w *witness) logIn(ctx context.Context, s wire.Server) error {
-	a, err := s.Account(ctx)
-	if err != nil {
-		return err
+func (w *witness) logIn(a *wire.Account) error {
+	if w.backend.UncheckedTLS { // the server may insist on TLS; logInAs still sends no password in clear text
+		if _, err := requireTLS(w.server); err != nil {
+			return err
+		}
 	}
-	a.Holder = witnessName
 
 	m := startupFields{pgproto3.ProtocolVersion30, map[string]string{"database": w.backend.Database}}
-	err = logInAs(a, m, w.server, w.backend.TLS, io.Discard)
+	err := logInAs(a, m, w.server, w.backend.TLS, io.Discard)
 	if _, refused := errors.AsType[*wire.AccountError](err); refused && a.Password != "" {
 		return fmt.Errorf("%w: %w", wire.ErrPassword, err)
 	}
@@ -140,12 +170,20 @@ type process struct {
 	earlyEnough, lateEnough bool
 }
 
-// activity is the function behind pg_stat_activity. The view takes a new backend longer to plan.
-const activity = " FROM pg_stat_get_activity(%s) WHERE pg_get_userbyid(usesysid) = session_user"
+// activity selects from the function behind pg_stat_activity. The view takes a new backend longer to plan.
+func (w *witness) activity(pid string) string {
+	from := " FROM pg_stat_get_activity(" + pid + ") WHERE pid <> pg_backend_pid()"
+	if w.backend.User != "" && !w.backend.Pooled { // the role can get another name
+		return from
+	}
+
+	// A pooler can give all its clients one role. The client has chosen the name, so it is sent in hexadecimal.
+	user := fmt.Sprintf("convert_from(decode('%x', 'hex'), getdatabaseencoding())::name", w.backend.User)
+	return from + " AND pg_get_userbyid(usesysid) IN (session_user, " + user + ")"
+}
 
 var listQuery = "SELECT pid, state, application_name, current_setting('application_name'), " + inHex("backend_start") +
-	", " + inHex("query_start") + ", " + inHex("least(xact_start, query_start)") + ", " + inHex("clock_timestamp()") +
-	activity + " AND pid <> pg_backend_pid()"
+	", " + inHex("query_start") + ", " + inHex("least(xact_start, query_start)") + ", " + inHex("clock_timestamp()")
 
 func (w *witness) list() (list []process, err error) {
 	b := &w.backend
@@ -155,7 +193,7 @@ func (w *witness) list() (list []process, err error) {
 	}
 
 	asked := time.Now()
-	rows, err := w.query(fmt.Sprintf(listQuery, pid), 8)
+	rows, err := w.query(listQuery+w.activity(pid), 8)
 	if err != nil {
 		return nil, err
 	}
@@ -165,6 +203,9 @@ func (w *witness) list() (list []process, err error) {
 		p := process{idle: strings.HasPrefix(row[1], "idle"), started: microseconds(row[4]), queryStart: microseconds(row[5])}
 		if p.pid, err = strconv.Atoi(row[0]); err != nil {
 			return nil, err
+		}
+		if p.started == 0 {
+			return nil, errNoStats
 		}
 
 		holder, _, _ := strings.Cut(row[2], " ")
@@ -202,8 +243,8 @@ func (w *witness) judge(p process) (own, possible bool) {
 
 // terminate ends a process, unless it has begun another statement meanwhile.
 func (w *witness) terminate(p process) error {
-	sql := fmt.Sprintf("SELECT pg_terminate_backend(pid)"+activity+" AND %s = '%016x'",
-		strconv.Itoa(p.pid), inHex("backend_start"), p.started)
+	sql := fmt.Sprintf("SELECT pg_terminate_backend(pid)%s AND %s = '%016x'",
+		w.activity(strconv.Itoa(p.pid)), inHex("backend_start"), p.started)
 	if p.queryStart != 0 {
 		sql += fmt.Sprintf(" AND %s = '%016x'", inHex("query_start"), p.queryStart)
 	}
@@ -212,5 +253,8 @@ func (w *witness) terminate(p process) error {
 	}
 
 	_, err := w.query(sql, 1)
+	if errors.Is(err, errRefused) { // only a superuser may end a superuser's backend
+		return fmt.Errorf("%w; %w", wire.ErrStillListed, err)
+	}
 	return err
 }

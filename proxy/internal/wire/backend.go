@@ -28,6 +28,10 @@ type Backend struct {
 	Holder   string `json:"holder,omitzero"`
 	Started  int64  `json:"started,omitzero"`   // the start of the server, by its own clock
 	LoggedIn int64  `json:"logged_in,omitzero"` // by the same clock
+	// User is the backend's role, if cancel_as may look for it. UncheckedTLS says that the client has asked for TLS to
+	// the server, and that the service names no authority for it.
+	User         string `json:"user,omitzero"`
+	UncheckedTLS bool   `json:"unchecked_tls,omitzero"`
 	// Direct says that the backend has shown the certificate of the login. So it serves no other client.
 	Direct bool `json:"direct,omitzero"`
 }
@@ -39,11 +43,17 @@ type Traceable interface {
 	// EndsWithStream reports whether an end of the server's stream now shows that no statement runs. Poolers and
 	// balancers close connections whose statements go on, so it shows nothing while an answer is due.
 	EndsWithStream() bool
+	// Awaitable reports whether to keep the connection for the server's answer when a cancel has failed. Otherwise it
+	// is reset, which can drop requests that the server has not begun.
+	Awaitable() bool
 }
 
 var (
 	// ErrStillListed says that the server was asked, and has the statement.
 	ErrStillListed = statements.ErrStillListed
+	// ErrNoLogin says that a cancel has done all that it can without a login. If the upstream has closed the
+	// connection, the outcome is statements.ErrNotVisible.
+	ErrNoLogin = errors.New("the agent has no login for this connection")
 	// ErrPassword says that the server has refused a password. Further attempts could lock the account.
 	ErrPassword = errors.New("the server refuses the password")
 	// ErrOtherServer says that no connection has reached the server of a Backend.

@@ -68,6 +68,8 @@ type Server interface {
 	Account(ctx context.Context) (*Account, error)
 	// Canceller returns the account session.CancelUser, or nil if the service has no authority.
 	Canceller(ctx context.Context) (*Account, error)
+	// CancelAs returns the account of cancel_as, or nil if the service has none.
+	CancelAs(ctx context.Context) (*Account, error)
 	// SessionOver reports whether the session of the connection has ended, so that all its statements may be stopped.
 	SessionOver() bool
 

@@ -61,6 +61,9 @@ type Setup struct {
 	// before Account. After false without an error, the name makes no difference.
 	KeepWaiting func() (bool, error)
 
+	// Holder is as in Account. It is empty unless the service has cancel_as.
+	Holder string
+
 	ServerTLS   bool          // the server must be reached with TLS
 	Passthrough bool          // a client's own encryption and compression go to the server unread
 	Timeout     time.Duration // for the first answers of the server

@@ -30,7 +30,7 @@ var (
 	Alice = Account{"alice", MariaDBPassword}
 	Bob   = Account{"bob", "builder"}
 	Admin = Account{"dba", "keeper"}
-	// Canceller is for cancel_as, in MariaDB and MySQL. Its only privilege is to end connections of ordinary users.
+	// Canceller is for cancel_as. It has only the privileges to end connections of ordinary users.
 	Canceller = Account{"curfew", "nightfall"}
 )
 

@@ -33,7 +33,7 @@ func PgBouncer(t testing.TB, postgres Database) Database {
 	t.Helper()
 	dir := newServerDir(t, "postgres")
 	users := ""
-	for _, a := range []Account{Alice, Bob, Admin} {
+	for _, a := range []Account{Alice, Bob, Admin, Canceller} {
 		users += fmt.Sprintf("%q %q\n", a.User, a.Password)
 	}
 	server := netip.MustParseAddrPort(postgres.Addr)

@@ -20,6 +20,8 @@ type Trusting struct {
 	Socket string
 	// Nameless says that the server's certificate names no host.
 	Nameless bool
+	// Crash kills MySQL or MariaDB, and starts it again.
+	Crash func()
 
 	dir    serverDir
 	reload func(testing.TB) // returns when new connections get the changed files

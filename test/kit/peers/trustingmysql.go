@@ -91,6 +91,14 @@ func (f mysqlFlavor) start(t testing.TB, s *Trusting, parts Parts) {
 			"--bind-address=127.0.0.1," + remote, "--innodb-lock-wait-timeout=600"},
 		mysqldArgs(t, s.dir, port, users), f.args)...))
 	p.WaitDial(t, s.Addr)
+	s.Crash = func() {
+		_ = p.Process.Kill() // it may have exited
+		<-p.Exited()
+
+		s.dir.write(t, "users.sql", "")
+		p = Start(t, exec.Command(p.Path, p.Args[1:]...))
+		p.WaitDial(t, s.Addr)
+	}
 
 	client := Find(t, f.client)
 	root := []string{"--no-defaults", "--socket=" + s.dir.file("s"), "--user=root"}

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+func (s *Server) clearStatements(r *http.Request) (any, error) {
+	var req api.ClearRequest
+	if err := readJSON(r, &req); err != nil {
+		return nil, err
+	}
+
+	switch {
+	case len(req.Connections) == 0 || len(req.Connections) > api.MaxListed:
+		return nil, badRequest(fmt.Sprintf("name between 1 and %d connections", api.MaxListed),
+			"take their IDs from the report of the kill")
+	case strings.TrimSpace(req.Reason) == "":
+		return nil, badRequest("a reason is needed for the audit trail", "say with --reason what you have checked")
+	case len(req.Reason) > maxReason:
+		return nil, errLongReason
+	case s.cfg.ClearStatements == nil:
+		return nil, &api.Error{Code: api.CodeUnavailable, Message: "this agent lists no statements"}
+	}
+	return s.cfg.ClearStatements(r.Context(), req, callerOf(r).Caller), nil
+}
+
+// ClearStatements ends the reports of statements that an administrator has checked at their server. It stops none. An
+// agent that is too old for this answers with api.CodeNotFound.
+func (c *Client) ClearStatements(ctx context.Context, req api.ClearRequest) (api.ClearResult, error) {
+	var res api.ClearResult
+	err := c.post(ctx, "/v1/statements/clear", req, &res)
+	return res, err
+}

@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"context"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
+)
+
+// The statements of a relay that has ended have one of three outcomes: over (nil), statements.ErrNotVisible, or
+// "may run" (any other error). Without a login, only their connection can show more than the last. So the proxy lists
+// them after a second, ends its own stream, and goes on listening for as long as the server holds the connection.
+
+const (
+	// watchInterval is well below the time for which the kernel spares a held socket.
+	watchInterval = session.CancelTimeout / 4
+	// maxRestless is for how many of these intervals a server may go on sending after the agent has ended the connection.
+	maxRestless = 8
+)
+
+func mayRun(outcome error) bool { return outcome != nil && outcome != statements.ErrNotVisible }
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+func (x *cancelWork) closedByUpstream() bool { return isClosed(x.server.heard) && x.server.closed }
+
+// outcome returns what is known now.
+func (x *cancelWork) outcome() (cancelled int, err error) {
+	tried := isClosed(x.tried)
+	switch {
+	case tried && x.err == nil:
+		return x.cancelled, nil
+	case isClosed(x.server.heard) && x.server.over:
+		return 0, nil
+	case !tried:
+		return 0, errSlowCancel
+	}
+	return 0, orNotVisible(x.err, x.closedByUpstream())
+}
+
+// findOutcome reports and lists the statements, and resets the upstream's socket. Patient is done if the agent ends
+// the connection. Until then, nobody waits for the report.
+func (r *relay) findOutcome(listening, patient context.Context) {
+	x := &r.cancellation
+	x.awaitCancel()
+
+	if _, err := x.outcome(); mayRun(err) {
+		r.listOutcome(0, err)
+		if !r.awaitServer(patient) && x.listens && listening.Err() == nil {
+			x.report(0, err)
+			r.awaitServer(listening)
+			x.awaitCancel() // only the cancel knows whether it was the cause of an answer
+		}
+	}
+
+	x.stopListening()
+	x.server.Disconnect()
+	resetArrived := r.repeatLostReset()
+
+	isSlow := !isClosed(x.tried)
+	cancelled, err := x.outcome()
+	if err == nil && !resetArrived {
+		err = errResetLost
+	}
+	r.listOutcome(cancelled, err)
+	x.report(cancelled, err)
+
+	if isSlow && mayRun(err) {
+		<-x.tried
+		r.listOutcome(x.outcome())
+	}
+}
+
+func (x *cancelWork) awaitCancel() {
+	select {
+	case <-x.tried:
+	case <-time.After(session.CancelTimeout):
+	}
+}
+
+// awaitServer ends the stream to the server, which makes some servers stop. It then waits until the connection can show
+// nothing more. It returns false if ctx is done first.
+func (r *relay) awaitServer(ctx context.Context) bool {
+	x := &r.cancellation
+	backend := r.talk.backend()
+	pooled := backend != nil && backend.Pooled
+
+	for tried := x.tried; ctx.Err() == nil; {
+		if tried == nil || !pooled { // a pooler ignores the cancel of a client that has gone
+			x.server.CloseWrite()
+		}
+
+		select {
+		case <-tried:
+			if x.err == nil {
+				return true
+			}
+			tried = nil
+		case <-x.server.heard:
+			return true
+		case <-ctx.Done():
+		}
+	}
+	return isClosed(x.server.heard)
+}
+
+// watchHeld keeps the sweep from the upstream's socket, until listening is done or has lost its use.
+func (r *relay) watchHeld(listening, patient context.Context) {
+	x := &r.cancellation
+	defer x.stopListening()
+
+	for restless := 0; restless < maxRestless; {
+		select {
+		case <-listening.Done():
+			return
+		case <-time.After(watchInterval):
+		}
+
+		x.server.use(func(fd int) {
+			if renew := r.record.RenewHold; renew != nil && x.listens && patient.Err() != nil {
+				_ = renew(fd) // if a sweep was faster, listen notices that
+			}
+
+			// Only a reset stops a server that keeps sending, or that has not got the end of the stream.
+			state := tcpstate.OfDescriptor(fd)
+			if isClosed(x.done) && (state.SinceData < watchInterval || state.Unacknowledged > 0) {
+				restless++
+			}
+		})
+		if x.listed.Load() && !r.proxy.cfg.Statements.Renew(statements.KeyOf(r.record)) {
+			return
+		}
+	}
+}
+
+// report sets the result, unless it is set.
+func (x *cancellation) report(cancelled int, outcome error) {
+	if isClosed(x.done) {
+		return
+	}
+
+	if mayRun(outcome) {
+		x.result.MayRun = x.running
+	} else {
+		x.result.Cancelled = cancelled
+	}
+	close(x.done)
+}
+
+func (r *relay) runningEntry(outcome error) statements.Entry {
+	x := &r.cancellation
+	e := r.entry(r.talk.backend(), x.closedByUpstream())
+	e.Count = x.running
+	e.Awaited = !x.listed.Load() || outcome == errSlowCancel
+	e.SetOutcome(outcome)
+	return e
+}
+
+func (r *relay) listOutcome(cancelled int, outcome error) {
+	x := &r.cancellation
+	switch list := r.proxy.cfg.Statements; {
+	case list == nil:
+	case outcome == nil:
+		list.End(statements.KeyOf(r.record), cancelled)
+	case x.listed.Load():
+		list.Update(r.runningEntry(outcome))
+	default:
+		list.Add(r.runningEntry(outcome), x.began)
+		x.listed.Store(true)
+	}
+}
