@@ -42,7 +42,7 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 		StrictKeys:  func() []string { return p.config.Load().strictServices() },
 		OnlyStrict:  func() bool { return p.config.Load().onlyStrict() },
 		NodeTagOf:   identity.NodeTagOf, Unreachable: identity.WriteNodeUnreachable,
-		Tokens: tokenKeys{&p.signInParts, c.TokenKey},
+		Tokens: tokenKeys{&p.signInParts, c.TokenKey}, Replacement: p.replacement,
 	}
 }
 

@@ -77,6 +77,7 @@ type inherited struct {
 	signer        *signer.Client
 	kernel        *bpf.Tagger // nil with enforcement in user space
 	testNumber    uint64      // of the session in tests of the gate; it is lower than all that the table uses
+	replacement   bool        // see enforcer.Inherited
 }
 
 // RunProxy is the unprivileged process. The privileged process must have started it. It serves until that one says drain, or ctx is
@@ -178,6 +179,7 @@ func (p *proxyProcess) inherit() error {
 		return err
 	}
 	p.controlSocket = in.Control
+	p.replacement = in.Replacement
 	if in.Link != nil {
 		p.old = &predecessor{link: in.Link}
 	}

@@ -129,6 +129,7 @@ func (n *Node) startsAlone(running int) bool {
 func (n *Node) becameReady() {
 	n.cfg.Log.Info("sessions compared with another node: serving")
 	n.caughtUp()
+	n.noteServing(true)
 }
 
 // caughtUp undoes NoteBehind.
@@ -144,6 +145,7 @@ func (n *Node) noteDuplicate(by string) {
 		return
 	}
 	n.duplicateBy.Store(&by)
+	n.noteServing(false)
 	n.cfg.Log.Error("another node has the key of this one, so this one serves nobody", "by", n.nameOf(by), "hint",
 		n.duplicateHint())
 	select {

@@ -20,7 +20,7 @@
 //	copy.go       nodes that were copied from another one
 //	forward.go    sign-ins that began at another node
 //	strict.go     services that need a majority
-//	handover.go   staying a member in an upgrade
+//	handover.go   staying a member in an upgrade; replaced.go does so after a crash of the proxy process
 //	escrow.go     how the key of the tokens outlives a reboot; deposits.go has the side of the other members
 //	ask.go        requests from node to node
 package cluster
@@ -65,6 +65,7 @@ type Config struct {
 	Seeds         []string // see gossip.Config
 	StartAlone    bool     // after a restart, serve before comparing sessions with another node
 	ServeRemoved  bool     // go on serving after this node was removed from the cluster
+	Replacement   bool     // the agent has run a proxy process before this one, which has crashed or hung
 	Size          int      // the number of nodes with Enrolment.Secret; 0: there is no secret
 
 	Identity *pki.Identity
@@ -162,6 +163,8 @@ type Node struct {
 
 	fetched atomic.Bool // another node has said which record of this one it has
 	catchUp catchUp
+
+	hasServed bool // before its proxy process was replaced; set by Join
 
 	lastWords lastWords
 
@@ -270,6 +273,7 @@ func (n *Node) open() (err error) {
 	})
 	if err == nil {
 		n.engine.MembersChanged() // a kill may come before Run, and must name the stopped members
+		n.loadStanding()
 		n.opened.Store(true)
 	}
 	return err
@@ -329,7 +333,7 @@ func (n *Node) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, part := range []func(context.Context) error{n.carrier.Run, n.members.Run, n.engine.Run, n.strict.Run,
 		n.watchRemoval, n.tidy, n.publish, n.storeRecords, n.keepLease, n.replaceNamesakes,
-		n.returnDeposits, n.expireEnvelopes, n.reportStops} {
+		n.returnDeposits, n.expireEnvelopes, n.reportStops, n.keepStanding} {
 		group.Go(func() error { return part(ctx) })
 	}
 	return group.Wait()

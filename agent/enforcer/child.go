@@ -52,6 +52,7 @@ type launch struct {
 	records  *os.File
 	// For an upgrade: the new program, and the socket that leads to the old process. Otherwise both are nil.
 	program, link *os.File
+	replacement   bool // see Inherited
 }
 
 // startChild starts the proxy process in the gated cgroup, as an unprivileged user. Its only capability is to bind low ports.
@@ -108,6 +109,9 @@ func (s *Supervisor) command(pair, settings *os.File, l launch) *exec.Cmd {
 	if l.program != nil {
 		cmd.Path = "/proc/self/fd/" + strconv.Itoa(programFD)
 		cmd.ExtraFiles, cmd.Env = append(cmd.ExtraFiles, l.link, l.program), append(cmd.Env, linkEnv+"=1")
+	}
+	if l.replacement {
+		cmd.Env = append(cmd.Env, replacementEnv+"=1")
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid: true, // without the terminal: Ctrl-C is only for the enforcer, which drains the proxy

@@ -19,7 +19,13 @@ type Inherited struct {
 	Records  *os.File // Config.Records
 	// Link leads to the proxy process that this one replaces in an upgrade. It is nil otherwise.
 	Link *os.File
+
+	// Replacement says that an earlier proxy process of the same enforcer has crashed or hung after its start.
+	Replacement bool
 }
+
+// replacementEnv is set for Inherited.Replacement.
+const replacementEnv = "CURFEW_REPLACEMENT"
 
 // In an upgrade the process has the variable linkEnv, and after Inherited.Link the file of its own program.
 const (
@@ -29,6 +35,8 @@ const (
 
 // Inherit returns the files from the enforcer. Call it only once. It fails if the enforcer did not start this process.
 func Inherit() (in Inherited, err error) {
+	in.Replacement = os.Getenv(replacementEnv) != ""
+
 	files := []**os.File{&in.Pair, &in.Settings, &in.Control, &in.Records}
 	if os.Getenv(linkEnv) != "" {
 		files = append(files, &in.Link)

@@ -78,7 +78,7 @@ func (s *Supervisor) observe(c *child) *watched {
 func (s *Supervisor) runProxy(ctx context.Context) error {
 	w := s.current
 	if s.current = nil; w == nil {
-		c, err := s.startChild(launch{settings: s.settings, records: s.records})
+		c, err := s.startChild(launch{settings: s.settings, records: s.records, replacement: s.everReady})
 		if err != nil {
 			return err
 		}

@@ -230,6 +230,13 @@ func (e *Engine) Ready() bool {
 	return e.ready
 }
 
+// ServeAlone makes the engine ready without comparisons, as Config.Alone does from the start.
+func (e *Engine) ServeAlone() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.ready = true
+}
+
 // maxComparisons is the largest number of nodes with which a node compares its sessions before it is ready.
 const maxComparisons = 4
 

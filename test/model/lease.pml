@@ -72,6 +72,11 @@ end:	do
 #else
 	:: d_step { !MOST(~told, old) -> old = offered }
 #endif
+#ifdef REPLACEMENT_ASSUMES_GRANTS
+	:: d_step { granted = old | offered }
+#else
+	:: d_step { granted = 0; told = 0 } /* its proxy process is replaced, and is ready without a comparison */
+#endif
 #ifdef TERMS_NOT_STORED
 	:: d_step { old = 0; offered = 0 }
 #endif

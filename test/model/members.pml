@@ -8,6 +8,7 @@
  * Node 0 gives one order. FIRST nodes are members, and the others can join. Nodes stop and return, and one can be
  * removed, also node 0. No step has to happen, which stands for all crashes and partitions. Two pairs of messages are one
  * step each: store and check, and announce and compare. A pause between them could only spread the order further.
+ * A proxy process can be replaced at any time: replaced.go.
  * All nodes know of a removal at once. Sets of nodes are bits. Each #ifdef takes a rule out.
  */
 
@@ -26,6 +27,7 @@ byte published[NODES];        /* the members in that promise */
 byte stored;                  /* have the order */
 byte owing;                   /* have a promise to keep */
 byte behind;                  /* have joined, and not caught up */
+byte served = FOUNDERS;       /* have been ready; the start of an agent need not clear that */
 byte knows[NODES] = FOUNDERS; /* members */
 byte back[NODES];             /* members whose record after the promise this node has */
 
@@ -123,8 +125,19 @@ end:	do
 #endif
 	:: d_step { RUNS(me) && !HAS(serving, me) && peer == 0 && (ALL_COMPARED || KEPT && HAS(~behind | informed, me)) ->
 		serving = serving | BIT(me);
+		served = served | BIT(me);
 		owing = owing & ~BIT(me);
 		behind = behind & ~BIT(me);
+		informed = informed & ~BIT(me);
+		compared[me] = 0;
+		witnesses[me] = 0
+	}
+	:: d_step { RUNS(me) && peer == 0 -> /* a new proxy process has only the disk */
+#ifdef REPLACEMENT_IGNORES_PROMISE
+		serving = serving & ~BIT(me) | served & ~behind & BIT(me);
+#else
+		serving = serving & ~BIT(me) | served & ~behind & ~owing & BIT(me);
+#endif
 		informed = informed & ~BIT(me);
 		compared[me] = 0;
 		witnesses[me] = 0

@@ -28,6 +28,7 @@ func TestOrdersPassOverStoppedMembers(t *testing.T) {
 		"PROMISE_NOT_STORED": threeMembers, "NO_MAJORITY": threeMembers, "CHECK_BEFORE_STORE": threeMembers,
 		"COMPARE_BEFORE_ANNOUNCE": threeMembers, "REMOVED_COUNT_AS_COMPARED": threeMembers,
 		"MAJORITY_OF_TODAY": oneJoins, "JOIN_AT_ANY_NODE": oneJoins, "PROMISE_NAMES_NOBODY": oneOfFiveJoins,
+		"REPLACEMENT_IGNORES_PROMISE": threeMembers,
 	} {
 		runs = append(runs, run{name: fault, size: size, more: []string{fault}, broke: afterExit})
 	}
@@ -45,7 +46,7 @@ func TestOrdersPassOverSilentMembers(t *testing.T) {
 		runs = append(runs, run{name: "two join", size: []string{"NODES=4", "OLD=3", "NEW=15"}})
 	}
 	for _, fault := range []string{"TERMS_NOT_STORED", "ONE_WITNESS", "TESTIFY_BEFORE_STORE", "GRANT_WITHOUT_COMPARISON",
-		"OLD_TERMS_DROPPED"} {
+		"OLD_TERMS_DROPPED", "REPLACEMENT_ASSUMES_GRANTS"} {
 		runs = append(runs, run{name: fault, size: reload, more: []string{fault}, broke: afterExit})
 	}
 	for _, r := range runs {

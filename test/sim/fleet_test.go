@@ -48,6 +48,7 @@ type host struct {
 	store           *store
 	offer           atomic.Value // a string
 	alone           bool         // it has start_alone
+	replaced        bool         // only its proxy process starts
 	leftovers       []byte       // see cluster.Config
 	strict          atomic.Bool  // all its services are
 	cut             atomic.Bool  // it has ended the connections to all services
@@ -181,11 +182,13 @@ func (f *fleet) build(h *host) (node *cluster.Node) {
 			h.cut.CompareAndSwap(false, all("any"))
 		},
 		Reconsider:      func(context.Context, session.Match) ([]session.ID, error) { return nil, nil },
+		Replacement:     h.replaced,
 		Tokens:          &h.tokens,
 		OnlyStrict:      h.strict.Load,
 		Leftovers:       func() []byte { return h.leftovers },
 		TakesConnectors: func() bool { return f.takesConnectors },
-		StrictAfter:     func() time.Duration { return 4 * time.Second }, StrictServices: func() []string { return nil },
+		StrictAfter:     func() time.Duration { return 4 * time.Second },
+		StrictServices:  func() []string { return []string{strictService} },
 	})
 	sessions, _ := h.store.read()
 	for _, s := range sessions {

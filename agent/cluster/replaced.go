@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+// A proxy process that has crashed or hung is replaced while its agent runs on. To the other members that is a short
+// partition, because the disk has all that the node has acknowledged. So a node that has served goes on serving, like
+// any other that is cut off. The models in test/model show what the new process must not take over:
+//
+//   - A node that was still catching up, or that has promised to, must catch up.
+//   - The grants of a lease are lost.
+
+// servingFile in Config.Dir exists if this node has been ready since its agent has started.
+const servingFile = "serving"
+
+// comparePatience is how long the new process waits for other members. They may have kills from the time of a hang.
+const comparePatience = 4 * time.Second
+
+// loadStanding finds out whether the process before this one has served.
+func (n *Node) loadStanding() {
+	_, err := os.Stat(filepath.Join(n.cfg.Dir, servingFile))
+	mustCatchUp := n.hasPromised() || n.isBehind()
+	n.hasServed = n.cfg.Replacement && err == nil && !mustCatchUp
+
+	n.noteServing(n.hasServed || n.engine.Ready())
+}
+
+// noteServing tells a later process whether it may serve without a comparison.
+func (n *Node) noteServing(serving bool) {
+	path := filepath.Join(n.cfg.Dir, servingFile)
+
+	var err error
+	if serving && n.duplicate() == nil {
+		err = os.WriteFile(path, nil, 0o600) // it need not outlive the host
+	} else {
+		err = os.Remove(path)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		n.cfg.Log.Error("the next proxy process will not know whether this node has served", "error", err)
+	}
+}
+
+// keepStanding makes a node that has served ready again, if too few members answer.
+func (n *Node) keepStanding(ctx context.Context) error {
+	if !n.hasServed {
+		return nil
+	}
+	pause(ctx, comparePatience)
+	if ctx.Err() != nil || n.engine.Ready() {
+		return nil
+	}
+
+	// The majority may be long gone, so strict services get no new time.
+	n.strict.majority(false, n.cfg.StrictAfter())
+	n.strict.suspend(true)
+	if n.engine.Majority().Have { // the engine reports only changes
+		n.strict.majority(true, 0)
+	}
+
+	n.cfg.Log.Warn("too few nodes answer: serving on with what the last proxy process knew")
+	n.engine.ServeAlone()
+	return nil
+}
