@@ -90,6 +90,8 @@ func describe(r Refused) wire.Notice {
 	case session.ReasonNoNews:
 		return newNotice("this node has lost touch with its cluster, and your session may have timed out",
 			`Try again later, or sign in with "curfew login".`)
+	case session.ReasonClockStep:
+		return newNotice("this node's clock has jumped past the end of your session", `Sign in with "curfew login".`)
 	case session.ReasonNotReady:
 		return newNotice("this node is not ready", "Try again later.")
 	case session.ReasonRemoved:

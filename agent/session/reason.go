@@ -62,6 +62,9 @@ const (
 	ReasonConnectorRefused Reason = "connector-refused" // its own connection: for its token, certificate or name
 )
 
+// ReasonClockStep means that a node has suspended a session, because its wall clock has jumped past the session's end.
+const ReasonClockStep Reason = "clock-step"
+
 // ReasonConnectionKilled means that an operator has ended one connection. Its session goes on.
 const ReasonConnectionKilled Reason = "connection-killed"
 
@@ -82,6 +85,7 @@ var explanations = map[Reason]string{
 	ReasonReplayed:    "its token was also used with another key",
 	ReasonUnvalidated: "the identity provider has not confirmed it for too long",
 	ReasonNoNews:      "this node has lost touch with its cluster, and refuses the session until it has news",
+	ReasonClockStep:   "this node's clock has jumped past the session's end, as after a pause of its host",
 }
 
 // Explain says for a user why the session has ended. It goes on after "your session has ended: ".
