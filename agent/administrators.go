@@ -92,7 +92,7 @@ func (a *administrators) sessionOfRequest(r *http.Request) (session.Session, err
 	case errors.As(err, &ended):
 		return s, &api.Error{Code: api.CodeUnauthenticated, Message: ended.Error(), Hint: "sign in again"}
 	case errors.Is(err, session.ErrSuspended):
-		return s, registry.ErrSuspended
+		return s, registry.Suspended(err)
 	case errors.Is(err, session.ErrUnknownKey):
 		return s, &api.Error{Code: api.CodeUnauthenticated, Message: "this session is not known here", Hint: "sign in again"}
 	case err != nil:

@@ -23,6 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/hub"
 	"github.com/curfew-proxy/curfew/agent/internal/losttunnels"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/internal/pauses"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/replication"
@@ -51,6 +52,7 @@ type sessionParts struct {
 	store      *store.Store
 	alarm      *hostclock.Alarm
 	table      *session.Table
+	pauses     *pauses.Watcher
 	cluster    *cluster.Node // nil: this node is in no cluster
 	fleet      *fleet
 	hub        *hub.Hub
@@ -104,6 +106,7 @@ func (p *proxyProcess) openSessions() error {
 	if p.table, err = session.NewTable(c); err != nil {
 		return err
 	}
+	p.pauses = p.newPauseWatcher(timebase, bootID)
 	p.participant = p.newParticipant(c.Timebase)
 	p.fleet = newFleet(p.environment, &p.certs, &p.draining)
 	if timebase != nil {

@@ -23,13 +23,15 @@ const leaseFile = "lease.json"
 
 // lease gives this node's quorum.Lease a clock, and makes it safe for concurrent use.
 type lease struct {
-	clock session.Clock
+	clock  session.Clock
+	paused func() time.Duration // how long the clock has stood still
 
 	mu    sync.Mutex
 	state quorum.Lease
 }
 
-func (l *lease) now() time.Duration { return time.Duration(l.clock.Boot()) }
+// now counts the pauses of this host, because the witnesses do.
+func (l *lease) now() time.Duration { return time.Duration(l.clock.Boot()) + l.paused() }
 
 // holds reports whether enough grants are younger than some lengths.
 func (l *lease) holds(lengths time.Duration) bool {
@@ -73,7 +75,7 @@ func (l *lease) times() map[string]session.Instant {
 	defer l.mu.Unlock()
 	times := map[string]session.Instant{}
 	for id, g := range l.state.Grants {
-		times[id] = session.Instant(g.At)
+		times[id] = session.Instant(g.At - l.paused())
 	}
 	return times
 }

@@ -28,7 +28,7 @@ func (n *Node) Recall(s *session.Session) {
 	if s.Ended != nil {
 		return // its deadline may have been changed since
 	}
-	n.cfg.Timebase.Adopt(s.Origin, time.Duration(s.Until)-time.Duration(s.Ends), recalledBound)
+	n.cfg.Timebase.Recall(s, recalledBound)
 }
 
 // recalledBound is the assumed error of deadlines that an earlier process stored.

@@ -210,6 +210,7 @@ func New(cfg Config) *Node {
 	n.lastWords.byID = map[string]lastWord{}
 	n.deposits.changed = make(chan struct{}, 1)
 	n.lease = &lease{clock: cfg.Clock, state: quorum.Lease{Self: n.self(), Grants: map[string]quorum.Grant{}}}
+	n.lease.paused = func() time.Duration { return cfg.Timebase.Pauses().Own().Total() }
 	n.leasing, n.witness.last = make(chan struct{}, 1), map[string]renewal{}
 	n.strict = newStrict(strictConfig{
 		after: cfg.StrictAfter, services: cfg.strictKeys, changed: n.suspended,

@@ -33,6 +33,7 @@ func (n *Node) loadLease() error {
 	list, err := readTerms(n.cfg.Dir)
 	n.lease.bind(list)
 	for id, at := range n.standing.Grants {
+		at = at.Add(n.lease.paused())
 		n.lease.granted(id, quorum.Grant{At: time.Duration(at), Terms: quorum.Terms{Length: -1}}) // with unknown terms
 	}
 	n.lease.setMembers(n.memberIDs())
@@ -133,7 +134,7 @@ func (n *Node) renewGrant(ctx context.Context, m gossip.Member) {
 	asking, cancel := context.WithTimeout(ctx, minLease)
 	defer cancel()
 	body, _ := json.Marshal(renewal{Terms: offered, Own: n.records.get(n.self()).stamp, Yours: theirs.stamp,
-		Boot: n.Origin().Boot, Sent: session.Instant(next.At)}) // strings and numbers: never fails
+		Boot: n.Origin().Boot, Sent: n.cfg.Clock.Boot()}) // strings and numbers: never fails
 	if _, err := n.ask(asking, m.Name, askGrant, body); err != nil {
 		return
 	}

@@ -76,7 +76,7 @@ func (v *TableView) Session(s session.Session, conns []*session.Connection) api.
 		info.State = api.StateEnded
 		return info
 	}
-	info.Left = api.Seconds(max(s.Until.Sub(now), 0))
+	info.Left = api.Seconds(max(s.UsableUntil().Sub(now), 0))
 	if s.IdleUntil != 0 {
 		info.IdleLeft = api.Seconds(max(s.IdleUntil.Sub(now), 0))
 	}

@@ -57,6 +57,6 @@ func (h *Handler) endsWithin(span time.Duration, r *http.Request, s session.Sess
 		return nil, true
 	}
 
-	span = min(span, s.Until.Sub(h.cfg.Clock.Boot()))
+	span = min(span, s.UsableUntil().Sub(h.cfg.Clock.Boot()))
 	return h.cfg.AccessEnds(s, sourceOf(r).Addr(), service, h.cfg.Clock.Wall().Add(span))
 }

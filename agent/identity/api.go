@@ -227,7 +227,7 @@ func (h *Handler) describe(s session.Session) api.Session {
 		return d
 	}
 	now := h.cfg.Clock.Boot()
-	d.Left, d.DeadlineLeft = api.Seconds(max(0, s.EndsAt().Sub(now))), api.Seconds(max(0, s.Until.Sub(now)))
+	d.Left, d.DeadlineLeft = api.Seconds(max(0, s.EndsAt().Sub(now))), api.Seconds(max(0, s.UsableUntil().Sub(now)))
 	d.Notice = h.cfg.Services.NoticeFor(s)
 	d.DailyEnd = h.cfg.Services.ReachesDailyEnd(s)
 	if h.cfg.Confirmation != nil {

@@ -63,8 +63,11 @@ func (a *Applications) SignIn(w http.ResponseWriter, r *http.Request, why error)
 		bar.ServeWorker(w, r)
 	case errors.Is(why, session.ErrSuspended): // the gateway would only send the browser back with the same session
 		link.URL = SignInPath(returnPath(pageOf(r.URL)))
-		page.WriteStep(w, http.StatusServiceUnavailable, "Try again later",
-			session.End{Reason: session.ReasonNoNews}.Explain(), "", page.StepLink, link)
+		title := "Try again later"
+		if session.ReasonOf(why) == session.ReasonClockStep {
+			title = "Sign in again"
+		}
+		page.WriteStep(w, http.StatusServiceUnavailable, title, suspensionOf(why).Explain(), "", page.StepLink, link)
 	case !isNavigation(r) && !acceptsHTML(r):
 		http.Error(w, "sign in first: open this site in a browser", http.StatusUnauthorized)
 	case explained:

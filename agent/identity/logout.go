@@ -97,7 +97,7 @@ func (l *logins) sessionOf(key session.Key) (session.Session, error) {
 		return s, &api.Error{Code: api.CodeUnknownKey, Message: "no session is known for this client key", Hint: "run `curfew login`"}
 	}
 	if errors.Is(err, session.ErrSuspended) {
-		return s, registry.ErrSuspended
+		return s, registry.Suspended(err)
 	}
 	if err != nil {
 		return s, fmt.Errorf("look up session: %w", err)

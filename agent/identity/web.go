@@ -96,7 +96,16 @@ func (v *cookieSession) live() bool { return v != nil && v.Ended == nil }
 
 // suspended reports whether Ended only stands for session.ErrSuspended. Such a cookie opens nothing here for now.
 func (v *cookieSession) suspended() bool {
-	return v != nil && v.Ended != nil && v.Ended.Reason == session.ReasonNoNews
+	return v != nil && v.Ended != nil &&
+		(v.Ended.Reason == session.ReasonNoNews || v.Ended.Reason == session.ReasonClockStep)
+}
+
+// suspensionOf returns the End that stands for an error with session.ErrSuspended.
+func suspensionOf(err error) *session.End {
+	if session.ReasonOf(err) == session.ReasonClockStep {
+		return &session.End{Reason: session.ReasonClockStep}
+	}
+	return &session.End{Reason: session.ReasonNoNews}
 }
 
 // cookieSessionOf returns the session of a request to the gateway's host.
@@ -145,11 +154,11 @@ func (h *Handler) mayEnter(r *http.Request, v *cookieSession) bool {
 func (h *Handler) claimedSession(c cookie.Claim) *cookieSession {
 	s, until, err := h.cfg.Continued(c.Key, c.ID)
 	if errors.Is(err, session.ErrSuspended) {
-		s.Ended = &session.End{Reason: session.ReasonNoNews}
+		s.Ended = suspensionOf(err)
 	} else if err != nil {
 		return nil
 	}
-	return &cookieSession{Session: s, until: min(until, s.Until), outdated: s.Until.Sub(until) > tabsApart}
+	return &cookieSession{Session: s, until: min(until, s.UsableUntil()), outdated: s.Until.Sub(until) > tabsApart}
 }
 
 // hostSession returns a session that belongs to one host, as earlier releases made them. Its key is the hash of the
@@ -160,11 +169,11 @@ func (h *Handler) hostSession(application, value string) *cookieSession {
 	}
 	s, err := h.cfg.Sessions.Newest(keyOfCookie(application, value))
 	if errors.Is(err, session.ErrSuspended) {
-		s.Ended = &session.End{Reason: session.ReasonNoNews}
+		s.Ended = suspensionOf(err)
 	} else if err != nil {
 		return nil
 	}
-	return &cookieSession{Session: s, until: s.Until, ownHost: true}
+	return &cookieSession{Session: s, until: s.UsableUntil(), ownHost: true}
 }
 
 // keyOfCookie returns the key of a session that belongs to the host of a web application, or to the pages of this

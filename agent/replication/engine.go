@@ -212,6 +212,7 @@ func (e *Engine) Forget(node string) {
 	e.changing.Lock() // or a reader with an older list of members would bring it back
 	e.quorum.forget(node)
 	e.changing.Unlock()
+	e.cfg.Timebase.Pauses().Forget(node)
 	e.readMembers()
 	e.mu.Lock()
 	if p := e.peers[node]; p != nil && !p.currentState().reachable() {

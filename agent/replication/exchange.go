@@ -154,6 +154,7 @@ func (e *Engine) receiveClock(p *peer, body []byte, now session.Instant) error {
 		e.introduce(p, m.Boot, m.Epoch)
 		answer := e.clockMessage()
 		answer.Reply, answer.T1, answer.T2 = true, m.T1, int64(now)
+		answer.Pauses = encodePauses(e.cfg.Timebase.Pauses().Own())
 		answer.T3 = int64(e.cfg.Clock.Boot())
 		e.send(p.name, encode(wire.Kind_CLOCK, answer))
 		e.joinRound(now)
@@ -164,7 +165,9 @@ func (e *Engine) receiveClock(p *peer, body []byte, now session.Instant) error {
 		return nil // a duplicate, or too late
 	}
 	e.introduce(p, m.Boot, m.Epoch)
-	e.cfg.Timebase.sample(session.Origin{Node: p.name, Boot: m.Boot}, t1, t2, t3, now)
+	if jumped := e.cfg.Timebase.sample(session.Origin{Node: p.name, Boot: m.Boot}, t1, t2, t3, now, m); jumped {
+		wake(e.quorumWake)
+	}
 	trip := max(now.Sub(t1)-t3.Sub(t2), 0)
 	if p.endSilence(now, e.silenceLimit()) {
 		wake(e.syncWake)

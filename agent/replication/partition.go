@@ -114,6 +114,7 @@ func (e *Engine) quorumLoop(ctx context.Context) {
 	last := e.cfg.Clock.Boot()
 	var resumed session.Instant
 	for sleepUntil(ctx, e.cfg.Clock, e.cfg.Clock.Boot().Add(majorityEvery), e.quorumWake) {
+		e.countPauses()
 		e.updateInformed()
 
 		now := e.cfg.Clock.Boot()

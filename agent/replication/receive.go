@@ -120,6 +120,7 @@ func (e *Engine) arrivals(s *state, from string, now session.Instant) ([]arrival
 
 // learn adds the clocks in a message to the timebase.
 func (e *Engine) learn(s *state, p *peer) {
+	e.learnPauses(s.paused)
 	for _, c := range s.clocks {
 		e.cfg.Timebase.learn(s.sender, c)
 	}

@@ -3,6 +3,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/internal/pauses"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -25,22 +27,61 @@ type simClock struct {
 
 	mu   sync.Mutex
 	wall time.Duration
+	set  func() // see watch
+
+	stopped time.Time     // the start of the present pause
+	paused  time.Duration // all earlier ones
 }
 
 func (c *simClock) Boot() session.Instant {
-	d := time.Since(c.start)
+	d := c.now().Sub(c.start)
 	return session.Instant(c.boot + d + d*time.Duration(c.ppm)/1_000_000)
 }
 func (c *simClock) Coarse() session.Instant { return c.Boot() }
 func (c *simClock) Wall() time.Time {
+	now := c.now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return time.Now().Add(c.wall)
+	return now.Add(c.wall)
 }
+
+// now returns the time without the pauses.
+func (c *simClock) now() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return cmp.Or(c.stopped, time.Now()).Add(-c.paused)
+}
+
+// pause stops both clocks while a function runs.
+func (c *simClock) pause(meanwhile func()) {
+	c.mu.Lock()
+	c.stopped = time.Now()
+	c.mu.Unlock()
+
+	meanwhile()
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.paused += time.Since(c.stopped)
+	c.stopped = time.Time{}
+}
+
 func (c *simClock) step(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.wall += d
+	if c.set != nil {
+		c.set()
+	}
+}
+
+// watch is pauses.Config.WatchWall.
+func (c *simClock) watch(_ context.Context, set func()) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.set = set
+	set()
+	return nil
 }
 
 // simStore is a disk that takes a while.
@@ -96,6 +137,7 @@ type simNode struct {
 	clock *simClock
 	store *simStore
 	conf  func(*Config)
+	dir   string // if set, the node watches its wall clock, and stores its pauses there
 
 	mu     sync.Mutex
 	up     bool
@@ -179,11 +221,20 @@ func (n *simNode) start() {
 		t.Fatal(err)
 	}
 	table.SetIdleGrace(time.Second)
+	var watcher *pauses.Watcher
+	if n.dir != "" {
+		watcher = pauses.NewWatcher(pauses.Config{Ledger: base.Pauses(), Table: table, Dir: n.dir,
+			BootID: n.clock.boot.String(), Log: slog.New(slog.DiscardHandler), WatchWall: n.clock.watch,
+			Changed: func(time.Duration) {}})
+	}
 	n.store.mu.Lock()
 	for _, w := range n.store.cutoffs {
 		table.RestoreCutoff(w)
 	}
 	for _, v := range n.store.sessions {
+		if watcher != nil {
+			base.Recall(&v, time.Millisecond)
+		}
 		if err := table.Restore(v); err != nil {
 			t.Error(err)
 		}
@@ -210,6 +261,9 @@ func (n *simNode) start() {
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = table.Run(ctx) }) // nil always
 	wg.Go(func() { _ = e.Run(ctx) })
+	if watcher != nil {
+		wg.Go(func() { _ = watcher.Run(ctx) })
+	}
 	n.mu.Lock()
 	n.engine, n.table, n.up = e, table, true
 	n.stop = func() { cancel(); wg.Wait() }

@@ -335,6 +335,7 @@ func (e *Engine) pack(items []item, limit int) (state []byte, n int) {
 	w := e.writer()
 	for _, o := range e.goneClocks() {
 		w.mention(o)
+		w.addPauses(o, e.cfg.Timebase.Pauses().Of(o))
 	}
 	for n < len(items) && w.fits(&items[n], limit) {
 		w.add(&items[n])

@@ -37,7 +37,7 @@ func TestTimebaseMeasures(t *testing.T) {
 	t1 := clock.boot
 	t2 := t1.Add(-10*time.Second + 3*time.Millisecond)
 	clock.boot = t1.Add(4 * time.Millisecond)
-	base.sample(originB, t1, t2, t2, clock.boot)
+	base.sample(originB, t1, t2, t2, clock.boot, nil)
 	offset, bound, ok := base.Offset(originB)
 	if !ok || (offset-10*time.Second).Abs() > bound || bound != 2*time.Millisecond {
 		t.Errorf("offset %v +-%v, %v", offset, bound, ok)
@@ -61,7 +61,7 @@ func TestTimebaseLearns(t *testing.T) {
 		t.Error("learned from a node whose own clock is not known")
 	}
 	t2 := clock.boot.Add(-10 * time.Second)
-	base.sample(originB, clock.boot-session.Instant(time.Millisecond), t2, t2, clock.boot+session.Instant(time.Millisecond))
+	base.sample(originB, clock.boot-session.Instant(time.Millisecond), t2, t2, clock.boot+session.Instant(time.Millisecond), nil)
 	base.learn(originB, said)
 	offset, bound, ok := base.Offset(originC)
 	if !ok || offset != 15*time.Second || bound != 2*time.Millisecond {
@@ -75,7 +75,7 @@ func TestTimebaseLearns(t *testing.T) {
 	if own, _, _ := base.Offset(originA); own != 0 {
 		t.Errorf("another node's measurement replaced our own clock: %v", own)
 	}
-	base.sample(originC, clock.boot-session.Instant(time.Second), clock.boot, clock.boot, clock.boot+session.Instant(time.Second))
+	base.sample(originC, clock.boot-session.Instant(time.Second), clock.boot, clock.boot, clock.boot+session.Instant(time.Second), nil)
 	if direct, bound, _ := base.Offset(originC); direct != 0 || bound != time.Second {
 		t.Errorf("a measurement does not go before hearsay: %v +-%v", direct, bound)
 	}
@@ -88,7 +88,7 @@ func TestTimebaseIsBounded(t *testing.T) {
 	base := NewTimebase(originA, &handClock{})
 	for i := range 2 * maxOrigins {
 		base.Adopt(session.Origin{Node: "x", Boot: uint64(i)}, 1, 1)
-		base.sample(session.Origin{Node: "y", Boot: uint64(i)}, 1, 1, 1, 1)
+		base.sample(session.Origin{Node: "y", Boot: uint64(i)}, 1, 1, 1, 1, nil)
 	}
 	if n := len(base.origins()); n > 2*maxOrigins {
 		t.Errorf("%d clocks", n)
@@ -110,13 +110,13 @@ func TestTimebaseKeepsToItsRange(t *testing.T) {
 func TestTimebasePrefersTheMostPrecise(t *testing.T) {
 	clock := &handClock{boot: session.Instant(time.Hour)}
 	base := NewTimebase(originA, clock)
-	base.sample(originB, clock.boot, clock.boot, clock.boot, clock.boot-1) // arrived before it was sent
+	base.sample(originB, clock.boot, clock.boot, clock.boot, clock.boot-1, nil) // arrived before it was sent
 	if _, _, ok := base.Offset(originB); ok {
 		t.Error("an impossible exchange counts")
 	}
 	good := func(ahead, trip time.Duration) {
 		t2 := clock.boot.Add(trip/2 - ahead)
-		base.sample(originB, clock.boot, t2, t2, clock.boot.Add(trip))
+		base.sample(originB, clock.boot, t2, t2, clock.boot.Add(trip), nil)
 	}
 	good(time.Second, time.Millisecond)
 	for range 5 {

@@ -15,6 +15,7 @@ type state struct {
 	sender session.Origin
 	epoch  uint64
 	clocks []remoteClock
+	paused []*wire.PausedClock
 	items  []item
 }
 
@@ -106,6 +107,7 @@ func decodeState(b []byte) (state, error) {
 		return state{}, fmt.Errorf("state: %w", errTooLong)
 	}
 	s := state{sender: session.Origin{Node: m.Node, Boot: m.Boot}, epoch: m.Epoch, items: make([]item, len(m.Items))}
+	s.paused = m.Paused
 	for _, c := range m.Clocks {
 		if !validNode(c.Node) {
 			return state{}, fmt.Errorf("clock of %q: %w", c.Node, errMalformed)

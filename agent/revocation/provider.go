@@ -169,7 +169,7 @@ func (r *Revoker) overdue(now session.Instant, known limits) []session.Session {
 			l.timeout = timeout
 			known[place] = l
 		}
-		at, ok := r.Table.Local(s.Origin, s.Validated)
+		at, ok := r.Table.ConfirmedAt(s)
 		if l.since != 0 {
 			at = max(at, l.since)
 		}

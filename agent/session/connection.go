@@ -83,6 +83,7 @@ type Connection struct {
 
 	number      uint64 // of the session in the kernel; Table.Attach sets it
 	session     atomic.Pointer[ID]
+	missed      atomic.Int64 // see SetMissed
 	cause       atomic.Pointer[Reason]
 	end         atomic.Pointer[ConnectionEnd]
 	interrupted atomic.Bool

@@ -2,7 +2,10 @@
 
 package session
 
-import "errors"
+import (
+	"errors"
+	"time"
+)
 
 // Why policy ends a connection at a time that was known before. They come with ReasonPolicy.
 var (
@@ -38,8 +41,19 @@ func (c *Connection) End() ConnectionEnd {
 	if set := c.end.Load(); set != nil {
 		end = *set
 	}
-	return end.OrEarlier(ConnectionEnd{c.Deadline, errServiceLimit})
+	return end.OrEarlier(ConnectionEnd{c.Limit(), errServiceLimit})
 }
+
+// Limit returns Deadline, less the time from SetMissed.
+func (c *Connection) Limit() Instant {
+	if c.Deadline == 0 {
+		return 0
+	}
+	return max(c.Deadline-Instant(c.missed.Load()), 1)
+}
+
+// SetMissed records how much time the host's clock has missed since the connection began. Package terminator calls it.
+func (c *Connection) SetMissed(d time.Duration) { c.missed.Store(int64(d)) }
 
 // SetEnd replaces the end of the last call. It only records it: package terminator carries it out.
 func (c *Connection) SetEnd(end ConnectionEnd) { c.end.Store(&end) }

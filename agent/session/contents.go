@@ -17,6 +17,7 @@ type contents struct {
 	people       map[string]*population // by issuer
 	created      map[*entry]bool        // live sessions with a Creator
 	overdue      map[ID]time.Duration   // see Session.OverdueAfter
+	steppedOver  map[ID]bool            // suspended because of ClockSteps
 	due          dueQueue
 	sids         sids
 	live         int
@@ -39,6 +40,7 @@ func newContents() contents {
 		people:       map[string]*population{},
 		created:      map[*entry]bool{},
 		overdue:      map[ID]time.Duration{},
+		steppedOver:  map[ID]bool{},
 		sids:         newSIDs(),
 		cutoffs:      cutoffs{byScope: map[cutoffScope][]*storedCutoff{}, locks: map[*storedCutoff]bool{}},
 		issuers:      map[string]issuerFacts{},

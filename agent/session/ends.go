@@ -68,7 +68,7 @@ func (t *Table) bornBeforeLocked(o Origin, born OriginTime, w *Cutoff) bool {
 	case w.Origin == alone:
 		at = min(at, w.Learned)
 	case !known:
-		at = w.Learned.Add(timingError)
+		at = t.aged(w.Learned).Add(timingError)
 	}
 	return b < at
 }

@@ -95,6 +95,10 @@ func (t *Table) sessionLocked(e *entry) Session {
 		Until: e.until, IdleUntil: e.idleUntil(t.grace), LastActive: e.lastActive, Ended: e.ended, Validated: e.validated,
 		OverdueAfter: t.overdue[e.id],
 	}
+	if t.steps != nil && e.ended == nil {
+		s.steppedUntil = t.steppedUntilLocked(e)
+		s.IdleUntil = Earliest(s.IdleUntil, t.steppedIdleUntilLocked(e))
+	}
 	if e.identity != nil {
 		s.Identity = e.identity.Identity
 	}

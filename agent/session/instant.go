@@ -4,7 +4,8 @@ package session
 
 import "time"
 
-// Instant is a reading of CLOCK_BOOTTIME in nanoseconds. This clock also runs in suspend, and nobody can set it. An Instant is valid
+// Instant is a reading of CLOCK_BOOTTIME in nanoseconds. This clock also runs in suspend, and nobody can set it.
+// It stands still while a virtual machine is paused: see pause.go and clockstep.go. An Instant is valid
 // only on one host until its next boot. Zero means "none".
 type Instant int64
 

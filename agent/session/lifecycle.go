@@ -57,7 +57,7 @@ func (t *Table) MaxConns() int { return t.cfg.MaxConns }
 // was the last connection.
 func (t *Table) Detach(c *Connection) (ended *End, last bool) {
 	now := t.cfg.Clock.Boot()
-	at := c.Activity.last(now)
+	at := t.aged(c.Activity.last(now))
 	publish := func() {}
 	defer func() { publish() }() // after the lock was released
 	t.mu.Lock()
@@ -87,7 +87,7 @@ func (t *Table) Detach(c *Connection) (ended *End, last bool) {
 func (t *Table) Touch(id ID, at Instant) {
 	t.mu.Lock()
 	e := t.byID[id]
-	if e == nil || e.ended != nil || at >= e.endsAt(t.grace) || !e.touch(at) {
+	if e == nil || e.ended != nil || at >= e.endsAt(t.grace) || !t.touchInTimeLocked(e, at) {
 		t.mu.Unlock()
 		return
 	}
@@ -136,7 +136,7 @@ func (t *Table) fire() {
 			ask = e.currentConnections()
 		}
 		t.mu.Unlock()
-		last := lastActivity(ask, now) // reads the sockets, so not with the lock held
+		last := t.aged(lastActivity(ask, now)) // reads the sockets, so not with the lock held
 		t.mu.Lock()
 		after := t.checkLocked(e, now, last)
 		t.mu.Unlock()
@@ -161,6 +161,7 @@ func (t *Table) checkLocked(e *entry, now, last Instant) func() {
 	if e.ended != nil {
 		return t.checkEndedLocked(e, now)
 	}
+	delete(t.steppedOver, e.id)
 	before := e.endsAt(t.grace)
 	touched := t.touchInTimeLocked(e, last)
 	t.retimeLocked(e, now)
@@ -175,6 +176,11 @@ func (t *Table) checkLocked(e *entry, now, last Instant) func() {
 			t.ended(ending)
 			t.saveSoon(ending.Session)
 		}
+	}
+	if t.isSteppedOverLocked(e, now) {
+		t.steppedOver[e.id] = true
+		t.rescheduleLocked(e, e.endsAt(t.grace))
+		return t.suspendLocked(e)
 	}
 	publish := t.publishLocked(e, now)
 	if e.idle != 0 && now >= t.quarterLocked(e) {
@@ -197,7 +203,7 @@ func (t *Table) checkLocked(e *entry, now, last Instant) func() {
 // checkEndedLocked removes an ended session from the digest after its deadline, when no node accepts messages about
 // it any more, and deletes it after the retention time.
 func (t *Table) checkEndedLocked(e *entry, now Instant) func() {
-	if until, known := t.cfg.Timebase.Local(e.origin(), e.ends); known && e.summed {
+	if until, known := t.localOf(e, e.ends); known && e.summed {
 		e.until = min(e.until, max(until, 1)) // until was only an estimate if the clock was unknown
 	}
 	if e.summed && now < e.until {
@@ -246,7 +252,7 @@ func (t *Table) noteEndLocked(e *entry, oneOfMany bool) {
 // when that is.
 func (t *Table) endedCheckLocked(e *entry) Instant {
 	if e.summed {
-		until, known := t.cfg.Timebase.Local(e.origin(), e.ends)
+		until, known := t.localOf(e, e.ends)
 		if !known {
 			until = t.cfg.Clock.Boot().Add(askAgain)
 		}

@@ -77,6 +77,9 @@ func (t *Table) aliveLocked(e *entry) (Session, error) {
 		t.markLocked(e, &end) // the user can sign in again before the table ends the session
 		return t.sessionLocked(e), &EndedError{ID: e.id, End: end}
 	}
+	if t.steps != nil && t.isSteppedOverLocked(e, t.cfg.Clock.Boot()) {
+		return t.sessionLocked(e), errClockStep
+	}
 	if t.overdue[e.id] != 0 {
 		return t.sessionLocked(e), errNoNews
 	}

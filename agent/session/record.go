@@ -21,9 +21,9 @@ type Timebase interface {
 	// Self returns the clock of this host.
 	Self() Origin
 	// Local returns the reading of this host's clock when o's clock reads t. It returns false if the clocks were never compared,
-	// not even through other nodes.
+	// not even through other nodes. The time from the result to now includes the pauses of both hosts.
 	Local(o Origin, t OriginTime) (Instant, bool)
-	// Remote is the inverse of Local.
+	// Remote is the inverse of Local, for the time since the last pause.
 	Remote(o Origin, t Instant) (OriginTime, bool)
 }
 

@@ -6,11 +6,11 @@ import "time"
 
 // nextCheckLocked returns when the table must check an entry next:
 //
-//   - when the session ends;
+//   - when the session ends, or a step of the wall clock suspends it;
 //   - at the start of the last quarter of its idle timeout, to read the activity of its connections or to report activity to other nodes;
 //   - when half of the remaining time has passed, if its deadline is a reading of another node's clock.
 func (t *Table) nextCheckLocked(e *entry, now Instant) Instant {
-	next := e.endsAt(t.grace)
+	next := Earliest(e.endsAt(t.grace), t.suspendsAtLocked(e))
 	if e.idle != 0 && (len(e.conns) > 0 || e.active && t.cfg.OnChange != nil) {
 		if quarter := t.quarterLocked(e); now < quarter {
 			next = Earliest(next, quarter)
@@ -26,11 +26,11 @@ func (t *Table) nextCheckLocked(e *entry, now Instant) Instant {
 func (t *Table) quarterLocked(e *entry) Instant {
 	last := e.lastActive
 	if t.cfg.OnChange != nil {
-		if at, ok := t.cfg.Timebase.Local(e.origin(), max(e.published, e.born)); ok {
+		if at, ok := t.localOf(e, max(e.published, e.born)); ok {
 			last = min(last, at)
 		}
 	}
-	return last.Add(e.idle - e.idle/4)
+	return last.Add(e.idle - e.idle/4 - t.steps.idleSince(last))
 }
 
 // publishLocked reports activity to other nodes if they would soon take the session for idle. The caller must call
@@ -66,7 +66,7 @@ func (t *Table) PublishActivity() {
 
 // publishNowLocked is publishLocked without the condition.
 func (t *Table) publishNowLocked(e *entry) func() {
-	at, ok := t.cfg.Timebase.Remote(e.origin(), e.lastActive)
+	at, ok := t.remoteOf(e, e.lastActive)
 	if !ok || at <= max(e.published, e.born) {
 		return func() {}
 	}
@@ -94,10 +94,10 @@ func drift(now Instant) Instant { return now / 1_000_000 * maxDrift }
 // freely to an earlier time. It moves to a later time only by the possible drift since the first conversion, so a
 // stopped or wrong clock cannot lengthen a session.
 func (t *Table) retimeLocked(e *entry, now Instant) {
-	if e.origin() == t.self || now >= e.until {
+	if e.origin() == (Origin{}) || now >= e.until {
 		return
 	}
-	if until, ok := t.cfg.Timebase.Local(e.origin(), e.ends); ok {
+	if until, ok := t.localOf(e, e.ends); ok {
 		e.until = max(min(until, e.bound+drift(now)+Instant(timingError)), 1)
 	}
 }

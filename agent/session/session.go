@@ -43,6 +43,8 @@ type Session struct {
 	IdleUntil  Instant `json:"-"` // when the idle timeout ends the session, or zero
 	LastActive Instant `json:"-"`
 
+	steppedUntil Instant // see UsableUntil
+
 	// OverdueAfter is the limit for which Table.Overdue has suspended the session on this node, or zero.
 	OverdueAfter time.Duration `json:"overdue_after,omitzero"`
 
@@ -59,8 +61,11 @@ type End struct {
 }
 
 // EndsAt returns when the session ends without further activity: at its deadline or its idle timeout, whichever is
-// earlier.
-func (s *Session) EndsAt() Instant { return Earliest(s.Until, s.IdleUntil) }
+// earlier. A suspension by the wall clock counts as an end here.
+func (s *Session) EndsAt() Instant { return Earliest(s.UsableUntil(), s.IdleUntil) }
+
+// UsableUntil returns Until, or the earlier instant at which ClockSteps suspend the session on this node.
+func (s *Session) UsableUntil() Instant { return Earliest(s.Until, s.steppedUntil) }
 
 // wallOf converts a time by the clock Origin to the wall clock.
 func (s *Session) wallOf(at OriginTime) time.Time { return s.Deadline.Add(time.Duration(at - s.Ends)) }

@@ -116,7 +116,7 @@ func (t *Table) mergeLocked(r Record, m *MergeResult) (changed bool, after defer
 			return true, after
 		}
 	}
-	if at, ok := t.cfg.Timebase.Local(e.origin(), e.published); ok && e.published != 0 {
+	if at, ok := t.localOf(e, e.published); ok && e.published != 0 {
 		e.touchRemote(min(at, t.cfg.Clock.Boot()))
 	}
 	t.rescheduleLocked(e, t.nextCheckLocked(e, t.cfg.Clock.Boot()))
@@ -127,7 +127,7 @@ func (t *Table) mergeLocked(r Record, m *MergeResult) (changed bool, after defer
 // mergeNewLocked adds a session that the table does not know.
 func (t *Table) mergeNewLocked(r Record, m *MergeResult) (added bool, after deferredWork) {
 	now := t.cfg.Clock.Boot()
-	until, known := t.cfg.Timebase.Local(r.Origin, r.Deadline)
+	until, known := t.localTime(r.Origin, r.Born, r.Deadline)
 	switch {
 	case r.ID.IsZero() || r.Deadline <= 0 || r.Tombstone() && r.Revoked == nil || !r.Tombstone() && (r.Identity.Subject == "" || r.Born == 0):
 		m.Refused++ // invalid
@@ -179,7 +179,7 @@ func (t *Table) sessionOf(r Record, until, now Instant) Session {
 		ID: r.ID, Identity: r.Identity, Key: r.Key, Facts: r.Facts, Created: r.Created, IdleTimeout: r.IdleTimeout, Validated: r.Validated, Origin: r.Origin, Born: r.Born, Ends: r.Deadline, Published: r.Active,
 		Deadline: t.cfg.Clock.Wall().Add(until.Sub(now)), Until: until, LastActive: now, Ended: r.Revoked,
 	}
-	if at, ok := t.cfg.Timebase.Local(r.Origin, max(r.Active, r.Born)); ok {
+	if at, ok := t.localTime(r.Origin, r.Born, max(r.Active, r.Born)); ok {
 		s.LastActive = min(at, now)
 	}
 	return s

@@ -22,6 +22,7 @@ func (t *Table) countLocked(e *entry, n int32) {
 	if n < 0 {
 		delete(t.created, e)
 		delete(t.overdue, e.id)
+		delete(t.steppedOver, e.id)
 	} else if e.Creator != nil {
 		t.created[e] = true
 	}
@@ -53,8 +54,13 @@ func (t *Table) Unconfirmed(s *Session) (age time.Duration, known bool) {
 	if s.Validated == 0 {
 		return 0, false
 	}
-	at, known := t.Local(s.Origin, s.Validated)
+	at, known := t.ConfirmedAt(s)
 	return max(0, t.cfg.Clock.Boot().Sub(at)), known
+}
+
+// ConfirmedAt converts Session.Validated to this host's clock.
+func (t *Table) ConfirmedAt(s *Session) (at Instant, known bool) {
+	return t.localTime(s.Origin, s.Born, s.Validated)
 }
 
 // CountUnconfirmed counts, by issuer, the live sessions of people that the provider has never confirmed, and those that
@@ -69,7 +75,7 @@ func (t *Table) CountUnconfirmed(limits map[string]time.Duration) (never, overdu
 		issuer := e.identity.Issuer
 		if e.validated == 0 {
 			never[issuer]++
-		} else if at, known := t.Local(e.origin(), e.validated); known && now.Sub(at) > limits[issuer] {
+		} else if at, known := t.localOf(e, e.validated); known && now.Sub(at) > limits[issuer] {
 			overdue[issuer]++
 		}
 	})

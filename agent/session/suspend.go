@@ -16,7 +16,7 @@ import (
 //	  ^                                   |
 //	  +--(later activity or confirmation)-+
 //
-// test/model/news.pml checks this rule.
+// test/model/news.pml checks this rule. clockstep.go has a third reason for a suspension.
 
 // ErrSuspended is in the error for a session that this node refuses, although it may live on at other nodes.
 var ErrSuspended = errors.New("this node has had no news of the session from its cluster for too long")
@@ -80,6 +80,9 @@ func (t *Table) Suspending() bool {
 // released the lock.
 func (t *Table) suspendLocked(e *entry) func() {
 	s := Suspension{ID: e.id, Number: e.number, Conns: e.currentConnections(), Err: errNoNews}
+	if t.isSteppedOverLocked(e, t.cfg.Clock.Boot()) {
+		s.Err = errClockStep
+	}
 
 	t.number++
 	e.number = t.number // the kernel never opens the old one again
@@ -108,19 +111,20 @@ func (t *Table) touchInTimeLocked(e *entry, at Instant) bool {
 	if t.cfg.OnChange != nil && at >= e.endsAt(t.grace) {
 		return false
 	}
-	return e.touch(at)
+	return !t.steppedOver[e.id] && e.touch(at)
 }
 
 // Lapsed handles a deadline that has passed in the kernel before a later one arrived. In a cluster the later one can be
-// late news from another node, so only the connections with this number end. Without a cluster Lapsed does nothing and
-// returns false.
+// late news from another node, so only the connections with this number end. The same holds after a step of the wall
+// clock. Otherwise Lapsed does nothing and returns false.
 func (t *Table) Lapsed(id ID, number uint64) bool {
-	if t.cfg.OnChange == nil {
+	t.mu.Lock()
+	if t.cfg.OnChange == nil && t.steps == nil {
+		t.mu.Unlock()
 		return false
 	}
 
 	after := func() {}
-	t.mu.Lock()
 	if e := t.byID[id]; e != nil && e.ended == nil && e.number == number {
 		timedOut := t.cfg.Clock.Boot() >= e.endsAt(0) // Run decides then
 		if !timedOut {
@@ -190,13 +194,16 @@ func (t *Table) NotOverdue(id ID) {
 }
 
 func (t *Table) confirmedWithinLocked(e *entry, limit time.Duration) bool {
-	at, known := t.cfg.Timebase.Local(e.origin(), e.validated)
+	at, known := t.localOf(e, e.validated)
 	return known && t.cfg.Clock.Boot().Sub(at) <= limit
 }
 
-// markIfIdleLocked makes the mark of an idle timeout that has passed, for a session that now ends for another reason.
+// markIfIdleLocked makes the mark of a timeout that has passed, for a session that now ends for another reason.
 // Otherwise anybody at the idle computer could end the suspended session, and then sign in without a password.
 func (t *Table) markIfIdleLocked(e *entry) {
+	if t.isSteppedOverLocked(e, t.cfg.Clock.Boot()) {
+		t.markLocked(e, &End{Reason: ReasonAbsolute, At: t.beforeStepsLocked(e)})
+	}
 	if e.idle == 0 {
 		return
 	}
@@ -207,21 +214,26 @@ func (t *Table) markIfIdleLocked(e *entry) {
 	}
 }
 
-// idleSinceLocked returns the latest idle timeout that has passed without ending a session of a person, or the zero
+// idleSinceLocked returns the latest timeout that has passed without ending a session of a person, or the zero
 // time. Such a session has no mark, but its user must authenticate as if it had one.
 func (t *Table) idleSinceLocked(user *Identity) (since time.Time) {
 	p := t.personLocked(user.Issuer, user.Subject)
 	now := t.cfg.Clock.Boot()
-	allDecided := t.informedLocked(now) && !t.undecided
+	allDecided := t.informedLocked(now) && !t.undecided && t.steps == nil
 	if p == nil || allDecided {
 		return since
 	}
 
 	for e := range entriesOf(p) {
-		if e.ended != nil || !e.isPerson() || now < e.endsAt(0) {
-			continue
+		var at time.Time
+		switch {
+		case e.ended != nil || !e.isPerson():
+		case t.isSteppedOverLocked(e, now):
+			at = t.beforeStepsLocked(e)
+		case now >= e.endsAt(0):
+			at = t.cfg.Clock.Wall().Add(e.endsAt(0).Sub(now))
 		}
-		if at := t.cfg.Clock.Wall().Add(e.endsAt(0).Sub(now)); at.After(since) {
+		if at.After(since) {
 			since = at
 		}
 	}

@@ -29,7 +29,7 @@ type TableConfig struct {
 	// run without the lock, in the goroutine that caused the change, and must not block.
 	OnEnd  func(Ending)
 	OnMove func(id ID, number uint64)
-	// OnSuspend is called when the connections of a session must end for lack of news from other nodes; optional.
+	// OnSuspend is called when the connections of a session must end although the session has not; optional.
 	OnSuspend func(Suspension)
 	// OnSupersede is called, before OnEnd, when a session takes over the connections and the number of another.
 	OnSupersede func(Takeover)
@@ -107,6 +107,8 @@ type Table struct {
 
 	informedUntil Instant // see SetInformedUntil
 	undecided     bool    // idle sessions wait until this node is informed
+
+	steps *ClockSteps // or nil
 }
 
 // NewTable returns an empty table.
@@ -170,6 +172,7 @@ func (t *Table) Create(s Session, absolute time.Duration) (Session, error) {
 		s.Validated = max(s.Born, min(s.Validated, OriginTime(now)))
 	}
 	s.LastActive, s.IdleUntil, s.Ended = now, 0, nil
+	t.skipEarlierPauses(&s, now)
 	after, err := t.add(&s)
 	if err != nil {
 		return Session{}, fmt.Errorf("create session: %w", err)

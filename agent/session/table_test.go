@@ -343,17 +343,19 @@ func TestEndIsFinalAndDurable(t *testing.T) {
 	})
 }
 
-// Stepping the wall clock changes no deadline.
-func TestWallClockStepsChangeNothing(t *testing.T) {
+// A step of the wall clock can suspend a session. It ends by the boot clock, neither earlier nor later.
+func TestWallClockStepsMoveNoEnd(t *testing.T) {
 	for _, step := range []time.Duration{-48 * time.Hour, 48 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHarness(t)
 			s := h.create(t, 1, time.Minute, 0)
 			h.clock.offset = step
+			since := func(Instant) time.Duration { return step }
+			h.SetClockSteps(&ClockSteps{Booted: h.clock.Wall().Add(-time.Hour), Since: since, AloneSince: since})
 			time.Sleep(time.Minute - 1)
 			synctest.Wait()
-			if _, err := h.ByKey(s.Key); err != nil {
-				t.Fatalf("step %v: ended early: %v", step, err)
+			if _, err := h.ByKey(s.Key); !NotEnded(err) || errors.Is(err, ErrSuspended) != (step > 0) {
+				t.Fatalf("step %v: before the end: %v", step, err)
 			}
 			time.Sleep(time.Nanosecond)
 			synctest.Wait()

@@ -153,6 +153,9 @@ func (t *Table) Continued(id ID) (s Session, until Instant, err error) {
 		return Session{}, 0, ErrNotFound
 	}
 	s, err = t.aliveLocked(t.latestLocked(first))
+	if first.ended != nil { // an old cookie must not outlive its announced end, either
+		return s, Earliest(first.until, t.steppedUntilLocked(first)), err
+	}
 	return s, first.until, err
 }
 

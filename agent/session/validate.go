@@ -25,7 +25,7 @@ func (t *Table) Validate(id ID, identity Identity) error {
 		t.mu.Unlock()
 		return fmt.Errorf("session %s is not of %q at %q", id.Short(), identity.Subject, identity.Issuer)
 	}
-	at, known := t.cfg.Timebase.Remote(e.origin(), t.cfg.Clock.Boot())
+	at, known := t.remoteOf(e, t.cfg.Clock.Boot())
 	if !known {
 		t.mu.Unlock()
 		return fmt.Errorf("session %s: the clock of the node that created it is not known", id.Short())

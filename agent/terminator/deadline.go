@@ -46,7 +46,7 @@ func (t *Terminator) moveDeadline(c *session.Connection, end session.ConnectionE
 	defer t.gate.lockDeadline(c).Unlock()
 
 	old := c.End()
-	next := session.Earliest(end.At, c.Deadline)
+	next := session.Earliest(end.At, c.Limit())
 	if next.Sub(old.At).Abs() <= sameInstant || old.Reached(t.Clock.Boot()) {
 		return false
 	}

@@ -129,7 +129,7 @@ func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net
 
 // setDeadline notes the deadline that the kernel has accepted. The entry's lock is held.
 func (e *entry) setDeadline(s *session.Session) {
-	if e.deadline, e.timeout = s.EndsAt(), session.ReasonIdle; e.deadline == s.Until {
+	if e.deadline, e.timeout = s.EndsAt(), session.ReasonIdle; e.deadline == s.UsableUntil() {
 		e.timeout = session.ReasonAbsolute
 	}
 }

@@ -53,10 +53,10 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 // releaser returns the function that releases a connection. Until that is called, the connection ends at its deadline.
 func (t *Terminator) releaser(c *session.Connection, number uint64, age time.Duration) func(session.Reason, error) {
 	t.timers.add(c, t.cutAtDeadline)
-	stopIdle := t.cutWhenIdle(c, age)
+	t.idleTimers.add(c, t.cutWhenIdle(c, age))
 	return func(reason session.Reason, err error) {
 		t.timers.remove(c)
-		stopIdle()
+		t.idleTimers.remove(c)
 		t.release(c, number, reason, err)
 	}
 }

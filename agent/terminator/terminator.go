@@ -94,6 +94,7 @@ type Terminator struct {
 	Config
 	gate       *gate
 	timers     deadlineTimers
+	idleTimers idleTimers
 	localKills localKills
 	endingAll  atomic.Int32 // calls of ShutAll that are not done: no connection is admitted
 

@@ -121,7 +121,7 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 	}
 	old, err := r.Table.ByKey(n.Key)
 	if errors.Is(err, session.ErrSuspended) && n.Method != session.MethodToken {
-		return session.Session{}, ErrSuspended // the sign-in was not checked as an extension
+		return session.Session{}, Suspended(err) // the sign-in was not checked as an extension
 	}
 	if session.NotEnded(err) {
 		s.Supersedes = old.ID // the table refuses this if the key belongs to another user
@@ -144,6 +144,15 @@ func (r *Registry) Create(_ context.Context, n NewSession) (session.Session, err
 var ErrSuspended error = &api.Error{Code: api.CodeUnavailable, Cause: session.ErrSuspended,
 	Message: "this node has lost touch with its cluster, and your session may have timed out",
 	Hint:    "try again later, or run `curfew login` for a new session"}
+
+// Suspended returns ErrSuspended, or its like for the reason of another suspension.
+func Suspended(why error) error {
+	if session.ReasonOf(why) != session.ReasonClockStep {
+		return ErrSuspended
+	}
+	return &api.Error{Code: api.CodeUnavailable, Cause: why,
+		Message: "this node's clock has jumped past the end of your session", Hint: "run `curfew login` for a new session"}
+}
 
 // explain returns an *api.Error for errors that say the same to all users, and other errors as they are.
 func explain(err error) error {

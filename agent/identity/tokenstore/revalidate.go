@@ -65,6 +65,15 @@ func (s *Store) Revalidate(ctx context.Context, which func(session.ID) bool) int
 	return len(list)
 }
 
+// CountPause brings all revalidations forward by a time in which the host's clock has stood still.
+func (s *Store) CountPause(length time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.entries {
+		e.paused += length
+	}
+}
+
 // claim returns the entries that which selects, for the caller to revalidate. It marks those that another goroutine has claimed.
 func (s *Store) claim(which func(*entry) bool) (list []*entry) {
 	s.mu.Lock()
@@ -76,6 +85,7 @@ func (s *Store) claim(which func(*entry) bool) (list []*entry) {
 			e.repeat = true
 		default:
 			e.refreshing, e.urgent = true, false
+			e.paused = 0
 			list = append(list, e)
 		}
 	}
@@ -102,7 +112,7 @@ func (e *entry) isDue(now time.Time) bool {
 	case e.failures > 0:
 		return !now.Before(retryTime(r, e.confirmed, e.failed, e.failures))
 	}
-	return now.Sub(e.confirmed) >= r.Every-r.Every/8*time.Duration(e.Session[0])/256
+	return now.Sub(e.confirmed)+e.paused >= r.Every-r.Every/8*time.Duration(e.Session[0])/256
 }
 
 // retryTime returns when to ask a provider again that did not answer: when the grace time is over at the latest.

@@ -323,3 +323,18 @@ func TestReconfigureAllTheTime(t *testing.T) {
 	stop()
 	running.Wait()
 }
+
+func TestPauseBringsRevalidationForward(t *testing.T) {
+	r := newRig(t, func(w http.ResponseWriter, _ *http.Request) { fakeprovider.WriteTokens(w, 1, "") },
+		func(c *openid.Config) { c.Revalidation.Every = time.Hour })
+	e := r.entries[session.ID{1}]
+
+	r.CountPause(time.Hour)
+	if !e.isDue(time.Now()) {
+		t.Error("not due after the pause")
+	}
+	r.Revalidate(t.Context(), all)
+	if e.isDue(time.Now()) {
+		t.Error("the pause counts twice")
+	}
+}

@@ -111,6 +111,8 @@ type entry struct {
 	urgent     bool      // it is due now
 	refreshing bool      // a goroutine revalidates the session; only that one changes the other fields
 	repeat     bool      // that goroutine must revalidate it once more
+
+	paused time.Duration // since the last revalidation: see Store.CountPause
 }
 
 // New returns a store. Call Load next.

@@ -118,7 +118,7 @@ func describe(c *session.Connection) connection {
 		Upstream: c.Upstream, Further: c.Upstreams()[1:], Opened: c.Opened, Deadline: c.Deadline, Since: c.Since,
 		Passive: c.Passive, Both: c.Activity.Both, Cancels: cancels, Activity: activity{State: c.Activity.State()},
 		Accounts: c.Accounts, Database: c.Database, Tunnel: c.Tunnel}
-	if end := c.End(); end.At != c.Deadline {
+	if end := c.End(); end.At != c.Limit() {
 		m.End = end.At
 		m.Why = faultOf(end.Why)
 	}

@@ -86,6 +86,12 @@ func (m *Monitor) partProblems() (list problemList) {
 			"this node refuses sessions that may have timed out, though it still lists them as live (no-news)",
 			"bring the missing members back, or remove them; see: curfew nodes")
 	}
+	if n := m.Table.SuspendedByClock(); n > 0 {
+		list.add("clock",
+			fmt.Sprintf("the wall clock has jumped forward, as after a pause of this host; "+
+				"sessions past their end by that clock are refused, though still listed as live: %d (clock-step)", n),
+			"if the clock is right, their users sign in again; if not, correct it, and the sessions go on")
+	}
 	for _, text := range c.Certificates().PasswordProblems {
 		list.add("password_file", text, "correct the file; the agent uses it within seconds")
 	}

@@ -63,7 +63,7 @@ const version = 1
 // TokenKeySize is the length of Proxy.TokenKey in bytes.
 const TokenKeySize = tokenstore.KeySize
 
-// WallOffsetEnv sets the wall clock of an agent wrong, for tests: a duration. No deadline may depend on it.
+// WallOffsetEnv sets the wall clock of an agent wrong, for tests: a duration. A change of it counts as a step.
 const WallOffsetEnv = "CURFEW_TEST_WALL_OFFSET"
 
 // New reads the files that c names. A password file that cannot be used is no error: see Proxy.PasswordProblems.

@@ -199,7 +199,7 @@ func (x Item_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Item_Kind.Descriptor instead.
 func (Item_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{2, 0}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{4, 0}
 }
 
 // State carries items.
@@ -210,6 +210,7 @@ type State struct {
 	Boot          uint64                 `protobuf:"fixed64,3,opt,name=boot,proto3" json:"boot,omitempty"`   // of the sender's host
 	Clocks        []*RemoteClock         `protobuf:"bytes,4,rep,name=clocks,proto3" json:"clocks,omitempty"`
 	Items         []*Item                `protobuf:"bytes,5,rep,name=items,proto3" json:"items,omitempty"`
+	Paused        []*PausedClock         `protobuf:"bytes,6,rep,name=paused,proto3" json:"paused,omitempty"` // only in comparisons, and only of nodes that are gone
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +280,127 @@ func (x *State) GetItems() []*Item {
 	return nil
 }
 
+func (x *State) GetPaused() []*PausedClock {
+	if x != nil {
+		return x.Paused
+	}
+	return nil
+}
+
+// Pause is time that a node's clock has missed.
+type Pause struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	At            int64                  `protobuf:"zigzag64,1,opt,name=at,proto3" json:"at,omitempty"` // the last reading that counts as before the pause
+	Length        int64                  `protobuf:"zigzag64,2,opt,name=length,proto3" json:"length,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pause) Reset() {
+	*x = Pause{}
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pause) ProtoMessage() {}
+
+func (x *Pause) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pause.ProtoReflect.Descriptor instead.
+func (*Pause) Descriptor() ([]byte, []int) {
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Pause) GetAt() int64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Pause) GetLength() int64 {
+	if x != nil {
+		return x.Length
+	}
+	return 0
+}
+
+// PausedClock has the pauses of another node's clock.
+type PausedClock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Boot          uint64                 `protobuf:"fixed64,2,opt,name=boot,proto3" json:"boot,omitempty"`
+	Pauses        []*Pause               `protobuf:"bytes,3,rep,name=pauses,proto3" json:"pauses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PausedClock) Reset() {
+	*x = PausedClock{}
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PausedClock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PausedClock) ProtoMessage() {}
+
+func (x *PausedClock) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PausedClock.ProtoReflect.Descriptor instead.
+func (*PausedClock) Descriptor() ([]byte, []int) {
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PausedClock) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *PausedClock) GetBoot() uint64 {
+	if x != nil {
+		return x.Boot
+	}
+	return 0
+}
+
+func (x *PausedClock) GetPauses() []*Pause {
+	if x != nil {
+		return x.Pauses
+	}
+	return nil
+}
+
 // RemoteClock compares the sender's clock with that of another node.
 type RemoteClock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -292,7 +414,7 @@ type RemoteClock struct {
 
 func (x *RemoteClock) Reset() {
 	*x = RemoteClock{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[1]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -304,7 +426,7 @@ func (x *RemoteClock) String() string {
 func (*RemoteClock) ProtoMessage() {}
 
 func (x *RemoteClock) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[1]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -317,7 +439,7 @@ func (x *RemoteClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteClock.ProtoReflect.Descriptor instead.
 func (*RemoteClock) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{1}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RemoteClock) GetNode() string {
@@ -361,7 +483,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[2]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -373,7 +495,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[2]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -386,7 +508,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{2}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Item) GetNumber() uint64 {
@@ -437,7 +559,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[3]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -449,7 +571,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[3]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -462,7 +584,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{3}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Record) GetId() []byte {
@@ -561,7 +683,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[4]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +695,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[4]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +708,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{4}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Identity) GetIssuer() string {
@@ -679,7 +801,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[5]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +813,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[5]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +826,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{5}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *End) GetReason() string {
@@ -752,7 +874,7 @@ type Cutoff struct {
 
 func (x *Cutoff) Reset() {
 	*x = Cutoff{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[6]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +886,7 @@ func (x *Cutoff) String() string {
 func (*Cutoff) ProtoMessage() {}
 
 func (x *Cutoff) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[6]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +899,7 @@ func (x *Cutoff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cutoff.ProtoReflect.Descriptor instead.
 func (*Cutoff) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{6}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Cutoff) GetIssuer() string {
@@ -840,7 +962,7 @@ type Kill struct {
 
 func (x *Kill) Reset() {
 	*x = Kill{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[7]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +974,7 @@ func (x *Kill) String() string {
 func (*Kill) ProtoMessage() {}
 
 func (x *Kill) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[7]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +987,7 @@ func (x *Kill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kill.ProtoReflect.Descriptor instead.
 func (*Kill) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{7}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Kill) GetKill() uint64 {
@@ -894,7 +1016,7 @@ type EndMany struct {
 
 func (x *EndMany) Reset() {
 	*x = EndMany{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1028,7 @@ func (x *EndMany) String() string {
 func (*EndMany) ProtoMessage() {}
 
 func (x *EndMany) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1041,7 @@ func (x *EndMany) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMany.ProtoReflect.Descriptor instead.
 func (*EndMany) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{8}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EndMany) GetIds() []byte {
@@ -957,7 +1079,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1091,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1104,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{9}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Report) GetKill() uint64 {
@@ -1080,7 +1202,7 @@ type Document struct {
 
 func (x *Document) Reset() {
 	*x = Document{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1214,7 @@ func (x *Document) String() string {
 func (*Document) ProtoMessage() {}
 
 func (x *Document) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1227,7 @@ func (x *Document) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Document.ProtoReflect.Descriptor instead.
 func (*Document) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{10}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Document) GetKind() uint32 {
@@ -1133,7 +1255,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1267,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1280,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{11}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Ack) GetEpoch() uint64 {
@@ -1184,18 +1306,19 @@ type Clock struct {
 	T2    int64                  `protobuf:"zigzag64,3,opt,name=t2,proto3" json:"t2,omitempty"` // instant at the node that answers
 	T3    int64                  `protobuf:"zigzag64,4,opt,name=t3,proto3" json:"t3,omitempty"` // likewise
 	// About the sender.
-	Boot          uint64 `protobuf:"fixed64,5,opt,name=boot,proto3" json:"boot,omitempty"`
-	Epoch         uint64 `protobuf:"fixed64,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Wall          int64  `protobuf:"zigzag64,7,opt,name=wall,proto3" json:"wall,omitempty"` // time: shown to people and compared, never used
-	Sessions      uint32 `protobuf:"varint,8,opt,name=sessions,proto3" json:"sessions,omitempty"`
-	Connections   uint32 `protobuf:"varint,9,opt,name=connections,proto3" json:"connections,omitempty"`
+	Boot          uint64   `protobuf:"fixed64,5,opt,name=boot,proto3" json:"boot,omitempty"`
+	Epoch         uint64   `protobuf:"fixed64,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Wall          int64    `protobuf:"zigzag64,7,opt,name=wall,proto3" json:"wall,omitempty"` // time: compared, never used for a deadline
+	Sessions      uint32   `protobuf:"varint,8,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	Connections   uint32   `protobuf:"varint,9,opt,name=connections,proto3" json:"connections,omitempty"`
+	Pauses        []*Pause `protobuf:"bytes,10,rep,name=pauses,proto3" json:"pauses,omitempty"` // only in a reply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Clock) Reset() {
 	*x = Clock{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1330,7 @@ func (x *Clock) String() string {
 func (*Clock) ProtoMessage() {}
 
 func (x *Clock) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1343,7 @@ func (x *Clock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clock.ProtoReflect.Descriptor instead.
 func (*Clock) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{12}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Clock) GetReply() bool {
@@ -1286,6 +1409,13 @@ func (x *Clock) GetConnections() uint32 {
 	return 0
 }
 
+func (x *Clock) GetPauses() []*Pause {
+	if x != nil {
+		return x.Pauses
+	}
+	return nil
+}
+
 // Digest opens a round of anti-entropy.
 type Digest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1299,7 +1429,7 @@ type Digest struct {
 
 func (x *Digest) Reset() {
 	*x = Digest{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1441,7 @@ func (x *Digest) String() string {
 func (*Digest) ProtoMessage() {}
 
 func (x *Digest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1454,7 @@ func (x *Digest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Digest.ProtoReflect.Descriptor instead.
 func (*Digest) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{13}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Digest) GetBuckets() []uint64 {
@@ -1369,7 +1499,7 @@ type DigestReply struct {
 
 func (x *DigestReply) Reset() {
 	*x = DigestReply{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1511,7 @@ func (x *DigestReply) String() string {
 func (*DigestReply) ProtoMessage() {}
 
 func (x *DigestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1524,7 @@ func (x *DigestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestReply.ProtoReflect.Descriptor instead.
 func (*DigestReply) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{14}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DigestReply) GetBusy() bool {
@@ -1449,7 +1579,7 @@ type Leaves struct {
 
 func (x *Leaves) Reset() {
 	*x = Leaves{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1591,7 @@ func (x *Leaves) String() string {
 func (*Leaves) ProtoMessage() {}
 
 func (x *Leaves) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1604,7 @@ func (x *Leaves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leaves.ProtoReflect.Descriptor instead.
 func (*Leaves) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{15}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Leaves) GetBucket() uint32 {
@@ -1502,7 +1632,7 @@ type CutoffsReply struct {
 
 func (x *CutoffsReply) Reset() {
 	*x = CutoffsReply{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1644,7 @@ func (x *CutoffsReply) String() string {
 func (*CutoffsReply) ProtoMessage() {}
 
 func (x *CutoffsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1657,7 @@ func (x *CutoffsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutoffsReply.ProtoReflect.Descriptor instead.
 func (*CutoffsReply) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{16}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CutoffsReply) GetBuckets() []uint64 {
@@ -1561,7 +1691,7 @@ type Summaries struct {
 
 func (x *Summaries) Reset() {
 	*x = Summaries{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1573,7 +1703,7 @@ func (x *Summaries) String() string {
 func (*Summaries) ProtoMessage() {}
 
 func (x *Summaries) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1586,7 +1716,7 @@ func (x *Summaries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Summaries.ProtoReflect.Descriptor instead.
 func (*Summaries) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{17}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Summaries) GetLeaves() []uint32 {
@@ -1607,7 +1737,7 @@ type SummariesReply struct {
 
 func (x *SummariesReply) Reset() {
 	*x = SummariesReply{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1749,7 @@ func (x *SummariesReply) String() string {
 func (*SummariesReply) ProtoMessage() {}
 
 func (x *SummariesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1762,7 @@ func (x *SummariesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummariesReply.ProtoReflect.Descriptor instead.
 func (*SummariesReply) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{18}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SummariesReply) GetCovered() uint32 {
@@ -1665,7 +1795,7 @@ type IDs struct {
 
 func (x *IDs) Reset() {
 	*x = IDs{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1807,7 @@ func (x *IDs) String() string {
 func (*IDs) ProtoMessage() {}
 
 func (x *IDs) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1820,7 @@ func (x *IDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IDs.ProtoReflect.Descriptor instead.
 func (*IDs) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{19}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *IDs) GetIds() []byte {
@@ -1709,7 +1839,7 @@ type Hashes struct {
 
 func (x *Hashes) Reset() {
 	*x = Hashes{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1851,7 @@ func (x *Hashes) String() string {
 func (*Hashes) ProtoMessage() {}
 
 func (x *Hashes) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1864,7 @@ func (x *Hashes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hashes.ProtoReflect.Descriptor instead.
 func (*Hashes) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{20}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Hashes) GetHashes() []uint64 {
@@ -1756,7 +1886,7 @@ type Carrier struct {
 
 func (x *Carrier) Reset() {
 	*x = Carrier{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1768,7 +1898,7 @@ func (x *Carrier) String() string {
 func (*Carrier) ProtoMessage() {}
 
 func (x *Carrier) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1781,7 +1911,7 @@ func (x *Carrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Carrier.ProtoReflect.Descriptor instead.
 func (*Carrier) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{21}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Carrier) GetCovered() uint32 {
@@ -1815,7 +1945,7 @@ type Find struct {
 
 func (x *Find) Reset() {
 	*x = Find{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1957,7 @@ func (x *Find) String() string {
 func (*Find) ProtoMessage() {}
 
 func (x *Find) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1970,7 @@ func (x *Find) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Find.ProtoReflect.Descriptor instead.
 func (*Find) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{22}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Find) GetKey() []byte {
@@ -1861,7 +1991,7 @@ type Resolve struct {
 
 func (x *Resolve) Reset() {
 	*x = Resolve{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +2003,7 @@ func (x *Resolve) String() string {
 func (*Resolve) ProtoMessage() {}
 
 func (x *Resolve) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +2016,7 @@ func (x *Resolve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resolve.ProtoReflect.Descriptor instead.
 func (*Resolve) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{23}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Resolve) GetSelector() []byte {
@@ -1912,7 +2042,7 @@ type Opaque struct {
 
 func (x *Opaque) Reset() {
 	*x = Opaque{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[24]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +2054,7 @@ func (x *Opaque) String() string {
 func (*Opaque) ProtoMessage() {}
 
 func (x *Opaque) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[24]
+	mi := &file_agent_replication_wire_wire_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2067,7 @@ func (x *Opaque) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Opaque.ProtoReflect.Descriptor instead.
 func (*Opaque) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{24}
+	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Opaque) GetData() []byte {
@@ -1951,13 +2081,21 @@ var File_agent_replication_wire_wire_proto protoreflect.FileDescriptor
 
 const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\n" +
-	"!agent/replication/wire/wire.proto\x12\vcurfew.wire\"\xa0\x01\n" +
+	"!agent/replication/wire/wire.proto\x12\vcurfew.wire\"\xd2\x01\n" +
 	"\x05State\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x06R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
 	"\x04boot\x18\x03 \x01(\x06R\x04boot\x120\n" +
 	"\x06clocks\x18\x04 \x03(\v2\x18.curfew.wire.RemoteClockR\x06clocks\x12'\n" +
-	"\x05items\x18\x05 \x03(\v2\x11.curfew.wire.ItemR\x05items\"c\n" +
+	"\x05items\x18\x05 \x03(\v2\x11.curfew.wire.ItemR\x05items\x120\n" +
+	"\x06paused\x18\x06 \x03(\v2\x18.curfew.wire.PausedClockR\x06paused\"/\n" +
+	"\x05Pause\x12\x0e\n" +
+	"\x02at\x18\x01 \x01(\x12R\x02at\x12\x16\n" +
+	"\x06length\x18\x02 \x01(\x12R\x06length\"a\n" +
+	"\vPausedClock\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
+	"\x04boot\x18\x02 \x01(\x06R\x04boot\x12*\n" +
+	"\x06pauses\x18\x03 \x03(\v2\x12.curfew.wire.PauseR\x06pauses\"c\n" +
 	"\vRemoteClock\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x06R\x04boot\x12\x16\n" +
@@ -2048,7 +2186,7 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"5\n" +
 	"\x03Ack\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x06R\x05epoch\x12\x18\n" +
-	"\anumbers\x18\x02 \x03(\x04R\anumbers\"\xc9\x01\n" +
+	"\anumbers\x18\x02 \x03(\x04R\anumbers\"\xf5\x01\n" +
 	"\x05Clock\x12\x14\n" +
 	"\x05reply\x18\x01 \x01(\bR\x05reply\x12\x0e\n" +
 	"\x02t1\x18\x02 \x01(\x12R\x02t1\x12\x0e\n" +
@@ -2058,7 +2196,9 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\x05epoch\x18\x06 \x01(\x06R\x05epoch\x12\x12\n" +
 	"\x04wall\x18\a \x01(\x12R\x04wall\x12\x1a\n" +
 	"\bsessions\x18\b \x01(\rR\bsessions\x12 \n" +
-	"\vconnections\x18\t \x01(\rR\vconnections\"p\n" +
+	"\vconnections\x18\t \x01(\rR\vconnections\x12*\n" +
+	"\x06pauses\x18\n" +
+	" \x03(\v2\x12.curfew.wire.PauseR\x06pauses\"p\n" +
 	"\x06Digest\x12\x18\n" +
 	"\abuckets\x18\x01 \x03(\x06R\abuckets\x12\x1c\n" +
 	"\tdocuments\x18\x02 \x03(\x06R\tdocuments\x12\x14\n" +
@@ -2140,52 +2280,57 @@ func file_agent_replication_wire_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_replication_wire_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agent_replication_wire_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_agent_replication_wire_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_agent_replication_wire_wire_proto_goTypes = []any{
 	(Kind)(0),              // 0: curfew.wire.Kind
 	(Item_Kind)(0),         // 1: curfew.wire.Item.Kind
 	(*State)(nil),          // 2: curfew.wire.State
-	(*RemoteClock)(nil),    // 3: curfew.wire.RemoteClock
-	(*Item)(nil),           // 4: curfew.wire.Item
-	(*Record)(nil),         // 5: curfew.wire.Record
-	(*Identity)(nil),       // 6: curfew.wire.Identity
-	(*End)(nil),            // 7: curfew.wire.End
-	(*Cutoff)(nil),         // 8: curfew.wire.Cutoff
-	(*Kill)(nil),           // 9: curfew.wire.Kill
-	(*EndMany)(nil),        // 10: curfew.wire.EndMany
-	(*Report)(nil),         // 11: curfew.wire.Report
-	(*Document)(nil),       // 12: curfew.wire.Document
-	(*Ack)(nil),            // 13: curfew.wire.Ack
-	(*Clock)(nil),          // 14: curfew.wire.Clock
-	(*Digest)(nil),         // 15: curfew.wire.Digest
-	(*DigestReply)(nil),    // 16: curfew.wire.DigestReply
-	(*Leaves)(nil),         // 17: curfew.wire.Leaves
-	(*CutoffsReply)(nil),   // 18: curfew.wire.CutoffsReply
-	(*Summaries)(nil),      // 19: curfew.wire.Summaries
-	(*SummariesReply)(nil), // 20: curfew.wire.SummariesReply
-	(*IDs)(nil),            // 21: curfew.wire.IDs
-	(*Hashes)(nil),         // 22: curfew.wire.Hashes
-	(*Carrier)(nil),        // 23: curfew.wire.Carrier
-	(*Find)(nil),           // 24: curfew.wire.Find
-	(*Resolve)(nil),        // 25: curfew.wire.Resolve
-	(*Opaque)(nil),         // 26: curfew.wire.Opaque
+	(*Pause)(nil),          // 3: curfew.wire.Pause
+	(*PausedClock)(nil),    // 4: curfew.wire.PausedClock
+	(*RemoteClock)(nil),    // 5: curfew.wire.RemoteClock
+	(*Item)(nil),           // 6: curfew.wire.Item
+	(*Record)(nil),         // 7: curfew.wire.Record
+	(*Identity)(nil),       // 8: curfew.wire.Identity
+	(*End)(nil),            // 9: curfew.wire.End
+	(*Cutoff)(nil),         // 10: curfew.wire.Cutoff
+	(*Kill)(nil),           // 11: curfew.wire.Kill
+	(*EndMany)(nil),        // 12: curfew.wire.EndMany
+	(*Report)(nil),         // 13: curfew.wire.Report
+	(*Document)(nil),       // 14: curfew.wire.Document
+	(*Ack)(nil),            // 15: curfew.wire.Ack
+	(*Clock)(nil),          // 16: curfew.wire.Clock
+	(*Digest)(nil),         // 17: curfew.wire.Digest
+	(*DigestReply)(nil),    // 18: curfew.wire.DigestReply
+	(*Leaves)(nil),         // 19: curfew.wire.Leaves
+	(*CutoffsReply)(nil),   // 20: curfew.wire.CutoffsReply
+	(*Summaries)(nil),      // 21: curfew.wire.Summaries
+	(*SummariesReply)(nil), // 22: curfew.wire.SummariesReply
+	(*IDs)(nil),            // 23: curfew.wire.IDs
+	(*Hashes)(nil),         // 24: curfew.wire.Hashes
+	(*Carrier)(nil),        // 25: curfew.wire.Carrier
+	(*Find)(nil),           // 26: curfew.wire.Find
+	(*Resolve)(nil),        // 27: curfew.wire.Resolve
+	(*Opaque)(nil),         // 28: curfew.wire.Opaque
 }
 var file_agent_replication_wire_wire_proto_depIdxs = []int32{
-	3,  // 0: curfew.wire.State.clocks:type_name -> curfew.wire.RemoteClock
-	4,  // 1: curfew.wire.State.items:type_name -> curfew.wire.Item
-	1,  // 2: curfew.wire.Item.kind:type_name -> curfew.wire.Item.Kind
-	6,  // 3: curfew.wire.Record.identity:type_name -> curfew.wire.Identity
-	7,  // 4: curfew.wire.Record.revoked:type_name -> curfew.wire.End
-	7,  // 5: curfew.wire.Cutoff.end:type_name -> curfew.wire.End
-	5,  // 6: curfew.wire.Kill.record:type_name -> curfew.wire.Record
-	7,  // 7: curfew.wire.EndMany.end:type_name -> curfew.wire.End
-	17, // 8: curfew.wire.DigestReply.leaves:type_name -> curfew.wire.Leaves
-	18, // 9: curfew.wire.DigestReply.cutoffs:type_name -> curfew.wire.CutoffsReply
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	5,  // 0: curfew.wire.State.clocks:type_name -> curfew.wire.RemoteClock
+	6,  // 1: curfew.wire.State.items:type_name -> curfew.wire.Item
+	4,  // 2: curfew.wire.State.paused:type_name -> curfew.wire.PausedClock
+	3,  // 3: curfew.wire.PausedClock.pauses:type_name -> curfew.wire.Pause
+	1,  // 4: curfew.wire.Item.kind:type_name -> curfew.wire.Item.Kind
+	8,  // 5: curfew.wire.Record.identity:type_name -> curfew.wire.Identity
+	9,  // 6: curfew.wire.Record.revoked:type_name -> curfew.wire.End
+	9,  // 7: curfew.wire.Cutoff.end:type_name -> curfew.wire.End
+	7,  // 8: curfew.wire.Kill.record:type_name -> curfew.wire.Record
+	9,  // 9: curfew.wire.EndMany.end:type_name -> curfew.wire.End
+	3,  // 10: curfew.wire.Clock.pauses:type_name -> curfew.wire.Pause
+	19, // 11: curfew.wire.DigestReply.leaves:type_name -> curfew.wire.Leaves
+	20, // 12: curfew.wire.DigestReply.cutoffs:type_name -> curfew.wire.CutoffsReply
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_agent_replication_wire_wire_proto_init() }
@@ -2199,7 +2344,7 @@ func file_agent_replication_wire_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_replication_wire_wire_proto_rawDesc), len(file_agent_replication_wire_wire_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package pauses
+
+import (
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+const (
+	// patience is how long a step waits for the answers of other members.
+	patience = 4 * time.Second
+	// correctedWithin is how far apart the time services of two hosts can correct the same pause.
+	correctedWithin = time.Hour
+)
+
+// step is a step of this host's wall clock. The length is negative if it went back.
+type step struct {
+	Pause
+	State stepState `json:"state"`
+}
+
+type stepState string
+
+const (
+	stepNew     stepState = "new"     // members may still answer
+	stepRefuted stepState = "refuted" // a member has seen no pause
+	stepAlone   stepState = "alone"   // no member has answered since
+	stepOpen    stepState = "open"    // those that answer have rebooted, or may have been paused with this host
+)
+
+// readWallBase returns the wall clock minus the boot clock. Only a step changes that: a time service slews both.
+func readWallBase(clock session.Clock) (base time.Duration, now session.Instant) {
+	for {
+		now = clock.Boot()
+		wall := clock.Wall()
+		if clock.Boot().Sub(now) < shortest/100 { // otherwise the process has stood still in between
+			return time.Duration(wall.UnixNano()) - time.Duration(now), now
+		}
+	}
+}
+
+// checkWall notes a step of the wall clock, and returns its length or zero.
+func (l *Ledger) checkWall() time.Duration {
+	base, now := readWallBase(l.clock)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	by := base - l.wallBase
+	if by.Abs() < shortest {
+		return 0
+	}
+
+	l.wallBase = base
+	l.steps = append(l.steps, step{Pause{At: now, Length: by}, stepNew})
+	if len(l.steps) > maxPauses { // as in a List
+		l.steps[0].Length += l.steps[1].Length
+		l.steps = slices.Delete(l.steps, 1, 2)
+	}
+
+	l.version++
+	l.judgeStepsLocked()
+	return by
+}
+
+func (l *Ledger) judgeStepsLocked() {
+	now := l.clock.Boot()
+	for i, s := range l.steps {
+		if state := l.stateOfLocked(s, now); state != s.State {
+			l.steps[i].State = state
+			l.version++
+			l.wake()
+		}
+	}
+
+	l.steps = slices.DeleteFunc(l.steps, func(s step) bool {
+		return s.State == stepRefuted && now.Sub(s.At) > correctedWithin
+	})
+}
+
+func (l *Ledger) stateOfLocked(s step, now session.Instant) stepState {
+	var answered, shared bool
+	for _, w := range l.witnesses {
+		if w.Last.Sent <= s.At {
+			continue
+		}
+
+		answered = true
+		sawPause := w.Gain.Length > 0 && w.Gain.To >= s.At.Add(-patience)
+		if slices.ContainsFunc(w.WallSteps, s.resembles) {
+			shared = true
+		} else if w.Met < s.At && !sawPause {
+			return stepRefuted
+		}
+	}
+
+	switch {
+	case len(l.witnesses) > 0 && now.Sub(s.At) < patience, s.State == stepRefuted && !shared:
+		return s.State
+	case answered:
+		return stepOpen
+	}
+	return stepAlone
+}
+
+// resembles reports whether a step of another host's wall clock can have the same cause.
+func (s step) resembles(other Pause) bool {
+	return (s.Length-other.Length).Abs() <= sameLength && s.At.Sub(other.At).Abs() <= correctedWithin
+}
+
+// stepsLocked returns the steps that are in one of some states.
+func (l *Ledger) stepsLocked(states ...stepState) (list List) {
+	for _, s := range l.steps {
+		if slices.Contains(states, s.State) {
+			list = append(list, s.Pause)
+		}
+	}
+	return list
+}

@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import "time"
+
+// A forward step of the wall clock means that the host was paused, or that the clock is or was wrong. A node without
+// a witness cannot tell which. So it suspends a session from the end that the wall clock shows, and ends it only when
+// the boot clock agrees. If the wall clock returns before, the session works again.
+
+// ClockSteps describes the steps of the wall clock that no other member has explained. Nobody modifies it.
+type ClockSteps struct {
+	Booted time.Time // when the boot clock read zero, by the present wall clock
+	Last   Instant   // of the last step
+
+	// Since returns the sum of the steps since an instant. AloneSince leaves out those after which a member has
+	// answered: the members know when a session was active.
+	Since, AloneSince func(Instant) time.Duration
+}
+
+// idleSince returns how much older the steps make an activity. It works for nil.
+func (c *ClockSteps) idleSince(at Instant) time.Duration {
+	if c == nil {
+		return 0
+	}
+	return max(c.AloneSince(at), 0)
+}
+
+// clockStepError is ErrSuspended with another cause.
+type clockStepError struct{}
+
+func (clockStepError) Error() string        { return "the wall clock has jumped past the end of the session" }
+func (clockStepError) Is(target error) bool { return target == ErrSuspended }
+
+var errClockStep = Refuse(ReasonClockStep, clockStepError{})
+
+// SetClockSteps replaces the steps that count. Nil means none.
+func (t *Table) SetClockSteps(steps *ClockSteps) {
+	t.mu.Lock()
+	unchanged := steps == nil && t.steps == nil
+	t.mu.Unlock()
+	if unchanged {
+		return
+	}
+
+	activity := t.readActivity() // first, or a busy session would be refused for a moment
+	t.mu.Lock()
+	for e, at := range activity {
+		e.touch(at)
+	}
+	t.steps = steps
+	t.mu.Unlock()
+
+	t.reviewAll(func(*entry, Instant) {})
+}
+
+// SuspendedByClock returns the number of sessions that are suspended because of ClockSteps.
+func (t *Table) SuspendedByClock() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.steppedOver)
+}
+
+// suspendsAtLocked returns when a session times out if the steps were pauses. Like the next two functions, it returns
+// zero if they change nothing.
+func (t *Table) suspendsAtLocked(e *entry) Instant {
+	return Earliest(t.steppedUntilLocked(e), t.steppedIdleUntilLocked(e))
+}
+
+// steppedUntilLocked is never before the end that was announced.
+func (t *Table) steppedUntilLocked(e *entry) Instant {
+	if t.steps == nil {
+		return 0
+	}
+
+	announced := Instant(e.deadline - t.steps.Booted.UnixNano())
+	until := max(announced, e.until.Add(-t.steppedLocked(e)), 1)
+	if e.until.Sub(until) < closeEnough {
+		return 0
+	}
+	return until
+}
+
+func (t *Table) steppedIdleUntilLocked(e *entry) Instant {
+	by := t.steps.idleSince(e.lastActive)
+	if by < closeEnough || e.idle == 0 {
+		return 0
+	}
+	return max(e.idleUntil(0).Add(-by), 1)
+}
+
+// steppedLocked returns the sum of the steps in the life of a session.
+func (t *Table) steppedLocked(e *entry) time.Duration {
+	return t.steps.Since(e.until - Instant(e.ends-e.born))
+}
+
+func (t *Table) isSteppedOverLocked(e *entry, now Instant) bool {
+	at := t.suspendsAtLocked(e)
+	return at != 0 && now >= at
+}
+
+// beforeStepsLocked returns the time of the last step by the wall clock of a session's birth. Its user must have
+// authenticated since. If the clock is wrong, the announced end would still lie in the provider's future.
+func (t *Table) beforeStepsLocked(e *entry) time.Time {
+	return t.steps.Booted.Add(time.Duration(t.steps.Last) - t.steppedLocked(e))
+}
