@@ -29,7 +29,7 @@ var (
 var mutants = slices.Concat(verdicts,
 	basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
 	idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
-	connectorMutants, newsMutants, drillMutants,
+	connectorMutants, newsMutants, pauseMutants, drillMutants,
 	roleMutants(), quorumMutants, statementMutants, processMutants)
 
 var basics = []mutant{
@@ -61,7 +61,7 @@ var basics = []mutant{
 	{"lost messages are not sent again", "agent/replication/outbox.go",
 		"return min(wait, resendLast)", "return 1000 * time.Hour", []string{"./agent/replication", "-run", "Outbox"}},
 	{"times of other clocks are not converted", "agent/replication/timebase.go",
-		"return session.Instant(shift(int64(at), int64(offset))), true", "return session.Instant(shift(int64(at), 0*int64(offset))), true", inSimulation},
+		"reading.Add(m.offset - ", "reading.Add(0*m.offset - ", inSimulation},
 	{"half of the nodes are a majority", "agent/replication/partition.go",
 		"2*reachable > q.now.Known", "2*reachable >= q.now.Known", []string{"./agent/replication"}},
 	{"a connection joins an ended session", "agent/session/lifecycle.go",
