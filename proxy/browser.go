@@ -148,7 +148,9 @@ func (b *browser) own(request *conn) error {
 }
 
 // Left implements web.Gateway.
-func (b *browser) Left(s session.Session) time.Duration { return s.UsableUntil().Sub(b.proxy.cfg.Clock.Boot()) }
+func (b *browser) Left(s session.Session) time.Duration {
+	return s.UsableUntil().Sub(b.proxy.cfg.Clock.Boot())
+}
 
 // Session implements web.Gateway.
 func (b *browser) Session() (session.ID, bool) {

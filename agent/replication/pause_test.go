@@ -185,7 +185,9 @@ func TestPauseEndsIdleSessionsOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 
+			s.parts(map[string]int{n.name: 1}) // so the others keep no messages for it
 			s.pause(n.name)
+			s.parts(nil)
 			for range 10 {
 				time.Sleep(noticed)
 				s.want(idle, session.ReasonIdle)
