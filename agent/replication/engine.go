@@ -212,6 +212,7 @@ func (e *Engine) Forget(node string) {
 	e.changing.Lock() // or a reader with an older list of members would bring it back
 	e.quorum.forget(node)
 	e.changing.Unlock()
+	e.cfg.Timebase.Pauses().Forget(node)
 	e.readMembers()
 	e.mu.Lock()
 	if p := e.peers[node]; p != nil && !p.currentState().reachable() {
@@ -228,6 +229,13 @@ func (e *Engine) Ready() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.ready
+}
+
+// ServeAlone makes the engine ready without comparisons, as Config.Alone does from the start.
+func (e *Engine) ServeAlone() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.ready = true
 }
 
 // maxComparisons is the largest number of nodes with which a node compares its sessions before it is ready.
