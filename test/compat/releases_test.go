@@ -28,6 +28,7 @@ var releases = []release{
 	"d2312dff3c20b5349bf5fe108c8ec90f2b933d4b",
 	"23860a13ab32e1e8a9078173d3eb6ccae8381ec3",
 	"8a8cc5f2a5486a427028428f3b227e190f9886fb",
+	"3a7f41c9e7deb085ebccf10293b6f8a12a5b0625",
 }
 
 var (
@@ -37,6 +38,8 @@ var (
 	onlySecond, sinceThird = releases[1:2], releases[2:]
 	// sinceFourth have members' records, accounts, connectors and lists of ends. The nodes of secondAndThird lack them.
 	secondAndThird, sinceFourth = releases[1:3], releases[3:]
+	// sinceFifth have lists of statements, deadlines of connections, drills and real addresses. onlyFourth lacks them.
+	onlyFourth, sinceFifth = releases[3:4], releases[4:]
 )
 
 const (

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -84,6 +85,10 @@ func (r release) record(t *testing.T) {
 		dirs["ends"] = r.recordEnds(t)
 		dirs["estate"] = r.recordEstate(t)
 	}
+	if slices.Contains(sinceFifth, r) {
+		dirs["evidence"] = r.recordEvidence(t)
+		dirs["addresses"] = r.recordAddresses(t)
+	}
 	for _, s := range []*site{single, authority, member, removed} {
 		s.Stop(t)
 	}
@@ -96,6 +101,22 @@ func (r release) record(t *testing.T) {
 	check(t, archive.AddFS(os.DirFS(all)))
 	check(t, archive.Close())
 	check(t, file.Close())
+}
+
+// recordAddresses returns what the release installs in /etc. It runs in namespaces with their own /etc, /run and rules.
+func (r release) recordAddresses(t *testing.T) string {
+	etc := t.TempDir()
+	check(t, os.WriteFile(filepath.Join(etc, "hosts"), []byte("127.0.0.1 localhost\n"), 0o644))
+
+	const script = `mount --bind "$1" /etc; mount -t tmpfs run /run; ip link set lo up; "$0" addresses --apply --user 1000`
+	cmd := exec.Command("unshare", "--mount", "--net", "sh", "-ec", script, r.program(t), etc)
+	cmd.Stdin = strings.NewReader(`{"agent": "gw.corp.test:443", "redirects": [
+		{"known_as": "db.corp.test:5432", "service": "db", "local_port": 20001},
+		{"known_as": "10.0.0.5:6379", "service": "cache", "local_port": 20002, "real_addresses": ["10.0.0.5"]}]}`)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return etc
 }
 
 // keeps fails unless decoded JSON has every value of old, except those of some fields. It may have more fields.

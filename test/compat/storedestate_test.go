@@ -98,6 +98,16 @@ func readText(t *testing.T, path ...string) string {
 	return string(must(os.ReadFile(filepath.Join(path...)))(t))
 }
 
+// restartWithState gives an agent the state and the mark in a directory.
+func restartWithState(t *testing.T, a *harness.Agent, dir string) {
+	t.Helper()
+	a.Stop(t)
+	check(t, os.RemoveAll(a.State()))
+	check(t, exec.Command("cp", "-r", dir+"/state", dir+"/state.mark", a.Dir).Run())
+	check(t, exec.Command("chown", "-R", "nobody", a.State()).Run())
+	a.Run(t)
+}
+
 // The other member and the connector are off, so the agent knows them only from its files.
 func TestStoredRecordsAndListOfConnectors(t *testing.T) {
 	each(t, sinceFourth, func(t *testing.T, r release) {
@@ -105,11 +115,7 @@ func TestStoredRecordsAndListOfConnectors(t *testing.T) {
 		check(t, os.Remove(filepath.Join(sample, "state", "cluster", "home.json"))) // the node moves to this host
 		a := harness.Start(t, harness.Config{Extra: harness.OwnCluster(t),
 			Services: "  - {name: cache, upstream: '127.0.0.1:9', connectors: {env: prod}, allow: 'true'}\n"})
-		a.Stop(t)
-		check(t, os.RemoveAll(a.State()))
-		check(t, exec.Command("cp", "-r", sample+"/state", sample+"/state.mark", a.Dir).Run())
-		check(t, exec.Command("chown", "-R", "nobody", a.State()).Run())
-		a.Run(t)
+		restartWithState(t, a, sample)
 
 		services := a.MustCurfew(t, "services", "own.", "-o", "json").Stdout
 		keeps(t, "services", readJSON(t, sample, "services.json"), decode(t, []byte(services)))

@@ -14,7 +14,7 @@ import (
 )
 
 func TestDrillNamesOlderNodes(t *testing.T) {
-	each(t, sinceFourth, func(t *testing.T, r release) {
+	each(t, onlyFourth, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		now, old := c.Nodes[0], c.Nodes[1]
 
@@ -36,7 +36,7 @@ func TestDrillNamesOlderNodes(t *testing.T) {
 
 // Older nodes answer the question about sessions with single connections.
 func TestSessionsCountTheConnectionsOfOlderNodes(t *testing.T) {
-	each(t, sinceFourth, func(t *testing.T, r release) {
+	each(t, onlyFourth, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		now, old := c.Nodes[0], c.Nodes[1]
 		_, files := now.CreateSession(t, subject, time.Hour)
@@ -50,6 +50,18 @@ func TestSessionsCountTheConnectionsOfOlderNodes(t *testing.T) {
 		out := now.MustCurfew(t, "sessions", "--socket", old.Socket)
 		if !strings.Contains(out.Stdout, subject) || !strings.Contains(out.Stderr, "too old to ask other nodes") {
 			t.Errorf("at the older node: %+v", out)
+		}
+	})
+}
+
+func TestDrillAcrossReleases(t *testing.T) {
+	each(t, sinceFifth, func(t *testing.T, r release) {
+		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
+		for _, leader := range c.Nodes {
+			leader.MustCurfew(t, "drill")
+			if last := must(leader.Control.Status(t.Context()))(t).Drill; last == nil || last.Nodes != 2 {
+				t.Errorf("the drill of %s: %+v", leader.Name, last)
+			}
 		}
 	})
 }
