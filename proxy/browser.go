@@ -30,6 +30,7 @@ type browser struct {
 	registering chan struct{}                      // has an element during a registration
 	registered  atomic.Pointer[session.Connection] // nil before the first one
 	keepAlives  atomic.Bool                        // all data of the client is activity
+	delivering  sync.WaitGroup                     // see releaseAfter
 
 	state     sync.Mutex // guards the fields below, and those of conn that a request sets
 	closed    bool
@@ -207,14 +208,20 @@ func (b *browser) Closed() {
 	b.closed = true
 	release, end, patience := b.release, b.end, b.patience
 	b.settle()
+	b.freePlace()
 	b.state.Unlock()
 	if patience != nil {
 		patience.Stop()
 	}
-	if release != nil {
-		release(end.reason, end.err)
-	}
-	b.state.Lock()
-	defer b.state.Unlock()
-	b.leave()
+
+	go func() { // the HTTP server must not wait for a delivery; the proxy waits for leave
+		b.delivering.Wait()
+		if release != nil {
+			release(end.reason, end.err)
+		}
+
+		b.state.Lock()
+		defer b.state.Unlock()
+		b.leave()
+	}()
 }

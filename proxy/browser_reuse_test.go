@@ -126,7 +126,8 @@ func TestBrowserUpstreamKnowsWhatMissedTheApplication(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		up := &upstreamConn{Conn: tcp, tcp: tcp, activity: &session.Activity{}, closed: func() {}}
+		up := &upstreamConn{Conn: tcp, tcp: tcp, activity: &session.Activity{}, sockets: new(socketSet),
+			closed: func(*delivery) {}}
 		if up.Mark(); closesFirst {
 			app.Close()
 		}

@@ -22,7 +22,7 @@ func (b *browser) Dial(open context.Context, relay session.Relay) (net.Conn, err
 		return nil, session.Refuse(session.ReasonTooMany, web.ErrBusy)
 	}
 	c := b.snapshot()
-	c.relay = relay
+	c.relay = browserRelay{relay, b.sockets}
 	ctx, cancel := context.WithTimeout(open, c.service.Upstream.Timeout)
 	defer cancel()
 	up, err := b.dialFor(ctx, c)
@@ -34,6 +34,18 @@ func (b *browser) Dial(open context.Context, relay session.Relay) (net.Conn, err
 		return nil, err
 	}
 	return up, nil
+}
+
+// browserRelay adds the deliveries to the relay of package web.
+type browserRelay struct {
+	session.Relay
+	sockets *socketSet
+}
+
+// Abort implements session.Relay.
+func (r browserRelay) Abort() {
+	r.sockets.dropDeliveries()
+	r.Relay.Abort()
 }
 
 // dialFor opens and registers an upstream connection. The connection gives back the place, also after an error.
@@ -53,12 +65,12 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 	}
 	_ = l.SetDeadline(time.Time{}) // fails on a closed socket only
 	b.sockets.keep(socketOf(l.leg))
-	up := &upstreamConn{Conn: c.upstream, tcp: c.upstream, activity: &b.registered.Load().Activity}
+	up := &upstreamConn{Conn: c.upstream, tcp: c.upstream, sockets: b.sockets, activity: &b.registered.Load().Activity}
 	if l.route != nil {
 		up.Conn, up.viaConnector = newConnectorStream(l), true
 	}
-	up.closed = func() {
-		release()
+	up.closed = func(rest *delivery) {
+		b.releaseAfter(rest, release)
 		b.forget(up)
 	}
 	if config := c.service.Upstream.TLS; config != nil {
@@ -146,6 +158,21 @@ func (b *browser) givePlace() {
 	if b.places--; b.places > 0 {
 		b.service.give()
 	}
+}
+
+// releaseAfter calls the release of an upstream socket when its delivery is over. It does not wait. Rest may be nil.
+func (b *browser) releaseAfter(rest *delivery, release func()) {
+	if rest == nil {
+		release()
+		return
+	}
+
+	rest.closeWrite()
+	pauseTimeout := b.snapshot().service.PauseTimeout
+	b.delivering.Go(func() {
+		rest.await(pauseTimeout)
+		release()
+	})
 }
 
 // forget accounts for an upstream connection that was closed.

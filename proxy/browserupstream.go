@@ -22,7 +22,8 @@ type upstreamConn struct {
 	net.Conn              // tcp, or TLS over it
 	tcp      *net.TCPConn // below Conn
 	activity *session.Activity
-	closed   func() // is called once, after the socket was closed
+	sockets  *socketSet
+	closed   func(rest *delivery) // is called once, after tcp was closed; rest may be nil
 	once     sync.Once
 	inUse    sync.RWMutex // reads and writes hold it for reading, so that Close can wait for their errors
 	writing  sync.Mutex   // held until a write has noted its error
@@ -85,14 +86,17 @@ func (u *upstreamConn) note(first *error, err error) {
 func (u *upstreamConn) Close() (err error) {
 	u.once.Do(func() {
 		acked := infoOf(u.tcp).Bytes_acked
-		deliverOnClose(u.tcp)
-		err = closeAndDeliver(u.Conn, u.tcp)
+		rest := beginDeliveryOf(u.tcp, u.sockets, u.viaConnector)
+		if rest == nil {
+			deliverOnClose(u.tcp)
+		}
+		err = u.Conn.Close()
 		u.inUse.Lock()
 		u.mu.Lock()
 		u.acked = acked
 		u.mu.Unlock()
 		u.inUse.Unlock()
-		u.closed()
+		u.closed(rest)
 	})
 	return err
 }

@@ -53,7 +53,7 @@ type conn struct {
 	since      session.Instant // before the session and the policy were read that decision depends on
 	record     *session.Connection
 	relay      session.Relay // ends a browser's connection; nil: conn itself
-	sockets    *socketSet    // of a browser's connection; otherwise nil
+	sockets    *socketSet    // of a browser's connection; a relay sets it for its delivery, with mu held
 
 	name       atomic.Value // its key in Proxy.names
 	forwarding atomic.Bool  // a client's cancel request for it is being forwarded
@@ -322,6 +322,9 @@ func (c *conn) abort(why *cause) {
 	c.cause = why
 	if c.cancel != nil {
 		c.cancel()
+	}
+	if c.sockets != nil {
+		c.sockets.dropDeliveries()
 	}
 	if c.flow != nil {
 		c.flow.interrupt(cancelling)

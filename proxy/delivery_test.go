@@ -20,8 +20,8 @@ import (
 const queuedUpload = 256 << 10 // more than the application's socket takes, and less than the proxy's
 
 // answerWithoutReading returns an application with TLS that has not read an upload yet. The browser has got the whole
-// answer and has left, and the proxy has ended the connection.
-func answerWithoutReading(t *testing.T, answer string) (application *tls.Conn, upload io.Reader) {
+// answer and has left, and the proxy has closed the connection.
+func answerWithoutReading(t *testing.T, answer string) (_ *rig, application *tls.Conn, upload io.Reader) {
 	listener := listenTCP(t, "127.0.0.1:0")
 	defer listener.Close()
 	r, _ := webRig(t, nil, func(c *Config) {
@@ -48,11 +48,15 @@ func answerWithoutReading(t *testing.T, answer string) (application *tls.Conn, u
 	}
 
 	browser.Close()
-	kit.Eventually(t, "the proxy ends the connection", func() bool {
-		_, _, released := r.events()
-		return len(released) > 0
+	kit.Eventually(t, "the proxy closes the connection", func() bool {
+		for _, s := range r.proxy.routes.Load().services {
+			if s.active.Load() > 0 {
+				return false
+			}
+		}
+		return true
 	})
-	return application, request.Body
+	return r, application, request.Body
 }
 
 // With TLS, the end of the application's stream is data. A closed socket would answer it with a reset, and drop the
@@ -62,18 +66,21 @@ func TestAcceptedUploadSurvivesALateCloseNotify(t *testing.T) {
 		"HTTP/1.1 204 No Content\r\n\r\n",
 		"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok",
 	} {
-		application, upload := answerWithoutReading(t, answer)
+		r, application, upload := answerWithoutReading(t, answer)
 		noError(t, application.CloseWrite())
 
 		if n, err := io.Copy(io.Discard, upload); n != queuedUpload || err != nil {
 			t.Errorf("%q: the application has read %d of %d bytes: %v", answer, n, queuedUpload, err)
 		}
-		kit.Eventually(t, "the socket is closed", func() bool { return len(deliveries) == 0 })
+		kit.Eventually(t, "the release", func() bool {
+			_, _, released := r.events()
+			return len(released) > 0
+		})
 	}
 }
 
 func TestApplicationThatWritesToAnEndedConnectionIsReset(t *testing.T) {
-	application, _ := answerWithoutReading(t, "HTTP/1.1 204 No Content\r\n\r\n")
+	_, application, _ := answerWithoutReading(t, "HTTP/1.1 204 No Content\r\n\r\n")
 
 	if _, err := application.Write(make([]byte, 64<<20)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the write has ended with %v, want a reset", err)

@@ -21,7 +21,7 @@
 //	cancel.go                             stops running statements when a connection ends
 //	browser.go, browserhello.go           give browsers and HTTP programs to package web
 //	browserdial.go, browserupstream.go    their upstream connections
-//	delivery.go                           delivers the rest of an upload after such a connection is closed
+//	delivery.go                           keeps a connection until the rest of its upload has arrived
 //	redirect.go                           answers HTTP without TLS
 //	goodbye.go, refuse.go, explain.go     tell clients why their connection ends or is refused
 //	upstream.go, dial.go, proxyproto.go   connections to upstreams

@@ -11,7 +11,12 @@ import (
 
 // eachSocket implements session.Connection.EachSocket.
 func (c *conn) eachSocket(use func(fd int) error) error {
-	c.mu.Lock() // the sockets must not move to a flow meanwhile
+	c.mu.Lock()                         // the sockets must not move to a flow meanwhile
+	if rest := c.sockets; rest != nil { // only a delivery is left
+		c.mu.Unlock()
+		return rest.each(use)
+	}
+
 	f := c.flow
 	if f == nil {
 		defer c.mu.Unlock()
@@ -37,12 +42,15 @@ func useSockets(use func(fd int) error, sockets ...*net.TCPConn) (err error) {
 	return err
 }
 
-// socketSet has the sockets of a browser's connection. Each joins before it is tagged, so that it misses no change of
-// the deadline. It is safe for concurrent use.
+// socketSet has the sockets of a browser's connection, or the delivery of a relay. Each joins before it is tagged, so
+// that it misses no change of the deadline. It is safe for concurrent use.
 type socketSet struct {
 	mu   sync.Mutex
 	list []*net.TCPConn
 	kept []*socket // those of list that get fillers
+
+	deliveries []*delivery
+	dropped    bool // later deliveries are dropped, too
 }
 
 func (s *socketSet) add(tcp *net.TCPConn) {
@@ -79,11 +87,49 @@ func (s *socketSet) keptLegs() (legs []keptLeg) {
 	return legs
 }
 
+func (s *socketSet) addDelivery(d *delivery) {
+	s.mu.Lock()
+	s.deliveries = append(s.deliveries, d)
+	dropped := s.dropped
+	s.mu.Unlock()
+
+	if dropped {
+		d.drop()
+	}
+}
+
+func (s *socketSet) removeDelivery(d *delivery) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.deliveries = slices.DeleteFunc(s.deliveries, func(other *delivery) bool { return other == d })
+}
+
+func (s *socketSet) listDeliveries() []*delivery {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.deliveries)
+}
+
+// dropDeliveries resets the present deliveries, and all later ones. It does not block.
+func (s *socketSet) dropDeliveries() {
+	s.mu.Lock()
+	s.dropped = true
+	s.mu.Unlock()
+
+	for _, d := range s.listDeliveries() {
+		d.drop()
+	}
+}
+
 // each implements session.Connection.EachSocket.
 func (s *socketSet) each(use func(fd int) error) error {
 	s.mu.Lock()
 	list := slices.Clone(s.list)
 	s.mu.Unlock()
 
-	return useSockets(use, list...)
+	err := useSockets(use, list...)
+	for _, d := range s.listDeliveries() { // last, because a socket can become one meanwhile
+		d.use(func(fd int) { err = errors.Join(err, use(fd)) })
+	}
+	return err
 }

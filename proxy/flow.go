@@ -356,6 +356,7 @@ func (f *flow) wait() {
 
 func (f *flow) finishIfDone() {
 	if !f.closed && f.ways[clientEnd].done && f.ways[upstreamEnd].done {
+		f.deliverViaConnector(f.ends[upstreamEnd].fd)
 		f.shut(false)
 	}
 }
@@ -373,7 +374,7 @@ func (f *flow) fail(err error) {
 // shut closes both sockets, and ends the relay.
 func (f *flow) shut(reset bool) {
 	cancelling := f.cancelAtEnd()
-	shared := cancelling || f.afterGoodbye != nil
+	shared := cancelling || f.afterGoodbye != nil || f.delivery != nil
 	f.mu.Lock()
 	f.closed = true
 	if !cancelling && (reset || f.afterGoodbye != nil) {
@@ -381,7 +382,8 @@ func (f *flow) shut(reset bool) {
 	}
 	for i := range f.ends {
 		cutShort := i == upstreamEnd && f.afterGoodbye != nil // what the client has sent must not look complete
-		if !reset && !cutShort {                              // see deliverOnClose
+		staysOpen := i == upstreamEnd && f.delivery != nil
+		if !reset && !cutShort && !staysOpen { // see deliverOnClose
 			_ = unix.SetsockoptLinger(f.ends[i].fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{})
 		}
 		if shared { // epoll reports a socket until its last descriptor is closed

@@ -22,6 +22,7 @@ type relay struct {
 	talk                   *conversation         // nil if the payload is not followed
 	cancellation           cancellation
 	afterGoodbye           *afterGoodbye  // the client is told why the connection ends; or nil
+	delivery               *delivery      // of the rest, after both streams have ended; or nil
 	clientEnded            atomic.Bool    // the client's stream has ended or is broken; used by pumps only
 	resetLost              atomic.Bool    // see lostreset.go
 	written                [2]atomic.Bool // by end: the relay has written all that it has for that end
@@ -172,12 +173,16 @@ func (r *relay) finish() {
 		w.deliver()
 	default:
 		r.deliverUnlessAborted(r.client)
-		r.deliverUnlessAborted(r.upstream)
+		r.deliverPumpedUpstream()
 	}
 	if cancelling := r.cancelAtEnd(); destroyed && !cancelling {
 		r.resetPumpedUpstream()
 	}
 	r.close()
+	if r.delivery != nil {
+		r.freePlace()
+		r.delivery.await(r.service.PauseTimeout)
+	}
 	r.cancellation.wait()
 	r.talk.freeSlot()
 	growStack() // not before the waits, in which thousands of connections can be

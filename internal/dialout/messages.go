@@ -135,6 +135,9 @@ type Request struct {
 	// Passthrough makes a reset of the server end the stream to the member in order. The member can then tell it from
 	// the loss of the connector. The client's own TLS still shows a cut.
 	Passthrough bool `json:"passthrough,omitempty"`
+	// AwaitsClose says that the member keeps its socket until the connector closes, also after both streams are complete.
+	// The connector then closes only when the server has everything, and takes each reset for the end of the session.
+	AwaitsClose bool `json:"awaits_close,omitempty"`
 }
 
 // Answer says whether the upstream was reached.

@@ -18,6 +18,7 @@ const Known = runtime.GOOS == "linux"
 type State struct {
 	Closed         bool // the connection is over; received data can still be read
 	Established    bool // neither side has closed it
+	PeerClosed     bool // the peer's FIN has arrived, and the connection is not over yet
 	Unacknowledged int  // bytes that the peer has not confirmed, sent or not; the end of the stream counts as one
 	PeerFull       bool // they wait because the peer does not read
 	Unread         int  // received bytes

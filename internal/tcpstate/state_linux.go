@@ -25,6 +25,10 @@ func OfDescriptor(fd int) State {
 		SinceAck:    time.Duration(info.Last_ack_recv) * time.Millisecond,
 		RetryAfter:  time.Duration(info.Rto) * time.Microsecond,
 	}
+	switch info.State {
+	case unix.BPF_TCP_CLOSE_WAIT, unix.BPF_TCP_CLOSING, unix.BPF_TCP_LAST_ACK:
+		s.PeerClosed = true
+	}
 	s.Unacknowledged, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) // these fail on listeners only
 	s.Unread, _ = unix.IoctlGetInt(fd, unix.SIOCINQ)
 	// The counts have eight bits. A peer that does not read is probed only every two minutes.

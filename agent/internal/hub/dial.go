@@ -79,7 +79,8 @@ func (h *Hub) open(ctx context.Context, conn net.Conn, c *callback, d proxy.Conn
 
 	// The connector gives up first, so that a silent upstream does not look like a silent connector.
 	r := dialout.Request{Action: dialout.ActionOpen, Upstream: d.Upstream, Server: d.Route.Server,
-		Timeout: timeout * 4 / 5, Pause: d.Pause, Database: d.Database, Passthrough: d.Passthrough}
+		Timeout: timeout * 4 / 5, Pause: d.Pause, Database: d.Database, Passthrough: d.Passthrough,
+		AwaitsClose: !d.Database}
 	if c != nil {
 		if conn, err = h.callBack(ctx, c, r); err != nil {
 			return nil, a, err

@@ -92,10 +92,13 @@ func (r *relay) cut() {
 
 // sessionEnded handles a reset of the member. What waits for the server is dropped.
 func (r *relay) sessionEnded() {
+	server := tcpstate.Of(r.server)
+	waiting := tcpstate.Of(r.member).Unread + int(r.unwritten.Load()) + server.Unacknowledged
+
 	switch {
-	case r.answered.Load() && resetFollowedFIN(tcpstate.Socket(r.member)):
+	case !r.request.AwaitsClose && r.answered.Load() && resetFollowedFIN(tcpstate.Socket(r.member)):
 		// The connection was complete, and the member's kernel has forgotten it before a slow server has read all.
-	case tcpstate.Of(r.member).Unread+int(r.unwritten.Load()) >= tcpstate.Backlog, tcpstate.Of(r.server).PeerFull:
+	case waiting >= tcpstate.Backlog, server.PeerFull:
 		r.close()
 	default:
 		time.AfterFunc(lastMessageTime, r.close) // toServer is usually faster
@@ -105,6 +108,10 @@ func (r *relay) sessionEnded() {
 // complete notes a complete stream. After the second one, it closes both sockets in order.
 func (r *relay) complete() {
 	if r.open.Add(-1) == 0 {
+		if r.request.AwaitsClose { // nothing can take back what a closed socket still holds
+			r.awaitServer()
+		}
+
 		for _, tcp := range r.sockets() {
 			_ = tcp.SetLinger(-1) // fails on a closed socket only
 		}
@@ -114,6 +121,11 @@ func (r *relay) complete() {
 		tcpstate.AwaitDelivery(func() (tcpstate.State, bool) { return tcpstate.Of(r.member), false })
 		r.close()
 	}
+}
+
+// awaitServer returns when the server's host has all that was written, or the socket is closed.
+func (r *relay) awaitServer() {
+	tcpstate.AwaitDelivery(func() (tcpstate.State, bool) { return tcpstate.Of(r.server), false })
 }
 
 func (r *relay) toServer() {
@@ -131,7 +143,7 @@ func (r *relay) toServer() {
 	case writeErr != nil:
 		r.resetMember()
 	case r.isFIN(readErr):
-		tcpstate.AwaitDelivery(func() (tcpstate.State, bool) { return tcpstate.Of(r.server), false })
+		r.awaitServer()
 	}
 	r.close()
 }
