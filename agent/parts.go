@@ -23,6 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/hub"
 	"github.com/curfew-proxy/curfew/agent/internal/losttunnels"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/internal/tunnelends"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/replication"
@@ -120,6 +121,7 @@ func (p *proxyProcess) openSessions() error {
 		cc.Revoked = func() { p.hub.ApplyRemovals() }
 		cc.Topics = map[cluster.Topic]cluster.Answerer{topicDrill: p.participant.Answer}
 		cc.Topics[losttunnels.Topic] = p.newLostTunnels().Answer
+		cc.Topics[tunnelends.Topic] = p.tunnelEnds.Answer
 		p.answerSearches(&cc)
 		p.answerExplanations(&cc)
 		p.cluster = cluster.New(cc)
@@ -167,7 +169,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Watch:  func(c *session.Connection) error { return p.authorizer.Watch(c) },
 		Closed: p.observer().ConnectionClosed, Ended: p.observer().SessionEnded, StatementsCut: p.audit.StatementsCut,
 		KilledLocally: p.killedLocally, Statements: p.newStatementList(), Claim: p.logins.Claim,
-		GateOpen: p.participant.GateOpen,
+		GateOpen: p.participant.GateOpen, Cutting: p.noteCut,
 	}
 	if p.kernel != nil {
 		c.Destroy = func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error) {
@@ -311,7 +313,8 @@ func (p *proxyProcess) setUpHandover() error {
 	p.handover = handover.New(handover.Config{Version: p.version, Clock: p.clock, Log: p.log, Kernel: p.kernel,
 		MaxAge: func() time.Duration { return p.config.Load().Limits.OldProcessAge },
 		Table:  p.table, Terminator: p.terminator, Authorizer: p.authorizer, Sessions: p.registry, Policy: p.proxyPolicy(),
-		Observer: p.observer(), Proxy: func() *proxy.Proxy { return p.proxy }, Lend: p.lendSpare,
+		Observer: tunnelObserver{p.observer(), &p.tunnelEnds},
+		Proxy:    func() *proxy.Proxy { return p.proxy }, Lend: p.lendSpare,
 		KeyOf: func(r *http.Request) (session.Key, bool) { return p.pages.KeyOf(r) }})
 	return nil
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/search"
 	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/agent/internal/signer"
+	"github.com/curfew-proxy/curfew/agent/internal/tunnelends"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
@@ -57,6 +58,8 @@ type proxyProcess struct {
 
 	serving  atomic.Bool // all parts exist and run
 	released bool        // the session file and the cluster are closed: another process has them
+
+	tunnelEnds tunnelends.Log
 }
 
 // environment is what all features of the proxy process share.

@@ -201,18 +201,13 @@ func (c *conn) certificateForCancel() *tls.Certificate {
 	return a.Certificate
 }
 
-// describeAccount returns the notice for a refusal that is about an account.
+// describeAccount returns the notice for what a protocol has found out about an account.
 func describeAccount(r Refused) (_ wire.Notice, ok bool) {
 	if e, ok := errors.AsType[*wire.AccountError](r.Err); ok {
 		return newNotice(e.Message, e.Hint), true
 	}
-	switch {
-	case errors.Is(r.Err, wire.ErrDistrust):
+	if errors.Is(r.Err, wire.ErrDistrust) {
 		return newNotice("the server of "+r.Service+" does not trust Curfew's authority", "Tell the operator."), true
-	case errors.Is(r.Err, session.ErrAccountLost) && r.Reason == session.ReasonPolicy:
-		return newNotice("policy no longer gives you this account of "+r.Service, ""), true
-	case errors.Is(r.Err, session.ErrAccountLost):
-		return newNotice("you have just lost an account of "+r.Service, "Connect again in two minutes."), true
 	}
 	return wire.Notice{}, false
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -280,10 +281,10 @@ func TestRefusalAlerts(t *testing.T) {
 		change func(*testing.T, *rig, *tls.Config)
 		want   tls.AlertError
 	}{
-		{"unknown key", strangerKey, alertCertificateUnknown},
-		{"ended", endedKey, alertCertificateRevoked},
-		{"none", func(_ *testing.T, _ *rig, c *tls.Config) { c.Certificates = nil }, alertCertificateRequired},
-		{"denied", func(_ *testing.T, r *rig, _ *tls.Config) { r.denyAll() }, alertAccessDenied},
+		{"unknown key", strangerKey, tls.AlertError(endtext.CertificateUnknown)},
+		{"ended", endedKey, tls.AlertError(endtext.CertificateRevoked)},
+		{"none", func(_ *testing.T, _ *rig, c *tls.Config) { c.Certificates = nil }, tls.AlertError(endtext.CertificateRequired)},
+		{"denied", func(_ *testing.T, r *rig, _ *tls.Config) { r.denyAll() }, tls.AlertError(endtext.AccessDenied)},
 		{"unknown service", func(_ *testing.T, r *rig, c *tls.Config) {
 			r.addrs["db"], c.NextProtos, c.ServerName = r.addrs["gateway"], []string{alpnCurfew}, "nope"
 		}, 112},

@@ -262,22 +262,3 @@ func (c *recordConn) refusal(err error) error {
 	}
 	return session.Refuse(session.ReasonHandshake, err)
 }
-
-// alertFor returns the TLS alert for a refusal (RFC 8446, section 6.2).
-func alertFor(reason session.Reason, err error) uint8 {
-	var ended *session.EndedError
-	switch {
-	case errors.As(err, &ended):
-		return alertCertificateRevoked
-	case reason == session.ReasonUnknownKey:
-		return alertCertificateUnknown
-	case reason == session.ReasonNoCertificate:
-		return alertCertificateRequired
-	case reason == session.ReasonDenied, reason == session.ReasonPolicy, reason == session.ReasonStepUp,
-		reason == reasonNoProxyHeader, reason == session.ReasonConnectorRemoved:
-		return alertAccessDenied
-	case reason == session.ReasonServiceLimit, reason == session.ReasonServiceIdle, reason == session.ReasonDrain:
-		return alertCertificateExpired // the time of the connection is up
-	}
-	return alertInternalError
-}

@@ -74,6 +74,7 @@ type Refused struct {
 	Account  string // that was chosen, or ""
 	// LoginFailed says that the proxy could not log in to Account, which only an operator can mend.
 	LoginFailed bool
+	Tunnel      session.TunnelID // of a tunnel that ends with this refusal, or zero
 }
 
 // Relayed describes a relayed connection.

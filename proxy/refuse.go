@@ -67,6 +67,9 @@ func (c *conn) refusal(why error) Refused {
 func (c *conn) refused(err error) {
 	r := c.refusal(err)
 	r.Decision = c.decision
+	if c.sockets == nil { // the connection of a browser outlives the refusal of a request
+		r.Tunnel = c.tunnelID
+	}
 	c.proxy.cfg.Observer.Refused(r)
 }
 

@@ -17,17 +17,11 @@ const (
 	typeHandshake   = 22
 	typeApplication = 23
 
-	alertCloseNotify         = 0
-	alertUnexpectedMessage   = 10
-	alertBadRecordMAC        = 20
-	alertRecordOverflow      = 22
-	alertCertificateRevoked  = 44
-	alertCertificateExpired  = 45
-	alertCertificateUnknown  = 46
-	alertAccessDenied        = 49
-	alertInternalError       = 80
-	alertUserCanceled        = 90
-	alertCertificateRequired = 116
+	alertCloseNotify       = 0
+	alertUnexpectedMessage = 10
+	alertBadRecordMAC      = 20
+	alertRecordOverflow    = 22
+	alertUserCanceled      = 90
 
 	messageNewSessionTicket = 4
 	messageKeyUpdate        = 24

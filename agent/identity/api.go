@@ -40,6 +40,7 @@ func (h *Handler) addAPI() {
 		api.PathKeepActive:     {"POST": h.keepActive},
 		api.PathRefusal:        {"POST": h.refusal},
 		api.PathLostTunnels:    {"POST": h.lostTunnels},
+		api.PathTunnelEnd:      {"POST": h.tunnelEnd},
 	} {
 		h.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { h.serve(w, r, byMethod) })
 	}

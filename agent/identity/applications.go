@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 )
 
 // Applications signs browsers in to web applications. It implements web.Pages of package proxy, which has checked the host of each
@@ -103,9 +104,6 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 		message, hint = "this application asks for a stronger or newer sign-in", ""
 	case session.ReasonTooMany:
 		status, message, hint = http.StatusServiceUnavailable, "this application has too many connections", "try again later"
-	case session.ReasonConnectorAway:
-		status, message = http.StatusBadGateway, "the connector of this application is away"
-		hint = "its host may be off; try again later"
 	case session.ReasonDenied, session.ReasonPolicy:
 		if errors.Is(why, session.ErrRequestDenied) {
 			message = "policy does not allow you this request: this method, this path, or a path of this form"
@@ -117,9 +115,14 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 			message = "your sign-in is too old for this application"
 			hint = "extend your session"
 		}
-	default:
+	case session.ReasonUpstreamRefused, session.ReasonUpstreamTimeout, session.ReasonUpstreamTLS,
+		session.ReasonInternal: // an error of HTTP has no reason
 		a.handler.cfg.Log.Warn("request to a web application failed", "host", r.Host, "error", why)
 		status, message, hint = http.StatusBadGateway, "the application does not answer", "try again later"
+	default:
+		status = http.StatusBadGateway
+		message = endtext.Of("this application", session.ReasonOf(why), why).Message
+		hint = "try again later" // the table's hints are for users of the client
 	}
 	if !isNavigation(r) && !acceptsHTML(r) {
 		w.Header().Set("Cache-Control", "no-store")

@@ -104,6 +104,8 @@ type Config struct {
 
 	ServiceRefused RefusalRecorder // nil: such refusals leave no record
 	LostTunnels    LostTunnelsFunc // nil: they stay until their pause_timeout
+	// TunnelEnd returns the value of api.TunnelEnd.Why. It may be nil.
+	TunnelEnd func(context.Context, session.Identity, api.TunnelEndRequest) *api.Error
 
 	// Cluster knows the other nodes. Nil: there are only the Services and Providers of this one.
 	Cluster Cluster

@@ -33,6 +33,9 @@ func (t *Terminator) cut(ctx context.Context, c *session.Connection, why error) 
 	j := &job{cut: true, why: why, began: t.Clock.Boot(), done: make(chan struct{}), repeated: c.Cause() != ""}
 	if !j.repeated {
 		c.SetCause(session.ReasonOf(why))
+		if t.Cutting != nil {
+			t.Cutting(c, why)
+		}
 	}
 	t.moveDeadline(c, session.ConnectionEnd{At: j.began, Why: why})
 	shut := t.Clock.Boot()

@@ -200,7 +200,14 @@ func (t *Tunnel) explainBreak(ctx context.Context, watched *watchedTunnel, cause
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
 	defer cancel()
 
-	err := t.explain(ctx, cause)
+	// Databases do not wait for the other side.
+	isUsualEnd := halfClosed && programsFor(t.settings.Protocol).framed && !cause.backlog && !isOutOfReach(cause)
+	suspect := watched
+	if isUsualEnd && alertIn(cause) == "" || watched.lost.Load() {
+		suspect = nil
+	}
+
+	err := t.explain(ctx, cause, suspect)
 	if !watched.lost.Load() && agentMayNotKnow(cause, err) {
 		lostTunnels.report(ctx, watched)
 	}
@@ -211,8 +218,8 @@ func (t *Tunnel) explainBreak(ctx context.Context, watched *watchedTunnel, cause
 	case watched.lost.Load():
 		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "connect again",
 			Message: "the connection was lost, because " + errNetworkChanged.Error()}
-	case halfClosed && programsFor(t.settings.Protocol).framed && !cause.backlog && !isOutOfReach(cause):
-		return nil // databases do not wait for the other side
+	case isUsualEnd:
+		return nil
 	}
 	return err
 }
@@ -224,8 +231,7 @@ func agentMayNotKnow(cause *brokenError, explained error) bool {
 		return e.Code == api.CodeUnreachable
 	}
 
-	op, ok := errors.AsType[*net.OpError](cause)
-	return !ok || op.Op != "remote error" // only the agent sends alerts
+	return alertIn(cause) == "" // only the agent sends alerts
 }
 
 // watchPause lets a connection outlive a pause of the network for as long as the agent does, until stop is called.

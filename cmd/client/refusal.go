@@ -3,53 +3,77 @@
 package client
 
 import (
+	"context"
+	"crypto/tls"
 	"errors"
 	"net"
+	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 )
 
-// explainRefusal replaces the TLS alerts that the agent sends if a service is down or full, if the time of a
-// connection is up, or if an account is lost. Now describes the service, or is zero. Other errors stay as they are.
-func explainRefusal(service string, now api.Service, cause error) error {
-	// crypto/tls does not export the type of an alert that it has received.
-	op, ok := errors.AsType[*net.OpError](cause)
-	alert := func(text string) bool { return ok && op.Op == "remote error" && op.Err.Error() == "tls: "+text }
-	if alert("expired certificate") {
-		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "connect again",
-			Message: "the agent has ended the connection to " + service + ": it was idle or open for too long, " +
-				"or the agent stops"}
+// askWhy returns why a node has ended or refused a tunnel. It returns nil if none has, or the agent is too old to say.
+func (t *watchedTunnel) askWhy(ctx context.Context) *api.Error {
+	node, allNodes := t.node()
+	defer node.http.CloseIdleConnections()
+
+	var end api.TunnelEnd
+	request := api.TunnelEndRequest{Tunnel: session.TunnelIDOf(t.conn.ConnectionState()), AllNodes: allNodes}
+	if node.do(ctx, http.MethodPost, api.PathTunnelEnd, request, &end) != nil || end.Why == nil {
+		return nil
 	}
-	if alert("access denied") && now.Protocol == "ssh" && now.Accounts != nil {
-		return &api.Error{Code: api.CodeForbidden, Cause: cause,
-			Message: "policy refuses " + service + ": a recent certificate may have an account that you have lost",
-			Hint:    "for your other accounts, wait two minutes"}
+	return &api.Error{Code: end.Why.Code, Message: clean(end.Why.Message), Hint: clean(end.Why.Hint)}
+}
+
+// alertIn returns the text of the TLS alert in an error, or "". crypto/tls does not export the type of such an error.
+func alertIn(err error) string {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
+		return op.Err.Error()
 	}
-	if alert("access denied") && now.Name != "" { // the rules still allow the service
-		return &api.Error{Code: api.CodeForbidden, Cause: cause,
-			Message: "policy does not allow this connection to " + service + " now, or its policy engine is down",
-			Hint:    "your session goes on; ask the operator if you still need it"}
-	}
-	if !alert("internal error") {
-		return cause
-	}
-	e := &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "try again later, or tell the operator"}
+	return ""
+}
+
+// refusals has the values of api.Service.Refusal.
+var refusals = map[string]*session.Refusal{
+	api.RefusalAway:        {Reason: session.ReasonConnectorAway},
+	api.RefusalUpstream:    {Reason: session.ReasonUpstreamRefused},
+	api.RefusalServiceFull: {Reason: session.ReasonTooMany},
+	api.RefusalSessionFull: {Reason: session.ReasonTooMany, Err: session.ErrTooMany},
+}
+
+// explainAlert says what a TLS alert can mean, if askWhy has no answer. Now describes the service, or is zero. Other
+// errors stay as they are.
+func explainAlert(service string, now api.Service, cause error) error {
+	is := func(alert endtext.Alert) bool { return alertIn(cause) == tls.AlertError(alert).Error() }
 	if now.Away {
 		now.Refusal = api.RefusalAway
 	}
-	switch now.Refusal {
-	case api.RefusalAway:
-		e.Message = "the connector of " + service + " is away: its host may be off"
-	case api.RefusalUpstream:
-		e.Message = "the upstream of " + service + " cannot be reached"
-	case api.RefusalServiceFull:
-		e.Code, e.Message = api.CodeTooMany, service+" has too many connections"
-	case api.RefusalSessionFull:
-		e.Code, e.Message, e.Hint = api.CodeTooMany, "your session has too many connections", "close some of them"
-	default: // an older agent, or another node of the cluster
-		e.Message = "the agent cannot serve " + service + " now: the upstream may be down, a limit may be reached, " +
-			"or the node may be cut off from its cluster"
-		e.Hint = "try again later; the agent's log has the reason"
+
+	switch refusal := refusals[now.Refusal]; {
+	case is(endtext.CertificateExpired):
+		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "connect again",
+			Message: "the agent has ended the connection to " + service + ": it was idle or open for too long, " +
+				"or the agent stops"}
+
+	case is(endtext.AccessDenied) && now.Name != "": // the rules still allow the service
+		hint := "your session goes on; ask the operator if you still need it"
+		if now.Protocol == "ssh" && now.Accounts != nil {
+			hint = "if you have lost an account, wait two minutes for your other accounts"
+		}
+		return &api.Error{Code: api.CodeForbidden, Cause: cause, Hint: hint,
+			Message: "an operator or policy does not allow this connection to " + service + " now, " +
+				"or its policy engine is down"}
+
+	case is(endtext.InternalError) && refusal != nil:
+		e := endtext.Of(service, refusal.Reason, refusal).APIError()
+		e.Cause = cause
+		return e
+
+	case is(endtext.InternalError):
+		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "try again; the agent's log has the reason",
+			Message: "the agent has ended or refused the connection to " + service + ", and does not say why"}
 	}
-	return e
+	return cause
 }

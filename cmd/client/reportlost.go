@@ -31,6 +31,13 @@ func (t *watchedTunnel) destination() destination {
 	return d
 }
 
+// node returns the agent at the address of a tunnel, and whether another node than the tunnel's can answer there.
+func (t *watchedTunnel) node() (_ *Agent, mayBeAnother bool) {
+	address := t.destination().address
+	v := t.agent.Store.loadCluster()
+	return t.agent.via(func(*clusterView) []Address { return []Address{address} }), v.Cluster != "" && !v.isDirect(address)
+}
+
 func byDestination(tunnels []*watchedTunnel) map[destination][]*watchedTunnel {
 	groups := map[destination][]*watchedTunnel{}
 	for _, t := range tunnels {
@@ -51,9 +58,10 @@ type lostReport struct {
 // reportLost names tunnels to the agent at the destination of one, on a new connection. Without any, it only tests
 // whether the agent answers.
 func reportLost(ctx context.Context, to *watchedTunnel, tunnels []*watchedTunnel) (report lostReport) {
-	address := to.destination().address
-	v := to.agent.Store.loadCluster()
-	lost := api.LostTunnels{AllNodes: v.Cluster != "" && !v.isDirect(address)}
+	node, allNodes := to.node()
+	defer node.http.CloseIdleConnections()
+
+	lost := api.LostTunnels{AllNodes: allNodes}
 	for _, t := range tunnels {
 		lost.Tunnels = append(lost.Tunnels, session.TunnelIDOf(t.conn.ConnectionState()))
 	}
@@ -69,8 +77,6 @@ func reportLost(ctx context.Context, to *watchedTunnel, tunnels []*watchedTunnel
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 
-	node := to.agent.via(func(*clusterView) []Address { return []Address{address} })
-	defer node.http.CloseIdleConnections()
 	err := node.do(ctx, http.MethodPost, api.PathLostTunnels, lost, &struct{}{})
 
 	refusal, _ := errors.AsType[*api.Error](err)

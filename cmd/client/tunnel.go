@@ -97,7 +97,7 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, sha
 	if err != nil {
 		explainCtx, cancel := context.WithTimeout(ctx, explainTimeout)
 		defer cancel()
-		err = t.explain(explainCtx, err)
+		err = t.explain(explainCtx, err, nil)
 		d.notServed(local, orStopLimit(ctx, err))
 		t.agent.refuse(ctx, local, t.settings.Protocol, err)
 		return err
@@ -129,8 +129,9 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, sha
 }
 
 // explain returns why a connection broke or was refused: the session has ended, policy no longer allows the service, the
-// service asks for another sign-in, or it is down or full. Otherwise it returns cause.
-func (t *Tunnel) explain(ctx context.Context, cause error) error {
+// service asks for another sign-in, or a node has another reason. Otherwise it returns cause. Suspect is the tunnel if
+// a node may have ended it, or nil.
+func (t *Tunnel) explain(ctx context.Context, cause error, suspect *watchedTunnel) error {
 	err := t.agent.explain(ctx, cause)
 	if e, ok := errors.AsType[*api.Error](cause); err != cause || ok && e.Code == api.CodeUnreachable && t.agent.InCluster() {
 		return err
@@ -154,12 +155,24 @@ func (t *Tunnel) explain(ctx context.Context, cause error) error {
 		return &api.Error{Code: api.CodeForbidden, Cause: cause, Message: message,
 			Hint: "your session goes on; ask the operator if you still need it"}
 	}
-	if err == nil {
-		if asks := stepUp(svc); asks != nil {
-			return withStepUp(explainRefusal(t.service, api.Service{}, cause), asks)
+
+	asks := stepUp(svc)
+	if asks != nil {
+		svc = api.Service{} // the step-up explains a denial
+	}
+
+	end := explainAlert(t.service, svc, cause)
+	if suspect != nil {
+		if why := suspect.askWhy(ctx); why != nil && (why.Code != api.CodeStepUp || asks == nil) {
+			why.Cause = cause
+			end = why
 		}
 	}
-	return explainRefusal(t.service, svc, cause)
+
+	if asks != nil {
+		return withStepUp(end, asks)
+	}
+	return end
 }
 
 // withStepUp joins the end of a connection with the sign-in that the next one needs.

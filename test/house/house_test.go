@@ -40,6 +40,7 @@ var ours = map[string][]string{
 	"cmd/top": {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing",
 		"cmd/internal/proclist", "cmd/internal/nodehealth"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
+		"internal/endtext",
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
 		"cmd/text", "internal/listing", "internal/filler", "cmd/internal/portrefusal", "cmd/internal/addresses"},
 	"cmd/internal/portrefusal": {"internal/sshrefusal"},
@@ -100,8 +101,10 @@ var ours = map[string][]string{
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate", "internal/upstreamcert",
 		"agent/internal/health", "agent/internal/doctor", "agent/internal/drill",
 		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
-		"agent/internal/losttunnels",
+		"agent/internal/losttunnels", "agent/internal/tunnelends",
 	},
+	"agent/internal/tunnelends":  {"agent/api", "agent/session", "internal/endtext"},
+	"internal/endtext":           {"agent/api", "agent/session"},
 	"agent/internal/losttunnels": {"agent/api", "agent/session"},
 	"agent/internal/health": { // it reads the state of these parts
 		"agent/api", "agent/audit", "agent/cluster", "agent/config", "agent/identity", "agent/identity/saml",
@@ -138,7 +141,7 @@ var ours = map[string][]string{
 	"agent/audit": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
 	"agent/authz": {"agent/api", "internal/authority", "agent/session", "agent/authz/opa", "internal/dialout",
 		"internal/listing"},
-	"agent/authz/opa":          {"agent/session", "agent/jose"},
+	"agent/authz/opa":          {"internal/endtext", "agent/session", "agent/jose"},
 	"agent/internal/quorum":    {},
 	"agent/cluster":            {"internal/keyhome", "agent/internal/quorum", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
 	"agent/control":            {"agent/session", "agent/api"},
@@ -164,6 +167,7 @@ var ours = map[string][]string{
 	"agent/internal/handover": {"agent/session", "agent/api", "agent/authz", "agent/terminator", "bpf", "proxy"},
 
 	"agent/identity": { // it uses all that it takes to create a session, and to end it
+		"internal/endtext",
 		"agent/session", "agent/api", "agent/jose", "agent/page", "agent/quota", "agent/internal/order",
 		"agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/registry", "agent/identity/tokenstore",
 		"agent/identity/internal/navigate", "agent/identity/internal/bar", "agent/identity/internal/cookie", "internal/listing",
@@ -196,7 +200,7 @@ var ours = map[string][]string{
 	},
 
 	"bpf": {"agent/session", "internal/bpffs", "internal/fuse"},
-	"proxy": {"internal/statements",
+	"proxy": {"internal/statements", "internal/endtext",
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout", "internal/upstreamcert",
 		"internal/filler",

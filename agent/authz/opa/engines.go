@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
@@ -140,7 +141,7 @@ func (es *Engines) Timing(service string) (_ Revalidate, timeout time.Duration) 
 func refusal(a answer, err error) error {
 	switch {
 	case err != nil:
-		return session.Refuse(session.ReasonDenied, fmt.Errorf("the policy engine gave no decision: %w", err))
+		return session.Refuse(session.ReasonDenied, fmt.Errorf("%w: %w", endtext.ErrNoDecision, err))
 	case a.allow:
 		return nil
 	case a.reason != "":
