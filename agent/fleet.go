@@ -143,6 +143,13 @@ func (f *fleet) CatalogFor(s session.Session, source netip.AddrPort) api.Catalog
 	return c
 }
 
+// catalogWithClosed is identity.Config.CatalogWithClosed.
+func (f *fleet) catalogWithClosed(s session.Session, source netip.AddrPort) api.Catalog {
+	c := f.Get().WithClosed(s, source.Addr(), f.clock.Wall())
+	c.Cluster = f.ID()
+	return c
+}
+
 // Gateways implements identity.Cluster.
 func (f *fleet) Gateways() []api.CatalogNode { return f.Get().Gateways() }
 

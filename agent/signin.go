@@ -89,7 +89,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal, Confirmation: p.revalidation.confirmation,
 		Sites: p.fleet.sites, Cluster: p.fleet, Continued: p.registry.Continued, AccessEnds: p.accessEnds,
 		KeepActive: p.keepActive, ServiceRefused: p.recordRefusal, LostTunnels: p.newLostTunnels().Report,
-		TunnelEnd:  p.explainTunnelEnd,
+		TunnelEnd: p.explainTunnelEnd, CatalogWithClosed: p.fleet.catalogWithClosed,
 		MaxAuthAge: func() time.Duration { return p.config.Load().Sessions.MaxAuthAge },
 		SignSSH:    p.sshAccounts.signFor, Touch: p.touch, IsAdmin: p.isAdmin})
 	return nil

@@ -5,6 +5,7 @@ package api
 import "strings"
 
 // PathCatalog answers GET with a Catalog. It needs a live session. Agents of earlier releases have only PathServices.
+// The parameter closed=true adds the services that are closed now.
 const PathCatalog = "/v1/catalog"
 
 // Catalog has the services of all nodes that a session may use, and says how to reach them.

@@ -159,6 +159,10 @@ type Service struct {
 	// KnownAs has the host:port pairs at which programs look for the service, or is nil. It is a pointer, so that
 	// services can be compared. See KnownAddresses.
 	KnownAs *[]string `json:"known_as,omitempty"`
+	// Closed means that policy allows the service only at other times. Opens is the next of them, or zero if none is in
+	// sight. Only a catalog that was asked for closed services has them.
+	Closed bool      `json:"closed,omitempty"`
+	Opens  time.Time `json:"opens,omitzero"`
 }
 
 // KnownAddresses returns the entries of KnownAs. Clients must check them, and expect forms that they do not know.

@@ -87,7 +87,7 @@ func (a *Authorizer) Issue(s session.Session, service string, source netip.AddrP
 // grants returns at least one grant, or a refusal. It asks the engine about each account that the rules allow.
 func (a *Authorizer) grants(s session.Session, service string, source netip.AddrPort) ([]session.Grant, string, error) {
 	if err := a.CheckRules(s, service, source); err != nil {
-		return nil, "", err
+		return nil, "", a.rules.Load().explainHours(err, s, service, source)
 	}
 	accounts := a.AccountsByRules(s, service, source)
 	if len(accounts) == 0 {
@@ -95,7 +95,7 @@ func (a *Authorizer) grants(s session.Session, service string, source netip.Addr
 		if len(a.rules.Load().accountsIfExtended(s, service, source)) > 0 {
 			why = fmt.Errorf("%w: %w", why, session.ErrSignInTooOld)
 		}
-		return nil, "", session.Refuse(session.ReasonDenied, why)
+		return nil, "", a.rules.Load().explainHours(session.Refuse(session.ReasonDenied, why), s, service, source)
 	}
 	decisions, refusals := make([]string, len(accounts)), make([]error, len(accounts))
 	if engines := a.engines.Load(); engines.Has(service) {

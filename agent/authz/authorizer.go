@@ -112,7 +112,7 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 // of the engine.
 func (a *Authorizer) Authorize(s session.Session, service string, source netip.AddrPort) (decision string, err error) {
 	if err := a.CheckRules(s, service, source); err != nil {
-		return "", err
+		return "", a.rules.Load().explainHours(err, s, service, source)
 	}
 	return a.ask(a.engines.Load(), opa.Question{Session: s, Service: service, Source: source})
 }

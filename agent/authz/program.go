@@ -61,6 +61,8 @@ type Input struct {
 	// anySource means that the address is not known. The policy then allows unless it refuses every address. Only
 	// explanations set it.
 	anySource bool
+	// anyTime is the same for Now. Only the search for an opening sets it.
+	anyTime bool
 }
 
 // Allow evaluates the policy. With an error, it returns false. An address that is not verified can keep its user out,
@@ -77,7 +79,7 @@ func (p *Program) Allow(in Input) (bool, error) {
 
 func (p *Program) allow(in Input, user session.Identity) (bool, error) {
 	ok, err := eval(p.prg, in.variables(user))
-	if (in.Request == nil || in.anySource) && errors.Is(err, errUndecided) {
+	if (in.Request == nil || in.anySource || in.anyTime) && errors.Is(err, errUndecided) {
 		return true, nil
 	}
 	return ok, err
@@ -102,6 +104,9 @@ func (in Input) variables(user session.Identity) variables {
 			}
 			return addressText(in.Source)
 		case "now":
+			if in.anyTime {
+				return types.NewUnknown(0, types.NewAttributeTrail(name))
+			}
 			return in.Now.UTC()
 		case varMethod, varPath:
 			return in.Request.variable(name)

@@ -115,6 +115,11 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 			message = "your sign-in is too old for this application"
 			hint = "extend your session"
 		}
+		if errors.As(why, new(*endtext.ClosedError)) || errors.Is(why, endtext.ErrNoDecision) {
+			text := endtext.Of("this application", session.ReasonDenied, why).APIError()
+			message = text.Message
+			hint = text.Hint
+		}
 	case session.ReasonUpstreamRefused, session.ReasonUpstreamTimeout, session.ReasonUpstreamTLS,
 		session.ReasonInternal: // an error of HTTP has no reason
 		a.handler.cfg.Log.Warn("request to a web application failed", "host", r.Host, "error", why)

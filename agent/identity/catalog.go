@@ -35,12 +35,19 @@ func (a alone) CatalogFor(s session.Session, source netip.AddrPort) api.Catalog 
 	return c
 }
 
+func (h *Handler) catalogFor(s session.Session, r *http.Request, withClosed bool) api.Catalog {
+	if withClosed && h.cfg.CatalogWithClosed != nil {
+		return h.cfg.CatalogWithClosed(s, sourceOf(r))
+	}
+	return h.cfg.Cluster.CatalogFor(s, sourceOf(r))
+}
+
 func (h *Handler) catalog(r *http.Request, key session.Key) (int, any, error) {
 	s, err := h.liveSessionOf(key)
 	if err != nil {
 		return 0, nil, err
 	}
-	c := h.cfg.Cluster.CatalogFor(s, sourceOf(r))
+	c := h.catalogFor(s, r, r.URL.Query().Get("closed") == "true")
 	for i, service := range c.Services {
 		name, _ := api.SplitService(service.Name)
 		if service.Connector != "" {

@@ -9,6 +9,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
@@ -51,7 +52,7 @@ func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSes
 	for _, site := range h.cfg.Sites() {
 		links[site.Service] = cmp.Or(links[site.Service], "https://"+site.hostPort()+"/")
 	}
-	catalog := h.cfg.Cluster.CatalogFor(v.Session, sourceOf(r))
+	catalog := h.catalogFor(v.Session, r, true)
 	content.Query = r.URL.Query().Get("q")
 	content.Search = len(catalog.Services) >= searchFrom || content.Query != ""
 	var forClient []page.HomeService
@@ -70,6 +71,8 @@ func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSes
 			listed.Nodes = "a host that is away"
 		}
 		switch {
+		case s.Closed:
+			listed.Closed = (&endtext.ClosedError{Opens: s.Opens}).Error()
 		case s.Require.Requirement().WithoutAge().Missing(v.Identity, h.logins.now()) != "":
 			listed.Missing = "a second factor"
 		case s.Missing != "":

@@ -93,6 +93,8 @@ type Config struct {
 	LastRefusal func(id session.ID, service string) string
 	// AccessEnds may be nil.
 	AccessEnds AccessEnds
+	// CatalogWithClosed is Cluster.CatalogFor with the services that are closed now. It may be nil.
+	CatalogWithClosed func(session.Session, netip.AddrPort) api.Catalog
 	// MaxAuthAge returns registry.Settings.MaxAuthAge. It may be nil.
 	MaxAuthAge func() time.Duration
 	// Confirmation returns the time until a session ends unless its provider confirms it, and whether the provider

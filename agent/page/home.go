@@ -43,7 +43,7 @@ type Home struct {
 }
 
 // HomeService is a service on the front page. Only web applications have a URL.
-type HomeService struct{ Name, Protocol, URL, Missing, Nodes string }
+type HomeService struct{ Name, Protocol, URL, Missing, Nodes, Closed string }
 
 // WriteHome answers a request with the front page.
 func WriteHome(w http.ResponseWriter, h *Home) {

@@ -33,9 +33,7 @@ func (t *Terminator) cut(ctx context.Context, c *session.Connection, why error) 
 	j := &job{cut: true, why: why, began: t.Clock.Boot(), done: make(chan struct{}), repeated: c.Cause() != ""}
 	if !j.repeated {
 		c.SetCause(session.ReasonOf(why))
-		if t.Cutting != nil {
-			t.Cutting(c, why)
-		}
+		t.reportCut(c, why)
 	}
 	t.moveDeadline(c, session.ConnectionEnd{At: j.began, Why: why})
 	shut := t.Clock.Boot()
@@ -51,6 +49,12 @@ func (t *Terminator) cut(ctx context.Context, c *session.Connection, why error) 
 
 	t.carryOut(context.WithoutCancel(ctx), j)
 	return j
+}
+
+func (t *Terminator) reportCut(c *session.Connection, why error) {
+	if t.Cutting != nil {
+		t.Cutting(c, why)
+	}
 }
 
 // finishCut reports the outcome of a cut.

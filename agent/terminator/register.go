@@ -100,6 +100,9 @@ func (t *Terminator) release(c *session.Connection, number uint64, reason sessio
 	if end := c.End(); ended == nil && reason == session.ReasonDestroyed && end.Reached(t.Clock.Boot()) {
 		reason = session.ReasonOf(end.Why) // also if the sweep was faster than Cut
 		err = end.Why
+		if c.Cause() == "" {
+			t.reportCut(c, end.Why)
+		}
 	}
 	reason = cmp.Or(c.Cause(), reason)
 	if ended == nil && reason == session.ReasonDestroyed {

@@ -79,7 +79,8 @@ type Config struct {
 	// the connection. It may be nil.
 	Claim func(c *session.Connection, upstream *net.TCPConn) error
 
-	// Cutting reports why Cut ends a connection, before its client can notice. It must not block, and may be nil.
+	// Cutting reports why a connection ends whose session goes on. Cut calls it before the client can notice. It must
+	// not block, and may be nil.
 	Cutting func(c *session.Connection, why error)
 	// Closed reports a relayed connection that is closed. Ended is the end of its session, or nil.
 	Closed func(c *session.Connection, reason session.Reason, err error, ended *session.End)

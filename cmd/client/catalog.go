@@ -12,10 +12,18 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 )
 
 // Services returns the services of all nodes that the session may use.
 func (a *Agent) Services(ctx context.Context) ([]api.Service, error) {
+	services, err := a.ServicesWithClosed(ctx)
+	return slices.DeleteFunc(services, func(s api.Service) bool { return s.Closed }), err
+}
+
+// ServicesWithClosed is Services, and adds those that policy allows only at other times.
+func (a *Agent) ServicesWithClosed(ctx context.Context) ([]api.Service, error) {
 	v, err := a.fetchCatalog(ctx)
 	if err != nil {
 		return nil, err
@@ -39,7 +47,19 @@ func (a *Agent) Service(ctx context.Context, name string) (api.Service, error) {
 		}
 		return api.Service{}, a.ExplainPolicy(unknownService(name, v.services(a.Named())))
 	}
+	if s.Closed {
+		return api.Service{}, closedService(s.Service)
+	}
 	return s.Service, nil
+}
+
+// closedService returns the refusal of a closed service, with the time in the user's zone.
+func closedService(s api.Service) *api.Error {
+	closed := &endtext.ClosedError{Opens: s.Opens.Local()}
+	e := endtext.Of(s.Name, session.ReasonDenied, closed).APIError()
+	e.Code = api.CodeNotFound // as for all services that the rules refuse
+	e.Cause = closed
+	return e
 }
 
 // maxSuggested limits the services that a hint names.
@@ -49,6 +69,9 @@ func unknownService(service string, services []api.Service) *api.Error {
 	wanted, _ := api.SplitService(service)
 	var names, onNodes []string
 	for _, s := range services {
+		if s.Closed {
+			continue
+		}
 		names = append(names, s.Name)
 		if plain, _ := api.SplitService(s.Name); plain == wanted {
 			onNodes = append(onNodes, s.Name)
@@ -70,7 +93,7 @@ func unknownService(service string, services []api.Service) *api.Error {
 // fetchCatalog asks for the catalog, and stores it. An agent of an earlier release knows only its own services.
 func (a *Agent) fetchCatalog(ctx context.Context) (*clusterView, error) {
 	v := new(clusterView)
-	err := a.do(ctx, http.MethodGet, api.PathCatalog, nil, &v.Catalog)
+	err := a.do(ctx, http.MethodGet, api.PathCatalog+"?closed=true", nil, &v.Catalog)
 	e, _ := errors.AsType[*api.Error](err)
 	older := e != nil && (e.Code == api.CodeNotFound || e.Code == api.CodeInternal)
 	if older {

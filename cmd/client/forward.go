@@ -149,7 +149,7 @@ func (a *Agent) servicesForPorts(ctx context.Context, last []api.Service) ([]api
 	}
 	defer signedIn.http.CloseIdleConnections()
 
-	services, err := signedIn.Services(ctx)
+	services, err := signedIn.ServicesWithClosed(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/internal/filler"
 )
 
@@ -141,7 +142,7 @@ func (t *Tunnel) explain(ctx context.Context, cause error, suspect *watchedTunne
 		if err := t.agent.mustChoose(t.agent.Store.loadCluster(), t.service); err != nil {
 			return err
 		}
-		if errors.Is(err, session.ErrSignInTooOld) {
+		if errors.Is(err, session.ErrSignInTooOld) || errors.As(err, new(*endtext.ClosedError)) {
 			return &api.Error{Code: api.CodeForbidden, Cause: cause, Message: e.Message, Hint: e.Hint}
 		}
 		if errors.Is(cause, errGone) {

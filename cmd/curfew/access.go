@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,16 +15,17 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/internal/addresses"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
-// access returns how the user reaches each service.
+// access returns how the user reaches each service, also those that are closed now.
 func (a *app) access(ctx context.Context, agent *client.Agent) ([]client.Access, error) {
 	signedIn, err := agent.SignedIn()
 	if err != nil {
 		return nil, withExitCode(err)
 	}
-	services, err := signedIn.Services(ctx)
+	services, err := signedIn.ServicesWithClosed(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -125,6 +127,23 @@ func (a *app) printAccessEnds(ends []api.AccessEnd) {
 			line += a.aim("; `curfew extend` renews it")
 		}
 		fmt.Fprintln(a.out, line)
+	}
+}
+
+// printClosed says until when services are closed, with one line for each time.
+func (a *app) printClosed(services []client.Access) {
+	names := map[time.Time][]string{}
+	for _, s := range services {
+		opens := s.Opens.Local()
+		names[opens] = append(names[opens], s.Name)
+	}
+
+	for _, opens := range slices.SortedFunc(maps.Keys(names), time.Time.Compare) {
+		verb := "is"
+		if len(names[opens]) > 1 {
+			verb = "are"
+		}
+		fmt.Fprintln(a.out, listing.FirstFew(names[opens], ", "), verb, &endtext.ClosedError{Opens: opens})
 	}
 }
 

@@ -112,7 +112,7 @@ func (a *app) surveyOwnAddresses(ctx context.Context, host string) (addresses.Re
 	if err != nil {
 		return addresses.Report{}, withExitCode(err)
 	}
-	services, err := signedIn.Services(ctx)
+	services, err := signedIn.ServicesWithClosed(ctx)
 	if err != nil {
 		return addresses.Report{}, err
 	}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 
@@ -60,6 +59,7 @@ type statusReport struct {
 	Agent    *client.Address `json:"agent,omitempty"`       // the agent that the user is signed in to
 	Session  *api.Session    `json:"session,omitempty"`
 	Services []client.Access `json:"services,omitempty"`
+	Closed   []client.Access `json:"closed_services,omitempty"`
 	Ends     []api.AccessEnd `json:"access_ends,omitempty"`
 
 	search string
@@ -135,11 +135,17 @@ func (a *app) ownSession(ctx context.Context, host string, report *statusReport)
 	if report.Ends, err = client.AccessEnds(ctx, agent, ""); err != nil {
 		return withExitCode(err)
 	}
-	report.Services, err = a.access(ctx, agent)
-	a.warnOfAddressesInStatus(ctx, agent, report.Services)
-	report.Services = slices.DeleteFunc(report.Services, func(s client.Access) bool {
-		return !listing.Matches(report.search, s.Name, s.Protocol, s.Host, strings.Join(s.Nodes, " "))
-	})
+	services, err := a.access(ctx, agent)
+	a.warnOfAddressesInStatus(ctx, agent, services)
+	for _, s := range services {
+		switch {
+		case !listing.Matches(report.search, s.Name, s.Protocol, s.Host, strings.Join(s.Nodes, " ")):
+		case s.Closed:
+			report.Closed = append(report.Closed, s)
+		default:
+			report.Services = append(report.Services, s)
+		}
+	}
 	return err
 }
 
@@ -164,10 +170,13 @@ func (a *app) printStatus(r statusReport) error {
 	}
 	fmt.Fprintf(a.out, "your session %s\n", ends)
 	a.printAccessEnds(r.Ends)
+	a.printClosed(r.Closed)
 	a.printNotice(*s)
 	switch {
 	case r.search == "":
 		return a.printServices(r.Services, maxServices)
+	case len(r.Services) == 0 && len(r.Closed) > 0:
+		return nil
 	case len(r.Services) == 0:
 		_, err := fmt.Fprintln(a.out, "none of your services matches")
 		return err

@@ -56,6 +56,10 @@ func Of(service string, reason session.Reason, why error) Text {
 }
 
 func find(reason session.Reason, why error) Text {
+	if closed, ok := errors.AsType[*ClosedError](why); ok {
+		return denied("SERVICE is "+closed.Error(), "Ask the operator if you need it now.")
+	}
+
 	for _, row := range byCause {
 		if errors.Is(why, row.cause) && (row.reason == "" || row.reason == reason) {
 			return row.Text

@@ -28,6 +28,7 @@ var ours = map[string][]string{
 	"cmd/curfew": {
 		"agent", "cmd/client", "cmd/top", "agent/audit/trail", "agent/terminator", "agent/rundir", // what the commands call
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
+		"internal/endtext",
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
@@ -140,6 +141,7 @@ var ours = map[string][]string{
 
 	"agent/audit": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
 	"agent/authz": {"agent/api", "internal/authority", "agent/session", "agent/authz/opa", "internal/dialout",
+		"internal/endtext",
 		"internal/listing"},
 	"agent/authz/opa":          {"internal/endtext", "agent/session", "agent/jose"},
 	"agent/internal/quorum":    {},

@@ -10,6 +10,8 @@ var connectorMutants = []mutant{
 		"SinceAck <= tcpstate.HurriedProbes", "SinceAck >= 0", inPackage("./test/tunnels", "IntoAPause")},
 	{"connectors: a slow server gets its backlog after a kill", "cmd/internal/connector/relay.go",
 		"r.sessionEnded)", "func() {})", inPackage("./test/connectors", "AfterAKill")},
+	{"connectors: a server that has answered gets its upload after a kill", "agent/internal/hub/dial.go",
+		"AwaitsClose: !d.Database", "AwaitsClose: false", inPackage("./test/connectors", "AnEndDrops")},
 	{"connectors: any address is allowed", "cmd/internal/connector/upstreams.go",
 		"!slices.ContainsFunc(u.allowed, isRequested)", `slices.ContainsFunc([]string{}, isRequested)`,
 		inPackage("./test/connectors", "OnlyWhatItAllows")},

@@ -227,10 +227,10 @@ func TestSSHLosesAnAccount(t *testing.T) {
 	s.site.MustCurfew(t, "reload")
 	awaitEnd()
 	withOld := stolen + "-oProxyCommand='curfew connect --stdio prod' root@prod true"
-	s.expect(s.sh(withOld), 255, "account that you have lost")
+	s.expect(s.sh(withOld), 255, "you have just lost an account")
 	s.expect(s.sh("ssh -F config root@staging true"), 0, "")
 	s.login(s.site) // the old certificate would also work through the tunnel of a new session
-	s.expect(s.sh(withOld), 255, "account that you have lost")
+	s.expect(s.sh(withOld), 255, "you have just lost an account")
 	s.expect(s.sh("curfew ssh-config | cat plain - >config; ssh -GF config prod | grep -x 'user daemon'"), 0, "")
 }
 

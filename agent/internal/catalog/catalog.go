@@ -120,12 +120,29 @@ func (c *Catalog) Self() *Member { return c.members[0] }
 // For returns the services that a session may use from an address, and those that it could use after a stronger
 // sign-in. It evaluates the rules of each node, but asks no policy engine.
 func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.Catalog {
+	return c.list(authz.Input{Session: &s, Source: source, Now: now}, nil)
+}
+
+// WithClosed is For, and adds the services that the rules allow the session only at other times.
+func (c *Catalog) WithClosed(s session.Session, source netip.Addr, now time.Time) api.Catalog {
+	user := authz.Input{Session: &s, Source: source, Now: now}
+	return c.list(user, &closedSearch{catalog: c, user: user, known: map[endKey]opening{}, began: time.Now()})
+}
+
+// list leaves out the closed services if the search for them is nil.
+func (c *Catalog) list(user authz.Input, closed *closedSearch) api.Catalog {
 	out := api.Catalog{Node: c.Self().Name, Services: []api.CatalogService{}, MarkKey: c.Self().MarkKey}
 	for _, m := range c.members {
 		out.Nodes = append(out.Nodes, m.describe())
 	}
-	describe := c.rules.describer(authz.Input{Session: &s, Source: source, Now: now})
+	describeOpen := c.rules.describer(user)
 	for _, e := range c.entries {
+		describe := describeOpen
+		if closed != nil {
+			describe = closed.describer(e, describeOpen)
+		}
+
+		var soonest api.Service
 		var listed api.CatalogService
 		for _, r := range e.replicas {
 			service, allowed := describe(r)
@@ -135,6 +152,9 @@ func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.C
 			if listed.Nodes == nil || listed.Accounts == nil && service.Accounts != nil { // a port must then be private
 				listed.Service = service
 			}
+			if listed.Nodes == nil || opensBefore(service, soonest) {
+				soonest = service
+			}
 			listed.Nodes = append(listed.Nodes, r.member.Name)
 		}
 		if listed.Nodes == nil {
@@ -142,6 +162,8 @@ func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.C
 		}
 
 		listed.Name = e.name
+		listed.Closed = soonest.Closed
+		listed.Opens = soonest.Opens
 		listed.KnownAs = c.knownAs(e)
 		listed.Connector, listed.Away = e.connector()
 		if c.divided(e) {
@@ -156,7 +178,7 @@ func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.C
 	}
 
 	for i, listed := range out.Services {
-		out.Services[i].Missing = listed.Require.Requirement().Missing(s.Identity, now)
+		out.Services[i].Missing = listed.Require.Requirement().Missing(user.Session.Identity, user.Now)
 	}
 	return out
 }

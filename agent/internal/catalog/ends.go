@@ -92,6 +92,20 @@ type endKey struct {
 	service, node, connector string
 }
 
+func endKeyOf(rule ruleKey, in authz.Input) endKey {
+	key := endKey{ruleKey: rule}
+	if strings.Contains(rule.allow, "service") {
+		key.service = in.Service
+	}
+	if strings.Contains(rule.allow, "node") {
+		key.node = in.Node
+	}
+	if in.Connector != nil && strings.Contains(rule.allow, "connector") {
+		key.connector = in.Connector.Name
+	}
+	return key
+}
+
 // endsOf returns the end of a service, and those of its accounts that come earlier.
 func (s *endSearch) endsOf(r replica, in authz.Input, accounts []string, here bool) (list []api.AccessEnd) {
 	whole := s.endOfRule(keyOf(r.Service), in)
@@ -147,17 +161,7 @@ func (s *endSearch) endsBefore(at time.Time, other api.AccessEnd) bool {
 
 // endOfRule returns At and Extendable. At is zero if the rule holds up to the limit.
 func (s *endSearch) endOfRule(rule ruleKey, in authz.Input) api.AccessEnd {
-	key := endKey{ruleKey: rule}
-	if strings.Contains(rule.allow, "service") {
-		key.service = in.Service
-	}
-	if strings.Contains(rule.allow, "node") {
-		key.node = in.Node
-	}
-	if in.Connector != nil && strings.Contains(rule.allow, "connector") {
-		key.connector = in.Connector.Name
-	}
-
+	key := endKeyOf(rule, in)
 	end, known := s.known[key]
 	program, err := s.rules[rule]()
 	if known || err != nil || time.Since(s.began) > endsBudget {

@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tunnels
+
+import (
+	"bytes"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+func awaitOutput(t *testing.T, p *peers.Process, text string) {
+	t.Helper()
+	harness.Eventually(t, text, func() error {
+		if !strings.Contains(p.Output(), text) {
+			return fmt.Errorf("%v has printed: %s", p.Args, p.Output())
+		}
+		return nil
+	})
+}
+
+// killConnection ends the only connection of a node.
+func killConnection(t *testing.T, node *harness.Agent, reason string) {
+	t.Helper()
+	var open []api.ConnectionInfo
+	count := func() int {
+		var err error
+		open, err = node.Control.Connections(t.Context(), control.ConnectionFilter{})
+		must(t, err)
+		return len(open)
+	}
+
+	kit.Eventually(t, "one connection", func() bool { return count() == 1 })
+	node.MustCurfew(t, "kill", "--connection", fmt.Sprint(open[0].ID), "--reason", reason)
+	kit.Eventually(t, "no connection", func() bool { return count() == 0 })
+}
+
+// newSiteWithHost returns a gateway, and another member with some services.
+func newSiteWithHost(t *testing.T, services string) (gateway, host *harness.Agent) {
+	gateway = newSite(t, service("spare", peers.StartEcho(t)), harness.OwnCluster(t))
+	token := strings.TrimSpace(gateway.MustCurfew(t, "cluster", "token").Stdout)
+	host = harness.Start(t, harness.Config{Gateway: harness.SiteAddress(t), Services: services, Program: *program,
+		Extra: harness.OwnCluster(t) + harness.SlowHandshakes, Args: []string{"--join", token}})
+
+	kit.Eventually(t, "the host's services", func() bool {
+		return strings.Contains(gateway.MustCurfew(t, "services").Stdout, host.Name)
+	})
+	return gateway, host
+}
+
+func TestUsersLearnWhyAConnectionHasEnded(t *testing.T) {
+	t.Parallel()
+	server := peers.OpenSSH(t)
+	app := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+	t.Cleanup(app.Close)
+	gateway, host := newSiteWithHost(t, service("box", server.Addr, "protocol: ssh")+service("echo", peers.StartEcho(t))+
+		service("brief", server.Addr, "protocol: ssh", "absolute_timeout: 1s")+
+		service("wiki", app.Listener.Addr().String(), "protocol: http", "host: wiki.test"))
+	l := newLaptop(t, gateway, nil)
+	l.addSSHConfig()
+	up, ports := l.startUp()
+	const killed = "an operator has ended this connection: "
+
+	ssh := l.start(l.ssh(server, "box", "while echo tick; do sleep 1; done"))
+	awaitOutput(t, ssh, "tick")
+	killConnection(t, host, "a shell")
+	awaitOutput(t, ssh, killed+"a shell")
+
+	// The tunnel of a web application gets only a reset.
+	l.start(l.command("curl", "-s", "--noproxy", "*", "http://"+ports["wiki"]))
+	killConnection(t, host, "a request")
+	awaitOutput(t, up, killed+"a request")
+
+	// Behind a load balancer, the question can arrive at another node.
+	tunnel, err := tls.Dial("tcp", host.Gateway, l.tlsConfig("echo", "curfew"))
+	must(t, err)
+	defer tunnel.Close()
+	killConnection(t, host, "elsewhere")
+	asker := http.Client{Transport: &http.Transport{TLSClientConfig: l.tlsConfig(""), DisableKeepAlives: true}}
+	question, _ := json.Marshal(api.TunnelEndRequest{Tunnel: session.TunnelIDOf(tunnel.ConnectionState()), AllNodes: true})
+	answer, err := asker.Post("https://"+gateway.Gateway+api.PathTunnelEnd, "application/json", bytes.NewReader(question))
+	must(t, err)
+	defer answer.Body.Close()
+	if text, _ := io.ReadAll(answer.Body); !strings.Contains(string(text), killed+"elsewhere") {
+		t.Errorf("another node answers: %s", text)
+	}
+
+	l.expect(l.ssh(server, "-N", "brief"), 255, "connections to brief may not last longer")
+
+	must(t, echo(l.open(ports["echo"])))
+	host.MustCurfew(t, "upgrade")
+	killConnection(t, host, "in an old process")
+	awaitOutput(t, up, killed+"in an old process")
+}
+
+func TestAClosedServiceKeepsItsPortAndSaysWhenItOpens(t *testing.T) {
+	t.Parallel()
+	server := peers.OpenSSH(t)
+	off := harness.SiteAddress(t)
+	const rule = `now >= timestamp("2999-06-15T12:00:00Z")`
+	const closed = " is closed until Sat 2999-06-15"
+	services := service("box", server.Addr, "protocol: ssh") + service("db", off, "protocol: postgres") +
+		service("cache", off, "protocol: redis") + service("shop", off, "protocol: mysql") +
+		service("wiki", off, "protocol: http", "host: wiki.test")
+	gateway, host := newSiteWithHost(t, strings.ReplaceAll(services, "true", rule)+
+		strings.Replace(service("secret", off), "true", rule+` && "dba" in identity.groups`, 1))
+	l := newLaptop(t, gateway, nil)
+	l.addSSHConfig()
+	ports := l.up()
+
+	l.expect(l.ssh(server, "box", "true"), 255, "box"+closed)
+	l.expect(l.ssh(server, "ssh://"+ports["box"], "true"), 255, "box"+closed)
+	l.expect(l.command("psql", "postgres://alice@"+ports["db"]), 2, "db"+closed)
+	l.expect(l.command("redis-cli", "-e", "-u", "redis://"+ports["cache"], "ping"), 1, "cache"+closed)
+	_, shop, _ := strings.Cut(ports["shop"], ":")
+	l.expect(l.command("mariadb", "-h", "127.0.0.1", "-P", shop), 1, "shop"+closed)
+	l.expect(l.command("curl", "--noproxy", "*", "http://"+ports["wiki"]), 0, "this application"+closed)
+	l.expect(l.curfew("connect", "db", "--", "true"), 1, "db"+closed)
+	l.expect(l.curfew("status", "--search", "postgres"), 0, "db"+closed)
+	l.expect(l.curfew("connect", "secret", "--", "true"), 1, `there is no service "secret"`)
+
+	var status struct {
+		Services []api.Service
+		Closed   []api.Service `json:"closed_services"`
+	}
+	l.decode(&status, "status")
+	if len(status.Services) != 1 || len(status.Closed) != 5 || ports["secret"] != "" {
+		t.Errorf("the status is %+v, and the ports are %v", status, ports)
+	}
+
+	config, err := os.ReadFile(host.ConfigPath())
+	must(t, err)
+	must(t, os.WriteFile(host.ConfigPath(), bytes.ReplaceAll(config, []byte("2999-06"), []byte("1999-06")), 0o600))
+	host.MustCurfew(t, "reload")
+	l.expect(l.ssh(server, "ssh://"+ports["box"], "echo good morning"), 0, "good morning")
+}
