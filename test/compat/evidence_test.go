@@ -67,7 +67,8 @@ func (r release) recordEvidence(t *testing.T) string {
 	s.MustCurfew(t, "drill")
 
 	dir := t.TempDir()
-	for name, value := range map[string]any{"statement.json": listedStatement(t, s.Agent), "drill.json": lastDrill(t, s.Agent)} {
+	listed := map[string]any{"statement.json": listedStatement(t, s.Agent), "drill.json": lastDrill(t, s.Agent)}
+	for name, value := range listed {
 		check(t, os.WriteFile(filepath.Join(dir, name), must(json.Marshal(value))(t), 0o600))
 	}
 

@@ -134,10 +134,15 @@ func (s *uploadSite) send(user harness.Credentials, u upload) error {
 		return errors.Join(err, conn.CloseWrite())
 	}
 
+	socket, err := net.Dial("tcp", s.Gateway)
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+
 	host := "a.web" + suffix + ".test"
 	browser := &http.Transport{TLSClientConfig: user.TLS(s.t, host), ForceAttemptHTTP2: u.protocol == "h2",
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", s.Gateway) }}
-	defer browser.CloseIdleConnections()
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return socket, nil }}
 
 	request, _ := http.NewRequest("POST", "https://"+host, bytes.NewReader(body))
 	if u.protocol == "websocket" {
@@ -169,6 +174,16 @@ func (s *uploadSite) connections() []api.ConnectionInfo {
 	return list
 }
 
+func (s *uploadSite) wantNoConnection() {
+	s.t.Helper()
+	harness.Eventually(s.t, "no connection", func() error {
+		if left := s.connections(); len(left) > 0 {
+			return fmt.Errorf("%+v", left)
+		}
+		return nil
+	})
+}
+
 // wantDropped checks that the servers get a reset although they do not read, and that the uploads are incomplete.
 func (s *uploadSite) wantDropped(servers []slowServer) {
 	s.t.Helper()
@@ -186,7 +201,7 @@ func (s *uploadSite) wantDropped(servers []slowServer) {
 			s.t.Errorf("%+v: the server has read %d bytes and the error %v", server.upload, n, err)
 		}
 	}
-	kit.Eventually(s.t, "no connection", func() bool { return len(s.connections()) == 0 })
+	s.wantNoConnection()
 }
 
 func TestAnEndDropsWhatAConnectorHolds(t *testing.T) {
@@ -233,5 +248,5 @@ func TestAConnectorDeliversAnUploadWhoseClientHasGone(t *testing.T) {
 		}
 		server.socket.Close()
 	}
-	kit.Eventually(t, "no connection", func() bool { return len(s.connections()) == 0 })
+	s.wantNoConnection()
 }

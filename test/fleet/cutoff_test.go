@@ -68,7 +68,7 @@ func TestCutOffHostSignsNobodyOut(t *testing.T) {
 
 	mend := cutOff(t, host)
 	kit.Eventually(t, "the cut at the host", func() bool { return exited(atHost) })
-	f.says(t, "cut off from its cluster", "connect", "--stdio", "job."+host.Name)
+	f.says(t, "lost touch with its cluster", "connect", "--stdio", "job."+host.Name)
 	f.says(t, "your session ends", "status", "--agent", host.Gateway)
 	wikiSays("/", "lost touch with its cluster")
 

@@ -187,7 +187,8 @@ var basics = []mutant{
 	{"an event is applied twice", "agent/revocation/signals/replaycache.go",
 		"; known {\n\t\tr.mu.Unlock()\n\t\treturn true,", "; known && jti == \"\" {\n\t\tr.mu.Unlock()\n\t\treturn true,", inSignals},
 	{"a silent policy engine allows", "agent/authz/opa/engines.go",
-		"case err != nil:\n\t\treturn session.Refuse(session.ReasonDenied, fmt.Errorf(\"%w: %w\", endtext.ErrNoDecision, err))", "case err != nil:\n\t\treturn nil", []string{"./agent/authz/opa"}},
+		"case err != nil:\n\t\treturn session.Refuse(session.ReasonDenied, fmt.Errorf(\"%w: %w\", endtext.ErrNoDecision, err))",
+		"case err != nil:\n\t\t_ = endtext.ErrNoDecision\n\t\treturn nil", []string{"./agent/authz/opa"}},
 
 	// The audit trail.
 	{"a kill is acknowledged before its record is on the disk", "agent/audit/trail/client.go",
