@@ -69,7 +69,7 @@ func find(reason session.Reason, why error) Text {
 	if t, ok := byReason[reason]; ok {
 		return t
 	}
-	return unavailable(string(reason), "") // from the newer process of an upgrade
+	return unavailable(session.End{Reason: reason}.Explain(), "") // of a session, or from a newer process
 }
 
 // APIError returns the text in the style of the command line.

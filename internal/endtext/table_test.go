@@ -17,7 +17,7 @@ import (
 func TestEveryReasonHasAText(t *testing.T) {
 	ofSessions, _ := filepath.Glob("../../agent/session/*.go")
 	ofProxy, _ := filepath.Glob("../../proxy/*.go")
-	declaration := regexp.MustCompile(`\bReason = "([^"]+)"`)
+	declaration := regexp.MustCompile(`\bReason = "([\w-]+)"`)
 
 	declared := map[session.Reason]bool{}
 	for _, file := range append(ofSessions, ofProxy...) {
