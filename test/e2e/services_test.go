@@ -19,6 +19,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
@@ -133,9 +134,9 @@ func TestBoundAddress(t *testing.T) {
 	if err := roundTrip(conn); err != nil {
 		t.Fatalf("the plain listener refused the bound source address: %v\n%s", err, a.Log())
 	}
-	if !strings.Contains(a.Log(), `admitted_by="source address"`) {
-		t.Error("the use of a bound address is not logged")
-	}
+	kit.Eventually(t, "the log line about the bound address", func() bool {
+		return strings.Contains(a.Log(), `admitted_by="source address"`)
+	})
 	if k, res := a.KillJSON(t, s.ID.String()); res.Code != 0 || k.Destroyed+k.Gone != 1 {
 		t.Fatalf("%+v %+v", k, res)
 	}
