@@ -93,6 +93,8 @@ type Config struct {
 	LastRefusal func(id session.ID, service string) string
 	// AccessEnds may be nil.
 	AccessEnds AccessEnds
+	// CatalogWithClosed is Cluster.CatalogFor with the services that are closed now. It may be nil.
+	CatalogWithClosed func(session.Session, netip.AddrPort) api.Catalog
 	// MaxAuthAge returns registry.Settings.MaxAuthAge. It may be nil.
 	MaxAuthAge func() time.Duration
 	// Confirmation returns the time until a session ends unless its provider confirms it, and whether the provider
@@ -104,6 +106,8 @@ type Config struct {
 
 	ServiceRefused RefusalRecorder // nil: such refusals leave no record
 	LostTunnels    LostTunnelsFunc // nil: they stay until their pause_timeout
+	// TunnelEnd returns the value of api.TunnelEnd.Why. It may be nil.
+	TunnelEnd func(context.Context, session.Identity, api.TunnelEndRequest) *api.Error
 
 	// Cluster knows the other nodes. Nil: there are only the Services and Providers of this one.
 	Cluster Cluster

@@ -28,6 +28,7 @@ var ours = map[string][]string{
 	"cmd/curfew": {
 		"agent", "cmd/client", "cmd/top", "agent/audit/trail", "agent/terminator", "agent/rundir", // what the commands call
 		"agent/session", "agent/api", "agent/config", "agent/control", "agent/authz", "agent/jose", "cmd/text", // and what those calls speak of
+		"internal/endtext",
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
@@ -41,6 +42,7 @@ var ours = map[string][]string{
 	"cmd/top": {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing",
 		"cmd/internal/proclist", "cmd/internal/nodehealth"},
 	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
+		"internal/endtext",
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
 		"cmd/text", "internal/listing", "internal/filler", "cmd/internal/portrefusal", "cmd/internal/addresses"},
 	"cmd/internal/portrefusal": {"internal/sshrefusal"},
@@ -101,8 +103,10 @@ var ours = map[string][]string{
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate", "internal/upstreamcert",
 		"agent/internal/health", "agent/internal/doctor", "agent/internal/drill", "agent/internal/roster",
 		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
-		"agent/internal/losttunnels",
+		"agent/internal/losttunnels", "agent/internal/tunnelends",
 	},
+	"agent/internal/tunnelends":  {"agent/api", "agent/session", "internal/endtext"},
+	"internal/endtext":           {"agent/api", "agent/session"},
 	"agent/internal/losttunnels": {"agent/api", "agent/session"},
 	"agent/internal/health": { // it reads the state of these parts
 		"agent/api", "agent/audit", "agent/cluster", "agent/config", "agent/identity", "agent/identity/saml",
@@ -138,8 +142,9 @@ var ours = map[string][]string{
 
 	"agent/audit": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
 	"agent/authz": {"agent/api", "internal/authority", "agent/session", "agent/authz/opa", "internal/dialout",
+		"internal/endtext",
 		"internal/listing"},
-	"agent/authz/opa":          {"agent/session", "agent/jose"},
+	"agent/authz/opa":          {"internal/endtext", "agent/session", "agent/jose"},
 	"agent/internal/quorum":    {},
 	"agent/internal/roster":    {},
 	"internal/nodelabel":       {},
@@ -168,6 +173,7 @@ var ours = map[string][]string{
 	"agent/internal/handover": {"internal/statements", "agent/session", "agent/api", "agent/authz", "agent/terminator", "bpf", "proxy"},
 
 	"agent/identity": { // it uses all that it takes to create a session, and to end it
+		"internal/endtext",
 		"agent/session", "agent/api", "agent/jose", "agent/page", "agent/quota", "agent/internal/order",
 		"agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/registry", "agent/identity/tokenstore",
 		"agent/identity/internal/navigate", "agent/identity/internal/bar", "agent/identity/internal/cookie", "internal/listing",
@@ -200,7 +206,7 @@ var ours = map[string][]string{
 	},
 
 	"bpf": {"agent/session", "internal/bpffs", "internal/fuse"},
-	"proxy": {"internal/statements",
+	"proxy": {"internal/statements", "internal/endtext",
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout", "internal/upstreamcert",
 		"internal/filler",
