@@ -161,6 +161,10 @@ func (c *cancellation) run(ctx context.Context, s wire.Server) (int, error) {
 
 func (c *cancellation) stop(ctx context.Context, s wire.Server) (int, error) {
 	switch b := c.backend; {
+	case b.Pooled && !c.lost && c.incomplete:
+		// After a cancel, PgBouncer would give the backend to its next client with half a message in it. The reset
+		// makes it close that backend.
+		return 1, nil
 	case !hasLogin(b):
 		err := c.request(ctx, s, maxCancelRounds)
 		if err == errNotShown || err == wire.ErrLost {
