@@ -99,7 +99,7 @@ func (c *conn) Cancel(done func(session.Statements)) int {
 // Listens is for statements.Listens.
 func (c *conn) Listens() bool {
 	x := c.prepareCancel()
-	return x != nil && x.listens && !isClosed(x.server.heard)
+	return x != nil && x.listens && x.server.isHeld()
 }
 
 // cancelAtEnd begins to cancel the running statements, and reports whether there are any. Call it before the
@@ -160,7 +160,7 @@ func (r *relay) startCancel(cancel wire.Cancel) {
 		tried: make(chan struct{}), done: make(chan struct{})}
 	r.cancellation.cancelWork = x
 	if list := r.proxy.cfg.Statements; list != nil {
-		x.listens = r.talk.awaitable() && !x.server.Unsent() // the server would wait for the rest
+		x.listens = r.talk.awaitable(false) && !x.server.Unsent() // the server would wait for the rest
 		list.Begin(r.runningEntry(errSlowCancel))
 	}
 
@@ -202,7 +202,7 @@ func (r *relay) firstCancel(ctx, patient context.Context, cancel wire.Cancel) (c
 	if x.server.Ended(timeout) {
 		return 0, nil
 	}
-	if x.listens && x.server.hangUp() && x.server.Ended(echoTime) {
+	if x.listens && r.talk.awaitable(true) && x.server.hangUp() && x.server.Ended(echoTime) {
 		return 0, nil
 	}
 

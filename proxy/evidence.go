@@ -33,12 +33,12 @@ func (v *conversation) closedByUpstream() bool {
 }
 
 // awaitable is wire.Traceable.Awaitable.
-func (v *conversation) awaitable() bool {
+func (v *conversation) awaitable(cancelFailed bool) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
 	t, traceable := v.tracker.(wire.Traceable)
-	return traceable && t.Awaitable()
+	return traceable && t.Awaitable(cancelFailed)
 }
 
 // closeLocked notes the end of the server's stream.

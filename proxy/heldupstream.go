@@ -36,9 +36,9 @@ type heldUpstream struct {
 }
 
 const (
-	// maxOverheard is how much of an answer is kept until listen begins. It is more than the buffers of both ends hold.
+	// maxOverheard is how much of an answer is read in any case. It is more than the buffers of both ends hold.
 	maxOverheard = 64 << 20
-	// maxDiscarded is how much listen reads. Without a login, only its end shows that an interrupted dump is over.
+	// maxDiscarded is the most that is read. Without a login, only its end shows that an interrupted dump is over.
 	maxDiscarded = 4 << 30
 )
 
@@ -60,6 +60,11 @@ func (h *heldUpstream) use(f func(fd int)) {
 	if h.fd >= 0 {
 		f(h.fd)
 	}
+}
+
+func (h *heldUpstream) isHeld() (held bool) {
+	h.use(func(int) { held = true })
+	return held
 }
 
 // listen reads until the server has shown the end of the statements, or cannot any more. Call it once, when the relay no
@@ -96,6 +101,13 @@ func (h *heldUpstream) listen() {
 		_ = talk.filter(upstreamEnd, c) // it only keeps the bytes
 		c.free()
 		h.over, _ = talk.overhear()
+
+		if total > maxOverheard && !talk.awaitable(true) {
+			return
+		}
+		if isClosed(h.relay.cancellation.done) && !h.relay.isWorthListening() {
+			return
+		}
 	}
 }
 

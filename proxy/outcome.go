@@ -57,9 +57,10 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 
 	if _, err := x.outcome(); mayRun(err) {
 		r.listOutcome(0, err)
-		if !r.awaitServer(patient) && x.listens && listening.Err() == nil {
+		if !r.awaitServer(patient) && r.isWorthListening() && listening.Err() == nil {
 			x.report(0, err)
 			r.awaitServer(listening)
+			x.server.Disconnect()
 			x.awaitCancel() // only the cancel knows whether it was the cause of an answer
 		}
 	}
@@ -80,6 +81,10 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 		<-x.tried
 		r.listOutcome(x.outcome())
 	}
+}
+
+func (r *relay) isWorthListening() bool {
+	return r.cancellation.listens && r.talk.awaitable(isClosed(r.cancellation.tried))
 }
 
 func (x *cancelWork) awaitCancel() {

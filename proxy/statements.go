@@ -140,7 +140,7 @@ func (u formerUpstream) CancelAs(context.Context) (*wire.Account, error) {
 	if password == "" {
 		return nil, errors.New("cancel_as is disabled, because its password_file cannot be used: see curfew status")
 	}
-	return &wire.Account{Name: user, Password: password}, nil
+	return &wire.Account{Name: user, Password: password, AllowsMD5: true}, nil
 }
 
 // killAccount returns the account of the last reload, because a connection can be older than the password.

@@ -77,7 +77,7 @@ var problemRules = []problemRule{
 	{ProblemStatementsUnknown, warns, "database statements from before a power cut or a crash are unknown on ",
 		"look for the user's statements at the databases: see docs/guides/stolen-laptop.md"},
 	{ProblemStatementNotVisible, warns, "", "such a statement is over, unless a balancer or a pooler is in front of " +
-		"the server; with cancel_as, the agent can check: see docs/guides/databases.md"},
+		"the server: see docs/guides/databases.md"},
 	{ProblemProcessesUnseen, warns, "processes may still run on stopped or silent nodes: ",
 		"a node ends them when it is back; to end them now, repeat the kill on that host with --local"},
 	{ProblemNoPassword, warns, "too old to ask for a new authentication: ",

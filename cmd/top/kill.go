@@ -65,18 +65,24 @@ func (k killed) verdict() string {
 	r := k.result
 	verdict := r.Judged(api.KillRequest{})
 	destroyed := r.Totals().Destroyed
+
+	var warnings string
+	if len(verdict.Problems) > 0 {
+		warnings = "; WARNING: " + verdict.String()
+	}
+
 	switch {
 	case k.err != nil:
 		return fmt.Sprintf("%s: not ended: %v", k.who, k.err)
 	case verdict.Failed():
 		return k.who + ": ended, but " + alarms(verdict)
-	case len(verdict.Problems) > 0:
-		return fmt.Sprintf("%s: ended; WARNING: %s", k.who, verdict)
 	case len(r.Created) > 0:
 		return fmt.Sprintf("%s: ended, but has created %s; first: curfew kill %s", k.who,
-			text.Count(len(r.Created), "live session"), r.Created[0].ID.Short())
+			text.Count(len(r.Created), "live session"), r.Created[0].ID.Short()) + warnings
 	case len(r.ComeBack) > 0:
-		return fmt.Sprintf("%s: ended, but CAN COME BACK without a password; see: curfew lock --help", k.who)
+		return fmt.Sprintf("%s: ended, but CAN COME BACK without a password; see: curfew lock --help", k.who) + warnings
+	case warnings != "":
+		return k.who + ": ended" + warnings
 	case r.Lock != nil:
 		return fmt.Sprintf("%s: locked out, %s destroyed, none is left", k.who, text.Count(destroyed, "connection"))
 	default:

@@ -50,7 +50,7 @@ func (r *round) judgeAlarm() {
 	for _, j := range r.jobs {
 		switch {
 		case j.laptop.subject != subject || j.blocked == nil || j.service.hasLogin():
-		case j.lost:
+		case j.lost, j.resets:
 			r.counts[fmt.Sprint("alarm left after a lost connection without a login: ", kill() != nil)]++
 			return
 		case !j.service.isDirect():

@@ -42,6 +42,7 @@ type work struct {
 	blocked  []string // waits at the gate
 	after    []string // is sent when the gate is open
 	stubborn bool     // one cancel request of PostgreSQL does not end it
+	resets   bool     // without a login, an order resets its connection, because that can stop it
 	transfer bool     // it does not wait at the gate: its client dies in the middle of the data
 }
 
@@ -116,9 +117,9 @@ var mariadb = &dialect{
 		openTransaction,
 		{name: "insert", blocked: []string{mariadbInsert}},
 		{name: "insert and commit", before: []string{"BEGIN"}, blocked: []string{mariadbInsert + "; COMMIT"}},
-		{name: "procedure", blocked: []string{"CALL arrive('LABEL')"}},
+		{name: "procedure", resets: true, blocked: []string{"CALL arrive('LABEL')"}},
 		{name: "trigger", blocked: []string{"INSERT INTO inbox VALUES ('LABEL')"}},
-		{name: "block", blocked: []string{
+		{name: "block", resets: true, blocked: []string{
 			"BEGIN NOT ATOMIC DECLARE EXIT HANDLER FOR SQLEXCEPTION " + mariadbInsert + "; " + mariadbInsert + "; END"}},
 		{name: "dump", transfer: true, blocked: []string{"SELECT repeat('x', 10000) FROM seq_1_to_10000"}},
 		{name: "restore", transfer: true, blocked: []string{insertNow + strings.Repeat(", ('row')", transferLimit)}},

@@ -74,12 +74,6 @@ func (t *tracker) Backend() (wire.Backend, bool) { return t.backend, true }
 // EndsWithStream implements wire.Traceable. An answer is due for each statement.
 func (t *tracker) EndsWithStream() bool { return false }
 
-// Awaitable implements wire.Traceable. The statements within one query go on after a reset, too.
-func (t *tracker) Awaitable() bool {
-	uploadIsComplete := t.response.hasUpload && !t.response.upload // its rest can wait in a connector
-	return !t.lost && t.count == 1 && !uploadIsComplete
-}
-
 // cancel returns the function that stops the n statements of the connection.
 func (t *tracker) cancel(n int) wire.Cancel {
 	b := t.backend

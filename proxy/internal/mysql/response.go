@@ -84,6 +84,7 @@ type response struct {
 	outParams    bool   // the rows are the OUT parameters of a procedure
 	upload       bool   // the client sends a file
 	hasUpload    bool   // or has sent one
+	hasRows      bool   // a result set has begun
 	left         uint64 // packets of definitions to come
 	statement    uint32 // the ID of the last prepared statement
 }
@@ -91,6 +92,7 @@ type response struct {
 func (r *response) begin(c command) {
 	r.expects, r.cursor, r.outParams = responseTo(c.code), c.cursor, false
 	r.hasUpload = false
+	r.hasRows = false
 }
 
 // packet takes the start of the next packet, whose body has size bytes.
@@ -121,6 +123,7 @@ func (r *response) packet(start []byte, size int) {
 	default:
 		r.expects = columns
 	}
+	r.hasRows = r.hasRows || r.expects == rows
 }
 
 // end takes an OK or EOF packet behind its first byte.

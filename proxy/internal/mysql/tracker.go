@@ -24,6 +24,7 @@ type command struct {
 	use    wire.Use
 	next   sequence // of the next packet of its response
 	cursor bool     // it asks for a cursor
+	kind   queryKind
 }
 
 // tracker implements wire.Tracker.
@@ -195,7 +196,7 @@ func (t *tracker) push(body []byte, use wire.Use) {
 	if use == wire.Work {
 		t.working++
 	}
-	t.queue[(t.head+t.count)%maxPipeline] = command{code, use, 1, asksForCursor(body)}
+	t.queue[(t.head+t.count)%maxPipeline] = command{code, use, 1, asksForCursor(body), t.kindOf(body)}
 	if t.count++; t.count == 1 {
 		t.response.begin(t.queue[t.head])
 	}

@@ -62,6 +62,23 @@ func TestAnIncompleteStatementNeedsNoLogin(t *testing.T) {
 	}
 }
 
+func TestAResetIsPreferredWhereItStopsAWrite(t *testing.T) {
+	for sql, want := range map[string][2]bool{ // before and during the rows
+		"/* report */ SELECT * FROM t": {true, true},
+		"DELETE FROM t RETURNING *":    {true, false},
+		"call batch()":                 {false, false},
+	} {
+		tracker := trackerWith(0)
+		tracker.FromClient([]byte(packets(0, "\x03"+sql)))
+		before := tracker.Awaitable(true)
+		tracker.FromServer([]byte(packets(1, "\x01", column, eof)))
+
+		if got := [2]bool{before, tracker.Awaitable(true)}; got != want || !tracker.Awaitable(false) {
+			t.Errorf("%s: %v", sql, got)
+		}
+	}
+}
+
 func withEOF() wire.Tracker    { return trackerWith(0) }
 func withoutEOF() wire.Tracker { return trackerWith(clientDeprecateEOF | clientQueryAttributes) }
 

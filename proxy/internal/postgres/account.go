@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"crypto/md5"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
@@ -183,6 +184,10 @@ func (l *login) answerAs(a *wire.Account, request []byte) error {
 		return send(l.server, &pgproto3.PasswordMessage{Password: a.Password})
 	case method == pgproto3.AuthTypeCleartextPassword:
 		return a.Refused("it asks for the password in clear text, which needs upstream_tls")
+	case method == pgproto3.AuthTypeMD5Password && a.AllowsMD5:
+		salted := fmt.Appendf(nil, "%x%s", md5.Sum([]byte(a.Password+a.Name)), request[headerSize+4:])
+		l.server.Discard(len(request))
+		return send(l.server, &pgproto3.PasswordMessage{Password: fmt.Sprintf("md5%x", md5.Sum(salted))})
 	case method == pgproto3.AuthTypeMD5Password:
 		return a.Refused("it asks for MD5, and needs a password that is stored for SCRAM")
 	default:

@@ -119,7 +119,10 @@ func (t *tracker) EndsWithStream() bool {
 }
 
 // Awaitable implements wire.Traceable.
-func (t *tracker) Awaitable() bool { return !t.lost }
+func (t *tracker) Awaitable(cancelFailed bool) bool {
+	sendsNotices := t.header[0] == 'N'
+	return !t.lost && !(cancelFailed && sendsNotices)
+}
 
 func hasLogin(b wire.Backend) bool { return b.Login || b.User != "" }
 
@@ -129,6 +132,14 @@ func withoutLogin(b wire.Backend, err error) error {
 		return fmt.Errorf("%w, and behind a pooler only a login can show that: add cancel_as to the service", err)
 	}
 	return fmt.Errorf("%w, and %w", err, wire.ErrNoLogin)
+}
+
+// afterRefusal is withoutLogin for a database that does not let cancel_as in. Other errors stay as they are.
+func afterRefusal(b wire.Backend, err error) error {
+	if _, refused := errors.AsType[loginRefusal](err); refused && !b.Login {
+		return withoutLogin(b, err)
+	}
+	return err
 }
 
 // cancellation has the state of a connection at its end.
@@ -200,10 +211,15 @@ func (c *cancellation) endOrRequest(ctx context.Context, s wire.Server) (int, er
 	case <-time.After(loginPatience):
 	}
 
-	if c.request(ctx, s, maxCancelRounds) == nil {
+	requested := c.request(ctx, s, maxCancelRounds)
+	if requested == nil {
 		return 1, nil
 	}
+
 	<-done
+	if requested == errNotShown {
+		err = afterRefusal(c.backend, err)
+	}
 	return stopped, err
 }
 
@@ -249,7 +265,9 @@ func Stop(ctx context.Context, s wire.Server, b wire.Backend) (cancelled int, er
 	}
 
 	if cancelled, err = endBackend(ctx, s, b); err != nil && !b.Pooled {
-		_ = sendCancel(ctx, s, b) // it may make room for the next login
+		if sendCancel(ctx, s, b) == nil { // it may make room for the next login
+			err = afterRefusal(b, err)
+		}
 	}
 	return cancelled, err
 }

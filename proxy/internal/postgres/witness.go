@@ -40,6 +40,11 @@ var (
 	errNoCancelAs = errors.New("the service no longer has cancel_as")
 )
 
+// loginRefusal is the error of a login that the server's settings do not allow.
+type loginRefusal struct{ error }
+
+func (r loginRefusal) Unwrap() error { return r.error }
+
 // witness is a login of the proxy's own, as the account of a backend or as cancel_as.
 type witness struct {
 	server      wire.Conn
@@ -84,7 +89,7 @@ func endBackendAs(ctx context.Context, account func(context.Context) (*wire.Acco
 		defer w.close() // not sooner: a balancer that counts connections then chooses another server
 
 		if err := w.logIn(a); err != nil {
-			return 0, fmt.Errorf("log in as %s: %w", a.Name, err)
+			return 0, err
 		}
 		if b.Pooled {
 			return w.end()
@@ -113,14 +118,22 @@ func (w *witness) logIn(a *wire.Account) error {
 
 	m := startupFields{pgproto3.ProtocolVersion30, map[string]string{"database": w.backend.Database}}
 	err := logInAs(a, m, w.server, w.backend.TLS, io.Discard)
-	if _, refused := errors.AsType[*wire.AccountError](err); refused && a.Password != "" {
-		return fmt.Errorf("%w: %w", wire.ErrPassword, err)
+	if refused, ok := errors.AsType[*wire.AccountError](err); ok {
+		// Without a fitting rule, no password was sent, and other databases may still take it.
+		lacksRule := strings.Contains(refused.Message, "pg_hba.conf") || strings.Contains(refused.Message, "it asks for")
+		if a.Password != "" && !lacksRule {
+			err = fmt.Errorf("%w: %w", wire.ErrPassword, err)
+		}
+		return loginRefusal{err}
 	}
 	if err != nil {
 		return err
 	}
 
 	login, err := readReply(w.server, true)
+	if login.failure.Code == "42501" { // insufficient_privilege: no CONNECT
+		return loginRefusal{a.Refused(login.failure.Message)}
+	}
 	return cmp.Or(err, login.err)
 }
 

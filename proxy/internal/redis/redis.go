@@ -84,7 +84,7 @@ func (t *tracker) Backend() (wire.Backend, bool) { return wire.Backend{TLS: t.se
 func (t *tracker) EndsWithStream() bool { return t.opaque || t.lastScript <= t.answered }
 
 // Awaitable implements wire.Traceable. Stop needs no login, so the connection is not needed.
-func (t *tracker) Awaitable() bool { return false }
+func (t *tracker) Awaitable(bool) bool { return false }
 
 // Stop waits for the end of the commands of a connection that has gone. The server runs one command at a time, so its
 // answer to another client shows that.

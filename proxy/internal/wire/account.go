@@ -16,6 +16,8 @@ type Account struct {
 	Certificate *tls.Certificate
 	// PresentPassword returns the password for a later login, because it can be renewed. It is nil with a certificate.
 	PresentPassword func() string
+	// AllowsMD5 is for cancel_as, which must log in as the site's people do. MD5 is the default of PgBouncer.
+	AllowsMD5 bool
 }
 
 // ErrDistrust is wrapped by the errors of a Conn whose server has refused the certificate of an Account.

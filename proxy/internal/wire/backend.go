@@ -43,9 +43,10 @@ type Traceable interface {
 	// EndsWithStream reports whether an end of the server's stream now shows that no statement runs. Poolers and
 	// balancers close connections whose statements go on, so it shows nothing while an answer is due.
 	EndsWithStream() bool
-	// Awaitable reports whether to keep the connection for the server's answer when a cancel has failed. Otherwise it
-	// is reset, which can drop requests that the server has not begun.
-	Awaitable() bool
+	// Awaitable reports whether to keep the connection for the server's answer. Otherwise it is reset, because to stop a
+	// statement counts more than to see its end. A reset drops requests that the server has not begun, and fails a
+	// statement that sends something before it commits. The latter matters only when the cancel has failed.
+	Awaitable(cancelFailed bool) bool
 }
 
 var (

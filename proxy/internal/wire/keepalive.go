@@ -24,6 +24,12 @@ func IsKeepAlive(sql []byte) bool {
 	return len(sql) == 0
 }
 
+// BeginsWith reports whether SQL text begins with a keyword, in any case.
+func BeginsWith(sql []byte, keyword string) bool {
+	sql = skipComments(sql)
+	return len(sql) >= len(keyword) && bytes.EqualFold(sql[:len(keyword)], []byte(keyword))
+}
+
 // skipComments removes blanks and comments from the start of sql. MySQL executes /*! and /*M! comments, so they stay.
 func skipComments(sql []byte) []byte {
 	begins := func(prefix string) bool { return bytes.HasPrefix(sql, []byte(prefix)) }
