@@ -175,7 +175,7 @@ func (t *Table) NumberOf(id ID) (number uint64, ends Instant, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.byID[id]; e != nil && e.ended == nil {
-		return e.number, Earliest(e.endsAt(t.grace), t.suspendsAtLocked(e)), true
+		return e.number, Earliest(e.endsAt(t.grace), t.steppedUntilLocked(e)), true
 	}
 	return 0, 0, false
 }

@@ -13,17 +13,8 @@ type ClockSteps struct {
 	Booted time.Time // when the boot clock read zero, by the present wall clock
 	Last   Instant   // of the last step
 
-	// Since returns the sum of the steps since an instant. AloneSince leaves out those after which a member has
-	// answered: the members know when a session was active.
-	Since, AloneSince func(Instant) time.Duration
-}
-
-// idleSince returns how much older the steps make an activity. It works for nil.
-func (c *ClockSteps) idleSince(at Instant) time.Duration {
-	if c == nil {
-		return 0
-	}
-	return max(c.AloneSince(at), 0)
+	// Since returns the sum of the steps since an instant.
+	Since func(Instant) time.Duration
 }
 
 // clockStepError is ErrSuspended with another cause.
@@ -38,20 +29,12 @@ var errClockStep = Refuse(ReasonClockStep, clockStepError{})
 func (t *Table) SetClockSteps(steps *ClockSteps) {
 	t.mu.Lock()
 	unchanged := steps == nil && t.steps == nil
-	t.mu.Unlock()
-	if unchanged {
-		return
-	}
-
-	activity := t.readActivity() // first, or a busy session would be refused for a moment
-	t.mu.Lock()
-	for e, at := range activity {
-		e.touch(at)
-	}
 	t.steps = steps
 	t.mu.Unlock()
 
-	t.reviewAll(func(*entry, Instant) {})
+	if !unchanged {
+		t.reviewAll(func(*entry, Instant) {})
+	}
 }
 
 // SuspendedByClock returns the number of sessions that are suspended because of ClockSteps.
@@ -61,13 +44,8 @@ func (t *Table) SuspendedByClock() int {
 	return len(t.steppedOver)
 }
 
-// suspendsAtLocked returns when a session times out if the steps were pauses. Like the next two functions, it returns
-// zero if they change nothing.
-func (t *Table) suspendsAtLocked(e *entry) Instant {
-	return Earliest(t.steppedUntilLocked(e), t.steppedIdleUntilLocked(e))
-}
-
-// steppedUntilLocked is never before the end that was announced.
+// steppedUntilLocked returns when a session ends if the steps were pauses, or zero if they change nothing. That is
+// never before the announced end, so a pause that is already counted does not count again.
 func (t *Table) steppedUntilLocked(e *entry) Instant {
 	if t.steps == nil {
 		return 0
@@ -81,21 +59,13 @@ func (t *Table) steppedUntilLocked(e *entry) Instant {
 	return until
 }
 
-func (t *Table) steppedIdleUntilLocked(e *entry) Instant {
-	by := t.steps.idleSince(e.lastActive)
-	if by < closeEnough || e.idle == 0 {
-		return 0
-	}
-	return max(e.idleUntil(0).Add(-by), 1)
-}
-
 // steppedLocked returns the sum of the steps in the life of a session.
 func (t *Table) steppedLocked(e *entry) time.Duration {
 	return t.steps.Since(e.until - Instant(e.ends-e.born))
 }
 
 func (t *Table) isSteppedOverLocked(e *entry, now Instant) bool {
-	at := t.suspendsAtLocked(e)
+	at := t.steppedUntilLocked(e)
 	return at != 0 && now >= at
 }
 

@@ -97,7 +97,6 @@ func (t *Table) sessionLocked(e *entry) Session {
 	}
 	if t.steps != nil && e.ended == nil {
 		s.steppedUntil = t.steppedUntilLocked(e)
-		s.IdleUntil = Earliest(s.IdleUntil, t.steppedIdleUntilLocked(e))
 	}
 	if e.identity != nil {
 		s.Identity = e.identity.Identity

@@ -57,11 +57,9 @@ func (t *Table) skipEarlierPauses(s *Session, now Instant) {
 	}
 }
 
-// Missed returns the time that this host's clock has missed since a reading, or may have missed by ClockSteps.
+// Missed returns the time that this host's clock has missed since a reading. ClockSteps do not count.
 func (t *Table) Missed(reading Instant) time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return reading.Sub(t.aged(reading)) + t.steps.idleSince(reading)
+	return reading.Sub(t.aged(reading))
 }
 
 // CountPauses converts the times of all sessions again, after the Timebase has learned of pauses. Missed returns the

@@ -10,7 +10,7 @@ import "time"
 //   - at the start of the last quarter of its idle timeout, to read the activity of its connections or to report activity to other nodes;
 //   - when half of the remaining time has passed, if its deadline is a reading of another node's clock.
 func (t *Table) nextCheckLocked(e *entry, now Instant) Instant {
-	next := Earliest(e.endsAt(t.grace), t.suspendsAtLocked(e))
+	next := Earliest(e.endsAt(t.grace), t.steppedUntilLocked(e))
 	if e.idle != 0 && (len(e.conns) > 0 || e.active && t.cfg.OnChange != nil) {
 		if quarter := t.quarterLocked(e); now < quarter {
 			next = Earliest(next, quarter)
@@ -30,7 +30,7 @@ func (t *Table) quarterLocked(e *entry) Instant {
 			last = min(last, at)
 		}
 	}
-	return last.Add(e.idle - e.idle/4 - t.steps.idleSince(last))
+	return last.Add(e.idle - e.idle/4)
 }
 
 // publishLocked reports activity to other nodes if they would soon take the session for idle. The caller must call

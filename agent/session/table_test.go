@@ -351,7 +351,7 @@ func TestWallClockStepsMoveNoEnd(t *testing.T) {
 			s := h.create(t, 1, time.Minute, 0)
 			h.clock.offset = step
 			since := func(Instant) time.Duration { return step }
-			h.SetClockSteps(&ClockSteps{Booted: h.clock.Wall().Add(-time.Hour), Since: since, AloneSince: since})
+			h.SetClockSteps(&ClockSteps{Booted: h.clock.Wall().Add(-time.Hour), Since: since})
 			time.Sleep(time.Minute - 1)
 			synctest.Wait()
 			if _, err := h.ByKey(s.Key); !NotEnded(err) || errors.Is(err, ErrSuspended) != (step > 0) {

@@ -27,8 +27,7 @@ type stepState string
 const (
 	stepNew     stepState = "new"     // members may still answer
 	stepRefuted stepState = "refuted" // a member has seen no pause
-	stepAlone   stepState = "alone"   // no member has answered since
-	stepOpen    stepState = "open"    // those that answer have rebooted, or may have been paused with this host
+	stepOpen    stepState = "open"    // no member answers, or only those that have rebooted or share the step
 )
 
 // readWallBase returns the wall clock minus the boot clock. Only a step changes that: a time service slews both.
@@ -82,13 +81,12 @@ func (l *Ledger) judgeStepsLocked() {
 }
 
 func (l *Ledger) stateOfLocked(s step, now session.Instant) stepState {
-	var answered, shared bool
+	var shared bool
 	for _, w := range l.witnesses {
 		if w.Last.Sent <= s.At {
 			continue
 		}
 
-		answered = true
 		sawPause := w.Gain.Length > 0 && w.Gain.To >= s.At.Add(-patience)
 		if slices.ContainsFunc(w.WallSteps, s.resembles) {
 			shared = true
@@ -97,13 +95,11 @@ func (l *Ledger) stateOfLocked(s step, now session.Instant) stepState {
 		}
 	}
 
-	switch {
-	case len(l.witnesses) > 0 && now.Sub(s.At) < patience, s.State == stepRefuted && !shared:
+	awaitsAnswers := len(l.witnesses) > 0 && now.Sub(s.At) < patience
+	if awaitsAnswers || (s.State == stepRefuted && !shared) {
 		return s.State
-	case answered:
-		return stepOpen
 	}
-	return stepAlone
+	return stepOpen
 }
 
 // resembles reports whether a step of another host's wall clock can have the same cause.
@@ -111,10 +107,10 @@ func (s step) resembles(other Pause) bool {
 	return (s.Length-other.Length).Abs() <= sameLength && s.At.Sub(other.At).Abs() <= correctedWithin
 }
 
-// stepsLocked returns the steps that are in one of some states.
-func (l *Ledger) stepsLocked(states ...stepState) (list List) {
+// openStepsLocked returns the steps that count.
+func (l *Ledger) openStepsLocked() (list List) {
 	for _, s := range l.steps {
-		if slices.Contains(states, s.State) {
+		if s.State == stepOpen {
 			list = append(list, s.Pause)
 		}
 	}

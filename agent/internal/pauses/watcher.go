@@ -87,11 +87,10 @@ func (w *Watcher) apply() bool {
 
 	l.mu.RLock()
 	changed := w.version != l.version
-	counting := l.stepsLocked(stepAlone, stepOpen)
-	alone := l.stepsLocked(stepAlone)
+	counting := l.openStepsLocked()
 	booted := time.Unix(0, int64(l.wallBase))
 	w.version = l.version
-	w.missed = l.own.Total() + alone.Total()
+	w.missed = l.own.Total()
 	l.mu.RUnlock()
 
 	if !changed {
@@ -100,8 +99,7 @@ func (w *Watcher) apply() bool {
 
 	var steps *session.ClockSteps
 	if counting != nil {
-		steps = &session.ClockSteps{Booted: booted, Last: counting[len(counting)-1].At, Since: counting.Since,
-			AloneSince: alone.Since}
+		steps = &session.ClockSteps{Booted: booted, Last: counting[len(counting)-1].At, Since: counting.Since}
 	}
 	w.cfg.Table.SetClockSteps(steps)
 	return true

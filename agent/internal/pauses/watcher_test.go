@@ -61,7 +61,7 @@ func (h *host) step(by time.Duration) {
 }
 
 // signIn creates a session of an hour, with a connection.
-func (h *host) signIn(name string, idle time.Duration) (session.Session, *session.Connection) {
+func (h *host) signIn(name string, idle time.Duration) session.Session {
 	s := session.Session{IdleTimeout: idle, Facts: session.Facts{Method: session.MethodBrowser},
 		Identity: session.Identity{Issuer: "https://idp", Subject: name}}
 	copy(s.Key[:], name)
@@ -74,7 +74,7 @@ func (h *host) signIn(name string, idle time.Duration) (session.Session, *sessio
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	return s, c
+	return s
 }
 
 // want checks why a session is refused, and that its user then needs a password that she can give now.
@@ -95,9 +95,9 @@ func (h *host) want(s session.Session, want session.Reason) {
 
 func TestStepSuspendsFromTheAnnouncedEnd(t *testing.T) {
 	onHost(t, func(t *testing.T, h *host) {
-		old, _ := h.signIn("old", 0)
+		old := h.signIn("old", 0)
 		h.step(40 * time.Minute)
-		later, _ := h.signIn("later", 0)
+		later := h.signIn("later", 0)
 
 		left := old.Deadline.Sub(h.Wall())
 		if s, _ := h.ByID(old.ID); s.EndsAt() != h.Boot().Add(left) {
@@ -124,7 +124,7 @@ func TestStepSuspendsFromTheAnnouncedEnd(t *testing.T) {
 func TestSessionReturnsWithTheClock(t *testing.T) {
 	for _, first := range []time.Duration{48 * time.Hour, -48 * time.Hour} {
 		onHost(t, func(t *testing.T, h *host) {
-			s, _ := h.signIn("alice", 10*time.Minute)
+			s := h.signIn("alice", 10*time.Minute)
 			h.step(first)
 			h.step(-first)
 			h.want(s, admitted)
@@ -138,27 +138,25 @@ func TestSessionReturnsWithTheClock(t *testing.T) {
 	}
 }
 
-func TestStepCountsAsIdleTime(t *testing.T) {
+func TestStepIsNoIdleTime(t *testing.T) {
 	onHost(t, func(t *testing.T, h *host) {
-		idle, _ := h.signIn("idle", 10*time.Minute)
-		busy, c := h.signIn("busy", 10*time.Minute)
-		time.Sleep(6 * time.Minute)
-		c.Activity.NoteUse() // the table has not read that yet
+		began := h.Boot()
+		s := h.signIn("alice", 10*time.Minute)
 
-		h.step(5 * time.Minute)
-		h.Touch(idle.ID, h.Boot())
-		h.want(idle, session.ReasonClockStep)
-		for range 5 {
-			time.Sleep(4 * time.Minute)
-			h.want(busy, admitted)
-			c.Activity.NoteUse()
+		h.step(30 * time.Minute)
+		h.want(s, admitted)
+		if h.cut.Load() != 0 || h.Missed(began) != 0 {
+			t.Errorf("%d cut, and the limits of services lose %v", h.cut.Load(), h.Missed(began))
 		}
+
+		time.Sleep(10 * time.Minute)
+		h.want(s, session.ReasonIdle)
 	})
 }
 
 func TestEndingASuspendedSessionSavesNoPassword(t *testing.T) {
 	onHost(t, func(t *testing.T, h *host) {
-		s, _ := h.signIn("alice", 0)
+		s := h.signIn("alice", 0)
 		h.step(2 * time.Hour)
 		if _, err := h.End(s.ID, session.End{Reason: session.ReasonSuperseded}); err != nil {
 			t.Fatal(err)
