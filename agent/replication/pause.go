@@ -25,7 +25,8 @@ func (e *Engine) countPauses() {
 
 	var missed func(session.Instant) time.Duration
 	if paused {
-		e.cfg.Log.Warn("this host was paused: deadlines move up", "by", verdict.Pauses.Total().Round(time.Millisecond))
+		by := verdict.Pauses.Total().Round(time.Millisecond)
+		e.cfg.Log.Warn("this host was paused: deadlines move up", "by", by.String())
 		e.missNews() // first, or sessions that were busy elsewhere would end as idle
 		e.cfg.Timebase.count(verdict)
 		defer ledger.Counted()

@@ -82,7 +82,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 func (w *Watcher) apply() bool {
 	l := w.cfg.Ledger
 	if by := l.checkWall(); by != 0 {
-		w.cfg.Log.Warn("the wall clock has stepped", "by", by.Round(time.Millisecond))
+		w.cfg.Log.Warn("the wall clock has stepped", "by", by.Round(time.Millisecond).String())
 	}
 
 	l.mu.RLock()
