@@ -243,6 +243,50 @@ func TestHostsArePausedTogether(t *testing.T) {
 	}
 }
 
+// Only the difference has a witness, and the two steps have different lengths.
+func TestHostsResumeOneAfterTheOther(t *testing.T) {
+	const apart = 6 * time.Second
+
+	for _, correctedAfter := range []time.Duration{0, noticed} {
+		withPauses(t, correctedAfter.String(), 2, func(t *testing.T, s *sim, first *simNode) {
+			before := s.signIn(1, s.names...)
+
+			last := s.nodes["n1"]
+			s.setDeaf(last.name, true)
+			time.Sleep(100 * time.Millisecond) // for the messages under way
+			stopped := time.Now()
+			last.clock.pause(func() {
+				s.pause(first.name)
+				first.clock.step(pauseLength)
+				time.Sleep(apart)
+			})
+			missed := time.Since(stopped)
+			s.setDeaf(last.name, false)
+
+			time.Sleep(correctedAfter)
+			last.clock.step(missed)
+			time.Sleep(noticed)
+			after := s.signIn(10, s.names...)
+
+			before(session.ReasonClockStep)
+			after(session.ReasonAbsolute)
+		})
+	}
+}
+
+func TestUndoneStepOfAMemberConfirmsNothing(t *testing.T) {
+	withPauses(t, "one", 2, func(t *testing.T, s *sim, n *simNode) {
+		before := s.signIn(1, s.names...)
+		for _, by := range []time.Duration{time.Hour, -time.Hour} {
+			s.nodes["n1"].clock.step(by)
+			time.Sleep(noticed)
+		}
+
+		n.clock.step(time.Hour)
+		before(session.ReasonAbsolute)
+	})
+}
+
 func TestOneWrongBootClockMovesNothingElsewhere(t *testing.T) {
 	withPauses(t, "ahead", 3, func(t *testing.T, s *sim, n *simNode) {
 		before := s.signIn(1, s.names...)

@@ -76,6 +76,11 @@ func (l *Ledger) judgeStepsLocked() {
 	}
 
 	l.steps = slices.DeleteFunc(l.steps, func(s step) bool {
+		for _, w := range l.witnesses {
+			if w.steppedForwardNear(s.At) {
+				return false // the wall clocks may agree again
+			}
+		}
 		return s.State == stepRefuted && now.Sub(s.At) > correctedWithin
 	})
 }
@@ -88,7 +93,7 @@ func (l *Ledger) stateOfLocked(s step, now session.Instant) stepState {
 		}
 
 		sawPause := w.Gain.Length > 0 && w.Gain.To >= s.At.Add(-patience)
-		if slices.ContainsFunc(w.WallSteps, s.resembles) {
+		if w.steppedForwardNear(s.At) && l.wallAgreesLocked(w) {
 			shared = true
 		} else if w.Met < s.At && !sawPause {
 			return stepRefuted
@@ -102,9 +107,24 @@ func (l *Ledger) stateOfLocked(s step, now session.Instant) stepState {
 	return stepOpen
 }
 
-// resembles reports whether a step of another host's wall clock can have the same cause.
-func (s step) resembles(other Pause) bool {
-	return (s.Length-other.Length).Abs() <= sameLength && s.At.Sub(other.At).Abs() <= correctedWithin
+// steppedForwardNear reports whether a member's time service may have corrected the same pause as this host's did at an
+// instant. The lengths need not match, because hosts resume at different times.
+func (w *witness) steppedForwardNear(at session.Instant) bool {
+	sum := w.WallSteps.Since(at.Add(-correctedWithin)) - w.WallSteps.Since(at.Add(correctedWithin))
+	return sum >= shortest
+}
+
+// wallAgreesLocked reports whether a member's wall clock agreed with this host's at the last sample.
+func (l *Ledger) wallAgreesLocked(w *witness) bool {
+	ownBase := l.wallBase
+	for _, s := range l.steps {
+		if s.At >= w.Last.Sent {
+			ownBase -= s.Length
+		}
+	}
+
+	ahead := w.Last.WallBase - w.Last.Offset - ownBase
+	return ahead.Abs() <= sameLength+w.Last.Bound
 }
 
 // openStepsLocked returns the steps that count.

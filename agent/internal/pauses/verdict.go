@@ -23,6 +23,7 @@ const (
 type Verdict struct {
 	Pauses List
 	proof  gain
+	byWall bool // the pauses are steps of the wall clock
 }
 
 // Judge returns the pauses that the witnesses have shown, if there are any. The caller must then call Count. Otherwise
@@ -38,10 +39,10 @@ func (l *Ledger) Judge(live []string) (v Verdict, paused bool) {
 
 		proof, agreeing := l.agreementLocked(w.Gain)
 		if byWall := l.stepsForLocked(proof); byWall != nil {
-			v = Verdict{byWall, proof}
+			v = Verdict{Pauses: byWall, proof: proof, byWall: true}
 		} else if agreeing >= 2 || l.isSoleWitnessLocked(w, live) {
-			// The wall clock is still behind. So are the announced ends of all sessions up to now.
-			v = Verdict{List{{At: proof.To, Length: proof.Length}}, proof}
+			// The wall clock may still be behind, and with it the announced ends of all sessions up to now.
+			v = Verdict{Pauses: List{{At: proof.To, Length: proof.Length}}, proof: proof}
 		}
 	}
 
@@ -97,7 +98,9 @@ func (l *Ledger) Count(v Verdict) (outdatedBy func(session.Origin, session.Insta
 	defer l.mu.Unlock()
 
 	l.own = l.own.with(v.Pauses...)
-	l.steps = slices.DeleteFunc(l.steps, func(s step) bool { return s.At > v.proof.From })
+	if v.byWall { // other steps stay: the witnesses may have been paused for a part of the time
+		l.steps = slices.DeleteFunc(l.steps, func(s step) bool { return s.At > v.proof.From })
+	}
 
 	ofWitness := map[session.Origin]time.Duration{}
 	for node, w := range l.witnesses {
