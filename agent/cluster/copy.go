@@ -128,6 +128,7 @@ func (n *Node) startsAlone(running int) bool {
 // becameReady is replication.Config.OnReady.
 func (n *Node) becameReady() {
 	n.cfg.Log.Info("sessions compared with another node: serving")
+	n.startStrictTimer(0)
 	n.caughtUp()
 	n.noteServing(true)
 }

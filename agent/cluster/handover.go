@@ -80,14 +80,7 @@ func (n *Node) Resume(advertised netip.AddrPort, s Standing) error {
 	if s.DuplicateBy != "" {
 		n.noteDuplicate(s.DuplicateBy)
 	}
-	if err := n.open(); err != nil {
-		return err
-	}
-	if !n.engine.Majority().Have { // the engine reports only changes
-		n.strict.majority(false, s.NoMajority)
-		n.strict.suspend(s.NoMajority > 0 && s.NoMajority >= n.cfg.StrictAfter())
-	}
-	return nil
+	return n.open()
 }
 
 // AwaitMembers returns when the nodes that the old process has reached are members again, or after a moment. Until then

@@ -275,6 +275,9 @@ func (n *Node) open() (err error) {
 	if err == nil {
 		n.engine.MembersChanged() // a kill may come before Run, and must name the stopped members
 		n.loadStanding()
+		if n.engine.Ready() {
+			n.startStrictTimer(n.timeWithoutMajority())
+		}
 		n.opened.Store(true)
 	}
 	return err

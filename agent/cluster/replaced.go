@@ -33,6 +33,14 @@ func (n *Node) loadStanding() {
 	n.noteServing(n.hasServed || n.engine.Ready())
 }
 
+// timeWithoutMajority returns how long earlier processes of this agent have served without a majority.
+func (n *Node) timeWithoutMajority() time.Duration {
+	if n.hasServed && !n.standing.Ready {
+		return n.cfg.StrictAfter() // a crashed process cannot tell, so strict services get no new time
+	}
+	return n.standing.NoMajority
+}
+
 // noteServing tells a later process whether it may serve without a comparison.
 func (n *Node) noteServing(serving bool) {
 	path := filepath.Join(n.cfg.Dir, servingFile)
@@ -58,13 +66,7 @@ func (n *Node) keepStanding(ctx context.Context) error {
 		return nil
 	}
 
-	// The majority may be long gone, so strict services get no new time.
-	n.strict.majority(false, n.cfg.StrictAfter())
-	n.strict.suspend(true)
-	if n.engine.Majority().Have { // the engine reports only changes
-		n.strict.majority(true, 0)
-	}
-
+	n.startStrictTimer(n.timeWithoutMajority())
 	n.cfg.Log.Warn("too few nodes answer: serving on with what the last proxy process knew")
 	n.engine.ServeAlone()
 	return nil

@@ -155,6 +155,23 @@ func (s *strict) suspend(refuses bool) {
 	}
 }
 
+// startStrictTimer is called when this node begins to serve. The engine reports only changes, so it never reports a
+// majority that is missing from the start. Elapsed is the part of Config.StrictAfter that is already used up.
+func (n *Node) startStrictTimer(elapsed time.Duration) {
+	if n.engine.Majority().Have {
+		return
+	}
+
+	n.strict.majority(false, elapsed)
+	if elapsed > 0 && elapsed >= n.cfg.StrictAfter() {
+		n.strict.suspend(true) // before the first connection
+	}
+
+	if n.engine.Majority().Have { // its report may have come in between
+		n.strict.majority(true, 0)
+	}
+}
+
 // strictKeys returns the servicename.Key of each strict service.
 func (c Config) strictKeys() (keys []string) {
 	if c.StrictKeys != nil {
