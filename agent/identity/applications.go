@@ -144,7 +144,12 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 	if errors.Is(why, session.ErrSignInTooOld) {
 		next = page.Link{Text: "Extend", URL: SignInPath(returnPath(pageOf(r.URL)))}
 	}
-	page.WriteWithLink(w, status, http.StatusText(status), message, hint, next)
+
+	title := http.StatusText(status)
+	if errors.As(why, new(*endtext.ClosedError)) {
+		title = "Closed"
+	}
+	page.WriteWithLink(w, status, title, message, hint, next)
 }
 
 // ServeHTTP serves the paths of the sign-in.

@@ -128,6 +128,7 @@ func TestAClosedServiceKeepsItsPortAndSaysWhenItOpens(t *testing.T) {
 	_, shop, _ := strings.Cut(ports["shop"], ":")
 	l.expect(l.command("mariadb", "-h", "127.0.0.1", "-P", shop), 1, "shop"+closed)
 	l.expect(l.command("curl", "--noproxy", "*", "http://"+ports["wiki"]), 0, "this application"+closed)
+	l.expect(l.command("curl", "--noproxy", "*", "-H", "Accept: text/html", "http://"+ports["wiki"]), 0, "<h1>Closed<")
 	l.expect(l.curfew("connect", "db", "--", "true"), 1, "db"+closed)
 	l.expect(l.curfew("status", "--search", "postgres"), 0, "db"+closed)
 	l.expect(l.curfew("connect", "secret", "--", "true"), 1, `there is no service "secret"`)
