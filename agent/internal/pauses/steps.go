@@ -27,8 +27,7 @@ type stepState string
 const (
 	stepNew     stepState = "new"     // members may still answer
 	stepRefuted stepState = "refuted" // a member has seen no pause
-	stepAlone   stepState = "alone"   // no member has answered since
-	stepOpen    stepState = "open"    // those that answer have rebooted, or may have been paused with this host
+	stepOpen    stepState = "open"    // no member answers, or only those that have rebooted or share the step
 )
 
 // readWallBase returns the wall clock minus the boot clock. Only a step changes that: a time service slews both.
@@ -77,44 +76,61 @@ func (l *Ledger) judgeStepsLocked() {
 	}
 
 	l.steps = slices.DeleteFunc(l.steps, func(s step) bool {
+		for _, w := range l.witnesses {
+			if w.steppedForwardNear(s.At) {
+				return false // the wall clocks may agree again
+			}
+		}
 		return s.State == stepRefuted && now.Sub(s.At) > correctedWithin
 	})
 }
 
 func (l *Ledger) stateOfLocked(s step, now session.Instant) stepState {
-	var answered, shared bool
+	var shared bool
 	for _, w := range l.witnesses {
 		if w.Last.Sent <= s.At {
 			continue
 		}
 
-		answered = true
 		sawPause := w.Gain.Length > 0 && w.Gain.To >= s.At.Add(-patience)
-		if slices.ContainsFunc(w.WallSteps, s.resembles) {
+		if w.steppedForwardNear(s.At) && l.wallAgreesLocked(w) {
 			shared = true
 		} else if w.Met < s.At && !sawPause {
 			return stepRefuted
 		}
 	}
 
-	switch {
-	case len(l.witnesses) > 0 && now.Sub(s.At) < patience, s.State == stepRefuted && !shared:
+	awaitsAnswers := len(l.witnesses) > 0 && now.Sub(s.At) < patience
+	if awaitsAnswers || (s.State == stepRefuted && !shared) {
 		return s.State
-	case answered:
-		return stepOpen
 	}
-	return stepAlone
+	return stepOpen
 }
 
-// resembles reports whether a step of another host's wall clock can have the same cause.
-func (s step) resembles(other Pause) bool {
-	return (s.Length-other.Length).Abs() <= sameLength && s.At.Sub(other.At).Abs() <= correctedWithin
+// steppedForwardNear reports whether a member's time service may have corrected the same pause as this host's did at an
+// instant. The lengths need not match, because hosts resume at different times.
+func (w *witness) steppedForwardNear(at session.Instant) bool {
+	sum := w.WallSteps.Since(at.Add(-correctedWithin)) - w.WallSteps.Since(at.Add(correctedWithin))
+	return sum >= shortest
 }
 
-// stepsLocked returns the steps that are in one of some states.
-func (l *Ledger) stepsLocked(states ...stepState) (list List) {
+// wallAgreesLocked reports whether a member's wall clock agreed with this host's at the last sample.
+func (l *Ledger) wallAgreesLocked(w *witness) bool {
+	ownBase := l.wallBase
 	for _, s := range l.steps {
-		if slices.Contains(states, s.State) {
+		if s.At >= w.Last.Sent {
+			ownBase -= s.Length
+		}
+	}
+
+	ahead := w.Last.WallBase - w.Last.Offset - ownBase
+	return ahead.Abs() <= sameLength+w.Last.Bound
+}
+
+// openStepsLocked returns the steps that count.
+func (l *Ledger) openStepsLocked() (list List) {
+	for _, s := range l.steps {
+		if s.State == stepOpen {
 			list = append(list, s.Pause)
 		}
 	}

@@ -82,16 +82,15 @@ func (w *Watcher) Run(ctx context.Context) error {
 func (w *Watcher) apply() bool {
 	l := w.cfg.Ledger
 	if by := l.checkWall(); by != 0 {
-		w.cfg.Log.Warn("the wall clock has stepped", "by", by.Round(time.Millisecond))
+		w.cfg.Log.Warn("the wall clock has stepped", "by", by.Round(time.Millisecond).String())
 	}
 
 	l.mu.RLock()
 	changed := w.version != l.version
-	counting := l.stepsLocked(stepAlone, stepOpen)
-	alone := l.stepsLocked(stepAlone)
+	counting := l.openStepsLocked()
 	booted := time.Unix(0, int64(l.wallBase))
 	w.version = l.version
-	w.missed = l.own.Total() + alone.Total()
+	w.missed = l.own.Total()
 	l.mu.RUnlock()
 
 	if !changed {
@@ -100,8 +99,7 @@ func (w *Watcher) apply() bool {
 
 	var steps *session.ClockSteps
 	if counting != nil {
-		steps = &session.ClockSteps{Booted: booted, Last: counting[len(counting)-1].At, Since: counting.Since,
-			AloneSince: alone.Since}
+		steps = &session.ClockSteps{Booted: booted, Last: counting[len(counting)-1].At, Since: counting.Since}
 	}
 	w.cfg.Table.SetClockSteps(steps)
 	return true
