@@ -179,6 +179,9 @@ func (s *databaseSite) addDetours(name string, to *databaseService) {
 }
 
 func (s *databaseSite) add(v databaseService) *databaseService {
+	if *program != "" && v.cancelAs != "" && v.dialect == postgres { // earlier releases refuse that
+		v.cancelAs = ""
+	}
 	for i := range v.listen {
 		v.listen[i] = fmt.Sprint("127.0.0.1:", peers.FreePort(s.t))
 	}
