@@ -56,8 +56,7 @@ type curfewRequest struct {
 	Label          curfewLabel
 	Leg            uint8
 	Listens        uint8
-	Renews         uint8
-	Pad            [5]uint8
+	Pad            [6]uint8
 }
 
 type curfewRequestKind uint32

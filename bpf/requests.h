@@ -17,6 +17,7 @@
 #define MAX_ERRNO 4095
 #define GOODBYE_NS SECOND
 #define HOLD_NS SECOND // session.CancelTimeout
+#define LISTENS_AGAIN 2 // in request.listens: the hold begins anew
 
 #define SOCK_STREAM 1
 
@@ -167,7 +168,7 @@ static __always_inline int hold_upstream(struct bpf_sock *sk, const struct reque
 		return -EINVAL;
 	if (sk->state == BPF_TCP_CLOSE)
 		return tag->reset_lost ? -ECOMM : -ENOENT;
-	if (tag->hold_until_boot_ns && !req->renews)
+	if (tag->hold_until_boot_ns && req->listens != LISTENS_AGAIN)
 		return -EEXIST;
 	tag->listens = req->listens;
 	tag->hold_until_boot_ns = now + HOLD_NS;

@@ -136,7 +136,8 @@ func (t *Tagger) HoldUpstream(fd int) error {
 
 // RenewHold lets the time of HoldUpstream begin anew. So the sweep still takes the sockets of a process that hangs.
 func (t *Tagger) RenewHold(fd int) error {
-	if err := request(fd, curfewRequestKindREQUEST_HOLD, &curfewRequest{Listens: 1, Renews: 1}); err != nil {
+	const listensAgain = 2 // see requests.h
+	if err := request(fd, curfewRequestKindREQUEST_HOLD, &curfewRequest{Listens: listensAgain}); err != nil {
 		return fmt.Errorf("renew the hold of an upstream socket: %w", err)
 	}
 	return nil

@@ -55,8 +55,7 @@ struct request {
 	struct label label;
 	__u8 leg;
 	__u8 listens; // earlier releases do not ask for that, and would relay what they receive
-	__u8 renews;  // the hold of a socket that listens begins anew
-	__u8 pad[5];
+	__u8 pad[6];
 };
 
 enum verdict {
