@@ -206,9 +206,11 @@ func (r *relay) firstCancel(ctx, patient context.Context, cancel wire.Cancel) (c
 		return 0, nil
 	}
 
+	attrs = append(attrs, "statements", x.running, "after", r.proxy.cfg.Clock.Boot().Sub(x.began), "error", err)
 	if mayRun(orNotVisible(err, x.closedByUpstream())) {
-		r.proxy.log.Warn("statements may still run",
-			append(attrs, "statements", x.running, "after", r.proxy.cfg.Clock.Boot().Sub(x.began), "error", err)...)
+		r.proxy.log.Warn("statements may still run", attrs...)
+	} else {
+		r.proxy.log.Info("the end of statements was not visible", attrs...)
 	}
 	return 0, err
 }

@@ -36,7 +36,8 @@ type heldUpstream struct {
 }
 
 const (
-	// maxOverheard is how much of an answer is read in any case. It is more than the buffers of both ends hold.
+	// maxOverheard is how much of an answer is read although a reset could stop its statement. It is more than
+	// the buffers of both ends hold.
 	maxOverheard = 64 << 20
 	// maxDiscarded is the most that is read. Without a login, only its end shows that an interrupted dump is over.
 	maxDiscarded = 4 << 30
@@ -102,6 +103,7 @@ func (h *heldUpstream) listen() {
 		c.free()
 		h.over, _ = talk.overhear()
 
+		// To read on would help a statement to commit that a reset can stop.
 		if total > maxOverheard && !talk.awaitable(true) {
 			return
 		}

@@ -13,7 +13,8 @@ import (
 
 // The statements of a relay that has ended have one of three outcomes: over (nil), statements.ErrNotVisible, or
 // "may run" (any other error). Without a login, only their connection can show more than the last. So the proxy lists
-// them after a second, ends its own stream, and goes on listening for as long as the server holds the connection.
+// them after a second, ends its own stream, and goes on listening while the server holds the connection.
+// wire.Traceable.Awaitable has the exceptions.
 
 const (
 	// watchInterval is well below the time for which the kernel spares a held socket.

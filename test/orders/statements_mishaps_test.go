@@ -85,6 +85,7 @@ func (r *round) killAtServer(j *job) bool {
 		return false
 	}
 	_, _ = j.service.observer(j.sql(j.service.kill)...) // Curfew may have been faster
+	j.resets = false                                    // no order meets it
 
 	r.noteCut(func(other *job) bool { return other == j })
 	return true
@@ -109,7 +110,8 @@ func (r *round) crashServer(j *job) bool {
 
 	for _, other := range r.jobs {
 		if other.service.database == db {
-			other.thread = "0"                   // the server counts anew
+			other.thread = "0" // the server counts anew
+			other.resets = false
 			other.lost = other.lost || other.cut // a close just after a cut looks like a balancer's
 		}
 	}

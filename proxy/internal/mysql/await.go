@@ -2,10 +2,15 @@
 
 package mysql
 
-import "github.com/curfew-proxy/curfew/proxy/internal/wire"
+import (
+	"math"
 
-// Awaitable implements wire.Traceable. The statements within one query go on after a reset, too.
-func (t *tracker) Awaitable(cancelFailed bool) bool {
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+// Awaitable implements wire.Traceable. The statements within one query go on after a reset, too. A cancel
+// that is only slow has a login, and so needs no answer.
+func (t *tracker) Awaitable(bool) bool {
 	uploadIsComplete := t.response.hasUpload && !t.response.upload // its rest can wait in a connector
 	if t.lost || t.count != 1 || uploadIsComplete {
 		return false
@@ -13,7 +18,7 @@ func (t *tracker) Awaitable(cancelFailed bool) bool {
 
 	kind := t.queue[t.head].kind
 	sendsBeforeCommit := kind == storedProgram || (t.response.hasRows && kind != selection) // as with RETURNING
-	return !cancelFailed || !sendsBeforeCommit
+	return !sendsBeforeCommit
 }
 
 // queryKind is a guess from the first word of a query. It decides only whether to wait, and never an outcome.
@@ -26,12 +31,21 @@ const (
 )
 
 func (t *tracker) kindOf(body []byte) queryKind {
-	if body[0] != comQuery {
-		return otherQuery
+	switch body[0] {
+	case comQuery:
+		return kindOfText(t.queryText(body))
+	case comStmtExecute: // only the last prepared statement is known; MariaDB has an ID for that
+		id := uint32((&fields{rest: body[1:]}).fixed(4))
+		if id == t.response.statement || id == math.MaxUint32 {
+			return t.preparedKind
+		}
 	}
+	return otherQuery
+}
 
-	switch sql := t.queryText(body); {
-	case wire.BeginsWith(sql, "select"), wire.BeginsWith(sql, "with"):
+func kindOfText(sql []byte) queryKind {
+	switch {
+	case wire.BeginsWith(sql, "select"), wire.BeginsWith(sql, "with"), wire.BeginsWith(sql, "("):
 		return selection
 	case wire.BeginsWith(sql, "call"), wire.BeginsWith(sql, "begin not atomic"):
 		return storedProgram

@@ -49,8 +49,9 @@ type tracker struct {
 	working     int      // commands in queue that are not keep-alives
 	response    response // to queue[head]
 
-	keepAlive   uint32   // the ID of the last prepared keep-alive
-	preparedUse wire.Use // of the last COM_STMT_PREPARE
+	keepAlive    uint32    // the ID of the last prepared keep-alive
+	preparedUse  wire.Use  // of the last COM_STMT_PREPARE
+	preparedKind queryKind // likewise
 
 	userChange
 	relogin *relogin // nil without an account
@@ -192,6 +193,7 @@ func (t *tracker) push(body []byte, use wire.Use) {
 	}
 	if code == comStmtPrepare {
 		t.preparedUse = use
+		t.preparedKind = kindOfText(body[1:])
 	}
 	if use == wire.Work {
 		t.working++

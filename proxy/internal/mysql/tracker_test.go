@@ -68,13 +68,17 @@ func TestAResetIsPreferredWhereItStopsAWrite(t *testing.T) {
 		"DELETE FROM t RETURNING *":    {true, false},
 		"call batch()":                 {false, false},
 	} {
-		tracker := trackerWith(0)
-		tracker.FromClient([]byte(packets(0, "\x03"+sql)))
-		before := tracker.Awaitable(true)
-		tracker.FromServer([]byte(packets(1, "\x01", column, eof)))
+		for _, command := range []string{"\x03" + sql, "\x17\x07\x00\x00\x00\x00"} { // as text, and prepared
+			tracker := trackerWith(0)
+			tracker.FromClient([]byte(packets(0, "\x16"+sql)))
+			tracker.FromServer([]byte(packets(1, "\x00\x07"+strings.Repeat("\x00", 10))))
 
-		if got := [2]bool{before, tracker.Awaitable(true)}; got != want || !tracker.Awaitable(false) {
-			t.Errorf("%s: %v", sql, got)
+			tracker.FromClient([]byte(packets(0, command)))
+			before := tracker.Awaitable(true)
+			tracker.FromServer([]byte(packets(1, "\x01", column, eof)))
+			if got := [2]bool{before, tracker.Awaitable(true)}; got != want {
+				t.Errorf("%s as %q: %v", sql, command, got)
+			}
 		}
 	}
 }

@@ -120,7 +120,7 @@ func (t *tracker) EndsWithStream() bool {
 
 // Awaitable implements wire.Traceable.
 func (t *tracker) Awaitable(cancelFailed bool) bool {
-	sendsNotices := t.header[0] == 'N'
+	sendsNotices := t.header[0] == 'N' && t.notices > 1 // a server that crashes sends one
 	return !t.lost && !(cancelFailed && sendsNotices)
 }
 

@@ -27,7 +27,7 @@ func TestLoginOfCancelAs(t *testing.T) {
 	}{
 		"MD5": {server: message('R', "\x00\x00\x00\x05salt") + ok + message('Z', "I"),
 			sends: "md503550f2fef067989673b99f31ce5a050"},
-		"a wrong password": {server: message('E', "C28P01\x00Mfailed\x00\x00"), noLogin: true, passwords: true},
+		"a wrong password": {server: message('E', "C28P01\x00Mfailed\x00\x00"), passwords: true},
 		"no rule":          {server: message('E', "C28000\x00Mno pg_hba.conf entry\x00\x00"), noLogin: true},
 		"no CONNECT":       {server: ok + message('E', "C42501\x00Mdenied\x00\x00"), noLogin: true},
 		"a full server":    {server: message('E', "C53300\x00Mfull\x00\x00")},

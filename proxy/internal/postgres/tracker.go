@@ -26,6 +26,7 @@ type tracker struct {
 
 	failure  []byte // the start of the server's last message, if that is an ErrorResponse
 	exited   bool   // the backend has sent a fatal error; a pooler can add one of its own
+	notices  int    // since the last ReadyForQuery
 	trailing bool   // the client's last bytes came while a complete statement was at the server
 
 	// completed says that the last statement has succeeded. A cancel reads it on another goroutine.
@@ -242,6 +243,9 @@ func (t *tracker) response(typ byte) {
 		t.barrier, t.extended, t.executes, t.skipping, t.work, t.copy = 0, 0, 0, false, false, noCopy
 		t.earlyEnds = 0
 		t.exited = false
+		t.notices = 0
+	case 'N': // NoticeResponse
+		t.notices++
 	case 'C', 'I', 's': // CommandComplete, EmptyQueryResponse, PortalSuspended
 		t.completed.Store(true)
 		t.lost = t.lost || t.barrier == 0 && t.extended == 0

@@ -122,7 +122,7 @@ func (w *witness) logIn(a *wire.Account) error {
 		// Without a fitting rule, no password was sent, and other databases may still take it.
 		lacksRule := strings.Contains(refused.Message, "pg_hba.conf") || strings.Contains(refused.Message, "it asks for")
 		if a.Password != "" && !lacksRule {
-			err = fmt.Errorf("%w: %w", wire.ErrPassword, err)
+			return fmt.Errorf("%w: %w", wire.ErrPassword, err)
 		}
 		return loginRefusal{err}
 	}

@@ -45,7 +45,7 @@ type Traceable interface {
 	EndsWithStream() bool
 	// Awaitable reports whether to keep the connection for the server's answer. Otherwise it is reset, because to stop a
 	// statement counts more than to see its end. A reset drops requests that the server has not begun, and fails a
-	// statement that sends something before it commits. The latter matters only when the cancel has failed.
+	// statement that sends something before it commits. CancelFailed is false while the cancel is under way.
 	Awaitable(cancelFailed bool) bool
 }
 
