@@ -23,14 +23,21 @@ func TestOnlyActionsKeepAnAdministratorSignedIn(t *testing.T) {
 	b.Visit(t, "https://"+d.Agent.Gateway+"/admin/")
 	b.PassProvider(t, d, "carol")
 	b.Await(t, "location.pathname", "/admin/")
+
+	// On a busy machine, the views can take longer than the idle timeout.
+	const action = `fetch("v1/kill", {method: "POST", headers: {"Content-Type": "application/json"},
+		body: '{"subject": "carol", "dry_run": true}'}).then(r => r.status)`
+	timer := b.Eval(t, "setInterval(() => "+action+", 500)")
+
 	s := d.OnlySession(t)
 	b.Shows(t, "#figures", "by the kernel of this host") // also without a cluster
 	b.Shows(t, "#figure-connections", "0")
 	b.Eval(t, `location.hash = "connectors"`)
 	b.Shows(t, "#connectors", "No connector has joined")
+	b.Eval(t, "clearInterval("+timer+") ?? 0")
+
 	harness.Eventually(t, "actions to keep the session alive", func() error {
-		status := b.Eval(t, `fetch("v1/kill", {method: "POST", headers: {"Content-Type": "application/json"},
-			body: '{"subject": "carol", "dry_run": true}'}).then(r => r.status)`)
+		status := b.Eval(t, action)
 		if status != "200" {
 			t.Fatalf("status %s after %v", status, time.Since(s.Created))
 		}
