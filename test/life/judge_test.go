@@ -1,0 +1,246 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package life
+
+import (
+	"bufio"
+	"cmp"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+const lockReason = "dismissed"
+
+// judge checks all promises at a site whose change is complete.
+func (s *site) judge() {
+	s.followHints()
+
+	for _, u := range s.users {
+		if !s.mayHaveCut {
+			s.judgeHeld(u, "the change cuts no connection")
+		}
+		s.judgeAccess(u)
+	}
+
+	s.connectVisitor()
+	s.require("a kill succeeds at a healthy site", s.killVisitor(pick(s.random, s.nodes), *patience).err())
+	s.judgeDrill(pick(s.random, s.nodes))
+	for _, u := range s.users {
+		s.judgeHeld(u, "a kill and a drill spare other users")
+	}
+
+	s.replaceVisitor()
+	s.judgeKilled()
+	s.traveller.shutDown()
+	s.followHints()
+}
+
+// judgeAccess lets a user reach each server by its command and by its saved port. She keeps the connections open.
+func (s *site) judgeAccess(u *user) {
+	if u.isOff {
+		return
+	}
+	u.hangUp()
+
+	for _, service := range slices.Sorted(maps.Keys(s.services)) {
+		if u.ports[service] != "" { // first, so that no other command helps the running curfew up
+			u.hold("users keep their ports", service, u.openByPort)
+		}
+		u.hold("users keep their commands", service, u.openByCommand)
+	}
+
+	if u != s.visitor {
+		u.up()
+	}
+	u.told = ""
+}
+
+func (u *user) hold(promise, service string, open func(service string) (*connection, error)) {
+	u.insist(promise, func() error {
+		c, err := open(service)
+		if err == nil {
+			u.held = append(u.held, c)
+		}
+		return err
+	})
+}
+
+// judgeHeld requires that the open connections of a user still work.
+func (s *site) judgeHeld(u *user, promise string) {
+	for _, c := range u.held {
+		_ = c.SetDeadline(time.Now().Add(*patience)) // if the connection has ended, the ping fails
+		err := c.ping()
+		_ = c.SetDeadline(time.Time{})
+		s.require(promise, unless(err == nil, "%s: %v", c.label, err))
+	}
+}
+
+// connectVisitor lets the visitor work at all servers, and copies her key. It also shows that the judge would notice
+// a connection or a key that outlives her kill.
+func (s *site) connectVisitor() {
+	u := s.visitor
+	s.judgeAccess(u)
+	for _, c := range u.held {
+		s.await("servers see their users", func() error { return unless(c.isSeen(), "not %s", c.label) })
+		if c.occupy != nil {
+			s.require("servers see their users", c.occupy())
+		}
+	}
+
+	files, _ := filepath.Glob(u.laptop.path(u.home + "/.config/curfew/*/key.pem")) // the pattern is good
+	s.require("a user has one session", unless(len(files) == 1, "%s has the keys %v", u.name, files))
+	key, err := tls.LoadX509KeyPair(filepath.Dir(files[0])+"/cert.pem", files[0])
+	s.check(err)
+	u.stolenKey = key
+
+	for _, n := range s.nodes {
+		s.await("a session opens all nodes", func() error { return s.useKey(n, key) })
+	}
+}
+
+// useKey reads the greeting of a node's sshd without the curfew command, which deletes the key of an ended session.
+func (s *site) useKey(n *node, key tls.Certificate) error {
+	tcp, err := s.guests.net.Dial("", n.gatewayAddress(), harness.Timeout)
+	if err != nil {
+		return err
+	}
+	defer tcp.Close()
+	s.check(tcp.SetDeadline(time.Now().Add(harness.Timeout)))
+
+	conn := tls.Client(tcp, &tls.Config{ServerName: "ssh", Certificates: []tls.Certificate{key}, InsecureSkipVerify: true})
+	greeting, err := bufio.NewReader(conn).ReadString('\n')
+	return unless(strings.HasPrefix(greeting, "SSH-2.0-OpenSSH"), "%s answers %q, %v", n.name, greeting, err)
+}
+
+// killVisitor kills the visitor at a node. If the kill reports success, the servers must agree.
+func (s *site) killVisitor(at *node, wait time.Duration) result {
+	u := s.visitor
+	r := at.run(fmt.Sprintf("curfew kill --subject %s --wait %v", u.name, min(wait, harness.Timeout)))
+	s.logf("%s# %s: exit code %d", at.name, r.line, r.code)
+	s.require("a kill finds its person", unless(r.code == 0 || r.code == 3, "%s", r))
+	if r.code != 0 {
+		return r
+	}
+
+	const promise = "a successful kill has ended everything"
+	for _, c := range u.held {
+		_ = c.SetDeadline(time.Now().Add(time.Second)) // the ping must fail anyway
+		s.require(promise, unless(c.ping() != nil, "%s still works, but %s", c.label, r))
+	}
+	s.awaitServers(promise)
+
+	counted := s.find(r.stdout, `(\d+) connections? destroyed`)
+	s.logf("COUNT %s of %d %q", counted, len(u.held), r.text())
+	return r
+}
+
+// awaitServers waits until no server has a login of the visitor.
+func (s *site) awaitServers(promise string) {
+	for _, c := range s.visitor.held {
+		s.await(promise, func() error { return unless(!c.isSeen(), "the server still sees %s", c.label) })
+	}
+}
+
+// replaceVisitor follows the visitor's kill, once all nodes can answer.
+func (s *site) replaceVisitor() {
+	s.awaitServers("a kill reaches a node that answers again")
+	s.visitor.hangUp()
+	s.killed = append(s.killed, s.visitor)
+	s.addVisitor()
+}
+
+// judgeDrill requires a drill that passes on exactly the site's nodes, as the kill before it has.
+func (s *site) judgeDrill(at *node) {
+	var report struct{ Nodes []struct{ State string } }
+	r := at.run("curfew drill -o json")
+	s.require("a drill agrees with a kill", cmp.Or(r.err(), json.Unmarshal([]byte(r.stdout), &report)))
+
+	passed := 0
+	for _, n := range report.Nodes {
+		if n.State == "passed" {
+			passed++
+		}
+	}
+	s.require("a drill covers all nodes", unless(passed == len(s.nodes), "there are %d, but %s", len(s.nodes), r))
+}
+
+// judgeKilled tries the keys of all killed users at all nodes, and the password of the locked one on a new laptop.
+func (s *site) judgeKilled() {
+	for _, u := range s.killed {
+		for _, n := range s.nodes {
+			s.require("killed users stay out", unless(s.useKey(n, u.stolenKey) != nil, "%s admits %s", n.name, u.name))
+		}
+	}
+
+	s.await("a locked user learns why", func() error {
+		s.check(os.RemoveAll(s.guests.path(s.locked.home + "/.config")))
+		err := s.locked.signIn(s.loginCommand())
+		s.require("locked users stay out", unless(err != nil, "%s has signed in", s.locked.name))
+		return unless(strings.Contains(err.Error(), lockReason), "%v", err)
+	})
+}
+
+// require records a fault and ends the site if err is not nil.
+func (s *site) require(promise string, err error) {
+	if err == nil {
+		return
+	}
+
+	last := "setup"
+	replay := []string{"laptop-returns"}
+	if len(s.history) > 0 {
+		last = s.history[len(s.history)-1]
+		replay = slices.Clone(s.history)
+	}
+	if s.outdated {
+		replay = append(replay, "upgrade") // makes the site begin with the last release
+	}
+
+	fault := fmt.Sprintf("%s breaks %q", last, promise)
+	s.results.addFault(fault, fmt.Sprintf("-seed %d -changes %s", s.seed, strings.Join(replay, ",")))
+	s.t.Fatalf("%s: %v", fault, err)
+}
+
+// await requires that a step works within -patience.
+func (s *site) await(promise string, step func() error) {
+	began := time.Now()
+	var last error
+	s.require(promise, retry(func() error {
+		err := step()
+		last = cmp.Or(err, last)
+		return err
+	}))
+
+	if took := time.Since(began); took > 3*time.Second {
+		s.logf("%q took %.0f s; the last error: %v", promise, took.Seconds(), last)
+	}
+}
+
+// retry repeats a step until it works, for at most -patience. It returns the last error.
+func retry(step func() error) error {
+	for began := time.Now(); ; {
+		err := step()
+		waited := time.Since(began)
+		if err == nil || waited > *patience {
+			return err
+		}
+		time.Sleep(min(30*time.Millisecond+waited/4, 2*time.Second))
+	}
+}
+
+// unless returns an error unless a condition holds.
+func unless(holds bool, format string, args ...any) error {
+	if holds {
+		return nil
+	}
+	return fmt.Errorf(format, args...)
+}
