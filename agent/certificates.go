@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/internal/legacy"
+	"github.com/curfew-proxy/curfew/agent/internal/succession"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/servercert"
 	"github.com/curfew-proxy/curfew/gossip/pki"
@@ -31,13 +33,15 @@ type certificates struct {
 
 // openNode opens this node's key and certificates. A node that has none joins a cluster by its token. Without a
 // token it makes a root of its own. That root also issues the gateway's certificate of a node that is in no cluster.
-func (c *certificates) openNode(ctx context.Context) error {
+// Running is for chooseName.
+func (c *certificates) openNode(ctx context.Context, running bool) error {
 	dir := filepath.Join(c.initial.State, clusterDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
+	identity := pki.Config{Dir: dir, Name: c.initial.Name, Now: c.clock.Wall, Hosts: c.issuedHosts}
 	var err error
-	c.node, err = pki.Open(pki.Config{Dir: dir, Name: c.initial.Name, Now: c.clock.Wall, Hosts: c.issuedHosts})
+	c.node, err = pki.Open(identity)
 	if err != nil {
 		return err
 	}
@@ -50,6 +54,16 @@ func (c *certificates) openNode(ctx context.Context) error {
 	if err := c.enrol(ctx, dir); err != nil {
 		return err
 	}
+
+	c.initial.useName(c.chooseName(running)) // after enrol, which can change the ID
+	if identity.Name != c.initial.Name {
+		c.log.Info("the host has a new name, and the node keeps its own", "name", c.initial.Name, "host", identity.Name)
+		identity.Name = c.initial.Name
+		if c.node, err = pki.Open(identity); err != nil {
+			return err
+		}
+	}
+
 	if c.node.Cluster() == "" {
 		if err := legacy.CheckNewCluster(c.initial.State); err != nil && c.initial.Cluster.Enabled() {
 			return err
@@ -138,4 +152,27 @@ func (c *certificates) prepare(next *runtimeConfig) (use func(), err error) {
 		return func() {}, nil
 	}
 	return c.gateway.PrepareAll(next.Certificates().Pairs, c.initial.GatewayHost())
+}
+
+// shown returns what the gateway shows to clients.
+func (c *certificates) shown() succession.Gateway { return gatewayOf(&c.gateway, c.config.Load()) }
+
+// wouldShow is shown for another configuration, once all of its keys apply.
+func (c *certificates) wouldShow(next *runtimeConfig) succession.Gateway {
+	var source servercert.Source
+	if use, err := source.PrepareAll(next.Certificates().Pairs, next.GatewayHost()); err == nil {
+		use()
+		return gatewayOf(&source, next)
+	}
+	if c.kept != nil {
+		source.Use(c.kept)
+		return gatewayOf(&source, next)
+	}
+
+	root := c.node.Root() // stands for the certificate that it will issue
+	return succession.Gateway{Address: next.gateway(), Chain: []*x509.Certificate{root}, Anchor: root}
+}
+
+func gatewayOf(source *servercert.Source, c *runtimeConfig) succession.Gateway {
+	return succession.Gateway{Address: c.gateway(), Chain: source.Chain(), Anchor: source.Anchor(c.GatewayHost())}
 }

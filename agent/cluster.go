@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/health"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -42,6 +43,9 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 		StrictKeys:  func() []string { return p.config.Load().strictServices() },
 		OnlyStrict:  func() bool { return p.config.Load().onlyStrict() },
 		NodeTagOf:   identity.NodeTagOf, Unreachable: identity.WriteNodeUnreachable,
+		Deputies: cluster.Deputies{BeginsSignIn: identity.BeginsSignIn,
+			HasRoom: func() bool { return health.HasRoom(c.State) },
+			List:    func() []string { return p.fleet.Get().Deputies() }},
 		Tokens: tokenKeys{&p.signInParts, c.TokenKey}, Replacement: p.replacement,
 	}
 }

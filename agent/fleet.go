@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/internal/health"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/succession"
 	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servermark"
@@ -33,6 +34,8 @@ type fleet struct {
 	draining *drainState
 	node     *cluster.Node // nil: this node is in no cluster
 
+	succession *succession.Keeper
+
 	configured atomic.Pointer[catalog.Offer] // the part of the offer that comes from the configuration
 	omitted    atomic.Int64                  // services and connectors that do not fit into the offer
 	connectors atomic.Pointer[[]catalog.Connector]
@@ -40,13 +43,15 @@ type fleet struct {
 	drill      atomic.Pointer[api.LastDrill] // the last one that this node has led
 
 	// Each has room for one: the catalog has changed.
-	forRevoker, forRetired chan struct{}
+	forRevoker, forRetired, forSuccession chan struct{}
 }
 
 func newFleet(env *environment, certs *certificates, draining *drainState) *fleet {
 	f := &fleet{environment: env, certs: certs, draining: draining,
-		forRevoker: make(chan struct{}, 1), forRetired: make(chan struct{}, 1)}
+		forRevoker: make(chan struct{}, 1), forRetired: make(chan struct{}, 1), forSuccession: make(chan struct{}, 1)}
 	f.Source = catalog.NewSource(f.self, func() []cluster.Offer { return f.node.Offers() })
+	f.succession = succession.New(succession.Config{State: env.initial.State, Node: certs.node, Now: env.clock.Wall,
+		Log: env.log, Gateway: certs.shown, Catalog: f.Get, Publish: f.publish})
 	f.configured.Store(env.initial.offer(env.initial))
 	f.connectors.Store(new([]catalog.Connector))
 	f.health.Store(new(health.Enforcement(env.initial.Enforcement != config.EnforceUserspace, false)))
@@ -60,6 +65,9 @@ func (f *fleet) self() catalog.Member {
 	o.Drill = f.drill.Load()
 	o.MarkKey = servermark.Key(f.certs.node.ResetKey())
 	o.Fingerprint, o.Draining = api.FingerprintOf(f.certs.gateway.Chain()...), f.draining.current() != nil
+	o.Anchor = api.FingerprintOf(f.certs.shown().Anchor)
+	o.Endorsement = f.succession.Own()
+	o.TunnelsByHost = true
 	return catalog.Member{ID: f.certs.node.ID(), Name: f.initial.Name, Reachable: true, Offer: &o}
 }
 
@@ -100,7 +108,7 @@ func (f *fleet) publishDrill(d *api.LastDrill) {
 // changed is cluster.Config.OffersChanged.
 func (f *fleet) changed() {
 	f.Changed()
-	for _, c := range []chan struct{}{f.forRevoker, f.forRetired} {
+	for _, c := range []chan struct{}{f.forRevoker, f.forRetired, f.forSuccession} {
 		select {
 		case c <- struct{}{}:
 		default:

@@ -99,7 +99,7 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 		{"enter the sandbox", p.enterSandbox},
 		{"meet the old process", p.meetPredecessor},
 		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
-		{"set up certificates", func() error { return p.certs.openNode(ctx) }},
+		{"set up certificates", func() error { return p.certs.openNode(ctx, p.old != nil || p.replacement) }},
 		{"open sessions", p.openSessions},
 		{"report a restore", p.reportRestore},
 		{"set up policy", p.setUpPolicy},

@@ -38,6 +38,7 @@ func TryReload(ctx context.Context, run string) (rundir.ReloadResult, error) {
 
 	trial, err := control.NewClient(info.Socket).TryReload(ctx, content)
 	result.Error = trial.Error
+	result.Warnings = append(result.Warnings, trial.Warnings...)
 	result.ReloadNote = rundir.ReloadNote{Changed: trial.Changed, NeedsRestart: trial.NeedsRestart, Advice: trial.Advice,
 		Cut: trial.Cut}
 	return result, err
@@ -50,6 +51,7 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 		return api.ReloadTrial{}, &api.Error{Code: api.CodeBadRequest, Message: err.Error()}
 	}
 	next.Fixed = settings.KeepFixed(next.Config, p.initial.Config)
+	next.useName(p.initial.Name)
 
 	if _, _, err := p.prepare(next); err != nil {
 		return api.ReloadTrial{Error: err.Error()}, nil
@@ -60,8 +62,13 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 		note.Advice = strings.TrimSpace(note.Advice + "\n" + risk)
 	}
 
-	cut, err := cuts.Try(ctx, p.cutsConfig(next))
-	return api.ReloadTrial{Changed: note.Changed, NeedsRestart: note.NeedsRestart, Advice: note.Advice, Cut: cut}, err
+	trial := api.ReloadTrial{Changed: note.Changed, NeedsRestart: note.NeedsRestart, Advice: note.Advice}
+	for _, warning := range p.fleet.succession.Try(p.certs.wouldShow(next)) {
+		trial.Warnings = append(trial.Warnings, warning.String()+"; "+warning.Hint)
+	}
+
+	trial.Cut, err = cuts.Try(ctx, p.cutsConfig(next))
+	return trial, err
 }
 
 // cutsConfig asks the parts what a configuration would take away. It changes nothing.

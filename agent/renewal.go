@@ -31,6 +31,7 @@ func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 	p.config.Store(&active)
 	use()
 	p.fleet.publish()
+	p.fleet.succession.Update()
 	for i, files := range active.AllCertificates() {
 		if pair := next.Renewal.Pairs[i]; !pair.Equal(was.Pairs[i]) {
 			p.recordRenewal(files.Certificate, pair)

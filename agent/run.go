@@ -83,6 +83,7 @@ func (p *proxyProcess) run() error {
 		p.orders.Run, p.logins.Run, p.revoker.Run, p.signals.Run, p.scim.Run, p.hub.Run, p.reloads, p.publishHealth,
 		p.auditSearch.Run, p.pauses.Run,
 		func(ctx context.Context) error { return p.fleet.endRetired(ctx, p.revoker) },
+		func(ctx context.Context) error { return p.fleet.succession.Run(ctx, p.fleet.forSuccession) },
 		func(ctx context.Context) error { return p.certs.renew(ctx, p.cluster, p.metrics, p.fleet.publish) })
 	t.start(p.proxy.Run, p.gateway.Run, p.serveControl, p.serveMetrics, p.handover.Run, p.handovers, p.drain,
 		func(ctx context.Context) error { return p.enforcer.Run(ctx, p.proxy.Probe) })

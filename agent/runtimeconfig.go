@@ -20,6 +20,7 @@ import (
 // runtimeConfig is the configuration of the proxy process. Its methods translate it for the parts.
 type runtimeConfig struct {
 	settings.Proxy
+	givenName       string                   // Name before useName: the explicit one, or that of the host
 	processPolicies map[string]logins.Policy // by service
 	reload          *cuts.Reload             // that has put it into use; nil for the first one
 }
@@ -29,7 +30,7 @@ func readRuntimeConfig(f io.Reader) (*runtimeConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &runtimeConfig{Proxy: *s, processPolicies: processPolicies(s.Config)}, nil
+	return &runtimeConfig{Proxy: *s, givenName: s.Name, processPolicies: processPolicies(s.Config)}, nil
 }
 
 // words returns the words of a file, such as a list of tokens with one a line.
@@ -50,8 +51,9 @@ func (r *runtimeConfig) firstWord(path string) string {
 func changedKeys(old, now *runtimeConfig) (keys []string) {
 	was, is := reflect.ValueOf(*old.Config), reflect.ValueOf(*now.Config)
 	for i := range is.NumField() {
-		if !reflect.DeepEqual(was.Field(i).Interface(), is.Field(i).Interface()) {
-			keys = append(keys, is.Type().Field(i).Tag.Get("yaml"))
+		key := is.Type().Field(i).Tag.Get("yaml")
+		if key != "" && !reflect.DeepEqual(was.Field(i).Interface(), is.Field(i).Interface()) {
+			keys = append(keys, key)
 		}
 	}
 	for service, fingerprint := range now.Authorities {
@@ -82,7 +84,7 @@ func needRestart(initial, now *runtimeConfig) []string {
 		{"audit.syslog_ca_file", initial.Audit.SyslogCAFile, now.Audit.SyslogCAFile},
 		{"sessions.max", initial.Sessions.Max, now.Sessions.Max},
 		{"sessions.connections", initial.Sessions.Connections, now.Sessions.Connections},
-		{"tls (between self-made and own)", initial.TLS.Certificate == "", now.TLS.Certificate == ""},
+		{"tls (between self-made and own)", initial.TLS.Certificate == "" || now.TLS.Certificate != "", true},
 		// memory.Settings apply from the start of the process.
 		{"providers, machines (tokens that are no longer used stay in memory until then)", initial.HasTokens() || !now.HasTokens(), true},
 	} {

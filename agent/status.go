@@ -42,12 +42,13 @@ func (p *proxyProcess) status() api.Status {
 	s := api.Status{Node: c.Name, Version: p.version, Started: p.started, Enforcement: c.Enforcement, Gateway: c.gateway(),
 		Fingerprint: api.FingerprintOf(p.certs.gateway.Chain()...), Listen: p.listenAddrs(),
 		Layers: health.Enforcement(p.kernel != nil, p.participant.GateOpen()).Layers, Kills: p.audit.Kills()}
-	if authority := api.AuthorityOf(p.initial.GatewayHost(), p.certs.gateway.Chain()); authority != nil {
-		s.AuthorityFingerprint = new(api.FingerprintOf(authority))
+	if anchor := api.FingerprintOf(p.certs.shown().Anchor); anchor != s.Fingerprint {
+		s.AuthorityFingerprint = &anchor
 	}
 	s.Problems, s.Ready = p.health.Problems()
 	s.Drain, s.OldProcesses = p.draining.current(), p.handover.OldProcesses()
-	s.Limitations = append(p.revalidation.limitations(), p.fleet.Get().DividedNames()...)
+	s.Limitations = slices.Concat(p.revalidation.limitations(), p.fleet.Get().DividedNames(),
+		p.fleet.succession.Warnings())
 	s.MemberProblems = p.fleet.Get().MemberProblems()
 	s.Drill = p.lastDrill()
 	return s

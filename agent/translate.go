@@ -195,7 +195,7 @@ func (r *runtimeConfig) userServices() (list []api.Service) {
 
 // userService describes a service to users, without its upstream. An address without a host is on the agent's host.
 func userService(s *config.Service) api.Service {
-	described := api.Service{Name: s.Name, Protocol: s.Protocol, Host: s.Host,
+	described := api.Service{Name: s.Name, Protocol: s.Protocol, Host: s.Host, Passthrough: s.Passthrough,
 		Require: api.RequireOf(session.Requirement(s.Require)), PauseTimeout: api.Seconds(s.PauseTimeout)}
 	if len(s.Accounts) > 0 {
 		described.Accounts = &[]string{} // each session has its own
@@ -246,6 +246,9 @@ func (r *runtimeConfig) gateway() string {
 // certificateHosts returns the names and addresses for a self-made certificate.
 func (r *runtimeConfig) certificateHosts() []string {
 	hosts := []string{"localhost", "127.0.0.1", "::1", r.Name}
+	if r.givenName != "" && r.givenName != r.Name {
+		hosts = append(hosts, r.givenName)
+	}
 	for _, address := range []string{r.gateway(), r.directAddress()} {
 		if host, _, err := net.SplitHostPort(address); err == nil {
 			hosts = append(hosts, host)

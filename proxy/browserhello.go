@@ -5,6 +5,8 @@ package proxy
 import (
 	"crypto/tls"
 	"slices"
+
+	"github.com/curfew-proxy/curfew/internal/tunnelhello"
 )
 
 // Extensions of TLS that tell libraries apart.
@@ -20,9 +22,9 @@ const (
 // certificate, because a browser would ask its user to choose one.
 func (h *handshake) browserConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: h.service.minTLS, GetCertificate: h.conn.proxy.cfg.Certificate,
-		NextProtos: []string{alpnCurfew, alpnHTTP2, alpnHTTP}, SessionTicketsDisabled: true}
+		NextProtos: []string{alpnCurfew, tunnelhello.ByHost, alpnHTTP2, alpnHTTP}, SessionTicketsDisabled: true}
 	if h.conn.unnamed() {
-		config.NextProtos = []string{alpnCurfew, alpnHTTP} // for serveUnnamed
+		config.NextProtos = []string{alpnCurfew, tunnelhello.ByHost, alpnHTTP} // for serveUnnamed
 	}
 	if isProgram(hello) {
 		config.ClientAuth = tls.RequestClientCert
@@ -35,7 +37,7 @@ func (h *handshake) browserConfig(hello *tls.ClientHelloInfo) (*tls.Config, erro
 func isProgram(hello *tls.ClientHelloInfo) bool {
 	has := func(extension uint16) bool { return slices.Contains(hello.Extensions, extension) }
 	switch {
-	case slices.Contains(hello.SupportedProtos, alpnCurfew):
+	case tunnelhello.IsTunnel(hello):
 		return true
 	case slices.ContainsFunc(hello.CipherSuites, isGrease): // Chromium, Safari
 		return false

@@ -13,12 +13,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/internal/filler"
+	"github.com/curfew-proxy/curfew/internal/tunnelhello"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // Protocols that clients may negotiate (RFC 7301).
 const (
-	alpnCurfew = "curfew"   // curfew connect
+	alpnCurfew = tunnelhello.ByService
 	alpnHTTP   = "http/1.1" // the API and web applications
 	alpnHTTP2  = "h2"
 )
@@ -33,7 +34,7 @@ type handshake struct {
 	service   *service // nil until the TLS server name has selected it
 	secrets   secrets
 	connector bool  // the client is one
-	tunnel    bool  // the client has offered alpnCurfew
+	tunnel    bool  // the client is curfew itself
 	refusal   error // the error of a callback, or nil
 }
 
@@ -102,7 +103,7 @@ func (h *handshake) finish(conn *tls.Conn, in *recordConn, b *binding) (leg, err
 		return nil, session.Refuse(session.ReasonInternal, err)
 	}
 	c.negotiated = conn.ConnectionState().NegotiatedProtocol
-	c.tunnel = c.negotiated == alpnCurfew
+	c.tunnel = tunnelhello.IsProtocol(c.negotiated)
 	if c.session == nil {
 		err = h.lookUp(conn.ConnectionState())
 		c.keyless = session.ReasonOf(err) == session.ReasonNoCertificate
@@ -170,9 +171,9 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		return config, err
 	}
 	routes := h.conn.proxy.routes.Load()
-	tunnel := slices.Contains(hello.SupportedProtos, alpnCurfew)
+	tunnel := tunnelhello.IsTunnel(hello)
 	h.tunnel = tunnel
-	h.service = routes.lookup(hello.ServerName, tunnel)
+	h.service = routes.lookup(tunnelhello.Name(hello), tunnel)
 	h.conn.sharedPort = tunnel && !slices.Contains(hello.SupportedProtos, alpnAccounts)
 	if h.declines(hello) {
 		h.refusal = errCheck
@@ -186,7 +187,7 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		return h.serverConfig(), nil
 	}
 	if !routes.api || h.conn.handler != nil || tunnel {
-		h.refusal = session.Refuse(session.ReasonUnknownService, errors.New("server name "+hello.ServerName))
+		h.refusal = session.Refuse(session.ReasonUnknownService, errors.New("server name "+tunnelhello.Name(hello)))
 		return &tls.Config{}, nil // no certificate: crypto/tls sends unrecognized_name
 	}
 	return h.apiConfig(hello), nil

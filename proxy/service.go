@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/curfew-proxy/curfew/internal/tunnelhello"
 	"github.com/curfew-proxy/curfew/proxy/internal/mysql"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 	"github.com/curfew-proxy/curfew/proxy/web"
@@ -93,7 +94,7 @@ func newService(s Service, active *atomic.Int64, routes *atomic.Pointer[routes])
 	if s.TLS12 {
 		svc.minTLS = tls.VersionTLS12
 	}
-	svc.protos = slices.Concat([]string{alpnCurfew}, svc.protocol.alpn, s.ALPN)
+	svc.protos = slices.Concat([]string{alpnCurfew, tunnelhello.ByHost}, svc.protocol.alpn, s.ALPN)
 	return svc
 }
 

@@ -16,6 +16,8 @@ type Catalog struct {
 	Services []CatalogService `json:"services"`
 	// MarkKey hides the ID of a server in the handshake of a tunnel. Each member accepts the keys of all members.
 	MarkKey string `json:"mark_key,omitempty"`
+	// TunnelsByHost means that all running members accept tunnels whose TLS server name is the gateway's host.
+	TunnelsByHost bool `json:"tunnels_by_host,omitempty"`
 }
 
 // CatalogNode describes a member of the cluster to clients.

@@ -310,7 +310,8 @@ type Status struct {
 	Gateway string `json:"gateway"` // host:port at which clients reach it
 	// Users compare Fingerprint when they sign in for the first time.
 	Fingerprint Fingerprint `json:"fingerprint"`
-	// AuthorityFingerprint is that of AuthorityOf, or nil. Users can give it in place of Fingerprint.
+	// AuthorityFingerprint is that of the root above the operator's certificate, or else of AuthorityOf, or nil. Users
+	// can give it in place of Fingerprint.
 	AuthorityFingerprint *Fingerprint `json:"authority_fingerprint,omitempty"`
 	// Listen has the addresses that the agent listens on, TCP and UDP.
 	Listen      []netip.AddrPort `json:"listen"`

@@ -91,4 +91,5 @@ type ReloadTrial struct {
 	NeedsRestart []string    `json:"needs_restart"`
 	Advice       string      `json:"advice,omitempty"`
 	Cut          *ReloadCuts `json:"cut,omitempty"`
+	Warnings     []string    `json:"warnings,omitempty"` // who would be locked out, and what they must do
 }

@@ -14,6 +14,9 @@ import (
 // Fingerprint is the SHA-256 of the SubjectPublicKeyInfo of a certificate by which clients know an agent: see FingerprintOf.
 type Fingerprint [sha256.Size]byte
 
+// AboutNewCertificate is Problem.About for those who cannot follow a change of the gateway's certificate.
+const AboutNewCertificate = "new certificate"
+
 const fingerprintPrefix = "sha256:"
 
 // FingerprintOf returns the fingerprint of the agent that shows this chain, its own certificate first. It is the fingerprint of the
@@ -28,8 +31,8 @@ func FingerprintOf(chain ...*x509.Certificate) Fingerprint {
 }
 
 // AuthorityOf returns the last authority of a chain by which the first certificate is valid for host, or nil. Its
-// fingerprint outlasts renewals, but proves nothing without the check of the host. It is nil for a chain with a
-// ClusterRoot, whose fingerprint outlasts them anyway.
+// fingerprint proves nothing without the check of the host, and outlasts renewals only if it is a root. The result is
+// nil for a chain with a ClusterRoot, whose fingerprint outlasts them anyway.
 func AuthorityOf(host string, chain []*x509.Certificate) *x509.Certificate {
 	if host == "" || ClusterRoot(chain) != nil {
 		return nil

@@ -29,3 +29,6 @@ func (p NodeProblem) String() string { return "on " + p.Node + ": " + p.Problem.
 func (n NodeInfo) Enforces() bool {
 	return n.State == NodeAlive && n.Ready && n.Enforcement == EnforcesInKernel
 }
+
+// AboutDisk is Problem.About for a disk that is nearly full.
+const AboutDisk = "disk"

@@ -48,6 +48,8 @@ type AgentInfo struct {
 	Cluster string `json:"cluster,omitempty"`
 	// SignInAt has the members at which people can sign in, if this one has no provider.
 	SignInAt []CatalogNode `json:"sign_in_at,omitempty"`
+	// Endorsements are opaque. With them, the cluster's root vouches for the certificates of its authorities' gateways.
+	Endorsements []string `json:"endorsements,omitempty"`
 }
 
 // ProviderInfo describes a configured OpenID provider.
@@ -163,6 +165,8 @@ type Service struct {
 	// sight. Only a catalog that was asked for closed services has them.
 	Closed bool      `json:"closed,omitempty"`
 	Opens  time.Time `json:"opens,omitzero"`
+	// Passthrough means that only the program's own TLS protects the way from the agent to the server.
+	Passthrough bool `json:"passthrough,omitempty"`
 }
 
 // KnownAddresses returns the entries of KnownAs. Clients must check them, and expect forms that they do not know.

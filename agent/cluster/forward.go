@@ -41,7 +41,8 @@ type answered struct {
 const maxForwardedBody = 512 << 10
 
 // forwardedHeaders are the headers that the handlers of sign-ins read.
-var forwardedHeaders = []string{"Cookie", "Content-Type", "Accept", "Origin", "Sec-Fetch-Site"}
+var forwardedHeaders = []string{"Cookie", "Content-Type", "Accept", "Origin", "Sec-Fetch-Site", "Sec-Fetch-Dest",
+	"Sec-Fetch-Mode"}
 
 // NodeTag returns the tag of this node. Secrets of sign-ins begin with it, so that other nodes know where the sign-in began. It is empty for
 // a nil Node.
@@ -60,6 +61,11 @@ func (n *Node) Forward(here http.Handler) http.Handler {
 	}
 	n.signIn.Store(&here)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if a, ok := n.askDeputy(r); ok {
+			a.write(w)
+			return
+		}
+
 		node := n.nodeOf(n.cfg.NodeTagOf(r))
 		if node == "" {
 			here.ServeHTTP(w, r)
@@ -71,12 +77,16 @@ func (n *Node) Forward(here http.Handler) http.Handler {
 			n.cfg.Unreachable(w, r)
 			return
 		}
-		for name, values := range a.Header {
-			w.Header()[name] = values
-		}
-		w.WriteHeader(a.Status)
-		_, _ = w.Write(a.Body) // the client may be gone
+		a.write(w)
 	})
+}
+
+func (a *answered) write(w http.ResponseWriter) {
+	for name, values := range a.Header {
+		w.Header()[name] = values
+	}
+	w.WriteHeader(a.Status)
+	_, _ = w.Write(a.Body) // the client may be gone
 }
 
 // nodeOf returns the other node with a tag, or "".
@@ -119,7 +129,7 @@ func (n *Node) askToServe(r *http.Request, node string) (a answered, err error) 
 	return a, nil
 }
 
-// serveForwarded answers a forwarded request, if it is about a sign-in that began at this node.
+// serveForwarded answers a forwarded request, if it is about a sign-in that began, or may begin, at this node.
 func (n *Node) serveForwarded(ctx context.Context, request []byte) ([]byte, error) {
 	var f forwarded
 	if err := json.Unmarshal(request, &f); err != nil {
@@ -130,7 +140,7 @@ func (n *Node) serveForwarded(ctx context.Context, request []byte) ([]byte, erro
 		return nil, fmt.Errorf("forwarded request: %w", err)
 	}
 	here := n.signIn.Load()
-	if here == nil || n.cfg.NodeTagOf(r) != n.NodeTag() {
+	if here == nil || n.cfg.NodeTagOf(r) != n.NodeTag() && !n.servesAsDeputy(r) {
 		return nil, errors.New("forwarded request: the sign-in did not begin at this node")
 	}
 	w := &recorder{header: http.Header{}}

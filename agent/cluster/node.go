@@ -133,6 +133,7 @@ type Config struct {
 	NodeTagOf func(*http.Request) string
 	// Unreachable answers a request whose sign-in began at a node that does not answer.
 	Unreachable http.HandlerFunc
+	Deputies    Deputies
 }
 
 // Carrier sends packets and streams between nodes. mesh.Mesh implements it.

@@ -48,6 +48,9 @@ type Config struct {
 	KeepAlive time.Duration `yaml:"keep_alive" min:"1s"`
 	// Certificates come in addition to TLS. The server name that a client sends chooses among all of them.
 	Certificates []TLS `yaml:"certificates"`
+
+	// ExplicitName is Name as the file or the environment has it, or empty.
+	ExplicitName string
 }
 
 // Values of Config.Enforcement.

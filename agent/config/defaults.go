@@ -82,6 +82,7 @@ func (o *OPA) setDefaults() {
 // complete fills in the defaults that depend on the host or on other keys.
 func (c *Config) complete() {
 	c.Name = cmp.Or(c.Name, os.Getenv(nameEnv))
+	c.ExplicitName = c.Name
 	if c.Name == "" {
 		c.Name, _ = os.Hostname() // empty if unknown: then name is reported as missing
 	}

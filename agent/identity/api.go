@@ -103,7 +103,8 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, byMethod map[str
 	key, ok := keyOf(r)
 	if !ok {
 		writeError(w, &api.Error{Code: api.CodeNoCertificate, Message: "this request needs a client certificate",
-			Hint: "use the curfew command, or present the certificate that it keeps"})
+			Hint: "the curfew command sends one, so a balancer or proxy in between must pass TCP through, and not " +
+				"terminate TLS; other programs must present the certificate that curfew keeps"})
 		return
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, maxBody)
@@ -135,6 +136,9 @@ func (h *Handler) info(w http.ResponseWriter, _ *http.Request) {
 	for _, p := range h.cfg.Providers() {
 		_, device := devicesOf(p)
 		info.Providers = append(info.Providers, api.ProviderInfo{Name: p.Name(), Issuer: p.Issuer(), Ready: p.Ready(), Device: device})
+	}
+	if h.cfg.Endorsements != nil {
+		info.Endorsements = h.cfg.Endorsements()
 	}
 	info.Cluster = h.cfg.Cluster.ID()
 	if len(info.Providers) == 0 {

@@ -121,6 +121,8 @@ type Config struct {
 	// EndUser ends all sessions that match, on every node.
 	EndUser func(context.Context, session.Match, session.End) error
 	IsAdmin func(s session.Session, source netip.AddrPort) bool
+	// Endorsements returns api.AgentInfo.Endorsements. It may be nil.
+	Endorsements func() []string
 }
 
 // orders returns Orders, or what takes its place.

@@ -51,6 +51,15 @@ func NodeTagOf(r *http.Request) string {
 	return tag
 }
 
+// BeginsSignIn reports whether a request can be the first step of a sign-in.
+func BeginsSignIn(r *http.Request) bool {
+	switch r.URL.Path {
+	case api.PathLogin, api.PathLoginDevice, api.PathLoginToken, pathEnter:
+		return true
+	}
+	return false
+}
+
 // secretInBody returns the secret in an api.LoginComplete or api.DevicePoll, or "" if there is none.
 func secretInBody(r *http.Request) string {
 	var request struct {

@@ -4,9 +4,12 @@ package servercert
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/api"
 )
 
 // Authorities returns, in PEM, the certificates of the authorities that issued the agent's certificate, from the issuer to
@@ -30,6 +33,16 @@ func (s *Source) Authorities() []byte {
 		}
 	}
 	return encode(all)
+}
+
+// Anchor returns the certificate by which clients can know the gateway at a host for longest: the root above its
+// certificate, or else the last authority in its chain. If no authority vouches for the host, it is the gateway's own.
+func (s *Source) Anchor(host string) *x509.Certificate {
+	chain := s.Chain()
+	if root := api.ClusterRoot(chain); root != nil {
+		return root
+	}
+	return cmp.Or(api.AuthorityOf(host, slices.Concat(chain, authoritiesOf(chain))), chain[0])
 }
 
 // authoritiesOf returns the authorities of a chain from the issuer to the root, or nil if the root is not known.

@@ -7,11 +7,9 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-)
 
-// alpnTunnel is the protocol of curfew's own client. It sends the name of a service as the server name, and expects the
-// gateway's certificate.
-const alpnTunnel = "curfew"
+	"github.com/curfew-proxy/curfew/internal/tunnelhello"
+)
 
 // choice has certificates by their names. It does not change once it is made.
 type choice struct {
@@ -75,7 +73,7 @@ func (c *choice) pick(hello *tls.ClientHelloInfo) *tls.Certificate {
 		return c.defaults[0]
 	}
 	list := c.defaults
-	if !slices.Contains(hello.SupportedProtos, alpnTunnel) {
+	if !tunnelhello.IsTunnel(hello) { // a tunnel expects the gateway's certificate, whatever its server name
 		list = c.candidates(hello.ServerName)
 	}
 	if len(list) == 1 {

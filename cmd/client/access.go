@@ -115,7 +115,7 @@ func (a *Access) ways() []Way {
 	if a.Protocol == "ssh" && a.Accounts != nil { // the other ways lack the certificate
 		return []Way{{"ssh", "ssh " + Quote(strings.TrimPrefix(account+"@"+a.sshHost, "@"))}}
 	}
-	p := programsFor(a.Protocol)
+	p := programsOf(a.Service)
 	var ways []Way
 	if a.Host != "" {
 		ways = append(ways, Way{"browser", siteOf(a.direct())})

@@ -17,7 +17,9 @@ const DefaultPort = "8443"
 type Address struct{ host, port string }
 
 // ParseAddress reads "host", "host:port", "[v6]:port" or "https://host:port/".
-func ParseAddress(s string) (Address, error) {
+func ParseAddress(s string) (Address, error) { return parseAddress(s, DefaultPort) }
+
+func parseAddress(s, defaultPort string) (Address, error) {
 	bad := fmt.Errorf("agent address %q: want HOST, HOST:PORT or https://HOST:PORT", s)
 	if !strings.Contains(s, "://") {
 		if strings.Count(s, ":") > 1 && !strings.HasPrefix(s, "[") { // a bare IPv6 address
@@ -32,7 +34,7 @@ func ParseAddress(s string) (Address, error) {
 	}
 	a := Address{host: strings.ToLower(u.Hostname()), port: u.Port()}
 	if a.port == "" {
-		a.port = DefaultPort
+		a.port = defaultPort
 	}
 	if n, err := strconv.ParseUint(a.port, 10, 16); err != nil || n == 0 {
 		return Address{}, bad

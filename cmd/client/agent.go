@@ -72,7 +72,7 @@ type Agent struct {
 
 // Connect returns the agent of cfg. The first time, it decides how to trust the agent from then on: by name if the roots trust its
 // certificate, and otherwise by its fingerprint, if that is given or confirmed. It refuses a changed fingerprint,
-// except after a renewal: see Trust.Authorities.
+// except after a renewal or with an endorsement: see Trust.
 func Connect(ctx context.Context, cfg Config) (*Agent, error) {
 	store := OpenStore(cfg.Home, cfg.Agent)
 	k, err := store.loadAgent()
@@ -85,7 +85,7 @@ func Connect(ctx context.Context, cfg Config) (*Agent, error) {
 			return nil, err
 		}
 	case cfg.Fingerprint != nil:
-		if err := k.Trust.checkFingerprint(ctx, cfg.Agent, *cfg.Fingerprint); err != nil {
+		if err := cfg.checkFingerprint(ctx, newAgent(cfg.Agent, k.Trust, store, cfg.Roots, nil)); err != nil {
 			return nil, err
 		}
 	}
@@ -108,7 +108,7 @@ func (cfg *Config) meet(ctx context.Context, store *Store) (known, error) {
 		return known{}, err
 	}
 	k := known{Address: cfg.Agent}
-	if k.Trust, err = cfg.decide(chain); err != nil {
+	if k.Trust, err = cfg.decide(ctx, chain); err != nil {
 		return known{}, err
 	}
 	for _, file := range []string{CAFile, clusterFile} { // both vouch for keys
@@ -119,14 +119,14 @@ func (cfg *Config) meet(ctx context.Context, store *Store) (known, error) {
 	return k, store.writeJSON(agentFile, k)
 }
 
-func (cfg *Config) decide(chain []*x509.Certificate) (Trust, error) {
+func (cfg *Config) decide(ctx context.Context, chain []*x509.Certificate) (Trust, error) {
 	have, err := fingerprint(cfg.Agent, chain)
 	if err != nil {
 		return Trust{}, err
 	}
-	pinned := pinTo(cfg.Agent, chain)
 	if want := cfg.Fingerprint; want != nil {
-		if !hasFingerprint(cfg.Agent, chain, *want) {
+		pinned, ok := cfg.trustBy(ctx, chain, *want)
+		if !ok {
 			if err := checkDatesBelow(cfg.Agent, chain, *want); err != nil {
 				return Trust{}, err
 			}
@@ -144,7 +144,7 @@ func (cfg *Config) decide(chain []*x509.Certificate) (Trust, error) {
 		if ok, err := cfg.Confirm(have); err != nil {
 			return Trust{}, err
 		} else if ok {
-			return pinned, nil
+			return pinTo(cfg.Agent, chain), nil
 		}
 	}
 	return Trust{}, &api.Error{Code: api.CodeForbidden,

@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,16 +13,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// keepAuthorities writes CAFile, which psql and other programs need to check the agent. It only logs a failure, because curfew connect
-// works without the file.
+// keepAuthorities brings the trust up to date, and writes CAFile, which psql and other programs need to check the
+// agent. It only logs a failure, because curfew connect works without the file.
 func (a *Agent) keepAuthorities(ctx context.Context) {
-	pem, err := a.authorities(ctx)
-	if err := a.followRenewal(ctx, pem); err != nil {
-		fmt.Fprintf(a.log, "The authorities of the agent's certificate were not stored: %v.\n", err)
-	}
-	if err == nil {
-		err = a.Store.write(CAFile, pem)
-	}
+	err := a.updateTrust(ctx)
 	if err == nil {
 		return
 	}
@@ -31,21 +26,63 @@ func (a *Agent) keepAuthorities(ctx context.Context) {
 	fmt.Fprintf(a.log, "There is no %s for psql and other programs: %v.\n", CAFile, err)
 }
 
-// authorities returns the authorities that issued the agent's certificate, up to the root, in PEM. They come from the agent if it is
-// trusted by its fingerprint, and otherwise from this system.
-func (a *Agent) authorities(ctx context.Context) ([]byte, error) {
-	if a.Trust.Pin != nil {
-		info, err := a.via(func(*clusterView) []Address { return []Address{a.Address} }).Info(ctx)
-		if err == nil && info.CA == "" {
-			err = &api.Error{Code: api.CodeNotFound, Message: "the agent does not know the root authority of its certificate; ask the operator to append the root to the file in tls.certificate"}
-		}
-		return []byte(info.CA), err
-	}
-	shown, err := probe(ctx, a.Address)
+// updateTrust is keepAuthorities with an error.
+func (a *Agent) updateTrust(ctx context.Context) error {
+	chain, err := probe(ctx, a.Address)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	chain, err := verifyByName(a.Address, a.roots, shown)
+	if err := a.verify(ctx, a.Address, chain); err != nil {
+		return err
+	}
+
+	k, err := a.Store.loadAgent()
+	if err != nil {
+		return err
+	}
+	t := k.Trust
+	if err := t.verify(a.Address, a.roots, chain); err != nil { // another process may have changed it
+		return err
+	}
+
+	switch root := api.ClusterRoot(chain); {
+	case t.Pin == nil:
+		bundle, err := systemAuthorities(a.Address, a.roots, chain)
+		if err != nil {
+			return err
+		}
+		return a.Store.write(CAFile, bundle)
+	case t.Previous != nil:
+		if next, _ := t.successor(a.Address, a.roots, chain, askUnchecked(ctx, a.Address)); next.Previous == nil {
+			return a.handOver(next, chain)
+		}
+		return nil
+	case root != nil: // each member has such a certificate, so its answers vouch for nothing
+		return a.Store.write(CAFile, encodeCerts([]*x509.Certificate{root}))
+	}
+
+	info, err := a.via(func(*clusterView) []Address { return []Address{a.Address} }).Info(ctx)
+	if err != nil {
+		return err
+	}
+	if a.trust().Previous != nil { // that request has met another node, with another certificate
+		return nil
+	}
+	k.Trust = t.renewed(a.Address, chain, info)
+	if err := a.Store.writeJSON(agentFile, k); err != nil {
+		return err
+	}
+
+	if info.CA == "" {
+		return errors.New("the agent does not know the root authority of its certificate; " +
+			"ask the operator to append the root to the file in tls.certificate")
+	}
+	return a.Store.write(CAFile, []byte(info.CA))
+}
+
+// systemAuthorities returns the authorities by which this system trusts a chain, up to the root, in PEM.
+func systemAuthorities(addr Address, roots *x509.CertPool, shown []*x509.Certificate) ([]byte, error) {
+	chain, err := verifyByName(addr, roots, shown)
 	if err != nil {
 		return nil, err
 	}

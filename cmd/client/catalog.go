@@ -109,6 +109,10 @@ func (a *Agent) fetchCatalog(ctx context.Context) (*clusterView, error) {
 	}
 	if !older {
 		a.remember(v)
+	} else if last := a.Store.loadCluster(); last.TunnelsByHost { // the agent was downgraded
+		next := &clusterView{Catalog: last.Catalog}
+		next.TunnelsByHost = false
+		a.remember(next)
 	}
 	return v, nil
 }
@@ -136,7 +140,7 @@ func (a *Agent) remember(v *clusterView) {
 		v.Bindings = nil // as after reading the file
 	}
 	if v.Cluster == "" {
-		v = noCluster
+		v = &clusterView{Catalog: api.Catalog{TunnelsByHost: v.TunnelsByHost}}
 	}
 	if err := a.Store.saveCluster(v, last); err != nil {
 		fmt.Fprintf(a.log, "The nodes of the cluster were not stored: %v.\n", err)

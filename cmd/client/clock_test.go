@@ -31,7 +31,7 @@ func TestWrongClockIsNamed(t *testing.T) {
 	firstContact := func(cfg Config) error {
 		cfg.Agent = addr
 		cfg.Confirm = func(api.Fingerprint) (bool, error) { return false, errors.New("asked for the fingerprint") }
-		_, err := cfg.decide(chain)
+		_, err := cfg.decide(t.Context(), chain)
 		return err
 	}
 	checks := map[string]func() error{

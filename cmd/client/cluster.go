@@ -18,7 +18,7 @@ import (
 
 const clusterFile = "cluster.json"
 
-// clusterView is the content of clusterFile. The zero value stands for an agent that is in no cluster. All
+// clusterView is the content of clusterFile. An agent that is in no cluster has no nodes and no services. All
 // connections of a process share one, so only remember may change it, before it is stored.
 type clusterView struct {
 	api.Catalog

@@ -18,7 +18,7 @@ func (a *Access) Env() ([]Variable, error) {
 	if a.Missing != "" {
 		return nil, stepUp(a.Service)
 	}
-	p := programsFor(a.Protocol)
+	p := programsOf(a.Service)
 	var login []Variable
 	if a.Account() != "" && p.accountEnv != nil {
 		login = p.accountEnv(a)

@@ -46,9 +46,14 @@ func Login(ctx context.Context, cfg LoginConfig) (api.Session, error) {
 	if err := agent.do(ctx, http.MethodPost, api.PathLogin, req, &started); err != nil {
 		return api.Session{}, err
 	}
-	if err := cfg.show(started); err != nil {
+	opened, err := cfg.show(started)
+	if err != nil {
 		return api.Session{}, err
 	}
+	if !opened || mayLackBrowser() {
+		cfg.adviseRemoteShell(ctx, agent, started, lb)
+	}
+
 	waiting, cancel := context.WithTimeout(ctx, started.ExpiresIn.Duration())
 	defer cancel()
 	var sess api.Session
@@ -89,18 +94,18 @@ func (cfg *LoginConfig) key() (*Key, error) {
 }
 
 // show opens the page for the sign-in, or prints its address.
-func (cfg *LoginConfig) show(started api.LoginStarted) error {
-	opened, err := cfg.Agent.OpenPage(started.URL, cfg.OpenBrowser)
+func (cfg *LoginConfig) show(started api.LoginStarted) (opened bool, err error) {
+	opened, err = cfg.Agent.OpenPage(started.URL, cfg.OpenBrowser)
 	if err != nil {
-		return err
+		return false, err
 	}
 	provider := clean(started.Provider)
 	if opened {
 		fmt.Fprintf(cfg.Progress, "Your browser opens to sign in at %s. If it does not, open this yourself, on this machine:\n\n    %s\n\n", provider, started.URL)
-		return nil
+		return true, nil
 	}
 	fmt.Fprintf(cfg.Progress, "Open this in a browser on this machine to sign in at %s:\n\n    %s\n\n", provider, started.URL)
-	return nil
+	return false, nil
 }
 
 func newState() string { return rand.Text() }

@@ -38,7 +38,7 @@ func FindMember(ctx context.Context, cfg Config) (*Agent, error) {
 		if err != nil && !own.Known() {
 			return nil, err
 		}
-		if err != nil || cfg.Fingerprint != nil && !hasFingerprint(cfg.Agent, chain, *cfg.Fingerprint) {
+		if err != nil || cfg.Fingerprint != nil && !cfg.hasFingerprint(ctx, chain) {
 			return nil, nil // Connect reports it
 		}
 		a := newAgent(address, k.Trust, store, cfg.Roots, nil)

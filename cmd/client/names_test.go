@@ -79,7 +79,7 @@ func TestOpenTunnelDoesNotMoveToANewLocalService(t *testing.T) {
 func TestTunnelToOneNodeHasAMarkedServerName(t *testing.T) {
 	a := &Agent{Address: addressOf("h")}
 	for service, want := range map[string]string{"db": "db", "db.h": "_db.h"} {
-		if got := a.tlsConfig(new(clusterView), attempt{address: a.Address}, service).ServerName; got != want {
+		if got := a.tlsConfig(t.Context(), new(clusterView), attempt{address: a.Address}, service).ServerName; got != want {
 			t.Errorf("%s has the server name %s", service, got)
 		}
 	}

@@ -89,9 +89,12 @@ func accountEnvPostgres(a *Access) []Variable {
 }
 
 func plainPostgres(host, port string) []Way {
-	// The way to the agent has TLS already.
-	dsn := "host=" + host + " port=" + port + " sslmode=disable dbname=" + quoteConninfo(postgresDatabase())
-	return []Way{{"psql", "psql " + Quote(dsn)}, {"JDBC", jdbcPostgres(host, port) + "sslmode=disable"}}
+	return localPostgres(host, port, "disable") // the way to the agent has TLS already
+}
+
+func localPostgres(host, port, sslmode string) []Way {
+	dsn := "host=" + host + " port=" + port + " sslmode=" + sslmode + " dbname=" + quoteConninfo(postgresDatabase())
+	return []Way{{"psql", "psql " + Quote(dsn)}, {"JDBC", jdbcPostgres(host, port) + "sslmode=" + sslmode}}
 }
 
 func directPostgres(host, port string, files keyPaths) []Way {

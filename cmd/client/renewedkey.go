@@ -3,23 +3,30 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"fmt"
 	"os"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/endorsement"
 )
 
 // An operator's certificate gets a new key with each renewal. So a client that knows the agent by its key also keeps
 // the authorities of that certificate. It learns them only from a handshake or an answer that the trusted key has
 // signed. They vouch for the agent's host name only: a public authority issues certificates to everybody.
 
+var errOtherKey = errors.New("the key is not the pinned one")
+
 // verifyRenewed checks a chain whose key is not the pinned one.
 func (t Trust) verifyRenewed(addr Address, chain []*x509.Certificate) error {
 	opts := x509.VerifyOptions{DNSName: addr.Host(), Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool()}
+	if t.Host != "" && chain[0].VerifyHostname(t.Host) == nil {
+		opts.DNSName = t.Host
+	}
 	opts.Roots.AppendCertsFromPEM([]byte(t.Authorities))
 	for _, c := range chain[1:] {
 		opts.Intermediates.AddCert(c)
@@ -31,7 +38,7 @@ func (t Trust) verifyRenewed(addr Address, chain []*x509.Certificate) error {
 	if errors.Is(err, errDates) {
 		return err
 	}
-	return changedKey(addr, chain, *t.Pin)
+	return errOtherKey
 }
 
 // pinTo returns the trust in an agent whose chain the user has confirmed.
@@ -43,66 +50,84 @@ func pinTo(addr Address, chain []*x509.Certificate) Trust {
 	return t
 }
 
-// hasFingerprint reports whether f is the fingerprint of a chain, or of an authority in it that vouches for the host.
-func hasFingerprint(addr Address, chain []*x509.Certificate, f api.Fingerprint) bool {
-	authority := api.AuthorityOf(addr.Host(), chain)
-	return f == api.FingerprintOf(chain...) || authority != nil && f == api.FingerprintOf(authority)
+// trustBy returns the trust in an agent that shows a chain, if f is its fingerprint, or that of an authority which
+// vouches for the host, or that of a root which endorses it.
+func (cfg *Config) trustBy(ctx context.Context, chain []*x509.Certificate, f api.Fingerprint) (_ Trust, ok bool) {
+	addr := cfg.Agent
+	if f == api.FingerprintOf(chain...) {
+		return pinTo(addr, chain), true
+	}
+
+	info := askUnchecked(ctx, addr) // a public root is not in the chain
+	for _, c := range slices.Concat(chain[1:], decodeCerts([]byte(info.CA))) {
+		t := Trust{Pin: new(api.FingerprintOf(chain[0])), Authorities: string(encodeCerts([]*x509.Certificate{c}))}
+		if api.FingerprintOf(c) == f && api.ClusterRoot(chain) == nil && t.verifyRenewed(addr, chain) == nil {
+			return t, true
+		}
+	}
+	return Trust{Pin: &f}.successor(addr, cfg.Roots, chain, info)
 }
 
-// checkFingerprint compares a known agent with a fingerprint that the user gives. That can be from before or after a
-// renewal.
-func (t Trust) checkFingerprint(ctx context.Context, addr Address, f api.Fingerprint) error {
-	if t.Pin != nil && *t.Pin == f || t.First != nil && *t.First == f {
+// hasFingerprint reports whether a chain matches the fingerprint that the user has given.
+func (cfg *Config) hasFingerprint(ctx context.Context, chain []*x509.Certificate) bool {
+	_, ok := cfg.trustBy(ctx, chain, *cfg.Fingerprint)
+	return ok
+}
+
+// checkFingerprint compares a known agent with the fingerprint that the user has given. That can be from before or
+// after a change of its certificate.
+func (cfg *Config) checkFingerprint(ctx context.Context, a *Agent) error {
+	t := a.Trust
+	if isSame(t.Pin, cfg.Fingerprint) || isSame(t.First, cfg.Fingerprint) {
 		return nil
 	}
-	if t.Pin == nil || t.Authorities == "" {
-		return otherFingerprint(addr, t)
+	if t.Pin == nil && t.First == nil {
+		return otherFingerprint(a.Address, t)
 	}
-	chain, err := probe(ctx, addr)
+
+	chain, err := probe(ctx, a.Address)
 	if err != nil {
 		return err
 	}
-	if t.verify(addr, nil, chain) != nil || !hasFingerprint(addr, chain, f) {
-		return otherFingerprint(addr, t)
+	if a.verify(ctx, a.Address, chain) != nil || !cfg.hasFingerprint(ctx, chain) {
+		return otherFingerprint(a.Address, t)
 	}
 	return nil
 }
 
-// followRenewal pins the key that the agent has now, so that an old key does not stay good for ever. It also stores
-// the authorities: bundle, which the agent has sent, or else the one in its chain.
-func (a *Agent) followRenewal(ctx context.Context, bundle []byte) error {
-	if a.Trust.Pin == nil || hasKey(bundle, *a.Trust.Pin) { // a cluster's root, or a self-signed certificate
-		return nil
+func isSame(a, b *api.Fingerprint) bool { return a != nil && b != nil && *a == *b }
+
+// renewed returns the trust after a sign-in at an agent that t accepts. It pins the key that the agent has now, so
+// that an old key does not stay good for ever. It also takes the authorities and the endorser from the agent's info.
+func (t Trust) renewed(addr Address, chain []*x509.Certificate, info api.AgentInfo) Trust {
+	if t.Host != "" && chain[0].VerifyHostname(t.Host) == nil {
+		addr.host = t.Host
 	}
-	k, err := a.Store.loadAgent()
-	if err != nil || k.Trust.Pin == nil || *k.Trust.Pin != *a.Trust.Pin { // another process was here first
-		return err
+
+	now := pinTo(addr, chain)
+	if (Trust{Authorities: info.CA}).verifyRenewed(addr, chain) == nil {
+		now.Authorities = info.CA
 	}
-	chain, err := probe(ctx, a.Address)
-	if err == nil {
-		err = k.Trust.verify(a.Address, nil, chain)
+	if now.Authorities != "" { // otherwise nobody vouches for this host, and only the key counts
+		if *now.Pin != *t.Pin {
+			t.First = cmp.Or(t.First, t.Pin)
+		}
+		t.Pin = now.Pin
+		t.Authorities = now.Authorities
 	}
-	if err != nil {
-		return fmt.Errorf("check the certificate: %w", err)
+
+	t.Endorser = nil // it may be that from before a reset
+	if e := newestEndorsement(info, func(e *endorsement.Endorsement) bool { return e.Covers(chain) }); e != nil {
+		t.Endorser = new(e.Signer())
+		t.Since = sinceAfter(t.Since, e)
 	}
-	now := pinTo(a.Address, chain)
-	if (Trust{Pin: now.Pin, Authorities: string(bundle)}).verifyRenewed(a.Address, chain) == nil {
-		now.Authorities = string(bundle)
-	}
-	if now.Authorities == "" {
-		return nil // nobody vouches for this host, so only the key counts
-	}
-	if now.First = k.Trust.First; now.First == nil && *now.Pin != *k.Trust.Pin {
-		now.First = k.Trust.Pin
-	}
-	k.Trust = now
-	return a.Store.writeJSON(agentFile, k)
+	return t
 }
 
 // completeTrust gives the trust that an earlier release has stored its authorities. That release fetched CAFile from
 // the agent with the pinned key.
 func (s *Store) completeTrust(t *Trust) {
-	if t.Pin == nil || t.Authorities != "" {
+	if t.Pin == nil || t.Authorities != "" || t.Endorser != nil {
 		return
 	}
 	if bundle, err := os.ReadFile(s.Path(CAFile)); err == nil && !hasKey(bundle, *t.Pin) {
@@ -112,10 +137,15 @@ func (s *Store) completeTrust(t *Trust) {
 
 // hasKey reports whether a certificate in PEM has this fingerprint.
 func hasKey(bundle []byte, f api.Fingerprint) bool {
+	return slices.ContainsFunc(decodeCerts(bundle), func(c *x509.Certificate) bool { return api.FingerprintOf(c) == f })
+}
+
+// decodeCerts returns the valid certificates in PEM.
+func decodeCerts(bundle []byte) (list []*x509.Certificate) {
 	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil && api.FingerprintOf(c) == f {
-			return true
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
+			list = append(list, c)
 		}
 	}
-	return false
+	return list
 }

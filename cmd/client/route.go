@@ -6,12 +6,15 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
+	"github.com/curfew-proxy/curfew/internal/tunnelhello"
 )
 
 // route chooses the addresses for a connection, in the order in which to try them.
@@ -78,18 +81,28 @@ func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net
 	marks ...string) (*tls.Conn, error) {
 	v := a.Store.loadCluster()
 	conn, refused, err := a.dialWith(ctx, v, r, service, wrap, marks)
-	if !refused || service == "" || v.Cluster == "" {
+	if !refused || service == "" || v.Cluster == "" && !v.TunnelsByHost {
 		return conn, err
 	}
 
-	// The catalog may be out of date. The nodes of the route are the first to know of their own changes.
+	// The catalog may be out of date. The nodes of the route are the first to know of their own changes, but another
+	// node must vouch for a new key.
 	asking, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 	nodes := a.via(r)
+	if errors.Is(err, errOtherKey) {
+		nodes.route = nil
+	}
 	defer nodes.http.CloseIdleConnections()
 	v, fetchErr := nodes.fetchCatalog(asking)
-	if fetchErr != nil || v.Cluster == "" {
+	if fetchErr != nil {
 		return nil, err
+	}
+	if v.Cluster == "" {
+		if !v.TunnelsByHost { // the agent was downgraded
+			conn, _, err = a.dialWith(ctx, noCluster, r, service, wrap, marks)
+		}
+		return conn, err
 	}
 
 	if _, found := v.find(service, a.Named()); !found {
@@ -120,7 +133,7 @@ func (a *Agent) dialWith(ctx context.Context, v *clusterView, r route, service s
 	nodes := dialer.Nodes{Wrap: wrap, Direct: a.direct}
 	for _, address := range addresses {
 		config := func(ifReady bool) *tls.Config {
-			cfg := a.tlsConfig(v, attempt{address, ifReady}, service)
+			cfg := a.tlsConfig(ctx, v, attempt{address, ifReady}, service)
 			cfg.NextProtos = append(cfg.NextProtos, marks...)
 			if address != a.Named() {
 				cfg.NextProtos = append(cfg.NextProtos, v.serverMarks(listed, a.Named())...)
@@ -132,7 +145,7 @@ func (a *Agent) dialWith(ctx context.Context, v *clusterView, r route, service s
 
 	got, err := nodes.Dial(ctx)
 	if err != nil {
-		return nil, got.Refused, unreachable(addresses[0], err)
+		return nil, got.Refused || errors.Is(err, errOtherKey), unreachable(addresses[0], err)
 	}
 	if service == "" {
 		a.reached.Store(addresses[got.Target])
@@ -144,21 +157,25 @@ func (a *Agent) dialWith(ctx context.Context, v *clusterView, r route, service s
 }
 
 // tlsConfig trusts each member as it trusts the first one, or by the fingerprint that a trusted one has named for it.
-func (a *Agent) tlsConfig(v *clusterView, at attempt, service string) *tls.Config {
+func (a *Agent) tlsConfig(ctx context.Context, v *clusterView, at attempt, service string) *tls.Config {
 	cfg := a.Trust.tlsConfig(at.address, a.roots, a.cert)
-	if asFirst := cfg.VerifyConnection; at.address != a.Address {
-		cfg.VerifyConnection = func(s tls.ConnectionState) error {
-			for _, n := range v.nodesAt(at.address) {
-				if (Trust{Pin: &n.Fingerprint}).verify(at.address, nil, s.PeerCertificates) == nil {
-					return nil
-				}
-			}
-			return asFirst(s)
+	cfg.VerifyConnection = func(s tls.ConnectionState) error {
+		if service != "" && !tunnelhello.IsProtocol(s.NegotiatedProtocol) {
+			return otherSite(at.address, cfg.ServerName)
 		}
+
+		isListed := func(n api.CatalogNode) bool {
+			return Trust{Pin: &n.Fingerprint}.verify(at.address, x509.NewCertPool(), s.PeerCertificates) == nil
+		}
+		if at.address != a.Address && slices.ContainsFunc(v.nodesAt(at.address), isListed) {
+			return nil
+		}
+		return a.verify(ctx, at.address, s.PeerCertificates)
 	}
+
 	switch {
 	case service != "":
-		cfg.ServerName, cfg.NextProtos = serverName(service), []string{ALPN}
+		tunnelhello.Offer(cfg, service, v.TunnelsByHost)
 	case v.Cluster != "": // a service with the name of its host then refuses the request
 		cfg.NextProtos = []string{"http/1.1"}
 	case at.ifReady: // a mark alone is no protocol
@@ -170,11 +187,10 @@ func (a *Agent) tlsConfig(v *clusterView, at attempt, service string) *tls.Confi
 	return cfg
 }
 
-// serverName returns the TLS server name of a tunnel. A node of an earlier release can answer at a load balancer. It
-// would take ssh.db1 for its own ssh, but refuses _ssh.db1.
-func serverName(service string) string {
-	if _, node := api.SplitService(service); node != "" {
-		return "_" + service
-	}
-	return service
+// otherSite refuses a server that has answered a tunnel, but knows none. Its certificate may well be valid.
+func otherSite(addr Address, serverName string) error {
+	return &api.Error{Code: api.CodeForbidden,
+		Message: fmt.Sprintf("another server than Curfew answers at %s for the TLS server name %s; nothing was sent",
+			addr, serverName),
+		Hint: "tell the operator: a balancer must send that name to Curfew, and must not terminate TLS"}
 }

@@ -189,12 +189,13 @@ func (v *clusterView) serverMarks(s api.CatalogService, named Address) (marks []
 
 // forgetHint names the command that resets the servers of all names. It keeps the fingerprint of the agent.
 func (a *Agent) forgetHint() string {
-	if a.Trust.Pin == nil {
+	pin := a.trust().Pin
+	if pin == nil {
 		return fmt.Sprintf("run `curfew login %s --forget`", shell.Quote(a.Address.String()))
 	}
 
 	return fmt.Sprintf("run `curfew login %s --forget --fingerprint %s`",
-		shell.Quote(a.Address.String()), shell.Quote(a.Trust.Pin.String()))
+		shell.Quote(a.Address.String()), shell.Quote(pin.String()))
 }
 
 // mustChoose returns an error if a name is listed, but the client does not know its server to be the user's.

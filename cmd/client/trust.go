@@ -19,7 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
-// Trust says how the client recognises an agent. Only the user can change it, or the trusted agent by a renewal.
+// Trust says how the client recognises an agent. Only the user can change it, or the trusted agent by a renewal
+// or an endorsement.
 type Trust struct {
 	// Pin is the agent's fingerprint. If the root of a cluster issued its certificate, that is the fingerprint of the root, and all
 	// nodes of the cluster are accepted. Pin is nil if the certificate is checked against the system's roots and its host name.
@@ -29,6 +30,16 @@ type Trust struct {
 	Authorities string `json:"authorities,omitempty"`
 	// First is the Pin that the user confirmed, if renewals have replaced it. That key is no longer accepted.
 	First *api.Fingerprint `json:"first,omitempty"`
+
+	// Endorser is the root of the agent's cluster, if that is not Pin. It can endorse a successor, but the certificates
+	// that it has issued are not accepted.
+	Endorser *api.Fingerprint `json:"endorser,omitempty"`
+	// Since is the time of the last endorsement that applied to all nodes. Earlier ones no longer count.
+	Since time.Time `json:"since,omitzero"`
+	// Host is an endorsed name that Authorities may certify in place of the address's host.
+	Host string `json:"host,omitempty"`
+	// Previous is also accepted, because some nodes still had the old certificate.
+	Previous *Trust `json:"previous,omitempty"`
 }
 
 // verify checks the certificate chain of the agent. The check of crypto/tls does not work here: it would compare the certificate with the
@@ -44,6 +55,12 @@ func (t Trust) verify(addr Address, roots *x509.CertPool, chain []*x509.Certific
 	have, err := fingerprint(addr, chain)
 	if err == nil && subtle.ConstantTimeCompare(have[:], t.Pin[:]) != 1 {
 		err = t.verifyRenewed(addr, chain)
+	}
+	if err != nil && t.Previous != nil && t.Previous.verify(addr, roots, chain) == nil {
+		return nil
+	}
+	if errors.Is(err, errOtherKey) {
+		return changedKey(addr, roots, chain, *t.Pin)
 	}
 	return err
 }
@@ -90,16 +107,25 @@ func badCertificate(addr Address, err error) error {
 }
 
 // changedKey refuses an agent that has shown a chain, because it was known by another fingerprint.
-func changedKey(addr Address, chain []*x509.Certificate, want api.Fingerprint) error {
+func changedKey(addr Address, roots *x509.CertPool, chain []*x509.Certificate, want api.Fingerprint) error {
 	have := api.FingerprintOf(chain...)
 	cause := "Somebody may be between you and the agent"
 	if root := api.ClusterRoot(chain); root != nil && replaces(root, want) {
 		cause = "The new key says that it replaces the old one, as after `curfew cluster reset`; but an attacker's key could say so, too"
 	}
-	return &api.Error{Code: api.CodeForbidden,
+	return &api.Error{Code: api.CodeForbidden, Cause: errOtherKey,
 		Message: fmt.Sprintf("THE KEY OF %s HAS CHANGED: its fingerprint is %s, and was %s. %s. Nothing was sent", addr, have, want, cause),
-		Hint: "if the operator confirms the new key, run `curfew login " + shell.Quote(addr.String()) +
-			" --forget --fingerprint " + have.String() + "`"}
+		Hint:    hintForNewKey(addr, roots, chain)}
+}
+
+// hintForNewKey proposes a fingerprint only if the system does not trust the chain. The user is then as well off as a
+// new one.
+func hintForNewKey(addr Address, roots *x509.CertPool, chain []*x509.Certificate) string {
+	login := "curfew login " + shell.Quote(addr.String()) + " --forget"
+	if _, err := verifyByName(addr, roots, chain); err != nil {
+		login += " --fingerprint " + api.FingerprintOf(chain...).String()
+	}
+	return "if the operator confirms the new key, run `" + login + "`"
 }
 
 // replaces reports whether a cluster's root says that it was made in place of the one with this fingerprint.

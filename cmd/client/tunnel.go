@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/filler"
 )
 
-// ALPN is the protocol that a tunnel negotiates with the agent.
+// ALPN is the protocol of a tunnel whose TLS server name is its service. All agents accept that.
 const ALPN = "curfew"
 
 // Tunnel connects to one service. It is safe for concurrent use.

@@ -277,7 +277,8 @@ func (a *app) removeAddresses(ctx context.Context, owner localUser, f addressesF
 
 	var plan addresses.Plan
 	if f.host != "" {
-		agent, err := client.ParseAddress(f.host)
+		home, _ := client.Home() // without one, no agent is known
+		agent, err := client.KnownAddress(home, f.host)
 		if err != nil {
 			return usage("%w", err)
 		}

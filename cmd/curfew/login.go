@@ -39,7 +39,8 @@ func (a *app) newLoginCmd() *cobra.Command {
 		Short: "Sign in at an agent: in a browser, or with a machine's token",
 		Long: `Sign in at an agent, in your browser. Your session gets a new key, which stays on this
 machine, in files for psql, redis-cli and other programs. The default for HOST is the
-agent of your last sign-in, or the one in $` + agentEnv + `.
+agent of your last sign-in, or the one in $` + agentEnv + `. The default for PORT is 8443,
+or 443 if the agent is only there.
 
 One session opens all nodes of a cluster. If you already have one there, it ends with its
 connections. To renew it and keep them, use curfew extend.
@@ -108,6 +109,9 @@ func (a *app) login(ctx context.Context, host string, f loginFlags) error {
 	cfg, err := a.clientConfig(host)
 	if err != nil {
 		return err
+	}
+	if host != "" {
+		cfg.Agent, _ = client.FindAddress(ctx, cfg.Home, host) // clientConfig has checked the text
 	}
 	cfg.Forget, cfg.Confirm = f.forget, a.confirm(cfg.Agent, f.acceptNew)
 	if f.fingerprint != "" {
@@ -194,7 +198,7 @@ func (a *app) clientConfig(host string) (client.Config, error) {
 		cfg.Agent, err = client.CurrentAgent(home)
 		return cfg, err
 	}
-	if cfg.Agent, err = client.ParseAddress(host); err != nil {
+	if cfg.Agent, err = client.KnownAddress(home, host); err != nil {
 		return cfg, usage("%w", err)
 	}
 	return cfg, nil

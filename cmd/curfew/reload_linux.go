@@ -124,6 +124,7 @@ func (a *app) requestReload(ctx context.Context, run string) (rundir.ReloadResul
 	if err != nil || result.Error != "" {
 		return result, err
 	}
+	result.Warnings = append(result.Warnings, certificateWarnings(ctx, run)...)
 	if result.Cut == nil {
 		a.warnf("the agent is too old to say which connections the reload has cut")
 		return result, nil
@@ -135,6 +136,22 @@ func (a *app) requestReload(ctx context.Context, run string) (rundir.ReloadResul
 		result.Cut = &cuts
 	}
 	return result, nil
+}
+
+// certificateWarnings says who must act because the gateway's certificate has changed lately. It ignores errors,
+// because the change is done.
+func certificateWarnings(ctx context.Context, run string) (list []string) {
+	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
+	defer cancel()
+	info, _ := rundir.Read(run)
+	status, _ := control.NewClient(info.Socket).Status(ctx)
+
+	for _, warning := range status.Limitations {
+		if warning.About == api.AboutNewCertificate {
+			list = append(list, warning.String()+"; "+warning.Hint)
+		}
+	}
+	return list
 }
 
 // printCuts prints what a reload ends. It prints nothing for a real reload that has put nothing at risk.

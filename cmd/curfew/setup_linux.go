@@ -5,9 +5,12 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -227,10 +230,16 @@ func (a *app) printSetup(s *setup, started bool) error {
 		fmt.Fprintf(a.out, "\nStart the agent:\n  curfew agent --config %s\n", shell.Quote(s.path))
 	}
 	fmt.Fprintf(a.out, "\nThen, on the machine of a user:\n  curfew login %s\n  curfew up\n  curfew status\n",
-		shell.Quote(strings.TrimPrefix(s.url, "https://")))
+		shell.Quote(loginAddress(s.url)))
 	_, err := fmt.Fprint(a.out, "\nTo see whether groups arrive, and how soon a disabled user loses access:\n"+
 		"  sudo curfew doctor --sign-in\n")
 	return err
+}
+
+// loginAddress returns the host and port of a checked URL. Clients of earlier releases need the port also if it is 443.
+func loginAddress(gateway string) string {
+	u, _ := url.Parse(gateway)
+	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
 }
 
 // offerTrial asks whether to run curfew doctor --sign-in. The setup has worked, whatever that finds.

@@ -145,7 +145,8 @@ func (a *app) removeSSHConfig(host string, dryRun bool) error {
 	}
 	var only string
 	if host != "" {
-		address, err := client.ParseAddress(host)
+		home, _ := client.Home() // without one, no agent is known
+		address, err := client.KnownAddress(home, host)
 		if err != nil {
 			return usage("%w", err)
 		}

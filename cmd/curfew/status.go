@@ -197,7 +197,7 @@ func (a *app) printAgent(st *api.Status) {
 		fmt.Fprintf(a.out, "%-12s %s\n", l[0]+":", text.Clean(l[1]))
 	}
 	if f := st.AuthorityFingerprint; f != nil {
-		fmt.Fprintf(a.out, "%-12s %s (for login --fingerprint; outlasts renewals)\n", "authority:", f)
+		fmt.Fprintf(a.out, "%-12s %s (for login --fingerprint; outlasts renewals under this authority)\n", "authority:", f)
 	}
 	fmt.Fprintf(a.out, "%-12s %s\n", "last drill:", nodehealth.Drill(st.Drill))
 	for _, p := range st.OldProcesses {

@@ -11,12 +11,11 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/tunnelhello"
 )
 
-// alpnTunnel is the protocol that "curfew connect" negotiates. It passes on what a program sends to a local port.
-const alpnTunnel = "curfew"
-
-func (c *conn) tunnel() bool { return c.state.NegotiatedProtocol == alpnTunnel }
+// tunnel reports whether the client is "curfew connect". It passes on what a program sends to a local port.
+func (c *conn) tunnel() bool { return tunnelhello.IsProtocol(c.state.NegotiatedProtocol) }
 
 // credential returns the key of a request's session, or nil, and the answer for the case that no such session lives.
 // A cookie comes before a certificate. In a tunnel, only the certificate counts: all local ports share their cookies.

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -163,6 +164,9 @@ func explain(err error) error {
 	case errors.Is(err, session.ErrTooMany):
 		return &api.Error{Code: api.CodeTooMany, Message: err.Error(), Cause: err,
 			Hint: "extend or end a session that you have, wait until some have ended, or ask the operator"}
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return &api.Error{Code: api.CodeUnavailable, Message: "the agent cannot store a session, because its disk is full",
+			Cause: err, Hint: "tell the operator; sessions that exist go on"}
 	case errors.Is(err, session.ErrKeyInUse), errors.Is(err, session.ErrNotFound): // the session to replace is of another user, or has just gone
 		return &api.Error{Code: api.CodeForbidden, Message: "this client key has a live session of somebody else", Cause: err,
 			Hint: "sign out first, or sign in with a fresh key"}

@@ -132,7 +132,8 @@ func (c *Catalog) WithClosed(s session.Session, source netip.Addr, now time.Time
 
 // list leaves out the closed services if the search for them is nil.
 func (c *Catalog) list(user authz.Input, closed *closedSearch) api.Catalog {
-	out := api.Catalog{Node: c.Self().Name, Services: []api.CatalogService{}, MarkKey: c.Self().MarkKey}
+	out := api.Catalog{Node: c.Self().Name, Services: []api.CatalogService{}, MarkKey: c.Self().MarkKey,
+		TunnelsByHost: c.takesTunnelsByHost()}
 	for _, m := range c.members {
 		out.Nodes = append(out.Nodes, m.describe())
 	}
@@ -182,6 +183,15 @@ func (c *Catalog) list(user authz.Input, closed *closedSearch) api.Catalog {
 		out.Services[i].Missing = listed.Require.Requirement().Missing(user.Session.Identity, user.Now)
 	}
 	return out
+}
+
+func (c *Catalog) takesTunnelsByHost() bool {
+	for _, m := range c.byID {
+		if m.Reachable && (m.Offer == nil || !m.TunnelsByHost) {
+			return false
+		}
+	}
+	return true
 }
 
 func (m *Member) describe() api.CatalogNode {

@@ -40,6 +40,12 @@ type Offer struct {
 	// ForbidKeepActive applies at all members to the sessions that began at this one.
 	ForbidKeepActive bool `json:"forbid_keep_active,omitempty"`
 
+	// Anchor is the fingerprint of servercert.Source.Anchor. Only an authority has an Endorsement of it.
+	Anchor      api.Fingerprint `json:"anchor,omitzero"`
+	Endorsement string          `json:"endorsement,omitempty"`
+	// TunnelsByHost means that the member knows package tunnelhello.
+	TunnelsByHost bool `json:"tunnels_by_host,omitempty"`
+
 	Health api.Health     `json:"health,omitzero"`
 	Drill  *api.LastDrill `json:"drill,omitempty"` // the last one that this member has led
 }

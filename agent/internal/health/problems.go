@@ -11,16 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 )
-
-// leastFree is the part of a disk that should be free.
-const leastFree = 0.05
 
 // HintConnector is the hint if a connector does not reach an upstream.
 const HintConnector = "check the server, and that the connector allows this address"
@@ -181,20 +176,4 @@ func HintOf(err error) string {
 		return e.Hint
 	}
 	return ""
-}
-
-// diskProblems reports a directory on a disk that is nearly full. Key is its key in the configuration.
-func diskProblems(key, dir string) []api.Problem {
-	var fs unix.Statfs_t
-	if unix.Statfs(dir, &fs) != nil || fs.Blocks == 0 { // the parts that write there report errors
-		return nil
-	}
-	free := float64(fs.Bavail) / float64(fs.Blocks)
-	if free >= leastFree {
-		return nil
-	}
-
-	text := fmt.Sprintf("the disk of %s (%s) is nearly full: %.0f %% is free", dir, key, 100*free)
-	return []api.Problem{{About: "disk", Text: text,
-		Hint: "make room: without it nobody can sign in, and audit records get lost"}}
 }

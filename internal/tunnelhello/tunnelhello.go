@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package tunnelhello says how the TLS hello of a tunnel names its service. There are two forms:
+//
+//   - By host. The server name is the gateway's host, so a balancer sends a tunnel where it sends the sign-in. The
+//     service is a further name in ALPN. A node that does not know this form shares no protocol with the client. So it
+//     refuses the handshake, and cannot take the host db.example.com for its service db.
+//   - By service. The server name is the service. All releases know this form.
+package tunnelhello
+
+import (
+	"crypto/tls"
+	"slices"
+	"strings"
+)
+
+// The protocols (RFC 7301) of the two forms. They carry the same data.
+const (
+	ByService = "curfew"
+	ByHost    = "curfew/2"
+)
+
+const servicePrefix = "curfew-service-"
+
+// Offer makes a client's configuration, which has the gateway's host as its server name, one for a tunnel.
+func Offer(cfg *tls.Config, service string, byHost bool) {
+	if byHost {
+		cfg.NextProtos = []string{ByHost, servicePrefix + service}
+		return
+	}
+
+	cfg.NextProtos = []string{ByService}
+	cfg.ServerName = service
+	if strings.Contains(service, ".") { // release 23860a1 would take ssh.db1 for its own ssh, but refuses _ssh.db1
+		cfg.ServerName = "_" + service
+	}
+}
+
+// IsProtocol reports whether a protocol is that of a tunnel.
+func IsProtocol(name string) bool { return name == ByService || name == ByHost }
+
+// IsTunnel reports whether a hello is that of a tunnel.
+func IsTunnel(hello *tls.ClientHelloInfo) bool {
+	return slices.ContainsFunc(hello.SupportedProtos, IsProtocol)
+}
+
+// Name returns the name that a hello asks for: the service of a tunnel, and otherwise the server name.
+func Name(hello *tls.ClientHelloInfo) string {
+	if !slices.Contains(hello.SupportedProtos, ByHost) {
+		return hello.ServerName
+	}
+
+	for _, protocol := range hello.SupportedProtos {
+		if service, ok := strings.CutPrefix(protocol, servicePrefix); ok {
+			return service
+		}
+	}
+	return ""
+}
