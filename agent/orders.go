@@ -52,6 +52,9 @@ func (p *proxyProcess) setUpOrders() {
 // concludeRemoval judges and records the removal of a node, a connector or a token, or a reset.
 func (p *sessionParts) concludeRemoval(o order.Order) api.KillResult {
 	o.Kind = order.Removal
+	if len(api.UnsettledNodes(o.Removed.Nodes)) > 0 {
+		o.Request.Timeout = 0 // they have had that time
+	}
 	return p.orders.Do(context.Background(), o).KillResult
 }
 
@@ -71,6 +74,7 @@ func (c judgedCluster) Remove(ctx context.Context, req api.ClusterChange, by api
 
 	return c.conclude(order.Order{
 		By: by, End: session.End{Message: cluster.DescribeRemoval(req)}, Removed: res,
+		Request:        api.KillRequest{Timeout: req.Timeout},
 		Leftovers:      c.LeftoversOfRemoved(req.Remove),
 		Connector:      strings.ToLower(req.Remove), // a repeated removal of a connector comes this way, too
 		GoneConnectors: req.Reset,

@@ -98,7 +98,7 @@ type TokenResult struct {
 	Expires time.Time `json:"expires"`
 }
 
-// ClusterChange changes the members of the cluster. Exactly one field is set.
+// ClusterChange changes the members of the cluster. Exactly one field is set, besides Timeout.
 type ClusterChange struct {
 	Remove  string `json:"remove,omitempty"`  // the name or ID of a node
 	Promote string `json:"promote,omitempty"` // the node that becomes an authority
@@ -107,6 +107,8 @@ type ClusterChange struct {
 	Stopped string `json:"stopped,omitempty"` // a removed node that serves nobody, as the operator has checked
 	// Rotate is refused, with advice. The first release sent a new root key to all nodes with it.
 	Rotate bool `json:"rotate,omitempty"`
+	// Timeout is how long members may take to confirm Remove, also those that seem to be down. A minute is the most.
+	Timeout Seconds `json:"timeout_seconds,omitzero"`
 }
 
 // States of a node in the result of a kill.

@@ -46,6 +46,8 @@ type ConnectorRevocation struct {
 	Token string `json:"token,omitempty"` // its text or its ID
 	// WithConnectors also removes all that have joined with Token, listed or not.
 	WithConnectors bool `json:"with_connectors,omitempty"`
+	// Timeout is as in ClusterChange.
+	Timeout Seconds `json:"timeout_seconds,omitzero"`
 }
 
 // ConnectorRevocationResult is the answer to a ConnectorRevocation.

@@ -49,12 +49,17 @@ func (n *Node) Revoke(id, name string) (silent []string, err error) {
 	return api.UnsettledNodes(res.Nodes), storeError(res, err)
 }
 
-// RemoveConnector is like Remove for a connector or a token.
+// RemoveConnector is like Remove for a connector or a token. A deadline of ctx acts as api.ClusterChange.Timeout.
 func (n *Node) RemoveConnector(ctx context.Context, id, name string) (res api.KillResult, err error) {
 	if err := n.revoke(id, name); err != nil {
 		return res, n.explain(err)
 	}
-	return n.expel(ctx, id)
+
+	var wait time.Duration
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = time.Until(deadline)
+	}
+	return n.expel(context.WithoutCancel(ctx), wait, id)
 }
 
 // revoke signs the removal of a connector or a token. Call expel after it, which also reports a failed disk.

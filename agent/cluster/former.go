@@ -87,7 +87,7 @@ func (n *Node) confirmStopped(ctx context.Context, text string) error {
 func (n *Node) noteStopped(ctx context.Context, id, name string) error {
 	note, err := n.cfg.Identity.AddNote(pki.NoteStopped, id, name)
 	if note != nil {
-		n.sendRemoval(ctx, id) // a member that misses it warns until the next comparison
+		n.sendRemoval(ctx, 0, id) // a member that misses it warns until the next comparison
 	}
 	return err
 }

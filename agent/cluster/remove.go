@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,13 @@ import (
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
+const (
+	// maxRemovalWait limits api.ClusterChange.Timeout.
+	maxRemovalWait = time.Minute
+	// removalPause is the time between two attempts to send a removal to a member.
+	removalPause = 250 * time.Millisecond
+)
+
 // Remove carries out req.Remove or req.Reset, and returns what each member has confirmed, this node first. The others
 // learn of it by anti-entropy. A repeated removal asks all members again. The caller judges and records the result.
 func (n *Node) Remove(ctx context.Context, req api.ClusterChange) (res api.KillResult, err error) {
@@ -27,7 +35,7 @@ func (n *Node) Remove(ctx context.Context, req api.ClusterChange) (res api.KillR
 	if req.Reset {
 		res, err = n.reset(ctx)
 	} else {
-		res, err = n.remove(ctx, req.Remove)
+		res, err = n.remove(ctx, req.Remove, req.Timeout.Duration())
 	}
 
 	res.RemovedMayServe = n.RemovedMayServe()
@@ -42,16 +50,16 @@ func DescribeRemoval(req api.ClusterChange) string {
 	return req.Remove + " is removed"
 }
 
-func (n *Node) remove(ctx context.Context, text string) (api.KillResult, error) {
+func (n *Node) remove(ctx context.Context, text string, wait time.Duration) (api.KillResult, error) {
 	id, err := n.find(text)
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
-		return n.removeAgain(ctx, text, err)
+		return n.removeAgain(ctx, text, wait, err)
 	}
 	if err != nil {
 		return api.KillResult{}, err
 	}
 	if n.IsRemoved(id) {
-		return n.expel(ctx, id)
+		return n.expel(ctx, wait, id)
 	}
 
 	stops := n.records.get(id).StopsIfRemoved
@@ -62,7 +70,7 @@ func (n *Node) remove(ctx context.Context, text string) (api.KillResult, error) 
 		return api.KillResult{}, err
 	}
 
-	res, err := n.expel(ctx, id)
+	res, err := n.expel(ctx, wait, id)
 	if err == nil && willReport {
 		n.awaitStopReport(ctx, id)
 	}
@@ -71,7 +79,8 @@ func (n *Node) remove(ctx context.Context, text string) (api.KillResult, error) 
 
 // removeAgain repeats the removals of all that has had a name, or returns notFound. A connector of that name may have
 // joined since, and no longer be listed. Only a new removal covers it.
-func (n *Node) removeAgain(ctx context.Context, text string, notFound error) (api.KillResult, error) {
+func (n *Node) removeAgain(ctx context.Context, text string, wait time.Duration,
+	notFound error) (api.KillResult, error) {
 	name := strings.ToLower(text)
 	var ids []string
 	var generation dialout.Generation
@@ -100,11 +109,11 @@ func (n *Node) removeAgain(ctx context.Context, text string, notFound error) (ap
 	if len(ids) == 0 {
 		return api.KillResult{}, notFound
 	}
-	return n.expel(ctx, ids...)
+	return n.expel(ctx, wait, ids...)
 }
 
-// expel makes all members refuse some nodes or connectors.
-func (n *Node) expel(ctx context.Context, ids ...string) (api.KillResult, error) {
+// expel makes all members refuse some nodes or connectors. For wait, see sendRemoval.
+func (n *Node) expel(ctx context.Context, wait time.Duration, ids ...string) (api.KillResult, error) {
 	var unstored error // each write has all earlier removals, so the last one counts
 	for _, id := range ids {
 		record, err := n.cfg.Identity.Remove(id, n.nameOf(id))
@@ -119,7 +128,7 @@ func (n *Node) expel(ctx context.Context, ids ...string) (api.KillResult, error)
 	}
 	n.revoked()
 
-	res := n.spreadRemoval(ctx, ids, unstored)
+	res := n.spreadRemoval(ctx, min(max(wait, 0), maxRemovalWait), ids, unstored)
 	if len(api.UnsettledNodes(res.Nodes)) == 0 {
 		for _, id := range ids {
 			n.notePassed(ctx, id)
@@ -129,15 +138,15 @@ func (n *Node) expel(ctx context.Context, ids ...string) (api.KillResult, error)
 }
 
 // spreadRemoval has the members confirm a removal, by the same rules as a kill. Unstored is the error of this node's disk.
-func (n *Node) spreadRemoval(ctx context.Context, ids []string, unstored error) api.KillResult {
-	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout) // for the removal, and then for the witnesses
+func (n *Node) spreadRemoval(ctx context.Context, wait time.Duration, ids []string, unstored error) api.KillResult {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(wait, askTimeout)+askTimeout) // the rest is for the witnesses
 	defer cancel()
 
 	res := n.removedHere(unstored)
 	diskErrors := map[string]string{}
 	var stored []string
 	confirm := func(ctx context.Context, _ session.Instant) (failed []string) {
-		answers := n.sendRemoval(ctx, ids...)
+		answers := n.sendRemoval(ctx, wait, ids...)
 		for _, member := range n.memberIDs() {
 			err, asked := answers[member]
 			if asked && err == nil {
@@ -165,8 +174,9 @@ func (n *Node) spreadRemoval(ctx context.Context, ids []string, unstored error) 
 }
 
 // sendRemoval sends the removals of some IDs and their notes to the reachable members. It returns their answers by ID.
-func (n *Node) sendRemoval(ctx context.Context, ids ...string) map[string]error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// With a wait above zero, it goes on trying for that long, also at members that seem to be down: a slow one does.
+func (n *Node) sendRemoval(ctx context.Context, wait time.Duration, ids ...string) map[string]error {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(wait, askTimeout))
 	defer cancel()
 
 	var list []pki.Removal
@@ -181,9 +191,20 @@ func (n *Node) sendRemoval(ctx context.Context, ids ...string) map[string]error 
 	answers := map[string]error{}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	for _, member := range n.Reachable() {
+	view := n.view()
+	for _, member := range n.memberIDs() {
+		awaited := wait > 0 && !view.WouldPass(n.factsOf(member))
+		if member == n.self() || (!awaited && !slices.Contains(view.Running, member)) {
+			continue
+		}
+
 		asking.Go(func() {
 			_, err := n.ask(ctx, member, askRemove, body)
+			for awaited && isUnanswered(err) && ctx.Err() == nil {
+				pause(ctx, removalPause)
+				_, err = n.ask(ctx, member, askRemove, body)
+			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			answers[member] = err
@@ -191,6 +212,11 @@ func (n *Node) sendRemoval(ctx context.Context, ids ...string) map[string]error 
 	}
 	asking.Wait()
 	return answers
+}
+
+func isUnanswered(err error) bool {
+	_, refused := errors.AsType[*gossip.RefusedError](err)
+	return err != nil && !refused
 }
 
 // diskErrorIn returns why another node could not store a removal, or "" if it has not said so.

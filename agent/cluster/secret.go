@@ -113,7 +113,7 @@ func (n *Node) replace(ctx context.Context, id string) {
 	if n.answers(ctx, id) || ctx.Err() != nil {
 		return
 	}
-	if err := storeError(n.expel(ctx, id)); err != nil {
+	if err := storeError(n.expel(ctx, 0, id)); err != nil {
 		n.cfg.Log.Error("the earlier node of this name is not removed", "id", id, "error", err)
 		return
 	}

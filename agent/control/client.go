@@ -27,8 +27,8 @@ const (
 	queryTimeout  = 10 * time.Second
 	auditTimeout  = time.Minute
 	probeTimeout  = 3 * time.Second
-	changeTimeout = actTimeout + 5*time.Second
-	maxErrorBody  = 1 << 16 // bytes
+	changeTimeout = actTimeout + 30*time.Second // a removal may wait that minute, and then asks about statements
+	maxErrorBody  = 1 << 16                     // bytes
 )
 
 // Client calls the operators' API. Its errors are *api.Error, with a hint if possible. It is safe for concurrent use.

@@ -135,6 +135,7 @@ kills do not cross from one cluster to another. On a member, it changes nothing.
 
 func (a *app) newClusterRemoveCmd() *cobra.Command {
 	var connector bool
+	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster for good",
@@ -147,6 +148,10 @@ See docs/guides/lost-node.md.`,
 		Example: `  curfew cluster remove node3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := checkPositive(c, map[string]time.Duration{"wait": wait}); err != nil {
+				return err
+			}
+
 			before, err := a.client().Nodes(c.Context())
 			if err != nil {
 				return err
@@ -161,9 +166,11 @@ See docs/guides/lost-node.md.`,
 			case isNode && !connector && k.Name != "":
 				return usage("both a node and a connector are called %s: give the node's ID, or --connector", args[0])
 			case connector || k.Name != "":
-				return a.removeConnector(c.Context(), args[0], k)
+				return a.removeConnector(c.Context(), args[0], k, wait)
 			}
-			info, err := a.client().ChangeClusterWithVerdict(c.Context(), api.ClusterChange{Remove: args[0]})
+
+			change := api.ClusterChange{Remove: args[0], Timeout: api.Seconds(wait)}
+			info, err := a.client().ChangeClusterWithVerdict(c.Context(), change)
 			if err != nil {
 				return err
 			}
@@ -178,6 +185,7 @@ See docs/guides/lost-node.md.`,
 		},
 	}
 	cmd.Flags().BoolVar(&connector, "connector", false, "NODE is a connector, also one that is no longer listed")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long the members may take to confirm, up to 1m (default 3s)")
 	return cmd
 }
 

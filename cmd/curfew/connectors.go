@@ -125,8 +125,8 @@ func (a *app) findConnector(ctx context.Context, name string) api.ConnectorInfo 
 }
 
 // removeConnector removes all connectors with a name. Listed is the result of findConnector.
-func (a *app) removeConnector(ctx context.Context, name string, listed api.ConnectorInfo) error {
-	req := api.ConnectorRevocation{Name: name}
+func (a *app) removeConnector(ctx context.Context, name string, listed api.ConnectorInfo, wait time.Duration) error {
+	req := api.ConnectorRevocation{Name: name, Timeout: api.Seconds(wait)}
 	if listed.Name == "" {
 		return a.revokeConnector(ctx, req,
 			"no connector "+text.Clean(name)+" is listed; any earlier certificate of that name is now refused")

@@ -221,3 +221,25 @@ func TestARepeatedRemovalCoversAConnectorWithTheNameOfTheHost(t *testing.T) {
 		}
 	})
 }
+
+func TestRemovalWaitsForAMemberThatSeemsDown(t *testing.T) {
+	inFleet(t, 3, func(f *fleet) {
+		first, slow, gone := f.hosts[0], f.hosts[1], f.hosts[2]
+		f.stop(gone)
+		f.split(slow)
+		f.wait("h2 seems down", func() bool { return len(first.Reachable()) == 0 })
+		isOverWithin := func(wait time.Duration) bool {
+			res, err := first.Remove(f.t.Context(), api.ClusterChange{Remove: gone.name, Timeout: api.Seconds(wait)})
+			f.must(err)
+			return api.Judge(api.KillRequest{}, res).Over
+		}
+
+		time.AfterFunc(20*time.Second, func() { f.split() })
+		if isOverWithin(5 * time.Second) {
+			f.t.Error("the removal is confirmed without h2")
+		}
+		if !isOverWithin(time.Minute) {
+			f.t.Error("the removal has not waited for h2")
+		}
+	})
+}

@@ -67,7 +67,7 @@ version=1.1
 fill_in() {
 	sed -E -e 's/registry\.example\.com/localhost/; s/curfew\.example\.com/curfew.test/; s/\bdba\b/demo/
 		s|https://login\.example\.com|http://127.0.0.1:9000|; s/(replicas|size): 3/\1: 2/; s/^curfew login .*/& --accept-new/
-		s/ --wait/& --timeout 14m/; s/curfew kill .*/& --wait 1m/' -e "s/curfew:1\.0/curfew:$version/"
+		/^helm/s/ --wait/& --timeout 14m/; s/curfew kill .*/& --wait 1m/' -e "s/curfew:1\.0/curfew:$version/"
 }
 
 # block prints the block of the guide that has a name after its language.
@@ -92,6 +92,7 @@ node_of() { kubectl -n curfew get pod "$1" -o 'jsonpath={.spec.nodeName}'; }
 pod_on() { kubectl -n curfew get pods --field-selector "spec.nodeName=$1" -o name; }
 balanced() { [ "$(ip route show "$balancer" | grep -c nexthop)" = 2 ]; }
 containers() { kubectl -n curfew get pods "$@" -o 'jsonpath={.items[*].status.containerStatuses[*].containerID}'; }
+connections_from_client() { [ "$(at curfew-gateway-0 connections --all-nodes | grep -c " $host:")" = "$1" ]; }
 connectors_are() { kubectl -n connector wait --for "condition=Ready=$1" pods --all --timeout 0; }
 
 authorities() { # POD VERSION NUMBER
@@ -172,8 +173,7 @@ test_kill() {
 		clients[$service]=$!
 	done
 	eventually sleeping ${#clients[@]}
-	expect "connections from the client's address" \
-		"$(at curfew-gateway-0 connections --all-nodes | grep -c " $host:")" ${#clients[@]}
+	eventually connections_from_client ${#clients[@]}
 	play kill 's/$/ 2>verdict || grep "may still run" verdict/'
 	eventually sleeping 0
 	for service in "${!clients[@]}"; do
@@ -209,7 +209,7 @@ test_scale() {
 test_replace() {
 	local lost status=0
 	lost=$(node_of curfew-gateway-0)
-	at curfew-gateway-0 lock --subject mallory --reason "has left"
+	at curfew-gateway-0 lock --subject mallory --reason "has left" --wait 1m
 	power_off "$lost"
 	at curfew-gateway-1 kill --subject backup || status=$?
 	expect "the status of a kill without $lost" "$status" 3

@@ -82,7 +82,7 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 	if t, err := dialout.ParseToken(req.Token); err == nil {
 		id = t.Grant.ID
 	}
-	o := order.Order{By: by, Connector: name}
+	o := order.Order{By: by, Connector: name, Request: api.KillRequest{Timeout: req.Timeout}}
 	change := "connector " + name + " is removed"
 	switch {
 	case (id == "") == (name == ""):
@@ -108,7 +108,14 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 
 // remove signs and spreads a removal, and judges the result.
 func (h *Hub) remove(o order.Order, id, name string) (res api.ConnectorRevocationResult, err error) {
-	if o.Removed, err = h.cfg.Cluster.RemoveConnector(context.Background(), id, name); err != nil {
+	ctx := context.Background()
+	if wait := o.Request.Timeout.Duration(); wait > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, wait)
+		defer cancel()
+	}
+
+	if o.Removed, err = h.cfg.Cluster.RemoveConnector(ctx, id, name); err != nil {
 		return res, err
 	}
 
