@@ -27,7 +27,7 @@ type Activity struct {
 	pending  atomic.Bool  // the client waits for an answer
 	waiting  atomic.Int32 // see AddWaiting
 	used     atomic.Int64 // the Instant of the last activity
-	renew    atomic.Bool  // the next activity must call Wake, because the session ends soon
+	renew    atomic.Bool  // the next activity must call Wake: see Table.activityDueLocked
 
 	// BytesFromClient and BytesFromUpstream count payload relayed.
 	BytesFromClient, BytesFromUpstream atomic.Uint64

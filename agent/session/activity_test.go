@@ -36,12 +36,29 @@ func TestActivityOfShortConnectionsIsPublished(t *testing.T) {
 			c.tables[2].Detach(conn)
 			c.aliveEverywhere(t, s.ID)
 		}
-		if n := len(c.messages()); n > 50 {
-			t.Errorf("%d messages for 50 uses: activity goes out at once", n)
+		if n := len(c.messages()); n > 1+50 {
+			t.Errorf("%d messages for a sign-in and 50 uses", n)
 		}
 		time.Sleep(11 * time.Minute)
 		c.settle()
 		c.ended(t, s.ID, ReasonIdle)
+	})
+}
+
+func TestBusySessionIsReportedTenTimesInItsTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, 10*time.Millisecond)
+		s := c.tables[0].create(t, 1, time.Hour, 10*time.Minute)
+		conn := c.tables[0].attach(t, s)
+		for range 600 {
+			time.Sleep(time.Second)
+			conn.Activity.NoteUse()
+			c.tables[0].Detach(c.tables[0].attach(t, s))
+		}
+
+		if reports := len(c.messages()) - 1; reports < 9 || reports > 11 {
+			t.Errorf("%d reports of 1,200 uses", reports)
+		}
 	})
 }
 

@@ -29,7 +29,7 @@ func (t *Table) Attach(c *Connection) (number uint64, ends Instant, err error) {
 	}
 	t.attachLocked(e, c)
 	now := t.cfg.Clock.Boot()
-	c.Activity.renew.Store(e.idle != 0 && now >= t.quarterLocked(e))
+	c.Activity.renew.Store(e.idle != 0 && now >= t.activityDueLocked(e))
 	if !c.Passive && !c.Activity.Ignored {
 		e.touch(now)
 	}
@@ -183,7 +183,7 @@ func (t *Table) checkLocked(e *entry, now, last Instant) func() {
 		return t.suspendLocked(e)
 	}
 	publish := t.publishLocked(e, now)
-	if e.idle != 0 && now >= t.quarterLocked(e) {
+	if e.idle != 0 && now >= t.activityDueLocked(e) {
 		for c := range e.conns {
 			c.Activity.renew.Store(true)
 		}

@@ -7,13 +7,16 @@ import "time"
 // nextCheckLocked returns when the table must check an entry next:
 //
 //   - when the session ends, or a step of the wall clock suspends it;
-//   - at the start of the last quarter of its idle timeout, to read the activity of its connections or to report activity to other nodes;
+//   - when other nodes should learn of its activity;
+//   - at the start of the last quarter of its idle timeout, to read the activity of its connections;
 //   - when half of the remaining time has passed, if its deadline is a reading of another node's clock.
 func (t *Table) nextCheckLocked(e *entry, now Instant) Instant {
 	next := Earliest(e.endsAt(t.grace), t.steppedUntilLocked(e))
 	if e.idle != 0 && (len(e.conns) > 0 || e.active && t.cfg.OnChange != nil) {
-		if quarter := t.quarterLocked(e); now < quarter {
-			next = Earliest(next, quarter)
+		for _, at := range [...]Instant{t.activityDueLocked(e), e.lastQuarter()} {
+			if now < at {
+				next = Earliest(next, at)
+			}
 		}
 	}
 	if left := e.until.Sub(now); left > closeEnough && e.origin() != t.self {
@@ -22,21 +25,30 @@ func (t *Table) nextCheckLocked(e *entry, now Instant) Instant {
 	return next
 }
 
-// quarterLocked returns the start of the last quarter of the idle timeout, by the activity that all nodes know of.
-func (t *Table) quarterLocked(e *entry) Instant {
-	last := e.lastActive
-	if t.cfg.OnChange != nil {
-		if at, ok := t.localOf(e, max(e.published, e.born)); ok {
-			last = min(last, at)
-		}
+// reportsPerTimeout is how often other nodes learn of a busy session within its idle timeout. A node that is cut off
+// takes its unreported activity with it. So its users survive an outage of the timeout, less one such interval.
+const reportsPerTimeout = 10
+
+// lastQuarter returns the start of the last quarter of the idle timeout.
+func (e *entry) lastQuarter() Instant { return e.lastActive.Add(e.idle - e.idle/4) }
+
+// activityDueLocked returns from when the table, and all other nodes, must learn of new activity at once.
+func (t *Table) activityDueLocked(e *entry) Instant {
+	if t.cfg.OnChange == nil {
+		return e.lastQuarter()
 	}
-	return last.Add(e.idle - e.idle/4)
+
+	known := e.lastActive
+	if at, ok := t.localOf(e, max(e.published, e.born)); ok {
+		known = min(known, at)
+	}
+	return known.Add(e.idle / reportsPerTimeout)
 }
 
-// publishLocked reports activity to other nodes if they would soon take the session for idle. The caller must call
-// the returned function after it has released the lock.
+// publishLocked reports activity to other nodes if that is due. The caller must call the returned function after it
+// has released the lock.
 func (t *Table) publishLocked(e *entry, now Instant) func() {
-	if t.cfg.OnChange == nil || !e.active || now < t.quarterLocked(e) {
+	if t.cfg.OnChange == nil || !e.active || now < t.activityDueLocked(e) {
 		return func() {}
 	}
 	return t.publishNowLocked(e)

@@ -41,7 +41,7 @@ var basics = []mutant{
 	{"sessions of a key are ordered only by clocks", "agent/session/takeover.go",
 		"cmp.Or(cmp.Compare(e.Generation, generation), ", "cmp.Or(", inTable},
 	{"activity is not sent to other nodes", "agent/session/schedule.go",
-		"if t.cfg.OnChange == nil || !e.active || now < t.quarterLocked(e) {", "if t.cfg.OnChange == nil || e.id != (ID{}) {", inSimulation},
+		"if t.cfg.OnChange == nil || !e.active || now < t.activityDueLocked(e) {", "if t.cfg.OnChange == nil || e.id != (ID{}) {", inSimulation},
 	{"ended sessions are forgotten at once", "agent/session/lifecycle.go",
 		"if e.summed && now < e.until {", "if e.summed && now < e.until && e.ended == nil {", inSimulation},
 	{"ended sessions are forgotten at their deadline", "agent/session/lifecycle.go",

@@ -198,10 +198,10 @@ func (m *model) noteWork(u *user, host int, when moment) {
 	u.worked[host] = u.worked[host].notBefore(when)
 }
 
-// loseNews is for a host that is cut off or loses power. Members tell each other of activity only when three quarters
-// of the idle timeout have passed since the last report.
+// loseNews is for a host that is cut off or loses power. Members tell each other of activity only when a tenth
+// of the idle timeout has passed since the last report.
 func (m *model) loseNews(u *user, host int, orderly bool) {
-	unreported := u.idle*3/4 + m.slack
+	unreported := u.idle/10 + m.slack
 	u.heard = later(u.signedIn.first, u.worked[host].first)
 	for _, worked := range u.worked {
 		u.heard = later(u.heard, worked.first.Add(-unreported))

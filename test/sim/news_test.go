@@ -145,6 +145,28 @@ func TestUserOfTheCutOffHost(t *testing.T) {
 	}
 }
 
+// The users have begun at different times, so the outage meets each phase of the reports about their activity.
+func TestBusyUsersSurviveMostOfTheIdleTimeout(t *testing.T) {
+	inFleet(t, 3, func(f *fleet) {
+		away := f.hosts[0]
+		var busy []session.Session
+		for i := range 16 {
+			s := f.signInPerson(f.hosts[1], fmt.Sprint("busy", i))
+			f.connect(away, s, true)
+			busy = append(busy, s)
+			time.Sleep(idleTimeout / 16)
+		}
+
+		f.split(away)
+		time.Sleep(idleTimeout * 85 / 100)
+		f.split()
+		f.settle()
+		for _, s := range busy {
+			f.wantState(s, live, f.hosts...)
+		}
+	})
+}
+
 func TestLostHostOfTwoKeepsNoSessionAlive(t *testing.T) {
 	inFleet(t, 2, func(f *fleet) {
 		last, other := f.hosts[0], f.hosts[1]
