@@ -26,7 +26,7 @@ const (
 type ClusterInfo struct {
 	ID   string `json:"id"`   // of the cluster
 	Node string `json:"node"` // the name of this node
-	// Ready means that this node accepts users. After a start, it must first compare its sessions with another node.
+	// Ready means that this node accepts users. After a start, it must first compare its sessions with other nodes.
 	Ready bool `json:"ready"`
 	// Majority means that a majority of the known nodes answers. Since is when this changed.
 	Majority bool      `json:"majority"`
@@ -39,6 +39,10 @@ type ClusterInfo struct {
 	Duplicate string `json:"duplicate,omitempty"`
 	// Waiting says that this node has not joined yet, and what to do. It is usually empty.
 	Waiting string `json:"waiting,omitempty"`
+	// CatchingUp says which members this node waits for after its start, and what to do. It is usually nil.
+	CatchingUp *Problem `json:"catching_up,omitempty"`
+	// LostHint says what to do if the members that do not answer are lost for good. It is empty if all answer.
+	LostHint string `json:"lost_hint,omitempty"`
 	// Warnings are sentences for people.
 	Warnings []string   `json:"warnings,omitempty"`
 	Nodes    []NodeInfo `json:"nodes"`

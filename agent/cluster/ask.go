@@ -70,6 +70,7 @@ func (n *Node) answer(ctx context.Context, from string, request []byte) ([]byte,
 			return nil, err
 		}
 		n.cfg.Log.Warn("this node is an authority now", "by", n.nameOf(from))
+		n.Publish()
 		return nil, n.members.Update()
 	case askAudit:
 		return n.cfg.Audit(ctx, body)

@@ -3,11 +3,9 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -54,18 +52,21 @@ func (n *Node) announceReturn(ctx context.Context, id string) (done func(), err 
 	}, err
 }
 
+func (n *Node) progress() quorum.CatchUp {
+	n.catchUp.mu.Lock()
+	compared := maps.Clone(n.catchUp.compared)
+	n.catchUp.mu.Unlock()
+
+	return quorum.CatchUp{Self: n.self(), Members: n.memberIDs(), Promise: n.records.get(n.self()).Promise,
+		Behind: n.isBehind(), TooFew: !n.metAll(compared), Compared: compared}
+}
+
 // hasCaughtUp is replication.Config.CaughtUp.
 func (n *Node) hasCaughtUp() bool {
 	if n.catchUp.done.Load() {
 		return true
 	}
-	n.catchUp.mu.Lock()
-	compared := maps.Clone(n.catchUp.compared)
-	n.catchUp.mu.Unlock()
-
-	progress := quorum.CatchUp{Self: n.self(), Members: n.memberIDs(), Promise: n.records.get(n.self()).Promise,
-		Behind: n.isBehind(), TooFew: !n.metAll(compared), Compared: compared}
-	if !progress.Done() {
+	if !n.progress().Done() {
 		return false
 	}
 
@@ -88,25 +89,16 @@ func (n *Node) BreaksPromise() bool {
 	})
 }
 
-// catchUpWarnings tells operators what this node waits for.
+// catchUpWarnings tells operators why this node may lack orders. CatchingUp says what to do.
 func (n *Node) catchUpWarnings() []string {
 	switch {
 	case n.catchUp.done.Load(), n.forming() != nil:
 	case n.isBehind():
-		return []string{"this node has just joined or was restored, so start_alone has no effect: " +
-			"start another node, or remove all that are lost"}
+		return []string{"this node has just joined or was restored, so start_alone has no effect"}
 	case n.hasPromised() && n.engine.Ready():
 		return []string{"this node serves because of start_alone, but may lack kills and locks: start the other nodes"}
 	case n.hasPromised():
-		running := append(n.Reachable(), n.self())
-		var absent []string
-		for _, id := range n.memberIDs() {
-			if !slices.Contains(running, id) {
-				absent = append(absent, n.nameOf(id))
-			}
-		}
-		return []string{"kills may have passed this node over, so it waits for half of the members at its stop, or else " +
-			"for all: start them, or remove all that are lost; absent: " + cmp.Or(strings.Join(absent, ", "), "none")}
+		return []string{"kills may have passed this node over, so it waits for half of the members at its stop"}
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func (n *Node) Find(key session.Key) bool {
 	return n != nil && n.engine.Find(key)
 }
 
-var errNotReady = errors.New("this node has not compared its sessions with another's yet")
+var errNotReady = errors.New("this node has not compared its sessions with enough other nodes yet")
 
 // admission returns an error while this node may not know of all kills, so that no session must count here. It is the
 // one check for connections, sign-ins and administrators.

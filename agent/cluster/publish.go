@@ -75,7 +75,8 @@ func (n *Node) ownRecord() record {
 		return last // its last word; or the others may have a promise that a restore has undone here
 	}
 	c := claims{Version: last.Version, Name: n.cfg.Name, Addr: n.advertised.String(), Offer: n.offer(),
-		Stopped: n.stopping.Load(), StopsIfRemoved: !n.cfg.ServeRemoved, Leftovers: n.leftovers}
+		Stopped: n.stopping.Load(), StopsIfRemoved: !n.cfg.ServeRemoved, Leftovers: n.leftovers,
+		Role: roleOf(n.cfg.Identity.Status().Authority)}
 	if !n.catchUp.done.Load() {
 		c.Promise = last.Promise
 	}

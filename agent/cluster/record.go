@@ -27,6 +27,7 @@ type claims struct {
 	Addr    string `json:"addr"`
 	Offer   []byte `json:"offer,omitempty"`
 	Stopped bool   `json:"stopped,omitempty"` // in order
+	Role    string `json:"role,omitempty"`    // only shown to operators; earlier releases have none
 
 	// StopsIfRemoved means that it serves nobody once it knows of its removal, and reports that. See former.go.
 	StopsIfRemoved bool `json:"stops_if_removed,omitempty"`

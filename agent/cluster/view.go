@@ -62,7 +62,7 @@ func (n *Node) statuses() map[string]status {
 func (n *Node) Nodes() api.ClusterInfo {
 	m := n.engine.Majority()
 	info := api.ClusterInfo{ID: n.cfg.Identity.Cluster(), Node: n.cfg.Name, Ready: n.engine.Ready(), Majority: m.Have,
-		Since: n.wall(m.Since), Suspended: n.strict.suspended()}
+		Since: n.wall(m.Since), Suspended: n.strict.suspended(), CatchingUp: n.CatchingUp()}
 	if err := n.Removal(); err != nil {
 		info.Removed = err.Error()
 	}
@@ -92,7 +92,10 @@ func (n *Node) Nodes() api.ClusterInfo {
 	}
 	info.Nodes = append(info.Nodes, n.removedNodes()...)
 	if info.Removed == "" {
-		info.Warnings = append(warnings(info), n.catchUpWarnings()...)
+		if len(statuses) < len(members) {
+			info.LostHint = n.LostHint()
+		}
+		info.Warnings = append(warnings(info, n.removalHint), n.catchUpWarnings()...)
 		if n.cfg.Table.Suspending() {
 			info.Warnings = append(info.Warnings, "this node hears too few members, so it refuses sessions that may have "+
 				"timed out, and cannot end them: start the other nodes, or remove all that are lost")
@@ -108,9 +111,18 @@ func roleOf(authority bool) string {
 	return api.RoleMember
 }
 
+// lastRole returns the role that a member has last announced, or "" if it is unknown.
+func (n *Node) lastRole(m gossip.Member) string {
+	if len(m.Meta) == 0 { // it has not answered since the start of this node
+		return n.records.get(m.Name).Role
+	}
+	return roleOf(metaOf(m).Authority)
+}
+
 func (n *Node) info(x gossip.Member, known replication.Node) api.NodeInfo {
 	meta := metaOf(x)
-	node := api.NodeInfo{ID: x.Name, Name: n.nameOf(x.Name), Address: x.Addr, State: string(x.State), Since: x.Since, Version: meta.Version, Role: roleOf(meta.Authority)}
+	node := api.NodeInfo{ID: x.Name, Name: n.nameOf(x.Name), Address: x.Addr, State: string(x.State), Since: x.Since, Version: meta.Version,
+		Role: n.lastRole(x)}
 	if x.Name == n.self() {
 		node.Self = true
 		node.Sessions, node.Connections = n.cfg.Table.Count(), n.cfg.Table.Connections()
@@ -147,7 +159,7 @@ func (n *Node) removedNodes() (list []api.NodeInfo) {
 }
 
 // warnings returns warnings about the membership.
-func warnings(info api.ClusterInfo) (list []string) {
+func warnings(info api.ClusterInfo, removalHint func(node string) string) (list []string) {
 	authorities, byName := 0, map[string][]string{}
 	for _, x := range info.Nodes {
 		if x.State == api.NodeRemoved {
@@ -159,8 +171,8 @@ func warnings(info api.ClusterInfo) (list []string) {
 			authorities++
 		}
 		if x.State == api.NodeLeft && !x.Passed {
-			list = append(list, fmt.Sprintf("%s is stopped, and kills exit with 3 until it runs again; "+
-				"if it is gone for good: curfew cluster remove %s", x.Name, shorten(x.ID)))
+			list = append(list, fmt.Sprintf("%s is stopped, and kills exit with 3 until it runs again; %s",
+				x.Name, removalHint(shorten(x.ID))))
 		}
 		if len(x.Disagrees) > 0 {
 			list = append(list, fmt.Sprintf("%s and this node disagree about: %s", x.Name, strings.Join(x.Disagrees, ", ")))

@@ -50,12 +50,12 @@ func TestWarnings(t *testing.T) {
 		"the certificate of b has not been":   {authority, with(second, func(n *api.NodeInfo) { n.Overdue = true })},
 		"there is only one authority: if it ": {authority, with(second, func(n *api.NodeInfo) { n.State = api.NodeDead })},
 	} {
-		got := warnings(api.ClusterInfo{Nodes: nodes})
+		got := warnings(api.ClusterInfo{Nodes: nodes}, nil)
 		if want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !strings.HasPrefix(got[0], want)) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	if got := warnings(api.ClusterInfo{Nodes: []api.NodeInfo{authority}}); len(got) > 0 {
+	if got := warnings(api.ClusterInfo{Nodes: []api.NodeInfo{authority}}, nil); len(got) > 0 {
 		t.Errorf("a node alone: %q", got)
 	}
 }

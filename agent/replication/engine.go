@@ -241,15 +241,20 @@ func (e *Engine) ServeAlone() {
 // maxComparisons is the largest number of nodes with which a node compares its sessions before it is ready.
 const maxComparisons = 4
 
-// becomeReady makes the engine ready if it has compared its sessions with enough nodes.
-func (e *Engine) becomeReady() {
+// MissingComparisons returns with how many more nodes this one must compare its sessions after its start.
+func (e *Engine) MissingComparisons() int {
 	compared := 0
 	for _, p := range e.allPeers() {
 		if p.wasCompared() {
 			compared++
 		}
 	}
-	if compared < min((e.quorum.others()+1)/2, maxComparisons) {
+	return max(0, min((e.quorum.others()+1)/2, maxComparisons)-compared)
+}
+
+// becomeReady makes the engine ready if it has compared its sessions with enough nodes.
+func (e *Engine) becomeReady() {
+	if e.MissingComparisons() > 0 {
 		return
 	}
 	if !e.cfg.CaughtUp() {

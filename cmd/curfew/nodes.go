@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -26,7 +27,7 @@ func (a *app) newNodesCmd() *cobra.Command {
 
   ready      it accepts users
   not ready  it answers, but refuses users for now: it has not compared its sessions with
-             another node since its start, or it was removed
+             enough nodes since its start, or it was removed
   suspect    it has stopped answering
   dead       it has not answered for some time
   left       it was stopped in order; a warning says if kills exit with 3 because of it
@@ -200,14 +201,15 @@ func clusterVerdict(info api.ClusterInfo) error {
 		return errors.New(info.Waiting)
 	case info.Duplicate != "":
 		return errors.New(info.Duplicate)
+	case info.CatchingUp != nil:
+		return hint(errors.New(info.CatchingUp.Text), "%s", info.CatchingUp.Hint)
 	case !info.Ready:
-		return hint(fmt.Errorf("this node has not reached another one yet, and refuses all users until then"),
-			"check that the other nodes run and reach it; remove those that are lost for good with: curfew cluster remove NODE; "+
-				"to serve without them meanwhile, set cluster: {start_alone: true} and restart the agent")
+		return hint(errors.New("this node refuses all users until it has compared its sessions with enough other nodes"),
+			"check that they run and reach it")
 	case len(absent) > 0:
+		lost := cmp.Or(info.LostHint, "to remove one for good: curfew cluster remove "+shell.Args(absent[0]))
 		return hint(fmt.Errorf("no answer from %s", strings.Join(absent, ", ")),
-			"they get the missed changes when they come back; to remove one for good: curfew cluster remove %s",
-			shell.Args(absent[0]))
+			"they get the missed changes when they come back; %s", lost)
 	case !info.Majority:
 		return hint(fmt.Errorf("no majority of the cluster answers"), "strict services refuse connections; see: curfew events")
 	}

@@ -61,6 +61,7 @@ type statusReport struct {
 	Services []client.Access `json:"services,omitempty"`
 	Closed   []client.Access `json:"closed_services,omitempty"`
 	Ends     []api.AccessEnd `json:"access_ends,omitempty"`
+	NotReady string          `json:"not_ready,omitempty"` // why the node that has answered is not ready
 
 	search string
 }
@@ -132,6 +133,13 @@ func (a *app) ownSession(ctx context.Context, host string, report *statusReport)
 		a.warnOfAddressesInStatus(ctx, agent, nil)
 		return nil
 	}
+
+	report.NotReady = agent.NotReady(ctx)
+	if report.NotReady != "" {
+		fmt.Fprintf(a.err, "warning: the node that answers for %s is not ready (%s); "+
+			"if your connections are refused, try again later, or tell the operator\n", agent.Named(), report.NotReady)
+	}
+
 	if report.Ends, err = client.AccessEnds(ctx, agent, ""); err != nil {
 		return withExitCode(err)
 	}

@@ -47,6 +47,9 @@ func (m *Monitor) servingProblems() (list problemList, ready bool) {
 	if d := m.Drain(); d != nil {
 		list = append(list, drainProblem(d))
 	}
+	if p := m.Cluster.CatchingUp(); p != nil {
+		return append(list, *p), false
+	}
 	if err := m.Cluster.Ready(); err != nil {
 		list.add("cluster", err.Error(), HintOf(err))
 		return list, false
@@ -63,8 +66,7 @@ func (m *Monitor) servingProblems() (list problemList, ready bool) {
 // clusterProblems returns the problems that each member sees for itself. So this node does not publish them.
 func (m *Monitor) clusterProblems() (list problemList) {
 	if silent := m.Cluster.Silent(); len(silent) > 0 {
-		list.add("cluster", "no answer from "+strings.Join(silent, ", "),
-			"start them again, or remove them for good with: curfew cluster remove NODE")
+		list.add("cluster", "no answer from "+strings.Join(silent, ", "), "start them again; "+m.Cluster.LostHint())
 	}
 	if names := m.Cluster.RemovedMayServe(); len(names) > 0 {
 		list.add("cluster", "removed, but may still serve users: "+strings.Join(names, ", "),

@@ -2,6 +2,11 @@
 
 package quorum
 
+import (
+	"maps"
+	"slices"
+)
+
 // Knowledge says what a comparison with a node is worth.
 type Knowledge struct {
 	Witness bool `json:"witness,omitempty"` // it has all that it has ever acknowledged
@@ -36,4 +41,22 @@ func (c CatchUp) Done() bool {
 		return informed || !c.TooFew
 	}
 	return informed && KeepsPromise(c.Self, c.Promise, witnesses)
+}
+
+// Missing returns the members that the node has not met, and how many of them it needs at least until it is Done.
+func (c CatchUp) Missing() (unmet []string, needed int) {
+	compared := map[string]Knowledge{}
+	maps.Copy(compared, c.Compared)
+	c.Compared = compared
+	unmet = without(c.Members, append(slices.Collect(maps.Keys(compared)), c.Self))
+
+	joinedLater := without(unmet, c.Promise) // these help least
+	for _, id := range append(without(unmet, joinedLater), joinedLater...) {
+		if c.Done() {
+			break
+		}
+		compared[id] = Knowledge{Witness: true, Current: true}
+		needed++
+	}
+	return unmet, needed
 }

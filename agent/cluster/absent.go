@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/shell"
+)
+
+// This file tells operators which members are missing, and what helps. Users get errNotReady, which names no member.
+
+// CatchingUp returns which members this node waits for after its start, or nil. It returns nil for a nil Node.
+func (n *Node) CatchingUp() *api.Problem {
+	if n == nil {
+		return nil
+	}
+	if _, _, err := n.admission(); !errors.Is(err, errNotReady) {
+		return nil
+	}
+
+	unmet, needed := n.progress().Missing()
+	needed = max(needed, n.engine.MissingComparisons())
+	if n.catchUp.done.Load() || len(unmet) == 0 || needed == 0 {
+		return &api.Problem{About: "cluster", Text: errNotReady.Error(), Hint: "wait a few seconds"}
+	}
+
+	var names []string
+	for _, m := range n.members.Members() {
+		switch {
+		case !slices.Contains(unmet, m.Name):
+		case n.lastRole(m) == api.RoleAuthority:
+			names = append(names, n.nameOf(m.Name)+" (authority)")
+		default:
+			names = append(names, n.nameOf(m.Name))
+		}
+	}
+	slices.Sort(names)
+
+	hint := "start them, and check that UDP passes between the nodes; "
+	if !n.isBehind() {
+		hint += "to serve meanwhile, at the risk of missing kills and locks, " +
+			"set start_alone: true in the cluster section and restart the agent; "
+	}
+	return &api.Problem{About: "cluster", Hint: hint + n.LostHint(),
+		Text: fmt.Sprintf("this node refuses all users until it has compared its sessions with at least %d of "+
+			"these members: %s", min(needed, len(names)), strings.Join(names, ", "))}
+}
+
+// LostHint says what to do if the members that do not answer are lost for good.
+func (n *Node) LostHint() string {
+	running := n.view().Running
+	absent := slices.DeleteFunc(n.memberIDs(), func(id string) bool { return slices.Contains(running, id) })
+	if len(absent) != 1 {
+		return n.removalHint("NODE")
+	}
+
+	name := n.nameOf(absent[0])
+	if id, err := n.find(name); err != nil || id != absent[0] { // another member has that name, too
+		name = shorten(absent[0])
+	}
+	return n.removalHint(shell.Args(name))
+}
+
+// removalHint returns the way to get rid of a lost member that works now. Only an authority can remove one.
+func (n *Node) removalHint(node string) string {
+	switch {
+	case n.cfg.Identity.Status().Authority:
+		return "to remove a node that is lost for good: curfew cluster remove " + node
+	case len(n.authorities()) > 0:
+		return "to remove a node that is lost for good, run on an authority: curfew cluster remove " + node
+	}
+	return "only an authority can remove a lost node, and none answers: " + noAuthorityHint
+}
