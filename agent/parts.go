@@ -205,20 +205,48 @@ func (p *proxyProcess) restoreSessions() error {
 		return err
 	}
 	sessions = p.dropPassedOver(sessions)
-	for _, s := range sessions {
-		if p.certs.isOfLostCluster(&s) {
-			p.store.DeleteSoon(s.ID)
-			continue
-		}
-		if p.cluster != nil {
-			p.cluster.Recall(&s)
-		}
+	for _, s := range p.recall(sessions) {
 		if err := p.table.Restore(s); err != nil {
 			return fmt.Errorf("restore sessions: %w", err)
 		}
 	}
 	p.log.Info("sessions restored", "live", p.table.Count(), "all", len(sessions))
 	return nil
+}
+
+// recall returns the stored sessions that belong in the table, and overwrites its argument.
+//
+// Sessions from before this node had a cluster get this boot as their origin. That must be on the disk before other
+// nodes learn it. Otherwise the next boot would name itself, and the contradiction would end those sessions.
+func (p *proxyProcess) recall(stored []session.Session) []session.Session {
+	kept := stored[:0]
+	var changed []session.Session
+	for _, s := range stored {
+		if p.certs.isOfLostCluster(&s) {
+			p.store.DeleteSoon(s.ID)
+			continue
+		}
+
+		origin := s.Origin
+		if p.cluster != nil {
+			p.cluster.Recall(&s)
+		}
+		if s.Origin != origin {
+			changed = append(changed, s)
+		}
+		kept = append(kept, s)
+	}
+
+	if len(changed) == 0 {
+		return kept
+	}
+	if err := p.store.Save(changed...); err != nil {
+		p.log.Warn("sessions from before the cluster are not stored yet", "error", err)
+		for _, s := range changed {
+			p.store.SaveSoon(s)
+		}
+	}
+	return kept
 }
 
 func (p *proxyProcess) setUpPolicy() error {
