@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -223,8 +224,42 @@ func (c *Client) addGap() {
 	}
 }
 
+// noticeRoom forgets the error of a full disk once the disk has room. The next record would show that, too, but a
+// quiet node may get none for hours.
+func (c *Client) noticeRoom() {
+	c.mu.Lock()
+	last := c.lastErr
+	dir := c.shares.dir
+	c.mu.Unlock()
+
+	wasFull := last != nil && strings.Contains(last.Error(), unix.ENOSPC.Error()) // the answer has only the text
+	if !wasFull || !hasRoom(dir) {
+		return
+	}
+
+	c.mu.Lock()
+	if c.lastErr == last {
+		c.lastErr = nil
+	}
+	c.mu.Unlock()
+	c.noteGap()
+}
+
+// hasRoom reports whether the disk of dir can take a new file with its reserve.
+func hasRoom(dir string) bool {
+	var fs unix.Statfs_t
+	if unix.Statfs(dir, &fs) != nil {
+		return false
+	}
+
+	hasInodes := fs.Ffree > 0 || fs.Files == 0 // some file systems do not count them
+	return hasInodes && fs.Bavail*uint64(fs.Bsize) >= 2*reserve
+}
+
 // Health returns an error while records are missing in the trail.
 func (c *Client) Health() error {
+	c.noticeRoom()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err := c.lastErr

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,4 +82,20 @@ func TestFloodCausesFewGaps(t *testing.T) {
 			t.Errorf("%d gaps in three hours; health: %v", gaps, err)
 		}
 	})
+}
+
+func TestFullDiskIsNoProblemOnceItHasRoom(t *testing.T) {
+	c := &Client{queue: make(chan []byte, 10), waiting: map[uint64]sent{}}
+	id, _ := c.message(api.AuditRecord{Action: api.AuditSignIn}, nil)
+	c.answered(id, syscall.ENOSPC)
+
+	c.ShareOut("/proc", nil) // has no free blocks
+	if c.Health() == nil {
+		t.Error("a full disk is no problem")
+	}
+
+	c.ShareOut(t.TempDir(), nil)
+	if err := c.Health(); err != nil || len(c.queue) != 1 {
+		t.Errorf("with room: %v, and %d records about the gap", err, len(c.queue))
+	}
 }
