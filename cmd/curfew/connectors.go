@@ -87,9 +87,22 @@ func (a *app) connectorToken(ctx context.Context, req api.ConnectorTokenRequest,
 		return a.printJSON(res)
 	}
 	fmt.Fprintln(a.out, res.Token)
-	_, err = fmt.Fprintf(a.err, "valid until %s; on the host: curfew connector --join TOKEN --allow 127.0.0.1:22\n%s\n",
-		res.Expires.Local().Format(time.DateTime), a.aim("to end it sooner: curfew cluster withdraw "+shell.Quote(res.ID)))
+	_, err = fmt.Fprintf(a.err, "valid until %s; on the host: %s\n%s\n", res.Expires.Local().Format(time.DateTime),
+		connectorCommand(res.Upstreams), a.aim("to end it sooner: curfew cluster withdraw "+shell.Quote(res.ID)))
 	return err
+}
+
+// connectorCommand returns the command that starts a connector. Without upstreams, sshd serves as an example.
+func connectorCommand(upstreams []string) string {
+	if len(upstreams) == 0 {
+		upstreams = []string{"127.0.0.1:22"}
+	}
+
+	command := "curfew connector --join TOKEN"
+	for _, upstream := range upstreams {
+		command += " --allow " + shell.Quote(text.Clean(upstream))
+	}
+	return command
 }
 
 func (a *app) newClusterWithdrawCmd() *cobra.Command {

@@ -104,6 +104,20 @@ func (c *Catalog) addConnectorServices(byName map[string][]replica, ambiguous ma
 	}
 }
 
+// UpstreamsFor returns the sorted upstreams that members ask of a connector with these labels.
+func (c *Catalog) UpstreamsFor(labels dialout.Labels) (list []string) {
+	for _, m := range c.members {
+		for _, s := range m.ForConnectors {
+			if labels.Include(s.Connectors) {
+				list = append(list, s.Upstream)
+			}
+		}
+	}
+
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
 // disputed reports whether members know different hosts by one name. Two authorities can admit both at the same moment.
 func disputed(seen []sighting) bool {
 	return slices.ContainsFunc(seen, func(s sighting) bool { return s.Holder != seen[0].Holder })

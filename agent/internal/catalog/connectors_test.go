@@ -58,3 +58,16 @@ func TestFiveThousandConnectorsFitIntoAnOffer(t *testing.T) {
 		t.Errorf("%d have arrived", len(got))
 	}
 }
+
+func TestUpstreamsOfAConnectorFollowItsLabels(t *testing.T) {
+	offer := &Offer{ForConnectors: []Service{
+		{Upstream: "127.0.0.1:5432", Connectors: map[string]string{"env": "prod"}},
+		{Upstream: "127.0.0.1:6379", Connectors: map[string]string{"env": "test"}},
+		{Upstream: "127.0.0.1:2222"},
+	}}
+	c := newCatalog([]Member{{ID: "a", Name: "a", Offer: offer}, {ID: "b", Name: "b", Offer: offer}}, nil)
+
+	if got := fmt.Sprint(c.UpstreamsFor(map[string]string{"env": "prod"})); got != "[127.0.0.1:2222 127.0.0.1:5432]" {
+		t.Errorf("got %s", got)
+	}
+}
