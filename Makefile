@@ -114,6 +114,7 @@ soak: build
 	$(GO) test ./test/orders -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
 	$(GO) test ./test/ontime -run 'Simulation|RealAgents' -seed $$(date +%s) -duration 30m -v -count=1 -timeout 80m
 	$(GO) test ./test/tunnels -run 'Direct|APause' -seed $$(date +%s) -duration 30m -pause 30m -v -count=1 -timeout 50m
+	$(GO) test ./test/life -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
 	$(GO) test ./test/requests -seed $$(date +%s) -duration 15m -v -count=1 -timeout 50m
 	$(GO) test ./test/model -large -v -count=1 -timeout 30m
 	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m

@@ -123,13 +123,19 @@ func writeNewAddress(n *node, _ problem, _ string) {
 	n.restart()
 }
 
-// removeLostNode removes the predecessor of a rebuilt host. Other silent nodes will come back.
+// removeLostNode runs the command if it is about a member that will not come back.
 func removeLostNode(n *node, p problem, command string) {
-	s := n.site
-	if s.lostID != "" && n == s.first() {
-		runThere(n, p, strings.Replace(command, "NODE", s.lostID, 1))
-		s.lostID = ""
-	}
+s := n.site
+if s.lost == nil || n != s.first() {
+return
+}
+
+command = strings.NewReplacer("NODE", s.lost.ID, "ID", s.lost.ID).Replace(command)
+target := strings.TrimPrefix(command, "curfew cluster remove ")
+if target == s.lost.Name || strings.HasPrefix(s.lost.ID, target) {
+runThere(n, p, command)
+s.lost = nil
+}
 }
 
 func confirmStopped(n *node, p problem, command string) {

@@ -92,6 +92,9 @@ func (s *site) addConnector() {
 
 	r := s.first().must("curfew cluster token --connector 'web*' --label env=prod --ttl 24h")
 	host.startLine = strings.Replace(s.find(r.stderr, `curfew connector .*`), "TOKEN", strings.TrimSpace(r.stdout), 1)
+	if s.outdated { // that release prints only an example
+		host.startLine += " --allow " + host.sshd.Addr
+	}
 	host.start()
 	s.connector = host
 	s.services["ssh.web17"] = host.sshd
@@ -131,18 +134,38 @@ func (s *site) readdressHost() {
 	}
 }
 
+// member is a line of curfew nodes.
+type member struct{ ID, Name string }
+
+// lose switches a member off for good, and waits until that is noticed. The hints must lead to its removal.
+func (s *site) lose(n *node) {
+var listed struct{ Nodes []member }
+s.check(json.Unmarshal([]byte(n.must("curfew nodes -o json").stdout), &listed))
+s.lost = &listed.Nodes[0] // the node itself
+
+n.losePower()
+s.first().awaitProblem("no answer from " + n.name)
+}
+
+func (s *site) loseMember() { s.lose(s.dropMember()) }
+
+// dropMember chooses a member that the site will do without.
+func (s *site) dropMember() *node {
+	n := pick(s.random, s.nodes[1:])
+	s.nodes = slices.DeleteFunc(s.nodes, func(other *node) bool { return other == n })
+	delete(s.services, "ssh."+n.name)
+	s.updateBalancer()
+return n
+}
+
 // rebuildMember loses a host with its disk, and sets it up again under its first name. See docs/guides/lost-node.md.
 func (s *site) rebuildMember() {
 	n := pick(s.random, s.nodes[1:])
-	var listed struct{ Nodes []struct{ ID string } }
-	s.check(json.Unmarshal([]byte(n.must("curfew nodes -o json").stdout), &listed))
-	s.lostID = listed.Nodes[0].ID
+s.lose(n)
 
-	n.losePower()
 	n.hostname = n.name
 	n.must("rm -rf /var/lib/curfew/* /etc/curfew/* && hostname " + n.hostname)
 	n.write("/etc/machine-id", randomID(), 0o644)
-	s.first().awaitProblem("no answer from " + n.name)
 
 	n.plugIn()
 	n.join()
@@ -154,11 +177,7 @@ func (s *site) rebuildMember() {
 
 // retireMember follows "Retiring a node" in docs/guides/cluster-maintenance.md.
 func (s *site) retireMember() {
-	n := pick(s.random, s.nodes[1:])
-	s.nodes = slices.DeleteFunc(s.nodes, func(other *node) bool { return other == n })
-	delete(s.services, "ssh."+n.name)
-	s.updateBalancer()
-
+n := s.dropMember()
 	s.first().must("curfew cluster remove " + n.mustStatus().Node)
 	n.stop()
 	n.switchOff()

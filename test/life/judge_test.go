@@ -38,6 +38,7 @@ func (s *site) judge() {
 		s.judgeHeld(u, "a kill and a drill spare other users")
 	}
 
+s.judgeRefusal()
 	s.replaceVisitor()
 	s.judgeKilled()
 	s.traveller.shutDown()
@@ -137,10 +138,24 @@ func (s *site) killVisitor(at *node, wait time.Duration) result {
 		s.require(promise, unless(c.ping() != nil, "%s still works, but %s", c.label, r))
 	}
 	s.awaitServers(promise)
-
-	counted := s.find(r.stdout, `(\d+) connections? destroyed`)
-	s.logf("COUNT %s of %d %q", counted, len(u.held), r.text())
 	return r
+}
+
+// judgeRefusal requires that the killed visitor is refused, and that the hint lets her in again with her password.
+func (s *site) judgeRefusal() {
+u := s.visitor
+c, refusal := u.openByCommand("db")
+if refusal == nil {
+_ = c.Close()
+s.require("killed users stay out", fmt.Errorf("%s works", c.label))
+return
+}
+
+const promise = "the hint of a refusal helps"
+hint := s.find(refusal.Error(), "curfew login[^`\n]*")
+s.await(promise, func() error { return u.signIn(hint) })
+u.hold(promise, "db", u.openByCommand)
+u.laptop.must(u.shell("curfew logout"))
 }
 
 // awaitServers waits until no server has a login of the visitor.

@@ -105,6 +105,7 @@ var plan = []row{
 	{longAgents, "test/soak", rest},
 	{longAgents, "test/signin", "Test(ProvidersWithTheirDefaults|StolenLaptop|TokensAreWiped|Outage)"},
 	{longAgents, "test/clients", rest},
+	{longAgents, "test/life", rest},
 	{longAgents, "test/orders", rest},
 	{longAgents, "test/verdict", rest},
 	{longAgents, "test/cluster", "Test(KillsWhenTheReserve.*|KillPassesOverASilentStrictNode|MinorityRestarts)"},
