@@ -51,7 +51,25 @@ func TestJoinAndLeave(t *testing.T) {
 	})
 }
 
-// After a loss of many packets, nodes still look for a dead member, but not for one that has left.
+// A member that is restored from an old backup knows no other one.
+func TestMemberThatHasLeftAndForgottenAllIsFound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, lan)
+		defer w.stop()
+		w.startAll(3)
+		w.eventually("three members", settling, w.whole(3))
+		if err := w.nodes["node3"].Leave(5 * time.Second); err != nil {
+			t.Fatal(err)
+		}
+		w.nodes["node3"].stop()
+		time.Sleep(time.Hour)
+
+		w.start(3, func(c *Config) { c.Seeds = nil })
+		w.eventually("three members again", 3*leftInterval, w.whole(3))
+	})
+}
+
+// After a loss of many packets, nodes still tell a dead member from one that has left.
 func TestGoodbyeWithLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, lossy(0.2))

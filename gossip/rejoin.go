@@ -16,18 +16,29 @@ const (
 	rejoinInterval = time.Second // plus or minus a quarter
 	rejoinParallel = 3
 	settling       = 10 * time.Second // after the start, in which the node also joins live members: gossip misses some
+	leftInterval   = 10 * time.Second // between attempts at members that have left
 	seedInterval   = 5 * time.Second  // between rounds if all seeds are members
 	seedMemory     = time.Minute      // until a seed is joined again whose address belongs to no member
 )
 
 // rejoin joins dead members, until ctx is done. It also tries those that had left before this node started: two nodes
 // that stop together each see the other one leave.
+//
+// Now and then, it tries other members that have left. One that is restored from a backup may know none of today's
+// members, and would stay a cluster of its own.
 func (c *Cluster) rejoin(ctx context.Context) {
+	leftLongAgo := func(k known) bool { return k.state == Left && time.Since(k.since) >= leftInterval }
+	var triedLeft time.Time
+
 	c.repeat(ctx, func() time.Duration {
 		some := pick(c.peers(func(k known) bool { return k.state == Dead }), rejoinParallel)
 		some = append(some, pick(c.peers(func(k known) bool { return k.state == Left && k.since.Equal(c.started) }), 1)...)
 		if time.Since(c.started) < settling {
 			some = append(some, pick(c.peers(func(k known) bool { return k.state == Alive }), 1)...)
+		}
+		if left := c.peers(leftLongAgo); len(left) > 0 && time.Since(triedLeft) >= leftInterval {
+			some = append(some, pick(left, 1)...)
+			triedLeft = time.Now()
 		}
 		c.joinAll(ctx, some)
 		return rejoinInterval
