@@ -33,7 +33,7 @@ var changes = []change{
 	{name: "rename-host", do: (*site).renameHost, cuts: true},
 	{name: "readdress", do: (*site).readdressHost, cuts: true},
 	{name: "rebuild", when: hasMember, do: (*site).rebuildMember, cuts: true},
-{name: "lose-member", when: hasMember, do: (*site).loseMember, cuts: true},
+	{name: "lose-member", when: hasMember, do: (*site).loseMember, cuts: true},
 	{name: "retire", when: hasMember, do: (*site).retireMember, cuts: true},
 
 	{name: "secret", do: (*site).rotateSecret, beforeUpgrade: true},

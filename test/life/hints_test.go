@@ -25,9 +25,14 @@ var remedies = []remedy{
 	{regexp.MustCompile(`curfew cluster confirm-stopped [\w.-]+`), confirmStopped},
 	{regexp.MustCompile(`curfew cluster promote NODE`), promoteOldestMember},
 	{regexp.MustCompile(`curfew (reload|upgrade|drill)\b`), runThere},
+	{regexp.MustCompile(`rm /var/lib/curfew/[\w/]+\.json`), runAndStart},
 }
 
-var warningLine = regexp.MustCompile(`(?m)^warning: .*`)
+var (
+	readyLine   = regexp.MustCompile(`:7946 +ready `)
+	warningLine = regexp.MustCompile(`(?m)^warning: .*`)
+	hintLine    = regexp.MustCompile(`(?m)^hint: .*`)
+)
 
 // followHints does what the problems of all running nodes advise, until all are ready and no problem is left. It
 // follows each hint once. A problem without a remedy must go away by itself.
@@ -47,7 +52,8 @@ func (s *site) followHints() {
 		for _, line := range warnings {
 			s.first().followHint(problem{About: "nodes", Hint: line}, followed)
 		}
-		return unless(r.code == 0 && len(warnings) == 0, "%s", r)
+		listsAll := len(readyLine.FindAllString(r.stdout, -1)) == len(s.nodes)
+		return unless(r.code == 0 && listsAll && len(warnings) == 0, "the site has %d nodes, and %s", len(s.nodes), r)
 	})
 }
 
@@ -56,6 +62,14 @@ func (n *node) followHints(followed map[string]bool) error {
 	if n.process == nil {
 		return fmt.Errorf("no hint says to start %s", n.name)
 	}
+	select {
+	case <-n.process.Exited():
+		printed := n.process.Output()
+		n.followHint(problem{About: "start", Hint: hintLine.FindString(printed)}, followed)
+		return fmt.Errorf("the agent has exited %s", printed)
+	default:
+	}
+
 	st, err := n.status()
 	if err != nil {
 		return err
@@ -103,6 +117,11 @@ func runThere(n *node, _ problem, command string) {
 	n.site.require("a hint's command works", n.run(command).err())
 }
 
+func runAndStart(n *node, p problem, command string) {
+	runThere(n, p, command)
+	n.start()
+}
+
 func makeRoom(n *node, _ problem, _ string) { n.must("rm -f " + fillerFile) }
 
 func startNamedHosts(n *node, p problem, _ string) {
@@ -125,17 +144,17 @@ func writeNewAddress(n *node, _ problem, _ string) {
 
 // removeLostNode runs the command if it is about a member that will not come back.
 func removeLostNode(n *node, p problem, command string) {
-s := n.site
-if s.lost == nil || n != s.first() {
-return
-}
+	s := n.site
+	if s.lost == nil || n != s.first() {
+		return
+	}
 
-command = strings.NewReplacer("NODE", s.lost.ID, "ID", s.lost.ID).Replace(command)
-target := strings.TrimPrefix(command, "curfew cluster remove ")
-if target == s.lost.Name || strings.HasPrefix(s.lost.ID, target) {
-runThere(n, p, command)
-s.lost = nil
-}
+	command = strings.NewReplacer("NODE", s.lost.ID, "ID", s.lost.ID).Replace(command)
+	target := strings.TrimPrefix(command, "curfew cluster remove ")
+	if target == s.lost.Name || strings.HasPrefix(s.lost.ID, target) {
+		runThere(n, p, command)
+		s.lost = nil
+	}
 }
 
 func confirmStopped(n *node, p problem, command string) {

@@ -139,12 +139,12 @@ type member struct{ ID, Name string }
 
 // lose switches a member off for good, and waits until that is noticed. The hints must lead to its removal.
 func (s *site) lose(n *node) {
-var listed struct{ Nodes []member }
-s.check(json.Unmarshal([]byte(n.must("curfew nodes -o json").stdout), &listed))
-s.lost = &listed.Nodes[0] // the node itself
+	var listed struct{ Nodes []member }
+	s.check(json.Unmarshal([]byte(n.must("curfew nodes -o json").stdout), &listed))
+	s.lost = &listed.Nodes[0] // the node itself
 
-n.losePower()
-s.first().awaitProblem("no answer from " + n.name)
+	n.losePower()
+	s.first().awaitProblem("no answer from " + n.name)
 }
 
 func (s *site) loseMember() { s.lose(s.dropMember()) }
@@ -155,13 +155,13 @@ func (s *site) dropMember() *node {
 	s.nodes = slices.DeleteFunc(s.nodes, func(other *node) bool { return other == n })
 	delete(s.services, "ssh."+n.name)
 	s.updateBalancer()
-return n
+	return n
 }
 
 // rebuildMember loses a host with its disk, and sets it up again under its first name. See docs/guides/lost-node.md.
 func (s *site) rebuildMember() {
 	n := pick(s.random, s.nodes[1:])
-s.lose(n)
+	s.lose(n)
 
 	n.hostname = n.name
 	n.must("rm -rf /var/lib/curfew/* /etc/curfew/* && hostname " + n.hostname)
@@ -177,7 +177,7 @@ s.lose(n)
 
 // retireMember follows "Retiring a node" in docs/guides/cluster-maintenance.md.
 func (s *site) retireMember() {
-n := s.dropMember()
+	n := s.dropMember()
 	s.first().must("curfew cluster remove " + n.mustStatus().Node)
 	n.stop()
 	n.switchOff()

@@ -38,7 +38,7 @@ func (s *site) judge() {
 		s.judgeHeld(u, "a kill and a drill spare other users")
 	}
 
-s.judgeRefusal()
+	s.judgeRefusal()
 	s.replaceVisitor()
 	s.judgeKilled()
 	s.traveller.shutDown()
@@ -143,19 +143,19 @@ func (s *site) killVisitor(at *node, wait time.Duration) result {
 
 // judgeRefusal requires that the killed visitor is refused, and that the hint lets her in again with her password.
 func (s *site) judgeRefusal() {
-u := s.visitor
-c, refusal := u.openByCommand("db")
-if refusal == nil {
-_ = c.Close()
-s.require("killed users stay out", fmt.Errorf("%s works", c.label))
-return
-}
+	u := s.visitor
+	c, refusal := u.openByCommand("db")
+	if refusal == nil {
+		_ = c.Close()
+		s.require("killed users stay out", fmt.Errorf("%s works", c.label))
+		return
+	}
 
-const promise = "the hint of a refusal helps"
-hint := s.find(refusal.Error(), "curfew login[^`\n]*")
-s.await(promise, func() error { return u.signIn(hint) })
-u.hold(promise, "db", u.openByCommand)
-u.laptop.must(u.shell("curfew logout"))
+	const promise = "the hint of a refusal helps"
+	hint := s.find(refusal.Error(), "curfew login[^`\n]*")
+	s.await(promise, func() error { return u.signIn(hint) })
+	u.hold(promise, "db", u.openByCommand)
+	u.laptop.must(u.shell("curfew logout"))
 }
 
 // awaitServers waits until no server has a login of the visitor.
