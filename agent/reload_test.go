@@ -125,7 +125,7 @@ func TestNeedRestart(t *testing.T) {
 		"listen":   func(c *config.Config) { c.Listen = nil },
 		"url":      func(c *config.Config) { c.URL = "https://other.example" },
 		"metrics":  func(c *config.Config) { c.Metrics = netip.MustParseAddrPort("127.0.0.1:9") },
-		"tls":      func(c *config.Config) { c.TLS.Certificate = "own.pem" },
+		"nothing5": func(c *config.Config) { c.TLS.Certificate = "own.pem" },
 		"nothing1": func(c *config.Config) { c.Cluster.StrictAfter = time.Minute },
 		"nothing2": func(c *config.Config) { c.Providers[0].ClientID, c.Sessions.AbsoluteTimeout = "other", time.Minute },
 		"nothing3": func(c *config.Config) { c.Providers = nil },
@@ -140,6 +140,10 @@ func TestNeedRestart(t *testing.T) {
 			t.Errorf("%v, want %s", got, want)
 		}
 	}
+	withOwn := at(func(c *config.Config) { c.TLS.Certificate = "own.pem" })
+	if got := needRestart(withOwn, begun); len(got) != 1 || !strings.HasPrefix(got[0], "tls") {
+		t.Errorf("without tls: %v", got)
+	}
 	fixed := at(func(c *config.Config) { c.URL = "https://other.example" })
 	fixed.Fixed = []string{"state", "user"}
 	if got := needRestart(begun, fixed); !slices.Equal(got, []string{"state", "user", "url"}) {
@@ -148,5 +152,23 @@ func TestNeedRestart(t *testing.T) {
 	none := at(func(c *config.Config) { c.Providers = nil })
 	if got := needRestart(none, begun); len(got) != 1 || !strings.HasPrefix(got[0], "providers") {
 		t.Errorf("the first provider: %v", got)
+	}
+}
+
+func TestLostPortIsAnnounced(t *testing.T) {
+	at := func(url string, ports ...uint16) *runtimeConfig {
+		c := &config.Config{URL: url}
+		for _, port := range ports {
+			c.Listen = append(c.Listen, netip.AddrPortFrom(netip.IPv4Unspecified(), port))
+		}
+		return &runtimeConfig{Proxy: settings.Proxy{Config: c}}
+	}
+
+	trial := at("https://gw.test:8443", 8443)
+	if got := lostPort(trial, at("https://gw.test", 443)); !strings.Contains(got, "`curfew login gw.test:443`") {
+		t.Errorf("a move to port 443: %q", got)
+	}
+	if got := lostPort(trial, at("https://gw.test", 443, 8443)) + lostPort(trial, at(trial.URL, 9443)); got != "" {
+		t.Errorf("a false alarm: %q", got)
 	}
 }

@@ -84,7 +84,7 @@ func needRestart(initial, now *runtimeConfig) []string {
 		{"audit.syslog_ca_file", initial.Audit.SyslogCAFile, now.Audit.SyslogCAFile},
 		{"sessions.max", initial.Sessions.Max, now.Sessions.Max},
 		{"sessions.connections", initial.Sessions.Connections, now.Sessions.Connections},
-		{"tls (between self-made and own)", initial.TLS.Certificate == "" || now.TLS.Certificate != "", true},
+		{"tls (between self-made and own)", initial.TLS.Certificate != "" && now.TLS.Certificate == "", false},
 		// memory.Settings apply from the start of the process.
 		{"providers, machines (tokens that are no longer used stay in memory until then)", initial.HasTokens() || !now.HasTokens(), true},
 	} {

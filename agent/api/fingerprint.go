@@ -54,10 +54,15 @@ func AuthorityOf(host string, chain []*x509.Certificate) *x509.Certificate {
 // rootOrganization is in the subject of the roots that gossip/pki makes.
 const rootOrganization = "Curfew"
 
+// IsOfCluster reports whether a certificate says that it is the root of a cluster, or was issued by one.
+func IsOfCluster(c *x509.Certificate) bool {
+	return slices.Contains(c.Subject.Organization, rootOrganization)
+}
+
 // ClusterRoot returns the root certificate of a cluster with which a chain ends, or nil. It does not check the chain.
 func ClusterRoot(chain []*x509.Certificate) *x509.Certificate {
 	last := chain[len(chain)-1]
-	if len(chain) > 1 && last.IsCA && slices.Contains(last.Subject.Organization, rootOrganization) {
+	if len(chain) > 1 && last.IsCA && IsOfCluster(last) {
 		return last
 	}
 	return nil

@@ -125,16 +125,7 @@ func (cfg *Config) decide(ctx context.Context, chain []*x509.Certificate) (Trust
 		return Trust{}, err
 	}
 	if want := cfg.Fingerprint; want != nil {
-		pinned, ok := cfg.trustBy(ctx, chain, *want)
-		if !ok {
-			if err := checkDatesBelow(cfg.Agent, chain, *want); err != nil {
-				return Trust{}, err
-			}
-			return Trust{}, &api.Error{Code: api.CodeForbidden,
-				Message: fmt.Sprintf("the fingerprint of %s is %s, not the one given", cfg.Agent, have),
-				Hint:    "ask the operator for the right one; nothing was sent"}
-		}
-		return pinned, nil
+		return cfg.trustBy(ctx, chain, *want)
 	}
 	// A wrong clock must not make the user accept a fingerprint in place of the system's authorities.
 	if err := (Trust{}).verify(cfg.Agent, cfg.Roots, chain); err == nil || errors.Is(err, errDates) {

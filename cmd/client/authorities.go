@@ -20,6 +20,10 @@ func (a *Agent) keepAuthorities(ctx context.Context) {
 	if err == nil {
 		return
 	}
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnreachable { // programs may still use the file
+		fmt.Fprintf(a.log, "%s was not updated: %v.\n", CAFile, err)
+		return
+	}
 	if rmErr := os.Remove(a.Store.Path(CAFile)); rmErr != nil && !errors.Is(rmErr, fs.ErrNotExist) {
 		err = errors.Join(err, rmErr) // it may be that of an earlier certificate
 	}

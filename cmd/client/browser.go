@@ -26,7 +26,8 @@ func (a *Agent) checkPage(page string) (own bool, err error) {
 		port = "443"
 	}
 	at := Address{strings.ToLower(u.Hostname()), port}
-	return at == a.Address || a.Store.loadCluster().lists(at), nil
+	isEndorsed := at.host != "" && at.host == a.trust().Host
+	return at == a.Address || isEndorsed || a.Store.loadCluster().lists(at), nil
 }
 
 // OpenPage opens a page that the agent sent, with a function such as OpenBrowser. It opens only pages on the agent's address, and

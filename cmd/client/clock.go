@@ -52,20 +52,6 @@ func checkDates(addr Address, chain []*x509.Certificate, opts x509.VerifyOptions
 	return nil
 }
 
-// checkDatesBelow is checkDates for a chain that has an authority with a fingerprint. It returns nil for other chains.
-func checkDatesBelow(addr Address, chain []*x509.Certificate, authority api.Fingerprint) error {
-	roots := x509.NewCertPool()
-	for _, c := range chain[1:] {
-		if api.FingerprintOf(c) == authority {
-			roots.AddCert(c)
-		}
-	}
-	if _, err := verifyByName(addr, roots, chain); errors.Is(err, errDates) {
-		return err
-	}
-	return nil
-}
-
 // pastDeadline reports whether the stored session is over. This computer's clock can differ from the agent's, so the
 // time that was left when the file was written must have passed, too.
 func (s *Store) pastDeadline(sess api.Session) bool {

@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 
@@ -52,26 +53,41 @@ func pinTo(addr Address, chain []*x509.Certificate) Trust {
 
 // trustBy returns the trust in an agent that shows a chain, if f is its fingerprint, or that of an authority which
 // vouches for the host, or that of a root which endorses it.
-func (cfg *Config) trustBy(ctx context.Context, chain []*x509.Certificate, f api.Fingerprint) (_ Trust, ok bool) {
+func (cfg *Config) trustBy(ctx context.Context, chain []*x509.Certificate, f api.Fingerprint) (Trust, error) {
 	addr := cfg.Agent
-	if f == api.FingerprintOf(chain...) {
-		return pinTo(addr, chain), true
+	have := api.FingerprintOf(chain...)
+	if f == have {
+		return pinTo(addr, chain), nil
 	}
 
-	info := askUnchecked(ctx, addr) // a public root is not in the chain
-	for _, c := range slices.Concat(chain[1:], decodeCerts([]byte(info.CA))) {
-		t := Trust{Pin: new(api.FingerprintOf(chain[0])), Authorities: string(encodeCerts([]*x509.Certificate{c}))}
-		if api.FingerprintOf(c) == f && api.ClusterRoot(chain) == nil && t.verifyRenewed(addr, chain) == nil {
-			return t, true
+	isGiven := func(c *x509.Certificate) bool { return api.FingerprintOf(c) == f }
+	var info api.AgentInfo
+	if !slices.ContainsFunc(chain, isGiven) { // as with a public root
+		info = askUnchecked(ctx, addr)
+	}
+	if next, ok := (Trust{Pin: &f}).successor(addr, cfg.Roots, chain, info); ok {
+		return next, nil
+	}
+
+	// The root of a cluster issues gateways' certificates to all members, so it vouches only in its own chains.
+	authorities := slices.Concat(chain[1:], decodeCerts([]byte(info.CA)))
+	i := slices.IndexFunc(authorities, isGiven)
+	if i >= 0 && api.ClusterRoot(chain) == nil && !api.IsOfCluster(chain[0]) {
+		t := Trust{Pin: &have, Authorities: string(encodeCerts(authorities[i : i+1]))}
+		if err := t.verifyRenewed(addr, chain); !errors.Is(err, errOtherKey) {
+			return t, err
 		}
 	}
-	return Trust{Pin: &f}.successor(addr, cfg.Roots, chain, info)
+
+	return Trust{}, &api.Error{Code: api.CodeForbidden,
+		Message: fmt.Sprintf("the fingerprint of %s is %s, not the one given", addr, have),
+		Hint:    "ask the operator for the right one; nothing was sent"}
 }
 
 // hasFingerprint reports whether a chain matches the fingerprint that the user has given.
 func (cfg *Config) hasFingerprint(ctx context.Context, chain []*x509.Certificate) bool {
-	_, ok := cfg.trustBy(ctx, chain, *cfg.Fingerprint)
-	return ok
+	_, err := cfg.trustBy(ctx, chain, *cfg.Fingerprint)
+	return err == nil
 }
 
 // checkFingerprint compares a known agent with the fingerprint that the user has given. That can be from before or

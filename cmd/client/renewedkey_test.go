@@ -26,6 +26,8 @@ type renewing struct {
 	source servercert.Source
 	bundle atomic.Value // a string that replaces the authorities of source
 	cfg    Config
+
+	endorsements atomic.Value // a list of strings
 }
 
 func newRenewing(t *testing.T, chain, key []byte) *renewing {
@@ -36,7 +38,8 @@ func newRenewing(t *testing.T, chain, key []byte) *renewing {
 		if !ok {
 			bundle = string(r.source.Authorities())
 		}
-		answer(w, http.StatusOK, api.AgentInfo{CA: bundle})
+		endorsements, _ := r.endorsements.Load().([]string)
+		answer(w, http.StatusOK, api.AgentInfo{CA: bundle, Endorsements: endorsements})
 	}))
 	s.Listener = tls.NewListener(s.Listener, &tls.Config{GetCertificate: r.source.Get})
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -102,6 +105,8 @@ func TestRenewalByTheSameAuthorityIsAccepted(t *testing.T) {
 		r.accepts(old.Leaf)
 		r.show(selfsigned.Chain(sibling.Leaf, sibling.Intermediate), sibling.Key)
 		r.accepts(nil)
+		r.cfg.Home = t.TempDir()
+		r.accepts(old.Root)
 	})
 	t.Run("in the directory of an earlier release", func(t *testing.T) {
 		r := newRenewing(t, next.Full(), next.Key)

@@ -30,9 +30,7 @@ func (a *Agent) keep(ctx context.Context, key *Key, sess api.Session) error {
 func (a *Agent) replaceSession(ctx context.Context, key *Key, sess api.Session) error {
 	oldKey, err := a.Store.LoadKey()
 	had := err == nil
-	if had && bytes.Equal(oldKey.Certificate[0], key.cert.Raw) {
-		return a.Store.SaveLogin(key, sess)
-	}
+	isExtension := had && bytes.Equal(oldKey.Certificate[0], key.cert.Raw)
 	old, _ := a.Store.LoadSession() // for the message only
 	if err := a.Store.SaveLogin(key, sess); err != nil {
 		return err
@@ -42,7 +40,7 @@ func (a *Agent) replaceSession(ctx context.Context, key *Key, sess api.Session) 
 	if at := a.reached.Load(); !a.knowsAuthorities && at == a.Address { // they may have changed since the last sign-in
 		a.keepAuthorities(ctx)
 	}
-	if had {
+	if had && !isExtension {
 		a.endReplaced(ctx, oldKey, old)
 	}
 	return nil

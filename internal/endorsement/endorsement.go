@@ -107,6 +107,9 @@ func (e *Endorsement) Covers(chain []*x509.Certificate) bool {
 	if root := api.ClusterRoot(chain); root != nil && api.FingerprintOf(root) != api.FingerprintOf(anchor) {
 		return false
 	}
+	if api.FingerprintOf(anchor) == e.Signer() && api.ClusterRoot(chain) == nil { // a member's own key must get no pin
+		return false
+	}
 	if api.FingerprintOf(chain[0]) == api.FingerprintOf(anchor) {
 		return true
 	}

@@ -3,39 +3,15 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
-
-// fillDisk moves the state of a node to a small file system, and fills that.
-func (r *rig) fillDisk(t *testing.T, n *node) {
-	t.Helper()
-	n.Stop(t)
-	saved := filepath.Join(t.TempDir(), "state")
-	shell(t, fmt.Sprintf("cp -a %[1]s %[2]s && mount -t tmpfs -o size=8m curfew-test %[1]s && cp -aT %[2]s %[1]s",
-		n.State(), saved))
-	t.Cleanup(func() {
-		n.Stop(t)
-		if err := syscall.Unmount(n.State(), syscall.MNT_DETACH); err != nil {
-			t.Error(err)
-		}
-	})
-	n.Run(t)
-	r.waitJoined(t)
-	if err := os.WriteFile(filepath.Join(n.State(), "filler"), make([]byte, 8<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatal(err)
-	}
-}
 
 func stateAt(k api.KillResult, n *node) string {
 	if i := slices.IndexFunc(k.Nodes, func(x api.KilledNode) bool { return x.Name == n.Name }); i >= 0 {
@@ -48,7 +24,9 @@ func TestKillsWhenTheReserveOfAFullDiskIsUsedUp(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 2})
 	good, full := r.nodes[0], r.nodes[1]
-	r.fillDisk(t, full)
+	fill := full.UseSmallDisk(t)
+	r.waitJoined(t)
+	fill()
 	_, creds := good.CreateSession(t, "alice", time.Hour)
 	held := good.mustOpen(t, creds, 10*time.Millisecond)
 	reason, accepted := strings.Repeat("x", 200), 0

@@ -41,7 +41,8 @@ var ours = map[string][]string{
 	"cmd/text":        {},
 	"cmd/top": {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing",
 		"cmd/internal/proclist", "cmd/internal/nodehealth"},
-	"cmd/client": {"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
+	"cmd/client": {"internal/endorsement", "internal/tunnelhello",
+		"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
 		"internal/endtext",
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
 		"cmd/text", "internal/listing", "internal/filler", "cmd/internal/portrefusal", "cmd/internal/addresses"},
@@ -92,6 +93,7 @@ var ours = map[string][]string{
 		"agent/audit/trail", "agent/internal/auditline"}, // it reads their files
 
 	"agent": {"internal/statements", // the only package that knows all parts
+		"agent/internal/succession", "internal/keyhome",
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
 		"agent/hostclock", "agent/identity", "agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/providerlogout", "agent/identity/registry", "agent/identity/saml",
 		"internal/servermark", "agent/internal/order", "agent/internal/search", "agent/internal/pauses",
@@ -206,21 +208,25 @@ var ours = map[string][]string{
 	},
 
 	"bpf": {"agent/session", "internal/bpffs", "internal/fuse"},
-	"proxy": {"internal/statements", "internal/endtext",
+	"proxy": {"internal/tunnelhello", "internal/statements", "internal/endtext",
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout", "internal/upstreamcert",
 		"internal/filler",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
 	},
-	"proxy/web": {"agent/session", "internal/h2limit", "proxy/internal/heartbeat"},
+	"proxy/web": {"internal/tunnelhello", "agent/session", "internal/h2limit", "proxy/internal/heartbeat"},
 
 	"internal/h2limit":  {},
 	"internal/listing":  {},
 	"internal/loopback": {},
 	"internal/shell":    {},
 
-	everywhere:                   {},
-	"internal/statements":        {"agent/atomicfile", "agent/session", "agent/api"},
+	everywhere:             {},
+	"internal/statements":  {"agent/atomicfile", "agent/session", "agent/api"},
+	"internal/tunnelhello": {},
+	"internal/endorsement": {"agent/api"},
+	"agent/internal/succession": {"agent/api", "agent/atomicfile", "agent/internal/catalog", "gossip/pki",
+		"internal/endorsement", "internal/shell"},
 	"internal/servermark":        {},
 	"internal/recheck":           {},
 	"internal/sshrefusal":        {},
@@ -258,7 +264,7 @@ var ours = map[string][]string{
 	"agent/page":          {},
 	"agent/quota":         {},
 	"agent/sandbox":       {},
-	"agent/servercert":    {},
+	"agent/servercert":    {"agent/api", "internal/tunnelhello"},
 	"agent/session":       {"agent/indexheap"},
 }
 

@@ -6,6 +6,7 @@ var (
 	inServerCert   = []string{"./agent/servercert"}
 	inRenewalWatch = []string{"./agent/internal/privileged", "-run", "RenewalWaits|UnusableFiles"}
 	inRenewedKey   = []string{"./cmd/client", "-run", "Authorit|RetiresTheOldKey"}
+	inSuccessor    = []string{"./cmd/client", "-run", "HandedOver|HandsTrustOver"}
 )
 
 // certificateMutants has the promises about the operator's certificates.
@@ -21,11 +22,15 @@ var certificateMutants = []mutant{
 		"\tfirst := *c.initial\n\tfirst.Renewal = nil\n\treturn useNow(c.prepare(&first))\n",
 		[]string{"./test/certificates", "-run", "OutlastsACrash"}},
 	{"certificates: tunnels get that of the service's name", "agent/servercert/choice.go",
-		"if !slices.Contains(hello.SupportedProtos, alpnTunnel) {", "if true {", inServerCert},
+		"if !tunnelhello.IsTunnel(hello) {", "if true {", inServerCert},
 	{"certificates: ca.pem has the authorities of all", "agent/servercert/authorities.go",
 		"range s.current.Load().defaults", "range s.current.Load().all", inServerCert},
 	{"certificates: a stored authority vouches for any host", "cmd/client/renewedkey.go",
 		"DNSName: addr.Host(), ", "", inRenewedKey},
-	{"certificates: a given authority vouches for any host", "agent/api/fingerprint.go",
-		"DNSName: host, ", "", inRenewedKey},
+	{"certificates: an endorsed authority vouches for any host", "internal/endorsement/endorsement.go",
+		"DNSName: e.Host, ", "", inSuccessor},
+	{"certificates: anybody can endorse a successor", "cmd/client/successor.go",
+		"e.Signer() == *endorser && ", "", inSuccessor},
+	{"certificates: an old endorsement brings the old pin back", "cmd/client/successor.go",
+		"!e.Issued.Before(t.Since) && ", "", inSuccessor},
 }

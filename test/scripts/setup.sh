@@ -75,7 +75,7 @@ want() { # GROUP
 			[Xtigervnc]=tigervnc-standalone-server [xtigervncviewer]=tigervnc-viewer [xdotool]=xdotool [xclock]=x11-apps
 			[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
 			[/usr/lib/python3/dist-packages/redis/__init__.py]=python3-redis
-			[spin]=spin [sudo]=sudo
+			[spin]=spin [sudo]=sudo [certbot]=certbot [pebble]=pebble
 		)
 		environments+=([tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34")
 		;;

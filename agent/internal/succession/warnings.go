@@ -66,6 +66,6 @@ func (k *Keeper) warnings(v view, before summary, g Gateway) (list []api.Problem
 	}
 
 	add("programs with a copy of the old ca.pem refuse it, such as those with files from curfew sessions create",
-		"add the root of the new certificate to those copies")
+		"add the root of the new certificate to those copies; users get theirs at the next sign-in")
 	return list
 }

@@ -110,6 +110,7 @@ var plan = []row{
 	{longAgents, "test/cluster", "Test(KillsWhenTheReserve.*|KillPassesOverASilentStrictNode|MinorityRestarts)"},
 	{longAgents, "test/requests", rest},
 	{longAgents, "test/opa", rest},
+	{longAgents, "test/certificates", "TestCertbotRecipe"},
 }
 
 // onOneProcessor has the unit tests that simulate whole clusters. Go's race detector can crash if two threads fire
