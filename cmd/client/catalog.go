@@ -132,6 +132,9 @@ func (a *Agent) remember(v *clusterView) {
 	v.inheritBindings(last)
 	v.Meanings = map[string]meaning{}
 	maps.Copy(v.Meanings, last.Meanings)
+	v.Alone = map[string]string{}
+	maps.Copy(v.Alone, last.Alone)
+	v.noteAlone(a.Address)
 	v.bindNames(a.Address)
 	v.bindNames(a.Named())
 	v.bindServers(a.Address)
@@ -140,7 +143,7 @@ func (a *Agent) remember(v *clusterView) {
 		v.Bindings = nil // as after reading the file
 	}
 	if v.Cluster == "" {
-		v = &clusterView{Catalog: api.Catalog{TunnelsByHost: v.TunnelsByHost}}
+		v = &clusterView{Catalog: api.Catalog{TunnelsByHost: v.TunnelsByHost}, Alone: v.Alone}
 	}
 	if err := a.Store.saveCluster(v, last); err != nil {
 		fmt.Fprintf(a.log, "The nodes of the cluster were not stored: %v.\n", err)

@@ -28,6 +28,8 @@ type clusterView struct {
 	Meanings map[string]meaning `json:"meanings,omitempty"`
 	// Bindings has the servers that names have led to, by ADDRESS/NAME: see servers.go.
 	Bindings map[string]binding `json:"bindings,omitempty"`
+	// Alone has the node that last had an address for itself: see ownName.
+	Alone map[string]string `json:"alone,omitempty"`
 
 	built atomic.Pointer[clusterIndex] // see index
 }
@@ -70,7 +72,7 @@ func isUnchanged(was, is fs.FileInfo) bool {
 // saveCluster stores a view, unless it has the content of the last one.
 func (s *Store) saveCluster(v, last *clusterView) error {
 	unchanged := reflect.DeepEqual(v.Catalog, last.Catalog) && reflect.DeepEqual(v.Bindings, last.Bindings) &&
-		maps.Equal(v.Answered, last.Answered) && maps.Equal(v.Meanings, last.Meanings)
+		maps.Equal(v.Answered, last.Answered) && maps.Equal(v.Meanings, last.Meanings) && maps.Equal(v.Alone, last.Alone)
 	if unchanged {
 		return nil
 	}

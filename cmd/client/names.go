@@ -49,9 +49,39 @@ func (v *clusterView) bindNames(named Address) {
 	}
 }
 
+// gatewaysAt returns the names of the nodes at an address at which users can sign in.
+func (v *clusterView) gatewaysAt(a Address) (names []string) {
+	for _, n := range v.nodesAt(a) {
+		if len(n.Providers)+len(n.Machines) > 0 {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+func (v *clusterView) noteAlone(a Address) {
+	if names := v.gatewaysAt(a); len(names) == 1 {
+		v.Alone[a.String()] = names[0]
+	}
+}
+
+// ownName returns ssh.gw for a plain ssh, if that has meant the service of gw before a balancer took its address.
+// Otherwise it returns the name as it is.
+func (v *clusterView) ownName(name string, named Address) string {
+	if len(v.gatewaysAt(named)) < 2 || v.Meanings[meaningKey(named, name)] != meansOwn {
+		return name
+	}
+
+	if s, ok := v.listed(api.ServiceAt(name, v.Alone[named.String()])); ok && !v.isPart(s) {
+		return s.Name
+	}
+	return name
+}
+
 // listedName returns the name in the catalog for one that a user gives, or "" if its meaning is gone. A name such as
 // db.gw1 can mean one replica of db.
 func (v *clusterView) listedName(name string, named Address) string {
+	name = v.ownName(name, named)
 	plain, node := api.SplitService(name)
 	if node != "" {
 		if _, ok := v.listed(name); ok {

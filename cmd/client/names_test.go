@@ -104,3 +104,21 @@ func TestLocalPortLeadsToTheServiceOfTheNamedAgent(t *testing.T) {
 		}
 	}
 }
+
+func TestPlainNameKeepsItsHostWhenABalancerComes(t *testing.T) {
+	site := addressOf("site")
+	a := newAgent(site, Trust{}, OpenStore(t.TempDir(), site), nil, nil)
+	for _, text := range []string{"ssh@gw", "ssh.a@a ssh.gw@gw"} {
+		v := catalogOf(text)
+		for i := range v.Nodes {
+			v.Nodes[i].Address = site.String()
+			v.Nodes[i].Providers = []string{"sso"}
+		}
+		a.remember(v)
+	}
+
+	v := a.Store.loadCluster()
+	if name, route := v.ownName("ssh", site), a.toService("ssh")(v); name != "ssh.gw" || route[0].Host() != "gw" {
+		t.Errorf("ssh asks for %s at %v", name, route)
+	}
+}

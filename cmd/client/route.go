@@ -39,7 +39,7 @@ func (a *Agent) toNodes(keep func(api.CatalogNode) bool) route {
 // toService returns the route to the nodes of a service.
 func (a *Agent) toService(name string) route {
 	return func(v *clusterView) []Address {
-		s, _ := v.find(name, a.Named())
+		s, _ := v.find(v.ownName(name, a.Named()), a.Named())
 		var list []Address
 		if len(s.Nodes) > 0 {
 			preferred := []Address{a.Named()}
@@ -125,6 +125,7 @@ func (a *Agent) dialWith(ctx context.Context, v *clusterView, r route, service s
 		return nil, true, err
 	}
 
+	service = v.ownName(service, a.Named())
 	listed, found := v.find(service, a.Named())
 	if !found && v.Meanings[meaningKey(a.Named(), service)] == meansElsewhere {
 		return nil, false, unknownService(service, v.services(a.Named())) // the named host may have its own by now

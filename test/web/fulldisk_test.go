@@ -5,9 +5,11 @@
 package web
 
 import (
+	"crypto/x509"
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 
@@ -45,7 +47,11 @@ func TestSignInsAtANodeWithAFullDisk(t *testing.T) {
 		t.Errorf("the full node refuses the new session: %v", err)
 	}
 
-	bob := oidc.NewBrowser("bob", good.Roots(t))
+	roots := x509.NewCertPool()
+	if ca, err := os.ReadFile(alice.Credentials(t).CA); err != nil || !roots.AppendCertsFromPEM(ca) {
+		t.Fatalf("no root certificate: %v", err)
+	}
+	bob := oidc.NewBrowser("bob", roots)
 	bob.On(func(addr string) (net.Conn, error) {
 		if strings.HasPrefix(addr, "wiki.") {
 			addr = gateway
