@@ -19,7 +19,7 @@ func TestRemovalUndoesAnAccusation(t *testing.T) {
 		if victim.Ready() == nil || victim.Admit("db") == nil {
 			t.Error("a duplicate serves")
 		}
-		if _, err := r.nodes[0].remove(t.Context(), stolen.cfg.Name); err != nil {
+		if _, err := r.nodes[0].remove(t.Context(), stolen.cfg.Name, 0); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
