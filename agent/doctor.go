@@ -21,16 +21,18 @@ type Finding struct {
 	OK     bool   `json:"ok"`
 	Detail string `json:"detail,omitempty"`
 	Hint   string `json:"hint,omitempty"`
+	// Untested is as in api.Check.
+	Untested bool `json:"untested,omitempty"`
 }
 
 // Slow reports whether the test has run out of time, so that the host may have the feature all the same.
-func (f Finding) Slow() bool { return bpf.ProbeItem(f).Slow() }
+func (f Finding) Slow() bool { return bpf.ProbeItem{Hint: f.Hint}.Slow() }
 
 // Examine tests the layers of enforcement and the sandbox on this host. canStart reports whether an agent would start. Do not call it in
 // an agent, because it moves the process between cgroups.
 func Examine() (findings []Finding, canStart bool) {
 	for _, item := range bpf.Probe() {
-		findings = append(findings, Finding(item))
+		findings = append(findings, Finding{Name: item.Name, OK: item.OK, Detail: item.Detail, Hint: item.Hint})
 		canStart = canStart || item.Name == "gate" && item.OK
 	}
 	confined := Finding{Name: "sandbox", OK: true}

@@ -26,4 +26,6 @@ type Check struct {
 	OK     bool   `json:"ok"`
 	Detail string `json:"detail,omitempty"`
 	Hint   string `json:"hint,omitempty"` // the remedy, or a limit of the result
+	// Untested comes with OK: nothing is known to be wrong, but it was not tried.
+	Untested bool `json:"untested,omitempty"`
 }

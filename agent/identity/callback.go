@@ -21,6 +21,7 @@ const againTimeout = 5 * time.Second
 // callbackRequest is what the provider sends back through the browser.
 type callbackRequest struct {
 	provider, code, state, iss, err string   // from the path and the query
+	description                     string   // of err; only for the log, because the browser can write it
 	browsers                        []string // from the binding cookies
 }
 
@@ -47,10 +48,11 @@ func (l *logins) callback(ctx context.Context, cb callbackRequest) (string, erro
 	}
 	switch fallback, ok := fallbackOf(lg, cb.err, err); {
 	case ok:
-		log.Warn("provider refuses a request: the sign-in asks for less", "code", cb.err, "error", err)
+		log.Warn("provider refuses a request: the sign-in asks for less", "code", cb.err,
+			"description", cb.description, "error", err)
 		return l.askAgain(lg, lg.requirement, fallback)
 	case cb.err != "" || cb.code == "":
-		log.Info("provider refused a sign-in", "error", cb.err)
+		log.Info("provider refused a sign-in", "error", cb.err, "description", cb.description)
 		return refuse(s, EventProviderRefused, refusedByProvider, describeErrorCode(cb.err))
 	case err != nil:
 		log.Warn("provider's answer refused", "error", err)

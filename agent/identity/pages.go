@@ -99,7 +99,8 @@ func (h *Handler) callback(_ http.ResponseWriter, r *http.Request) (string, erro
 		}
 	}
 	return h.logins.callback(r.Context(), callbackRequest{provider: r.PathValue("provider"), code: q.Get("code"), state: q.Get("state"), iss: q.Get("iss"),
-		err: jose.Printable(q.Get("error")), browsers: cookie.Bindings(r)})
+		err: jose.Printable(q.Get("error")), description: jose.Printable(q.Get("error_description")),
+		browsers: cookie.Bindings(r)})
 }
 
 // maxForm is the maximum length of an answer that a browser posts. One with 2000 groups fits.

@@ -65,6 +65,7 @@ type visitor struct {
 	backdate time.Duration // of the claim iat
 	untimed  bool          // the provider never reports auth_time; otherwise it does with max_age
 	always   bool          // it does without max_age, too
+	zero     bool          // its auth_time is 0
 }
 
 // signIn returns how often the visitor entered the password, and why the sign-in was refused.
@@ -83,6 +84,9 @@ func (r endedRig) signIn(t *testing.T, v visitor, asked url.Values) (passwords i
 			c["iat"], c["exp"] = now.Add(-v.backdate).Unix(), now.Add(time.Hour).Unix()
 			if !v.untimed && (v.always || asked.Has("max_age")) {
 				c["auth_time"] = now.Add(-v.cookie).Unix()
+			}
+			if v.zero {
+				c["auth_time"] = 0
 			}
 		})
 		answer, err := r.comeBack(t, asked)
@@ -132,6 +136,9 @@ func TestSignInAfterAnEnd(t *testing.T) {
 		"provider is behind, no cookie": {killed, visitor{offset: -time.Minute}, 1, ""},
 		"provider is ahead":             {killed, visitor{cookie: old, offset: 55 * time.Second}, 1, ""},
 
+		"auth_time is always 0": {pastEnd{reason: session.ReasonKilled, untimed: true},
+			visitor{cookie: old, zero: true}, 1, ""},
+		"auth_time is 0 only now": {killed, visitor{cookie: old, zero: true}, 1, "did not say when"},
 		"no auth_time": {pastEnd{reason: session.ReasonKilled, untimed: true},
 			visitor{cookie: old, untimed: true}, 1, ""},
 		"no auth_time, no cookie": {pastEnd{reason: session.ReasonKilled, untimed: true}, visitor{untimed: true}, 1, ""},

@@ -55,7 +55,7 @@ func TestRequirementIsChecked(t *testing.T) {
 		{"list of acr", func(c object) { c["acr"] = []string{"mfa"} }, "acr"},
 		{"no amr", func(c object) { delete(c, "amr") }, "amr lacks otp"},
 		{"no auth_time", func(c object) { delete(c, "auth_time") }, "auth_time"},
-		{"auth_time is zero", func(c object) { c["auth_time"] = 0 }, "ago"},
+		{"auth_time is zero", func(c object) { c["auth_time"] = 0 }, "does not say when"},
 		{"old auth_time", func(c object) { c["auth_time"] = now - 17*60 }, "more than 15m0s"},
 		{"auth_time within the leeway", func(c object) { c["auth_time"] = now - 15*60 - 50 }, ""},
 		{"auth_time in the future", func(c object) { c["auth_time"] = now + 600 }, "future"},

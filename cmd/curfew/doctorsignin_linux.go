@@ -64,6 +64,8 @@ func (a *app) printTrial(t api.Trial) error {
 		works := "ok"
 		if !c.OK {
 			works = "GAP"
+		} else if c.Untested {
+			works = "?"
 		}
 		fmt.Fprintf(a.out, "%-4s %-20s %s\n", works, text.Clean(c.Name), text.Clean(c.Detail))
 		if c.Hint != "" {

@@ -75,6 +75,8 @@ want() { # GROUP
 			[Xtigervnc]=tigervnc-standalone-server [xtigervncviewer]=tigervnc-viewer [xdotool]=xdotool [xclock]=x11-apps
 			[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
 			[/usr/lib/python3/dist-packages/redis/__init__.py]=python3-redis
+			# Without dbconfig-sqlite3, the package of Glewlwyd would look for a database server on this machine.
+			[glewlwyd]=glewlwyd [sqlite3]=sqlite3 [/usr/share/doc/dbconfig-sqlite3/copyright]=dbconfig-sqlite3
 			[spin]=spin [sudo]=sudo
 		)
 		environments+=([tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34")

@@ -205,7 +205,7 @@ func checkTrial(t *testing.T, alice *sso.User) {
 	checks, code := trySignIn(t, alice)
 	for name, want := range map[string]string{"names": "alice@example.com", "groups": "dba, staff", "services": "db",
 		"roles": "none", "refresh": "works", "authenticates again": "when it is asked", "disabled user": "up to 1s,"} {
-		if c := checks[name]; !c.OK || !strings.Contains(c.Detail, want) {
+		if c := checks[name]; !c.OK || c.Untested != (name == "disabled user") || !strings.Contains(c.Detail, want) {
 			t.Errorf("%s: %+v, want %q", name, c, want)
 		}
 	}

@@ -37,17 +37,27 @@ type Wanted struct {
 // anyAge is a value of max_age that makes a provider report auth_time, and seldom more than that: a year.
 const anyAge = "31536000"
 
+// withoutZeroAge is a flag in AuthRequest.Fallback: the provider may have refused max_age=0. The rest of that number is
+// the index of a variant.
+const withoutZeroAge = 1 << 8
+
+// hasZeroAge reports whether a request has max_age=0. Without it, prompt=login alone asks for an authentication. The
+// answer is checked in the same way.
+func (s *state) hasZeroAge(r AuthRequest) bool {
+	return r.Fresh && !s.profile.RefusesZeroAge && r.Fallback&withoutZeroAge == 0
+}
+
 // params returns the parameters of the authorization request (OpenID Connect Core 1.0, section 3.1.2.1).
-func (w *Wanted) params() map[string]string {
+func (w *Wanted) params(zeroAge bool) map[string]string {
 	params := map[string]string{}
 	if len(w.ACR) > 0 {
 		params["acr_values"] = strings.Join(w.ACR, " ")
 	}
-	if w.Fresh {
+	if zeroAge {
 		params["max_age"] = "0" // with max_age, the answer must have auth_time
 	} else if w.MaxAge > 0 {
 		params["max_age"] = strconv.FormatInt(int64(w.MaxAge/time.Second), 10)
-	} else if w.Timed {
+	} else if w.Timed || w.Fresh {
 		params["max_age"] = anyAge
 	}
 	if w.Prompt {
@@ -63,11 +73,11 @@ func (p *Provider) AuthURL(r AuthRequest) (string, error) {
 		return "", err
 	}
 	variants := s.variants()
-	v := variants[min(r.Fallback, len(variants)-1)] // a reload may have changed them
+	v := variants[min(r.Fallback&^withoutZeroAge, len(variants)-1)] // a reload may have changed them
 	params := map[string]string{}
 	maps.Copy(params, v.parameters)
 	maps.Copy(params, s.cfg.Parameters)
-	for name, value := range r.params() {
+	for name, value := range r.params(s.hasZeroAge(r)) {
 		switch {
 		case name == "prompt" && !slices.Contains(strings.Fields(params[name]), value):
 			params[name] = strings.TrimSpace(value + " " + params[name])
@@ -157,7 +167,15 @@ func (s *state) offline() variant {
 // The agent remembers no such refusal, because any browser can report one.
 func (p *Provider) Fallback(r AuthRequest, code string) (next int, ok bool) {
 	s, err := p.ready()
-	return r.Fallback + 1, err == nil && s.mayBeAboutRequest(errorCode(code)) && r.Fallback+1 < len(s.variants())
+	if err != nil {
+		return 0, false
+	}
+	if code == "invalid_request" && s.hasZeroAge(r) { // first, because it costs no refresh token
+		return r.Fallback | withoutZeroAge, true
+	}
+
+	next = r.Fallback&^withoutZeroAge + 1
+	return next, s.mayBeAboutRequest(errorCode(code)) && next < len(s.variants())
 }
 
 // FallbackAfter is Fallback for an error of Exchange. Some providers refuse a scope only then.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/groups"
 	"github.com/curfew-proxy/curfew/agent/jose"
@@ -45,6 +46,14 @@ func authenticationOf(c jose.Claims, issuer string) (id session.Identity, err er
 		}
 	}
 	return id, nil
+}
+
+// knownTime returns the auth_time of an ID token, or the zero Time for 0. Some providers send that for "unknown".
+func knownTime(authTime time.Time) time.Time {
+	if authTime.Unix() == 0 {
+		return time.Time{}
+	}
+	return authTime
 }
 
 // names are the names of a user in an ID token or in userinfo.

@@ -101,7 +101,7 @@ func (s *state) verifyRenewedIDToken(ctx context.Context, raw, accessToken strin
 		return nil, errors.New("renewed ID token: claim nonce is not that of the sign-in")
 	}
 	now, err := claims.Instant("auth_time")
-	if then, _ := before.Instant("auth_time"); err != nil || !now.IsZero() && now.Before(then) {
+	if then, _ := before.Instant("auth_time"); err != nil || !knownTime(now).IsZero() && now.Before(then) {
 		return nil, errors.New("renewed ID token: claim auth_time is not that of the sign-in, nor later")
 	}
 	return claims, nil

@@ -69,6 +69,9 @@ var (
 			userInfo: object{"groups": []string{"dba"}}},
 		"cognito": {issuer: "https://cognito-idp.eu-west-1.amazonaws.com/eu-west-1_a1", logoutParameter: "logout_uri",
 			token: object{"cognito:groups": []string{"dba"}, "cognito:username": "al"}},
+		"glewlwyd": {document: object{"authorization_endpoint": "/api/oidc/auth", "jwks_uri": "/api/oidc/jwks",
+			"display_values_supported": []string{"page", "popup", "touch", "wap"},
+			"ui_locales_supported":     []string{"en", "fr", "nl", "de"}}, token: inDBA},
 		"lemonldap": {document: object{"jwks_uri": "/oauth2/jwks", "userinfo_endpoint": "/oauth2/userinfo",
 			"end_session_endpoint": "/oauth2/logout"},
 			request: "offline_access prompt=consent", userInfo: inDBA, refusal: `{"error":"invalid_request"}`},
@@ -224,6 +227,23 @@ func TestSettingsBeforeTheProfile(t *testing.T) {
 		if have := extras(t, f.Connect(t, revalidated, tc.change), openid.AuthRequest{Wanted: tc.wanted}); have != want {
 			t.Errorf("%q, want %q", have, want)
 		}
+	}
+}
+
+// The refresh token is given up last, and max_age=0 returns if it was not the cause.
+func TestFallbackFromMaxAgeZero(t *testing.T) {
+	p := imitate(t, products["auth0"]).Connect(t, revalidated)
+	r := request()
+	r.Wanted = openid.Wanted{Prompt: true, Fresh: true}
+
+	var asked []string
+	for more := true; more; r.Fallback, more = p.Fallback(r, "invalid_request") {
+		asked = append(asked, extras(t, p, r))
+	}
+	want := []string{"offline_access max_age=0 prompt=login", "offline_access max_age=31536000 prompt=login",
+		"max_age=0 prompt=login", "max_age=31536000 prompt=login"}
+	if !slices.Equal(asked, want) {
+		t.Errorf("%q, want %q", asked, want)
 	}
 }
 

@@ -92,7 +92,7 @@ func withAuthentication(user session.Identity, c jose.Claims) (session.Identity,
 		return user, errOtherSubject(now.Subject, user.Subject)
 	}
 	if user.AuthTime.IsZero() { // otherwise a later authentication was for another session
-		user.AuthTime = now.AuthTime
+		user.AuthTime = knownTime(now.AuthTime)
 	}
 	if now.ACR != "" {
 		user.ACR = now.ACR

@@ -102,6 +102,7 @@ func (s *state) identify(ctx context.Context, t Tokens, nonce string) (jose.Clai
 	}
 	sid, sidErr := claims.SessionID()
 	user, err := authenticationOf(claims, s.cfg.Issuer)
+	user.AuthTime = knownTime(user.AuthTime)
 	return claims, user, sid, errors.Join(sidErr, err)
 }
 

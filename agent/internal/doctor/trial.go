@@ -216,14 +216,13 @@ func (r *trialReport) disabledUser() api.Check {
 	switch {
 	case r.HasRefreshToken && r.RefreshError == nil && every > 0:
 		outage := min(cmp.Or(openid.Revalidation(r.provider.Revalidate).Timeout(), longest), longest)
-		c.OK, c.Hint = true, r.advice.Caveat
-		c.Detail = fmt.Sprintf("keeps access for up to %s, or %s while the provider does not answer",
-			span(min(every, longest)), span(outage))
-		if c.Hint != "" {
-			c.Detail += "; but only if a refresh notices it, which this trial cannot see"
+		c = untestedDisabling(fmt.Sprintf("if the provider refuses the refresh, keeps access for up to %s, "+
+			"or %s while the provider does not answer", span(min(every, longest)), span(outage)))
+		if r.advice.Caveat != "" {
+			c.Hint = r.advice.Caveat + "; " + c.Hint
 		}
 	case r.provisioned:
-		c.OK, c.Detail = true, "keeps access until the directory sends the deactivation by SCIM"
+		c = untestedDisabling("keeps access until the directory sends the deactivation by SCIM")
 	case r.hasSender:
 		c.Detail = "may keep access for up to " + span(longest) + ": no user from SCIM matches this one"
 		c.Hint = "provision the user, and check user_name and external_id; this trial cannot test signals"
@@ -233,6 +232,13 @@ func (r *trialReport) disabledUser() api.Check {
 		c.Detail, c.Hint = "keeps access for up to "+span(longest), r.refreshHint
 	}
 	return c
+}
+
+// untestedDisabling is the check of a disabled user if all seems right. A trial disables nobody.
+func untestedDisabling(expected string) api.Check {
+	return api.Check{Name: "disabled user", OK: true, Untested: true, Detail: "not tested; " + expected,
+		Hint: "to test it, sign in as a test user, disable that user at the provider, " +
+			"and wait for the session to leave this list: curfew sessions"}
 }
 
 // span formats a duration as in the configuration: 1h10m.

@@ -103,7 +103,7 @@ var plan = []row{
 	{longAgents, "test/connectors", "TestQuietConnectionsAndSparesOutliveAMiddleboxsIdleTimeout"},
 	{longAgents, "test/ontime", rest},
 	{longAgents, "test/soak", rest},
-	{longAgents, "test/signin", "Test(ProvidersWithTheirDefaults|StolenLaptop|TokensAreWiped|Outage)"},
+	{longAgents, "test/signin", "Test(ProvidersWithTheirDefaults|GlewlwydSignsInAgain|StolenLaptop|TokensAreWiped|Outage)"},
 	{longAgents, "test/clients", rest},
 	{longAgents, "test/orders", rest},
 	{longAgents, "test/verdict", rest},

@@ -27,6 +27,8 @@ type Profile struct {
 	Scopes []string
 	// DeniesScopes means that the provider answers access_denied if a client may not have a scope.
 	DeniesScopes bool
+	// RefusesZeroAge means that the provider answers max_age=0 with an error.
+	RefusesZeroAge bool
 
 	ClientAuth string // of clients with a secret; empty: by the discovery document
 	Audience   Audience
