@@ -63,16 +63,17 @@ func (n *Node) LostHint() string {
 	if id, err := n.find(name); err != nil || id != absent[0] { // another member has that name, too
 		name = shorten(absent[0])
 	}
-	return n.removalHint(shell.Args(name))
+	return n.removalHint(name)
 }
 
 // removalHint returns the way to get rid of a lost member that works now. Only an authority can remove one.
 func (n *Node) removalHint(node string) string {
-	switch {
+	switch others := n.authorities(); {
 	case n.cfg.Identity.Status().Authority:
-		return "to remove a node that is lost for good: curfew cluster remove " + node
-	case len(n.authorities()) > 0:
-		return "to remove a node that is lost for good, run on an authority: curfew cluster remove " + node
+		return "to remove a node that is lost for good: curfew cluster remove " + shell.Args(node)
+	case len(others) > 0:
+		return "to remove a node that is lost for good, go to the authority " + n.nameOf(others[0].Name) +
+			", and run on that node: curfew cluster remove " + shell.Args(node)
 	}
 	return "only an authority can remove a lost node, and none answers: " + noAuthorityHint
 }

@@ -148,7 +148,7 @@ var ours = map[string][]string{
 	"agent/internal/quorum":    {},
 	"agent/internal/roster":    {},
 	"internal/nodelabel":       {},
-	"agent/cluster":            {"internal/keyhome", "agent/internal/quorum", "agent/internal/roster", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
+	"agent/cluster":            {"internal/keyhome", "internal/shell", "agent/internal/quorum", "agent/internal/roster", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
 	"agent/internal/pauses":    {"agent/session", "agent/atomicfile"},
 	"agent/control":            {"agent/session", "agent/api"},
 	"agent/enforcer":           {"agent/session", "bpf", "internal/fuse"},

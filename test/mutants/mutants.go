@@ -57,7 +57,7 @@ var basics = []mutant{
 	{"a node is ready before anti-entropy", "agent/replication/engine.go",
 		"ready: cfg.Alone,", "ready: true,", inSimulation},
 	{"a restarted node is ready after a comparison with one other", "agent/replication/engine.go",
-		"if compared < min((e.quorum.others()+1)/2, maxComparisons) {", "if compared < 1 {", []string{"./agent/replication", "-run", "RestartedMinority"}},
+		"min((e.quorum.others()+1)/2, maxComparisons)-compared", "1-compared", []string{"./agent/replication", "-run", "RestartedMinority"}},
 	{"lost messages are not sent again", "agent/replication/outbox.go",
 		"return min(wait, resendLast)", "return 1000 * time.Hour", []string{"./agent/replication", "-run", "Outbox"}},
 	{"times of other clocks are not converted", "agent/replication/timebase.go",
