@@ -33,6 +33,9 @@ func (p *proxyProcess) setUpOrders() {
 		HasDatabases: func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
 		Logins:       p.logins,
 		Tracking:     func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
+		UntrackedFor: func(users []session.Identity, used map[roster.ID][]string) []string {
+			return p.fleet.Get().UntrackedFor(users, used)
+		},
 		HasConnector: func(name string) bool {
 			_, known := p.hub.Labels(name)
 			return known

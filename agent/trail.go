@@ -31,6 +31,7 @@ func (p *proxyProcess) setUpAudit() (err error) {
 	}
 	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Log: p.log,
 		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed,
+		Used:    func(user *session.Identity, service string) { p.orders.NoteUse(user, service) },
 		Resolve: func(who session.Match) (_, _ []session.Identity) { return p.table.Resolve(who) }})
 	p.trail.AtEnd(p.audit.Flush)
 	p.trail.AfterEnd(func() {

@@ -208,6 +208,7 @@ type KilledConnection struct {
 	ConnectionInfo
 	Outcome string `json:"outcome"`
 	Error   string `json:"error,omitempty"`
+	Node    string `json:"node,omitempty"` // only in KillResult.OtherConnections
 }
 
 // KillResult is the result of a kill.
@@ -264,7 +265,8 @@ type KillResult struct {
 	Processes ProcessCounts `json:"processes,omitzero"`
 	// ProcessList describes the first MaxListed processes of all nodes, those that are left first.
 	ProcessList []Process `json:"process_list,omitempty"`
-	// Untracked names the SSH services without the setting "processes". What was started there may still run.
+	// Untracked names the SSH services without the setting "processes" that the people may have used. What was started
+	// there may still run.
 	Untracked []string `json:"untracked_services,omitempty"`
 	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.
 	RemovedMayServe []string `json:"removed_may_serve,omitempty"`
@@ -279,6 +281,9 @@ type KillResult struct {
 	StatementsUnknownOn []string `json:"statements_unknown_on,omitempty"`
 	// Listening counts the sockets of this node that only wait for the end of a statement. They send no payload.
 	Listening int `json:"listening,omitempty"`
+	// OtherConnections has up to MaxListed of the connections that Nodes counts for the other nodes. Nodes of earlier
+	// releases list none.
+	OtherConnections []KilledConnection `json:"other_connections,omitempty"`
 }
 
 // CreateSessionRequest creates a session without a sign-in: for machines and emergencies. The client keeps its key, and sends only the

@@ -43,6 +43,8 @@ type Config struct {
 	UserNamed func(name string) session.Identity
 	// Resolve is session.Table.Resolve. It may be nil.
 	Resolve func(session.Match) (list, spared []session.Identity)
+	// Used is called for each connection that is relayed. It must not block, and may be nil.
+	Used func(user *session.Identity, service string)
 	// SubjectOf is used if UserOf is nil.
 	SubjectOf func(session.ID) string
 }
@@ -219,6 +221,9 @@ func (r *Recorder) Relayed(opened proxy.Relayed) {
 	r.upstreams.failed.Delete(servicename.Key(c.Service))
 	user := namesOf(&opened.Session.Identity)
 	r.users.remember(c, user)
+	if r.Used != nil {
+		r.Used(&opened.Session.Identity, c.Service)
+	}
 	record := user.record(api.AuditRecord{Action: api.AuditConnection, Session: c.Session(), Service: c.Service,
 		Source: c.Source, Decision: opened.Decision, Account: accountsOf(c), UpstreamConnection: opened.UpstreamID})
 	if opened.UpstreamID != 0 { // only this record leads from the server's log to the person

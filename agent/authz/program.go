@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"net/netip"
+	"regexp"
 	"strings"
 	"time"
 
@@ -58,10 +59,9 @@ type Input struct {
 	// Connector reaches the upstream. It is nil for other services.
 	Connector *Connector
 
-	// anySource means that the address is not known. The policy then allows unless it refuses every address. Only
-	// explanations set it.
+	// anySource means that the address is not known. The policy then allows unless it refuses every address.
 	anySource bool
-	// anyTime is the same for Now. Only the search for an opening sets it.
+	// anyTime is the same for Now.
 	anyTime bool
 }
 
@@ -75,6 +75,17 @@ func (p *Program) Allow(in Input) (bool, error) {
 		}
 	}
 	return p.allow(in, user)
+}
+
+// aboutSignIn matches an expression that may read what differs between the sign-ins of one person.
+var aboutSignIn = regexp.MustCompile(`\b(session|acr|amr|auth_time)\b`)
+
+// MayAllow reports whether the policy could allow the user at some time, from some address, after some sign-in.
+func (p *Program) MayAllow(in Input) bool {
+	in.anySource = true
+	in.anyTime = true
+	allowed, _ := p.Allow(in) // false after an error
+	return allowed || aboutSignIn.MatchString(p.text)
 }
 
 func (p *Program) allow(in Input, user session.Identity) (bool, error) {

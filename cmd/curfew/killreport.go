@@ -48,7 +48,7 @@ func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillRe
 		return err
 	}
 
-	if err := a.printKilledConnections(res.Connections); err != nil {
+	if err := a.printKilledConnections(res); err != nil {
 		return err
 	}
 	took := text.Precise(slowest(res).Duration())
@@ -173,30 +173,47 @@ func (a *app) printMatched(ctx context.Context, res api.KillResult) error {
 	return err
 }
 
-// printKilledConnections lists connections, first those that could not be ended.
-func (a *app) printKilledConnections(list []api.KilledConnection) error {
+// printKilledConnections lists the connections of all nodes, first those that could not be ended.
+func (a *app) printKilledConnections(res api.KillResult) error {
+	list := slices.Concat(res.Connections, res.OtherConnections)
 	if len(list) == 0 {
 		return nil
 	}
-	list = slices.Clone(list)
+
 	slices.SortStableFunc(list, func(x, y api.KilledConnection) int { return cmp.Compare(severity(x), severity(y)) })
 	names := namesakes.Index{}
 	for _, c := range list {
 		names.AddConnection(c.ConnectionInfo)
 	}
-	t := newTable(a.out, "SESSION", "WHO", "SERVICE", "FROM", "TO", "OUTCOME")
+
+	header := []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OUTCOME"}
+	withNode := len(res.OtherConnections) > 0 && len(res.Nodes) > 0
+	if withNode {
+		header = append(header, "NODE")
+	}
+	t := newTable(a.out, header...)
 	for _, c := range list[:min(len(list), maxListed)] {
 		outcome := c.Outcome
 		if c.Error != "" {
 			outcome += ": " + c.Error
 		}
-		t.row(c.Session.Short(), names.User(c.ConnectionInfo), c.Service, address(c.Source),
-			address(c.Upstream.Tuple.Remote), outcome)
+		cells := []string{c.Session.Short(), names.User(c.ConnectionInfo), c.Service, address(c.Source),
+			address(c.Upstream.Tuple.Remote), outcome}
+		if withNode {
+			cells = append(cells, cmp.Or(c.Node, res.Nodes[0].Name))
+		}
+		t.row(cells...)
 	}
 	if err := t.flush(); err != nil {
 		return err
 	}
-	a.printMore(len(list), "connection")
+
+	all := res.Totals()
+	if total := all.Destroyed + all.Gone + all.Left; total > len(list) {
+		fmt.Fprintf(a.out, "and %s\n", text.Count(total-min(len(list), maxListed), "more connection"))
+	} else {
+		a.printMore(len(list), "connection")
+	}
 	return nil
 }
 

@@ -5,6 +5,7 @@
 package catalog
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +18,8 @@ import (
 func TestKillNamesTheSSHServicesWhoseProcessesGoOn(t *testing.T) {
 	t.Parallel()
 	a := first(t, echo(t))
-	b := join(t, a.Agent, service("box", peers.StartEcho(t), "protocol: ssh, allow: 'true'"), "")
+	b := join(t, a.Agent, service("box", peers.StartEcho(t), "protocol: ssh, allow: 'true'")+
+		service("vault", peers.StartEcho(t), `protocol: ssh, allow: 'identity.subject == "bob"'`), "")
 	shows(t, a.Agent, "box", "services")
 	a.CreateSession(t, "alice", time.Hour)
 
@@ -34,5 +36,25 @@ func TestKillNamesTheSSHServicesWhoseProcessesGoOn(t *testing.T) {
 		if out.Code != 0 || !strings.Contains(out.Stdout, c.want) {
 			t.Errorf("kill %s: %+v", c.flags, out)
 		}
+	}
+}
+
+// The rule no longer admits her, as after the loss of a group. The kill is made at another node.
+func TestKillReportsWhatSheDidAtOtherNodes(t *testing.T) {
+	t.Parallel()
+	a := first(t, service("here", peers.StartEcho(t), "allow: 'true'"))
+	b := join(t, a.Agent, echo(t)+service("box", peers.StartEcho(t), "protocol: ssh, allow: '1 == 1'"), "")
+	shows(t, a.Agent, "box", "services")
+	_, creds := b.CreateSession(t, "alice", time.Hour)
+	mustTunnel(t, b.Agent, creds, "box")
+	mustTunnel(t, b.Agent, creds, "echo")
+
+	b.change(t, "1 == 1", "1 == 2")
+	shows(t, a.Agent, "1 == 2", "services")
+
+	out := a.MustCurfew(t, "kill", "--subject", "alice", "--wait", harness.Timeout.String()).Stdout
+	listed := regexp.MustCompile(`alice +echo .* ` + regexp.QuoteMeta(b.Name) + `\n`).MatchString(out)
+	if !listed || !strings.Contains(out, "processes started through box may still run") {
+		t.Errorf("want her connection and her SSH host:\n%s", out)
 	}
 }

@@ -56,6 +56,9 @@ func TestKillEverywhere(t *testing.T) {
 				if res.Code != 0 || len(k.Nodes) != 5 {
 					t.Fatalf("kill: status %d, %+v\n%s", res.Code, k.Nodes, res.Stderr)
 				}
+				if listed := len(k.Connections) + len(k.OtherConnections); listed != len(streams) {
+					t.Errorf("the kill lists %d of %d connections", listed, len(streams))
+				}
 				for _, n := range k.Nodes {
 					// The periodic sweep can destroy a connection first. It is then gone.
 					if n.State != api.KillAcknowledged || n.Destroyed+n.Gone != 1 || n.Left != 0 || !n.Verified {

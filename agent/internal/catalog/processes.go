@@ -5,8 +5,10 @@ package catalog
 import (
 	"slices"
 
+	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
@@ -18,7 +20,37 @@ type Processes struct {
 }
 
 // Processes returns what the members have published, also those that are off.
-func (c *Catalog) Processes() (p Processes) {
+func (c *Catalog) Processes() Processes { return c.processes(func(replica) bool { return true }) }
+
+// UntrackedFor returns the part of Processes.Untracked whose rules could admit one of the users, or that they are known
+// to have used. Used has the keys of those services, by member.
+func (c *Catalog) UntrackedFor(users []session.Identity, used map[roster.ID][]string) []string {
+	admits := map[*Service]bool{} // there can be thousands of connectors for one
+	return c.processes(func(r replica) bool {
+		key := r.Name
+		if r.connector != nil {
+			key = servicename.KeyForConnectors(key)
+		}
+
+		if yes, known := admits[r.Service]; !known || (!yes && r.mayRead("connector")) {
+			admits[r.Service] = c.mayAdmit(r, users)
+		}
+		return admits[r.Service] || slices.Contains(used[roster.ID(r.member.ID)], key)
+	}).Untracked
+}
+
+func (c *Catalog) mayAdmit(r replica, users []session.Identity) bool {
+	program, err := c.rules[keyOf(r.Service)]()
+	if err != nil {
+		return true // a rule of a later release
+	}
+	return slices.ContainsFunc(users, func(user session.Identity) bool {
+		return program.MayAllow(r.input(authz.Input{Session: &session.Session{Identity: user}}))
+	})
+}
+
+// processes leaves the replicas out of Untracked that do not matter.
+func (c *Catalog) processes(matters func(replica) bool) (p Processes) {
 	for _, hosts := range c.namesakes { // processes belong to a host, and not to its former IDs
 		for _, m := range hosts {
 			if slices.ContainsFunc(m.Services, func(s Service) bool { return s.Processes }) {
@@ -33,7 +65,7 @@ func (c *Catalog) Processes() (p Processes) {
 			switch {
 			case r.Processes:
 				p.Tracked = append(p.Tracked, e.name)
-			case r.Protocol != config.ProtocolSSH:
+			case r.Protocol != config.ProtocolSSH || !matters(r):
 			case r.connector != nil && r.member.service(r.Name, false) != nil:
 				p.Untracked = append(p.Untracked, servicename.Key(e.name)) // the plain name is the member's own service
 			case r.connector != nil:

@@ -29,6 +29,9 @@ type answer struct {
 	Removed removedAnswers `json:"removed,omitempty"`
 
 	Processes logins.Report `json:"processes,omitzero"`
+	// Connections and Used answer ListConnections and UsedBy.
+	Connections []api.KilledConnection `json:"connections,omitempty"`
+	Used        []string               `json:"used,omitempty"`
 
 	from   roster.Member
 	silent bool

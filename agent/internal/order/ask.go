@@ -46,6 +46,10 @@ type question struct {
 	ListProcesses bool `json:"list_processes,omitempty"`
 	// Matched has the first sessions that a dry run has found on all nodes.
 	Matched []session.ID `json:"matched,omitempty"`
+	// ListConnections asks for the connections that the order has ended.
+	ListConnections bool `json:"list_connections,omitempty"`
+	// UsedBy asks for the services that some people have used.
+	UsedBy []session.Identity `json:"used_by,omitempty"`
 
 	began session.Instant // zero on other nodes, which have only Age
 }
@@ -58,6 +62,7 @@ func (r *run) question() question {
 	return question{
 		Request: r.Request, Who: r.Who, ByID: r.byID, Connector: r.Connector, GoneConnectors: r.GoneConnectors,
 		End: r.End, Age: r.Clock.Boot().Sub(r.began), began: r.began, Matched: r.previewed,
+		ListConnections: r.listsOtherConnections(), UsedBy: onlySubjects(r.users()),
 		// The key of an ended session must not make the agent log in to a database again and again.
 		OnlyReport: r.Request.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
 	}
@@ -108,6 +113,10 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 		a.Removed = x.answersOfRemoved(x.OfRemoved(), func(node string) leftoverFilter { return x.leftoversOf(q, node) })
 	}
 
+	if q.ListConnections && q.began == 0 { // the node that takes the order has its own
+		a.Connections = x.connectionsEndedBy(ctx, q.End)
+	}
+	a.Used = x.used.by(q.UsedBy)
 	a.Processes = <-processes
 	return a
 }
@@ -192,6 +201,7 @@ func (r *run) addAnswers(all answers) {
 			res.Nodes[i].StatementsUnseen = r.HasDatabases(roster.ID(n.ID))
 		}
 	}
+	r.addOtherConnections(all)
 	r.addProcesses(all)
 	r.addRemoved(all.removed())
 }

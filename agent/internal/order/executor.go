@@ -58,6 +58,8 @@ type Config struct {
 	// Logins ends the processes on this host. Tracking says which members do that.
 	Logins   *logins.Tracker
 	Tracking func() Tracking
+	// UntrackedFor is catalog.Catalog.UntrackedFor.
+	UntrackedFor func(users []session.Identity, used map[roster.ID][]string) []string
 	// HasConnector reports whether this node knows a connector. It is needed for Order.GoneConnectors.
 	HasConnector func(name string) bool
 	// RemovedMayServe returns api.KillResult.RemovedMayServe.
@@ -80,10 +82,11 @@ type Config struct {
 type Executor struct {
 	Config
 	unproven chan *run // see Run
+	used     usedServices
 }
 
 // New returns an Executor.
-func New(c Config) *Executor { return &Executor{c, make(chan *run, maxUnproven)} }
+func New(c Config) *Executor { return &Executor{Config: c, unproven: make(chan *run, maxUnproven)} }
 
 func (x *Executor) self() roster.Member {
 	if x.ID == nil {

@@ -113,7 +113,7 @@ func (r *run) addProcesses(all answers) {
 	if r.Tracking != nil {
 		tracking = r.Tracking()
 	}
-	res.Untracked = tracking.Untracked
+	res.Untracked = r.mayHaveUsed(tracking.Untracked, all)
 
 	isUnseen := func(n api.KilledNode) bool {
 		return n.State == api.KillPassed && hasMember(tracking.Nodes, roster.ID(n.ID))
