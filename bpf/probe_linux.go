@@ -58,6 +58,8 @@ func newProbeItem(name, detail string, err error, hintMissing string) ProbeItem 
 		return ProbeItem{Name: name, OK: true, Detail: detail}
 	case isSlow(err):
 		return ProbeItem{Name: name, Detail: "not tested in time", Hint: hintSlow}
+	case isLockedDown(err):
+		return ProbeItem{Name: name, Detail: "the kernel refuses the programs", Hint: hintLockdown}
 	}
 	return ProbeItem{Name: name, Detail: err.Error(), Hint: hintMissing}
 }

@@ -102,8 +102,8 @@ func (a *app) memberToken(c *cobra.Command, req api.TokenRequest, replace bool) 
 	}
 	fmt.Fprintf(a.err, "valid for %s until %s; on the other node: curfew agent --join TOKEN\n",
 		text.Count(req.Uses, "node"), res.Expires.Local().Format(time.DateTime))
-	_, err = fmt.Fprintf(a.err, "or set up a new host, and let everybody who can sign in reach its sshd:\n"+
-		"  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh --allow true\n",
+	_, err = fmt.Fprintf(a.err, "or set up a new host with its sshd; this asks who may use it, unless you add --allow RULE:\n"+
+		"  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh\n",
 		shell.Quote(token))
 	return err
 }

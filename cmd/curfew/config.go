@@ -65,10 +65,7 @@ The exit code is 0 if an agent accepts the file. What an agent has stored is not
 		RunE: func(c *cobra.Command, args []string) error {
 			path := cmp.Or(append(args, findConfig())...)
 			if config.IsConnectorFile(path) {
-				c, err := config.LoadConnector(path)
-				return a.reportConfig(path, err, func() string {
-					return "a connector that may reach " + text.Count(len(c.Allow), "server")
-				})
+				return a.checkConnectorFile(path)
 			}
 			return a.checkConfig(path, configHooks(c.Context(), !noFiles))
 		},
@@ -117,6 +114,25 @@ func (a *app) checkConfig(path string, hooks config.Hooks) error {
 	c, err := config.Load(path, hooks)
 	return a.reportConfig(path, err, func() string {
 		return text.Count(len(c.Services), "service") + ", " + text.Count(len(c.Providers), "provider")
+	})
+}
+
+// checkConnectorFile accepts a file without servers, because flags can add them, but not one that has nothing to check.
+func (a *app) checkConnectorFile(path string) error {
+	const example = "list its servers, as in allow: [127.0.0.1:22]"
+
+	c, err := config.LoadConnector(path)
+	switch {
+	case err != nil || len(c.Allow) > 0:
+	case c.Join == "" && c.Name == "":
+		err = config.Problems{{File: path, Message: "the file sets nothing, so the connector may reach nothing",
+			Hint: example + ", and add its token as join"}}
+	default:
+		a.warnf("with this file, the connector starts only with --allow; %s", example)
+	}
+
+	return a.reportConfig(path, err, func() string {
+		return "a connector that may reach " + text.Count(len(c.Allow), "server")
 	})
 }
 

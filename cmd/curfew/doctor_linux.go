@@ -14,10 +14,11 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 func (a *app) newDoctorCmd() *cobra.Command {
-	var signIn bool
+	var signIn, strict bool
 	var provider string
 	cmd := &cobra.Command{
 		Use:   "doctor",
@@ -36,6 +37,10 @@ The exit code is about the host alone. It is 0 if all layers work, 3 if somethin
 missing that the agent can do without, and 1 if the agent would refuse to start or the
 host is too slow for the tests. It needs root.
 
+With --strict, the exit code is also 3 if the agent does not run, has a problem, or fails
+a check, as with a dead upstream or an unsafe account. Warnings and what is unknown do not
+count.
+
 With --sign-in, this tests an identity provider instead, through the running agent. The
 exit code is 3 if there is a gap, and 1 if the sign-in fails.
 See docs/guides/providers.md.`,
@@ -49,24 +54,32 @@ See docs/guides/providers.md.`,
 			if provider != "" {
 				return usage("--provider needs --sign-in")
 			}
-			return a.doctor(c.Context())
+			return a.doctor(c.Context(), strict)
 		},
 	}
 	cmd.Flags().BoolVar(&signIn, "sign-in", false, "test an identity provider with a real sign-in")
 	cmd.Flags().StringVar(&provider, "provider", "", "with --sign-in: the provider, if there are several")
+	cmd.Flags().BoolVar(&strict, "strict", false, "also fail on problems of the agent, its upstreams and accounts")
+	cmd.MarkFlagsMutuallyExclusive("sign-in", "strict")
 	return cmd
 }
 
-func (a *app) doctor(ctx context.Context) error {
+func (a *app) doctor(ctx context.Context, strict bool) error {
 	list, canStart := agent.Examine()
 	processes, untracked := a.examineProcesses(ctx)
 	verdict := cmp.Or(untracked, judgeHost(list, canStart))
-	list = slices.Concat(list, processes, []agent.Finding{checkClock()}, a.examineAgent(ctx))
+
+	checks, warnings := a.examineAgent(ctx)
+	list = slices.Concat(list, processes, []agent.Finding{checkClock()}, checks)
+	if strict {
+		verdict = cmp.Or(verdict, judgeAll(list))
+	}
+
 	if a.json() {
-		if err := a.printJSON(list); err != nil {
+		if err := a.printJSON(append(list, warnings...)); err != nil {
 			return err
 		}
-	} else if err := a.printFindings(list); err != nil {
+	} else if err := a.printFindings(list, warnings); err != nil {
 		return err
 	}
 	return verdict
@@ -85,21 +98,40 @@ func judgeHost(list []agent.Finding, canStart bool) error {
 	return nil
 }
 
+// judgeAll returns the error with which doctor --strict exits, or nil.
+func judgeAll(list []agent.Finding) error {
+	var failed []string
+	for _, f := range list {
+		if !f.OK {
+			failed = append(failed, f.Name)
+		}
+	}
+
+	if len(failed) == 0 {
+		return nil
+	}
+	err := errors.New("checks have failed: " + listing.FirstFew(slices.Compact(failed), ", "))
+	return &hinted{err: err, code: exitLeft, hint: "see the hints above"}
+}
+
 // checkClock says whether the wall clock is synchronized: tokens of providers are valid only for a certain time. It is no failure if the
 // kernel does not know, as in many virtual machines.
 func checkClock() agent.Finding {
 	f := agent.Finding{Name: "clock", OK: true, Detail: "synchronized"}
 	if state, err := unix.Adjtimex(&unix.Timex{}); err != nil || state == unix.TIME_ERROR {
-		f.Detail, f.Hint = "not synchronized by this kernel", "run a time service, such as chrony, unless another system sets the clock"
+		f.Untested = true
+		f.Detail = "the kernel knows of no time service"
+		f.Hint = "run a time service, such as chrony, unless another system sets the clock"
 	}
 	return f
 }
 
-// examineAgent returns the problems of the agent on this host, and the results of its own checks.
-func (a *app) examineAgent(ctx context.Context) (list []agent.Finding) {
+// examineAgent returns the problems of the agent on this host, and the results of its own checks. Warnings are what
+// an operator may be unable to correct, or may have corrected where doctor cannot see it.
+func (a *app) examineAgent(ctx context.Context) (list, warnings []agent.Finding) {
 	status, err := a.client().Status(ctx)
 	if err != nil {
-		return []agent.Finding{notChecked(err)}
+		return []agent.Finding{notChecked(err)}, nil
 	}
 	for _, p := range status.Problems {
 		if !strings.HasPrefix(p.About, api.AboutUpstream) { // they are tested now
@@ -107,20 +139,20 @@ func (a *app) examineAgent(ctx context.Context) (list []agent.Finding) {
 		}
 	}
 	for _, p := range status.Limitations {
-		list = append(list, agent.Finding{Name: p.About, Detail: p.Text, Hint: p.Hint})
+		warnings = append(warnings, agent.Finding{Name: p.About, Detail: p.Text, Hint: p.Hint})
 	}
 	checks, err := a.client().Checks(ctx)
 	if err != nil {
-		return append(list, notChecked(err))
+		return append(list, notChecked(err)), warnings
 	}
 	for _, c := range checks {
 		list = append(list, agent.Finding(c))
 	}
 	services, err := a.client().Services(ctx)
 	if err != nil {
-		return append(list, notChecked(err))
+		return append(list, notChecked(err)), warnings
 	}
-	return append(list, findWaysAround(ctx, services, status.Listen)...)
+	return list, append(warnings, findWaysAround(ctx, services, status.Listen)...)
 }
 
 // notChecked says why there are no results from inside the agent.
@@ -133,16 +165,19 @@ func notChecked(err error) agent.Finding {
 	return f
 }
 
-func (a *app) printFindings(list []agent.Finding) error {
+func (a *app) printFindings(list, warnings []agent.Finding) error {
 	t := newTable(a.out, "WHAT", "WORKS", "DETAIL", "HINT")
 	for _, f := range list {
 		works := "yes"
-		if f.Slow() {
+		if f.Slow() || f.Untested {
 			works = "unknown"
 		} else if !f.OK {
 			works = "NO"
 		}
 		t.row(f.Name, works, f.Detail, a.aim(f.Hint))
+	}
+	for _, f := range warnings {
+		t.row(f.Name, "warning", f.Detail, a.aim(f.Hint))
 	}
 	return t.flush()
 }

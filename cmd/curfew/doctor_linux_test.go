@@ -21,3 +21,15 @@ func TestDoctorSuggestsUserspaceOnlyIfTheGateIsMissing(t *testing.T) {
 		}
 	}
 }
+
+func TestStrictDoctorFailsOnlyOnFailedChecks(t *testing.T) {
+	list := []agent.Finding{checkClock(), {Name: "other logins db", OK: true, Untested: true, Hint: "look yourself"}}
+	if err := judgeAll(list); err != nil {
+		t.Errorf("with mere information: %v", err)
+	}
+
+	err, ok := errors.AsType[*hinted](judgeAll(append(list, agent.Finding{Name: "upstream of db"})))
+	if !ok || err.code != exitLeft || !strings.Contains(err.Error(), "upstream of db") {
+		t.Errorf("with a dead upstream: %#v", err)
+	}
+}

@@ -34,8 +34,8 @@ each condition with its values, mark those that refuse, and say until when acces
 Each node that serves the service answers for itself. Nothing is changed or recorded.
 
 --at takes a duration from now (90m, 2d), a local date and time ("2030-03-01 10:00"), a
-time of day (the next 22:00), or RFC 3339. It moves only the clock: rules and claims are
-today's. For the past, use curfew audit accesses.
+time of day (the next 22:00), tomorrow (at 0:00), "tomorrow 9:00", or RFC 3339. It moves
+only the clock: rules and claims are today's. For the past, use curfew audit accesses.
 
 Exit codes: 0 the person may connect, or the list is complete; 6 the person may not;
 3 the answer is not known, is incomplete, or differs between nodes or namesakes;

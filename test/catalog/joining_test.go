@@ -163,8 +163,11 @@ func TestOneCommandAddsAHost(t *testing.T) {
 	}
 	advice, _ := onHost("--socket", gateway.Socket, "cluster", "token")
 	line := regexp.MustCompile(`setup --join .*`).Find(advice)
+	if bytes.Contains(line, []byte("--allow")) {
+		t.Errorf("the advice decides who may use the sshd: %s", line)
+	}
 	// The test's agent needs other directories and another user than the package's.
-	written, err := onHost(append(strings.Fields(string(line)), "--dry-run", "--name", a.Name,
+	written, err := onHost(append(strings.Fields(string(line)), "--dry-run", "--name", a.Name, "--allow", "true",
 		"--service", "name=cache,upstream=127.0.0.1:6379,protocol=redis",
 		"--service", "name=own,upstream="+hosts.Addr(1)+":80")...)
 	if err != nil {

@@ -71,7 +71,12 @@ func TestSandboxFollowsLinksOfSystemFiles(t *testing.T) {
 	if err := os.Chmod(hosts, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	mustFind(t, a.Curfew(t, "doctor", "-o", "json"), map[string]bool{"system files": false})
+
+	strict := a.Curfew(t, "doctor", "--strict", "-o", "json")
+	mustFind(t, strict, map[string]bool{"system files": false})
+	if strict.Code != 3 {
+		t.Errorf("doctor --strict: %+v", strict)
+	}
 }
 
 // As with journald, the socket is behind a link. It appears after the agent has started.

@@ -35,7 +35,7 @@ func TestOneCommandJoinsAfterReboot(t *testing.T) {
 	defer must(t, "systemctl", "stop", "gateway")
 	const socket = "--socket=/run/gateway/control.sock"
 	line := regexp.MustCompile(`curfew setup --join .*`).FindString(must(t, "curfew", socket, "cluster", "token"))
-	t.Log(must(t, "sh", "-c", line+" --force --name db1"))
+	t.Log(must(t, "sh", "-c", line+" --force --name db1 --allow true"))
 	eventually(t, "the host's service", func() error {
 		out, err := run("curfew", socket, "services")
 		if err == nil && !strings.Contains(out, "ssh.db1") {

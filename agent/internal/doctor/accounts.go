@@ -64,7 +64,7 @@ func (d *Doctor) checkAccountsOf(ctx context.Context, s *config.Service) []api.C
 	_ = others.Wait() // no function returns an error
 
 	if len(checks) > 0 {
-		checks = append(checks, api.Check{Name: "other logins " + s.Name, OK: true,
+		checks = append(checks, api.Check{Name: "other logins " + s.Name, OK: true, Untested: true,
 			Detail: "not checked: " + unseen(s), Hint: "see docs/reference/servers.md#what-doctor-cannot-see"})
 	}
 	return checks

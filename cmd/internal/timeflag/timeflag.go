@@ -69,7 +69,7 @@ func Since(text string, now time.Time) (time.Time, error) {
 	today := now.Format(time.DateOnly)
 	text = strings.NewReplacer(
 		"NOW", now.Format(time.RFC3339Nano), "TODAY", today, "YESTERDAY", now.AddDate(0, 0, -1).Format(time.DateOnly),
-		" UTC", "Z", "/", "-",
+		"TOMORROW", now.AddDate(0, 0, 1).Format(time.DateOnly), " UTC", "Z", "/", "-",
 	).Replace(strings.ToUpper(text))
 	for _, text := range []string{text, today + " " + text} {
 		if t, ok := parseDate(text, now.Location()); ok {
