@@ -44,7 +44,7 @@ func (n *Node) CatchingUp() *api.Problem {
 	hint := "start them, and check that UDP passes between the nodes; "
 	if !n.isBehind() {
 		hint += "to serve meanwhile, at the risk of missing kills and locks, " +
-			"set start_alone: true in the cluster section and restart the agent; "
+			"set cluster: {start_alone: true} and restart the agent; "
 	}
 	return &api.Problem{About: "cluster", Hint: hint + n.LostHint(),
 		Text: fmt.Sprintf("this node refuses all users until it has compared its sessions with at least %d of "+

@@ -93,8 +93,8 @@ func TestHintsWhenOneOfTwoNodesIsLost(t *testing.T) {
 	survivor.editConfig(t, setting+", ", "")
 	survivor.Stop(t)
 	survivor.Launch(t)
-	command := hinted(t, survivor.waitNotReady(t), `curfew (cluster remove) NODE`)
-	survivor.MustCurfew(t, append(strings.Fields(command), lost.Name)...)
+	command := hinted(t, survivor.waitNotReady(t), `curfew (cluster remove \S+)`)
+	survivor.MustCurfew(t, strings.Fields(command)...)
 	survivor.WaitReady(t) // without another restart
 	_ = survivor.mustOpen(t, creds, 0).conn.Close()
 	survivor.kills(t, "alice", survivor)
