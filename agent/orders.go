@@ -33,6 +33,9 @@ func (p *proxyProcess) setUpOrders() {
 		HasDatabases: func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
 		Logins:       p.logins,
 		Tracking:     func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
+		UntrackedFor: func(users []session.Identity, used map[roster.ID][]string) []string {
+			return p.fleet.Get().UntrackedFor(users, used)
+		},
 		HasConnector: func(name string) bool {
 			_, known := p.hub.Labels(name)
 			return known
@@ -52,6 +55,9 @@ func (p *proxyProcess) setUpOrders() {
 // concludeRemoval judges and records the removal of a node, a connector or a token, or a reset.
 func (p *sessionParts) concludeRemoval(o order.Order) api.KillResult {
 	o.Kind = order.Removal
+	if len(api.UnsettledNodes(o.Removed.Nodes)) > 0 {
+		o.Request.Timeout = 0 // they have had that time
+	}
 	return p.orders.Do(context.Background(), o).KillResult
 }
 
@@ -71,6 +77,7 @@ func (c judgedCluster) Remove(ctx context.Context, req api.ClusterChange, by api
 
 	return c.conclude(order.Order{
 		By: by, End: session.End{Message: cluster.DescribeRemoval(req)}, Removed: res,
+		Request:        api.KillRequest{Timeout: req.Timeout},
 		Leftovers:      c.LeftoversOfRemoved(req.Remove),
 		Connector:      strings.ToLower(req.Remove), // a repeated removal of a connector comes this way, too
 		GoneConnectors: req.Reset,

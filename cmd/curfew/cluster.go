@@ -102,8 +102,8 @@ func (a *app) memberToken(c *cobra.Command, req api.TokenRequest, replace bool) 
 	}
 	fmt.Fprintf(a.err, "valid for %s until %s; on the other node: curfew agent --join TOKEN\n",
 		text.Count(req.Uses, "node"), res.Expires.Local().Format(time.DateTime))
-	_, err = fmt.Fprintf(a.err, "or set up a new host, and let everybody who can sign in reach its sshd:\n"+
-		"  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh --allow true\n",
+	_, err = fmt.Fprintf(a.err, "or set up a new host with its sshd; this asks who may use it, unless you add --allow RULE:\n"+
+		"  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh\n",
 		shell.Quote(token))
 	return err
 }
@@ -135,6 +135,7 @@ kills do not cross from one cluster to another. On a member, it changes nothing.
 
 func (a *app) newClusterRemoveCmd() *cobra.Command {
 	var connector bool
+	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster for good",
@@ -147,6 +148,10 @@ See docs/guides/lost-node.md.`,
 		Example: `  curfew cluster remove node3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := checkPositive(c, map[string]time.Duration{"wait": wait}); err != nil {
+				return err
+			}
+
 			before, err := a.client().Nodes(c.Context())
 			if err != nil {
 				return err
@@ -161,9 +166,11 @@ See docs/guides/lost-node.md.`,
 			case isNode && !connector && k.Name != "":
 				return usage("both a node and a connector are called %s: give the node's ID, or --connector", args[0])
 			case connector || k.Name != "":
-				return a.removeConnector(c.Context(), args[0], k)
+				return a.removeConnector(c.Context(), args[0], k, wait)
 			}
-			info, err := a.client().ChangeClusterWithVerdict(c.Context(), api.ClusterChange{Remove: args[0]})
+
+			change := api.ClusterChange{Remove: args[0], Timeout: api.Seconds(wait)}
+			info, err := a.client().ChangeClusterWithVerdict(c.Context(), change)
 			if err != nil {
 				return err
 			}
@@ -178,6 +185,7 @@ See docs/guides/lost-node.md.`,
 		},
 	}
 	cmd.Flags().BoolVar(&connector, "connector", false, "NODE is a connector, also one that is no longer listed")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long the members may take to confirm, up to 1m (default 3s)")
 	return cmd
 }
 
