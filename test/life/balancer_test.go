@@ -69,15 +69,8 @@ func (n *node) configureBalancer() {
 		c["trusted_proxies"] = []string{n.site.balancer.address}
 	})
 	if n != n.site.first() {
-		n.site.nameOwnServices()
+		n.site.sharedURL = true
 	}
-}
-
-// nameOwnServices tells users to name the first node when they want its sshd. docs/reference/cluster.md says that a
-// plain name reaches any of the nodes that share a URL.
-func (s *site) nameOwnServices() {
-	delete(s.services, "ssh")
-	s.services["ssh.gw"] = s.first().sshd
 }
 
 // updateBalancer gives the balancer the present gateways, if there is one. Open connections stay in its old process.

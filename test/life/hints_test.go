@@ -112,9 +112,20 @@ func (n *node) awaitProblem(words string) (found problem) {
 
 func (p problem) names(n *node) bool { return strings.Contains(p.Text+" "+p.Hint, n.name) }
 
+// runAsAdvised runs a command, and once more if it fails with the hint to repeat it.
+func (n *node) runAsAdvised(command string) result {
+	r := n.run(command)
+	if r.code == 0 || !strings.Contains(r.text(), "repeat the") {
+		return r
+	}
+
+	n.site.logf("on %s, %s", n.name, r)
+	return n.run(command)
+}
+
 func runThere(n *node, _ problem, command string) {
 	n.site.logf("%s# %s", n.name, command)
-	n.site.require("a hint's command works", n.run(command).err())
+	n.site.require("a hint's command works", n.runAsAdvised(command).err())
 }
 
 func runAndStart(n *node, p problem, command string) {

@@ -32,6 +32,7 @@ func (s *site) addMember() {
 	n := s.newNode(fmt.Sprint("node", s.joined))
 	s.nodes = append(s.nodes, n)
 	s.services[n.join()] = n.sshd
+	s.services["ssh.gw"] = s.first().sshd // several nodes have an ssh now, so users see this name, too
 }
 
 func (s *site) addTwoMembers() {
@@ -178,7 +179,7 @@ func (s *site) rebuildMember() {
 // retireMember follows "Retiring a node" in docs/guides/cluster-maintenance.md.
 func (s *site) retireMember() {
 	n := s.dropMember()
-	s.first().must("curfew cluster remove " + n.mustStatus().Node)
+	s.require("the manual's commands work", s.first().runAsAdvised("curfew cluster remove "+n.mustStatus().Node).err())
 	n.stop()
 	n.switchOff()
 }

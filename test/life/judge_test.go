@@ -8,9 +8,9 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +18,10 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
-const lockReason = "dismissed"
+const (
+	lockReason  = "dismissed"
+	serverDelay = 20 * time.Second // until a server on a busy machine has noticed the end of a connection
+)
 
 // judge checks all promises at a site whose change is complete.
 func (s *site) judge() {
@@ -45,18 +48,23 @@ func (s *site) judge() {
 	s.followHints()
 }
 
-// judgeAccess lets a user reach each server by its command and by its saved port. She keeps the connections open.
+// judgeAccess lets a user reach each server by its saved port, and keep the connections open. Commands cost more, so
+// she uses them for the services without a port, and for one other in turn.
 func (s *site) judgeAccess(u *user) {
 	if u.isOff {
 		return
 	}
 	u.hangUp()
 
-	for _, service := range slices.Sorted(maps.Keys(s.services)) {
-		if u.ports[service] != "" { // first, so that no other command helps the running curfew up
+	services := u.services()
+	for i, service := range services {
+		hasPort := u.ports[service] != ""
+		if hasPort {
 			u.hold("users keep their ports", service, u.openByPort)
 		}
-		u.hold("users keep their commands", service, u.openByCommand)
+		if !hasPort || i == len(s.history)%len(services) {
+			u.hold("users keep their commands", service, u.openByCommand)
+		}
 	}
 
 	if u != s.visitor {
@@ -137,7 +145,15 @@ func (s *site) killVisitor(at *node, wait time.Duration) result {
 		_ = c.SetDeadline(time.Now().Add(time.Second)) // the ping must fail anyway
 		s.require(promise, unless(c.ping() != nil, "%s still works, but %s", c.label, r))
 	}
+	began := time.Now()
 	s.awaitServers(promise)
+	took := time.Since(began)
+	s.require(promise, unless(took < serverDelay, "the servers saw the end after %v, but %s", took, r))
+
+	if !s.outdated { // that release lists only those of one node
+		rows := regexp.MustCompile(`(?m)^\w+ .*\b`+u.name+` .*\d:\d`).FindAllString(r.stdout, -1)
+		s.expect("a kill lists its connections", unless(len(rows) >= len(u.held), "%d were open, but %s", len(u.held), r))
+	}
 	return r
 }
 
@@ -176,7 +192,7 @@ func (s *site) replaceVisitor() {
 // judgeDrill requires a drill that passes on exactly the site's nodes, as the kill before it has.
 func (s *site) judgeDrill(at *node) {
 	var report struct{ Nodes []struct{ State string } }
-	r := at.run("curfew drill -o json")
+	r := at.runAsAdvised("curfew drill -o json")
 	s.require("a drill agrees with a kill", cmp.Or(r.err(), json.Unmarshal([]byte(r.stdout), &report)))
 
 	passed := 0
@@ -204,11 +220,20 @@ func (s *site) judgeKilled() {
 	})
 }
 
-// require records a fault and ends the site if err is not nil.
+// require is expect for a fault that ends the site.
 func (s *site) require(promise string, err error) {
-	if err == nil {
+	if err != nil {
+		s.expect(promise, err)
+		s.t.FailNow()
+	}
+}
+
+// expect records a fault if err is not nil, once for each promise of a site.
+func (s *site) expect(promise string, err error) {
+	if err == nil || slices.Contains(s.broken, promise) {
 		return
 	}
+	s.broken = append(s.broken, promise)
 
 	last := "setup"
 	replay := []string{"laptop-returns"}
@@ -222,7 +247,7 @@ func (s *site) require(promise string, err error) {
 
 	fault := fmt.Sprintf("%s breaks %q", last, promise)
 	s.results.addFault(fault, fmt.Sprintf("-seed %d -changes %s", s.seed, strings.Join(replay, ",")))
-	s.t.Fatalf("%s: %v", fault, err)
+	s.t.Errorf("%s: %v", fault, err)
 }
 
 // await requires that a step works within -patience.

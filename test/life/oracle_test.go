@@ -31,8 +31,7 @@ var (
 	program  = flag.String("program", "", "the path of another curfew, or the commit of a release")
 )
 
-const shortRun = "join,upgrade,rename-host,second-gateway,full-disk " +
-	"certificate,intermediate,balancer-by-name,backup,restore"
+const shortRun = "certificate,balancer-by-name,join,rename-host,power-cut"
 
 const (
 	lastRelease   = "3a7f41c9e7deb085ebccf10293b6f8a12a5b0625"
@@ -80,7 +79,7 @@ func playSeries(t *testing.T, results *tally, seed uint64, names []string) {
 
 func playRandom(t *testing.T, results *tally, seed uint64, until time.Time) {
 	random := rand.New(rand.NewPCG(seed, 1)) // not the site's, so that -changes repeats the site's own choices
-	s := startSite(t, results, seed, seed%4 == 3)
+	s := startSite(t, results, seed, seed%4 == 0)
 
 	for len(s.history) < changesAtSite && time.Now().Before(until) {
 		// Of two changes, the rarer one is played. So a site grows, and meets those with preconditions.

@@ -39,6 +39,7 @@ type site struct {
 	random  *rand.Rand
 	began   time.Time
 	history []string // names of the changes so far
+	broken  []string // promises
 	results *tally
 
 	dir      string
@@ -60,6 +61,7 @@ type site struct {
 	lost      *member // will not come back; nil once it is removed
 	connector *node
 	balancer  *balancer
+	sharedURL bool   // several nodes have had the balancer's URL
 	outdated  bool   // the nodes run the last release
 	backup    string // the file, on the first node
 
@@ -72,7 +74,7 @@ type site struct {
 	mayHaveCut bool // the present change may end open connections
 }
 
-// startSite sets up one agent and its users. With an even seed, its URL has no port.
+// startSite sets up one agent and its users. With an odd seed, its URL has no port.
 func startSite(t *testing.T, results *tally, seed uint64, outdated bool) *site {
 	kit.SkipIfShort(t, "needs the kernel's enforcement")
 	peers.Need(t, "unshare", "nsenter", "ip")
@@ -87,7 +89,7 @@ func startSite(t *testing.T, results *tally, seed uint64, outdated bool) *site {
 
 	s.port = "443"
 	s.url = "https://" + siteName
-	if seed%2 == 1 || outdated {
+	if seed%2 == 0 || outdated {
 		s.port = "8443"
 		s.url += ":8443"
 	}

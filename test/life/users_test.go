@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -86,6 +87,17 @@ func (u *user) shutDown() {
 	u.hangUp()
 	u.laptop.killAll()
 	u.isOff = true
+}
+
+// services returns the names on which the user may rely. By docs/guides/production.md, a plain ssh reaches any node
+// behind a balancer, unless the client remembers one from before. The others say ssh.gw.
+func (u *user) services() []string {
+	s := u.site
+	names := slices.Sorted(maps.Keys(s.services))
+	if s.sharedURL && (u.hasOldClient || u == s.visitor) {
+		return slices.DeleteFunc(names, func(name string) bool { return name == "ssh" })
+	}
+	return names
 }
 
 // shell returns a line that runs a command as this user.
