@@ -77,9 +77,9 @@ func (s *site) fillDisk() {
 	gw.run("head -c 64M /dev/zero >" + fillerFile) // fails when the disk is full
 	gw.awaitProblem("disk")
 
-	// Sessions of jobs use up the free pages in the agent's files.
-	gw.run(`for i in $(seq 300); do
-		curfew sessions create --subject job --ttl 1m --out "$(mktemp -d -p /run)/job" || break
+	// Sessions of jobs use up the free pages in the agent's files. Those of another node keep arriving after that.
+	s.nodes[len(s.nodes)-1].run(`for i in $(seq 80); do
+		curfew sessions create --subject job$i --ttl 10m --out "$(mktemp -d -p /run)/job" || break
 	done`)
 
 	if len(s.gateways()) > 1 {

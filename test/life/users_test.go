@@ -59,16 +59,20 @@ func (s *site) addUsers() {
 	bob.hasOldClient = true
 	s.traveller = s.newUser("carol", s.newMachine("laptop-c", product(s.t)))
 
+	s.guests = s.newMachine("guests", product(s.t))
+	s.locked = s.newUser("mallory", s.guests)
+	if err := retry(func() error { return s.locked.signIn(s.loginCommand()) }); err != nil {
+		s.expect("the login that setup prints works", err)
+		s.login = "curfew login " + siteName + ":" + s.port // so that the site can show further faults
+		s.locked.signInFirst()
+	}
+	s.first().must("curfew kill --subject mallory --lock --reason " + lockReason)
+
 	s.users = []*user{alice, bob, s.traveller}
 	for _, u := range s.users {
 		u.signInFirst()
 		u.up()
 	}
-
-	s.guests = s.newMachine("guests", product(s.t))
-	s.locked = s.newUser("mallory", s.guests)
-	s.locked.signInFirst()
-	s.first().must("curfew kill --subject mallory --lock --reason " + lockReason)
 	s.addVisitor()
 }
 
