@@ -14,7 +14,7 @@ import (
 
 const fillerFile = "/var/lib/other-data"
 
-// pauseHost freezes a node and drops its packets. Unlike those of a virtual machine, its clocks go on.
+// pauseHost freezes the processes of a node. Unlike those of a virtual machine, its kernel and its clocks go on.
 // In a cluster, the pause lasts for a kill and a drill, and until another node has noticed it.
 func (s *site) pauseHost() {
 	i := s.random.IntN(len(s.nodes))
@@ -22,26 +22,42 @@ func (s *site) pauseHost() {
 	witness := s.nodes[(i+1)%len(s.nodes)]
 	length := time.Duration(1+s.random.IntN(15)) * time.Second // the longest ones cost the proxy process its life
 	if hasMember(s) {
+		s.addLoginForCancels()
 		s.connectVisitor()
 	}
 
 	s.logf("%s pauses for at least %v", paused.name, length)
-	paused.unplug()
 	s.check(paused.freeze())
 	over := time.After(length)
 
 	if hasMember(s) {
 		for _, r := range []result{s.killVisitor(witness, time.Second), witness.run("curfew drill")} {
-			s.require("a report names a silent node", unless(r.code == 3 && strings.Contains(r.text(), paused.name), "%s", r))
+			isNamed := strings.Contains(r.text(), paused.name)
+			s.require("a report names a silent node", unless(r.code == 3 && isNamed, "%s", r))
 		}
 		witness.awaitProblem("no answer from " + paused.name)
 	}
 
 	<-over
-	paused.plugIn()
 	s.check(paused.thaw())
 	if hasMember(s) {
 		s.replaceVisitor()
+	}
+}
+
+// addLoginForCancels follows docs/guides/databases.md. Without that login, an agent whose proxy process has died cannot
+// see the end of a statement, and no hint ends that problem.
+func (s *site) addLoginForCancels() {
+	for _, n := range s.gateways() {
+		before := s.read(n.path(configFile))
+		n.edit(func(c object) {
+			db := c["services"].([]any)[1].(object)
+			db["cancel_as"] = object{"user": "postgres", "password_file": passwordFile}
+		})
+		if n.run("curfew config check "+configFile).code != 0 { // earlier releases have it only for MySQL
+			n.write(configFile, before, 0o644)
+		}
+		n.apply()
 	}
 }
 
@@ -83,7 +99,12 @@ func (s *site) fillDisk() {
 	done`)
 
 	if len(s.gateways()) > 1 {
-		s.await("one full disk stops no sign-in", func() error { return s.visitor.signIn("curfew login") })
+		s.await("one full disk stops no sign-in", func() (err error) {
+			for i := 0; i < 5 && err == nil; i++ { // a single one may find a free page
+				err = s.visitor.signIn("curfew login")
+			}
+			return err
+		})
 	}
 
 	s.connectVisitor()

@@ -125,7 +125,8 @@ func (s *site) useKey(n *node, key tls.Certificate) error {
 	defer tcp.Close()
 	s.check(tcp.SetDeadline(time.Now().Add(harness.Timeout)))
 
-	conn := tls.Client(tcp, &tls.Config{ServerName: "ssh", Certificates: []tls.Certificate{key}, InsecureSkipVerify: true})
+	config := &tls.Config{ServerName: "ssh", Certificates: []tls.Certificate{key}, InsecureSkipVerify: true}
+	conn := tls.Client(tcp, config)
 	greeting, err := bufio.NewReader(conn).ReadString('\n')
 	return unless(strings.HasPrefix(greeting, "SSH-2.0-OpenSSH"), "%s answers %q, %v", n.name, greeting, err)
 }
