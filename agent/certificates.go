@@ -170,9 +170,11 @@ func (c *certificates) wouldShow(next *runtimeConfig) succession.Gateway {
 	}
 
 	root := c.node.Root() // stands for the certificate that it will issue
-	return succession.Gateway{Address: next.gateway(), Chain: []*x509.Certificate{root}, Anchor: root}
+	return succession.Gateway{Address: next.gateway(), Listen: next.Listen,
+		Chain: []*x509.Certificate{root}, Anchor: root}
 }
 
 func gatewayOf(source *servercert.Source, c *runtimeConfig) succession.Gateway {
-	return succession.Gateway{Address: c.gateway(), Chain: source.Chain(), Anchor: source.Anchor(c.GatewayHost())}
+	return succession.Gateway{Address: c.gateway(), Listen: c.Listen,
+		Chain: source.Chain(), Anchor: source.Anchor(c.GatewayHost())}
 }

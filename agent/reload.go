@@ -8,8 +8,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -20,7 +18,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/cuts"
 	"github.com/curfew-proxy/curfew/agent/internal/limitchange"
 	"github.com/curfew-proxy/curfew/agent/rundir"
-	"github.com/curfew-proxy/curfew/internal/shell"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -88,27 +85,10 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 // compare says what differs between two configurations. Moved has further keys that need a restart.
 func (p *proxyProcess) compare(old, next *runtimeConfig, moved []string) (note rundir.ReloadNote, briefAdvice string) {
 	note.Advice, briefAdvice = limitchange.Explain(old.Config, next.Config)
-	if warning := lostPort(p.initial, next); warning != "" {
-		note.Advice = strings.TrimSpace(warning + "\n" + note.Advice)
-		briefAdvice = strings.TrimSpace(warning + "\n" + briefAdvice)
-	}
 	note.NeedsRestart = append(needRestart(p.initial, next), moved...)
 	note.Changed = slices.DeleteFunc(changedKeys(old, next),
 		func(key string) bool { return slices.Contains(note.NeedsRestart, key) })
 	return note, briefAdvice
-}
-
-// lostPort warns if the gateway gives up the port at which users have signed in. Otherwise it returns "".
-func lostPort(initial, next *runtimeConfig) string {
-	_, port, _ := net.SplitHostPort(initial.gateway()) // package config has checked it
-	hasPort := func(a netip.AddrPort) bool { return fmt.Sprint(a.Port()) == port }
-	isLost := slices.ContainsFunc(initial.Listen, hasPort) && !slices.ContainsFunc(next.Listen, hasPort)
-	if !isLost || next.gateway() == initial.gateway() { // a balancer has that address now
-		return ""
-	}
-
-	return fmt.Sprintf("users who have signed in at port %s will be locked out; keep that port in listen, or they must "+
-		"run `curfew login %s`", port, shell.Quote(next.gateway()))
 }
 
 func (p *proxyProcess) recordReload(detail string) {

@@ -154,21 +154,3 @@ func TestNeedRestart(t *testing.T) {
 		t.Errorf("the first provider: %v", got)
 	}
 }
-
-func TestLostPortIsAnnounced(t *testing.T) {
-	at := func(url string, ports ...uint16) *runtimeConfig {
-		c := &config.Config{URL: url}
-		for _, port := range ports {
-			c.Listen = append(c.Listen, netip.AddrPortFrom(netip.IPv4Unspecified(), port))
-		}
-		return &runtimeConfig{Proxy: settings.Proxy{Config: c}}
-	}
-
-	trial := at("https://gw.test:8443", 8443)
-	if got := lostPort(trial, at("https://gw.test", 443)); !strings.Contains(got, "`curfew login gw.test:443`") {
-		t.Errorf("a move to port 443: %q", got)
-	}
-	if got := lostPort(trial, at("https://gw.test", 443, 8443)) + lostPort(trial, at(trial.URL, 9443)); got != "" {
-		t.Errorf("a false alarm: %q", got)
-	}
-}

@@ -42,7 +42,6 @@ func (p *proxyProcess) meetPredecessor() (err error) {
 	if old.Predecessor, err = handover.Meet(old.link, &old.offered); err != nil {
 		return err
 	}
-	old.needsRestart = slices.Clone(p.initial.Fixed)
 
 	was := old.offered.Cluster
 	now := p.initial.Cluster
@@ -83,7 +82,8 @@ func (p *proxyProcess) reachProviders() error {
 }
 
 func (p *proxyProcess) awaitCommit() error {
-	note := rundir.UpgradeNote{From: p.old.offered.Version, To: p.version, NeedsRestart: p.old.needsRestart}
+	note := rundir.UpgradeNote{From: p.old.offered.Version, To: p.version,
+		NeedsRestart: slices.Concat(p.initial.Fixed, p.old.needsRestart)}
 	return p.old.AwaitCommit(func() error { return p.enforcer.Prepared(note.String()) }, &p.old.released)
 }
 

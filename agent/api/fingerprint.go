@@ -14,8 +14,11 @@ import (
 // Fingerprint is the SHA-256 of the SubjectPublicKeyInfo of a certificate by which clients know an agent: see FingerprintOf.
 type Fingerprint [sha256.Size]byte
 
-// AboutNewCertificate is Problem.About for those who cannot follow a change of the gateway's certificate.
-const AboutNewCertificate = "new certificate"
+// Values of Problem.About for those who cannot follow a change of the gateway.
+const (
+	AboutNewCertificate = "new certificate"
+	AboutNewPort        = "new port"
+)
 
 const fingerprintPrefix = "sha256:"
 

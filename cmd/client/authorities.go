@@ -32,7 +32,7 @@ func (a *Agent) keepAuthorities(ctx context.Context) {
 
 // updateTrust is keepAuthorities with an error.
 func (a *Agent) updateTrust(ctx context.Context) error {
-	chain, err := probe(ctx, a.Address)
+	info, chain, err := askUnchecked(ctx, a.Address)
 	if err != nil {
 		return err
 	}
@@ -49,32 +49,35 @@ func (a *Agent) updateTrust(ctx context.Context) error {
 		return err
 	}
 
-	switch root := api.ClusterRoot(chain); {
-	case t.Pin == nil:
+	if t.Previous != nil {
+		if next, _ := t.successor(a.Address, a.roots, chain, info); next.Previous == nil { // all nodes have changed
+			return a.handOver(next, chain)
+		}
+
+		present := t
+		present.Previous = nil
+		if present.verify(a.Address, a.roots, chain) != nil { // this node has not changed yet
+			return nil
+		}
+	}
+
+	if t.Pin == nil {
 		bundle, err := systemAuthorities(a.Address, a.roots, chain)
 		if err != nil {
 			return err
 		}
 		return a.Store.write(CAFile, bundle)
-	case t.Previous != nil:
-		if next, _ := t.successor(a.Address, a.roots, chain, askUnchecked(ctx, a.Address)); next.Previous == nil {
-			return a.handOver(next, chain)
-		}
-		return nil
-	case root != nil: // each member has such a certificate, so its answers vouch for nothing
+	}
+	if root := api.ClusterRoot(chain); root != nil { // each member has such a certificate, so info vouches for nothing
 		return a.Store.write(CAFile, encodeCerts([]*x509.Certificate{root}))
 	}
 
-	info, err := a.via(func(*clusterView) []Address { return []Address{a.Address} }).Info(ctx)
-	if err != nil {
-		return err
-	}
-	if a.trust().Previous != nil { // that request has met another node, with another certificate
-		return nil
-	}
 	k.Trust = t.renewed(a.Address, chain, info)
 	if err := a.Store.writeJSON(agentFile, k); err != nil {
 		return err
+	}
+	if k.Trust.Previous != nil { // the file has the authorities of both
+		return nil
 	}
 
 	if info.CA == "" {

@@ -19,18 +19,30 @@ func KnownAddress(home, text string) (Address, error) {
 	return usual, err
 }
 
-// FindAddress is KnownAddress for a sign-in. For a new host, it takes port 443 if an agent answers only there.
+// FindAddress is KnownAddress for a sign-in. If the user knows both ports or neither, it is AnsweringAddress.
 func FindAddress(ctx context.Context, home, text string) (Address, error) {
 	usual, other, err := bothAddresses(text)
-	if err != nil || usual == other || isKnown(home, usual) || isKnown(home, other) {
+	if err != nil || isKnown(home, usual) != isKnown(home, other) {
 		return KnownAddress(home, text)
 	}
+	return AnsweringAddress(ctx, text)
+}
 
-	isAgent := func(a Address) bool { return askUnchecked(ctx, a).Providers != nil }
-	if !isAgent(usual) && isAgent(other) {
+// AnsweringAddress is ParseAddress, but takes port 443 if the text has no port, and an agent answers only there.
+func AnsweringAddress(ctx context.Context, text string) (Address, error) {
+	usual, other, err := bothAddresses(text)
+	if err == nil && usual != other && !isAgent(ctx, usual) && isAgent(ctx, other) {
 		return other, nil
 	}
-	return usual, nil
+	return usual, err
+}
+
+func isAgent(ctx context.Context, a Address) bool {
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+
+	info, _, err := askUnchecked(ctx, a)
+	return err == nil && info.Providers != nil
 }
 
 // bothAddresses returns the same address twice if the text has a port.

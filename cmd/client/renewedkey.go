@@ -63,7 +63,7 @@ func (cfg *Config) trustBy(ctx context.Context, chain []*x509.Certificate, f api
 	isGiven := func(c *x509.Certificate) bool { return api.FingerprintOf(c) == f }
 	var info api.AgentInfo
 	if !slices.ContainsFunc(chain, isGiven) { // as with a public root
-		info = askUnchecked(ctx, addr)
+		info = askAbout(ctx, addr, chain)
 	}
 	if next, ok := (Trust{Pin: &f}).successor(addr, cfg.Roots, chain, info); ok {
 		return next, nil
@@ -132,8 +132,12 @@ func (t Trust) renewed(addr Address, chain []*x509.Certificate, info api.AgentIn
 		t.Authorities = now.Authorities
 	}
 
-	t.Endorser = nil // it may be that from before a reset
-	if e := newestEndorsement(info, func(e *endorsement.Endorsement) bool { return e.Covers(chain) }); e != nil {
+	e := newestEndorsement(info, func(e *endorsement.Endorsement) bool { return e.Covers(chain) })
+	if e == nil || !isSame(t.Endorser, new(e.Signer())) { // the cluster may have been reset
+		t.Endorser = nil
+		t.Previous = nil
+	}
+	if e != nil {
 		t.Endorser = new(e.Signer())
 		t.Since = sinceAfter(t.Since, e)
 	}

@@ -5,18 +5,14 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"os"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
 	"github.com/curfew-proxy/curfew/internal/endorsement"
 )
 
@@ -46,8 +42,7 @@ func (a *Agent) verify(ctx context.Context, at Address, chain []*x509.Certificat
 		return refusal
 	}
 
-	info := askUnchecked(ctx, at)
-	next, ok := t.successor(at, a.roots, chain, info)
+	next, ok := t.successor(at, a.roots, chain, askAbout(ctx, at, chain))
 	if !ok {
 		return refusal
 	}
@@ -65,6 +60,9 @@ func (a *Agent) verify(ctx context.Context, at Address, chain []*x509.Certificat
 func (t Trust) successor(addr Address, roots *x509.CertPool, chain []*x509.Certificate, info api.AgentInfo) (Trust, bool) {
 	endorser := cmp.Or(t.Endorser, t.Pin)
 	e := newestEndorsement(info, func(e *endorsement.Endorsement) bool {
+		if e.Partial && api.ClusterRoot(chain) != nil { // or each member could stand in for a gateway with tls
+			return false
+		}
 		return e.Signer() == *endorser && !e.Issued.Before(t.Since) && e.Covers(chain)
 	})
 	if e == nil {
@@ -130,28 +128,4 @@ func (a *Agent) handOver(next Trust, chain []*x509.Certificate) (err error) {
 		return err
 	}
 	return a.Store.write(CAFile, bundle)
-}
-
-// askUnchecked returns the info of whatever answers at an address, or the zero value. It shows no client key.
-func askUnchecked(ctx context.Context, addr Address) (info api.AgentInfo) {
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+addr.String()+api.PathInfo, nil)
-	if err != nil {
-		return info
-	}
-
-	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: addr.Host(), InsecureSkipVerify: true}
-	transport := &http.Transport{DisableKeepAlives: true}
-	transport.DialTLSContext = func(context.Context, string, string) (net.Conn, error) {
-		return dialer.TLS(ctx, addr.String(), cfg, nil)
-	}
-	resp, err := transport.RoundTrip(req)
-	if err != nil {
-		return info
-	}
-	defer resp.Body.Close()
-
-	_ = readAnswer(addr, resp, &info) // the caller refuses the certificate then
-	return info
 }

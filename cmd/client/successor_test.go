@@ -183,3 +183,34 @@ func TestTunnelRefusesAnotherSiteWithTheSameCertificate(t *testing.T) {
 	_, err := r.up.dial(t.Context(), r.up.toNamed, "db", nil)
 	wantForbidden(t, "a server without tunnels", err, "another server than Curfew")
 }
+
+// An authority without tls goes on endorsing the root's certificates.
+func TestMemberCannotStandInForAGatewayWithItsOwnCertificate(t *testing.T) {
+	r := newTrial(t)
+	r.changeTo(r.next)
+	r.accepts(nil)
+
+	ofOtherAuthority := r.about(r.root)
+	ofOtherAuthority.Partial = true
+	r.endorse(ofOtherAuthority, r.rootKey)
+	r.source.Use(r.node.Gateway())
+	r.refuses("a member's certificate")
+
+	r.endorse(r.about(r.root), r.rootKey) // all gateways have gone back
+	r.accepts(nil)
+}
+
+func TestResetEndsARollingChange(t *testing.T) {
+	r := newTrial(t)
+	r.show(r.next.Full(), r.next.Key)
+	partial := r.about(r.next.Root)
+	partial.Partial = true
+	r.endorse(partial, r.rootKey)
+	r.accepts(nil)
+
+	r.endorse(partial, newTrial(t).rootKey)
+	r.accepts(nil).keepAuthorities(t.Context())
+	r.source.Use(r.node.Gateway())
+	r.endorse(r.about(r.root), r.rootKey)
+	r.refuses("the root from before the reset")
+}

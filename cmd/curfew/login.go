@@ -138,6 +138,11 @@ func (a *app) login(ctx context.Context, host string, f loginFlags) error {
 		return a.loginWithToken(ctx, agent, f.token, f.watch)
 	}
 	s, err := a.loginInBrowser(ctx, agent, f)
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnreachable && host != "" {
+		if moved, _ := client.AnsweringAddress(ctx, host); moved != cfg.Agent && strings.HasSuffix(moved.String(), ":443") {
+			e.Hint = "if the operator confirms that it has moved, run `curfew login " + shell.Quote(moved.String()) + "`"
+		}
+	}
 	if err != nil {
 		return withExitCode(err)
 	}

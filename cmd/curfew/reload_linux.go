@@ -124,7 +124,7 @@ func (a *app) requestReload(ctx context.Context, run string) (rundir.ReloadResul
 	if err != nil || result.Error != "" {
 		return result, err
 	}
-	result.Warnings = append(result.Warnings, certificateWarnings(ctx, run)...)
+	result.Warnings = append(result.Warnings, gatewayWarnings(ctx, run)...)
 	if result.Cut == nil {
 		a.warnf("the agent is too old to say which connections the reload has cut")
 		return result, nil
@@ -138,16 +138,16 @@ func (a *app) requestReload(ctx context.Context, run string) (rundir.ReloadResul
 	return result, nil
 }
 
-// certificateWarnings says who must act because the gateway's certificate has changed lately. It ignores errors,
+// gatewayWarnings says who must act because the certificate or the port has changed lately. It ignores errors,
 // because the change is done.
-func certificateWarnings(ctx context.Context, run string) (list []string) {
+func gatewayWarnings(ctx context.Context, run string) (list []string) {
 	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
 	defer cancel()
 	info, _ := rundir.Read(run)
 	status, _ := control.NewClient(info.Socket).Status(ctx)
 
 	for _, warning := range status.Limitations {
-		if warning.About == api.AboutNewCertificate {
+		if warning.About == api.AboutNewCertificate || warning.About == api.AboutNewPort {
 			list = append(list, warning.String()+"; "+warning.Hint)
 		}
 	}

@@ -48,7 +48,7 @@ func (a *app) upgrade(ctx context.Context, run string) error {
 	}
 	if result.Outcome == rundir.Upgraded {
 		result.Warnings = append(result.Warnings, serviceWarnings(servicesAfterUpgrade(ctx, run))...)
-		result.Warnings = append(result.Warnings, certificateWarnings(ctx, run)...)
+		result.Warnings = append(result.Warnings, gatewayWarnings(ctx, run)...)
 	}
 	for _, warning := range result.Warnings {
 		a.warnf("%s", warning)

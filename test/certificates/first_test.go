@@ -41,7 +41,7 @@ func pinned(t *testing.T, agent *harness.Agent) (ask func() error) {
 func mustWarn(t *testing.T, agent *harness.Agent, want string, args ...string) {
 	t.Helper()
 	said := agent.MustCurfew(t, append(args, "--run", agent.Dir+"/run")...).Stderr
-	if !strings.Contains(said, want) || want == "" && strings.Contains(said, api.AboutNewCertificate) {
+	if !strings.Contains(said, want) || want == "" && strings.Contains(said, "warning: new ") {
 		t.Errorf("curfew %v should warn of %q:\n%s", args, want, said)
 	}
 }
@@ -106,4 +106,20 @@ func TestAddressWithoutAPort(t *testing.T) {
 	find(alice, ip, ":443")
 	usual.Stop(t)
 	find(bob, ip, ":8443")
+}
+
+func TestNewPortIsAnnounced(t *testing.T) {
+	t.Parallel()
+	config := selfMade(t)
+	agent := harness.Start(t, config)
+
+	config.URL = "https://" + agent.Gateway // a balancer takes that address
+	agent.Gateway = fmt.Sprintf("%s:%d", host, peers.FreePort(t))
+	agent.Configure(t, config)
+	mustWarn(t, agent, "", "reload", "--dry-run")
+
+	config.URL = ""
+	agent.Configure(t, config)
+	mustWarn(t, agent, "`curfew login "+agent.Gateway+"`", "reload", "--dry-run")
+	mustWarn(t, agent, "`curfew login "+agent.Gateway+"`", "upgrade")
 }

@@ -6,8 +6,11 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -19,7 +22,8 @@ const historyFile = "gateway.json"
 
 // Gateway is what a node shows to clients.
 type Gateway struct {
-	Address string              // the host:port of url
+	Address string // the host:port of url
+	Listen  []netip.AddrPort
 	Chain   []*x509.Certificate // its own certificate is the first
 	Anchor  *x509.Certificate   // see servercert.Source.Anchor
 }
@@ -32,6 +36,8 @@ type summary struct {
 	Host string `json:"host,omitempty"`
 	// Trusted means that this system trusts the certificate. Those of the users probably do the same.
 	Trusted bool `json:"trusted,omitempty"`
+	// Address is that of the Gateway, if the node itself listens on its port.
+	Address string `json:"address,omitempty"`
 }
 
 // history is the content of historyFile.
@@ -47,10 +53,18 @@ func hostOf(address string) string {
 	return host
 }
 
+func (g Gateway) hasPortOf(address string) bool {
+	_, port, _ := net.SplitHostPort(address)
+	return slices.ContainsFunc(g.Listen, func(a netip.AddrPort) bool { return strconv.Itoa(int(a.Port())) == port })
+}
+
 func (s summary) isSelfMade() bool { return s.Anchor == s.Root }
 
 func (k *Keeper) summarize(g Gateway) summary {
 	s := summary{Anchor: api.FingerprintOf(g.Anchor), Root: k.root()}
+	if g.hasPortOf(g.Address) {
+		s.Address = g.Address
+	}
 	if s.isSelfMade() || g.Chain[0].VerifyHostname(hostOf(g.Address)) != nil {
 		return s
 	}
@@ -80,7 +94,7 @@ func (k *Keeper) remember(v view, h history) history {
 	}
 
 	for _, warning := range k.warnings(v, h.Now, v.gateway) {
-		k.cfg.Log.Warn("the gateway's certificate has changed", "warning", warning.Text, "hint", warning.Hint)
+		k.cfg.Log.Warn("the gateway has changed", "warning", warning.Text, "hint", warning.Hint)
 		h.Before = h.Now
 		h.Changed = v.at
 	}

@@ -13,7 +13,7 @@ import (
 // warnFor is how long the status tells of a change.
 const warnFor = 24 * time.Hour
 
-// Warnings says who must act because the certificate has changed lately.
+// Warnings says who must act because the certificate or the port has changed lately.
 func (k *Keeper) Warnings() []api.Problem {
 	v := k.look()
 	if k.cfg.Now().Sub(v.history.Changed) > warnFor {
@@ -22,13 +22,23 @@ func (k *Keeper) Warnings() []api.Problem {
 	return k.warnings(v, v.history.Before, v.gateway)
 }
 
-// Try says who would have to act if this node showed another certificate.
+// Try says who would have to act if this node had another gateway.
 func (k *Keeper) Try(next Gateway) []api.Problem {
 	v := k.look()
 	return k.warnings(v, v.history.Now, next)
 }
 
-func (k *Keeper) warnings(v view, before summary, g Gateway) (list []api.Problem) {
+func (k *Keeper) warnings(v view, before summary, g Gateway) []api.Problem {
+	list := k.certificateWarnings(v, before, g)
+	if before.Address != "" && before.Address != g.Address && !g.hasPortOf(before.Address) {
+		list = append(list, api.Problem{About: api.AboutNewPort,
+			Text: "it locks out users who have signed in at " + before.Address,
+			Hint: "keep the old port in listen; otherwise they must run `curfew login " + shell.Quote(g.Address) + "`"})
+	}
+	return list
+}
+
+func (k *Keeper) certificateWarnings(v view, before summary, g Gateway) (list []api.Problem) {
 	after := k.summarize(g)
 	if before == (summary{}) || before.isSelfMade() && after.isSelfMade() { // a reset or a join says so itself
 		return nil
@@ -41,7 +51,7 @@ func (k *Keeper) warnings(v view, before summary, g Gateway) (list []api.Problem
 	if !after.Trusted {
 		login += " --fingerprint " + api.FingerprintOf(g.Chain...).String()
 	}
-	mustRun := "they must run `" + login + "`"
+	mustRun := "they must run `" + login + "` once all nodes at that address have changed"
 
 	if before.Host != "" && !after.isSelfMade() && g.Chain[0].VerifyHostname(before.Host) != nil {
 		add("it is not valid for "+before.Host+", so users who sign in at that name may be locked out",
@@ -62,7 +72,7 @@ func (k *Keeper) warnings(v view, before summary, g Gateway) (list []api.Problem
 			"has such a certificate", "give it to an authority first, or promote this node; otherwise "+mustRun)
 	default:
 		add("users who have compared a fingerprint follow by themselves, unless their client is of release 3a7f41c "+
-			"or earlier", "users of those clients must run `"+login+"`")
+			"or earlier", "with such a client, "+mustRun)
 	}
 
 	add("programs with a copy of the old ca.pem refuse it, such as those with files from curfew sessions create",
