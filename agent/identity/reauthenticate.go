@@ -61,6 +61,10 @@ func authenticatedAt(s *openid.SignIn) time.Time {
 // Otherwise it returns a reason for the user, and the time from which an authentication is good.
 func (l *logins) tooOld(lg *login, s *openid.SignIn, method string) (reason string, since time.Time) {
 	need := l.cfg.Ends.Reauthentication(s.Identity, s.SID, method)
+	if p, ok := lg.provider.(interface{ Untimed() bool }); ok && p.Untimed() {
+		need.Timed = false // marks of earlier releases have taken auth_time 0 for a time
+	}
+
 	since, event := need.Since, "your last session ended"
 	asked := lg.requirement.asked
 	if !asked.IsZero() && since.After(l.now().Add(rounding)) { // the clock of another node is ahead

@@ -17,18 +17,18 @@ import (
 // agent. It only logs a failure, because curfew connect works without the file.
 func (a *Agent) keepAuthorities(ctx context.Context) {
 	err := a.updateTrust(ctx)
-	if err == nil {
-		return
+	if errors.Is(err, errNoRoot) {
+		if rmErr := os.Remove(a.Store.Path(CAFile)); rmErr != nil && !errors.Is(rmErr, fs.ErrNotExist) {
+			err = errors.Join(err, rmErr) // it may be that of an earlier certificate
+		}
+		fmt.Fprintf(a.log, "There is no %s for psql and other programs: %v.\n", CAFile, err)
+	} else if err != nil {
+		fmt.Fprintf(a.log, "%s for psql and other programs was not updated: %v.\n", CAFile, err)
 	}
-	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnreachable { // programs may still use the file
-		fmt.Fprintf(a.log, "%s was not updated: %v.\n", CAFile, err)
-		return
-	}
-	if rmErr := os.Remove(a.Store.Path(CAFile)); rmErr != nil && !errors.Is(rmErr, fs.ErrNotExist) {
-		err = errors.Join(err, rmErr) // it may be that of an earlier certificate
-	}
-	fmt.Fprintf(a.log, "There is no %s for psql and other programs: %v.\n", CAFile, err)
 }
+
+var errNoRoot = errors.New("the agent does not know the root authority of its certificate; " +
+	"ask the operator to append the root to the file in tls.certificate")
 
 // updateTrust is keepAuthorities with an error.
 func (a *Agent) updateTrust(ctx context.Context) error {
@@ -81,8 +81,7 @@ func (a *Agent) updateTrust(ctx context.Context) error {
 	}
 
 	if info.CA == "" {
-		return errors.New("the agent does not know the root authority of its certificate; " +
-			"ask the operator to append the root to the file in tls.certificate")
+		return errNoRoot
 	}
 	return a.Store.write(CAFile, []byte(info.CA))
 }

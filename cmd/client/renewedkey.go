@@ -139,7 +139,7 @@ func (t Trust) renewed(addr Address, chain []*x509.Certificate, info api.AgentIn
 	}
 	if e != nil {
 		t.Endorser = new(e.Signer())
-		t.Since = sinceAfter(t.Since, e)
+		t.note(e)
 	}
 	return t
 }

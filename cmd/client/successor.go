@@ -63,13 +63,14 @@ func (t Trust) successor(addr Address, roots *x509.CertPool, chain []*x509.Certi
 		if e.Partial && api.ClusterRoot(chain) != nil { // or each member could stand in for a gateway with tls
 			return false
 		}
-		return e.Signer() == *endorser && !e.Issued.Before(t.Since) && e.Covers(chain)
+		return e.Signer() == *endorser && !t.hasSeenNewer(e) && e.Covers(chain)
 	})
 	if e == nil {
 		return t, false
 	}
 
-	next := Trust{First: cmp.Or(t.First, t.Pin), Since: sinceAfter(t.Since, e)}
+	next := Trust{First: cmp.Or(t.First, t.Pin), Since: t.Since}
+	next.note(e)
 
 	// The user of a self-made certificate had no choice, and is now treated as a new one. Others keep a pin.
 	if _, err := verifyByName(addr, roots, chain); err == nil && isSame(next.First, endorser) && !e.Partial {
@@ -88,13 +89,17 @@ func (t Trust) successor(addr Address, roots *x509.CertPool, chain []*x509.Certi
 	return next, true
 }
 
-// sinceAfter returns Trust.Since after an endorsement. During a change, two authorities rightly endorse different
-// certificates, in any order.
-func sinceAfter(since time.Time, e *endorsement.Endorsement) time.Time {
-	if e.Partial {
-		return since
+// hasSeenNewer reports whether an endorsement is out of date. Partial ones do not replace each other: during a change,
+// two authorities rightly endorse different certificates, in any order.
+func (t Trust) hasSeenNewer(e *endorsement.Endorsement) bool {
+	return e.Issued.Before(t.Since) || !e.Partial && e.Issued.Before(t.Seen)
+}
+
+func (t *Trust) note(e *endorsement.Endorsement) {
+	t.Seen = e.Issued
+	if !e.Partial {
+		t.Since = e.Issued
 	}
-	return e.Issued
 }
 
 // newestEndorsement returns the newest valid endorsement of an agent for which counts is true, or nil.

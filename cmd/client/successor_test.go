@@ -214,3 +214,18 @@ func TestResetEndsARollingChange(t *testing.T) {
 	r.endorse(r.about(r.root), r.rootKey)
 	r.refuses("the root from before the reset")
 }
+
+func TestUserWhoComesDuringAChangeRefusesAnEndorsementFromBefore(t *testing.T) {
+	r := newTrial(t)
+	before := r.about(r.root)
+	r.show(r.next.Full(), r.next.Key)
+	partial := r.about(r.next.Root)
+	partial.Partial = true
+	r.endorse(partial, r.rootKey)
+	r.cfg.Home = t.TempDir()
+	r.up = r.accepts(r.next.Leaf)
+
+	r.source.Use(r.node.Gateway())
+	r.endorse(before, r.rootKey)
+	r.refuses("a member's certificate")
+}

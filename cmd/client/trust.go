@@ -36,6 +36,8 @@ type Trust struct {
 	Endorser *api.Fingerprint `json:"endorser,omitempty"`
 	// Since is the time of the last endorsement that applied to all nodes. Earlier ones no longer count.
 	Since time.Time `json:"since,omitzero"`
+	// Seen is the time of the last endorsement of any kind. Earlier ones no longer apply to all nodes.
+	Seen time.Time `json:"seen,omitzero"`
 	// Host is an endorsed name that Authorities may certify in place of the address's host.
 	Host string `json:"host,omitempty"`
 	// Previous is also accepted, because some nodes still had the old certificate.

@@ -166,13 +166,13 @@ See docs/guides/lost-node.md.`,
 			case isNode && !connector && k.Name != "":
 				return usage("both a node and a connector are called %s: give the node's ID, or --connector", args[0])
 			case connector || k.Name != "":
-				return a.removeConnector(c.Context(), args[0], k, wait)
+				return orWithoutWait(a.removeConnector(c.Context(), args[0], k, wait))
 			}
 
 			change := api.ClusterChange{Remove: args[0], Timeout: api.Seconds(wait)}
 			info, err := a.client().ChangeClusterWithVerdict(c.Context(), change)
 			if err != nil {
-				return err
+				return orWithoutWait(err)
 			}
 
 			err = a.showChange(info, info.Verdict, info.Running, text.Clean(args[0])+" is removed")
@@ -187,6 +187,14 @@ See docs/guides/lost-node.md.`,
 	cmd.Flags().BoolVar(&connector, "connector", false, "NODE is a connector, also one that is no longer listed")
 	cmd.Flags().DurationVar(&wait, "wait", 0, "how long the members may take to confirm, up to 1m (default 3s)")
 	return cmd
+}
+
+// orWithoutWait explains the refusal of an agent that does not know cluster remove --wait.
+func orWithoutWait(err error) error {
+	if err != nil && strings.Contains(err.Error(), `unknown field "timeout_seconds"`) {
+		return hint(errors.New("the agent is too old for --wait, so nothing was removed"), "leave that flag out")
+	}
+	return err
 }
 
 func (a *app) newClusterConfirmStoppedCmd() *cobra.Command {
@@ -238,6 +246,11 @@ Clients that know the gateway by its fingerprint ask their users to confirm the 
 					fmt.Fprintln(a.err, " ", text.Clean(k.Name))
 				}
 			}
+			if nodes, err := a.client().Nodes(c.Context()); err == nil && (!nodes.Ready || !nodes.Majority) {
+				a.warnf("%s", a.aim("this node may have missed kills and locks; after the reset, repeat the locks, "+
+					"and end all sessions with: curfew kill --all"))
+			}
+			fmt.Fprintln(a.err, "Unless you have set tls, users are locked out until they confirm a new fingerprint.")
 			if !sure {
 				fmt.Fprint(a.err, "All other nodes will have to join again. Make a new root key? [yes/no] ")
 				if !saysYes() {

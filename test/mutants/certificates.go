@@ -32,5 +32,5 @@ var certificateMutants = []mutant{
 	{"certificates: anybody can endorse a successor", "cmd/client/successor.go",
 		"e.Signer() == *endorser && ", "", inSuccessor},
 	{"certificates: an old endorsement brings the old pin back", "cmd/client/successor.go",
-		"!e.Issued.Before(t.Since) && ", "", inSuccessor},
+		"!t.hasSeenNewer(e) && ", "", inSuccessor},
 }

@@ -45,3 +45,6 @@ func AdviceFor(ctx context.Context, issuer string, online bool) (Advice, error) 
 	}
 	return adviceOf(c.profileFor(&d)), nil
 }
+
+// Untimed reports whether the provider is known to leave the time of an authentication out.
+func (p *Provider) Untimed() bool { return p.current.Load().profile.Untimed }

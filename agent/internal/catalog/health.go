@@ -31,8 +31,11 @@ func Brief(h api.Health) api.Health {
 		problems = append(slices.Clip(problems[:maxProblems-1]), more)
 	}
 	for _, p := range problems {
+		if len(p.Hint) > maxText { // a part of it could mislead
+			p.Hint = "see: curfew status"
+		}
 		brief.Problems = append(brief.Problems, api.Problem{About: listing.Shorten(p.About, maxText),
-			Text: listing.Shorten(p.Text, maxText), Hint: listing.Shorten(p.Hint, maxText)})
+			Text: listing.Shorten(p.Text, maxText), Hint: p.Hint})
 	}
 	return brief
 }

@@ -23,7 +23,7 @@ type Processes struct {
 func (c *Catalog) Processes() Processes { return c.processes(func(replica) bool { return true }) }
 
 // UntrackedFor returns the part of Processes.Untracked whose rules could admit one of the users, or that they are known
-// to have used. Used has the keys of those services, by member.
+// to have used. Used has the keys of those services, by member. At a member that is not in it, they may have used all.
 func (c *Catalog) UntrackedFor(users []session.Identity, used map[roster.ID][]string) []string {
 	admits := map[*Service]bool{} // there can be thousands of connectors for one
 	return c.processes(func(r replica) bool {
@@ -35,7 +35,8 @@ func (c *Catalog) UntrackedFor(users []session.Identity, used map[roster.ID][]st
 		if yes, known := admits[r.Service]; !known || (!yes && r.mayRead("connector")) {
 			admits[r.Service] = c.mayAdmit(r, users)
 		}
-		return admits[r.Service] || slices.Contains(used[roster.ID(r.member.ID)], key)
+		keys, knows := used[roster.ID(r.member.ID)]
+		return admits[r.Service] || !knows || slices.Contains(keys, key)
 	}).Untracked
 }
 

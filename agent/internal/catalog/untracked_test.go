@@ -17,14 +17,16 @@ func TestUntrackedHostsThatAUserMayHaveUsed(t *testing.T) {
 		"night":  `"dba" in identity.groups && now.getHours() == 3 && source == "10.0.0.1"`,
 		"strong": `"hwk" in identity.amr`,
 		"former": `"ops" in identity.groups`,
+		"silent": `"ops" in identity.groups`,
 		"other":  `"ops" in identity.groups && now.getHours() == 3`,
 	} {
 		members = append(members, member(name, offered("ssh", "ssh", "localhost:22", allow, true)))
 	}
 
 	alice := session.Identity{Subject: "alice", Groups: []string{"dba"}}
-	got := newCatalog(members, nil).UntrackedFor([]session.Identity{alice}, map[roster.ID][]string{"former": {"ssh"}})
-	if want := []string{"ssh.former", "ssh.hers", "ssh.night", "ssh.strong"}; !slices.Equal(got, want) {
+	used := map[roster.ID][]string{"former": {"ssh"}, "hers": nil, "night": nil, "strong": nil, "other": nil}
+	got := newCatalog(members, nil).UntrackedFor([]session.Identity{alice}, used)
+	if want := []string{"ssh.former", "ssh.hers", "ssh.night", "ssh.silent", "ssh.strong"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

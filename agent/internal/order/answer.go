@@ -7,6 +7,7 @@ package order
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
@@ -32,6 +33,7 @@ type answer struct {
 	// Connections and Used answer ListConnections and UsedBy.
 	Connections []api.KilledConnection `json:"connections,omitempty"`
 	Used        []string               `json:"used,omitempty"`
+	UsedSince   time.Time              `json:"used_since,omitzero"`
 
 	from   roster.Member
 	silent bool

@@ -117,6 +117,7 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 		a.Connections = x.connectionsEndedBy(ctx, q.End)
 	}
 	a.Used = x.used.by(q.UsedBy)
+	a.UsedSince = x.used.since
 	a.Processes = <-processes
 	return a
 }

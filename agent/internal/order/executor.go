@@ -86,7 +86,9 @@ type Executor struct {
 }
 
 // New returns an Executor.
-func New(c Config) *Executor { return &Executor{Config: c, unproven: make(chan *run, maxUnproven)} }
+func New(c Config) *Executor {
+	return &Executor{Config: c, unproven: make(chan *run, maxUnproven), used: usedServices{since: time.Now()}}
+}
 
 func (x *Executor) self() roster.Member {
 	if x.ID == nil {

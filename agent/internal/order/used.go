@@ -7,6 +7,7 @@ package order
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -25,6 +26,8 @@ const (
 
 // usedServices has the keys of the services that people have used through this process. The zero value is empty.
 type usedServices struct {
+	since time.Time // the start of this process
+
 	mu            sync.Mutex
 	recent, older map[person][]string
 }
@@ -95,9 +98,18 @@ func (r *run) mayHaveUsed(untracked []string, all answers) []string {
 		return untracked
 	}
 
+	begun := r.Clock.Wall()
+	for _, id := range r.result.Sessions {
+		if s, _ := r.Table.ByID(id); s.Created.Before(begun) {
+			begun = s.Created
+		}
+	}
+
 	used := map[roster.ID][]string{}
 	for id, a := range all {
-		used[id] = a.Used
+		if !a.UsedSince.IsZero() && !a.UsedSince.After(begun) { // otherwise the member does not know
+			used[id] = a.Used
+		}
 	}
 	return r.UntrackedFor(users, used)
 }

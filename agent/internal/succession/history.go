@@ -62,6 +62,9 @@ func (s summary) isSelfMade() bool { return s.Anchor == s.Root }
 
 func (k *Keeper) summarize(g Gateway) summary {
 	s := summary{Anchor: api.FingerprintOf(g.Anchor), Root: k.root()}
+	if root := api.ClusterRoot(g.Chain); root != nil { // after a reset, the gateway has the old one for a moment
+		s.Root = api.FingerprintOf(root)
+	}
 	if g.hasPortOf(g.Address) {
 		s.Address = g.Address
 	}

@@ -76,7 +76,7 @@ func Since(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, errors.New(`want a duration such as 90m or 7d, yesterday, ` +
+	return time.Time{}, errors.New(`want a duration such as 90m or 7d, yesterday, "tomorrow 9:00", ` +
 		`or a date with the year first, such as 2026-03-01 or "2026-03-01 10:00"`)
 }
 

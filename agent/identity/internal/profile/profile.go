@@ -29,6 +29,8 @@ type Profile struct {
 	DeniesScopes bool
 	// RefusesZeroAge means that the provider answers max_age=0 with an error.
 	RefusesZeroAge bool
+	// Untimed means that the provider may not know when it has authenticated a user, whatever it has said before.
+	Untimed bool
 
 	ClientAuth string // of clients with a secret; empty: by the discovery document
 	Audience   Audience

@@ -129,6 +129,7 @@ var table = []Profile{{
 	Document: map[string]string{"authorization_endpoint": `/auth"`, "jwks_uri": `/jwks"`,
 		"display_values_supported": `"touch","wap"`, "ui_locales_supported": `^\["en","fr","nl"(,"de")?\]$`},
 	RefusesZeroAge: true,
+	Untimed:        true,
 	ForRefresh:     "allow refresh tokens in the plugin and for the client",
 	ForGroups:      "add a property of the users to the plugin, as the mandatory claim groups",
 	Caveat:         "the provider goes on refreshing the tokens of a disabled user, so lock that user, too",
