@@ -5,18 +5,14 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"os"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
 	"github.com/curfew-proxy/curfew/internal/endorsement"
 )
 
@@ -46,8 +42,7 @@ func (a *Agent) verify(ctx context.Context, at Address, chain []*x509.Certificat
 		return refusal
 	}
 
-	info := askUnchecked(ctx, at)
-	next, ok := t.successor(at, a.roots, chain, info)
+	next, ok := t.successor(at, a.roots, chain, askAbout(ctx, at, chain))
 	if !ok {
 		return refusal
 	}
@@ -65,13 +60,17 @@ func (a *Agent) verify(ctx context.Context, at Address, chain []*x509.Certificat
 func (t Trust) successor(addr Address, roots *x509.CertPool, chain []*x509.Certificate, info api.AgentInfo) (Trust, bool) {
 	endorser := cmp.Or(t.Endorser, t.Pin)
 	e := newestEndorsement(info, func(e *endorsement.Endorsement) bool {
-		return e.Signer() == *endorser && !e.Issued.Before(t.Since) && e.Covers(chain)
+		if e.Partial && api.ClusterRoot(chain) != nil { // or each member could stand in for a gateway with tls
+			return false
+		}
+		return e.Signer() == *endorser && !t.hasSeenNewer(e) && e.Covers(chain)
 	})
 	if e == nil {
 		return t, false
 	}
 
-	next := Trust{First: cmp.Or(t.First, t.Pin), Since: sinceAfter(t.Since, e)}
+	next := Trust{First: cmp.Or(t.First, t.Pin), Since: t.Since}
+	next.note(e)
 
 	// The user of a self-made certificate had no choice, and is now treated as a new one. Others keep a pin.
 	if _, err := verifyByName(addr, roots, chain); err == nil && isSame(next.First, endorser) && !e.Partial {
@@ -90,13 +89,17 @@ func (t Trust) successor(addr Address, roots *x509.CertPool, chain []*x509.Certi
 	return next, true
 }
 
-// sinceAfter returns Trust.Since after an endorsement. During a change, two authorities rightly endorse different
-// certificates, in any order.
-func sinceAfter(since time.Time, e *endorsement.Endorsement) time.Time {
-	if e.Partial {
-		return since
+// hasSeenNewer reports whether an endorsement is out of date. Partial ones do not replace each other: during a change,
+// two authorities rightly endorse different certificates, in any order.
+func (t Trust) hasSeenNewer(e *endorsement.Endorsement) bool {
+	return e.Issued.Before(t.Since) || !e.Partial && e.Issued.Before(t.Seen)
+}
+
+func (t *Trust) note(e *endorsement.Endorsement) {
+	t.Seen = e.Issued
+	if !e.Partial {
+		t.Since = e.Issued
 	}
-	return e.Issued
 }
 
 // newestEndorsement returns the newest valid endorsement of an agent for which counts is true, or nil.
@@ -130,28 +133,4 @@ func (a *Agent) handOver(next Trust, chain []*x509.Certificate) (err error) {
 		return err
 	}
 	return a.Store.write(CAFile, bundle)
-}
-
-// askUnchecked returns the info of whatever answers at an address, or the zero value. It shows no client key.
-func askUnchecked(ctx context.Context, addr Address) (info api.AgentInfo) {
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+addr.String()+api.PathInfo, nil)
-	if err != nil {
-		return info
-	}
-
-	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: addr.Host(), InsecureSkipVerify: true}
-	transport := &http.Transport{DisableKeepAlives: true}
-	transport.DialTLSContext = func(context.Context, string, string) (net.Conn, error) {
-		return dialer.TLS(ctx, addr.String(), cfg, nil)
-	}
-	resp, err := transport.RoundTrip(req)
-	if err != nil {
-		return info
-	}
-	defer resp.Body.Close()
-
-	_ = readAnswer(addr, resp, &info) // the caller refuses the certificate then
-	return info
 }
