@@ -38,8 +38,9 @@ type ConnectorTokenResult struct {
 	ID string `json:"id"`
 	// Replace repeats that of the request. Earlier releases never set it.
 	Replace bool `json:"replace,omitempty"`
-	// Upstreams are those of the services that a connector with this token gets. It must allow them.
-	Upstreams []string `json:"upstreams,omitempty"`
+	// Upstreams are those of the services that a connector with this token gets. It must allow them. It is a
+	// pointer, so that results can be compared.
+	Upstreams *[]string `json:"upstreams,omitempty"`
 }
 
 // ConnectorRevocation removes connectors, or withdraws a token. Either Name or Token is set.

@@ -248,3 +248,16 @@ func TestALockRefusesBeforeThePassword(t *testing.T) {
 		t.Errorf("%d passwords, refused with %q, recorded %q", passwords, refusal, recorded)
 	}
 }
+
+// Earlier releases have stored Glewlwyd's auth_time of 0 as a time.
+func TestGlewlwydNeedsNoTimeAfterAnUpgrade(t *testing.T) {
+	r := newEndedRig(t, pastEnd{reason: session.ReasonKilled})
+	c := r.provider.Config()
+	c.Profile = "glewlwyd"
+	r.openid = fakeprovider.Connect(t, c)
+
+	passwords, refusal := r.signIn(t, visitor{cookie: time.Hour, zero: true}, r.openPage(t, requirement{}))
+	if passwords != 1 || refusal != "" {
+		t.Errorf("%d passwords, refused with %q", passwords, refusal)
+	}
+}

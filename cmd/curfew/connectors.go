@@ -93,13 +93,13 @@ func (a *app) connectorToken(ctx context.Context, req api.ConnectorTokenRequest,
 }
 
 // connectorCommand returns the command that starts a connector. Without upstreams, sshd serves as an example.
-func connectorCommand(upstreams []string) string {
-	if len(upstreams) == 0 {
-		upstreams = []string{"127.0.0.1:22"}
+func connectorCommand(upstreams *[]string) string {
+	if upstreams == nil {
+		upstreams = &[]string{"127.0.0.1:22"}
 	}
 
 	command := "curfew connector --join TOKEN"
-	for _, upstream := range upstreams {
+	for _, upstream := range *upstreams {
 		command += " --allow " + shell.Quote(text.Clean(upstream))
 	}
 	return command

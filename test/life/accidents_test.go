@@ -22,7 +22,6 @@ func (s *site) pauseHost() {
 	witness := s.nodes[(i+1)%len(s.nodes)]
 	length := time.Duration(1+s.random.IntN(15)) * time.Second // the longest ones cost the proxy process its life
 	if hasMember(s) {
-		s.addLoginForCancels()
 		s.connectVisitor()
 	}
 
@@ -42,22 +41,6 @@ func (s *site) pauseHost() {
 	s.check(paused.thaw())
 	if hasMember(s) {
 		s.replaceVisitor()
-	}
-}
-
-// addLoginForCancels follows docs/guides/databases.md. Without that login, an agent whose proxy process has died cannot
-// see the end of a statement, and no hint ends that problem.
-func (s *site) addLoginForCancels() {
-	for _, n := range s.gateways() {
-		before := s.read(n.path(configFile))
-		n.edit(func(c object) {
-			db := c["services"].([]any)[1].(object)
-			db["cancel_as"] = object{"user": "postgres", "password_file": passwordFile}
-		})
-		if n.run("curfew config check "+configFile).code != 0 { // earlier releases have it only for MySQL
-			n.write(configFile, before, 0o644)
-		}
-		n.apply()
 	}
 }
 

@@ -26,6 +26,7 @@ var remedies = []remedy{
 	{regexp.MustCompile(`curfew cluster promote NODE`), promoteOldestMember},
 	{regexp.MustCompile(`curfew (reload|upgrade|drill)\b`), runThere},
 	{regexp.MustCompile(`rm /var/lib/curfew/[\w/]+\.json`), runAndStart},
+	{regexp.MustCompile(`curfew clear-statement \d+ --reason`), clearStatement},
 }
 
 var (
@@ -131,6 +132,12 @@ func runThere(n *node, _ problem, command string) {
 func runAndStart(n *node, p problem, command string) {
 	runThere(n, p, command)
 	n.start()
+}
+
+// clearStatement follows replaceVisitor, which has asked the servers. The agent may have found the end meanwhile, so
+// the command may fail.
+func clearStatement(n *node, _ problem, command string) {
+	n.site.logf("on %s, %s", n.name, n.run(command+" checked"))
 }
 
 func makeRoom(n *node, _ problem, _ string) { n.must("rm -f " + fillerFile) }

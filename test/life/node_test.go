@@ -16,10 +16,9 @@ import (
 )
 
 const (
-	configFile   = "/etc/curfew/curfew.yaml"
-	secretFile   = "/etc/curfew/client-secret"
-	passwordFile = "/etc/curfew/db.password"
-	staffRule    = `"staff" in identity.groups`
+	configFile = "/etc/curfew/curfew.yaml"
+	secretFile = "/etc/curfew/client-secret"
+	staffRule  = `"staff" in identity.groups`
 )
 
 // object is a mapping in YAML or JSON.
@@ -42,7 +41,6 @@ func (s *site) newNode(name string) *node {
 	}
 
 	m := s.newMachine(name, program)
-	m.write(passwordFile, "any", 0o600)
 	return &node{machine: m, hostname: name, sshd: startSSH(m)}
 }
 

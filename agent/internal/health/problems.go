@@ -120,7 +120,8 @@ func (m *Monitor) statementProblems() (list problemList) {
 	if count, oldest := m.Statements.Summary(); count > 0 {
 		text := fmt.Sprintf("%d may still run without a connection; the oldest is of %s at %s: %s",
 			count, oldest.User, oldest.Service, oldest.Why)
-		list.add("statements", text, "list them with: curfew audit --action statement")
+		list.add("statements", text, fmt.Sprintf("list them with: curfew audit --action statement; "+
+			"if the server no longer has the oldest: curfew clear-statement %d --reason TEXT", oldest.Connection))
 	}
 	return list
 }

@@ -51,7 +51,9 @@ func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.Conne
 	res.ID, res.Expires = g.ID, time.Unix(g.Expires, 0)
 	res.Token = dialout.Token{Addresses: h.addresses(), Root: cluster, Grant: g, Secret: authority.Secret(g)}.Text()
 	res.Replace = req.Replace
-	res.Upstreams = h.cfg.Catalog().UpstreamsFor(g.Labels)
+	if upstreams := h.cfg.Catalog().UpstreamsFor(g.Labels); len(upstreams) > 0 {
+		res.Upstreams = &upstreams
+	}
 
 	change := fmt.Sprintf("token %s for connectors called %s with the labels {%v}, until %s",
 		g.ID, g.Name, g.Labels, res.Expires.Format(time.DateTime))
