@@ -97,13 +97,14 @@ func (s *KeySet) verify(ctx context.Context, token string, wait bool) ([]byte, e
 	if err != nil {
 		return nil, fmt.Errorf("malformed token: %w", err)
 	}
-	if payload, ok := verifyWith(s.known(), jws); ok {
+	known := s.known()
+	if payload, ok := verifyWith(known, jws); ok {
 		return payload, nil
 	}
 	if s.locate == nil {
 		return nil, ErrSignature
 	}
-	keys, err := s.fetch(ctx, wait)
+	keys, err := s.fetch(ctx, wait, known == nil)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoKeys, err)
 	}
@@ -138,7 +139,7 @@ func (s *KeySet) known() []gojose.JSONWebKey {
 }
 
 // fetch fetches the keys again. Identical calls at the same time share one answer.
-func (s *KeySet) fetch(ctx context.Context, wait bool) ([]gojose.JSONWebKey, error) {
+func (s *KeySet) fetch(ctx context.Context, wait, hadNone bool) ([]gojose.JSONWebKey, error) {
 	if wait {
 		defer s.waiting.Add(-1)
 		if s.waiting.Add(1) > maxWaiting {
@@ -146,6 +147,10 @@ func (s *KeySet) fetch(ctx context.Context, wait bool) ([]gojose.JSONWebKey, err
 		}
 	}
 	answer := s.flight.DoChan(strconv.FormatBool(wait), func() (any, error) {
+		if keys := s.known(); hadNone && keys != nil { // another call has just fetched them
+			return keys, nil
+		}
+
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keyFetchInterval+2*Timeout) // others wait for the answer, too
 		defer cancel()
 		if !wait && !s.limiter.Allow() || wait && s.limiter.Wait(ctx) != nil {

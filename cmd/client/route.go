@@ -90,7 +90,7 @@ func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net
 	asking, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 	nodes := a.via(r)
-	if errors.Is(err, errOtherKey) {
+	if isDistrust(err) {
 		nodes.route = nil
 	}
 	defer nodes.http.CloseIdleConnections()
@@ -113,6 +113,12 @@ func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net
 
 	conn, _, err = a.dialWith(ctx, v, r, service, wrap, marks)
 	return conn, err
+}
+
+// isDistrust reports whether the error of a handshake is the client's own refusal, such as that of a certificate.
+func isDistrust(err error) bool {
+	e, ok := errors.AsType[*api.Error](err)
+	return ok && e.Code == api.CodeForbidden
 }
 
 // errGone is the cause of an error for a service that a node has refused, and that a new catalog does not list.
@@ -146,7 +152,7 @@ func (a *Agent) dialWith(ctx context.Context, v *clusterView, r route, service s
 
 	got, err := nodes.Dial(ctx)
 	if err != nil {
-		return nil, got.Refused || errors.Is(err, errOtherKey), unreachable(addresses[0], err)
+		return nil, got.Refused || isDistrust(err), unreachable(addresses[0], err)
 	}
 	if service == "" {
 		a.reached.Store(addresses[got.Target])

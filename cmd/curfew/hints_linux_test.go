@@ -33,7 +33,7 @@ var (
 		`(browser|binding|application|session|host|stream|client|bar|removal)\b|connect( --agent VALUE)?$)`)
 	// safeValue matches the expressions that may go into a command: quoted ones, IDs, durations and names of services.
 	safeValue = regexp.MustCompile(`^(shell\.(Quote|Args)|quoteForMatch|shorten)\(|\.Short\(\)$|` +
-		`^(l\.ID|rest\.ID|have\.String\(\)|is\.(AbsoluteTimeout|MaxAuthAge)|(s|svc)\.Name|r\.Service)$`)
+		`^(l\.ID|rest\.ID|oldest\.Connection|have\.String\(\)|is\.(AbsoluteTimeout|MaxAuthAge)|(s|svc)\.Name|r\.Service)$`)
 	formatVerb = regexp.MustCompile(`%[-+#.\d]*[a-z]`)
 	pageValue  = regexp.MustCompile(`\$\{.*?\}|\{\{.*?\}\}`)
 )

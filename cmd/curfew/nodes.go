@@ -205,8 +205,8 @@ func clusterVerdict(info api.ClusterInfo) error {
 		return hint(errors.New(info.CatchingUp.Text), "%s", info.CatchingUp.Hint)
 	case !info.Ready:
 		return hint(errors.New("this node refuses all users until it has compared its sessions with enough other nodes"),
-			"check that they run and reach it; to serve without them meanwhile, set cluster: {start_alone: true} "+
-				"and restart the agent")
+			"check that they run and reach it; to serve meanwhile, at the risk of missing kills and locks, "+
+				"set cluster: {start_alone: true} and restart the agent")
 	case len(absent) > 0:
 		lost := cmp.Or(info.LostHint, "to remove one for good: curfew cluster remove "+shell.Args(absent[0]))
 		return hint(fmt.Errorf("no answer from %s", strings.Join(absent, ", ")),

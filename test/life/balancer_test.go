@@ -85,7 +85,7 @@ func (s *site) updateBalancer() {
 		condition = fmt.Sprintf("{ req.ssl_sni %s %s } || { req.ssl_sni -m end .%[1]s }", siteName, feedName)
 	}
 	if b.bareNames {
-		condition += " || { req.ssl_sni db feed ssh } || { req.ssl_sni -m beg db. feed. ssh. }"
+		condition += " || { req.ssl_sni db feed ssh } || { req.ssl_sni -m beg _db. _feed. _ssh. }"
 	}
 
 	var config strings.Builder

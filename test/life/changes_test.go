@@ -41,6 +41,7 @@ var changes = []change{
 	{name: "backup", when: not(hasBackup), do: (*site).backUp, cuts: true, beforeUpgrade: true},
 	{name: "restore", when: hasBackup, do: (*site).restore, cuts: true},
 	{name: "upgrade", when: isOutdated, do: (*site).upgrade, beforeUpgrade: true},
+	{name: "sign-in", do: (*site).signInAgain},
 	laptopReturns,
 
 	{name: "pause", do: (*site).pauseHost, cuts: true},

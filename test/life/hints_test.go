@@ -137,6 +137,7 @@ func runAndStart(n *node, p problem, command string) {
 // clearStatement follows replaceVisitor, which has asked the servers. The agent may have found the end meanwhile, so
 // the command may fail.
 func clearStatement(n *node, _ problem, command string) {
+	n.site.require("only an accident loses a statement", unless(n.site.mayHaveCut, "%s advises %s", n.name, command))
 	n.site.logf("on %s, %s", n.name, n.run(command+" checked"))
 }
 

@@ -55,6 +55,9 @@ func (s *site) newUser(name string, laptop *machine) *user {
 
 func (s *site) addUsers() {
 	alice := s.newUser("alice", s.newMachine("laptop-a", product(s.t)))
+	if s.seed%3 == 0 { // she then keeps a pin, as with a private authority
+		alice.laptop.write(trustFile, "", 0o644)
+	}
 	bob := s.newUser("bob", s.newMachine("laptop-b", release(s.t, lastRelease)))
 	bob.hasOldClient = true
 	s.traveller = s.newUser("carol", s.newMachine("laptop-c", product(s.t)))
@@ -79,6 +82,13 @@ func (s *site) addUsers() {
 func (s *site) addVisitor() {
 	s.visitor = s.newUser(fmt.Sprint("visitor", len(s.killed)+1), s.guests)
 	s.visitor.signInFirst()
+}
+
+// signInAgain begins alice's next day. Her client then drops the keys that it no longer needs.
+func (s *site) signInAgain() {
+	alice := s.users[0]
+	alice.hangUp()
+	s.await("users sign in again", func() error { return alice.signIn("curfew login") })
 }
 
 // openSpareLaptop starts the laptop that has missed the changes since it was last judged.
@@ -199,6 +209,9 @@ func (u *user) insist(promise string, step func() error) {
 		err := step()
 		if errors.Is(err, errOtherServer) {
 			u.site.require("a name keeps its server", err)
+		}
+		if err != nil && !u.hasOldClient && u.told == "" && strings.Contains(err.Error(), "othing was sent") {
+			u.site.require("a current client accepts each node's certificate at once", err)
 		}
 		if err != nil && u.told != "" {
 			u.site.logf("as announced: %v", err)

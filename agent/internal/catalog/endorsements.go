@@ -17,6 +17,10 @@ func (c *Catalog) Endorsements() (list []string) {
 // AnchorsDiffer reports whether users can sign in at a member that they cannot trust in the same way as this node.
 func (c *Catalog) AnchorsDiffer() bool {
 	self := c.Self()
+	if !slices.ContainsFunc(c.members, func(m *Member) bool { return m.signsIn() }) {
+		return true // the gateway that users know may be lost
+	}
+
 	return slices.ContainsFunc(c.members, func(m *Member) bool {
 		return m.signsIn() && m.Anchor != self.Anchor && m.Fingerprint != self.Fingerprint
 	})

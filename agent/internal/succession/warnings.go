@@ -67,6 +67,8 @@ func (k *Keeper) certificateWarnings(v view, before summary, g Gateway) (list []
 		add("this system trusts the old one, but not the new one, so users may be locked out", mustRun)
 	case before.Root != after.Root:
 		add("users who have compared a fingerprint are locked out, because the cluster's root is new, too", mustRun)
+	case after.isSelfMade():
+		add("users are locked out until all nodes with sign-ins are without tls, and some also after that", mustRun)
 	case !isEndorsed:
 		add("users who have compared this node's fingerprint are locked out, because no authority of the cluster "+
 			"has such a certificate", "give it to an authority first, or promote this node; otherwise "+mustRun)
