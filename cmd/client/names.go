@@ -60,7 +60,7 @@ func (v *clusterView) gatewaysAt(a Address) (names []string) {
 }
 
 func (v *clusterView) noteAlone(a Address) {
-	if names := v.gatewaysAt(a); len(names) == 1 {
+	if names := v.gatewaysAt(a); len(names) == 1 && (v.lists(a) || v.Answered[a.String()] == names[0]) {
 		v.Alone[a.String()] = names[0]
 	}
 }
@@ -68,7 +68,15 @@ func (v *clusterView) noteAlone(a Address) {
 // ownName returns ssh.gw for a plain ssh, if that has meant the service of gw before a balancer took its address.
 // Otherwise it returns the name as it is.
 func (v *clusterView) ownName(name string, named Address) string {
-	if len(v.gatewaysAt(named)) < 2 || v.Meanings[meaningKey(named, name)] != meansOwn {
+	if len(v.gatewaysAt(named)) < 2 {
+		return name
+	}
+	return v.exactName(name, named)
+}
+
+// exactName is ownName for a handshake. A balancer may have come since the last catalog, and another node must refuse.
+func (v *clusterView) exactName(name string, named Address) string {
+	if v.Meanings[meaningKey(named, name)] != meansOwn {
 		return name
 	}
 

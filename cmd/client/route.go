@@ -140,7 +140,7 @@ func (a *Agent) dialWith(ctx context.Context, v *clusterView, r route, service s
 	nodes := dialer.Nodes{Wrap: wrap, Direct: a.direct}
 	for _, address := range addresses {
 		config := func(ifReady bool) *tls.Config {
-			cfg := a.tlsConfig(ctx, v, attempt{address, ifReady}, service)
+			cfg := a.tlsConfig(ctx, v, attempt{address, ifReady}, v.exactName(service, a.Named()))
 			cfg.NextProtos = append(cfg.NextProtos, marks...)
 			if address != a.Named() {
 				cfg.NextProtos = append(cfg.NextProtos, v.serverMarks(listed, a.Named())...)
