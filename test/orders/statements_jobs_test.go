@@ -123,7 +123,11 @@ func (r *round) beginWork(l *laptop, v *databaseService, w work) {
 	if j.transfer {
 		j.abandoned = true
 		r.waitAnswered(j)
-		if j.name == "upload" { // an order would cut off its last bytes, and so lose the connection
+
+		// An order would lose the connection: it cuts off the last bytes of an upload, and resets a server that still
+		// sends after two seconds, as on a busy machine.
+		isDrained := j.name == "dump" && v.dialect == mariadb && !v.hasLogin()
+		if j.name == "upload" || isDrained {
 			r.waitCount(j, v.busy, "0")
 		}
 		return
