@@ -121,8 +121,8 @@ func (n *Node) lastRole(m gossip.Member) string {
 
 func (n *Node) info(x gossip.Member, known replication.Node) api.NodeInfo {
 	meta := metaOf(x)
-	node := api.NodeInfo{ID: x.Name, Name: n.nameOf(x.Name), Address: x.Addr, State: string(x.State), Since: x.Since, Version: meta.Version,
-		Role: n.lastRole(x)}
+	node := api.NodeInfo{ID: x.Name, Name: n.nameOf(x.Name), Address: x.Addr, State: string(x.State), Since: x.Since,
+		Version: meta.Version, Role: n.lastRole(x)}
 	if x.Name == n.self() {
 		node.Self = true
 		node.Sessions, node.Connections = n.cfg.Table.Count(), n.cfg.Table.Connections()

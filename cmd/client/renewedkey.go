@@ -51,8 +51,8 @@ func pinTo(addr Address, chain []*x509.Certificate) Trust {
 	return t
 }
 
-// trustBy returns the trust in an agent that shows a chain, if f is its fingerprint, or that of an authority which
-// vouches for the host, or that of a root which endorses it.
+// trustBy checks an agent's chain against the fingerprint f, and returns the trust to store. The fingerprint can belong
+// to the agent, to an authority that vouches for its host, or to a root that endorses it.
 func (cfg *Config) trustBy(ctx context.Context, chain []*x509.Certificate, f api.Fingerprint) (Trust, error) {
 	addr := cfg.Agent
 	have := api.FingerprintOf(chain...)

@@ -38,8 +38,8 @@ missing that the agent can do without, and 1 if the agent would refuse to start 
 host is too slow for the tests. It needs root.
 
 With --strict, the exit code is also 3 if the agent does not run, has a problem, or fails
-a check, as with a dead upstream or an account that works without Curfew. Warnings, hints
-about privileges and what is unknown do not count. Only --sign-in tries a provider.
+a check. Examples are a dead upstream, and an account that works without Curfew. Warnings,
+hints about privileges and what is unknown do not count. Only --sign-in tries a provider.
 
 With --sign-in, this tests an identity provider instead, through the running agent. The
 exit code is 3 if there is a gap, and 1 if the sign-in fails.
