@@ -32,7 +32,6 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 		Identity: p.certs.node, Timebase: timebase, Table: p.table, Clock: p.clock, Log: p.log.With("part", "cluster"),
 		Count: p.metrics.Cluster, Event: p.audit.Publish, Changed: p.audit.ClusterChanged,
 		Match:     func(req api.KillRequest) ([]session.ID, error) { return p.orders.Match(req) },
-		Order:     func(ctx context.Context, question []byte) ([]byte, error) { return p.orders.Answer(ctx, question) },
 		Leftovers: func() []byte { return p.orders.Leftovers() },
 		Reconsider: func(ctx context.Context, who session.Match) ([]session.ID, error) {
 			return p.revoker.ReconsiderHere(ctx, who)

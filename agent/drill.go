@@ -10,13 +10,9 @@ import (
 	"net/netip"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/internal/drill"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
-
-// topicDrill is for the questions of a drill's leader.
-const topicDrill cluster.Topic = "drill"
 
 // newParticipant makes the part that opens the streams of drills. The timebase is nil without a cluster.
 func (p *proxyProcess) newParticipant(timebase session.Timebase) *drill.Participant {
@@ -46,9 +42,8 @@ func (p *sessionParts) observer() drill.Observer {
 // newLeader makes the part that leads drills.
 func (p *proxyProcess) newLeader() *drill.Leader {
 	return drill.NewLeader(drill.Config{
-		Node: p.initial.Name, State: p.initial.State, Table: p.table, Clock: p.clock, Log: p.log,
-		Participant: p.participant, Orders: p.orders,
-		ID: p.fleet.selfID, Ask: p.cluster.ByID().AskTopic(string(topicDrill)),
+		State: p.initial.State, Table: p.table, Clock: p.clock, Log: p.log,
+		Participant: p.participant, Orders: p.orders, Fanout: p.fanout,
 		Record: p.audit.Drilled, Newest: p.lastDrill, Publish: p.fleet.publishDrill,
 	})
 }

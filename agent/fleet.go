@@ -18,7 +18,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/internal/health"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/internal/succession"
 	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -70,8 +69,6 @@ func (f *fleet) self() catalog.Member {
 	o.TunnelsByHost = true
 	return catalog.Member{ID: f.certs.node.ID(), Name: f.initial.Name, Reachable: true, Offer: &o}
 }
-
-func (f *fleet) selfID() roster.ID { return roster.ID(f.certs.node.ID()) }
 
 // encodeOffer is cluster.Config.Offer.
 func (f *fleet) encodeOffer() []byte {

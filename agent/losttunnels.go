@@ -11,7 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// newLostTunnels may be called before the terminator and the cluster are made.
+// newLostTunnels makes the part that ends the connections which clients have lost.
 func (p *proxyProcess) newLostTunnels() *losttunnels.Cutter {
 	return losttunnels.New(losttunnels.Config{
 		Connections: func(id session.ID) []*session.Connection {
@@ -22,9 +22,6 @@ func (p *proxyProcess) newLostTunnels() *losttunnels.Cutter {
 		Cut: func(ctx context.Context, c *session.Connection, why error) {
 			_, _ = p.terminator.CutAndProve(ctx, c, why) // it logs a connection that has not ended
 		},
-		AskOthers: func(ctx context.Context, question []byte) {
-			all := func(string) bool { return true }
-			p.cluster.AskTopic(ctx, losttunnels.Topic, question, all, func(string, []byte) error { return nil })
-		},
+		Fanout: p.fanout,
 	})
 }

@@ -20,19 +20,17 @@ import (
 // setUpOrders makes the part that carries out kills and all other orders.
 func (p *proxyProcess) setUpOrders() {
 	view := &control.TableView{Table: p.table, Clock: p.clock}
-	members := p.cluster.ByID()
 	c := order.Config{
 		Table: p.table, Clock: p.clock, Terminator: p.terminator, Describe: view.Connection,
 		Recorder: p.audit, RecordRemoval: p.audit.Removed, Count: p.metrics.Order,
 
-		Node: p.initial.Name, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
-		ID: p.fleet.selfID, Ask: members.AskAboutOrder, OfStopped: members.Leftovers,
-		AskToClear: members.AskTopic(order.ClearTopic), RemovedMayServe: p.cluster.RemovedMayServe,
-		OfRemoved:    func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
-		ServedBy:     func(node string) []string { return p.fleet.Get().ServedBy(node) },
-		HasDatabases: func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
-		Logins:       p.logins,
-		Tracking:     func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
+		Fanout: p.fanout, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
+		RemovedMayServe: p.cluster.RemovedMayServe,
+		OfRemoved:       func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
+		ServedBy:        func(node string) []string { return p.fleet.Get().ServedBy(node) },
+		HasDatabases:    func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
+		Logins:          p.logins,
+		Tracking:        func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
 		UntrackedFor: func(users []session.Identity, used map[roster.ID][]string) []string {
 			return p.fleet.Get().UntrackedFor(users, used)
 		},
@@ -48,6 +46,7 @@ func (p *proxyProcess) setUpOrders() {
 	}
 	if p.cluster != nil {
 		c.Raise = p.cluster.Raise
+		c.OfStopped = p.cluster.ByID().Leftovers
 	}
 	p.orders = order.New(c)
 }

@@ -19,12 +19,12 @@ import (
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/drill"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
 	"github.com/curfew-proxy/curfew/agent/internal/hub"
-	"github.com/curfew-proxy/curfew/agent/internal/losttunnels"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/internal/pauses"
-	"github.com/curfew-proxy/curfew/agent/internal/tunnelends"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/replication"
@@ -54,7 +54,8 @@ type sessionParts struct {
 	alarm      *hostclock.Alarm
 	table      *session.Table
 	pauses     *pauses.Watcher
-	cluster    *cluster.Node // nil: this node is in no cluster
+	cluster    *cluster.Node  // nil: this node is in no cluster
+	fanout     *fanout.Fanout // without a cluster, its roster has only this node
 	fleet      *fleet
 	hub        *hub.Hub
 	terminator *terminator.Terminator
@@ -113,26 +114,17 @@ func (p *proxyProcess) openSessions() error {
 	if timebase != nil {
 		cc := p.clusterConfig(timebase)
 		cc.Offer, cc.OffersChanged = p.fleet.encodeOffer, p.fleet.changed
-		cc.SCIM = func(request []byte) ([]byte, error) { return p.scim.Answer(request) }
-		cc.Connections = func(query []byte) ([]byte, error) {
-			view := &control.TableView{Table: p.table, Clock: p.clock} // p.view is made after the node has joined
-			return control.AnswerConnections(view, query, replication.MaxAnswer)
-		}
 		cc.SignConnector = func(request []byte) ([]byte, error) { return p.hub.Sign(request) }
 		cc.IsConnector = p.isConnector
 		cc.TakesConnectors = func() bool { return len(p.fleet.Get().Hubs()) > 0 }
 		cc.Revoked = func() { p.hub.ApplyRemovals() }
-		cc.Topics = map[cluster.Topic]cluster.Answerer{topicDrill: p.participant.Answer}
-		cc.Topics[losttunnels.Topic] = p.newLostTunnels().Answer
-		cc.Topics[order.ClearTopic] = func(ctx context.Context, request []byte) ([]byte, error) {
-			return p.orders.AnswerClear(ctx, request)
-		}
-		cc.Topics[tunnelends.Topic] = p.tunnelEnds.Answer
-		p.answerSearches(&cc)
-		p.answerExplanations(&cc)
 		p.cluster = cluster.New(cc)
 		p.fleet.node = p.cluster
+		p.fanout = p.cluster.ByID().Fanout
+	} else {
+		p.fanout = fanout.Alone(roster.ID(p.certs.node.ID()), p.initial.Name)
 	}
+	p.tunnelEnds.AnswerMembers(p.fanout)
 	p.hub = p.newHub()
 	p.setUpSearch()
 	p.logins = p.newLoginTracker()
@@ -361,13 +353,14 @@ func (p *proxyProcess) setUpControl() error {
 		Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
 		Trials: p.newTrials(), KeepAlive: p.keepAlive,
 		Locks: p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
-		AskConnections: p.cluster.AskConnections, Drain: p.orderDrain, Checks: p.newDoctor().Checks,
+		Drain: p.orderDrain, Checks: p.newDoctor().Checks,
 		Connectors: p.connectors(),
 		Processes:  p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill, ClearStatements: p.orders.Clear,
 		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
 		SharesName:    func(node, service string) bool { return p.fleet.Get().SharesName(node, service) },
 		FindNode:      func(name string) (_, _ bool) { return p.fleet.Get().Find(name) },
 		Around:        func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }}
+	p.offerConnections(&c)
 	p.offerSearch(&c)
 	p.offerExplanations(&c)
 

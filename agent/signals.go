@@ -44,7 +44,8 @@ func (r *runtimeConfig) transmitter(s config.Signal) signals.Transmitter {
 // setUpSCIM makes the part that has the provisioned users and groups.
 func (p *proxyProcess) setUpSCIM() {
 	p.scim = scim.New(scim.Config{
-		Directory: directory.Config{Disk: p.store, Peers: p.cluster, Now: p.clock.Wall, Log: p.log,
+		Directory: directory.Config{Disk: p.store, Fanout: p.fanout, Ready: p.cluster.Ready,
+			Now: p.clock.Wall, Log: p.log,
 			Clients: func() (names []string) {
 				for _, s := range p.config.Load().SCIM {
 					names = append(names, s.Name)

@@ -12,11 +12,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
-	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/internal/search"
-	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -62,21 +60,9 @@ func (p *sessionParts) userNamed(name string) (user session.Identity) {
 }
 
 func (p *proxyProcess) setUpSearch() {
-	ask := func(ctx context.Context, question []byte, which func(string) bool,
-		use func(string, []byte) error) (silent, outdated []string) {
-		return p.cluster.AskTopic(ctx, search.Topic, question, which, use)
-	}
-
 	view := &control.TableView{Table: p.table, Clock: p.clock}
-	p.auditSearch = search.New(search.Config{Node: p.initial.Name, Dir: p.initial.Audit.Dir, Pending: p.audit.Pending,
-		Connections: view.Connections, Services: func() []api.ServiceInfo { return p.fleet.Get().Services() },
-		Roster: p.cluster.Roster, Ask: ask, AskNewest: p.cluster.AskAudit, MaxAnswer: replication.MaxAnswer})
-}
-
-// answerSearches lets other nodes search the trail of this one. It runs before setUpSearch.
-func (p *proxyProcess) answerSearches(c *cluster.Config) {
-	c.Audit = func(ctx context.Context, q []byte) ([]byte, error) { return p.auditSearch.AnswerNewest(ctx, q) }
-	c.Topics[search.Topic] = func(ctx context.Context, q []byte) ([]byte, error) { return p.auditSearch.Answer(ctx, q) }
+	p.auditSearch = search.New(search.Config{Fanout: p.fanout, Dir: p.initial.Audit.Dir, Pending: p.audit.Pending,
+		Connections: view.Connections, Services: func() []api.ServiceInfo { return p.fleet.Get().Services() }})
 }
 
 // offerSearch lets operators search the trails.

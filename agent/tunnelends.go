@@ -36,11 +36,5 @@ func (p *proxyProcess) noteCut(c *session.Connection, why error) {
 
 // explainTunnelEnd is identity.Config.TunnelEnd.
 func (p *proxyProcess) explainTunnelEnd(ctx context.Context, user session.Identity, r api.TunnelEndRequest) *api.Error {
-	return p.tunnelEnds.Explain(ctx, user, r, func(ctx context.Context, question []byte, use func([]byte)) {
-		all := func(string) bool { return true }
-		p.cluster.AskTopic(ctx, tunnelends.Topic, question, all, func(_ string, answer []byte) error {
-			use(answer)
-			return nil
-		})
-	})
+	return p.tunnelEnds.Explain(ctx, p.fanout, user, r)
 }

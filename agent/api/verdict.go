@@ -100,7 +100,11 @@ func judgeLeftovers(node KilledNode) (problems []OrderProblem) {
 		problems = append(problems, ProblemStatementMayRun.about(node.Name, text))
 	}
 	if node.StatementsUnseen {
-		problems = append(problems, ProblemStatementsUnseen.at(node.Name))
+		p := ProblemStatementsUnseen.at(node.Name)
+		if node.State == KillAcknowledged {
+			p.Text = node.Name + " is too old to list database statements"
+		}
+		problems = append(problems, p)
 	}
 	return problems
 }

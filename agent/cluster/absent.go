@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
@@ -23,26 +24,26 @@ func (n *Node) CatchingUp() *api.Problem {
 		return nil
 	}
 
-	unmet, needed := n.progress().Missing()
+	unmet, needed := n.standing.Progress().Missing()
 	needed = max(needed, n.engine.MissingComparisons())
-	if n.catchUp.done.Load() || len(unmet) == 0 || needed == 0 {
+	if n.standing.IsCaughtUp() || len(unmet) == 0 || needed == 0 {
 		return &api.Problem{About: "cluster", Text: errNotReady.Error(), Hint: "wait a few seconds"}
 	}
 
 	var names []string
-	for _, m := range n.members.Members() {
+	for _, m := range n.members.All() {
 		switch {
-		case !slices.Contains(unmet, m.Name):
+		case !slices.Contains(unmet, string(m.ID)):
 		case n.lastRole(m) == api.RoleAuthority:
-			names = append(names, n.nameOf(m.Name)+" (authority)")
+			names = append(names, m.Name+" (authority)")
 		default:
-			names = append(names, n.nameOf(m.Name))
+			names = append(names, m.Name)
 		}
 	}
 	slices.Sort(names)
 
 	hint := "start them, and check that UDP passes between the nodes; "
-	if !n.isBehind() {
+	if !n.standing.IsBehind() {
 		hint += "to serve meanwhile, at the risk of missing kills and locks, " +
 			"set cluster: {start_alone: true} and restart the agent; "
 	}
@@ -53,15 +54,14 @@ func (n *Node) CatchingUp() *api.Problem {
 
 // LostHint says what to do if the members that do not answer are lost for good.
 func (n *Node) LostHint() string {
-	running := n.view().Running
-	absent := slices.DeleteFunc(n.memberIDs(), func(id string) bool { return slices.Contains(running, id) })
+	absent := slices.DeleteFunc(n.members.Others(), roster.Member.MayAnswer)
 	if len(absent) != 1 {
 		return n.removalHint("NODE")
 	}
 
-	name := n.nameOf(absent[0])
-	if id, err := n.find(name); err != nil || id != absent[0] { // another member has that name, too
-		name = shorten(absent[0])
+	name := absent[0].Name
+	if id, err := n.find(name); err != nil || id != absent[0].ID { // another member has that name, too
+		name = absent[0].ID.Short()
 	}
 	return n.removalHint(name)
 }
@@ -72,7 +72,7 @@ func (n *Node) removalHint(node string) string {
 	case n.cfg.Identity.Status().Authority:
 		return "to remove a node that is lost for good: curfew cluster remove " + shell.Args(node)
 	case len(others) > 0:
-		return "to remove a node that is lost for good, go to the authority " + n.nameOf(others[0].Name) +
+		return "to remove a node that is lost for good, go to the authority " + others[0].Name +
 			", and run on that node: curfew cluster remove " + shell.Args(node)
 	}
 	return "only an authority can remove a lost node, and none answers: " + noAuthorityHint

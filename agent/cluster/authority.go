@@ -12,14 +12,13 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
@@ -61,15 +60,10 @@ func join(ctx context.Context, with joinFunc, token pki.Token, dir string) error
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	err := with(ctx, token, dialJoin, func(authority, addr string) error {
-		if err := NoteBehind(dir); err != nil {
+		if err := standing.StartAfresh(dir); err != nil {
 			return err
 		}
-		for _, file := range []string{recordsFile, leaseFile} {
-			if err := os.RemoveAll(filepath.Join(dir, file)); err != nil {
-				return err
-			}
-		}
-		return writePeers(dir, []peer{{ID: authority, Addr: addr}}) // through it the node finds the others
+		return writePeers(dir, []roster.Entry{{ID: roster.ID(authority), Addr: addr}}) // it leads to the others
 	})
 	if err == nil {
 		return nil
@@ -106,7 +100,7 @@ func (n *Node) admit(ctx context.Context, conn *mesh.JoinConn) {
 		n.cfg.Event(api.Event{Type: api.EventCluster, Detail: fmt.Sprintf("a node at %v could not join: %v", conn.RemoteAddr(), err)})
 		return
 	}
-	n.setName(id, name)
+	n.members.SetName(roster.ID(id), name)
 	n.cfg.Log.Info("a node has joined", "name", name, "id", id, "from", conn.RemoteAddr())
 	n.cfg.Count("pki", "joined", 1)
 	n.cfg.Changed(api.Caller{}, fmt.Sprintf("node %s has joined from %v", name, conn.RemoteAddr()))
@@ -121,13 +115,10 @@ func (n *Node) checkName(ctx context.Context, name string) error {
 	if n.cfg.IsConnector != nil && n.cfg.IsConnector(strings.ToLower(name)) {
 		return errors.New("a connector has this node's name: remove that, or set another name")
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	for _, id := range n.Reachable() {
-		if !strings.EqualFold(name, n.nameOf(id)) {
-			continue
-		}
-		if _, err := n.ask(ctx, id, askStatus, nil); err == nil {
+
+	namesakes := n.members.Select(func(m roster.Member) bool { return strings.EqualFold(m.Name, name) })
+	for r := range askStatus.Ask(ctx, n.fanout, namesakes, fanout.Nothing{}) {
+		if r.Err == nil {
 			return pki.ErrNameTaken
 		}
 	}
@@ -159,7 +150,7 @@ func (n *Node) explain(err error) error {
 	}
 	var names []string
 	for _, m := range n.authorities() {
-		names = append(names, n.nameOf(m.Name))
+		names = append(names, m.Name)
 	}
 	advice := "no authority answers: " + noAuthorityHint
 	if len(names) > 0 {
@@ -169,9 +160,9 @@ func (n *Node) explain(err error) error {
 }
 
 // authorities returns the other live members that are authorities, according to their metadata.
-func (n *Node) authorities() []gossip.Member {
-	return slices.DeleteFunc(n.members.Members(), func(m gossip.Member) bool {
-		return m.Name == n.self() || m.State != gossip.Alive || !metaOf(m).Authority
+func (n *Node) authorities() []roster.Member {
+	return n.members.Select(func(m roster.Member) bool {
+		return m.ID != n.self() && m.State == roster.Alive && m.Meta().Authority
 	})
 }
 
@@ -204,11 +195,11 @@ func (n *Node) Change(ctx context.Context, req api.ClusterChange, by api.Caller)
 }
 
 // find returns the ID of another node. Text is its name, its ID, or the beginning of its ID.
-func (n *Node) find(text string) (string, error) {
-	var ids []string
-	for _, m := range n.members.Members() {
-		if isCalled(m.Name, n.nameOf(m.Name), text) {
-			ids = append(ids, m.Name)
+func (n *Node) find(text string) (roster.ID, error) {
+	var ids []roster.ID
+	for _, m := range n.members.All() {
+		if isCalled(string(m.ID), m.Name, text) {
+			ids = append(ids, m.ID)
 		}
 	}
 	if len(ids) == 0 && !pki.IsID(text) {
@@ -216,7 +207,7 @@ func (n *Node) find(text string) (string, error) {
 	}
 	switch {
 	case len(ids) == 0 && pki.IsID(text):
-		return text, nil // a node that is forgotten here
+		return roster.ID(text), nil // a node that is forgotten here
 	case len(ids) == 0:
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %s", text), Hint: "list them with: curfew nodes"}
 	case len(ids) > 1:
@@ -229,7 +220,7 @@ func (n *Node) find(text string) (string, error) {
 }
 
 // describeIDs tells namesakes apart. A host that was set up again has the same address as before.
-func (n *Node) describeIDs(ids []string) string {
+func (n *Node) describeIDs(ids []roster.ID) string {
 	answered := n.statuses()
 	list := make([]string, len(ids))
 	for i, id := range ids {
@@ -237,22 +228,19 @@ func (n *Node) describeIDs(ids []string) string {
 		if _, ok := answered[id]; ok {
 			state = "runs"
 		}
-		list[i] = id + " (" + state + ")"
+		list[i] = string(id) + " (" + state + ")"
 	}
 	return strings.Join(list, " or ")
 }
 
 func isCalled(id, name, text string) bool {
-	return strings.EqualFold(name, text) || len(text) >= shortID && strings.HasPrefix(id, text)
+	return strings.EqualFold(name, text) || len(text) >= roster.ShortID && strings.HasPrefix(id, text)
 }
 
 // findElsewhere is find for members that only other nodes know. A kill names those, too.
-func (n *Node) findElsewhere(text string) (ids []string) {
-	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
-	defer cancel()
-	unknown, _ := n.unknownMembers(ctx, n.engine.Nodes())
-	for _, p := range unknown {
-		if isCalled(p.ID, p.Name, text) {
+func (n *Node) findElsewhere(text string) (ids []roster.ID) {
+	for _, p := range n.confirm.UnknownMembers(context.Background()) {
+		if isCalled(string(p.ID), p.Name, text) {
 			ids = append(ids, p.ID)
 		}
 	}
@@ -269,25 +257,19 @@ func (n *Node) promote(ctx context.Context, text string) error {
 	if err != nil {
 		return err
 	}
-	_, err = n.ask(ctx, id, askPromote, key)
+	_, err = askPromote.AskOne(ctx, n.fanout, id, key)
 	return err
 }
 
-func (n *Node) replaceRoot(members []peer) error {
-	n.resetting.Lock()
-	defer n.resetting.Unlock()
-	if err := n.cfg.Identity.NewRootWithout(leftBehind(members)); err != nil {
-		return err
+// answerPromote takes the root key from an authority.
+func (n *Node) answerPromote(_ context.Context, from roster.ID, key []byte) ([]byte, error) {
+	if err := n.cfg.Identity.TakeRootKey(key); err != nil {
+		return nil, err
 	}
-	for _, m := range n.members.Members() {
-		if m.Name != n.self() {
-			n.forget(m.Name)
-		}
-	}
-	n.signing.Lock()
-	defer n.signing.Unlock()
-	n.records.drop(n.self()) // it has a certificate of the old root
-	return nil
+
+	n.cfg.Log.Warn("this node is an authority now", "by", n.members.NameOf(from))
+	n.Publish()
+	return nil, n.gossip.Update()
 }
 
 // AskAuthority sends a request of pki.Identity.Renew to an authority. It tries the authorities in random order, because a compromised
@@ -296,7 +278,7 @@ func (n *Node) AskAuthority(ctx context.Context, request []byte) ([]byte, error)
 	return n.askAuthority(ctx, askSign, request)
 }
 
-func (n *Node) askAuthority(ctx context.Context, what byte, request []byte) ([]byte, error) {
+func (n *Node) askAuthority(ctx context.Context, question fanout.Raw, request []byte) ([]byte, error) {
 	err := errors.New("no authority of the cluster answers")
 	if n == nil {
 		return nil, err
@@ -304,13 +286,11 @@ func (n *Node) askAuthority(ctx context.Context, what byte, request []byte) ([]b
 	list := n.authorities()
 	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	for _, m := range list {
-		attempt, cancel := context.WithTimeout(ctx, askTimeout)
-		reply, askErr := n.ask(attempt, m.Name, what, request)
-		cancel()
+		reply, askErr := question.AskOne(ctx, n.fanout, m.ID, request)
 		if askErr == nil {
 			return reply, nil
 		}
-		err = fmt.Errorf("%s: %w", n.nameOf(m.Name), askErr)
+		err = fmt.Errorf("%s: %w", m.Name, askErr)
 	}
 	return nil, err
 }

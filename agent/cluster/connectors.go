@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
@@ -20,14 +22,14 @@ const maxRevocations = 18_000
 // SignConnector calls Config.SignConnector at an authority, which can be this node.
 func (n *Node) SignConnector(ctx context.Context, request []byte) ([]byte, error) {
 	if n.cfg.Identity.Status().Authority {
-		return n.signConnector(request)
+		return n.signConnector(ctx, n.self(), request)
 	}
 	return n.askAuthority(ctx, askConnector, request)
 }
 
-func (n *Node) signConnector(request []byte) ([]byte, error) {
+func (n *Node) signConnector(_ context.Context, _ roster.ID, request []byte) ([]byte, error) {
 	if n.cfg.SignConnector == nil {
-		return nil, errUnknownRequest
+		return nil, fanout.ErrUnknown
 	}
 	if err := n.CheckAuthority(); err != nil {
 		return nil, err
@@ -59,7 +61,7 @@ func (n *Node) RemoveConnector(ctx context.Context, id, name string) (res api.Ki
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = time.Until(deadline)
 	}
-	return n.expel(context.WithoutCancel(ctx), wait, id)
+	return n.expel(context.WithoutCancel(ctx), wait, roster.ID(id))
 }
 
 // revoke signs the removal of a connector or a token. Call expel after it, which also reports a failed disk.

@@ -6,14 +6,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/keyhome"
 )
@@ -22,11 +23,8 @@ import (
 // two defences. A node notes where its key is, and does not start with a copy. And if two processes with one key do run,
 // the other nodes refuse the one that they met later: see mesh.Config.Duplicate.
 
-// Files in Config.Dir.
-const (
-	homeFile   = keyhome.File // where the key belongs
-	behindFile = "behind"     // see NoteBehind
-)
+// homeFile, in Config.Dir, says where the key belongs.
+const homeFile = keyhome.File
 
 // Host identifies a computer. A field is empty if it is unknown.
 type Host struct {
@@ -82,7 +80,7 @@ func Enrol(ctx context.Context, e Enrolment) error {
 func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) error {
 	refusal := &api.Error{Code: api.CodeForbidden,
 		Message: fmt.Sprintf("the key of node %s was copied %s, and two nodes must not share a key",
-			shorten(e.Identity.ID()), why),
+			roster.ID(e.Identity.ID()).Short(), why),
 		Hint: "to add this host as a node of its own, run `curfew cluster token` on an authority and start this agent with " +
 			"--join TOKEN; if the node has moved here, and will never run at its old place again: rm " + homePath}
 	if e.Token == "" {
@@ -105,39 +103,14 @@ func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) e
 
 // NoteBehind notes in Config.Dir that this node may lack ends and locks whose commands have exited with 0, because it joins
 // or was restored from a backup. It then serves nobody before it has compared its sessions, also with start_alone.
-func NoteBehind(dir string) error { return atomicfile.Write(filepath.Join(dir, behindFile), nil) }
-
-// isBehind reports whether there was no comparison since NoteBehind.
-func (n *Node) isBehind() bool {
-	_, err := os.Stat(filepath.Join(n.cfg.Dir, behindFile))
-	return !errors.Is(err, fs.ErrNotExist)
-}
-
-// startsAlone reports whether this node serves without a comparison. Running is the number of other members that were
-// not stopped when it last ran.
-func (n *Node) startsAlone(running int) bool {
-	if len(n.members.Members()) == 1 && n.forming() == nil {
-		n.caughtUp() // there is nobody to ask
-		n.catchUp.done.Store(true)
-	} else if n.hasPromised() && !n.cfg.StartAlone {
-		return false
-	}
-	return (n.cfg.StartAlone || running == 0) && !n.isBehind()
-}
+func NoteBehind(dir string) error { return standing.NoteBehind(dir) }
 
 // becameReady is replication.Config.OnReady.
 func (n *Node) becameReady() {
 	n.cfg.Log.Info("sessions compared with another node: serving")
 	n.startStrictTimer(0)
-	n.caughtUp()
+	n.standing.ClearBehind()
 	n.noteServing(true)
-}
-
-// caughtUp undoes NoteBehind.
-func (n *Node) caughtUp() {
-	if err := os.Remove(filepath.Join(n.cfg.Dir, behindFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		n.cfg.Log.Error("start_alone will have no effect at the next start", "error", err)
-	}
 }
 
 // noteDuplicate is mesh.Config.Duplicate.
@@ -147,22 +120,20 @@ func (n *Node) noteDuplicate(by string) {
 	}
 	n.duplicateBy.Store(&by)
 	n.noteServing(false)
-	n.cfg.Log.Error("another node has the key of this one, so this one serves nobody", "by", n.nameOf(by), "hint",
+	n.cfg.Log.Error("another node has the key of this one, so this one serves nobody", "by", n.members.NameOf(roster.ID(by)), "hint",
 		n.duplicateHint())
-	select {
-	case n.refusing <- struct{}{}:
-	default:
-	}
+	wait.Wake(n.refusing)
 }
 
 // duplicate returns an error if a member has refused this node because another one has the same key. That lasts until a
 // restart, or until the member is removed: a stolen node could lie.
 func (n *Node) duplicate() error {
 	by := n.duplicateBy.Load()
-	if by == nil || n.IsRemoved(*by) {
+	if by == nil || n.members.IsRemoved(roster.ID(*by)) {
 		return nil
 	}
-	return fmt.Errorf("%s knows another running node with the key of this one: one is a copy of the other", n.nameOf(*by))
+	return fmt.Errorf("%s knows another running node with the key of this one: one is a copy of the other",
+		n.members.NameOf(roster.ID(*by)))
 }
 
 func (n *Node) duplicateHint() string {

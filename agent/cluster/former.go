@@ -12,11 +12,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
@@ -45,7 +47,7 @@ func (n *Node) RemovedMayServe() (names []string) {
 		return nil
 	}
 	for _, r := range n.cfg.Identity.MayServe() {
-		if r.Node != n.self() {
+		if roster.ID(r.Node) != n.self() {
 			names = append(names, r.Name)
 		}
 	}
@@ -59,9 +61,9 @@ func (n *Node) mayServe(text string) []pki.Removal {
 }
 
 // warningAbout is mayServe for exactly one ID. A name can look like an ID.
-func (n *Node) warningAbout(id string) (_ pki.Removal, warns bool) {
+func (n *Node) warningAbout(id roster.ID) (_ pki.Removal, warns bool) {
 	for _, r := range n.cfg.Identity.MayServe() {
-		if r.Node == id {
+		if roster.ID(r.Node) == id {
 			return r, true
 		}
 	}
@@ -77,29 +79,29 @@ func (n *Node) confirmStopped(ctx context.Context, text string) error {
 	}
 
 	for _, r := range list {
-		if err := n.noteStopped(ctx, r.Node, r.Name); err != nil {
+		if err := n.noteStopped(ctx, r); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (n *Node) noteStopped(ctx context.Context, id, name string) error {
-	note, err := n.cfg.Identity.AddNote(pki.NoteStopped, id, name)
-	if note != nil {
-		n.sendRemoval(ctx, 0, id) // a member that misses it warns until the next comparison
+func (n *Node) noteStopped(ctx context.Context, r pki.Removal) error {
+	note, err := n.cfg.Identity.AddNote(pki.NoteStopped, r.Node, r.Name)
+	if note != nil { // a member that misses it warns until the next comparison
+		n.confirm.Send(ctx, 0, n.removalsOf(roster.ID(r.Node)))
 	}
 	return err
 }
 
 // awaitStopReport gives a node that was just removed a moment to report, here or at another authority.
-func (n *Node) awaitStopReport(ctx context.Context, id string) {
+func (n *Node) awaitStopReport(ctx context.Context, id roster.ID) {
 	ctx, cancel := context.WithTimeout(ctx, stopReportWait)
 	defer cancel()
 
-	for ; ctx.Err() == nil; pause(ctx, firstReportPause/5) {
+	for ; ctx.Err() == nil; wait.For(ctx, firstReportPause/5) {
 		_, warns := n.warningAbout(id)
-		if !warns || len(n.lastWords.get(id).leftovers) > 0 {
+		if !warns || len(n.standing.LastWordOf(id).Leftovers) > 0 {
 			return
 		}
 	}
@@ -107,32 +109,23 @@ func (n *Node) awaitStopReport(ctx context.Context, id string) {
 
 // notePassed ends the warning about a removed node that cannot keep its promise to catch up. Call it when all members
 // have confirmed the removal. The node may have returned before that, unseen by this one, so the witnesses decide.
-func (n *Node) notePassed(ctx context.Context, id string) {
+func (n *Node) notePassed(ctx context.Context, id roster.ID) {
 	r, warns := n.warningAbout(id)
-	word := n.lastWords.get(id)
-	if !warns || !word.facts.Passable || !word.stopsIfRemoved || len(word.leftovers) > 0 {
+	word := n.standing.LastWordOf(id)
+	if !warns || !word.Facts.Passable || !word.StopsIfRemoved || len(word.Leftovers) > 0 {
 		return
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
 	defer cancel()
-	nodes := n.engine.Nodes()
-	missing := []peer{{ID: id}}
-	for _, x := range nodes {
-		if !mayAnswer(x.State) {
-			missing = append(missing, peer{ID: x.Name})
-		}
-	}
-
-	n.hearWitnesses(ctx, nodes, missing)
-	if missing[0].passed {
-		_ = n.noteStopped(ctx, id, r.Name) // at worst the warning stays
+	if n.confirm.PassesOver(ctx, id) {
+		_ = n.noteStopped(ctx, r) // at worst the warning stays
 	}
 }
 
 // reportStops tells an authority when this node, or an earlier ID of it, serves nobody. It runs until ctx is done.
 func (n *Node) reportStops(ctx context.Context) error {
-	wait := firstReportPause
+	pause := firstReportPause
 	for {
 		changed := n.cfg.Identity.Changed()
 		var reported bool
@@ -144,15 +137,15 @@ func (n *Node) reportStops(ctx context.Context) error {
 
 		var again <-chan time.Time
 		if !reported {
-			again = time.After(wait)
-			wait = min(2*wait, lastReportPause)
+			again = time.After(pause)
+			pause = min(2*pause, lastReportPause)
 		}
 
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			wait = firstReportPause
+			pause = firstReportPause
 		case <-again:
 		}
 	}
@@ -168,7 +161,7 @@ func (n *Node) reportEarlierIDs(ctx context.Context) bool {
 
 		var err error
 		if n.cfg.Identity.Status().Authority {
-			err = n.answerStopped(ctx, n.self(), proof)
+			_, err = n.answerStopped(ctx, n.self(), proof)
 		} else {
 			_, err = n.askAuthority(ctx, askStopped, proof)
 		}
@@ -180,25 +173,25 @@ func (n *Node) reportEarlierIDs(ctx context.Context) bool {
 }
 
 // answerStopped answers askStopped. The word of a member is not enough, because it may be stolen.
-func (n *Node) answerStopped(ctx context.Context, from string, proof []byte) error {
+func (n *Node) answerStopped(ctx context.Context, from roster.ID, proof []byte) ([]byte, error) {
 	id, err := pki.RetiredID(proof)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return n.believeStopped(ctx, from, id)
+	return nil, n.believeStopped(ctx, from, roster.ID(id))
 }
 
 // believeStopped ends the warning about a former member that has signed that it serves nobody.
-func (n *Node) believeStopped(ctx context.Context, from, id string) error {
+func (n *Node) believeStopped(ctx context.Context, from, id roster.ID) error {
 	r, warns := n.warningAbout(id)
 	if !warns {
 		return nil
 	}
 
-	if err := n.noteStopped(ctx, r.Node, r.Name); err != nil {
+	if err := n.noteStopped(ctx, r); err != nil {
 		return err
 	}
-	n.cfg.Changed(api.Caller{}, fmt.Sprintf("the removed node %s serves nobody, says %s", r.Name, n.nameOf(from)))
+	n.cfg.Changed(api.Caller{}, fmt.Sprintf("the removed node %s serves nobody, says %s", r.Name, n.members.NameOf(from)))
 	return nil
 }
 
@@ -210,23 +203,25 @@ func (n *Node) sendStopReport(ctx context.Context) bool {
 	if _, err := n.cfg.Identity.AcceptRemovals([]byte("[]")); err != nil {
 		return false // the removal is not on the disk, so this node could serve after a restart
 	}
-	signed, err := n.cfg.Identity.SignStatement(append([]byte(stopReport), n.ownLeftovers()...))
+	signed, err := n.cfg.Identity.SignStatement(append([]byte(stopReport), n.cfg.Leftovers()...))
 	if err != nil {
 		return false
 	}
 	body, _ := json.Marshal(signed) // bytes: never fails
 	report := append([]byte(stopReport), body...)
 
-	var taken atomic.Bool
-	var sending sync.WaitGroup
-	for _, m := range n.members.Members() {
-		mayBeAuthority := len(m.Meta) == 0 || metaOf(m).Authority
-		if m.Name != n.self() && mayBeAuthority {
-			sending.Go(func() { taken.CompareAndSwap(false, deliverStopReport(ctx, m.Addr, report) == nil) })
-		}
+	authorities := n.members.Select(func(m roster.Member) bool {
+		return m.ID != n.self() && (!m.HasMeta() || m.Meta().Authority)
+	})
+	deliver := func(ctx context.Context, m roster.Member) (fanout.Nothing, error) {
+		return fanout.Nothing{}, deliverStopReport(ctx, m.Addr, report)
 	}
-	sending.Wait()
-	return taken.Load()
+
+	taken := false
+	for r := range fanout.Each(ctx, authorities, deliver) {
+		taken = taken || r.Err == nil
+	}
+	return taken
 }
 
 func deliverStopReport(ctx context.Context, addr string, report []byte) error {
@@ -270,17 +265,37 @@ func (n *Node) takeStopReport(ctx context.Context, conn peekedConn) {
 	if json.NewDecoder(io.LimitReader(conn, maxStopReport)).Decode(&signed) != nil {
 		return
 	}
-	id, err := n.cfg.Identity.Author(signed)
+	author, err := n.cfg.Identity.Author(signed)
+	id := roster.ID(author)
 	leftovers, isReport := bytes.CutPrefix(signed.Data, []byte(stopReport))
-	if err != nil || !isReport || !n.IsRemoved(id) || !n.cfg.Identity.Status().Authority {
+	if err != nil || !isReport || !n.members.IsRemoved(id) || !n.cfg.Identity.Status().Authority {
 		return
 	}
 
 	if _, warns := n.warningAbout(id); warns && len(leftovers) > 0 {
-		n.lastWords.keepReport(id, leftovers)
+		n.standing.NoteLastWord(id, leftovers)
 		return // the node reports again
 	}
 	if n.believeStopped(ctx, id, id) == nil {
 		_, _ = io.WriteString(conn, stopReport) // or the node reports again
 	}
+}
+
+// LeftoversOfRemoved is like Leftovers for the former members with a name or an ID. An empty text stands for all of
+// them. A nil Node has none.
+func (n *Node) LeftoversOfRemoved(text string) map[string][]byte {
+	if n == nil {
+		return nil
+	}
+
+	all := map[string][]byte{}
+	for _, r := range n.cfg.Identity.MayServe() {
+		isMeant := text == "" || isCalled(r.Node, r.Name, text)
+		isRecent := n.cfg.Clock.Wall().Sub(time.Unix(r.At, 0)) < standing.KeepLastWord
+		leftovers := n.standing.LastWordOf(roster.ID(r.Node)).Leftovers
+		if isMeant && isRecent && len(leftovers) > 0 {
+			all[r.Name] = append(all[r.Name], leftovers...)
+		}
+	}
+	return all
 }

@@ -9,6 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/escrow"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
@@ -24,6 +27,14 @@ const (
 	rejoinTimeout = time.Second
 	handoverPoll  = 2 * time.Millisecond
 )
+
+// Deposit is a secret that this node holds for a member that has stopped. It must never reach a disk.
+type Deposit struct {
+	Owner  string        `json:"owner"` // the member's ID
+	Ticket string        `json:"ticket"`
+	Secret [32]byte      `json:"secret"`
+	Left   time.Duration `json:"left"` // until it is forgotten
+}
 
 // Standing is what the process after an upgrade cannot learn from the disk.
 type Standing struct {
@@ -53,10 +64,13 @@ func (n *Node) Withdraw() (s Standing) {
 		}
 	}
 	n.withdrawn.Store(true)
-	s.Ready, s.Grants = n.engine.Ready(), n.lease.times()
-	s.Deposits = n.deposits.list(n.cfg.Clock.Boot())
+	s.Ready = n.engine.Ready()
+	s.Grants = n.standing.Grants()
+	for _, d := range n.escrow.Held() {
+		s.Deposits = append(s.Deposits, Deposit(d))
+	}
 	for _, x := range n.engine.Nodes() {
-		if mayAnswer(x.State) && x.Name != n.self() {
+		if x.State == replication.Alive || x.State == replication.Suspect {
 			s.Reached = append(s.Reached, x.Name)
 		}
 	}
@@ -72,11 +86,11 @@ func (n *Node) Withdraw() (s Standing) {
 // Resume is Join for the process after an upgrade. It looks up no name. Call AwaitMembers beside Run.
 func (n *Node) Resume(advertised netip.AddrPort, s Standing) error {
 	for _, d := range s.Deposits {
-		n.deposits.add(d, n.cfg.Clock.Boot())
+		n.escrow.Hold(escrow.Deposit(d))
 	}
 	clear(s.Deposits) // no copy may outlive their return
 
-	n.advertised, n.standing, n.rejoined = advertised, s, make(chan struct{})
+	n.advertised, n.inherited, n.rejoined = advertised, s, make(chan struct{})
 	if s.DuplicateBy != "" {
 		n.noteDuplicate(s.DuplicateBy)
 	}
@@ -90,7 +104,7 @@ func (n *Node) AwaitMembers(ctx context.Context) {
 		return
 	}
 	defer close(n.rejoined)
-	missing := slices.Clone(n.standing.Reached)
+	missing := slices.Clone(n.inherited.Reached)
 	for until := time.Now().Add(rejoinTimeout); ctx.Err() == nil && time.Now().Before(until); time.Sleep(handoverPoll) {
 		if missing = slices.DeleteFunc(missing, n.engine.Knows); len(missing) == 0 {
 			return
@@ -108,12 +122,13 @@ const (
 )
 
 // patientNetwork repeats the requests that a member has not served because of its upgrade.
-type patientNetwork struct{ *gossip.Cluster }
+type patientNetwork struct {
+	*gossip.Cluster
+	members *roster.Roster
+}
 
 func (n patientNetwork) Request(ctx context.Context, to string, data []byte) ([]byte, error) {
-	alive := func(m gossip.Member) bool {
-		return m.Name == to && (m.State == gossip.Alive || m.State == gossip.Suspect) // its link is down
-	}
+	alive := func() bool { return slices.Contains(roster.IDs(n.members.Reachable()), to) } // also if its link is down
 	until, upgrading := time.Now().Add(upgradePatience), false
 	for ; ; time.Sleep(upgradePause) {
 		reply, err := n.Cluster.Request(ctx, to, data)
@@ -122,7 +137,7 @@ func (n patientNetwork) Request(ctx context.Context, to string, data []byte) ([]
 		} else { // the next attempts can fail in any way
 			upgrading = err != nil && (upgrading || mesh.PeerClosed(err))
 		}
-		if !upgrading || ctx.Err() != nil || time.Now().After(until) || !slices.ContainsFunc(n.Members(), alive) {
+		if !upgrading || ctx.Err() != nil || time.Now().After(until) || !alive() {
 			return reply, err
 		}
 	}

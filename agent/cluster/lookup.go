@@ -17,7 +17,10 @@ func (n *Node) Find(key session.Key) bool {
 	return n != nil && n.engine.Find(key)
 }
 
-var errNotReady = errors.New("this node has not compared its sessions with enough other nodes yet")
+var (
+	errNotReady = errors.New("this node has not compared its sessions with enough other nodes yet")
+	errNoLease  = errors.New("too few nodes of the cluster answer, and kills may have passed this one over")
+)
 
 // admission returns an error while this node may not know of all kills, so that no session must count here. It is the
 // one check for connections, sign-ins and administrators.
@@ -31,13 +34,13 @@ func (n *Node) admission() (reason session.Reason, hint string, err error) {
 	if err := n.refusesAll(); err != nil {
 		return session.ReasonRemoved, "sign in at another node; to let this one join again: " + n.rejoinHint(), err
 	}
-	if n.stopping.Load() {
+	if n.standing.IsStopping() {
 		return session.ReasonNotReady, "sign in at another node", errors.New("this node is stopping")
 	}
 	if !n.engine.Ready() {
 		return session.ReasonNotReady, "sign in at another node, or wait; see: curfew nodes", errNotReady
 	}
-	if n.leaseOver(1) {
+	if n.standing.LeaseOver(1) {
 		return session.ReasonNoMajority, "start the other nodes, or remove all that are lost; see: curfew nodes", errNoLease
 	}
 	return "", "", nil

@@ -1,28 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cluster makes this node a member of a cluster. It wires gossip (membership), gossip/mesh (links), gossip/pki (certificates)
-// and agent/replication (sessions). It imports no other part of the agent: what it needs from them is in Config.
+// Package cluster makes this node a member of a cluster. It wires gossip (membership), gossip/mesh (links), gossip/pki
+// (certificates), agent/replication (sessions) and the parts below. What it needs from the rest of the agent is in Config.
 //
+//	agent/internal/roster  the list of members
+//	agent/internal/fanout  questions from node to node
+//	internal/standing      records, promises, leases and catching up
+//	internal/confirm       which members have stored an order
+//	internal/escrow        how the key of the tokens outlives a reboot
+//	internal/forward       sign-ins that began at another node
+//
+// No part knows the Node. The files of this package have the rest:
+//
+//	config.go     what a Node needs
 //	node.go       Node: its parts, and how it joins, runs and leaves
+//	parts.go      the methods of Node that only call a part; questions.go has those that ask other nodes
 //	authority.go  tokens, and changes of the membership
 //	waiting.go    a new node without a token; secret.go has nodes that need none
 //	removal.go    removals that arrive, also of this node; remove.go makes them
-//	former.go     removed nodes that may still serve; lastword.go has what they have last said
+//	former.go     removed nodes that may still serve
 //	connectors.go certificates and removals of connectors
-//	member.go     names and metadata of members
-//	record.go     what a member says about itself; records.go stores that, publish.go and exchange.go spread it
-//	view.go       the list of nodes for operators
-//	kill.go       kills on all nodes
-//	confirm.go    whether all members have stored an end
-//	promise.go    the promise of a stopped member (package quorum has the rules); catchup.go has its return
-//	lease.go      the lease of a strict member; renewal.go and witness.go have the two sides
-//	unstored.go   members whose disk has failed
+//	member.go     changes of the members; peers.go stores them
+//	view.go       the list of nodes for operators; absent.go has the hints for missing ones
+//	kill.go       the sessions of a kill on other nodes; orders.go has its cutoffs
+//	lookup.go     whether this node may serve
 //	copy.go       nodes that were copied from another one
-//	forward.go    sign-ins that began at another node
 //	strict.go     services that need a majority
 //	handover.go   staying a member in an upgrade; replaced.go does so after a crash of the proxy process
-//	escrow.go     how the key of the tokens outlives a reboot; deposits.go has the side of the other members
-//	ask.go        requests from node to node
 package cluster
 
 import (
@@ -30,8 +34,6 @@ import (
 	"context"
 	"errors"
 	"hash/fnv"
-	"log/slog"
-	"net/http"
 	"net/netip"
 	"slices"
 	"sync"
@@ -40,13 +42,16 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/quorum"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/confirm"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/escrow"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/forward"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
-	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
@@ -55,145 +60,40 @@ const (
 	leaveTimeout = 2 * time.Second
 )
 
-// Config is what a Node needs. All fields are required but Seeds, StartAlone, ServeRemoved, SCIM, Offer,
-// OffersChanged and Carrier. Functions are called from many goroutines, and not before Run.
-type Config struct {
-	Name, Version string
-	Dir           string // for the file with the other members; only this node may use it
-	Listen        netip.AddrPort
-	Advertise     string   // the address of Listen for other nodes, as host:port
-	Seeds         []string // see gossip.Config
-	StartAlone    bool     // after a restart, serve before comparing sessions with another node
-	ServeRemoved  bool     // go on serving after this node was removed from the cluster
-	Replacement   bool     // the agent has run a proxy process before this one, which has crashed or hung
-	Size          int      // the number of nodes with Enrolment.Secret; 0: there is no secret
-
-	Identity *pki.Identity
-	Timebase *replication.Timebase
-	Table    *session.Table
-	Clock    session.Clock
-	Log      *slog.Logger
-	Count    func(part, event string, n int)
-	Event    func(api.Event)
-	// Changed records and publishes a change of the members. By is the operator who made it here, or empty.
-	Changed func(by api.Caller, change string)
-
-	// Match returns the live sessions of this node that a kill matches.
-	Match func(api.KillRequest) ([]session.ID, error)
-	// Reconsider asks providers and policy again about sessions, and returns those that began at this node.
-	Reconsider func(context.Context, session.Match) ([]session.ID, error)
-	// Outcome is replication.Config.Outcome.
-	Outcome func(context.Context, []replication.EndedSession) (replication.Outcome, error)
-	// Cut ends the live connections to services for which match returns true.
-	Cut func(ctx context.Context, match func(service string) bool, reason session.Reason)
-
-	// Audit answers a query of another node for audit records.
-	Audit func(ctx context.Context, query []byte) ([]byte, error)
-	// AppKey returns the public key with which this node signs tokens for web applications.
-	AppKey func() ([]byte, error)
-	// Connections answers AskConnections of another node.
-	Connections func(query []byte) ([]byte, error)
-	// Leftovers returns what orders must still report after this node has stopped or was removed. The results of
-	// several nodes can be concatenated. It may be nil.
-	Leftovers func() []byte
-	// Order answers AskAboutOrder of another node. It may be nil.
-	Order func(ctx context.Context, question []byte) ([]byte, error)
-	// Topics answers AskTopic of another node. It must not change after Join.
-	Topics map[Topic]Answerer
-	// SCIM answers AskSCIM of another node.
-	SCIM func(request []byte) ([]byte, error)
-	// SignConnector answers Node.SignConnector at an authority. Optional.
-	SignConnector func(request []byte) ([]byte, error)
-	// Revoked applies removals and a new root to the connectors, before this node confirms them. Optional.
-	Revoked func()
-	// IsConnector reports whether a connector has a name, so that no member may join under it. Optional.
-	IsConnector func(name string) bool
-	// TakesConnectors reports whether any member has services for connectors. Optional.
-	TakesConnectors func() bool
-
-	// Offer returns what this node publishes to all members: at most MaxOffer bytes. See Node.Publish.
-	Offer func() []byte
-	// OffersChanged is called when the result of Node.Offers may have changed. It must not block.
-	OffersChanged func()
-
-	StrictAfter func() time.Duration
-	// StrictServices returns plain names. Each also covers that service at connectors.
-	StrictServices func() []string
-	// StrictKeys, if set, takes its place. NAME covers only the node's own service there, and NAME.* that of connectors.
-	StrictKeys func() []string
-
-	// OnlyStrict reports whether all services are strict, so that this node can take a lease. Optional.
-	OnlyStrict func() bool
-	// Tokens has the key that other members keep during a reboot. Optional.
-	Tokens TokenKeys
-	// Carrier connects the nodes. Nil: QUIC on Listen.
-	Carrier Carrier
-
-	// NodeTagOf returns the tag of the node where the sign-in of a request began: see Node.NodeTag.
-	NodeTagOf func(*http.Request) string
-	// Unreachable answers a request whose sign-in began at a node that does not answer.
-	Unreachable http.HandlerFunc
-	Deputies    Deputies
-}
-
-// Carrier sends packets and streams between nodes. mesh.Mesh implements it.
-type Carrier interface {
-	gossip.Carrier
-	Run(context.Context) error
-	Close() error
-}
-
 // Node is this node as a member of its cluster. All methods are safe for concurrent use. Some methods also work for a nil Node, which
 // means that this node belongs to no cluster.
 type Node struct {
-	cfg    Config
-	strict *strict
+	cfg Config
+
+	members  *roster.Roster
+	fanout   *fanout.Fanout
+	standing *standing.Keeper
+	escrow   *escrow.Escrow
+	forward  *forward.Forwarder
+	strict   *strict
 
 	duplicateBy atomic.Pointer[string] // the member that has refused this node as a duplicate, or nil
 	refusing    chan struct{}          // has room for one: duplicateBy has changed
 
-	records         *records
-	recordsCompared atomic.Int64  // the session.Instant of the last comparison
-	publishing      chan struct{} // has room for one: the record of this node may have changed
-	signing         sync.Mutex    // held while that record is made
-	leftovers       []byte        // for that record, from the stop on; guarded by signing
-	resetting       sync.RWMutex  // keeps the members of the old cluster out of the new one
-	stopping        atomic.Bool   // Leave was called
+	waiting   atomic.Bool // to join
+	hasServed bool        // before its proxy process was replaced; set by Join
 
-	waiting atomic.Bool // to join
-
-	fetched atomic.Bool // another node has said which record of this one it has
-	catchUp catchUp
-
-	hasServed bool // before its proxy process was replaced; set by Join
-
-	lastWords lastWords
-
-	escrow   escrow
-	deposits deposits
-
-	lease   *lease
-	leasing chan struct{} // has room for one: the members or the configuration have changed
-	witness witness
 	// For upgrades.
-	standing  Standing      // of the old process
+	inherited Standing      // of the old process
 	rejoined  chan struct{} // closed when AwaitMembers has returned; nil without an old process
 	withdrawn atomic.Bool
 	serving   atomic.Int32 // requests of other nodes
 
 	// Set by Join.
 	carrier    Carrier
-	members    *gossip.Cluster
+	gossip     *gossip.Cluster
 	engine     *replication.Engine
+	confirm    *confirm.Confirmer
 	advertised netip.AddrPort
 
 	opened atomic.Bool // the fields above are set
 
-	namesMu sync.Mutex
-	names   map[string]string // of nodes, by ID
-
-	states map[string]gossip.State      // of members; only for membersChanged
-	signIn atomic.Pointer[http.Handler] // serves sign-ins here; nil until Forward is called
+	states map[roster.ID]roster.State // of members; only for membersChanged
 }
 
 // NewTimebase returns the timebase of the node with this ID. bootID names the current boot of the host.
@@ -205,14 +105,24 @@ func NewTimebase(id, bootID string, clock session.Clock) *replication.Timebase {
 
 // New returns a Node. Call Join to use the network.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, names: map[string]string{}, refusing: make(chan struct{}, 1),
-		records: newRecords(cfg.Dir), publishing: make(chan struct{}, 1),
-		catchUp: catchUp{compared: map[string]quorum.Knowledge{}}}
-	n.lastWords.byID = map[string]lastWord{}
-	n.deposits.changed = make(chan struct{}, 1)
-	n.lease = &lease{clock: cfg.Clock, state: quorum.Lease{Self: n.self(), Grants: map[string]quorum.Grant{}}}
-	n.lease.paused = func() time.Duration { return cfg.Timebase.Pauses().Own().Total() }
-	n.leasing, n.witness.last = make(chan struct{}, 1), map[string]renewal{}
+	if cfg.Leftovers == nil {
+		cfg.Leftovers = func() []byte { return nil }
+	}
+	self := cfg.Timebase.Self()
+
+	n := &Node{cfg: cfg, refusing: make(chan struct{}, 1)}
+	n.members = roster.New(roster.Config{Self: roster.ID(self.Node), Name: cfg.Name, Removals: cfg.Identity})
+	n.fanout = fanout.New(n.members, cfg.Log)
+	n.standing = standing.New(standing.Config{
+		Dir: cfg.Dir, StartAlone: cfg.StartAlone, ServeRemoved: cfg.ServeRemoved, Size: cfg.Size,
+		Fanout: n.fanout, Identity: cfg.Identity, Clock: cfg.Clock, Log: cfg.Log, Count: cfg.Count,
+		Boot: self.Boot, Paused: func() time.Duration { return cfg.Timebase.Pauses().Own().Total() },
+		Connections: cfg.Table.Connections, Cut: cfg.Cut, Leftovers: cfg.Leftovers, StrictAfter: cfg.StrictAfter,
+		Offer: cfg.Offer, OffersChanged: cfg.OffersChanged, OnlyStrict: cfg.OnlyStrict,
+	})
+	n.escrow = escrow.New(escrow.Config{Dir: cfg.Dir, Tokens: cfg.Tokens, Fanout: n.fanout, Clock: cfg.Clock, Log: cfg.Log})
+	n.forward = forward.New(forward.Config{Fanout: n.fanout, Log: cfg.Log,
+		NodeTagOf: cfg.NodeTagOf, Unreachable: cfg.Unreachable, Deputies: forward.Deputies(cfg.Deputies)})
 	n.strict = newStrict(strictConfig{
 		after: cfg.StrictAfter, services: cfg.strictKeys, changed: n.suspended,
 		cut: func(ctx context.Context, services []string, reason session.Reason) {
@@ -246,8 +156,8 @@ func (n *Node) open() (err error) {
 	if err != nil {
 		return err
 	}
-	n.members, err = gossip.New(gossip.Config{
-		Name: n.self(), Advertise: n.advertised, Carrier: n.carrier, Handler: handler{n}, Seeds: n.cfg.Seeds,
+	n.gossip, err = gossip.New(gossip.Config{
+		Name: string(n.self()), Advertise: n.advertised, Carrier: n.carrier, Handler: handler{n}, Seeds: n.cfg.Seeds,
 		Meta: n.meta, Changed: n.membersChanged,
 		Remembered: remembered, Stopped: stopped, Remember: n.remember, Removed: n.IsRemoved, Log: n.cfg.Log,
 		Count: n.count("gossip"),
@@ -255,9 +165,11 @@ func (n *Node) open() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(n.loadRecords(), n.loadLease()); err != nil {
+	n.members.Attach(n.gossip)
+	if err := n.standing.Load(n.advertised, n.inherited.Grants); err != nil {
 		return err
 	}
+
 	var others []string
 	for _, p := range remembered {
 		if !n.IsRemoved(p.Name) {
@@ -266,27 +178,41 @@ func (n *Node) open() (err error) {
 	}
 	n.engine, err = replication.New(replication.Config{
 		Clock: n.cfg.Clock, Timebase: n.cfg.Timebase, Table: n.cfg.Table,
-		Network: patientNetwork{n.members}, Membership: membership{n.members},
+		Network: patientNetwork{n.gossip, n.members}, Membership: membership{n.gossip, n.members},
 		Peers: others, Removed: n.IsRemoved,
-		Alone:   n.startsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved || n.standing.Ready,
-		Outcome: n.cfg.Outcome, Resolve: n.resolve, Answer: n.answer, Documents: n.documents, Document: n.document,
-		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady, Comparing: n.comparing, CaughtUp: n.hasCaughtUp,
+		Alone:   n.standing.StartsAlone(len(others)) || n.Removal() != nil && n.cfg.ServeRemoved || n.inherited.Ready,
+		Outcome: n.cfg.Outcome, Resolve: n.resolve, Answer: n.fanout.Serve, Documents: n.documents, Document: n.document,
+		OnSkew: n.skewed, OnMajority: n.majority, OnReady: n.becameReady,
+		Comparing: n.standing.Comparing, CaughtUp: n.standing.HasCaughtUp,
 		Count: func(name string, by int) { n.cfg.Count("engine", name, by) }, Log: n.cfg.Log,
 	})
-	if err == nil {
-		n.engine.MembersChanged() // a kill may come before Run, and must name the stopped members
-		n.loadStanding()
-		if n.engine.Ready() {
-			n.startStrictTimer(n.timeWithoutMajority())
-		}
-		n.opened.Store(true)
+	if err != nil {
+		return err
 	}
-	return err
+	n.connectParts()
+
+	n.engine.MembersChanged() // a kill may come before Run, and must name the stopped members
+	n.loadStanding()
+	if n.engine.Ready() {
+		n.startStrictTimer(n.timeWithoutMajority())
+	}
+	n.opened.Store(true)
+	return nil
+}
+
+// connectParts gives the engine to the parts that need it.
+func (n *Node) connectParts() {
+	n.fanout.Connect(n.engine)
+	n.standing.Connect(n.engine)
+	n.confirm = confirm.New(confirm.Config{Fanout: n.fanout, Standing: n.standing, Clock: n.cfg.Clock,
+		Nodes: n.engine.Nodes, Kill: n.engine.Kill, Unstored: n.engine.Unstored,
+		Confirm: n.engine.Confirm, ConfirmCutoffs: n.engine.ConfirmCutoffs})
+	n.handleQuestions()
 }
 
 func (n *Node) newMesh() (Carrier, error) {
 	m, err := mesh.New(mesh.Config{
-		Name: n.self(), Listen: n.cfg.Listen, Trust: n.cfg.Identity, ResetKey: n.cfg.Identity.ResetKey(), Join: n.admit,
+		Name: string(n.self()), Listen: n.cfg.Listen, Trust: n.cfg.Identity, ResetKey: n.cfg.Identity.ResetKey(), Join: n.admit,
 		Refused: n.refused, Duplicate: n.noteDuplicate, Log: n.cfg.Log, Count: n.count("mesh"),
 	})
 	if err != nil {
@@ -296,7 +222,7 @@ func (n *Node) newMesh() (Carrier, error) {
 }
 
 // self is the ID of this node.
-func (n *Node) self() string { return n.cfg.Timebase.Self().Node }
+func (n *Node) self() roster.ID { return n.members.Self().ID }
 
 // handler passes messages to the engine. It drops those of removed nodes, whose links may not have ended yet.
 type handler struct{ n *Node }
@@ -322,23 +248,25 @@ func (h handler) Serve(from string, request []byte) ([]byte, error) {
 }
 
 // membership translates members for package replication.
-type membership struct{ *gossip.Cluster }
+type membership struct {
+	*gossip.Cluster
+	members *roster.Roster
+}
 
 func (m membership) Members() []replication.Member {
 	var list []replication.Member
-	for _, x := range m.Cluster.Members() {
-		list = append(list, replication.Member{Name: x.Name, State: replication.MemberState(x.State)})
+	for _, x := range m.members.All() {
+		list = append(list, replication.Member{Name: string(x.ID), State: replication.MemberState(x.State)})
 	}
 	return list
 }
 
 // Run serves until ctx is done.
 func (n *Node) Run(ctx context.Context) error {
-	n.offersChanged() // the stored ones
+	n.standing.OffersChanged() // the stored ones
 	group, ctx := errgroup.WithContext(ctx)
-	for _, part := range []func(context.Context) error{n.carrier.Run, n.members.Run, n.engine.Run, n.strict.Run,
-		n.watchRemoval, n.tidy, n.publish, n.storeRecords, n.keepLease, n.replaceNamesakes,
-		n.returnDeposits, n.expireEnvelopes, n.reportStops, n.keepStanding} {
+	for _, part := range []func(context.Context) error{n.carrier.Run, n.gossip.Run, n.engine.Run, n.strict.Run,
+		n.standing.Run, n.escrow.Run, n.watchRemoval, n.tidy, n.replaceNamesakes, n.reportStops, n.keepStanding} {
 		group.Go(func() error { return part(ctx) })
 	}
 	return group.Wait()
@@ -349,11 +277,11 @@ func (n *Node) Leave() {
 	n.cfg.Table.PublishActivity()
 
 	var depositing sync.WaitGroup // side by side, because a silent member holds up both
-	depositing.Go(n.depositSecrets)
-	n.announceStop()
+	depositing.Go(n.escrow.Leave)
+	n.standing.AnnounceStop(n.Ready() == nil)
 	depositing.Wait()
 
-	if err := n.members.Leave(leaveTimeout); err != nil {
+	if err := n.gossip.Leave(leaveTimeout); err != nil {
 		n.cfg.Log.Warn("other nodes may not know that this node stops", "error", err)
 	}
 }
@@ -361,8 +289,8 @@ func (n *Node) Leave() {
 // Close closes everything that Join has opened.
 func (n *Node) Close() error {
 	var errs []error
-	if n.members != nil {
-		errs = append(errs, n.members.Close())
+	if n.gossip != nil {
+		errs = append(errs, n.gossip.Close())
 	}
 	if n.carrier != nil {
 		errs = append(errs, n.carrier.Close())
@@ -381,7 +309,7 @@ func (n *Node) Origin() session.Origin { return n.cfg.Timebase.Self() }
 // Mine reports whether a session began at this node. It is always true for a nil Node. Sessions of the first
 // release have the name of their node in place of its ID.
 func (n *Node) Mine(s *session.Session) bool {
-	return n == nil || s.Origin.Node == n.self() || s.Origin.Node == n.cfg.Name || n.cfg.Identity.Was(s.Origin.Node)
+	return n == nil || s.Origin.Node == n.Origin().Node || s.Origin.Node == n.cfg.Name || n.cfg.Identity.Was(s.Origin.Node)
 }
 
 // Changed is session.TableConfig.OnChange. Changes before Join reach the other nodes when all sessions are compared.

@@ -3,11 +3,11 @@
 package cluster
 
 import (
-	"slices"
+	"context"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/gossip"
 )
 
 // RaiseKill implements revocation.KillCluster: it also ends the sessions that unreachable nodes may have created. It
@@ -40,26 +40,29 @@ func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
 	if n == nil {
 		return list
 	}
-	view := n.view()
-	for _, m := range n.members.Members() {
-		i := slices.IndexFunc(list, func(k api.KilledNode) bool { return k.ID == m.Name })
-		if i < 0 {
-			stored := n.storedAt(m.Name)
-			if view.WouldPass(n.factsOf(m.Name)) { // Confirming does not name these
-				stored = api.KilledNode{ID: m.Name, Name: stored.Name, State: api.KillPassed,
-					Stopped: n.records.get(m.Name).Stopped}
-			}
-			if i = len(list); m.Name == n.self() {
-				i = 0
-			}
-			list = slices.Insert(list, i, stored)
-		}
-		list[i].Outdated = list[i].Outdated || (m.State == gossip.Alive || m.State == gossip.Suspect) && !metaOf(m).Locks
-	}
-	return list
+	return n.confirm.AllNodes(list)
 }
 
-// storedAt describes a member that has stored an order, and had no session to end.
-func (n *Node) storedAt(id string) api.KilledNode {
-	return api.KilledNode{ID: id, Name: n.nameOf(id), State: api.KillAcknowledged, Verified: true, StatementsChecked: true}
+// Confirming returns a function that waits until all members have stored the ends and cutoffs that this node makes from
+// now on. Its error names those that have not. It takes at most replication.KillTimeout, and returns nil for a nil Node.
+// It is KilledNodes for programs that do not know which sessions they have ended.
+func (n *Node) Confirming() (wait func(context.Context) error) {
+	if n == nil {
+		return func(context.Context) error { return nil }
+	}
+	since := n.cfg.Clock.Boot()
+	return func(ctx context.Context) error {
+		if names := api.UnsettledNodes(n.confirm.Ends(ctx, since)); len(names) > 0 {
+			return unconfirmedError(names)
+		}
+		return nil
+	}
 }
+
+// unconfirmedError has the names of the members that have not confirmed an end.
+type unconfirmedError []string
+
+func (e unconfirmedError) Error() string { return "not confirmed by " + strings.Join(e, ", ") }
+
+// Nodes returns the names.
+func (e unconfirmedError) Nodes() []string { return e }

@@ -8,27 +8,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
-	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
 
 // peersFile has the other members, so that this node finds them after a restart.
 const peersFile = "members.json"
-
-// peer is a member in the file.
-type peer struct {
-	ID   string `json:"id"`
-	Name string `json:"name"`
-	Addr string `json:"addr"`
-	// Stopped is set for a member that was stopped in order. It still has its sessions, so kills must name it.
-	Stopped bool `json:"stopped,omitempty"`
-
-	passed bool // an order need not wait for it
-	lapsed bool // because of its lease, and not of a promise
-}
 
 // WasMember reports whether the cluster directory of a node lists other members.
 func WasMember(dir string) (bool, error) {
@@ -36,7 +23,7 @@ func WasMember(dir string) (bool, error) {
 	return len(stored) > 0, err
 }
 
-func readPeers(dir string) (stored []peer, err error) {
+func readPeers(dir string) (stored []roster.Entry, err error) {
 	path := filepath.Join(dir, peersFile)
 	body, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -62,30 +49,22 @@ func (n *Node) remembered() (others, stopped []mesh.Peer, err error) {
 		if p.Stopped {
 			list = &stopped
 		}
-		*list = append(*list, mesh.Peer{Name: p.ID, Addr: p.Addr})
-		n.setName(p.ID, p.Name)
+		*list = append(*list, mesh.Peer{Name: string(p.ID), Addr: p.Addr})
+		n.members.SetName(p.ID, p.Name)
 	}
 	return others, stopped, nil
 }
 
 // remember is gossip.Config.Remember.
 func (n *Node) remember([]mesh.Peer) {
-	n.learnNames()
-	others := slices.DeleteFunc(n.roster(), func(p peer) bool { return p.ID == n.self() })
+	n.members.LearnNames()
+	others := roster.Entries(n.members.Others())
 	if err := writePeers(n.cfg.Dir, others); err != nil {
 		n.cfg.Log.Error("members not stored: after a restart this node may not find them", "error", err)
 	}
 }
 
-// roster returns all members in any state, this node included, by ID.
-func (n *Node) roster() (list []peer) {
-	for _, m := range n.members.Members() {
-		list = append(list, peer{ID: m.Name, Name: n.nameOf(m.Name), Addr: m.Addr, Stopped: m.State == gossip.Left})
-	}
-	return list
-}
-
-func writePeers(dir string, list []peer) error {
+func writePeers(dir string, list []roster.Entry) error {
 	body, err := json.Marshal(list)
 	if err != nil {
 		return err

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/gossip"
-	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
 // documentRemovals is the kind of the documents that carry removals.
@@ -27,11 +27,7 @@ func (n *Node) rejoinHint() string {
 
 // IsRemoved reports whether another node was removed from the cluster. It returns false for a nil Node.
 func (n *Node) IsRemoved(id string) bool {
-	if n == nil {
-		return false
-	}
-	_, removed := n.cfg.Identity.Removal(id)
-	return removed
+	return n != nil && n.members.IsRemoved(roster.ID(id))
 }
 
 // Removal returns a *pki.RemovedError if this node was removed from its cluster. It returns nil for a nil Node.
@@ -39,10 +35,7 @@ func (n *Node) Removal() error {
 	if n == nil {
 		return nil
 	}
-	if r, removed := n.cfg.Identity.Removal(n.self()); removed {
-		return &pki.RemovedError{Removal: r}
-	}
-	return nil
+	return n.members.OwnRemoval()
 }
 
 // Silent returns the names of the members that do not answer, but have not left. It returns none for a nil Node.
@@ -50,9 +43,9 @@ func (n *Node) Silent() (names []string) {
 	if n == nil {
 		return nil
 	}
-	for _, m := range n.members.Members() {
-		if m.State == gossip.Dead && !n.records.get(m.Name).passable() {
-			names = append(names, n.nameOf(m.Name))
+	for _, m := range n.members.All() {
+		if m.State == roster.Down && !n.standing.RecordOf(m.ID).MayBePassed() {
+			names = append(names, m.Name)
 		}
 	}
 	slices.Sort(names)
@@ -82,7 +75,7 @@ func (n *Node) document(from string, d replication.Document) error {
 		return nil // from a newer version
 	}
 	if err := n.learnRemovals(d.Data); err != nil {
-		return fmt.Errorf("removals from %s: %w", n.nameOf(from), err)
+		return fmt.Errorf("removals from %s: %w", n.members.NameOf(roster.ID(from)), err)
 	}
 	return nil
 }
@@ -92,6 +85,12 @@ func (n *Node) refused(reason string) {
 	if err := n.learnRemovals([]byte(reason)); err != nil {
 		n.cfg.Log.Warn("another node refuses this one without a valid reason", "error", err)
 	}
+}
+
+// answerRemovals answers confirm.AskToRemove.
+func (n *Node) answerRemovals(_ context.Context, _ roster.ID, data []byte) (fanout.Nothing, error) {
+	defer n.revoked() // also if anti-entropy has brought the removal a moment ago
+	return fanout.Nothing{}, n.learnRemovals(data)
 }
 
 // learnRemovals stores removals of other nodes, and forgets the removed nodes.
@@ -108,10 +107,10 @@ func (n *Node) learnRemovals(data []byte) error {
 			n.cfg.Changed(api.Caller{}, text)
 			continue
 		}
-		if r.Node == n.self() {
+		if roster.ID(r.Node) == n.self() {
 			continue // see watchRemoval
 		}
-		n.forget(r.Node)
+		n.standing.Forget(roster.ID(r.Node))
 		n.cfg.Log.Warn("node removed", "name", r.Name, "id", r.Node, "by", r.By)
 		n.cfg.Changed(api.Caller{}, fmt.Sprintf("node %s was removed by %s", r.Name, r.By))
 	}

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
@@ -49,7 +51,7 @@ type rig struct {
 	token pki.Token
 }
 
-func newRig(t *testing.T, nodes int) *rig {
+func newRig(t *testing.T, nodes int, changes ...func(*Config)) *rig {
 	r := &rig{t: t, clock: bubbleClock{time.Now().Add(-time.Hour)}, net: memnet.New(memnet.Config{Seed: 1, Latency: 500 * time.Microsecond})}
 	t.TempDir() // so that the directories of the nodes are removed after the nodes have stopped
 	ctx, stop := context.WithCancel(t.Context())
@@ -64,7 +66,7 @@ func newRig(t *testing.T, nodes int) *rig {
 		time.Sleep(10 * time.Second) // memberlist's last goroutines end after Close; in a bubble this takes no time
 	})
 	for i := range nodes {
-		n := r.add(i)
+		n := r.add(i, changes...)
 		running.Go(func() { _ = n.Run(ctx) }) // an error would keep the cluster from being whole
 	}
 	return r
@@ -83,7 +85,7 @@ func (r *rig) identity(i int, dir string) *pki.Identity {
 		}
 	default:
 		err = identity.Join(r.t.Context(), r.token, r.dial, func(authority, addr string) error {
-			return writePeers(dir, []peer{{ID: authority, Addr: addr}})
+			return writePeers(dir, []roster.Entry{{ID: roster.ID(authority), Addr: addr}})
 		})
 	}
 	if err != nil {
@@ -110,7 +112,7 @@ func (r *rig) dial(_ context.Context, _ string, verify func([]*x509.Certificate)
 	return here, nil
 }
 
-func (r *rig) add(i int) *Node {
+func (r *rig) add(i int, changes ...func(*Config)) *Node {
 	r.t.Helper()
 	dir := r.t.TempDir()
 	if err := os.Chmod(dir, 0o700); err != nil {
@@ -127,7 +129,7 @@ func (r *rig) add(i int) *Node {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	n := New(Config{
+	c := Config{
 		Name: fmt.Sprint("node", i), Dir: dir, Advertise: addr.String(), Identity: identity, Timebase: timebase, Table: table, Clock: r.clock,
 		Carrier: carrier{link}, Log: slog.New(slog.DiscardHandler), Count: func(string, string, int) {}, Event: func(api.Event) {}, Changed: func(api.Caller, string) {},
 		Match: func(api.KillRequest) ([]session.ID, error) { return nil, nil },
@@ -136,12 +138,21 @@ func (r *rig) add(i int) *Node {
 		},
 		Cut:         func(context.Context, func(string) bool, session.Reason) {},
 		StrictAfter: func() time.Duration { return time.Minute }, StrictServices: func() []string { return nil },
-	})
+	}
+	for _, change := range changes {
+		change(&c)
+	}
+	n := New(c)
 	if err := n.Join(r.t.Context()); err != nil {
 		r.t.Fatal(err)
 	}
 	r.nodes = append(r.nodes, n)
 	return n
+}
+
+// missingFromAKill returns the nodes that a kill of nobody names.
+func (n *Node) missingFromAKill(t *testing.T) []api.KilledNode {
+	return n.KilledNodes(t.Context(), api.KillRequest{}, api.KillResult{}, 0, nil)
 }
 
 // wait waits until a condition holds, in the time of the bubble.
@@ -173,7 +184,7 @@ func TestRemovalReachesAllOfALargeCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, n := range r.nodes[:nodes-removed] {
-				if !n.IsRemoved(out.self()) {
+				if !n.members.IsRemoved(out.self()) {
 					t.Fatalf("%s does not know that %s was removed", n.cfg.Name, out.cfg.Name)
 				}
 			}
@@ -182,10 +193,10 @@ func TestRemovalReachesAllOfALargeCluster(t *testing.T) {
 			}
 		}
 		for _, n := range r.nodes[:nodes-removed] {
-			if killed := n.silentNodes(nil, nil, true); len(killed) > 0 {
+			if killed := n.missingFromAKill(t); len(killed) > 0 {
 				t.Errorf("%s would name these in a kill: %+v", n.cfg.Name, killed)
 			}
-			if got := len(n.members.Members()); got != nodes-removed {
+			if got := len(n.members.All()); got != nodes-removed {
 				t.Errorf("%s sees %d nodes", n.cfg.Name, got)
 			}
 		}
@@ -198,16 +209,16 @@ func TestLateTrafficBringsNoRemovedNodeBack(t *testing.T) {
 		r := newRig(t, 3)
 		n, out := r.nodes[0], r.nodes[2].self()
 		r.wait("all nodes to answer", func() bool { return n.engine.Majority().Reachable == 3 })
-		if err := n.Change(t.Context(), api.ClusterChange{Remove: out}, api.Caller{}); err != nil {
+		if err := n.Change(t.Context(), api.ClusterChange{Remove: string(out)}, api.Caller{}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), askTimeout)
 		defer cancel()
-		if _, err := n.ask(ctx, out, askStatus, nil); err == nil {
+		if _, err := askStatus.AskOne(ctx, n.fanout, out, fanout.Nothing{}); err == nil {
 			t.Error("the removed node has answered")
 		}
-		n.engine.Receive(out, nil)
-		n.introduce(peer{ID: out, Name: "node2", Addr: "10.0.0.3:1"})
+		n.engine.Receive(string(out), nil)
+		n.members.Introduce(roster.Entry{ID: out, Name: "node2", Addr: "10.0.0.3:1"})
 		n.engine.MembersChanged()
 		if err := n.Confirming()(t.Context()); err != nil {
 			t.Error(err)

@@ -3,30 +3,21 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
-const (
-	// maxRemovalWait limits api.ClusterChange.Timeout.
-	maxRemovalWait = time.Minute
-	// removalPause is the time between two attempts to send a removal to a member.
-	removalPause = 250 * time.Millisecond
-)
+// maxRemovalWait limits api.ClusterChange.Timeout.
+const maxRemovalWait = time.Minute
 
 // Remove carries out req.Remove or req.Reset, and returns what each member has confirmed, this node first. The others
 // learn of it by anti-entropy. A repeated removal asks all members again. The caller judges and records the result.
@@ -58,15 +49,15 @@ func (n *Node) remove(ctx context.Context, text string, wait time.Duration) (api
 	if err != nil {
 		return api.KillResult{}, err
 	}
-	if n.IsRemoved(id) {
+	if n.members.IsRemoved(id) {
 		return n.expel(ctx, wait, id)
 	}
 
-	stops := n.records.get(id).StopsIfRemoved
-	willReport := stops && n.cfg.Carrier == nil && slices.Contains(n.Reachable(), id) // see sendStopReport
+	stops := n.standing.RecordOf(id).StopsIfRemoved
+	willReport := stops && n.cfg.Carrier == nil && slices.Contains(n.Reachable(), string(id)) // see sendStopReport
 
 	// The note comes first, so that no crash leaves a removal without it. If its write fails, expel repeats that.
-	if note, err := n.cfg.Identity.AddNote(pki.NoteMayServe, id, n.nameOf(id)); note == nil {
+	if note, err := n.cfg.Identity.AddNote(pki.NoteMayServe, string(id), n.members.NameOf(id)); note == nil {
 		return api.KillResult{}, err
 	}
 
@@ -82,14 +73,14 @@ func (n *Node) remove(ctx context.Context, text string, wait time.Duration) (api
 func (n *Node) removeAgain(ctx context.Context, text string, wait time.Duration,
 	notFound error) (api.KillResult, error) {
 	name := strings.ToLower(text)
-	var ids []string
+	var ids []roster.ID
 	var generation dialout.Generation
 	var wasNodeName bool
 	for _, r := range n.cfg.Identity.RemovedSince(time.Time{}, math.MaxInt) {
 		switch {
 		case r.IsNote() || !isCalled(r.Node, r.Name, text):
 		case n.describeRevocation(r) == "":
-			ids = append(ids, r.Node)
+			ids = append(ids, roster.ID(r.Node))
 			wasNodeName = wasNodeName || strings.EqualFold(r.Name, name)
 		case r.Name == name:
 			generation = max(generation, dialout.GenerationOf(r))
@@ -103,7 +94,7 @@ func (n *Node) removeAgain(ctx context.Context, text string, wait time.Duration,
 		if err := n.revoke(id, name); err != nil {
 			return api.KillResult{}, err
 		}
-		ids = append(ids, id)
+		ids = append(ids, roster.ID(id))
 	}
 
 	if len(ids) == 0 {
@@ -112,23 +103,27 @@ func (n *Node) removeAgain(ctx context.Context, text string, wait time.Duration,
 	return n.expel(ctx, wait, ids...)
 }
 
-// expel makes all members refuse some nodes or connectors. For wait, see sendRemoval.
-func (n *Node) expel(ctx context.Context, wait time.Duration, ids ...string) (api.KillResult, error) {
+// expel makes all members refuse some nodes or connectors. For wait, see confirm.Confirmer.Send.
+func (n *Node) expel(ctx context.Context, wait time.Duration, ids ...roster.ID) (api.KillResult, error) {
 	var unstored error // each write has all earlier removals, so the last one counts
 	for _, id := range ids {
-		record, err := n.cfg.Identity.Remove(id, n.nameOf(id))
+		record, err := n.cfg.Identity.Remove(string(id), n.members.NameOf(id))
 		if record == nil {
 			return api.KillResult{}, err
 		}
 		unstored = err
 
-		if r, _ := n.cfg.Identity.Removal(id); n.describeRevocation(r) == "" {
-			n.forget(id)
+		if r, _ := n.cfg.Identity.Removal(string(id)); n.describeRevocation(r) == "" {
+			n.standing.Forget(id)
 		}
 	}
 	n.revoked()
 
-	res := n.spreadRemoval(ctx, min(max(wait, 0), maxRemovalWait), ids, unstored)
+	res := n.removedHere(unstored)
+	n.engine.MembersChanged()
+	others := n.confirm.Removals(ctx, min(max(wait, 0), maxRemovalWait), n.removalsOf(ids...))
+	res.Nodes = append(res.Nodes, others...)
+
 	if len(api.UnsettledNodes(res.Nodes)) == 0 {
 		for _, id := range ids {
 			n.notePassed(ctx, id)
@@ -137,95 +132,15 @@ func (n *Node) expel(ctx context.Context, wait time.Duration, ids ...string) (ap
 	return res, nil
 }
 
-// spreadRemoval has the members confirm a removal, by the same rules as a kill. Unstored is the error of this node's disk.
-func (n *Node) spreadRemoval(ctx context.Context, wait time.Duration, ids []string, unstored error) api.KillResult {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(wait, askTimeout)+askTimeout) // the rest is for the witnesses
-	defer cancel()
-
-	res := n.removedHere(unstored)
-	diskErrors := map[string]string{}
-	var stored []string
-	confirm := func(ctx context.Context, _ session.Instant) (failed []string) {
-		answers := n.sendRemoval(ctx, wait, ids...)
-		for _, member := range n.memberIDs() {
-			err, asked := answers[member]
-			if asked && err == nil {
-				stored = append(stored, member)
-			} else if member != n.self() {
-				failed = append(failed, member)
-				diskErrors[member] = diskErrorIn(err)
-			}
-		}
-		return failed
-	}
-	n.engine.MembersChanged()
-	missing := n.unconfirmed(ctx, n.cfg.Clock.Boot(), confirm, nil)
-
-	for _, member := range stored {
-		if !slices.ContainsFunc(missing, func(p peer) bool { return p.ID == member }) {
-			res.Nodes = append(res.Nodes, n.storedAt(member))
-		}
-	}
-	for i, p := range missing {
-		missing[i].Stopped = p.Stopped || n.records.get(p.ID).Stopped
-	}
-	res.Nodes = append(res.Nodes, n.killedElsewhere(nil, missing, diskErrors)...)
-	return res
-}
-
-// sendRemoval sends the removals of some IDs and their notes to the reachable members. It returns their answers by ID.
-// With a wait above zero, it goes on trying for that long, also at members that seem to be down: a slow one does.
-func (n *Node) sendRemoval(ctx context.Context, wait time.Duration, ids ...string) map[string]error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(wait, askTimeout))
-	defer cancel()
-
-	var list []pki.Removal
+// removalsOf returns the removals of some IDs, each after its notes.
+func (n *Node) removalsOf(ids ...roster.ID) (list []pki.Removal) {
 	for _, id := range ids {
-		list = append(list, n.cfg.Identity.NotesOf(id)...)
-		if r, ok := n.cfg.Identity.Removal(id); ok {
+		list = append(list, n.cfg.Identity.NotesOf(string(id))...)
+		if r, ok := n.cfg.Identity.Removal(string(id)); ok {
 			list = append(list, r)
 		}
 	}
-	body, _ := json.Marshal(list) // strings and numbers: never fails
-
-	answers := map[string]error{}
-	var mu sync.Mutex
-	var asking sync.WaitGroup
-	view := n.view()
-	for _, member := range n.memberIDs() {
-		awaited := wait > 0 && !view.WouldPass(n.factsOf(member))
-		if member == n.self() || (!awaited && !slices.Contains(view.Running, member)) {
-			continue
-		}
-
-		asking.Go(func() {
-			_, err := n.ask(ctx, member, askRemove, body)
-			for awaited && isUnanswered(err) && ctx.Err() == nil {
-				pause(ctx, removalPause)
-				_, err = n.ask(ctx, member, askRemove, body)
-			}
-
-			mu.Lock()
-			defer mu.Unlock()
-			answers[member] = err
-		})
-	}
-	asking.Wait()
-	return answers
-}
-
-func isUnanswered(err error) bool {
-	_, refused := errors.AsType[*gossip.RefusedError](err)
-	return err != nil && !refused
-}
-
-// diskErrorIn returns why another node could not store a removal, or "" if it has not said so.
-func diskErrorIn(answer error) string {
-	if refused, ok := errors.AsType[*gossip.RefusedError](answer); ok {
-		_, cause, _ := strings.Cut(refused.Text, pki.ErrNotStored.Error()+": ")
-		return fmt.Sprintf("%.*s", maxDiskError, cause)
-	}
-	return ""
+	return list
 }
 
 func (n *Node) removedHere(unstored error) api.KillResult {
@@ -233,7 +148,7 @@ func (n *Node) removedHere(unstored error) api.KillResult {
 	if unstored != nil {
 		res.Unstored = unstored.Error()
 	}
-	res.Nodes = []api.KilledNode{n.killedHere(res, 0)}
+	res.Nodes = []api.KilledNode{n.confirm.Here(res, 0)}
 	return res
 }
 
@@ -251,23 +166,21 @@ func (n *Node) reset(ctx context.Context) (api.KillResult, error) {
 		return api.KillResult{}, errHasSecret
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	unknown, _ := n.unknownMembers(ctx, n.engine.Nodes())
-	others := slices.DeleteFunc(n.roster(), func(p peer) bool { return p.ID == n.self() })
-	if err := n.replaceRoot(append(others, unknown...)); err != nil {
+	unknown := n.confirm.UnknownMembers(ctx)
+	others := roster.Entries(n.members.Others())
+	if err := n.standing.Reset(leftBehind(append(others, unknown...))); err != nil {
 		return api.KillResult{}, err
 	}
 
 	n.revoked()
 	n.Publish()
-	return n.removedHere(nil), n.members.Update()
+	return n.removedHere(nil), n.gossip.Update()
 }
 
 // leftBehind lists members for a new root.
-func leftBehind(members []peer) (list []pki.Removal) {
+func leftBehind(members []roster.Entry) (list []pki.Removal) {
 	for _, p := range members {
-		list = append(list, pki.Removal{Node: p.ID, Name: p.Name})
+		list = append(list, pki.Removal{Node: string(p.ID), Name: p.Name})
 	}
 	return list
 }

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
 )
 
 // A proxy process that has crashed or hung is replaced while its agent runs on. To the other members that is a short
@@ -27,7 +29,7 @@ const comparePatience = 4 * time.Second
 // loadStanding finds out whether the process before this one has served.
 func (n *Node) loadStanding() {
 	_, err := os.Stat(filepath.Join(n.cfg.Dir, servingFile))
-	mustCatchUp := n.hasPromised() || n.isBehind()
+	mustCatchUp := n.standing.HasPromised() || n.standing.IsBehind()
 	n.hasServed = n.cfg.Replacement && err == nil && !mustCatchUp
 
 	n.noteServing(n.hasServed || n.engine.Ready())
@@ -35,10 +37,10 @@ func (n *Node) loadStanding() {
 
 // timeWithoutMajority returns how long earlier processes of this agent have served without a majority.
 func (n *Node) timeWithoutMajority() time.Duration {
-	if n.hasServed && !n.standing.Ready {
+	if n.hasServed && !n.inherited.Ready {
 		return n.cfg.StrictAfter() // a crashed process cannot tell, so strict services get no new time
 	}
-	return n.standing.NoMajority
+	return n.inherited.NoMajority
 }
 
 // noteServing tells a later process whether it may serve without a comparison.
@@ -61,7 +63,7 @@ func (n *Node) keepStanding(ctx context.Context) error {
 	if !n.hasServed {
 		return nil
 	}
-	pause(ctx, comparePatience)
+	wait.For(ctx, comparePatience)
 	if ctx.Err() != nil || n.engine.Ready() {
 		return nil
 	}

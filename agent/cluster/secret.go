@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/quorum"
-	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 )
 
 // Nodes with one secret form a cluster without an operator. Each derives the root from the secret, so each is an
@@ -38,21 +39,16 @@ func (e Enrolment) joinBySecret(copied bool) error {
 
 	return e.Identity.JoinBySecretWithout(leftBehind(members), e.Secret, copied, func() error {
 		e.Log.Info("joining by the cluster's secret, with a new key", "moved", copied)
-		if err := NoteBehind(e.Dir); err != nil {
+		if err := standing.StartAfresh(e.Dir); err != nil {
 			return err
 		}
-		for _, file := range []string{recordsFile, leaseFile, peersFile} { // the seeds lead to the others
-			if err := os.RemoveAll(filepath.Join(e.Dir, file)); err != nil {
-				return err
-			}
-		}
-		return nil
+		return os.RemoveAll(filepath.Join(e.Dir, peersFile)) // the seeds lead to the others
 	})
 }
 
 // forming returns an error while rule 1 keeps this node from serving.
 func (n *Node) forming() error {
-	if n.cfg.Size == 0 || n.isWitness() {
+	if !n.standing.IsForming() {
 		return nil
 	}
 	return &api.Error{Code: api.CodeUnavailable, Message: errWaiting.Message,
@@ -60,54 +56,41 @@ func (n *Node) forming() error {
 			"same secret, and reach cluster.seeds by UDP; remove members that are lost", n.cfg.Size)}
 }
 
-// metAll reports whether this node has compared its sessions with enough members to begin a cluster.
-func (n *Node) metAll(compared map[string]quorum.Knowledge) bool {
-	names := map[string]bool{strings.ToLower(n.cfg.Name): true}
-	for _, m := range n.members.Members() {
-		if _, ok := compared[m.Name]; ok {
-			names[strings.ToLower(n.nameOf(m.Name))] = true
-		}
-	}
-	return len(names) >= n.cfg.Size
-}
-
 // replaceNamesakes applies rule 2 until ctx is done. It ends the process of a node that was removed while it was off.
 func (n *Node) replaceNamesakes(ctx context.Context) error {
 	// A namesake that has answered runs beside this node. If it falls silent, it may still serve.
-	answered := map[string]bool{}
-	for ; n.cfg.Size > 0 && ctx.Err() == nil; pause(ctx, replaceInterval) {
-		if !n.catchUp.done.Load() {
+	answered := map[roster.ID]bool{}
+	for ; n.cfg.Size > 0 && ctx.Err() == nil; wait.For(ctx, replaceInterval) {
+		if !n.standing.IsCaughtUp() {
 			if err := n.Removal(); err != nil {
 				return fmt.Errorf("starting again with a new key: %w", err)
 			}
 			continue
 		}
-		for _, m := range n.members.Members() {
-			if m.Name == n.self() || !strings.EqualFold(n.nameOf(m.Name), n.cfg.Name) {
+		for _, m := range n.members.Named(n.cfg.Name) {
+			if m.ID == n.self() {
 				continue
 			}
 			switch {
-			case m.State == gossip.Left || m.State == gossip.Dead && !answered[m.Name]:
-				n.replace(ctx, m.Name)
-				delete(answered, m.Name)
-			case !answered[m.Name] && n.answers(ctx, m.Name):
-				answered[m.Name] = true
+			case m.State == roster.Stopped || m.State == roster.Down && !answered[m.ID]:
+				n.replace(ctx, m.ID)
+				delete(answered, m.ID)
+			case !answered[m.ID] && n.answers(ctx, m.ID):
+				answered[m.ID] = true
 			}
 		}
 	}
 	return nil
 }
 
-func (n *Node) answers(ctx context.Context, id string) bool {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	_, err := n.ask(ctx, id, askStatus, nil)
+func (n *Node) answers(ctx context.Context, id roster.ID) bool {
+	_, err := askStatus.AskOne(ctx, n.fanout, id, fanout.Nothing{})
 	return err == nil
 }
 
 // replace removes a namesake, unless it runs, or this node is the one that is gone or cut off.
-func (n *Node) replace(ctx context.Context, id string) {
-	if n.Removal() != nil || n.stopping.Load() || n.withdrawn.Load() || len(n.Reachable()) == 0 {
+func (n *Node) replace(ctx context.Context, id roster.ID) {
+	if n.Removal() != nil || n.standing.IsStopping() || n.withdrawn.Load() || len(n.Reachable()) == 0 {
 		return
 	}
 	if n.answers(ctx, id) || ctx.Err() != nil {
@@ -118,5 +101,5 @@ func (n *Node) replace(ctx context.Context, id string) {
 		return
 	}
 	n.cfg.Log.Warn("the earlier node of this name is removed", "id", id)
-	n.cfg.Changed(api.Caller{}, fmt.Sprintf("node %s (%s) is removed: this node replaces it", n.cfg.Name, shorten(id)))
+	n.cfg.Changed(api.Caller{}, fmt.Sprintf("node %s (%s) is removed: this node replaces it", n.cfg.Name, id.Short()))
 }

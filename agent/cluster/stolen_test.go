@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -13,6 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/confirm"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
@@ -28,7 +28,7 @@ func TestStolenNodeCanNeitherAdmitNorRemove(t *testing.T) {
 			if _, err := thief.Token(t.Context(), api.TokenRequest{TTL: 1e9}, api.Caller{}); err == nil {
 				t.Errorf("%s: it made a token", when)
 			}
-			if err := thief.Change(t.Context(), api.ClusterChange{Remove: victim.self()}, api.Caller{}); err == nil {
+			if err := thief.Change(t.Context(), api.ClusterChange{Remove: string(victim.self())}, api.Caller{}); err == nil {
 				t.Errorf("%s: it removed a node", when)
 			}
 			key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // never fails
@@ -37,24 +37,24 @@ func TestStolenNodeCanNeitherAdmitNorRemove(t *testing.T) {
 				t.Fatal(err)
 			}
 			body, _ := json.Marshal(map[string][]byte{"node": request}) // never fails
-			if _, err := thief.ask(t.Context(), first.self(), askSign, body); err == nil {
+			if _, err := askSign.AskOne(t.Context(), thief.fanout, first.self(), body); err == nil {
 				t.Errorf("%s: an accomplice got a certificate", when)
 			}
 			own, _ := x509.MarshalECPrivateKey(key) // never fails
-			if _, err := thief.ask(t.Context(), victim.self(), askPromote, own); err == nil {
+			if _, err := askPromote.AskOne(t.Context(), thief.fanout, victim.self(), own); err == nil {
 				t.Errorf("%s: it made an accomplice an authority", when)
 			}
-			forged, _ := json.Marshal([]pki.Removal{{Node: first.self(), Name: "node0", By: "node0", At: r.clock.Wall().Unix(), Signature: []byte("x")}}) // never fails
-			if _, err := thief.ask(t.Context(), victim.self(), askRemove, forged); err == nil || victim.IsRemoved(first.self()) {
+			forged, _ := json.Marshal([]pki.Removal{{Node: string(first.self()), Name: "node0", By: "node0", At: r.clock.Wall().Unix(), Signature: []byte("x")}}) // never fails
+			if _, err := confirm.AskToRemove.AskOne(t.Context(), thief.fanout, victim.self(), forged); err == nil || victim.members.IsRemoved(first.self()) {
 				t.Errorf("%s: it removed a node by a forged record", when)
 			}
 		}
 		attack("before its removal")
-		if err := first.Change(t.Context(), api.ClusterChange{Remove: thief.self()}, api.Caller{}); err != nil {
+		if err := first.Change(t.Context(), api.ClusterChange{Remove: string(thief.self())}, api.Caller{}); err != nil {
 			t.Fatal(err)
 		}
 		attack("after its removal")
-		if got := len(victim.members.Members()); got != 2 {
+		if got := len(victim.members.All()); got != 2 {
 			t.Errorf("%d members are left, want 2", got)
 		}
 	})
@@ -69,7 +69,7 @@ func TestRenewalFindsAnAuthority(t *testing.T) {
 		if reply, err := member.AskAuthority(t.Context(), []byte("{}")); err != nil || string(reply) != "{}" {
 			t.Errorf("%s, %v", reply, err)
 		}
-		if _, err := other.answer(context.Background(), member.self(), []byte{askSign, '{', '}'}); err == nil {
+		if _, err := askSign.AskOne(t.Context(), member.fanout, other.self(), []byte("{}")); err == nil {
 			t.Error("a member signs")
 		}
 		var nobody *Node
@@ -85,20 +85,18 @@ func TestOldNodesAreForgotten(t *testing.T) {
 		r := newRig(t, 3)
 		first, last := r.nodes[0], r.nodes[2]
 		r.wait("all nodes to see each other", func() bool { return first.engine.Majority().Reachable == 3 })
-		first.setName("never came", "x")
+		first.members.SetName("never came", "x")
 		last.Leave()
 		if err := last.Close(); err != nil {
 			t.Fatal(err)
 		}
 		r.wait("the node to have left", func() bool { return first.engine.Majority().Known == 2 })
 		first.forgetGone()
-		if got := len(first.silentNodes(nil, nil, true)); got != 1 {
+		if got := len(first.missingFromAKill(t)); got != 1 {
 			t.Errorf("a kill names %d nodes while the stopped one may have live sessions, want 1", got)
 		}
-		first.namesMu.Lock()
-		defer first.namesMu.Unlock()
-		if _, kept := first.names["never came"]; kept {
-			t.Errorf("names: %v", first.names)
+		if first.members.NameOf("never came") == "x" {
+			t.Error("the name of a node that never came is kept")
 		}
 	})
 }
@@ -108,12 +106,12 @@ func TestStolenNodeCannotEndTheWarningAboutAnother(t *testing.T) {
 		r := newRig(t, 3)
 		first, thief, out := r.nodes[0], r.nodes[1], r.nodes[2]
 		r.wait("all nodes to answer", func() bool { return first.engine.Majority().Reachable == 3 })
-		if _, err := first.Remove(t.Context(), api.ClusterChange{Remove: out.self()}); err != nil {
+		if _, err := first.Remove(t.Context(), api.ClusterChange{Remove: string(out.self())}); err != nil {
 			t.Fatal(err)
 		}
 
-		for _, claim := range []string{out.self(), out.cfg.Name} {
-			_, err := thief.ask(t.Context(), first.self(), askStopped, []byte(claim))
+		for _, claim := range []string{string(out.self()), out.cfg.Name} {
+			_, err := askStopped.AskOne(t.Context(), thief.fanout, first.self(), []byte(claim))
 			if err == nil || len(first.RemovedMayServe()) != 1 {
 				t.Fatalf("the authority believes that %s has stopped", claim)
 			}

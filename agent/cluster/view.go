@@ -3,18 +3,19 @@
 package cluster
 
 import (
-	"encoding/json"
+	"context"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/gossip"
 )
 
 // Limits of the removed nodes in the list for operators.
@@ -38,21 +39,18 @@ type status struct {
 func (n *Node) status() status {
 	own := n.cfg.Identity.Status()
 	s := status{Ready: n.Ready() == nil, Authority: own.Authority, Expires: own.Expires, Overdue: own.Overdue}
-	for _, m := range n.members.Members() {
-		if m.State == gossip.Alive || m.State == gossip.Suspect {
-			s.Alive = append(s.Alive, shorten(m.Name))
-		}
+	for _, m := range n.members.Select(roster.Member.MayAnswer) {
+		s.Alive = append(s.Alive, m.ID.Short())
 	}
 	return s
 }
 
 // statuses returns the status of this node and of all others that answer, by ID.
-func (n *Node) statuses() map[string]status {
-	all := map[string]status{n.self(): n.status()}
-	for id, reply := range n.askAll(askStatus, nil) {
-		var s status
-		if json.Unmarshal(reply, &s) == nil {
-			all[id] = s
+func (n *Node) statuses() map[roster.ID]status {
+	all := map[roster.ID]status{}
+	for r := range askStatus.Ask(context.Background(), n.fanout, n.members.All(), fanout.Nothing{}) {
+		if r.Err == nil {
+			all[r.ID] = r.Answer
 		}
 	}
 	return all
@@ -69,23 +67,23 @@ func (n *Node) Nodes() api.ClusterInfo {
 	if err := n.duplicate(); err != nil {
 		info.Ready, info.Duplicate = false, err.Error()+"; "+n.duplicateHint()
 	}
-	statuses, engine := n.statuses(), map[string]replication.Node{}
-	members := n.members.Members()
-	n.learnNames()
+	statuses, engine := n.statuses(), map[roster.ID]replication.Node{}
+	n.members.LearnNames()
+	members := n.members.All()
 	n.engine.MembersChanged() // reports come with a delay, and the next order must reach each member that is listed
 	for _, x := range n.engine.Nodes() {
-		engine[x.Name] = x
+		engine[roster.ID(x.Name)] = x
 	}
-	view := n.view()
+	view := n.standing.View()
 	for _, x := range members {
-		node := n.info(x, engine[x.Name])
-		_, node.Leased = n.leaseOf(x.Name)
-		node.Passed = view.WouldPass(n.factsOf(x.Name))
-		if s, ok := statuses[x.Name]; ok {
+		node := n.info(x, engine[x.ID])
+		node.Leased = n.standing.IsLeased(x.ID)
+		node.Passed = view.WouldPass(n.standing.FactsOf(x.ID))
+		if s, ok := statuses[x.ID]; ok {
 			node.Ready, node.Expires, node.Overdue = s.Ready, s.Expires, s.Overdue
-			node.Role = roleOf(s.Authority)
-			node.Disagrees = n.disagreement(members, s.Alive)
-		} else if x.State == gossip.Alive {
+			node.Role = standing.RoleOf(s.Authority)
+			node.Disagrees = disagreement(members, s.Alive)
+		} else if x.State == roster.Alive {
 			node.State = api.NodeSuspect // it did not answer just now
 		}
 		info.Nodes = append(info.Nodes, node)
@@ -95,7 +93,7 @@ func (n *Node) Nodes() api.ClusterInfo {
 		if len(statuses) < len(members) {
 			info.LostHint = n.LostHint()
 		}
-		info.Warnings = append(warnings(info, n.removalHint), n.catchUpWarnings()...)
+		info.Warnings = append(warnings(info, n.removalHint), n.standing.Warnings()...)
 		if n.cfg.Table.Suspending() {
 			info.Warnings = append(info.Warnings, "this node hears too few members, so it refuses sessions that may have "+
 				"timed out, and cannot end them: start the other nodes, or remove all that are lost")
@@ -104,26 +102,19 @@ func (n *Node) Nodes() api.ClusterInfo {
 	return info
 }
 
-func roleOf(authority bool) string {
-	if authority {
-		return api.RoleAuthority
-	}
-	return api.RoleMember
-}
-
 // lastRole returns the role that a member has last announced, or "" if it is unknown.
-func (n *Node) lastRole(m gossip.Member) string {
-	if len(m.Meta) == 0 { // it has not answered since the start of this node
-		return n.records.get(m.Name).Role
+func (n *Node) lastRole(m roster.Member) string {
+	if !m.HasMeta() { // it has not answered since the start of this node
+		return n.standing.RecordOf(m.ID).Role
 	}
-	return roleOf(metaOf(m).Authority)
+	return standing.RoleOf(m.Meta().Authority)
 }
 
-func (n *Node) info(x gossip.Member, known replication.Node) api.NodeInfo {
-	meta := metaOf(x)
-	node := api.NodeInfo{ID: x.Name, Name: n.nameOf(x.Name), Address: x.Addr, State: string(x.State), Since: x.Since,
+func (n *Node) info(x roster.Member, known replication.Node) api.NodeInfo {
+	meta := x.Meta()
+	node := api.NodeInfo{ID: string(x.ID), Name: x.Name, Address: x.Addr, State: string(x.State), Since: x.Since,
 		Version: meta.Version, Role: n.lastRole(x)}
-	if x.Name == n.self() {
+	if x.ID == n.self() {
 		node.Self = true
 		node.Sessions, node.Connections = n.cfg.Table.Count(), n.cfg.Table.Connections()
 		return node
@@ -135,14 +126,14 @@ func (n *Node) info(x gossip.Member, known replication.Node) api.NodeInfo {
 
 // disagreement returns the names of members that are alive in the view of this node or of another node, but not in both. alive has the
 // short IDs of the members that are alive for the other node.
-func (n *Node) disagreement(members []gossip.Member, alive []string) (names []string) {
+func disagreement(members []roster.Member, alive []string) (names []string) {
 	for _, m := range members {
-		here, there := m.State == gossip.Alive || m.State == gossip.Suspect, slices.Index(alive, shorten(m.Name))
+		here, there := m.MayAnswer(), slices.Index(alive, m.ID.Short())
 		if there >= 0 {
 			alive = slices.Delete(alive, there, there+1)
 		}
 		if time.Since(m.Since) > settled && here != (there >= 0) {
-			names = append(names, n.nameOf(m.Name))
+			names = append(names, m.Name)
 		}
 	}
 	return append(names, alive...) // the rest was removed here, or never known
@@ -150,10 +141,9 @@ func (n *Node) disagreement(members []gossip.Member, alive []string) (names []st
 
 // removedNodes lists nodes that were removed lately.
 func (n *Node) removedNodes() (list []api.NodeInfo) {
-	for _, r := range n.cfg.Identity.RemovedSince(n.cfg.Clock.Wall().Add(-showRemoved), math.MaxInt) {
-		if len(list) < maxRemoved && r.Node != n.self() && !r.IsNote() && n.describeRevocation(r) == "" {
-			list = append(list, api.NodeInfo{ID: r.Node, Name: r.Name, State: api.NodeRemoved, Since: time.Unix(r.At, 0)})
-		}
+	removed := n.members.RemovedSince(n.cfg.Clock.Wall().Add(-showRemoved))
+	for _, r := range removed[:min(len(removed), maxRemoved)] {
+		list = append(list, api.NodeInfo{ID: string(r.ID), Name: r.Name, State: api.NodeRemoved, Since: r.At})
 	}
 	return list
 }
@@ -172,7 +162,7 @@ func warnings(info api.ClusterInfo, removalHint func(node string) string) (list 
 		}
 		if x.State == api.NodeLeft && !x.Passed {
 			list = append(list, fmt.Sprintf("%s is stopped, and kills exit with 3 until it runs again; %s",
-				x.Name, removalHint(shorten(x.ID))))
+				x.Name, removalHint(roster.ID(x.ID).Short())))
 		}
 		if len(x.Disagrees) > 0 {
 			list = append(list, fmt.Sprintf("%s and this node disagree about: %s", x.Name, strings.Join(x.Disagrees, ", ")))

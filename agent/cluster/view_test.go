@@ -9,29 +9,26 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/gossip"
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 )
 
 func TestDisagreement(t *testing.T) {
-	n := &Node{names: map[string]string{"aaaaaaaa1": "a", "bbbbbbbb1": "b"}}
-	n.cfg.Timebase, n.cfg.Identity = NewTimebase("self", "boot", bubbleClock{}), &pki.Identity{}
 	long := time.Now().Add(-time.Minute)
-	member := func(id string, s gossip.State, since time.Time) gossip.Member {
-		return gossip.Member{Name: id, State: s, Since: since}
+	member := func(id string, s roster.State, since time.Time) roster.Member {
+		return roster.Member{ID: roster.ID(id), Name: id[:1], State: s, Since: since}
 	}
 	for name, tt := range map[string]struct {
-		members []gossip.Member
+		members []roster.Member
 		alive   []string
 		want    []string
 	}{
-		"both see both":             {[]gossip.Member{member("aaaaaaaa1", gossip.Alive, long), member("bbbbbbbb1", gossip.Suspect, long)}, []string{"bbbbbbbb", "aaaaaaaa"}, nil},
-		"only this node sees a":     {[]gossip.Member{member("aaaaaaaa1", gossip.Alive, long)}, nil, []string{"a"}},
-		"only the other sees b":     {[]gossip.Member{member("bbbbbbbb1", gossip.Dead, long)}, []string{"bbbbbbbb"}, []string{"b"}},
-		"word of it is on its way":  {[]gossip.Member{member("aaaaaaaa1", gossip.Alive, time.Now())}, nil, nil},
+		"both see both":             {[]roster.Member{member("aaaaaaaa1", roster.Alive, long), member("bbbbbbbb1", roster.Suspect, long)}, []string{"bbbbbbbb", "aaaaaaaa"}, nil},
+		"only this node sees a":     {[]roster.Member{member("aaaaaaaa1", roster.Alive, long)}, nil, []string{"a"}},
+		"only the other sees b":     {[]roster.Member{member("bbbbbbbb1", roster.Down, long)}, []string{"bbbbbbbb"}, []string{"b"}},
+		"word of it is on its way":  {[]roster.Member{member("aaaaaaaa1", roster.Alive, time.Now())}, nil, nil},
 		"this node has removed one": {nil, []string{"cccccccc"}, []string{"cccccccc"}},
 	} {
-		if got := n.disagreement(tt.members, tt.alive); !slices.Equal(got, tt.want) {
+		if got := disagreement(tt.members, tt.alive); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: %v, want %v", name, got, tt.want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
@@ -35,7 +36,7 @@ func (n *Node) readWaiting() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	n.waiting.Store(string(id) == n.self())
+	n.waiting.Store(roster.ID(id) == n.self())
 	if n.waiting.Load() {
 		n.cfg.Log.Warn(errWaiting.Message, "hint", errWaiting.Hint)
 	}

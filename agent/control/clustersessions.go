@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 // maxNamedSessions is how many sessions a query names. For a longer list, it asks about all.
@@ -94,13 +95,7 @@ func (q connectionQuery) answerUses(view View, size int) ([]byte, error) {
 	}
 
 	found := connectionAnswer{Uses: usesOf(connections), Total: len(connections)}
-	for {
-		answer, err := json.Marshal(found)
-		if err != nil || len(answer) <= size || len(found.Uses) == 0 {
-			return answer, err
-		}
-		found.Uses = found.Uses[:len(found.Uses)*3/4]
-	}
+	return listing.FitJSON(&found, size, (*connectionAnswer).shorten)
 }
 
 // clusterSessions lists sessions as the method sessions does, with their connections on all nodes.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/listing"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
@@ -169,11 +170,12 @@ func AnswerConnections(view View, query []byte, size int) ([]byte, error) {
 	if q.Sum {
 		return q.answerUses(view, size)
 	}
-	for found := q.bounded().run(view); ; found.Connections = found.Connections[:len(found.Connections)*3/4] {
-		if answer, err := json.Marshal(found); err != nil || len(answer) <= size || len(found.Connections) == 0 {
-			return answer, err
-		}
-	}
+	return listing.FitJSON(new(q.bounded().run(view)), size, (*connectionAnswer).shorten)
+}
+
+// shorten leaves out the last connections or sessions.
+func (a *connectionAnswer) shorten() bool {
+	return listing.DropQuarter(&a.Connections)+listing.DropQuarter(&a.Uses) > 0
 }
 
 // ClusterConnections lists the first live connections of all nodes that both filters select. A limit of 0 means

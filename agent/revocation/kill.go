@@ -8,6 +8,7 @@ import (
 	"context"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
@@ -83,7 +84,7 @@ func (k *Killer) orders() *order.Executor {
 	c := order.Config{
 		Table: k.Table, Clock: k.Clock, Terminator: k.Terminator, Members: k.Cluster, Describe: k.Describe,
 		Recorder: recorder{k}, AllNodes: k.AllNodes, Announce: k.Announce, Reauthenticate: k.Reauthenticate,
-		Node: k.Node, ServedBy: k.ServedBy,
+		Fanout: fanout.Alone("", k.Node), ServedBy: k.ServedBy,
 	}
 	if k.Revoker != nil {
 		c.Raise = k.Revoker.orders().Raise

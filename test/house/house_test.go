@@ -89,7 +89,7 @@ var ours = map[string][]string{
 	"agent/internal/spelling": {},
 
 	"agent/internal/auditline": {"agent/api"},
-	"agent/internal/search": {"agent/api", "agent/session", "agent/internal/spelling",
+	"agent/internal/search": {"agent/internal/fanout", "agent/internal/roster", "internal/listing", "agent/api", "agent/session", "agent/internal/spelling",
 		"agent/audit/trail", "agent/internal/auditline"}, // it reads their files
 
 	"agent": {"internal/statements", // the only package that knows all parts
@@ -104,12 +104,13 @@ var ours = map[string][]string{
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate", "internal/upstreamcert",
 		"agent/internal/health", "agent/internal/doctor", "agent/internal/drill", "agent/internal/roster",
+		"agent/internal/fanout",
 		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
 		"agent/internal/losttunnels", "agent/internal/tunnelends",
 	},
-	"agent/internal/tunnelends":  {"agent/api", "agent/session", "internal/endtext"},
+	"agent/internal/tunnelends":  {"agent/api", "agent/session", "internal/endtext", "agent/internal/fanout", "agent/internal/roster"},
 	"internal/endtext":           {"agent/api", "agent/session"},
-	"agent/internal/losttunnels": {"agent/api", "agent/session"},
+	"agent/internal/losttunnels": {"agent/api", "agent/session", "agent/internal/fanout", "agent/internal/roster"},
 	"agent/internal/health": { // it reads the state of these parts
 		"agent/api", "agent/audit", "agent/cluster", "agent/config", "agent/identity", "agent/identity/saml",
 		"agent/internal/settings", "agent/session", "internal/statements",
@@ -121,7 +122,7 @@ var ours = map[string][]string{
 	},
 	"agent/internal/drill": { // it uses the real proxy, and kills as an operator does
 		"agent/api", "agent/atomicfile", "agent/audit", "agent/internal/order", "agent/session", "agent/terminator",
-		"bpf", "internal/listing", "proxy", "agent/internal/roster",
+		"bpf", "internal/listing", "proxy", "agent/internal/fanout", "agent/internal/roster",
 	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
@@ -136,11 +137,29 @@ var ours = map[string][]string{
 		"internal/childsocket", "internal/procmark", "internal/reaper",
 	},
 	"agent/internal/explain": {"agent/api", "agent/authz", "agent/config", "agent/session", "agent/internal/spelling",
-		"internal/listing", "internal/shell"},
+		"internal/listing", "internal/shell", "agent/internal/fanout", "agent/internal/roster"},
 	"agent/internal/cuts":        {"agent/api", "agent/authz", "agent/session"},
 	"agent/internal/limitchange": {"agent/config", "internal/listing"},
 
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
+
+	// The cluster. Its parts know no Node, so none of them imports agent/cluster.
+	"agent/internal/roster":            {"gossip", "gossip/mesh", "gossip/pki", "internal/dialout", "internal/nodelabel"},
+	"agent/internal/fanout":            {"agent/internal/roster", "agent/replication", "gossip", "internal/listing"},
+	"agent/internal/fanout/fanouttest": {"agent/internal/fanout", "agent/internal/roster", "gossip", "gossip/mesh"},
+	"agent/cluster/internal/wait":      {},
+	"agent/cluster/internal/forward":   {"agent/internal/fanout", "agent/internal/roster"},
+	"agent/cluster/internal/escrow": {"agent/internal/fanout", "agent/internal/roster", "agent/cluster/internal/wait",
+		"agent/atomicfile", "agent/session"},
+	"agent/cluster/internal/standing": {"agent/internal/fanout", "agent/internal/roster", "agent/cluster/internal/wait",
+		"agent/internal/quorum", "agent/api", "agent/atomicfile", "agent/session", "gossip/pki"},
+	"agent/cluster/internal/confirm": {"agent/internal/fanout", "agent/internal/roster", "agent/cluster/internal/wait",
+		"agent/cluster/internal/standing", "agent/internal/quorum", "agent/api", "agent/replication", "agent/session",
+		"gossip", "gossip/pki"},
+	"agent/cluster": {"agent/internal/fanout", "agent/internal/roster", "agent/cluster/internal/wait",
+		"agent/cluster/internal/escrow", "agent/cluster/internal/forward", "agent/cluster/internal/standing",
+		"agent/cluster/internal/confirm", "agent/session", "agent/api", "agent/atomicfile", "agent/replication",
+		"gossip", "gossip/mesh", "gossip/pki", "internal/dialout", "internal/keyhome", "internal/shell"},
 
 	"agent/audit": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
 	"agent/authz": {"agent/api", "internal/authority", "agent/session", "agent/authz/opa", "internal/dialout",
@@ -148,27 +167,27 @@ var ours = map[string][]string{
 		"internal/listing"},
 	"agent/authz/opa":          {"internal/endtext", "agent/session", "agent/jose"},
 	"agent/internal/quorum":    {},
-	"agent/internal/roster":    {},
 	"internal/nodelabel":       {},
-	"agent/cluster":            {"internal/keyhome", "internal/shell", "agent/internal/quorum", "agent/internal/roster", "agent/session", "agent/api", "agent/atomicfile", "agent/replication", "gossip", "gossip/mesh", "gossip/pki", "internal/dialout"},
 	"agent/internal/pauses":    {"agent/session", "agent/atomicfile"},
-	"agent/control":            {"agent/session", "agent/api"},
+	"agent/control":            {"agent/session", "agent/api", "internal/listing"},
 	"agent/enforcer":           {"agent/session", "bpf", "internal/fuse"},
 	"agent/gateway":            {"agent/quota", "internal/h2limit"},
 	"agent/internal/legacy":    {"agent/atomicfile"},
 	"agent/replication":        {"agent/session", "agent/indexheap", "agent/replication/wire", "agent/internal/pauses"},
 	"agent/replication/wire":   {},
-	"agent/revocation":         {"agent/session", "agent/api", "agent/terminator", "agent/internal/order"},
+	"agent/revocation":         {"agent/session", "agent/api", "agent/terminator", "agent/internal/order", "agent/internal/fanout"},
 	"agent/revocation/signals": {"agent/session", "agent/api", "agent/jose", "agent/quota", "agent/internal/scim", "internal/shell", "agent/internal/order"},
-	"agent/internal/scim":      {"agent/session", "agent/api", "agent/jose", "agent/internal/directory", "agent/internal/order"},
-	"agent/internal/directory": {"agent/session"},
+	"agent/internal/scim": {"agent/session", "agent/api", "agent/jose", "agent/internal/directory", "agent/internal/order",
+		"agent/internal/fanout", "agent/internal/roster"},
+	"agent/internal/directory": {"agent/session", "agent/internal/fanout", "agent/internal/roster"},
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
 	"agent/terminator": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf", // kill --local finds the agent by its run directory
 		"internal/recheck", "internal/tcpstate", "agent/hostclock", "internal/logins", "internal/procmark", "internal/reaper"},
 
 	// kills choose by expressions, and wait for the proof
-	"agent/internal/order": {"internal/statements", "internal/logins", "internal/reaper", "agent/internal/roster",
+	"agent/internal/order": {"internal/statements", "internal/logins", "internal/reaper",
+		"agent/internal/fanout", "agent/internal/roster",
 		"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"},
 
 	// it stands between the proxy and the parts that decide

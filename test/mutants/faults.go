@@ -8,6 +8,6 @@ var duringFaults = []mutant{
 		"\t\tp.mesh.noteLinkChange()\n", "", []string{"./gossip", "-run", "ChangesOfLinks"}},
 	{"a full disk loses cutoffs", "agent/store/cutoffjournal.go",
 		"j.writeLocked(entry, j.used)", "j.writeLocked(nil, j.used)", []string{"./agent/store", "-run", "CutoffsOnAFull"}},
-	{"a node with a full disk counts as silent", "agent/cluster/unstored.go",
-		"err == nil && len(reply) > 0", "err == nil && len(reply) < 0", []string{"./test/cluster", "-run", "FullDisk"}},
+	{"a node with a full disk counts as silent", "agent/cluster/internal/confirm/unstored.go",
+		"len(r.Answer) > 0", "len(r.Answer) < 0", []string{"./test/cluster", "-run", "FullDisk"}},
 }

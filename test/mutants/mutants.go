@@ -30,7 +30,7 @@ var mutants = slices.Concat(verdicts,
 	basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
 	idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
 	connectorMutants, newsMutants, pauseMutants, drillMutants,
-	roleMutants(), quorumMutants, statementMutants, processMutants)
+	roleMutants(), memberMutants(), quorumMutants, statementMutants, processMutants)
 
 var basics = []mutant{
 	// The session table and the cluster protocol.

@@ -16,8 +16,8 @@ var newsMutants = []mutant{
 		"t.undecided = true", "", inSimulated("LostHost")},
 	{"news: a suspension leaves the connections", "agent/parts.go",
 		"p.terminator.Suspend(s)", "", []string{"./test/fleet", "-run", "CutOffHost"}},
-	{"news: a holder's reboot loses the secret", "agent/cluster/escrow.go",
-		"append(n.deposits.list(n.cfg.Clock.Boot()), own...)", "own", inSimulated("TokenKey")},
+	{"news: a holder's reboot loses the secret", "agent/cluster/internal/escrow/escrow.go",
+		"append(e.Held(), own...)", "own", inSimulated("TokenKey")},
 	{"news: a reboot drops the tokens", "agent/signin.go",
 		"AwaitsKey: p.cluster.AwaitsKey,", "", []string{"./test/signin", "-run", "RevalidationInACluster"}},
 }

@@ -19,5 +19,5 @@ var pauseMutants = []mutant{
 	{"pauses: a replaced proxy process waits for ever", "agent/cluster/replaced.go",
 		"n.engine.ServeAlone()", "", inSimulated("Replaced")},
 	{"pauses: a replaced proxy process breaks a promise", "agent/cluster/replaced.go",
-		"n.hasPromised() || ", "", inSimulated("Replaced")},
+		"n.standing.HasPromised() || ", "", inSimulated("Replaced")},
 }

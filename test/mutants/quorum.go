@@ -14,7 +14,7 @@ var quorumMutants = []mutant{
 	withoutMajority("node"),
 	withoutMajority("connector"),
 	{"a removed node counts as stopped without witnesses", "agent/cluster/former.go",
-		"if missing[0].passed {", "if true {", []string{"./test/sim", "-run", "TestRemovalWarnsOfAHostThat"}},
+		"if n.confirm.PassesOver(ctx, id) {", "if true {", []string{"./test/sim", "-run", "TestRemovalWarnsOfAHostThat"}},
 	{"a repeated removal is confirmed without a write", "gossip/pki/removal.go",
 		" && !i.removed.unstored", "", []string{"./test/sim", "-run", "TestRemovalOnAFailedDisk"}},
 }

@@ -284,6 +284,12 @@ func (c *Catalog) HasDatabases(id roster.ID) bool {
 	return m != nil && m.Offer != nil && slices.ContainsFunc(slices.Concat(m.Services, m.ForConnectors), isDatabase)
 }
 
+// HasOffer is false for a member whose services are unknown, because its release publishes none.
+func (c *Catalog) HasOffer(id roster.ID) bool {
+	m := c.byID[string(id)]
+	return m != nil && m.Offer != nil
+}
+
 // Find reports whether a member has this name, and whether it is of a release that publishes offers.
 func (c *Catalog) Find(node string) (found, current bool) {
 	for _, m := range c.byID {

@@ -16,6 +16,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 )
 
 // Limits for each client. Deleted records count until they expire.
@@ -36,8 +38,10 @@ type Disk interface {
 
 // Config of a Directory.
 type Config struct {
-	Disk  Disk // nil: records are only in memory
-	Peers Peers
+	Disk   Disk // nil: records are only in memory
+	Fanout *fanout.Fanout
+	// Ready returns an error while this node may have missed changes.
+	Ready func() error
 	// Clients returns the names of the configured clients. Other nodes can add records only for these.
 	Clients func() []string
 	Now     func() time.Time

@@ -17,6 +17,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 )
 
 // host is the disk of a node, and its link to one other node.
@@ -25,6 +28,7 @@ type host struct {
 	disk    map[string][]byte
 	diskErr error
 	other   func([]byte) ([]byte, error) // nil: it is down
+	cluster fanouttest.Cluster
 }
 
 func (h *host) PutRecords(records map[string][]byte) error {
@@ -39,22 +43,22 @@ func (h *host) PutRecords(records map[string][]byte) error {
 
 func (h *host) LoadRecords() ([][]byte, error) { return slices.Collect(maps.Values(h.disk)), nil }
 
-func (h *host) Ready() error { return nil }
-
-func (h *host) Reachable() []string {
-	if h.other == nil {
-		return nil
+// link connects an open host with another node, or with nil for one that is down.
+func (h *host) link(other func([]byte) ([]byte, error)) {
+	h.other = other
+	if other == nil {
+		h.cluster.SetState("other", roster.Down)
+	} else {
+		h.cluster.SetState("other", roster.Alive)
 	}
-	return []string{"other"}
 }
 
-// AskSCIM has the limits of package replication.
-func (h *host) AskSCIM(_ context.Context, _ string, request []byte) ([]byte, error) {
-	reply, err := h.other(request)
-	if len(request) > 60<<10 || len(reply) > 1<<20 {
+// askOther has the limit of earlier releases.
+func (h *host) askOther(_ context.Context, _ roster.ID, request []byte) ([]byte, error) {
+	if len(request) > 60<<10 {
 		return nil, errors.New("too long")
 	}
-	return reply, err
+	return h.other(request)
 }
 
 func (h *host) open(t *testing.T) *Directory {
@@ -62,7 +66,11 @@ func (h *host) open(t *testing.T) *Directory {
 	if h.disk == nil {
 		h.disk = map[string][]byte{}
 	}
-	d := New(Config{Disk: h, Peers: h, Now: time.Now, Log: slog.New(slog.DiscardHandler),
+	Question[[]byte, []byte]().Handle(h.cluster.Add("other", "other"), h.askOther)
+	h.link(h.other)
+
+	d := New(Config{Disk: h, Fanout: h.cluster.Add("self", "self"), Ready: func() error { return nil },
+		Now: time.Now, Log: slog.New(slog.DiscardHandler),
 		Clients: func() []string { return []string{"hr"} }})
 	if err := d.Load(); err != nil {
 		t.Fatal(err)
@@ -114,7 +122,8 @@ func TestNodesAgreeAfterAPartition(t *testing.T) {
 		put(t, a, user("x", "loses"))
 		time.Sleep(time.Second)
 		put(t, b, user("x", "wins"))
-		ha.other, hb.other = b.Answer, a.Answer
+		ha.link(b.Answer)
+		hb.link(a.Answer)
 		ctx, stop := context.WithTimeout(t.Context(), 3*compareEvery+time.Second)
 		defer stop()
 		var running sync.WaitGroup

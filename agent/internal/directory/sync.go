@@ -12,6 +12,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 )
 
 // A node sends each change to all reachable nodes before it answers the client. Behind that, it compares the digests of
@@ -54,7 +56,7 @@ func (d *Directory) Put(ctx context.Context, r Record) (Record, error) {
 	if err != nil || stored.Version == r.Version {
 		return stored, err
 	}
-	if _, _, err := AskAll[reply](ctx, d.cfg.Peers, request{Put: &stored}); err != nil {
+	if _, _, err := AskReachable[reply](ctx, d.cfg.Fanout, request{Put: &stored}); err != nil {
 		d.cfg.Log.Warn("a provisioned record reaches some nodes later", "provisioner", r.Client, "error", err)
 	}
 	return stored, nil
@@ -62,7 +64,7 @@ func (d *Directory) Put(ctx context.Context, r Record) (Record, error) {
 
 // Refresh fetches a record from all reachable nodes. After an error, Get may lack changes that were made elsewhere.
 func (d *Directory) Refresh(ctx context.Context, k Key) error {
-	replies, _, err := AskAll[reply](ctx, d.cfg.Peers, request{Get: &k})
+	replies, _, err := AskReachable[reply](ctx, d.cfg.Fanout, request{Get: &k})
 	for _, r := range replies {
 		if len(r.Records) == 1 && r.Records[0].Key == k {
 			if addErr := d.add(r.Records); !errors.Is(addErr, ErrFull) {
@@ -76,7 +78,7 @@ func (d *Directory) Refresh(ctx context.Context, k Key) error {
 // CatchUp returns nil if this node has compared the records of a client with the other nodes since it started, and
 // tries that otherwise. Before, it cannot say that a user does not exist.
 func (d *Directory) CatchUp(ctx context.Context, client string) error {
-	if err := d.cfg.Peers.Ready(); err != nil {
+	if err := d.cfg.Ready(); err != nil {
 		return err
 	}
 	d.mu.RLock()
@@ -85,7 +87,7 @@ func (d *Directory) CatchUp(ctx context.Context, client string) error {
 	if done {
 		return nil
 	}
-	nodes := d.cfg.Peers.Reachable()
+	nodes := d.cfg.Fanout.Members.Reachable()
 	for _, node := range nodes {
 		if err := d.compare(ctx, node, client); err != nil && !errors.Is(err, ErrFull) {
 			return fmt.Errorf("fetch provisioned users: %w", err)
@@ -112,7 +114,7 @@ func (d *Directory) Run(ctx context.Context) error {
 				d.cfg.Log.Error("expired records of deleted users not removed", "error", err)
 			}
 		}
-		nodes := d.cfg.Peers.Reachable()
+		nodes := d.cfg.Fanout.Members.Reachable()
 		if len(nodes) == 0 {
 			continue
 		}
@@ -125,13 +127,10 @@ func (d *Directory) Run(ctx context.Context) error {
 }
 
 // compare fetches the records of a client that a node has and this one lacks.
-func (d *Directory) compare(ctx context.Context, node, client string) (refused error) {
+func (d *Directory) compare(ctx context.Context, node roster.Member, client string) (refused error) {
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	theirs, err := ask[reply](ctx, d.cfg.Peers, node, request{Digest: client})
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
+	theirs, err := d.ask(ctx, node, request{Digest: client})
 	if err != nil {
 		return err
 	}
@@ -146,7 +145,7 @@ func (d *Directory) compare(ctx context.Context, node, client string) (refused e
 		}
 		p.Except = p.Except[:min(len(p.Except), maxHashes)]
 		for more := true; more; {
-			page, err := ask[reply](ctx, d.cfg.Peers, node, request{Pull: p})
+			page, err := d.ask(ctx, node, request{Pull: p})
 			if err = errors.Join(err, ctx.Err()); err != nil {
 				return err
 			}

@@ -8,13 +8,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -37,19 +37,18 @@ const (
 
 const hintRepeated = "an upgrade or another kill causes that; if there was none, see the log of that node"
 
+var askToDrill = fanout.Question[question, api.DrilledStream]{Topic: "drill"}
+
 // Config is what a Leader needs.
 type Config struct {
-	Node  string           // the name of this node
-	ID    func() roster.ID // of this node
-	State string           // the agent's state directory
+	State string // the agent's state directory
 	Table *session.Table
 	Clock session.Clock
 	Log   *slog.Logger
 
 	Participant *Participant
 	Orders      order.Doer
-	// Ask calls Participant.Answer on the other nodes.
-	Ask roster.Ask
+	Fanout      *fanout.Fanout
 
 	// Record adds a drill to the audit trail, and waits for the disk.
 	Record func(res api.DrillResult, summary string, by api.Caller) error
@@ -61,12 +60,15 @@ type Config struct {
 // Leader leads drills. It is safe for concurrent use.
 type Leader struct {
 	Config
+	self roster.Member
 	turn chan struct{} // has room for one: a drill is running
 }
 
-// NewLeader returns a Leader, and publishes the last result from the disk.
+// NewLeader returns a Leader, and publishes the last result from the disk. It also makes Config.Participant answer all
+// leaders.
 func NewLeader(c Config) *Leader {
-	l := &Leader{Config: c, turn: make(chan struct{}, 1)}
+	l := &Leader{Config: c, self: c.Fanout.Members.Self(), turn: make(chan struct{}, 1)}
+	askToDrill.Handle(c.Fanout, c.Participant.answer)
 	l.restore()
 	return l
 }
@@ -82,7 +84,7 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 	}
 
 	began := l.Clock.Boot()
-	res := api.DrillResult{Time: l.Clock.Wall(), Node: l.Node}
+	res := api.DrillResult{Time: l.Clock.Wall(), Node: l.self.Name}
 
 	deadline, isLimited := ctx.Deadline()
 	ctx = context.WithoutCancel(ctx)
@@ -114,7 +116,7 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 
 // attempt tests a kill and a deadline once. Disturbed means that it has failed by disturbances alone.
 func (l *Leader) attempt(ctx context.Context, by api.Caller) (_ []api.DrilledNode, _ api.Verdict, disturbed bool) {
-	r := &run{Leader: l, self: roster.Member{ID: l.ID(), Name: l.Node}, nodes: map[roster.ID]*api.DrilledNode{}}
+	r := &run{Leader: l, nodes: map[roster.ID]*api.DrilledNode{}}
 	kill := r.carryOut(ctx, by)
 
 	nodes := r.list()
@@ -144,7 +146,6 @@ func hasRealFailure(node api.DrilledNode) bool {
 // run is a drill that is being carried out.
 type run struct {
 	*Leader
-	self  roster.Member
 	nodes map[roster.ID]*api.DrilledNode // DrillPassed until the verdict
 }
 
@@ -213,50 +214,37 @@ func (r *run) collect(ctx context.Context, q question, life time.Duration) {
 	})
 }
 
-// ask asks this node, and all others that have answered so far. It calls use for one answer at a time.
+// ask asks all members but those that have failed to answer. It calls use for one answer at a time.
 func (r *run) ask(ctx context.Context, q question, patience time.Duration,
 	use func(slot **api.DrilledStream, answer api.DrilledStream)) {
 	ctx, cancel := context.WithTimeout(ctx, patience+answerTimeout)
 	defer cancel()
 
-	var mu sync.Mutex
-	take := func(m roster.Member, data []byte) error {
-		var answer api.DrilledStream
-		if err := json.Unmarshal(data, &answer); err != nil {
-			return err
-		}
-		answer.Error = listing.Shorten(answer.Error, maxError)
-
-		mu.Lock()
-		defer mu.Unlock()
-
-		slot := &r.node(m).Deadline
-		if q.Kill {
-			slot = &r.node(m).Kill
-		}
-		use(slot, answer)
-		return nil
-	}
 	takesPart := func(m roster.Member) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return r.nodes[m.ID] == nil || r.nodes[m.ID].State == api.DrillPassed
+		node := r.nodes[m.ID]
+		return node == nil || node.State == api.DrillPassed || node.State == api.DrillStopped
 	}
 
-	request, _ := json.Marshal(q) // nothing in it can fail to encode
-	var here sync.WaitGroup
-	here.Go(func() {
-		answer, _ := r.Participant.Answer(ctx, request) // only an invalid question fails
-		_ = take(r.self, answer)
-	})
-	silent, outdated := r.Ask(ctx, request, takesPart, take)
-	here.Wait()
+	for reply := range askToDrill.Ask(ctx, r.Fanout, r.Fanout.Members.Select(takesPart), q) {
+		switch {
+		case reply.Stopped() && r.nodes[reply.ID] != nil: // if it has stopped just now, the verdict misses its streams
+		case reply.Stopped():
+			r.node(reply.Member).State = api.DrillStopped
+		case reply.TooOld():
+			r.node(reply.Member).State = api.DrillOutdated
+		case reply.Silent():
+			r.node(reply.Member).State = api.DrillSilent
+		default:
+			node := r.node(reply.Member)
+			node.State = api.DrillPassed
 
-	for _, m := range silent {
-		r.node(m).State = api.DrillSilent
-	}
-	for _, m := range outdated {
-		r.node(m).State = api.DrillOutdated
+			slot := &node.Deadline
+			if q.Kill {
+				slot = &node.Kill
+			}
+			reply.Answer.Error = listing.Shorten(reply.Answer.Error, maxError)
+			use(slot, reply.Answer)
+		}
 	}
 }
 
@@ -268,21 +256,19 @@ func (r *run) takeKill(kill order.Result) api.Verdict {
 	}
 
 	for _, n := range kill.Nodes {
-		m := roster.Member{ID: roster.ID(n.ID), Name: n.Name}
-		wasAsked := r.nodes[m.ID] != nil
+		isNew := r.nodes[roster.ID(n.ID)] == nil // if it has just joined, the verdict misses its streams
+		node := r.node(roster.Member{ID: roster.ID(n.ID), Name: n.Name})
 		switch {
-		case n.State == api.KillPassed, n.Stopped && !wasAsked:
-			r.node(m).State = api.DrillStopped
-		case n.State == api.KillSilent:
-			r.node(m).State = api.DrillSilent
-		case !wasAsked: // it has just joined: the verdict misses its streams
-			r.node(m)
+		case n.State == api.KillPassed, n.Stopped && isNew:
+			node.State = api.DrillStopped
+		case n.State == api.KillSilent && node.State != api.DrillStopped:
+			node.State = api.DrillSilent
 		}
 	}
 
 	for i, p := range kill.Verdict.Problems {
 		if p.Node == "" && p.Kind != api.ProblemRemovedNode {
-			kill.Verdict.Problems[i].Node = r.Node
+			kill.Verdict.Problems[i].Node = r.self.Name
 			kill.Verdict.Problems[i].NodeID = string(r.self.ID)
 		}
 	}

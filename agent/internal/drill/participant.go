@@ -6,7 +6,6 @@ package drill
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/bpf"
@@ -90,13 +90,8 @@ func NewParticipant(c ParticipantConfig) *Participant {
 // GateOpen reports whether the last drill has got payload through the gate of this node.
 func (p *Participant) GateOpen() bool { return p.gateOpen.Load() }
 
-// Answer answers the leader of a drill, which may be this node.
-func (p *Participant) Answer(ctx context.Context, request []byte) ([]byte, error) {
-	var q question
-	if err := json.Unmarshal(request, &q); err != nil {
-		return nil, fmt.Errorf("read the question of a drill: %w", err)
-	}
-
+// answer answers the leader of a drill, which may be this node.
+func (p *Participant) answer(ctx context.Context, _ roster.ID, q question) (api.DrilledStream, error) {
 	var answer api.DrilledStream
 	var err error
 	if q.Report {
@@ -110,7 +105,7 @@ func (p *Participant) Answer(ctx context.Context, request []byte) ([]byte, error
 		answer.Error = err.Error()
 		answer.Disturbed = errors.As(err, new(disturbance))
 	}
-	return json.Marshal(answer)
+	return answer, nil
 }
 
 // open returns when the stream of a session flows.

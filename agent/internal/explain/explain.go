@@ -7,7 +7,6 @@ package explain
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +15,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/internal/spelling"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/listing"
@@ -35,7 +36,7 @@ const (
 
 // Config of an Explainer.
 type Config struct {
-	Node       string // the name of this node
+	Fanout     *fanout.Fanout
 	Table      *session.Table
 	Clock      session.Clock
 	Authorizer *authz.Authorizer
@@ -50,22 +51,25 @@ type Config struct {
 	ConnectorReady func(name string) bool
 	// Near returns names of users that resemble a name.
 	Near func(name string) []string
-	// Unlisted reports whether a node is too old to publish its services.
-	Unlisted func(node string) bool
-	// Ask has some other nodes call Answer, and calls use for one answer after the other.
-	Ask func(ctx context.Context, question []byte, which func(node string) bool,
-		use func(node string, answer []byte) error) (silent, outdated []string)
-	MaxAnswer int // bytes
+	// Unlisted reports whether a member is too old to publish its services.
+	Unlisted func(roster.ID) bool
 }
 
 // Explainer answers questions about access. It is safe for concurrent use.
 type Explainer struct {
 	Config
+	node  string        // the name of this one
 	turns chan struct{} // holds one element for each question that this node works on
 }
 
-// New returns an Explainer.
-func New(c Config) *Explainer { return &Explainer{Config: c, turns: make(chan struct{}, maxAtOnce)} }
+// New returns an Explainer, and registers its handler.
+func New(c Config) *Explainer {
+	x := &Explainer{Config: c, node: c.Fanout.Members.Self().Name, turns: make(chan struct{}, maxAtOnce)}
+	askToExplain.Handle(c.Fanout, func(ctx context.Context, _ roster.ID, q question) (api.NodeExplanation, error) {
+		return x.explainHere(ctx, q)
+	})
+	return x
+}
 
 // Explain asks the nodes that serve a service. Mistakes in the query are an *api.Error.
 func (x *Explainer) Explain(ctx context.Context, q api.ExplainQuery) (api.Explanation, error) {
@@ -116,7 +120,7 @@ func (x *Explainer) find(wanted string) (api.ServiceInfo, error) {
 		case s.Name == name && replica >= 0:
 			s.Nodes = []string{s.Nodes[replica]}
 			return s, nil
-		case plain == name && node == "" && s.Connector == "" && strings.EqualFold(host, x.Node):
+		case plain == name && node == "" && s.Connector == "" && strings.EqualFold(host, x.node):
 			return s, nil
 		case plain == name && s.Connector != "":
 			ofConnectors = append(ofConnectors, s.Name)
@@ -154,29 +158,6 @@ func notFound(message string, near []string, hint string) *api.Error {
 		hint = "did you mean: " + listing.FirstFew(near, ", ")
 	}
 	return &api.Error{Code: api.CodeNotFound, Message: message, Hint: hint}
-}
-
-// Answer answers the question of another node. It leaves out the sessions that do not fit into Config.MaxAnswer.
-func (x *Explainer) Answer(ctx context.Context, body []byte) ([]byte, error) {
-	var q question
-	if err := json.Unmarshal(body, &q); err != nil {
-		return nil, fmt.Errorf("read question: %w", err)
-	}
-	n, err := x.explainHere(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-
-	for {
-		answer, err := json.Marshal(n)
-		if err != nil || len(answer) <= x.MaxAnswer || len(n.Access) == 0 {
-			return answer, err
-		}
-
-		keep := len(n.Access) * 3 / 4
-		n.Omitted += len(n.Access) - keep
-		n.Access = n.Access[:keep]
-	}
 }
 
 // rank orders the answers about a person's sessions. The best one counts, because one session is enough to connect.

@@ -3,7 +3,6 @@
 package explain
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -16,7 +15,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 type stillClock struct{}
@@ -43,13 +45,11 @@ func newNode(t *testing.T, db config.Service, accounts ...authz.AccountRule) *Ex
 	must(t, err)
 	use()
 
-	return New(Config{Node: "gw1", Table: table, Clock: stillClock{}, Authorizer: authorizer, MaxAnswer: 10_000,
+	return New(Config{Fanout: fanout.Alone("1", "gw1"), Table: table, Clock: stillClock{}, Authorizer: authorizer,
 		Service:  func(string) (*config.Service, string) { return &db, "db" },
 		Services: func() []api.ServiceInfo { return []api.ServiceInfo{{Name: "db", Nodes: []string{"gw1"}}} },
 		Admit:    func(string) error { return nil },
-		Ask: func(context.Context, []byte, func(string) bool, func(string, []byte) error) (_, _ []string) {
-			return nil, nil
-		}})
+		Unlisted: func(roster.ID) bool { return false }})
 }
 
 func signIn(t *testing.T, x *Explainer, issuer, name, group string, bound ...netip.Addr) {
@@ -95,11 +95,12 @@ func TestListSaysWhatItLeavesOut(t *testing.T) {
 		t.Errorf("%d listed, %d omitted", len(n.Access), n.Omitted)
 	}
 
-	answer, err := x.Answer(t.Context(), []byte(`{"service": "db"}`))
+	const size = 10_000
+	answer, err := listing.FitJSON(&ask(t, x, api.ExplainQuery{}).Nodes[0], size, askToExplain.Shorten)
 	must(t, err)
 	var n api.NodeExplanation
 	must(t, json.Unmarshal(answer, &n))
-	if len(answer) > x.MaxAnswer || len(n.Access) == 0 || len(n.Access)+n.Omitted != maxPeople+5 {
+	if len(answer) > size || len(n.Access) == 0 || len(n.Access)+n.Omitted != maxPeople+5 {
 		t.Errorf("%d bytes, %d listed, %d omitted", len(answer), len(n.Access), n.Omitted)
 	}
 }

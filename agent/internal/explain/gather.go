@@ -3,17 +3,27 @@
 package explain
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
 	"net/netip"
 	"slices"
-	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
+
+var askToExplain = fanout.Question[question, api.NodeExplanation]{Topic: "explain", Timeout: askTimeout, Shorten: shorten}
+
+// shorten leaves out some sessions.
+func shorten(n *api.NodeExplanation) bool {
+	dropped := listing.DropQuarter(&n.Access)
+	n.Omitted += dropped
+	return dropped > 0
+}
+
+type reply = fanout.Reply[api.NodeExplanation]
 
 // question is what one node asks another.
 type question struct {
@@ -22,34 +32,28 @@ type question struct {
 	Sources map[session.ID]netip.Addr `json:"sources,omitempty"`
 }
 
-// askNodes gathers the answers of some nodes. A node knows only its own connections. So if it lacks an address that
-// another node has, it is asked again with that address.
-func (x *Explainer) askNodes(ctx context.Context, q api.ExplainQuery, nodes []string) (api.Explanation, error) {
-	e, err := x.gather(ctx, question{ExplainQuery: q}, nodes)
-	if err != nil {
-		return e, err
-	}
-	sources, lacking := x.missingSources(&e)
-	if len(lacking) == 0 {
-		return e, nil
-	}
+// askNodes gathers the answers of the members with some names, and of those whose services are unknown. A node knows
+// only its own connections. So if it lacks an address that another node has, it is asked again with that address.
+func (x *Explainer) askNodes(ctx context.Context, q api.ExplainQuery, names []string) (api.Explanation, error) {
+	members := x.Fanout.Members.Select(func(m roster.Member) bool {
+		return slices.Contains(names, m.Name) || (m.State != roster.Stopped && x.Unlisted(m.ID))
+	})
+	replies := slices.Collect(askToExplain.Ask(ctx, x.Fanout, members, question{ExplainQuery: q}))
 
-	again, err := x.gather(ctx, question{q, sources}, lacking)
-	for i, first := range e.Nodes { // without a second answer, the first one stays
-		for _, second := range again.Nodes {
-			if second.Node == first.Node {
-				e.Nodes[i] = second
-			}
+	sources, lacking := x.missingSources(replies)
+	for second := range askToExplain.Ask(ctx, x.Fanout, lacking, question{q, sources}) {
+		if second.Err == nil { // otherwise the first answer stays
+			replies[slices.IndexFunc(replies, func(first reply) bool { return first.ID == second.ID })] = second
 		}
 	}
-	return e, err
+	return x.explanationOf(q, replies)
 }
 
 // missingSources returns the addresses that some nodes lack, although an answer or this node has them.
-func (x *Explainer) missingSources(e *api.Explanation) (sources map[session.ID]netip.Addr, lacking []string) {
+func (x *Explainer) missingSources(replies []reply) (sources map[session.ID]netip.Addr, lacking []roster.Member) {
 	known := map[session.ID]netip.Addr{}
-	for _, n := range e.Nodes {
-		for _, a := range n.Access {
+	for _, r := range replies {
+		for _, a := range r.Answer.Access {
 			if a.SourceFrom == api.SourceConnection {
 				known[a.Session] = a.Source
 			} else if _, conns, _ := x.Table.Get(a.Session.String()); len(conns) > 0 {
@@ -59,57 +63,37 @@ func (x *Explainer) missingSources(e *api.Explanation) (sources map[session.ID]n
 	}
 
 	sources = map[session.ID]netip.Addr{}
-	for _, n := range e.Nodes {
-		for _, a := range n.Access {
+	for _, r := range replies {
+		for _, a := range r.Answer.Access {
 			if a.SourceFrom == api.SourceNone && known[a.Session].IsValid() && len(sources) < maxPeople {
 				sources[a.Session] = known[a.Session]
-				lacking = append(lacking, n.Node)
+				lacking = append(lacking, r.Member)
 			}
 		}
 	}
 	return sources, slices.Compact(lacking)
 }
 
-// gather asks this node and the others at the same time.
-func (x *Explainer) gather(ctx context.Context, q question, nodes []string) (api.Explanation, error) {
-	e := api.Explanation{ExplainQuery: q.ExplainQuery, Nodes: []api.NodeExplanation{}}
-	body, err := json.Marshal(q)
-	if err != nil {
-		return e, fmt.Errorf("encode question: %w", err)
-	}
+// explanationOf puts the replies together. The error is that of this node.
+func (x *Explainer) explanationOf(q api.ExplainQuery, replies []reply) (api.Explanation, error) {
+	e := api.Explanation{ExplainQuery: q, Nodes: []api.NodeExplanation{}}
+	members := x.Fanout.Members
 
-	var own api.NodeExplanation
-	var ownErr error
-	var asking sync.WaitGroup
-	servesHere := slices.Contains(nodes, x.Node)
-	if servesHere {
-		asking.Go(func() { own, ownErr = x.explainHere(ctx, q) })
-	}
-
-	others, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	which := func(node string) bool { return slices.Contains(nodes, node) || x.Unlisted(node) }
-	e.Silent, e.Outdated = x.Ask(others, body, which, func(node string, answer []byte) error {
-		var n api.NodeExplanation
-		if err := json.Unmarshal(answer, &n); err != nil {
-			return err
-		}
-		n.Node = node
-		e.Nodes = append(e.Nodes, n)
-		return nil
-	})
-
-	asking.Wait()
-	if servesHere {
-		e.Nodes = append(e.Nodes, own)
-	}
-	slices.SortFunc(e.Nodes, func(a, b api.NodeExplanation) int { return cmp.Compare(a.Node, b.Node) })
-
-	for _, node := range nodes { // Ask leaves out stopped nodes
-		answered := slices.ContainsFunc(e.Nodes, func(n api.NodeExplanation) bool { return n.Node == node })
-		if !answered && !slices.Contains(e.Silent, node) && !slices.Contains(e.Outdated, node) {
-			e.Stopped = append(e.Stopped, node)
+	slices.SortFunc(replies, func(a, b reply) int { return roster.Compare(a.Member, b.Member) })
+	for _, r := range replies {
+		switch {
+		case r.Err == nil:
+			r.Answer.Node = r.Name
+			e.Nodes = append(e.Nodes, r.Answer)
+		case r.ID == members.Self().ID:
+			return e, r.Err
+		case r.Stopped():
+			e.Stopped = append(e.Stopped, members.Label(r.Member))
+		case r.TooOld():
+			e.Outdated = append(e.Outdated, members.Label(r.Member))
+		default:
+			e.Silent = append(e.Silent, members.Label(r.Member))
 		}
 	}
-	return e, ownErr
+	return e, nil
 }

@@ -63,13 +63,13 @@ func (x *Explainer) explainHere(ctx context.Context, q question) (api.NodeExplan
 		defer func() { <-x.turns }()
 	case <-ctx.Done():
 		return api.NodeExplanation{}, &api.Error{Code: api.CodeTooMany, Hint: "try again in a moment",
-			Message: x.Node + " is busy with other explanations"}
+			Message: x.node + " is busy with other explanations"}
 	}
 
 	in := &inquiry{Explainer: x, query: q, at: cmp.Or(q.At, x.Clock.Wall())}
 	in.service, in.name = x.Service(q.Service)
 	if in.service == nil {
-		return api.NodeExplanation{}, notFound(fmt.Sprintf("%s has no service %q", x.Node, q.Service), nil,
+		return api.NodeExplanation{}, notFound(fmt.Sprintf("%s has no service %q", x.node, q.Service), nil,
 			"list them with: curfew services")
 	}
 
@@ -89,7 +89,7 @@ func (x *Explainer) explainHere(ctx context.Context, q question) (api.NodeExplan
 // nodeGates returns the conditions about this node that are worth showing.
 func (in *inquiry) nodeGates() (list []gate) {
 	if err := in.Admit(in.name); err != nil || in.service.Partition == config.PartitionStrict {
-		list = append(list, newGate("node", in.Node+" takes connections to the service", err))
+		list = append(list, newGate("node", in.node+" takes connections to the service", err))
 	}
 
 	if limit := in.service.MaxConnections; limit > 0 {
@@ -106,7 +106,7 @@ func (in *inquiry) nodeGates() (list []gate) {
 
 // named explains the sessions of the people whom the subject means, the newest first.
 func (in *inquiry) named(ctx context.Context) api.NodeExplanation {
-	n := api.NodeExplanation{Node: in.Node, Access: []api.SessionAccess{}}
+	n := api.NodeExplanation{Node: in.node, Access: []api.SessionAccess{}}
 	name := in.query.Subject
 
 	var live []session.ID
@@ -147,7 +147,7 @@ func (in *inquiry) named(ctx context.Context) api.NodeExplanation {
 
 // everybody lists the people who are not refused, each with the best of their sessions.
 func (in *inquiry) everybody(ctx context.Context) api.NodeExplanation {
-	n := api.NodeExplanation{Node: in.Node, Access: []api.SessionAccess{}}
+	n := api.NodeExplanation{Node: in.node, Access: []api.SessionAccess{}}
 
 	listed := map[person]api.SessionAccess{}
 	refused := map[person]bool{}

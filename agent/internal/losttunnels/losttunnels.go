@@ -7,18 +7,15 @@ package losttunnels
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
-
-// Topic is the name under which nodes call Answer of each other.
-const Topic = "lost-tunnels"
 
 const (
 	// cutTimeout limits the wait for the end of the connections. They end without that wait, too.
@@ -29,14 +26,16 @@ const (
 	askPause = time.Second
 )
 
+var askToCut = fanout.Question[question, fanout.Nothing]{Topic: "lost-tunnels", Timeout: askTimeout}
+
 // Config has what a Cutter needs.
 type Config struct {
 	// Connections returns this node's connections of a session, or of the session that has taken over from it.
 	Connections func(session.ID) []*session.Connection
 	// Cut ends a connection. It returns when that is over, or ctx is done.
 	Cut func(ctx context.Context, c *session.Connection, why error)
-	// AskOthers calls Answer of all other nodes.
-	AskOthers func(ctx context.Context, question []byte)
+	// Fanout reaches the other nodes.
+	Fanout *fanout.Fanout
 }
 
 // Cutter ends lost connections. It is safe for concurrent use.
@@ -53,8 +52,12 @@ type question struct {
 	Tunnels []session.TunnelID `json:"tunnels"`
 }
 
-// New returns a Cutter.
-func New(cfg Config) *Cutter { return &Cutter{cfg: cfg} }
+// New returns a Cutter, and registers its handler.
+func New(cfg Config) *Cutter {
+	c := &Cutter{cfg: cfg}
+	askToCut.Handle(cfg.Fanout, c.answer)
+	return c
+}
 
 // Report ends the connections of a session that its client has named.
 func (c *Cutter) Report(ctx context.Context, s session.Session, lost api.LostTunnels) error {
@@ -70,27 +73,15 @@ func (c *Cutter) Report(ctx context.Context, s session.Session, lost api.LostTun
 	}
 	time.AfterFunc(askPause, func() { c.asking.Delete(who) })
 
-	encoded, err := json.Marshal(q)
-	if err != nil {
-		return fmt.Errorf("encode lost tunnels: %w", err)
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	c.cfg.AskOthers(ctx, encoded)
+	askToCut.Tell(ctx, c.cfg.Fanout, c.cfg.Fanout.Members.Others(), q)
 	return nil
 }
 
-// Answer ends the connections that a client has reported to another node.
-func (c *Cutter) Answer(ctx context.Context, encoded []byte) ([]byte, error) {
-	var q question
-	if err := json.Unmarshal(encoded, &q); err != nil {
-		return nil, fmt.Errorf("read lost tunnels: %w", err)
-	}
-
+// answer ends the connections that a client has reported to another node.
+func (c *Cutter) answer(ctx context.Context, _ roster.ID, q question) (fanout.Nothing, error) {
 	q.Tunnels = q.Tunnels[:min(len(q.Tunnels), api.MaxLostTunnels)]
 	c.cut(ctx, q)
-	return nil, nil
+	return fanout.Nothing{}, nil
 }
 
 // cut returns how many of the connections this node had.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -26,7 +28,8 @@ func TestOnlyOpenNamedTunnelsAreCut(t *testing.T) {
 		Connections: func(session.ID) []*session.Connection {
 			return []*session.Connection{open, direct, killed, resetByTheNode, {ID: 5, Tunnel: 10}}
 		},
-		Cut: func(_ context.Context, c *session.Connection, _ error) { cut = append(cut, c.ID) },
+		Fanout: fanout.Alone("here", "here"),
+		Cut:    func(_ context.Context, c *session.Connection, _ error) { cut = append(cut, c.ID) },
 	})
 
 	err := c.Report(t.Context(), session.Session{}, api.LostTunnels{Tunnels: []session.TunnelID{0, 7, 8, 9}})
@@ -37,10 +40,15 @@ func TestOnlyOpenNamedTunnelsAreCut(t *testing.T) {
 
 func TestOnePersonCannotFloodTheOtherNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		var cluster fanouttest.Cluster
 		asked := 0
+		New(Config{Fanout: cluster.Add("there", "there"), Connections: func(session.ID) []*session.Connection {
+			asked++
+			return nil
+		}})
 		c := New(Config{
 			Connections: func(session.ID) []*session.Connection { return nil },
-			AskOthers:   func(context.Context, []byte) { asked++ },
+			Fanout:      cluster.Add("here", "here"),
 		})
 		report := func(subject string) error {
 			s := session.Session{Identity: session.Identity{Subject: subject}}

@@ -5,6 +5,7 @@
 package order
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -61,7 +62,14 @@ func (a answer) found() bool {
 	return a.Cancelled+a.MayRun+a.NotVisible+len(a.Removed) > 0 || a.Cut != nil || hasProcesses
 }
 
-// valid checks an answer of another node.
+// check checks an answer of another node.
+func (a answer) check() error {
+	if !a.valid() {
+		return errors.New("the answer is not valid")
+	}
+	return nil
+}
+
 func (a answer) valid() bool {
 	for _, removed := range a.Removed {
 		if len(removed.Removed) > 0 || !removed.valid() {
@@ -113,10 +121,18 @@ func (all answers) removed() removedAnswers {
 	return fullest
 }
 
-// put replaces the earlier answer of a node, and keeps the count of what that has cancelled or ended.
+// put replaces the earlier answer of a node, and keeps the count of what that has cancelled or ended. Silence is not
+// zero, so it keeps the whole answer.
 func (all answers) put(node roster.Member, a answer) {
+	earlier := all[node.ID]
+	if a.silent {
+		a = earlier
+		a.silent = true
+	} else {
+		a.Cancelled += earlier.Cancelled
+		a.Processes = laterProcesses(earlier.Processes, a.Processes)
+	}
+
 	a.from = node
-	a.Cancelled += all[node.ID].Cancelled
-	a.Processes = laterProcesses(all[node.ID].Processes, a.Processes)
 	all[node.ID] = a
 }

@@ -7,13 +7,12 @@ package order
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
+	"iter"
 	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/logins"
@@ -29,6 +28,8 @@ const (
 	// maxRemoved limits the removed nodes for which one node answers.
 	maxRemoved = 16
 )
+
+var askAboutOrder = fanout.Question[question, answer]{Kind: fanout.KindOrder, Check: answer.check}
 
 // question is an order as other nodes get it.
 type question struct {
@@ -66,15 +67,6 @@ func (r *run) question() question {
 		// The key of an ended session must not make the agent log in to a database again and again.
 		OnlyReport: r.Request.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
 	}
-}
-
-// Answer answers the question of another node: see Config.Ask.
-func (x *Executor) Answer(ctx context.Context, request []byte) ([]byte, error) {
-	var q question
-	if err := json.Unmarshal(request, &q); err != nil {
-		return nil, fmt.Errorf("read the order of another node: %w", err)
-	}
-	return json.Marshal(x.answer(ctx, q))
 }
 
 func (x *Executor) answer(ctx context.Context, q question) (a answer) {
@@ -124,22 +116,30 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 
 // stopStatements makes this node, and all that have confirmed the order, stop and report the people's statements.
 func (r *run) stopStatements(ctx context.Context, all answers) {
-	hasAnswered := func(node roster.Member) bool {
+	hasConfirmed := func(m roster.Member) bool {
 		return !r.Request.NoWait && !slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool {
-			return roster.ID(n.ID) == node.ID && (n.State == api.KillSilent || n.State == api.KillPassed)
+			return roster.ID(n.ID) == m.ID && (n.State == api.KillSilent || n.State == api.KillPassed)
 		})
 	}
+	members := r.Fanout.Members.Select(func(m roster.Member) bool { return m.ID == r.self.ID || hasConfirmed(m) })
 
 	q := r.question()
-	here := make(chan answer, 1)
-	go func() { here <- r.answer(ctx, q) }()
-
 	latest := answers{}
-	silent, _ := r.askOthers(ctx, q, hasAnswered, latest.put)
-	for _, node := range silent {
-		latest.put(node, answer{silent: true})
+	for reply := range r.ask(ctx, members, q) {
+		switch {
+		case reply.Stopped(): // its leftovers answer for it
+		case reply.TooOld() && r.Request.DryRun:
+			node := inState(reply.Member, api.KillAcknowledged)
+			node.Verified = true // a dry run has nothing to prove
+			node.StatementsUnseen = true
+			r.result.Nodes = append(r.result.Nodes, node)
+		case reply.TooOld(): // its proof of the kill has its statements
+		case reply.Silent():
+			latest.put(reply.Member, answer{silent: true})
+		default:
+			latest.put(reply.Member, reply.Answer)
+		}
 	}
-	latest.put(r.self(), <-here)
 	r.answerForStopped(q, latest)
 
 	for _, a := range latest {
@@ -147,34 +147,18 @@ func (r *run) stopStatements(ctx context.Context, all answers) {
 	}
 }
 
-func (r *run) askOthers(ctx context.Context, q question, which func(roster.Member) bool,
-	use func(roster.Member, answer)) (silent, outdated []roster.Member) {
-	if r.Ask == nil {
-		return nil, nil
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(r.Request.Timeout.Duration(), askTimeout)+session.CancelTimeout)
-	defer cancel()
-	request, _ := json.Marshal(q) // nothing in it can fail to encode
-
-	return r.Ask(ctx, request, which, func(node roster.Member, reply []byte) error {
-		var a answer
-		if err := json.Unmarshal(reply, &a); err != nil {
-			return err
-		}
-		if !a.valid() {
-			return errors.New("the answer is not valid")
-		}
-		use(node, a)
-		return nil
-	})
+// ask gives the other members the time of the request, and the time that it takes to cancel statements.
+func (x *Executor) ask(ctx context.Context, members []roster.Member, q question) iter.Seq[fanout.Reply[answer]] {
+	timed := askAboutOrder
+	timed.Timeout = cmp.Or(q.Request.Timeout.Duration(), askTimeout) + session.CancelTimeout
+	return timed.Ask(ctx, x.Fanout, members, q)
 }
 
 // addAnswers adds the statements of all nodes to the result. An answer is newer than the outcomes of the sessions, and
 // also counts the statements that those have left.
 func (r *run) addAnswers(all answers) {
 	res := &r.result
-	self := r.self().ID
+	self := r.self.ID
 	res.StatementsCancelled += all[self].Cancelled
 	res.StatementsMayRun = all[self].MayRun
 

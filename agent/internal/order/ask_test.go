@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -57,10 +58,8 @@ func TestAnOrderWarnsOfTheDatabasesOfASilentNode(t *testing.T) {
 	}
 }
 
-func stoppedMember(name string, leftovers []byte) func() map[roster.Member][]byte {
-	return func() map[roster.Member][]byte {
-		return map[roster.Member][]byte{{ID: roster.ID(name), Name: name}: leftovers}
-	}
+func stoppedMember(id roster.ID, leftovers []byte) func() map[roster.ID][]byte {
+	return func() map[roster.ID][]byte { return map[roster.ID][]byte{id: leftovers} }
 }
 
 type wallClock struct{ session.Clock }
@@ -92,7 +91,7 @@ func TestANodeDoesNotHideTheStatementsOfAStoppedNamesake(t *testing.T) {
 		t.Fatal(err)
 	}
 	left := []api.RunningStatement{{Connection: 7, Until: time.Now().Add(time.Hour)}}
-	r := run{Executor: New(Config{Node: "db", Table: table, Clock: wallClock{},
+	r := run{Executor: New(Config{Fanout: fanout.Alone("new", "db"), Table: table, Clock: wallClock{},
 		OfStopped: stoppedMember("db", encodeLeftovers(left, nil))})}
 	r.Request.Connection = 7
 
@@ -102,5 +101,22 @@ func TestANodeDoesNotHideTheStatementsOfAStoppedNamesake(t *testing.T) {
 		if got := all["db"].MayRun; got != 1 {
 			t.Fatalf("%d statements may run", got)
 		}
+	}
+}
+
+func TestSilenceDoesNotEraseAnEarlierAnswer(t *testing.T) {
+	db := roster.Member{ID: "1", Name: "db"}
+	var first answer
+	first.add(api.RunningStatement{Connection: 7})
+
+	all := answers{}
+	all.put(db, first)
+	all.put(db, answer{silent: true})
+
+	r := run{Executor: New(Config{})}
+	r.result.Nodes = []api.KilledNode{{ID: "1", Name: "db", State: api.KillAcknowledged, Verified: true}}
+	r.addAnswers(all)
+	if len(r.result.Running) != 1 || !api.Judge(r.Request, r.result).Failed() {
+		t.Errorf("the result is %+v", r.result)
 	}
 }

@@ -5,11 +5,12 @@
 package order
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
@@ -65,44 +66,34 @@ func (r *run) killConnection(ctx context.Context) Result {
 // findConnection returns the answer of the node that has the connection or its statements. If there is none, it
 // returns the nodes that could not be asked.
 func (r *run) findConnection(ctx context.Context) (owner roster.Member, found answer, unsure []api.KilledNode) {
-	mayHaveIt := func(node roster.Member) bool {
-		return r.Request.Node == "" || strings.EqualFold(node.Name, r.Request.Node)
-	}
-	if mayHaveIt(r.self()) {
+	members := r.Fanout.Members.Named(r.Request.Node)
+	if hasMember(members, r.self.ID) {
 		if a := r.answer(ctx, r.question()); a.found() {
-			return r.self(), a, nil
+			return r.self, a, nil
 		}
 	}
+	members = slices.DeleteFunc(members, func(m roster.Member) bool { return m.ID == r.self.ID })
 
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	silent, outdated := r.askOthers(ctx, r.question(), mayHaveIt, func(node roster.Member, a answer) {
-		if a.found() && !found.found() {
-			owner = node
-			found = a
-			stop()
+	for reply := range r.ask(ctx, members, r.question()) {
+		switch {
+		case reply.Answer.found():
+			return reply.Member, reply.Answer, nil
+		case reply.Silent():
+			unsure = append(unsure, inState(reply.Member, api.KillSilent))
+		case reply.TooOld() && r.Request.Connection < minUniqueID:
+			unsure = append(unsure, inState(reply.Member, api.KillUnsupported))
 		}
-	})
-	if found.found() {
-		return owner, found, nil
 	}
 
 	stopped := answers{}
 	r.answerForStopped(r.question(), stopped)
 	for _, a := range stopped {
-		if a.found() && mayHaveIt(a.from) {
+		if a.found() && hasMember(members, a.from.ID) {
 			return a.from, a, nil
 		}
 	}
 
-	for _, node := range silent {
-		unsure = append(unsure, inState(node, api.KillSilent))
-	}
-	for _, node := range outdated {
-		if r.Request.Connection < minUniqueID {
-			unsure = append(unsure, inState(node, api.KillUnsupported))
-		}
-	}
+	slices.SortFunc(unsure, func(a, b api.KilledNode) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	return roster.Member{}, answer{}, unsure
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
@@ -47,10 +48,10 @@ type Config struct {
 	AllNodes func([]api.KilledNode) []api.KilledNode
 	// Announce sends many ends to other nodes at once. Done is called when the table has settled them.
 	Announce func([]session.Ending) (done func())
-	// Ask calls Answer on other nodes, and AskToClear calls AnswerClear.
-	Ask, AskToClear roster.Ask
+	// Fanout reaches the members, and has the name and ID of this node. Without it, this node is alone and has neither.
+	Fanout *fanout.Fanout
 	// OfStopped returns the result of Executor.Leftovers for each stopped member.
-	OfStopped func() map[roster.Member][]byte
+	OfStopped func() map[roster.ID][]byte
 	// OfRemoved is OfStopped for removed nodes, by name. Often only the authority that has taken a node's report knows it.
 	OfRemoved func() map[string][]byte
 	// HasDatabases reports whether a member has services whose statements can outlive their connections.
@@ -70,9 +71,7 @@ type Config struct {
 	RecordRemoval func(by api.Caller, change string, verdict api.Verdict)
 	// Count counts an order with a verdict.
 	Count func(kind string, over bool)
-	// Node is the name of this node, and ID returns its ID. ServedBy returns the services of any node.
-	Node     string
-	ID       func() roster.ID
+	// ServedBy returns the services of any node.
 	ServedBy func(node string) []string
 	// RaiseKill takes the place of the cutoffs of kills, for a revocation.Killer without a Revoker. There are no locks then.
 	RaiseKill func(api.KillRequest, session.End) ([]session.Ending, error)
@@ -81,20 +80,24 @@ type Config struct {
 // Executor carries out orders. It is safe for concurrent use.
 type Executor struct {
 	Config
+	self     roster.Member
 	unproven chan *run // see Run
 	used     usedServices
 }
 
-// New returns an Executor.
+// New returns an Executor, and registers its handlers.
 func New(c Config) *Executor {
-	return &Executor{Config: c, unproven: make(chan *run, maxUnproven), used: usedServices{since: time.Now()}}
-}
-
-func (x *Executor) self() roster.Member {
-	if x.ID == nil {
-		return roster.Member{Name: x.Node}
+	if c.Fanout == nil {
+		c.Fanout = fanout.Alone("", "")
 	}
-	return roster.Member{ID: x.ID(), Name: x.Node}
+	x := &Executor{Config: c, self: c.Fanout.Members.Self(), unproven: make(chan *run, maxUnproven),
+		used: usedServices{since: time.Now()}}
+
+	askAboutOrder.Handle(c.Fanout, func(ctx context.Context, _ roster.ID, q question) (answer, error) {
+		return x.answer(ctx, q), nil
+	})
+	askToClear.Handle(c.Fanout, x.clearHere)
+	return x
 }
 
 // run is an order that is being carried out.

@@ -20,7 +20,7 @@ const listTimeout = 100 * time.Millisecond
 
 func (r *run) listsOtherConnections() bool {
 	return r.Kind == Kill && !r.Drill && slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool {
-		return n.ID != string(r.self().ID) && n.Destroyed+n.Gone+n.Left > 0
+		return n.ID != string(r.self.ID) && n.Destroyed+n.Gone+n.Left > 0
 	})
 }
 

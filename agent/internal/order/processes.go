@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
@@ -104,7 +103,7 @@ func (r *run) addProcesses(all answers) {
 	for _, a := range all.sorted() {
 		found := a.Processes
 		res.ProcessList = appendProcesses(res.ProcessList, a.from.Name, found.List, api.MaxListed)
-		if a.from.ID == r.self().ID || res.DryRun {
+		if a.from.ID == r.self.ID || res.DryRun {
 			res.Processes = res.Processes.Plus(found.ProcessCounts)
 		}
 	}
@@ -162,29 +161,26 @@ func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.P
 	tracking := x.Tracking()
 	list := api.ProcessList{Processes: []api.Process{}, Tracked: tracking.Tracked, Untracked: tracking.Untracked}
 
-	asked := slices.DeleteFunc(tracking.Nodes, func(node roster.Member) bool {
-		return query.Node != "" && !strings.EqualFold(query.Node, node.Name)
+	members := slices.DeleteFunc(x.Fanout.Members.Named(query.Node), func(m roster.Member) bool {
+		return !hasMember(tracking.Nodes, m.ID)
 	})
-	answered := map[roster.ID]bool{}
-	add := func(node roster.Member, a answer) {
-		answered[node.ID] = a.Processes.Error == ""
-		list.Total += a.Processes.Ended
-		list.Lost += a.Processes.Lost
-		list.Processes = appendProcesses(list.Processes, node.Name, a.Processes.List, api.MaxProcesses)
-	}
-
 	req := api.KillRequest{DryRun: true, Subject: query.Subject, Service: query.Service}
 	req.All = req.Empty()
 	q := question{Request: req, OnlyReport: true, ListProcesses: true}
-	r := &run{Executor: x, Order: Order{Request: req}}
-	r.askOthers(ctx, q, func(node roster.Member) bool { return hasMember(asked, node.ID) }, add)
-	if hasMember(asked, x.self().ID) {
-		add(x.self(), x.answer(ctx, q))
+
+	for r := range x.ask(ctx, members, q) {
+		found := r.Answer.Processes
+		if r.Err != nil || found.Error != "" { // processes outlive a stopped agent
+			list.Silent = append(list.Silent, r.Name)
+		}
+		list.Total += found.Ended
+		list.Lost += found.Lost
+		list.Processes = appendProcesses(list.Processes, r.Name, found.List, api.MaxProcesses)
 	}
 
 	for i := range list.Processes {
 		list.Processes[i].Outcome = ""
 	}
-	list.Silent = roster.Names(slices.DeleteFunc(asked, func(node roster.Member) bool { return answered[node.ID] }))
+	slices.Sort(list.Silent)
 	return list, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/logins"
@@ -38,7 +39,7 @@ func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := New(Config{
-				Node: "here", AllNodes: func([]api.KilledNode) []api.KilledNode { return all },
+				Fanout: fanout.Alone("", "here"), AllNodes: func([]api.KilledNode) []api.KilledNode { return all },
 				Tracking: func() Tracking {
 					return Tracking{Nodes: []roster.Member{{ID: "off"}, {ID: "there"}}, Untracked: []string{"jump"}}
 				},
@@ -81,7 +82,7 @@ func TestWhichKillsMeanTheLoginsOfAnEndedSession(t *testing.T) {
 	}
 	yesterday := session.Session{ID: session.NewID(), Identity: ann, Ended: &session.End{Reason: session.ReasonIdle}}
 
-	x := New(Config{Table: table, Clock: clock, Node: "here"})
+	x := New(Config{Table: table, Clock: clock, Fanout: fanout.Alone("", "here")})
 	for req, want := range map[api.KillRequest]bool{
 		{Subject: "ann"}: true, {Group: "ops"}: true, {All: true}: true, {Session: today.ID.String()}: true,
 		{Subject: "bob"}: false, {Service: "ssh"}: false, {Node: "here"}: false,

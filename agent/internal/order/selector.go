@@ -56,7 +56,7 @@ func (x *Executor) selector(req api.KillRequest) (sel session.Selector, whereErr
 
 // usesNode returns the condition of api.KillRequest.Node. An empty service stands for all.
 func (x *Executor) usesNode(service, node string, own bool) func(session.Session, []*session.Connection) bool {
-	here := strings.EqualFold(node, x.Node)
+	here := strings.EqualFold(node, x.self.Name)
 	var served []string
 	if x.ServedBy != nil {
 		served = x.ServedBy(node)

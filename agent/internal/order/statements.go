@@ -31,7 +31,7 @@ func (x *Executor) statementsOf(q question) statementFilter {
 	if q.Connector != "" || q.GoneConnectors {
 		return func(_ *session.Session, s api.RunningStatement) bool {
 			_, host := api.SplitService(s.Service)
-			isConnector := host != "" && !strings.EqualFold(host, x.Node)
+			isConnector := host != "" && !strings.EqualFold(host, x.self.Name)
 			return isConnector && (host == q.Connector || (q.GoneConnectors && !x.HasConnector(host)))
 		}
 	}

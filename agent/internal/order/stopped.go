@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
 )
@@ -127,7 +128,8 @@ func (x *Executor) answerForStopped(q question, all answers) {
 	}
 
 	const why = "its node has stopped; end the statement at the server, and start the node so that it can see the end"
-	for node, published := range x.OfStopped() {
+	for id, published := range x.OfStopped() {
+		node := roster.Member{ID: id, Name: x.Fanout.Members.NameOf(id), State: roster.Stopped}
 		isMeant := x.leftoversOf(q, node.Name)
 		a := x.addLeftovers(all[node.ID], published, why, func(l leftover) bool { return l.Rest || isMeant(l) })
 		a.from = node
@@ -138,8 +140,7 @@ func (x *Executor) answerForStopped(q question, all answers) {
 // leftoversOf returns the filter of an order for the statements of another node. It never selects the sum of the rest:
 // a removed node may be stolen, and must not make everybody's orders fail.
 func (x *Executor) leftoversOf(q question, node string) leftoverFilter {
-	there := Executor{Config: x.Config}
-	there.Node = node
+	there := Executor{Config: x.Config, self: roster.Member{Name: node}}
 	selects := there.statementsOf(q)
 
 	return func(l leftover) bool {

@@ -1,44 +1,106 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package roster identifies the members of a cluster. A member is its ID. Its name is for people, and is not unique: a
-// host that is set up again joins under its old name, while its old ID is still a member.
+// Package roster owns the list of a cluster's members: their IDs, names, states and releases, and which nodes were
+// removed. No other part of the agent lists the members of package gossip. It sends nothing: package fanout asks them.
+//
+// A member is its ID. Its name is for people, and is not unique: a host that is set up again joins under its old name,
+// while its old ID is still a member. Turn a name that an operator has typed into members once, with Roster.Named.
 package roster
 
 import (
-	"cmp"
-	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
 
-// ID identifies a member. An agent without a cluster has one, too.
-type ID string
-
-// Member is a node of the cluster.
-type Member struct {
-	ID   ID
-	Name string
+// Gossip knows which members run. *gossip.Cluster implements it.
+type Gossip interface {
+	Members() []gossip.Member
+	Introduce(p mesh.Peer, stopped bool)
+	Forget(id string)
 }
 
-// Compare orders members by name, and namesakes by ID.
-func Compare(a, b Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) }
+// Config is what a Roster needs.
+type Config struct {
+	Self     ID
+	Name     string
+	Removals Removals // nil: no node was ever removed
+}
 
-// Names returns the name of each member.
-func Names(members []Member) (names []string) {
-	for _, m := range members {
-		names = append(names, m.Name)
+// Roster is the list of members. It has only this node until Attach is called, which an agent without a cluster never
+// does. It is safe for concurrent use.
+type Roster struct {
+	cfg    Config
+	gossip atomic.Pointer[Gossip]
+
+	mu    sync.Mutex
+	names map[ID]string
+}
+
+// New returns a roster of one.
+func New(c Config) *Roster { return &Roster{cfg: c, names: map[ID]string{}} }
+
+// Attach gives the roster the other members.
+func (r *Roster) Attach(g Gossip) { r.gossip.Store(&g) }
+
+// Self returns this node.
+func (r *Roster) Self() Member { return Member{ID: r.cfg.Self, Name: r.cfg.Name, State: Alive} }
+
+// All returns the members in any state, this node included, in the order of their IDs. Removed nodes are no members.
+func (r *Roster) All() []Member {
+	g := r.gossip.Load()
+	if g == nil {
+		return []Member{r.Self()}
 	}
-	return names
+
+	known := (*g).Members()
+	list := make([]Member, len(known))
+	for i, m := range known {
+		id := ID(m.Name)
+		list[i] = Member{ID: id, Name: r.NameOf(id), Addr: m.Addr, State: State(m.State), Since: m.Since,
+			meta: string(m.Meta)}
+	}
+	return list
 }
 
-// Ask sends a question to the other members that which selects, except stopped ones. It calls use for one answer at a
-// time. It returns the members without a usable answer, and those whose release does not know the question.
-type Ask func(ctx context.Context, question []byte, which func(Member) bool,
-	use func(from Member, answer []byte) error) (silent, outdated []Member)
+// Select returns those of All for which a condition holds.
+func (r *Roster) Select(which func(Member) bool) []Member {
+	return slices.DeleteFunc(r.All(), func(m Member) bool { return !which(m) })
+}
 
-// Cluster is what orders and drills need of the members.
-type Cluster struct {
-	// AskAboutOrder and AskTopic are the methods of cluster.Node with these names.
-	AskAboutOrder Ask
-	AskTopic      func(topic string) Ask
-	// Leftovers returns what each stopped member has published about its statements.
-	Leftovers func() map[Member][]byte
+// Others returns All without this node.
+func (r *Roster) Others() []Member {
+	return r.Select(func(m Member) bool { return m.ID != r.cfg.Self })
+}
+
+// Reachable returns the other members that are not known to be down.
+func (r *Roster) Reachable() []Member {
+	return r.Select(func(m Member) bool { return m.ID != r.cfg.Self && m.MayAnswer() })
+}
+
+// Named returns the members that an operator means by a name. The empty name means all.
+func (r *Roster) Named(name string) []Member {
+	return r.Select(func(m Member) bool { return name == "" || strings.EqualFold(m.Name, name) })
+}
+
+// Introduce adds a member that this node has only heard of. Call it after Attach.
+func (r *Roster) Introduce(e Entry) {
+	const maxName = 64 // characters
+
+	name := []rune(e.Name)
+	r.SetName(e.ID, string(name[:min(len(name), maxName)]))
+	(*r.gossip.Load()).Introduce(mesh.Peer{Name: string(e.ID), Addr: e.Addr}, e.Stopped)
+}
+
+// Forget takes a node off the list. Call it after Attach.
+func (r *Roster) Forget(id ID) {
+	(*r.gossip.Load()).Forget(string(id))
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.names, id)
 }

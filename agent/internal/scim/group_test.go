@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -69,7 +70,7 @@ func TestAGroupCanMatterElsewhere(t *testing.T) {
 	for name, prepare := range map[string]func(a, b *node){
 		"nowhere":          func(_, _ *node) {},
 		"at another node":  func(_, b *node) { b.policy = []string{"temps"} },
-		"at an older node": func(a, _ *node) { a.askErr = errors.ErrUnsupported },
+		"at an older node": func(a, _ *node) { a.askErr = fanout.ErrUnknown },
 		"at a silent node": func(a, _ *node) { a.askErr = errors.New("silent") },
 		"for a lock":       func(a, _ *node) { a.Orders.Do(t.Context(), order.Order{Locks: []session.Lock{lock}}) },
 		"for any group":    func(a, _ *node) { a.cfg.PolicyGroups = func() ([]string, bool) { return nil, true } },

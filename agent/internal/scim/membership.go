@@ -67,7 +67,7 @@ func (s *Service) matters(ctx context.Context, n groupNames) bool {
 	if s.mattersHere(n) {
 		return true
 	}
-	answers, older, err := directory.AskAll[answer](ctx, s.cfg.Directory.Peers, question{Matters: &n})
+	answers, older, err := directory.AskReachable[answer](ctx, s.cfg.Directory.Fanout, question{Matters: &n})
 	return older || err != nil || slices.ContainsFunc(answers, func(a answer) bool { return a.Matters })
 }
 

@@ -20,7 +20,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -42,12 +44,13 @@ func rename(to string) string { return `{"op":"Replace","path":"userName","value
 // node is a Provisioner with a real session table. Its sessions have no refresh tokens, so a check ends them.
 type node struct {
 	*Provisioner
-	t      *testing.T
-	table  *session.Table
-	policy []string // the groups in its policy
+	t       *testing.T
+	table   *session.Table
+	policy  []string // the groups in its policy
+	cluster fanouttest.Cluster
 
 	// Set these between requests.
-	other       *node // the second node of its cluster, or nil
+	other       *node // the second node of its cluster, or nil: see link
 	losesLocks  bool  // its cutoffs do not reach the other node
 	unconfirmed error
 	askErr      error
@@ -64,9 +67,12 @@ func newNode(t *testing.T, change ...func(*ProvisionerConfig)) *node {
 	if n.table, err = session.NewTable(session.TableConfig{Clock: clock}); err != nil {
 		t.Fatal(err)
 	}
+	directory.Question[[]byte, []byte]().Handle(n.cluster.Add("other", "other"), n.askOther)
+	n.link(nil)
+
 	s, err := Open(Config{Table: n.table, Clock: clock,
 		PolicyGroups: func() ([]string, bool) { return slices.Clone(n.policy), false },
-		Directory: directory.Config{Peers: n, Now: time.Now, Log: log,
+		Directory: directory.Config{Fanout: n.cluster.Add("self", "self"), Ready: n.Ready, Now: time.Now, Log: log,
 			Clients: func() []string { return []string{"hr"} }}})
 	if err != nil {
 		t.Fatal(err)
@@ -86,24 +92,32 @@ func bySubject(c *ProvisionerConfig) { c.ExternalID = meansSubject }
 
 func newPair(t *testing.T) (a, b *node) {
 	a, b = newNode(t), newNode(t)
-	a.other, b.other = b, a
+	a.link(b)
+	b.link(a)
 	return a, b
 }
 
-func (n *node) Reachable() []string {
-	if n.other == nil {
-		return nil
+// link gives the node another member, or with nil one that is down.
+func (n *node) link(other *node) {
+	n.other = other
+	if other == nil {
+		n.cluster.SetState("other", roster.Down)
+	} else {
+		n.cluster.SetState("other", roster.Alive)
 	}
-	return []string{"other"}
 }
 
 func (n *node) Ready() error { return n.notReady }
 
-func (n *node) AskSCIM(_ context.Context, _ string, request []byte) ([]byte, error) {
+func (n *node) askOther(_ context.Context, _ roster.ID, request []byte) ([]byte, error) {
 	if n.askErr != nil {
 		return nil, n.askErr
 	}
 	return n.other.Answer(request)
+}
+
+func (n *node) Answer(request []byte) ([]byte, error) {
+	return n.answer(n.t.Context(), "other", request)
 }
 
 func (n *node) raiseAll(w session.Cutoff) ([]session.Ending, error) {

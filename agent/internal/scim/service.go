@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -47,9 +49,11 @@ func Open(c Config) (*Service, error) {
 	return s, nil
 }
 
-// New returns a Service without users and groups. Call Load before all other methods.
+// New returns a Service without users and groups, and registers its handler. Call Load before all other methods.
 func New(c Config) *Service {
-	return &Service{cfg: c, records: directory.New(c.Directory), busy: map[directory.Key]chan struct{}{}}
+	s := &Service{cfg: c, records: directory.New(c.Directory), busy: map[directory.Key]chan struct{}{}}
+	directory.Question[[]byte, []byte]().Handle(c.Directory.Fanout, s.answer)
+	return s
 }
 
 // Load reads the stored users and groups.
@@ -58,7 +62,8 @@ func (s *Service) Load() error { return s.records.Load() }
 // InMemory returns a Service without a disk, other nodes or locks. Every change of groups matters to it.
 func InMemory(now func() time.Time, log *slog.Logger) *Service {
 	s, _ := Open(Config{ // only a disk can fail
-		Directory:    directory.Config{Peers: directory.Alone{}, Now: now, Log: log},
+		Directory: directory.Config{Fanout: fanout.Alone("", ""), Ready: func() error { return nil },
+			Now: now, Log: log},
 		PolicyGroups: func() ([]string, bool) { return nil, true },
 	})
 	return s
@@ -104,8 +109,8 @@ type answer struct {
 	Matters bool     `json:"matters,omitempty"`
 }
 
-// Answer answers a request of the Service of another node.
-func (s *Service) Answer(request []byte) ([]byte, error) {
+// answer answers a request of the Service of another node.
+func (s *Service) answer(_ context.Context, _ roster.ID, request []byte) ([]byte, error) {
 	var q question
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("request about provisioned users: %w", err)

@@ -113,7 +113,7 @@ func (p *Provisioner) update(ctx context.Context, k directory.Key, c *userChange
 	if c.delete {
 		d.change = "user deleted"
 	}
-	if known, err := p.lookUp(k); err == nil && c.deactivates && len(p.cfg.Directory.Peers.Reachable()) > 0 {
+	if known, err := p.lookUp(k); err == nil && c.deactivates && len(p.cfg.Directory.Fanout.Members.Reachable()) > 0 {
 		early := p.orderFor(p.exactTargets(&known), d) // live connections do not wait for a slow node
 		early.Proof = order.None
 		p.Orders.Do(ctx, early) // deactivate repeats it, and reports both
@@ -123,7 +123,7 @@ func (p *Provisioner) update(ctx context.Context, k directory.Key, c *userChange
 		return r, err
 	}
 	defer release()
-	d.doubt = errors.Join(p.cfg.Directory.Peers.Ready(), p.records.Refresh(ctx, k))
+	d.doubt = errors.Join(p.cfg.Directory.Ready(), p.records.Refresh(ctx, k))
 	old, err := p.lookUp(k)
 	if old.Deleted && c.deactivates && !p.allTargets(&old).empty() { // the client takes 404 to mean that access is over
 		_, d.doubt = p.deactivate(ctx, old, d)

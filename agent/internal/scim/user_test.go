@@ -275,7 +275,7 @@ func TestAnUnlockOnItsWay(t *testing.T) {
 func TestADeactivationKnowsARenameThatItsNodeMissed(t *testing.T) {
 	a, b := newPair(t)
 	user := a.post("Users", aliceJSON)
-	a.other = nil
+	a.link(nil)
 	a.patch(user, rename("ann@example.com"))
 	b.patch(user, off)
 	b.lockedOut(named(alice, "ann@example.com"))
@@ -284,7 +284,8 @@ func TestADeactivationKnowsARenameThatItsNodeMissed(t *testing.T) {
 func TestANodeThatIsBehindDeniesNoUser(t *testing.T) {
 	a, b := newNode(t), newNode(t)
 	user := a.post("Users", aliceJSON)
-	b.other, b.askErr = a, errors.New("silent")
+	b.link(a)
+	b.askErr = errors.New("silent")
 	b.must(503, "GET", "Users", "")
 	b.must(503, "POST", "Users", aliceJSON)
 	b.askErr = nil

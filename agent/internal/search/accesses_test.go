@@ -248,7 +248,7 @@ func judge(t *testing.T, accesses []api.AuditedAccess, uses []*use) {
 func TestAccessesInATrailOfAnEarlierRelease(t *testing.T) {
 	for _, older := range []int{0, api.MaxAuditRecords} {
 		c := newCluster(t, 2, 1<<20)
-		c.nodes[1].older = older
+		c.nodes[1].runOlder(older)
 		write := func(day int, action, subject, reason string) {
 			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, day), Action: action, Subject: subject,
 				Session: session.ID{subject[0]}, Service: "db", Source: laptop, Reason: reason})

@@ -4,12 +4,14 @@ package search
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/internal/listing"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
@@ -55,58 +57,50 @@ type answer[T any] struct {
 	Services []string `json:"services,omitempty"`
 }
 
-// Answer answers the question of another node.
-func (s *Searcher) Answer(ctx context.Context, text []byte) ([]byte, error) {
-	var q question
-	if err := json.Unmarshal(text, &q); err != nil {
-		return nil, fmt.Errorf("read a search of the audit trail: %w", err)
+// askForPage returns the question for results of a type.
+func askForPage[T any]() fanout.Question[question, answer[T]] {
+	return fanout.Question[question, answer[T]]{Topic: "audit-search", Check: answer[T].check, Shorten: (*answer[T]).shorten}
+}
+
+func (a answer[T]) check() error {
+	if a.More && len(a.Results) == 0 {
+		return errors.New("the answer does not say where to go on")
+	}
+	return nil
+}
+
+// shorten leaves some old results to the next page.
+func (a *answer[T]) shorten() bool {
+	if len(a.Results) <= 1 {
+		return false
 	}
 
+	listing.DropQuarter(&a.Results)
+	a.More = true
+	return true
+}
+
+// answerPage answers the question of another node.
+func (s *Searcher) answerPage(ctx context.Context, _ roster.ID, q question) (answer[any], error) {
 	switch q.Kind {
 	case kindDone:
 		s.snapshots.remove(q.Search)
-		return []byte("{}"), nil
+		return answer[any]{}, nil
 	case kindRecords:
-		return encodeAnswer(ctx, s, &q, recordFinder, wholeAnswer)
+		return untyped(answerHere(ctx, s, &q, recordFinder, s.answerSize))
 	case kindAccesses:
-		return encodeAnswer(ctx, s, &q, accessFinder, wholeAnswer)
+		return untyped(answerHere(ctx, s, &q, accessFinder, s.answerSize))
 	}
-	return nil, fmt.Errorf("this release cannot search the audit trail for %.32q", q.Kind)
+	return answer[any]{}, fmt.Errorf("this release cannot search the audit trail for %.32q", q.Kind)
 }
 
-func wholeAnswer[T any](a answer[T]) ([]byte, error) { return json.Marshal(a) }
-
-// AnswerNewest answers the api.AuditQuery of a node of an earlier release with an api.AuditResult.
-func (s *Searcher) AnswerNewest(ctx context.Context, text []byte) ([]byte, error) {
-	q := question{Kind: kindRecords}
-	if err := json.Unmarshal(text, &q.Query.AuditQuery); err != nil {
-		return nil, fmt.Errorf("query for audit records: %w", err)
+// untyped lets one handler return both kinds of results.
+func untyped[T any](a answer[T], err error) (answer[any], error) {
+	converted := answer[any]{More: a.More, Notices: a.Notices, Services: a.Services}
+	for _, r := range a.Results {
+		converted.Results = append(converted.Results, result[any]{At: r.At, Value: r.Value, Size: r.Size})
 	}
-
-	return encodeAnswer(ctx, s, &q, recordFinder, func(a answer[api.AuditRecord]) ([]byte, error) {
-		if i := slices.IndexFunc(a.Notices, isUnreadable); i >= 0 { // the result has no field for it
-			return nil, errors.New(a.Notices[i].Text)
-		}
-		return json.Marshal(api.AuditResult{Records: oldestFirst(a.Results), More: a.More})
-	})
-}
-
-// encodeAnswer encodes the answer of this node. It leaves out old results until that fits.
-func encodeAnswer[T any](ctx context.Context, s *Searcher, q *question, f finder[T],
-	encode func(answer[T]) ([]byte, error)) ([]byte, error) {
-	a, err := answerHere(ctx, s, q, f, s.cfg.MaxAnswer*3/4)
-	if err != nil {
-		return nil, err
-	}
-
-	for {
-		text, err := encode(a)
-		if err != nil || len(text) <= s.cfg.MaxAnswer || len(a.Results) <= 1 {
-			return text, err
-		}
-		a.Results = a.Results[:len(a.Results)*3/4]
-		a.More = true
-	}
+	return converted, err
 }
 
 // answerHere returns this node's part of a page, with about maxSize bytes at most.
@@ -116,7 +110,7 @@ func answerHere[T any](ctx context.Context, s *Searcher, q *question, f finder[T
 		var err error
 		snap, err = s.takeSnapshot(ctx, f.kind)
 		if errors.Is(err, errIndexing) {
-			return answer[T]{Notices: []api.SearchNotice{indexingNotice(s.cfg.Node, f.kind)}}, nil
+			return answer[T]{Notices: []api.SearchNotice{indexingNotice(s.self.Name, f.kind)}}, nil
 		}
 		if err != nil {
 			return answer[T]{}, err

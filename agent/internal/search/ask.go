@@ -5,15 +5,14 @@ package search
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 )
 
 // maxPageSize limits a page, in bytes of JSON.
@@ -35,17 +34,20 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 		return nil, api.SearchStatus{}, err
 	}
 
-	m := &merger[T]{page: newPage[T](q, maxPageSize), answered: map[string]int{}, services: map[string]bool{}}
+	members := s.members.Named(search.Node)
+	others := slices.DeleteFunc(slices.Clone(members), func(m roster.Member) bool { return m.ID == s.self.ID })
+
+	m := &merger[T]{page: newPage[T](q, maxPageSize), services: map[string]bool{}}
 	var asking sync.WaitGroup
 	var errHere error
-	if q.selects(s.cfg.Node) {
+	if len(others) < len(members) {
 		asking.Go(func() {
 			var a answer[T]
 			a, errHere = answerHere(ctx, s, q, f, maxPageSize)
-			m.add("", a)
+			m.add(a)
 		})
 	}
-	older, err := askOthers(ctx, s, q, f, m)
+	heard, err := askOthers(ctx, s, others, q, f, m)
 	asking.Wait()
 	if err := errors.Join(errHere, err); err != nil {
 		return nil, api.SearchStatus{}, err
@@ -56,13 +58,14 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 	if status.More && pages == withCursor {
 		status.Next = cursor{q.Search, m.page.oldest}.String()
 	} else if pages == withCursor {
-		s.release(ctx, q.Search, func(node string) bool { return m.answered[node] > 0 && older[node].snapshot == nil })
+		s.release(ctx, q.Search, heard.current)
 	}
 
-	for name, node := range older {
-		status.Notices = append(status.Notices, node.notices(name, q, m.page.more, m.page.oldest.Time)...)
+	for _, node := range heard.older {
+		status.Notices = append(status.Notices, node.notices(q, m.page.more, m.page.oldest.Time)...)
 	}
-	s.noteAbsentNodes(&status, q, m.answered)
+	s.noteMissingMembers(&status, heard.missing)
+	s.noteRemovedNodes(&status, q)
 	knowsAllServices := !slices.ContainsFunc(status.Notices, isIndexing)
 	if search.Service != "" && q.isFirstPage() && len(m.page.results) == 0 && knowsAllServices {
 		s.noteUnknownService(&status, search.Service, m.services)
@@ -74,15 +77,14 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 
 // release frees the places of a search that has no further page, here and at some members. Only the node that leads a
 // search knows that: a member that has sent all its results may have to send some of them again.
-func (s *Searcher) release(ctx context.Context, search string, which func(node string) bool) {
+func (s *Searcher) release(ctx context.Context, search string, members []roster.Member) {
 	s.snapshots.remove(search)
 	s.older.remove(search)
 
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // later searches push out a snapshot that stays
 	defer cancel()
 
-	text, _ := json.Marshal(question{Kind: kindDone, Search: search}) // all types have a JSON form
-	s.cfg.Ask(ctx, text, which, func(string, []byte) error { return nil })
+	askForPage[any]().Tell(ctx, s.cfg.Fanout, members, question{Kind: kindDone, Search: search})
 }
 
 func questionFor(search api.AuditSearch, k resultKind, pages paging) (*question, error) {
@@ -103,54 +105,56 @@ func questionFor(search api.AuditSearch, k resultKind, pages paging) (*question,
 	return q, nil
 }
 
-// selects reports whether the question is for a node.
-func (q *question) selects(node string) bool {
-	return q.Query.Node == "" || strings.EqualFold(q.Query.Node, node)
+// attendance says what has become of the members that were asked.
+type attendance struct {
+	current []roster.Member // have answered with a page
+	older   map[roster.ID]olderNode
+	missing []roster.Member // also the stopped ones, because they have records
 }
 
-// askOthers gives the answers of the other members to m. It returns those of an earlier release that have answered.
-func askOthers[T any](ctx context.Context, s *Searcher, q *question, f finder[T],
-	m *merger[T]) (map[string]olderNode, error) {
-	text, err := json.Marshal(q)
-	if err != nil {
-		return nil, fmt.Errorf("write a search of the audit trail: %w", err)
+// askOthers gives the answers of some members to m.
+func askOthers[T any](ctx context.Context, s *Searcher, members []roster.Member, q *question, f finder[T],
+	m *merger[T]) (heard attendance, _ error) {
+	var tooOld []roster.Member
+	for r := range askForPage[T]().Ask(ctx, s.cfg.Fanout, members, *q) {
+		switch {
+		case r.Err == nil:
+			m.add(r.Answer)
+			heard.current = append(heard.current, r.Member)
+		case r.TooOld():
+			tooOld = append(tooOld, r.Member)
+		default:
+			heard.missing = append(heard.missing, r.Member)
+		}
 	}
 
-	_, outdated := s.cfg.Ask(ctx, text, q.selects, func(node string, text []byte) error {
-		var a answer[T]
-		if err := json.Unmarshal(text, &a); err != nil {
-			return err
-		}
-		if a.More && len(a.Results) == 0 {
-			return errors.New("the answer does not say where to go on")
+	heard.older = s.olderNodes(ctx, q, tooOld, f.olderQueries(q.Query.AuditQuery))
+	for _, member := range tooOld {
+		node, hasAnswered := heard.older[member.ID]
+		if !hasAnswered {
+			heard.missing = append(heard.missing, member)
+			continue
 		}
 
-		m.add(node, a)
-		return nil
-	})
-
-	older := s.olderNodes(ctx, q, outdated, f.olderQueries(q.Query.AuditQuery))
-	for name, node := range older {
 		a, err := answerFrom(ctx, node.snapshot, q, f, maxPageSize)
 		if err != nil {
-			return nil, err
+			return heard, err
 		}
-		m.add(name, a)
+		m.add(a)
 	}
-	return older, nil
+	return heard, nil
 }
 
 // merger makes one page from the answers of all nodes. It is safe to call add concurrently.
 type merger[T any] struct {
 	mu       sync.Mutex
 	page     *page[T]
-	answered map[string]int // counts the other members by name, because two can have the same
 	notices  []api.SearchNotice
 	services map[string]bool
 }
 
-// add takes the answer of a member. The name is empty for this node.
-func (m *merger[T]) add(node string, a answer[T]) {
+// add takes the answer of a member.
+func (m *merger[T]) add(a answer[T]) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -161,7 +165,6 @@ func (m *merger[T]) add(node string, a answer[T]) {
 		m.page.add(r)
 	}
 
-	m.answered[node]++
 	m.notices = append(m.notices, a.Notices...)
 	for _, name := range a.Services {
 		m.services[name] = true

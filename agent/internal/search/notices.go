@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/internal/spelling"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
@@ -87,34 +88,32 @@ func interruptedNotice(node string) api.SearchNotice {
 		Text: node + " has lost track of this search, so its latest results may be missing or doubled"}
 }
 
-// noteAbsentNodes names the members that have not answered, and the nodes that were removed since the period began.
-func (s *Searcher) noteAbsentNodes(status *api.SearchStatus, q *question, answered map[string]int) {
-	roster := s.cfg.Roster()
-	for _, n := range roster {
-		switch {
-		case !q.selects(n.Name):
-		case n.State == api.NodeRemoved:
-			if !n.Since.Before(q.Query.Since.Truncate(time.Second)) || q.Query.Node != "" {
-				status.Notices = append(status.Notices, s.removedNotice(n, roster))
-			}
-		case answered[n.Name] > 0:
-			answered[n.Name]--
-		default:
-			status.Silent = append(status.Silent, n.Name)
-			status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeSilent, Node: n.Name,
-				Text: "no answer from " + n.Name + ": its records are missing", Hint: "run `curfew nodes` to see why",
-				Incomplete: true})
-		}
+// noteMissingMembers names the members whose records a search lacks.
+func (s *Searcher) noteMissingMembers(status *api.SearchStatus, missing []roster.Member) {
+	slices.SortFunc(missing, roster.Compare)
+	for _, m := range missing {
+		status.Silent = append(status.Silent, m.Name)
+		status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeSilent, Node: m.Name, Incomplete: true,
+			Text: "no answer from " + s.members.Label(m) + ": its records are missing", Hint: "run `curfew nodes` to see why"})
 	}
-	slices.Sort(status.Silent)
 }
 
-func (s *Searcher) removedNotice(removed api.NodeInfo, roster []api.NodeInfo) api.SearchNotice {
-	text := fmt.Sprintf("%s was removed from the cluster at %s, and its records are not searched",
-		removed.Name, formatTime(removed.Since))
+// noteRemovedNodes names the nodes that were removed since the period began, and those that the search names.
+func (s *Searcher) noteRemovedNodes(status *api.SearchStatus, q *question) {
+	for _, r := range s.members.RemovedSince(time.Time{}) {
+		isInPeriod := q.Query.Node == "" && !r.At.Before(q.Query.Since.Truncate(time.Second))
+		isNamed := q.Query.Node != "" && strings.EqualFold(q.Query.Node, r.Name)
+		if isInPeriod || isNamed {
+			status.Notices = append(status.Notices, s.removedNotice(r))
+		}
+	}
+}
 
-	isNamesake := func(n api.NodeInfo) bool { return n.State != api.NodeRemoved && n.Name == removed.Name }
-	if removed.Name == s.cfg.Node || slices.ContainsFunc(roster, isNamesake) {
+func (s *Searcher) removedNotice(removed roster.Removed) api.SearchNotice {
+	text := fmt.Sprintf("%s was removed from the cluster at %s, and its records are not searched",
+		removed.Name, formatTime(removed.At))
+
+	if len(s.members.Named(removed.Name)) > 0 {
 		text += ", unless the present node of that name has kept them"
 	}
 	return api.SearchNotice{Kind: api.NoticeRemoved, Node: removed.Name, Text: text,

@@ -4,38 +4,67 @@ package search
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
+
+// askForNewest is the question that all releases have.
+var askForNewest = fanout.Question[api.AuditQuery, api.AuditResult]{Kind: fanout.KindAudit, Shorten: dropOldest}
+
+func dropOldest(found *api.AuditResult) bool {
+	if len(found.Records) <= 1 {
+		return false
+	}
+
+	slices.Reverse(found.Records)
+	listing.DropQuarter(&found.Records)
+	slices.Reverse(found.Records)
+	found.More = true
+	return true
+}
+
+// answerNewest answers a node of an earlier release.
+func (s *Searcher) answerNewest(ctx context.Context, _ roster.ID, query api.AuditQuery) (api.AuditResult, error) {
+	q := question{Kind: kindRecords, Query: api.AuditSearch{AuditQuery: query}}
+	a, err := answerHere(ctx, s, &q, recordFinder, s.answerSize)
+	if i := slices.IndexFunc(a.Notices, isUnreadable); i >= 0 { // the result has no field for it
+		err = errors.New(a.Notices[i].Text)
+	}
+	return api.AuditResult{Records: oldestFirst(a.Results), More: a.More}, err
+}
 
 // olderNode is a member of an earlier release. It knows no end of a period and no pages, and sends only its newest
 // records. So the node that leads a search gets these once, and keeps them as the snapshot of that member.
 type olderNode struct {
 	*snapshot
+	member      roster.Member
 	cut         time.Time // it has left out records up to this time; zero: none
 	interrupted bool      // the snapshot was not taken for the first page
 }
 
-// olderNodes returns those of the named members that have answered all queries, now or for an earlier page.
-func (s *Searcher) olderNodes(ctx context.Context, q *question, names []string,
-	queries []api.AuditQuery) map[string]olderNode {
-	if len(names) == 0 {
+// olderNodes returns those of some members that have answered all queries, now or for an earlier page.
+func (s *Searcher) olderNodes(ctx context.Context, q *question, members []roster.Member,
+	queries []api.AuditQuery) map[roster.ID]olderNode {
+	if len(members) == 0 {
 		return nil
 	}
 
 	kept, _ := s.older.get(q.Search)
-	nodes := map[string]olderNode{}
-	fetched := map[string]olderNode{}
-	for _, name := range names {
-		if node, isKept := kept[name]; isKept {
-			nodes[name] = node
+	nodes := map[roster.ID]olderNode{}
+	fetched := map[roster.ID]olderNode{}
+	for _, m := range members {
+		if node, isKept := kept[m.ID]; isKept {
+			nodes[m.ID] = node
 		} else {
-			fetched[name] = olderNode{snapshot: &snapshot{node: name, taken: time.Now(), index: &index{}},
+			fetched[m.ID] = olderNode{member: m, snapshot: &snapshot{node: m.Name, taken: time.Now(), index: &index{}},
 				interrupted: !q.isFirstPage()}
 		}
 	}
@@ -53,30 +82,27 @@ func (s *Searcher) olderNodes(ctx context.Context, q *question, names []string,
 }
 
 // fetch adds the newest records of a query to each of some nodes. It deletes the nodes that do not answer.
-func (s *Searcher) fetch(ctx context.Context, query api.AuditQuery, nodes map[string]olderNode) {
+func (s *Searcher) fetch(ctx context.Context, query api.AuditQuery, nodes map[roster.ID]olderNode) {
 	query.Limit = api.MaxAuditRecords
-	text, _ := json.Marshal(query) // the question had the same fields
 
-	names := slices.Collect(maps.Keys(nodes))
-	isAsked := func(name string) bool { return slices.Contains(names, name) }
-	answered := map[string]bool{}
-	s.cfg.AskNewest(ctx, text, isAsked, func(name string, text []byte) error {
-		var found api.AuditResult
-		if err := json.Unmarshal(text, &found); err != nil {
-			return err
+	var members []roster.Member
+	for _, node := range nodes {
+		members = append(members, node.member)
+	}
+
+	for r := range askForNewest.Ask(ctx, s.cfg.Fanout, members, query) {
+		if r.Err != nil {
+			delete(nodes, r.ID)
+			continue
 		}
 
-		node := nodes[name]
-		node.unwritten = append(node.unwritten, found.Records...)
-		if cut := cutOf(found); cut.After(node.cut) {
+		node := nodes[r.ID]
+		node.unwritten = append(node.unwritten, r.Answer.Records...)
+		if cut := cutOf(r.Answer); cut.After(node.cut) {
 			node.cut = cut
 		}
-		nodes[name] = node
-		answered[name] = true
-		return nil
-	})
-
-	maps.DeleteFunc(nodes, func(name string, _ olderNode) bool { return !answered[name] })
+		nodes[r.ID] = node
+	}
 }
 
 // cutOf returns the time up to which records can be missing in a result, or zero.
@@ -94,7 +120,8 @@ func cutOf(found api.AuditResult) time.Time {
 }
 
 // notices says what the node has not told. If the page has more, it reaches back only to oldest.
-func (n olderNode) notices(name string, q *question, more bool, oldest time.Time) (list []api.SearchNotice) {
+func (n olderNode) notices(q *question, more bool, oldest time.Time) (list []api.SearchNotice) {
+	name := n.member.Name
 	unknown := "whether its trail has gaps, or reaches back far enough"
 	if q.Kind == kindAccesses {
 		unknown = "which connections are still open, or whether its trail is complete"

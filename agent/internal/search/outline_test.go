@@ -89,7 +89,7 @@ func TestUnreadableFileAffectsOnlyItsPeriod(t *testing.T) {
 	if found, err := n.Newest(t.Context(), api.AuditQuery{Limit: 99}); err != nil || len(found.Silent) != 1 {
 		t.Errorf("a caller without notices gets %+v, %v", found, err)
 	}
-	if _, err := n.AnswerNewest(t.Context(), []byte(`{"limit":99}`)); err == nil {
+	if _, err := n.answerNewest(t.Context(), "older", api.AuditQuery{Limit: 99}); err == nil {
 		t.Error("an earlier release takes the answer for complete")
 	}
 }

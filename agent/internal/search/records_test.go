@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 // The model is a list of all records at the moment of the first page. Meanwhile the trails grow, also with times in
@@ -31,7 +33,7 @@ func TestPagesHaveEachRecordOnce(t *testing.T) {
 			}
 
 			c := newCluster(t, 3, 4000)
-			c.nodes[2].older = int(seed%2) * api.MaxAuditRecords
+			c.nodes[2].runOlder(int(seed%2) * api.MaxAuditRecords)
 			var model []api.AuditRecord
 			sums := map[*testNode][]api.AuditRecord{}
 			for _, n := range c.nodes {
@@ -111,19 +113,19 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 		want   string // the notices with their kinds; ! marks an incomplete answer
 	}{
 		"nothing": {func(*testCluster, *api.AuditSearch) {}, ""},
-		"stopped": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].stopped = true }, "node-silent!: no answer from gw2"},
+		"stopped": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].stop() }, "node-silent!: no answer from gw2"},
 		"stopped, but not asked": {func(c *testCluster, q *api.AuditSearch) {
-			c.nodes[1].stopped = true
+			c.nodes[1].stop()
 			q.Node = "GW1"
 		}, ""},
 		"removed": {func(c *testCluster, _ *api.AuditSearch) {
-			c.removed = []api.NodeInfo{{Name: "gw9", State: api.NodeRemoved, Since: monday.AddDate(0, 3, 0)}}
+			c.removed = []pki.Removal{{Node: "9", Name: "gw9", At: monday.AddDate(0, 3, 0).Unix()}}
 		}, "node-removed: gw9 was removed from the cluster at 2026-06-02"},
 		"removed before the period": {func(c *testCluster, _ *api.AuditSearch) {
-			c.removed = []api.NodeInfo{{Name: "gw9", State: api.NodeRemoved, Since: monday}}
+			c.removed = []pki.Removal{{Node: "9", Name: "gw9", At: monday.Unix()}}
 		}, ""},
-		"earlier release": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].older = 100 }, "node-outdated: gw2"},
-		"earlier release with many records": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].older = 2 },
+		"earlier release": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].runOlder(100) }, "node-outdated: gw2"},
+		"earlier release with many records": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].runOlder(2) },
 			"node-outdated!: gw2 runs an earlier release, which sends only its newest records: those before 2026-03-05 12:00"},
 		"expired": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(1) },
 			"before-trail: gw2 no longer has its records from before 2026-03-03 12:00"},
@@ -204,7 +206,9 @@ func TestEarlierReleaseGetsTheNewestRecords(t *testing.T) {
 	n := newCluster(t, 1, 500).nodes[0]
 	n.writeDays(9)
 
-	text, err := n.AnswerNewest(t.Context(), []byte(`{"service":"wiki","limit":10000}`))
+	whole, err := n.answerNewest(t.Context(), "older", api.AuditQuery{Service: "wiki", Limit: 10000})
+	must(t, err)
+	text, err := listing.FitJSON(&whole, 500, askForNewest.Shorten)
 	must(t, err)
 	var found api.AuditResult
 	must(t, json.Unmarshal(text, &found))
@@ -231,7 +235,7 @@ func TestSumBelongsToEachPeriodThatItOverlaps(t *testing.T) {
 	c.nodes[0].write(sum)
 	c.nodes[1].pending = func(*api.AuditQuery) []api.AuditRecord { return []api.AuditRecord{sum} }
 	c.nodes[2].write(sum)
-	c.nodes[2].older = 10
+	c.nodes[2].runOlder(10)
 
 	for until, want := range map[time.Time]int{sum.Repeats.Since: 0, midnight: 3, midnight.Add(time.Hour): 3} {
 		if got, _ := c.nodes[0].allRecords(period(monday, until, 2), func() {}); len(got) != want {

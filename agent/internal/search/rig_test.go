@@ -14,6 +14,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
 // monday is when the trails of the tests begin.
@@ -28,87 +31,63 @@ type testNode struct {
 	file      *os.File
 	pending   func(*api.AuditQuery) []api.AuditRecord
 	live      []api.ConnectionInfo
-
-	stopped bool
-	older   int // it runs an earlier release, and sends at most this many records
+	id        roster.ID
+	cluster   *testCluster
 }
 
 // testCluster connects nodes without a network.
 type testCluster struct {
+	fanouttest.Cluster
 	nodes   []*testNode
-	removed []api.NodeInfo
+	removed []pki.Removal
 }
 
 func newCluster(tb testing.TB, nodes, maxAnswer int) *testCluster {
 	c := &testCluster{}
+	c.Removals = removals{c}
 	for i := range nodes {
-		n := &testNode{tb: tb, name: fmt.Sprint("gw", i+1), dir: tb.TempDir()}
+		n := &testNode{tb: tb, name: fmt.Sprint("gw", i+1), dir: tb.TempDir(), id: roster.ID(fmt.Sprint(i)), cluster: c}
 		n.pending = func(*api.AuditQuery) []api.AuditRecord { return nil }
 		n.nextFile()
 		tb.Cleanup(func() { _ = n.file.Close() })
 
-		n.Searcher = New(Config{Node: n.name, Dir: n.dir, MaxAnswer: maxAnswer,
+		n.Searcher = New(Config{Fanout: c.Add(n.id, n.name), Dir: n.dir,
 			Pending:     func(q *api.AuditQuery) []api.AuditRecord { return n.pending(q) },
 			Connections: func() []api.ConnectionInfo { return slices.Clone(n.live) },
 			Services:    func() []api.ServiceInfo { return []api.ServiceInfo{{Name: "db"}, {Name: "ssh.gw2"}} },
-			Roster:      func() []api.NodeInfo { return c.roster(n) },
-			Ask:         c.asker(n, false), AskNewest: c.asker(n, true)})
+		})
+		n.answerSize = maxAnswer * 3 / 4
 		n.indexer.refresh(tb.Context())
 		c.nodes = append(c.nodes, n)
 	}
 	return c
 }
 
-func (c *testCluster) roster(self *testNode) []api.NodeInfo {
-	list := slices.Clone(c.removed)
-	for _, n := range c.nodes {
-		if n != self {
-			list = append(list, api.NodeInfo{Name: n.name, State: api.NodeAlive})
-		}
-	}
-	return list
-}
+// removals implements roster.Removals.
+type removals struct{ c *testCluster }
 
-// asker leaves out stopped members without a word, as the cluster does.
-func (c *testCluster) asker(self *testNode, newest bool) Asker {
-	return func(ctx context.Context, question []byte, which func(string) bool,
-		use func(string, []byte) error) (silent, outdated []string) {
-		for _, n := range c.nodes {
-			answer := n.Answer
-			switch {
-			case n == self || n.stopped || !which(n.name):
-				continue
-			case newest:
-				answer = n.answerAsEarlierRelease
-			case n.older > 0:
-				outdated = append(outdated, n.name)
-				continue
-			}
+func (removals) Removal(string) (pki.Removal, bool)          { return pki.Removal{}, false }
+func (removals) Cluster() string                             { return "" }
+func (r removals) RemovedSince(time.Time, int) []pki.Removal { return r.c.removed }
 
-			text, err := answer(ctx, question)
-			if err != nil || len(text) > n.cfg.MaxAnswer && !newest || use(n.name, text) != nil {
-				n.tb.Errorf("%s: no usable answer in %d bytes: %v", n.name, len(text), err)
-			}
-		}
-		return nil, outdated
-	}
-}
+func (n *testNode) stop() { n.cluster.SetState(n.id, roster.Stopped) }
 
-func (n *testNode) answerAsEarlierRelease(ctx context.Context, question []byte) ([]byte, error) {
-	var q api.AuditQuery
-	if err := json.Unmarshal(question, &q); err != nil {
-		return nil, err
+// runOlder makes the node one of an earlier release, which sends at most some records. Zero changes nothing.
+func (n *testNode) runOlder(records int) {
+	if records == 0 {
+		return
 	}
 
-	q.Limit = min(q.Limit, n.older)
-	//lint:ignore SA1019 earlier releases search this way
-	records, more, err := trail.Search(ctx, n.dir, q)
-	if err != nil {
-		return nil, err
+	answer := func(ctx context.Context, _ roster.ID, q api.AuditQuery) (api.AuditResult, error) {
+		q.Limit = min(q.Limit, records)
+		//lint:ignore SA1019 earlier releases search this way
+		found, more, err := trail.Search(ctx, n.dir, q)
+
+		found = append(found, n.pending(&q)...)
+		sortByTime(found)
+		return api.AuditResult{Records: found, More: more}, err
 	}
-	records = append(records, n.pending(&q)...)
-	sortByTime(records)
-	return json.Marshal(api.AuditResult{Records: records, More: more})
+	askForNewest.Handle(n.cluster.Add(n.id, n.name), answer)
 }
 
 func must(tb testing.TB, err error) {

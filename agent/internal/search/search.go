@@ -25,48 +25,47 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 )
-
-// Topic is the name under which nodes call Answer of each other.
-const Topic = "audit-search"
 
 // refreshInterval is how often Run looks for new files.
 const refreshInterval = 5 * time.Minute
 
-// Asker sends a question to the other members that which selects, and calls use for one answer after the other. It
-// returns the names of the members without a usable answer, and of those that do not know the question.
-type Asker func(ctx context.Context, question []byte, which func(node string) bool,
-	use func(node string, answer []byte) error) (silent, outdated []string)
-
 // Config of a Searcher. All fields are needed.
 type Config struct {
-	Node string // the name of this node
-	Dir  string // of its trail
+	Fanout *fanout.Fanout
+	Dir    string // of this node's trail
 	// Pending returns the sums of repeated records that are not in the trail yet.
 	Pending func(*api.AuditQuery) []api.AuditRecord
 	// Connections returns the live connections of this node.
 	Connections func() []api.ConnectionInfo
 	// Services returns the services that the members have now.
 	Services func() []api.ServiceInfo
-
-	// Roster returns the other members, and the removed nodes.
-	Roster func() []api.NodeInfo
-	// Ask reaches Answer at other nodes. AskNewest reaches AnswerNewest, which all releases have.
-	Ask, AskNewest Asker
-	// MaxAnswer is the maximum length of an answer to another node, in bytes.
-	MaxAnswer int
 }
 
 // Searcher searches the trails. It is safe for concurrent use.
 type Searcher struct {
 	cfg       Config
+	members   *roster.Roster
+	self      roster.Member
 	indexer   *indexer
-	snapshots kept[*snapshot]            // of this node
-	older     kept[map[string]olderNode] // by name, for the searches that this node leads
+	snapshots kept[*snapshot]               // of this node
+	older     kept[map[roster.ID]olderNode] // for the searches that this node leads
+
+	// answerSize is about how many bytes of results this node sends to another. It leaves room for their positions.
+	answerSize int
 }
 
-// New returns a Searcher.
-func New(cfg Config) *Searcher { return &Searcher{cfg: cfg, indexer: newIndexer(cfg.Dir)} }
+// New returns a Searcher, and registers its handlers.
+func New(cfg Config) *Searcher {
+	members := cfg.Fanout.Members
+	s := &Searcher{cfg: cfg, members: members, self: members.Self(), indexer: newIndexer(cfg.Dir),
+		answerSize: fanout.MaxAnswer * 3 / 4}
+	askForPage[any]().Handle(cfg.Fanout, s.answerPage)
+	askForNewest.Handle(cfg.Fanout, s.answerNewest)
+	return s
+}
 
 // Run reads the trail ahead of searches, until ctx is done. Without it, the first search of accesses reads all files.
 func (s *Searcher) Run(ctx context.Context) error {
@@ -110,7 +109,6 @@ func (s *Searcher) Newest(ctx context.Context, q api.AuditQuery) (api.AuditResul
 
 // WasRemoved reports whether a node with a name was removed from the cluster.
 func (s *Searcher) WasRemoved(node string) bool {
-	return slices.ContainsFunc(s.cfg.Roster(), func(n api.NodeInfo) bool {
-		return n.State == api.NodeRemoved && strings.EqualFold(n.Name, node)
-	})
+	isMeant := func(r roster.Removed) bool { return strings.EqualFold(r.Name, node) }
+	return slices.ContainsFunc(s.members.RemovedSince(time.Time{}), isMeant)
 }

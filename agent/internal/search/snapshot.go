@@ -50,7 +50,7 @@ func (s *Searcher) takeSnapshot(ctx context.Context, kind resultKind) (*snapshot
 		load = s.indexer.load
 	}
 
-	snap := &snapshot{node: s.cfg.Node, taken: time.Now(), unwritten: s.cfg.Pending(&api.AuditQuery{})}
+	snap := &snapshot{node: s.self.Name, taken: time.Now(), unwritten: s.cfg.Pending(&api.AuditQuery{})}
 	if kind == kindAccesses {
 		isDrill := func(c api.ConnectionInfo) bool { return c.Service == session.DrillService }
 		snap.live = slices.DeleteFunc(s.cfg.Connections(), isDrill)

@@ -7,19 +7,15 @@ package tunnelends
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endtext"
 )
-
-// Topic is the name under which nodes call Answer of each other.
-const Topic = "tunnel-end"
 
 const (
 	// generation is how many ends a node remembers at least. It remembers at most twice as many.
@@ -30,8 +26,7 @@ const (
 	asksPerSecond = 8
 )
 
-// AskOthers calls Answer of all other nodes, and gives each result to use.
-type AskOthers func(ctx context.Context, question []byte, use func(answer []byte))
+var askWhy = fanout.Question[api.TunnelEndRequest, api.TunnelEnd]{Topic: "tunnel-end", Timeout: askTimeout}
 
 // Log has the last ends. The zero value is ready. It is safe for concurrent use.
 type Log struct {
@@ -64,33 +59,24 @@ func (l *Log) Note(tunnel session.TunnelID, service string, why error) {
 }
 
 // Explain returns the text for a user's tunnel, or nil if it is unknown.
-func (l *Log) Explain(ctx context.Context, user session.Identity, r api.TunnelEndRequest, ask AskOthers) *api.Error {
+func (l *Log) Explain(ctx context.Context, f *fanout.Fanout, user session.Identity, r api.TunnelEndRequest) *api.Error {
 	if text := l.find(r.Tunnel); text != nil || !r.AllNodes || !l.mayAsk(person{user.Issuer, user.Subject}) {
 		return text
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-
-	var found atomic.Pointer[api.Error]
-	question, _ := json.Marshal(r) // nothing in it can fail to encode
-	ask(ctx, question, func(answer []byte) {
-		var end api.TunnelEnd
-		if json.Unmarshal(answer, &end) == nil && end.Why != nil {
-			found.Store(end.Why)
-			cancel()
+	for reply := range askWhy.Ask(ctx, f, f.Members.Others(), r) {
+		if reply.Answer.Why != nil {
+			return reply.Answer.Why
 		}
-	})
-	return found.Load()
+	}
+	return nil
 }
 
-// Answer is Explain for a client that has asked another node.
-func (l *Log) Answer(_ context.Context, question []byte) ([]byte, error) {
-	var r api.TunnelEndRequest
-	if err := json.Unmarshal(question, &r); err != nil {
-		return nil, fmt.Errorf("read the question about a tunnel: %w", err)
-	}
-	return json.Marshal(api.TunnelEnd{Why: l.find(r.Tunnel)})
+// AnswerMembers lets the other members ask on behalf of their clients.
+func (l *Log) AnswerMembers(f *fanout.Fanout) {
+	askWhy.Handle(f, func(_ context.Context, _ roster.ID, r api.TunnelEndRequest) (api.TunnelEnd, error) {
+		return api.TunnelEnd{Why: l.find(r.Tunnel)}, nil
+	})
 }
 
 func (l *Log) find(tunnel session.TunnelID) *api.Error {

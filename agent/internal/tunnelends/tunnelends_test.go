@@ -3,11 +3,11 @@
 package tunnelends
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -27,13 +27,13 @@ func TestOnePersonAsksOtherNodesOnlySoOften(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var here, there Log
 		there.Note(7, "db", errKilled)
-		ask := func(ctx context.Context, question []byte, use func([]byte)) {
-			answer, _ := there.Answer(ctx, question)
-			use(answer)
-		}
+
+		var cluster fanouttest.Cluster
+		f := cluster.Add("here", "here")
+		there.AnswerMembers(cluster.Add("there", "there"))
 		learns := func(subject string) bool {
 			request := api.TunnelEndRequest{Tunnel: 7, AllNodes: true}
-			return here.Explain(t.Context(), session.Identity{Subject: subject}, request, ask) != nil
+			return here.Explain(t.Context(), f, session.Identity{Subject: subject}, request) != nil
 		}
 
 		for i := range asksPerSecond + 1 {

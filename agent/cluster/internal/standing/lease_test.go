@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package standing
+
+import (
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/internal/quorum"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// stoppedClock is the clock of a paused host.
+type stoppedClock struct{ session.Clock }
+
+func (stoppedClock) Boot() session.Instant { return session.Instant(time.Hour) }
+func (stoppedClock) Wall() time.Time       { return time.Now() }
+
+func TestPauseUsesUpALease(t *testing.T) {
+	var paused time.Duration
+	terms := quorum.Terms{Members: []string{"a", "b", "c"}, Length: 5 * time.Second}
+	l := &lease{clock: stoppedClock{}, paused: func() time.Duration { return paused },
+		state: quorum.Lease{Self: "a", Bound: []quorum.Terms{terms}, Grants: map[string]quorum.Grant{}}}
+	l.setMembers(terms.Members)
+	l.granted("b", quorum.Grant{At: l.now(), Terms: terms})
+	if !l.holds(1) {
+		t.Fatal("a new grant does not count")
+	}
+
+	paused = time.Minute
+	if l.holds(2) || l.unbroken("b") {
+		t.Error("the grant has outlived the pause")
+	}
+	if age := l.clock.Boot().Sub(l.times()["b"]); age != paused {
+		t.Errorf("an upgrade takes the grant for %v old", age)
+	}
+}

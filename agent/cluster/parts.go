@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
+)
+
+// parts is what the agent's own packages use of a Node.
+type parts struct {
+	Fanout *fanout.Fanout
+	// Leftovers is Node.Leftovers by ID.
+	Leftovers func() map[roster.ID][]byte
+}
+
+// ByID gives the agent's own packages the members by their IDs. Other programs cannot use its types.
+func (n *Node) ByID() parts { return parts{Fanout: n.fanout, Leftovers: n.standing.Leftovers} }
+
+// Roster returns the other members, also those that are stopped, and all nodes that were ever removed. It asks no
+// node, so it sets only Name, State, and Since for a removal. A nil Node has none.
+func (n *Node) Roster() (list []api.NodeInfo) {
+	if n == nil {
+		return nil
+	}
+
+	for _, m := range n.members.Others() {
+		list = append(list, api.NodeInfo{Name: m.Name, State: string(m.State)})
+	}
+	for _, r := range n.members.RemovedSince(time.Time{}) {
+		list = append(list, api.NodeInfo{Name: r.Name, State: api.NodeRemoved, Since: r.At})
+	}
+	return list
+}
+
+// Reachable returns the IDs of the other members that are not known to be down. A nil Node has none.
+func (n *Node) Reachable() (ids []string) {
+	if n == nil {
+		return nil
+	}
+	return roster.IDs(n.members.Reachable())
+}
+
+// MaxOffer is the largest result of Config.Offer, in bytes.
+const MaxOffer = standing.MaxOffer
+
+// Offer is what another member has published.
+type Offer struct {
+	ID, Name  string
+	Reachable bool   // it is not known to be down
+	Data      []byte // its Config.Offer; nil without a record. It is shared, and must not be modified.
+}
+
+// Offers returns the offers of all other members in any state, by ID. There are none before Join, and for a nil Node.
+func (n *Node) Offers() (list []Offer) {
+	if n == nil || !n.opened.Load() {
+		return nil
+	}
+
+	for _, m := range n.members.Others() {
+		offer := n.standing.RecordOf(m.ID).Offer
+		list = append(list, Offer{ID: string(m.ID), Name: m.Name, Reachable: m.MayAnswer(), Data: offer})
+	}
+	return list
+}
+
+// Publish reads Config.Offer again, and spreads it if it has changed. It does not block, and does nothing for a nil Node.
+func (n *Node) Publish() {
+	if n != nil {
+		n.standing.Publish()
+	}
+}
+
+// Leftovers returns what the stopped members have published of Config.Leftovers, by name. A member with a promise has
+// an entry even if it has left nothing. A nil Node has none.
+func (n *Node) Leftovers() map[string][]byte {
+	if n == nil {
+		return nil
+	}
+
+	all := map[string][]byte{}
+	for id, leftovers := range n.standing.Leftovers() {
+		name := n.members.NameOf(id)
+		all[name] = append(all[name], leftovers...)
+	}
+	return all
+}
+
+// BreaksPromise reports whether start_alone makes this node serve although orders may have passed it over. The caller
+// must then drop the stored sessions that are live. It may be called before Join, and returns false for a nil Node.
+func (n *Node) BreaksPromise() bool { return n != nil && n.standing.BreaksPromise() }
+
+// AwaitsKey reports whether other members may still return an earlier key of the tokens. It is false for a nil Node.
+func (n *Node) AwaitsKey() bool { return n != nil && n.escrow.AwaitsKey() }
+
+// NodeTag returns the tag of this node. Secrets of sign-ins begin with it, so that other nodes know where the sign-in
+// began. It is empty for a nil Node.
+func (n *Node) NodeTag() string {
+	if n == nil {
+		return ""
+	}
+	return n.forward.Tag()
+}
+
+// Forward returns a handler that forwards requests to the node where their sign-in began. The handler here answers all
+// other requests, and those from other nodes. A nil Node returns here.
+func (n *Node) Forward(here http.Handler) http.Handler {
+	if n == nil {
+		return here
+	}
+	return n.forward.Handler(here)
+}
