@@ -47,6 +47,7 @@ var actions = map[string]struct {
 	"rejoin":     {1, (*episode).replaceMember},
 	"switch off": {3, (*episode).switchOff},
 	"replace":    {1, (*episode).replaceAuthority},
+	"rebuild":    {2, (*episode).rebuildHost},
 	"restart":    {1, (*episode).restart},
 	"upgrade":    {1, (*episode).upgrade},
 }

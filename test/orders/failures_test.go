@@ -5,6 +5,7 @@ package orders
 import (
 	"cmp"
 	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -69,6 +70,37 @@ func (e *episode) replaceMember(s step) error {
 	return err
 }
 
+// rebuildHost sets the last node up again with an empty disk. Its old ID stays a member with the same name, until an
+// order at any node has been checked.
+func (e *episode) rebuildHost(s step) error {
+	last := len(e.Nodes) - 1
+	if last == 0 {
+		return errSkipped
+	}
+
+	host := e.Nodes[last]
+	info, err := host.Control.Nodes(e.t.Context())
+	e.must(err)
+	old := info.Nodes[slices.IndexFunc(info.Nodes, func(n api.NodeInfo) bool { return n.Self })]
+
+	e.switchOffLast()
+	e.at(step{node: last}, "loses its disk")
+	for _, path := range []string{host.State(), host.State() + ".mark", filepath.Join(host.Dir, "run")} {
+		e.must(os.RemoveAll(path))
+	}
+	for _, l := range e.logins {
+		l.lost = l.lost || l.node == last
+	}
+	e.join(last, e.Nodes[0])
+	e.waitJoined()
+
+	if err = e.orderBefore(len(e.Nodes), s); err == nil {
+		err = e.check()
+	}
+	e.at(step{}, "removes the old ID").MustCurfew(e.t, "cluster", "remove", old.ID)
+	return err
+}
+
 // remove removes a node, and stops it.
 func (e *episode) remove(node int, authority *harness.Node) {
 	n := e.at(step{node: node}, "is removed")
@@ -125,6 +157,17 @@ func (e *episode) orderWithoutLast(s step, then func()) error {
 	if last == 0 {
 		return errSkipped
 	}
+	off := e.switchOffLast()
+	err := e.orderBefore(last, s)
+	then()
+	off.Run(e.t)
+	e.waitJoined()
+	return err
+}
+
+// switchOffLast returns when orders pass the last node over.
+func (e *episode) switchOffLast() *harness.Node {
+	last := len(e.Nodes) - 1
 	off := e.at(step{node: last}, "is switched off")
 	e.hangUp(func(r route) bool { return r.node == off })
 	off.Stop(e.t)
@@ -137,11 +180,7 @@ func (e *episode) orderWithoutLast(s step, then func()) error {
 			return nil
 		})
 	}
-	err := e.orderBefore(last, s)
-	then()
-	off.Run(e.t)
-	e.waitJoined()
-	return err
+	return off
 }
 
 func (e *episode) restart(s step) error {

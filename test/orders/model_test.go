@@ -30,6 +30,8 @@ type login struct {
 	ids    []string // the newest last
 	strong bool     // it has a second factor
 	ended  bool
+	node   int  // where it has last authenticated
+	lost   bool // that node has lost its tokens, so nobody asks the provider about it
 }
 
 func (l *login) id() string { return l.ids[len(l.ids)-1] }

@@ -64,6 +64,7 @@ func TestAnAgentIsSwitchedOff(t *testing.T) {
 		{action: "sign in", node: 2}, {action: "sign in", who: 1}, {action: "sign in", who: 2},
 		{action: "upgrade", node: 2}, {action: "switch off", order: byKill, how: 4},
 		{action: "replace", order: byLock}, {action: "unlock"}, {action: "rejoin", order: bySignOut},
+		{action: "sign in", node: 2}, {action: "rebuild", node: 2, order: byLock},
 	})
 	if e.err != nil {
 		t.Errorf("%s\n=> %v", strings.Join(e.story, "\n"), e.err)

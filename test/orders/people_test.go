@@ -76,6 +76,8 @@ func (e *episode) authenticate(s step, l *login, why purpose, v visitor) error {
 		e.logins = append(e.logins, l)
 	}
 	l.ids, l.strong = append(l.ids, id), l.strong || why == stepUp
+	l.node = slices.Index(e.Nodes, n)
+	l.lost = false
 	l.learn(c)
 	return nil
 }
@@ -136,7 +138,7 @@ func (e *episode) tellProvider(p *person) {
 
 // revalidate makes the agents ask the provider about all sessions. A directory does that by a change of groups.
 func (e *episode) revalidate(s step) error {
-	n, live := e.at(s, "revalidate"), e.live()
+	n, live := e.at(s, "revalidate"), slices.DeleteFunc(e.live(), func(l *login) bool { return l.lost })
 	for _, l := range live {
 		c := l.person.claims
 		if l.address == "" { // the refresh token has the scopes of the sign-in
