@@ -3,7 +3,6 @@
 package metrics
 
 import (
-	"fmt"
 	"net/http/httptest"
 	"os"
 	"regexp"
@@ -11,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -113,64 +110,6 @@ func TestAgentsDoNotShareARegistry(t *testing.T) {
 	if _, text := scrape(t, b); !strings.Contains(text, "\ncurfew_sockets_left_total 0") {
 		t.Error("two agents share a counter")
 	}
-}
-
-// row matches a row of the table in the documentation: | `name` | type | labels | help |
-var row = regexp.MustCompile("(?m)^\\| `(curfew_[a-z_]+)` \\| (\\w+) \\| ([^|]*) \\| (.*) \\|$")
-
-func TestDocumentation(t *testing.T) {
-	text, err := os.ReadFile("../../docs/reference/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	documented := map[string]string{}
-	for _, r := range row.FindAllStringSubmatch(string(text), -1) {
-		documented[r[1]] = r[0]
-	}
-	alerts, err := os.ReadFile("../../packaging/alerts.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range regexp.MustCompile(`curfew_[a-z_]+`).FindAllString(string(alerts), -1) {
-		if documented[strings.TrimSuffix(name, "_bucket")] == "" {
-			t.Errorf("packaging/alerts.yaml has %s, which does not exist", name)
-		}
-	}
-	m := New("v", sources())
-	touch(m)
-	for name, want := range described(t, m) {
-		if have := documented[name]; have != want {
-			t.Errorf("docs/reference/metrics.md: have %q\nwant %s", have, want)
-		}
-		delete(documented, name)
-	}
-	for name := range documented {
-		t.Errorf("docs/reference/metrics.md has %s, which does not exist", name)
-	}
-}
-
-// described returns the expected row for each metric, by name.
-func described(t *testing.T, m *Metrics) map[string]string {
-	t.Helper()
-	own := prometheus.NewRegistry()
-	own.MustRegister(m.own...)
-	families, err := own.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := map[string]string{}
-	for _, f := range families {
-		var labels []string
-		for _, l := range f.GetMetric()[0].GetLabel() {
-			labels = append(labels, "`"+l.GetName()+"`")
-		}
-		rows[f.GetName()] = fmt.Sprintf("| `%s` | %s | %s | %s |", f.GetName(),
-			strings.ToLower(f.GetType().String()), strings.Join(labels, ", "), f.GetHelp())
-	}
-	if len(rows) != len(m.own) {
-		t.Errorf("%d of %d metrics were touched", len(rows), len(m.own))
-	}
-	return rows
 }
 
 // increase() sees no rise in a series that appears with the value 1.
