@@ -12,7 +12,7 @@ const PathSSHCertificate = "/v1/ssh-certificate"
 // owner has asked for that. A database with accounts refuses all other tunnels.
 const ALPNAccounts = "curfew-accounts"
 
-// CodeNoAccounts says that a service has no accounts, so that users log in at its server themselves.
+// CodeNoAccounts means that a service has no accounts, so users log in at its server themselves. The status is 400.
 const CodeNoAccounts = "no-accounts"
 
 // SSHCertificateRequest asks for a certificate for the client's key.

@@ -28,8 +28,8 @@ func AdminRoles() []string {
 
 // Caller is the person or program that makes a request to the operators' API.
 type Caller struct {
-	Name   string         `json:"name"` // in the audit trail
-	Roles  []string       `json:"roles"`
+	Name   string         `json:"name"`            // in the audit trail
+	Roles  []string       `json:"roles"`           // on the control socket also "root"
 	Source netip.AddrPort `json:"source,omitzero"` // zero on the control socket
 	// User has the names of a person who has signed in. It is nil on the control socket.
 	User *session.Identity `json:"user,omitempty"`

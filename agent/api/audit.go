@@ -11,27 +11,56 @@ import (
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
-// Actions in the audit trail.
+// Actions in the audit trail, with the fields of their records that need a remark.
 const (
-	AuditSignIn     = "sign-in"    // a session was created
+	// AuditSignIn means that a session was created. The reason is `browser`, `device`, `token`, or `control` for
+	// `curfew sessions create`.
+	AuditSignIn     = "sign-in"
 	AuditConnection = "connection" // a connection was opened
-	AuditClose      = "close"      // a connection was closed
-	AuditRefusal    = "refusal"    // a connection, a sign-in or a request of an administrator was refused
-	AuditEnd        = "end"        // a session ended
-	AuditKill       = "kill"       // an administrator or a webhook ended sessions
-	AuditPolicy     = "policy"     // the configuration changed
-	AuditCluster    = "cluster"    // the members of the cluster changed, or a node was drained
-	AuditLock       = "lock"       // an administrator locked a user or a group out
-	AuditUnlock     = "unlock"     // an administrator lifted locks
-	AuditGap        = "gap"        // earlier records could not be written
+	// AuditClose means that a connection was closed. The message has the bytes, and for `policy-denied` the cause.
+	AuditClose = "close"
+	// AuditRefusal means that a connection, a web request, a sign-in or an administrator was refused. An administrator
+	// is in both `by` and `subject`.
+	AuditRefusal = "refusal"
+	// AuditEnd means that a session ended. Every node records that. Of one order, the first 500 sessions get a record
+	// each. After that, sessions without connections share records, in `sessions`.
+	AuditEnd = "end"
+	// AuditKill means that an administrator or a webhook ended sessions or a connection. After `kill --local`, the
+	// agent writes the record when it runs again, and the message has the time of the command.
+	AuditKill = "kill"
+	// AuditPolicy means that the configuration, a certificate in it, or a stream of security events changed; or an upgrade
+	// was done or given up.
+	AuditPolicy  = "policy"
+	AuditCluster = "cluster" // the members of the cluster changed, or a node was drained
+	// AuditLock means that an administrator locked a user or a group out, and a `kill` follows; or a SCIM client (`by`
+	// is `scim/NAME`) deactivated a user.
+	AuditLock   = "lock"
+	AuditUnlock = "unlock" // an administrator or a SCIM client lifted a lock
+	// AuditGap means that earlier records could not be written; the message says what is missing. It is written at most
+	// once an hour, when the agent stops, and after a crash.
+	AuditGap = "gap"
 
-	AuditCertificate = "certificate" // the privileged process has signed a certificate for an account
-	AuditKeepActive  = "keep-active" // a user kept a session active for a command
-	AuditStatement   = "statement"   // a database statement was running at the end of its connection
-	AuditOrder       = "order"       // the result of a deactivation, a provider's signal or a sign-out
-	AuditProcesses   = "processes"   // a node has ended what somebody had started through SSH
-	AuditKeep        = "keep"        // root has started a program that no order will end
-	AuditDrill       = "drill"       // an administrator has tested that kills and deadlines work
+	// AuditCertificate means that the agent signed a certificate for an account; the message has the serial number.
+	// Equal requests of a session reuse it for 30 seconds. A certificate for cancelling statements has the `user_name`
+	// "cancel".
+	AuditCertificate = "certificate"
+	// AuditKeepActive means that a user kept a session active for a command. The message has the program's name, as the
+	// client gives it.
+	AuditKeepActive = "keep-active"
+	// AuditStatement means that a database statement was running at the end of its connection, or its state
+	// changed later. The reason is `may-run`, `not-visible`, `stopped`, `ended`, `expired` or `cleared`. The message
+	// has the ID at the server.
+	AuditStatement = "statement"
+	// AuditOrder means that a deactivation, a security event, a provider's logout or a sign-out was carried out. The
+	// record has the result in `kill` and `verdict`.
+	AuditOrder = "order"
+	// AuditProcesses means that a node ended what a session had started through SSH. The reason and the message are those
+	// of the order or the timeout.
+	AuditProcesses = "processes"
+	// AuditKeep means that root started a program with `curfew keep`, which no order will end. The message has the
+	// program and its PID.
+	AuditKeep  = "keep"
+	AuditDrill = "drill" // an administrator has tested that kills and deadlines work
 )
 
 // AuditActions lists all actions.
@@ -41,34 +70,43 @@ func AuditActions() []string {
 		AuditProcesses, AuditKeep, AuditDrill}
 }
 
-// AuditRecord is one entry of the audit trail: who did what, to whom, from where and why.
+// AuditRecord is one entry of the audit trail: who did what, to whom, from where and why. It always has
+// Time, Node and Action. The other fields are left out if they are empty.
 type AuditRecord struct {
-	Time    time.Time      `json:"time"`
-	Node    string         `json:"node"`
-	Action  string         `json:"action"`
-	By      string         `json:"by,omitempty"`      // the administrator or the issuer
+	Time   time.Time `json:"time"` // by the clock of the node
+	Node   string    `json:"node"` // that wrote the record
+	Action string    `json:"action"`
+	// By says who caused it: `root@control`, `root` for a reload or a renewed certificate, `kill --local`, an
+	// administrator as `EMAIL (SUBJECT)` or `SUBJECT`, an issuer, or a sender such as `webhook/NAME`.
+	By      string         `json:"by,omitempty"`
 	Subject string         `json:"subject,omitempty"` // the user
 	Session session.ID     `json:"session,omitzero"`
 	Service string         `json:"service,omitempty"`
-	Source  netip.AddrPort `json:"source,omitzero"`   // the port is 0 for sign-ins, which take several connections
-	Reason  string         `json:"reason,omitempty"`  // a code, such as idle-timeout
-	Message string         `json:"message,omitempty"` // for people
+	Source  netip.AddrPort `json:"source,omitzero"`  // of the client or administrator; the port is 0 for sign-ins
+	Reason  string         `json:"reason,omitempty"` // a code; for a kill, the administrator's text
+	// Message has details for people: do not parse it. The error of a refusal is cut at 256 bytes.
+	Message string `json:"message,omitempty"`
 	// Decision is the ID that the log of an external policy engine has.
 	Decision string `json:"decision_id,omitempty"`
 	// Kill is the result of a kill or another order. It is nil for other actions.
 	Kill *AuditedKill `json:"kill,omitempty"`
-	// Sessions takes the place of Session and the user's names in an end that a large order has given to several.
+	// Sessions takes the place of Session and the user's names in an end that a large order has given to several. It
+	// has up to 25.
+	//
 	// It is a pointer, so that records can be compared. See Listed.
 	Sessions *[]AuditedSession `json:"sessions,omitempty"`
 	// Lock is the lock that was made or lifted. It is nil for other actions.
 	Lock *AuditedLock `json:"lock,omitempty"`
-	// Verdict says whether an order has taken access away. It has no hints. Earlier releases wrote none: see Judged.
+	// Verdict says whether an order has taken access away. It has up to three problems of each kind, without their
+	// hints.
+	//
+	// Earlier releases wrote none: see Judged.
 	Verdict *Verdict `json:"verdict,omitempty"`
 	// StatementsCancelled and StatementsMayRun count the database statements that were running at the end of a session.
 	StatementsCancelled int `json:"statements_cancelled,omitempty"`
 	StatementsMayRun    int `json:"statements_may_run,omitempty"`
 
-	// The other names of Subject: see User.
+	// Issuer, UserName, UPN and Email are the provider and the other names of Subject. Each is cut at 512 bytes.
 	Issuer   string `json:"issuer,omitempty"`
 	UserName string `json:"user_name,omitempty"`
 	UPN      string `json:"upn,omitempty"`
@@ -78,24 +116,30 @@ type AuditRecord struct {
 
 	// Account is the server's account. For SSH it has all that the user could choose, with commas between them.
 	Account string `json:"account,omitempty"`
-	// UpstreamConnection is the ID of the connection in the logs of a MySQL server with accounts.
+	// UpstreamConnection is the ID of the connection in the logs of a MySQL server with accounts. Such connections are
+	// never summed up.
 	UpstreamConnection uint32 `json:"upstream_connection,omitempty"`
 
 	// Processes is set for AuditProcesses, and in the first record of an order that has found processes.
 	Processes *AuditedProcesses `json:"processes,omitempty"`
-	// Drill is set for AuditDrill.
+	// Drill is set for AuditDrill. It has up to 50 nodes; those that have passed are left out first.
 	Drill *DrillResult `json:"drill,omitempty"`
 
-	// Groups has the first groups of the user in a sign-in. It is a pointer, so that records can be compared.
+	// Groups has the groups of the user in a sign-in, as many as fit into 2 kB.
+	//
+	// It is a pointer, so that records can be compared.
 	Groups *[]string `json:"groups,omitempty"`
 	// GroupsLeftOut counts the groups that did not fit into the record.
 	GroupsLeftOut int `json:"groups_left_out,omitempty"`
 }
 
-// AuditedProcesses describes ended processes. In the record of an order, they are those of all nodes.
+// AuditedProcesses describes ended processes. In the record of an order, they are those of all nodes; otherwise those
+// of one session on one node. Both records count the same processes, so do not add them up.
 type AuditedProcesses struct {
 	ProcessCounts
-	List []Process `json:"list,omitempty"` // the first ones, beginning with those that are left
+	// List has as many as fit into the record, about 10 to 25. Processes that still run come first, then one of each
+	// person, and then one of each program.
+	List []Process `json:"list,omitempty"`
 }
 
 // AuditedRepeats sums up connections or refusals that have no record of their own. The other fields of the record
@@ -103,7 +147,8 @@ type AuditedProcesses struct {
 type AuditedRepeats struct {
 	Since time.Time `json:"since"` // when the first of them happened
 	Count int       `json:"count"` // how often the record's action happened
-	// Closed counts the connections that were closed meanwhile. The bytes are their payload.
+	// Closed counts the connections that were closed meanwhile. BytesFromClient and BytesFromUpstream are their
+	// payload.
 	Closed            int    `json:"closed,omitempty"`
 	BytesFromClient   uint64 `json:"bytes_from_client,omitempty"`
 	BytesFromUpstream uint64 `json:"bytes_from_upstream,omitempty"`
@@ -115,16 +160,17 @@ const MaxAuditRecords = 10_000
 // AuditQuery selects records. Empty fields match all.
 type AuditQuery struct {
 	Since   time.Time `json:"since,omitzero"`
-	Subject string    `json:"subject,omitempty"` // a name of the user, also in a kill: see session.Identity.HasName
+	Subject string    `json:"subject,omitempty"` // any name of the user, also in a kill
 	By      string    `json:"by,omitempty"`      // part of the name
 	Person  string    `json:"person,omitempty"`  // part of the name of the administrator or of a user, in lower case
 	Action  string    `json:"action,omitempty"`
 	Service string    `json:"service,omitempty"`
 	Session string    `json:"session,omitempty"` // an ID, or the beginning of one
-	Limit   int       `json:"limit"`             // the maximum number of records; the newest ones are returned
-	Node    string    `json:"node,omitempty"`
+	// Limit is the maximum number of records: 10,000 at most, and by default. The newest ones are returned.
+	Limit int    `json:"limit"`
+	Node  string `json:"node,omitempty"`
 
-	OwnService bool `json:"own_service,omitempty"` // as in KillRequest
+	OwnService bool `json:"own_service,omitempty"` // the agent sets it, as in KillRequest
 }
 
 // Matches reports whether q selects a record.
@@ -151,21 +197,24 @@ type AuditResult struct {
 }
 
 // AuditedKill says which sessions and connections a kill ended, and what was verified. Destroyed, Gone, Left and
-// Verified are about all nodes: see Totals.
+// Verified are about all nodes. A record has at most 25 sessions and 25 connections, and stays below 8 kB unless the
+// request is very long. So a large kill has several parts. Each repeats the totals: do not add them up.
+//
+// For records of earlier releases, see Totals.
 type AuditedKill struct {
-	Part        int                `json:"part"` // counts from 1: a kill of many sessions has several records
-	Selected    KillRequest        `json:"selected"`
+	Part        int                `json:"part"`     // counts from 1: a kill of many sessions has several records
+	Selected    KillRequest        `json:"selected"` // the selectors of the request
 	Sessions    []AuditedSession   `json:"sessions"`
-	Connections []KilledConnection `json:"connections,omitempty"`
+	Connections []KilledConnection `json:"connections,omitempty"` // kill --local lists none
 	Destroyed   int                `json:"destroyed"`
 	Left        int                `json:"left"`
-	Verified    bool               `json:"verified"`
+	Verified    bool               `json:"verified"` // the same as `verdict.over`
 	Nodes       []KilledNode       `json:"nodes,omitempty"`
 	Gone        int                `json:"gone,omitempty"`
-	Silent      []string           `json:"silent_nodes,omitempty"`
-	Ended       int                `json:"ended,omitempty"` // the number of sessions in all parts
+	Silent      []string           `json:"silent_nodes,omitempty"` // they did not answer
+	Ended       int                `json:"ended,omitempty"`        // the number of sessions in all parts
 
-	// The statements at the node of the record, as in KillResult.
+	// StatementsCancelled, StatementsMayRun and StatementsChecked are about the node of the record, as in KillResult.
 	StatementsCancelled int  `json:"statements_cancelled"`
 	StatementsMayRun    int  `json:"statements_may_run"`
 	StatementsChecked   bool `json:"statements_checked"`
@@ -176,7 +225,7 @@ type AuditedSession struct {
 	ID      session.ID `json:"id"`
 	Subject string     `json:"subject"`
 
-	// The other names of Subject: see User.
+	// Issuer, UserName, UPN and Email are the provider and the other names of Subject. Each is cut at 512 bytes.
 	Issuer   string `json:"issuer,omitempty"`
 	UserName string `json:"user_name,omitempty"`
 	UPN      string `json:"upn,omitempty"`

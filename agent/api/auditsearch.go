@@ -9,14 +9,16 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// AuditSearch asks for one page of a search. The first page has the newest results. Limit is the size of a page.
+// AuditSearch asks for one page of a search. The first page has the newest results. Its limit is the size of a page:
+// 1,000 by default.
 type AuditSearch struct {
 	AuditQuery
 	Until  time.Time `json:"until,omitzero"`   // the first instant after the period; zero: the period has no end
-	Cursor string    `json:"cursor,omitempty"` // SearchStatus.Next of the page before
+	Cursor string    `json:"cursor,omitempty"` // from the page before: see SearchStatus
 }
 
-// SearchStatus says how a search goes on after a page, and what it cannot know.
+// SearchStatus says how a search goes on after a page, and what it cannot know. While More is true, repeat the request
+// with Next as its cursor. A page can be shorter than the limit although more follow.
 type SearchStatus struct {
 	More    bool           `json:"more,omitempty"`         // older results match, too
 	Next    string         `json:"next,omitempty"`         // the cursor for them
@@ -24,10 +26,10 @@ type SearchStatus struct {
 	Notices []SearchNotice `json:"notices,omitempty"`      // collect those of all pages
 }
 
-// Kinds of a SearchNotice.
+// Values of SearchNotice.Kind.
 const (
 	NoticeSilent         = "node-silent"     // a member did not answer
-	NoticeOutdated       = "node-outdated"   // a node of an earlier release cannot tell all
+	NoticeOutdated       = "node-outdated"   // a member's release is too old to tell all
 	NoticeRemoved        = "node-removed"    // a node has left the cluster with its trail
 	NoticeGap            = "gap"             // a trail has lost records
 	NoticeBeforeTrail    = "before-trail"    // the period begins before the oldest record of a trail
@@ -58,7 +60,7 @@ type AccessPage struct {
 	SearchStatus
 }
 
-// Values of AuditedAccess.Ended besides the reasons of close records.
+// Values of AuditedAccess.Ended. It can also be the reason of a close record.
 const (
 	AccessOpen       = "open"    // a connection is still open
 	AccessClosed     = "closed"  // by the client or the upstream; a sum does not say by which

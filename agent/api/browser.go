@@ -8,15 +8,16 @@ type BrowserStatus struct {
 	// Left is the time until the end that Warning names. Without a warning it equals DeadlineLeft.
 	Left         Seconds `json:"left_seconds"`
 	DeadlineLeft Seconds `json:"deadline_left_seconds"`
-	Warning      string  `json:"warning,omitempty"`    // one of the constants, if the end is near
+	Warning      string  `json:"warning,omitempty"`    // WarningDeadline or WarningIdle, if that end is near
 	Extendable   bool    `json:"extendable,omitempty"` // a renewal would move the deadline
 	Reason       string  `json:"reason,omitempty"`     // why the session has ended, for people
 	Poll         Seconds `json:"poll_seconds"`         // when to ask again
-	// Access is set if policy is about to end the use of this application. Its Left is zero if a rule has done so.
+	// Access is set if policy ends the use of this application within ten minutes. It has no time left if a rule
+	// refuses the user now. An end that an extension would move appears only in the second half of its time.
 	Access *AccessEnd `json:"access,omitempty"`
 }
 
-// Values of BrowserStatus.
+// Further values of BrowserStatus.State, and those of its Warning.
 const (
 	StateNone       = "none" // the browser has no cookie that opens a session
 	WarningDeadline = "deadline"

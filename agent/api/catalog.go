@@ -4,8 +4,10 @@ package api
 
 import "strings"
 
-// PathCatalog answers GET with a Catalog. It needs a live session. Agents of earlier releases have only PathServices.
-// The parameter closed=true adds the services that are closed now.
+// PathCatalog answers GET with a Catalog. It needs a live session. The parameter closed=true adds the services that are
+// closed now.
+//
+// Agents of earlier releases have only PathServices.
 const PathCatalog = "/v1/catalog"
 
 // Catalog has the services of all nodes that a session may use, and says how to reach them.
@@ -37,12 +39,14 @@ type CatalogNode struct {
 }
 
 // CatalogService is a service with the nodes that serve it. The name of a service that belongs to one node is
-// SERVICE.NODE. An Address without a host is on each of those nodes.
+// SERVICE.NODE. An address without a host is on each of those nodes.
 type CatalogService struct {
 	Service
 	Nodes []string `json:"nodes"`
 	// Server is an opaque ID of the upstream, or of the group of replicas, that all Nodes lead to. It is empty for
-	// SERVICE.NODE, and at agents of earlier releases.
+	// SERVICE.NODE.
+	//
+	// Agents of earlier releases leave it empty.
 	Server string `json:"server,omitempty"`
 	// Servers has the nodes by such IDs if the name leads to several. Nodes and Server are then empty, and the catalog
 	// also lists SERVICE.NODE for each node, unless the service is a connector's.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// States of a node, as the other nodes see it.
+// Values of NodeInfo.State, as the other nodes see it.
 const (
 	NodeAlive   = "alive"
 	NodeSuspect = "suspect" // has not answered for a moment
@@ -16,7 +16,7 @@ const (
 	NodeRemoved = "removed" // by an operator, recently
 )
 
-// Roles of a node.
+// Values of NodeInfo.Role.
 const (
 	RoleAuthority = "authority" // holds the root key: admits, removes and promotes nodes
 	RoleMember    = "member"
@@ -80,9 +80,9 @@ type NodeInfo struct {
 	Compared time.Time `json:"compared,omitzero"`
 	// Unacknowledged is the number of messages that it has not acknowledged.
 	Unacknowledged int `json:"unacknowledged,omitempty"`
-	// Passed means that it serves nobody, and that orders succeed without it: see KillPassed.
+	// Passed means that it serves nobody, and orders succeed without it.
 	Passed bool `json:"passed,omitempty"`
-	// Leased means that all its services are strict, and that this node can pass it over after a long silence.
+	// Leased means that all its services are strict, and this node can pass it over after a long silence.
 	Leased bool `json:"leased,omitempty"`
 	// Health is empty unless the node is alive.
 	Health
@@ -90,8 +90,8 @@ type NodeInfo struct {
 
 // TokenRequest requests a token with which nodes can join.
 type TokenRequest struct {
-	TTL  Seconds `json:"ttl_seconds"` // zero: an hour
-	Uses int     `json:"uses"`        // how many nodes may join with it; zero: one
+	TTL  Seconds `json:"ttl_seconds"` // zero: an hour; at most a week
+	Uses int     `json:"uses"`        // how many nodes may join with it; zero: one; at most 1,000
 	// Replace has no effect: every token lets a node take a name that another key had.
 	Replace bool `json:"replace,omitempty"`
 }
@@ -109,13 +109,15 @@ type ClusterChange struct {
 	Reset   bool   `json:"reset,omitempty"`   // make a new root key: all other nodes have to join again
 	Init    bool   `json:"init,omitempty"`    // make a node that waits to join the first one; no effect on a member
 	Stopped string `json:"stopped,omitempty"` // a removed node that serves nobody, as the operator has checked
-	// Rotate is refused, with advice. The first release sent a new root key to all nodes with it.
+	// Rotate is refused, with advice.
+	//
+	// The first release sent a new root key to all nodes with it.
 	Rotate bool `json:"rotate,omitempty"`
 	// Timeout is how long members may take to confirm Remove, also those that seem to be down. A minute is the most.
 	Timeout Seconds `json:"timeout_seconds,omitzero"`
 }
 
-// States of a node in the result of a kill.
+// Values of KilledNode.State.
 const (
 	KillAcknowledged = "acknowledged" // it has ended the sessions, and reported the connections
 	KillUnconfirmed  = "unconfirmed"  // it has ended the sessions, but not reported the connections

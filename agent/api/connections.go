@@ -17,7 +17,9 @@ type ClusterConnections struct {
 	Outdated []string `json:"outdated_nodes,omitempty"`
 }
 
-// NodeConnection is a connection with the name of its node. Nodes of earlier releases use the same IDs.
+// NodeConnection is a connection with the name of its node.
+//
+// Nodes of earlier releases use the same IDs.
 type NodeConnection struct {
 	ConnectionInfo
 	Node string `json:"node"`

@@ -17,7 +17,9 @@ type ConnectorInfo struct {
 	// AwaySince is when it has left the last member. It is zero while there are Nodes.
 	AwaySince time.Time `json:"away_since,omitzero"`
 	// Version is what one of them claims, and Address is where a member sees it come from. Both can be a minute old.
-	// Earlier releases, and members with too many connectors, leave them empty.
+	// Members with too many connectors leave them empty.
+	//
+	// So do earlier releases.
 	Version string     `json:"version,omitempty"`
 	Address netip.Addr `json:"address,omitzero"`
 }
@@ -36,10 +38,13 @@ type ConnectorTokenRequest struct {
 type ConnectorTokenResult struct {
 	TokenResult
 	ID string `json:"id"`
-	// Replace repeats that of the request. Earlier releases never set it.
+	// Replace repeats that of the request.
+	//
+	// Earlier releases never set it.
 	Replace bool `json:"replace,omitempty"`
-	// Upstreams are those of the services that a connector with this token gets. It must allow them. It is a
-	// pointer, so that results can be compared.
+	// Upstreams are those of the services that a connector with this token gets. It must allow them.
+	//
+	// It is a pointer, so that results can be compared.
 	Upstreams *[]string `json:"upstreams,omitempty"`
 }
 
@@ -57,7 +62,9 @@ type ConnectorRevocation struct {
 type ConnectorRevocationResult struct {
 	// Silent has the members that have not confirmed it. They learn of it when they next reach another one.
 	Silent []string `json:"silent,omitempty"`
-	// Verdict is missing in the answers of earlier releases.
+	// Verdict says whether access through them is over.
+	//
+	// It is missing in the answers of earlier releases.
 	Verdict *Verdict `json:"verdict,omitempty"`
 	// Running is as in KillResult.
 	Running []RunningStatement `json:"running_statements,omitempty"`

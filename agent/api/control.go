@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package api has the JSON that Curfew's processes exchange: the API of the control socket, and the sign-in API. It imports only the
-// standard library, agent/session and two small helpers.
+// Package api has the JSON that Curfew's processes exchange: the API of the control socket, and the sign-in API. It
+// imports only the standard library, agent/session and two small helpers.
 //
 // Times are RFC 3339. Durations are numbers of seconds, in fields whose names end in _seconds.
+//
+// The comments of structs, fields and constants are also the text of docs/reference/api.md and audit.md. Only the first
+// paragraph of each goes there, so put remarks about Go and about earlier releases into a second one. A block of
+// constants whose comment begins with "Values of Type.Field" is listed below that type.
 package api
 
 import (
@@ -31,7 +35,7 @@ type ServiceInfo struct {
 	Connector string `json:"connector,omitempty"`
 	// Warning is set if Nodes have different upstreams that are not declared replicas.
 	Warning *Problem `json:"warning,omitempty"`
-	// RulesDiffer means that Allow and Accounts are those of one node, and that others have other rules or limits.
+	// RulesDiffer means that Allow and Accounts are those of one node, and others have other rules or limits.
 	RulesDiffer bool `json:"rules_differ,omitempty"`
 	// Accounts are those of the server that users get without a password.
 	Accounts []AccountInfo `json:"accounts,omitempty"`
@@ -43,7 +47,7 @@ type AccountInfo struct {
 	Allow string `json:"allow"` // the CEL expression, which must hold besides that of the service
 }
 
-// States of a session.
+// Values of SessionInfo.State.
 const (
 	StateLive  = "live"
 	StateEnded = "ended"
@@ -53,7 +57,7 @@ const (
 type SessionInfo struct {
 	ID       session.ID       `json:"id"`
 	Identity session.Identity `json:"identity"`
-	Key      session.Key      `json:"key"`
+	Key      session.Key      `json:"key"` // SHA-256 of the client's SubjectPublicKeyInfo, in hexadecimal
 	Method   string           `json:"method"`
 	Created  time.Time        `json:"created"`
 	Deadline time.Time        `json:"deadline"` // the absolute end
@@ -101,28 +105,30 @@ type ConnectionInfo struct {
 	LastActive        time.Time      `json:"last_active"`
 	// User is the name that lists show for Subject: the user name, the email address or the subject.
 	User string `json:"user,omitempty"`
-	// Issuer is the issuer of Subject. Older nodes and kill --local leave it empty.
+	// Issuer is the issuer of Subject. kill --local leaves it empty.
+	//
+	// So do older nodes.
 	Issuer string `json:"issuer,omitempty"`
 }
 
 // Types of events.
 const (
-	EventSessionCreated    = "session-created"    //
-	EventSessionEnded      = "session-ended"      // Reason says why
-	EventConnectionOpened  = "connection-opened"  //
-	EventConnectionClosed  = "connection-closed"  // Reason says why
-	EventConnectionRefused = "connection-refused" // Reason says why
-	EventKill              = "kill"               // an operator's kill has finished
-	EventLock              = "lock"               // an operator has made a lock
-	EventUnlock            = "unlock"             // an operator has lifted a lock
-	EventReload            = "configuration-reloaded"
-	EventNode              = "node"       // a node of the cluster has joined, left or changed: see Detail
-	EventPartition         = "partition"  // this node has lost the majority of the cluster, or reaches it again
-	EventClockSkew         = "clock-skew" // the wall clock of a node is wrong, or right again; no deadline depends on it
-	EventCluster           = "cluster"    // an operator has changed the members of the cluster
+	EventSessionCreated    = "session-created"        // a session has begun
+	EventSessionEnded      = "session-ended"          // a session has ended; `reason` says why
+	EventConnectionOpened  = "connection-opened"      // a connection has begun
+	EventConnectionClosed  = "connection-closed"      // a connection has ended; `reason` says why
+	EventConnectionRefused = "connection-refused"     // a connection was refused; `reason` says why
+	EventKill              = "kill"                   // an operator's kill has finished
+	EventLock              = "lock"                   // an operator has made a lock
+	EventUnlock            = "unlock"                 // an operator has lifted a lock
+	EventReload            = "configuration-reloaded" // a new configuration is in use
+	EventNode              = "node"                   // a node of the cluster has joined, left or changed: see `detail`
+	EventPartition         = "partition"              // this node has lost the majority of the cluster, or reaches it again
+	EventClockSkew         = "clock-skew"             // the wall clock of a node is wrong, or right again; no deadline depends on it
+	EventCluster           = "cluster"                // an operator has changed the members of the cluster
 	// EventNotOver means that something may be left after a deactivation, a provider's signal or a sign-out.
 	EventNotOver = "not-over"
-	// EventLost tells one reader that it was too slow, and has missed Lost events.
+	// EventLost means that this reader was too slow; `lost` counts the events that it has missed.
 	EventLost = "lost"
 )
 
@@ -141,42 +147,44 @@ type Event struct {
 	// Decision is the ID of the decision in the log of the outside policy engine.
 	Decision string `json:"decision_id,omitempty"`
 	Detail   string `json:"detail,omitempty"` // for people
-	Lost     uint64 `json:"lost,omitempty"`   // with EventLost only
+	Lost     uint64 `json:"lost,omitempty"`   // how many events the reader has missed
 	// Issuer, UserName and Email belong to Subject.
 	Issuer   string `json:"issuer,omitempty"`
 	UserName string `json:"user_name,omitempty"`
 	Email    string `json:"email,omitempty"`
 }
 
-// KillRequest selects sessions that must end: those that match all selectors that are set. A request without a selector is refused.
+// KillRequest selects sessions that must end: those that match all selectors that are set. A request without a selector
+// is refused, and All stands alone.
 type KillRequest struct {
 	Session string `json:"session,omitempty"` // an ID, or a prefix of one that is unique
-	Subject string `json:"subject,omitempty"`
+	Subject string `json:"subject,omitempty"` // any name of the user
 	Group   string `json:"group,omitempty"`
 	Service string `json:"service,omitempty"` // sessions connected to this service, or that used this web application
 	Where   string `json:"where,omitempty"`   // a CEL expression, see docs/reference/policy.md
 	All     bool   `json:"all,omitempty"`
-	Reason  string `json:"reason,omitempty"` // free text, shown to users and kept in the audit log
-	DryRun  bool   `json:"dry_run,omitempty"`
+	Reason  string `json:"reason,omitempty"`  // for users and the audit trail; up to 1,024 bytes
+	DryRun  bool   `json:"dry_run,omitempty"` // end nothing
 	// NoWait does not wait for the other nodes. Otherwise, Timeout limits how long they may take to answer. Zero means 5 s and 1 ms
 	// for each session.
 	NoWait  bool    `json:"no_wait,omitempty"`
 	Timeout Seconds `json:"timeout_seconds,omitzero"`
-	// Lock also locks out the subject, the group or the user of the session: see Lock. No other selector may be set.
+	// Lock also locks out the subject, the group or the user of the session. No other selector may be set.
 	Lock    bool    `json:"lock,omitempty"`
 	LockFor Seconds `json:"lock_for_seconds,omitzero"` // zero: until it is lifted
-	// Issuer makes Subject name exactly one user: the one with this issuer and this subject. No other selector may be set.
+	// Issuer makes Subject name exactly one user: the one with this issuer and this subject. No other selector may be
+	// set, nor Lock. Created sessions have the issuer "control".
 	Issuer string `json:"issuer,omitempty"`
 
 	// Node selects the sessions that are connected to this node, or have used one of its web applications. They end on
 	// all nodes. With Service, only that service counts.
 	Node string `json:"node,omitempty"`
 	// OwnService leaves out the service of connectors that has the same name as the node's own. The agent sets it if
-	// Service is given as SERVICE.NODE.
+	// Service is given as SERVICE.NODE, and ignores it in a request.
 	OwnService bool `json:"own_service,omitempty"`
 
-	// Connection is a ConnectionInfo.ID. Only this connection ends, on any node, and its session goes on. Node can name
-	// the node that has it. No other selector may be set.
+	// Connection is the ID of a connection. Only this connection ends, on any node, and its session goes on. Node can name
+	// the node that has it. No other selector may be set, nor Lock or NoWait.
 	Connection uint64 `json:"connection,omitempty"`
 }
 
@@ -195,7 +203,7 @@ func (r KillRequest) Plain() bool {
 	return r.Selectors() == KillRequest{Session: r.Session, Subject: r.Subject, All: r.All}
 }
 
-// Outcomes of a killed connection.
+// Values of KilledConnection.Outcome.
 const (
 	OutcomeDestroyed = "destroyed" // both legs were destroyed by this kill
 	OutcomeGone      = "gone"      // it had already ended
@@ -211,17 +219,22 @@ type KilledConnection struct {
 	Node    string `json:"node,omitempty"` // only in KillResult.OtherConnections
 }
 
-// KillResult is the result of a kill.
+// KillResult is the result of a kill. The status 200 does not mean that everything has ended: check `verdict.over`. If
+// Sessions and ProcessList are empty, the name may be misspelt.
 type KillResult struct {
 	DryRun bool `json:"dry_run,omitempty"`
 	// Sessions are the sessions that matched.
 	Sessions []session.ID `json:"sessions"`
-	// Destroyed, Gone and Left count connections by outcome; see the Outcome constants.
+	// Destroyed, Gone and Left count connections of this node: those that the kill has ended, that had ended before,
+	// and that still have a socket.
 	Destroyed int `json:"destroyed"`
 	Gone      int `json:"gone"`
 	Left      int `json:"left"`
-	// StatementsCancelled and StatementsMayRun count the database statements that were running: see session.Statements.
-	// Without StatementsChecked, more may run: kill --local and agents of older versions do not count statements.
+	// StatementsCancelled and StatementsMayRun count the database statements that were running. Without
+	// StatementsChecked, a count of 0 proves nothing: kill --local does not count statements. In a dry run,
+	// StatementsMayRun is about all nodes.
+	//
+	// See session.Statements. Agents of older versions do not count statements either.
 	StatementsCancelled int  `json:"statements_cancelled"`
 	StatementsMayRun    int  `json:"statements_may_run"`
 	StatementsChecked   bool `json:"statements_checked"`
@@ -236,7 +249,8 @@ type KillResult struct {
 	Noted bool `json:"noted,omitempty"`
 	// Unrecorded says why the audit trail does not have this kill; empty: it has.
 	Unrecorded string `json:"unrecorded,omitempty"`
-	// Unstored says why this node could not write the kill to its disk; empty: it has. See Error.Kill.
+	// Unstored says why this node could not write the kill to its disk; empty: it has. The status is 500 then, and the
+	// result is in Error.Kill.
 	Unstored string `json:"unstored,omitempty"`
 	// Layers names the layers of enforcement that took part: "destroy", "sweep", "gate",
 	// "userspace".
@@ -248,18 +262,18 @@ type KillResult struct {
 
 	// Lock is the lock that the kill has made. Nodes then has all nodes, also if no session matched.
 	Lock *Lock `json:"lock,omitempty"`
-	// ComeBack has the first users of Sessions who can get a new session without a password.
+	// ComeBack has up to MaxListed users of Sessions who can get a new session without a password.
 	ComeBack []ComeBack `json:"come_back,omitempty"`
 	// Created has the sessions that the users have created as administrators. They go on.
 	Created []CreatedSession `json:"created_sessions,omitempty"`
-	// Spared has the first other users who have had the name in the request, and whose sessions go on.
+	// Spared has up to MaxListed other users who have had the name in the request, and whose sessions go on.
 	Spared []SparedUser `json:"spared,omitempty"`
 	// Near has names that resemble the subject of the request, if no known user has that name.
 	Near []string `json:"near,omitempty"`
 
 	// Failure says what has gone wrong on this node. It is the message of the Error that has this result.
 	Failure string `json:"failure,omitempty"`
-	// Running describes the newest statements that may still run, on all nodes.
+	// Running describes the newest 100 statements that may still run, with up to 20 of one node.
 	Running []RunningStatement `json:"running_statements,omitempty"`
 	// Processes counts what people had started through SSH on this node's host. In a dry run it is about all nodes.
 	Processes ProcessCounts `json:"processes,omitzero"`
@@ -270,7 +284,9 @@ type KillResult struct {
 	Untracked []string `json:"untracked_services,omitempty"`
 	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.
 	RemovedMayServe []string `json:"removed_may_serve,omitempty"`
-	// Verdict says whether access is over. It is nil from agents of earlier releases: see Judged.
+	// Verdict says whether access is over. A dry run has none.
+	//
+	// It is nil from agents of earlier releases: see Judged.
 	Verdict *Verdict `json:"verdict,omitempty"`
 
 	// StatementsNotVisible counts, on all nodes, the statements whose upstream has closed the connection without an
@@ -279,10 +295,12 @@ type KillResult struct {
 	NotVisible           []RunningStatement `json:"not_visible_statements,omitempty"`
 	// StatementsUnknownOn names the nodes that have lost their knowledge of earlier statements in the last hour.
 	StatementsUnknownOn []string `json:"statements_unknown_on,omitempty"`
-	// Listening counts the sockets of this node that only wait for the end of a statement. They send no payload.
+	// Listening counts the sockets of this node that only wait for the end of a statement. They send no payload, and
+	// Verified leaves them out.
 	Listening int `json:"listening,omitempty"`
-	// OtherConnections has up to MaxListed of the connections that Nodes counts for the other nodes. Nodes of earlier
-	// releases list none.
+	// OtherConnections has up to MaxListed of the connections that Nodes counts for the other nodes.
+	//
+	// Nodes of earlier releases list none.
 	OtherConnections []KilledConnection `json:"other_connections,omitempty"`
 }
 
@@ -294,7 +312,7 @@ type CreateSessionRequest struct {
 	Groups  []string    `json:"groups,omitempty"`
 	TTL     Seconds     `json:"ttl_seconds"`                   // until the absolute end; must be positive
 	Idle    Seconds     `json:"idle_timeout_seconds,omitzero"` // zero: idleness does not end it
-	Key     session.Key `json:"key"`
+	Key     session.Key `json:"key"`                           // as in SessionInfo
 	// BindAddrs are source addresses that plain listeners shall admit for the session. The configuration must allow that.
 	BindAddrs []netip.Addr `json:"bind_addrs,omitempty"`
 }
@@ -313,10 +331,10 @@ type CreateSessionResult struct {
 type Status struct {
 	Node    string `json:"node"`
 	Gateway string `json:"gateway"` // host:port at which clients reach it
-	// Users compare Fingerprint when they sign in for the first time.
+	// Fingerprint is what users compare when they sign in for the first time.
 	Fingerprint Fingerprint `json:"fingerprint"`
-	// AuthorityFingerprint is that of the root above the operator's certificate, or else of AuthorityOf, or nil. Users
-	// can give it in place of Fingerprint.
+	// AuthorityFingerprint is that of the root above the operator's certificate, or else of its last known authority.
+	// Users can give it in place of Fingerprint.
 	AuthorityFingerprint *Fingerprint `json:"authority_fingerprint,omitempty"`
 	// Listen has the addresses that the agent listens on, TCP and UDP.
 	Listen      []netip.AddrPort `json:"listen"`

@@ -17,10 +17,10 @@ type DrillResult struct {
 	Took Seconds   `json:"took_seconds"`
 	// Nodes has all members, that node first. It has only that node if the drill could not begin.
 	Nodes   []DrilledNode `json:"nodes"`
-	Verdict Verdict       `json:"verdict"` // Over means that the drill has passed
+	Verdict Verdict       `json:"verdict"` // `over` means that the drill has passed
 }
 
-// States of a node in a drill.
+// Values of DrilledNode.State.
 const (
 	DrillPassed   = "passed"
 	DrillFailed   = "failed"   // the verdict says why

@@ -2,21 +2,23 @@
 
 package api
 
-// Codes of errors.
+// Codes of errors, with the HTTP status of each.
 const (
-	CodeBadRequest      = "bad-request"     // the request is not valid
-	CodeUnauthenticated = "unauthenticated" // the caller did not show who it is
-	CodeForbidden       = "forbidden"       // the caller is not allowed to do this
-	CodeNotFound        = "not-found"       // nothing matches
-	CodeTooMany         = "too-many"        // a limit is reached
-	CodeUnavailable     = "unavailable"     // the agent cannot at the moment
+	CodeBadRequest      = "bad-request"     // 400: the request is not valid
+	CodeUnauthenticated = "unauthenticated" // 401: the caller did not show who it is
+	CodeForbidden       = "forbidden"       // 403: the caller is not allowed to do this
+	CodeNotFound        = "not-found"       // 404: nothing matches
+	CodeTooMany         = "too-many"        // 429: a limit is reached
+	CodeUnavailable     = "unavailable"     // 503: the agent cannot at the moment
 	CodeUnreachable     = "unreachable"     // the agent did not answer; only clients return this
-	CodeInternal        = "internal"        // a bug; see the agent's log
+	CodeInternal        = "internal"        // 500: a bug; see the agent's log
 )
 
-// Error is the body of every answer that is not a success. It is also a Go error.
+// Error is the body of every answer that is not a success.
+//
+// It is also a Go error.
 type Error struct {
-	Code    string `json:"error"`          // one of the Code constants
+	Code    string `json:"error"`          // see the codes of errors
 	Message string `json:"message"`        // what went wrong, for people
 	Hint    string `json:"hint,omitempty"` // what to do about it
 	Cause   error  `json:"-"`              // not sent

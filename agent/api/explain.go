@@ -31,7 +31,7 @@ const (
 // Explanation answers an ExplainQuery.
 type Explanation struct {
 	ExplainQuery
-	// Answer sums up all nodes. It is empty without a Subject.
+	// Answer sums up all nodes. It is empty without a subject.
 	Answer string            `json:"answer,omitempty"`
 	Nodes  []NodeExplanation `json:"nodes"` // those that serve the service, by name
 	// Silent names the nodes that have not answered, and Outdated those that are too old for the question.
@@ -70,7 +70,7 @@ type SessionAccess struct {
 	Source     netip.Addr `json:"source,omitzero"`
 	SourceFrom string     `json:"source_from"`
 
-	Answer string `json:"answer"`
+	Answer string `json:"answer"`           // as in Explanation
 	Reason string `json:"reason,omitempty"` // of a refusal: a code as in the audit trail
 	Why    string `json:"why,omitempty"`    // for people; empty if it is allowed
 

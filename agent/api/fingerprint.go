@@ -14,7 +14,7 @@ import (
 // Fingerprint is the SHA-256 of the SubjectPublicKeyInfo of a certificate by which clients know an agent: see FingerprintOf.
 type Fingerprint [sha256.Size]byte
 
-// Values of Problem.About for those who cannot follow a change of the gateway.
+// Problem.About has these for those who cannot follow a change of the gateway.
 const (
 	AboutNewCertificate = "new certificate"
 	AboutNewPort        = "new port"

@@ -9,7 +9,9 @@ const (
 	EnforcesWithoutGate = "gate-open" // a drill has found that the gate lets payload through
 )
 
-// Health is what a member publishes about itself. It is empty for a member of an earlier release.
+// Health is what a member publishes about itself.
+//
+// It is empty for a member of an earlier release.
 type Health struct {
 	Enforcement string   `json:"enforcement,omitempty"`
 	Layers      []string `json:"layers,omitempty"` // as in Status

@@ -46,9 +46,9 @@ func (l *Lock) Target() string {
 // Label returns the name that lists show for the user.
 func (u LockedUser) Label() string { return cmp.Or(u.UserName, u.Email, u.Subject) }
 
-// LockRequest makes a lock. Exactly one of Subject and Group is set. The answer is a KillResult with Lock.
+// LockRequest makes a lock. Exactly one of Subject and Group is set. The answer is a KillResult with the lock.
 type LockRequest struct {
-	Subject string  `json:"subject,omitempty"` // a name of the user: see session.Identity.HasName
+	Subject string  `json:"subject,omitempty"` // any name of the user
 	Group   string  `json:"group,omitempty"`
 	For     Seconds `json:"for_seconds,omitzero"` // zero: until it is lifted
 	Reason  string  `json:"reason"`
@@ -60,7 +60,7 @@ func (r LockRequest) Kill() KillRequest {
 	return KillRequest{Subject: r.Subject, Group: r.Group, Reason: r.Reason, Timeout: r.Timeout, Lock: true, LockFor: r.For}
 }
 
-// UnlockRequest lifts the matching locks that the node knows. Exactly one of ID, Subject and Group is set.
+// UnlockRequest lifts the matching locks that the node knows. Exactly one of `id`, Subject and Group is set.
 type UnlockRequest struct {
 	ID      string  `json:"id,omitempty"`
 	Subject string  `json:"subject,omitempty"`
@@ -77,7 +77,9 @@ type UnlockResult struct {
 	// Nodes says which nodes of the cluster have stored this. The others keep the locks until they learn of it.
 	Nodes      []KilledNode `json:"nodes,omitempty"`
 	Unrecorded string       `json:"unrecorded,omitempty"` // as in KillResult
-	// Verdict says whether all nodes have lifted the locks. It is nil from agents of earlier releases: see Judged.
+	// Verdict says whether all nodes have lifted the locks.
+	//
+	// It is nil from agents of earlier releases: see Judged.
 	Verdict *Verdict `json:"verdict,omitempty"`
 }
 
@@ -135,7 +137,7 @@ func (r *KillResult) Outdated() (names []string) {
 	return names
 }
 
-// AuditedLock is a lock in the audit trail, with its first users.
+// AuditedLock is a lock in the audit trail, with up to 25 of its users.
 type AuditedLock struct {
 	Lock
 	// Unconfirmed has the nodes that did not answer, or are too old to know locks.

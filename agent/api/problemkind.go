@@ -7,7 +7,7 @@ import "slices"
 // ProblemKind is the kind of an OrderProblem. Later releases can add kinds.
 type ProblemKind string
 
-// Kinds of problems. The first eight make an order fail.
+// Values of OrderProblem.Kind. The first eight make an order fail.
 const (
 	ProblemConnectionLeft  ProblemKind = "connection-left"   // a socket still exists
 	ProblemStatementMayRun ProblemKind = "statement-may-run" // a database has not shown the end of a statement
@@ -27,8 +27,8 @@ const (
 	ProblemNotRecorded      ProblemKind = "not-recorded"           // the audit trail lacks the order
 	ProblemDrillRepeated    ProblemKind = "drill-repeated"         // the first attempt of a drill was disturbed
 
-	ProblemStatementNotVisible ProblemKind = "statement-not-visible" // see KillResult.StatementsNotVisible
-	ProblemStatementsUnknown   ProblemKind = "statements-unknown"    // see KillResult.StatementsUnknownOn
+	ProblemStatementNotVisible ProblemKind = "statement-not-visible" // an upstream has closed without an answer
+	ProblemStatementsUnknown   ProblemKind = "statements-unknown"    // a node has forgotten its statements
 )
 
 // effect is what a problem does to the answer.
@@ -58,7 +58,7 @@ var problemRules = []problemRule{
 	{ProblemProcessLeft, fails, "", "a process that outlives SIGKILL usually waits for a disk or a network file system; " +
 		"the agent goes on trying; see: curfew processes"},
 	{ProblemProcessLost, fails, "", "look for the user's processes on that host with ps, or restart the host: " +
-		"see docs/reference/processes.md"},
+		"see docs/guides/ssh.md"},
 	{ProblemNodeSilent, fails, "no answer from ", "repeat the command when they answer; see: curfew nodes"},
 	{ProblemNotStored, fails, "",
 		"the order holds there until a restart; make room on that disk, and repeat the command"},

@@ -6,13 +6,16 @@ import "github.com/curfew-proxy/curfew/agent/session"
 
 // Paths on the agent's TLS port for requests that end sessions. Clients authenticate with a bearer token.
 const (
-	PathSignals = "/v1/signals/" // POST a security event token (RFC 8935); the transmitter's name follows
-	PathKill    = "/v1/kill"     // POST KillSignal: KillSignaled
-	PathSCIM    = "/scim/v2/"    // SCIM 2.0 (RFC 7644); the provisioner's name follows
+	// PathSignals takes a POST with a security event token (RFC 8935). The transmitter's name follows in the path.
+	PathSignals = "/v1/signals/"
+	// PathKill takes the POST of a webhook with a KillSignal, and answers with KillSignaled.
+	PathKill = "/v1/kill"
+	// PathSCIM serves SCIM 2.0 (RFC 7644). The provisioner's name follows in the path.
+	PathSCIM = "/scim/v2/"
 )
 
-// KillSignal selects sessions that must end: those that match all fields that are set. It needs a subject, an e-mail address, a
-// provider's session or a session.
+// KillSignal is the request of a webhook. It selects sessions that must end: those that match all fields that are set.
+// It needs a subject, an e-mail address, a provider's session or a session.
 type KillSignal struct {
 	Issuer  string     `json:"issuer,omitempty"`
 	Subject string     `json:"subject,omitempty"`

@@ -10,30 +10,34 @@ import (
 
 // Paths of the sign-in API on the agent's TLS port. The agent knows a client only by the key of its TLS certificate.
 const (
-	PathInfo          = "/v1/info"              // GET: AgentInfo; needs no certificate
-	PathLogin         = "/v1/login"             // POST LoginRequest: LoginStarted
-	PathLoginComplete = "/v1/login/complete"    // POST LoginComplete: Session
-	PathLoginDevice   = "/v1/login/device"      // POST DeviceRequest: DeviceStarted
-	PathDevicePoll    = "/v1/login/device/poll" // POST DevicePoll: Session (201), or DevicePending (202)
-	PathLoginToken    = "/v1/login/token"       // POST LoginToken: Session
-	PathSession       = "/v1/session"           // GET: Session; DELETE (?provider=true or ?replaced=true): LoggedOut
-	PathServices      = "/v1/services"          // GET: []Service
+	PathInfo          = "/v1/info"           // answers GET with AgentInfo; needs no certificate
+	PathLogin         = "/v1/login"          // takes a POST with LoginRequest, and answers with LoginStarted
+	PathLoginComplete = "/v1/login/complete" // takes a POST with LoginComplete, and answers with a Session
+	PathLoginDevice   = "/v1/login/device"   // takes a POST with DeviceRequest, and answers with DeviceStarted
+	// PathDevicePoll takes a POST with DevicePoll, and answers with a Session; until then with status 202 and
+	// DevicePending.
+	PathDevicePoll = "/v1/login/device/poll"
+	PathLoginToken = "/v1/login/token" // takes a POST with LoginToken, and answers with a Session
+	// PathSession answers GET with the own Session, also if it has ended. DELETE ends it, and answers with LoggedOut.
+	// Add `provider=true` to sign out there too, or `replaced=true` if the client has a new session.
+	PathSession  = "/v1/session"
+	PathServices = "/v1/services" // answers GET with this node's services, each a Service
 )
 
 // Codes of errors of the sign-in API.
 const (
-	CodeNoCertificate   = "no-client-certificate" // the request came without a client certificate
-	CodeUnknownKey      = "unknown-key"           // no session was ever known for this client key
-	CodeSessionEnded    = "session-ended"         // the session of this client key is over
-	CodeLoginInvalid    = "login-invalid"         // the sign-in is unknown, expired, used, or belongs to another client
-	CodeChooseProvider  = "choose-provider"       // several providers are configured, or none with this name
-	CodeStepUp          = "step-up-required"      // a service requires a stronger or newer sign-in
-	CodeProviderFailed  = "provider-failed"       // the provider refused, or its answer was refused
-	CodeTokenRefused    = "token-refused"         // a machine's token is not valid
-	CodeTokenUsed       = "token-used"            // a machine's token was used with another client key, or before its session was ended
-	CodeChooseMachine   = "choose-machine"        // several machines are configured for the token's issuer, or none
-	CodeMethod          = "method-not-allowed"    // the path exists, the method does not
-	CodeUnsupportedType = "unsupported-type"      // the body is not JSON
+	CodeNoCertificate   = "no-client-certificate" // 401: the request came without a client certificate
+	CodeUnknownKey      = "unknown-key"           // 404: no session was ever known for this client key
+	CodeSessionEnded    = "session-ended"         // 403: the session of this client key is over
+	CodeLoginInvalid    = "login-invalid"         // 403: the sign-in is unknown, expired, used, or belongs to another client
+	CodeChooseProvider  = "choose-provider"       // 400: several providers are configured, or none with this name
+	CodeStepUp          = "step-up-required"      // 403: a service requires a stronger or newer sign-in
+	CodeProviderFailed  = "provider-failed"       // 403: the provider refused, or its answer was refused
+	CodeTokenRefused    = "token-refused"         // 403: a machine's token is not valid
+	CodeTokenUsed       = "token-used"            // 403: the token was used with another key, or before its session was ended
+	CodeChooseMachine   = "choose-machine"        // 400: several machines are configured for the token's issuer, or none
+	CodeMethod          = "method-not-allowed"    // 405: the path exists, the method does not
+	CodeUnsupportedType = "unsupported-type"      // 415: the body is not JSON
 )
 
 // AgentInfo describes an agent and its providers.
@@ -66,7 +70,8 @@ type LoginRequest struct {
 	// Redirect is the URL to which the browser brings the one-time code: http://127.0.0.1:PORT/PATH or http://[::1]:PORT/PATH (RFC
 	// 8252, section 7.3).
 	Redirect string `json:"redirect"`
-	State    string `json:"state"` // the browser also brings it to Redirect, where the client checks it
+	// State has 8 to 128 characters. The browser also brings it to Redirect, where the client checks it.
+	State string `json:"state"`
 	// BindAddress asks the agent to admit the source address of this request to plain listeners, as long as the session lasts. The
 	// configuration must allow that.
 	BindAddress bool `json:"bind_address,omitempty"`
@@ -127,6 +132,7 @@ type LoggedOut struct {
 	// Shared comes with Irrevocable if revoking the tokens might have ended another session of the user.
 	Shared bool `json:"shared,omitempty"`
 	// Unconfirmed means that something of the session may be left. Verdict says what, in words for its user.
+	//
 	// Agents of earlier releases send no Verdict: see Judged.
 	Unconfirmed bool     `json:"unconfirmed,omitempty"`
 	Verdict     *Verdict `json:"verdict,omitempty"`
@@ -148,18 +154,21 @@ type Service struct {
 	Require *Require `json:"require,omitempty"`
 	Missing string   `json:"missing,omitempty"`
 	// Refusal says why this node has just refused a connection of the session to the service. A TLS alert cannot say
-	// that. Later connections may have worked. Clients must expect other values than the constants below.
+	// that. Later connections may have worked. Clients must expect other values than those listed.
 	Refusal string `json:"refusal,omitempty"`
 	// PauseTimeout is how long a connection outlives a pause of the network; zero: 30 minutes.
 	PauseTimeout Seconds `json:"pause_timeout_seconds,omitzero"`
 	// Accounts has the server's accounts that the session may use without a password. It is nil if the service has
-	// none, and a pointer, so that services can be compared. See AccountNames.
+	// none.
+	//
+	// It is a pointer, so that services can be compared. See AccountNames.
 	Accounts *[]string `json:"accounts,omitempty"`
 	// Connector is the name of the connector that reaches the upstream, or empty. Away means that no node has it now.
 	Connector string `json:"connector,omitempty"`
 	Away      bool   `json:"away,omitempty"`
-	// KnownAs has the host:port pairs at which programs look for the service, or is nil. It is a pointer, so that
-	// services can be compared. See KnownAddresses.
+	// KnownAs has the host:port pairs at which programs look for the service, or is nil.
+	//
+	// It is a pointer, so that services can be compared. See KnownAddresses.
 	KnownAs *[]string `json:"known_as,omitempty"`
 	// Closed means that policy allows the service only at other times. Opens is the next of them, or zero if none is in
 	// sight. Only a catalog that was asked for closed services has them.
@@ -185,7 +194,9 @@ const (
 	RefusalSessionFull = "session-full" // the session is at its limit of connections
 )
 
-// Require is a session.Requirement in JSON.
+// Require says how users of a service must be authenticated.
+//
+// It is a session.Requirement in JSON.
 type Require struct {
 	ACR    []string `json:"acr,omitempty"` // one of these
 	AMR    []string `json:"amr,omitempty"` // all of these

@@ -15,7 +15,7 @@ type Trial struct {
 	Provider string `json:"provider"`
 	URL      string `json:"url"` // the page that the operator opens, in any browser
 	Done     bool   `json:"done"`
-	// These are set when it is done. Identity is nil if the sign-in has failed.
+	// Identity and Checks are set when it is done. Identity is nil if the sign-in has failed.
 	Identity *session.Identity `json:"identity,omitempty"`
 	Checks   []Check           `json:"checks,omitempty"`
 }

@@ -7,7 +7,7 @@ import "github.com/curfew-proxy/curfew/agent/session"
 // PathTunnelEnd takes a POST with a TunnelEndRequest, and answers with a TunnelEnd.
 const PathTunnelEnd = "/v1/session/tunnel-end"
 
-// TunnelEndRequest asks why a node has just ended or refused a tunnel.
+// TunnelEndRequest asks why a node has just ended or refused a tunnel. The number is as in LostTunnels.
 type TunnelEndRequest struct {
 	Tunnel session.TunnelID `json:"tunnel"`
 	// AllNodes says that it can have been another node, because the client goes through a load balancer.

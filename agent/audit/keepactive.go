@@ -12,7 +12,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// reasonKeepActive is the reason in the records of KeepActiveRefused.
+// reasonKeepActive means that the configuration forbids --keep-active.
+//
+// It is the reason in the records of KeepActiveRefused.
 const reasonKeepActive = "keep-active-forbidden"
 
 // KeptActive records a request that has kept a session active. Program is what the client claims to run.

@@ -141,7 +141,9 @@ func (r *Recorder) UserRefused(user session.Identity, source netip.Addr, reason,
 		Reason: reason, Message: "sign-in: " + cut(message, maxMessage)}), occurrence{})
 }
 
-// reasonMissingRole is the reason in the records of RoleMissing.
+// reasonMissingRole means that an administrator lacks the role for a request.
+//
+// It is the reason in the records of RoleMissing.
 const reasonMissingRole = "missing-role"
 
 // RoleMissing records that a person lacks the role for a request to the operators' API.

@@ -39,9 +39,13 @@ var errNoExplainer = &api.Error{Code: api.CodeUnavailable, Message: "this agent 
 
 func (s *Server) explainRoutes() map[string]route {
 	return map[string]route{
-		"GET /v1/explain":       {api.AdminView, answer(s.explain)},
+		// Says who may connect, or why a person may not. Returns an [api.Explanation]. Query: the fields of
+		// [api.ExplainQuery].
+		"GET /v1/explain": {api.AdminView, answer(s.explain)},
+		// Returns the [api.ReloadTrial] for `curfew reload --dry-run`. The format of the request is internal.
 		"POST /v1/reload/trial": {roleRoot, s.tryReload},
-		"GET /v1/reload/cuts":   {roleRoot, answer(s.lastCuts)},
+		// Returns the [api.ReloadCuts] of the last reload.
+		"GET /v1/reload/cuts": {roleRoot, answer(s.lastCuts)},
 	}
 }
 

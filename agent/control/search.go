@@ -27,7 +27,10 @@ type Search interface {
 
 func (s *Server) searchRoutes() map[string]route {
 	return map[string]route{
-		"GET /v1/audit/records":  {api.AdminView, answer(s.auditRecords)},
+		// Returns one [api.AuditPage] of a search. Query: the fields of [api.AuditSearch].
+		"GET /v1/audit/records": {api.AdminView, answer(s.auditRecords)},
+		// Returns one [api.AccessPage] of a search. Query: `since`, `until`, `subject`, `person`, `service`, `node`,
+		// `limit` and `cursor` of [api.AuditSearch].
 		"GET /v1/audit/accesses": {api.AdminView, answer(s.auditAccesses)},
 	}
 }

@@ -41,7 +41,7 @@ type Tuple struct {
 type Socket struct {
 	Tuple  Tuple  `json:"tuple"`
 	Cookie uint64 `json:"cookie"`
-	Leg    Leg    `json:"leg"`
+	Leg    Leg    `json:"leg"` // 1: towards the client; 2: towards the upstream
 	// Interface is the index of the network device that the socket is bound to (VRF hosts), 0 if to none.
 	Interface uint32 `json:"interface,omitempty"`
 }

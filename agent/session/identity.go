@@ -9,6 +9,7 @@ import (
 )
 
 // Identity describes the user of a session, as the provider or an operator reported it. Issuer and Subject together identify the user.
+//
 // Do not modify an Identity that is in a Session.
 type Identity struct {
 	Issuer   string    `json:"issuer"`
@@ -24,7 +25,9 @@ type Identity struct {
 	// UPN is the claim upn, if it differs from UserName.
 	UPN string `json:"upn,omitempty"`
 	// EmailUnverified means that the provider has not checked that Email belongs to the user. Such an address selects
-	// whom to end, and never whom to let in: see Verified.
+	// whom to end, and never whom to let in.
+	//
+	// See Verified.
 	EmailUnverified bool `json:"email_unverified,omitempty"`
 }
 

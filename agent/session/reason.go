@@ -17,7 +17,7 @@ const (
 	ReasonProvider    Reason = "provider-revoked"    // the identity provider ended it
 	ReasonPolicy      Reason = "policy-denied"       // policy no longer allows it
 	ReasonSuperseded  Reason = "superseded"          // a newer session took its place
-	ReasonCutoff      Reason = "cutoff"              // created before a cutoff
+	ReasonCutoff      Reason = "cutoff"              // created before a cutoff; reserved
 	ReasonConflict    Reason = "conflict"            // the records of two nodes contradict each other
 	ReasonReplayed    Reason = "credential-replayed" // its token was also used with another client key
 	ReasonUnvalidated Reason = "not-revalidated"     // the provider did not answer for too long
@@ -25,41 +25,41 @@ const (
 
 // Why connections end or are refused, beyond the reasons above.
 const (
-	ReasonClientClosed    Reason = "client-closed"
-	ReasonUpstreamClosed  Reason = "upstream-closed"
-	ReasonServiceLimit    Reason = "service-limit" // the service's own timeout
-	ReasonServiceIdle     Reason = "service-idle"  // the service's own idle timeout
-	ReasonDrain           Reason = "drain"         // the agent is shutting down
-	ReasonUnknownKey      Reason = "unknown-key"   // no session for this client key
-	ReasonNoCertificate   Reason = "no-client-certificate"
-	ReasonDenied          Reason = "denied"            // policy says no
-	ReasonStepUp          Reason = "step-up-required"  // the service asks for a stronger or fresher sign-in
-	ReasonTooMany         Reason = "too-many"          // a limit is reached
-	ReasonHandshake       Reason = "bad-handshake"     // TLS or preamble error
-	ReasonHandshakeTime   Reason = "handshake-timeout" // too slow
-	ReasonNotReady        Reason = "not-ready"         // this node has not compared its sessions with another yet
-	ReasonRemoved         Reason = "node-removed"      // this node was removed from its cluster
-	ReasonNoMajority      Reason = "no-majority"       // strict service: too few nodes of the cluster answer
-	ReasonNoNews          Reason = "no-news"           // see ErrSuspended
-	ReasonUnknownService  Reason = "unknown-service"   // no service for this SNI
-	ReasonUpstreamRefused Reason = "upstream-refused"  // dial error
-	ReasonUpstreamTimeout Reason = "upstream-timeout"  // dial timeout
-	ReasonUpstreamTLS     Reason = "upstream-tls"      // TLS, or the preamble before it, towards the upstream
-	ReasonUpstreamLogin   Reason = "upstream-login"    // the login at a MySQL server has failed
-	ReasonRegister        Reason = "register-failed"   // the kernel did not take the sockets
-	ReasonNotTCP          Reason = "not-plain-tcp"     // for example MPTCP, which the gate does not see
-	ReasonBoundAddress    Reason = "address-not-bound" // plain listener: no session is bound to this source
-	ReasonAddressShared   Reason = "address-shared"    // plain listener: sessions of several people are bound to this source
-	ReasonRelayError      Reason = "relay-error"       // an I/O error on either leg
-	ReasonDestroyed       Reason = "destroyed"         // ended from outside the relay; see the session's reason
-	ReasonInternal        Reason = "internal-error"    // a bug; see the log
+	ReasonClientClosed    Reason = "client-closed"         // the client has closed the connection
+	ReasonUpstreamClosed  Reason = "upstream-closed"       // the server has closed it
+	ReasonServiceLimit    Reason = "service-limit"         // the service's own timeout
+	ReasonServiceIdle     Reason = "service-idle"          // the service's own idle timeout
+	ReasonDrain           Reason = "drain"                 // the agent is shutting down
+	ReasonUnknownKey      Reason = "unknown-key"           // no session for this client key
+	ReasonNoCertificate   Reason = "no-client-certificate" // the client has shown no certificate
+	ReasonDenied          Reason = "denied"                // policy says no
+	ReasonStepUp          Reason = "step-up-required"      // the service asks for a stronger or fresher sign-in
+	ReasonTooMany         Reason = "too-many"              // a limit is reached
+	ReasonHandshake       Reason = "bad-handshake"         // TLS or preamble error
+	ReasonHandshakeTime   Reason = "handshake-timeout"     // too slow
+	ReasonNotReady        Reason = "not-ready"             // this node has not compared its sessions with another yet
+	ReasonRemoved         Reason = "node-removed"          // this node was removed from its cluster
+	ReasonNoMajority      Reason = "no-majority"           // strict service: too few nodes of the cluster answer
+	ReasonNoNews          Reason = "no-news"               // this node has had no news of the session for too long
+	ReasonUnknownService  Reason = "unknown-service"       // no service for this SNI
+	ReasonUpstreamRefused Reason = "upstream-refused"      // the upstream cannot be reached
+	ReasonUpstreamTimeout Reason = "upstream-timeout"      // the upstream has not answered in time
+	ReasonUpstreamTLS     Reason = "upstream-tls"          // TLS, or the preamble before it, towards the upstream
+	ReasonUpstreamLogin   Reason = "upstream-login"        // the login at a MySQL server has failed
+	ReasonRegister        Reason = "register-failed"       // the kernel did not take the sockets
+	ReasonNotTCP          Reason = "not-plain-tcp"         // for example MPTCP, which the gate does not see
+	ReasonBoundAddress    Reason = "address-not-bound"     // plain listener: no session is bound to this source
+	ReasonAddressShared   Reason = "address-shared"        // plain listener: sessions of several people are bound to this source
+	ReasonRelayError      Reason = "relay-error"           // an I/O error on either leg
+	ReasonDestroyed       Reason = "destroyed"             // ended from outside the relay; see the session's reason
+	ReasonInternal        Reason = "internal-error"        // a bug; see the log
 )
 
 // Reasons that are about connectors.
 const (
-	ReasonConnectorAway    Reason = "connector-away"    // it has no connection to this node
-	ReasonConnectorRemoved Reason = "connector-removed" // by an operator, or forgotten
-	ReasonConnectorRefused Reason = "connector-refused" // its own connection: for its token, certificate or name
+	ReasonConnectorAway    Reason = "connector-away"    // the connector has no connection to this node
+	ReasonConnectorRemoved Reason = "connector-removed" // an operator has removed the connector, or it was forgotten
+	ReasonConnectorRefused Reason = "connector-refused" // a connector was refused, for its token, certificate or name
 )
 
 // ReasonClockStep means that a node has suspended a session, because its wall clock has jumped past the session's end.

@@ -52,7 +52,9 @@ type Session struct {
 	Ended *End `json:"ended,omitempty"`
 }
 
-// End says how a session ended. Do not modify it.
+// End says how a session ended.
+//
+// Do not modify it.
 type End struct {
 	Reason  Reason    `json:"reason"`
 	By      string    `json:"by,omitempty"`      // for example "root@control" or an issuer; empty for timeouts
