@@ -40,12 +40,11 @@ func newCommand() *cobra.Command {
 		Short: "See on this machine what Curfew does, in under a minute",
 		Long: `See on this machine what Curfew does, in under a minute.
 
-The demo starts an OpenID provider, a service that streams without end, and a real agent
-in front of it. A user signs in and opens streams. At the deadline of the session, the
-demo shows how many connections were destroyed, how late, and that no data sent after
-the deadline arrived. The second round does the same with the agent's proxy process
-stopped. In the third round, three agents form a cluster, and a kill on one node ends
-the streams through all three.
+The demo starts an OpenID provider, a web application, a TCP service and real agents.
+In the first round, a user's session reaches its deadline: her websocket gets a close
+reason, her streams end, and no data that is sent afterwards arrives. The second round
+repeats that with the agent's proxy process stopped. In the third, three agents form a
+cluster, and curfew kill on one node ends her connections through all three.
 
 The kernel's part needs root with the right to load BPF programs and to make cgroups.
 Without that, as in a container, the demo runs its agents with enforcement: userspace,
@@ -128,7 +127,7 @@ func findCurfew() (string, error) {
 func run(ctx context.Context, c demo.Config, output string, out io.Writer) error {
 	switch output {
 	case "text":
-		c.Out, c.Terminal = out, isTerminal(out)
+		c.Out = out
 		_, err := demo.Run(ctx, c)
 		return err
 	case "json":
@@ -142,13 +141,4 @@ func run(ctx context.Context, c demo.Config, output string, out io.Writer) error
 		return errors.Join(encoder.Encode(results), err)
 	}
 	return fmt.Errorf("--output %q: want text or json", output)
-}
-
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }

@@ -91,6 +91,26 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// story is what a demo without the kernel must print, in this order.
+var story = []string{
+	"enforcement: userspace",
+
+	"alice signs in",
+	"reads: hello alice",
+	"time is up: 3 of 3",
+	"closed with code 1008",
+	"curfew: your session has ended: its time was up",
+
+	`$ curfew kill --subject alice --reason "laptop stolen"`,
+	"alice  clock", // a row of the report
+	"ended 1 session",
+	"acknowledged", "acknowledged", "acknowledged",
+	"exits with 3",
+	"closed with code 1008",
+	`an operator ended it (killed): "laptop stolen"`,
+	"all nodes refuse",
+}
+
 func TestDemoRunsWithoutTheKernel(t *testing.T) {
 	eachStranger(t, func(t *testing.T, s stranger, bin, tmp string) {
 		out, err := s.run(t, tmp, filepath.Join(bin, "curfew-demo"), "--streams", "3", "--session", "3s")
@@ -99,10 +119,13 @@ func TestDemoRunsWithoutTheKernel(t *testing.T) {
 		}
 		t.Log(out)
 
-		for _, want := range []string{"enforcement: userspace", "alice signed in", "time is up: 3 of 3", "killed at"} {
-			if !strings.Contains(out, want) {
-				t.Errorf("the output lacks %q", want)
+		rest := out
+		for _, want := range story {
+			_, after, found := strings.Cut(rest, want)
+			if !found {
+				t.Fatalf("the output lacks %q, or has it too early", want)
 			}
+			rest = after
 		}
 
 		lines := strings.Split(strings.TrimSpace(out), "\n")

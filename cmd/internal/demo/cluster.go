@@ -12,11 +12,11 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/internal/network"
@@ -30,7 +30,9 @@ type cluster struct {
 	network  *network.Network // nil: all agents run on this host
 	mode     mode
 	upstream *upstream
+	web      *webApp
 	members  []*member
+	servers  errgroup.Group // of upstream and web
 	cancel   context.CancelFunc
 }
 
@@ -39,6 +41,7 @@ type member struct {
 	*agent
 	name    string
 	host    *network.Host // nil: this host
+	gateway string        // host:port
 	service string        // host:port
 }
 
@@ -58,8 +61,14 @@ func startCluster(ctx context.Context, program string, how mode) (_ *cluster, er
 	if s.upstream, err = newUpstream(hub, address); err != nil {
 		return s, err
 	}
+	if s.web, err = newWebApp(hub, address); err != nil {
+		return s, err
+	}
+
 	ctx, s.cancel = context.WithCancel(ctx)
-	go func() { _ = s.upstream.run(ctx) }() // ends with the listener; stop waits for its streams
+	s.servers.Go(func() error { return s.upstream.run(ctx) })
+	s.servers.Go(func() error { return s.web.run(ctx) })
+
 	for i := range clusterSize {
 		m, err := s.newMember(program, i)
 		if err != nil {
@@ -100,9 +109,14 @@ func (s *cluster) newMember(program string, i int) (*member, error) {
 	} else if addrs, err = freePorts(3); err != nil {
 		return nil, err
 	}
+	m.gateway = addrs[0]
 	m.service = addrs[1]
-	return m, m.configure(m.name, addrs[0], fmt.Sprintf("cluster: {listen: %q}\nservices:\n  - {name: %s, listen: [%q], upstream: %q, allow: 'true'}\n",
-		addrs[2], service, addrs[1], s.upstream.addr()))
+
+	config := fmt.Sprintf(`cluster: {listen: %q}
+services:
+  - {name: %s, listen: [%q], upstream: %q, allow: 'true'}
+`, addrs[2], service, m.service, s.upstream.addr())
+	return m, m.configure(m.name, m.gateway, config+s.web.service("true"))
 }
 
 // stop stops the agents and deletes their files.
@@ -113,41 +127,13 @@ func (s *cluster) stop() error {
 	}
 	if s.cancel != nil {
 		s.cancel()
+		errs = append(errs, s.servers.Wait())
 		s.upstream.live.Wait()
 	}
 	if s.network != nil {
 		s.network.Close()
 	}
 	return errors.Join(errs...)
-}
-
-// clusterRound shows a kill that reaches every node of a cluster.
-func (p *player) clusterRound(ctx context.Context, n int) (r Result, err error) {
-	r = Result{Round: "a kill in a cluster of three", Streams: clusterSize, Enforcement: p.mode.enforcement()}
-	p.say("Round %d: %s", n, r.Round)
-	s, err := startCluster(ctx, p.Program, p.mode)
-	if err != nil {
-		return r, fmt.Errorf("start a cluster: %w", err)
-	}
-	defer func() { err = errors.Join(err, s.stop()) }()
-	where := "each in a network namespace of its own"
-	if s.network == nil {
-		where = "all on this host, because it allows no network namespaces"
-	}
-	p.say("  three agents form a cluster, %s", where)
-	config, err := s.admit(ctx)
-	if err != nil {
-		return r, err
-	}
-	clients := &streams{}
-	for _, m := range s.members {
-		if err := clients.add(m, config); err != nil {
-			return r, fmt.Errorf("open a stream through %s: %w", m.name, err)
-		}
-	}
-	p.say("  a session starts at %s, with a stream through each node", s.members[0].name)
-	time.Sleep(time.Second) // time for the viewer
-	return r, p.killAcross(ctx, &r, s, clients, config)
 }
 
 // admit creates a session at the first member.
@@ -180,73 +166,21 @@ func (s *streams) add(m *member, config *tls.Config) error {
 	return nil
 }
 
+// dialTCP connects to an address from the member's host.
+func (m *member) dialTCP(addr string) (net.Conn, error) {
+	if m.host != nil {
+		return m.host.Dial("", addr, timeout)
+	}
+	return net.DialTimeout("tcp", addr, timeout)
+}
+
 // dial connects to the service from the member's host.
 func (m *member) dial(config *tls.Config) (*tls.Conn, error) {
-	var tcp net.Conn
-	var err error
-	if m.host != nil {
-		tcp, err = m.host.Dial("", m.service, timeout)
-	} else {
-		tcp, err = net.DialTimeout("tcp", m.service, timeout)
-	}
+	tcp, err := m.dialTCP(m.service)
 	if err != nil {
 		return nil, err
 	}
 	c := config.Clone()
 	c.ServerName, _, _ = net.SplitHostPort(m.service) // an address that was dialled has a port
 	return tls.Client(tcp, c), nil
-}
-
-func (p *player) killAcross(ctx context.Context, r *Result, s *cluster, clients *streams, config *tls.Config) error {
-	killer := s.members[1]
-	began := hostclock.Clock{}.Boot()
-	res, err := killer.control.Kill(ctx, api.KillRequest{Subject: user, Reason: "a kill of the demo"})
-	if err != nil {
-		return fmt.Errorf("kill at %s: %w", killer.name, err)
-	}
-	done := hostclock.Clock{}.Boot()
-	if err := p.over(ctx, clients); err != nil {
-		return err
-	}
-	r.Before = clients.received()
-	c, u := judge(clients.ends, done), judge(s.upstream.take(), done)
-	r.After = c.after + u.after
-	r.Client, r.Upstream = since(began, done, c), since(began, done, u)
-	p.say("  killed at %s:", killer.name)
-	for _, n := range res.Nodes {
-		destroyed := n.Destroyed + n.Gone // the sweep can destroy a connection first
-		r.Destroyed += destroyed
-		lacksProof := p.mode.inKernel() && !n.Verified
-		if n.State != api.KillAcknowledged || lacksProof {
-			return fmt.Errorf("not as promised: %+v", n)
-		}
-
-		proof := "none left"
-		if !p.mode.inKernel() {
-			proof = "not verified by the kernel"
-		}
-		p.say("    %-18s %s after %s: %d connection destroyed, %s",
-			n.Name, n.State, short(n.Acknowledged.Duration()), destroyed, proof)
-	}
-	p.say("  the last stream ended %s after the command", short(time.Duration(r.Client.Max*float64(time.Second))))
-	p.say("    %s", p.describeData(r))
-	var open []string
-	for _, m := range s.members {
-		if accepted(m.dial(config)) {
-			open = append(open, m.name)
-		}
-	}
-	r.Refused = len(open) == 0
-	if !p.asPromised(r) {
-		return fmt.Errorf("not as promised: %+v, accepted by %s", *r, strings.Join(open, ", "))
-	}
-	p.say("  all nodes refuse new connections of the session\n")
-	return nil
-}
-
-// since measures a verdict's times from the start of the kill instead of its answer.
-func since(began, done session.Instant, v verdict) Lateness {
-	by := done.Sub(began)
-	v.p50, v.p99, v.max = v.p50+by, v.p99+by, v.max+by
-	return lateness(v)
 }

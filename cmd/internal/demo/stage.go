@@ -35,11 +35,12 @@ const (
 // instance is the name of the demo's agent. It is random, so that several demos can run on one machine.
 var instance = "curfew-demo-" + strings.ToLower(rand.Text()[:4])
 
-// stage has an OpenID provider, a stream service and a real agent in front of it.
+// stage has an OpenID provider, a stream service, a web application, and a real agent in front of them.
 type stage struct {
 	gateway  string // host:port
 	service  string // host:port
 	upstream *upstream
+	web      *webApp
 	idp      *demoprovider.Provider
 	alice    *client.Agent // the agent as the user's client knows it, after signIn
 	*agent
@@ -54,6 +55,9 @@ func build(program string, m mode, sessionTime time.Duration) (_ *stage, err err
 	}
 	s.agent = newAgent(program, dir, m)
 	if s.upstream, err = newUpstream(nil, "127.0.0.1"); err != nil {
+		return nil, err
+	}
+	if s.web, err = newWebApp(nil, "127.0.0.1"); err != nil {
 		return nil, err
 	}
 	ports, err := freePorts(2)
@@ -92,6 +96,8 @@ providers:
 services:
   - {name: %s, listen: [%q], upstream: %q, allow: '"demo" in identity.groups'}
 `, sessionTime, s.idp.Issuer(), s.path("secret"), service, s.service, s.upstream.addr())
+	config += s.web.service(`"demo" in identity.groups`)
+
 	return errors.Join(os.WriteFile(s.path("secret"), []byte("demo"), 0o600), s.agent.configure(instance, s.gateway, config))
 }
 

@@ -80,13 +80,17 @@ type upstream struct {
 	live sync.WaitGroup
 }
 
+// listen opens a free port at an address of a host. host can be nil for this host.
+func listen(host *network.Host, addr string) (net.Listener, error) {
+	if host != nil {
+		return host.Listen(net.JoinHostPort(addr, "0"))
+	}
+	return net.Listen("tcp", net.JoinHostPort(addr, "0"))
+}
+
 // newUpstream listens on an address of a host. host can be nil for this host.
 func newUpstream(host *network.Host, addr string) (*upstream, error) {
-	listen := func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
-	if host != nil {
-		listen = func(addr string) (net.Listener, error) { return host.Listen(addr) }
-	}
-	l, err := listen(net.JoinHostPort(addr, "0"))
+	l, err := listen(host, addr)
 	if err != nil {
 		return nil, fmt.Errorf("stream service: %w", err)
 	}
