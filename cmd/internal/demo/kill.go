@@ -99,7 +99,7 @@ func (p *player) runKill(ctx context.Context, at *member) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("curfew kill at %s: %w\n%s", at.name, err, report)
+		return fmt.Errorf("run the kill at %s: %w\n%s", at.name, err, report)
 	}
 	return nil
 }
