@@ -36,9 +36,8 @@ TLS clients that check the server's name.
 
 --install redirects your connections to these addresses to the ports of curfew up, which
 must run. It asks before it adds an address, and gets root through sudo. It writes marked
-lines into /etc/hosts, and adds an nftables table and routing rules. A systemd unit loads
-both at boot, and a drop-in for nftables.service restores the table after a flush.
-Run it again when the list changes. The exit code is 1 if an address was left out.
+lines into /etc/hosts, and adds an nftables table and routing rules. Run it again when
+the list changes. The exit code is 1 if an address was left out.
 
 On macOS and Windows, --install only prints steps, which are untested.
 See docs/guides/addresses.md.`,

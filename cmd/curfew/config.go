@@ -47,18 +47,13 @@ func (a *app) newConfigCheckCmd() *cobra.Command {
 		Short: "Report everything that is wrong with a configuration",
 		Long: `Report everything that is wrong with a configuration: each mistake with its line and
 column, and a hint. This compiles the policies, reads the files that the configuration
-names, and checks its user and addresses on this host. The ports of the running agent
-count as free if root runs this.
+names, and checks its user and addresses on this host.
 
 FILE can also be that of a connector. Without FILE, this checks /etc/curfew/curfew.yaml,
 or /etc/curfew/connector.yaml if only that exists.
 
-A warning names each certificate that has expired or is not valid yet, and each host of
-the gateway or of a web application that the certificates do not cover. Another names
-each service with protocol: tcp and the port of a database, and each unknown time zone
-in a rule. The agent starts all the same.
-
-The exit code is 0 if an agent accepts the file. What an agent has stored is not checked.`,
+The exit code is 0 if an agent accepts the file. What an agent has stored is not checked.
+See docs/reference/configuration.md.`,
 		Example: `  curfew config check
   curfew config check --no-files curfew.yaml   # for another host`,
 		Args: cobra.MaximumNArgs(1),

@@ -34,7 +34,8 @@ func (a *app) newConnectCmd() *cobra.Command {
 		Short: "Connect to a service",
 		Long: `Connect to a service: through a local port, through standard input and output (for ssh's
 ProxyCommand), or for one command. In the arguments of the command, {host} and {port}
-stand for the local port. $CURFEW_HOST and $CURFEW_PORT have the same values.
+stand for the local port. $CURFEW_HOST and $CURFEW_PORT have the same values. For a port
+that stays open when you sign out and in, see curfew up.
 
 On macOS and Windows, all users of the computer can use the port. A port outside loopback
 serves everybody who reaches it. See docs/guides/clients.md#who-can-use-a-local-port.
@@ -43,14 +44,8 @@ The connections end with your session. If the end cuts or refuses a connection, 
 code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
 and what it sent may not have arrived.
 
-If you have signed in again, the port stays open, and new connections use the new session.
-
 A job that sends little can look idle. With --keep-active, your session does not end as
-idle while the command runs. All other limits stay. See docs/guides/idle.md.
-
-For a port that stays open when you sign out and in, see curfew up.
-
-With --token-file, a machine signs in first, and again when the token is renewed.`,
+idle while the command runs. All other limits stay. See docs/guides/timeouts.md.`,
 		Example: `  curfew connect db --listen 127.0.0.1:15432
   curfew connect db -- psql "host={host} port={port} user=alice"
   curfew connect wiki -- curl http://{host}:{port}/

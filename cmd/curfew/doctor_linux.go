@@ -24,9 +24,7 @@ func (a *app) newDoctorCmd() *cobra.Command {
 		Use:   "doctor",
 		Short: "Test what this host can enforce",
 		Long: `Test what this host can enforce. This tries each of the four layers of enforcement on
-loopback connections, and shows how the proxy process is confined. If a service has the
-setting "processes", it also tests that a process is marked and ended, and that the
-upstream is OpenSSH's sshd on this host.
+loopback connections, and shows how the proxy process is confined.
 
 If the agent runs, it tries what its configuration names from inside its sandbox: files,
 the syslog socket, host names and upstreams. It logs in as each account. The output warns
@@ -38,8 +36,7 @@ missing that the agent can do without, and 1 if the agent would refuse to start 
 host is too slow for the tests. It needs root.
 
 With --strict, the exit code is also 3 if the agent does not run, has a problem, or fails
-a check. Examples are a dead upstream, and an account that works without Curfew. Warnings,
-hints about privileges and what is unknown do not count. Only --sign-in tries a provider.
+a check. Examples are a dead upstream, and an account that works without Curfew.
 
 With --sign-in, this tests an identity provider instead, through the running agent. The
 exit code is 3 if there is a gap, and 1 if the sign-in fails.

@@ -30,8 +30,7 @@ session is then killed, as by curfew kill. A second session runs into its deadli
 LAST BYTE is the time from the kill, or from the deadline, until the last byte arrived.
 BYTES AFTER counts those that were sent after the end and still arrived. It must be 0.
 
-The audit trail gets one record. The result also appears in curfew status, curfew nodes,
-the dashboard and the metrics. Over the network, this needs the role kill.
+Over the network, this needs the role kill. See docs/guides/security-questions.md.
 
 The exit code is 0 if the drill has passed on every node, and 3 otherwise.`,
 		Example: `  sudo curfew drill

@@ -36,16 +36,9 @@ list the sockets to prove it. SESSION is an ID or the beginning of one. With sev
 selectors, only sessions that match all of them end.
 
 The sessions end on every node, and their running database statements are cancelled.
-People must then authenticate again at their provider. Machines need only a new token.
-See docs/guides/kills.md.
-
-If an SSH service has the setting "processes", a kill also ends the person's processes on
-that host. This includes the jobs of sessions that have ended, even if the person has no
-live session. See docs/guides/ssh.md.
-
---connection ends one connection in the same way, and leaves its session and its
-processes. The ID is in the last column of "curfew connections". It works with --node,
-but with no other selector, and not with --lock, --no-wait or --local.
+People must then authenticate again at their provider. Machines need only a new token. If
+an SSH service has the setting "processes", a kill also ends the person's processes on
+that host. See docs/guides/kills.md, also for --connection and --local.
 
 The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
@@ -54,18 +47,14 @@ The exit code is one of:
      a database statement or a tracked process may still run, a node did not answer,
      or the agent was not reached or has refused the kill
 With --no-wait, the exit code is about this node alone.
-
---local is for when the agent hangs, and needs root. --local --all also kills the proxy
-process, in case an attacker controls it; the agent starts a new one. --local does not
-check statements, and exits with 0 even if no connection matched. It ends the processes
-on this host, also while the agent is stopped.`,
-		Example: `  curfew kill 4n6q2x
-  curfew kill --subject alice --reason "laptop stolen"
+--local does not check statements, and exits with 0 even if no connection matched.`,
+		Example: `  curfew kill --subject alice --reason "laptop stolen"
+  curfew kill 4n6q2x
   curfew kill 4n6q2x --lock --reason "password leaked"
   curfew kill --group contractors --dry-run
   curfew kill --node db1            # everybody who is connected to that host
   curfew kill --connection 4821930017
-  curfew kill --local --all`,
+  curfew kill --local --all         # as root, if the agent hangs`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 1 {

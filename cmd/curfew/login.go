@@ -42,16 +42,17 @@ machine, in files for psql, redis-cli and other programs. The default for HOST i
 agent of your last sign-in, or the one in $` + agentEnv + `. The default for PORT is 8443,
 or 443 if the agent is only there.
 
+At the first sign-in, you compare the agent's fingerprint with the one from the operator,
+unless this system trusts its certificate.
+
 One session opens all nodes of a cluster. If you already have one there, it ends with its
 connections. To renew it and keep them, use curfew extend.
 
 With --device, enter only a code from your own login: the code of a stranger signs the
 stranger in under your name.
 
-At the first sign-in, you compare the agent's fingerprint with the one from the operator,
-unless this system trusts its certificate.
-
-See docs/guides/identity.md, and for tokens docs/guides/machines.md.`,
+See docs/guides/clients.md, docs/guides/providers.md, and for tokens
+docs/guides/machines.md.`,
 		Example: `  curfew login db.example.com
   curfew login db.example.com --fingerprint sha256:4f1c...
   curfew login --service db

@@ -33,9 +33,9 @@ func (a *app) newNodesCmd() *cobra.Command {
   left       it was stopped in order; a warning says if kills exit with 3 because of it
   removed    by an operator, within the last day
 
-ENFORCES says how the node ends connections: in the kernel, or only in user space. It is
-unknown for an older release. CERTIFICATE is the day on which its certificate expires.
-The last drill and the problems of all nodes follow the list.
+ENFORCES says how the node ends connections: in the kernel, or only in user space.
+CERTIFICATE is the day on which its certificate expires. The last drill and the problems
+of all nodes follow the list.
 
 With --links, the list shows the links between this node and the others. WALL is how far
 the wall clock of a node is ahead. CLOCK is the largest error when deadlines are converted

@@ -113,6 +113,6 @@ func (a *app) explainProcesses(ctx context.Context, q api.ProcessQuery, list api
 		a.warnf("these are %d of %d; choose fewer with --subject, --service or --node", len(list.Processes), list.Total)
 	}
 	if list.Lost > 0 {
-		a.warnf("the kernel has lost track of %d more, which may still run; see docs/reference/processes.md", list.Lost)
+		a.warnf("the kernel has lost track of %d more, which may still run; see docs/guides/ssh.md", list.Lost)
 	}
 }

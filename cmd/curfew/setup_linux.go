@@ -68,22 +68,13 @@ func (a *app) newSetupCmd() *cobra.Command {
 		Long: `Write the configuration of this host, and start the agent. This asks for the OpenID
 provider and the first service, or takes them from flags. It checks that this host can
 reach both, says what to register at the provider, and starts the service of systemd.
+After a mistake, nothing is written.
 
 Without a terminal, --issuer, --client-id, --service and --allow are needed. The client
 secret is copied to a file beside the configuration, which only root can read.
 
-At a terminal, this proposes the protocol by the service's port. Otherwise a service
-without protocol= gets tcp, and a warning if its port is that of a database.
-
-For an ssh service on this host, it also asks whether a kill ends what the person has
-started there. Without a terminal, add processes=end-on-kill or
-processes=end-with-session to the service. See docs/guides/ssh.md.
-
 With --join, this host joins a cluster instead, and needs no provider: people sign in at
-another node. A service on loopback then belongs to this host, as ssh.HOSTNAME, unless it
-has local=false. Others get the address from which this host reaches the cluster.
-
-After a mistake, nothing is written.`,
+another node. See docs/guides/cluster.md, and for processes= docs/guides/ssh.md.`,
 		Example: `  sudo curfew setup
   sudo curfew setup --url https://curfew.example.com:8443 \
        --issuer https://login.example.com --client-id curfew --client-secret-file secret \

@@ -32,11 +32,8 @@ of ~/.ssh/config. Each sign-in keeps that file current. Run it once for each age
 --remove undoes it: for all agents, or for the one in --agent. Without these flags, the
 command only prints the settings.
 
-Each service gets its name, and a long name with that of its agent. In a cluster, a
-pattern such as ssh.* also covers the hosts that join later.
-
 The exit code is 1 if you must change ~/.ssh/config yourself, because it is read-only. It
-is 4 if your session has ended. See docs/reference/ssh-config.md.`,
+is 4 if your session has ended. See docs/guides/clients.md.`,
 		Example: `  curfew ssh-config --install
   curfew ssh-config --remove --dry-run
   curfew ssh-config -o json | jq -r '.[].host'`,

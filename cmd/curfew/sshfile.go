@@ -196,7 +196,7 @@ func (a *app) warnOfOverlaps(config *sshinclude.Config, hosts []string) {
 			earlier = append(earlier, strconv.Itoa(o.Number))
 		default:
 			a.warnf("line %d of ~/.ssh/config is also about %s, but Curfew's settings come first; see "+
-				"docs/reference/ssh-config.md#your-own-settings", o.Number, o.Host)
+				"docs/guides/clients.md#your-own-settings", o.Number, o.Host)
 		}
 		warned[o.Number] = true
 	}

@@ -27,9 +27,8 @@ func (a *app) newStatusCmd() *cobra.Command {
 		Use:   "status [SERVICE]",
 		Short: "Show your session and how to use your services; on an agent's host, also the agent",
 		Long: `Show your session: the time until it ends, and the services that you may use, each with a
-command for it. While curfew up runs, the commands use its ports. With SERVICE, this shows
-all ways to that service, also the URL for Java programs (JDBC). If policy allows a
-service only until a time before the end of your session, this shows that time.
+command for it. While curfew up runs, the commands use its ports. With SERVICE, this
+shows all ways to that service, also the URL for Java programs (JDBC).
 
 If your session has ended, this prints the reason, and the exit code is 4.
 

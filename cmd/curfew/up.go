@@ -37,24 +37,22 @@ func (a *app) newUpCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Keep a local port open for each of your services",
-		Long: `Keep a local port open for each service that you may use, in the background. The port of a
-service stays the same, on 127.0.0.1 and ::1. With --port, you choose it yourself, also
-while curfew up runs. Curfew remembers that choice. If another program has a port, this
-command warns, opens the other ports, and tries again every minute.
+		Long: `Keep a local port open for each service that you may use, in the background. The port of
+a service stays the same, on 127.0.0.1 and ::1. With --port, you choose it yourself, also
+while curfew up runs. Curfew remembers that choice.
 
 The ports stay open when you sign out. Without a session, database clients, ssh and curl
 show why they are refused, and you get one notification. After the next sign-in, the
 ports work again.
 
-On macOS and Windows, all users of the computer can use the ports. On Linux, ports from
-older versions stay open to all users until you give --only-me once.
-See docs/guides/clients.md#who-can-use-a-local-port.
+On macOS and Windows, all users of the computer can use the ports. See
+docs/guides/clients.md#who-can-use-a-local-port.
 
 The log is ` + client.UpLog + ` in curfew's configuration directory. To undo --at-login, run
 systemctl --user disable curfew-up.
 
 If curfew up runs already, this shows its ports. With several agents, run it once for
-each, with --agent. The log of a further one is in the directory of its agent.`,
+each, with --agent.`,
 		Example: `  curfew up
   curfew up --port db=5432
   curfew up -o json | jq -r .services.db`,
