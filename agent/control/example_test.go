@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package control_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// A program ends the sessions of a user, as curfew kill does.
+func ExampleClient() {
+	socket, stop := startAgent() // a real agent has /run/curfew/control.sock, which needs root
+	defer stop()
+
+	ctx := context.Background()
+	client := control.NewClient(socket)
+
+	// A kill that has begun and then failed returns an error with its result. KillOutcome unpacks that.
+	request := api.KillRequest{Subject: "alice", Reason: "laptop stolen"}
+	result, err := api.KillOutcome(client.Kill(ctx, request))
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	// Only the verdict says whether access is over.
+	fmt.Println("connections destroyed:", result.Totals().Destroyed)
+	fmt.Println("access is over:", result.Judged(request).Over)
+
+	// Errors have a code for programs, and a message for people.
+	_, err = client.Kill(ctx, api.KillRequest{})
+	if refused, ok := errors.AsType[*api.Error](err); ok {
+		fmt.Printf("%s: %s\n", refused.Code, refused.Message)
+	}
+
+	// Output:
+	// connections destroyed: 2
+	// access is over: true
+	// bad-request: nothing is selected
+}
+
+// startAgent serves the real API on a temporary socket, in front of a standIn.
+func startAgent() (socket string, stop func()) {
+	dir, err := os.MkdirTemp("", "example-")
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	socket = filepath.Join(dir, "control.sock")
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	server := control.New(control.Config{Actor: standIn{}, Owner: uint32(os.Geteuid()), Log: slog.Default()})
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error)
+	go func() { done <- server.Serve(ctx, listener) }()
+
+	return socket, func() {
+		cancel()
+		if err := errors.Join(<-done, os.RemoveAll(dir)); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+// standIn answers each kill as an agent does that has one session with two connections.
+type standIn struct{ control.Actor }
+
+func (standIn) Kill(context.Context, api.KillRequest, api.Caller) (api.KillResult, error) {
+	return api.KillResult{Sessions: []session.ID{session.NewID()}, Destroyed: 2, Verified: true, StatementsChecked: true}, nil
+}
