@@ -208,7 +208,7 @@ type AuditedKill struct {
 	Connections []KilledConnection `json:"connections,omitempty"` // kill --local lists none
 	Destroyed   int                `json:"destroyed"`
 	Left        int                `json:"left"`
-	Verified    bool               `json:"verified"` // the same as `verdict.over`
+	Verified    bool               `json:"verified"` // as `verdict.over`; false after --no-wait in a cluster
 	Nodes       []KilledNode       `json:"nodes,omitempty"`
 	Gone        int                `json:"gone,omitempty"`
 	Silent      []string           `json:"silent_nodes,omitempty"` // they did not answer

@@ -184,7 +184,8 @@ type KillRequest struct {
 	OwnService bool `json:"own_service,omitempty"`
 
 	// Connection is the ID of a connection. Only this connection ends, on any node, and its session goes on. Node can name
-	// the node that has it. No other selector may be set, nor Lock or NoWait.
+	// the node that has it. No other selector may be set, nor Lock or NoWait. The answer has no
+	// sessions, and its counts are about that connection.
 	Connection uint64 `json:"connection,omitempty"`
 }
 
@@ -280,7 +281,7 @@ type KillResult struct {
 	// ProcessList describes the first MaxListed processes of all nodes, those that are left first.
 	ProcessList []Process `json:"process_list,omitempty"`
 	// Untracked names the SSH services without the setting "processes" that the people may have used. What was started
-	// there may still run.
+	// there may still run. `ssh.*` is the service of connectors at a node that also has an `ssh` of its own.
 	Untracked []string `json:"untracked_services,omitempty"`
 	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.
 	RemovedMayServe []string `json:"removed_may_serve,omitempty"`

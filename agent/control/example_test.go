@@ -80,5 +80,6 @@ func startAgent() (socket string, stop func()) {
 type standIn struct{ control.Actor }
 
 func (standIn) Kill(context.Context, api.KillRequest, api.Caller) (api.KillResult, error) {
-	return api.KillResult{Sessions: []session.ID{session.NewID()}, Destroyed: 2, Verified: true, StatementsChecked: true}, nil
+	ended := []session.ID{session.NewID()}
+	return api.KillResult{Sessions: ended, Destroyed: 2, Verified: true, StatementsChecked: true}, nil
 }
