@@ -73,9 +73,9 @@ func TestMachineExamplesLoad(t *testing.T) {
 	}
 }
 
-// The examples in docs/guides/identity.md load.
+// The examples in docs/guides/providers.md load.
 func TestIdentityExamplesLoad(t *testing.T) {
-	list := blocks(t, "guides/identity.md")
+	list := blocks(t, "guides/providers.md")
 	if len(list) < 2 {
 		t.Errorf("%d examples found", len(list))
 	}
@@ -83,7 +83,7 @@ func TestIdentityExamplesLoad(t *testing.T) {
 		if !strings.HasPrefix(text, "services:") {
 			text += minimal
 		}
-		if _, err := parse("docs/guides/identity.md", "/", []byte(text), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}); err != nil {
+		if _, err := parse("docs/guides/providers.md", "/", []byte(text), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}); err != nil {
 			t.Error(err)
 		}
 	}

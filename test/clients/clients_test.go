@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package clients runs real clients, and checks what they show when their session ends. It makes the table in
-// docs/reference/client.md:
+// docs/guides/troubleshooting.md:
 //
 //	go test ./test/clients -update
 package clients
@@ -25,7 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
-var update = flag.Bool("update", false, "write the table in docs/reference/client.md")
+var update = flag.Bool("update", false, "write the table in docs/guides/troubleshooting.md")
 
 // reason is the text of the operator who ends the sessions.
 const reason = "laptop stolen"
@@ -156,7 +156,7 @@ func (d *desk) checkCancelled(t *testing.T) {
 	})
 }
 
-const document = "../../docs/reference/client.md"
+const document = "../../docs/guides/troubleshooting.md"
 
 var inDocument = regexp.MustCompile(`(?s)(<!-- made by go test \./test/clients -update -->\n).*?(\n<!-- end -->)`)
 

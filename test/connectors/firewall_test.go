@@ -25,27 +25,24 @@ for user in root curfew curfew-connector other; do
 done
 `
 
-func TestFirewallRulesOfTheGuidesAdmitTheConnector(t *testing.T) {
+func TestFirewallRulesOfTheGuideAdmitTheConnector(t *testing.T) {
 	t.Parallel()
 	kit.Need(t, kit.Mounts)
 	nft := peers.Find(t, "nft")
-	pages := []string{"docs/guides/cluster.md", "docs/guides/connectors.md"}
-	hosts := harness.NewNetwork(t, len(pages)).Hosts
+	host := harness.NewNetwork(t, 1).Hosts[0]
 
-	for i, page := range pages {
-		server, err := hosts[i].Listen("127.0.0.1:5432")
-		must(t, err)
-		peers.Serve(t, server, peers.Echo)
+	server, err := host.Listen("127.0.0.1:5432")
+	must(t, err)
+	peers.Serve(t, server, peers.Echo)
 
-		var admitted, problems strings.Builder
-		cmd := exec.Command("unshare", "--mount", "sh", "-ec", installAndTry,
-			kit.Source(t, "packaging/scripts/postinstall.sh"), nft)
-		cmd.Stdin = strings.NewReader(kit.ManualBlocks(t, page, "Close the way around Curfew", "nft")[0])
-		cmd.Stdout = &admitted
-		cmd.Stderr = &problems
+	var admitted, problems strings.Builder
+	cmd := exec.Command("unshare", "--mount", "sh", "-ec", installAndTry,
+		kit.Source(t, "packaging/scripts/postinstall.sh"), nft)
+	cmd.Stdin = strings.NewReader(kit.ManualBlocks(t, "docs/guides/cluster.md", "Close the way around Curfew", "nft")[0])
+	cmd.Stdout = &admitted
+	cmd.Stderr = &problems
 
-		if err := hosts[i].Do(cmd.Run); err != nil || admitted.String() != "root\ncurfew\ncurfew-connector\n" {
-			t.Errorf("the rules of %s admit %q: %v\n%s", page, &admitted, err, &problems)
-		}
+	if err := host.Do(cmd.Run); err != nil || admitted.String() != "root\ncurfew\ncurfew-connector\n" {
+		t.Errorf("the rules admit %q: %v\n%s", &admitted, err, &problems)
 	}
 }

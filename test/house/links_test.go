@@ -23,7 +23,7 @@ func TestLinks(t *testing.T) {
 	if err != nil || len(documents) == 0 {
 		t.Fatalf("no documents: %v", err)
 	}
-	for _, name := range []string{"README.md", "CONTRIBUTING.md", "SECURITY.md", "test/compat/README.md"} {
+	for _, name := range []string{"README.md", "docs/README.md", "CONTRIBUTING.md", "SECURITY.md", "test/compat/README.md"} {
 		documents = append(documents, filepath.Join("../..", name))
 	}
 	for _, path := range documents {

@@ -176,7 +176,7 @@ func (s *site) rebuildMember() {
 	}
 }
 
-// retireMember follows "Retiring a node" in docs/guides/cluster-maintenance.md.
+// retireMember follows "Retiring a node" in docs/guides/cluster.md.
 func (s *site) retireMember() {
 	n := s.dropMember()
 	s.require("the manual's commands work", s.first().runAsAdvised("curfew cluster remove "+n.mustStatus().Node).err())

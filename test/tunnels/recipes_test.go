@@ -26,7 +26,7 @@ const condaPrograms = "/opt/curfew-test-tunnels/bin"
 // fromGuide returns the first line of the guide that begins with prefix.
 func fromGuide(t testing.TB, prefix string) string {
 	t.Helper()
-	guide, err := os.ReadFile("../../docs/guides/tunnels.md")
+	guide, err := os.ReadFile("../../docs/guides/clients.md")
 	must(t, err)
 	for line := range strings.SplitSeq(string(guide), "\n") {
 		if strings.HasPrefix(line, prefix) {

@@ -65,7 +65,7 @@ func (d *Doctor) checkAccountsOf(ctx context.Context, s *config.Service) []api.C
 
 	if len(checks) > 0 {
 		checks = append(checks, api.Check{Name: "other logins " + s.Name, OK: true, Untested: true,
-			Detail: "not checked: " + unseen(s), Hint: "see docs/reference/servers.md#what-doctor-cannot-see"})
+			Detail: "not checked: " + unseen(s), Hint: "see docs/guides/accounts.md#what-doctor-cannot-see"})
 	}
 	return checks
 }
@@ -112,7 +112,7 @@ func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.A
 		c.Detail, c.Hint = err.Error(), api.HintUpstream
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		c.Detail = err.Error()
-		c.Hint = "see docs/reference/servers.md#the-servers-own-certificate"
+		c.Hint = "see docs/guides/databases.md#the-servers-own-certificate"
 	case err != nil && a.PasswordFile != "":
 		c.Detail, c.Hint = err.Error(), cmp.Or(remedy, "check the account at the server, and "+a.PasswordFile)
 	case err != nil:

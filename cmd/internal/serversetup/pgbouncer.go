@@ -42,7 +42,7 @@ func pgbouncer(file string, s *config.Service) []Part {
 			"the accounts, without user=. If applications use a name already, take a new one, such as shop_people.\n" +
 			"The commands that curfew status shows use the name postgres. If no application uses that name, add\n" +
 			"postgres = host=/var/run/postgresql, too. Otherwise, tell users which name to export as PGDATABASE.\n" +
-			"For PostgreSQL on another host, see docs/reference/servers.md#pgbouncer.",
+			"For PostgreSQL on another host, see docs/guides/accounts.md#pgbouncer.",
 			doctorDatabase + " = host=/var/run/postgresql dbname=postgres\n"},
 		{"pg_ident.conf", "In PostgreSQL's pg_ident.conf. Replace postgres if PgBouncer runs as another system user.",
 			each(accounts, `curfew_pooler postgres "ACCOUNT"`)},
