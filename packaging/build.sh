@@ -19,6 +19,21 @@ SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 # The manual, and the files that it links to. They keep their paths, because links and messages name them.
 manual=(README.md SECURITY.md CONTRIBUTING.md docs packaging/{alerts.yaml,curfew.service,helm,kubernetes/curfew.yaml})
 
+# The pages in the users' archives.
+user_pages=(clients.md addresses.md troubleshooting.md)
+online=https://github.com/curfew-proxy/curfew/blob/main
+
+# copy_user_pages copies those pages into a directory. Their links to other pages then lead to the repository.
+copy_user_pages() { # DIRECTORY
+	local page names
+	names=$(IFS='|' && echo "${user_pages[*]}")
+	for page in "${user_pages[@]}"; do
+		git show "HEAD:docs/guides/$page" |
+			sed -E -e "s,\]\(([a-z-]+\.md),]($online/docs/guides/\1,g" -e "s,\]\(\.\./,]($online/docs/,g" \
+				-e "s,$online/docs/guides/($names),\1,g" >"$1/$page"
+	done
+}
+
 # licences prints the licences of the libraries in the given programs.
 licences() {
 	$go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' "$@" | sort -u |
@@ -28,8 +43,8 @@ licences() {
 		done
 }
 
-# build_archive packs the curfew program for a system and $ARCH with its licences and the manual. git writes both
-# formats, with the time of the commit.
+# build_archive packs the curfew program for a system and $ARCH with its licences and the users' pages. git writes
+# both formats, with the time of the commit.
 build_archive() { # GOOS
 	local folder=dist/clients/$1-$ARCH format=tar.gz program=curfew
 	[ "$1" != windows ] || format=zip program=curfew.exe
@@ -40,8 +55,11 @@ build_archive() { # GOOS
 		GOOS=$1 GOARCH=$ARCH $go build -trimpath -ldflags "-s -X main.version=$VERSION" -o "$folder/" ./cmd/curfew
 	fi
 	GOOS=$1 GOARCH=$ARCH licences ./cmd/curfew >"$folder/libraries.txt"
+	copy_user_pages "$folder"
 	TZ=UTC git -c tar.umask=022 archive --output "dist/curfew-$VERSION-${1/darwin/macos}-$ARCH.$format" \
-		--prefix=LICENSES/ --add-file="$folder/libraries.txt" --prefix= --add-file="$folder/$program" HEAD LICENSES "${manual[@]}"
+		--prefix=LICENSES/ --add-file="$folder/libraries.txt" \
+		--prefix=docs/guides/ "${user_pages[@]/#/--add-file=$folder/}" \
+		--prefix= --add-file="$folder/$program" HEAD LICENSES
 }
 
 # build_image writes the container image of the given architectures to an archive. Podman's own files go to a temporary directory.

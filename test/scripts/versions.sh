@@ -29,17 +29,22 @@ check_program() { # FILE
 	fi
 }
 
+# check_pages wants the given pages, and the targets of their links.
+check_pages() { # DIRECTORY PAGE...
+	local page target
+	for page in "${@:2}"; do
+		[ -s "$1/$page" ] || fail "the manual lacks $page"
+		while read -r target; do
+			[ -e "$(dirname "$1/$page")/$target" ] || fail "$page links to $target, which the manual lacks"
+		done < <(grep -oP '\]\(\K[^):#]+(?=[)#])' "$1/$page")
+	done
+}
+
 # check_manual wants every page that the programs name, and the target of every link in the manual.
 check_manual() { # DIRECTORY
-	local page target
-	for page in README.md SECURITY.md $pages; do
-		[ -s "$1/$page" ] || fail "the manual lacks $page"
-	done
-	for page in "$1"/{README,SECURITY}.md "$1"/docs/*/*.md; do
-		while read -r target; do
-			[ -e "${page%/*}/$target" ] || fail "${page#"$1"/} links to $target, which the manual lacks"
-		done < <(grep -oP '\]\(\K[^):#]+(?=[)#])' "$page")
-	done
+	local all
+	mapfile -t all < <(echo "$pages" && cd "$1" && find docs -name '*.md')
+	check_pages "$1" README.md SECURITY.md "${all[@]}"
 }
 
 check_image() { # OCI-LAYOUT
@@ -81,9 +86,9 @@ while read -r _ file; do
 	*)
 		bsdtar -C "$into" -xf "$file"
 		check_program "$into"/curfew*
-		check_manual "$into"
+		check_pages "$into" docs/guides/{clients,addresses,troubleshooting}.md
 		;;
 	esac
 	rm -rf "$into"
 done <SHA256SUMS
-echo "versions: all $(wc -l <SHA256SUMS) files have the version $want, and the packages and archives have the manual"
+echo "versions: all $(wc -l <SHA256SUMS) files have the version $want, and the packages and archives have their pages"
