@@ -6,6 +6,8 @@
 // A filler travels between two TLS records, and the receiver removes it below TLS. It cannot be a real record:
 // crypto/tls refuses more than 16 in a row without payload, also key updates. It is not authenticated, so its arrival
 // must never mean anything to the receiver.
+//
+// No filler is sent while the buffers on the way are full, or after the server has closed its side of the connection.
 package filler
 
 import (

@@ -2,6 +2,9 @@
 
 // Package keyhome notes on which host a member or a connector has made its key, so that a clone of the host does not use
 // it. It never touches the key.
+//
+// A clone that keeps all IDs is noticed only by a node that meets both. Nothing tells a resumed snapshot with memory
+// from its original.
 package keyhome
 
 import (

@@ -13,4 +13,8 @@
 // are in program.go. Upstream connections are in transport.go, pool.go and socket.go; body.go says when they are used
 // again. What counts for the idle timeout is in activity.go, and the user's headers are in identity.go.
 // The limit on the memory of one person's requests is in budget.go.
+//
+// The application gets the path and the query byte for byte, and no trailers of a request, because those could forge
+// headers. An upload counts as complete when its last byte is in the network's buffers, as on a direct connection. The
+// end of the session drops that rest, and the client gets no error.
 package web

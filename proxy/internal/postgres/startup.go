@@ -2,6 +2,16 @@
 
 // Package postgres speaks the protocol of PostgreSQL: start-up, the state of requests, the goodbye and the cancel. It
 // works on bytes, and knows nothing of sessions. Names are from "Frontend/Backend Protocol" in PostgreSQL's manual.
+//
+// A statement is over when the server has answered it completely, or has shown one of these:
+//
+//   - With a login: the server no longer lists the backend, or has restarted. Behind PgBouncer, it lists no statement
+//     of that role from the same time. Such a statement can be a colleague's, so it is reported and never ended.
+//   - Without a login: the server sends a fatal error, and closes the connection.
+//
+// The login of cancel_as does not cover replication, or logins by GSS. The tracker loses track of a client that sends
+// data for a COPY, and then another request without ending the COPY. PgBouncer 1.18 can exit if a client vanishes in
+// the middle of a cancel request, as in a crash of the proxy process.
 package postgres
 
 import (

@@ -2,6 +2,12 @@
 
 // Package redis speaks the protocol of Redis, Valkey and others with RESP 2 and 3: start-up, the state of requests, the
 // goodbye and the cancel. It works on bytes, and knows nothing of sessions.
+//
+// The cancel closes the connection. A command is then over when the server answers another client. The close alone is
+// enough, unless a script was running.
+//
+// The tracker loses track of a client that sends SUBSCRIBE inside MULTI, or with replies off. It also does if the first
+// reply after CLIENT REPLY OFF or SKIP is an error. The idle rules of plain TCP then apply.
 package redis
 
 import (
