@@ -65,11 +65,11 @@ func TestGuidesOnAddingAndMaintainingHosts(t *testing.T) {
 	r.follow(t, "cluster.md", "An agent on every host", 0)
 
 	r.nodes[2].Stop(t)
-	r.follow(t, "cluster-maintenance.md", "Stopping a node", 0)
+	r.follow(t, "cluster.md", "Stopping a node", 0)
 
 	r.nodes[2].Run(t)
 	r.waitJoined(t)
-	r.follow(t, "cluster-maintenance.md", "Retiring a node", 0)
+	r.follow(t, "cluster.md", "Retiring a node", 0)
 }
 
 func TestGuideOnALostNode(t *testing.T) {

@@ -72,7 +72,7 @@ func TestClusterOfOldAndNewNodes(t *testing.T) {
 	})
 }
 
-// The steps are those of docs/guides/earlier-releases.md.
+// The steps are those of docs/guides/upgrade.md.
 func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	t.Parallel()
 	old := first.program(t)

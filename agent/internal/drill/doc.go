@@ -11,4 +11,9 @@
 //	participant.go  a node's streams, and the questions about them
 //	stream.go       both ends of a stream
 //	observer.go     keeps these sessions and streams out of the audit trail and the metrics
+//
+// An upgrade, a restart or a kill of all sessions can interrupt the streams. If nothing else has failed, the leader
+// repeats the drill once, unless 20 seconds have passed since the request. It completes a drill whose caller has left.
+// If the leader crashes, the sessions end by themselves. Each node also tests its gate alone, because a relay that stops
+// at once would hide a gate that does not work.
 package drill

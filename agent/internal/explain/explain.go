@@ -3,6 +3,10 @@
 // Package explain tells operators who may connect to a service, and why a person may not. Each node that serves the
 // service answers for itself. Package authz decides about the rules; this package adds sessions, locks and the state of
 // the node. It must change nothing: no session, no lock, no record, no connection.
+//
+// Its questions bypass the cache of policy engines, so a real connection can still get an earlier yes. Without a given
+// source, it takes the address of the session's newest connection on this node, then the bound address, then that of a
+// connection on another node. For a person without a live session, it uses the claims of the last one.
 package explain
 
 import (

@@ -13,6 +13,10 @@
 //	record.go                 the audit record, the event and the metric
 //
 // The package touches no socket: package terminator does. Package quorum decides which members must confirm.
+//
+// A statement belongs to its person. So the end of one session also stops and reports what the person's earlier
+// connections have left behind. Members remember the newest 100 statements of a removed or stopped node, for up to an
+// hour. With more than that at a stopped node, the orders about other people fail, too.
 package order
 
 import (
