@@ -120,8 +120,8 @@ func (n *Node) noteDuplicate(by string) {
 	}
 	n.duplicateBy.Store(&by)
 	n.noteServing(false)
-	n.cfg.Log.Error("another node has the key of this one, so this one serves nobody", "by", n.members.NameOf(roster.ID(by)), "hint",
-		n.duplicateHint())
+	n.cfg.Log.Error("another node has the key of this one, so this one serves nobody",
+		"by", n.members.NameOf(roster.ID(by)), "hint", n.duplicateHint())
 	wait.Wake(n.refusing)
 }
 

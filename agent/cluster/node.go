@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package cluster makes this node a member of a cluster. It wires gossip (membership), gossip/mesh (links), gossip/pki
-// (certificates), agent/replication (sessions) and the parts below. What it needs from the rest of the agent is in Config.
+// (certificates), agent/replication (sessions) and the parts below. What it needs from the rest of the agent is
+// in Config.
 //
 //	agent/internal/roster  the list of members
 //	agent/internal/fanout  questions from node to node
@@ -212,8 +213,8 @@ func (n *Node) connectParts() {
 
 func (n *Node) newMesh() (Carrier, error) {
 	m, err := mesh.New(mesh.Config{
-		Name: string(n.self()), Listen: n.cfg.Listen, Trust: n.cfg.Identity, ResetKey: n.cfg.Identity.ResetKey(), Join: n.admit,
-		Refused: n.refused, Duplicate: n.noteDuplicate, Log: n.cfg.Log, Count: n.count("mesh"),
+		Name: string(n.self()), Listen: n.cfg.Listen, Trust: n.cfg.Identity, ResetKey: n.cfg.Identity.ResetKey(),
+		Join: n.admit, Refused: n.refused, Duplicate: n.noteDuplicate, Log: n.cfg.Log, Count: n.count("mesh"),
 	})
 	if err != nil {
 		return nil, err // not a nil *Mesh

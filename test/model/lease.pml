@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * A model of an order that passes over a silent strict member: agent/cluster/lease.go and witness.go.
+ * A model of an order that passes over a silent strict member: lease.go and witness.go in package standing.
  *
  * The promise: after the order has exited with 0, the member serves only if it has stored the order.
  *

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * A model of orders that pass over stopped members: agent/cluster/promise.go and catchup.go.
+ * A model of orders that pass over stopped members: promise.go and catchup.go in package standing.
  *
  * The promise: after an order has exited with 0, each member that serves has stored it.
  *

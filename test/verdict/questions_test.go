@@ -109,7 +109,9 @@ func askToExplain(t *testing.T, u *user) (found finding, _ any) {
 		t.Error(err)
 	}
 
-	found.shown = slices.ContainsFunc(e.Nodes, func(n api.NodeExplanation) bool { return u.isBack(n.Node) && len(n.Access) > 0 })
+	found.shown = slices.ContainsFunc(e.Nodes, func(n api.NodeExplanation) bool {
+		return u.isBack(n.Node) && len(n.Access) > 0
+	})
 	found.missing = slices.ContainsFunc(slices.Concat(e.Silent, e.Outdated, e.Stopped), u.isBack)
 	return found, e
 }

@@ -31,7 +31,8 @@ func (d *Directory) ask(ctx context.Context, m roster.Member, q request) (reply,
 
 // AskReachable asks the members that are not known to be down, and returns the replies that arrive. Older reports
 // members of a release without such requests. The error names the silent ones.
-func AskReachable[Reply any](ctx context.Context, f *fanout.Fanout, request any) (replies []Reply, older bool, all error) {
+func AskReachable[Reply any](ctx context.Context, f *fanout.Fanout,
+	request any) (replies []Reply, older bool, all error) {
 	for r := range Question[any, Reply]().Ask(ctx, f, f.Members.Reachable(), request) {
 		switch {
 		case r.TooOld():

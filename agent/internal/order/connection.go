@@ -93,7 +93,9 @@ func (r *run) findConnection(ctx context.Context) (owner roster.Member, found an
 		}
 	}
 
-	slices.SortFunc(unsure, func(a, b api.KilledNode) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(unsure, func(a, b api.KilledNode) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+	})
 	return roster.Member{}, answer{}, unsure
 }
 

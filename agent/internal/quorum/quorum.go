@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package quorum decides which members must confirm an order, and when a member that was passed over may serve again.
-// It works on plain values, and touches no network, disk or clock: package cluster sends and stores.
+// It works on plain values, and touches no network, disk or clock: the parts of package cluster send and store.
 //
 // Nodes are given by ID. Instants are durations since the boot of this host.
 package quorum

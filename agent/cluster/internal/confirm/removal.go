@@ -62,8 +62,10 @@ func (c *Confirmer) Removals(ctx context.Context, patience time.Duration, list [
 }
 
 // Send sends some removals to the reachable members. It returns a reply for each other member, in the order of their
-// IDs. With a patience above zero, it goes on trying for that long, also at members that seem to be down: a slow one does.
-func (c *Confirmer) Send(ctx context.Context, patience time.Duration, list []pki.Removal) []fanout.Reply[fanout.Nothing] {
+// IDs. With a patience above zero, it goes on trying for that long, also at members that seem to be down. A slow member
+// can seem so.
+func (c *Confirmer) Send(ctx context.Context, patience time.Duration,
+	list []pki.Removal) []fanout.Reply[fanout.Nothing] {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(patience, askTimeout))
 	defer cancel()
 

@@ -19,7 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
 
-// Cluster has members that all know each other, and agree on their states. The zero value has none. It is safe for concurrent use.
+// Cluster has members that all know each other, and agree on their states. The zero value has none. It is safe for
+// concurrent use.
 type Cluster struct {
 	// Removals, if set before the first Add, is shared by all members.
 	Removals roster.Removals
