@@ -21,15 +21,17 @@ type KillTotals struct {
 // Totals returns the outcome at all nodes.
 func (r KillResult) Totals() KillTotals {
 	var t KillTotals
-	for _, n := range r.everyNode() {
+	nodes := r.everyNode()
+	labels := labelsOf(nodes)
+	for i, n := range nodes {
 		t.Destroyed, t.Gone, t.Left = t.Destroyed+n.Destroyed, t.Gone+n.Gone, t.Left+n.Left
 		switch {
 		case n.State == KillSilent:
-			t.Silent = append(t.Silent, n.Name)
+			t.Silent = append(t.Silent, labels[i])
 		case n.State == KillPassed:
-			t.Passed = append(t.Passed, n.Name)
+			t.Passed = append(t.Passed, labels[i])
 		case !n.Proven() && n.Name != "":
-			t.Unproven = append(t.Unproven, n.Name)
+			t.Unproven = append(t.Unproven, labels[i])
 		}
 	}
 	t.Verified = Judge(KillRequest{}, r).Over

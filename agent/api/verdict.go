@@ -41,7 +41,7 @@ func attribute(problems []OrderProblem, name, id string) {
 // The request only shapes the hints.
 func Judge(req KillRequest, res KillResult) Verdict {
 	nodes := res.everyNode()
-	labels := nodelabel.All(nodes, func(n KilledNode) (name, id string) { return n.Name, n.ID })
+	labels := labelsOf(nodes)
 
 	var problems []OrderProblem
 	for i, node := range nodes {
@@ -78,6 +78,11 @@ func Judge(req KillRequest, res KillResult) Verdict {
 
 	slices.SortStableFunc(problems, func(a, b OrderProblem) int { return cmp.Compare(a.Kind.rank(), b.Kind.rank()) })
 	return Verdict{Over: !slices.ContainsFunc(problems, inDoubt), Problems: problems}
+}
+
+// labelsOf returns the name of each node, with its short ID if another one has that name too.
+func labelsOf(nodes []KilledNode) []string {
+	return nodelabel.All(nodes, func(n KilledNode) (name, id string) { return n.Name, n.ID })
 }
 
 const notVerified = "the kill could not be verified"

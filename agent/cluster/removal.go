@@ -38,14 +38,15 @@ func (n *Node) Removal() error {
 	return n.members.OwnRemoval()
 }
 
-// Silent returns the names of the members that do not answer, but have not left. It returns none for a nil Node.
+// Silent returns the names of the members that do not answer, but have not left. If two members have a name, the
+// short ID follows it. It returns none for a nil Node.
 func (n *Node) Silent() (names []string) {
 	if n == nil {
 		return nil
 	}
 	for _, m := range n.members.All() {
 		if m.State == roster.Down && !n.standing.RecordOf(m.ID).MayBePassed() {
-			names = append(names, m.Name)
+			names = append(names, n.members.Label(m))
 		}
 	}
 	slices.Sort(names)

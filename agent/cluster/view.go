@@ -121,6 +121,9 @@ func (n *Node) info(x roster.Member, known replication.Node) api.NodeInfo {
 	}
 	node.Sessions, node.Connections, node.RoundTrip, node.ClockError = known.Sessions, known.Connections, api.Seconds(known.RoundTrip), api.Seconds(known.ClockError)
 	node.WallOffset, node.Compared, node.Unacknowledged = api.Seconds(known.WallAhead), n.wall(known.Synced), known.Outbox
+	if x.State == roster.Stopped {
+		node.Connections = 0 // its last report is from before the stop
+	}
 	return node
 }
 

@@ -214,7 +214,8 @@ func (a *app) listClusterConnections(ctx context.Context, f control.ConnectionFi
 		a.warnf("these are %d of %d; choose fewer with --subject or --service", len(res.Connections), res.Total)
 	}
 	if missing := res.Missing(); err == nil && missing != "" {
-		err = hint(fmt.Errorf("some connections may be missing: %s", missing), "run `curfew connections` there")
+		err = hint(fmt.Errorf("some connections may be missing: %s", missing),
+			"run `curfew connections` there, or `curfew nodes` to see why")
 	}
 	return err
 }

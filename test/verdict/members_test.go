@@ -131,8 +131,9 @@ func stopBack(t *testing.T, s *site) {
 	for _, n := range []*harness.Node{s.front, s.Nodes[2]} {
 		harness.Eventually(t, "the stop to be known", func() error {
 			info, err := n.Control.Nodes(t.Context())
-			if !slices.ContainsFunc(info.Nodes, func(m api.NodeInfo) bool { return m.Passed && m.State == api.NodeLeft }) {
-				return errors.Join(err, errors.New("no node is passed over"))
+			isOff := func(m api.NodeInfo) bool { return m.Passed && m.State == api.NodeLeft && m.Connections == 0 }
+			if !slices.ContainsFunc(info.Nodes, isOff) {
+				return errors.Join(err, fmt.Errorf("no node is passed over: %+v", info.Nodes))
 			}
 			return nil
 		})
@@ -194,4 +195,37 @@ func (m member) checkCell(t *testing.T, q question, u *user) {
 	if got, result := q.ask(t, u); got != want {
 		t.Errorf("the result says %+v, want %+v: %+v", got, want, result)
 	}
+}
+
+// An operator who follows these texts must not switch off the new host, or wait for an order that cannot arrive.
+func TestTextsTellARebuiltHostFromItsPredecessor(t *testing.T) {
+	t.Parallel()
+	rebuilt := member{rebuild: func(t *testing.T, s *site) { s.back.Kill(t) }}
+	s := rebuilt.start(t)
+	old := idOf(t, s.back)
+	rebuilt.setUpAgain(t, s)
+	s.WaitJoined(t, s.Nodes...)
+
+	label := fmt.Sprintf("%s (%.8s)", s.back.Name, old)
+	says := func(n *harness.Node, command, want string) {
+		t.Helper()
+		harness.Eventually(t, command+" to say "+want, func() error {
+			if res := n.Curfew(t, strings.Fields(command)...); !strings.Contains(res.Stdout+res.Stderr, want) {
+				return fmt.Errorf("%+v", res)
+			}
+			return nil
+		})
+	}
+
+	s.signIn(t, "alice")
+	says(s.back, "kill --subject alice --wait 1s", "no answer from "+label)
+	says(s.back, "audit --action kill", "no answer from "+label)
+	says(s.back, "status", "no answer from "+label)
+
+	s.front.MustCurfew(t, "cluster", "remove", old)
+	says(s.back, "kill --subject alice", "may still serve users: "+label)
+	s.front.MustCurfew(t, "cluster", "confirm-stopped", old[:8])
+
+	s.front.MustCurfew(t, "cluster", "remove", s.back.Name)
+	says(s.back, "kill --subject alice --wait 1s", "repeat the command on a member")
 }

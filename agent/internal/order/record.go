@@ -45,7 +45,20 @@ func (r *run) conclude(failure error) Result {
 	return Result{KillResult: r.result, EndedHere: len(r.ended), Err: failure}
 }
 
-func (r *run) judge() { r.result.Verdict = new(api.Judge(r.Request, r.result)) }
+func (r *run) judge() {
+	verdict := api.Judge(r.Request, r.result)
+	r.result.Verdict = &verdict
+	if r.Fanout.Members.OwnRemoval() == nil {
+		return
+	}
+
+	for i, p := range verdict.Problems {
+		if p.Kind == api.ProblemNodeSilent {
+			verdict.Problems[i].Hint = "this node was removed from the cluster, so its orders reach no member: " +
+				"repeat the command on a member"
+		}
+	}
+}
 
 func (r *run) record(failure error) (err error) {
 	for _, l := range describeLocks(r.NewLocks) {
