@@ -53,6 +53,10 @@ func (v *conversation) closeLocked() {
 }
 
 // notePayloadLocked notes that payload has come from end i.
+//
+// With passthrough, the last sender is the only sign of a statement. So an idle MySQL client looks busy after it has
+// closed a prepared statement, which gets no answer. Behind a balancer or a pooler, a busy client can look idle: if it
+// closes during a statement, or if the statement goes on after a notice or a first result.
 func (v *conversation) notePayloadLocked(i int) {
 	v.lastSender = i
 	if v.opaque {

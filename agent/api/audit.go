@@ -48,8 +48,8 @@ const (
 	// client gives it.
 	AuditKeepActive = "keep-active"
 	// AuditStatement means that a database statement was running at the end of its connection, or its state
-	// changed later. The reason is `may-run`, `not-visible`, `stopped`, `ended`, `expired` or `cleared`. The message
-	// has the ID at the server.
+	// changed later. The reason is `may-run`, `not-visible`, `stopped` (by the agent), `ended` (in another way, so it
+	// may have committed), `expired` (it may still run) or `cleared`. The message has the ID at the server.
 	AuditStatement = "statement"
 	// AuditOrder means that a deactivation, a security event, a provider's logout or a sign-out was carried out. The
 	// record has the result in `kill` and `verdict`.

@@ -149,8 +149,8 @@ type KilledNode struct {
 	StatementsCancelled int  `json:"statements_cancelled"`
 	StatementsMayRun    int  `json:"statements_may_run"`
 	StatementsChecked   bool `json:"statements_checked"`
-	// StatementsUnseen means that the order has passed over a silent node with database services, or that a
-	// dry run has met a node that is too old to list statements.
+	// StatementsUnseen means that the order has passed over a silent node with database services. In a dry run,
+	// the node is too old to list statements.
 	StatementsUnseen bool `json:"statements_unseen,omitempty"`
 
 	// Processes counts what people had started through SSH on this node's host.

@@ -7,7 +7,8 @@ import "slices"
 // ProblemKind is the kind of an OrderProblem. Later releases can add kinds.
 type ProblemKind string
 
-// Values of OrderProblem.Kind. The first eight make an order fail.
+// Values of OrderProblem.Kind. The first nine make an order fail, with exit code 3. With `not-awaited`, the
+// order is not over either, but the exit code is 0. The others are warnings.
 const (
 	ProblemConnectionLeft  ProblemKind = "connection-left"   // a socket still exists
 	ProblemStatementMayRun ProblemKind = "statement-may-run" // a database has not shown the end of a statement

@@ -84,7 +84,8 @@ type ProcessQuery struct {
 	Node    string `json:"node,omitempty"`
 }
 
-// ProcessList has what people have running on all nodes, sorted by person, node and age.
+// ProcessList has what people have running on all nodes, sorted by person, node and age. It lists at most
+// MaxProcesses.
 type ProcessList struct {
 	Processes []Process `json:"processes"`
 	Total     int       `json:"total"`          // of the matching processes on the nodes that have answered

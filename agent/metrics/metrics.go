@@ -91,7 +91,8 @@ func New(version string, src Sources) *Metrics {
 		m.orders.WithLabelValues(string(kind), "not-over")
 	}
 	m.logins = counterVec(m, "logins_total", "Steps of signing in and out, by result.", "result")
-	m.policyAnswers = counterVec(m, "policy_engine_answers_total", "Requests to the policy engine of a service, by result.", "service", "result")
+	m.policyAnswers = counterVec(m, "policy_engine_answers_total", "Requests to the policy engine of a service, by result: "+
+		"allowed, denied, cached, undefined, malformed, timeout, error or busy.", "service", "result")
 	m.storeErrors = counterVec(m, "store_errors_total", "Errors of the store that keeps sessions across restarts.", "operation")
 	m.cluster = counterVec(m, "cluster_events_total", "Events between the nodes of the cluster, by the part that reports them: mesh, gossip, engine or pki.", "part", "event")
 

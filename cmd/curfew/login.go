@@ -40,7 +40,7 @@ func (a *app) newLoginCmd() *cobra.Command {
 		Long: `Sign in at an agent, in your browser. Your session gets a new key, which stays on this
 machine, in files for psql, redis-cli and other programs. The default for HOST is the
 agent of your last sign-in, or the one in $` + agentEnv + `. The default for PORT is 8443,
-or 443 if the agent is only there.
+or 443 if the agent is only there. $BROWSER can name the command that opens the page.
 
 At the first sign-in, you compare the agent's fingerprint with the one from the operator,
 unless this system trusts its certificate.

@@ -15,7 +15,7 @@ import (
 
 const fileSuffix = ".json"
 
-// savedEntry is the content of a file.
+// savedEntry is the content of a file. Its Target can have a cancel key of PostgreSQL, but no password and no SQL.
 type savedEntry struct {
 	Entry
 	// Unreported says that an old process has written the file. It has no audit trail.

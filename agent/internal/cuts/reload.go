@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package cuts finds out what a reload ends, or would end, and describes that. Other packages end it.
+//
+// A list covers this node and this moment. It leaves out connections that a new rule about the time ends later, and the
+// connections of a removed provider's sessions on other nodes.
 package cuts
 
 import (

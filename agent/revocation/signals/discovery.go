@@ -81,6 +81,7 @@ func (r *receiver) locateKeys(ctx context.Context) (string, error) {
 }
 
 // criticalMembers returns the members of subjects that must be understood, if the metadata has been read.
+// With a configured jwks_uri, the receiver need not read it, and then cannot notice a critical member.
 func (r *receiver) criticalMembers() []string {
 	if m := r.metadata.Load(); m != nil {
 		return m.Critical

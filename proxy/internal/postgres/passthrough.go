@@ -23,7 +23,8 @@ func cancelPassthrough(ctx context.Context, s wire.Server) (int, error) {
 }
 
 // isPostgreSQL tells PostgreSQL from a pooler without a login. Both refuse a StartupMessage that names no user, but
-// only PostgreSQL's error names the function of its source code that has found this.
+// only PostgreSQL's error names the function of its source code that has found this. The server logs "no PostgreSQL
+// user name specified in startup packet" for this attempt.
 func isPostgreSQL(ctx context.Context, s wire.Server) bool {
 	server, err := s.Dial(ctx)
 	if err != nil {
