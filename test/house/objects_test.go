@@ -30,7 +30,7 @@ func (g *generator) object(name string) string {
 		g.t.Fatalf("%s: there is no struct %s", g.page, name)
 	}
 
-	text := fmt.Sprintf("### %s\n\n%s\n", name, g.prose(s.comment, name))
+	text := fmt.Sprintf("### %s\n\n%s\n", name, g.summary(s.comment, name))
 	var fields []*ast.Field
 	for _, f := range s.fields {
 		if len(f.Names) == 0 {
@@ -47,6 +47,14 @@ func (g *generator) object(name string) string {
 		}
 	}
 	return text
+}
+
+// summary returns the comment of a struct, without the beginning "Name is", which only repeats the heading.
+func (g *generator) summary(comment, name string) string {
+	if rest, ok := strings.CutPrefix(comment, name+" is "); ok {
+		return sentence(g.prose(rest, name))
+	}
+	return g.prose(comment, name)
 }
 
 func jsonName(f *ast.Field) string {
@@ -72,13 +80,26 @@ func (g *generator) fieldList(owner string, fields []*ast.Field) string {
 		if len(group) == 1 {
 			comment = withoutName(comment, group[0].Names[0].Name)
 		}
-		items += fmt.Sprintf("- %s: %s\n", g.namesAndTypes(group), g.prose(comment, owner))
+		items += fmt.Sprintf("- %s\n", g.fieldItem(group, g.prose(comment, owner)))
 	}
 
 	if len(obvious) > 0 {
 		items = fmt.Sprintf("- %s\n", g.namesAndTypes(obvious)) + items
 	}
 	return "\n" + items
+}
+
+// fieldItem joins fields with their description. If that names each of several fields, it only gains their types.
+func (g *generator) fieldItem(fields []*ast.Field, description string) string {
+	isMissing := func(f *ast.Field) bool { return !strings.Contains(description, code(jsonName(f))) }
+	if len(fields) == 1 || slices.ContainsFunc(fields, isMissing) {
+		return g.namesAndTypes(fields) + ": " + description
+	}
+
+	for _, f := range fields {
+		description = strings.Replace(description, code(jsonName(f)), g.namesAndTypes([]*ast.Field{f}), 1)
+	}
+	return description
 }
 
 // underOneComment counts the first field, and the fields after it that only its comment describes.
@@ -93,7 +114,7 @@ func underOneComment(fields []*ast.Field) int {
 	return len(fields)
 }
 
-// namesAndTypes returns a text such as "`id`, `name` (string); `count` (number)".
+// namesAndTypes returns a text such as "`id`, `name` (string); `count` (number)". Strings alone need no type.
 func (g *generator) namesAndTypes(fields []*ast.Field) string {
 	var kinds []string
 	names := map[string][]string{} // by kind
@@ -103,6 +124,10 @@ func (g *generator) namesAndTypes(fields []*ast.Field) string {
 			kinds = append(kinds, kind)
 		}
 		names[kind] = append(names[kind], code(jsonName(f)))
+	}
+
+	if slices.Equal(kinds, []string{"string"}) {
+		return strings.Join(names["string"], ", ")
 	}
 
 	var groups []string
