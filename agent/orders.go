@@ -25,6 +25,7 @@ func (p *proxyProcess) setUpOrders() {
 		Recorder: p.audit, RecordRemoval: p.audit.Removed, Count: p.metrics.Order,
 
 		Fanout: p.fanout, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
+		OfStopped:       p.cluster.ByID().Leftovers,
 		RemovedMayServe: p.cluster.RemovedMayServe,
 		OfRemoved:       func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
 		ServedBy:        func(node string) []string { return p.fleet.Get().ServedBy(node) },
@@ -46,7 +47,6 @@ func (p *proxyProcess) setUpOrders() {
 	}
 	if p.cluster != nil {
 		c.Raise = p.cluster.Raise
-		c.OfStopped = p.cluster.ByID().Leftovers
 	}
 	p.orders = order.New(c)
 }

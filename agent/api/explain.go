@@ -34,7 +34,8 @@ type Explanation struct {
 	// Answer sums up all nodes. It is empty without a subject.
 	Answer string            `json:"answer,omitempty"`
 	Nodes  []NodeExplanation `json:"nodes"` // those that serve the service, by name
-	// Silent names the nodes that have not answered, and Outdated those that are too old for the question.
+	// Silent names the nodes that have not answered, and Outdated those that are too old for the question. If two members
+	// have one name, the short ID follows it, also in Stopped.
 	Silent   []string `json:"silent_nodes,omitempty"`
 	Outdated []string `json:"outdated_nodes,omitempty"`
 	// Stopped names the nodes of the service that were stopped in order. They serve nobody, so they do not count.

@@ -16,25 +16,40 @@ type KillTotals struct {
 	Silent   []string // nodes that did not answer
 	Unproven []string // other nodes without a proof, such as those that the kill did not wait for
 	Passed   []string // stopped nodes that need no proof
+
+	forText *KillTotals // has short IDs in the lists, or is nil if all names differ
 }
 
 // Totals returns the outcome at all nodes.
 func (r KillResult) Totals() KillTotals {
-	var t KillTotals
-	nodes := r.everyNode()
-	labels := labelsOf(nodes)
-	for i, n := range nodes {
+	nodes := slices.Clone(r.everyNode())
+	verified := Judge(KillRequest{}, r).Over
+	t := totalsOf(nodes, verified)
+
+	hasNamesakes := false
+	for i, label := range labelsOf(nodes) {
+		hasNamesakes = hasNamesakes || label != nodes[i].Name
+		nodes[i].Name = label
+	}
+	if hasNamesakes {
+		t.forText = new(totalsOf(nodes, verified))
+	}
+	return t
+}
+
+func totalsOf(nodes []KilledNode, verified bool) KillTotals {
+	t := KillTotals{Verified: verified}
+	for _, n := range nodes {
 		t.Destroyed, t.Gone, t.Left = t.Destroyed+n.Destroyed, t.Gone+n.Gone, t.Left+n.Left
 		switch {
 		case n.State == KillSilent:
-			t.Silent = append(t.Silent, labels[i])
+			t.Silent = append(t.Silent, n.Name)
 		case n.State == KillPassed:
-			t.Passed = append(t.Passed, labels[i])
+			t.Passed = append(t.Passed, n.Name)
 		case !n.Proven() && n.Name != "":
-			t.Unproven = append(t.Unproven, labels[i])
+			t.Unproven = append(t.Unproven, n.Name)
 		}
 	}
-	t.Verified = Judge(KillRequest{}, r).Over
 	return t
 }
 
@@ -48,6 +63,12 @@ func (k AuditedKill) result() KillResult {
 
 // Proof describes for people what was verified.
 func (t KillTotals) Proof() string {
+	if t.forText != nil {
+		t.Silent = t.forText.Silent
+		t.Unproven = t.forText.Unproven
+		t.Passed = t.forText.Passed
+	}
+
 	if t.Verified && len(t.Passed) > 0 {
 		return "verified; passed over: " + strings.Join(t.Passed, ", ")
 	}

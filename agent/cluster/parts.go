@@ -19,8 +19,14 @@ type parts struct {
 	Leftovers func() map[roster.ID][]byte
 }
 
-// ByID gives the agent's own packages the members by their IDs. Other programs cannot use its types.
-func (n *Node) ByID() parts { return parts{Fanout: n.fanout, Leftovers: n.standing.Leftovers} }
+// ByID gives the agent's own packages the members by their IDs. Its result is internal, and can change. For a nil Node,
+// it has no other members.
+func (n *Node) ByID() parts {
+	if n == nil {
+		return parts{Fanout: fanout.Alone("", ""), Leftovers: func() map[roster.ID][]byte { return nil }}
+	}
+	return parts{Fanout: n.fanout, Leftovers: n.standing.Leftovers}
+}
 
 // Roster returns the other members, also those that are stopped, and all nodes that were ever removed. It asks no
 // node, so it sets only Name, State, and Since for a removal. A nil Node has none.

@@ -57,7 +57,7 @@ var afterTheEnd = []mutant{
 	{"a kill does not ask for members that this node does not know", "agent/cluster/internal/confirm/unknown.go",
 		"return known[string(p.ID)] || !pki.IsID(string(p.ID))",
 		"return p.ID != \"\" || !pki.IsID(string(p.ID))",
-		[]string{"./agent/cluster", "-run", "MembersWithoutARecord"}},
+		[]string{"./agent/cluster/internal/confirm", "-run", "OnlyAnotherNodeKnows"}},
 	{"a node that was passed over serves without its majority", "agent/internal/quorum/catchup.go",
 		" && KeepsPromise(c.Self, c.Promise, witnesses)",
 		"",

@@ -18,15 +18,18 @@ func memberMutants() (list []mutant) {
 	cells := func(pattern string) []string {
 		return []string{"./test/verdict", "-run", "TestEachQuestionAtEachMember/" + pattern}
 	}
+	ofAKill := []string{"./agent/internal/order", "-run", "TestKillHearsEachMember"}
 
-	for _, question := range []string{"kill", "drill", "explain", "connections", "audit"} {
+	list = append(list, mutant{"members: the reply of a silent member is dropped: kill", file, yield, dropSilent, ofAKill})
+	for _, question := range []string{"kill-connection", "drill", "explain", "connections", "audit"} {
 		list = append(list, mutant{"members: the reply of a silent member is dropped: " + question, file,
 			yield, dropSilent, cells("cut_off/^" + question)})
 	}
 	list = append(list, mutant{"members: the reply of a silent member is dropped: removal", file, yield, dropSilent,
 		[]string{"./agent/cluster/internal/confirm", "-run", "TestRemovalHasAnOutcome"}})
 
-	for _, question := range []string{"kill", "drill", "audit"} {
+	list = append(list, mutant{"members: namesakes are merged: kill", file, loop, mergeNames, ofAKill})
+	for _, question := range []string{"kill-connection", "drill", "audit"} {
 		list = append(list, mutant{"members: namesakes are merged: " + question, file,
 			loop, mergeNames, cells("rebuilt_after_a_stop/attempt/^" + question)})
 	}

@@ -77,10 +77,15 @@ func TestEachQuestionAtEachMember(t *testing.T) {
 			}
 
 			// A host that is set up again gets a random ID, so it takes some attempts to see both orders.
-			for seen := map[bool]bool{}; len(seen) < 2 && !t.Failed(); {
+			seen := map[bool]bool{}
+			for rebuilt := true; rebuilt && len(seen) < 2; {
+				rebuilt = false // the attempt can fail, be skipped, or not be selected
 				t.Run("attempt", func(t *testing.T) {
 					s := m.start(t)
-					if isLower := m.setUpAgain(t, s); !seen[isLower] {
+					isLower := m.setUpAgain(t, s)
+					rebuilt = true
+
+					if !seen[isLower] {
 						seen[isLower] = true
 						s.WaitJoined(t, s.Nodes...)
 						m.checkCells(t, s)

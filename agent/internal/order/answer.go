@@ -125,7 +125,7 @@ func (all answers) removed() removedAnswers {
 // zero, so it keeps the whole answer.
 func (all answers) put(node roster.Member, a answer) {
 	earlier := all[node.ID]
-	if a.silent {
+	if a.silent && !a.found() { // a member that is stopping can have published its leftovers
 		a = earlier
 		a.silent = true
 	} else {

@@ -5,12 +5,15 @@
 package order
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -118,5 +121,28 @@ func TestSilenceDoesNotEraseAnEarlierAnswer(t *testing.T) {
 	r.addAnswers(all)
 	if len(r.result.Running) != 1 || !api.Judge(r.Request, r.result).Failed() {
 		t.Errorf("the result is %+v", r.result)
+	}
+}
+
+// Both members have stored the kill. Neither may stand in for the other.
+func TestKillHearsEachMemberAboutStatements(t *testing.T) {
+	var cluster fanouttest.Cluster
+	r := run{Executor: New(Config{Fanout: cluster.Add("0", "gw"), Clock: wallClock{}})}
+	r.result.Verified = true
+
+	for _, id := range []roster.ID{"1", "2"} {
+		askAboutOrder.Handle(cluster.Add(id, "db"), func(context.Context, roster.ID, question) (answer, error) {
+			return answer{}, nil
+		})
+		node := api.KilledNode{ID: string(id), Name: "db", State: api.KillAcknowledged, Verified: true}
+		r.result.Nodes = append(r.result.Nodes, node)
+	}
+	cluster.SetError("2", errors.New("no route"))
+
+	all := answers{}
+	r.stopStatements(t.Context(), all)
+	r.addAnswers(all)
+	if v := api.Judge(r.Request, r.result); v.Over || len(v.Problems) != 1 || v.Problems[0].NodeID != "2" {
+		t.Errorf("the verdict is %+v", v)
 	}
 }

@@ -71,7 +71,8 @@ type Entry struct {
 }
 
 // Entries returns the entry of each member.
-func Entries(members []Member) (list []Entry) {
+func Entries(members []Member) []Entry {
+	list := make([]Entry, 0, len(members))
 	for _, m := range members {
 		list = append(list, Entry{ID: m.ID, Name: m.Name, Addr: m.Addr, Stopped: m.State == Stopped})
 	}

@@ -36,6 +36,7 @@ func (c *Confirmer) Removals(ctx context.Context, patience time.Duration, list [
 	diskErrors := map[roster.ID]string{}
 	var stored []roster.Member
 	confirm := func(ctx context.Context, _ session.Instant) (failed []string) {
+		asked := roster.IDs(c.members.Others())
 		for _, r := range c.Send(ctx, patience, list) {
 			switch {
 			case c.members.IsRemoved(r.ID): // meanwhile
@@ -46,7 +47,11 @@ func (c *Confirmer) Removals(ctx context.Context, patience time.Duration, list [
 				diskErrors[r.ID] = diskErrorIn(r.Err)
 			}
 		}
-		return failed
+
+		newcomers := slices.DeleteFunc(roster.IDs(c.members.Others()), func(id string) bool {
+			return slices.Contains(asked, id) || slices.Contains(roster.IDs(stored), id)
+		})
+		return append(failed, newcomers...)
 	}
 	missing := c.unconfirmed(ctx, c.cfg.Clock.Boot(), confirm, nil)
 

@@ -100,8 +100,8 @@ func (f *Forwarder) Serve(ctx context.Context, request Request, ready bool) (Ans
 	}
 
 	here := f.signIn.Load()
-	mayServe := f.cfg.NodeTagOf(r) == f.Tag() || (ready && f.servesAsDeputy(r))
-	if here == nil || !mayServe {
+	mayServe := here != nil && (f.cfg.NodeTagOf(r) == f.Tag() || (ready && f.servesAsDeputy(r)))
+	if !mayServe {
 		return Answer{}, errors.New("forwarded request: the sign-in did not begin at this node")
 	}
 
