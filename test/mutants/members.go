@@ -15,23 +15,23 @@ func memberMutants() (list []mutant) {
 			"for _, m := range members { if !names[m.Name] { merged = append(merged, m) }\nnames[m.Name] = true }\n" +
 			"members = merged\n" + loop
 	)
-	cells := func(pattern string) []string {
-		return []string{"./test/verdict", "-run", "TestEachQuestionAtEachMember/" + pattern}
+	dropped := func(caller string, test ...string) {
+		list = append(list, mutant{"members: a silent one is dropped: " + caller, file, yield, dropSilent, test})
 	}
-	ofAKill := []string{"./agent/internal/order", "-run", "TestKillHearsEachMember"}
-
-	list = append(list, mutant{"members: the reply of a silent member is dropped: kill", file, yield, dropSilent, ofAKill})
-	for _, question := range []string{"kill-connection", "drill", "explain", "connections", "audit"} {
-		list = append(list, mutant{"members: the reply of a silent member is dropped: " + question, file,
-			yield, dropSilent, cells("cut_off/^" + question)})
+	merged := func(caller string, test ...string) {
+		list = append(list, mutant{"members: namesakes are merged: " + caller, file, loop, mergeNames, test})
 	}
-	list = append(list, mutant{"members: the reply of a silent member is dropped: removal", file, yield, dropSilent,
-		[]string{"./agent/cluster/internal/confirm", "-run", "TestRemovalHasAnOutcome"}})
 
-	list = append(list, mutant{"members: namesakes are merged: kill", file, loop, mergeNames, ofAKill})
+	dropped("kill", "./agent/internal/order", "-run", "TestKillHearsEachMember")
+	dropped("removal", "./agent/cluster/internal/confirm", "-run", "TestRemovalHasAnOutcome")
+	dropped("drill", "./agent/internal/drill", "-run", "TestDrillHasARow")
+	for _, question := range []string{"kill-connection", "explain", "connections", "audit"} {
+		dropped(question, "./test/verdict", "-run", "TestEachQuestionAtEachMember/cut_off/^"+question)
+	}
+
+	merged("kill", "./agent/internal/order", "-run", "TestKillHearsEachMember")
 	for _, question := range []string{"kill-connection", "drill", "audit"} {
-		list = append(list, mutant{"members: namesakes are merged: " + question, file,
-			loop, mergeNames, cells("rebuilt_after_a_stop/attempt/^" + question)})
+		merged(question, "./test/verdict", "-run", "TestEachQuestionAtEachMember/rebuilt_after_a_stop/attempt/^"+question)
 	}
 	return list
 }
