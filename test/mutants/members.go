@@ -30,8 +30,7 @@ func memberMutants() (list []mutant) {
 	}
 
 	merged("kill", "./agent/internal/order", "-run", "TestKillHearsEachMember")
-	for _, question := range []string{"kill-connection", "drill", "audit"} {
-		merged(question, "./test/verdict", "-run", "TestEachQuestionAtEachMember/rebuilt_after_a_stop/attempt/^"+question)
-	}
+	merged("drill", "./agent/internal/drill", "-run", "TestDrillHasARow")
+	merged("audit", "./agent/internal/search", "-run", "TestAMemberDoesNotAnswerForItsNamesake")
 	return list
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/listing"
 )
@@ -260,5 +261,21 @@ func TestSmallSearchesDoNotInterruptALongOne(t *testing.T) {
 	})
 	if len(records) != 10 || len(notices) > 0 {
 		t.Errorf("%d records, and the notices:\n%s", len(records), describe(notices))
+	}
+}
+
+func TestAMemberDoesNotAnswerForItsNamesake(t *testing.T) {
+	for _, id := range []roster.ID{"00", "9"} { // before and after the ID of gw2
+		c := newCluster(t, 2, 1<<20)
+		c.nodes[1].writeDays(1)
+		c.Add(id, "gw2")
+		c.SetState(id, roster.Stopped)
+
+		page, err := c.nodes[0].Records(t.Context(), period(monday, time.Time{}, 100))
+		must(t, err)
+		namesIt := func(n api.SearchNotice) bool { return strings.Contains(n.Text, "no answer from gw2 ("+string(id)+")") }
+		if len(page.Records) == 0 || !slices.Equal(page.Silent, []string{"gw2"}) || !slices.ContainsFunc(page.Notices, namesIt) {
+			t.Errorf("%d records, and %+v", len(page.Records), page.SearchStatus)
+		}
 	}
 }
