@@ -283,8 +283,7 @@ type KillResult struct {
 	// Untracked names the SSH services without the setting "processes" that the people may have used. What was started
 	// there may still run. `ssh.*` is the service of connectors at a node that also has an `ssh` of its own.
 	Untracked []string `json:"untracked_services,omitempty"`
-	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them. If a member
-	// has such a name too, the short ID follows it, as in "db (1a2b3c4d)".
+	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.
 	RemovedMayServe []string `json:"removed_may_serve,omitempty"`
 	// Verdict says whether access is over. A dry run has none.
 	//

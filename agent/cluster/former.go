@@ -41,15 +41,14 @@ const (
 	lastReportPause  = 10 * time.Minute
 )
 
-// RemovedMayServe returns the names of the former members that may still serve users. If a member has such a name
-// too, the short ID follows it, so that nobody switches off the wrong host. A nil Node has none.
+// RemovedMayServe returns the names of the former members that may still serve users. A nil Node has none.
 func (n *Node) RemovedMayServe() (names []string) {
 	if n == nil {
 		return nil
 	}
 	for _, r := range n.cfg.Identity.MayServe() {
 		if roster.ID(r.Node) != n.self() {
-			names = append(names, n.members.Label(roster.Member{ID: roster.ID(r.Node), Name: r.Name}))
+			names = append(names, r.Name)
 		}
 	}
 	return slices.Compact(names)

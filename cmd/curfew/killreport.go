@@ -31,6 +31,11 @@ func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillRe
 		a.printLock(res.Lock)
 	}
 
+	if res.DryRun { // it lists a node that has answered only if that is too old, and a warning says so
+		hasAnswered := func(n api.KilledNode) bool { return n.State == api.KillAcknowledged }
+		res.Nodes = slices.DeleteFunc(slices.Clone(res.Nodes), hasAnswered)
+	}
+
 	endsNothing := len(res.Sessions)+len(res.Connections) == 0
 	switch {
 	case !res.Matched() && res.Lock == nil:

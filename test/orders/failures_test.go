@@ -94,7 +94,11 @@ func (e *episode) rebuildHost(s step) error {
 	e.join(last, e.Nodes[0])
 	e.waitJoined()
 
-	if err = e.orderBefore(len(e.Nodes), s); err == nil {
+	err = e.check() // this also opens the connections by which a local kill finds its sessions
+	if err == nil {
+		err = e.orderBefore(len(e.Nodes), s)
+	}
+	if err == nil {
 		err = e.check()
 	}
 	e.at(step{}, "removes the old ID").MustCurfew(e.t, "cluster", "remove", old.ID)

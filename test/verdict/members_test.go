@@ -228,8 +228,10 @@ func TestTextsTellARebuiltHostFromItsPredecessor(t *testing.T) {
 	says(s.back, "status", "no answer from "+label)
 
 	s.front.MustCurfew(t, "cluster", "remove", old)
-	says(s.back, "kill --subject alice", "may still serve users: "+label)
-	s.front.MustCurfew(t, "cluster", "confirm-stopped", old[:8])
+	for _, command := range []string{"kill --subject alice", "status"} {
+		says(s.back, command, "may still serve users: "+s.back.Name+" (an earlier node")
+	}
+	s.front.MustCurfew(t, "cluster", "confirm-stopped", s.back.Name)
 
 	s.front.MustCurfew(t, "cluster", "remove", s.back.Name)
 	says(s.back, "kill --subject alice --wait 1s", "repeat the command on a member")

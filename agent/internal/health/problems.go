@@ -64,6 +64,9 @@ func (m *Monitor) clusterProblems() (list problemList) {
 		list.add("cluster", "no answer from "+strings.Join(silent, ", "), "start them again; "+m.Cluster.LostHint())
 	}
 	if names := m.Cluster.RemovedMayServe(); len(names) > 0 {
+		for i, name := range names {
+			names[i] += m.Cluster.ByID().Fanout.Members.FormerNote(name)
+		}
 		list.add("cluster", "removed, but may still serve users: "+strings.Join(names, ", "),
 			"stop the agent there, or switch the host off; then run on an authority: curfew cluster confirm-stopped NODE")
 	}

@@ -122,12 +122,17 @@ func (all answers) removed() removedAnswers {
 }
 
 // put replaces the earlier answer of a node, and keeps the count of what that has cancelled or ended. Silence is not
-// zero, so it keeps the whole answer.
+// zero, so it keeps the whole answer. A silent member that has just stopped can add its published statements.
 func (all answers) put(node roster.Member, a answer) {
 	earlier := all[node.ID]
-	if a.silent && !a.found() { // a member that is stopping can have published its leftovers
+	if a.silent {
+		published := a
 		a = earlier
 		a.silent = true
+		if published.MayRun > earlier.MayRun {
+			a.MayRun = published.MayRun
+			a.Running = published.Running
+		}
 	} else {
 		a.Cancelled += earlier.Cancelled
 		a.Processes = laterProcesses(earlier.Processes, a.Processes)

@@ -172,17 +172,20 @@ func (r *run) addAnswers(all answers) {
 		case a.silent && res.Nodes[i].State == api.KillAcknowledged:
 			res.Nodes[i].State = api.KillUnconfirmed
 			res.Nodes[i].Error = "no answer about statements and processes"
+		}
+
+		switch {
 		case res.DryRun && a.from.ID != self: // its result lists no node that has answered
 			res.StatementsMayRun += a.MayRun
-		case !a.silent && i >= 0:
+		case i >= 0 && (!a.silent || a.MayRun > res.Nodes[i].StatementsMayRun):
 			res.Nodes[i].StatementsCancelled += a.Cancelled
 			res.Nodes[i].StatementsMayRun = a.MayRun
 		}
 	}
 
 	for i, n := range res.Nodes {
-		_, hasAnswer := all[roster.ID(n.ID)]
-		if n.State == api.KillPassed && !hasAnswer && r.HasDatabases != nil {
+		a, hasAnswer := all[roster.ID(n.ID)]
+		if n.State == api.KillPassed && (!hasAnswer || a.silent) && r.HasDatabases != nil {
 			res.Nodes[i].StatementsUnseen = r.HasDatabases(roster.ID(n.ID))
 		}
 	}

@@ -146,3 +146,21 @@ func TestKillHearsEachMemberAboutStatements(t *testing.T) {
 		t.Errorf("the verdict is %+v", v)
 	}
 }
+
+// The member has stopped during the question, and the order passes it over.
+func TestASilentMemberStillHasItsPublishedStatements(t *testing.T) {
+	db := roster.Member{ID: "1", Name: "db"}
+	published := answer{silent: true}
+	published.add(api.RunningStatement{Connection: 7})
+
+	all := answers{}
+	all.put(db, answer{Used: []string{"ssh"}})
+	all.put(db, published)
+
+	r := run{Executor: New(Config{})}
+	r.result = api.KillResult{Verified: true, Nodes: []api.KilledNode{inState(db, api.KillPassed)}}
+	r.addAnswers(all)
+	if v := api.Judge(r.Request, r.result); !v.Has(api.ProblemStatementMayRun) || len(all["1"].Used) != 1 {
+		t.Errorf("the verdict is %+v, and the answer %+v", v, all["1"])
+	}
+}

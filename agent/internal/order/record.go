@@ -45,19 +45,21 @@ func (r *run) conclude(failure error) Result {
 	return Result{KillResult: r.result, EndedHere: len(r.ended), Err: failure}
 }
 
+// judge gives the verdict, and adds to its words what only the roster knows.
 func (r *run) judge() {
 	verdict := api.Judge(r.Request, r.result)
-	r.result.Verdict = &verdict
-	if r.Fanout.Members.OwnRemoval() == nil {
-		return
-	}
+	members := r.Fanout.Members
 
 	for i, p := range verdict.Problems {
-		if p.Kind == api.ProblemNodeSilent {
+		switch {
+		case p.Kind == api.ProblemRemovedNode:
+			verdict.Problems[i].Text += members.FormerNote(p.Node)
+		case p.Kind == api.ProblemNodeSilent && members.OwnRemoval() != nil:
 			verdict.Problems[i].Hint = "this node was removed from the cluster, so its orders reach no member: " +
 				"repeat the command on a member"
 		}
 	}
+	r.result.Verdict = &verdict
 }
 
 func (r *run) record(failure error) (err error) {

@@ -34,6 +34,16 @@ func (r *Roster) Label(m Member) string {
 	return nodelabel.All(append([]Member{m}, namesakes...), identify)[0]
 }
 
+// FormerNote returns what follows the name of a removed node in a text, so that nobody switches off the wrong host. It
+// is empty unless a member has that name too.
+func (r *Roster) FormerNote(name string) string {
+	isNamesake := func(m Member) bool { return m.Name == name && !r.IsRemoved(m.ID) }
+	if !slices.ContainsFunc(r.All(), isNamesake) {
+		return ""
+	}
+	return " (an earlier node, not the present member)"
+}
+
 // SetName notes the name of a node. It ignores an empty one.
 func (r *Roster) SetName(id ID, name string) {
 	if name == "" {
