@@ -16,8 +16,9 @@ func (n *Node) RaiseKill(req api.KillRequest, end session.End) ([]session.Ending
 	if n == nil || req.DryRun || req.Selectors() != (api.KillRequest{All: req.All, Subject: req.Subject}) {
 		return nil, nil
 	}
-	return n.engine.Raise(session.Cutoff{Subject: req.Subject, Origin: n.Origin(),
-		Before: session.OriginTime(n.cfg.Clock.Boot()), End: end})
+	w := session.Cutoff{Subject: req.Subject, Origin: n.Origin(), Before: session.OriginTime(n.cfg.Clock.Boot()), End: end}
+	w.SetIssuer("")
+	return n.engine.Raise(w)
 }
 
 // CoverExtensions makes all nodes end the extensions of an ended session, in case a member misses the end itself. Call it

@@ -23,6 +23,8 @@ const (
 	namesIssuer     = "\x01names:"     // HASH:ISSUER follows
 	extensionIssuer = "\x01extension:" // SESSION:ISSUER follows
 
+	maintenanceIssuer = "\x01maintenance:" // before any of those above, or a plain issuer
+
 	anySubject    = "\x01all" // only of marks
 	emailSubject  = "\x01email:"
 	nameSubject   = "\x01name:"   // a name for Identity.HasName
@@ -34,6 +36,24 @@ const (
 
 	logoutSID = "\x01logout:"
 )
+
+// SetIssuer sets the issuer of a cutoff that has its End. It gives the cutoffs of maintenance an Issuer of their own,
+// because a later cutoff replaces an earlier one with the same target. A node that learns late of a kill and of
+// maintenance would otherwise spare the killed person's processes.
+func (w *Cutoff) SetIssuer(issuer string) {
+	w.Issuer = issuer
+	if w.End.Reason == ReasonMaintenance {
+		w.Issuer = maintenanceIssuer + issuer
+	}
+}
+
+// plainIssuer returns the argument of SetIssuer.
+func (w *Cutoff) plainIssuer() string {
+	if w.End.Reason == ReasonMaintenance {
+		return strings.TrimPrefix(w.Issuer, maintenanceIssuer)
+	}
+	return w.Issuer
+}
 
 // NameSubject returns a value for Cutoff.Subject that applies to the users of Cutoff.Issuer who have a name: see
 // Identity.HasName. Without an Issuer, a plain Subject means the same.
@@ -72,13 +92,14 @@ type meaning struct {
 // decodeCutoff returns a cutoff with its meaning. Every cutoff has one; check says whether it is valid.
 func decodeCutoff(w Cutoff) *storedCutoff {
 	if list, rest, found := strings.Cut(textAfter(exceptSubject, w.Subject), separator); found && list != "" {
-		m := decodeMeaning(&Cutoff{Issuer: w.Issuer, Subject: separator + rest, SID: w.SID})
+		m := decodeMeaning(&Cutoff{Issuer: w.plainIssuer(), Subject: separator + rest, SID: w.SID})
 		if !m.literal && m.to.name+m.to.email != "" {
 			m.to.except = exceptions(list)
 			return &storedCutoff{Cutoff: w, meaning: m}
 		}
 	}
-	return &storedCutoff{Cutoff: w, meaning: decodeMeaning(&w)}
+	plain := Cutoff{Issuer: w.plainIssuer(), Subject: w.Subject, SID: w.SID}
+	return &storedCutoff{Cutoff: w, meaning: decodeMeaning(&plain)}
 }
 
 func decodeMeaning(w *Cutoff) meaning {
@@ -162,7 +183,9 @@ func textAfter(prefix, text string) string {
 
 // encode returns w with the Issuer, Subject and SID that have this meaning.
 func (m meaning) encode(w Cutoff) Cutoff {
-	w.Issuer, w.Subject, w.SID = m.encodeIssuer(), m.to.except.encode()+m.encodeSubject(), m.to.sid
+	w.SetIssuer(m.encodeIssuer())
+	w.Subject = m.to.except.encode() + m.encodeSubject()
+	w.SID = m.to.sid
 	return w
 }
 

@@ -15,7 +15,7 @@ func (w *Cutoff) NeedsClock() bool { return is[endRule](decodeCutoff(*w)) }
 
 func (endRule) check(w *Cutoff) error {
 	switch {
-	case w.Issuer == "":
+	case w.plainIssuer() == "":
 		if w.SID != "" || w.Fresh != 0 {
 			return errors.New("a provider's session and a fresh sign-in need an issuer")
 		}

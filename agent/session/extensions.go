@@ -27,7 +27,7 @@ func (extensionRule) forgetAt(t *Table, w *Cutoff) Instant { return t.hourAfterL
 // coversExtensions reports whether an end, which may be nil, is meant for a session with all its extensions. Other ends
 // depend on what an extension renews: the deadline, the claims, or the session at the provider.
 func (e *End) coversExtensions() bool {
-	return e != nil && (e.Reason == ReasonKilled || e.Reason == ReasonLogout) && !e.At.IsZero()
+	return e != nil && slices.Contains([]Reason{ReasonKilled, ReasonMaintenance, ReasonLogout}, e.Reason) && !e.At.IsZero()
 }
 
 // predecessorsLocked returns an ID and those of the sessions before it, as far as the table has them.

@@ -48,7 +48,11 @@ func mergeMarks(a, b Cutoff) Cutoff {
 func (w *storedCutoff) sessionEnd() End {
 	if is[markRule](w) {
 		const why = "it began after a kill, without a new authentication"
-		return End{Reason: ReasonKilled, By: w.End.By, Message: why, At: w.End.At}
+		end := End{Reason: ReasonKilled, By: w.End.By, Message: why, At: w.End.At}
+		if w.End.Reason == ReasonMaintenance {
+			end.Reason = ReasonMaintenance
+		}
+		return end
 	}
 	return w.End
 }

@@ -17,9 +17,9 @@ const (
 	ByJournal       = "journal" // the disk was full, so the true reason is lost
 )
 
-// IsKill reports whether an end comes from a kill, a lock or a deactivation.
+// IsKill reports whether an end comes from a kill, a lock or a deactivation. A kill for maintenance does not count.
 func (e *End) IsKill() bool {
-	return e != nil && e.Reason.after() == AfterKill && !e.isPrecaution()
+	return e != nil && e.Reason.after() == AfterKill && e.Reason != ReasonMaintenance && !e.isPrecaution()
 }
 
 func (e *End) isPrecaution() bool {
@@ -165,6 +165,41 @@ func (t *Table) KillsOf(s *Session) Kills {
 		return slices.ContainsFunc(earlier, func(same End) bool { return same.At.Equal(e.At) })
 	})
 	return Kills{Later: newestEnd(certain), Undated: newestEnd(uncertain), Earlier: newestEnd(earlier)}
+}
+
+// RevocationOf returns the newest end that a provider has caused for a session's person since its sign-in, or nil.
+// Confirmed is when the provider has last signed that person in or revalidated a session, as far as the table knows.
+func (t *Table) RevocationOf(s *Session) (end *End, confirmed time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	var ends []End
+	add := func(e *End) {
+		if e != nil && e.Reason == ReasonProvider && e.At.After(s.Created) {
+			ends = append(ends, *e)
+		}
+	}
+
+	add(s.Ended)
+	for w := range t.cutoffsOfLocked(&s.Identity, s.SID) {
+		add(&w.End)
+	}
+
+	if p := t.personLocked(s.Identity.Issuer, s.Identity.Subject); p != nil {
+		for e := range entriesOf(p) {
+			add(e.ended)
+
+			other := t.sessionLocked(e)
+			at := other.Created
+			if other.Validated != 0 {
+				at = other.wallOf(other.Validated)
+			}
+			if at.After(confirmed) {
+				confirmed = at
+			}
+		}
+	}
+	return newestEnd(ends), confirmed
 }
 
 func (r lockRule) inForce(t *Table, w *Cutoff) bool {

@@ -21,6 +21,7 @@ const (
 	ReasonConflict    Reason = "conflict"            // the records of two nodes contradict each other
 	ReasonReplayed    Reason = "credential-replayed" // its token was also used with another client key
 	ReasonUnvalidated Reason = "not-revalidated"     // the provider did not answer for too long
+	ReasonMaintenance Reason = "maintenance"         // an operator's kill that spares processes
 )
 
 // Why connections end or are refused, beyond the reasons above.
@@ -75,6 +76,7 @@ var explanations = map[Reason]string{
 	ReasonAbsolute:    "its time was up",
 	ReasonIdle:        "it was idle for too long",
 	ReasonKilled:      "an operator ended it",
+	ReasonMaintenance: "an operator ended it",
 	ReasonLocked:      "an operator has locked you out",
 	ReasonLogout:      "you signed out",
 	ReasonProvider:    "the identity provider ended it",

@@ -27,7 +27,7 @@ const (
 // after returns the kind of an end, or "" if the end needs no new authentication.
 func (r Reason) after() string {
 	switch r {
-	case ReasonKilled, ReasonCutoff, ReasonLocked:
+	case ReasonKilled, ReasonCutoff, ReasonLocked, ReasonMaintenance:
 		return AfterKill
 	case ReasonAbsolute, ReasonIdle:
 		return AfterTimeout

@@ -46,7 +46,7 @@ func (h *harness) mustRaise(t *testing.T, list ...Cutoff) {
 
 func TestWhichEndsNeedAnAuthentication(t *testing.T) {
 	for reason, after := range map[Reason]string{ReasonKilled: AfterKill, ReasonLogout: AfterSignOut,
-		ReasonIdle: AfterTimeout, ReasonSuperseded: "", ReasonProvider: "", ReasonPolicy: ""} {
+		ReasonIdle: AfterTimeout, ReasonSuperseded: "", ReasonProvider: "", ReasonPolicy: "", ReasonMaintenance: AfterKill} {
 		synctest.Test(t, func(t *testing.T) {
 			h, user := newHarness(t), erin()
 			s := h.mustSignIn(t, 1, user)
@@ -75,6 +75,29 @@ func TestWhichEndsNeedAnAuthentication(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTheMarkOfMaintenanceReplacesNoMarkOfAKill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		user := erin()
+		old := h.mustSignIn(t, 1, user)
+		_, _ = h.End(old.ID, End{Reason: ReasonKilled})
+
+		time.Sleep(time.Minute)
+		user.AuthTime = time.Now()
+		_, _ = h.End(h.mustSignIn(t, 2, user).ID, End{Reason: ReasonMaintenance})
+
+		late := newHarness(t)
+		for _, w := range h.Cutoffs() {
+			if _, _, err := late.Raise(w); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if kill := late.KillsOf(&old).Undated; kill == nil || kill.Reason != ReasonKilled {
+			t.Errorf("a late node finds %+v", kill)
+		}
+	})
 }
 
 func TestAnEndCountsForThirtyDays(t *testing.T) {

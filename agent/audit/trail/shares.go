@@ -63,7 +63,7 @@ func (s *shares) take(r *api.AuditRecord, n int, now time.Time) error {
 	c := classOf(r)
 	isEnd := r.Action == api.AuditEnd || r.Action == api.AuditProcesses
 	ordered := isEnd && slices.Contains([]session.Reason{session.ReasonKilled, session.ReasonLocked,
-		session.ReasonProvider}, session.Reason(r.Reason))
+		session.ReasonProvider, session.ReasonMaintenance}, session.Reason(r.Reason))
 	if s.limits == nil || r.Subject == "" || c == classAdmin || ordered {
 		return nil
 	}
