@@ -67,6 +67,7 @@ func (f *fleet) self() catalog.Member {
 	o.Anchor = api.FingerprintOf(f.certs.shown().Anchor)
 	o.Endorsement = f.succession.Own()
 	o.TunnelsByHost = true
+	o.SparesProcesses = true
 	return catalog.Member{ID: f.certs.node.ID(), Name: f.initial.Name, Reachable: true, Offer: &o}
 }
 

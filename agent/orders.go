@@ -32,6 +32,7 @@ func (p *proxyProcess) setUpOrders() {
 		HasDatabases:    func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
 		Logins:          p.logins,
 		Tracking:        func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
+		CannotSpare:     func() []string { return p.fleet.Get().CannotSpare() },
 		UntrackedFor: func(users []session.Identity, used map[roster.ID][]string) []string {
 			return p.fleet.Get().UntrackedFor(users, used)
 		},

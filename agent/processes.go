@@ -27,11 +27,8 @@ func (p *proxyProcess) newLoginTracker() *logins.Tracker {
 func processPolicies(c *config.Config) map[string]logins.Policy {
 	policies := map[string]logins.Policy{}
 	for _, s := range c.Services {
-		switch s.Processes {
-		case config.EndOnKill:
-			policies[s.Key()] = logins.EndOnKill
-		case config.EndWithSession:
-			policies[s.Key()] = logins.EndWithSession
+		if s.Processes != "" {
+			policies[s.Key()] = logins.Policy{WithSession: s.Processes == config.EndWithSession, SpareShared: s.SpareShared}
 		}
 	}
 	return policies

@@ -54,11 +54,11 @@ const (
 	// AuditOrder means that a deactivation, a security event, a provider's logout or a sign-out was carried out. The
 	// record has the result in `kill` and `verdict`.
 	AuditOrder = "order"
-	// AuditProcesses means that a node ended what a session had started through SSH. The reason and the message are those
-	// of the order or the timeout.
+	// AuditProcesses means that a node ended what a session had started through SSH, or that this goes on after a
+	// provider's revocation. The reason and the message are those of the order or the timeout.
 	AuditProcesses = "processes"
-	// AuditKeep means that root started a program with `curfew keep`, which no order will end. The message has the
-	// program and its PID.
+	// AuditKeep means that root started or rescued a program with `curfew keep`, so that no order will end it. The message
+	// has the program and its PID.
 	AuditKeep  = "keep"
 	AuditDrill = "drill" // an administrator has tested that kills and deadlines work
 )
@@ -140,6 +140,8 @@ type AuditedProcesses struct {
 	// List has as many as fit into the record, about 10 to 25. Processes that still run come first, then one of each
 	// person, and then one of each program.
 	List []Process `json:"list,omitempty"`
+	// Survivors has the first few elements of each list.
+	Survivors Survivors `json:"survivors,omitzero"`
 }
 
 // AuditedRepeats sums up connections or refusals that have no record of their own. The other fields of the record

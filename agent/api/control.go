@@ -187,12 +187,17 @@ type KillRequest struct {
 	// the node that has it. No other selector may be set, nor Lock or NoWait. The answer has no
 	// sessions, and its counts are about that connection.
 	Connection uint64 `json:"connection,omitempty"`
+
+	// SpareProcesses is for maintenance: the sessions end with the reason `maintenance`, and what people have started
+	// through SSH goes on. It is refused with Lock or Connection, and if a member is too old for it.
+	SpareProcesses bool `json:"spare_processes,omitempty"`
 }
 
 // Selectors returns r with its selectors only.
 func (r KillRequest) Selectors() KillRequest {
 	r.Reason, r.DryRun, r.NoWait, r.Timeout = "", false, false, 0
 	r.Lock, r.LockFor = false, 0
+	r.SpareProcesses = false
 	return r
 }
 
@@ -303,6 +308,8 @@ type KillResult struct {
 	//
 	// Nodes of earlier releases list none.
 	OtherConnections []KilledConnection `json:"other_connections,omitempty"`
+	// Survivors describes the processes that go on, on all nodes.
+	Survivors Survivors `json:"survivors,omitzero"`
 }
 
 // CreateSessionRequest creates a session without a sign-in: for machines and emergencies. The client keeps its key, and sends only the

@@ -12,7 +12,7 @@ import (
 // sessions.
 func TestOnlyKnownSelectorsArePlain(t *testing.T) {
 	plain := []string{"Session", "Subject", "All"}
-	options := []string{"Reason", "DryRun", "NoWait", "Timeout", "Lock", "LockFor"}
+	options := []string{"Reason", "DryRun", "NoWait", "Timeout", "Lock", "LockFor", "SpareProcesses"}
 	fields := reflect.TypeFor[KillRequest]()
 	for i := range fields.NumField() {
 		var r KillRequest

@@ -24,6 +24,7 @@ const (
 	ProblemRemovedNode      ProblemKind = "removed-node-may-serve" // a removed node has not confirmed that it has stopped
 	ProblemStatementsUnseen ProblemKind = "statements-unseen"      // a silent member may have left statements
 	ProblemProcessesUnseen  ProblemKind = "processes-unseen"       // a stopped or silent member may have processes
+	ProblemProcessesSpared  ProblemKind = "processes-spared"       // shared processes go on because of a setting
 	ProblemNoPassword       ProblemKind = "no-password"            // a member's release asks for no password after a kill
 	ProblemNotRecorded      ProblemKind = "not-recorded"           // the audit trail lacks the order
 	ProblemDrillRepeated    ProblemKind = "drill-repeated"         // the first attempt of a drill was disturbed
@@ -81,6 +82,8 @@ var problemRules = []problemRule{
 		"the server: see docs/guides/databases.md"},
 	{ProblemProcessesUnseen, warns, "processes may still run on stopped or silent nodes: ",
 		"a node ends them when it is back; to end them now, repeat the kill on that host with --local"},
+	{ProblemProcessesSpared, warns, "", "if you distrust the person, stop those containers and unmount those file " +
+		"systems; see: curfew processes"},
 	{ProblemNoPassword, warns, "too old to ask for a new authentication: ",
 		"people can sign in there without a password"},
 	{ProblemNotRecorded, warns, "", "see: curfew status"},

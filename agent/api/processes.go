@@ -29,8 +29,22 @@ type Process struct {
 	Started  time.Time `json:"started"`
 
 	// Outcome is OutcomeEnded or OutcomeLeft after an order, OutcomeMatched in a dry run, and empty in a list.
+	// Among the spared processes it is OutcomeSpared.
 	Outcome string `json:"outcome,omitempty"`
+	// Shared is SharedScope or SharedMount if other people probably depend on the process.
+	Shared string `json:"shared,omitempty"`
+	// Scope is the unit of systemd for SharedScope. That of a container has the container's ID in its name.
+	Scope string `json:"scope,omitempty"`
 }
+
+// Values of Process.Shared.
+const (
+	SharedScope = "system-scope" // root has moved it or an ancestor into a scope of systemd, as for a container
+	SharedMount = "mount"        // it serves a file system that root has mounted with FUSE
+)
+
+// OutcomeSpared means that a process goes on because of the setting "spare_shared".
+const OutcomeSpared = "spared"
 
 // OutcomeEnded means that the order has found a process, which has then exited.
 const OutcomeEnded = "ended"
@@ -45,9 +59,16 @@ type ProcessCounts struct {
 	Error string `json:"error,omitempty"`
 	// Unseen means that the order has passed over a node that tracks processes. It ends them when it is back.
 	Unseen bool `json:"unseen,omitempty"`
+
+	// Shared counts those of Ended and Left on which other people have probably depended.
+	Shared int `json:"shared,omitempty"`
+	// Spared counts the shared processes that go on because of the setting "spare_shared".
+	Spared int `json:"spared,omitempty"`
+	// GoOn counts the processes that a provider's revocation, or a kill with `spare_processes`, leaves running.
+	GoOn int `json:"go_on,omitempty"`
 }
 
-// Total returns the number of all processes that were counted.
+// Total returns the number of the processes that an order was meant to end.
 func (c ProcessCounts) Total() int { return c.Ended + c.Left + c.Lost }
 
 // Plus returns the sum of two counts, with the first error.
@@ -55,6 +76,9 @@ func (c ProcessCounts) Plus(other ProcessCounts) ProcessCounts {
 	c.Ended += other.Ended
 	c.Left += other.Left
 	c.Lost += other.Lost
+	c.Shared += other.Shared
+	c.Spared += other.Spared
+	c.GoOn += other.GoOn
 	c.Unseen = c.Unseen || other.Unseen
 	if c.Error == "" {
 		c.Error = other.Error
@@ -95,9 +119,11 @@ type ProcessList struct {
 	// Tracked and Untracked name the SSH services with and without the setting "processes".
 	Tracked   []string `json:"tracked_services,omitempty"`
 	Untracked []string `json:"untracked_services,omitempty"`
+	// Revoked has up to MaxListed people whose processes go on after their provider has ended a session.
+	Revoked []RevokedUser `json:"revoked,omitempty"`
 }
 
-// KeepRequest tells the agent that root is about to start a program which no order will end.
+// KeepRequest tells the agent that root is about to start or rescue a program, which no order will end.
 type KeepRequest struct {
 	Login   uint64 `json:"login"` // in the mark of the process
 	PID     int    `json:"pid"`
@@ -119,6 +145,10 @@ func judgeProcesses(node KilledNode) (problems []OrderProblem) {
 	if p.Lost > 0 {
 		text := "the kernel has lost track of " + countProcesses(p.Lost) + node.on()
 		problems = append(problems, ProblemProcessLost.about(node.Name, text))
+	}
+	if p.Spared > 0 {
+		text := "the setting spare_shared leaves " + countProcesses(p.Spared) + " running" + node.on()
+		problems = append(problems, ProblemProcessesSpared.about(node.Name, text))
 	}
 	if p.Unseen {
 		problems = append(problems, ProblemProcessesUnseen.at(node.Name))

@@ -178,6 +178,8 @@ func silentNode(req KillRequest, node KilledNode) OrderProblem {
 			"and repeat the kill or removal; if it is gone for good: curfew cluster remove NODE"
 	case req.DryRun:
 		p.Hint = "more sessions may match there; see: curfew nodes"
+	case reachesItLater && req.SpareProcesses: // a local kill would end the processes
+		p.Hint = "a node ends the sessions as soon as it answers, and at their deadlines in any case"
 	case reachesItLater:
 		p.Hint = "a node ends the sessions as soon as it answers, and at their deadlines in any case; " +
 			"to end them now, run on that node: " + req.LocalCommand()

@@ -100,7 +100,7 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 			record = namesOf(&user).record(record)
 		}
 	}
-	processes := api.AuditedProcesses{ProcessCounts: res.AllProcesses(), List: res.ProcessList}
+	processes := api.AuditedProcesses{ProcessCounts: res.AllProcesses(), List: res.ProcessList, Survivors: res.Survivors}
 	if len(res.Sessions) == 0 && record.Subject == "" && processes.Ended+processes.Left == len(processes.List) {
 		if owner, found := r.soleOwner(processes.List); found {
 			record = owner.record(record)
@@ -113,13 +113,14 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 		Destroyed: t.Destroyed, Gone: t.Gone, Left: t.Left, Verified: t.Verified, Silent: t.Silent,
 		StatementsCancelled: res.StatementsCancelled, StatementsMayRun: res.StatementsMayRun,
 		StatementsChecked: res.StatementsChecked}
+	common.Selected.SpareProcesses = req.SpareProcesses
 	nodes := res.Nodes
 	if sizeOf(nodes) < recordSize/3 {
 		common.Nodes, nodes = nodes, nil
 	}
 	record.Kill = &common
 	laterFree := roomBeside(&record)
-	if processes.ProcessCounts != (api.ProcessCounts{}) {
+	if processes.ProcessCounts != (api.ProcessCounts{}) || !processes.Survivors.IsZero() {
 		addProcesses(&record, processes, recordSize*2/3) // the rest is for sessions and connections
 	}
 

@@ -17,11 +17,11 @@ import (
 // maxProgram is the longest name of a program or a Unix user in a list of processes, in bytes.
 const maxProgram = 64
 
-// ProcessesEnded records that this node has ended what a session had started through a service. It does not wait for
-// the disk.
+// ProcessesEnded records that this node has ended what a session had started through a service, or that this goes on
+// after a revocation. It does not wait for the disk.
 func (r *Recorder) ProcessesEnded(s *session.Session, service string, end session.End, p api.AuditedProcesses) {
 	attrs := []any{"session", s.ID, "subject", s.Identity.Subject, "service", service, "reason", end.Reason,
-		"by", end.By, "ended", p.Ended, "left", p.Left, "lost", p.Lost}
+		"by", end.By, "ended", p.Ended, "left", p.Left, "lost", p.Lost, "spared", p.Spared, "go_on", p.GoOn}
 	if p.Error != "" {
 		attrs = append(attrs, "error", p.Error)
 	}
@@ -30,7 +30,11 @@ func (r *Recorder) ProcessesEnded(s *session.Session, service string, end sessio
 	if p.Left+p.Lost > 0 || p.Error != "" {
 		level = slog.LevelWarn
 	}
-	r.Log.Log(context.Background(), level, "processes ended", attrs...)
+	message := "processes ended"
+	if p.GoOn > 0 {
+		message = "processes go on"
+	}
+	r.Log.Log(context.Background(), level, message, attrs...)
 
 	record := r.dated(namesOf(&s.Identity).record(api.AuditRecord{Action: api.AuditProcesses, By: end.By, Session: s.ID,
 		Service: service, Reason: string(end.Reason), Message: cut(end.Message, maxProblemText)}))
@@ -38,7 +42,7 @@ func (r *Recorder) ProcessesEnded(s *session.Session, service string, end sessio
 	r.write(record)
 }
 
-// Kept records that root starts a program which no order will end. The session is the one whose login runs the
+// Kept records that root starts or rescues a program which no order will end. The session is the one whose login runs the
 // command, or nil if that is unknown. Kept returns when the record is on the disk, with an error if it is not.
 func (r *Recorder) Kept(s *session.Session, service string, req api.KeepRequest, by api.Caller) error {
 	program := cut(req.Program, maxMessage)
@@ -60,21 +64,41 @@ func (r *Recorder) Kept(s *session.Session, service string, req api.KeepRequest,
 // always fits.
 func addProcesses(record *api.AuditRecord, p api.AuditedProcesses, size int) {
 	p.Error = cut(p.Error, maxProblemText)
-	record.Processes = &api.AuditedProcesses{ProcessCounts: p.ProcessCounts}
+	record.Processes = &api.AuditedProcesses{ProcessCounts: p.ProcessCounts, Survivors: someSurvivors(p.Survivors, size/3)}
 	free := size - sizeOf(record) - len(`,"list":[]`)
 
 	for i, process := range tellingFirst(p.List) {
-		process.User = cut(process.User, maxName)
-		process.Issuer = cut(process.Issuer, maxName)
-		process.Subject = cut(process.Subject, maxName)
-		process.Program = cut(process.Program, maxProgram)
-		process.UnixUser = cut(process.UnixUser, maxProgram)
-
+		process = withShortNames(process)
 		free -= sizeOf(&process) + len(",")
 		if free < 0 && i > 0 {
 			return
 		}
 		record.Processes.List = append(record.Processes.List, process)
+	}
+}
+
+func withShortNames(process api.Process) api.Process {
+	process.User = cut(process.User, maxName)
+	process.Issuer = cut(process.Issuer, maxName)
+	process.Subject = cut(process.Subject, maxName)
+	process.Program = cut(process.Program, maxProgram)
+	process.UnixUser = cut(process.UnixUser, maxProgram)
+	process.Scope = cut(process.Scope, maxName)
+	return process
+}
+
+// someSurvivors returns as many survivors as fit into size bytes.
+func someSurvivors(all api.Survivors, size int) api.Survivors {
+	spared := tellingFirst(all.Spared)
+	for i := range spared {
+		spared[i] = withShortNames(spared[i])
+	}
+
+	free := room{bytes: size}
+	return api.Survivors{
+		Revoked:  fill(&free, &all.Revoked),
+		Unmarked: fill(&free, &all.Unmarked),
+		Spared:   fill(&free, &spared),
 	}
 }
 

@@ -233,6 +233,8 @@ type Service struct {
 
 	// Processes says when the agent ends what people have started through an sshd on its own host. Empty: never.
 	Processes string `yaml:"processes" oneof:"end-on-kill|end-with-session"`
+	// SpareShared leaves the containers and FUSE daemons running that people have started as root. It needs Processes.
+	SpareShared bool `yaml:"spare_shared"`
 
 	// The fields below are for web applications.
 

@@ -176,7 +176,7 @@ func compareShown(t *testing.T, d *document, key string, shown, def reflect.Valu
 		if child == "services[0].cancel_as" { // only the service with MySQL can have it
 			child, s = "services[2].cancel_as", reflect.ValueOf(&CancelAs{})
 		}
-		if child == "services[0].processes" && d.keys["services[4].processes"] != nil { // only for SSH on this host
+		if (name == "processes" || name == "spare_shared") && d.keys["services[4]."+name] != nil { // only for SSH on this host
 			continue
 		}
 		if slices.Contains([]string{"accounts", "authority_file", "gateway_addresses", "connectors"}, name) { // likewise for SSH

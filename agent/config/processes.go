@@ -14,12 +14,16 @@ import (
 func (d *document) checkProcesses(c *Config, hooks Hooks) {
 	tracked := false
 	for i, s := range c.Services {
+		key := fmt.Sprintf("services[%d]", i)
+		if s.Processes == "" && s.SpareShared {
+			d.wrongKey(key+".spare_shared", "without the setting processes, no kill ends a process",
+				"add processes: end-on-kill, or delete this line")
+		}
 		if s.Processes == "" {
 			continue
 		}
 		tracked = true
 
-		key := fmt.Sprintf("services[%d]", i)
 		switch {
 		case s.Protocol != ProtocolSSH:
 			d.wrongKey(key+".processes", "only what people start through SSH can be ended",

@@ -43,6 +43,9 @@ func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
 	switch {
 	case len(req.Reason) > maxReason:
 		return nil, errLongReason
+	case req.SpareProcesses && (req.Lock || req.Connection != 0):
+		return nil, badRequest("a lock always ends processes, and the kill of a connection never does",
+			"leave out --spare-processes")
 	case req.Empty():
 		return nil, badRequest("nothing is selected",
 			"name a session, --subject, --group, --service, --node or --where; --all kills everything")

@@ -46,6 +46,11 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Message: "--local can choose by session and subject only",
 			Hint: "choose with a session, --subject or --all"}
 	}
+	if req.SpareProcesses {
+		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Hint: "leave out one of the two",
+			Message: "--spare-processes needs the agent, so it does not work with --local"}
+	}
+
 	began := time.Now()
 	info, infoErr := rundir.Read(b.Run)
 	if errors.Is(infoErr, atomicfile.ErrNewer) { // this program would misread the pinned objects

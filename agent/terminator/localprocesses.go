@@ -64,6 +64,7 @@ func (p localProcesses) end(patience time.Duration, result *api.KillResult) {
 		report := p.kill.Run(patience)
 		result.Processes = report.ProcessCounts
 		result.ProcessList = report.List
+		result.Survivors = report.Survivors
 	}
 }
 
@@ -90,13 +91,16 @@ func (b BreakGlass) endProcessesAlone(info rundir.Info, req api.KillRequest, noG
 
 	var result api.KillResult
 	selectProcesses(instance, info, req, nil).finish(req, &result)
-	if result.Processes.Total() == 0 {
+	if result.Processes.Total()+result.Processes.Spared == 0 {
 		return noGate
 	}
 
 	done := fmt.Sprintf("processes ended: %d, left: %d", result.Processes.Ended, result.Processes.Left+result.Processes.Lost)
 	if req.DryRun {
 		done = fmt.Sprintf("processes that match: %d", result.Processes.Ended)
+	}
+	if result.Processes.Spared > 0 {
+		done += fmt.Sprintf(", shared and spared: %d", result.Processes.Spared)
 	}
 	return &api.Error{Code: api.CodeUnavailable, Cause: noGate, Hint: stoppedHint,
 		Message: "the agent " + instance + " is stopped, so no session was ended; " + done}

@@ -171,7 +171,8 @@ func auditedProcesses(r *api.AuditRecord) []string {
 		return nil
 	}
 
-	parts := []string{proclist.Report{Counts: p.ProcessCounts, List: p.List}.Brief()}
+	report := proclist.Report{Counts: p.ProcessCounts, List: p.List, Survivors: p.Survivors}
+	parts := append([]string{report.Brief()}, report.Notes(1)...)
 	if p.Error != "" && r.Verdict == nil { // a verdict has it, too
 		parts = append(parts, "processes were not checked: "+p.Error)
 	}

@@ -248,7 +248,7 @@ Clients that know the gateway by its fingerprint ask their users to confirm the 
 			}
 			if nodes, err := a.client().Nodes(c.Context()); err == nil && (!nodes.Ready || !nodes.Majority) {
 				a.warnf("%s", a.aim("this node may have missed kills and locks; after the reset, repeat the locks, "+
-					"and end all sessions with: curfew kill --all"))
+					"and end all sessions, and so all jobs on SSH hosts, with: curfew kill --all"))
 			}
 			fmt.Fprintln(a.err, "Unless you have set tls, users are locked out until they confirm a new fingerprint.")
 			if !sure {

@@ -48,8 +48,9 @@ func TestHintsAreValidCommands(t *testing.T) {
 			}
 		}
 	})
+	numbers := strings.NewReplacer("--connection ID", "--connection 1", "--pid PID", "--pid 1")
 	for command, where := range places {
-		if err := checkHint(t, strings.Replace(command, "--connection ID", "--connection 1", 1)); err != nil {
+		if err := checkHint(t, numbers.Replace(command)); err != nil {
 			t.Errorf("%s: %s: %v", where, command, err)
 		}
 	}

@@ -20,12 +20,14 @@ import (
 )
 
 func (a *app) newKeepCmd() *cobra.Command {
+	var pids []int
 	cmd := &cobra.Command{
-		Use:   "keep COMMAND [ARGUMENT...]",
-		Short: "Start a program that no kill will end",
+		Use:   "keep {COMMAND [ARGUMENT...] | --pid PID}",
+		Short: "Start or rescue a program, so that no kill will end it",
 		Long: `Start a program that no kill will end. Use it for a daemon that you start by hand, in an
 SSH login through a service with the setting "processes". It needs root. Services that
-systemd starts do not need it.
+systemd starts do not need it. With --pid, rescue a process that already runs on this
+host, with its descendants.
 
 The audit trail gets your name and the program, without its arguments. So inside such a
 login, the agent must be running. Elsewhere, this only runs the command.
@@ -33,21 +35,30 @@ login, the agent must be running. Elsewhere, this only runs the command.
 The program still has your terminal, and gets SIGHUP when that closes. Put "setsid -f"
 before a program that does not detach by itself. See docs/guides/ssh.md.
 
-The exit code is that of the program, or 1 if it was not started.`,
+The exit code is that of the program, or 1 if it was not started or rescued.`,
 		Example: `  sudo curfew keep nginx
-  sudo curfew keep setsid -f /opt/backup/run --full`,
-		Args: cobra.MinimumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return a.keep(c.Context(), args) },
+  sudo curfew keep setsid -f /opt/backup/run --full
+  sudo curfew keep --pid 2114`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(c *cobra.Command, args []string) error {
+			switch {
+			case (len(args) == 0) == (len(pids) == 0):
+				return usage("name either a command, or processes with --pid 2114,2131")
+			case os.Geteuid() != 0:
+				return hint(errors.New("only root can keep a program, so that no kill will end it"), "run it with sudo")
+			case len(pids) > 0:
+				return a.rescue(c.Context(), pids)
+			}
+			return a.keep(c.Context(), args)
+		},
 	}
+	cmd.Flags().IntSliceVar(&pids, "pid", nil, "rescue the process with this `PID`; separate several by commas")
 	cmd.Flags().SetInterspersed(false) // later flags belong to the program
 	return cmd
 }
 
 // keep returns only with an error.
 func (a *app) keep(ctx context.Context, command []string) error {
-	if os.Geteuid() != 0 {
-		return hint(errors.New("only root can start a program that no kill will end"), "run it with sudo")
-	}
 	path, err := exec.LookPath(command[0])
 	if err != nil {
 		return hint(err, "name a program, and then its arguments; for a line of the shell, begin with: sh -c")

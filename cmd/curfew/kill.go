@@ -110,6 +110,7 @@ func (f *killFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.connection, "connection", "", "only the connection with this `ID`, on any node; its session goes on")
 	flags.BoolVar(&f.req.All, "all", false, "every session")
 	flags.StringVar(&f.req.Reason, "reason", "", "the reason, for users and the audit log")
+	flags.BoolVar(&f.req.SpareProcesses, "spare-processes", false, "for maintenance: let people's jobs on SSH hosts go on")
 	flags.BoolVar(&f.req.DryRun, "dry-run", false, "only show what would end")
 	flags.DurationVar(&f.wait, "wait", 0,
 		"how long other nodes may take to answer, and processes to exit (default 5s and 1ms a session)")
@@ -145,6 +146,13 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	}
 	if failed, ok := errors.AsType[*api.Error](err); ok {
 		failed.Hint = strings.Replace(failed.Hint, killByName, req.LocalCommand(), 1)
+		if req.SpareProcesses && !local && strings.Contains(failed.Hint, "--local") {
+			failed.Hint = "a local kill also ends people's jobs; " + failed.Hint
+		}
+		if strings.Contains(failed.Message, `unknown field "spare_processes"`) {
+			return hint(errors.New("no session was ended, because the agent is too old to spare processes"),
+				"upgrade it; or leave out --spare-processes, which also ends people's jobs on SSH hosts")
+		}
 		if strings.Contains(failed.Message, `unknown field "connection"`) {
 			return hint(errors.New("the agent is too old to end a single connection"), "upgrade it, or end the whole session")
 		}

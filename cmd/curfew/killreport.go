@@ -101,6 +101,9 @@ func (a *app) printKilledProcesses(res api.KillResult, local bool) {
 	for _, line := range report.Lines(maxListed) {
 		fmt.Fprintf(a.out, "  %s\n", text.Clean(line))
 	}
+	for _, note := range report.Notes(maxListed) {
+		fmt.Fprintf(a.out, "note: %s\n", text.Clean(a.aim(note)))
+	}
 
 	if line := proclist.Untracked(res.Untracked); line != "" {
 		fmt.Fprintf(a.out, "%s; see docs/guides/ssh.md\n", text.Clean(line))

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,7 +27,8 @@ func (a *app) newProcessesCmd() *cobra.Command {
 of sessions that have ended. Only services with the setting "processes" are covered: see
 docs/guides/ssh.md. The list has up to 1,000 processes, without their arguments.
 
-PROGRAM is the name that the process has given itself. To end a person's processes:
+PROGRAM is the name that the process has given itself. SHARED points out containers and
+mounts, on which others may depend. To end a person's processes:
 curfew kill --subject NAME
 
 The exit code is one of:
@@ -79,10 +81,16 @@ func (a *app) printProcesses(list []api.Process) error {
 		names.Add(p.User, p.Issuer)
 	}
 
-	t := newTable(a.out, "WHO", "NODE", "SERVICE", "SESSION", "PID", "PROGRAM", "UNIX USER", "STARTED")
+	header := []string{"WHO", "NODE", "SERVICE", "SESSION", "PID", "PROGRAM", "UNIX USER", "STARTED"}
+	if slices.ContainsFunc(list, func(p api.Process) bool { return p.Shared != "" }) {
+		header = append(header, "SHARED")
+	}
+
+	t := newTable(a.out, header...)
 	for _, p := range list {
-		t.row(p.User+names.Suffix(p.User, p.Issuer), p.Node, p.Service, p.Session.Short(), strconv.Itoa(p.PID),
-			p.Program, p.UnixUser, text.Ago(p.Started))
+		cells := []string{p.User + names.Suffix(p.User, p.Issuer), p.Node, p.Service, p.Session.Short(), strconv.Itoa(p.PID),
+			p.Program, p.UnixUser, text.Ago(p.Started), proclist.Shared(p)}
+		t.row(cells[:len(header)]...)
 	}
 	return t.flush()
 }
@@ -106,6 +114,10 @@ func (a *app) explainProcesses(ctx context.Context, q api.ProcessQuery, list api
 		note("note: found no process that was started through %s", proclist.Shorten(list.Tracked))
 	}
 
+	revoked := proclist.Report{Survivors: api.Survivors{Revoked: list.Revoked}}
+	for _, line := range revoked.Notes(maxListed) {
+		note("note: %s", a.aim(line))
+	}
 	if len(list.Untracked) > 0 {
 		note(`note: not covered, for lack of the setting "processes": %s`, proclist.Shorten(list.Untracked))
 	}

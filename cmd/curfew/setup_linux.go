@@ -44,7 +44,7 @@ type setup struct {
 }
 
 // firstService is the value of --service.
-type firstService struct{ name, upstream, protocol, listen, host, local, processes string }
+type firstService struct{ name, upstream, protocol, listen, host, local, processes, spareShared string }
 
 // setupResult is the JSON of setup.
 type setupResult struct {
@@ -110,7 +110,7 @@ another node. See docs/guides/cluster.md, and for processes= docs/guides/ssh.md.
 }
 
 const serviceSyntax = "name=NAME,upstream=HOST:PORT[,protocol=PROTOCOL][,listen=IP:PORT][,host=WEB-HOST][,local=BOOL]" +
-	"[,processes=WHEN]"
+	"[,processes=WHEN][,spare_shared=BOOL]"
 
 // serviceFlag implements pflag.Value. A further name begins a further service.
 type serviceFlag struct{ *setup }
@@ -124,10 +124,11 @@ func (s serviceFlag) Set(value string) error {
 		f = &s.more[len(s.more)-1]
 	}
 	keys := map[string]*string{"name": &f.name, "upstream": &f.upstream, "protocol": &f.protocol, "listen": &f.listen,
-		"host": &f.host, "local": &f.local, "processes": &f.processes}
+		"host": &f.host, "local": &f.local, "processes": &f.processes, "spare_shared": &f.spareShared}
 	for field := range strings.SplitSeq(value, ",") {
 		key, text, _ := strings.Cut(field, "=")
-		if keys[key] == nil || text == "" || key == "local" && text != "true" && text != "false" {
+		isBool := key == "local" || key == "spare_shared"
+		if keys[key] == nil || text == "" || isBool && text != "true" && text != "false" {
 			return fmt.Errorf("%q: want %s", field, serviceSyntax)
 		}
 		if err := checkProcessesAnswer(text); key == "processes" && err != nil {

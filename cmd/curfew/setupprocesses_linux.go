@@ -4,8 +4,10 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/text"
@@ -21,7 +23,12 @@ const aboutProcesses = `Curfew can also end what people start through %s on this
 If people share a Unix account and its tmux server, the kill of one can end the panes of the others.
 `
 
-// offerProcesses asks for the setting "processes" of an sshd on this host. If it may not ask, it prints a note.
+const aboutSharing = `A kill also ends the containers and FUSE mounts that the person has started or restarted with sudo.
+Curfew can spare those, and warn of them. The price: a thief with sudo can use that to stay on the host.
+`
+
+// offerProcesses asks for the settings "processes" and "spare_shared" of an sshd on this host. If it may not ask, it
+// prints a note.
 func (a *app) offerProcesses(ctx context.Context, f *firstService, in *bufio.Reader, ask bool) error {
 	if f.processes != "" || f.protocol != config.ProtocolSSH || !isOnThisHost(f.upstream) {
 		return nil
@@ -37,6 +44,28 @@ func (a *app) offerProcesses(ctx context.Context, f *firstService, in *bufio.Rea
 	fmt.Fprintf(a.err, aboutProcesses, name)
 	q := question{flag: "service", text: "End people's processes", answer: &f.processes, fallback: config.EndOnKill,
 		check: func(_ context.Context, answer string) error { return checkProcessesAnswer(answer) }}
+	if err := a.put(ctx, q, in, true); err != nil {
+		return err
+	}
+	return a.offerSparing(ctx, f, in)
+}
+
+func (a *app) offerSparing(ctx context.Context, f *firstService, in *bufio.Reader) error {
+	if f.processes == noProcesses || f.spareShared != "" {
+		return nil
+	}
+
+	values := map[string]string{"yes": "true", "y": "true", "no": "false", "n": "false"}
+	check := func(_ context.Context, answer string) error {
+		f.spareShared = values[strings.ToLower(answer)]
+		if f.spareShared == "" {
+			return fmt.Errorf("%q: want yes or no", answer)
+		}
+		return nil
+	}
+
+	fmt.Fprint(a.err, aboutSharing)
+	q := question{flag: "service", text: "Spare containers and mounts", answer: new(""), fallback: "no", check: check}
 	return a.put(ctx, q, in, true)
 }
 
@@ -47,13 +76,18 @@ func checkProcessesAnswer(answer string) error {
 	return nil
 }
 
-// processesYAML writes the setting "processes" of a service, if it has one.
+// processesYAML writes the settings "processes" and "spare_shared" of a service, if it has them.
 func (f firstService) processesYAML(line func(format string, args ...any)) {
-	if f.processes == "" || f.processes == noProcesses {
-		return
+	isTracked := f.processes != "" && f.processes != noProcesses
+	if isTracked {
+		line("    # A kill also ends what the person has started on this host. On a shared account, that")
+		line("    # includes other people's panes in a tmux server that the person has started.")
+		line("    processes: %s", f.processes)
 	}
 
-	line("    # A kill also ends what the person has started on this host. On a shared account, that")
-	line("    # includes other people's panes in a tmux server that the person has started.")
-	line("    processes: %s", f.processes)
+	if isTracked || f.spareShared == "true" { // the check of the file says what is missing
+		line("    # With true, a kill spares the containers and FUSE mounts that the person has started")
+		line("    # with sudo, and warns of them. A thief with sudo can use that to stay on the host.")
+		line("    spare_shared: %s", cmp.Or(f.spareShared, "false"))
+	}
 }

@@ -57,6 +57,7 @@ type killed struct {
 func (k killed) String() string {
 	parts := []string{k.verdict(), k.result.Statements().String(), proclist.Untracked(k.result.Untracked),
 		proclist.Of(k.result).Brief()}
+	parts = append(parts, proclist.Of(k.result).Notes(1)...)
 	return text.Clean(strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; "))
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/procmark"
 	"github.com/curfew-proxy/curfew/internal/reaper"
 )
 
@@ -30,6 +31,8 @@ type LocalKill struct {
 // in the gate, which also knows their earlier IDs. The caller must call Close.
 func NewLocalKill(kernel reaper.Kernel, clock session.Clock, req api.KillRequest, sessions []session.ID) *LocalKill {
 	k := &LocalKill{reaper: reaper.New(kernel, clock.Boot), clock: clock, dryRun: req.DryRun}
+	k.reaper.SparesShared = func(l *procmark.Login) bool { return decodeOwner(l).SpareShared }
+	k.reaper.EndsSpared = req.All
 
 	var list []reaper.Status
 	list, k.err = k.reaper.List(false)
@@ -51,7 +54,7 @@ func (k *LocalKill) Run(patience time.Duration) Report {
 	}
 
 	r := newReport(k.clock)
-	list, err := k.reaper.List(k.dryRun)
+	list, err := k.reaper.List(true)
 	if err = cmp.Or(k.err, err); err != nil {
 		r.Error = err.Error()
 	}
@@ -60,9 +63,10 @@ func (k *LocalKill) Run(patience time.Duration) Report {
 		switch o := k.owners[list[i].ID]; {
 		case o == nil:
 		case k.dryRun:
-			r.addRunning(o, &list[i])
+			r.addForecast(o, &list[i])
 		default:
 			r.addOutcome(o, &list[i], true)
+			r.addSurvivors(o, &list[i])
 		}
 	}
 	return r.sorted(api.MaxListed)

@@ -11,7 +11,7 @@ import (
 )
 
 func TestAConnectorDoesNotGetThePolicyOfItsNamesake(t *testing.T) {
-	tracker := New(Config{Policies: func() map[string]Policy { return map[string]Policy{"ssh": EndWithSession} }})
+	tracker := New(Config{Policies: func() map[string]Policy { return map[string]Policy{"ssh": {WithSession: true}} }})
 
 	if err := tracker.Claim(&session.Connection{Service: "ssh.web1"}, nil); err != nil {
 		t.Errorf("a connection to a connector is refused: %v", err)

@@ -41,7 +41,7 @@ func (t *Tracker) Conclude(ctx context.Context, o Order) Report {
 		return r.Report
 	}
 
-	await := reaper.ListOptions{Patience: o.Patience}
+	await := reaper.ListOptions{Patience: o.Patience, Running: true}
 	for id := range meant {
 		await.Await = append(await.Await, id)
 	}
@@ -52,8 +52,15 @@ func (t *Tracker) Conclude(ctx context.Context, o Order) Report {
 
 	for i := range list {
 		status := &list[i]
-		if m, isMeant := meant[status.ID]; isMeant {
+		switch m, isMeant := meant[status.ID]; {
+		case !isMeant:
+		case m.goesOn:
+			r.addGoingOn(&m.owner, status)
+		default:
 			r.addOutcome(&m.owner, status, m.byThisOrder)
+			if m.byThisOrder || o.End.IsKill() {
+				r.addSurvivors(&m.owner, status)
+			}
 		}
 	}
 	t.Wake() // for the audit trail
@@ -64,9 +71,10 @@ func (t *Tracker) Conclude(ctx context.Context, o Order) Report {
 type meantLogin struct {
 	owner       owner
 	byThisOrder bool
+	goesOn      bool // otherwise it gets SIGKILL
 }
 
-// applyOrder returns the logins that get SIGKILL and that the order means, by their IDs.
+// applyOrder returns the logins that the order reports, by their IDs.
 func (t *Tracker) applyOrder(ctx context.Context, o Order) (map[uint64]meantLogin, error) {
 	t.reviewing.Lock()
 	defer t.reviewing.Unlock()
@@ -83,7 +91,13 @@ func (t *Tracker) applyOrder(ctx context.Context, o Order) (map[uint64]meantLogi
 	})
 
 	meant := map[uint64]meantLogin{}
+	leavesProcesses := o.End.Reason == session.ReasonProvider || o.End.Reason == session.ReasonMaintenance
 	for _, l := range t.all() {
+		if leavesProcesses && !l.isEnding() {
+			if s := t.followLocked(l); s.Ended != nil && o.Means(s, l.owner.Service) {
+				meant[l.id] = meantLogin{owner: t.ownerNow(l.owner, s, false), goesOn: true}
+			}
+		}
 		if !l.killed && l.status.Ended == 0 {
 			continue
 		}
@@ -135,16 +149,21 @@ func (l *login) asEnded() *session.Session {
 
 // Running reports the processes of some logins, as Report.Ended, with up to limit descriptions. It ends nothing.
 func (t *Tracker) Running(ctx context.Context, selects Filter, limit int) Report {
-	return t.running(ctx, func() Filter { return selects }, limit)
+	return t.running(ctx, func() Filter { return selects }, (*reporter).addRunning, limit)
 }
 
 // Preview is Running for the dry run of a kill. It also finds the other ended sessions of the same people, as Conclude does.
-func (t *Tracker) Preview(ctx context.Context, selects Filter) Report {
-	return t.running(ctx, func() Filter { return t.byPersonLocked(selects) }, reaper.MaxListed)
+func (t *Tracker) Preview(ctx context.Context, selects Filter, forMaintenance bool) Report {
+	add := (*reporter).addForecast
+	if forMaintenance {
+		add = (*reporter).addGoingOn
+	}
+	return t.running(ctx, func() Filter { return t.byPersonLocked(selects) }, add, reaper.MaxListed)
 }
 
 // running calls makeFilter after a refresh, with Tracker.reviewing held.
-func (t *Tracker) running(ctx context.Context, makeFilter func() Filter, limit int) Report {
+func (t *Tracker) running(ctx context.Context, makeFilter func() Filter, add func(*reporter, *owner, *reaper.Status),
+	limit int) Report {
 	r := newReport(t.Clock)
 	if !t.isOn() {
 		return r.Report
@@ -161,9 +180,8 @@ func (t *Tracker) running(ctx context.Context, makeFilter func() Filter, limit i
 	selects := makeFilter()
 	for _, l := range t.all() {
 		if s := t.followLocked(l); selects(s, l.owner.Service) {
-			current := l.owner
-			current.setSession(s)
-			r.addRunning(&current, &l.status)
+			current := t.ownerNow(l.owner, s, s.Ended == nil)
+			add(r, &current, &l.status)
 		}
 	}
 	return r.sorted(limit)

@@ -210,7 +210,7 @@ func TestKillOfAGroupFindsWhatAMemberHasStartedBeforeJoining(t *testing.T) {
 	}
 
 	inGroup := func(s *session.Session, _ string) bool { return s.Identity.HasGroup("contractors") }
-	if got := r.Preview(t.Context(), inGroup); got.Ended != 2 {
+	if got := r.Preview(t.Context(), inGroup, false); got.Ended != 2 {
 		t.Errorf("the dry run: %+v", got)
 	}
 

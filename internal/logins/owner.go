@@ -5,12 +5,14 @@
 // Package logins decides when the processes that people have started through SSH end. A login stands for all
 // connections of one session to one service. It belongs to the session's person, and outlives the session.
 //
-//	owner.go    what the kernel's record of a login says about that session
-//	tracker.go  claims connections, and keeps a copy of the records
-//	review.go   the rules: which logins end, and how
-//	orders.go   what an order has ended, or would end
-//	report.go   describes processes for people
-//	local.go    "curfew kill --local", which needs no agent
+//	owner.go       what the kernel's record of a login says about that session
+//	tracker.go     claims connections, and keeps a copy of the records
+//	review.go      the rules: which logins end, and how
+//	revocation.go  notes whose provider has ended a session
+//	orders.go      what an order has ended, or would end
+//	record.go      what the audit trail gets
+//	report.go      describes processes for people; survivors.go those that go on
+//	local.go       "curfew kill --local", which needs no agent
 //
 // The package sends no signal. Package reaper does, in the privileged process.
 package logins
@@ -36,8 +38,13 @@ type owner struct {
 	Names []string `json:"names,omitempty"`
 	// Spared is the time of the person's newest kill that the session has outlived, or else of its sign-in.
 	Spared time.Time `json:"spared"`
-	// WithSession means that the service had the policy EndWithSession while the session was live.
+	// WithSession means that the service had Policy.WithSession while the session was live.
 	WithSession bool `json:"with_session,omitempty"`
+	// SpareShared is that of the service's Policy. It is for "curfew kill --local".
+	SpareShared bool `json:"spare_shared,omitempty"`
+	// Recorded means that the audit trail has the login's end. Survivors can keep the record for weeks after that.
+	Recorded bool       `json:"recorded,omitempty"`
+	Revoked  revocation `json:"revoked,omitzero"`
 }
 
 // setSession keeps what the owner needs of a session.

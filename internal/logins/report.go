@@ -21,7 +21,8 @@ import (
 // Report describes processes of this host. Nodes send it to each other.
 type Report struct {
 	api.ProcessCounts
-	List []api.Process `json:"list,omitempty"` // the first ones, without api.Process.Node
+	List      []api.Process `json:"list,omitempty"`     // the first ones, without api.Process.Node
+	Survivors api.Survivors `json:"survivors,omitzero"` // likewise
 }
 
 // reporter makes a Report.
@@ -50,24 +51,43 @@ func (r *reporter) addOutcome(o *owner, status *reaper.Status, withEnded bool) {
 	r.describe(o, outcome.LeftList, api.OutcomeLeft)
 	if withEnded {
 		r.Ended += outcome.Ended
+		r.Shared += outcome.Shared
 		r.describe(o, outcome.EndedList, api.OutcomeEnded)
 	}
 }
 
+// addRunning adds all commands of a login, for a list.
 func (r *reporter) addRunning(o *owner, status *reaper.Status) {
 	r.Lost += int(status.Lost)
 	r.Ended += status.RunningCount
-	r.describe(o, status.Running, api.OutcomeMatched)
+	r.describe(o, status.Running, "")
+	r.addRevoked(o, status)
+}
+
+// addForecast adds what the end of a login would do.
+func (r *reporter) addForecast(o *owner, status *reaper.Status) {
+	r.Lost += int(status.Lost)
+	r.Ended += status.RunningCount - status.SparedCount
+	r.Shared += status.SharedCount
+
+	isSpared := func(p procmark.Process) bool { return p.Spared }
+	r.describe(o, slices.DeleteFunc(slices.Clone(status.Running), isSpared), api.OutcomeMatched)
+	r.addSurvivors(o, status)
 }
 
 func (r *reporter) describe(o *owner, processes []procmark.Process, outcome string) {
-	person := &o.Session.Identity
 	for _, p := range processes {
-		r.List = append(r.List, api.Process{
-			Session: o.Session.ID, User: person.Label(), Issuer: person.Issuer, Subject: person.Subject, Service: o.Service,
-			PID: p.PID, Program: strings.ToValidUTF8(p.Program, "?"), UID: p.UID, UnixUser: r.unixUser(p.UID),
-			Started: r.booted.Add(time.Duration(p.Started)).Round(time.Millisecond), Outcome: outcome,
-		})
+		r.List = append(r.List, r.process(o, p, outcome))
+	}
+}
+
+func (r *reporter) process(o *owner, p procmark.Process, outcome string) api.Process {
+	person := &o.Session.Identity
+	return api.Process{
+		Session: o.Session.ID, User: person.Label(), Issuer: person.Issuer, Subject: person.Subject, Service: o.Service,
+		PID: p.PID, Program: strings.ToValidUTF8(p.Program, "?"), UID: p.UID, UnixUser: r.unixUser(p.UID),
+		Started: r.booted.Add(time.Duration(p.Started)).Round(time.Millisecond), Outcome: outcome,
+		Shared: p.Shared, Scope: p.Scope,
 	}
 }
 
@@ -87,20 +107,26 @@ func (r *reporter) unixUser(uid uint32) string {
 
 func (r *reporter) sorted(limit int) Report {
 	r.List = First(r.List, limit)
+	r.Survivors = FirstSurvivors(r.Survivors)
 	return r.Report
 }
 
 func (r *reporter) audited() api.AuditedProcesses {
-	return api.AuditedProcesses{ProcessCounts: r.ProcessCounts, List: First(r.List, api.MaxListed)}
+	first := r.sorted(api.MaxListed)
+	return api.AuditedProcesses{ProcessCounts: first.ProcessCounts, List: first.List, Survivors: first.Survivors}
 }
 
-// First sorts processes, and returns up to limit of them: those that are left, and then by person, node and age.
+// First sorts processes, and returns up to limit of them: those that are left, the shared ones of an order, and then
+// by person, node and age.
 func First(list []api.Process, limit int) []api.Process {
 	rank := func(p api.Process) int {
-		if p.Outcome == api.OutcomeLeft {
+		switch {
+		case p.Outcome == api.OutcomeLeft:
 			return 0
+		case p.Shared != "" && p.Outcome != "":
+			return 1
 		}
-		return 1
+		return 2
 	}
 
 	slices.SortFunc(list, func(a, b api.Process) int {

@@ -21,7 +21,8 @@ import (
 //  1. Nothing ends while the session, or an extension of it, is live.
 //  2. A login ends if its session was killed, or if its person was killed after the session's sign-in. The kill of
 //     another session counts only if it came after this one's end.
-//  3. With EndWithSession, it also ends with its session.
+//  3. With Policy.WithSession, it also ends with its session. After a kill for maintenance, it ends at that session's
+//     absolute deadline.
 
 // storedAtOnce limits the records that one step updates, so that no order waits for all of them.
 const storedAtOnce = 100
@@ -34,6 +35,11 @@ func (t *Tracker) reviewLocked(ctx context.Context, byOrder func(*login) *sessio
 	changed := map[*login]owner{}
 
 	for _, l := range t.all() {
+		if l.recorded == allRecorded && !l.owner.Recorded {
+			o := l.owner
+			o.Recorded = true
+			changed[l] = o
+		}
 		if l.killed || l.isDone() {
 			continue
 		}
@@ -41,7 +47,12 @@ func (t *Tracker) reviewLocked(ctx context.Context, byOrder func(*login) *sessio
 		s, known := t.Table.LastExtension(l.session)
 		l.session = s
 		isLive := known && s.Ended == nil
-		if o := t.ownerNow(l.owner, &s, isLive); !reflect.DeepEqual(o, l.owner) {
+
+		o := t.ownerNow(l.owner, &s, isLive)
+		if o.Revoked.holds() && o.Revoked.At.Equal(l.revocationRecorded) {
+			o.Revoked.Recorded = true
+		}
+		if !reflect.DeepEqual(o, l.owner) {
 			changed[l] = o
 		}
 
@@ -92,23 +103,32 @@ func (t *Tracker) endOf(l *login) *session.End {
 			return kill
 		}
 	}
-	if t.endsWithSession(&l.owner) {
+
+	switch {
+	case !t.endsWithSession(&l.owner):
+		return nil
+	case end.Reason != session.ReasonMaintenance:
 		return end
+	case t.Clock.Boot() < s.Until:
+		return nil
 	}
-	return nil
+	return &session.End{Reason: session.ReasonAbsolute, At: s.Deadline}
 }
 
 // endsWithSession is false for the sessions that had ended before their service got that policy.
 func (t *Tracker) endsWithSession(o *owner) bool {
-	return o.WithSession && t.Policies()[servicename.Key(o.Service)] == EndWithSession
+	return o.WithSession && t.Policies()[servicename.Key(o.Service)].WithSession
 }
 
 // ownerNow returns an owner with the present state of its session.
 func (t *Tracker) ownerNow(o owner, s *session.Session, isLive bool) owner {
+	policy := t.Policies()[servicename.Key(o.Service)]
+	o.SpareShared = policy.SpareShared
+	o.Revoked = t.revocationNow(&o, s, isLive)
 	o.setSession(s)
 
 	if isLive {
-		o.WithSession = t.Policies()[servicename.Key(o.Service)] == EndWithSession
+		o.WithSession = policy.WithSession
 
 		kills := t.Table.KillsOf(s)
 		for _, kill := range []*session.End{kills.Undated, kills.Earlier} { // after a restart, Earlier can be undated
@@ -172,7 +192,11 @@ func (t *Tracker) storeLocked(ctx context.Context, changed map[*login]owner) err
 		if deadline != 0 && deadline <= t.Clock.Boot() { // see endOf
 			deadline = l.status.Deadline
 		}
-		if l.isEnding() || (!hasChanged && deadline == l.status.Deadline) {
+		isDue := hasChanged || deadline != l.status.Deadline
+		if l.isEnding() {
+			isDue = o.Recorded != l.owner.Recorded
+		}
+		if !isDue {
 			continue
 		}
 
@@ -208,39 +232,3 @@ func (t *Tracker) updateLocked(ctx context.Context, l *login, o owner, deadline 
 }
 
 func (l *login) isDone() bool { return l.status.Outcome != nil && l.status.Outcome.Done != 0 }
-
-// recordLocked reports the ends that are complete or stuck. It returns whether others are under way.
-func (t *Tracker) recordLocked() (isPending bool) {
-	survivors := 0
-	for _, l := range t.all() {
-		if !l.isEnding() || l.recorded == allRecorded {
-			continue
-		}
-
-		progress := nothingRecorded
-		isStuck := l.status.Ended != 0 && t.Clock.Boot().Sub(l.status.Ended) > reaper.Patience
-		switch {
-		case l.isDone():
-			progress = allRecorded
-		case isStuck && l.status.Outcome != nil:
-			progress = survivorsRecorded
-			survivors += l.status.Outcome.Left
-		default:
-			isPending = true
-		}
-		if progress <= l.recorded {
-			continue
-		}
-		l.recorded = progress
-
-		r := newReport(t.Clock)
-		r.addOutcome(&l.owner, &l.status, true)
-		if r.Total() > 0 || r.Error != "" {
-			end := cmp.Or(l.cause, l.session.Ended, &session.End{Reason: session.ReasonAbsolute}) // by the Keeper
-			t.Ended(&l.session, l.owner.Service, *end, r.audited())
-		}
-	}
-
-	t.survivors.Store(int64(survivors))
-	return isPending
-}

@@ -265,7 +265,7 @@ func TestStricterPolicySparesSessionsThatHadEnded(t *testing.T) {
 	live := r.signIn("bob")
 	job := r.job(live, onKill)
 
-	r.Policies = func() map[string]Policy { return map[string]Policy{onKill: EndWithSession} }
+	r.Policies = func() map[string]Policy { return map[string]Policy{onKill: {WithSession: true}} }
 	r.wantRunning("the job of the ended session", old)
 	r.end(live, r.endFor(session.ReasonLogout))
 	r.wantEnded("the job of the session that was live", job)

@@ -26,7 +26,10 @@ import (
 const (
 	onKill      = "on-kill"
 	withSession = "with-session"
+	sparing     = "sparing"
 )
+
+var policies = map[string]Policy{onKill: {}, withSession: {WithSession: true}, sparing: {WithSession: true, SpareShared: true}}
 
 // jumpingClock runs, and can also be put forward.
 type jumpingClock struct {
@@ -71,7 +74,11 @@ func newRig(t *testing.T) *rig {
 	r.restartKeeper = func() {
 		r.stopKeeper()
 		keeper := reaper.NewKeeper(r.kernel, r.clock.Boot, log)
-		keeper.Use(map[string]string{onKill: r.sshd.Addr().String(), withSession: r.sshd.Addr().String()})
+		services := map[string]reaper.Service{}
+		for name, policy := range policies {
+			services[name] = reaper.Service{Upstream: r.sshd.Addr().String(), SpareShared: policy.SpareShared}
+		}
+		keeper.Use(services)
 		l := must(net.ListenUnix("unix", &net.UnixAddr{Name: reaper.SocketPath(run)}))
 
 		ctx, cancel := context.WithCancel(t.Context())
@@ -93,7 +100,7 @@ func newRig(t *testing.T) *rig {
 
 	r.Tracker = New(Config{
 		Clock: r.clock, Log: log, Keeper: reaper.NewClient(run), Informed: func() bool { return r.informed },
-		Policies: func() map[string]Policy { return map[string]Policy{onKill: EndOnKill, withSession: EndWithSession} },
+		Policies: func() map[string]Policy { return policies },
 		Ended: func(_ *session.Session, _ string, _ session.End, p api.AuditedProcesses) {
 			r.audit = append(r.audit, p)
 		},
@@ -160,7 +167,9 @@ func (r *rig) end(s session.Session, end session.End) {
 
 // killByName raises the cutoff of a kill, as it also comes from another node.
 func (r *rig) killByName(name string, end session.End) {
-	r.raise(session.Cutoff{Subject: name, Before: session.OriginTime(r.clock.Boot()), End: end})
+	w := session.Cutoff{Subject: name, Before: session.OriginTime(r.clock.Boot()), End: end}
+	w.SetIssuer("")
+	r.raise(w)
 }
 
 func (r *rig) raise(cutoffs ...session.Cutoff) {

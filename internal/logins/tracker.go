@@ -5,6 +5,7 @@
 package logins
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -31,14 +32,11 @@ const (
 	refreshEvery = 10 * time.Second
 )
 
-// Policy says when the processes of a service end.
-type Policy int
-
-// The policies.
-const (
-	EndOnKill Policy = 1 + iota
-	EndWithSession
-)
+// Policy says which processes of a service end, and when. Kills always end them.
+type Policy struct {
+	WithSession bool // so does any other end of their session
+	SpareShared bool // as in reaper.Service
+}
 
 // Config of a Tracker. All fields are needed.
 type Config struct {
@@ -51,6 +49,7 @@ type Config struct {
 	// Informed reports whether this node has caught up with its cluster, and so knows of extensions.
 	Informed func() bool
 	// Ended reports the processes of a login that has ended. If some are left, it is called again when they have gone.
+	// It also reports, once, that processes go on after a provider's revocation.
 	Ended func(s *session.Session, service string, end session.End, processes api.AuditedProcesses)
 }
 
@@ -77,25 +76,18 @@ type login struct {
 	person  session.Identity // only its issuer and subject count
 	added   session.Instant
 
-	open atomic.Pointer[session.ID] // the session whose connections may join the login; nil once it ends
+	open    atomic.Pointer[session.ID] // the session whose connections may join the login; nil once it ends
+	isEmpty bool                       // reaper.Status.Empty; Tracker.mu guards it
 
 	owner   owner           // as it is stored
 	session session.Session // with all that the table knows
 	status  reaper.Status   // at the last refresh
 
-	cause    *session.End // why the Tracker has ended it, or nil
-	killed   bool         // it has asked for SIGKILL
-	recorded recorded
+	cause              *session.End // why the Tracker has ended it, or nil
+	killed             bool         // it has asked for SIGKILL
+	recorded           recorded
+	revocationRecorded time.Time // End.At of the newest one that the audit trail has
 }
-
-// recorded says what the audit trail has of a login's end.
-type recorded int
-
-const (
-	nothingRecorded recorded = iota
-	survivorsRecorded
-	allRecorded
-)
 
 // New returns a Tracker. Only orders end logins unless Run is running.
 func New(c Config) *Tracker {
@@ -109,7 +101,7 @@ func (t *Tracker) isOn() bool { return len(t.Policies()) > 0 }
 // Claim makes the kernel mark what sshd starts for a connection, if the connection's service has a policy.
 func (t *Tracker) Claim(c *session.Connection, upstream *net.TCPConn) error {
 	service := servicename.Key(c.Service)
-	if t.Policies()[service] == 0 {
+	if _, isTracked := t.Policies()[service]; !isTracked {
 		return nil
 	}
 	s, err := t.Table.ByID(c.Session())
@@ -159,7 +151,7 @@ func (t *Tracker) find(s *session.Session, service string) (id uint64, others in
 		case open == nil || !samePerson(&l.person, &s.Identity):
 		case *open == s.ID && l.service == service:
 			id = l.id
-		default:
+		case !l.isEmpty: // the Keeper limits those
 			others++
 		}
 	}
@@ -229,6 +221,7 @@ func (t *Tracker) refreshLocked(ctx context.Context, withRunning bool) error {
 		}
 
 		l.status = status
+		l.isEmpty = status.Empty
 		if status.Outcome == nil && status.Ended == 0 { // in an upgrade, the Keeper forgets the ends that it has only begun
 			l.cause = nil
 			l.killed = false
@@ -321,10 +314,11 @@ func (t *Tracker) step(ctx context.Context, refreshAt *session.Instant) error {
 	if err == nil {
 		err = t.storeLocked(ctx, changed)
 	}
-	if isPending := t.recordLocked(); isPending {
+	isPending, recordErr := t.recordLocked(ctx)
+	if isPending {
 		*refreshAt = min(*refreshAt, now.Add(reviewEvery/2))
 	}
-	return err
+	return cmp.Or(err, recordErr)
 }
 
 // Owner returns the session and the service of a login. The session is nil if this agent has no such login.

@@ -20,6 +20,7 @@ func TestPinnedLayoutsStay(t *testing.T) {
 	for name, want := range map[string]string{
 		"marks": "TaskStorage 4 16 0", "claims": "Hash 8 48 65536",
 		"owners": "Hash 8 3968 16384", "counts": "Hash 8 16 16384", "ended": "Hash 8 8 16384",
+		"accounts": "Hash 8 36 16384",
 	} {
 		m := spec.Maps[name]
 		if got := fmt.Sprint(m.Type, m.KeySize, m.ValueSize, m.MaxEntries); got != want {
@@ -28,11 +29,13 @@ func TestPinnedLayoutsStay(t *testing.T) {
 	}
 
 	for name, want := range map[string]string{
-		"mark":    "login@0 kind@8 pad@12",
-		"claim":   "login@0 local_addr@8 remote_addr@24 local_port@40 remote_port@42 pad@44",
-		"owner":   "service@0 size@64 data@68",
-		"counts":  "forks@0 lost@8",
-		"process": "login@0 started_boot_ns@8 pid@16 uid@20 kind@24 exiting@28 program@32",
+		"mark":     "login@0 kind@8 cgroup@12",
+		"claim":    "login@0 local_addr@8 remote_addr@24 local_port@40 remote_port@42 pad@44",
+		"owner":    "service@0 size@64 data@68",
+		"counts":   "forks@0 lost@8",
+		"process":  "login@0 started_boot_ns@8 pid@16 uid@20 kind@24 exiting@28 program@32",
+		"accounts": "count@0 uids@4",
+		"facts":    "process@0 parent@48 login_uid@52 has_moved@56 serves_mount@60 sockets@64 input_peer@128 pad@132",
 	} {
 		var layout *btf.Struct
 		if err := spec.Types.TypeByName(name, &layout); err != nil {
@@ -48,7 +51,7 @@ func TestPinnedLayoutsStay(t *testing.T) {
 		}
 	}
 
-	if marksKindKIND_COMMAND != 0 || marksKindKIND_SSHD != 1 || marksKindKIND_CLOSING != 2 {
+	if marksKindKIND_COMMAND != 0 || marksKindKIND_SSHD != 1 || marksKindKIND_CLOSING != 2 || marksKindKIND_SPARED != 3 {
 		t.Error("the kinds of marks have other numbers")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/cilium/ebpf"
@@ -19,14 +20,15 @@ import (
 // pinRoot has a directory for each instance. It is apart from the gate's pins, which each start of an agent removes.
 const pinRoot = "curfew-processes"
 
+var iterators = []string{"list", "unmark", "survey", "spread"}
+
 // Marks gives access to the marks and records of one agent. It is safe for concurrent use, also by several processes.
 type Marks struct {
 	maps marksMaps
 
-	mu    sync.RWMutex // only Renew changes the fields below
-	list  *link.Iter
+	mu    sync.RWMutex // only Renew changes the fields below, and maps.Accounts
 	trap  *ebpf.Program
-	links map[string]link.Link // by the name of the pin; nil after Open
+	links map[string]link.Link // by the name of the pin; after Open, only the iterators
 }
 
 // Load loads and attaches the programs, and pins them for an instance. It keeps the marks of an earlier call. Each new
@@ -78,13 +80,14 @@ func attach(dir string) (_ *Marks, err error) {
 
 	programs := map[string]*ebpf.Program{
 		"on_fork": objects.OnFork, "on_exec": objects.OnExec, "list": objects.List, "unmark": objects.Unmark,
+		"survey": objects.Survey, "spread": objects.Spread,
 	}
 	for _, program := range programs {
 		defer program.Close() // its link keeps it
 	}
-	for _, name := range []string{"list", "unmark", "on_exec", "on_fork"} { // no mark before its exec is seen
+	for _, name := range slices.Concat(iterators, []string{"on_exec", "on_fork"}) { // no mark before its exec is seen
 		var attached link.Link
-		if name == "list" || name == "unmark" {
+		if slices.Contains(iterators, name) {
 			attached, err = link.AttachIter(link.IterOptions{Program: programs[name]})
 		} else {
 			attached, err = link.AttachTracing(link.TracingOptions{Program: programs[name]})
@@ -94,8 +97,6 @@ func attach(dir string) (_ *Marks, err error) {
 		}
 		m.links[name] = attached
 	}
-
-	m.list = m.links["list"].(*link.Iter)
 	return m, nil
 }
 
@@ -128,7 +129,7 @@ func Open(instance string, pids ...int) (_ *Marks, err error) {
 	}
 	dir := filepath.Join(root, pinRoot, instance)
 
-	m := &Marks{}
+	m := &Marks{links: map[string]link.Link{}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(fmt.Errorf("open the marks of processes: %w", err), m.Close())
@@ -147,8 +148,19 @@ func Open(instance string, pids ...int) (_ *Marks, err error) {
 	if m.trap, err = ebpf.LoadPinnedProgram(filepath.Join(dir, "trap"), nil); err != nil {
 		return nil, err
 	}
-	if m.list, err = bpffs.LoadIter(filepath.Join(dir, "list")); err != nil {
+
+	// An earlier release may have pinned no accounts, and fewer iterators.
+	m.maps.Accounts, err = ebpf.LoadPinnedMap(filepath.Join(dir, "accounts"), nil)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
+	}
+	for _, name := range iterators {
+		iterator, err := bpffs.LoadIter(filepath.Join(dir, name))
+		if err == nil {
+			m.links[name] = iterator
+		} else if name == "list" || !errors.Is(err, os.ErrNotExist) {
+			return nil, err
+		}
 	}
 	return m, nil
 }
@@ -161,7 +173,7 @@ func (m *Marks) Renew(instance string) error {
 	}
 
 	m.mu.Lock()
-	m.list, other.list = other.list, m.list
+	m.maps.Accounts, other.maps.Accounts = other.maps.Accounts, m.maps.Accounts
 	m.trap, other.trap = other.trap, m.trap
 	m.links, other.links = other.links, m.links
 	m.mu.Unlock()
@@ -174,9 +186,6 @@ func (m *Marks) Close() error {
 	errs := []error{m.maps.Close(), m.trap.Close()}
 	for _, attached := range m.links {
 		errs = append(errs, attached.Close())
-	}
-	if m.links == nil && m.list != nil {
-		errs = append(errs, m.list.Close())
 	}
 	return errors.Join(errs...)
 }

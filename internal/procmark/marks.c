@@ -5,12 +5,11 @@
 #include <stdbool.h>
 
 #include "kernel.h"
+#include "lists.h"
 #include "maps.h"
+#include "task.h"
 
 #define SIGKILL 9
-
-// A table of descriptors has at least this many places. sshd moves its connection to one of the first.
-#define FIRST_DESCRIPTORS 64
 
 // Reports whether a task is one of OpenSSH's server programs, run by root. Other users cannot pose as one.
 static __always_inline bool is_sshd(struct task_struct *task)
@@ -40,14 +39,11 @@ static __always_inline void mark_by_socket(struct task_struct *sshd, struct mark
 	struct file **files = BPF_CORE_READ(sshd, files, fdt, fd);
 
 	for (int i = 0; i < FIRST_DESCRIPTORS; i++) {
-		struct file *file = NULL;
+		struct sock *sk = socket_of(file_at(files, i));
 
-		bpf_probe_read_kernel(&file, sizeof(file), files + i);
-		if (!file || (BPF_CORE_READ(file, f_inode, i_mode) & S_IFMT) != S_IFSOCK)
+		if (!sk)
 			continue;
 
-		struct socket *socket = BPF_CORE_READ(file, private_data);
-		struct sock *sk = BPF_CORE_READ(socket, sk);
 		__u64 cookie = BPF_CORE_READ(sk, __sk_common.skc_cookie.counter);
 		struct claim *claim = bpf_map_lookup_elem(&claims, &cookie);
 
@@ -55,6 +51,7 @@ static __always_inline void mark_by_socket(struct task_struct *sshd, struct mark
 			continue;
 		mark->login = claim->login;
 		mark->kind = BPF_CORE_READ(sk, __sk_common.skc_state) == BPF_TCP_CLOSE ? KIND_CLOSING : KIND_SSHD;
+		mark->cgroup = cgroup_of(sshd);
 		return;
 	}
 }
@@ -85,8 +82,51 @@ int on_fork(__u64 *ctx)
 
 	if (!bpf_task_storage_get(&marks, child, &mark, BPF_LOCAL_STORAGE_GET_F_CREATE))
 		__sync_fetch_and_add(&login->lost, 1);
-	__sync_fetch_and_add(&login->forks, 1);
+	if (mark.kind != KIND_SPARED) // the end of a login waits until its forks have stopped
+		__sync_fetch_and_add(&login->forks, 1);
 	return 0;
+}
+
+// Reports cheaply whether an SSH server may have started a task for a client. OpenSSH gives each command a new session.
+// Other servers, whose children get no mark, may only change the user.
+static __always_inline bool may_be_first_command(struct task_struct *task, struct mark *mark)
+{
+	if (mark)
+		return mark->kind == KIND_SSHD && task->signal->leader;
+	return task->signal->leader || task->real_cred->uid.val != task->real_parent->real_cred->uid.val;
+}
+
+// Notes the Unix user of a task in the login whose claimed socket its parent has open.
+static __always_inline void note_account(struct task_struct *task)
+{
+	__u32 uid = task->real_cred->uid.val;
+	__u32 login_uid = login_uid_of(task);
+	struct accounts none = {}, *list;
+	struct mark claimed = {};
+	__u32 count;
+
+	if (task->real_parent->tgid == 1)
+		return; // systemd keeps the connections of a socket unit open
+	if (uid == 0 && (is_sshd(task) || (login_uid != 0 && login_uid != NO_UID)))
+		return; // sshd itself, or a program of PAM in another user's login
+
+	mark_by_socket(task->real_parent, &claimed);
+	if (!claimed.login || !bpf_map_lookup_elem(&counts, &claimed.login))
+		return;
+	bpf_map_update_elem(&accounts, &claimed.login, &none, BPF_NOEXIST);
+	list = bpf_map_lookup_elem(&accounts, &claimed.login);
+	if (!list)
+		return;
+
+	count = list->count;
+	for (__u32 i = 0; i < MAX_ACCOUNTS; i++) {
+		if (i == count) {
+			list->uids[i] = uid;
+			list->count = i + 1;
+		}
+		if (list->uids[i] == uid)
+			return;
+	}
 }
 
 SEC("tp_btf/sched_process_exec")
@@ -95,14 +135,18 @@ int on_exec(__u64 *ctx)
 	struct task_struct *task = (void *)ctx[0];
 	struct mark *mark = bpf_task_storage_get(&marks, task, NULL, 0);
 
+	if (may_be_first_command(task, mark))
+		note_account(task);
 	if (!mark || !mark->login)
 		return 0;
 
 	if (is_sshd(task)) {
-		if (mark->kind == KIND_COMMAND)
+		if (mark->kind == KIND_COMMAND || mark->kind == KIND_SPARED)
 			mark->login = 0; // root starts a server by hand, and other people will log in there
 		return 0;
 	}
+	if (mark->kind == KIND_SPARED)
+		return 0;
 	if (mark->kind == KIND_CLOSING && task->real_cred->uid.val == 0) {
 		mark->login = 0; // one of PAM's closing programs
 		return 0;
@@ -127,32 +171,22 @@ int trap(__u64 *ctx)
 	return 0;
 }
 
-// Writes a record for each marked process. After its first thread has exited, it writes one for each other thread.
+// Lets the threads of a process follow its first one, after user space has spared that or changed its mark otherwise.
 SEC("iter/task")
-int list(struct bpf_iter__task *ctx)
+int spread(struct bpf_iter__task *ctx)
 {
 	struct task_struct *task = ctx->task;
-	struct task_struct *leader;
-	struct process process = {};
-	struct mark *mark;
+	struct mark *mark, *first;
 
-	if (!task || task->exit_state)
+	if (!task || task->pid == task->tgid)
 		return 0;
 	mark = bpf_task_storage_get(&marks, task, NULL, 0);
 	if (!mark || !mark->login)
 		return 0;
-	leader = task->group_leader;
-	if (task->pid != task->tgid && !(leader->flags & PF_EXITING))
-		return 0;
 
-	process.login = mark->login;
-	process.kind = mark->kind;
-	process.started_boot_ns = leader->start_boottime;
-	process.pid = task->tgid;
-	process.uid = task->real_cred->uid.val;
-	process.exiting = (task->flags & PF_EXITING) != 0;
-	bpf_probe_read_kernel_str(process.program, sizeof(process.program), leader->comm);
-	bpf_seq_write(ctx->meta->seq, &process, sizeof(process));
+	first = bpf_task_storage_get(&marks, task->group_leader, NULL, 0);
+	if (first)
+		*mark = *first;
 	return 0;
 }
 
@@ -180,4 +214,5 @@ char LICENSE[] SEC("license") = "Dual BSD/GPL";
 
 // Never read: keeps the types that no map mentions in the object's BTF, for bpf2go.
 const struct process *unused_process __attribute__((unused));
+const struct facts *unused_facts __attribute__((unused));
 const enum kind *unused_kind __attribute__((unused));

@@ -13,6 +13,12 @@ import (
 	"github.com/cilium/ebpf"
 )
 
+type marksAccounts struct {
+	_     structs.HostLayout
+	Count uint32
+	Uids  [8]uint32
+}
+
 type marksClaim struct {
 	_          structs.HostLayout
 	Login      uint64
@@ -29,19 +35,32 @@ type marksCounts struct {
 	Lost  uint64
 }
 
+type marksFacts struct {
+	_           structs.HostLayout
+	Process     marksProcess
+	Parent      uint32
+	LoginUid    uint32
+	HasMoved    uint32
+	ServesMount uint32
+	Sockets     [16]uint32
+	InputPeer   uint32
+	Pad         uint32
+}
+
 type marksKind uint32
 
 const (
 	marksKindKIND_COMMAND marksKind = 0
 	marksKindKIND_SSHD    marksKind = 1
 	marksKindKIND_CLOSING marksKind = 2
+	marksKindKIND_SPARED  marksKind = 3
 )
 
 type marksMark struct {
-	_     structs.HostLayout
-	Login uint64
-	Kind  uint32
-	Pad   uint32
+	_      structs.HostLayout
+	Login  uint64
+	Kind   uint32
+	Cgroup uint32
 }
 
 type marksOwner struct {
@@ -66,6 +85,7 @@ type marksProcess struct {
 //
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
+	marksMapAccounts      = "accounts"
 	marksMapClaims        = "claims"
 	marksMapCounts        = "counts"
 	marksMapEnded         = "ended"
@@ -74,8 +94,11 @@ const (
 	marksProgList         = "list"
 	marksProgOnExec       = "on_exec"
 	marksProgOnFork       = "on_fork"
+	marksProgSpread       = "spread"
+	marksProgSurvey       = "survey"
 	marksProgTrap         = "trap"
 	marksProgUnmark       = "unmark"
+	marksVarUnusedFacts   = "unused_facts"
 	marksVarUnusedKind    = "unused_kind"
 	marksVarUnusedProcess = "unused_process"
 )
@@ -125,6 +148,8 @@ type marksProgramSpecs struct {
 	List   *ebpf.ProgramSpec `ebpf:"list"`
 	OnExec *ebpf.ProgramSpec `ebpf:"on_exec"`
 	OnFork *ebpf.ProgramSpec `ebpf:"on_fork"`
+	Spread *ebpf.ProgramSpec `ebpf:"spread"`
+	Survey *ebpf.ProgramSpec `ebpf:"survey"`
 	Trap   *ebpf.ProgramSpec `ebpf:"trap"`
 	Unmark *ebpf.ProgramSpec `ebpf:"unmark"`
 }
@@ -133,17 +158,19 @@ type marksProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type marksMapSpecs struct {
-	Claims *ebpf.MapSpec `ebpf:"claims"`
-	Counts *ebpf.MapSpec `ebpf:"counts"`
-	Ended  *ebpf.MapSpec `ebpf:"ended"`
-	Marks  *ebpf.MapSpec `ebpf:"marks"`
-	Owners *ebpf.MapSpec `ebpf:"owners"`
+	Accounts *ebpf.MapSpec `ebpf:"accounts"`
+	Claims   *ebpf.MapSpec `ebpf:"claims"`
+	Counts   *ebpf.MapSpec `ebpf:"counts"`
+	Ended    *ebpf.MapSpec `ebpf:"ended"`
+	Marks    *ebpf.MapSpec `ebpf:"marks"`
+	Owners   *ebpf.MapSpec `ebpf:"owners"`
 }
 
 // marksVariableSpecs contains global variables before they are loaded into the kernel.
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type marksVariableSpecs struct {
+	UnusedFacts   *ebpf.VariableSpec `ebpf:"unused_facts"`
 	UnusedKind    *ebpf.VariableSpec `ebpf:"unused_kind"`
 	UnusedProcess *ebpf.VariableSpec `ebpf:"unused_process"`
 }
@@ -168,15 +195,17 @@ func (o *marksObjects) Close() error {
 //
 // It can be passed to loadMarksObjects or ebpf.CollectionSpec.LoadAndAssign.
 type marksMaps struct {
-	Claims *ebpf.Map `ebpf:"claims"`
-	Counts *ebpf.Map `ebpf:"counts"`
-	Ended  *ebpf.Map `ebpf:"ended"`
-	Marks  *ebpf.Map `ebpf:"marks"`
-	Owners *ebpf.Map `ebpf:"owners"`
+	Accounts *ebpf.Map `ebpf:"accounts"`
+	Claims   *ebpf.Map `ebpf:"claims"`
+	Counts   *ebpf.Map `ebpf:"counts"`
+	Ended    *ebpf.Map `ebpf:"ended"`
+	Marks    *ebpf.Map `ebpf:"marks"`
+	Owners   *ebpf.Map `ebpf:"owners"`
 }
 
 func (m *marksMaps) Close() error {
 	return _MarksClose(
+		m.Accounts,
 		m.Claims,
 		m.Counts,
 		m.Ended,
@@ -189,6 +218,7 @@ func (m *marksMaps) Close() error {
 //
 // It can be passed to loadMarksObjects or ebpf.CollectionSpec.LoadAndAssign.
 type marksVariables struct {
+	UnusedFacts   *ebpf.Variable `ebpf:"unused_facts"`
 	UnusedKind    *ebpf.Variable `ebpf:"unused_kind"`
 	UnusedProcess *ebpf.Variable `ebpf:"unused_process"`
 }
@@ -200,6 +230,8 @@ type marksPrograms struct {
 	List   *ebpf.Program `ebpf:"list"`
 	OnExec *ebpf.Program `ebpf:"on_exec"`
 	OnFork *ebpf.Program `ebpf:"on_fork"`
+	Spread *ebpf.Program `ebpf:"spread"`
+	Survey *ebpf.Program `ebpf:"survey"`
 	Trap   *ebpf.Program `ebpf:"trap"`
 	Unmark *ebpf.Program `ebpf:"unmark"`
 }
@@ -209,6 +241,8 @@ func (p *marksPrograms) Close() error {
 		p.List,
 		p.OnExec,
 		p.OnFork,
+		p.Spread,
+		p.Survey,
 		p.Trap,
 		p.Unmark,
 	)

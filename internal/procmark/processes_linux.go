@@ -3,12 +3,10 @@
 package procmark
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"unsafe"
 
@@ -17,10 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/bpffs"
 )
 
-// Process is a marked process. Zombies do not count.
+// Process is a process of the host. Zombies do not count.
 type Process struct {
 	Login   uint64
 	PID     int
@@ -31,13 +28,88 @@ type Process struct {
 	Command bool
 	// Exiting means that the process runs no more code of its own. The kernel is still releasing what it had.
 	Exiting bool
+	// Spared means that the command outlives the end of its login: see Marks.Spare.
+	Spared bool
+
+	// Only Survey sets the following fields.
+
+	Parent int
+	// Account is the Unix user who has logged in, also under sudo, or else UID. Root's daemons have NoAccount.
+	Account uint32
+	// Shared says why others probably depend on a marked process. It is empty, api.SharedScope or api.SharedMount.
+	Shared string
+	// Scope is the unit of systemd for api.SharedScope.
+	Scope string
+}
+
+// NoAccount is a value of Process.Account.
+const NoAccount = ^uint32(0)
+
+func (r *marksProcess) decode() Process {
+	return Process{
+		Login: r.Login, PID: int(r.Pid), Started: session.Instant(r.StartedBootNs), UID: r.Uid,
+		Program: unix.ByteSliceToString(r.Program[:]), Exiting: r.Exiting != 0,
+		Command: isCommand(r.Kind), Spared: marksKind(r.Kind) == marksKindKIND_SPARED,
+	}
+}
+
+func isCommand(kind uint32) bool {
+	return marksKind(kind) == marksKindKIND_COMMAND || marksKind(kind) == marksKindKIND_SPARED
 }
 
 // Processes returns the marked processes. It can miss those that begin meanwhile: compare Login.Forks.
 func (m *Marks) Processes() ([]Process, error) {
+	records, err := iterate[marksProcess](m, "list")
+	if err != nil {
+		return nil, err
+	}
+
+	all := make([]Process, len(records))
+	for i := range records {
+		all[i] = records[i].decode()
+	}
+	return mergeThreads(all), nil
+}
+
+// Survey is Processes with all fields, and with the processes that have no mark. Their Login is zero. It takes longer.
+// With the pins of a release that has no survey, it is the same as Processes.
+func (m *Marks) Survey() ([]Process, error) {
+	records, err := iterate[marksFacts](m, "survey")
+	if errors.Is(err, errOldPins) {
+		return m.Processes()
+	} else if err != nil {
+		return nil, err
+	}
+	return mergeThreads(classify(records, cgroupOf)), nil
+}
+
+// mergeThreads keeps one element for each process: that of a thread which still runs, if there is one.
+func mergeThreads(threads []Process) (all []Process) {
+	index := map[int]int{} // by PID
+	for _, p := range threads {
+		i, isKnown := index[p.PID]
+		if !isKnown {
+			index[p.PID] = len(all)
+			all = append(all, p)
+		} else if all[i].Exiting {
+			all[i] = p
+		}
+	}
+	return all
+}
+
+var errOldPins = errors.New("the kernel has the programs of an earlier release (hint: run curfew upgrade)")
+
+// iterate runs an iterator, and returns its output.
+func iterate[Record any](m *Marks, name string) (records []Record, err error) {
 	m.mu.RLock()
-	output, err := m.list.Open()
-	m.mu.RUnlock()
+	defer m.mu.RUnlock()
+
+	iterator, exists := m.links[name].(*link.Iter)
+	if !exists {
+		return nil, errOldPins
+	}
+	output, err := iterator.Open()
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
@@ -48,25 +120,13 @@ func (m *Marks) Processes() ([]Process, error) {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
 
-	var all []Process
-	index := map[uint32]int{} // by PID
-	var record marksProcess
+	var record Record
 	raw := unsafe.Slice((*byte)(unsafe.Pointer(&record)), unsafe.Sizeof(record))
 	for chunk := range slices.Chunk(data, len(raw)) {
 		copy(raw, chunk)
-		if i, isThread := index[record.Pid]; isThread {
-			all[i].Exiting = all[i].Exiting && record.Exiting != 0
-			continue
-		}
-
-		index[record.Pid] = len(all)
-		all = append(all, Process{
-			Login: record.Login, PID: int(record.Pid), Started: session.Instant(record.StartedBootNs), UID: record.Uid,
-			Program: unix.ByteSliceToString(record.Program[:]),
-			Command: marksKind(record.Kind) == marksKindKIND_COMMAND, Exiting: record.Exiting != 0,
-		})
+		records = append(records, record)
 	}
-	return all, nil
+	return records, nil
 }
 
 // retryingReader reads an iterator. The kernel returns EAGAIN after a million tasks without output.
@@ -80,10 +140,21 @@ func (r retryingReader) Read(b []byte) (int, error) {
 	}
 }
 
-// Signal sends a signal to a process that Processes has returned. It reads the mark again through the descriptor that it
-// signals, so it never hits another process with the same PID. Done is true if the process has got the signal or
+// Signal sends a signal to a process that Processes has returned. Done is true if the process has got the signal or
 // has gone, and false if it has another mark now, or none.
 func (m *Marks) Signal(p Process, signal unix.Signal) (done bool, err error) {
+	return m.withMark(p, func(pidfd int, _ marksMark) error {
+		err := unix.PidfdSendSignal(pidfd, signal, nil, 0)
+		if err != nil && !errors.Is(err, unix.ESRCH) {
+			return fmt.Errorf("signal process %d: %w", p.PID, err)
+		}
+		return nil
+	})
+}
+
+// withMark acts on a process if that still has its mark. It reads the mark through the descriptor that it passes on, so
+// it never hits a stranger's process with the same PID. Done is as for Signal.
+func (m *Marks) withMark(p Process, act func(pidfd int, mark marksMark) error) (done bool, err error) {
 	fd, err := unix.PidfdOpen(p.PID, 0)
 	if err != nil {
 		hasGone := errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT)
@@ -100,16 +171,13 @@ func (m *Marks) Signal(p Process, signal unix.Signal) (done bool, err error) {
 	} else if err != nil {
 		return false, fmt.Errorf("read the mark of process %d: %w", p.PID, err)
 	}
-	isCommand := marksKind(mark.Kind) == marksKindKIND_COMMAND
-	if mark.Login != p.Login || isCommand != p.Command {
+	isSpared := marksKind(mark.Kind) == marksKindKIND_SPARED
+	if mark.Login != p.Login || isCommand(mark.Kind) != p.Command || isSpared != p.Spared {
 		return false, nil
 	}
 
-	err = unix.PidfdSendSignal(fd, signal, nil, 0)
-	if err != nil && !errors.Is(err, unix.ESRCH) {
-		return false, fmt.Errorf("signal process %d: %w", p.PID, err)
-	}
-	return true, nil
+	err = act(fd, mark)
+	return err == nil, err
 }
 
 // Trap makes the kernel kill the commands of ended logins at their next system call, until the result is closed. That
@@ -123,32 +191,6 @@ func (m *Marks) Trap() (io.Closer, error) {
 		return nil, explain("attach the trap for system calls", err)
 	}
 	return attached, nil
-}
-
-// Unmark takes the marks of all instances from this process, and returns the logins that it had. It loads no program.
-func Unmark() (logins []uint64, err error) {
-	instances, err := Instances()
-	if len(instances) == 0 {
-		return nil, err
-	}
-	root, err := bpffs.Find()
-	if err != nil {
-		return nil, err
-	}
-
-	for _, instance := range instances {
-		for { // a thread that still had the mark can have started another
-			output, err := os.ReadFile(filepath.Join(root, pinRoot, instance, "unmark"))
-			if err != nil && !errors.Is(err, os.ErrNotExist) {
-				return logins, fmt.Errorf("take the mark from this process: %w", err)
-			}
-			if len(output) < 8 {
-				break
-			}
-			logins = append(logins, binary.NativeEndian.Uint64(output))
-		}
-	}
-	return slices.Compact(logins), nil
 }
 
 // IsSSHD reports whether the programs in the kernel take a process of root with this name for a part of sshd.

@@ -18,12 +18,13 @@ const MaxOwner = len(marksOwner{}.Data)
 
 // Login is the record of one session's connections to one service.
 type Login struct {
-	ID      uint64 // unique until the next boot
-	Service string
-	Owner   []byte          // what the proxy process says about the session
-	Ended   session.Instant // zero before Marks.End
-	Forks   uint64          // of processes and threads
-	Lost    uint64          // forks whose child has got no mark
+	ID       uint64 // unique until the next boot
+	Service  string
+	Owner    []byte          // what the proxy process says about the session
+	Ended    session.Instant // zero before Marks.End
+	Forks    uint64          // of processes and threads
+	Lost     uint64          // forks whose child has got no mark
+	Accounts []uint32        // the first Unix users as which it has run commands, also without marks
 }
 
 // Claim ties sshd's end of a connection to a login.
@@ -62,15 +63,29 @@ func (m *Marks) Login(id uint64) (l Login, found bool, err error) {
 
 	var counts marksCounts
 	var ended uint64
+	var accounts marksAccounts
 	err = errors.Join(
 		unlessMissing("read the counts of a login", m.maps.Counts.Lookup(&id, &counts)),
-		unlessMissing("read the end of a login", m.maps.Ended.Lookup(&id, &ended)))
+		unlessMissing("read the end of a login", m.maps.Ended.Lookup(&id, &ended)),
+		m.withAccounts(func(records *ebpf.Map) error { return records.Lookup(&id, &accounts) }))
 
 	data := owner.Data[:min(int(owner.Size), MaxOwner)]
 	return Login{
 		ID: id, Service: unix.ByteSliceToString(owner.Service[:]), Owner: append([]byte(nil), data...),
 		Ended: session.Instant(ended), Forks: counts.Forks, Lost: counts.Lost,
+		Accounts: accounts.Uids[:min(int(accounts.Count), len(accounts.Uids))],
 	}, err == nil, err
+}
+
+// withAccounts does nothing while the pins are those of a release without that map.
+func (m *Marks) withAccounts(use func(*ebpf.Map) error) error {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+
+	if m.maps.Accounts == nil {
+		return nil
+	}
+	return unlessMissing("access the accounts of a login", use(m.maps.Accounts))
 }
 
 // Logins returns all records, in no order.
@@ -109,7 +124,7 @@ func (m *Marks) Delete(id uint64) error {
 			return err
 		}
 	}
-	return nil
+	return m.withAccounts(func(records *ebpf.Map) error { return records.Delete(&id) })
 }
 
 // Claim makes the kernel mark what sshd starts for a socket. A socket can be claimed only once.

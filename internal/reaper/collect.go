@@ -5,10 +5,16 @@
 package reaper
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/procmark"
 )
+
+// maxEmpty limits the logins that stay without claims and processes. The oldest go first.
+const maxEmpty = 1024
 
 // collect deletes the claims of closed sockets, and the logins without claims and processes. It also goes on with ends
 // that another process has begun: "curfew kill --local", or the agent before a restart.
@@ -21,14 +27,11 @@ func (k *Keeper) collect() error {
 	if err != nil || len(logins) == 0 {
 		return err
 	}
-	processes, err := k.kernel.Processes()
+	processes, err := k.kernel.Survey()
 	if err != nil {
 		return err
 	}
-	inUse := map[uint64]bool{}
-	for _, p := range processes {
-		inUse[p.Login] = true
-	}
+	marked, unmarked := sortByOwner(processes, logins)
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -37,18 +40,39 @@ func (k *Keeper) collect() error {
 	if err != nil {
 		return err
 	}
+	claimed := map[uint64]bool{}
 	for _, c := range claims {
-		inUse[c.Login] = true
+		claimed[c.Login] = true
 	}
 
+	var empty []uint64
+	hasUnmarked := func(uid uint32) bool { return len(unmarked[uid]) > 0 }
 	for _, l := range logins {
 		_, begun := k.reaper.Outcome(l.ID)
 		switch {
 		case l.Ended != 0 && !begun:
 			err = errors.Join(err, k.reaper.Begin(l.ID, false))
-		case !inUse[l.ID] && k.isObsolete(l):
+		case claimed[l.ID] || len(marked[l.ID]) > 0 || !k.isObsolete(l):
+		case l.Lost == 0 && (slices.ContainsFunc(l.Accounts, hasUnmarked) || (l.Forks == 0 && l.Ended == 0)):
+			empty = append(empty, l.ID) // its work may go on without a mark, and a later kill must say so
+		default:
 			err = errors.Join(err, k.deleteLocked(l.ID))
 		}
+	}
+	return errors.Join(err, k.keepEmptyLocked(empty))
+}
+
+// keepEmptyLocked notes which logins are empty, and deletes those beyond the limit.
+func (k *Keeper) keepEmptyLocked(logins []uint64) (err error) {
+	since := make(map[uint64]session.Instant, len(logins))
+	for _, login := range logins {
+		since[login] = cmp.Or(k.emptySince[login], k.now())
+	}
+	k.emptySince = since
+
+	slices.SortFunc(logins, func(a, b uint64) int { return cmp.Or(cmp.Compare(since[a], since[b]), cmp.Compare(a, b)) })
+	for _, login := range logins[:max(len(logins)-maxEmpty, 0)] {
+		err = errors.Join(err, k.deleteLocked(login))
 	}
 	return err
 }

@@ -5,6 +5,8 @@
 //
 //	reaper.go    ends the processes of logins, also for "curfew kill --local"
 //	ending.go    the state of one login's end
+//	spare.go     lets shared processes outlive that end
+//	list.go      what logins have running, and what runs beside them without a mark
 //	keeper.go    takes claims, and watches deadlines
 //	collect.go   deletes the records that are no longer needed
 //	peer.go      finds sshd's end of a connection

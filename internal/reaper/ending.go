@@ -30,6 +30,9 @@ type ending struct {
 
 	signalled int                // commands
 	first     []procmark.Process // of those
+
+	shared          map[processKey]procmark.Process // as a survey has found them before the signals
+	signalledShared int
 }
 
 // processKey tells a process from a later one with the same PID.
@@ -58,6 +61,8 @@ func (e *ending) signal(kernel Kernel, processes []procmark.Process, now session
 
 		t, known := e.present[keyOf(p)]
 		t.Process = p
+		t.Shared = e.shared[keyOf(p)].Shared
+		t.Scope = e.shared[keyOf(p)].Scope
 		if !known {
 			e.changed = now
 		}
@@ -100,7 +105,12 @@ func (e *ending) count(t *target) {
 
 	t.counted = true
 	e.signalled++
-	if len(e.first) < MaxListed {
+	if t.Shared != "" {
+		e.signalledShared++
+	}
+
+	// The shared ones have their own room, because they say what to start again.
+	if len(e.first) < MaxListed || (t.Shared != "" && e.signalledShared <= MaxListed) {
 		e.first = append(e.first, t.Process)
 	}
 }
@@ -147,7 +157,7 @@ func (e *ending) left() (list []target) {
 }
 
 func (e *ending) outcome() Outcome {
-	o := Outcome{Done: e.done, Ended: e.signalled}
+	o := Outcome{Done: e.done, Ended: e.signalled, Shared: e.signalledShared}
 	for _, t := range e.left() {
 		o.Left++
 		if t.counted {

@@ -27,34 +27,27 @@ const (
 	keepOutcome = time.Minute
 	// keepLost takes its place if the kernel has lost a mark.
 	keepLost = time.Hour
-	// maxRunning limits Status.Running.
-	maxRunning = 1000
 )
 
-// Status is the state of a login.
-type Status struct {
-	procmark.Login
-	// Deadline is when the Keeper ends the login by itself, or zero. A restart or an upgrade forgets it.
-	Deadline session.Instant
-	// Outcome is nil unless the end has begun.
-	Outcome *Outcome
-	// Running has the first of RunningCount commands, if the caller has asked for them.
-	Running      []procmark.Process
-	RunningCount int
+// Service is a service with the setting "processes".
+type Service struct {
+	Upstream    string
+	SpareShared bool
 }
 
 // Keeper keeps the logins of one agent. It is safe for concurrent use.
 type Keeper struct {
-	kernel    Kernel
-	reaper    *Reaper
-	now       func() session.Instant
-	log       *slog.Logger
-	upstreams atomic.Pointer[map[string]string] // by service
-	wake      chan struct{}                     // has room for one: there is a new end or deadline
-	lists     chan struct{}                     // has an element for each list that is being made or sent
+	kernel   Kernel
+	reaper   *Reaper
+	now      func() session.Instant
+	log      *slog.Logger
+	services atomic.Pointer[map[string]Service] // by name
+	wake     chan struct{}                      // has room for one: there is a new end or deadline
+	lists    chan struct{}                      // has an element for each list that is being made or sent
 
-	mu        sync.Mutex // orders claims and deletions
-	deadlines map[uint64]session.Instant
+	mu         sync.Mutex // orders claims and deletions
+	deadlines  map[uint64]session.Instant
+	emptySince map[uint64]session.Instant // see Status.Empty
 
 	closed map[uint64]bool // the claims whose sockets were gone at the last collection; only for Run
 }
@@ -65,12 +58,13 @@ func NewKeeper(kernel Kernel, now func() session.Instant, log *slog.Logger) *Kee
 		kernel: kernel, reaper: New(kernel, now), now: now, log: log,
 		wake: make(chan struct{}, 1), lists: make(chan struct{}, listsAtOnce), deadlines: map[uint64]session.Instant{},
 	}
+	k.reaper.SparesShared = func(l *procmark.Login) bool { return (*k.services.Load())[l.Service].SpareShared }
 	k.Use(nil)
 	return k
 }
 
-// Use sets the services for which the Keeper takes claims. It gets the upstream of each, by the name of the service.
-func (k *Keeper) Use(upstreams map[string]string) { k.upstreams.Store(&upstreams) }
+// Use sets the services for which the Keeper takes claims, by their names.
+func (k *Keeper) Use(services map[string]Service) { k.services.Store(&services) }
 
 // Abandon deletes the logins of some services, and so leaves their processes alone.
 func (k *Keeper) Abandon(services []string) error {
@@ -95,11 +89,11 @@ func (k *Keeper) deleteLocked(login uint64) error {
 // claim ties the other end of the connection fd to a login, and returns that. It makes a new login unless the request
 // names one of the same service that goes on.
 func (k *Keeper) claim(fd int, r request) (uint64, error) {
-	upstream, isTracked := (*k.upstreams.Load())[r.service]
+	service, isTracked := (*k.services.Load())[r.service]
 	if !isTracked {
 		return 0, fmt.Errorf("the service %q does not have the setting processes", r.service)
 	}
-	peer, err := PeerOf(fd, upstream)
+	peer, err := PeerOf(fd, service.Upstream)
 	if err != nil {
 		return 0, err
 	}
@@ -188,38 +182,7 @@ func (k *Keeper) list(withRunning bool) ([]Status, error) {
 
 	for i := range all {
 		all[i].Deadline = k.deadlines[all[i].ID]
-	}
-	return all, err
-}
-
-// List returns all logins with their outcomes, and perhaps with their commands.
-func (r *Reaper) List(withRunning bool) ([]Status, error) {
-	logins, err := r.kernel.Logins()
-	if err != nil {
-		return nil, err
-	}
-
-	all := make([]Status, len(logins))
-	byID := make(map[uint64]*Status, len(logins))
-	for i, l := range logins {
-		all[i].Login = l
-		byID[l.ID] = &all[i]
-		if outcome, begun := r.Outcome(l.ID); begun {
-			all[i].Outcome = &outcome
-		}
-	}
-	if !withRunning || len(all) == 0 {
-		return all, nil
-	}
-
-	processes, err := r.kernel.Processes()
-	for _, p := range processes {
-		if s := byID[p.Login]; s != nil && p.Command && !p.Exiting {
-			s.RunningCount++
-			if len(s.Running) < maxRunning {
-				s.Running = append(s.Running, p)
-			}
-		}
+		all[i].Empty = k.emptySince[all[i].ID] != 0
 	}
 	return all, err
 }

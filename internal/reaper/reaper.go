@@ -31,6 +31,8 @@ type Kernel interface {
 	Release(cookie uint64) error
 
 	Processes() ([]procmark.Process, error)
+	Survey() ([]procmark.Process, error)
+	Spare(commands []procmark.Process, spared bool) error
 	Signal(procmark.Process, unix.Signal) (done bool, err error)
 	Trap() (io.Closer, error)
 }
@@ -55,9 +57,10 @@ const (
 // Outcome is what has become of the processes of a login so far.
 type Outcome struct {
 	// Done is when a pass has shown that no process is left. It is zero before.
-	Done  session.Instant
-	Ended int // commands that a pass has found, and that are gone
-	Left  int
+	Done   session.Instant
+	Ended  int // commands that a pass has found, and that are gone
+	Left   int
+	Shared int // of the signalled commands
 	// EndedList and LeftList describe the first of them.
 	EndedList, LeftList []procmark.Process
 	Error               string // of the last pass
@@ -65,6 +68,10 @@ type Outcome struct {
 
 // Reaper ends the processes of logins. It works only during calls of Step and Wait. It is safe for concurrent use.
 type Reaper struct {
+	// Set these before the first call. By default, the Reaper spares nothing more, and leaves spared processes alone.
+	SparesShared func(*procmark.Login) bool // reports whether the shared processes of a login outlive it
+	EndsSpared   bool
+
 	kernel Kernel
 	now    func() session.Instant
 
@@ -97,7 +104,7 @@ func (r *Reaper) Begin(login uint64, gently bool) error {
 
 	e := r.endings[login]
 	if e == nil {
-		e = &ending{killAt: killAt}
+		e = &ending{killAt: killAt, shared: map[processKey]procmark.Process{}}
 		r.endings[login] = e
 	}
 	if killAt <= e.killAt {
@@ -192,6 +199,8 @@ func (r *Reaper) Step() (pause time.Duration) {
 
 // passLocked signals the processes of some logins. A login is done after a pass that finds none, and during which none began.
 func (r *Reaper) passLocked(open map[uint64]*ending, now session.Instant) {
+	spareErr := r.spareLocked(open) // after an error, all processes end
+
 	forks := map[uint64]uint64{}
 	for login, e := range open {
 		e.err = nil
@@ -203,13 +212,13 @@ func (r *Reaper) passLocked(open map[uint64]*ending, now session.Instant) {
 
 		record, _, err := r.kernel.Login(login)
 		forks[login] = record.Forks
-		e.err = errors.Join(e.err, err)
+		e.err = errors.Join(e.err, err, spareErr)
 	}
 
 	all, listErr := r.kernel.Processes()
 	byLogin := map[uint64][]procmark.Process{}
 	for _, p := range all {
-		if open[p.Login] != nil {
+		if open[p.Login] != nil && (!p.Spared || r.EndsSpared) {
 			byLogin[p.Login] = append(byLogin[p.Login], p)
 		}
 	}

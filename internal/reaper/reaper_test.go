@@ -222,6 +222,7 @@ func TestDeadlineHoldsWithoutTheProxyProcess(t *testing.T) {
 func TestRecordsGoWithTheirLastProcess(t *testing.T) {
 	inBubble(t, func(t *testing.T, r rig) {
 		job := r.kernel.Start(ann, "job", fakemarks.Obeys)
+		r.kernel.Exit(r.kernel.Start(bob, "true", fakemarks.Obeys))
 		time.Sleep(3 * collectEvery)
 		if claims, _ := r.kernel.Claims(); len(claims) > 0 || r.has(bob) || !r.has(ann) {
 			t.Fatalf("claims: %v; the empty login: %v; the one with a job: %v", claims, r.has(bob), r.has(ann))
@@ -281,6 +282,37 @@ func FuzzRequest(f *testing.F) {
 		again, err := readRequest(bytes.NewReader(r.encode()))
 		if err != nil || !bytes.Equal(again.encode(), r.encode()) || r.patience > maxPatience {
 			t.Errorf("%+v became %+v: %v", r, again, err)
+		}
+	})
+}
+
+func TestEmptyLoginsStayWhileTheirUserHasUnmarkedProcesses(t *testing.T) {
+	inBubble(t, func(t *testing.T, r rig) {
+		logInAndOut := func(login uint64) {
+			_ = r.kernel.Put(login, "box", nil)
+			r.kernel.LogIn(login, 1000)
+			r.kernel.Exit(r.kernel.Start(login, "tmux: client", fakemarks.Obeys))
+		}
+		server := r.kernel.Add(fakemarks.Process{Process: procmark.Process{Program: "tmux: server", Account: 1000}})
+
+		logInAndOut(ann)
+		time.Sleep(time.Hour + time.Second)
+		if !r.has(ann) {
+			t.Error("the login is forgotten")
+		}
+
+		for i := range uint64(maxEmpty) {
+			logInAndOut(100 + i)
+		}
+		time.Sleep(collectEvery)
+		if all, _ := r.kernel.Logins(); len(all) != maxEmpty || r.has(ann) {
+			t.Errorf("%d logins stay; the oldest: %v", len(all), r.has(ann))
+		}
+
+		r.kernel.Exit(server)
+		time.Sleep(collectEvery)
+		if all, _ := r.kernel.Logins(); len(all) > 0 {
+			t.Errorf("%d logins stay without a reason", len(all))
 		}
 	})
 }

@@ -60,6 +60,7 @@ func TestClusterOfOldAndNewNodes(t *testing.T) {
 					killEverywhere(t, c, c.Nodes[(i+1)%len(c.Nodes)], user, killed)
 				}
 				_, live := c.Nodes[0].CreateSession(t, subject, time.Hour)
+				mustRefuseMaintenance(t, c)
 				for _, n := range c.Nodes {
 					n.Args = nil // without a token, only the stored identity lets it in
 					restart(t, n.Agent, now)
@@ -67,9 +68,40 @@ func TestClusterOfOldAndNewNodes(t *testing.T) {
 				}
 				refusedEverywhere(t, c, killed)
 				killEverywhere(t, c, c.Nodes[1], subject, live)
+				mustTakeMaintenance(t, c)
 			})
 		}
 	})
+}
+
+// mustRefuseMaintenance asks each node with today's command, because an older member would end people's jobs.
+func mustRefuseMaintenance(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		own := n.Program
+		n.Program = harness.Binary(t)
+		result := n.Curfew(t, "kill", "--all", "--spare-processes")
+		n.Program = own
+
+		if result.Code != 3 || contains(result.Stderr, "too old to spare processes") != nil {
+			t.Errorf("at %s: %+v", own, result)
+		}
+	}
+}
+
+func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	s, files := c.Nodes[1].CreateSession(t, "worker", time.Hour)
+	conn := must(connectAt(t, c.Nodes[1], files))(t)
+
+	harness.Eventually(t, "the records of the upgraded members", func() error {
+		return contains(c.Nodes[0].Curfew(t, "kill", "--all", "--spare-processes", "--dry-run").Stdout, "would end")
+	})
+	c.Nodes[0].MustCurfew(t, "kill", "--all", "--spare-processes", "--wait", harness.Timeout.String())
+
+	mustBeCut(t, conn)
+	refusedEverywhere(t, c, files)
+	check(t, contains(c.Nodes[1].Curfew(t, "sessions", "show", s.ID.String()).Stdout, "maintenance"))
 }
 
 // The steps are those of docs/guides/upgrade.md.

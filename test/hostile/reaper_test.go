@@ -51,7 +51,7 @@ func newReaperRig(t *testing.T, admit func(*net.UnixConn) bool) *reaperRig {
 		t.Fatal(err)
 	}
 	keeper := reaper.NewKeeper(r.kernel, bpf.Now, slog.New(slog.NewTextHandler(t.Output(), nil)))
-	keeper.Use(map[string]string{"box": r.sshd.Addr().String()})
+	keeper.Use(map[string]reaper.Service{"box": {Upstream: r.sshd.Addr().String()}})
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup

@@ -76,9 +76,9 @@ var ours = map[string][]string{
 
 	"internal/bpffs":       {},
 	"internal/childsocket": {},
-	"internal/procmark":    {"agent/session", "internal/bpffs"},
+	"internal/procmark":    {"agent/api", "agent/session", "internal/bpffs"},
 	"internal/reaper":      {"agent/session", "bpf", "internal/procmark"},
-	"internal/logins":      {"agent/api", "agent/session", "internal/procmark", "internal/reaper"},
+	"internal/logins":      {"agent/api", "agent/session", "internal/procmark", "internal/reaper", "internal/shell"},
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
 	"cmd/internal/logbuffer":  {},
@@ -125,6 +125,7 @@ var ours = map[string][]string{
 		"bpf", "internal/listing", "proxy", "agent/internal/fanout", "agent/internal/roster",
 	},
 	"agent/internal/catalog": { // it evaluates the rules and compares the providers of all members
+		"internal/nodelabel",
 		"agent/session", "agent/api", "agent/authz", "agent/cluster", "agent/config", "agent/identity/openid",
 		"internal/listing", "internal/loopback", "internal/dialout", "internal/servermark", "internal/shell",
 		"internal/knownas", "agent/internal/roster",

@@ -24,6 +24,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if len(os.Args) == 2 && os.Args[1] == "daemon" {
+		playDaemon()
+		return
+	}
 	if os.Getenv("CURFEW_TEST_GUEST") == "" {
 		fmt.Println("these tests run in a virtual machine: make vm")
 		return

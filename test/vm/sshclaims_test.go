@@ -33,7 +33,7 @@ func startKeeper(t *testing.T) (*reaper.Client, *procmark.Marks) {
 	check(t, err)
 
 	keeper := reaper.NewKeeper(marks, bpf.Now, slog.New(slog.NewTextHandler(t.Output(), nil)))
-	keeper.Use(map[string]string{systemSSH.name: loopback(systemSSH.sshdPort)})
+	keeper.Use(map[string]reaper.Service{systemSSH.name: {Upstream: loopback(systemSSH.sshdPort)}})
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup

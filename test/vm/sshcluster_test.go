@@ -120,6 +120,7 @@ func TestProcessesInACluster(t *testing.T) {
 
 	t.Run("each kind of kill ends the jobs of an expired session", testExpiredSessions)
 	t.Run("a node that was off ends them, and nothing that began later", testLateOrder)
+	t.Run("maintenance spares them, also at a node that was off", testLateMaintenance)
 	t.Run("an administrator kills himself", func(t *testing.T) { testOwnKill(t, "adam") })
 	t.Run("an administrator kills himself locally", func(t *testing.T) { testOwnKill(t, "abel", "--local") })
 }

@@ -34,7 +34,7 @@ func pinnedProgram(t testing.TB, name string) ebpf.ProgramID {
 // awaitNoRecords waits until the pinned maps are empty. The record of an ended login stays for over a minute.
 func awaitNoRecords(t *testing.T) {
 	t.Helper()
-	for _, name := range []string{"claims", "owners", "counts", "ended"} {
+	for _, name := range []string{"claims", "owners", "counts", "ended", "accounts"} {
 		records, err := ebpf.LoadPinnedMap(pinDir+name, nil)
 		check(t, err)
 		defer records.Close()

@@ -29,6 +29,8 @@ esac
 [ $# -gt 0 ] || { echo "usage: vm.sh [--all | --bench] KERNEL..., such as 6.1" >&2; exit 2; }
 cd "$(dirname "$0")/../.."
 boot_timeout=600 # seconds; 30 are enough on an idle machine
+packages=podman,crun,containernetworking-plugins,netavark,aardvark-dns,iptables,uidmap,busybox-static
+packages+=,sudo,tmux,libpam-systemd,dbus-user-session,sshfs,dropbear-bin
 work=$(mktemp -d)
 . test/vm/image.sh
 qemu=
@@ -105,8 +107,7 @@ test_kernel() { # VERSION
 		[ -z "${CI:-}" ] # in CI a skipped test must fail
 		return
 	fi
-	use_image "linux-image-$1" "$name" "$(. /etc/os-release && echo "$VERSION_CODENAME")" \
-		podman,crun,containernetworking-plugins,sudo,tmux,libpam-systemd,dbus-user-session
+	use_image "linux-image-$1" "$name" "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$packages"
 	cp --sparse=always "$image/disk" "$work/disk"
 	boot
 	wait_for_boot

@@ -3,12 +3,14 @@
 package catalog
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/nodelabel"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
@@ -21,6 +23,20 @@ type Processes struct {
 
 // Processes returns what the members have published, also those that are off.
 func (c *Catalog) Processes() Processes { return c.processes(func(replica) bool { return true }) }
+
+// CannotSpare names the members, also those that are off, that have not published Offer.SparesProcesses.
+func (c *Catalog) CannotSpare() (names []string) {
+	members := slices.Collect(maps.Values(c.byID))
+	labels := nodelabel.All(members, func(m *Member) (name, id string) { return m.Name, m.ID })
+	for i, m := range members {
+		if m.Offer == nil || !m.SparesProcesses {
+			names = append(names, labels[i])
+		}
+	}
+
+	slices.Sort(names)
+	return names
+}
 
 // UntrackedFor returns the part of Processes.Untracked whose rules could admit one of the users, or that they are known
 // to have used. Used has the keys of those services, by member. At a member that is not in it, they may have used all.

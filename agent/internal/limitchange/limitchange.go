@@ -55,14 +55,14 @@ func (r *report) compareSessions(was, is config.Sessions) {
 		}
 		r.note("sessions."+key, "", changed, newSessions+"; "+remedy)
 	}
-	const killAll = "to end all sessions: curfew kill --all"
+	const killAll = "to end all sessions: curfew kill --all --spare-processes"
 
 	timeLimit("absolute_timeout", was.AbsoluteTimeout != is.AbsoluteTimeout, is.AbsoluteTimeout < was.AbsoluteTimeout,
-		fmt.Sprintf(`to end older sessions: curfew kill --where 'now - session.created > duration("%s")'`,
-			is.AbsoluteTimeout))
+		fmt.Sprintf(`to end older sessions: curfew kill --where 'now - session.created > duration("%s")' `+
+			"--spare-processes", is.AbsoluteTimeout))
 	timeLimit("max_auth_age", was.MaxAuthAge != is.MaxAuthAge, shorter(was.MaxAuthAge, is.MaxAuthAge),
 		fmt.Sprintf(`to end older sessions: curfew kill --where 'session.method in ["browser", "device"] && `+
-			`now - identity.auth_time > duration("%s")'`, is.MaxAuthAge))
+			`now - identity.auth_time > duration("%s")' --spare-processes`, is.MaxAuthAge))
 	timeLimit("idle_timeout", was.IdleTimeout != is.IdleTimeout, shorter(was.IdleTimeout, is.IdleTimeout), killAll)
 	timeLimit("ends_at", was.EndsAt != is.EndsAt || was.TimeZone != is.TimeZone, is.EndsAt != "", killAll)
 

@@ -49,6 +49,9 @@ func (r *run) endSelected() error {
 	if !r.End.IsKill() { // the administrator's name is one that the agent gives to ends of its own
 		r.End.By += " (administrator)"
 	}
+	if req.SpareProcesses {
+		r.End.Reason = session.ReasonMaintenance
+	}
 	if req.Lock {
 		r.End.Reason = session.ReasonLocked
 		lock, err := r.newLock(req, r.End)
@@ -63,7 +66,7 @@ func (r *run) endSelected() error {
 	if err != nil {
 		return err
 	}
-	if req.All {
+	if req.All && !req.SpareProcesses { // a session that the kernel has ended first can count as killed locally
 		done, err := r.Terminator.ShutAll()
 		defer done()
 		r.stored(err)

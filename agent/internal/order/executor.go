@@ -59,6 +59,8 @@ type Config struct {
 	// Logins ends the processes on this host. Tracking says which members do that.
 	Logins   *logins.Tracker
 	Tracking func() Tracking
+	// CannotSpare is catalog.Catalog.CannotSpare.
+	CannotSpare func() []string
 	// UntrackedFor is catalog.Catalog.UntrackedFor.
 	UntrackedFor func(users []session.Identity, used map[roster.ID][]string) []string
 	// HasConnector reports whether this node knows a connector. It is needed for Order.GoneConnectors.
@@ -123,6 +125,10 @@ func (x *Executor) Do(ctx context.Context, o Order) Result {
 	r.By.Name = cmp.Or(r.By.Name, r.End.By)
 	if r.End.At.IsZero() {
 		r.End.At = x.Clock.Wall()
+	}
+
+	if err := x.checkSparing(o.Request); err != nil {
+		return Result{Err: err}
 	}
 
 	switch {

@@ -45,7 +45,7 @@ func startSSHHost(t *testing.T, f *fanout.Fanout, user string, tracking Tracking
 
 	kernel := fakemarks.New()
 	keeper := reaper.NewKeeper(kernel, clock.Boot, log)
-	keeper.Use(map[string]string{"ssh": sshd.Addr().String()})
+	keeper.Use(map[string]reaper.Service{"ssh": {Upstream: sshd.Addr().String()}})
 	socket := must(net.ListenUnix("unix", &net.UnixAddr{Name: reaper.SocketPath(run)}))
 	var serving sync.WaitGroup
 	serving.Go(func() { keeper.Serve(t.Context(), socket, func(*net.UnixConn) bool { return true }) })
@@ -54,7 +54,7 @@ func startSSHHost(t *testing.T, f *fanout.Fanout, user string, tracking Tracking
 	table := must(session.NewTable(session.TableConfig{Clock: clock}))
 	tracker := logins.New(logins.Config{Table: table, Clock: clock, Log: log, Keeper: reaper.NewClient(run),
 		Informed: func() bool { return true },
-		Policies: func() map[string]logins.Policy { return map[string]logins.Policy{"ssh": logins.EndOnKill} }})
+		Policies: func() map[string]logins.Policy { return map[string]logins.Policy{"ssh": {}} }})
 
 	s := must(table.Create(session.Session{Identity: session.Identity{Subject: user}, Key: session.Key{1}}, time.Hour))
 	upstream := must(net.Dial("tcp", sshd.Addr().String()))

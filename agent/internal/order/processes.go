@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
@@ -21,6 +22,23 @@ import (
 // maxPreviewed limits the sessions that the question of a dry run names.
 const maxPreviewed = 500
 
+// checkSparing refuses a kill for maintenance unless all members know that kind of end.
+func (x *Executor) checkSparing(req api.KillRequest) error {
+	if !req.SpareProcesses || x.CannotSpare == nil {
+		return nil
+	}
+
+	older := x.CannotSpare()
+	if len(older) == 0 {
+		return nil
+	}
+	return &api.Error{
+		Code:    api.CodeUnavailable,
+		Message: "no session was ended, because these members are too old to spare processes: " + strings.Join(older, ", "),
+		Hint:    "upgrade or remove them; or leave out --spare-processes, which also ends people's jobs on SSH hosts",
+	}
+}
+
 // processesFor answers a question about the processes of this node.
 func (x *Executor) processesFor(ctx context.Context, q question, began session.Instant) logins.Report {
 	if x.Logins == nil || !q.isAboutPeople() {
@@ -32,7 +50,7 @@ func (x *Executor) processesFor(ctx context.Context, q question, began session.I
 	case q.ListProcesses:
 		return x.Logins.Running(ctx, means, api.MaxProcesses)
 	case q.Request.DryRun:
-		return x.Logins.Preview(ctx, x.wouldEnd(q, means))
+		return x.Logins.Preview(ctx, x.wouldEnd(q, means), q.Request.SpareProcesses)
 	}
 
 	patience := cmp.Or(q.Request.Timeout.Duration(), reaper.Patience)
@@ -80,13 +98,14 @@ func (x *Executor) wouldEnd(q question, means logins.Filter) logins.Filter {
 }
 
 func validProcesses(r logins.Report) bool {
-	return r.Ended >= 0 && r.Left >= 0 && r.Lost >= 0 && len(r.List) <= api.MaxProcesses
+	return min(r.Ended, r.Left, r.Lost, r.Shared, r.Spared, r.GoOn) >= 0 && len(r.List) <= api.MaxProcesses
 }
 
 // laterProcesses returns the second answer of a node to one order. That lists again what the order has ended, unless the
 // node has failed meanwhile.
 func laterProcesses(first, second logins.Report) logins.Report {
 	second.Ended = max(first.Ended, second.Ended)
+	second.Shared = max(first.Shared, second.Shared)
 	if len(second.List) == 0 && first.Left == 0 {
 		second.List = first.List
 	}
@@ -103,13 +122,14 @@ func (r *run) addProcesses(all answers) {
 	for _, a := range all.sorted() {
 		found := a.Processes
 		res.ProcessList = appendProcesses(res.ProcessList, a.from.Name, found.List, api.MaxListed)
+		addSurvivors(&res.Survivors, a.from.Name, found.Survivors)
 		if a.from.ID == r.self.ID || res.DryRun {
 			res.Processes = res.Processes.Plus(found.ProcessCounts)
 		}
 	}
 
 	var tracking Tracking
-	if r.Tracking != nil {
+	if r.Tracking != nil && !r.Request.SpareProcesses { // then it is no news that processes may go on
 		tracking = r.Tracking()
 	}
 	res.Untracked = r.mayHaveUsed(tracking.Untracked, all)
@@ -150,6 +170,21 @@ func appendProcesses(list []api.Process, node string, more []api.Process, limit 
 	return logins.First(list, limit)
 }
 
+// addSurvivors adds those of one node.
+func addSurvivors(all *api.Survivors, node string, more api.Survivors) {
+	all.Spared = appendProcesses(all.Spared, node, more.Spared, api.MaxListed)
+	for _, revoked := range more.Revoked {
+		revoked.Node = node
+		all.Revoked = append(all.Revoked, revoked)
+	}
+	for _, unmarked := range more.Unmarked {
+		unmarked.Node = node
+		all.Unmarked = append(all.Unmarked, unmarked)
+	}
+
+	*all = logins.FirstSurvivors(*all)
+}
+
 // Tracking says where orders end processes. It has the fields of catalog.Processes.
 type Tracking struct {
 	Nodes              []roster.Member
@@ -168,6 +203,7 @@ func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.P
 	req.All = req.Empty()
 	q := question{Request: req, OnlyReport: true, ListProcesses: true}
 
+	var survivors api.Survivors
 	for r := range x.ask(ctx, members, q) {
 		found := r.Answer.Processes
 		if r.Err != nil || found.Error != "" { // processes outlive a stopped agent
@@ -176,7 +212,9 @@ func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.P
 		list.Total += found.Ended
 		list.Lost += found.Lost
 		list.Processes = appendProcesses(list.Processes, r.Name, found.List, api.MaxProcesses)
+		addSurvivors(&survivors, r.Name, found.Survivors)
 	}
+	list.Revoked = survivors.Revoked
 
 	for i := range list.Processes {
 		list.Processes[i].Outcome = ""

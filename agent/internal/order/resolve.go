@@ -50,7 +50,9 @@ func usersOf(req api.KillRequest) session.Match {
 // a cutoff for each of its known owners. One more holds the name itself, for owners that are still unknown here.
 func (x *Executor) cutoffs(who session.Match, as session.Cutoff) []session.Cutoff {
 	cutoff := func(issuer, subject, sid string) []session.Cutoff {
-		as.Issuer, as.Subject, as.SID = issuer, subject, sid
+		as.SetIssuer(issuer)
+		as.Subject = subject
+		as.SID = sid
 		return []session.Cutoff{as}
 	}
 	switch {

@@ -27,8 +27,8 @@ import (
 type processTracking struct {
 	fixed    *fixed
 	log      *slog.Logger
-	accepted map[string]string  // the upstreams of the tracked services that the proxy process uses
-	followed *enforcer.Settings // nil after an offer
+	accepted map[string]reaper.Service // the tracked services that the proxy process uses
+	followed *enforcer.Settings        // nil after an offer
 
 	// These are nil while no service has the setting.
 	keeper *reaper.Keeper
@@ -37,12 +37,12 @@ type processTracking struct {
 	inherited *procmark.Marks // nil unless the Keeper still has the programs from before an upgrade
 }
 
-// trackedServices returns the upstreams of the services with the setting, and the names of all others.
-func trackedServices(c *config.Config) (tracked map[string]string, others []string) {
-	tracked = map[string]string{}
+// trackedServices returns the services with the setting, and the names of all others.
+func trackedServices(c *config.Config) (tracked map[string]reaper.Service, others []string) {
+	tracked = map[string]reaper.Service{}
 	for _, s := range c.Services {
 		if s.Processes != "" {
-			tracked[s.Key()] = s.Upstream
+			tracked[s.Key()] = reaper.Service{Upstream: s.Upstream, SpareShared: s.SpareShared}
 		} else {
 			others = append(others, s.Key())
 		}
@@ -66,7 +66,7 @@ func (t *processTracking) offer(c *config.Config) error {
 	}
 
 	if t.keeper != nil {
-		both := map[string]string{}
+		both := map[string]reaper.Service{}
 		maps.Copy(both, t.accepted)
 		maps.Copy(both, tracked)
 		t.keeper.Use(both)
@@ -151,7 +151,7 @@ func unlessForbidden(err error) error {
 }
 
 // start runs a Keeper, which owns marks.
-func (t *processTracking) start(marks *procmark.Marks, tracked map[string]string) error {
+func (t *processTracking) start(marks *procmark.Marks, tracked map[string]reaper.Service) error {
 	l, err := childsocket.Listen("unix", reaper.SocketPath(t.fixed.Run), t.fixed.UID, t.fixed.GID)
 	if err != nil {
 		return errors.Join(err, marks.Close())
@@ -198,7 +198,7 @@ func checkTracking(c *config.Config) error {
 	return marks.Close()
 }
 
-func lacksTracking(tracked map[string]string, err error) error {
+func lacksTracking(tracked map[string]reaper.Service, err error) error {
 	return fmt.Errorf("service %s: processes: this host cannot track processes; correct that, or remove the setting: %w",
 		slices.Min(slices.Collect(maps.Keys(tracked))), err)
 }

@@ -7,9 +7,11 @@ package proclist
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -19,14 +21,15 @@ const maxNamed = 5
 
 // Report has the processes of an order, or of one audit record.
 type Report struct {
-	Counts api.ProcessCounts
-	List   []api.Process // it can be shorter than the counts say
-	DryRun bool
+	Counts    api.ProcessCounts
+	List      []api.Process // it can be shorter than the counts say
+	Survivors api.Survivors
+	DryRun    bool
 }
 
 // Of returns the processes of a kill, on all nodes.
 func Of(res api.KillResult) Report {
-	return Report{Counts: res.AllProcesses(), List: res.ProcessList, DryRun: res.DryRun}
+	return Report{Counts: res.AllProcesses(), List: res.ProcessList, Survivors: res.Survivors, DryRun: res.DryRun}
 }
 
 // Summary returns a line with the counts. It is empty if there is nothing to say.
@@ -38,6 +41,18 @@ func (r Report) Summary() string {
 		parts = append(parts, fmt.Sprintf("%d would end", c.Ended+c.Left))
 	case c.Total() > 0:
 		parts = append(parts, fmt.Sprintf("%d ended, %d left", c.Ended, c.Left))
+	}
+	switch {
+	case c.Spared > 0 && r.DryRun:
+		parts = append(parts, fmt.Sprintf("%d would be spared", c.Spared))
+	case c.Spared > 0:
+		parts = append(parts, fmt.Sprintf("%d spared", c.Spared))
+	}
+	switch {
+	case c.GoOn > 0 && r.DryRun:
+		parts = append(parts, fmt.Sprintf("%d would go on", c.GoOn))
+	case c.GoOn > 0:
+		parts = append(parts, fmt.Sprintf("%d still running", c.GoOn))
 	}
 	if c.Lost > 0 {
 		parts = append(parts, fmt.Sprintf("%d lost track of", c.Lost))
@@ -59,20 +74,22 @@ func (r Report) Summary() string {
 
 // Lines returns a line for each of the first groups of processes, and a last one that counts all others.
 func (r Report) Lines(limit int) []string {
-	groups := groupsOf(r.List)
-	others := r.Counts.Ended + r.Counts.Left
+	groups := r.groups()
+	others := r.Counts.Ended + r.Counts.Left + r.Counts.Spared
 
 	var lines []string
 	for _, g := range groups[:min(len(groups), limit)] {
 		others -= len(g.pids)
 		line := fmt.Sprintf("%s: %d", g.name(true), len(g.pids))
 		switch {
-		case g.left:
-			line += " left, " + g.listPIDs()
+		case g.stays != "":
+			line += " " + g.stays + ", " + g.listPIDs()
 		case !r.DryRun:
 			line += " ended"
+		case g.shared != "":
+			line += ", " + g.listPIDs()
 		}
-		lines = append(lines, line)
+		lines = append(lines, line+g.why())
 	}
 
 	if others > 0 && len(lines) > 0 {
@@ -84,11 +101,12 @@ func (r Report) Lines(limit int) []string {
 // Brief is Summary with the names of the first programs, for a place that has one line.
 func (r Report) Brief() string {
 	var names []string
-	for _, g := range groupsOf(r.List) {
-		name := g.name(g.left)
-		if g.left {
-			name += " is left, " + g.listPIDs()
+	for _, g := range r.groups() {
+		name := g.name(g.stays != "")
+		if g.stays != "" {
+			name += " is " + g.stays + ", " + g.listPIDs()
 		}
+		name += g.why()
 		if !slices.Contains(names, name) {
 			names = append(names, name)
 		}
@@ -124,9 +142,20 @@ func Shorten(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
 }
 
+// Shared names the scope of a shared process, with a short ID as container runtimes show it, or else its kind.
+func Shared(p api.Process) string {
+	if p.Scope == "" {
+		return p.Shared
+	}
+	return longID().ReplaceAllString(p.Scope, "$1")
+}
+
+var longID = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`([0-9a-f]{12})[0-9a-f]+\.scope$`) })
+
 // kind is what the processes of a group have in common.
 type kind struct {
-	left                    bool
+	stays                   string // api.OutcomeLeft, api.OutcomeSpared or empty
+	shared                  string
 	node, program, unixUser string
 }
 
@@ -135,11 +164,14 @@ type group struct {
 	pids []string
 }
 
-// groupsOf returns the groups of processes: those that are left first, and then the largest.
-func groupsOf(list []api.Process) []group {
+// groups returns the groups of processes by their rank, and then the largest first.
+func (r Report) groups() []group {
 	pids := map[kind][]string{}
-	for _, p := range list {
-		k := kind{left: p.Outcome == api.OutcomeLeft, node: p.Node, program: p.Program, unixUser: p.UnixUser}
+	for _, p := range slices.Concat(r.List, r.Survivors.Spared) {
+		k := kind{shared: Shared(p), node: p.Node, program: p.Program, unixUser: p.UnixUser}
+		if p.Outcome == api.OutcomeLeft || p.Outcome == api.OutcomeSpared {
+			k.stays = p.Outcome
+		}
 		pids[k] = append(pids[k], strconv.Itoa(p.PID))
 	}
 
@@ -148,16 +180,29 @@ func groupsOf(list []api.Process) []group {
 		groups = append(groups, group{k, pids[k]})
 	}
 	slices.SortFunc(groups, func(a, b group) int {
-		switch {
-		case a.left && !b.left:
-			return -1
-		case b.left && !a.left:
-			return 1
-		}
-		return cmp.Or(cmp.Compare(len(b.pids), len(a.pids)), cmp.Compare(a.program, b.program),
-			cmp.Compare(a.unixUser, b.unixUser), cmp.Compare(a.node, b.node))
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(len(b.pids), len(a.pids)),
+			cmp.Compare(a.program, b.program), cmp.Compare(a.unixUser, b.unixUser), cmp.Compare(a.node, b.node),
+			cmp.Compare(a.shared, b.shared))
 	})
 	return groups
+}
+
+func (k kind) rank() int {
+	switch {
+	case k.stays == api.OutcomeLeft:
+		return 0
+	case k.stays != "" || k.shared != "":
+		return 1
+	}
+	return 2
+}
+
+// why returns the end of a line about shared processes.
+func (k kind) why() string {
+	if k.shared == "" {
+		return ""
+	}
+	return " [shared: " + k.shared + "]"
 }
 
 func (g group) name(withNode bool) string {

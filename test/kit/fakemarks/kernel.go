@@ -67,8 +67,18 @@ func (k *Kernel) Add(p Process) int {
 	p.PID = 100 + len(k.signals)
 	k.signals[p.PID] = nil
 	k.processes[p.PID] = &p
-	k.logins[p.Login].Forks++
+	if p.Login != 0 {
+		k.logins[p.Login].Forks++
+	}
 	return p.PID
+}
+
+// LogIn notes a Unix user of a login.
+func (k *Kernel) LogIn(login uint64, uid uint32) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	k.logins[login].Accounts = append(k.logins[login].Accounts, uid)
 }
 
 // Exit ends a process.
@@ -205,7 +215,29 @@ func (k *Kernel) Release(cookie uint64) error {
 }
 
 // Processes implements reaper.Kernel.
-func (k *Kernel) Processes() (all []procmark.Process, _ error) {
+func (k *Kernel) Processes() ([]procmark.Process, error) {
+	all, err := k.Survey()
+	for i := range all {
+		all[i].Shared = ""
+	}
+	return slices.DeleteFunc(all, func(p procmark.Process) bool { return p.Login == 0 }), err
+}
+
+// Spare implements reaper.Kernel.
+func (k *Kernel) Spare(commands []procmark.Process, spared bool) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	for _, command := range commands {
+		if p := k.processes[command.PID]; p != nil {
+			p.Spared = spared
+		}
+	}
+	return nil
+}
+
+// Survey implements reaper.Kernel.
+func (k *Kernel) Survey() (all []procmark.Process, _ error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
