@@ -74,4 +74,42 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 	b.Shows(t, "#audit", "erin", "verified; processes: 3 ended, 0 left (sleep as deploy on db1: 3)",
 		"processes: idle timeout: 3 ended, 0 left")
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#sessions']")))
+
+	testSurvivors(t, b)
+}
+
+// testSurvivors checks what the page says of shared processes, and of those that go on.
+func testSurvivors(t *testing.T, b *sso.Tab) {
+	t.Helper()
+	fakeAnswer(t, b, "v1/kill", api.KillResult{
+		DryRun: true, Sessions: []session.ID{{1}}, Processes: api.ProcessCounts{Ended: 1, Shared: 1, Spared: 1},
+		ProcessList: []api.Process{{Node: "db1", Program: "sshfs", UnixUser: "root", Shared: api.SharedMount}},
+		Survivors: api.Survivors{
+			Spared: []api.Process{
+				{Node: "db2", PID: 71, Program: "conmon", UnixUser: "root", Shared: api.SharedScope, Outcome: api.OutcomeSpared},
+			},
+			Unmarked: []api.UnmarkedProcesses{{Node: "db1", UnixUser: "deploy", Count: 2, PIDs: []int{8, 9}}},
+		},
+	})
+	b.PressInRow(t, "End the session of bob")
+	b.Shows(t, "#kill-processes", "It spares 1 process", "sshfs as root on db1: 1 [shared: mount]", "Restart those",
+		"conmon as root on db2: 1 spared, PID 71", "deploy has 2 processes on db1 without a mark")
+	b.Screenshot(t, "phone-kill-shared", "light")
+	b.Eval(t, `document.getElementById("kill").close()`)
+
+	fakeAnswer(t, b, "v1/processes", api.ProcessList{Revoked: []api.RevokedUser{{
+		Node: "db1", User: "<b>erin", Processes: 3, End: session.End{Message: "account disabled"},
+		Command: "curfew kill --subject 00u1a2b3c4d5e6f7g8h9",
+	}}})
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#nodes']")))
+	b.Shows(t, "#revoked", "<b>erin still has 3 processes on db1", "account disabled", "curfew kill --subject 00u1a2")
+	b.Holds(t, fitsScreen)
+	b.Screenshot(t, "phone-revoked", "light")
+	b.Size(t, 1320, 790)
+	b.Screenshot(t, "dashboard-revoked", "light")
+
+	fakeAnswer(t, b, "v1/processes", api.ProcessList{})
+	b.Eval(t, `document.dispatchEvent(new Event("visibilitychange"))`)
+	b.Holds(t, `document.getElementById("revoked").hidden`)
+	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#sessions']")))
 }

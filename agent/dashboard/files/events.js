@@ -31,7 +31,7 @@ function who(event) {
 
 const describe = {
   "session-created": (e) => ["", `${who(e)} signed in`],
-  "session-ended": (e) => (["killed", "locked"].includes(e.reason) && e.by
+  "session-ended": (e) => (["killed", "locked", "maintenance"].includes(e.reason) && e.by
     ? ["bad", `${isolate(e.by)} ended the session of ${who(e)}`, e.detail]
     : ["", `The session of ${who(e)} ended: ${words(e.reason)}`]),
   "connection-opened": (e) => ["", `${who(e)} connected to ${e.service}`],

@@ -4,7 +4,7 @@ import { order, post } from "./api.js";
 import { caveats } from "./caveats.js";
 import { byID, element, notify, plural, took } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
-import { counts, forecast, lines, processesOf, untracked } from "./processes.js";
+import { counts, forecast, lines, notes, processesOf, untracked } from "./processes.js";
 import { statements } from "./statements.js";
 import { explain } from "./verdict.js";
 
@@ -55,7 +55,8 @@ function showProcesses(found) {
   const items = lines(report).map((line) => element("li", {}, line));
   const paragraph = (/** @type {string} */ text) => text && element("p", {}, text);
 
-  const parts = [paragraph(forecast(report)), items.length && element("ul", {}, ...items), paragraph(untracked(found))];
+  const parts = [paragraph(forecast(report)), items.length && element("ul", {}, ...items)];
+  parts.push(...[...notes(report), untracked(found)].map(paragraph));
   byID("kill-processes").replaceChildren(...parts.filter(Boolean));
 }
 
@@ -67,7 +68,8 @@ export function outcome(result) {
 
   const report = processesOf(result);
   const processes = counts(report) && [`Processes: ${counts(report)}`, ...lines(report)].join("\n• ");
-  return { text: [sentences, processes, untracked(result)].filter(Boolean).join("\n"), bad: bad || more.length > 0 };
+  const paragraphs = [sentences, processes, ...notes(report), untracked(result)];
+  return { text: paragraphs.filter(Boolean).join("\n"), bad: bad || more.length > 0 || report.shared > 0 };
 }
 
 function endOf(result) {

@@ -14,6 +14,7 @@ import { countConnections, loadFigures } from "./figures.js";
 import { showEnforcing } from "./health.js";
 import { loadLocks } from "./locks.js";
 import { loadNodes } from "./nodes.js";
+import { loadRevoked } from "./revoked.js";
 import { loadServices, suggestServices } from "./services.js";
 import { countDown, loadSessions } from "./sessions.js";
 
@@ -62,6 +63,7 @@ async function updateHealth() {
 async function updateNodes() {
   if (view !== "nodes" && performance.now() - nodesLast < nodesInterval) return;
   nodesLast = performance.now();
+  loadRevoked(); // nothing waits for it, because a silent node delays the answer
   members = await loadNodes();
 }
 
@@ -102,11 +104,12 @@ function signedOut(error) {
   const href = `/.curfew/sign-in?keep=1&to=${encodeURIComponent(location.pathname)}${location.hash}`;
   byID("notice").append(element("a", { href }, "Sign in again"));
   for (const rows of document.querySelectorAll("tbody, #explanation, .outcome, .notices")) rows.replaceChildren();
+  byID("revoked").hidden = true;
 }
 
 // changed updates soon, but not after each event if there are many.
 function changed(event) {
-  if (event.type === "node") nodesLast = -nodesInterval;
+  if (["node", "kill"].includes(event.type) || event.reason === "provider-revoked") nodesLast = -nodesInterval;
   if (["kill", "lock", "unlock"].includes(event.type) && view === "audit") auditSearch.refresh();
   schedule(Math.max(minimum - (performance.now() - last), soon));
 }

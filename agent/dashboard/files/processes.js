@@ -13,11 +13,29 @@ import { count } from "./dom.js";
  * @property {string} program the process has chosen this name
  * @property {string} unix_user
  * @property {string} [outcome]
+ * @property {string} [shared]
+ * @property {string} [scope]
  */
 
-/** @typedef {{ended: number, left: number, lost: number, error?: string, unseen?: boolean}} Counts */
+/**
+ * @typedef {object} Counts
+ * @property {number} ended
+ * @property {number} left
+ * @property {number} lost
+ * @property {number} [shared]
+ * @property {number} [spared]
+ * @property {number} [go_on]
+ * @property {string} [error]
+ * @property {boolean} [unseen]
+ */
 
-/** @typedef {Counts & {list?: Process[]}} Report the list can be shorter than the counts say */
+/** @typedef {{node?: string, user: string, end: {message?: string}, processes: number, command: string}} Revoked */
+
+/** @typedef {{node?: string, unix_user?: string, count: number, pids?: number[], service?: string}} Unmarked */
+
+/** @typedef {{spared?: Process[], revoked?: Revoked[], unmarked?: Unmarked[]}} Survivors */
+
+/** @typedef {Counts & {list?: Process[], survivors?: Survivors}} Report the lists can be shorter than the counts say */
 
 /**
  * @typedef {object} KillResult
@@ -25,6 +43,7 @@ import { count } from "./dom.js";
  * @property {Counts} [processes]
  * @property {Process[]} [process_list]
  * @property {{state: string, processes?: Counts}[]} [nodes]
+ * @property {Survivors} [survivors]
  * @property {string[]} [untracked_services]
  */
 
@@ -37,13 +56,17 @@ const maxNamed = 5; // PIDs, groups or services
  */
 export function processesOf(result) {
   const list = result.process_list ?? [];
-  if (result.dry_run) return { ended: 0, left: 0, lost: 0, ...result.processes, list };
+  const { survivors } = result;
+  if (result.dry_run) return { ended: 0, left: 0, lost: 0, ...result.processes, list, survivors };
 
   const answered = (result.nodes ?? []).filter((n) => !["silent", "passed", "sent"].includes(n.state));
   const nodes = answered.length ? answered : [result];
-  /** @param {"ended" | "left" | "lost"} field */
+  /** @param {"ended" | "left" | "lost" | "shared" | "spared"} field */
   const sum = (field) => nodes.reduce((total, n) => total + (n.processes?.[field] ?? 0), 0);
-  return { ended: sum("ended"), left: sum("left"), lost: sum("lost"), list };
+  return {
+    ended: sum("ended"), left: sum("left"), lost: sum("lost"), shared: sum("shared"), spared: sum("spared"),
+    list, survivors,
+  };
 }
 
 /**
@@ -56,25 +79,37 @@ function shorten(names) {
   return names.slice(0, maxNamed).join(", ") + more;
 }
 
+/** @param {string} [node] */
+const on = (node) => (node ? ` on ${node}` : "");
+
 /**
- * groupsOf groups processes by program, Unix user and node: those that are left first, and then the largest.
+ * @param {Process} p
+ * @returns {number}
+ */
+function rankOf(p) {
+  if (p.outcome === "left") return 0;
+  return p.shared || p.outcome === "spared" ? 1 : 2;
+}
+
+/**
+ * groupsOf groups processes by program, Unix user and node: those that are left, shared ones, and then the largest.
  * @param {Process[]} list
- * @returns {{name: string, left: boolean, pids: number[]}[]}
+ * @returns {{name: string, stays?: string, shared?: string, pids: number[]}[]}
  */
 function groupsOf(list) {
   const groups = new Map();
   for (const p of list) {
-    const left = p.outcome === "left";
-    const key = JSON.stringify([left, p.program, p.unix_user, p.node]);
-    const on = p.node ? ` on ${p.node}` : "";
-    const name = `${isolate(p.program).trim() || "(no name)"} as ${isolate(p.unix_user)}${on}`;
+    const stays = ["left", "spared"].find((outcome) => outcome === p.outcome);
+    const shared = p.scope?.replace(/([0-9a-f]{12})[0-9a-f]+\.scope$/, "$1") ?? p.shared;
+    const key = JSON.stringify([stays, shared, p.program, p.unix_user, p.node]);
+    const name = `${isolate(p.program).trim() || "(no name)"} as ${isolate(p.unix_user)}${on(p.node)}`;
 
-    if (!groups.has(key)) groups.set(key, { name, left, pids: [] });
+    if (!groups.has(key)) groups.set(key, { name, stays, shared, rank: rankOf(p), pids: [] });
     groups.get(key).pids.push(p.pid);
   }
 
   return [...groups.values()]
-    .sort((a, b) => b.left - a.left || b.pids.length - a.pids.length || a.name.localeCompare(b.name, "en"));
+    .sort((a, b) => a.rank - b.rank || b.pids.length - a.pids.length || a.name.localeCompare(b.name, "en"));
 }
 
 /**
@@ -83,31 +118,78 @@ function groupsOf(list) {
  * @returns {string[]}
  */
 export function lines(report) {
-  const groups = groupsOf(report.list ?? []).slice(0, maxNamed);
-  const texts = groups.map(({ name, left, pids }) => {
-    if (left) return `${name}: ${pids.length} left, PID ${shorten(pids)}`;
-    return `${name}: ${pids.length}`;
+  const groups = groupsOf([...report.list ?? [], ...report.survivors?.spared ?? []]).slice(0, maxNamed);
+  const texts = groups.map(({ name, stays, shared, pids }) => {
+    const state = stays ? ` ${stays}, PID ${shorten(pids)}` : "";
+    const why = shared ? ` [shared: ${shared}]` : "";
+    return `${name}: ${pids.length}${state}${why}`;
   });
 
-  const others = report.ended + report.left - groups.reduce((sum, g) => sum + g.pids.length, 0);
+  const others = report.ended + report.left + (report.spared ?? 0) - groups.reduce((sum, g) => sum + g.pids.length, 0);
   if (others > 0 && texts.length) texts.push(`and ${count(others)} more`);
   return texts;
 }
 
 /**
- * counts says how many processes an order has ended. It is empty if there were none.
+ * counts says how many processes an order has ended or spared. It is empty if there were none.
  * @param {Report} report
  * @returns {string}
  */
 export function counts(report) {
-  if (report.ended + report.left + report.lost === 0) return "";
-
-  const lost = report.lost ? `, ${count(report.lost)} lost track of` : "";
-  return `${count(report.ended)} ended, ${count(report.left)} left${lost}`;
+  return [
+    report.ended + report.left + report.lost > 0 && `${count(report.ended)} ended, ${count(report.left)} left`,
+    report.spared && `${count(report.spared)} spared`,
+    report.go_on && `${count(report.go_on)} still running`,
+    report.lost && `${count(report.lost)} lost track of`,
+  ].filter(Boolean).join(", ");
 }
 
 /**
- * summary puts the counts and the lines into one line.
+ * notes returns a sentence for each thing that an administrator may have to do after an order.
+ * @param {Report} report
+ * @returns {string[]}
+ */
+export function notes(report) {
+  const { revoked = [], unmarked = [] } = report.survivors ?? {};
+  const sentences = [
+    ...revoked.map((u) => `${describeRevoked(u)} To end the jobs: ${isolate(u.command)}`),
+    ...unmarked.map(describeUnmarked),
+  ];
+  if (report.shared) {
+    sentences.unshift(`Others may depend on ${countProcesses(report.shared)} of containers or mounts. ` +
+      "Restart those after the kill, even if their status looks good.");
+  }
+
+  if (sentences.length <= maxNamed) return sentences;
+  return [...sentences.slice(0, maxNamed), `And ${count(sentences.length - maxNamed)} more like that.`];
+}
+
+/**
+ * @param {Revoked} u
+ * @returns {string}
+ */
+export function describeRevoked(u) {
+  const why = u.end.message ? ` (${isolate(u.end.message)})` : "";
+  const jobs = countProcesses(u.processes) + on(u.node);
+  return `${isolate(u.user)} still has ${jobs} after a revocation by the provider${why}.`;
+}
+
+/**
+ * @param {Unmarked} u
+ * @returns {string}
+ */
+function describeUnmarked(u) {
+  const pids = u.pids ?? [];
+  const listed = pids.join(", ") + (u.count > pids.length ? " and others" : "");
+  return [
+    u.service && `A login through ${u.service}${on(u.node)} got no mark, so its jobs may go on.`,
+    u.count && `The Unix user ${isolate(u.unix_user ?? "")} has ${countProcesses(u.count)}${on(u.node)} ` +
+      `without a mark, which no kill ends: PID ${listed}.`,
+  ].filter(Boolean).join(" ");
+}
+
+/**
+ * summary puts the counts, the lines and the notes into one line.
  * @param {Report} [report]
  * @returns {string}
  */
@@ -115,7 +197,8 @@ export function summary(report) {
   if (!report) return "";
 
   const programs = lines(report).join("; ");
-  return programs ? `${counts(report)} (${programs})` : counts(report);
+  const first = programs ? `${counts(report)} (${programs})` : counts(report);
+  return [first, notes(report).join(" ")].filter(Boolean).join(". ");
 }
 
 /**
@@ -129,6 +212,7 @@ export function forecast(report) {
   if (report.error) sentences.push(`Processes were not checked everywhere: ${isolate(report.error)}.`);
   if (report.unseen) sentences.push("Processes were not checked on stopped or silent nodes.");
   if (report.lost) sentences.push(`The kernel has lost track of ${countProcesses(report.lost)}.`);
+  if (report.spared) sentences.push(`It spares ${countProcesses(report.spared)} of containers or mounts.`);
   if (total) sentences.push(`It also ends ${countProcesses(total)} started through SSH:`);
   return sentences.join(" ");
 }
