@@ -182,7 +182,8 @@ func (f *forwarder) say(service, message string) {
 // describe returns the open ports.
 func (f *forwarder) describe() Up {
 	up := *f.current.Load()
-	up.Services, up.Private, up.Withheld = maps.Clone(up.Services), slices.Clone(up.Private), slices.Clone(up.Withheld)
+	up.Services = maps.Clone(up.Services)
+	up.Private = slices.Clone(up.Private)
 	up.Problems = maps.Clone(up.Problems)
 	return up
 }

@@ -44,7 +44,7 @@ func newLocalPort(cfg portConfig, service api.Service, ended <-chan struct{}, li
 	p.service.Store(&service)
 
 	for _, l := range listeners {
-		if cfg.keepsOthersOut(service) {
+		if checksOwner && cfg.keepsOthersOut(service) {
 			holdClosedSockets(l)
 		}
 		p.listeners = append(p.listeners, newDrainingListener(l, ended))
@@ -110,7 +110,7 @@ func (p *localPort) accept(ctx context.Context, l *drainingListener, working *sy
 func (p *localPort) admit(ctx context.Context, local net.Conn, working *sync.WaitGroup) {
 	service := *p.service.Load()
 	private := p.keepsOthersOut(service)
-	checkOwner := ownerCheck(ctx, local, private)
+	checkOwner := ownerCheck(ctx, local, service, private)
 	accepted := time.Now()
 
 	working.Go(func() {

@@ -19,7 +19,11 @@ import (
 // its service. IsFresh says that the agent has just listed the services.
 func (f *forwarder) apply(ctx context.Context, isFresh bool) *Up {
 	now := &Up{Agent: f.agent.Address, Services: map[string]string{}, Problems: map[string]Problem{}}
-	wanted := f.withoutWithheld(now)
+	wanted := make(map[string]api.Service, len(f.services))
+	for _, s := range f.services {
+		wanted[s.Name] = s
+	}
+
 	for name := range f.open {
 		if _, stays := wanted[name]; !stays {
 			f.closePort(name)
@@ -27,7 +31,7 @@ func (f *forwarder) apply(ctx context.Context, isFresh bool) *Up {
 		}
 	}
 
-	opened, unassigned := f.assignPorts(wanted, isFresh)
+	opened, unassigned := f.assignPorts(isFresh)
 	for name, port := range f.open {
 		if f.ports.ports[f.ports.key(name)] != port.number {
 			f.closePort(name)
@@ -51,33 +55,8 @@ func (f *forwarder) apply(ctx context.Context, isFresh bool) *Up {
 	return now
 }
 
-// withoutWithheld returns the services that get a port, by name. It closes the ports of the others, and adds them to up.
-func (f *forwarder) withoutWithheld(up *Up) map[string]api.Service {
-	wanted := make(map[string]api.Service, len(f.services))
-	for _, s := range f.services {
-		if !portLogsIn(s) || checksOwner || f.allowOthers {
-			wanted[s.Name] = s
-			continue
-		}
-
-		up.Withheld = append(up.Withheld, s.Name)
-		f.say(s.Name, describe(uncheckedPort(s.Name)))
-		if f.closePort(s.Name) { // programs have used it so far
-			f.refuse(describe(uncheckedPort(s.Name)))
-		}
-	}
-	return wanted
-}
-
 // assignPorts brings the table up to date, with one write for all services. It returns the listeners of new entries.
-func (f *forwarder) assignPorts(wanted map[string]api.Service, isFresh bool) (opened map[string][]net.Listener, _ error) {
-	var needed []string
-	for _, s := range f.services {
-		if _, getsPort := wanted[s.Name]; getsPort {
-			needed = append(needed, s.Name)
-		}
-	}
-
+func (f *forwarder) assignPorts(isFresh bool) (opened map[string][]net.Listener, _ error) {
 	err := f.ports.change(func() error {
 		if isFresh {
 			f.ports.forgetGone(namesOf(f.services), time.Now())
@@ -89,7 +68,7 @@ func (f *forwarder) assignPorts(wanted map[string]api.Service, isFresh bool) (op
 				f.ports.set(name, port.number)
 			}
 		}
-		opened = f.ports.assign(needed)
+		opened = f.ports.assign(namesOf(f.services))
 		return nil
 	})
 	if err == nil {
@@ -181,7 +160,7 @@ func (f *forwarder) openPort(ctx context.Context, s api.Service, listeners []net
 		delivery: &delivery{stopping: ctx.Done()},
 		signedIn: f.agent.SignedIn,
 		keepsOthersOut: func(now api.Service) bool {
-			return checksOwner && !f.allowOthers && (private || portLogsIn(now))
+			return isPrivate(now, private, f.allowOthers)
 		},
 		allowOthers: f.allowOthers,
 		report: func(_ *Agent, err error) {
@@ -204,12 +183,10 @@ func (f *forwarder) openPort(ctx context.Context, s api.Service, listeners []net
 	})
 }
 
-// closePort reports whether the service had an open port. Its connections go on.
-func (f *forwarder) closePort(service string) bool {
-	port, open := f.open[service]
-	if open {
+// closePort closes the port of a service, if it is open. Its connections go on.
+func (f *forwarder) closePort(service string) {
+	if port, open := f.open[service]; open {
 		port.close()
 		delete(f.open, service)
 	}
-	return open
 }

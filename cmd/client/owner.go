@@ -12,6 +12,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/addresses"
+	"github.com/curfew-proxy/curfew/cmd/internal/sameuser"
 )
 
 var errNoSocket = errors.New("its program has closed it already, or is on another network")
@@ -33,14 +35,18 @@ func peerOf(local net.Conn) (result func() (peerSocket, error)) {
 }
 
 // ownerCheck returns a function that fails unless a program of this user has made a connection to a private port. If
-// the owner cannot be found, that is an error, too. Without ChecksOwner, it accepts all connections.
+// the owner cannot be found, that is an error, too.
 //
 // Call it right after Accept, in that goroutine. A new one would wait behind the handshakes of earlier connections,
 // and the kernel soon forgets the owner of a closed socket.
-func ownerCheck(ctx context.Context, local net.Conn, private bool) func() error {
+func ownerCheck(ctx context.Context, local net.Conn, service api.Service, private bool) func() error {
 	if !private {
 		return func() error { return nil }
 	}
+	if tcp, ok := local.(*net.TCPConn); ok && !checksOwner {
+		return ownerCheckByList(tcp, service)
+	}
+
 	lookUp := peerOf(local)
 	return func() error {
 		peer, err := lookUp()
@@ -54,17 +60,40 @@ func ownerCheck(ctx context.Context, local net.Conn, private bool) func() error 
 	}
 }
 
+// listChecker is shared by all ports, so that only one list of sockets is made at a time.
+var listChecker = sameuser.NewChecker()
+
+// ownerCheckByList is ownerCheck for macOS and Windows.
+func ownerCheckByList(tcp *net.TCPConn, service api.Service) func() error {
+	result := listChecker.Begin(tcp, addresses.ManualDestinations(service.KnownAddresses()))
+
+	return func() error {
+		switch err := result(); {
+		case errors.Is(err, sameuser.ErrGone):
+			return unknownOwner(errNoSocket)
+		case err != nil:
+			return unknownOwner(err)
+		}
+		return nil
+	}
+}
+
 // closedPace spreads the handshakes for programs that have closed already. A burst would keep Accept from the processors.
 var closedPace = rate.NewLimiter(300, 1)
 
+const otherUsersHint = "to serve other users and containers, start curfew with --allow-other-users"
+
+func unknownOwner(why error) error {
+	return &api.Error{Code: api.CodeForbidden, Cause: why, Hint: otherUsersHint,
+		Message: fmt.Sprintf("refused a connection whose user is unknown: %v", why)}
+}
+
 func judgeOwner(peer peerSocket, err error) error {
-	const hint = "to serve other users and containers, start curfew with --allow-other-users"
 	switch {
 	case err != nil:
-		return &api.Error{Code: api.CodeForbidden, Cause: err, Hint: hint,
-			Message: fmt.Sprintf("refused a connection whose user is unknown: %v", err)}
+		return unknownOwner(err)
 	case peer.uid != uint32(os.Geteuid()):
-		return &api.Error{Code: api.CodeForbidden, Hint: hint,
+		return &api.Error{Code: api.CodeForbidden, Hint: otherUsersHint,
 			Message: fmt.Sprintf("refused a connection of another user (uid %d)", peer.uid)}
 	}
 	return nil

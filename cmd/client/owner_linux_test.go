@@ -152,7 +152,7 @@ func TestClosedSocketKeepsItsOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if err := ownerCheck(t.Context(), c, true)(); (err == nil) != served {
+		if err := ownerCheck(t.Context(), c, dbWithPasswords, true)(); (err == nil) != served {
 			t.Errorf("uid %d: %v", uid, err)
 		}
 		_ = c.SetDeadline(time.Now().Add(kit.Patience))
@@ -206,7 +206,8 @@ func TestPaceOfClosedConnectionsIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if err := ownerCheck(ctx, c, true)(); err != nil || ctx.Err() != nil || closedPace.Tokens() >= 1 {
+		check := ownerCheck(ctx, c, dbWithPasswords, true)
+		if err := check(); err != nil || ctx.Err() != nil || closedPace.Tokens() >= 1 {
 			t.Fatalf("check: %v; wait: %v; %f turns are left", err, ctx.Err(), closedPace.Tokens())
 		}
 	}

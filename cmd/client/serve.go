@@ -17,7 +17,7 @@ import (
 // Serve connects each connection from l with the service. If the user signs in again, new connections use that session.
 // It returns an *EndedError when the session has ended without another one in its place. It closes l, and waits for the
 // connections. On loopback, it serves only this user: see ChecksOwner and AllowOtherUsers. For a database with
-// accounts, it does so on every address.
+// accounts, it does so on every address and system.
 //
 // When ctx is done, connections that their programs have closed get ten more seconds to deliver their data. Serve then
 // returns nil or ErrUndelivered.
@@ -39,8 +39,11 @@ func (t *Tunnel) ServeAll(ctx context.Context, listeners ...net.Listener) error 
 
 // Private reports whether Serve lets only this user use a listener.
 func (t *Tunnel) Private(l net.Listener) bool {
-	return checksOwner && !t.AllowOtherUsers && (portLogsIn(t.settings) || !OnNetwork(l))
+	return isPrivate(t.settings, !OnNetwork(l), t.AllowOtherUsers)
 }
+
+// RunsPrivately reports whether Run lets only this user use its port.
+func (t *Tunnel) RunsPrivately() bool { return isPrivate(t.settings, true, t.AllowOtherUsers) }
 
 // tunnelPort is the port of `curfew connect`. It closes when the user has no session left.
 type tunnelPort struct {

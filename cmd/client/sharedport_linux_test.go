@@ -5,13 +5,16 @@ package client
 import (
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 var (
@@ -20,41 +23,65 @@ var (
 	sshWithAccounts = api.Service{Name: "prod", Protocol: "ssh", Accounts: &[]string{"deploy"}}
 )
 
-// actLikeMacOS turns off the check of a port's user.
+// actLikeMacOS checks only the ports of databases with accounts, and does so with lsof.
 func actLikeMacOS(t *testing.T) {
+	kit.Need(t, kit.OtherUsers)
+	peers.Need(t, "lsof", "bash")
+
 	checksOwner = false
 	t.Cleanup(func() { checksOwner = ChecksOwner })
 }
 
-func TestUncheckedPortNeedsTheFlagForAccounts(t *testing.T) {
+// echoesForOtherProcess is echoes in a process of another user.
+func echoesForOtherProcess(t *testing.T, addr string) bool {
+	const script = `exec 3<>"/dev/tcp/${0/://}" && printf 12345678 >&3 && head -c 8 <&3`
+
+	cmd := exec.CommandContext(t.Context(), "bash", "-c", script, addr)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 12345, Gid: 12345}}
+	out, _ := cmd.Output() // empty after a refusal
+	return string(out) == "12345678"
+}
+
+func TestMacKeepsOthersOnlyFromDatabasesWithAccounts(t *testing.T) {
 	actLikeMacOS(t)
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	a.offer(dbWithAccounts, sshWithAccounts)
+
 	for _, allow := range []bool{false, true} {
-		tunnel, _ := openTunnel(t, a)
+		tunnel, log := openTunnel(t, a)
 		tunnel.AllowOtherUsers = allow
-		addr, _, _ := serveTunnel(t, tunnel)
-		if err := tunnel.CheckPort(); (err == nil) != allow || echoes(t, addr) != allow {
-			t.Errorf("connect, others allowed: %t: %v", allow, err)
-		}
+		connected, _, _ := serveTunnel(t, tunnel)
 		u := startUpFor(t, signedIn(t, a), allow, false)
-		if _, open := u.Services["db"]; open != allow || slices.Contains(u.Withheld, "db") == allow ||
-			strings.Contains(u.log.String(), "--allow-other-users") == allow || !echoes(t, u.Services["prod"]) {
-			t.Errorf("up, others allowed: %t: %+v\n%s", allow, u.Up, u.log)
+
+		for addr, shared := range map[string]bool{connected: allow, u.Services["db"]: allow, u.Services["prod"]: true} {
+			if own, others := echoes(t, addr), echoesForOtherProcess(t, addr); !own || others != shared {
+				t.Errorf("others allowed: %t; %s serves the user: %t, others: %t; %+v", allow, addr, own, others, u.Up)
+			}
 		}
+		if slices.Equal(u.Private, []string{"db"}) == allow {
+			t.Errorf("others allowed: %t; private ports: %v", allow, u.Private)
+		}
+		kit.Eventually(t, "both ports to tell the user", func() bool {
+			return allow || strings.Count(log.String()+u.saw.String(), "--allow-other-users") == 2
+		})
 	}
 }
 
-func TestUncheckedPortClosesWhenItsServiceGainsAccounts(t *testing.T) {
+func TestMacPortBecomesPrivateWithAccounts(t *testing.T) {
 	actLikeMacOS(t)
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	a.offer(dbWithPasswords)
 	u := startUp(t, signedIn(t, a))
+	db := u.Services["db"]
+	if !echoesForOtherProcess(t, db) {
+		t.Error("the port is private without accounts")
+	}
+
 	a.offer(dbWithAccounts)
-	if echoes(t, u.Services["db"]) {
+	if echoesForOtherProcess(t, db) {
 		t.Error("the port serves by the old description")
 	}
-	if now, err := RunningUp(t.Context(), u.home); err != nil || len(now.Services) > 0 || len(now.Withheld) != 1 {
+	if now, err := RunningUp(t.Context(), u.home); err != nil || !echoes(t, db) || echoesForOtherProcess(t, db) {
 		t.Errorf("after a refresh: %+v, %v", now, err)
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ChecksOwner says whether local ports can keep other users out on this system.
+// ChecksOwner says whether all local ports can keep other users out on this system. Those of databases with accounts
+// can on every system.
 const ChecksOwner = true
 
 // socketOwner is peerOf for the TCP socket that is connected to an address, from the first of the sources that has one.

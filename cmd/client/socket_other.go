@@ -9,7 +9,8 @@ import (
 	"net/netip"
 )
 
-// ChecksOwner says whether local ports can keep other users out on this system.
+// ChecksOwner says whether all local ports can keep other users out on this system. Those of databases with accounts
+// can on every system.
 const ChecksOwner = false
 
 func socketOwner([]netip.AddrPort, netip.AddrPort) func() (peerSocket, error) { return nil }

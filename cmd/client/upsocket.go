@@ -52,7 +52,7 @@ type Up struct {
 	Services map[string]string `json:"services"` // the local host:port of each service
 	// Private has the services whose ports serve only this user. All users of this computer can use the others.
 	Private []string `json:"private,omitempty"`
-	// Withheld has the databases with accounts that get no port, because this system could not keep other users out.
+	// Withheld has the databases with accounts that get no port. Only earlier releases on macOS and Windows set it.
 	Withheld []string `json:"withheld,omitempty"`
 	// Closing means that the ports are closed, and the process ends when it has delivered the last data.
 	Closing bool `json:"closing,omitempty"`
@@ -81,7 +81,8 @@ func (up *Up) problemWith(service string) *Problem {
 		return &problem
 	}
 	if slices.Contains(up.Withheld, service) {
-		return problemOf(uncheckedPort(service))
+		return &Problem{Message: service + " gets no local port from the older curfew up that still runs",
+			Hint: "start it again: curfew down && curfew up"}
 	}
 	return nil
 }

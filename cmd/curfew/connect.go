@@ -38,7 +38,8 @@ stand for the local port. $CURFEW_HOST and $CURFEW_PORT have the same values. Fo
 that stays open when you sign out and in, see curfew up.
 
 On macOS and Windows, all users of the computer can use the port. A port outside loopback
-serves everybody who reaches it. See docs/guides/clients.md#who-can-use-a-local-port.
+serves everybody who reaches it. But the port of a database with accounts serves only you.
+See docs/guides/clients.md#who-can-use-a-local-port.
 
 The connections end with your session. If the end cuts or refuses a connection, the exit
 code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
@@ -137,11 +138,8 @@ func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags
 		return withExitCode(err)
 	}
 	tunnel.AllowOtherUsers = f.others
-	if err := tunnel.CheckPort(); err != nil {
-		return err
-	}
 	if len(command) > 0 {
-		if !client.ChecksOwner && !f.others {
+		if !tunnel.RunsPrivately() && !f.others {
 			fmt.Fprintln(a.err, "note:", uncheckedNotice)
 		}
 		// The command gets the signals. This program ends with it.

@@ -15,8 +15,11 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
-// uncheckedNotice is for systems without client.ChecksOwner.
-const uncheckedNotice = "all users of this computer can use local ports: curfew checks the user only on Linux"
+// The notices for systems without client.ChecksOwner.
+const (
+	onlyAccounts    = "on this system, curfew keeps other users only from databases with accounts"
+	uncheckedNotice = "all users of this computer can use the port: " + onlyAccounts
+)
 
 func otherUsersFlag(cmd *cobra.Command, allow *bool) {
 	cmd.Flags().BoolVar(allow, "allow-other-users", false, "let other users of this computer and containers connect")
@@ -63,20 +66,22 @@ func (a *app) noteSharedPorts(up client.Up) {
 
 	shared := slices.Sorted(maps.Keys(open))
 	switch {
+	case len(shared) == 0:
 	case !client.ChecksOwner:
-		fmt.Fprintln(a.err, "note:", uncheckedNotice)
-	case len(shared) > 0:
+		fmt.Fprintln(a.err, "note: all users of this computer can use the ports of",
+			text.Clean(strings.Join(shared, ", ")))
+	default:
 		fmt.Fprintf(a.err, "note: all users of this computer can use the ports of %s\n"+
 			"hint: to keep them out, run: curfew down && curfew up --only-me%s\n",
 			text.Clean(strings.Join(shared, ", ")), option("agent", a.given("agent")))
 	}
 }
 
-// noteWithheldPorts tells the user which services get no port from `curfew up`, and why.
+// noteWithheldPorts tells the user which services get no port from the `curfew up` of an earlier release.
 func (a *app) noteWithheldPorts(up client.Up) {
 	if len(up.Withheld) > 0 {
-		fmt.Fprintf(a.err, "note: no port for %s: without a password, other users could log in there as you\n"+
-			"hint: if you trust all users of this computer, run: curfew down && curfew up --allow-other-users%s\n",
+		fmt.Fprintf(a.err, "note: no port for %s: an older curfew up still runs\n"+
+			"hint: start it again: curfew down && curfew up%s\n",
 			text.Clean(strings.Join(up.Withheld, ", ")), option("agent", a.given("agent")))
 	}
 }
@@ -89,7 +94,7 @@ func (a *app) noteSharedListener(l net.Listener, tunnel *client.Tunnel) {
 			"--allow-other-users lets everybody log in as you\n", l.Addr())
 	case client.OnNetwork(l):
 		fmt.Fprintf(a.err, "note: %s is not on loopback: everybody who reaches it can use your session\n", l.Addr())
-	case !client.ChecksOwner:
+	case !tunnel.Private(l):
 		fmt.Fprintln(a.err, "note:", uncheckedNotice)
 	}
 }

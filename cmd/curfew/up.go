@@ -45,8 +45,8 @@ The ports stay open when you sign out. Without a session, database clients, ssh 
 show why they are refused, and you get one notification. After the next sign-in, the
 ports work again.
 
-On macOS and Windows, all users of the computer can use the ports. See
-docs/guides/clients.md#who-can-use-a-local-port.
+On macOS and Windows, all users of the computer can use the ports, except those of
+databases with accounts. See docs/guides/clients.md#who-can-use-a-local-port.
 
 The log is ` + client.UpLog + ` in curfew's configuration directory. To undo --at-login, run
 systemctl --user disable curfew-up.
@@ -59,7 +59,7 @@ each, with --agent.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if users.onlyMe && !client.ChecksOwner {
-				return usage("--only-me: %s", uncheckedNotice)
+				return usage("--only-me: %s", onlyAccounts)
 			}
 			if err := a.choosePorts(c.Context(), host, ports); err != nil {
 				return err

@@ -45,8 +45,10 @@ var ours = map[string][]string{
 		"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
 		"internal/endtext",
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
-		"cmd/text", "internal/listing", "internal/filler", "cmd/internal/portrefusal", "cmd/internal/addresses"},
+		"cmd/text", "internal/listing", "internal/filler", "cmd/internal/portrefusal", "cmd/internal/addresses",
+		"cmd/internal/sameuser"},
 	"cmd/internal/portrefusal": {"internal/sshrefusal"},
+	"cmd/internal/sameuser":    {},
 
 	"cmd/internal/addresses": {"agent/api", "agent/atomicfile", "internal/knownas", "internal/listing", "internal/shell"},
 	"internal/knownas":       {},

@@ -31,7 +31,7 @@ want() { # GROUP
 		packages+=(
 			[psql]=postgresql-client [/usr/lib/postgresql/*/bin/postgres]=postgresql
 			[redis-server]=redis-server [redis-cli]=redis-tools
-			[ssh]=openssh-client [setpriv]=util-linux [git]=git
+			[ssh]=openssh-client [setpriv]=util-linux [git]=git [lsof]=lsof
 			[dbus-daemon]=dbus [openssl]=openssl [npm]=npm [node]=nodejs
 			[php]=php-cli [/usr/lib/php/*/dom.so]=php-xml [/usr/share/simplesamlphp/www/index.php]=simplesamlphp
 			[/usr/sbin/rsyslogd]=rsyslog [/usr/lib/*/rsyslog/lmnsd_ossl.so]=rsyslog-openssl

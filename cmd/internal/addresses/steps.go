@@ -5,9 +5,11 @@ package addresses
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/internal/knownas"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
@@ -35,6 +37,17 @@ func ManualSteps(goos string, p Plan) (string, error) {
 		}
 	}
 	return b.String(), nil
+}
+
+// ManualDestinations returns what programs connect to after ManualSteps, for the known_as of a service.
+func ManualDestinations(knownAs []string) (list []netip.AddrPort) {
+	for _, entry := range knownAs {
+		address, err := knownas.Parse(entry)
+		if _, isIP := address.IP(); err == nil && !isIP {
+			list = append(list, netip.AddrPortFrom(freeAddress(address.Host, nil), address.Port))
+		}
+	}
+	return list
 }
 
 const untested = "These steps are UNTESTED: nobody has run them yet.\n"

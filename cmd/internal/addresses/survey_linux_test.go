@@ -174,6 +174,10 @@ func TestSurveyFindsWhatHasChanged(t *testing.T) {
 
 func TestOtherSystemsGetUntestedStepsForNames(t *testing.T) {
 	ip := freeAddress("db", nil)
+	if got := ManualDestinations([]string{"DB:1", "10.0.0.5:1", "no port"}); fmt.Sprint(got) != "["+ip.String()+":1]" {
+		t.Errorf("the destinations are %v, but the steps use %s", got, ip)
+	}
+
 	for goos, want := range map[string]string{
 		"darwin":  fmt.Sprintf("to %s port 1 -> 127.0.0.1 port 20000\n", ip),
 		"windows": fmt.Sprintf("curfew connect --agent gw:1 --listen %s:1 s0\n", ip),
