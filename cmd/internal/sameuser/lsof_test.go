@@ -21,6 +21,8 @@ func needList(t *testing.T) {
 	}
 }
 
+func needIPv6Owner(*testing.T, *net.TCPConn) {}
+
 func TestProbeOfThePortIsNoStranger(t *testing.T) {
 	program, accepted := connect(t, listen(t, "127.0.0.1"))
 	program.Close()

@@ -3,6 +3,7 @@
 package sameuser
 
 import (
+	"net"
 	"testing"
 	"time"
 
@@ -10,6 +11,17 @@ import (
 )
 
 func needList(*testing.T) {}
+
+// needIPv6Owner skips the test under Wine 8, which lists IPv6 sockets without their processes.
+func needIPv6Owner(t *testing.T, conn *net.TCPConn) {
+	t.Helper()
+	list, _ := listSockets() // the test meets the error, too
+
+	if peer, isListed := list[peerFlow(conn)]; isListed && peer.PID == 0 {
+		expect(t, conn, ErrStranger)
+		t.Skip("this system names no process for an IPv6 socket")
+	}
+}
 
 // Wine has one user and no times of sockets, so real connections cannot show these cases.
 func TestProcessMustBeTheUsersAndOlderThanItsSocket(t *testing.T) {

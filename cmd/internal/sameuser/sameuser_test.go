@@ -59,6 +59,9 @@ func TestOwnConnectionPassesAlsoAfterAHalfClose(t *testing.T) {
 	for _, ip := range []string{"127.0.0.1", "::1"} {
 		t.Run(ip, func(t *testing.T) {
 			program, accepted := connect(t, listen(t, ip))
+			if ip == "::1" {
+				needIPv6Owner(t, accepted)
+			}
 			expect(t, accepted, nil)
 
 			_ = program.CloseWrite()
@@ -81,17 +84,22 @@ func TestDualStackSocketPasses(t *testing.T) {
 	if err := syscall.Connect(fd, &syscall.SockaddrInet6{Addr: to.Addr().As16(), Port: int(to.Port())}); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, accept(t, l), nil)
+
+	accepted := accept(t, l)
+	needIPv6Owner(t, accepted)
+	expect(t, accepted, nil)
 }
 
 func TestPoolAboveTheLimitPasses(t *testing.T) {
 	l := listen(t, "127.0.0.1")
-	pool := make([]*net.TCPConn, maxWaiting+10)
+	pool := make([]*net.TCPConn, 20)
 	for i := range pool {
 		_, pool[i] = connect(t, l)
 	}
 
 	c := NewChecker()
+	c.waiting = make(chan struct{}, len(pool)/2)
+
 	var checking sync.WaitGroup
 	for _, conn := range pool {
 		result := c.Begin(conn, nil)

@@ -14,8 +14,8 @@ import (
 
 var getExtendedTCPTable = windows.NewLazySystemDLL("iphlpapi.dll").NewProc("GetExtendedTcpTable")
 
-// ownerModuleConnections is TCP_TABLE_OWNER_MODULE_CONNECTIONS.
-const ownerModuleConnections = 7
+// ownerModuleAll is TCP_TABLE_OWNER_MODULE_ALL. The table of connections can lack those that are half closed.
+const ownerModuleAll = 8
 
 // The values of MIB_TCP_STATE for a socket whose peer has not closed.
 const (
@@ -97,7 +97,7 @@ func (s sockets) add(local, remote netip.AddrPort, added socket) {
 	}
 }
 
-// readTable returns the TCP connections of an address family.
+// readTable returns the TCP sockets of an address family.
 func readTable[Row row4 | row6](family uintptr) ([]Row, error) {
 	const (
 		header   = 8 // the number of rows, and padding
@@ -112,7 +112,7 @@ func readTable[Row row4 | row6](family uintptr) ([]Row, error) {
 	for range attempts {
 		table := make([]byte, size)
 		code, _, _ := getExtendedTCPTable.Call(uintptr(unsafe.Pointer(&table[0])), uintptr(unsafe.Pointer(&size)),
-			unsorted, family, ownerModuleConnections, 0)
+			unsorted, family, ownerModuleAll, 0)
 
 		switch err := windows.Errno(uint32(code)); err {
 		case windows.ERROR_SUCCESS:
