@@ -25,6 +25,10 @@ func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error { return t.Ser
 
 // ServeAll is Serve for the result of Listen.
 func (t *Tunnel) ServeAll(ctx context.Context, listeners ...net.Listener) error {
+	if t.lasting {
+		return t.serveLasting(ctx, listeners)
+	}
+
 	d := &delivery{stopping: ctx.Done()}
 	port := t.newPort(d, ctx.Done(), listeners)
 	defer context.AfterFunc(ctx, port.drain)()

@@ -86,6 +86,26 @@ func TestMacPortBecomesPrivateWithAccounts(t *testing.T) {
 	}
 }
 
+func TestLastingPortBecomesPrivateWithAccounts(t *testing.T) {
+	kit.SkipIfShort(t, "waits for the port to notice a sign-in")
+	actLikeMacOS(t)
+	a, _ := newFakeAgent(t, "127.0.0.1:0")
+	a.offer(dbWithPasswords)
+	tunnel, _ := openTunnel(t, a)
+	tunnel.lasting = true
+	db, _, _ := serveTunnel(t, tunnel)
+	if !echoesForOtherProcess(t, db) {
+		t.Error("the port is private without accounts")
+	}
+
+	a.offer(dbWithAccounts)
+	signInAgain(t, a, tunnel.agent)
+	kit.Eventually(t, "the port to serve the user", func() bool { return echoes(t, db) })
+	if echoesForOtherProcess(t, db) {
+		t.Error("the port serves others")
+	}
+}
+
 // networkListener is on loopback, and claims not to be.
 type networkListener struct{ *net.TCPListener }
 

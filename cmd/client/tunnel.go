@@ -29,6 +29,7 @@ type Tunnel struct {
 	agent    *Agent      // with the client key
 	settings api.Service // when the tunnel was opened
 	service  string
+	lasting  bool          // see OpenLastingTunnel
 	patience time.Duration // of Run with a service that takes no data; 0: deliveryPatience
 	log      io.Writer
 	logMu    sync.Mutex // guards log

@@ -23,7 +23,7 @@ import (
 type connectFlags struct {
 	agent, listen        string
 	stdio, others, login bool
-	keepActive           bool
+	keepActive, keepOpen bool
 	token                tokenFlags
 }
 
@@ -34,8 +34,9 @@ func (a *app) newConnectCmd() *cobra.Command {
 		Short: "Connect to a service",
 		Long: `Connect to a service: through a local port, through standard input and output (for ssh's
 ProxyCommand), or for one command. In the arguments of the command, {host} and {port}
-stand for the local port. $CURFEW_HOST and $CURFEW_PORT have the same values. For a port
-that stays open when you sign out and in, see curfew up.
+stand for the local port. $CURFEW_HOST and $CURFEW_PORT have the same values. For ports
+that stay open when you sign out and in, see curfew up. --keep-open makes this port one
+of that kind: the end of a session then does not end curfew connect.
 
 On macOS and Windows, all users of the computer can use the port. A port outside loopback
 serves everybody who reaches it. But the port of a database with accounts serves only you.
@@ -64,6 +65,7 @@ idle while the command runs. All other limits stay. See docs/guides/timeouts.md.
 		RunE: func(c *cobra.Command, args []string) error { return a.connect(c.Context(), f, args[0], args[1:]) },
 	}
 	cmd.Flags().StringVar(&f.listen, "listen", "", "the local address; default: a free port on localhost")
+	cmd.Flags().BoolVar(&f.keepOpen, "keep-open", false, "keep the port open without a session, for your next sign-in")
 	cmd.Flags().BoolVar(&f.stdio, "stdio", false, "use standard input and output for one connection")
 	cmd.Flags().BoolVar(&f.login, "login", false, "with --stdio: at a terminal, sign in if the service needs that")
 	cmd.Flags().BoolVar(&f.keepActive, "keep-active", false, "keep your session from ending as idle while the command runs")
@@ -88,6 +90,9 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 	}
 	if f.keepActive && len(command) == 0 {
 		return usage("--keep-active lasts as long as a command; write that after --")
+	}
+	if f.keepOpen && (len(command) > 0 || f.stdio || f.token.set()) {
+		return usage("--keep-open keeps a port for your next sign-in; leave it out with a command, --stdio or a token")
 	}
 	if f.login && (!f.stdio || f.token.set()) {
 		return usage("--login needs --stdio, and is not for tokens; otherwise run curfew login first")
@@ -133,7 +138,12 @@ func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags
 	if f.stdio {
 		return withExitCode(a.connectStdio(ctx, agent, service, f.login))
 	}
-	tunnel, err := client.OpenTunnel(ctx, agent, service, a.err)
+
+	open := client.OpenTunnel
+	if f.keepOpen {
+		open = client.OpenLastingTunnel
+	}
+	tunnel, err := open(ctx, agent, service, a.err)
 	if err != nil {
 		return withExitCode(err)
 	}

@@ -50,7 +50,7 @@ func ManualDestinations(knownAs []string) (list []netip.AddrPort) {
 	return list
 }
 
-const untested = "These steps are UNTESTED: nobody has run them yet.\n"
+const untested = "These steps are UNTESTED: nobody has run them on this system yet.\n"
 
 func (s State) writeMacSteps(b *strings.Builder, named []Redirect) {
 	b.WriteString(untested + "\n1. Add to /etc/hosts:\n\n" + hostsFile{}.with(s.Names))
@@ -67,6 +67,8 @@ func (s State) writeMacSteps(b *strings.Builder, named []Redirect) {
 		fmt.Fprintf(b, "ifconfig lo0 alias %s\n", s.Names[name])
 	}
 	b.WriteString("pfctl -a com.apple/curfew -f /etc/pf.anchors/curfew\npfctl -E\n\n")
+
+	b.WriteString("4. Keep curfew up running. The rules lead to its ports, which work again after each sign-in.\n\n")
 }
 
 func (s State) writeWindowsSteps(b *strings.Builder, agent string, named []Redirect) {
@@ -74,9 +76,10 @@ func (s State) writeWindowsSteps(b *strings.Builder, agent string, named []Redir
 		hostsFile{}.with(s.Names))
 
 	b.WriteString("\n2. Keep these commands running. While one does not run, a server on this computer can answer\n" +
-		"   in its place. Windows keeps port 445 for itself.\n\n")
+		"   in its place. Windows keeps port 445 for itself. The commands go on when your session\n" +
+		"   ends, and work again after your next sign-in.\n\n")
 	for _, r := range named {
-		fmt.Fprintf(b, "curfew connect --agent %s --listen %s %s\n",
+		fmt.Fprintf(b, "curfew connect --keep-open --agent %s --listen %s %s\n",
 			shell.Quote(agent), shell.Quote(s.destinations(r)[0].String()), shell.Quote(r.Service))
 	}
 	b.WriteString("\n")

@@ -180,7 +180,7 @@ func TestOtherSystemsGetUntestedStepsForNames(t *testing.T) {
 
 	for goos, want := range map[string]string{
 		"darwin":  fmt.Sprintf("to %s port 1 -> 127.0.0.1 port 20000\n", ip),
-		"windows": fmt.Sprintf("curfew connect --agent gw:1 --listen %s:1 s0\n", ip),
+		"windows": fmt.Sprintf("curfew connect --keep-open --agent gw:1 --listen %s:1 s0\n", ip),
 	} {
 		steps, err := ManualSteps(goos, planOf("gw:1", "db:1", "10.0.0.5:1"))
 		for _, text := range []string{want, "UNTESTED", ip.String() + " db ", "no steps for 10.0.0.5:1"} {
