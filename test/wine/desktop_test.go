@@ -24,6 +24,9 @@ const (
 	account = "Test Üser"
 )
 
+// ping is the program in testdata/ping.
+const ping = `C:\ping.exe`
+
 // fakeBrowser leaves the URL for openedPage.
 const fakeBrowser = `#!/bin/sh
 echo "$1" >"$0.new" && mv "$0.new" "$0.url"
@@ -43,7 +46,8 @@ func newDesktop(t *testing.T) *desktop {
 	t.Cleanup(d.stop)
 	d.expect(t, 0, "", "wineboot", "--init")
 	d.addProcessPrng(t)
-	d.install(t)
+	d.build(t, program, "../../cmd/curfew", "build")
+	d.build(t, ping, "./testdata/ping", "build")
 	browser := filepath.Join(d.dir, "browser")
 	if err := os.WriteFile(browser, []byte(fakeBrowser), 0o755); err != nil {
 		t.Fatal(err)
@@ -81,12 +85,13 @@ func (d *desktop) addProcessPrng(t *testing.T) {
 	}
 }
 
-func (d *desktop) install(t *testing.T) {
+// build compiles a package into a Windows program, with a subcommand of go.
+func (d *desktop) build(t *testing.T, target, source string, subcommand ...string) {
 	t.Helper()
-	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s", "-o", d.path(program), "../../cmd/curfew")
+	build := exec.Command("go", append(subcommand, "-trimpath", "-ldflags=-s", "-o", d.path(target), source)...)
 	build.Env, build.Stderr = append(os.Environ(), "GOOS=windows", "CGO_ENABLED=0"), t.Output()
 	if err := kit.Outside(build.Run); err != nil {
-		t.Fatalf("build the Windows program: %v", err)
+		t.Fatalf("build %s: %v", target, err)
 	}
 }
 

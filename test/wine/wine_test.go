@@ -53,7 +53,7 @@ func TestWindowsClient(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"before login", u.beforeLogin}, {"login", u.login}, {"connect", u.connect}, {"up", u.up}, {"status", u.status},
-		{"ends", u.ends}, {"ssh-config", u.sshConfig},
+		{"owners", u.owners}, {"addresses", u.addresses}, {"ends", u.ends}, {"ssh-config", u.sshConfig},
 		{"file in use", u.fileInUse}, {"extend", u.extend}, {"kill", u.kill}, {"login again", u.login},
 		{"up after a crash", u.upAfterCrash}, {"logout", u.logout}, {"down", u.down},
 	} {
@@ -74,10 +74,12 @@ func startAgent(t *testing.T, raw net.Addr) *harness.Agent {
 			provider.Issuer, client.PasswordFile(t)),
 		Services: fmt.Sprintf(`  - {name: echo, upstream: %q, allow: 'true'}
   - {name: db, protocol: postgres, listen: ["127.0.0.1:%d"], upstream: %q, allow: 'true'}
-  - {name: vault, protocol: redis, upstream: %[1]q, allow: 'true', accounts: [{name: app, allow: 'true', password_file: %[4]q}]}
+  - {name: vault, protocol: redis, upstream: %[6]q, known_as: ["vault.internal:16379", "safe.internal:16379"],
+     allow: 'true', accounts: [{name: default, allow: 'true', password_file: %[4]q}]}
   - {name: raw, upstream: "%[5]s", allow: 'true'}
   - {name: shell, protocol: ssh, upstream: %[1]q, allow: 'true'}
-`, peers.StartEcho(t), peers.FreePort(t), peers.Postgres(t), client.PasswordFile(t), raw)})
+`, peers.StartEcho(t), peers.FreePort(t), peers.Postgres(t), peers.Alice.PasswordFile(t), raw,
+			peers.SecureRedis(t).Addr)})
 }
 
 func (u *user) beforeLogin(t *testing.T) {
@@ -104,8 +106,6 @@ func (u *user) connect(t *testing.T) {
 	process{peers.Start(t, cmd)}.expect(t, 0, data)
 	u.expect(t, 7, "at 127.0.0.1", program, "connect", "echo", "--", "cmd", "/c", "echo at {host}& exit 7")
 	u.expect(t, 0, "windows/", program, "connect", "echo", "--", program, "version")
-	u.expect(t, 1, "--allow-other-users", program, "connect", "vault", "--", program, "version")
-	u.expect(t, 0, "windows/", program, "connect", "vault", "--allow-other-users", "--", program, "version")
 }
 
 func (u *user) up(t *testing.T) {
@@ -116,7 +116,6 @@ func (u *user) up(t *testing.T) {
 	u.db, u.echo = ports[1], ports[2]
 	u.dialEcho(t)
 	u.expect(t, 0, "runs already", program, "up")
-	u.expect(t, 0, "no port for vault", program, "up")
 	u.expect(t, 1, "runs already", program, "up", "--foreground")
 	u.expect(t, 1, "shell:startup", program, "up", "--at-login")
 }
@@ -187,11 +186,13 @@ func (u *user) kill(t *testing.T) {
 	psql.expect(t, 2, reason)
 	stdio.expect(t, exitEnded, reason)
 	u.expect(t, exitEnded, reason, program, "status")
-	waitForText(t, reason, func() string {
-		log, _ := os.ReadFile(u.path(home + "up.log")) // a missing log lacks the text
-		return string(log)
-	})
+	waitForText(t, reason, u.upLog)
 	u.checkKeys(t, 0)
+}
+
+func (u *user) upLog() string {
+	log, _ := os.ReadFile(u.path(home + "up.log")) // empty if it is missing
+	return string(log)
 }
 
 func (u *user) upAfterCrash(t *testing.T) {
