@@ -137,6 +137,12 @@ func (a *Access) ways() []Way {
 	return ways
 }
 
+// SetSSHHost sets the name that commands give to ssh.
+func (a *Access) SetSSHHost(name string) {
+	a.sshHost = name
+	a.Ways = a.ways()
+}
+
 // Account returns the account that commands name, or "". It is the first one whose name no program can take for an
 // option, a token or another line. It can contain spaces.
 func (a *Access) Account() string {

@@ -30,7 +30,7 @@ func (a *app) access(ctx context.Context, agent *client.Agent) ([]client.Access,
 		return nil, err
 	}
 	up, _ := runningUp(ctx, agent) // without an answer, its ports are of no use
-	return agent.Access(services, up), nil
+	return withInstalledNames(agent, agent.Access(services, up)), nil
 }
 
 // accessTo returns how the user reaches one service. If the session has ended, the error has the reason.
@@ -55,7 +55,7 @@ func (a *app) accessTo(ctx context.Context, host, service string) (client.Access
 		return client.Access{}, err
 	}
 	up, _ := runningUp(ctx, agent) // without an answer, its ports are of no use
-	return agent.Access([]api.Service{s}, up)[0], nil
+	return withInstalledNames(agent, agent.Access([]api.Service{s}, up))[0], nil
 }
 
 // signedInNow returns an error with the reason if the user's session has ended.

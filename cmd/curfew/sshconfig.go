@@ -28,7 +28,8 @@ configuration). Then ssh, scp, rsync, git and editors reach them by name. At a t
 they open the sign-in when your session has ended.
 
 --install writes the settings to a file in ~/.ssh/curfew, and adds one Include at the top
-of ~/.ssh/config. Each sign-in keeps that file current. Run it once for each agent.
+of ~/.ssh/config. Run it once for each agent. Each sign-in adds new services to that file,
+but leaves the names that you already use for other hosts. --install takes those, too.
 --remove undoes it: for all agents, or for the one in --agent. Without these flags, the
 command only prints the settings.
 
@@ -138,7 +139,8 @@ func proxyCommand(program string, agent *client.Agent, service string) string {
 }
 
 // sshHosts returns the blocks for the SSH services of an agent. It warns of names that can lead to another agent.
-func (a *app) sshHosts(program string, agent *client.Agent, list []client.Access) ([]sshHost, error) {
+func (a *app) sshHosts(program string, agent *client.Agent, list []client.Access,
+	withheld map[string]bool) ([]sshHost, error) {
 	names := sshNames(list)
 	owners, err := agent.ClaimSSHNames(append(sshFamilies(agent, names), names...))
 	if err != nil {
@@ -164,6 +166,12 @@ func (a *app) sshHosts(program string, agent *client.Agent, list []client.Access
 			h.Host = h.LongHost
 			a.warnf("the name %s is taken by %s; for this agent, use: ssh %s", name, owner, h.LongHost)
 		}
+		if withheld[name] {
+			h.Host = h.LongHost
+		}
+		if family := sshFamily(name); withheld[family] || withheld[family+"."+agent.Address.Label()] {
+			h.inPattern = false
+		}
 		hosts = append(hosts, h)
 	}
 	home, err := client.Home()
@@ -178,7 +186,7 @@ func (a *app) sshHosts(program string, agent *client.Agent, list []client.Access
 }
 
 func (a *app) printSSHConfig(agent *client.Agent, list []client.Access) error {
-	hosts, err := a.sshHosts(programOnPath, agent, list)
+	hosts, err := a.sshHosts(programOnPath, agent, list, nil)
 	if err != nil {
 		return err
 	}
@@ -188,15 +196,16 @@ func (a *app) printSSHConfig(agent *client.Agent, list []client.Access) error {
 	if len(hosts) == 0 {
 		return errNoSSHServices
 	}
-	return a.printSSHBlocks(programOnPath, agent, list, hosts)
+	return a.printSSHBlocks(programOnPath, agent, list, hosts, nil)
 }
 
 // printSSHBlocks prints the settings. Program is the first word of their commands, in the form that ssh needs.
-func (a *app) printSSHBlocks(program string, agent *client.Agent, list []client.Access, hosts []sshHost) error {
+func (a *app) printSSHBlocks(program string, agent *client.Agent, list []client.Access, hosts []sshHost,
+	withheld map[string]bool) error {
 	for _, h := range hosts {
 		if _, err := fmt.Fprint(a.out, h.match(), h.blocks(), h.anyCase()); err != nil {
 			return err
 		}
 	}
-	return a.printSSHPatterns(program, agent, list)
+	return a.printSSHPatterns(program, agent, list, withheld)
 }

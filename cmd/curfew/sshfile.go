@@ -91,8 +91,10 @@ func (f sshFile) hosts() (names []string) {
 	return slices.DeleteFunc(names, func(name string) bool { return name == "*" || strings.Contains(name, "!") })
 }
 
-// updated returns the file as it should be now. It has no hosts if the user may use no SSH services.
-func (f sshFile) updated(agent *client.Agent, list []client.Access, warnings io.Writer) (sshFile, error) {
+// updated returns the file as it should be now. It has no hosts if the user may use no SSH services. It leaves out
+// the withheld short names and patterns.
+func (f sshFile) updated(agent *client.Agent, list []client.Access, withheld map[string]bool,
+	warnings io.Writer) (sshFile, error) {
 	path, err := programPath(f.program())
 	if err != nil {
 		return f, err
@@ -107,9 +109,9 @@ func (f sshFile) updated(agent *client.Agent, list []client.Access, warnings io.
 	}
 
 	fmt.Fprintf(&content, sshFileHeader, path)
-	hosts, err := printer.sshHosts(program, agent, list)
+	hosts, err := printer.sshHosts(program, agent, list, withheld)
 	if err == nil {
-		err = printer.printSSHBlocks(program, agent, list, hosts)
+		err = printer.printSSHBlocks(program, agent, list, hosts, withheld)
 	}
 	return sshFile{f.path, content.String() + sshFileFooter}, err
 }
@@ -156,7 +158,6 @@ func (a *app) refreshSSHFile(ctx context.Context, address client.Address) {
 		return
 	}
 
-	// The file wins against the user's own lines, so a new name must not arrive unseen.
 	before := old.hosts()
 	added := slices.DeleteFunc(now.hosts(), func(host string) bool { return slices.Contains(before, host) })
 	if len(added) == 0 {
@@ -178,11 +179,38 @@ func (a *app) rewriteSSHFile(ctx context.Context, address client.Address, old ss
 		return old, err
 	}
 
-	now, err := old.updated(agent, list, io.Discard) // --install has shown the warnings
+	return a.updateSSHFile(ctx, agent, list, old)
+}
+
+func (a *app) updateSSHFile(ctx context.Context, agent *client.Agent, list []client.Access,
+	old sshFile) (sshFile, error) {
+	update := sshUpdate{agent: agent, before: old.hosts(), own: old.ownSettings()}
+	list = update.plan(ctx, list)
+	for _, note := range update.notes {
+		fmt.Fprintln(a.err, "note:", text.Clean(note))
+	}
+
+	now, err := old.updated(agent, list, update.withheld, io.Discard) // --install has shown the warnings
 	if err != nil || now == old {
 		return old, err
 	}
 	return now, now.write()
+}
+
+// ownSettings returns what ssh knows without this file.
+func (f sshFile) ownSettings() *sshinclude.Own {
+	return sshinclude.ReadOwn(filepath.Dir(filepath.Dir(f.path)), f.path)
+}
+
+// warnOfIncluded is warnOfOverlaps for the other files that the user's settings include.
+func (a *app) warnOfIncluded(config *sshinclude.Config, file sshFile) {
+	own := file.ownSettings()
+	for _, host := range file.hosts() {
+		isOwnHost := !strings.Contains(host, "*") && own.Mention(host) != ""
+		if place := own.Route(host); isOwnHost && place != "" && config.Overlaps([]string{host}) == nil {
+			a.warnf("%s is also about %s; see docs/guides/clients.md#your-own-settings", place, host)
+		}
+	}
 }
 
 // warnOfOverlaps names the user's own lines that lose against the included files.

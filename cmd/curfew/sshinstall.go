@@ -86,7 +86,7 @@ func (a *app) installSSHFile(agent *client.Agent, list []client.Access, dryRun b
 	if dryRun {
 		agent = agent.WithoutClaims()
 	}
-	file, err := old.updated(agent, list, a.err)
+	file, err := old.updated(agent, list, nil, a.err)
 	if err != nil {
 		return err
 	}
@@ -107,6 +107,7 @@ func (a *app) installSSHFile(agent *client.Agent, list []client.Access, dryRun b
 		return cmp.Or(err, byHand)
 	}
 	a.warnOfOverlaps(config, report.Hosts)
+	a.warnOfIncluded(config, file)
 	a.warnIfUnread(config, configPath)
 	if a.json() || dryRun {
 		return nil

@@ -25,6 +25,7 @@ func newSSHUser(t *testing.T, content string) string {
 	t.Setenv("XDG_CONFIG_HOME", home)
 	t.Setenv("SHELL", "/bin/sh")
 	t.Setenv(agentEnv, "")
+	withHostsInDNS(t)
 	config := filepath.Join(home, ".ssh", "config")
 	if err := errors.Join(os.Mkdir(filepath.Dir(config), 0o700), os.WriteFile(config, []byte(content), 0o600)); err != nil {
 		t.Fatal(err)

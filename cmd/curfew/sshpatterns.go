@@ -48,7 +48,8 @@ func sshFamilies(agent *client.Agent, names []string) (patterns []string) {
 
 // printSSHPatterns prints the blocks for hosts that join later. Their star stands for one label, so ssh.* leaves
 // ssh.github.com alone. ssh gives the name to a shell, so it stands in quotes, and must have none itself.
-func (a *app) printSSHPatterns(program string, agent *client.Agent, list []client.Access) error {
+func (a *app) printSSHPatterns(program string, agent *client.Agent, list []client.Access,
+	withheld map[string]bool) error {
 	patterns := sshFamilies(agent, sshNames(list))
 	owners, err := agent.ClaimSSHNames(patterns)
 	if err != nil {
@@ -66,6 +67,7 @@ func (a *app) printSSHPatterns(program string, agent *client.Agent, list []clien
 		if owners[family] != agent.Address {
 			own = own[1:]
 		}
+		own = slices.DeleteFunc(own, func(pattern string) bool { return withheld[pattern] })
 		var matched []string // db.* covers the long name db.gateway, which has a Match block already
 		if name, _, _ := strings.Cut(family, "."); slices.Contains(sshNames(list), name) {
 			matched = []string{"!" + name + "." + agent.Address.Label()}

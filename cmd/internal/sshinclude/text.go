@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package sshinclude adds one Include to a user's ~/.ssh/config, and takes it out again. It changes no other byte of
-// that file, and does not know what the included files say.
+// that file, and does not know what the included files say. It also finds the names that the user has in use.
 package sshinclude
 
 import (
@@ -41,9 +41,12 @@ type setting struct {
 	values  []string
 }
 
-var settingLine = regexp.MustCompile(`^\s*(\w+)[\s=]+(.*)`)
+var (
+	settingLine  = regexp.MustCompile(`^\s*(\w+)[\s=]+(.*)`)
+	settingValue = regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`)
+)
 
-// settings returns the lines of a file that ssh reads. It does not keep quoted spaces together.
+// settings returns the lines of a file that ssh reads.
 func settings(content string) (list []setting) {
 	for i, line := range strings.Split(strings.TrimPrefix(content, byteOrderMark), "\n") {
 		parts := settingLine.FindStringSubmatch(line)
@@ -51,7 +54,7 @@ func settings(content string) (list []setting) {
 			continue
 		}
 		s := setting{number: i + 1, keyword: strings.ToLower(parts[1])}
-		for _, value := range strings.Fields(parts[2]) {
+		for _, value := range settingValue.FindAllString(parts[2], -1) {
 			if strings.HasPrefix(value, "#") {
 				break
 			}
