@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/cmd/internal/sshterminal"
 )
 
 // connectFlags are the flags of connect.
@@ -93,6 +94,9 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 	}
 	if err := f.token.check(); err != nil {
 		return err
+	}
+	if f.stdio {
+		a.err = sshterminal.Errors(a.err, f.login)
 	}
 	if f.login {
 		var err error

@@ -31,6 +31,7 @@ var ours = map[string][]string{
 		"internal/endtext",
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
+		"cmd/internal/sshterminal",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
 		"internal/nodelabel",
 		"cmd/internal/connector", "internal/dialout", "agent/atomicfile", "internal/proxyenv",
@@ -70,6 +71,7 @@ var ours = map[string][]string{
 	"internal/network":      {},
 
 	"cmd/internal/serversetup": {"agent/session", "agent/config", "internal/authority"},
+	"cmd/internal/sshterminal": {},
 	"internal/authority":       {},
 	"agent/internal/signer": {"agent/api", "agent/config", "agent/session", "internal/authority", "internal/dialout",
 		"internal/childsocket"},
