@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/apptoken"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/internal/handover"
+	"github.com/curfew-proxy/curfew/agent/internal/sshcerts"
 	"github.com/curfew-proxy/curfew/agent/store"
 )
 
@@ -47,6 +48,7 @@ type releasedState struct {
 type finalState struct {
 	LastConnection uint64
 	Events         []api.Event
+	Certificates   sshcerts.State
 }
 
 const (
@@ -106,7 +108,8 @@ func (p *proxyProcess) retire(ctx context.Context, c *handover.Commitment) error
 	}
 	p.tasks.stopTable()
 	p.gateway.CloseAfterRequests()
-	if err := c.Complete(func() any { return finalState{p.proxy.Retire(), p.events.All()} }); err != nil {
+	final := func() any { return finalState{p.proxy.Retire(), p.events.All(), p.sshAccounts.records.State()} }
+	if err := c.Complete(final); err != nil {
 		return fmt.Errorf("hand over: %w", err)
 	}
 	p.hub.Retire()

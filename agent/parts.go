@@ -339,8 +339,8 @@ func (p *proxyProcess) setUpHandover() error {
 	p.handover = handover.New(handover.Config{Version: p.version, Clock: p.clock, Log: p.log, Kernel: p.kernel,
 		MaxAge: func() time.Duration { return p.config.Load().Limits.OldProcessAge },
 		Table:  p.table, Terminator: p.terminator, Authorizer: p.authorizer, Sessions: p.registry, Policy: p.proxyPolicy(),
-		Observer: tunnelObserver{p.observer(), &p.tunnelEnds},
-		Proxy:    func() *proxy.Proxy { return p.proxy }, Lend: p.lendSpare,
+		Observer: tunnelObserver{p.observer(), &p.tunnelEnds}, Accounts: &p.sshAccounts,
+		Proxy: func() *proxy.Proxy { return p.proxy }, Lend: p.lendSpare,
 		KeyOf: func(r *http.Request) (session.Key, bool) { return p.pages.KeyOf(r) }})
 	return nil
 }

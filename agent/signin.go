@@ -81,7 +81,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	if p.appTokens, err = apptoken.New(p.initial.URL, p.clock.Wall); err != nil {
 		return err
 	}
-	p.sshAccounts = sshAccounts{p.environment, p.signer, p.authorizer, p.cluster.Admit}
+	p.sshAccounts = p.newSSHAccounts()
 	p.signIn = identity.New(identity.Config{Name: p.initial.Name, Version: p.version, CA: p.certs.gateway.Authorities,
 		NodeTag: p.cluster.NodeTag(), Orders: p.orders,
 		Providers: p.providers, Machines: p.machines, Sessions: p.registry, Services: p.registry, Tokens: p.tokens,
@@ -92,7 +92,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		TunnelEnd: p.explainTunnelEnd, CatalogWithClosed: p.fleet.catalogWithClosed,
 		Endorsements: p.fleet.succession.Endorsements,
 		MaxAuthAge:   func() time.Duration { return p.config.Load().Sessions.MaxAuthAge },
-		SignSSH:      p.sshAccounts.signFor, Touch: p.touch, IsAdmin: p.isAdmin})
+		SignSSH:      p.sshAccounts.signerFor(""), SignSSHAs: p.sshAccounts.signerFor, Touch: p.touch, IsAdmin: p.isAdmin})
 	return nil
 }
 

@@ -23,7 +23,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/internal/signer"
+	"github.com/curfew-proxy/curfew/agent/internal/sshcerts"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/shell"
 	"github.com/curfew-proxy/curfew/proxy"
@@ -35,10 +38,40 @@ type sshAccounts struct {
 	signer     *signer.Client
 	authorizer *authz.Authorizer
 	admit      func(service string) error // refuses while this node must not serve a service
+	records    *sshcerts.Exchange
 }
 
-// signFor is identity.Config.SignSSH.
-func (a *sshAccounts) signFor(ctx context.Context, s session.Session, key crypto.PublicKey, service string,
+func (p *proxyProcess) newSSHAccounts() sshAccounts {
+	records := sshcerts.New(sshcerts.Config{
+		Ledger: p.authorizer.SSHLedger(), Clock: p.clock, Fanout: p.fanout, HadSessions: p.table.Count() > 0,
+		Replicas: func(service string) []roster.ID { return p.fleet.Get().OtherReplicas(service) },
+	})
+	return sshAccounts{p.environment, p.signer, p.authorizer, p.cluster.Admit, records}
+}
+
+// Grants implements proxy.AccountPolicy. An SSH connection gets only the accounts for which its user holds a
+// certificate, so that the end of another one does not cut it.
+func (a *sshAccounts) Grants(s session.Session, service string, from netip.AddrPort) ([]session.Grant, string, error) {
+	settings := a.config.Load().ServiceOf(service)
+	hasChoice := settings != nil && settings.Protocol == config.ProtocolSSH && len(settings.Accounts) > 1
+	knowsCertificates := hasChoice && a.records.Swap(s, service)
+
+	grants, decision, err := a.authorizer.Grants(s, service, from)
+	if err == nil && knowsCertificates {
+		grants = a.authorizer.SSHLedger().Certified(s, service, from, grants)
+	}
+	return grants, decision, err
+}
+
+// signerFor is identity.Config.SignSSHAs. The empty account means all accounts of the session.
+func (a *sshAccounts) signerFor(account string) identity.SSHSigner {
+	return func(ctx context.Context, s session.Session, key crypto.PublicKey, service string,
+		source netip.AddrPort) (api.SSHCertificate, error) {
+		return a.signFor(ctx, s, key, service, account, source)
+	}
+}
+
+func (a *sshAccounts) signFor(ctx context.Context, s session.Session, key crypto.PublicKey, service, account string,
 	source netip.AddrPort) (api.SSHCertificate, error) {
 	name, err := a.findService(service)
 	if err != nil {
@@ -52,14 +85,19 @@ func (a *sshAccounts) signFor(ctx context.Context, s session.Session, key crypto
 	if err := a.admit(name); err != nil {
 		return api.SSHCertificate{}, &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Hint: "try again later"}
 	}
-	accounts, err := a.authorizer.Issue(s, name, source)
+	accounts, err := a.records.Issue(s, name, account, source)
 	if session.ReasonOf(err) == session.ReasonStepUp {
 		return api.SSHCertificate{}, &api.Error{Code: api.CodeStepUp, Message: service + " asks for a stronger or newer sign-in",
 			Hint: "run `curfew login --service " + shell.Quote(service) + "`"}
 	} else if err != nil {
 		a.log.Debug("no certificate for SSH", "session", s.ID, "service", name, "error", err)
-		return api.SSHCertificate{}, &api.Error{Code: api.CodeForbidden, Message: "policy gives you no account of " + service,
+		refusal := &api.Error{Code: api.CodeForbidden, Message: "policy gives you no account of " + service,
 			Hint: "ask the operator for one"}
+		if account != "" {
+			refusal.Message = fmt.Sprintf("you may not use %s as %.64q", service, account)
+			refusal.Hint = "see your accounts with: curfew status"
+		}
+		return api.SSHCertificate{}, refusal
 	}
 	certificate, err := a.sign(ctx, signer.Request{Service: name, Accounts: accounts, Key: public, User: signer.UserOf(&s)})
 	if err != nil {

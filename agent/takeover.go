@@ -127,6 +127,7 @@ func (p *proxyProcess) takeOver() error {
 	}
 	p.proxy.ContinueAfter(order.StartOfConnectionIDs(state.LastConnection))
 	p.events.Resume(state.Events)
+	p.sshAccounts.records.Resume(state.Certificates)
 	if err := p.terminator.ApplyEarlierLocalKills(); err != nil { // the notes stay for the next start
 		p.log.Error("local kills not applied: their sessions may go on", "error", err)
 	}

@@ -17,6 +17,7 @@ type AccessEnd struct {
 	// Extendable means that the rule would hold for longer after an extension of the session. Such an end
 	// stays in the list when it has passed, with no time left.
 	Extendable bool `json:"extendable,omitempty"`
-	// AllConnections means that the end of Account also ends the connections with other accounts, as it does for SSH.
+	// AllConnections means that the end of Account can also end the connections with other accounts. That is so for SSH,
+	// if the user may have had a certificate for Account.
 	AllConnections bool `json:"all_connections,omitempty"`
 }

@@ -69,21 +69,6 @@ func (a *Authorizer) Grants(s session.Session, service string, source netip.Addr
 	return grants, "", nil
 }
 
-// Issue returns the accounts for a certificate that the user will hold, and remembers them.
-func (a *Authorizer) Issue(s session.Session, service string, source netip.AddrPort) ([]string, error) {
-	grants, _, err := a.grants(s, service, source)
-	if err != nil {
-		return nil, err
-	}
-	accounts := accountsIn(grants)
-	a.issued.note(a.Clock.Boot(), holderOf(s, service), s.Key, source, accounts, func(key session.Key) bool {
-		_, err := a.Table.ByKey(key)
-		return err == nil
-	})
-	a.watches.hurry(subjectOf(&s, service)) // open connections can use the new accounts, which may end soon
-	return accounts, nil
-}
-
 // grants returns at least one grant, or a refusal. It asks the engine about each account that the rules allow.
 func (a *Authorizer) grants(s session.Session, service string, source netip.AddrPort) ([]session.Grant, string, error) {
 	if err := a.CheckRules(s, service, source); err != nil {
@@ -139,7 +124,7 @@ func (a *Authorizer) heldBy(c liveConnection, lost func(service string, c certif
 // lost the account, because a person's sessions can have different ones.
 func (a *Authorizer) alsoCertified(s session.Session, service string, known []string, since session.Instant,
 	lost func(service string, c certificate) bool) (accounts []string) {
-	for _, c := range a.issued.validSince(since, holderOf(s, service), known) {
+	for _, c := range a.issued.validSince(since, holderOf(s, service), s.Key, known) {
 		if !slices.Contains(accounts, c.account) && (c.key == s.Key || lost(service, c)) {
 			accounts = append(accounts, c.account)
 		}

@@ -173,10 +173,10 @@ func TestIssuedForgetsOnlyEndedSessions(t *testing.T) {
 	var i issued
 	live := func(key session.Key) bool { return key == session.Key{1} }
 	for key := range byte(3) {
-		i.note(1, holder{subject: fmt.Sprint(key)}, session.Key{key}, netip.AddrPort{}, []string{"a"}, live)
+		i.note(1, holder{subject: fmt.Sprint(key)}, live, certificate{account: "a", key: session.Key{key}, end: 2})
 	}
-	i.note(session.Instant(0).Add(time.Hour), holder{}, session.Key{9}, netip.AddrPort{}, []string{"a"}, live)
-	if len(i.last) != 2 || len(i.validSince(1, holder{subject: "1"}, nil)) != 1 {
+	i.note(session.Instant(0).Add(time.Hour), holder{}, live, certificate{account: "a", key: session.Key{9}})
+	if len(i.last) != 2 || len(i.validSince(1, holder{subject: "1"}, session.Key{}, nil)) != 1 {
 		t.Errorf("it remembers %v", i.last)
 	}
 }

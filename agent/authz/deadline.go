@@ -233,7 +233,7 @@ func (x *assessment) endOfConnection(c *session.Connection) session.ConnectionEn
 	check := func(rules *Set) error { return x.recheckRules(rules, live) }
 
 	// Further certificates are inputs, too, and the key does not have them.
-	certificates := x.issued.validSince(c.Since, holderOf(x.session, c.Service), c.Accounts)
+	certificates := x.issued.validSince(c.Since, holderOf(x.session, c.Service), x.session.Key, c.Accounts)
 	f := new(forecast)
 	if len(certificates) == 0 {
 		f = x.sharedForecast(key)

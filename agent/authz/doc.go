@@ -17,6 +17,8 @@
 //	askagain.go   asks them again
 //	adopt.go      carries their permissions through an upgrade
 //
+// certificates.go decides which accounts an SSH connection can be using, from the records in issued.go.
+//
 // hours.go finds out when a service that is closed now opens again.
 //
 // Operators can ask what would happen. A second Authorizer then decides, with the same code and without any effect:

@@ -7,18 +7,16 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"time"
 
+	"github.com/curfew-proxy/curfew/agent/internal/sshledger"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/authority"
 )
 
-// certificateLife has a margin for the time that a signature takes.
-const certificateLife = authority.Life + 5*time.Second
+const certificateLife = sshledger.Life
 
-// issued remembers the accounts in the certificates that users have got from this process. The proxy does not see
-// which one an SSH client uses. So a connection can be using each account whose certificate was valid at its start, or
-// later. The zero value is ready. It is safe for concurrent use.
+// issued remembers the accounts in the certificates that users have got. The proxy does not see which one an SSH client
+// uses. So a connection can be using each account whose certificate was valid at its start, or later. The zero value is
+// ready. It is safe for concurrent use.
 type issued struct {
 	mu     sync.Mutex
 	last   map[holder]map[string]map[session.Key]certificate // by account
@@ -37,15 +35,18 @@ type certificate struct {
 	account string
 	key     session.Key
 	source  netip.AddrPort
-	end     session.Instant
+	end     session.Instant // zero: the key has only had the right to one
+	// shared is the end of the last one that another key of the holder has got while this one had the right, too.
+	shared session.Instant
 }
 
-// note records a certificate. From time to time it forgets the expired ones of keys without a live session.
-func (i *issued) note(now session.Instant, h holder, key session.Key, source netip.AddrPort, accounts []string,
-	live func(session.Key) bool) {
+// note records certificates, unless later ones are known. From time to time it forgets the expired ones of keys without
+// a live session.
+func (i *issued) note(now session.Instant, h holder, live func(session.Key) bool, certificates ...certificate) {
 	for owner, list := range i.expired(now) {
 		i.forget(owner, slices.DeleteFunc(list, func(c certificate) bool { return live(c.key) }))
 	}
+
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.last == nil {
@@ -54,12 +55,38 @@ func (i *issued) note(now session.Instant, h holder, key session.Key, source net
 	if i.last[h] == nil {
 		i.last[h] = map[string]map[session.Key]certificate{}
 	}
-	for _, name := range accounts {
-		if i.last[h][name] == nil {
-			i.last[h][name] = map[session.Key]certificate{}
+	for _, c := range certificates {
+		if i.last[h][c.account] == nil {
+			i.last[h][c.account] = map[session.Key]certificate{}
 		}
-		i.last[h][name][key] = certificate{name, key, source, now.Add(certificateLife)}
+
+		known := i.last[h][c.account][c.key]
+		if known.end > c.end {
+			c.end = known.end
+			c.source = known.source
+		}
+		c.shared = max(c.shared, known.shared)
+		i.last[h][c.account][c.key] = c
 	}
+}
+
+// ofAccount returns the records of all keys of a holder for one account.
+func (i *issued) ofAccount(h holder, account string) []certificate {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return slices.Collect(maps.Values(i.last[h][account]))
+}
+
+// all returns every record.
+func (i *issued) all() map[holder][]certificate {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+
+	all := map[holder][]certificate{}
+	for h := range i.last {
+		all[h] = i.listLocked(h, nil)
+	}
+	return all
 }
 
 // expired returns the certificates that are no longer valid, once in certificateLife.
@@ -93,11 +120,14 @@ func (i *issued) forget(h holder, list []certificate) {
 	}
 }
 
-// validSince returns the certificates that are valid at an instant or later, except those for some accounts.
-func (i *issued) validSince(at session.Instant, h holder, except []string) []certificate {
+// validSince returns the certificates that are valid at an instant or later, except those for some accounts. Those
+// that were shared with the key own count as its certificates.
+func (i *issued) validSince(at session.Instant, h holder, own session.Key, except []string) []certificate {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return slices.DeleteFunc(i.listLocked(h, except), func(c certificate) bool { return c.end <= at })
+	return slices.DeleteFunc(i.listLocked(h, except), func(c certificate) bool {
+		return c.end <= at && (c.key != own || c.shared <= at)
+	})
 }
 
 // holdersOf returns who has got a certificate for one of some keys.

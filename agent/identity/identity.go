@@ -101,7 +101,9 @@ type Config struct {
 	// should have done so by now. Zero: no such limit. It may be nil.
 	Confirmation func(s *session.Session) (left time.Duration, overdue bool)
 
-	SignSSH    SSHSigner      // nil: no service has accounts
+	SignSSH SSHSigner // nil: no service has accounts
+	// SignSSHAs returns the signer for one account. If it is nil, SignSSH certifies all accounts instead.
+	SignSSHAs  func(account string) SSHSigner
 	KeepActive KeepActiveFunc // nil: forbidden
 
 	ServiceRefused RefusalRecorder // nil: such refusals leave no record

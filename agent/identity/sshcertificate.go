@@ -25,10 +25,16 @@ func (h *Handler) sshCertificate(r *http.Request, key session.Key) (int, any, er
 	if err != nil {
 		return 0, nil, err
 	}
-	if h.cfg.SignSSH == nil {
+
+	sign := h.cfg.SignSSH
+	if account := r.URL.Query().Get("account"); account != "" && h.cfg.SignSSHAs != nil {
+		sign = h.cfg.SignSSHAs(account)
+	}
+	if sign == nil {
 		return 0, nil, &api.Error{Code: api.CodeNoAccounts, Message: "this agent has no accounts"}
 	}
-	certificate, err := h.cfg.SignSSH(r.Context(), s, r.TLS.PeerCertificates[0].PublicKey, req.Service, sourceOf(r))
+
+	certificate, err := sign(r.Context(), s, r.TLS.PeerCertificates[0].PublicKey, req.Service, sourceOf(r))
 	if err != nil {
 		h.certificateRefused(s, req.Service, sourceOf(r), err)
 		return 0, nil, err

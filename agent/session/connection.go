@@ -77,8 +77,8 @@ type Connection struct {
 	Passive bool
 	// Database says that the proxy follows the statements of the connection.
 	Database bool
-	// Accounts has the server's account that the connection uses, or for SSH all that it may use. It is empty if the
-	// user logs in with a credential of their own.
+	// Accounts has the server's account that the connection uses, or for SSH all that it could use at its start. It is
+	// empty if the user logs in with a credential of their own.
 	Accounts []string
 	// Tunnel is zero unless the client is the program curfew.
 	Tunnel TunnelID

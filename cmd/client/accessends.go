@@ -87,7 +87,7 @@ func nameOfEnd(end api.AccessEnd) string {
 		return end.Service
 	}
 	if end.AllConnections {
-		return end.Service + " as " + end.Account + " (which cuts all your connections to it)"
+		return end.Service + " as " + end.Account + " (which, once used, cuts your other logins there too)"
 	}
 	return end.Service + " as " + end.Account
 }

@@ -11,10 +11,14 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -33,13 +37,18 @@ func (s *Store) SSHCertificatePath(host string) string {
 	return s.Path(filepath.Join(sshCertificateDir, host+"-cert.pub"))
 }
 
+// SSHAccountCertificatePath is SSHCertificatePath for the logins to one account. Logins to others can run at once.
+func (s *Store) SSHAccountCertificatePath(host, account string) string {
+	return s.SSHCertificatePath(host + "@" + account)
+}
+
 // SSHKeyPath returns the path of a copy of the session's key, for the certificate of a host. Libraries such as Paramiko
 // cannot read KeyFile, and look for the certificate only beside the key.
 func (s *Store) SSHKeyPath(host string) string {
 	return s.Path(filepath.Join(sshCertificateDir, host))
 }
 
-// SSHAccounts returns the accounts in the stored certificate for a host. It returns none without a certificate.
+// SSHAccounts returns the user's accounts at a host, as last stored by SSHCertificate or SetSSHAccounts.
 func (s *Store) SSHAccounts(host string) []string {
 	if !serviceName.MatchString(host) {
 		return nil
@@ -50,25 +59,64 @@ func (s *Store) SSHAccounts(host string) []string {
 	return accounts
 }
 
-// sshAccountsFile lists the accounts of the certificate for a host. Behind a connector, the certificate's principals are
-// not their names. No host has an @ in its name.
+// SetSSHAccounts stores the user's accounts at a host.
+func (s *Store) SetSSHAccounts(host string, accounts []string) error {
+	if !serviceName.MatchString(host) {
+		return fmt.Errorf("%q is not the name of a service", host)
+	}
+	if slices.Equal(accounts, s.SSHAccounts(host)) {
+		return nil
+	}
+	return s.writeJSON(sshAccountsFile(host), accounts)
+}
+
+// Accounts returns the accounts that the rules gave the session when the tunnel was opened.
+func (t *Tunnel) Accounts() []string { return t.settings.AccountNames() }
+
+// sshAccountsFile lists the accounts for a host. Behind a connector, a certificate's principals are not their names. No
+// host has an @ in its name.
 func sshAccountsFile(host string) string {
 	return filepath.Join(sshCertificateDir, host+"@accounts.json")
 }
 
-// SSHCertificate gets a certificate for the session's key from a node of the service, and stores it at the
+// SSHCertificate gets a certificate for all accounts of the session from a node of the service, and stores it at the
 // SSHCertificatePath of host. Several processes can do that at once. The error can be ErrNoAccounts or an *EndedError.
 func (t *Tunnel) SSHCertificate(ctx context.Context, host string) (cert api.SSHCertificate, err error) {
+	return t.sshCertificate(ctx, host, "")
+}
+
+// SSHCertificateAs is Tunnel.SSHCertificate for one account, with its SSHAccountCertificatePath. The end of another
+// account then cuts no login. An agent of an earlier release still certifies all accounts, and so does the empty name.
+func (a *Agent) SSHCertificateAs(ctx context.Context, service, host, account string) (api.SSHCertificate, error) {
+	if account != "" && !accountName().MatchString(account) {
+		return api.SSHCertificate{}, &api.Error{Code: api.CodeBadRequest,
+			Message: fmt.Sprintf("%q is not the name of an account", account), Hint: "see yours with: curfew status"}
+	}
+	signedIn, err := a.SignedIn()
+	if err != nil {
+		return api.SSHCertificate{}, err
+	}
+
+	withAccounts := api.Service{Name: service, Accounts: &[]string{}}
+	return newTunnel(signedIn, withAccounts, io.Discard).sshCertificate(ctx, host, account)
+}
+
+func (t *Tunnel) sshCertificate(ctx context.Context, host, account string) (cert api.SSHCertificate, err error) {
 	if !serviceName.MatchString(host) {
 		return cert, fmt.Errorf("%q is not the name of a service", host)
 	}
+	path := api.PathSSHCertificate
+	if account != "" { // earlier releases would refuse a new field in the body
+		path += "?account=" + url.QueryEscape(account)
+	}
+
 	node := t.agent.via(t.agent.toService(t.service))
 	defer node.http.CloseIdleConnections()
-	err = node.do(ctx, http.MethodPost, api.PathSSHCertificate, api.SSHCertificateRequest{Service: t.service}, &cert)
+	err = node.do(ctx, http.MethodPost, path, api.SSHCertificateRequest{Service: t.service}, &cert)
 	e, _ := errors.AsType[*api.Error](err)
 	switch {
 	case err == nil:
-		return cert, t.agent.saveSSHCertificate(host, cert)
+		return cert, t.agent.saveSSHCertificate(host, account, cert)
 	case e != nil && (e.Code == api.CodeNoAccounts || t.settings.Accounts == nil):
 		// An earlier release does not know the request.
 		_ = os.Remove(t.agent.Store.Path(sshAccountsFile(host))) // earlier accounts would hide the user's own keys
@@ -78,7 +126,7 @@ func (t *Tunnel) SSHCertificate(ctx context.Context, host string) (cert api.SSHC
 }
 
 // saveSSHCertificate stores a certificate and the keys for ssh, unless the store has lost the key by now.
-func (a *Agent) saveSSHCertificate(host string, cert api.SSHCertificate) error {
+func (a *Agent) saveSSHCertificate(host, account string, cert api.SSHCertificate) error {
 	public, err := a.sshPublicKey()
 	if err != nil {
 		return err
@@ -99,16 +147,41 @@ func (a *Agent) saveSSHCertificate(host string, cert api.SSHCertificate) error {
 		return err
 	}
 
+	// Without this, ssh finds the key of a certificate only if their names are alike.
+	if err := writeFile(a.Store.SSHKeyPath(host)+".pub", public); err != nil {
+		return err
+	}
+
 	// A replaced file would leave the key in blocks that no wipe reaches.
 	if stored, _ := os.ReadFile(a.Store.SSHKeyPath(host)); !bytes.Equal(stored, private) {
 		if err := writeFile(a.Store.SSHKeyPath(host), private); err != nil {
 			return err
 		}
 	}
-	if err := a.Store.writeJSON(sshAccountsFile(host), cert.Accounts); err != nil {
+	return a.Store.writeSSHCertificate(host, account, cert)
+}
+
+// writeSSHCertificate writes the files of a certificate. The empty account means all.
+//
+// Some programs look only beside the key, so the last certificate is there, too. But one for all accounts keeps that
+// place for a minute: its program may not have read it yet.
+func (s *Store) writeSSHCertificate(host, account string, cert api.SSHCertificate) error {
+	line := []byte(strings.TrimSpace(cert.Certificate) + "\n")
+	reservation := filepath.Join(sshCertificateDir, host+"@all.json")
+	if account == "" {
+		return errors.Join(s.SetSSHAccounts(host, cert.Accounts), s.writeJSON(reservation, cert.Expires),
+			writeFile(s.SSHCertificatePath(host), line))
+	}
+
+	if err := writeFile(s.SSHAccountCertificatePath(host, account), line); err != nil {
 		return err
 	}
-	return writeFile(a.Store.SSHCertificatePath(host), []byte(strings.TrimSpace(cert.Certificate)+"\n"))
+	var reserved time.Time
+	_ = s.readJSON(reservation, &reserved) // without the file, the place is free
+	if cert.Expires.Sub(reserved) < time.Minute {
+		return nil
+	}
+	return writeFile(s.SSHCertificatePath(host), line)
 }
 
 // sshPrivateKey returns the client key in the form of SEC 1, which OpenSSH and the libraries for SSH all read.

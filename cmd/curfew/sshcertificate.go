@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,14 +18,15 @@ import (
 )
 
 func (a *app) newSSHCertificateCmd() *cobra.Command {
-	var host, storedFor string
-	var match, login bool
+	var host, storedFor, account string
+	var match, login, prepare bool
 	cmd := &cobra.Command{
 		Use:   "ssh-certificate SERVICE",
 		Short: "Get the certificate with which ssh logs in at a service",
 		Long: `Get a certificate with which your session's key logs in at an SSH service, under the
-accounts that you may use. It lasts two minutes; connections outlive it. You rarely need
-this command: after curfew ssh-config --install, ssh runs it before each connection.
+accounts that you may use, or under one. It lasts two minutes; connections outlive it. You
+rarely need this command: after curfew ssh-config --install, ssh runs it before each
+connection. The end of a certified account cuts each connection that could have used it.
 
 The exit code is 1 if the service has no accounts, so that ssh then uses your own keys.
 It is 4 if your session has ended.`,
@@ -36,45 +35,38 @@ It is 4 if your session has ended.`,
 		Args: oneService,
 		RunE: func(c *cobra.Command, args []string) error {
 			name := strings.ToLower(args[0])
+			var browser func(string) error
+			if login {
+				browser = client.OpenBrowser
+			}
+
 			switch {
 			case c.Flags().Changed("stored-for"):
 				return a.checkStoredCertificate(host, name, storedFor)
-			case match && login:
-				return a.sshCertificateForMatch(c.Context(), host, name, client.OpenBrowser)
+			case c.Flags().Changed("account") && account == "":
+				return usage("--account is empty: name one of the accounts that curfew status shows")
+			case prepare:
+				return a.prepareSSHLogin(c.Context(), host, name, browser)
+			case match && account != "":
+				return a.certifyRemoteUser(c.Context(), host, name, account)
 			case match:
-				return a.sshCertificateForMatch(c.Context(), host, name, nil)
+				return a.sshCertificateForMatch(c.Context(), host, name, browser)
 			case login:
-				return usage("--login needs --match")
+				return usage("--login needs --match or --prepare")
 			}
-			return a.sshCertificate(c.Context(), host, name)
+			return a.sshCertificate(c.Context(), host, name, account)
 		},
 	}
 	agentFlag(cmd, &host)
 	cmd.Flags().BoolVar(&match, "match", false, "for ssh's Match exec: print only errors")
-	cmd.Flags().BoolVar(&login, "login", false, "with --match: at a terminal, sign in if the service needs that")
+	cmd.Flags().BoolVar(&login, "login", false, "with --match or --prepare: at a terminal, sign in if that is needed")
+	cmd.Flags().StringVar(&account, "account", "", "certify only this account; with --match, it is UID:USER")
+	cmd.Flags().BoolVar(&prepare, "prepare", false, "for ssh's Match exec: only look up your accounts")
 	cmd.Flags().StringVar(&storedFor, "stored-for", "",
 		"for ssh's Match exec: only check that the stored certificate is for `UID:USER`")
+	cmd.MarkFlagsMutuallyExclusive("account", "prepare", "stored-for")
+	cmd.MarkFlagsMutuallyExclusive("account", "login")
 	return cmd
-}
-
-// checkStoredCertificate returns errQuiet unless the stored certificate for a host is for the remote user. It asks no
-// agent. For the form of remote, see remoteUserTokens.
-func (a *app) checkStoredCertificate(agentFlag, host, remote string) error {
-	uid, user, ok := strings.Cut(remote, ":")
-	if !ok {
-		return usage("--stored-for needs UID:USER, such as 1000:deploy")
-	}
-	cfg, err := a.clientConfig(cmp.Or(agentFlag, os.Getenv(agentEnv)))
-	if err != nil {
-		return errQuiet // the ProxyCommand reports it
-	}
-
-	accounts := client.OpenStore(cfg.Home, cfg.Agent).SSHAccounts(host)
-	anyUser := uid == unknownUID && len(accounts) > 0
-	if anyUser || slices.Contains(accounts, user) {
-		return nil
-	}
-	return errQuiet
 }
 
 // sshCertificateReport is the JSON of ssh-certificate. Without accounts, it has only the service.
@@ -85,7 +77,7 @@ type sshCertificateReport struct {
 	IdentityFile    string `json:"identity_file,omitempty"`
 }
 
-func (a *app) sshCertificate(ctx context.Context, host, service string) error {
+func (a *app) sshCertificate(ctx context.Context, host, service, account string) error {
 	agent, err := a.userAgent(ctx, host)
 	if err != nil {
 		return err
@@ -94,8 +86,16 @@ func (a *app) sshCertificate(ctx context.Context, host, service string) error {
 	if err != nil {
 		return withExitCode(err)
 	}
-	cert, err := tunnel.SSHCertificate(ctx, service)
+
+	var cert api.SSHCertificate
 	report := sshCertificateReport{service, &cert, agent.Store.SSHCertificatePath(service), agent.Store.SSHKeyPath(service)}
+	if account == "" {
+		cert, err = tunnel.SSHCertificate(ctx, service)
+	} else {
+		cert, err = agent.SSHCertificateAs(ctx, service, service, account)
+		report.CertificateFile = agent.Store.SSHAccountCertificatePath(service, account)
+	}
+
 	line := fmt.Sprintf("the certificate for %s is in %s", strings.Join(cert.Accounts, ", "), report.CertificateFile)
 	var result error
 	if errors.Is(err, client.ErrNoAccounts) {
@@ -110,26 +110,4 @@ func (a *app) sshCertificate(ctx context.Context, host, service string) error {
 		_, err = fmt.Fprintln(a.out, text.Clean(line))
 	}
 	return cmp.Or(err, result)
-}
-
-// sshCertificateForMatch takes a host name from ssh, as the ProxyCommand does. That runs afterwards and reports all
-// that keeps the user from the service, so only the errors of the certificate itself are printed here.
-func (a *app) sshCertificateForMatch(ctx context.Context, agentFlag, host string, browser func(string) error) error {
-	target, service, err := a.sshTarget(agentFlag, host)
-	if err != nil || target != agentFlag { // the files in this Match block are not those of the other agent
-		return errQuiet
-	}
-	agent, err := a.userAgent(ctx, target)
-	if err != nil {
-		return errQuiet
-	}
-	tunnel, err := client.OpenTunnelAtTerminal(ctx, agent, service, browser)
-	if err != nil {
-		return withExitCode(errors.Join(errQuiet, err))
-	}
-	_, err = tunnel.SSHCertificate(ctx, host)
-	if errors.Is(err, client.ErrNoAccounts) {
-		return errQuiet
-	}
-	return withExitCode(err)
 }

@@ -109,7 +109,7 @@ func TestLongSSHNameReachesItsOwnAgent(t *testing.T) {
 
 // fakeCurfew notes the hosts for which it gets a certificate. Only ssh.plain has none, and the user other is no account.
 const fakeCurfew = `#!/bin/sh
-test "$4" = --stored-for || printf '%s\n' "$6" >>"$0.hosts"
+test "$4" = --match || printf '%s\n' "$6" >>"$0.hosts"
 test "$6" != ssh.plain && test "${5#*:}" != other
 `
 

@@ -13,15 +13,21 @@ import (
 )
 
 // sshLogin has the settings with which ssh logs in under an account. Tokens such as %h are those of ssh_config(5).
+//
+// The exported fields are for scripts, which may not know the remote user. Their certificate has all accounts.
 type sshLogin struct {
 	MatchExec       string `json:"match_exec"`   // gets the certificate
 	AccountExec     string `json:"account_exec"` // succeeds if the certificate is for the remote user
 	IdentityFile    string `json:"identity_file"`
 	CertificateFile string `json:"certificate_file"`
 	User            string `json:"user,omitempty"` // the user's only account
+
+	prepareExec string // succeeds if the user has accounts
+	certifyExec string // gets a certificate if the remote user is one of them
+	accountFile string // has that certificate
 }
 
-// remoteUserTokens is the value of --stored-for in ~/.ssh/config: the local user's ID, and the remote user.
+// remoteUserTokens is the value of --account in ~/.ssh/config: the local user's ID, and the remote user.
 //
 // Paramiko reads the file before it knows the remote user, and has the local one for %r. It leaves %i as it is, which
 // tells the command that the name means nothing.
@@ -56,6 +62,12 @@ func newSSHLogin(program string, agent *client.Agent, host string, services ...c
 		IdentityFile:    pathOfHost(agent.Store.SSHKeyPath),
 		CertificateFile: pathOfHost(agent.Store.SSHCertificatePath),
 	}
+
+	l.prepareExec = command + " --login --prepare " + quoteForMatch(host)
+	l.certifyExec = command + " --match --account=" + quoteForMatch(remoteUserTokens) + " " + quoteForMatch(host)
+	tokens := strings.NewReplacer("\x00", host, "\x01", "%r")
+	l.accountFile = tokens.Replace(path(agent.Store.SSHAccountCertificatePath("\x00", "\x01")))
+
 	if len(slices.Compact(users)) == 1 {
 		l.User = users[0]
 	}
@@ -91,8 +103,8 @@ func withoutShellText(patterns ...string) []string {
 	return patterns
 }
 
-// block returns the text for ~/.ssh/config, or nothing if l is nil. Its first part gets a certificate, and sets the
-// default user. The second applies only if that certificate is for the remote user, because any IdentityFile turns off
+// block returns the text for ~/.ssh/config, or nothing if l is nil. Its first part looks up the accounts, and sets the
+// default user. The second applies only if it gets a certificate for the remote user, because any IdentityFile turns off
 // the default identities of ssh. So other users of the host keep their keys.
 func (l *sshLogin) block(criterion string, patterns ...string) string {
 	if l == nil {
@@ -106,15 +118,15 @@ func (l *sshLogin) block(criterion string, patterns ...string) string {
 	}
 	match := "Match " + criterion + " " + quote(strings.Join(patterns, ","))
 
-	fetch := []string{match + exec(l.MatchExec)}
+	fetch := []string{match + exec(l.prepareExec)}
 	if l.User != "" {
 		fetch = append(fetch, "User "+quote(l.User))
 	}
 
 	use := []string{
-		match + " user " + quote(strings.Join(withoutShellText("*"), ",")) + exec(l.AccountExec),
+		match + " user " + quote(strings.Join(withoutShellText("*"), ",")) + exec(l.certifyExec),
 		"IdentityFile " + quote(l.IdentityFile),
-		"CertificateFile " + quote(l.CertificateFile),
+		"CertificateFile " + quote(l.accountFile),
 		"IdentitiesOnly yes", // the keys of ssh-agent would use up the server's MaxAuthTries
 		"AddKeysToAgent no",  // there, the key would outlast its session
 	}

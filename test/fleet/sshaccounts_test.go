@@ -5,6 +5,9 @@
 package fleet
 
 import (
+	"fmt"
+	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,7 +45,7 @@ func TestSSHCertificateComesFromItsHost(t *testing.T) {
 		if file == nil {
 			t.Fatalf("%s has no certificate: %s", n.Name, ssh.Output())
 		}
-		path := strings.Replace(file[1], "%h", "ssh."+n.Name, 1)
+		path := strings.NewReplacer("%h", "ssh."+n.Name, "%r", account).Replace(file[1])
 		if shown, err := exec.Command("ssh-keygen", "-Lf", path).Output(); !strings.Contains(string(shown), " "+account+"\n") {
 			t.Errorf("the certificate for %s: %v\n%s", n.Name, err, shown)
 		}
@@ -56,4 +59,39 @@ func TestSSHCertificateComesFromItsHost(t *testing.T) {
 	}
 	gateway.Stop(t)
 	expect(later, "second")
+}
+
+// Behind a balancer, the certificate and the tunnel can come from different replicas.
+func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2)
+	authority := filepath.Join(t.TempDir(), "authority")
+	must(t, exec.Command(harness.Binary(t), "authority", "create", authority).Run())
+	replica := func() string {
+		sshd := serve(t, func(c net.Conn) {
+			fmt.Fprint(c, "SSH-2.0-test\r\n")
+			_, _ = io.Copy(io.Discard, c)
+		})
+		return "  - {name: box, protocol: ssh, upstream: '" + sshd + "', allow: 'true', replica_group: box, " +
+			"authority_file: " + authority + ", gateway_addresses: [127.0.0.1], accounts: [{name: unused, allow: " +
+			"'true'}, {name: before, allow: 'true'}, {name: after, allow: 'true'}]}\n"
+	}
+	signer := f.add(t, "", replica)
+	relay := f.add(t, "", replica)
+	f.settle(t)
+	f.signIn(t, signer, nil)
+
+	f.says(t, "for before is", "ssh-certificate", "box."+signer.Name, "--account", "before")
+	prints(t, f.start(t, harness.Binary(t), "connect", "--stdio", "box."+relay.Name), "SSH-2.0-test")
+	f.says(t, "for after is", "ssh-certificate", "box."+signer.Name, "--account", "after")
+
+	config, err := os.ReadFile(relay.ConfigPath())
+	must(t, err)
+	for account, cuts := range map[string]bool{"unused": false, "before": true, "after": true} {
+		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
+		must(t, os.WriteFile(relay.ConfigPath(), []byte(without), 0o600))
+		if r := relay.MustCurfew(t, "reload", "--dry-run"); strings.Contains(r.Stdout, "alice") != cuts {
+			t.Errorf("the end of the account %q should cut: %t\n%s", account, cuts, r.Stdout)
+		}
+	}
 }

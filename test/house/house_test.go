@@ -106,12 +106,16 @@ var ours = map[string][]string{
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate", "internal/upstreamcert",
 		"agent/internal/health", "agent/internal/doctor", "agent/internal/drill", "agent/internal/roster",
+		"agent/internal/sshcerts",
 		"agent/internal/fanout",
 		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
 		"agent/internal/losttunnels", "agent/internal/tunnelends",
 	},
-	"agent/internal/tunnelends":  {"agent/api", "agent/session", "internal/endtext", "agent/internal/fanout", "agent/internal/roster"},
-	"internal/endtext":           {"agent/api", "agent/session"},
+	"agent/internal/tunnelends": {"agent/api", "agent/session", "internal/endtext", "agent/internal/fanout", "agent/internal/roster"},
+	"internal/endtext":          {"agent/api", "agent/session"},
+	"agent/internal/sshledger":  {"agent/session", "internal/authority"},
+	"agent/internal/sshcerts": {"agent/session", "agent/internal/fanout", "agent/internal/roster",
+		"agent/internal/sshledger"},
 	"agent/internal/losttunnels": {"agent/api", "agent/session", "agent/internal/fanout", "agent/internal/roster"},
 	"agent/internal/health": { // it reads the state of these parts
 		"agent/api", "agent/audit", "agent/cluster", "agent/config", "agent/identity", "agent/identity/saml",
@@ -164,7 +168,7 @@ var ours = map[string][]string{
 		"gossip", "gossip/mesh", "gossip/pki", "internal/dialout", "internal/keyhome", "internal/shell"},
 
 	"agent/audit": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/metrics", "agent/terminator", "proxy"}, // it records what these report
-	"agent/authz": {"agent/api", "internal/authority", "agent/session", "agent/authz/opa", "internal/dialout",
+	"agent/authz": {"agent/api", "agent/internal/sshledger", "agent/session", "agent/authz/opa", "internal/dialout",
 		"internal/endtext",
 		"internal/listing"},
 	"agent/authz/opa":          {"internal/endtext", "agent/session", "agent/jose"},

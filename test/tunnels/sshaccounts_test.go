@@ -172,6 +172,12 @@ func TestSSHLogsInWithTheSessionAlone(t *testing.T) {
 		// The settings of earlier releases name these files.
 		"ssh -F plain -oIdentitiesOnly=yes -i curfew/*/key.pem -oCertificateFile=$(echo curfew/*/ssh/prod-cert.pub) " +
 			s.prod.at() + " true",
+		"rm -r curfew/*/ssh && curfew ssh-certificate --login --match prod && " +
+			"curfew ssh-certificate --stored-for 0:daemon prod && " +
+			"ssh -F plain -i curfew/*/ssh/prod " + s.prod.at() + " true",
+		// The local user's name is an account, too, and ssh reads the User only after Curfew's commands.
+		"mkdir -p .ssh && printf 'Host prod\\nUser daemon\\n' >.ssh/config && cat config .ssh/config >both && " +
+			"ssh -F both -W " + s.prod.addr + " prod | grep SSH-2.0",
 		"! curfew ssh-certificate --match box >out 2>&1 && ! test -s out",
 		`ssh-agent sh -ec 'for k in $(seq 7); do ssh-keygen -qN "" -t ed25519 -f k$k; ssh-add -q k$k; done
 			ssh -F config root@prod true'`,
@@ -219,12 +225,24 @@ func (s *accountSite) master() (awaitEnd func()) {
 func TestSSHLosesAnAccount(t *testing.T) {
 	t.Parallel()
 	s := newAccountSite(t)
-	awaitEnd, stolen := s.master(), s.steal()
 	config, err := os.ReadFile(s.site.ConfigPath())
 	must(t, err)
-	without := strings.Replace(string(config), "root, allow: 'true'", "root, allow: 'false'", 1)
-	must(t, os.WriteFile(s.site.ConfigPath(), []byte(without), 0o600))
-	s.site.MustCurfew(t, "reload")
+	takeAway := func(account string) {
+		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
+		must(t, os.WriteFile(s.site.ConfigPath(), []byte(without), 0o600))
+		s.site.MustCurfew(t, "reload")
+	}
+
+	awaitEnd := s.master()
+	takeAway("daemon") // she has never used it
+	s.expect(s.sh("ssh -F config -S socket -oProxyCommand=false root@prod echo still"), 0, "still")
+	s.expect(s.sh("ssh -F config root@prod echo again"), 0, "again")
+	s.expect(s.curfew("ssh-certificate", "prod", "--account", "daemon"), 1, `may not use prod as "daemon"`)
+	s.expect(s.curfew("ssh-certificate", "prod", "--account", "../x"), 1, "not the name of an account")
+
+	stolen := s.steal()
+	s.site.MustCurfew(t, "upgrade") // the next process must refuse that certificate, too
+	takeAway("root")
 	awaitEnd()
 	withOld := stolen + "-oProxyCommand='curfew connect --stdio prod' root@prod true"
 	s.expect(s.sh(withOld), 255, "you have just lost an account")

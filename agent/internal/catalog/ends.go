@@ -26,6 +26,8 @@ type EndsQuery struct {
 	Now, Limit time.Time // later ends are left out
 	// Engine returns the end that the policy engine has named for a service of this node, or the zero time.
 	Engine func(s session.Session, service string) time.Time
+	// InUse reports whether a connection to an SSH service of this node can be logged in to an account. It may be nil.
+	InUse func(s session.Session, service, account string) bool
 }
 
 // Ends returns the ends that policy sets, the earliest first. Allowed is false if the rules allow none of the selected
@@ -45,6 +47,9 @@ func (c *Catalog) Ends(q EndsQuery) (list []api.AccessEnd, allowed bool) {
 
 			if service, listed := describe(r); listed {
 				ends = search.endsOf(r, r.input(user), service.AccountNames(), r.member == c.Self())
+				if len(e.replicas) == 1 && r.member == c.Self() {
+					q.spareUnused(r, ends)
+				}
 				allowed = true
 				break
 			}
@@ -63,6 +68,23 @@ func (c *Catalog) Ends(q EndsQuery) (list []api.AccessEnd, allowed bool) {
 
 	slices.SortStableFunc(list, func(a, b api.AccessEnd) int { return a.At.Compare(b.At) })
 	return list, allowed
+}
+
+// spareUnused corrects the ends of a service whose connections are all at this node: an unused account cuts none.
+func (q EndsQuery) spareUnused(r replica, ends []api.AccessEnd) {
+	for i, end := range ends {
+		if end.AllConnections && q.InUse != nil {
+			ends[i].AllConnections = q.InUse(q.Session, r.nameAtNode(), end.Account)
+		}
+	}
+}
+
+// nameAtNode returns the service's name in its connections.
+func (r replica) nameAtNode() string {
+	if r.connector != nil {
+		return api.ServiceAt(r.Name, r.connector.Name)
+	}
+	return r.Name
 }
 
 // selects reports whether a name can mean a replica. The empty name means all.
@@ -110,11 +132,7 @@ func endKeyOf(rule ruleKey, in authz.Input) endKey {
 func (s *endSearch) endsOf(r replica, in authz.Input, accounts []string, here bool) (list []api.AccessEnd) {
 	whole := s.endOfRule(keyOf(r.Service), in)
 	if here {
-		name := r.Name
-		if r.connector != nil {
-			name = api.ServiceAt(r.Name, r.connector.Name)
-		}
-		if at := s.query.Engine(s.query.Session, name); s.endsBefore(at, whole) {
+		if at := s.query.Engine(s.query.Session, r.nameAtNode()); s.endsBefore(at, whole) {
 			whole = api.AccessEnd{At: at}
 		}
 	}

@@ -74,7 +74,7 @@ func (r *relay) answer(f *frame) error {
 		})
 	case kindGrants:
 		return later(r, f, func(q question) {
-			grants, name, err := s.cfg.Authorizer.Grants(q.Session, q.Service, q.Source)
+			grants, name, err := s.cfg.Accounts.Grants(q.Session, q.Service, q.Source)
 			r.reply(id, granted{grants, name, faultOf(err)}, err)
 		})
 	case kindSpare:

@@ -39,6 +39,7 @@ type Config struct {
 	Table      *session.Table
 	Terminator *terminator.Terminator
 	Authorizer *authz.Authorizer
+	Accounts   proxy.AccountPolicy
 	Sessions   proxy.Sessions
 	Policy     proxy.Policy
 	Observer   Observer
@@ -151,7 +152,7 @@ func (s *Switch) Authorize(user session.Session, service string, source netip.Ad
 // Grants implements proxy.AccountPolicy.
 func (s *Switch) Grants(user session.Session, service string, source netip.AddrPort) ([]session.Grant, string, error) {
 	if !s.Moved() {
-		if grants, id, err := s.cfg.Authorizer.Grants(user, service, source); s.settled(err) {
+		if grants, id, err := s.cfg.Accounts.Grants(user, service, source); s.settled(err) {
 			return grants, id, err
 		}
 	}

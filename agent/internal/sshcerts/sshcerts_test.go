@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sshcerts
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/sshledger"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+type emptyLedger struct{ sshledger.Ledger }
+
+func (emptyLedger) Valid(h sshledger.Holder) records { return records{Holder: h} }
+func (emptyLedger) Learn(records)                    {}
+func (emptyLedger) All() []records                   { return nil }
+
+type setClock struct {
+	session.Clock
+	now session.Instant
+}
+
+func (c *setClock) Boot() session.Instant { return c.now }
+
+func TestRecordsAreCompleteOnlyWithEachReplica(t *testing.T) {
+	var cluster fanouttest.Cluster
+	clock := &setClock{now: session.Instant(0).Add(time.Hour)}
+	replicas := []roster.ID{"b"}
+	add := func(id roster.ID, restarted bool) *Exchange {
+		return New(Config{Ledger: emptyLedger{}, Clock: clock, Fanout: cluster.Add(id, string(id)),
+			HadSessions: restarted, Replicas: func(string) []roster.ID { return replicas }})
+	}
+	here := add("a", false)
+	add("b", true)
+	cluster.Add("old", "old")
+	expect := func(when string, want bool) {
+		t.Helper()
+		if got := here.Swap(session.Session{}, "ssh"); got != want {
+			t.Errorf("%s: complete is %t", when, got)
+		}
+	}
+
+	expect("a replica has just restarted", false)
+	clock.now = clock.now.Add(sshledger.Life)
+	expect("its certificates have expired", true)
+	cluster.SetError("b", errors.New("lost"))
+	expect("it is silent", false)
+	replicas = []roster.ID{"old"}
+	expect("a replica has an earlier release", false)
+
+	replicas = nil
+	here.Resume(here.State())
+	expect("after an upgrade", true)
+	here.Resume(State{})
+	expect("after an upgrade from an earlier release", false)
+}

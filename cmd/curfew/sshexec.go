@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"os/user"
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/cmd/internal/sshinclude"
+)
+
+// This file has the commands of ssh's Match exec. They take a host name from ssh, as the ProxyCommand does. That runs
+// afterwards and reports all that keeps the user from the service, so they print only the errors of a certificate.
+
+// agentForMatch returns the agent and the service of a host, or errQuiet.
+func (a *app) agentForMatch(ctx context.Context, agentFlag, host string) (*client.Agent, string, error) {
+	target, service, err := a.sshTarget(agentFlag, host)
+	if err != nil || target != agentFlag { // the files in this Match block are not those of the other agent
+		return nil, "", errQuiet
+	}
+	agent, err := a.userAgent(ctx, target)
+	if err != nil {
+		return nil, "", errQuiet
+	}
+	return agent, service, nil
+}
+
+// prepareSSHLogin is the first command. It stores the user's accounts at a host, and fails if there are none. ssh then
+// knows the remote user, which can be the default account.
+func (a *app) prepareSSHLogin(ctx context.Context, agentFlag, host string, browser func(string) error) error {
+	agent, service, err := a.agentForMatch(ctx, agentFlag, host)
+	if err != nil {
+		return err
+	}
+
+	tunnel, err := client.OpenTunnelAtTerminal(ctx, agent, service, browser)
+	if err != nil || len(tunnel.Accounts()) == 0 {
+		_ = agent.Store.SetSSHAccounts(host, nil) // at worst, the second command asks the agent in vain
+		return withExitCode(errors.Join(errQuiet, err))
+	}
+	return agent.Store.SetSSHAccounts(host, tunnel.Accounts())
+}
+
+// certifyRemoteUser is the second command. It gets a certificate if the remote user is one of the stored accounts. For
+// the form of remote, see remoteUserTokens.
+func (a *app) certifyRemoteUser(ctx context.Context, agentFlag, host, remote string) error {
+	uid, name, ok := strings.Cut(remote, ":")
+	if !ok {
+		return usage("with --match, --account needs UID:USER, such as 1000:deploy")
+	}
+	if err := a.checkStoredCertificate(agentFlag, host, remote); err != nil {
+		return err
+	}
+	agent, service, err := a.agentForMatch(ctx, agentFlag, host)
+	if err != nil {
+		return err
+	}
+
+	if uid == unknownUID {
+		name = "" // the program chooses its user later
+	}
+	_, err = agent.SSHCertificateAs(ctx, service, host, name)
+	if later := laterRemoteUser(agent, host, name); err == nil && later != "" {
+		_, err = agent.SSHCertificateAs(ctx, service, host, later)
+	}
+	if errors.Is(err, client.ErrNoAccounts) {
+		return errQuiet
+	}
+	return withExitCode(err)
+}
+
+// laterRemoteUser returns the other account that ssh may choose after it has run the command, or "". Until it reads a
+// User in the settings below Curfew's, it has the local user's name for the remote one.
+func laterRemoteUser(agent *client.Agent, host, remote string) string {
+	local, err := user.Current()
+	if err != nil || !strings.HasSuffix(`\`+strings.ToLower(local.Username), `\`+strings.ToLower(remote)) {
+		return "" // Windows has DOMAIN\NAME
+	}
+	dir, err := sshDir()
+	if err != nil {
+		return ""
+	}
+
+	later := sshinclude.ReadOwn(dir, sshFilePath(dir, agent.Address)).User(host, host+"."+agent.Address.Label())
+	if later == remote || !slices.Contains(agent.Store.SSHAccounts(host), later) {
+		return ""
+	}
+	return later
+}
+
+// sshCertificateForMatch is the first command in the settings of earlier releases. It certifies all accounts.
+func (a *app) sshCertificateForMatch(ctx context.Context, agentFlag, host string, browser func(string) error) error {
+	agent, service, err := a.agentForMatch(ctx, agentFlag, host)
+	if err != nil {
+		return err
+	}
+	tunnel, err := client.OpenTunnelAtTerminal(ctx, agent, service, browser)
+	if err != nil {
+		return withExitCode(errors.Join(errQuiet, err))
+	}
+	_, err = tunnel.SSHCertificate(ctx, host)
+	if errors.Is(err, client.ErrNoAccounts) {
+		return errQuiet
+	}
+	return withExitCode(err)
+}
+
+// checkStoredCertificate returns errQuiet unless the remote user is among the stored accounts of a host. It asks no
+// agent. For the form of remote, see remoteUserTokens.
+func (a *app) checkStoredCertificate(agentFlag, host, remote string) error {
+	uid, user, ok := strings.Cut(remote, ":")
+	if !ok {
+		return usage("--stored-for needs UID:USER, such as 1000:deploy")
+	}
+	cfg, err := a.clientConfig(cmp.Or(agentFlag, os.Getenv(agentEnv)))
+	if err != nil {
+		return errQuiet // the ProxyCommand reports it
+	}
+
+	accounts := client.OpenStore(cfg.Home, cfg.Agent).SSHAccounts(host)
+	anyUser := uid == unknownUID && len(accounts) > 0
+	if anyUser || slices.Contains(accounts, user) {
+		return nil
+	}
+	return errQuiet
+}
