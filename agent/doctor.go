@@ -6,6 +6,7 @@ package agent
 
 import (
 	"context"
+	"net"
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
@@ -49,6 +50,9 @@ func (p *proxyProcess) newDoctor() *doctor.Doctor {
 	return doctor.New(doctor.Config{
 		Settings: func() *config.Config { return p.config.Load().Config }, Paths: sandboxPaths,
 		Hub: p.hub, Connectors: func() []catalog.Connector { return *p.fleet.connectors.Load() },
+		DialUpstream: func(ctx context.Context, service string) (net.Conn, error) {
+			return p.proxy.DialUpstream(ctx, service)
+		},
 		TryAccount: func(ctx context.Context, service, account string, user *session.Session) (string, error) {
 			return p.proxy.TryAccount(ctx, service, account, user)
 		},

@@ -24,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/doctor"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/internal/signer"
 	"github.com/curfew-proxy/curfew/agent/internal/sshcerts"
@@ -161,7 +162,7 @@ func (a *sshAccounts) try(ctx context.Context, via *proxy.Proxy, s *config.Servi
 		} else if !slices.ContainsFunc(s.GatewayAddresses, func(p netip.Prefix) bool { return p.Contains(from) }) {
 			remedy = fmt.Sprintf("add %v to gateway_addresses, unless sshd sees another address", from)
 		}
-		return remedy, fmt.Errorf("the server refuses the certificate: %w", err)
+		return remedy, fmt.Errorf("%w: %w", doctor.ErrCertificateRefused, err)
 	}
 	defer client.Close()
 	if others := slices.DeleteFunc(offered, func(method string) bool { return method == "publickey" }); len(others) > 0 {

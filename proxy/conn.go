@@ -269,7 +269,7 @@ func (c *conn) register() (func(session.Reason, error), error) {
 	if errors.Is(err, session.ErrStale) {
 		return nil, err
 	} else if err != nil {
-		return nil, orReason(session.ReasonRegister, err)
+		return nil, c.explainRegister(err)
 	}
 	stop := c.watchPause(c.record, clientEnd, upstreamEnd)
 	return func(reason session.Reason, err error) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/sshpenalty"
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
@@ -103,7 +104,7 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		sent <- copied{local: read, remote: write}
 	}()
 	go func() {
-		read, write := pump(local, conn, &closed)
+		read, write := pump(local, t.fromService(conn), &closed)
 		received <- copied{local: write, remote: read}
 	}()
 	r := awaitPumps(ctx, sent, received, local)
@@ -123,6 +124,8 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		lostTunnels.reportLater(watched)
 	}
 	switch {
+	case errors.Is(r.remote, sshpenalty.ErrTurnedAway):
+		return t.turnedAway()
 	case r.broken():
 		broken := &brokenError{r.remote, hasBacklog(conn, local, r.remote)}
 		return t.explainBreak(ctx, watched, broken, closed.Load())

@@ -149,6 +149,7 @@ func (a *app) examineAgent(ctx context.Context) (list, warnings []agent.Finding)
 	if err != nil {
 		return append(list, notChecked(err)), warnings
 	}
+	examinePenalties(ctx, list, services)
 	return list, append(warnings, findWaysAround(ctx, services, status.Listen)...)
 }
 

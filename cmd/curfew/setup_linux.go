@@ -217,6 +217,7 @@ func (a *app) printSetup(s *setup, started bool) error {
 	}
 	line("for refresh tokens", r.ForRefresh)
 	line("for groups", r.ForGroups)
+	fmt.Fprint(a.out, s.penaltySteps())
 	if !started {
 		fmt.Fprintf(a.out, "\nStart the agent:\n  curfew agent --config %s\n", shell.Quote(s.path))
 	}

@@ -112,3 +112,17 @@ func TestSetupWithATokenNeedsNoProvider(t *testing.T) {
 		t.Errorf("token %q, configuration %+v", stored, c)
 	}
 }
+
+func TestSetupPrintsTheExemptionForSSHD(t *testing.T) {
+	for service, want := range map[firstService]string{
+		{protocol: "ssh", upstream: "localhost:22"}: ",127.0.0.1,",
+		{protocol: "ssh", upstream: "10.0.0.5:22"}:  ",NODES",
+	} {
+		var out strings.Builder
+		a := &app{out: &out}
+		s := &setup{url: "https://localhost", service: service}
+		if a.printSetup(s, true) != nil || a.reportJoin(s, true, nil) != nil || strings.Count(out.String(), want) != 2 {
+			t.Errorf("want %q twice:\n%s", want, &out)
+		}
+	}
+}

@@ -104,7 +104,7 @@ func (a *app) reportJoin(s *setup, started bool, startErr error) error {
 	if a.json() {
 		return a.printJSON(r)
 	}
-	fmt.Fprintf(a.out, "wrote %s\n\n", s.path)
+	fmt.Fprintf(a.out, "wrote %s\n%s\n", s.path, s.penaltySteps())
 	if started {
 		fmt.Fprintln(a.out, "This host has joined the cluster.")
 	} else {

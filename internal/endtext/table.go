@@ -5,6 +5,7 @@ package endtext
 import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/sshpenalty"
 )
 
 const (
@@ -100,6 +101,8 @@ var byCause = []struct {
 	{ErrNoDecision, "", denied("the policy engine of SERVICE gives no decision", tryOrTell)},
 	{session.ErrAccountLost, session.ReasonPolicy, denied("policy no longer gives you this account of SERVICE", "")},
 	{session.ErrAccountLost, "", denied("you have just lost an account of SERVICE", "Connect again in two minutes.")},
+	{sshpenalty.ErrTurnedAway, "",
+		unavailable("the sshd of SERVICE "+sshpenalty.Cause, "Try again later; "+sshpenalty.Advice+".")},
 	{session.ErrUnverifiedEmail, "", denied(notAllowed, session.ErrUnverifiedEmail.Error())},
 	{session.ErrTooMany, "",
 		Text{InternalError, api.CodeTooMany, "your session has too many connections", "Close some of them."}},

@@ -31,7 +31,7 @@ var ours = map[string][]string{
 		"internal/endtext",
 		"cmd/internal/timeflag", "cmd/internal/logbuffer", "agent/identity/openid", // advice for setup
 		"internal/shell", "cmd/internal/namesakes", "cmd/internal/serversetup", "internal/authority",
-		"cmd/internal/sshterminal",
+		"cmd/internal/localsshd", "cmd/internal/sshterminal", "internal/sshpenalty",
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
 		"internal/nodelabel",
 		"cmd/internal/connector", "internal/dialout", "agent/atomicfile", "internal/proxyenv",
@@ -42,7 +42,7 @@ var ours = map[string][]string{
 	"cmd/text":        {},
 	"cmd/top": {"agent/session", "agent/api", "agent/control", "cmd/text", "cmd/internal/namesakes", "internal/listing",
 		"cmd/internal/proclist", "cmd/internal/nodehealth"},
-	"cmd/client": {"internal/endorsement", "internal/tunnelhello",
+	"cmd/client": {"internal/endorsement", "internal/sshpenalty", "internal/tunnelhello",
 		"agent/session", "agent/api", "agent/atomicfile", "agent/page", "agent/config", // config decodes text files
 		"internal/endtext",
 		"internal/servermark", "internal/shell", "internal/sshrefusal", "internal/tcpstate", "cmd/internal/dialer",
@@ -70,7 +70,8 @@ var ours = map[string][]string{
 	"internal/demoprovider": {},
 	"internal/network":      {},
 
-	"cmd/internal/serversetup": {"agent/session", "agent/config", "internal/authority"},
+	"cmd/internal/serversetup": {"agent/session", "agent/config", "internal/authority", "internal/sshpenalty"},
+	"cmd/internal/localsshd":   {},
 	"cmd/internal/sshterminal": {},
 	"internal/authority":       {},
 	"agent/internal/signer": {"agent/api", "agent/config", "agent/session", "internal/authority", "internal/dialout",
@@ -112,7 +113,7 @@ var ours = map[string][]string{
 		"agent/internal/losttunnels", "agent/internal/tunnelends",
 	},
 	"agent/internal/tunnelends": {"agent/api", "agent/session", "internal/endtext", "agent/internal/fanout", "agent/internal/roster"},
-	"internal/endtext":          {"agent/api", "agent/session"},
+	"internal/endtext":          {"agent/api", "agent/session", "internal/sshpenalty"},
 	"agent/internal/sshledger":  {"agent/session", "internal/authority"},
 	"agent/internal/sshcerts": {"agent/session", "agent/internal/fanout", "agent/internal/roster",
 		"agent/internal/sshledger"},
@@ -124,7 +125,7 @@ var ours = map[string][]string{
 	"agent/internal/doctor": { // it tries these parts
 		"agent/api", "agent/authz", "agent/config", "agent/identity", "agent/identity/openid",
 		"agent/identity/registry", "agent/internal/catalog", "agent/internal/health", "agent/internal/hub",
-		"agent/internal/scim", "agent/sandbox", "agent/session", "proxy",
+		"agent/internal/scim", "agent/sandbox", "agent/session", "internal/sshpenalty", "proxy",
 	},
 	"agent/internal/drill": { // it uses the real proxy, and kills as an operator does
 		"agent/api", "agent/atomicfile", "agent/audit", "agent/internal/order", "agent/session", "agent/terminator",
@@ -235,6 +236,7 @@ var ours = map[string][]string{
 	"bpf": {"agent/session", "internal/bpffs", "internal/fuse"},
 	"proxy": {"internal/tunnelhello", "internal/statements", "internal/endtext",
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
+		"internal/sshpenalty",
 		"proxy/internal/heartbeat", "internal/sshrefusal", "internal/tcpstate", "internal/dialout", "internal/upstreamcert",
 		"internal/filler",
 		"proxy/internal/wire", "proxy/internal/postgres", "proxy/internal/mysql", "proxy/internal/redis", "proxy/internal/ssh",
@@ -254,6 +256,7 @@ var ours = map[string][]string{
 		"internal/endorsement", "internal/shell"},
 	"internal/servermark":        {},
 	"internal/recheck":           {},
+	"internal/sshpenalty":        {},
 	"internal/sshrefusal":        {},
 	"internal/upstreamcert":      {},
 	"internal/fuse":              {},

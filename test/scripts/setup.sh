@@ -53,6 +53,7 @@ want() { # GROUP
 		command -v google-chrome >/dev/null || packages+=([chromium]=chromium)
 		environments+=(
 			[mysql/bin/mysqld]="mysql-server=8.4 mysql-client=8.4"
+			[openssh/bin/sshd]="openssh=10" # penalties came with 9.8
 			[redis/bin/redis-server]="redis-server=8.8"
 			[valkey/bin/valkey-server]="valkey-server=9.1" # its package conflicts with that of Redis
 		)

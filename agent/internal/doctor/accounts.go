@@ -27,7 +27,7 @@ const loginsAtOnce = 8
 // doctor is the user in the certificates of checks.
 var doctor = &session.Session{Identity: session.Identity{Subject: "doctor", Issuer: session.MethodControl}}
 
-// checkAccounts logs in as each account.
+// checkAccounts logs in as each account, and checks the servers of SSH services.
 func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -38,7 +38,11 @@ func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
 	checks := make([][]api.Check, len(services))
 	var all sync.WaitGroup
 	for i, s := range services {
-		all.Go(func() { checks[i] = d.checkAccountsOf(ctx, &s) })
+		check := d.checkAccountsOf
+		if s.Protocol == config.ProtocolSSH {
+			check = d.checkSSH
+		}
+		all.Go(func() { checks[i] = check(ctx, &s) })
 	}
 	all.Wait()
 	return slices.Concat(checks...)
@@ -62,7 +66,11 @@ func (d *Doctor) checkAccountsOf(ctx context.Context, s *config.Service) []api.C
 		}
 	}
 	_ = others.Wait() // no function returns an error
+	return withUnseen(s, checks)
+}
 
+// withUnseen adds to the checks of accounts what they cannot find.
+func withUnseen(s *config.Service, checks []api.Check) []api.Check {
 	if len(checks) > 0 {
 		checks = append(checks, api.Check{Name: "other logins " + s.Name, OK: true, Untested: true,
 			Detail: "not checked: " + unseen(s), Hint: "see docs/guides/accounts.md#what-doctor-cannot-see"})
@@ -92,7 +100,6 @@ func unseen(s *config.Service) string {
 }
 
 func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.Account) api.Check {
-	c := api.Check{Name: "account " + s.Name + "/" + a.Name}
 	var remedy string
 	var err error
 	if s.Protocol == config.ProtocolSSH {
@@ -100,7 +107,16 @@ func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.A
 	} else {
 		remedy, err = d.TryAccount(ctx, s.Name, a.Name, doctor)
 	}
+	return judgeLogin(s, a, remedy, err)
+}
 
+func accountCheck(s *config.Service, a config.Account) string {
+	return "account " + s.Name + "/" + a.Name
+}
+
+// judgeLogin turns the results of Config.TryAccount into a check.
+func judgeLogin(s *config.Service, a config.Account, remedy string, err error) api.Check {
+	c := api.Check{Name: accountCheck(s, a)}
 	refusal, _ := errors.AsType[*session.Refusal](err)
 	hasNoProof := refusal != nil && refusal.Reason == session.ReasonUpstreamLogin && refusal.Err != nil
 

@@ -8,6 +8,7 @@ package doctor
 
 import (
 	"context"
+	"net"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
@@ -27,6 +28,8 @@ type Config struct {
 	// Connectors returns the connectors that this node knows.
 	Connectors func() []catalog.Connector
 
+	// DialUpstream is proxy.Proxy.DialUpstream.
+	DialUpstream func(ctx context.Context, service string) (net.Conn, error)
 	// TryAccount is proxy.Proxy.TryAccount. TrySSH does the same for the accounts of SSH services.
 	TryAccount func(ctx context.Context, service, account string, user *session.Session) (remedy string, err error)
 	TrySSH     func(ctx context.Context, s *config.Service, account string, user *session.Session) (remedy string, err error)

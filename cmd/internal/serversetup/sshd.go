@@ -8,6 +8,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/authority"
 	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/sshpenalty"
 )
 
 // sshd overrides each setting that the server can have for its other users and authorities, for the accounts alone.
@@ -34,5 +35,6 @@ func sshd(path string, s *config.Service) []Part {
 			"    GSSAPIAuthentication no\n" +
 			"    HostbasedAuthentication no\n" +
 			"    PasswordAuthentication no\n" +
-			"    KbdInteractiveAuthentication no\n"}}
+			"    KbdInteractiveAuthentication no\n"},
+		{"penalties", sshpenalty.Instruction, sshpenalty.Script(sshpenalty.List(s.GatewayAddresses...))}}
 }
