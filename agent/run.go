@@ -81,7 +81,7 @@ func (p *proxyProcess) run() error {
 	})
 	t.stopDeciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
 		p.orders.Run, p.logins.Run, p.revoker.Run, p.signals.Run, p.scim.Run, p.hub.Run, p.reloads, p.publishHealth,
-		p.auditSearch.Run, p.pauses.Run,
+		p.auditSearch.Run, p.pauses.Run, p.sshAccounts.records.Run,
 		func(ctx context.Context) error { return p.fleet.endRetired(ctx, p.revoker) },
 		func(ctx context.Context) error { return p.fleet.succession.Run(ctx, p.fleet.forSuccession) },
 		func(ctx context.Context) error { return p.certs.renew(ctx, p.cluster, p.metrics, p.fleet.publish) })

@@ -59,7 +59,7 @@ func (a *sshAccounts) Grants(s session.Session, service string, from netip.AddrP
 
 	grants, decision, err := a.authorizer.Grants(s, service, from)
 	if err == nil && knowsCertificates {
-		grants = a.authorizer.SSHLedger().Certified(s, service, from, grants)
+		grants = a.records.Narrow(s, service, from, grants)
 	}
 	return grants, decision, err
 }

@@ -11,6 +11,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,11 +41,14 @@ type Config struct {
 type Exchange struct {
 	cfg          Config
 	completeFrom atomic.Int64 // the session.Instant at which the unknown certificates of this node have expired
+
+	mu      sync.Mutex
+	pending map[loginKey]pendingLogin
 }
 
 // New returns an Exchange that answers the other members.
 func New(c Config) *Exchange {
-	e := &Exchange{cfg: c}
+	e := &Exchange{cfg: c, pending: map[loginKey]pendingLogin{}}
 	if c.HadSessions {
 		e.Resume(State{})
 	}
@@ -75,12 +79,20 @@ func (e *Exchange) Issue(s session.Session, service, account string, source neti
 
 // Swap shares a person's valid certificates with the replicas. It reports whether the ledger now has all of them.
 func (e *Exchange) Swap(s session.Session, service string) (complete bool) {
-	ours := e.valid(sshledger.Holder{Issuer: s.Identity.Issuer, Subject: s.Identity.Subject, Service: service})
+	return e.swap(context.Background(), holderOf(s, service))
+}
+
+func holderOf(s session.Session, service string) sshledger.Holder {
+	return sshledger.Holder{Issuer: s.Identity.Issuer, Subject: s.Identity.Subject, Service: service}
+}
+
+func (e *Exchange) swap(ctx context.Context, h sshledger.Holder) (complete bool) {
+	ours := e.valid(h)
 	complete = ours.Complete
 
-	ids := e.cfg.Replicas(service)
+	ids := e.cfg.Replicas(h.Service)
 	replicas := e.cfg.Fanout.Members.Select(func(m roster.Member) bool { return slices.Contains(ids, m.ID) })
-	for reply := range askToSwap.Ask(context.Background(), e.cfg.Fanout, replicas, ours) {
+	for reply := range askToSwap.Ask(ctx, e.cfg.Fanout, replicas, ours) {
 		if reply.Stopped() && e.cfg.Clock.Wall().Sub(reply.Since) > sshledger.Life {
 			continue
 		}

@@ -4,6 +4,8 @@ package sshcerts
 
 import (
 	"errors"
+	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -57,4 +59,41 @@ func TestRecordsAreCompleteOnlyWithEachReplica(t *testing.T) {
 	expect("after an upgrade", true)
 	here.Resume(State{})
 	expect("after an upgrade from an earlier release", false)
+}
+
+// learningLedger notes the accounts that it learns of.
+type learningLedger struct {
+	emptyLedger
+	learnt []string
+}
+
+func (l *learningLedger) Learn(r records) {
+	for _, c := range r.Certificates {
+		l.learnt = append(l.learnt, c.Account)
+	}
+}
+
+func (*learningLedger) Certified(_ session.Session, _ string, _ netip.AddrPort, all []session.Grant) []session.Grant {
+	return all[:1]
+}
+
+func TestAReplicaThatFallsSilentDuringALoginMayHaveCertifiedAll(t *testing.T) {
+	for silentAfter, want := range map[time.Duration][]string{time.Minute: {"deploy", "rescue"}, loginGraceTime: nil} {
+		var cluster fanouttest.Cluster
+		var ledger learningLedger
+		clock := new(setClock)
+		New(Config{Ledger: emptyLedger{}, Clock: clock, Fanout: cluster.Add("b", "b")})
+		here := New(Config{Ledger: &ledger, Clock: clock, Fanout: cluster.Add("a", "a"),
+			Replicas: func(string) []roster.ID { return []roster.ID{"b"} }})
+
+		here.Narrow(session.Session{}, "ssh", netip.AddrPort{}, []session.Grant{{Account: "deploy"}, {Account: "rescue"}})
+		clock.now = clock.now.Add(silentAfter)
+		here.recheck(t.Context())
+		cluster.SetError("b", errors.New("lost"))
+		here.recheck(t.Context())
+
+		if !slices.Equal(ledger.learnt, want) {
+			t.Errorf("silent after %v: the connection may use %v, want %v", silentAfter, ledger.learnt, want)
+		}
+	}
 }
