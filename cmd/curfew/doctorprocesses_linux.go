@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/internal/reaper"
+	"github.com/curfew-proxy/curfew/internal/sshpenalty"
 )
 
 // examineProcesses tests what the setting "processes" needs. It loads no tracing program unless the configuration file
@@ -43,6 +44,9 @@ func (a *app) examineProcesses(ctx context.Context) ([]agent.Finding, error) {
 			f.OK = false
 			f.Detail = err.Error()
 			f.Hint = "set upstream to the port of OpenSSH's sshd on this host, with no forwarder in between"
+		}
+		if errors.Is(err, sshpenalty.ErrTurnedAway) {
+			f.Hint = "see " + sshpenalty.Guide
 		}
 		list = append(list, f)
 	}

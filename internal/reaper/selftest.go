@@ -25,6 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/procmark"
+	"github.com/curfew-proxy/curfew/internal/sshpenalty"
 )
 
 const selfTestTimeout = 20 * time.Second
@@ -164,12 +165,17 @@ func ExamineUpstream(ctx context.Context, upstream string) (detail string, err e
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
+	greeting, _, err := bufio.NewReader(conn).ReadLine() // so the server has accepted the connection
+	if err != nil {
+		return "", fmt.Errorf("%s sends no greeting: %w", upstream, err)
+	}
+	if sshpenalty.IsRefusal(greeting) {
+		return "", sshpenalty.ErrTurnedAway
+	}
+
 	peer, err := peerOfConn(conn, upstream)
 	if err != nil {
 		return "", err
-	}
-	if _, _, err := bufio.NewReader(conn).ReadLine(); err != nil { // so the server has accepted the connection
-		return "", fmt.Errorf("%s sends no greeting: %w", upstream, err)
 	}
 
 	programs, err := holdersOf(peer)

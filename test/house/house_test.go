@@ -82,7 +82,7 @@ var ours = map[string][]string{
 	"internal/bpffs":       {},
 	"internal/childsocket": {},
 	"internal/procmark":    {"agent/api", "agent/session", "internal/bpffs"},
-	"internal/reaper":      {"agent/session", "bpf", "internal/procmark"},
+	"internal/reaper":      {"agent/session", "bpf", "internal/procmark", "internal/sshpenalty"},
 	"internal/logins":      {"agent/api", "agent/session", "internal/procmark", "internal/reaper", "internal/shell"},
 
 	"cmd/internal/timeflag":   {"agent/config"}, // the same durations
