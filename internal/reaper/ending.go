@@ -52,6 +52,10 @@ type target struct {
 
 // signal sends each process the signal that is due, and notes which are present.
 func (e *ending) signal(kernel Kernel, processes []procmark.Process, now session.Instant) {
+	// Children go first. If sudo dies before its monitor, the monitor kills the command, even one that must stay. That can
+	// be this very process, in "sudo curfew kill --local".
+	slices.SortFunc(processes, func(a, b procmark.Process) int { return cmp.Compare(b.Started, a.Started) })
+
 	present := make(map[processKey]target, len(processes))
 	for _, p := range processes {
 		// Root's part of sshd closes the PAM session, and ends by itself. The kernel kills any command that it still starts.

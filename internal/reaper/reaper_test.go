@@ -316,3 +316,17 @@ func TestEmptyLoginsStayWhileTheirUserHasUnmarkedProcesses(t *testing.T) {
 		}
 	})
 }
+
+func TestChildrenAreSignalledBeforeTheirParents(t *testing.T) {
+	inBubble(t, func(t *testing.T, r rig) {
+		for started := range session.Instant(20) {
+			r.kernel.Add(fakemarks.Process{Process: procmark.Process{Login: ann, Command: true, Started: started}})
+		}
+
+		signalled := r.kill(t, ann).EndedList
+		newestFirst := func(a, b procmark.Process) int { return int(b.Started - a.Started) }
+		if len(signalled) != 20 || !slices.IsSortedFunc(signalled, newestFirst) {
+			t.Errorf("%+v", signalled)
+		}
+	})
+}
