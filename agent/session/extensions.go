@@ -100,9 +100,15 @@ func (t *Table) endAgain(id ID, end *End) {
 		t.mu.Unlock()
 		return
 	}
+
+	first := e.ended
 	if w := t.keptExtensionsCutoffLocked(e); w != nil {
 		w.unsaved = true // so Raise tells the other nodes again
-	} else if !e.ended.coversExtensions() {
+		first = &w.End
+	}
+
+	endsMore := first.Reason == ReasonMaintenance && end.IsKill() // the processes
+	if !first.coversExtensions() || endsMore {
 		t.endExtensionsLocked(e, &e.identity.Identity, end)
 	}
 	t.mu.Unlock()
@@ -117,14 +123,15 @@ func (t *Table) latestWithUserLocked(id ID) *entry {
 	return nil
 }
 
-// keptExtensionsCutoffLocked returns the table's cutoff for the extensions of a session, or nil.
-func (t *Table) keptExtensionsCutoffLocked(e *entry) *storedCutoff {
+// keptExtensionsCutoffLocked returns the table's cutoff for the extensions of a session, or nil. That of maintenance
+// is the last choice.
+func (t *Table) keptExtensionsCutoffLocked(e *entry) (kept *storedCutoff) {
 	for w := range t.cutoffs.of(&e.identity.Identity, "") {
-		if w.rule == (extensionRule{e.id}) {
-			return w
+		if w.rule == (extensionRule{e.id}) && (kept == nil || kept.End.Reason == ReasonMaintenance) {
+			kept = w
 		}
 	}
-	return nil
+	return kept
 }
 
 // ExtensionsCutoff returns the cutoff that ends all extensions of a session, after a kill or a logout. Raise it on all

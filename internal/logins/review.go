@@ -22,7 +22,7 @@ import (
 //  2. A login ends if its session was killed, or if its person was killed after the session's sign-in. The kill of
 //     another session counts only if it came after this one's end.
 //  3. With Policy.WithSession, it also ends with its session. After a kill for maintenance, it ends at that session's
-//     absolute deadline.
+//     absolute deadline, or when the provider revokes the person's access.
 
 // storedAtOnce limits the records that one step updates, so that no order waits for all of them.
 const storedAtOnce = 100
@@ -109,7 +109,16 @@ func (t *Tracker) endOf(l *login) *session.End {
 		return nil
 	case end.Reason != session.ReasonMaintenance:
 		return end
-	case t.Clock.Boot() < s.Until:
+	}
+	return t.endAfterMaintenance(s)
+}
+
+// endAfterMaintenance returns what would have ended a session by now, had no kill for maintenance done so, or nil.
+func (t *Tracker) endAfterMaintenance(s *session.Session) *session.End {
+	if revoked, _ := t.Table.RevocationOf(s); revoked != nil && revoked.At.After(s.Ended.At) {
+		return revoked
+	}
+	if t.Clock.Boot() < s.Until {
 		return nil
 	}
 	return &session.End{Reason: session.ReasonAbsolute, At: s.Deadline}
@@ -124,11 +133,11 @@ func (t *Tracker) endsWithSession(o *owner) bool {
 func (t *Tracker) ownerNow(o owner, s *session.Session, isLive bool) owner {
 	policy := t.Policies()[servicename.Key(o.Service)]
 	o.SpareShared = policy.SpareShared
-	o.Revoked = t.revocationNow(&o, s, isLive)
 	o.setSession(s)
 
 	if isLive {
 		o.WithSession = policy.WithSession
+		o.Revoked = revocation{} // an extension can arrive after a timeout here
 
 		kills := t.Table.KillsOf(s)
 		for _, kill := range []*session.End{kills.Undated, kills.Earlier} { // after a restart, Earlier can be undated
@@ -136,6 +145,8 @@ func (t *Tracker) ownerNow(o owner, s *session.Session, isLive bool) owner {
 				o.Spared = kill.At
 			}
 		}
+	} else {
+		o.Revoked = t.revocationNow(o.Revoked, s)
 	}
 
 	if names, _ := t.Table.Aliases(s.ID, 0); len(names) > 0 || isLive {

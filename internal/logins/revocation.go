@@ -17,7 +17,7 @@ const maxRevocationText = 120
 // may be disabled there, so operators must learn what goes on. The table forgets it long before a job may end.
 type revocation struct {
 	session.End
-	// Lifted means that the provider has confirmed the person since, or that the login's session has outlived it.
+	// Lifted means that the provider has confirmed the person since.
 	Lifted bool `json:"lifted,omitempty"`
 	// Recorded means that the audit trail has it.
 	Recorded bool `json:"recorded,omitempty"`
@@ -25,18 +25,13 @@ type revocation struct {
 
 func (r *revocation) holds() bool { return !r.At.IsZero() && !r.Lifted }
 
-// revocationNow returns the revocation of a stored owner, given the present state of its session.
-func (t *Tracker) revocationNow(stored *owner, s *session.Session, isLive bool) revocation {
+// revocationNow brings the revocation of a login up to date. Its session is not live.
+func (t *Tracker) revocationNow(r revocation, s *session.Session) revocation {
 	end, confirmed := t.Table.RevocationOf(s)
-
-	// A session is live for a moment after the cutoff that ends it has arrived.
-	hasJustEnded := stored.Session.Ended == nil && s.Ended != nil && s.Ended.Reason == session.ReasonProvider
-
-	r := stored.Revoked
-	if end != nil && (end.At.After(r.At) || hasJustEnded) {
+	if end != nil && end.At.After(r.At) {
 		r = revocation{End: session.End{Reason: end.Reason, By: shorten(end.By), Message: shorten(end.Message), At: end.At}}
 	}
-	if r.holds() && (isLive || confirmed.After(r.At)) {
+	if r.holds() && confirmed.After(r.At) {
 		r.Lifted = true
 	}
 	return r

@@ -148,12 +148,35 @@ func TestMaintenanceHidesNoEarlierKillFromALateNode(t *testing.T) {
 	}
 }
 
+func TestMaintenanceShieldsNoJobFromALaterOrder(t *testing.T) {
+	r := newRig(t)
+	ann := r.signIn("ann")
+	job := r.job(ann, onKill)
+	bound := r.job(ann, withSession)
+	r.end(ann, r.endFor(session.ReasonMaintenance))
+	r.Table.EndExtensions(ann.ID)
+
+	r.order("ann", session.ReasonProvider)
+	r.wantEnded("the job that ends with its session", bound)
+	r.wantRunning("the other job", job)
+
+	r.end(ann, r.endFor(session.ReasonKilled))
+	if w, _ := r.Table.ExtensionsCutoff(ann.ID); !w.End.IsKill() {
+		t.Errorf("a late node gets %+v", w.End)
+	}
+	r.wantEnded("the other job", job)
+}
+
 func TestJobsThatOutliveARevocationAreShown(t *testing.T) {
 	for name, revoke := range map[string]func(*rig, session.Session){
 		"a refused refresh": func(r *rig, s session.Session) { r.end(s, r.endFor(session.ReasonProvider)) },
 		"a refused refresh of a later session": func(r *rig, s session.Session) {
 			r.end(s, r.endFor(session.ReasonIdle))
 			r.end(r.signIn("ann"), r.endFor(session.ReasonProvider))
+		},
+		"a refused refresh of another session, before a timeout": func(r *rig, s session.Session) {
+			r.end(r.signIn("ann"), r.endFor(session.ReasonProvider))
+			r.end(s, r.endFor(session.ReasonIdle))
 		},
 		"an event after a timeout": func(r *rig, s session.Session) {
 			r.end(s, r.endFor(session.ReasonIdle))
