@@ -33,7 +33,7 @@ type Process struct {
 
 	// Only Survey sets the following fields.
 
-	Parent int
+	Parent int // for the helper of a FUSE daemon, that daemon
 	// Account is the Unix user who has logged in, also under sudo, or else UID. Root's daemons have NoAccount.
 	Account uint32
 	// Shared says why others probably depend on a marked process. It is empty, api.SharedScope or api.SharedMount.

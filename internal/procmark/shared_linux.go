@@ -15,18 +15,18 @@ import (
 //
 //   - Root's processes that have moved from their login into a scope of the system's service manager. Container
 //     runtimes do that with their monitors and helpers. A login that begins in the system's slice has not moved.
-//   - The daemons of file systems that root has mounted with FUSE, and root's processes whose input comes from such a
-//     daemon through a socket. The ssh of sshfs is one of those, and is not its child.
+//   - The daemons of file systems that root has mounted with FUSE. A process of root counts as the child of such a
+//     daemon if its input comes from there through a socket. That finds the ssh of sshfs, whose parent is init.
 //
 // Only root can start either kind. The name of a program plays no part.
 
 // classify decodes a survey, and finds the shared processes.
 func classify(records []marksFacts, cgroupOf func(pid int) string) []Process {
-	ofMounts := map[uint32]bool{} // the inodes of their daemons' sockets
+	ofMounts := map[uint32]int{} // the PIDs of their daemons, by the inodes of their sockets
 	for i := range records {
 		for _, inode := range records[i].Sockets {
 			if inode != 0 && records[i].ServesMount != 0 {
-				ofMounts[inode] = true
+				ofMounts[inode] = int(records[i].Process.Pid)
 			}
 		}
 	}
@@ -43,8 +43,10 @@ func classify(records []marksFacts, cgroupOf func(pid int) string) []Process {
 
 		switch {
 		case p.Login == 0 || !p.Command:
-		case facts.ServesMount != 0 || (p.UID == 0 && ofMounts[facts.InputPeer]):
+		case facts.ServesMount != 0:
 			p.Shared = api.SharedMount
+		case p.UID == 0 && ofMounts[facts.InputPeer] != 0:
+			p.Parent = ofMounts[facts.InputPeer]
 		case p.UID == 0 && facts.HasMoved != 0:
 			if p.Scope = systemScope(cgroupOf(p.PID)); p.Scope != "" {
 				p.Shared = api.SharedScope

@@ -215,6 +215,10 @@ func TestProcessesThatRunAreRescued(t *testing.T) {
 	l := h.login(newPerson(t, "ron", time.Hour), systemSSH)
 	l.run("sudo away job daemon /root/vm.test daemon\naway job other")
 	h.awaitJobs("daemon", "child", "other")
+
+	prepareSharedHost(t)
+	l.run("sudo mount /srv/data >/dev/null 2>&1")
+	must(t, "curfew", "keep", "--pid", must(t, "pgrep", "mount.fuse"))
 	pid := strconv.Itoa(h.pid("daemon"))
 
 	if out, err := l.try(fmt.Sprint("curfew keep --pid ", h.pid("other"))); err == nil {
@@ -226,10 +230,11 @@ func TestProcessesThatRunAreRescued(t *testing.T) {
 
 	kill(t, "--subject", "ron")
 	h.mustBeGone("other")
+	must(t, "cat", "/srv/data/file")
 	h.create("go")
 	h.awaitJobs("daemon", "child", "first", "second")
 
-	if record := awaitRecord(t, api.AuditKeep, "ron"); !strings.Contains(record.Message, pid) {
-		t.Errorf("the record does not name the process: %+v", record)
+	if trail := must(t, "curfew", "audit", "--action", api.AuditKeep, "--subject", "ron"); !strings.Contains(trail, "PID "+pid) {
+		t.Errorf("the trail does not name the process:\n%s", trail)
 	}
 }
