@@ -54,8 +54,8 @@ const (
 	// AuditOrder means that a deactivation, a security event, a provider's logout or a sign-out was carried out. The
 	// record has the result in `kill` and `verdict`.
 	AuditOrder = "order"
-	// AuditProcesses means that a node ended what a session had started through SSH, or that this goes on after a
-	// provider's revocation. The reason and the message are those of the order or the timeout.
+	// AuditProcesses means that a node ended what a session had started through SSH. With `processes.go_on`, the node
+	// has left it running after a provider's revocation. The reason and the message are those of the order or the timeout.
 	AuditProcesses = "processes"
 	// AuditKeep means that root started or rescued a program with `curfew keep`, so that no order will end it. The message
 	// has the program and its PID.

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/procmark"
@@ -53,13 +54,20 @@ func (k *Keeper) collect() error {
 		case l.Ended != 0 && !begun:
 			err = errors.Join(err, k.reaper.Begin(l.ID, false))
 		case claimed[l.ID] || len(marked[l.ID]) > 0 || !k.isObsolete(l):
-		case l.Lost == 0 && (slices.ContainsFunc(l.Accounts, hasUnmarked) || (l.Forks == 0 && l.Ended == 0)):
+		case l.Lost == 0 && (slices.ContainsFunc(l.Accounts, hasUnmarked) || k.isNewWithoutMarksLocked(&l)):
 			empty = append(empty, l.ID) // its work may go on without a mark, and a later kill must say so
 		default:
 			err = errors.Join(err, k.deleteLocked(l.ID))
 		}
 	}
 	return errors.Join(err, k.keepEmptyLocked(empty))
+}
+
+// isNewWithoutMarksLocked reports whether a login has got no mark, and its connections closed less than a day ago. Its
+// work may run where nothing is counted, as behind a forwarder. But it may also have been a mere probe of the port.
+func (k *Keeper) isNewWithoutMarksLocked(l *procmark.Login) bool {
+	since := cmp.Or(k.emptySince[l.ID], k.now())
+	return l.Forks == 0 && l.Ended == 0 && k.now().Sub(since) < 24*time.Hour
 }
 
 // keepEmptyLocked notes which logins are empty, and deletes those beyond the limit.

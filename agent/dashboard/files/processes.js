@@ -182,7 +182,7 @@ function describeUnmarked(u) {
   const pids = u.pids ?? [];
   const listed = pids.join(", ") + (u.count > pids.length ? " and others" : "");
   return [
-    u.service && `A login through ${u.service}${on(u.node)} got no mark, so its jobs may go on.`,
+    u.service && `A connection to ${u.service}${on(u.node)} got no mark, so any jobs from it go on.`,
     u.count && `The Unix user ${isolate(u.unix_user ?? "")} has ${countProcesses(u.count)}${on(u.node)} ` +
       `without a mark, which no kill ends: PID ${listed}.`,
   ].filter(Boolean).join(" ");

@@ -8,7 +8,7 @@ import { count, element } from "./dom.js";
 import { part } from "./parts.js";
 import { describeRevoked } from "./processes.js";
 
-const shown = 5;
+const shown = 10;
 
 /** loadRevoked asks all nodes that track processes. After an error, the page keeps the last answer. */
 export async function loadRevoked() {

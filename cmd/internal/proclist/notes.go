@@ -48,7 +48,7 @@ func describeRevoked(u api.RevokedUser) string {
 func describeUnmarked(u api.UnmarkedProcesses) string {
 	var parts []string
 	if u.Service != "" {
-		parts = append(parts, "a login through "+u.Service+on(u.Node)+" got no mark, so its jobs may go on")
+		parts = append(parts, "a connection to "+u.Service+on(u.Node)+" got no mark, so any jobs from it go on")
 	}
 
 	if u.Count > 0 {

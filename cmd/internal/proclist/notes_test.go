@@ -36,7 +36,7 @@ and 2 more
 others may have depended on 1 process of containers or mounts; restart those, even if their status looks good
 bob still has 2 processes on db1 after a revocation by the provider (disabled); to end the jobs: curfew kill --subject u2
 the Unix user ann has 9 processes on db1 without a mark, which no kill ends: PID 8, 9, ...
-a login through box got no mark, so its jobs may go on
+a connection to box got no mark, so any jobs from it go on
 and 1 more like that`
 	if got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
