@@ -29,13 +29,14 @@ type Access struct {
 	LocalProblem *Problem `json:"local_problem,omitempty"`
 
 	// Nodes serve the service. There are none without a cluster.
-	Nodes   []string `json:"nodes,omitempty"`
-	agent   Address
-	node    Address // the gateway port of a node with the service
-	otherCA bool    // CAFile does not cover that node
-	other   bool    // the user has other agents, so commands must name this one
-	files   keyPaths
-	sshHost string // the name in the output of `curfew ssh-config`
+	Nodes       []string `json:"nodes,omitempty"`
+	agent       Address
+	node        Address // the gateway port of a node with the service
+	otherCA     bool    // CAFile does not cover that node
+	other       bool    // the user has other agents, so commands must name this one
+	files       keyPaths
+	sshHost     string // the name in the output of `curfew ssh-config`
+	nameIsTaken bool   // for ssh, the short name leads to another host
 }
 
 // Way is one way to reach a service.
@@ -112,7 +113,8 @@ func (a *Access) ways() []Way {
 		return []Way{{"curfew", login + " --service " + a.Name}}
 	}
 	account := a.Account()
-	if a.Protocol == "ssh" && a.Accounts != nil { // the other ways lack the certificate
+	// The other ways lack the certificate, or would take the user's own settings for the short name.
+	if a.Protocol == "ssh" && (a.Accounts != nil || a.nameIsTaken) {
 		return []Way{{"ssh", "ssh " + Quote(strings.TrimPrefix(account+"@"+a.sshHost, "@"))}}
 	}
 	p := programsOf(a.Service)
@@ -137,9 +139,10 @@ func (a *Access) ways() []Way {
 	return ways
 }
 
-// SetSSHHost sets the name that commands give to ssh.
+// SetSSHHost sets the name that commands give to ssh, for a service whose own name leads elsewhere.
 func (a *Access) SetSSHHost(name string) {
 	a.sshHost = name
+	a.nameIsTaken = true
 	a.Ways = a.ways()
 }
 

@@ -29,8 +29,8 @@ SSH login through a service with the setting "processes". It needs root. Service
 systemd starts do not need it. With --pid, rescue a process that already runs on this
 host, with its descendants.
 
-The audit trail gets your name and the program, without its arguments. So inside such a
-login, the agent must be running. Elsewhere, this only runs the command.
+The audit trail gets the login's person and the program, without its arguments. So the
+agent must be running. Outside such a login, this only runs the command.
 
 The program still has your terminal, and gets SIGHUP when that closes. Put "setsid -f"
 before a program that does not detach by itself. See docs/guides/ssh.md.

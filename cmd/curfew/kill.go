@@ -42,7 +42,7 @@ that host. See docs/guides/kills.md, also for --connection and --local.
 
 The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
-  1  nothing matches: no live session, no process, and no statement that may still run
+  1  nothing matches: no live session, no process to end, no statement that may still run
   3  something may be left: a connection could not be ended, the check was not possible,
      a database statement or a tracked process may still run, a node did not answer,
      or the agent was not reached or has refused the kill

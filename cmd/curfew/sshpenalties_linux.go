@@ -58,13 +58,13 @@ func examineLocalSSHD(ctx context.Context, f agent.Finding, upstream string) age
 		f.Detail += ": " + err.Error()
 		return f
 	case spared:
-		return agent.Finding{Name: f.Name, OK: true, Detail: fmt.Sprintf("sshd's settings spare %v", from)}
+		return agent.Finding{Name: f.Name, OK: true, Detail: fmt.Sprintf("sshd's settings spare %v, if sshd has loaded them", from)}
 	}
 
 	list := sshpenalty.List(netip.PrefixFrom(from, from.BitLen()))
 	return agent.Finding{Name: f.Name,
 		Detail: fmt.Sprintf("one person's failed logins lock everybody out, because all come from %v", from),
-		Hint:   "add " + list + " to sshd's PerSourcePenaltyExemptList, and reload it; see " + sshpenalty.Guide}
+		Hint:   "add " + list + " to sshd's PerSourcePenaltyExemptList, and restart it; see " + sshpenalty.Guide}
 }
 
 // penaltySteps returns what setup says about the servers of SSH services, or "".
@@ -80,7 +80,7 @@ func (s *setup) penaltySteps() string {
 			script = "# Write the addresses from which sshd sees the nodes in place of NODES, with commas.\n" +
 				sshpenalty.Script("NODES")
 		}
-		step := "\n" + sshpenalty.Instruction + " Then reload sshd.\n"
+		step := "\n" + sshpenalty.Instruction + " Then restart sshd.\n"
 		for line := range strings.Lines(script) {
 			step += "  " + line
 		}

@@ -31,7 +31,8 @@ func (r *reporter) addSurvivors(o *owner, status *reaper.Status) {
 	for _, u := range status.Unmarked {
 		if u.Count > 0 {
 			isCounted = true
-			r.addUnmarked(api.UnmarkedProcesses{UnixUser: r.unixUser(u.UID), Count: u.Count, PIDs: u.PIDs, Service: withoutMarks})
+			name := r.unixUser(u.UID)
+			r.addUnmarked(api.UnmarkedProcesses{UnixUser: name, Count: u.Count, PIDs: u.PIDs, Service: withoutMarks})
 		}
 	}
 	if withoutMarks != "" && !isCounted {

@@ -181,6 +181,14 @@ func (m *Marks) Renew(instance string) error {
 	return other.Close()
 }
 
+// FindsShared is false while the programs are those of a release that cannot tell shared processes from others.
+func (m *Marks) FindsShared() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+
+	return m.links["survey"] != nil
+}
+
 // Close releases the descriptors. What is pinned goes on working.
 func (m *Marks) Close() error {
 	errs := []error{m.maps.Close(), m.trap.Close()}

@@ -88,12 +88,16 @@ int on_fork(__u64 *ctx)
 }
 
 // Reports cheaply whether an SSH server may have started a task for a client. OpenSSH gives each command a new session.
-// Other servers, whose children get no mark, may only change the user.
+// Other servers, whose children get no mark, may only change the user. Recent releases of Dropbear do neither.
 static __always_inline bool may_be_first_command(struct task_struct *task, struct mark *mark)
 {
 	if (mark)
 		return mark->kind == KIND_SSHD && task->signal->leader;
-	return task->signal->leader || task->real_cred->uid.val != task->real_parent->real_cred->uid.val;
+
+	struct task_struct *parent = task->real_parent;
+	bool may_be_dropbear = parent->comm[0] == 'd' && parent->comm[1] == 'r' && parent->comm[2] == 'o';
+
+	return task->signal->leader || task->real_cred->uid.val != parent->real_cred->uid.val || may_be_dropbear;
 }
 
 // Notes the Unix user of a task in the login whose claimed socket its parent has open.

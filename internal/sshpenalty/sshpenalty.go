@@ -56,8 +56,9 @@ const Instruction = "OpenSSH 9.8 and newer block an address after failed logins,
 	"Run this in root's shell on the server. It keeps other exemptions, and leaves an older sshd as it is."
 
 // An older sshd does not start with the keyword, so the script asks first. sshd takes only the first such line, and
-// none in a Match block.
-const script = `if old=$(sshd -T | grep -i '^PerSourcePenaltyExemptList '); then
+// none in a Match block. Its test needs /run/sshd on Debian, which is missing until a socket unit has started sshd.
+const script = `mkdir -p /run/sshd
+if old=$(sshd -T | grep -i '^PerSourcePenaltyExemptList '); then
     list=$(echo "${old#* },%s" | tr , '\n' | grep -vx none | sort -u | paste -sd , -)
     sed -i -e "1i PerSourcePenaltyExemptList $list" -e '/^PerSourcePenaltyExemptList /d' /etc/ssh/sshd_config
 fi

@@ -123,6 +123,12 @@ func TestProcessesThatOthersShareArePointedOut(t *testing.T) {
 	if working := workingServices(); len(working) > 0 {
 		t.Errorf("without the setting, these have survived: %v", working)
 	}
+
+	// The steps of docs/guides/ssh.md.
+	must(t, "sh", "-c", `podman stop web; podman start web
+		podman network reload --all
+		umount --lazy /srv/data; mount /srv/data >/dev/null 2>&1`)
+	awaitServices(t)
 }
 
 func TestProcessesThatOthersShareAreSpared(t *testing.T) {
@@ -234,7 +240,8 @@ func TestProcessesThatRunAreRescued(t *testing.T) {
 	h.create("go")
 	h.awaitJobs("daemon", "child", "first", "second")
 
-	if trail := must(t, "curfew", "audit", "--action", api.AuditKeep, "--subject", "ron"); !strings.Contains(trail, "PID "+pid) {
+	trail := must(t, "curfew", "audit", "--action", api.AuditKeep, "--subject", "ron")
+	if !strings.Contains(trail, "PID "+pid) {
 		t.Errorf("the trail does not name the process:\n%s", trail)
 	}
 }

@@ -34,7 +34,8 @@ func TestProcessesWithoutAMarkAreCounted(t *testing.T) {
 		t.Errorf("an ordinary kill notes %+v\n%s", got, must(t, "ps", "-f", "-u", account))
 	}
 
-	h.directLogin(systemSSH).run("tmux -L old new-session -d job first\ntmux -L old display -p '#{pid}' >" + jobDir + "/tmux.pid")
+	h.directLogin(systemSSH).run("tmux -L old new-session -d job first\n" +
+		"tmux -L old display -p '#{pid}' >" + jobDir + "/tmux.pid")
 	l := h.login(newPerson(t, "tom", time.Hour), systemSSH)
 	l.run("tmux -L old new-window job pane\nsystemd-run --user --collect job unit")
 	check(t, l.Close())

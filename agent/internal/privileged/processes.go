@@ -87,6 +87,10 @@ func (t *processTracking) resume(inUse *enforcer.Settings) {
 	}
 
 	marks, err := procmark.Open(instance(t.fixed.config()))
+	spares := slices.ContainsFunc(c.Services, func(s config.Service) bool { return s.SpareShared })
+	if err == nil && spares && !marks.FindsShared() { // this cannot wait, because a kill would end containers
+		t.renew(marks)
+	}
 	if err != nil || t.start(marks, tracked) != nil { // the upgrade can have added the setting
 		t.follow(inUse)
 		return
@@ -111,10 +115,14 @@ func (t *processTracking) follow(inUse *enforcer.Settings) {
 	t.followed = inUse
 
 	if t.inherited != nil {
-		if err := t.inherited.Renew(instance(t.fixed.config())); err != nil {
-			t.log.Error("the programs that mark processes are still those from before the upgrade", "error", err)
-		}
+		t.renew(t.inherited)
 		t.inherited = nil
+	}
+}
+
+func (t *processTracking) renew(marks *procmark.Marks) {
+	if err := marks.Renew(instance(t.fixed.config())); err != nil {
+		t.log.Error("the programs that mark processes are still those from before the upgrade", "error", err)
 	}
 }
 
