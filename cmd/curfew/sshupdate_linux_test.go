@@ -82,6 +82,9 @@ func TestASignInChangesNoNameThatLeadsSomewhere(t *testing.T) {
 	}
 
 	dev := services("dev")
+	if way := withInstalledNames(agent, dev)[0].Ways[0]; way.Line != "ssh dev.gw.test" {
+		t.Errorf("curfew status suggests: %s", way.Line)
+	}
 	dev[0].Accounts = &[]string{"deploy"}
 	if way := withInstalledNames(agent, dev)[0].Ways[0]; way.Line != "ssh deploy@dev.gw.test" {
 		t.Errorf("curfew status suggests: %s", way.Line)
