@@ -113,7 +113,8 @@ func (t *Tracker) endOf(l *login) *session.End {
 	return t.endAfterMaintenance(s)
 }
 
-// endAfterMaintenance returns what would have ended a session by now, had no kill for maintenance done so, or nil.
+// endAfterMaintenance returns why the spared processes of a session must end after all, or nil. Nobody asks the provider
+// about that session any more, so the revocation of any other session of the person counts.
 func (t *Tracker) endAfterMaintenance(s *session.Session) *session.End {
 	if revoked, _ := t.Table.RevocationOf(s); revoked != nil && revoked.At.After(s.Ended.At) {
 		return revoked

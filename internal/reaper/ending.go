@@ -6,6 +6,7 @@ package reaper
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -52,9 +53,7 @@ type target struct {
 
 // signal sends each process the signal that is due, and notes which are present.
 func (e *ending) signal(kernel Kernel, processes []procmark.Process, now session.Instant) {
-	// Children go first. If sudo dies before its monitor, the monitor kills the command, even one that must stay. That can
-	// be this very process, in "sudo curfew kill --local".
-	slices.SortFunc(processes, func(a, b procmark.Process) int { return cmp.Compare(b.Started, a.Started) })
+	slices.SortFunc(processes, func(a, b procmark.Process) int { return cmp.Compare(turnOf(a), turnOf(b)) })
 
 	present := make(map[processKey]target, len(processes))
 	for _, p := range processes {
@@ -87,6 +86,17 @@ func (e *ending) signal(kernel Kernel, processes []procmark.Process, now session
 	}
 	e.present = present
 	e.warned = true
+}
+
+// turnOf orders the signals. Parents go first, so that no script sees a step end and runs the next one.
+//
+// The processes of sudo go last, and in reverse. If sudo dies before its monitor, the monitor kills the command, even one
+// that must stay. That can be this very process, in "sudo curfew kill --local".
+func turnOf(p procmark.Process) session.Instant {
+	if p.Program == "sudo" {
+		return math.MaxInt64 - p.Started
+	}
+	return p.Started
 }
 
 // signalFor returns the signal that a process should have got by now, or zero.

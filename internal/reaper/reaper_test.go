@@ -317,16 +317,19 @@ func TestEmptyLoginsStayWhileTheirUserHasUnmarkedProcesses(t *testing.T) {
 	})
 }
 
-func TestChildrenAreSignalledBeforeTheirParents(t *testing.T) {
+func TestParentsAreSignalledFirstExceptForSudo(t *testing.T) {
 	inBubble(t, func(t *testing.T, r rig) {
-		for started := range session.Instant(20) {
-			r.kernel.Add(fakemarks.Process{Process: procmark.Process{Login: ann, Command: true, Started: started}})
+		for i, program := range []string{"bash", "sudo", "sudo", "sh", "rsync"} {
+			p := procmark.Process{Login: ann, Command: true, Program: program, Started: session.Instant(i)}
+			r.kernel.Add(fakemarks.Process{Process: p})
 		}
 
-		signalled := r.kill(t, ann).EndedList
-		newestFirst := func(a, b procmark.Process) int { return int(b.Started - a.Started) }
-		if len(signalled) != 20 || !slices.IsSortedFunc(signalled, newestFirst) {
-			t.Errorf("%+v", signalled)
+		var order []session.Instant
+		for _, p := range r.kill(t, ann).EndedList {
+			order = append(order, p.Started)
+		}
+		if !slices.Equal(order, []session.Instant{0, 3, 4, 2, 1}) {
+			t.Errorf("the order of the signals: %v", order)
 		}
 	})
 }

@@ -91,6 +91,8 @@ func TestProcessesOfManyLogins(t *testing.T) {
 	kill(t, "--subject", "early")
 	h.mustBeGone("before-upgrade")
 	h.mustRun("direct")
+
+	must(t, "kill", strconv.Itoa(h.pid("direct"))) // the records stay while their Unix user has unmarked processes
 	awaitNoRecords(t)
 }
 

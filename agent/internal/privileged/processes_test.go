@@ -17,7 +17,7 @@ func TestANamesakeDoesNotGiveUpTheMarksOfAService(t *testing.T) {
 		{Name: "ssh", Upstream: "127.0.0.1:22", Connectors: map[string]string{}},
 	}})
 
-	if len(tracked) != 1 || tracked["ssh"] == "" || slices.Contains(abandoned, "ssh") {
+	if len(tracked) != 1 || tracked["ssh"].Upstream == "" || slices.Contains(abandoned, "ssh") {
 		t.Errorf("tracked %v, abandoned %v", tracked, abandoned)
 	}
 }

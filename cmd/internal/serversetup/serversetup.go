@@ -79,7 +79,7 @@ var servers = map[string]server{
 		released: []string{"my.cnf", "sql"}},
 	config.ProtocolRedis: {path: "/etc/redis/curfew-%s.crt", parts: redis, reload: "Grant the accounts what they need",
 		released: []string{"redis.conf"}},
-	config.ProtocolSSH: {path: "/etc/ssh/curfew-%s.pub", parts: sshd, reload: "Reload sshd"},
+	config.ProtocolSSH: {path: "/etc/ssh/curfew-%s.pub", parts: sshd, reload: "Restart sshd"},
 }
 
 var pooler = server{path: "/etc/pgbouncer/curfew-%s.crt", parts: pgbouncer, reload: "Reload PostgreSQL and PgBouncer"}
