@@ -25,6 +25,10 @@ func (s sshService) sparing() sshService {
 // inRootFS ends the options of "podman run". The containers have only BusyBox.
 const inRootFS = " --rootfs /srv/rootfs "
 
+// runWeb starts a container without root, which executes a program for each client.
+const runWeb = "podman run --detach --name web --network host --user 33 --stop-timeout 0" + inRootFS +
+	"nc -ll -p 7080 -e echo served"
+
 // prepareSharedHost starts the container web, and makes the network apps and an entry in fstab for /srv/data.
 func prepareSharedHost(t *testing.T) {
 	t.Helper()
@@ -42,8 +46,7 @@ func prepareSharedHost(t *testing.T) {
 		[ -e /root/mount.key ] || ssh-keygen -q -t ecdsa -N '' -f /root/mount.key
 		cat /root/mount.key.pub >>/root/.ssh/authorized_keys2
 		podman network create apps
-		podman run --detach --name web --network host --user 33 --stop-timeout 0`+inRootFS+
-		`nc -ll -p 7080 -e echo served`) // it executes a program for each client
+		`+runWeb)
 }
 
 // workingServices tries what other people depend on.
@@ -125,7 +128,7 @@ func TestProcessesThatOthersShareArePointedOut(t *testing.T) {
 	}
 
 	// The steps of docs/guides/ssh.md.
-	must(t, "sh", "-c", `podman stop web; podman start web
+	must(t, "sh", "-c", `podman stop web; podman start web || { podman rm --force web; `+runWeb+`; }
 		podman network reload --all
 		umount --lazy /srv/data; mount /srv/data >/dev/null 2>&1`)
 	awaitServices(t)
