@@ -11,6 +11,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"runtime"
 )
 
 // Errors returns the writer for the messages of a command that has a connection on its standard input. That is stderr,
@@ -19,6 +20,10 @@ import (
 // Where the system does not show who shares the connection, messages go to the command's own terminal. That needs
 // underSSH, because another program can have discarded them on purpose.
 func Errors(stderr io.Writer, underSSH bool) io.Writer {
+	if runtime.GOOS == "windows" { // it has no ControlPersist, and os.SameFile takes a pipe for the null device
+		return stderr
+	}
+
 	file, isFile := stderr.(*os.File)
 	input, err := os.Stdin.Stat()
 	if !isFile || !isNull(file) || err != nil || input.Mode()&fs.ModeNamedPipe == 0 {
