@@ -69,7 +69,9 @@ func (a *administrators) identify(r *http.Request) (api.Caller, error) {
 		s.Identity.AuthTime = at
 	}
 	user := s.Identity.Names()
-	return api.Caller{Name: auditName(user), Roles: a.authorizer.Roles(s, source), Source: source, User: &user}, nil
+	caller := api.Caller{Name: auditName(user), Roles: a.authorizer.Roles(s, source), Source: source, User: &user}
+	caller.MayGive, caller.MayTake = a.authorizer.GrantRights(s, source)
+	return caller, nil
 }
 
 // noteAction records activity if an administrator has changed something, opened the page or run a command. The

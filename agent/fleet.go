@@ -34,6 +34,7 @@ type fleet struct {
 	node     *cluster.Node // nil: this node is in no cluster
 
 	succession *succession.Keeper
+	grantsOf   func(*session.Identity) []session.TimedGrant
 
 	configured atomic.Pointer[catalog.Offer] // the part of the offer that comes from the configuration
 	omitted    atomic.Int64                  // services and connectors that do not fit into the offer
@@ -147,14 +148,14 @@ func (f *fleet) ID() string {
 
 // CatalogFor implements identity.Cluster.
 func (f *fleet) CatalogFor(s session.Session, source netip.AddrPort) api.Catalog {
-	c := f.Get().For(s, source.Addr(), f.clock.Wall())
+	c := f.Get().For(s, source.Addr(), f.clock.Wall(), f.grantsOf(&s.Identity)...)
 	c.Cluster = f.ID()
 	return c
 }
 
 // catalogWithClosed is identity.Config.CatalogWithClosed.
 func (f *fleet) catalogWithClosed(s session.Session, source netip.AddrPort) api.Catalog {
-	c := f.Get().WithClosed(s, source.Addr(), f.clock.Wall())
+	c := f.Get().WithClosed(s, source.Addr(), f.clock.Wall(), f.grantsOf(&s.Identity)...)
 	c.Cluster = f.ID()
 	return c
 }

@@ -72,6 +72,7 @@ func (p *proxyProcess) setUpProxy() error {
 		Pages:    switchedPages{p.pages, p.handover, p.handover.Handler(handover.Pages, p.pages)},
 		Sessions: p.handover, Policy: p.handover, Gate: p.handover, Observer: p.handover,
 		Accounts: p.handover, Signer: p.signer, Connectors: p.connectors(), Statements: p.terminator.Statements,
+		AccountHint: p.accountHint,
 		Certificate: p.certs.gateway.Get, Clock: p.clock, Logger: p.log,
 		Node: p.initial.Name, APIHTTP2: true, URL: func() string { return p.config.Load().URL },
 		TrustedProxy: p.trustsProxy, Declines: p.declines, HealthCheck: p.health.Check,

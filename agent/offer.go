@@ -23,6 +23,9 @@ func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 		o.Providers = append(o.Providers, catalog.Provider{Name: p.Name, Issuer: p.Issuer,
 			Every: api.Seconds(p.Revalidate.Every), Grace: api.Seconds(p.Revalidate.Grace)})
 	}
+	for _, g := range r.Grants {
+		o.Grants = append(o.Grants, catalog.Grant{Name: g.Name, OnlyRoot: g.Give == "" && g.Take == ""})
+	}
 	for _, m := range r.Machines {
 		o.Machines = append(o.Machines, m.Name)
 	}
@@ -69,7 +72,7 @@ func (r *runtimeConfig) directAddress() string {
 func (r *runtimeConfig) sharedSettings() map[string]string {
 	sections := func(c *config.Config) map[string]any {
 		return map[string]any{"providers": c.Providers, "machines": c.Machines, "admins": c.Admins,
-			"sessions": c.Sessions, "limits": c.Limits}
+			"sessions": c.Sessions, "limits": c.Limits, "grants": c.Grants}
 	}
 	hashes, defaults := map[string]string{}, sections(config.Default())
 	for name, section := range sections(r.Config) {

@@ -96,6 +96,7 @@ func (p *proxyProcess) openSessions() error {
 		OnMove:     func(id session.ID, number uint64) { p.terminator.Moved(id, number) },
 		OnSuspend:  func(s session.Suspension) { p.terminator.Suspend(s) },
 		OnIdentity: func(s session.Session) { p.authorizer.ReviewSoon(s.ID) },
+		OnGrant:    p.reviewGrants,
 		OnAliases:  func(id session.ID, number uint64) { p.terminator.Relabel(id, number) },
 	}
 	var timebase *replication.Timebase
@@ -111,6 +112,7 @@ func (p *proxyProcess) openSessions() error {
 	p.pauses = p.newPauseWatcher(timebase, bootID)
 	p.participant = p.newParticipant(c.Timebase)
 	p.fleet = newFleet(p.environment, &p.certs, &p.draining)
+	p.fleet.grantsOf = p.table.GrantsOf
 	if timebase != nil {
 		cc := p.clusterConfig(timebase)
 		cc.Offer, cc.OffersChanged = p.fleet.encodeOffer, p.fleet.changed
@@ -189,6 +191,10 @@ func (p *proxyProcess) restoreSessions() error {
 	if err != nil {
 		return err
 	}
+	cutoffs, err = p.dropDoubtfulGrants(cutoffs)
+	if err != nil {
+		return err
+	}
 	for _, c := range cutoffs {
 		p.table.RestoreCutoff(c)
 	}
@@ -243,8 +249,8 @@ func (p *proxyProcess) recall(stored []session.Session) []session.Session {
 
 func (p *proxyProcess) setUpPolicy() error {
 	p.authorizer = authz.NewAuthorizer(authz.AuthorizerConfig{Table: p.table, Clock: p.clock, Log: p.log,
-		Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut, SetDeadline: p.terminator.SetDeadline, Labels: p.hub.Labels,
-		RequestRefused: p.recordRefusedRequest})
+		Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut, SetDeadline: p.setPolicyEnd, Labels: p.hub.Labels,
+		RequestRefused: p.recordRefusedRequest, OfferedGrants: p.offeredGrants})
 	return useNow(p.authorizer.Prepare(p.initial.policy()))
 }
 
@@ -353,7 +359,7 @@ func (p *proxyProcess) setUpControl() error {
 		Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
 		Trials: p.newTrials(), KeepAlive: p.keepAlive,
 		Locks: p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
-		Drain: p.orderDrain, Checks: p.newDoctor().Checks,
+		Drain: p.orderDrain, Checks: p.newDoctor().Checks, Grants: p.newGrantKeeper(),
 		Connectors: p.connectors(),
 		Processes:  p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill, ClearStatements: p.orders.Clear,
 		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },

@@ -32,6 +32,9 @@ func (p *proxyProcess) recordRefusal(s session.Session, requested string, source
 
 // recordRefusedRequest is authz.AuthorizerConfig.RequestRefused.
 func (p *proxyProcess) recordRefusedRequest(r *authz.OpenRequest, s session.Session, decision string, why error) {
+	if session.ReasonOf(why) == session.ReasonGrantRevoked {
+		p.orders.RequestRevoked(r, &s)
+	}
 	p.audit.RequestRefused(proxy.Refused{Service: r.Service, Source: r.Source, Session: &s,
 		Reason: session.ReasonOf(why), Err: why, Decision: decision}, r.Method, r.Path)
 }

@@ -90,9 +90,9 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Sites: p.fleet.sites, Cluster: p.fleet, Continued: p.registry.Continued, AccessEnds: p.accessEnds,
 		KeepActive: p.keepActive, ServiceRefused: p.recordRefusal, LostTunnels: p.newLostTunnels().Report,
 		TunnelEnd: p.explainTunnelEnd, CatalogWithClosed: p.fleet.catalogWithClosed,
-		Endorsements: p.fleet.succession.Endorsements,
-		MaxAuthAge:   func() time.Duration { return p.config.Load().Sessions.MaxAuthAge },
-		SignSSH:      p.sshAccounts.signerFor(""), SignSSHAs: p.sshAccounts.signerFor, Touch: p.touch, IsAdmin: p.isAdmin})
+		Endorsements: p.fleet.succession.Endorsements, GrantsOf: p.table.GrantsOf,
+		MaxAuthAge: func() time.Duration { return p.config.Load().Sessions.MaxAuthAge },
+		SignSSH:    p.sshAccounts.signerFor(""), SignSSHAs: p.sshAccounts.signerFor, Touch: p.touch, IsAdmin: p.isAdmin})
 	return nil
 }
 

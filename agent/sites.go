@@ -82,5 +82,6 @@ func (p *sessionParts) isAdmin(s session.Session, source netip.AddrPort) bool {
 func (p *proxyProcess) accessEnds(s session.Session, source netip.Addr, service string, limit time.Time) (
 	_ []api.AccessEnd, allowed bool) {
 	return p.fleet.Get().Ends(catalog.EndsQuery{Session: s, Source: source, Service: service,
-		Now: p.clock.Wall(), Limit: limit, Engine: p.authorizer.EngineEnd, InUse: p.authorizer.SSHLedger().InUse})
+		Grants: p.table.GrantsOf(&s.Identity),
+		Now:    p.clock.Wall(), Limit: limit, Engine: p.authorizer.EngineEnd, InUse: p.authorizer.SSHLedger().InUse})
 }

@@ -98,6 +98,9 @@ func (a *sshAccounts) signFor(ctx context.Context, s session.Session, key crypto
 			refusal.Message = fmt.Sprintf("you may not use %s as %.64q", service, account)
 			refusal.Hint = "see your accounts with: curfew status"
 		}
+		if need, found := a.authorizer.GrantForAccount(s, name, account, source); found {
+			refusal.Hint = need.Hint()
+		}
 		return api.SSHCertificate{}, refusal
 	}
 	certificate, err := a.sign(ctx, signer.Request{Service: name, Accounts: accounts, Key: public, User: signer.UserOf(&s)})

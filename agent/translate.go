@@ -5,6 +5,7 @@
 package agent
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -134,6 +135,10 @@ func (r *runtimeConfig) policy() authz.Policy {
 	p := authz.Policy{Rules: map[string]authz.Rule{}, Node: r.Name, Web: map[string]bool{}}
 	for _, a := range r.Admins {
 		p.Admins = append(p.Admins, authz.AdminRule(a))
+	}
+	for _, g := range r.Grants {
+		p.Givers = append(p.Givers, authz.AdminRule{Allow: cmp.Or(g.Give, "false"), Roles: []string{g.Name}})
+		p.Takers = append(p.Takers, authz.AdminRule{Allow: cmp.Or(g.Take, "false"), Roles: []string{g.Name}})
 	}
 	for _, s := range r.Services {
 		p.Rules[s.Key()] = authz.Rule{Allow: s.Allow, Require: session.Requirement(s.Require), Accounts: accountRules(&s),

@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -91,7 +92,7 @@ func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 	if i < 0 {
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
 			Message: fmt.Sprintf("you may not use %s as %.64q", c.service.Name, asked),
-			Hint:    "Your accounts: " + strings.Join(mine, ", ") + `. See "curfew status".`})
+			Hint:    "Your accounts: " + strings.Join(mine, ", ") + ". " + c.hintFor(asked)})
 	}
 	c.account, c.decision = mine[i], c.grants[i].Decision
 	if _, err := c.find(); err != nil { // the client may have waited until after a kill
@@ -100,6 +101,14 @@ func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 	ctx, cancel := c.dialing(context.Background(), c.service.Upstream.Timeout)
 	defer cancel()
 	return c.proxy.credentials(ctx, c.service, c.account, c.session)
+}
+
+// hintFor says what to do about an account that the user may not use.
+func (c *conn) hintFor(account string) (hint string) {
+	if c.proxy.cfg.AccountHint != nil {
+		hint = c.proxy.cfg.AccountHint(*c.session, c.service.Name, account, c.source)
+	}
+	return cmp.Or(hint, `See "curfew status".`)
 }
 
 func holderOf(user *session.Session) string {

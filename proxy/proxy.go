@@ -117,6 +117,8 @@ type Config struct {
 	Gate     Gate
 	Observer Observer
 	Pages    web.Pages // signs browsers in; nil if no service has ProtocolHTTP
+	// AccountHint says how a user can get an account that policy refuses, or returns "". It may be nil.
+	AccountHint func(s session.Session, service, account string, source netip.AddrPort) string
 	// Accounts and Signer may be nil if no service has accounts.
 	Accounts AccountPolicy
 	Signer   Signer

@@ -15,7 +15,7 @@ const PathAdmin = "/admin/"
 // What administrators may do. Root may do everything.
 const (
 	AdminView     = "view"     // see sessions, connections, nodes and events
-	AdminKill     = "kill"     // end sessions by ID, subject, group or service; make and lift locks
+	AdminKill     = "kill"     // end sessions by ID, subject, group or service; make and lift locks; revoke grants
 	AdminKillAll  = "kill-all" // also end all sessions, and those that an expression selects
 	AdminSessions = "sessions" // create sessions without a sign-in
 	AdminCluster  = "cluster"  // change the members of the cluster
@@ -33,6 +33,9 @@ type Caller struct {
 	Source netip.AddrPort `json:"source,omitzero"` // zero on the control socket
 	// User has the names of a person who has signed in. It is nil on the control socket.
 	User *session.Identity `json:"user,omitempty"`
+	// MayGive has the names of the grants that such a person may give to others, and MayTake to themselves.
+	MayGive []string `json:"may_give,omitempty"`
+	MayTake []string `json:"may_take,omitempty"`
 }
 
 // May reports whether the caller has a role. AdminKillAll includes AdminKill.

@@ -61,13 +61,16 @@ const (
 	// has the program and its PID.
 	AuditKeep  = "keep"
 	AuditDrill = "drill" // an administrator has tested that kills and deadlines work
+	// AuditGrant means that somebody got access for a time. The end of that time has no record of its own.
+	AuditGrant  = "grant"
+	AuditRevoke = "revoke" // a grant was ended before its time; `verdict` has the result
 )
 
 // AuditActions lists all actions.
 func AuditActions() []string {
 	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy,
 		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive, AuditOrder, AuditStatement,
-		AuditProcesses, AuditKeep, AuditDrill}
+		AuditProcesses, AuditKeep, AuditDrill, AuditGrant, AuditRevoke}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why. It always has
@@ -97,6 +100,8 @@ type AuditRecord struct {
 	Sessions *[]AuditedSession `json:"sessions,omitempty"`
 	// Lock is the lock that was made or lifted. It is nil for other actions.
 	Lock *AuditedLock `json:"lock,omitempty"`
+	// Grant is the grant that was given or revoked. It is nil for other actions.
+	Grant *Grant `json:"grant,omitempty"`
 	// Verdict says whether an order has taken access away. It has up to three problems of each kind, without their
 	// hints.
 	//

@@ -121,6 +121,8 @@ const (
 	EventKill              = "kill"                   // an operator's kill has finished
 	EventLock              = "lock"                   // an operator has made a lock
 	EventUnlock            = "unlock"                 // an operator has lifted a lock
+	EventGrant             = "grant"                  // somebody has got a grant
+	EventRevoke            = "revoke"                 // a grant was revoked
 	EventReload            = "configuration-reloaded" // a new configuration is in use
 	EventNode              = "node"                   // a node of the cluster has joined, left or changed: see `detail`
 	EventPartition         = "partition"              // this node has lost the majority of the cluster, or reaches it again
@@ -272,6 +274,8 @@ type KillResult struct {
 	ComeBack []ComeBack `json:"come_back,omitempty"`
 	// Created has the sessions that the users have created as administrators. They go on.
 	Created []CreatedSession `json:"created_sessions,omitempty"`
+	// Grants has up to MaxListed grants that the users hold or have given. They stay in force.
+	Grants []Grant `json:"grants,omitempty"`
 	// Spared has up to MaxListed other users who have had the name in the request, and whose sessions go on.
 	Spared []SparedUser `json:"spared,omitempty"`
 	// Near has names that resemble the subject of the request, if no known user has that name.
@@ -354,6 +358,7 @@ type Status struct {
 	Problems    []Problem        `json:"problems,omitempty"`
 	Limitations []Problem        `json:"limitations,omitempty"` // an operator should know them, but may be unable to correct them
 	Sessions    int              `json:"sessions"`
+	Grants      int              `json:"grants,omitempty"` // in force
 	Connections int              `json:"connections"`
 	// Kills has the last ends of sessions that had connections, the newest last. It leaves out timeouts, and everything from before
 	// the agent started.

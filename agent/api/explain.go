@@ -93,6 +93,7 @@ const (
 	LimitSession = "session" // its deadline
 	LimitService = "service" // its absolute_timeout
 	LimitRule    = "rule"    // a rule about the time turns false
+	LimitGrant   = "grant"   // the time of a grant is up
 	LimitEngine  = "engine"  // valid_until
 )
 

@@ -120,6 +120,8 @@ type Session struct {
 	ConfirmedLeft Seconds `json:"confirmed_left_seconds,omitzero"`
 	// Unconfirmed means that this confirmation is overdue, for example after a reboot. Left then includes the limit.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Grants has those that the person holds. Only `GET /v1/session` lists them.
+	Grants []Grant `json:"grants,omitempty"`
 }
 
 // LoggedOut is the answer to a sign-out.
@@ -170,10 +172,14 @@ type Service struct {
 	//
 	// It is a pointer, so that services can be compared. See KnownAddresses.
 	KnownAs *[]string `json:"known_as,omitempty"`
-	// Closed means that policy allows the service only at other times. Opens is the next of them, or zero if none is in
-	// sight. Only a catalog that was asked for closed services has them.
+	// Closed means that policy allows the service only at other times, or with a grant. Opens is the next such time, or
+	// zero if none is in sight. Only a catalog that was asked for closed services has them.
 	Closed bool      `json:"closed,omitempty"`
 	Opens  time.Time `json:"opens,omitzero"`
+	// NeedsGrants has the grant that would open a closed service, or one for each account that the user could get.
+	//
+	// It is a pointer, so that services can be compared. See GrantNeeds.
+	NeedsGrants *[]GrantNeed `json:"needs_grants,omitempty"`
 	// Passthrough means that only the program's own TLS protects the way from the agent to the server.
 	Passthrough bool `json:"passthrough,omitempty"`
 }

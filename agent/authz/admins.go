@@ -21,6 +21,16 @@ type adminRule struct {
 	roles   []string
 }
 
+// adminRules has the rules of a Policy that are about no service. They see no grants.
+type adminRules struct{ roles, give, take []adminRule }
+
+func compileAdminRules(p Policy) (*adminRules, error) {
+	roles, rolesErr := compileAdmins(p.Admins)
+	give, giveErr := compileAdmins(p.Givers)
+	take, takeErr := compileAdmins(p.Takers)
+	return &adminRules{roles, give, take}, errors.Join(rolesErr, giveErr, takeErr)
+}
+
 func compileAdmins(rules []AdminRule) ([]adminRule, error) {
 	list := make([]adminRule, len(rules))
 	var errs []error

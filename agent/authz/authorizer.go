@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -35,6 +36,8 @@ type AuthorizerConfig struct {
 	Labels func(connector string) (labels map[string]string, known bool)
 	// RequestRefused records that policy has refused or ended a web request. It must not block, and may be nil.
 	RequestRefused func(r *OpenRequest, s session.Session, decision string, why error)
+	// OfferedGrants returns the grants that the members give, for the hints in refusals. It may be nil.
+	OfferedGrants func() []api.GrantNeed
 }
 
 // Policy has the rules of the services, and their policy engines. A service with connectors may be called NAME.* in
@@ -46,6 +49,8 @@ type Policy struct {
 	Node    string // the name of this node, for rules and engines
 	// Web has the services whose requests go through BeginRequest. Only their rules can see requests.
 	Web map[string]bool
+	// Givers and Takers say who may give grants to others and to themselves. Their roles are the names of the grants.
+	Givers, Takers []AdminRule
 }
 
 // Authorizer decides which connections may begin, and how long they may go on. It is safe for concurrent use.
@@ -53,7 +58,7 @@ type Policy struct {
 type Authorizer struct {
 	AuthorizerConfig
 	rules   atomic.Pointer[Set]
-	admins  atomic.Pointer[[]adminRule]
+	admins  atomic.Pointer[adminRules]
 	engines atomic.Pointer[opa.Engines]
 	changes changes
 	issued  *issued
@@ -82,7 +87,9 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 		return nil, err
 	}
 	rules.node, rules.labels = p.Node, a.Labels
-	admins, err := compileAdmins(p.Admins)
+	rules.grantsOf = a.Table.GrantsOf
+	rules.offered = a.OfferedGrants
+	admins, err := compileAdminRules(p)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +107,7 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 	return func() {
 		a.requests.Store(newRequestPolicy(rules, engines, a.requests.Load())) // first: rules may rely on it
 		a.rules.Store(rules)
-		a.admins.Store(&admins)
+		a.admins.Store(admins)
 		if old := a.engines.Swap(engines); old != nil {
 			old.CloseIdle()
 		}
@@ -129,8 +136,18 @@ func (a *Authorizer) CheckOpen(s session.Session, service string, source netip.A
 
 // Roles returns what the user of a session may administer from an address.
 func (a *Authorizer) Roles(s session.Session, source netip.AddrPort) []string {
-	in := Input{Session: &s, Node: a.rules.Load().node, Source: source.Addr(), Now: a.Clock.Wall()}
-	return rolesOf(*a.admins.Load(), in)
+	return rolesOf(a.admins.Load().roles, a.adminInput(&s, source))
+}
+
+// GrantRights returns the names of the grants that the user of a session may give to others, and take.
+func (a *Authorizer) GrantRights(s session.Session, source netip.AddrPort) (give, take []string) {
+	rules := a.admins.Load()
+	in := a.adminInput(&s, source)
+	return rolesOf(rules.give, in), rolesOf(rules.take, in)
+}
+
+func (a *Authorizer) adminInput(s *session.Session, source netip.AddrPort) Input {
+	return Input{Session: s, Node: a.rules.Load().node, Source: source.Addr(), Now: a.Clock.Wall()}
 }
 
 // Stale reports whether policy or the session has changed since the proxy began to authorize a connection. If so, the proxy must

@@ -24,8 +24,9 @@ const (
 )
 
 var (
-	policyVariables = []string{"identity", "session", "service", "node", "connector", "source", "now", "request"}
-	comparisons     = []string{operators.Equals, operators.NotEquals, operators.Less, operators.LessEquals,
+	policyVariables = []string{"identity", "session", "service", "node", "connector", "source", "now", "request",
+		varGrants}
+	comparisons = []string{operators.Equals, operators.NotEquals, operators.Less, operators.LessEquals,
 		operators.Greater, operators.GreaterEquals, operators.In}
 	connectives = map[string]string{operators.LogicalAnd: api.NeedsAll, operators.LogicalOr: api.NeedsAny}
 )

@@ -29,6 +29,7 @@ type assessment struct {
 	now     session.Instant
 	policy  *requestPolicy
 	session session.Session
+	held    *HeldGrants // see rulesForPerson
 }
 
 // assess locks the watch of a subject. The caller must read the session afterwards, and unlock the watch.

@@ -21,6 +21,12 @@
 //
 // hours.go finds out when a service that is closed now opens again.
 //
+// People can have grants for a time:
+//
+//	grants.go        the variable that rules read
+//	neededgrants.go  which grant a user lacks, and which one a connection uses
+//	grantreview.go   applies a new grant or a revocation to all that is open
+//
 // Operators can ask what would happen. A second Authorizer then decides, with the same code and without any effect:
 //
 //	shadow.go      makes that Authorizer

@@ -71,6 +71,7 @@ var (
 			cel.Variable("node", cel.ObjectType("authz.Node")),
 			cel.Variable("connector", cel.ObjectType("authz.Connector")),
 			cel.Variable("source", cel.StringType),
+			cel.Variable(varGrants, cel.ListType(cel.StringType)),
 		)
 	})
 	// webEnv has two variables with a dot, not one object. So has() cannot hide that one of them is in doubt.

@@ -57,6 +57,7 @@ type Decision struct {
 	NeedsRequest bool
 	Accounts     []api.AccountAccess
 	Limits       []api.AccessLimit // by the rule of the service, and by an engine's answer about no account
+	Grants       []api.Grant       // that the connection needs
 
 	answers map[string]opa.Result // by account
 }
@@ -192,6 +193,7 @@ func (t *Trial) decide(s session.Session, source, assumed netip.Addr) (d Decisio
 	d.NeedsRequest = t.request == nil && (undecided && r.program.seesRequest || policy.engines.PerRequest(t.service))
 	d.Limits = limitsOf(r.program, in, d.answers[""])
 	d.addAccounts(r, in, accountsIn(grants))
+	d.Grants = api.GrantsInForce(r.grantsBehind(in, accountsIn(grants)), in.Now)
 	return d
 }
 
@@ -224,7 +226,12 @@ func limitsOf(p *Program, in Input, answer opa.Result) (list []api.AccessLimit) 
 	}
 
 	if end := p.AllowsUntil(in, horizon); !end.IsZero() {
-		list = append(list, api.AccessLimit{At: end.UTC(), By: api.LimitRule})
+		limit := api.AccessLimit{At: end.UTC(), By: api.LimitRule}
+		endsThen := func(g session.TimedGrant) bool { return end.Sub(g.Until).Abs() <= precision }
+		if slices.ContainsFunc(in.inForce(), endsThen) {
+			limit.By = api.LimitGrant
+		}
+		list = append(list, limit)
 	}
 	if !answer.Until.IsZero() {
 		list = append(list, api.AccessLimit{At: answer.Until.UTC(), By: api.LimitEngine})

@@ -3,6 +3,7 @@
 package authz
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -45,9 +46,9 @@ func (x *assessment) endByRules(f *forecast, check func(*Set) error) session.Con
 		return f.end
 	}
 
-	rules := x.policy.rules
+	rules := x.rulesForPerson()
 	if err := check(rules.at(x.wall)); err != nil {
-		return session.ConnectionEnd{At: x.now, Why: noLonger(err)}
+		return session.ConnectionEnd{At: x.now, Why: cmp.Or(x.revocationBehind(check), noLonger(err))}
 	}
 	allows := func(at time.Time) bool { return check(rules.at(at)) == nil }
 	at := rules.clockUseOf(x.watch.service).firstRefusal(x.wall, x.wall.Add(lookAhead), allows)

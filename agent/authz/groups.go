@@ -19,7 +19,7 @@ func (p Policy) Groups() (names []string, all bool) {
 			expressions = append(expressions, a.Allow)
 		}
 	}
-	for _, r := range p.Admins {
+	for _, r := range slices.Concat(p.Admins, p.Givers, p.Takers) {
 		expressions = append(expressions, r.Allow)
 	}
 	slices.Sort(expressions)

@@ -87,7 +87,7 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// explainHours adds an *endtext.ClosedError to a refusal by the rules, if the service is only closed.
+// explainHours adds an *endtext.ClosedError to a refusal by the rules, if another time or a grant would help.
 func (s *Set) explainHours(refusal error, sess session.Session, service string, source netip.AddrPort) error {
 	if !errors.Is(refusal, errDenied) && !errors.Is(refusal, errNoAccount) {
 		return refusal
@@ -102,11 +102,12 @@ func (s *Set) explainHours(refusal error, sess session.Session, service string, 
 		accounts = append(accounts, account.program)
 	}
 	at := r.program.OpenAt(in, accounts, refusalBudget)
-	if at.IsZero() {
+	grant, needsGrant := s.missingGrant(r, in, "")
+	if at.IsZero() && !needsGrant {
 		return refusal
 	}
 
-	closed := new(endtext.ClosedError)
+	closed := &endtext.ClosedError{Grant: grant}
 	if at.After(in.Now) {
 		closed.Opens = at
 	}

@@ -30,16 +30,21 @@ const (
 
 // clockUse describes how rules depend on the time. The zero value means not at all.
 type clockUse struct {
-	readsNow bool
-	bySecond bool        // they can change back and forth within a minute
-	moments  []time.Time // the times that they name, and those right after them; sorted
+	readsNow    bool // or grants
+	readsGrants bool
+	bySecond    bool        // they can change back and forth within a minute
+	moments     []time.Time // the times that they name, and those right after them; sorted
 }
 
 func clockUseOf(tree *cel.Ast) *clockUse {
 	var u clockUse
 	visit(tree, func(e ast.Expr) {
-		if strings.TrimPrefix(e.AsIdent(), ".") == "now" {
+		switch strings.TrimPrefix(e.AsIdent(), ".") {
+		case "now":
 			u.readsNow = true
+		case varGrants:
+			u.readsNow = true
+			u.readsGrants = true
 		}
 
 		switch e.AsCall().FunctionName() {
@@ -65,7 +70,8 @@ func (u clockUse) with(other clockUse) clockUse {
 	moments := slices.Concat(u.moments, other.moments)
 	slices.SortFunc(moments, time.Time.Compare)
 	moments = slices.CompactFunc(moments, time.Time.Equal)
-	return clockUse{readsNow: true, bySecond: u.bySecond || other.bySecond, moments: moments}
+	return clockUse{readsNow: true, readsGrants: u.readsGrants || other.readsGrants,
+		bySecond: u.bySecond || other.bySecond, moments: moments}
 }
 
 // nextProbe returns the time to try after last, in a search that began at now.

@@ -169,7 +169,7 @@ func (a *Authorizer) decideRequest(p *requestPolicy, r *OpenRequest) (decision s
 		return "", session.Refuse(session.ReasonDenied, err)
 	}
 	if err := p.rules.checkRequest(r, &s); err != nil {
-		return "", err
+		return "", p.rules.explainGrant(err, r, &s)
 	}
 	q, err := p.question(r, s)
 	if err != nil || q.Request == nil && p.checked[r.rule()] { // Authorize has asked about the connection

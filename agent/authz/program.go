@@ -21,7 +21,8 @@ type Program struct {
 	prg         cel.Program
 	seesRequest bool      // the expression uses the method or the path
 	clock       *clockUse // a pointer, so that programs can be compared
-	text        string    // the expression
+	grants      *grantUse
+	text        string // the expression
 }
 
 // Compile compiles a policy. The error is Errors, with everything that is wrong with the expression.
@@ -30,7 +31,7 @@ func Compile(expr string) (*Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Program{prg: prg, clock: clockUseOf(ast), text: expr}, nil
+	return &Program{prg: prg, clock: clockUseOf(ast), grants: grantUseOf(expr), text: expr}, nil
 }
 
 // CompileWeb is Compile for the policy of a web application, which also has request.method and request.path.
@@ -39,7 +40,7 @@ func CompileWeb(expr string) (*Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Program{prg: prg, clock: clockUseOf(ast), text: expr}
+	p := &Program{prg: prg, clock: clockUseOf(ast), grants: grantUseOf(expr), text: expr}
 	for _, ref := range ast.NativeRep().ReferenceMap() {
 		name := strings.TrimPrefix(ref.Name, ".")
 		p.seesRequest = p.seesRequest || name == varMethod || name == varPath
@@ -58,11 +59,12 @@ type Input struct {
 	Node    string // the name of the node that serves it
 	// Connector reaches the upstream. It is nil for other services.
 	Connector *Connector
+	Grants    *HeldGrants // of the person; may be nil
 
 	// anySource means that the address is not known. The policy then allows unless it refuses every address.
 	anySource bool
-	// anyTime is the same for Now.
-	anyTime bool
+	// anyTime is the same for Now, and anyGrants for Grants.
+	anyTime, anyGrants bool
 }
 
 // Allow evaluates the policy. With an error, it returns false. An address that is not verified can keep its user out,
@@ -84,6 +86,7 @@ var aboutSignIn = regexp.MustCompile(`\b(session|acr|amr|auth_time)\b`)
 func (p *Program) MayAllow(in Input) bool {
 	in.anySource = true
 	in.anyTime = true
+	in.anyGrants = true
 	allowed, _ := p.Allow(in) // false after an error
 	return allowed || aboutSignIn.MatchString(p.text)
 }
@@ -119,6 +122,11 @@ func (in Input) variables(user session.Identity) variables {
 				return types.NewUnknown(0, types.NewAttributeTrail(name))
 			}
 			return in.Now.UTC()
+		case varGrants:
+			if in.anyGrants {
+				return types.NewUnknown(0, types.NewAttributeTrail(name))
+			}
+			return in.grantNames()
 		case varMethod, varPath:
 			return in.Request.variable(name)
 		}

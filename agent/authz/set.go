@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 	"github.com/curfew-proxy/curfew/internal/servicename"
@@ -51,6 +52,9 @@ type Set struct {
 	now    func() time.Time
 	node   string
 	labels func(connector string) (map[string]string, bool) // may be nil
+
+	grantsOf func(*session.Identity) []session.TimedGrant // may be nil
+	offered  func() []api.GrantNeed                       // may be nil
 
 	anySource bool // see Input
 }
@@ -127,6 +131,10 @@ func (s *Set) find(sess *session.Session, service string, source netip.AddrPort)
 	in.anySource = s.anySource
 
 	r := s.rules[s.keyOf(service)]
+	if r.clock.readsGrants && s.grantsOf != nil {
+		in.Grants = new(HeldGrants(s.grantsOf(&sess.Identity)))
+	}
+
 	name := servicename.Host(service)
 	if r.connectors == nil || s.labels == nil {
 		in.Service = service

@@ -209,7 +209,7 @@ func (s *Sweep) Endings() (list []Ending) {
 		switch reason := session.ReasonOf(end.Why); {
 		case !end.Reached(now):
 			addOpen(Ending{Session: owner, Connection: c}, subjectOf(&owner, c.Service), permitsOf(s.engines, c))
-		case reason == session.ReasonPolicy || reason == session.ReasonStepUp:
+		case reason == session.ReasonPolicy || reason == session.ReasonStepUp || reason == session.ReasonGrantRevoked:
 			list = append(list, Ending{Session: owner, Connection: c, Why: end.Why})
 		}
 	}

@@ -40,6 +40,7 @@ type Config struct {
 	SCIM          []SCIM         `yaml:"scim"`
 	Webhooks      []Webhook      `yaml:"webhooks"`
 	Admins        []Admin        `yaml:"admins"`
+	Grants        []Grant        `yaml:"grants"`
 	Services      []Service      `yaml:"services" required:"true"`
 	// TrustedProxies are the load balancers. They must name their clients with PROXY headers, and nobody else may.
 	TrustedProxies []netip.Prefix `yaml:"trusted_proxies"`

@@ -159,6 +159,7 @@ func TestReferenceIsComplete(t *testing.T) {
 	defaults.Webhooks = make([]Webhook, 1)
 	defaults.Certificates = make([]TLS, 1)
 	defaults.Admins = make([]Admin, 1)
+	defaults.Grants = make([]Grant, 1)
 	compareShown(t, d, "", reflect.ValueOf(*shown), reflect.ValueOf(*defaults))
 }
 

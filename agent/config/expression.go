@@ -7,7 +7,15 @@ import "strings"
 // unquoted returns a hint for a line with an expression that needs quotes. For example, YAML takes "dba" for the whole value in
 // allow: "dba" in groups. The hint is empty if the line has no expression, or a quoted one.
 func (d *document) unquoted(line int) (column int, hint string) {
-	const key = "allow:"
+	for _, key := range []string{"allow:", "give:", "take:"} {
+		if column, hint = d.unquotedAfter(key, line); hint != "" {
+			break
+		}
+	}
+	return column, hint
+}
+
+func (d *document) unquotedAfter(key string, line int) (column int, hint string) {
 	if line < 1 || line > len(d.lines) {
 		return 0, ""
 	}

@@ -27,6 +27,8 @@ type Hooks struct {
 	CompileClaims func(expr string) error
 	// UnknownTimeZones returns the time zones in an expression that do not exist. Nil: they get no warning.
 	UnknownTimeZones func(expr string) []string
+	// GrantsIn returns the grants that an expression reads, or that it can read all. Nil: that is not checked.
+	GrantsIn func(expr string) (names []string, all bool)
 	// CheckKeys checks the keys in a JWK Set. It must be set unless SkipFiles is.
 	CheckKeys func(jwks []byte) error
 	// LookupUser finds the user of the proxy process; see the function LookupUser. Nil: the user is not checked.

@@ -18,21 +18,30 @@ func (d *document) warnOfUnknownTimeZones(c *Config, unknownIn func(expr string)
 		checked[expr] = true
 
 		for _, zone := range unknownIn(expr) {
-			d.warnOf(key+".allow", fmt.Sprintf("%.64q is not a time zone, so the rule refuses whenever it needs it", zone),
+			d.warnOf(key, fmt.Sprintf("%.64q is not a time zone, so the rule refuses whenever it needs it", zone),
 				"write the name of a region and a city, such as Europe/Berlin, or an offset, such as +01:00")
 		}
 	}
 
 	for i, m := range c.Machines {
-		check(fmt.Sprintf("machines[%d]", i), m.Allow)
+		check(fmt.Sprintf("machines[%d].allow", i), m.Allow)
 	}
 	for i, a := range c.Admins {
-		check(fmt.Sprintf("admins[%d]", i), a.Allow)
+		check(fmt.Sprintf("admins[%d].allow", i), a.Allow)
 	}
+	for i, g := range c.Grants {
+		check(fmt.Sprintf("grants[%d].give", i), g.Give)
+		check(fmt.Sprintf("grants[%d].take", i), g.Take)
+	}
+	eachServiceRule(c, check)
+}
+
+// eachServiceRule calls check for the rules of all services and accounts.
+func eachServiceRule(c *Config, check func(key, expr string)) {
 	for i, s := range c.Services {
-		check(fmt.Sprintf("services[%d]", i), s.Allow)
+		check(fmt.Sprintf("services[%d].allow", i), s.Allow)
 		for j, a := range s.Accounts {
-			check(fmt.Sprintf("services[%d].accounts[%d]", i, j), a.Allow)
+			check(fmt.Sprintf("services[%d].accounts[%d].allow", i, j), a.Allow)
 		}
 	}
 }

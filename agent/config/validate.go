@@ -47,10 +47,9 @@ func (d *document) validate(c *Config, hooks Hooks) {
 		d.checkService(fmt.Sprintf("services[%d]", i), &c.Services[i], c, hooks)
 	}
 	for i, a := range c.Admins {
-		if a.Allow != "" {
-			d.checkPolicy(fmt.Sprintf("admins[%d].allow", i), hooks.Compile(a.Allow))
-		}
+		d.checkAdminRule(fmt.Sprintf("admins[%d].allow", i), a.Allow, hooks)
 	}
+	d.checkGrants(c, hooks)
 	d.checkConnectorServices(c)
 	d.checkProcesses(c, hooks)
 	d.checkServiceNames(c.Services)
@@ -77,6 +76,7 @@ func (d *document) oncePerText(compile func(string) error) func(string) error {
 // missing has hints for missing keys.
 var missing = map[string]string{
 	"allow":       `without a policy, no connection is allowed; for example: allow: '"dba" in identity.groups'`,
+	"max":         "the longest time for which somebody can get it; for example: max: 4h",
 	"upstream":    "for example: upstream: 10.0.0.5:5432",
 	"services":    "a configuration needs at least one service",
 	"issuer":      "for example: issuer: https://accounts.example.com",

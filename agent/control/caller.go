@@ -43,12 +43,11 @@ func callerOf(r *http.Request) caller {
 
 // needs returns a handler that refuses callers without a role. An empty role lets all callers pass.
 func (s *Server) needs(role string, next http.HandlerFunc) http.HandlerFunc {
-	if role == "" {
-		return next
-	}
+	passes := func(c caller) bool { return role == "" || c.May(role) }
+
 	return func(w http.ResponseWriter, r *http.Request) {
 		c := callerOf(r)
-		if c.May(role) && c.recheck != nil {
+		if passes(c) && c.recheck != nil {
 			// A client can hold its body back until it has lost its session or its role. So it is identified again.
 			err := receiveBody(w, r)
 			if err == nil {
@@ -60,7 +59,7 @@ func (s *Server) needs(role string, next http.HandlerFunc) http.HandlerFunc {
 			}
 			r = withCaller(r, c)
 		}
-		if !c.May(role) {
+		if !passes(c) {
 			writeError(w, s.refuse(r, role))
 			return
 		}

@@ -54,6 +54,11 @@ var allowed = map[string][]string{
 	"POST /v1/connectors/token":   {api.AdminCluster},
 	"POST /v1/connectors/revoke":  {api.AdminCluster},
 
+	// Package grants decides about these.
+	"GET /v1/grants":         append(api.AdminRoles(), ""),
+	"POST /v1/grants":        append(api.AdminRoles(), ""),
+	"POST /v1/grants/revoke": append(api.AdminRoles(), ""),
+
 	"GET /v1/explain":       {api.AdminView},
 	"POST /v1/reload/trial": {rootOnly},
 	"GET /v1/reload/cuts":   {rootOnly},
@@ -134,6 +139,25 @@ func TestLocksThatCannotBeMade(t *testing.T) {
 				len(f.killed) > 0 {
 				t.Errorf("%s %.60s: status %d", pattern, body, status)
 			}
+		}
+	}
+}
+
+func TestRoutesWithoutARoleIdentifyTheCallerAgain(t *testing.T) {
+	for _, path := range []string{"/v1/grants", "/v1/grants/revoke"} {
+		body := strings.NewReader("{}")
+		killedMeanwhile := func(*http.Request) (api.Caller, error) {
+			if body.Len() == 0 {
+				return api.Caller{}, &api.Error{Code: api.CodeUnauthenticated, Message: "the session has ended"}
+			}
+			return api.Caller{Name: "bob", MayGive: []string{"prod"}}, nil
+		}
+
+		answer := httptest.NewRecorder()
+		s := New(Config{View: &fake{}, Events: NewEvents(1), Log: discard()})
+		s.Remote(killedMeanwhile).ServeHTTP(answer, httptest.NewRequest("POST", path, body))
+		if answer.Code != http.StatusUnauthorized {
+			t.Errorf("%s: status %d: %s", path, answer.Code, answer.Body)
 		}
 	}
 }

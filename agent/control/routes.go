@@ -58,6 +58,15 @@ func (s *Server) routeTable() map[string]route {
 		"POST /v1/locks": {api.AdminKill, answer(s.lock)},
 		// Lifts locks. Takes [api.UnlockRequest], returns [api.UnlockResult]. The status is 404 if none matches.
 		"POST /v1/unlock": {api.AdminKill, answer(s.unlock)},
+		// Lists the grants in force, oldest first, each a [api.Grant]. Without the role `view`, it lists those that the
+		// caller may revoke.
+		"GET /v1/grants": {"", answer(s.grants)},
+		// Gives a grant, if its rule `give` or `take` allows the caller. Takes [api.GrantRequest], returns
+		// [api.GrantResult].
+		"POST /v1/grants": {"", answer(s.grant)},
+		// Revokes a grant, for its holder, its givers and the role `kill`. Takes [api.RevokeRequest], returns
+		// [api.RevokeResult]. The status is 200 also if something may be left, so test `result.verdict.over`.
+		"POST /v1/grants/revoke": {"", answer(s.revoke)},
 		// Lists up to five names that resemble the parameter `near`, or none if a known user has that name.
 		"GET /v1/names": {api.AdminView, answer(s.names)},
 		// Returns [api.ClusterInfo]. The status is 503 without a cluster.

@@ -31,6 +31,7 @@ type Config struct {
 	View     View
 	Actor    Actor
 	Locks    Locks
+	Grants   Grants // nil: there are none
 	Events   *Events
 	Audit    func(context.Context, api.AuditQuery) (api.AuditResult, error)
 	Recorder Recorder

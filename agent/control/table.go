@@ -121,5 +121,6 @@ func (v *TableView) lastActive(c *session.Connection) time.Time {
 func (v *TableView) Status() api.Status {
 	s := v.AgentStatus()
 	s.Sessions, s.Connections = v.Table.Count(), v.Table.Connections()
+	s.Grants = len(api.GrantsInForce(v.Table.Grants(), v.Clock.Wall()))
 	return s
 }

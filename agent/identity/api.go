@@ -207,7 +207,11 @@ func (h *Handler) token(r *http.Request, key session.Key) (int, any, error) {
 
 func (h *Handler) session(_ *http.Request, key session.Key) (int, any, error) {
 	s, err := h.logins.sessionOf(key)
-	return http.StatusOK, h.describe(s), err
+	described := h.describe(s)
+	if err == nil && s.Ended == nil && h.cfg.GrantsOf != nil {
+		described.Grants = api.GrantsInForce(h.cfg.GrantsOf(&s.Identity), h.cfg.Clock.Wall())
+	}
+	return http.StatusOK, described, err
 }
 
 func (h *Handler) logout(r *http.Request, key session.Key) (int, any, error) {

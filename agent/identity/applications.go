@@ -119,10 +119,16 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 			hint = "extend your session"
 		}
 		if errors.As(why, new(*endtext.ClosedError)) || errors.Is(why, endtext.ErrNoDecision) {
-			text := endtext.Of("this application", session.ReasonDenied, why).APIError()
+			what := "this application"
+			if errors.Is(why, session.ErrRequestDenied) && !errors.Is(why, endtext.ErrNoDecision) {
+				what = "this part of the application"
+			}
+			text := endtext.Of(what, session.ReasonDenied, why).APIError()
 			message = text.Message
 			hint = text.Hint
 		}
+	case session.ReasonGrantRevoked:
+		message = endtext.Of("this application", session.ReasonGrantRevoked, why).Message
 	case session.ReasonUpstreamRefused, session.ReasonUpstreamTimeout, session.ReasonUpstreamTLS,
 		session.ReasonInternal: // an error of HTTP has no reason
 		a.handler.cfg.Log.Warn("request to a web application failed", "host", r.Host, "error", why)

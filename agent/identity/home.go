@@ -5,6 +5,7 @@ package identity
 import (
 	"cmp"
 	"net/http"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/page"
@@ -72,7 +73,7 @@ func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSes
 		}
 		switch {
 		case s.Closed:
-			listed.Closed = (&endtext.ClosedError{Opens: s.Opens}).Error()
+			listed.Closed = endtext.Closed(s.Service, time.UTC).Error()
 		case s.Require.Requirement().WithoutAge().Missing(v.Identity, h.logins.now()) != "":
 			listed.Missing = "a second factor"
 		case s.Missing != "":

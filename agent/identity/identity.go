@@ -123,6 +123,8 @@ type Config struct {
 	// EndUser ends all sessions that match, on every node.
 	EndUser func(context.Context, session.Match, session.End) error
 	IsAdmin func(s session.Session, source netip.AddrPort) bool
+	// GrantsOf is the method of session.Table. It may be nil.
+	GrantsOf func(*session.Identity) []session.TimedGrant
 	// Endorsements returns api.AgentInfo.Endorsements. It may be nil.
 	Endorsements func() []string
 }

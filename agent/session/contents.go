@@ -42,7 +42,8 @@ func newContents() contents {
 		overdue:      map[ID]time.Duration{},
 		steppedOver:  map[ID]bool{},
 		sids:         newSIDs(),
-		cutoffs:      cutoffs{byScope: map[cutoffScope][]*storedCutoff{}, locks: map[*storedCutoff]bool{}},
-		issuers:      map[string]issuerFacts{},
+		cutoffs: cutoffs{byScope: map[cutoffScope][]*storedCutoff{}, locks: map[*storedCutoff]bool{},
+			grants: map[*storedCutoff]bool{}},
+		issuers: map[string]issuerFacts{},
 	}
 }

@@ -15,6 +15,7 @@ type cutoffs struct {
 	byScope map[cutoffScope][]*storedCutoff
 	locks   map[*storedCutoff]bool // also those that have ended
 	owned   ownedLocks
+	grants  map[*storedCutoff]bool // also revoked ones
 	count   int
 	sweep   Instant // when to delete old cutoffs next
 	// version changes with what Table.Cutoffs returns.
@@ -74,6 +75,9 @@ func (t *Table) putLocked(w *storedCutoff) (now *storedCutoff, news bool) {
 	if is[lockRule](w) {
 		c.locks[w] = true
 		c.owned.add(w)
+	}
+	if is[grantRule](w) {
+		c.grants[w] = true
 	}
 	t.learnNamesLocked(w)
 	c.count++

@@ -23,6 +23,9 @@ const (
 	namesIssuer     = "\x01names:"     // HASH:ISSUER follows
 	extensionIssuer = "\x01extension:" // SESSION:ISSUER follows
 
+	grantIssuer      = "\x01grant:"  // ID:NAME:GIVER:ISSUER follows
+	revocationIssuer = "\x01revoke:" // ID:ISSUER follows
+
 	maintenanceIssuer = "\x01maintenance:" // before any of those above, or a plain issuer
 
 	anySubject    = "\x01all" // only of marks
@@ -126,6 +129,12 @@ func decodePersonalRule(text string) (_ rule, issuer string) {
 	if mark, issuer, ok := decodeMark(text); ok {
 		return mark, issuer
 	}
+	if parts := strings.SplitN(textAfter(grantIssuer, text), ":", 4); len(parts) == 4 {
+		return grantRule{id: parts[0], name: parts[1], giver: exceptions(parts[2])}, parts[3]
+	}
+	if id, issuer, ok := strings.Cut(textAfter(revocationIssuer, text), ":"); ok {
+		return revocationRule{id}, issuer
+	}
 	if hash, issuer, ok := strings.Cut(textAfter(namesIssuer, text), ":"); ok {
 		return namesRule{hash}, issuer
 	}
@@ -196,6 +205,10 @@ func (m meaning) encodeIssuer() string {
 	switch r := m.rule.(type) {
 	case markRule:
 		return markIssuer + r.after + ":" + strconv.FormatBool(r.timed) + ":" + m.to.issuer
+	case grantRule:
+		return grantIssuer + r.id + ":" + r.name + ":" + string(r.giver) + ":" + m.to.issuer
+	case revocationRule:
+		return revocationIssuer + r.id + ":" + m.to.issuer
 	case namesRule:
 		return namesIssuer + r.hash + ":" + m.to.issuer
 	case extensionRule:

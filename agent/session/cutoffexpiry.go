@@ -59,6 +59,7 @@ func (t *Table) forgetSome(now Instant, unlocks bool) {
 			}
 			t.forgetNamesLocked(m)
 			delete(t.cutoffs.locks, m)
+			delete(t.cutoffs.grants, m)
 			t.cutoffs.owned.remove(m)
 			t.cutoffs.count--
 			t.cutoffs.version++

@@ -134,6 +134,7 @@ func (t *Table) reviewAll(change func(e *entry, now Instant)) {
 	for _, m := range moved {
 		t.moved(m.id, m.number)
 	}
+	t.grantsChanged(t.grantHolders()...) // their ends move, too
 }
 
 // readActivity returns the last activity of the sessions with connections. The table's own note of it can be three

@@ -47,6 +47,12 @@ func (t *Table) RaiseAndTell(w Cutoff, tell func()) (news bool, endings []Ending
 
 // apply ends the sessions of a cutoff, and calls tell after those with connections. The caller must settle them.
 func (t *Table) apply(w *storedCutoff, tell func()) []Ending {
+	if w.scope().grants {
+		tell()
+		t.grantsChanged(Identity{Issuer: w.to.issuer, Subject: w.to.subject})
+		return nil
+	}
+
 	ends := func(e *entry) bool { return t.endsLocked(w, e) }
 	inUse := t.endInUse(w.End, w.to, ends)
 	tell()

@@ -69,6 +69,9 @@ const ReasonClockStep Reason = "clock-step"
 // ReasonConnectionKilled means that an operator has ended one connection. Its session goes on.
 const ReasonConnectionKilled Reason = "connection-killed"
 
+// ReasonGrantRevoked means that a connection needed a grant, and somebody has revoked that. Its session goes on.
+const ReasonGrantRevoked Reason = "grant-revoked"
+
 // Timeout reports whether this is the reason of a timeout.
 func (r Reason) Timeout() bool { return r == ReasonAbsolute || r == ReasonIdle }
 

@@ -47,15 +47,20 @@ func (list exceptions) has(i *Identity) bool {
 type cutoffScope struct {
 	issuer, subject, sid, name string
 	unlock                     bool // subject is the ID of a lock
+	grants                     bool // see grantScope
 }
 
 // unlockScope returns the scope of the unlocks of a lock. No session has it: see scopesOf.
 func unlockScope(id string) cutoffScope { return cutoffScope{subject: id, unlock: true} }
 
 func (m *meaning) scope() cutoffScope {
-	if unlock, ok := m.rule.(unlockRule); ok {
-		return unlockScope(unlock.id)
+	switch r := m.rule.(type) {
+	case unlockRule:
+		return unlockScope(r.id)
+	case grantRule, revocationRule:
+		return grantScope(m.to.issuer, m.to.subject)
 	}
+
 	switch to := &m.to; {
 	case to.name != "" || to.email != "":
 		return cutoffScope{name: FoldName(to.name + to.email)}

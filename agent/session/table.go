@@ -35,6 +35,8 @@ type TableConfig struct {
 	OnSupersede func(Takeover)
 	// OnIdentity is called when the claims of a session's user have changed.
 	OnIdentity func(Session)
+	// OnGrant is called when the result of Table.GrantsOf has changed, but not when a grant's time is up; optional.
+	OnGrant func(holder Identity)
 	// OnAliases is called by Run when the names in Table.Aliases may have changed for a live session; optional.
 	OnAliases func(id ID, number uint64)
 	// OnChange is called with what other nodes must learn: sessions that were created or ended here, and activity. It

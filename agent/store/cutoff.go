@@ -3,6 +3,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -167,4 +168,21 @@ func (m storedCutoff) restore(bootID string, clock session.Clock) session.Cutoff
 		w.Learned = min(now.Add(m.LearnedWall.Sub(clock.Wall())), now)
 	}
 	return w
+}
+
+// DeleteCutoffs deletes some results of LoadCutoffs, and waits for the disk.
+func (s *Store) DeleteCutoffs(list []session.Cutoff) error {
+	if len(list) == 0 {
+		return nil
+	}
+	if err := s.moveCutoffs(); err != nil { // otherwise the journal would bring them back
+		return err
+	}
+
+	return s.batch(func(tx *bbolt.Tx) (err error) {
+		for i := range list {
+			err = errors.Join(err, tx.Bucket(bucketCutoffs).Delete(cutoffKey(&list[i])))
+		}
+		return err
+	})
 }

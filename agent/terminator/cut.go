@@ -13,19 +13,32 @@ import (
 
 // Cut ends one connection, cancels its running statements, and tells the client why. Its session goes on. Cut shuts
 // the gate first, and waits neither for the database nor for the client.
-func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) { t.cut(ctx, c, why) }
+func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) {
+	if j := t.shutConnection(c, why); j != nil {
+		t.carryOut(context.WithoutCancel(ctx), j)
+	}
+}
 
 // CutAndProve is Cut, and waits for the same proof as Wait. The outcome's Ending has only the session and c.
 func (t *Terminator) CutAndProve(ctx context.Context, c *session.Connection, why error) (Outcome, error) {
-	j := t.cut(ctx, c, why)
-	if j == nil {
-		return Outcome{}, errors.New("the agent is being upgraded: try again")
-	}
-	return j.wait(ctx)
+	return t.StartCut(c, why)(ctx)
 }
 
-// cut does the first step of a job for one connection. It returns nil if the terminator has retired.
-func (t *Terminator) cut(ctx context.Context, c *session.Connection, why error) *job {
+// StartCut is CutAndProve in two steps. It shuts the gate, and does not block. Wait can be called many times.
+func (t *Terminator) StartCut(c *session.Connection, why error) (wait func(context.Context) (Outcome, error)) {
+	j := t.shutConnection(c, why)
+	if j == nil {
+		return func(context.Context) (Outcome, error) {
+			return Outcome{}, errors.New("the agent is being upgraded: try again")
+		}
+	}
+
+	go t.carryOut(context.Background(), j) // Settle waits for it
+	return j.wait
+}
+
+// shutConnection shuts the gate of one connection, and makes its job. It returns nil if the terminator has retired.
+func (t *Terminator) shutConnection(c *session.Connection, why error) *job {
 	if t.gate.retired.Load() {
 		return nil // the next process has the same limits, and asks policy again
 	}
@@ -46,8 +59,6 @@ func (t *Terminator) cut(ctx context.Context, c *session.Connection, why error) 
 	t.mu.Lock()
 	t.unfinished[j] = struct{}{}
 	t.mu.Unlock()
-
-	t.carryOut(context.WithoutCancel(ctx), j)
 	return j
 }
 

@@ -57,6 +57,12 @@ type ownedSocket struct {
 	leg   session.Leg
 }
 
+// clientSocketOf also works while the connection is being registered. A cut can come that early.
+func clientSocketOf(c *session.Connection) ownedSocket {
+	socket, _ := c.Sockets()
+	return ownedSocket{socket, c, session.ClientLeg}
+}
+
 // End is session.TableConfig.OnEnd. When it returns, no payload of the session passes. Run does the rest.
 func (t *Terminator) End(e session.Ending) {
 	if t.gate.retired.Load() {
@@ -229,7 +235,7 @@ func (t *Terminator) tellClients(j *job, relays []session.Relay, why error) (now
 			j.clients = append(j.clients, told)
 		} else {
 			j.waiting.Add(-1)
-			now = append(now, ownedSocket{c.Client, c, session.ClientLeg})
+			now = append(now, clientSocketOf(c))
 		}
 	}
 	return now
@@ -246,7 +252,7 @@ func (t *Terminator) countDown(j *job) {
 func (t *Terminator) checkClients(ctx context.Context, j *job) {
 	owned := make([]ownedSocket, len(j.clients))
 	for i, c := range j.clients {
-		owned[i] = ownedSocket{c.Client, c.Connection, session.ClientLeg}
+		owned[i] = clientSocketOf(c.Connection)
 	}
 	t.destroyAll(ctx, j, owned)
 	for _, c := range j.clients {

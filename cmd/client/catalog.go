@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -22,7 +23,7 @@ func (a *Agent) Services(ctx context.Context) ([]api.Service, error) {
 	return slices.DeleteFunc(services, func(s api.Service) bool { return s.Closed }), err
 }
 
-// ServicesWithClosed is Services, and adds those that policy allows only at other times.
+// ServicesWithClosed is Services, and adds those that policy allows only at other times, or with a grant.
 func (a *Agent) ServicesWithClosed(ctx context.Context) ([]api.Service, error) {
 	v, err := a.fetchCatalog(ctx)
 	if err != nil {
@@ -55,7 +56,7 @@ func (a *Agent) Service(ctx context.Context, name string) (api.Service, error) {
 
 // closedService returns the refusal of a closed service, with the time in the user's zone.
 func closedService(s api.Service) *api.Error {
-	closed := &endtext.ClosedError{Opens: s.Opens.Local()}
+	closed := endtext.Closed(s, time.Local)
 	e := endtext.Of(s.Name, session.ReasonDenied, closed).APIError()
 	e.Code = api.CodeNotFound // as for all services that the rules refuse
 	e.Cause = closed

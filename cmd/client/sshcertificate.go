@@ -73,6 +73,14 @@ func (s *Store) SetSSHAccounts(host string, accounts []string) error {
 // Accounts returns the accounts that the rules gave the session when the tunnel was opened.
 func (t *Tunnel) Accounts() []string { return t.settings.AccountNames() }
 
+// AccountsWithGrant returns the further accounts that a grant would give.
+func (t *Tunnel) AccountsWithGrant() (names []string) {
+	for _, need := range t.settings.GrantNeeds() {
+		names = append(names, need.Account)
+	}
+	return names
+}
+
 // sshAccountsFile lists the accounts for a host. Behind a connector, a certificate's principals are not their names. No
 // host has an @ in its name.
 func sshAccountsFile(host string) string {

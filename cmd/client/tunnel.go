@@ -143,6 +143,11 @@ func (t *Tunnel) explain(ctx context.Context, cause error, suspect *watchedTunne
 		if err := t.agent.mustChoose(t.agent.Store.loadCluster(), t.service); err != nil {
 			return err
 		}
+		if closed, ok := errors.AsType[*endtext.ClosedError](err); ok && closed.Grant.Name != "" && suspect != nil {
+			if why := suspect.askWhy(ctx); why != nil { // only the node knows whether a grant was revoked, and why
+				e.Message = why.Message
+			}
+		}
 		if errors.Is(err, session.ErrSignInTooOld) || errors.As(err, new(*endtext.ClosedError)) {
 			return &api.Error{Code: api.CodeForbidden, Cause: cause, Message: e.Message, Hint: e.Hint}
 		}

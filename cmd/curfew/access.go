@@ -48,7 +48,7 @@ func (a *app) accessTo(ctx context.Context, host, service string) (client.Access
 		return client.Access{}, withExitCode(err)
 	}
 	s, err := signedIn.Service(ctx, service)
-	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound && !errors.As(err, new(*endtext.ClosedError)) {
 		e.Hint += "; `curfew status` lists your services"
 	}
 	if err != nil {
@@ -134,6 +134,9 @@ func (a *app) printAccessEnds(ends []api.AccessEnd) {
 func (a *app) printClosed(services []client.Access) {
 	names := map[time.Time][]string{}
 	for _, s := range services {
+		if s.Opens.IsZero() && s.NeedsGrants != nil {
+			continue // printOwnGrants has it
+		}
 		opens := s.Opens.Local()
 		names[opens] = append(names[opens], s.Name)
 	}
@@ -174,6 +177,7 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 		return a.printJSON(serviceReport{s, ends})
 	}
 	a.printAccessEnds(ends)
+	a.printOwnGrants(nil, []client.Access{s})
 	t := newTable(a.out, "PROGRAM", "HOW TO USE "+s.Name)
 	for _, w := range s.Ways {
 		t.row(w.Program, w.Line)

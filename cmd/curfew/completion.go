@@ -47,7 +47,7 @@ func (a *app) addCompletions(cmd *cobra.Command) {
 	}
 
 	arguments := map[string]nameSource{"SERVICE": services, "SESSION": a.fromAgent(sessionIDs),
-		"NODE": a.fromAgent(nodeAndConnectorNames)}
+		"NODE": a.fromAgent(nodeAndConnectorNames), "GRANT": a.fromAgent(grantIDs)}
 	if usage := strings.Fields(cmd.Use); len(usage) > 1 && cmd.ValidArgsFunction == nil {
 		if source := arguments[strings.Trim(usage[1], "[]")]; source != nil {
 			cmd.ValidArgsFunction = completeFirst(source)
@@ -165,6 +165,14 @@ func sessionIDs(ctx context.Context, agent *control.Client, word string) (ids []
 }
 
 // nodeNames first reads the services, because the list of nodes waits for silent ones.
+func grantIDs(ctx context.Context, agent *control.Client, _ string) (ids []string, err error) {
+	grants, err := agent.Grants(ctx)
+	for _, g := range grants {
+		ids = append(ids, g.ID)
+	}
+	return ids, err
+}
+
 func nodeNames(ctx context.Context, agent *control.Client, _ string) (names []string, err error) {
 	services, err := agent.Services(ctx)
 	for _, s := range services {

@@ -84,6 +84,7 @@ func configHooks(ctx context.Context, host bool) config.Hooks {
 	hooks := config.Hooks{Compile: compilePolicy, CompileClaims: compileClaims, CheckKeys: checkKeys, SkipFiles: !host}
 	hooks.CompileWeb = func(expr string) error { _, err := authz.CompileWeb(expr); return err }
 	hooks.UnknownTimeZones = authz.UnknownTimeZones
+	hooks.GrantsIn = authz.GrantsIn
 	if host {
 		hooks.LookupUser = config.LookupUser
 		hooks.Held = func(socket string) ([]netip.AddrPort, bool) { return heldBy(ctx, socket) }

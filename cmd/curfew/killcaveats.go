@@ -35,6 +35,7 @@ func (a *app) printCaveats(res api.KillResult, reason string) {
 		a.warnf("%s has created a session for %s, which goes on; %s", s.Creator, s.Subject,
 			a.aim("to end it: curfew kill "+s.ID.Short()))
 	}
+	a.warnOfGrants(res.Grants)
 	if l := res.Lock; l != nil && l.Subject != "" && len(l.Users) == 0 {
 		advice := "it holds for whoever comes with it, but not after a rename before that"
 		if len(res.Near) > 0 {

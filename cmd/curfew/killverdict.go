@@ -40,9 +40,9 @@ func (a *app) killStatus(req api.KillRequest, res api.KillResult) error {
 	return none
 }
 
-// guardKill makes all errors of the commands kill, lock and drill pass killFailed, also those of finding the agent.
+// guardKill makes all errors of the commands that end access pass killFailed, also those of finding the agent.
 func (a *app) guardKill(root *cobra.Command) {
-	for _, name := range []string{"kill", "lock", "drill"} {
+	for _, name := range []string{"kill", "lock", "drill", "revoke"} {
 		cmd, _, _ := root.Find([]string{name}) // it exists
 		run := cmd.RunE
 		cmd.RunE = func(c *cobra.Command, args []string) error {

@@ -76,6 +76,7 @@ has found a refusal.`,
 func (a *app) addCommands(root *cobra.Command) {
 	kill := a.newKillCmd()
 	remote := []*cobra.Command{a.newSessionsCmd(), kill, a.newLockCmd(), a.newUnlockCmd(), a.newLocksCmd(),
+		a.newGrantCmd(), a.newRevokeCmd(), a.newGrantsCmd(),
 		a.newConnectionsCmd(), a.newProcessesCmd(), a.newEventsCmd(), a.newTopCmd(), a.newAuditCmd(), a.newServicesCmd(),
 		a.newExplainCmd(), a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd(), a.newDrillCmd(),
 		a.newClearStatementCmd()}

@@ -44,7 +44,9 @@ func (a *app) prepareSSHLogin(ctx context.Context, agentFlag, host string, brows
 		_ = agent.Store.SetSSHAccounts(host, nil) // at worst, the second command asks the agent in vain
 		return withExitCode(errors.Join(errQuiet, err))
 	}
-	return agent.Store.SetSSHAccounts(host, tunnel.Accounts())
+
+	// For an account that needs a grant, the agent's refusal says how to get that.
+	return agent.Store.SetSSHAccounts(host, slices.Concat(tunnel.Accounts(), tunnel.AccountsWithGrant()))
 }
 
 // certifyRemoteUser is the second command. It gets a certificate if the remote user is one of the stored accounts. For

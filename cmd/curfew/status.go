@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -178,6 +179,7 @@ func (a *app) printStatus(r statusReport) error {
 	fmt.Fprintf(a.out, "your session %s\n", ends)
 	a.printAccessEnds(r.Ends)
 	a.printClosed(r.Closed)
+	a.printOwnGrants(s.Grants, slices.Concat(r.Services, r.Closed))
 	a.printNotice(*s)
 	switch {
 	case r.search == "":
@@ -207,6 +209,9 @@ func (a *app) printAgent(st *api.Status) {
 		fmt.Fprintf(a.out, "%-12s %s (for login --fingerprint; outlasts renewals under this authority)\n", "authority:", f)
 	}
 	fmt.Fprintf(a.out, "%-12s %s\n", "last drill:", nodehealth.Drill(st.Drill))
+	if st.Grants > 0 {
+		fmt.Fprintf(a.out, "%-12s %d %s\n", "grants:", st.Grants, a.aim("in force; list them with: curfew grants"))
+	}
 	for _, p := range st.OldProcesses {
 		fmt.Fprintf(a.out, "%-12s %d, version %s, relays %s until %s at the latest\n", "old process:", p.PID,
 			text.Clean(p.Version), text.Count(p.Connections, "connection"), when(p.Until))

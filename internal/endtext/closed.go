@@ -2,22 +2,54 @@
 
 package endtext
 
-import "time"
+import (
+	"strings"
+	"time"
 
-// ClosedError is in a refusal by rules that allow the user at other times.
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// ClosedError is in a refusal by rules that allow the user at other times, or with a grant.
 type ClosedError struct {
-	Opens time.Time // in the zone in which to show it; zero if no opening is in sight
+	Opens time.Time     // in the zone in which to show it; zero if no opening is in sight
+	Grant api.GrantNeed // zero if none would help
+}
+
+// Closed describes a service that a catalog lists as closed.
+func Closed(s api.Service, zone *time.Location) *ClosedError {
+	e := &ClosedError{Opens: s.Opens.In(zone)}
+	if needs := s.GrantNeeds(); len(needs) > 0 {
+		e.Grant = needs[0]
+	}
+	return e
 }
 
 // Error goes on after "db is ".
 func (e *ClosedError) Error() string {
-	if e.Opens.IsZero() {
-		return "closed: the time that policy allows is over"
+	var until []string
+	if !e.Opens.IsZero() {
+		until = append(until, e.opening())
+	}
+	if e.Grant.Name != "" {
+		until = append(until, "you have the grant "+e.Grant.Name)
 	}
 
+	if len(until) == 0 {
+		return "closed: the time that policy allows is over"
+	}
+	return "closed until " + strings.Join(until, ", or until ")
+}
+
+func (e *ClosedError) opening() string {
 	layout := "Mon 2006-01-02 15:04 MST"
 	if e.Opens.Second() != 0 {
 		layout = "Mon 2006-01-02 15:04:05 MST"
 	}
-	return "closed until " + e.Opens.Format(layout)
+	return e.Opens.Format(layout)
+}
+
+// GrantHint is api.GrantNeed.Hint as a sentence. It has no full stop, because people copy the command at its end.
+func GrantHint(need api.GrantNeed) string {
+	hint := need.Hint()
+	return strings.ToUpper(hint[:1]) + hint[1:]
 }

@@ -48,11 +48,25 @@ func Of(service string, reason session.Reason, why error) Text {
 	t.Message = strings.ReplaceAll(t.Message, "SERVICE", service)
 	t.Hint = strings.ReplaceAll(t.Hint, "SERVICE", service)
 
-	refusal, ok := errors.AsType[*session.Refusal](why)
-	if ok && reason == session.ReasonConnectionKilled && refusal.Err != nil {
-		t.Message += ": " + refusal.Err.Error()
+	if closed, ok := errors.AsType[*ClosedError](why); ok && closed.Grant.Name != "" {
+		t.Hint = GrantHint(closed.Grant)
+	}
+	if message := operatorMessage(reason, why); message != "" {
+		t.Message += ": " + message
 	}
 	return t
+}
+
+// operatorMessage returns what the person who has ended a connection has said, or "".
+func operatorMessage(reason session.Reason, why error) string {
+	refusal, ok := errors.AsType[*session.Refusal](why)
+	isOrder := reason == session.ReasonConnectionKilled || reason == session.ReasonGrantRevoked
+	if !ok || !isOrder || refusal.Err == nil {
+		return ""
+	}
+
+	// After an upgrade, the old process gets the text with its reason.
+	return strings.TrimPrefix(strings.TrimPrefix(refusal.Err.Error(), string(reason)), ": ")
 }
 
 func find(reason session.Reason, why error) Text {
@@ -74,7 +88,10 @@ func find(reason session.Reason, why error) Text {
 
 // APIError returns the text in the style of the command line.
 func (t Text) APIError() *api.Error {
-	hint := strings.ReplaceAll(strings.TrimSuffix(t.Hint, "."), `"`, "`")
+	hint, isSentence := strings.CutSuffix(t.Hint, ".")
+	if isSentence { // otherwise it can end with a command, whose quotes are for the shell
+		hint = strings.ReplaceAll(hint, `"`, "`")
+	}
 	if hint != "" {
 		hint = strings.ToLower(hint[:1]) + hint[1:]
 	}

@@ -46,6 +46,7 @@ var byReason = map[session.Reason]Text{
 	session.ReasonDenied:           denied(notAllowed, askOperator),
 	session.ReasonPolicy:           denied(notAllowed, askOperator),
 	session.ReasonConnectionKilled: denied("an operator has ended this connection", "Your session goes on."),
+	session.ReasonGrantRevoked:     denied("your grant for SERVICE was revoked", "Your session goes on."),
 	session.ReasonConnectorRemoved: denied("the connector of SERVICE was removed", ""),
 
 	// A limit is reached.

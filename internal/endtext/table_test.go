@@ -49,7 +49,8 @@ func TestOnlyAnOperatorsMessageIsQuoted(t *testing.T) {
 	for reason := range byReason {
 		text := Of("db", reason, session.Refuse(reason, errors.New("SERVICE 10.0.0.5")))
 		all := text.Message + text.Hint
-		if quoted := strings.Contains(all, "SERVICE"); quoted != (reason == session.ReasonConnectionKilled) ||
+		isOrder := reason == session.ReasonConnectionKilled || reason == session.ReasonGrantRevoked
+		if quoted := strings.Contains(all, "SERVICE"); quoted != isOrder ||
 			quoted != strings.Contains(all, "10.0.0.5") {
 			t.Errorf("%s: %+v", reason, text)
 		}

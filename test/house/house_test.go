@@ -101,6 +101,7 @@ var ours = map[string][]string{
 		"agent/internal/succession", "internal/keyhome",
 		"agent/api", "agent/audit", "agent/audit/forward", "agent/audit/trail", "agent/authz", "agent/authz/opa", "agent/cluster", "agent/config", "agent/control", "agent/dashboard", "agent/enforcer", "agent/gateway",
 		"agent/hostclock", "agent/identity", "agent/identity/apptoken", "agent/identity/machine", "agent/identity/openid", "agent/identity/providerlogout", "agent/identity/registry", "agent/identity/saml",
+		"agent/internal/grants", "internal/endtext",
 		"internal/servermark", "agent/internal/order", "agent/internal/search", "agent/internal/pauses",
 		"agent/identity/tokenstore", "agent/memory", "agent/metrics", "agent/replication", "agent/revocation",
 		"agent/revocation/signals", "agent/rundir", "agent/sandbox", "agent/servercert", "agent/session", "agent/store", "agent/terminator",
@@ -196,7 +197,9 @@ var ours = map[string][]string{
 		"internal/recheck", "internal/tcpstate", "agent/hostclock", "internal/logins", "internal/procmark", "internal/reaper"},
 
 	// kills choose by expressions, and wait for the proof
-	"agent/internal/order": {"internal/statements", "internal/logins", "internal/reaper",
+	"agent/internal/grants": {"agent/api", "agent/config", "agent/session", "agent/internal/spelling", "internal/listing",
+		"internal/shell"},
+	"agent/internal/order": {"internal/shell", "internal/statements", "internal/logins", "internal/reaper",
 		"agent/internal/fanout", "agent/internal/roster",
 		"agent/session", "agent/api", "agent/authz", "agent/terminator", "agent/internal/spelling"},
 

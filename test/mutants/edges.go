@@ -17,7 +17,7 @@ var atTheEdges = []mutant{
 	{"edges: a tunnel ends with its command", "cmd/client/run.go",
 		"\tport.drain()\n", "\tstop()\n", []string{"./cmd/client", "-run", "RunDeliversWhat"}},
 	{"edges: a late body keeps the roles of its header", "agent/control/caller.go",
-		"c.May(role) && c.recheck != nil", "false", []string{"./agent/control", "-run", "AfterTheBody"}},
+		"passes(c) && c.recheck != nil", "false", []string{"./agent/control", "-run", "AfterTheBody"}},
 	{"edges: a wrong escape hides a sign-out", "agent/identity/trip.go",
 		"err != nil || strings.Contains(plain,", "err == nil && strings.Contains(plain,",
 		[]string{"./agent/identity", "-run", "WrongEscape"}},

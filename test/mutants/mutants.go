@@ -167,7 +167,7 @@ var basics = []mutant{
 	{"an old answer of the policy engine is used after a change", "agent/authz/opa/cache.go",
 		" || e.asked < since) {", " || e.asked < since && since < 0) {", []string{"./agent/authz/opa"}},
 	{"a rule about the time ends nothing", "agent/authz/lookahead.go",
-		"u.readsNow = true", "u.readsNow = false", []string{"./test/ontime", "-run", "Simulation"}},
+		`case "now":`, `case "never":`, []string{"./test/ontime", "-run", "Simulation"}},
 	{"a connection's deadline is not put off", "agent/terminator/deadline.go",
 		"err != nil && putOff", "putOff", []string{"./test/ontime", "-run", "Simulation"}},
 	{"an engine is not asked again", "agent/authz/review.go",

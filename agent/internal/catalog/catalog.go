@@ -120,14 +120,16 @@ func (c *Catalog) Self() *Member { return c.members[0] }
 
 // For returns the services that a session may use from an address, and those that it could use after a stronger
 // sign-in. It evaluates the rules of each node, but asks no policy engine.
-func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time) api.Catalog {
-	return c.list(authz.Input{Session: &s, Source: source, Now: now}, nil)
+func (c *Catalog) For(s session.Session, source netip.Addr, now time.Time, held ...session.TimedGrant) api.Catalog {
+	return c.list(authz.Input{Session: &s, Source: source, Now: now, Grants: new(authz.HeldGrants(held))}, nil)
 }
 
-// WithClosed is For, and adds the services that the rules allow the session only at other times.
-func (c *Catalog) WithClosed(s session.Session, source netip.Addr, now time.Time) api.Catalog {
-	user := authz.Input{Session: &s, Source: source, Now: now}
-	return c.list(user, &closedSearch{catalog: c, user: user, known: map[endKey]opening{}, began: time.Now()})
+// WithClosed is For, and adds the services that the rules allow the session only at other times, or with a grant.
+func (c *Catalog) WithClosed(s session.Session, source netip.Addr, now time.Time,
+	held ...session.TimedGrant) api.Catalog {
+	user := authz.Input{Session: &s, Source: source, Now: now, Grants: new(authz.HeldGrants(held))}
+	return c.list(user, &closedSearch{catalog: c, user: user, offered: c.OfferedGrants(), known: map[endKey]opening{},
+		began: time.Now()})
 }
 
 // list leaves out the closed services if the search for them is nil.

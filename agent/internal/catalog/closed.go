@@ -15,13 +15,15 @@ import (
 type closedSearch struct {
 	catalog *Catalog
 	user    authz.Input
+	offered []api.GrantNeed
 	known   map[endKey]opening
 	began   time.Time
 }
 
-// opening is a result of authz.Program.OpenAt, with the user's accounts at that time.
+// opening has the time and the grants that open a service, and the user's accounts then.
 type opening struct {
-	at       time.Time
+	at       time.Time // from authz.Program.OpenAt
+	grants   []api.GrantNeed
 	accounts []string
 }
 
@@ -30,9 +32,10 @@ type describeFunc = func(replica) (_ api.Service, listed bool)
 // describer adds the closed replicas of an entry to the open ones. It leaves out those whose server is open at another
 // node, because clients must go there.
 func (s *closedSearch) describer(e entry, describeOpen describeFunc) describeFunc {
-	if !slices.ContainsFunc(e.replicas, func(r replica) bool { return r.mayRead("now") }) {
+	if !slices.ContainsFunc(e.replicas, func(r replica) bool { return r.mayRead("now") || r.mayRead("grants") }) {
 		return describeOpen
 	}
+	describeOpen = s.withGrants(describeOpen)
 
 	divided := s.catalog.divided(e)
 	openServers := map[string]bool{}
@@ -52,49 +55,64 @@ func (s *closedSearch) describer(e entry, describeOpen describeFunc) describeFun
 	}
 }
 
+// withGrants adds the grants for further accounts to the replicas that are open.
+func (s *closedSearch) withGrants(describeOpen describeFunc) describeFunc {
+	return func(r replica) (api.Service, bool) {
+		service, open := describeOpen(r)
+		if open && len(r.AccountRules) > len(service.AccountNames()) && r.mayRead("grants") {
+			if needs := s.openingOf(r).grants; len(needs) > 0 {
+				service.NeedsGrants = &needs
+			}
+		}
+		return service, open
+	}
+}
+
 // describe is for a replica that refuses the user now.
 func (s *closedSearch) describe(r replica) (_ api.Service, closed bool) {
-	in := r.input(s.user)
-	allRules := keyOf(r.Service)
-	allRules.allow = fmt.Sprintf("%q %q", r.Allow, r.AccountRules)
-
-	key := endKeyOf(allRules, in)
-	found, known := s.known[key]
-	if !known {
-		found = s.search(r, in)
-		s.known[key] = found
-	}
+	found := s.openingOf(r)
 
 	service := r.Service.Service
 	service.Host = r.host()
 	service.Closed = true
-	if found.at.After(in.Now) {
+	if found.at.After(s.user.Now) {
 		service.Opens = found.at
 	}
 	if len(r.AccountRules) > 0 {
 		service.Accounts = &found.accounts
 	}
-	return service, !found.at.IsZero()
+	if len(found.grants) > 0 {
+		service.NeedsGrants = &found.grants
+	}
+	return service, !found.at.IsZero() || len(found.grants) > 0
 }
 
-// search finds nothing for a rule of a later release, which only its node can evaluate.
+// openingOf searches once for all replicas with the same rules and inputs.
+func (s *closedSearch) openingOf(r replica) opening {
+	in := r.input(s.user)
+	allRules := keyOf(r.Service)
+	allRules.allow = fmt.Sprintf("%q %q", r.Allow, r.AccountRules)
+
+	key := endKeyOf(allRules, in)
+	if _, known := s.known[key]; !known {
+		s.known[key] = s.search(r, in)
+	}
+	return s.known[key]
+}
+
 func (s *closedSearch) search(r replica, in authz.Input) (found opening) {
-	program, err := s.catalog.rules[keyOf(r.Service)]()
-	if err != nil {
+	program, accounts, known := s.catalog.rules.programsOf(r.Service)
+	if !known {
 		return opening{}
 	}
 
-	accounts := make([]*authz.Program, len(r.AccountRules))
-	for i, rule := range r.AccountRules {
-		if accounts[i], err = s.catalog.rules[ruleKey{allow: rule.Allow}](); err != nil {
-			return opening{}
-		}
-	}
-
+	found.grants = s.missingGrants(r, in)
 	found.at = program.OpenAt(in, accounts, endsBudget-time.Since(s.began))
 	for i, account := range accounts {
-		if !found.at.IsZero() && account.AllowsAt(in, found.at) {
-			found.accounts = append(found.accounts, r.AccountRules[i].Name)
+		name := r.AccountRules[i].Name
+		withGrant := slices.ContainsFunc(found.grants, func(need api.GrantNeed) bool { return need.Account == name })
+		if withGrant || (!found.at.IsZero() && account.AllowsAt(in, found.at)) {
+			found.accounts = append(found.accounts, name)
 		}
 	}
 	return found

@@ -22,6 +22,7 @@ const endsBudget = time.Second
 type EndsQuery struct {
 	Session    session.Session
 	Source     netip.Addr
+	Grants     authz.HeldGrants
 	Service    string    // empty: all
 	Now, Limit time.Time // later ends are left out
 	// Engine returns the end that the policy engine has named for a service of this node, or the zero time.
@@ -34,7 +35,7 @@ type EndsQuery struct {
 // services now. Of a service's replicas, the first one that allows the session counts. A service that only an
 // extension would allow has an end with no time left.
 func (c *Catalog) Ends(q EndsQuery) (list []api.AccessEnd, allowed bool) {
-	user := authz.Input{Session: &q.Session, Source: q.Source, Now: q.Now}
+	user := authz.Input{Session: &q.Session, Source: q.Source, Now: q.Now, Grants: &q.Grants}
 	describe := c.rules.describer(user)
 	search := endSearch{rules: c.rules, query: q, known: map[endKey]api.AccessEnd{}, began: time.Now()}
 

@@ -46,7 +46,8 @@ type Offer struct {
 	// TunnelsByHost means that the member knows package tunnelhello.
 	TunnelsByHost bool `json:"tunnels_by_host,omitempty"`
 	// SparesProcesses means that the member knows session.ReasonMaintenance.
-	SparesProcesses bool `json:"spares_processes,omitempty"`
+	SparesProcesses bool    `json:"spares_processes,omitempty"`
+	Grants          []Grant `json:"grants,omitempty"`
 
 	Health api.Health     `json:"health,omitzero"`
 	Drill  *api.LastDrill `json:"drill,omitempty"` // the last one that this member has led

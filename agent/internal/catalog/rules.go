@@ -41,6 +41,23 @@ func (r rules) add(s *Service, earlier rules) {
 	}
 }
 
+// programsOf returns the rules of a service and of its accounts. Known is false for a rule of a later release, which
+// only its node can evaluate.
+func (r rules) programsOf(s *Service) (program *authz.Program, accounts []*authz.Program, known bool) {
+	program, err := r[keyOf(s)]()
+	if err != nil {
+		return nil, nil, false
+	}
+
+	accounts = make([]*authz.Program, len(s.AccountRules))
+	for i, rule := range s.AccountRules {
+		if accounts[i], err = r[ruleKey{allow: rule.Allow}](); err != nil {
+			return nil, nil, false
+		}
+	}
+	return program, accounts, true
+}
+
 // describer returns describe for the replicas of one list. It evaluates a rule that cannot read the connector once for
 // all connectors.
 func (r rules) describer(user authz.Input) func(replica) (_ api.Service, listed bool) {

@@ -13,6 +13,8 @@ import (
 
 // addAftermath adds to the result of a kill how its users may still have access, and after a miss who may be meant.
 func (x *Executor) addAftermath(res *api.KillResult, req api.KillRequest, ended []session.Ended) {
+	res.Grants = x.grantsOfKilled(req, ended)
+
 	killed := make(map[[2]string]bool, len(ended))
 	if req.Subject != "" && req.Plain() && !req.Lock && len(ended) == 0 {
 		ended = x.signedOut(req.Subject)

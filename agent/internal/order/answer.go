@@ -25,8 +25,10 @@ type answer struct {
 	NotVisibleList []api.RunningStatement `json:"not_visible_list,omitempty"`
 	// Unknown says that the node has lost its knowledge of earlier statements.
 	Unknown bool `json:"unknown,omitempty"`
-	// Cut is the result for Request.Connection. It is nil if the node does not have that connection.
+	// Cut is the result for Revoked or Request.Connection. It is nil if the node does not have that connection.
 	Cut *api.KillResult `json:"cut,omitempty"`
+	// Requests counts the web requests that have ended for Revoked.
+	Requests int `json:"requests,omitempty"`
 	// Removed has the statements that removed nodes have left, as far as this node knows them.
 	Removed removedAnswers `json:"removed,omitempty"`
 

@@ -51,19 +51,21 @@ type question struct {
 	ListConnections bool `json:"list_connections,omitempty"`
 	// UsedBy asks for the services that some people have used.
 	UsedBy []session.Identity `json:"used_by,omitempty"`
+	// Revoked asks for what the revocation of a grant has ended.
+	Revoked *revocation `json:"revoked,omitempty"`
 
 	began session.Instant // zero on other nodes, which have only Age
 }
 
 func (q question) isAboutPeople() bool {
-	return q.Request.Connection == 0 && q.Connector == "" && !q.GoneConnectors
+	return q.Request.Connection == 0 && q.Connector == "" && !q.GoneConnectors && q.Revoked == nil
 }
 
 func (r *run) question() question {
 	return question{
 		Request: r.Request, Who: r.Who, ByID: r.byID, Connector: r.Connector, GoneConnectors: r.GoneConnectors,
 		End: r.End, Age: r.Clock.Boot().Sub(r.began), began: r.began, Matched: r.previewed,
-		ListConnections: r.listsOtherConnections(), UsedBy: onlySubjects(r.users()),
+		ListConnections: r.listsOtherConnections(), UsedBy: onlySubjects(r.users()), Revoked: r.revoked,
 		// The key of an ended session must not make the agent log in to a database again and again.
 		OnlyReport: r.Request.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
 	}
@@ -89,6 +91,13 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 	if q.Request.Connection != 0 {
 		a.Cut = x.cutConnection(ctx, q.Request)
 	}
+	if q.Revoked != nil {
+		a.Cut, a.Requests = x.proveRevocation(ctx, q.Revoked.Holder)
+		if q.began == 0 { // as for a kill, other nodes list only their first connections
+			a.Connections = firstConnections(a.Cut.Connections)
+			a.Cut.Connections = nil
+		}
+	}
 
 	isMeant := x.statementsOf(q)
 	cancelled, running := x.Terminator.StopStatements(ctx, retryBefore, isMeant)
@@ -99,9 +108,10 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 	for _, s := range x.Terminator.Statements.NotVisible(isMeant) {
 		a.addNotVisible(s)
 	}
-	a.Unknown = q.isAboutPeople() && !x.Terminator.Statements.UnknownUntil().IsZero()
+	anyStatement := q.isAboutPeople() || q.Revoked != nil
+	a.Unknown = anyStatement && !x.Terminator.Statements.UnknownUntil().IsZero()
 
-	if x.OfRemoved != nil && q.isAboutPeople() {
+	if x.OfRemoved != nil && anyStatement {
 		a.Removed = x.answersOfRemoved(x.OfRemoved(), func(node string) leftoverFilter { return x.leftoversOf(q, node) })
 	}
 
@@ -150,6 +160,9 @@ func (r *run) stopStatements(ctx context.Context, all answers) {
 // ask gives the other members the time of the request, and the time that it takes to cancel statements.
 func (x *Executor) ask(ctx context.Context, members []roster.Member, q question) iter.Seq[fanout.Reply[answer]] {
 	timed := askAboutOrder
+	if q.Revoked != nil {
+		timed = askAboutRevocation
+	}
 	timed.Timeout = cmp.Or(q.Request.Timeout.Duration(), askTimeout) + session.CancelTimeout
 	return timed.Ask(ctx, x.Fanout, members, q)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/terminator"
 )
 
 // minUniqueID is above the IDs of earlier releases, which count their connections from 1 on each node.
@@ -121,12 +122,17 @@ func (x *Executor) cutConnection(ctx context.Context, req api.KillRequest) *api.
 	out.Ending.Session = s
 
 	result := &api.KillResult{Verified: true, StatementsChecked: true}
-	x.add(result, &out)
+	x.addCut(result, &out, err)
+	return result
+}
+
+// addCut adds the results of terminator.Terminator.CutAndProve.
+func (x *Executor) addCut(result *api.KillResult, out *terminator.Outcome, err error) {
+	x.add(result, out)
 	if err := errors.Join(err, out.Err); err != nil {
 		result.Verified = false
 		result.Failure = "the end of the connection could not be verified: " + firstLine(err)
 	}
-	return result
 }
 
 func (x *Executor) connection(id uint64) (session.Session, *session.Connection) {

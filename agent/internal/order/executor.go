@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -71,6 +72,9 @@ type Config struct {
 	Reauthenticate func() []string
 	// RecordRemoval is needed for a Removal.
 	RecordRemoval func(by api.Caller, change string, verdict api.Verdict)
+	// ReviewGrants and RecordRevocation are needed for a Revocation.
+	ReviewGrants     func(holder session.Identity)
+	RecordRevocation func(res api.RevokeResult, by api.Caller, reason string) error
 	// Count counts an order with a verdict.
 	Count func(kind string, over bool)
 	// ServedBy returns the services of any node.
@@ -85,6 +89,8 @@ type Executor struct {
 	self     roster.Member
 	unproven chan *run // see Run
 	used     usedServices
+
+	revokedCuts sync.Map // has a *revokedCut for each connection or request
 }
 
 // New returns an Executor, and registers its handlers.
@@ -95,9 +101,9 @@ func New(c Config) *Executor {
 	x := &Executor{Config: c, self: c.Fanout.Members.Self(), unproven: make(chan *run, maxUnproven),
 		used: usedServices{since: time.Now()}}
 
-	askAboutOrder.Handle(c.Fanout, func(ctx context.Context, _ roster.ID, q question) (answer, error) {
-		return x.answer(ctx, q), nil
-	})
+	handle := func(ctx context.Context, _ roster.ID, q question) (answer, error) { return x.answer(ctx, q), nil }
+	askAboutOrder.Handle(c.Fanout, handle)
+	askAboutRevocation.Handle(c.Fanout, handle)
 	askToClear.Handle(c.Fanout, x.clearHere)
 	return x
 }
@@ -117,6 +123,10 @@ type run struct {
 	result   api.KillResult
 	proofErr error // something may be left
 	storeErr error // a restart may undo the order
+
+	// Only for a Revocation.
+	revoked      *revocation
+	revokeResult api.RevokeResult
 }
 
 // Do carries out an order on every node. It shuts the gates of this node before it waits for anything.

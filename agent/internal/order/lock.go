@@ -122,15 +122,11 @@ func (x *Executor) Unlock(ctx context.Context, req api.UnlockRequest, by api.Cal
 // lift lifts locks, and waits until the other nodes have stored that.
 func (r *run) lift(ctx context.Context, locks []api.Lock) Result {
 	r.End.Reason = unlocked
+	var unlocks []session.Cutoff
 	for _, l := range locks {
-		r.stored(r.raise((&session.Lock{ID: l.ID}).Unlock(r.Table.Origin(), r.began, r.End)))
+		unlocks = append(unlocks, (&session.Lock{ID: l.ID}).Unlock(r.Table.Origin(), r.began, r.End))
 	}
-
-	r.result.Verified = true // there are no sockets
-	if r.storeErr != nil {
-		r.result.Unstored = firstLine(r.storeErr)
-	}
-	r.result.Nodes = r.allNodes(r.Members.KilledNodes(ctx, r.Request, r.result, r.began, nil))
+	r.spread(ctx, unlocks...)
 
 	for _, l := range locks {
 		if err := r.Recorder.LockOrdered(api.AuditUnlock, l, r.result, r.By, r.End.Message); err != nil {

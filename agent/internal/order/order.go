@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package order carries out everything that takes access away: kills, locks, webhooks, deactivations, security events,
-// sign-outs and removals. Each takes the same steps, and gets its verdict from api.Judge.
+// sign-outs, removals and revocations. Each takes the same steps, and gets its verdict from api.Judge.
 //
 //	resolve.go, selector.go   whom an order means
 //	end.go, lock.go           cutoffs, locks and the session table
@@ -10,6 +10,7 @@
 //	answer.go, clear.go       what each node says about them; those that an administrator has checked
 //	processes.go              what people have started through SSH, on all nodes
 //	connection.go             the kill of one connection
+//	grant.go, revokedcuts.go  the revocation of a grant; what each node has ended for it
 //	record.go                 the audit record, the event and the metric
 //
 // The package touches no socket: package terminator does. Package quorum decides which members must confirm.
@@ -37,11 +38,12 @@ const (
 	Deactivation Kind = "deactivation" // by SCIM
 	Signal       Kind = "signal"       // a security event, a provider's logout, or a change of groups
 	SignOut      Kind = "sign-out"
-	Removal      Kind = "removal" // of a node, a connector or a token
+	Removal      Kind = "removal"    // of a node, a connector or a token
+	Revocation   Kind = "revocation" // of a grant
 )
 
 // Kinds lists all kinds.
-func Kinds() []Kind { return []Kind{Kill, Webhook, Deactivation, Signal, SignOut, Removal} }
+func Kinds() []Kind { return []Kind{Kill, Webhook, Deactivation, Signal, SignOut, Removal, Revocation} }
 
 // Proof says how long the caller of an order waits.
 type Proof int

@@ -115,7 +115,7 @@ func laterProcesses(first, second logins.Report) logins.Report {
 // addProcesses adds the processes of all nodes to the result.
 func (r *run) addProcesses(all answers) {
 	res := &r.result
-	if r.Kind == Removal || r.Request.Connection != 0 {
+	if r.Kind == Removal || r.Kind == Revocation || r.Request.Connection != 0 {
 		return
 	}
 

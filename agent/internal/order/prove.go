@@ -114,6 +114,17 @@ func (r *run) collect(ctx context.Context) {
 	r.result.Nodes = r.Members.KilledNodes(ctx, r.Request, r.result, r.began, r.silent) // also after an error here
 }
 
+// spread raises cutoffs that end no session, and waits until the other nodes have stored them.
+func (r *run) spread(ctx context.Context, list ...session.Cutoff) {
+	r.stored(r.raise(list...))
+
+	r.result.Verified = true // there are no sockets
+	if r.storeErr != nil {
+		r.result.Unstored = firstLine(r.storeErr)
+	}
+	r.result.Nodes = r.allNodes(r.Members.KilledNodes(ctx, r.Request, r.result, r.began, nil))
+}
+
 // allNodes returns the outcome at every node, given those of KilledNodes.
 func (x *Executor) allNodes(some []api.KilledNode) []api.KilledNode {
 	if x.AllNodes == nil {

@@ -48,6 +48,9 @@ func (r *run) conclude(failure error) Result {
 // judge gives the verdict, and adds to its words what only the roster knows.
 func (r *run) judge() {
 	verdict := api.Judge(r.Request, r.result)
+	if r.Kind == Revocation {
+		r.wordForRevocation(&verdict)
+	}
 	members := r.Fanout.Members
 
 	for i, p := range verdict.Problems {
@@ -75,6 +78,9 @@ func (r *run) record(failure error) (err error) {
 		err = cmp.Or(r.Recorder.Killed(r.selected(), r.result, r.By, failure), err)
 	case r.Kind == Removal:
 		r.RecordRemoval(r.By, r.End.Message, *r.result.Verdict)
+	case r.Kind == Revocation:
+		r.revokeResult.Result = r.result
+		err = r.RecordRevocation(r.revokeResult, r.By, r.End.Message)
 	case isNews:
 		r.Recorder.Ordered(r.selected(), r.result, r.By, r.End)
 	}

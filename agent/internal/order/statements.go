@@ -24,6 +24,9 @@ func personOf(i *session.Identity) person { return person{i.Issuer, i.Subject} }
 // statementsOf returns the filter of an order. A statement belongs to its person. So an order means all statements of
 // the people whose sessions it has ended or names, and those whose own session it selects.
 func (x *Executor) statementsOf(q question) statementFilter {
+	if q.Revoked != nil {
+		return q.Revoked.selects
+	}
 	if id := q.Request.Connection; id != 0 {
 		return func(_ *session.Session, s api.RunningStatement) bool { return s.Connection == id }
 	}

@@ -118,6 +118,7 @@ func hooks(warn func(*config.Problem)) config.Hooks {
 		LookupUser:    config.LookupUser,
 
 		UnknownTimeZones: authz.UnknownTimeZones,
+		GrantsIn:         authz.GrantsIn,
 	}
 }
 

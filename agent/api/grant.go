@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/shell"
+)
+
+// Grant gives one person a name for a time. Rules find that name in the variable `grants`.
+type Grant struct {
+	ID      string           `json:"id"`
+	Name    string           `json:"name"`
+	User    session.Identity `json:"user"` // with names only
+	By      string           `json:"by"`   // who has given it
+	Reason  string           `json:"reason"`
+	Created time.Time        `json:"created"`
+	Until   time.Time        `json:"until"` // by the clock of the node that answers
+	// Left is the time until then. It does not depend on the client's clock.
+	Left Seconds `json:"left_seconds"`
+}
+
+// GrantsInForce describes those of some grants that hold now.
+func GrantsInForce(all []session.TimedGrant, now time.Time) (list []Grant) {
+	for _, g := range all {
+		if g.HoldsAt(now) {
+			list = append(list, DescribeGrant(g, now))
+		}
+	}
+	return list
+}
+
+// DescribeGrant returns a grant in the form of the API.
+func DescribeGrant(g session.TimedGrant, now time.Time) Grant {
+	return Grant{ID: g.ID, Name: g.Name, User: g.User, By: g.Given.By, Reason: g.Given.Message,
+		Created: g.Given.At.UTC(), Until: g.Until.UTC(), Left: Seconds(g.Until.Sub(now))}
+}
+
+// GrantRequest gives a grant.
+type GrantRequest struct {
+	Who    string `json:"who"`              // the subject or verified address of a person who is signed in
+	Issuer string `json:"issuer,omitempty"` // only needed if people at several providers have that name
+	Name   string `json:"name"`
+	// For is the length. Zero means an hour, or the grant's `max` if that is less.
+	For    Seconds `json:"for_seconds,omitzero"`
+	Reason string  `json:"reason"`
+}
+
+// GrantResult describes a new grant.
+type GrantResult struct {
+	Grant    Grant    `json:"grant"`
+	Services []string `json:"services,omitempty"` // of all nodes, whose rules read it
+	// Unconfirmed names the running nodes that have not stored it yet.
+	Unconfirmed []string `json:"unconfirmed_nodes,omitempty"`
+}
+
+// RevokeRequest ends a grant before its time. It can be repeated until that time.
+type RevokeRequest struct {
+	ID      string  `json:"id"`
+	Reason  string  `json:"reason,omitempty"`
+	Timeout Seconds `json:"timeout_seconds,omitzero"` // as in KillRequest
+}
+
+// RevokeResult describes what a revocation has ended.
+type RevokeResult struct {
+	Grant Grant `json:"grant"`
+	// Result has the connections, the statements, the nodes and the verdict. No session ends.
+	Result KillResult `json:"result"`
+	// Requests counts the web requests that have ended while their connections go on.
+	Requests int `json:"requests,omitempty"`
+	// Remaining has the person's other grants of the same name. They stay in force.
+	Remaining []Grant `json:"remaining,omitempty"`
+	// SSHServices has those whose rules read the grant. What the person has started there goes on.
+	SSHServices []string `json:"ssh_services,omitempty"`
+}
+
+// Ended says for people what has ended on all nodes.
+func (r RevokeResult) Ended() string {
+	all := r.Result.Totals()
+	text := count(all.Destroyed+all.Gone, "connection")
+	if r.Requests > 0 {
+		text += " and " + count(r.Requests, "web request")
+	}
+	return text + " ended"
+}
+
+// GrantNeed names a grant with which the rules would allow a user, and says where to get it.
+type GrantNeed struct {
+	Name    string `json:"name"`
+	Account string `json:"account,omitempty"` // that the user would get, if the service has accounts
+	Who     string `json:"who"`               // the user, as in GrantRequest
+	Node    string `json:"node"`              // a member that gives it
+	Agent   string `json:"agent,omitempty"`   // that member's host:port; empty if only root gives it
+}
+
+// Hint says how to get the grant. It ends with a command.
+func (n GrantNeed) Hint() string {
+	lead := "ask an operator of " + n.Node + " to run on that node"
+	flags := []string{"--reason", "TEXT"}
+	if n.Agent != "" {
+		lead = "run this if you may take the grant, or send it to somebody who may give it"
+		flags = append(flags, "--agent", n.Agent)
+	}
+
+	arguments := append([]string{n.Who, n.Name}, flags...)
+	if strings.HasPrefix(n.Who, "-") {
+		arguments = append(flags, "--", n.Who, n.Name)
+	}
+	return lead + ": curfew grant " + shell.Args(arguments...)
+}
+
+// GrantNeeds returns the entries of NeedsGrants.
+func (s Service) GrantNeeds() []GrantNeed {
+	if s.NeedsGrants == nil {
+		return nil
+	}
+	return *s.NeedsGrants
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package authz
+
+import (
+	"slices"
+	"strings"
+
+	"cel.dev/cel-go/common/ast"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// A rule that reads the variable "grants" counts as a rule about the time. So the end of a grant is found like any
+// other, and becomes a deadline in the kernel.
+
+const varGrants = "grants"
+
+// HeldGrants is a result of session.Table.GrantsOf. Nobody modifies it.
+type HeldGrants []session.TimedGrant
+
+// GrantsIn returns the names of grants that an expression reads. All means that it can read any, because it does more
+// than compare them with constants.
+func GrantsIn(expr string) (names []string, all bool) {
+	env, err := policyEnv()
+	if err != nil || !strings.Contains(expr, varGrants) {
+		return nil, false
+	}
+	tree, err := parse(env, expr)
+	if err != nil {
+		return nil, false // the compiler reports it
+	}
+
+	var constants groupUses
+	for _, use := range variable(ast.NavigateAST(tree.NativeRep()), varGrants) {
+		if !isLoopVariable(use) && !constants.ofList(use) {
+			return nil, true
+		}
+	}
+	return constants, false
+}
+
+// isLoopVariable is true for the second g in list.exists(g, g == "a"). Older rules can have called that grants.
+func isLoopVariable(use ast.NavigableExpr) bool {
+	for inner := use; ; {
+		outer, found := inner.Parent()
+		if !found {
+			return false
+		}
+
+		inBody := outer.Kind() == ast.ComprehensionKind && outer.AsComprehension().IterRange().ID() != inner.ID()
+		if inBody && outer.AsComprehension().IterVar() == use.AsIdent() {
+			return true
+		}
+		inner = outer
+	}
+}
+
+// inForce returns the grants that hold at in.Now.
+func (in Input) inForce() (list HeldGrants) {
+	if in.Grants == nil {
+		return nil
+	}
+	for _, g := range *in.Grants {
+		if g.HoldsAt(in.Now) {
+			list = append(list, g)
+		}
+	}
+	return list
+}
+
+// grantNames returns the value of the variable.
+func (in Input) grantNames() []string {
+	names := []string{}
+	for _, g := range in.inForce() {
+		names = append(names, g.Name)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// grantUse is a result of GrantsIn.
+type grantUse struct {
+	names []string
+	all   bool
+}
+
+func grantUseOf(expr string) *grantUse {
+	names, all := GrantsIn(expr)
+	return &grantUse{names, all}
+}
+
+// ReadsGrant reports whether the result of a policy can depend on a grant.
+func (p *Program) ReadsGrant(name string) bool {
+	return p.grants.all || slices.Contains(p.grants.names, name)
+}
+
+// withGrants returns the same rules for one person, whose grants they need not look up.
+func (s *Set) withGrants(held HeldGrants) *Set {
+	fixed := *s
+	fixed.grantsOf = func(*session.Identity) []session.TimedGrant { return held }
+	return &fixed
+}

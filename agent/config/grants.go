@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Grant declares a name that people can get for a time. Rules find it in the variable "grants".
+type Grant struct {
+	Name string        `yaml:"name" required:"true"`
+	Give string        `yaml:"give"` // who may give it to others; root always may
+	Take string        `yaml:"take"` // who may give it to themselves
+	Max  time.Duration `yaml:"max" required:"true"`
+}
+
+const (
+	// maxGrants limits the names of one node, because it publishes them.
+	maxGrants = 200
+	// longestGrant is session.LongestGrant.
+	longestGrant = 30 * 24 * time.Hour
+)
+
+var grantName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,62}$`) })
+
+func (d *document) checkGrants(c *Config, hooks Hooks) {
+	if len(c.Grants) > maxGrants {
+		d.wrongKey("grants", fmt.Sprintf("has %d entries", len(c.Grants)), fmt.Sprintf("at most %d", maxGrants))
+		return
+	}
+	d.checkUnique("grants", "grant", len(c.Grants), func(i int) string { return c.Grants[i].Name })
+
+	for i, g := range c.Grants {
+		key := fmt.Sprintf("grants[%d]", i)
+		if g.Name != "" && !grantName().MatchString(g.Name) {
+			d.wrong(key+".name", fmt.Sprintf("%.80q is not a valid name", g.Name),
+				"use up to 63 lower-case letters, digits, dots, hyphens and underscores, such as prod-db")
+		}
+		if g.Max > 0 && (g.Max < time.Second || g.Max > longestGrant) {
+			d.wrong(key+".max", "is out of range", "a grant lasts between 1s and 30d")
+		}
+		d.checkAdminRule(key+".give", g.Give, hooks)
+		d.checkAdminRule(key+".take", g.Take, hooks)
+	}
+
+	// In a cluster, one node can give what the rules of another read. The command "curfew grant" warns then.
+	if hooks.GrantsIn != nil && !c.Cluster.Enabled() {
+		d.warnOfUnmatchedGrants(c, hooks)
+	}
+}
+
+// checkAdminRule checks a rule that lets people administer. With grants in it, a holder could renew their own.
+func (d *document) checkAdminRule(key, expr string, hooks Hooks) {
+	if expr == "" {
+		return
+	}
+
+	err := hooks.Compile(expr)
+	d.checkPolicy(key, err)
+	if err != nil || hooks.GrantsIn == nil {
+		return
+	}
+	if names, all := hooks.GrantsIn(expr); all || len(names) > 0 {
+		d.wrong(key, "only the rules of services and accounts can read grants", "use a group, or name the people")
+	}
+}
+
+// warnOfUnmatchedGrants finds the names that no rule reads, and those that nobody can get.
+func (d *document) warnOfUnmatchedGrants(c *Config, hooks Hooks) {
+	var declared, read []string
+	for _, g := range c.Grants {
+		declared = append(declared, g.Name)
+	}
+
+	checked := map[string]bool{} // with YAML aliases, thousands of rules can share one text
+	check := func(key, expr string) {
+		if checked[expr] {
+			return
+		}
+		checked[expr] = true
+
+		names, all := hooks.GrantsIn(expr)
+		if all {
+			names = declared
+		}
+		read = append(read, names...)
+
+		for _, name := range names {
+			if slices.Contains(declared, name) {
+				continue
+			}
+			hint := "add it to the section grants"
+			if meant := suggest(name, declared); meant != "" {
+				hint = fmt.Sprintf("did you mean %q?", meant)
+			}
+			d.warnOf(key, fmt.Sprintf("nobody can get the grant %.64q", name), hint)
+		}
+	}
+	eachServiceRule(c, check)
+
+	for i, name := range declared {
+		if grantName().MatchString(name) && !slices.Contains(read, name) {
+			d.warnOf(fmt.Sprintf("grants[%d].name", i), "no rule reads this grant, so it opens nothing",
+				fmt.Sprintf("put this into the rule of a service or an account: %q in grants", name))
+		}
+	}
+}

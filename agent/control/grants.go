@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// Grants lists, gives and revokes grants. It decides itself what a caller may do. Its errors are like those of an Actor.
+// Implementations are safe for concurrent use.
+type Grants interface {
+	List(by api.Caller) []api.Grant
+	Give(ctx context.Context, req api.GrantRequest, by api.Caller) (api.GrantResult, error)
+	Revoke(ctx context.Context, req api.RevokeRequest, by api.Caller) (api.RevokeResult, error)
+}
+
+var errNoGrants = &api.Error{Code: api.CodeUnavailable, Message: "this agent has no grants"}
+
+func (s *Server) grants(r *http.Request) (any, error) {
+	if s.cfg.Grants == nil {
+		return []api.Grant{}, nil
+	}
+	return orEmpty(s.cfg.Grants.List(callerOf(r).Caller)), nil
+}
+
+func (s *Server) grant(r *http.Request) (any, error) {
+	var req api.GrantRequest
+	if err := readJSON(r, &req); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(checkName(req.Who), checkName(req.Issuer), checkName(req.Name)); err != nil {
+		return nil, err
+	}
+
+	switch {
+	case req.Who == "" || req.Name == "":
+		return nil, badRequest("a grant needs a person and a name", "set both")
+	case strings.TrimSpace(req.Reason) == "":
+		return nil, badRequest("a grant needs a reason", "say why, for the audit trail")
+	case len(req.Reason) > maxReason:
+		return nil, errLongReason
+	case s.cfg.Grants == nil:
+		return nil, errNoGrants
+	}
+	return s.cfg.Grants.Give(r.Context(), req, callerOf(r).Caller)
+}
+
+func (s *Server) revoke(r *http.Request) (any, error) {
+	var req api.RevokeRequest
+	if err := readJSON(r, &req); err != nil {
+		return nil, err
+	}
+	if err := checkName(req.ID); err != nil {
+		return nil, err
+	}
+
+	switch {
+	case req.ID == "":
+		return nil, badRequest("a revocation needs the ID of a grant", "list them with: curfew grants")
+	case len(req.Reason) > maxReason:
+		return nil, errLongReason
+	case s.cfg.Grants == nil:
+		return nil, errNoGrants
+	}
+	return s.cfg.Grants.Revoke(r.Context(), req, callerOf(r).Caller)
+}
+
+// Grants lists the grants in force that the caller may see, oldest first.
+func (c *Client) Grants(ctx context.Context) (list []api.Grant, err error) {
+	return list, c.get(ctx, "/v1/grants", nil, &list)
+}
+
+// Grant gives a person access for a time.
+func (c *Client) Grant(ctx context.Context, req api.GrantRequest) (res api.GrantResult, err error) {
+	return res, c.post(ctx, "/v1/grants", req, &res)
+}
+
+// Revoke ends a grant. The verdict in the result says whether that has worked everywhere.
+func (c *Client) Revoke(ctx context.Context, req api.RevokeRequest) (res api.RevokeResult, err error) {
+	return res, c.post(ctx, "/v1/grants/revoke", req, &res)
+}

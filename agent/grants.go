@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"net/netip"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/grants"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
+)
+
+// newGrantKeeper makes the part that gives and revokes grants.
+func (p *proxyProcess) newGrantKeeper() *grants.Keeper {
+	return grants.New(grants.Config{Table: p.table, Clock: p.clock, Orders: p.orders, Recorder: p.audit,
+		Waiting: p.cluster.Waiting, Offered: p.offeredGrants,
+		Declared:  func() []config.Grant { return p.config.Load().Grants },
+		ReadersOf: func(grant string) (_, _ []string) { return p.fleet.Get().ReadersOf(grant) },
+	})
+}
+
+func (p *sessionParts) offeredGrants() []api.GrantNeed { return p.fleet.Get().OfferedGrants() }
+
+// reviewGrants is session.TableConfig.OnGrant.
+func (p *sessionParts) reviewGrants(holder session.Identity) {
+	if p.authorizer != nil { // before that, nothing is open
+		p.authorizer.ReviewGrants(context.Background(), holder)
+	}
+}
+
+// setPolicyEnd is authz.AuthorizerConfig.SetDeadline. An end by a revocation needs a proof.
+func (p *sessionParts) setPolicyEnd(c *session.Connection, end session.ConnectionEnd) {
+	if end.Why != nil && session.ReasonOf(end.Why) == session.ReasonGrantRevoked {
+		p.orders.CutRevoked(c, end.Why)
+		return
+	}
+	p.terminator.SetDeadline(c, end)
+}
+
+// accountHint is proxy.Config.AccountHint.
+func (p *sessionParts) accountHint(s session.Session, service, account string, source netip.AddrPort) string {
+	need, found := p.authorizer.GrantForAccount(s, service, account, source)
+	if !found {
+		return ""
+	}
+	return endtext.GrantHint(need)
+}
+
+// dropDoubtfulGrants deletes the grants among the stored cutoffs if this node may have lost or missed their
+// revocations. Other nodes give back those that they have, together with the revocations.
+func (p *proxyProcess) dropDoubtfulGrants(stored []session.Cutoff) (kept []session.Cutoff, _ error) {
+	if !p.store.Restored() && !p.cluster.BreaksPromise() {
+		return stored, nil
+	}
+
+	var dropped []session.Cutoff
+	for _, w := range stored {
+		if w.IsGrant() {
+			dropped = append(dropped, w)
+		} else {
+			kept = append(kept, w)
+		}
+	}
+	return kept, p.store.DeleteCutoffs(dropped)
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config"
+)
+
+// Grant is a name that a member gives.
+type Grant struct {
+	Name     string `json:"name"`
+	OnlyRoot bool   `json:"only_root,omitempty"` // it has no rule for givers or takers
+}
+
+// OfferedGrants returns each grant with a member that gives it. It prefers one at which people can do that themselves,
+// and sign in.
+func (c *Catalog) OfferedGrants() (list []api.GrantNeed) {
+	seen := map[string]bool{}
+	add := func(fits func(*Member, Grant) bool) {
+		for _, m := range c.members {
+			for _, g := range m.Grants {
+				if seen[g.Name] || !fits(m, g) {
+					continue
+				}
+
+				need := api.GrantNeed{Name: g.Name, Node: m.Name}
+				if !g.OnlyRoot {
+					need.Agent = m.Address
+				}
+				list = append(list, need)
+				seen[g.Name] = true
+			}
+		}
+	}
+
+	add(func(m *Member, g Grant) bool { return !g.OnlyRoot && m.signsIn() })
+	add(func(_ *Member, g Grant) bool { return !g.OnlyRoot })
+	add(func(*Member, Grant) bool { return true })
+	return list
+}
+
+// ReadersOf returns the names of the services whose rules read a grant, as configurations have them. SSH has those
+// among them that give a shell.
+func (c *Catalog) ReadersOf(grant string) (all, ssh []string) {
+	for _, m := range c.members {
+		for _, s := range slices.Concat(m.Services, m.ForConnectors) {
+			if !c.readsGrant(&s, grant) {
+				continue
+			}
+
+			all = append(all, s.Name)
+			if s.Protocol == config.ProtocolSSH {
+				ssh = append(ssh, s.Name)
+			}
+		}
+	}
+
+	slices.Sort(all)
+	slices.Sort(ssh)
+	return slices.Compact(all), slices.Compact(ssh)
+}
+
+func (c *Catalog) readsGrant(s *Service, grant string) bool {
+	if !s.mayRead("grants") {
+		return false
+	}
+
+	reads := func(p *authz.Program) bool { return p.ReadsGrant(grant) }
+	program, accounts, known := c.rules.programsOf(s)
+	return !known || reads(program) || slices.ContainsFunc(accounts, reads)
+}
+
+// missingGrants returns the grant that an input lacks for a replica, or those for each of its accounts.
+func (s *closedSearch) missingGrants(r replica, in authz.Input) (list []api.GrantNeed) {
+	if !r.mayRead("grants") || time.Since(s.began) > endsBudget {
+		return nil
+	}
+	program, accounts, known := s.catalog.rules.programsOf(r.Service)
+	if !known {
+		return nil
+	}
+
+	if len(accounts) == 0 {
+		if need, found := authz.MissingGrant(in, s.offered, program); found {
+			list = append(list, need)
+		}
+	}
+	for i, account := range accounts {
+		if need, found := authz.MissingGrant(in, s.offered, program, account); found {
+			need.Account = r.AccountRules[i].Name
+			list = append(list, need)
+		}
+	}
+	return list
+}

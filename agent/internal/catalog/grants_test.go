@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+func TestCatalogSaysWhichGrantOpensWhat(t *testing.T) {
+	db := offered("db", "postgres", "10.0.0.5:5432", "true", false)
+	db.AccountRules = []authz.AccountRule{{Name: "reader", Allow: "true"}, {Name: "owner", Allow: `"prod" in grants`}}
+	host := member("host", db,
+		offered("box", "ssh", "10.0.0.6:22", `"prod" in grants`, false),
+		offered("payroll", "tcp", "10.0.0.7:7", `"hr" in identity.groups && "prod" in grants`, false),
+		offered("typo", "tcp", "10.0.0.8:7", `"prdo" in grants`, false))
+	host.Grants = []Grant{{Name: "prod", OnlyRoot: true}}
+	gateway := member("gw")
+	gateway.Address = "gw:443"
+	gateway.Grants = []Grant{{Name: "prod"}}
+	c := newCatalog([]Member{host, gateway}, nil)
+
+	now := time.Now()
+	alice := session.Session{Identity: session.Identity{Subject: "a1", Email: "boss@example.com", EmailUnverified: true}}
+	list := func(held ...session.TimedGrant) (text string) {
+		for _, s := range c.WithClosed(alice, netip.Addr{}, now, held...).Services {
+			text += fmt.Sprintln(s.Name, s.Closed, s.AccountNames(), s.GrantNeeds())
+		}
+		return text
+	}
+
+	if got := list(); got != "box true [] [{prod  a1 gw gw:443}]\ndb false [reader] [{prod owner a1 gw gw:443}]\n" {
+		t.Errorf("without the grant:\n%s", got)
+	}
+	prod := session.TimedGrant{Name: "prod", Until: now.Add(time.Hour)}
+	if got := list(prod); got != "box false [] []\ndb false [reader owner] []\n" {
+		t.Errorf("with the grant:\n%s", got)
+	}
+	if got := fmt.Sprint(c.ReadersOf("prod")); got != "[box db payroll] [box]" {
+		t.Errorf("read by %s", got)
+	}
+}

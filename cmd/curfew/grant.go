@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/shell"
+)
+
+func (a *app) newGrantCmd() *cobra.Command {
+	var req api.GrantRequest
+	var length time.Duration
+	cmd := &cobra.Command{
+		Use:   "grant PERSON NAME --reason TEXT",
+		Short: "Give a person access for a time",
+		Long: `Give a person a grant from the section "grants" of the configuration. It opens what the
+rules allow with it. When its time is up, the connections that need it end.
+
+PERSON is the subject or verified email address of somebody who is signed in. It can be
+your own, if you may take the grant. To extend a grant, give it again: nothing is cut.
+
+The exit code is 0 if the grant was given, and 1 if it was refused.`,
+		Example: `  curfew grant alice@example.com prod --for 1h --reason INC-42`,
+		RunE: func(c *cobra.Command, args []string) error {
+			switch {
+			case len(args) != 2:
+				return usage("name a person and a grant, in this order")
+			case strings.TrimSpace(req.Reason) == "":
+				return usage("a grant needs --reason, for the audit trail")
+			}
+			if err := checkPositive(c, map[string]time.Duration{"for": length}); err != nil {
+				return err
+			}
+
+			req.Who = args[0]
+			req.Name = args[1]
+			req.For = api.Seconds(length)
+			res, err := a.client().Grant(c.Context(), req)
+			if err != nil {
+				return err
+			}
+			return a.printGranted(res)
+		},
+	}
+
+	flags := cmd.Flags()
+	flags.DurationVar(&length, "for", 0, "how long the grant lasts (default 1h, or its max if that is less)")
+	flags.StringVar(&req.Reason, "reason", "", "the reason, for the audit trail")
+	flags.StringVar(&req.Issuer, "issuer", "", "the person's provider, if several have somebody with that name")
+	return cmd
+}
+
+func (a *app) printGranted(res api.GrantResult) error {
+	g := res.Grant
+	if len(res.Services) == 0 {
+		a.warnf("no rule reads this grant, so it opens nothing; the rule of a service needs: %q in grants", g.Name)
+	}
+	if len(res.Unconfirmed) > 0 {
+		a.warnf("not stored on %s, so the grant may not work there yet", listing.FirstFew(res.Unconfirmed, ", "))
+	}
+	if a.json() {
+		return a.printJSON(res)
+	}
+
+	fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("%s has the grant %s, which %s", holderOf(g), g.Name, endOfGrant(g))))
+	if len(res.Services) > 0 {
+		fmt.Fprintln(a.out, "rules that read it:", text.Clean(listing.FirstFew(res.Services, ", ")))
+	}
+	_, err := fmt.Fprintln(a.out, text.Clean(a.aim("to end it earlier: curfew revoke "+shell.Quote(g.ID))))
+	return err
+}
+
+// holderOf names a person in the way in which curfew grant takes it.
+func holderOf(g api.Grant) string { return cmp.Or(g.User.Verified().Email, g.User.Subject) }
+
+func endOfGrant(g api.Grant) limits { return limits{deadline: g.Until, left: g.Left.Duration()} }
+
+func (a *app) newGrantsCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "grants",
+		Short: "List the grants in force, oldest first",
+		Long: `List the grants in force, oldest first. Without the role view or kill, you see your own,
+and those that you may give. The audit trail has earlier ones.`,
+		Example: `  curfew grants
+  curfew audit --action grant --since 30d`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			list, err := a.client().Grants(c.Context())
+			if err != nil {
+				return err
+			}
+			if a.json() {
+				return a.printJSON(list)
+			}
+
+			t := newTable(a.out, "ID", "WHO", "GRANT", "ENDS", "BY", "REASON")
+			for _, g := range list {
+				t.row(g.ID, holderOf(g), g.Name, text.In(g.Left.Duration()), g.By, g.Reason)
+			}
+			return t.flush()
+		},
+	}
+}
+
+// printOwnGrants is the part of a user's status about grants: those that she holds, and those that she could use.
+func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
+	for _, g := range held {
+		fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("your grant %s (%s) %s", g.Name, g.ID, endOfGrant(g))))
+	}
+
+	opens := map[api.GrantNeed][]string{}
+	for _, s := range services {
+		for _, need := range s.GrantNeeds() {
+			name := s.Name
+			if need.Account != "" {
+				name += " as " + need.Account
+			}
+			need.Account = ""
+			opens[need] = append(opens[need], name)
+		}
+	}
+
+	byName := func(x, y api.GrantNeed) int { return cmp.Compare(x.Name, y.Name) }
+	for _, need := range slices.SortedFunc(maps.Keys(opens), byName) {
+		fmt.Fprintln(a.out, text.Clean("the grant "+need.Name+" would open "+listing.FirstFew(opens[need], ", ")))
+		fmt.Fprintln(a.out, " ", text.Clean(need.Hint()))
+	}
+}
+
+// warnOfGrants names grants that stay in force after an order.
+func (a *app) warnOfGrants(list []api.Grant) {
+	for _, g := range list[:min(len(list), maxListed)] {
+		a.warnf("%s keeps the grant %s from %s, which %s; %s", holderOf(g), g.Name, g.By, endOfGrant(g),
+			a.aim("to end it: curfew revoke "+shell.Quote(g.ID)))
+	}
+	if len(list) > maxListed {
+		a.warnf("%s", a.aim("more grants stay in force; list them with: curfew grants"))
+	}
+}
