@@ -46,13 +46,13 @@ func timeLeft(s *api.SessionInfo) string {
 	const width = 10
 	left, whole, note := s.Left.Duration(), s.Deadline.Sub(s.Created), ""
 	if s.IdleLeft > 0 && s.IdleLeft < s.Left {
-		left, whole, note = s.IdleLeft.Duration(), s.IdleTimeout.Duration(), " idle"
+		left, whole, note = s.IdleLeft.Duration(), s.IdleTimeout.Duration(), " if idle"
 	}
 	full := 0
 	if whole > 0 {
 		full = min(width, int(width*left/whole)+1)
 	}
-	return strings.Repeat("█", full) + strings.Repeat("░", width-full) + fmt.Sprintf(" %8s%s", text.Span(left), note)
+	return strings.Repeat("█", full) + strings.Repeat("░", width-full) + fmt.Sprintf(" %6s%s", text.Span(left), note)
 }
 
 func rate(perSecond uint64) string {

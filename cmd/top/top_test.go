@@ -184,7 +184,7 @@ func TestPages(t *testing.T) {
 		s.check(t, "the connections of a session", "SERVICE", "bob", "3.0MiB/s", "1 match")
 		s.Update(tea.WindowSizeMsg{Width: 80, Height: 24})
 		s.press("esc")
-		s.check(t, "rates of sessions on a narrow screen", "RATE", "14m       3.0MiB/s")
+		s.check(t, "rates of sessions on a narrow screen", "RATE", "14m         3.0MiB/s")
 		s.press("3")
 		s.check(t, "nodes", "1 of 3 nodes enforcing", "gw-2", "dead")
 		for _, name := range []string{"erin", "frank"} {
@@ -228,4 +228,12 @@ func TestKillWarnsOfStatementsThatMayRun(t *testing.T) {
 	if got, want := k.String(), "alice: ended, but LOOK AT THE DATABASE; statements: 0 cancelled, 1 may still run"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
+}
+
+func TestTimeLeftDoesNotReadAsIdleTime(t *testing.T) {
+	a := newAgent()
+	a.sessions[2].IdleTimeout = api.Seconds(time.Hour)
+	a.sessions[2].IdleLeft = api.Seconds(54*time.Minute + 30*time.Second)
+
+	newScreen(t, a, false).check(t, "an idle timeout", "54m30s if idle")
 }
