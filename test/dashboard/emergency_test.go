@@ -75,7 +75,7 @@ func testPeople(t *testing.T, b *sso.Tab) {
 
 // fitsScreen is true if nothing reaches beyond the right edge, except what only screen readers get.
 const fitsScreen = `document.documentElement.scrollWidth <= innerWidth && [...document.querySelectorAll("body *")]
-	.every(e => e.closest("thead, svg") || e.getBoundingClientRect().right <= innerWidth)`
+	.every(e => e.closest("thead, svg, nav > *, #figures > *") || e.getBoundingClientRect().right <= innerWidth)`
 
 // testPhone opens each view on narrow screens. No view has a mark of direction, either.
 func testPhone(t *testing.T, b *sso.Tab) {

@@ -70,6 +70,7 @@ func TestDashboardForASecurityOfficer(t *testing.T) {
 	o.testExplanation(t)
 	o.testAccesses(t)
 	o.testAuditSearch(t)
+	o.testCSVEqualsThatOfTheCommand(t)
 	checkNoFault(t, o.Tab, o.first)
 
 	o.testOnlyPeopleAsk(t)
@@ -148,6 +149,9 @@ func (o *office) look(t *testing.T, name string) {
 		if fits, broken := o.Eval(t, fitsScreen), o.Eval(t, brokenWords); fits != "true" || broken != "[]" {
 			t.Errorf("%s at %d pixels: fits: %s, broken words: %s", name, screen.width, fits, broken)
 		}
+		if screen.name == "phone" { // the header and the figures take a quarter of a small screen at most
+			o.Holds(t, `document.getElementById("figures").getBoundingClientRect().bottom + scrollY < 667 / 4`)
+		}
 	}
 }
 
@@ -160,6 +164,7 @@ func (o *office) testDrillPasses(t *testing.T) {
 	o.Shows(t, "#drill-nodes", o.first.Name, "passed", " ms")
 	o.Shows(t, "#drill-last", "by carol@example.com", "ago")
 	o.Shows(t, "#figure-drill", "Passed")
+	o.Holds(t, `!document.getElementById("problems").textContent.includes("drill")`)
 	o.Holds(t, `document.activeElement.id == "drill-run"`)
 }
 
@@ -179,6 +184,7 @@ func (o *office) testDrillFails(t *testing.T) {
 	o.Shows(t, "#drill-problems", o.second.Name, "user space", "Hint: ")
 	o.Shows(t, "#drill-nodes tr:last-child", o.second.Name, "FAILED")
 	o.Shows(t, "#figure-drill", "Failed")
+	o.Shows(t, "#problems li", "drill: failed on ", o.second.Name)
 	o.look(t, "drill")
 }
 

@@ -31,6 +31,8 @@ func (o *office) answer(t *testing.T, pattern string, body any) {
 // testRareAnswers shows what a young, healthy cluster does not have.
 func (o *office) testRareAnswers(t *testing.T) {
 	o.testTimeline(t)
+	o.testCSVHasAllPages(t)
+	o.testTimesNameTheirZone(t)
 
 	kernel := api.Health{Enforcement: api.EnforcesInKernel}
 	o.answer(t, "cluster$", api.ClusterInfo{Nodes: []api.NodeInfo{

@@ -2,9 +2,10 @@
 
 // The timeline of accesses: who was connected to which service, from when to when, and how that ended.
 
-import { duration, element, plural, words } from "./dom.js";
+import { saveCSV } from "./csv.js";
+import { count, duration, element, plural, words } from "./dom.js";
 import { label, namesakes } from "./label.js";
-import { moment, part, timeOf } from "./parts.js";
+import { field, moment, part, say, timeOf } from "./parts.js";
 import { Search } from "./search.js";
 
 /** @typedef {import("./search.js").Period} Period */
@@ -13,6 +14,10 @@ import { Search } from "./search.js";
  * @typedef {object} Access see api.AuditedAccess
  * @property {string} node
  * @property {string} subject
+ * @property {string} [issuer]
+ * @property {string} [user_name]
+ * @property {string} [email]
+ * @property {string} [session]
  * @property {string} service
  * @property {string} [account]
  * @property {string} [source]
@@ -25,6 +30,7 @@ import { Search } from "./search.js";
  * @property {string} [limited_by]
  * @property {number} connections
  * @property {boolean} [summed]
+ * @property {string[]} [grants]
  */
 
 /** @type {Record<string, string>} */
@@ -103,3 +109,26 @@ function bar(a, axis) {
     : [span(a.from, a.to, levels[a.ended] ?? "")];
   return element("div", { className: "timeline", ariaHidden: "true" }, ...spans);
 }
+
+/** download saves all that the form asks for, not only the pages on the screen. */
+async function download() {
+  const button = field("accesses-csv");
+  if (button.ariaDisabled === "true" || !button.form?.reportValidity()) return;
+
+  button.ariaDisabled = "true"; // a disabled button would lose the focus
+  try {
+    const { results, notices } = await accessSearch.whole((n) => say("accesses-saved", `Collecting: ${count(n)} so far…`));
+    const name = notices.some((n) => n.incomplete) ? "accesses-incomplete.csv" : "accesses.csv";
+    saveCSV(name, results);
+
+    const caveat = notices.length ? " These warnings apply to it, and are not in the file:" : "";
+    say("accesses-saved", `${name} has ${plural(results.length, "row")}.${caveat}`);
+  } catch (error) {
+    say("accesses-saved", `No file was saved: ${/** @type {Error} */ (error).message}`);
+  }
+  button.ariaDisabled = "false";
+}
+
+part("accesses-csv").addEventListener("click", download);
+part("accesses-form").addEventListener("submit", () => say("accesses-saved", ""));
+addEventListener("hashchange", () => say("accesses-saved", ""));

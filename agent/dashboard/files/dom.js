@@ -45,7 +45,29 @@ export function took(seconds) {
 // words returns a code such as idle-timeout as words.
 export const words = (code) => (code || "").replaceAll("-", " ");
 
-export const clock = (time) => new Date(time).toLocaleTimeString("en-GB");
+/**
+ * utcOffset returns the offset of the browser's zone at a time, such as +01:00. It returns "" for none.
+ * @param {string} time
+ * @returns {string}
+ */
+export function utcOffset(time) {
+  const minutes = -new Date(time).getTimezoneOffset();
+  if (!minutes) return "";
+
+  const hoursAndMinutes = new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
+  return (minutes < 0 ? "-" : "+") + hoursAndMinutes;
+}
+
+/**
+ * clock returns a time of day in the browser's zone, such as 14:05:00 UTC+1. The offset relates it to the agent's own
+ * texts, which are in UTC.
+ * @param {string} time
+ * @returns {string}
+ */
+export function clock(time) {
+  const offset = utcOffset(time).replace(":00", "").replace(/^(.)0/, "$1");
+  return `${new Date(time).toLocaleTimeString("en-GB")} UTC${offset}`;
+}
 
 // notify shows a message above the page, and to screen readers.
 export function notify(text, bad = false) {

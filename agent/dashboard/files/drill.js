@@ -37,6 +37,21 @@ export function showLastDrill(drill) {
 }
 
 /**
+ * drillProblems returns a problem if the newest drill has failed.
+ * @param {LastDrill} [drill]
+ * @returns {import("./health.js").Problem[]}
+ */
+export function drillProblems(drill) {
+  if (!drill || drill.passed) return [];
+
+  return [{
+    about: "drill",
+    text: `failed on ${moment(drill.time)}: ${isolate(drill.failures)}`,
+    hint: "correct the cause, and run another drill",
+  }];
+}
+
+/**
  * offerDrill shows the button that runs a drill.
  * @param {() => void} ended is called after each drill
  */

@@ -2,7 +2,7 @@
 
 import { get } from "./api.js";
 import { byID, clock, count, took } from "./dom.js";
-import { showLastDrill } from "./drill.js";
+import { drillProblems, showLastDrill } from "./drill.js";
 import { problemItem } from "./health.js";
 import { missingNodes, say } from "./parts.js";
 
@@ -18,7 +18,8 @@ export async function loadFigures() {
   showLine("sessions", status.sessions);
   showKills(status.kills || []);
   showLastDrill(status.drill);
-  showProblems([...(status.problems || []), ...(status.member_problems || []), ...(status.limitations || [])]);
+  showProblems([...drillProblems(status.drill), ...(status.problems || []), ...(status.member_problems || []),
+    ...(status.limitations || [])]);
   return status;
 }
 

@@ -7,6 +7,7 @@ import { confirmThen } from "./confirm.js";
 import { confirmByEnter } from "./enter.js";
 import { outcome } from "./kill.js";
 import { label, namesakes } from "./label.js";
+import { moment } from "./parts.js";
 import { problems } from "./verdict.js";
 
 /**
@@ -68,7 +69,7 @@ function row(lock, suffix, mayKill) {
   const name = target(lock) + (lock.subject || lock.group ? "" : suffix(users[0] ?? {}));
   const subjects = users.map((u) => isolate(u.subject) + suffix(u)).filter((subject) => subject !== name).join(", ");
   const ends = lock.expires ? `in ${duration((Date.parse(lock.expires) - Date.now()) / 1000)}` : "when lifted";
-  const made = `${isolate(lock.by)} · ${new Date(lock.created).toLocaleString("en-GB")}`;
+  const made = `${isolate(lock.by)} · ${moment(lock.created)}`;
   const lift = element("button", { type: "button", ariaLabel: `Unlock ${name}` }, "Unlock");
   lift.onclick = () => askToLift(lock, name);
   lift.dataset.lock = lock.id;

@@ -84,6 +84,9 @@ function stop() {
 async function update() {
   stop();
   last = performance.now();
+  for (const zone of document.querySelectorAll(".zone")) {
+    zone.textContent = `Time zone: ${Intl.DateTimeFormat().resolvedOptions().timeZone}`;
+  }
   try {
     if (!document.hidden && !document.querySelector("dialog[open]")) { // the focus returns to a button of the list
       await Promise.all([updateHealth(), countConnections(), views[view]()]);
@@ -122,6 +125,7 @@ function showView() {
     if (link.hash === `#${view}`) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
+  document.querySelector("nav [aria-current]").scrollIntoView({ block: "nearest", inline: "center" });
   if (view in forms) {
     suggestServices();
     forms[view](new URLSearchParams(query));

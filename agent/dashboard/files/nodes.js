@@ -3,6 +3,7 @@
 import { get } from "./api.js";
 import { byID, count, element, fill, plural } from "./dom.js";
 import { enforces, problemItem, stateOf } from "./health.js";
+import { moment } from "./parts.js";
 
 // loadNodes shows the nodes, and returns the members, also stopped ones. It returns none if this node is in no cluster.
 export async function loadNodes() {
@@ -24,7 +25,7 @@ export async function loadNodes() {
 function row(n) {
   const gone = n.state === "left" || n.state === "removed";
   const clock = n.self ? "this node" : n.clock_error_seconds ? `within ${(n.clock_error_seconds * 1000).toFixed(1)} ms` : "–";
-  const expires = n.certificate_expires ? new Date(n.certificate_expires).toLocaleDateString("en-GB") : "–";
+  const expires = n.certificate_expires ? moment(n.certificate_expires) : "–";
   const layers = n.state === "alive" && !n.enforcement ? "an earlier release does not tell" : n.layers?.join(", ");
   const problems = (n.problems ?? []).map((p) => problemItem({ ...p, hint: p.hint && `On that host: ${p.hint}` }));
   return element("tr", {},

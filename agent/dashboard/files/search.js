@@ -7,9 +7,11 @@ import { count, fill } from "./dom.js";
 import { emptyRow, field, part, say, showNotices } from "./parts.js";
 
 const pageSize = 200;
+const largePageSize = 2000; // for a whole search
+const maxResults = 200_000; // of a whole search, which the browser holds in memory
 
 /** @typedef {{since: number, until: number}} Period in ms since 1970; until is the first instant after it */
-/** @typedef {{text: string, hint?: string}} Notice */
+/** @typedef {{text: string, hint?: string, incomplete?: boolean}} Notice */
 
 /**
  * @template T
@@ -90,8 +92,8 @@ export class Search {
     this.start();
   }
 
-  /** start searches for what the form says. */
-  start() {
+  /** start searches for what the form says. It returns when the first page is shown. */
+  async start() {
     const form = /** @type {HTMLFormElement} */ (part(`${this.#options.view}-form`));
     if (!form.reportValidity()) return;
 
@@ -103,7 +105,43 @@ export class Search {
 
     this.#pages = 0;
     this.#field("older").hidden = true; // its cursor belongs to the last search
-    this.#load(ask, "");
+    await this.#load(ask, "");
+  }
+
+  /**
+   * whole is start, and also returns the results of all pages, oldest first. The view shows the notices of all pages.
+   * @param {(found: number) => void} progress
+   * @returns {Promise<{results: T[], notices: Notice[]}>}
+   */
+  async whole(progress) {
+    const { view, list } = this.#options;
+    const shown = this.start();
+    const started = this.#query;
+    await shown;
+
+    const query = new URLSearchParams(started);
+    query.set("limit", String(largePageSize));
+    query.set("cursor", "");
+
+    /** @type {T[]} */
+    const results = [];
+    do {
+      progress(results.length);
+      const page = await ask(`audit/${list}?${query}`);
+      if (this.#query !== started) throw new Error("another search has begun");
+
+      results.push(...(page[list] ?? []).reverse());
+      if (results.length > maxResults) {
+        throw new Error(`more than ${count(maxResults)} ${list} match. Hint: shorten the period, or use the command line`);
+      }
+
+      for (const notice of page.notices ?? []) this.#notices.set(notice.text, notice);
+      query.set("cursor", page.next ?? "");
+    } while (query.get("cursor"));
+
+    const notices = [...this.#notices.values()];
+    showNotices(`${view}-notices`, notices);
+    return { results: results.reverse(), notices };
   }
 
   /** refresh repeats the search after an event, unless older pages are shown. It does not count as activity. */
