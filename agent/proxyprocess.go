@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
+	"github.com/curfew-proxy/curfew/agent/internal/configaudit"
 	"github.com/curfew-proxy/curfew/agent/internal/search"
 	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/agent/internal/signer"
@@ -60,6 +61,8 @@ type proxyProcess struct {
 	released bool        // the session file and the cluster are closed: another process has them
 
 	tunnelEnds tunnelends.Log
+
+	configHistory *configaudit.History // run opens it; then only reloads use it
 }
 
 // environment is what all features of the proxy process share.

@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/configaudit"
 	"github.com/curfew-proxy/curfew/agent/internal/cuts"
 	"github.com/curfew-proxy/curfew/agent/internal/limitchange"
 	"github.com/curfew-proxy/curfew/agent/rundir"
@@ -72,6 +73,7 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 	note.Cut.List = nil // the command fetches both
 	note.Cut.FailingEngines = nil
 	reviews.Go(next.reload.Wait)
+	p.recordConfig(configaudit.Reload) // after the cuts, which must not wait for a disk
 
 	const seeLog = "the agent's log says in full whom the new limits apply to"
 	for _, shorter := range []string{briefAdvice + "\n" + seeLog, seeLog} {
@@ -94,6 +96,23 @@ func (p *proxyProcess) compare(old, next *runtimeConfig, moved []string) (note r
 func (p *proxyProcess) recordReload(detail string) {
 	p.audit.Publish(api.Event{Type: api.EventReload, Detail: detail})
 	p.audit.ConfigurationChanged(root, detail)
+}
+
+// recordFirstConfig records how the configuration of this process differs from that of the last one.
+func (p *proxyProcess) recordFirstConfig() {
+	p.configHistory = configaudit.Open(p.initial.State, p.audit.SettingsChanged)
+	if p.old != nil {
+		p.recordConfig(configaudit.Upgrade)
+	} else {
+		p.recordConfig(configaudit.Start)
+	}
+}
+
+// recordConfig only logs an error, because the agent must also start and reload on a full disk.
+func (p *proxyProcess) recordConfig(occasion configaudit.Occasion) {
+	if err := p.configHistory.Record(inEffect(p.initial, p.config.Load()), occasion); err != nil {
+		p.log.Warn("changes of the configuration may be missing in the audit trail", "error", err)
+	}
 }
 
 // maxReloadNote is what the message to the privileged process has room for, in bytes.

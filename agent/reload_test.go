@@ -131,6 +131,12 @@ func TestNeedRestart(t *testing.T) {
 		"nothing3": func(c *config.Config) { c.Providers = nil },
 		"nothing4": func(c *config.Config) { c.Limits.DrainTimeout = time.Hour },
 	} {
+		running := at(change)
+		running.Config = inEffect(begun, running)
+		if keys := needRestart(begun, running); len(keys) > 0 {
+			t.Errorf("the audit trail would record %v before the restart", keys)
+		}
+
 		got := needRestart(begun, at(change))
 		if want == "" || strings.HasPrefix(want, "nothing") {
 			if len(got) != 0 {

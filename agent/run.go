@@ -79,6 +79,7 @@ func (p *proxyProcess) run() error {
 		}
 		return p.cluster.Run(ctx)
 	})
+	p.recordFirstConfig() // before it admits anybody
 	t.stopDeciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
 		p.orders.Run, p.logins.Run, p.revoker.Run, p.signals.Run, p.scim.Run, p.hub.Run, p.reloads, p.publishHealth,
 		p.auditSearch.Run, p.pauses.Run, p.sshAccounts.records.Run,

@@ -95,6 +95,31 @@ func needRestart(initial, now *runtimeConfig) []string {
 	return keys
 }
 
+// inEffect returns the configuration by which the process works: the keys of needRestart have their initial values.
+func inEffect(initial, now *runtimeConfig) *config.Config {
+	c := *now.Config
+	c.Listen = initial.Listen
+	c.URL = initial.URL
+	c.Metrics = initial.Metrics
+	c.Audit.Syslog = initial.Audit.Syslog
+	c.Audit.SyslogCAFile = initial.Audit.SyslogCAFile
+	c.Audit.Webhook = initial.Audit.Webhook
+	c.Sessions.Max = initial.Sessions.Max
+	c.Sessions.Connections = initial.Sessions.Connections
+
+	c.Cluster = initial.Cluster
+	c.Cluster.StrictAfter = now.Cluster.StrictAfter
+
+	c.Limits = initial.Limits
+	c.Limits.OldProcessAge = now.Limits.OldProcessAge
+	c.Limits.DrainTimeout = now.Limits.DrainTimeout
+
+	if c.TLS.Certificate == "" {
+		c.TLS = initial.TLS
+	}
+	return &c
+}
+
 // readAtStart returns the keys of a cluster that are read only at the start.
 func readAtStart(c config.Cluster) config.Cluster {
 	c.StrictAfter = 0

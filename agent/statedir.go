@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/internal/configaudit"
 	"github.com/curfew-proxy/curfew/agent/internal/settings"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
@@ -52,7 +53,7 @@ func (p *proxyProcess) reportRestore() error {
 	} else { // the other nodes may be lost, or restored too
 		err = errors.Join(p.table.RequireAuthentication(), cluster.NoteBehind(filepath.Join(p.initial.State, clusterDir)))
 	}
-	if err != nil {
+	if err := errors.Join(err, configaudit.Forget(p.initial.State)); err != nil {
 		return err
 	}
 	return p.store.FinishRestore()

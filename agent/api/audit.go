@@ -124,6 +124,11 @@ type AuditRecord struct {
 	Processes *AuditedProcesses `json:"processes,omitempty"`
 	// Drill is set for AuditDrill. It has up to 50 nodes; those that have passed are left out first.
 	Drill *DrillResult `json:"drill,omitempty"`
+	// Changes has old and new values of the configuration: those of Service, or else those outside of services. The
+	// reason is `start`, `reload` or `upgrade`.
+	//
+	// It is a pointer, so that records can be compared.
+	Changes *[]ConfigChange `json:"changes,omitempty"`
 
 	// Groups has the groups of the user in a sign-in, as many as fit into 2 kB.
 	//

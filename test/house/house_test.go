@@ -109,7 +109,7 @@ var ours = map[string][]string{
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate", "internal/upstreamcert",
 		"agent/internal/health", "agent/internal/doctor", "agent/internal/drill", "agent/internal/roster",
-		"agent/internal/sshcerts",
+		"agent/internal/sshcerts", "agent/internal/configaudit",
 		"agent/internal/fanout",
 		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
 		"agent/internal/losttunnels", "agent/internal/tunnelends",
@@ -149,6 +149,7 @@ var ours = map[string][]string{
 	"agent/internal/explain": {"agent/api", "agent/authz", "agent/config", "agent/session", "agent/internal/spelling",
 		"internal/listing", "internal/shell", "agent/internal/fanout", "agent/internal/roster"},
 	"agent/internal/cuts":        {"agent/api", "agent/authz", "agent/session"},
+	"agent/internal/configaudit": {"agent/api", "agent/atomicfile", "agent/config"},
 	"agent/internal/limitchange": {"agent/config", "internal/listing"},
 
 	"agent/internal/settings": {"agent/config", "agent/servercert", "agent/cluster", "agent/identity/tokenstore"},
