@@ -38,6 +38,7 @@ func TryReload(ctx context.Context, run string) (rundir.ReloadResult, error) {
 
 	trial, err := control.NewClient(info.Socket).TryReload(ctx, content)
 	result.Error = trial.Error
+	result.Access = trial.Access
 	result.Warnings = append(result.Warnings, trial.Warnings...)
 	result.ReloadNote = rundir.ReloadNote{Changed: trial.Changed, NeedsRestart: trial.NeedsRestart, Advice: trial.Advice,
 		Cut: trial.Cut}
@@ -67,7 +68,17 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 		trial.Warnings = append(trial.Warnings, warning.String()+"; "+warning.Hint)
 	}
 
-	trial.Cut, err = cuts.Try(ctx, p.cutsConfig(next))
+	change := p.cutsConfig(next)
+	trial.Cut, err = cuts.Try(ctx, change)
+	if err != nil {
+		return trial, err
+	}
+
+	var connectors []string
+	for _, c := range *p.fleet.connectors.Load() {
+		connectors = append(connectors, c.Name)
+	}
+	trial.Access, err = cuts.CompareAccess(ctx, change, p.config.Load().policy(), connectors)
 	return trial, err
 }
 

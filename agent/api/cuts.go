@@ -92,4 +92,6 @@ type ReloadTrial struct {
 	Advice       string      `json:"advice,omitempty"`
 	Cut          *ReloadCuts `json:"cut,omitempty"`
 	Warnings     []string    `json:"warnings,omitempty"` // who would be locked out, and what they must do
+
+	Access *AccessChanges `json:"access,omitempty"` // nil from earlier releases
 }

@@ -74,6 +74,8 @@ type ReloadResult struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// DryRun means that the result says what a reload would do. The old configuration is still in use.
 	DryRun bool `json:"dry_run,omitempty"`
+	// Access says who would gain and lose each service. Only a dry run has it.
+	Access *api.AccessChanges `json:"access,omitempty"`
 }
 
 // Running returns the Info of the agent that runs with a run directory. It sends no signal.

@@ -36,8 +36,9 @@ func (a *app) newReloadCmd() *cobra.Command {
 This waits until the new configuration is in use. It lists the changed keys that need a
 restart, and the connections that the change has cut.
 
-With --dry-run, it lists what the change would cut, and changes nothing. The exit code is
-then 3 if a policy engine fails, or has not answered in time.
+With --dry-run, it lists what the change would cut, and who among the signed-in users
+would gain or lose each service. It changes nothing. The exit code is then 3 if a policy
+engine fails, or has not answered in time about the open connections.
 
 After a mistake, the old configuration stays in use, and the exit code is 1.
 This needs root on the node.`,
@@ -107,6 +108,9 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 			fmt.Fprintf(a.out, "note: %s\n", text.Clean(a.aim(strings.TrimSpace(line))))
 		}
 		err = cmp.Or(err, a.printCuts(result.Cut, dryRun))
+		if dryRun {
+			err = cmp.Or(err, a.printAccessChanges(result.Access))
+		}
 	}
 	if result.Error != "" {
 		return hint(errors.New(result.Error), "the old configuration stays in use; correct %s and reload again", result.Config)

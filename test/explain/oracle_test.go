@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -56,7 +57,7 @@ func TestExplainAndDryRunAgreeWithRealConnections(t *testing.T) {
 		authority: filepath.Join(t.TempDir(), "authority"), config: map[string]string{},
 		sessions: map[string]harness.Credentials{}, open: map[string]link{}, seen: map[string]int{}}
 
-	w.Agent = harness.Start(t, harness.Config{Services: fmt.Sprintf("  - {name: db, upstream: %s, allow: true}", w.upstream)})
+	w.Agent = harness.Start(t, harness.Config{Services: w.yaml()})
 	w.MustCurfew(t, "authority", "create", w.authority)
 	for _, person := range people {
 		w.signIn(person)
@@ -78,7 +79,7 @@ func TestExplainAndDryRunAgreeWithRealConnections(t *testing.T) {
 	}
 
 	t.Log(w.seen)
-	for _, outcome := range []string{"allowed", "denied", "locked", "cut", "kept"} {
+	for _, outcome := range []string{"allowed", "denied", "locked", "cut", "kept", "refused>allowed", "allowed>refused"} {
 		if w.seen[outcome] == 0 {
 			t.Errorf("the outcome %q has never occurred", outcome)
 		}
@@ -139,7 +140,11 @@ func (w *world) changeConfig() {
 	w.Configure(w.t, harness.Config{Services: w.yaml()})
 }
 
-func (w *world) yaml() string { return strings.Join(slices.Sorted(maps.Values(w.config)), "") }
+// yaml returns the random services, and a lobby that admits everybody.
+func (w *world) yaml() string {
+	lobby := fmt.Sprintf("  - {name: lobby, upstream: %s, allow: true}\n", w.upstream)
+	return lobby + strings.Join(slices.Sorted(maps.Values(w.config)), "")
+}
 
 // changeEngine makes the engine refuse another fifth of all questions.
 func (w *world) changeEngine() {
@@ -215,7 +220,18 @@ func (w *world) compareConnections(service string) {
 }
 
 func (w *world) compareReload() {
-	predicted := addressesIn(reloadCuts(w.t, w.Agent, "--dry-run"))
+	source := w.pick(sources...)
+	before := w.tryAll(source)
+	for _, person := range people { // shows the agent the address
+		l := dial(w.t, w.Agent, w.sessions[person], "lobby", source)
+		defer l.Close()
+		if l.works() == (person == w.locked) {
+			w.t.Errorf("the lobby is wrong about %s", person)
+		}
+	}
+
+	trial := reloadResult(w.t, w.Agent, "--dry-run")
+	predicted := addressesIn(trial.Cut)
 	if ended := w.dropEnded(); len(ended) > 0 {
 		w.t.Errorf("the dry run or an explanation has cut %v", ended)
 	}
@@ -227,6 +243,56 @@ func (w *world) compareReload() {
 	}
 	w.seen["cut"] += len(ended)
 	w.seen["kept"] += len(w.open)
+
+	w.compareAccess(trial.Access, before, w.tryAll(source))
+}
+
+// tryAll returns what each person gets at each service, by "PERSON at SERVICE". It leaves no new connection open.
+func (w *world) tryAll(source string) map[string]string {
+	answers := map[string]string{}
+	for _, service := range services {
+		for _, person := range people {
+			l := dial(w.t, w.Agent, w.sessions[person], service, source)
+			answers[person+" at "+service] = api.AccessRefused
+			if l.works() {
+				answers[person+" at "+service] = api.AccessAllowed
+			}
+			l.Close()
+		}
+	}
+
+	harness.Eventually(w.t, "the agent to notice the closed connections", func() error {
+		list, _, err := w.Control.FindConnections(w.t.Context(), control.Filter{Limit: 1000})
+		list = slices.DeleteFunc(list, func(c api.ConnectionInfo) bool { return c.Service == "lobby" })
+		if len(list) != len(w.open) {
+			return fmt.Errorf("%d connections, want %d", len(list), len(w.open))
+		}
+		return err
+	})
+	return answers
+}
+
+func (w *world) compareAccess(changes *api.AccessChanges, before, after map[string]string) {
+	predicted := map[string]string{}
+	for _, c := range changes.List {
+		for _, p := range c.People {
+			if c.Account == "" {
+				predicted[p.Subject+" at "+c.Service] = c.Before + ">" + c.After
+			}
+		}
+	}
+
+	actual := map[string]string{}
+	for key := range before {
+		if before[key] != after[key] {
+			actual[key] = before[key] + ">" + after[key]
+			w.seen[actual[key]]++
+		}
+	}
+
+	if !maps.Equal(predicted, actual) {
+		w.t.Errorf("the reload has changed %v; the dry run said %v", actual, predicted)
+	}
 }
 
 func addressesIn(cuts *api.ReloadCuts) (list []string) {

@@ -50,7 +50,7 @@ func waitForRecord(t *testing.T, a *harness.Agent, text string) {
 func TestTypoInARule(t *testing.T) {
 	t.Parallel()
 	a, l, service := startWithConnection(t)
-	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing")
+	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing", "of 1 signed-in user: nobody")
 
 	a.Configure(t, harness.Config{Services: service + ", protokol: tcp}"})
 	expect(t, reload(t, a, "--dry-run"), 1, `did you mean "protocol"?`)
@@ -63,6 +63,23 @@ func TestTypoInARule(t *testing.T) {
 
 	expect(t, reload(t, a), 0, "changed: services\ncut: 1 connection\n", l.LocalAddr().String())
 	waitForRecord(t, a, "the reload has cut 1 connection (db: alice)")
+}
+
+func TestDryRunNamesPeopleWithoutConnections(t *testing.T) {
+	t.Parallel()
+	config := func(rule string) harness.Config {
+		return harness.Config{Services: fmt.Sprintf("  - {name: db, upstream: '127.0.0.1:1', allow: '%s'}", rule)}
+	}
+	a := harness.Start(t, config(`"dba" in identity.groups`))
+	expect(t, reload(t, a, "--dry-run"), 0, "not checked, because nobody is signed in")
+
+	a.CreateSession(t, "alice", time.Hour, "--group", "dba")
+	a.CreateSession(t, "bob", time.Hour)
+	a.Configure(t, config(`!("dba" in identity.groups)`))
+	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing", "loses   alice\n", "gains   bob\n")
+
+	a.Configure(t, config(`ip(source).isLoopback()`))
+	expect(t, reload(t, a, "--dry-run"), 0, "may lose  alice\n", "may gain  bob\n", "depends on the address")
 }
 
 func TestSlowEngineDoesNotHoldUpAReload(t *testing.T) {
@@ -155,7 +172,7 @@ func TestRemovedProvider(t *testing.T) {
 
 	for _, config.Extra = range []string{strings.Replace(config.Extra, "name: corp", "name: renamed", 1), ""} {
 		a.Configure(t, config)
-		expect(t, reload(t, a, "--dry-run"), 0, "would cut: 1 connection, 1 session")
+		expect(t, reload(t, a, "--dry-run"), 0, "would cut: 1 connection, 1 session", "loses   alice")
 	}
 	must(t, sso.Exchange(open, "after the dry runs"))
 

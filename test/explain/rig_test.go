@@ -76,13 +76,18 @@ func reload(t *testing.T, a *harness.Agent, args ...string) harness.Result {
 
 func reloadCuts(t *testing.T, a *harness.Agent, args ...string) *api.ReloadCuts {
 	t.Helper()
+	return reloadResult(t, a, args...).Cut
+}
+
+func reloadResult(t *testing.T, a *harness.Agent, args ...string) rundir.ReloadResult {
+	t.Helper()
 	r := reload(t, a, append(args, "-o", "json")...)
 
 	var result rundir.ReloadResult
 	if err := json.Unmarshal([]byte(r.Stdout), &result); err != nil || r.Code != 0 || result.Cut == nil {
 		t.Fatalf("reload %v: %+v", args, r)
 	}
-	return result.Cut
+	return result
 }
 
 // question is the part of a policy engine's input that the tests read.

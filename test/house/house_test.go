@@ -148,7 +148,7 @@ var ours = map[string][]string{
 	},
 	"agent/internal/explain": {"agent/api", "agent/authz", "agent/config", "agent/session", "agent/internal/spelling",
 		"internal/listing", "internal/shell", "agent/internal/fanout", "agent/internal/roster"},
-	"agent/internal/cuts":        {"agent/api", "agent/authz", "agent/session"},
+	"agent/internal/cuts":        {"agent/api", "agent/authz", "agent/authz/opa", "agent/session"},
 	"agent/internal/configaudit": {"agent/api", "agent/atomicfile", "agent/config"},
 	"agent/internal/limitchange": {"agent/config", "internal/listing"},
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cuts finds out what a reload ends, or would end, and describes that. Other packages end it.
+// Package cuts finds out what a reload ends, or would end, and who would gain or lose access. Other packages
+// carry that out.
 //
 // A list covers this node and this moment. It leaves out connections that a new rule about the time ends later, and the
 // connections of a removed provider's sessions on other nodes.
@@ -49,6 +50,14 @@ func (c *Config) sessionsOfIssuers() []session.Entry {
 	}}, false)
 }
 
+func (c *Config) orphanSet() map[session.ID]bool {
+	ends := map[session.ID]bool{}
+	for _, id := range c.Orphans {
+		ends[id] = true
+	}
+	return ends
+}
+
 // Try returns what a reload would end, and changes nothing.
 func Try(ctx context.Context, c Config) (*api.ReloadCuts, error) {
 	ctx, cancel := context.WithTimeout(ctx, trialPatience)
@@ -59,10 +68,7 @@ func Try(ctx context.Context, c Config) (*api.ReloadCuts, error) {
 		return nil, err
 	}
 
-	ends := map[session.ID]bool{}
-	for _, id := range c.Orphans {
-		ends[id] = true
-	}
+	ends := c.orphanSet()
 	orphans := slices.DeleteFunc(c.sessionsOfIssuers(), func(e session.Entry) bool { return !ends[e.Session.ID] })
 	return report(sweep, orphans, c.TooOld), nil
 }

@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package authz
+
+import (
+	"net/netip"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz/opa"
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Preview returns an Authorizer for trials of a policy that is not put into use. Call its CloseIdle afterwards.
+func (a *Authorizer) Preview(p Policy) (*Authorizer, error) {
+	b := a.shadow(nil)
+	use, err := b.Prepare(p)
+	if err != nil {
+		return nil, err
+	}
+
+	use()
+	return b, nil
+}
+
+// Access is Decide in short. It returns api.AccessAllowed or api.AccessUnknown for each account that is not refused,
+// and under "" for the service itself. Decided is false if the Trial has ended before the engine has answered.
+func (t *Trial) Access(s session.Session, source netip.Addr) (answers map[string]string, decided bool) {
+	d := t.Decide(s, source)
+	if d.Err != nil || d.Interrupted {
+		return nil, !d.Interrupted
+	}
+
+	answers = map[string]string{"": api.AccessUnknown}
+	policy, from := t.from(source, AssumedSources[0])
+	for _, account := range policy.rules.accounts(s, t.service, from) {
+		heard, asked := d.answers[account]
+		if !asked || heard.Outcome == opa.OutcomeAllowed || heard.Outcome == outcomeAssumed {
+			answers[account] = api.AccessUnknown
+		}
+	}
+
+	if !d.NeedsSource && !d.NeedsRequest {
+		answers[""] = api.AccessAllowed
+		for _, account := range d.Accounts {
+			answers[account.Name] = api.AccessAllowed
+		}
+	}
+	return answers, true
+}
