@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"time"
 	"unsafe"
 
 	"github.com/vishvananda/netlink/nl"
@@ -18,6 +19,7 @@ import (
 // Constants of linux/inet_diag.h that the netlink library does not have.
 const (
 	diagCgroupID = 21 // INET_DIAG_CGROUP_ID, since 5.8
+	diagInfo     = 2  // INET_DIAG_INFO
 	diagBytecode = 1  // INET_DIAG_REQ_BYTECODE
 	cgroupEquals = 13 // INET_DIAG_BC_CGROUP_COND, since 5.8
 	remnantTimer = 3  // idiag_timer of a connection without a socket, in TIME_WAIT or FIN_WAIT2
@@ -38,7 +40,7 @@ type diagSocket struct {
 // diagRequest is struct inet_diag_req_v2.
 type diagRequest struct {
 	family, protocol uint8
-	_                [2]uint8
+	extensions, _    uint8
 	states           uint32
 	id               diagSocket
 }
@@ -47,7 +49,8 @@ type diagRequest struct {
 type diagMessage struct {
 	family, _, timer, _ uint8
 	id                  diagSocket
-	_                   [5]uint32
+	_                   [3]uint32
+	uid, inode          uint32
 }
 
 // Len and Serialize make a diagRequest the data of a netlink request.
@@ -77,6 +80,9 @@ type foundSocket struct {
 	session.Socket
 	remnant bool   // the connection is closed and has no socket any more
 	cgroup  uint64 // in which it was created; 0 if unknown
+
+	uid, inode uint32
+	quiet      time.Duration // only if the request has asked for diagInfo
 }
 
 func parseSocket(b []byte) (f foundSocket, err error) {
@@ -95,8 +101,13 @@ func parseSocket(b []byte) (f foundSocket, err error) {
 	f.Tuple = session.Tuple{Local: address(m.id.local, m.id.localPort), Remote: address(m.id.remote, m.id.remotePort)}
 	f.Interface, f.Cookie = m.id.device, uint64(m.id.cookie[0])|uint64(m.id.cookie[1])<<32
 	f.remnant = m.timer == remnantTimer
+	f.uid = m.uid
+	f.inode = m.inode
 	attributes, err := nl.ParseRouteAttr(b[size:])
 	for _, a := range attributes {
+		if a.Attr.Type == diagInfo {
+			f.quiet = quietIn(a.Value)
+		}
 		if a.Attr.Type == diagCgroupID && len(a.Value) == 8 {
 			f.cgroup = binary.NativeEndian.Uint64(a.Value)
 		}

@@ -52,6 +52,8 @@ type NodeExplanation struct {
 	Refused int `json:"refused_people,omitempty"`
 	// Omitted counts the sessions that are missing because of a limit on the work or the answer.
 	Omitted int `json:"omitted_sessions,omitempty"`
+	// WayAround is missing from earlier releases. It has no effect on any answer.
+	WayAround WayAround `json:"way_around,omitzero"`
 }
 
 // Values of SessionAccess.SourceFrom.

@@ -28,8 +28,9 @@ loopback connections, and shows how the proxy process is confined.
 
 If the agent runs, it tries what its configuration names from inside its sandbox: files,
 the syslog socket, host names and upstreams. It logs in as each account. The output warns
-of servers and settings that let users bypass Curfew, and lists the problems that
-curfew status shows.
+of settings that let users bypass Curfew, and lists the problems that curfew status
+shows. Notes say which servers of this host answer at an outside address, and who is
+connected to them directly. Notes never change the exit code.
 
 The exit code is about the host alone. It is 0 if all layers work, 3 if something is
 missing that the agent can do without, and 1 if the agent would refuse to start or the
@@ -62,6 +63,8 @@ See docs/guides/providers.md.`,
 }
 
 func (a *app) doctor(ctx context.Context, strict bool) error {
+	notes := a.examineServers(ctx) // first, because other checks connect to the servers
+
 	list, canStart := agent.Examine()
 	processes, untracked := a.examineProcesses(ctx)
 	verdict := cmp.Or(untracked, judgeHost(list, canStart))
@@ -73,10 +76,10 @@ func (a *app) doctor(ctx context.Context, strict bool) error {
 	}
 
 	if a.json() {
-		if err := a.printJSON(append(list, warnings...)); err != nil {
+		if err := a.printJSON(slices.Concat(list, warnings, notes)); err != nil {
 			return err
 		}
-	} else if err := a.printFindings(list, warnings); err != nil {
+	} else if err := a.printFindings(list, warnings, notes); err != nil {
 		return err
 	}
 	return verdict
@@ -124,7 +127,7 @@ func checkClock() agent.Finding {
 }
 
 // examineAgent returns the problems of the agent on this host, and the results of its own checks. Warnings are what
-// an operator may be unable to correct, or may have corrected where doctor cannot see it.
+// an operator may be unable to correct.
 func (a *app) examineAgent(ctx context.Context) (list, warnings []agent.Finding) {
 	status, err := a.client().Status(ctx)
 	if err != nil {
@@ -150,7 +153,7 @@ func (a *app) examineAgent(ctx context.Context) (list, warnings []agent.Finding)
 		return append(list, notChecked(err)), warnings
 	}
 	examinePenalties(ctx, list, services)
-	return list, append(warnings, findWaysAround(ctx, services, status.Listen)...)
+	return list, warnings
 }
 
 // notChecked says why there are no results from inside the agent.
@@ -163,7 +166,7 @@ func notChecked(err error) agent.Finding {
 	return f
 }
 
-func (a *app) printFindings(list, warnings []agent.Finding) error {
+func (a *app) printFindings(list, warnings, notes []agent.Finding) error {
 	t := newTable(a.out, "WHAT", "WORKS", "DETAIL", "HINT")
 	for _, f := range list {
 		works := "yes"
@@ -176,6 +179,9 @@ func (a *app) printFindings(list, warnings []agent.Finding) error {
 	}
 	for _, f := range warnings {
 		t.row(f.Name, "warning", f.Detail, a.aim(f.Hint))
+	}
+	for _, f := range notes {
+		t.row(f.Name, "note", f.Detail, f.Hint)
 	}
 	return t.flush()
 }

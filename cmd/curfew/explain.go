@@ -31,7 +31,8 @@ func (a *app) newExplainCmd() *cobra.Command {
 		Short: "Show who may connect to a service, or why a person may not",
 		Long: `List the people with a live session who may connect to a service. With --subject, show
 each condition with its values, mark those that refuse, and say until when access lasts.
-Each node that serves the service answers for itself. Nothing is changed or recorded.
+Each node that serves the service answers for itself, and says what it knows about ways to
+the server around Curfew. Nothing is changed or recorded.
 
 --at takes a duration from now (90m, 2d), a local date and time ("2030-03-01 10:00"), a
 time of day (the next 22:00), tomorrow (at 0:00), "tomorrow 9:00", or RFC 3339. It moves
@@ -88,6 +89,9 @@ func (a *app) explain(ctx context.Context, service string, f explainFlags) error
 	}
 	if err != nil {
 		return err
+	}
+	if !a.json() {
+		printWaysAround(a.out, &e)
 	}
 
 	missing := a.warnOfGaps(&e)

@@ -243,6 +243,7 @@ func (o *office) testExplanation(t *testing.T) {
 	o.Shows(t, "#explain-outcome", "mallory may not connect to orders-db from 10.1.2.3 at ")
 	o.Shows(t, "#explanation h3", o.first.Name+", "+o.second.Name)
 	o.Shows(t, "#explanation .refuses", "contractors", "refuses", "identity.groups = ")
+	o.Shows(t, "#explanation", "Way around Curfew on "+o.first.Name, "loopback only")
 	o.look(t, "explain")
 
 	o.submit(t, "explain-service", "ssh.web17")

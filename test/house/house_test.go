@@ -35,7 +35,7 @@ var ours = map[string][]string{
 		"internal/listing", "internal/loopback", "gossip/pki", // setup reads the token
 		"internal/nodelabel",
 		"cmd/internal/connector", "internal/dialout", "agent/atomicfile", "internal/proxyenv",
-		"cmd/internal/proclist", "internal/procmark", "internal/reaper", // keep and doctor
+		"cmd/internal/proclist", "internal/procmark", "internal/reaper", "internal/direct", // keep and doctor
 		"cmd/internal/nodehealth", "cmd/internal/sshinclude", "cmd/internal/addresses",
 	},
 	"cmd/curfew-demo": {"cmd/internal/demo", "cmd/internal/timeflag"},
@@ -109,7 +109,7 @@ var ours = map[string][]string{
 		"agent/internal/privileged", "agent/internal/settings", "agent/internal/catalog", "internal/shell",
 		"agent/internal/signer", "agent/internal/hub", "internal/dialout", "internal/tcpstate", "internal/upstreamcert",
 		"agent/internal/health", "agent/internal/doctor", "agent/internal/drill", "agent/internal/roster",
-		"agent/internal/sshcerts", "agent/internal/configaudit",
+		"agent/internal/sshcerts", "agent/internal/configaudit", "internal/direct", "internal/listing",
 		"agent/internal/fanout",
 		"internal/logins", "internal/reaper", "agent/internal/explain", "agent/internal/cuts",
 		"agent/internal/losttunnels", "agent/internal/tunnelends",
@@ -265,6 +265,7 @@ var ours = map[string][]string{
 	"internal/upstreamcert":      {},
 	"internal/fuse":              {},
 	"internal/filler":            {},
+	"internal/direct":            {"bpf"},
 	"internal/tcpstate":          {"internal/recheck"},
 	"proxy/internal/proxyheader": {},
 

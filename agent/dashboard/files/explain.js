@@ -5,7 +5,7 @@
 import { ask } from "./api.js";
 import { isolate } from "./bidi.js";
 import { plural } from "./dom.js";
-import { describePeople, describePerson } from "./explanation.js";
+import { describePeople, describePerson, describeWaysAround } from "./explanation.js";
 import { field, missingNodes, moment, part, say, showNotices } from "./parts.js";
 import { allowWrapping } from "./wrap.js";
 
@@ -38,7 +38,9 @@ async function explain() {
   try {
     const e = await ask(`explain?${query}`);
     if (question !== latest) return;
-    show(headline(e), levels[e.answer] ?? "", noticesOf(e), e.subject ? describePerson(e) : [describePeople(e, choose)]);
+
+    const answers = e.subject ? describePerson(e) : [describePeople(e, choose)];
+    show(headline(e), levels[e.answer] ?? "", noticesOf(e), [...answers, ...describeWaysAround(e)]);
   } catch (error) {
     if (question === latest) show(`No explanation: ${/** @type {Error} */ (error).message}`, "bad", [], []);
   }

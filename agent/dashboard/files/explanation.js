@@ -38,13 +38,22 @@ import { emptyRow, moment } from "./parts.js";
  */
 
 /**
+ * @typedef {object} NodeAnswer
+ * @property {string} node
+ * @property {Access[]} [access]
+ * @property {number} [refused_people]
+ * @property {number} [omitted_sessions]
+ * @property {{text: string}} [way_around]
+ */
+
+/**
  * @typedef {object} Explanation
  * @property {string} service
  * @property {string} [subject]
  * @property {string} [source]
  * @property {string} [at]
  * @property {string} [answer]
- * @property {{node: string, access?: Access[], refused_people?: number, omitted_sessions?: number}[]} [nodes]
+ * @property {NodeAnswer[]} [nodes]
  * @property {string[]} [silent_nodes]
  * @property {string[]} [outdated_nodes]
  * @property {string[]} [stopped_nodes]
@@ -91,6 +100,23 @@ function merge(e, describe) {
   return [...answers.values()]
     .sort((a, b) => a.access.user.localeCompare(b.access.user))
     .map(({ access, nodes }) => describe(access, nodes.join(", ")));
+}
+
+/**
+ * describeWaysAround says what the nodes know about other ways to the server. Nodes that agree share a paragraph.
+ * @param {Explanation} e
+ * @returns {HTMLElement[]}
+ */
+export function describeWaysAround(e) {
+  /** @type {Map<string, string[]>} */
+  const nodes = new Map();
+  for (const n of e.nodes ?? []) {
+    const known = n.way_around?.text ?? "not checked: the node is too old";
+    nodes.set(known, [...(nodes.get(known) ?? []), n.node]);
+  }
+
+  return [...nodes].map(([known, names]) =>
+    element("p", { className: "about" }, `Way around Curfew on ${names.join(", ")}: ${known}.`));
 }
 
 /** describePerson returns the answers about one name, with their conditions. */

@@ -57,6 +57,8 @@ type Config struct {
 	Near func(name string) []string
 	// Unlisted reports whether a member is too old to publish its services.
 	Unlisted func(roster.ID) bool
+	// WayAround says where the server of a service listens. It takes a second at most.
+	WayAround func(context.Context, *config.Service) api.WayAround
 }
 
 // Explainer answers questions about access. It is safe for concurrent use.

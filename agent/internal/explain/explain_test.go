@@ -3,6 +3,7 @@
 package explain
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -46,10 +47,11 @@ func newNode(t *testing.T, db config.Service, accounts ...authz.AccountRule) *Ex
 	use()
 
 	return New(Config{Fanout: fanout.Alone("1", "gw1"), Table: table, Clock: stillClock{}, Authorizer: authorizer,
-		Service:  func(string) (*config.Service, string) { return &db, "db" },
-		Services: func() []api.ServiceInfo { return []api.ServiceInfo{{Name: "db", Nodes: []string{"gw1"}}} },
-		Admit:    func(string) error { return nil },
-		Unlisted: func(roster.ID) bool { return false }})
+		WayAround: func(context.Context, *config.Service) api.WayAround { return api.WayAround{} },
+		Service:   func(string) (*config.Service, string) { return &db, "db" },
+		Services:  func() []api.ServiceInfo { return []api.ServiceInfo{{Name: "db", Nodes: []string{"gw1"}}} },
+		Admit:     func(string) error { return nil },
+		Unlisted:  func(roster.ID) bool { return false }})
 }
 
 func signIn(t *testing.T, x *Explainer, issuer, name, group string, bound ...netip.Addr) {

@@ -80,10 +80,15 @@ func (x *Explainer) explainHere(ctx context.Context, q question) (api.NodeExplan
 	in.trial = x.Authorizer.Trial(ctx, in.name, request, in.at)
 	in.gates = in.nodeGates()
 
+	around := x.WayAround(ctx, in.service) // first, because policy engines can use up the time
+	answer := in.named
 	if q.Subject == "" {
-		return in.everybody(ctx), nil
+		answer = in.everybody
 	}
-	return in.named(ctx), nil
+
+	n := answer(ctx)
+	n.WayAround = around
+	return n, nil
 }
 
 // nodeGates returns the conditions about this node that are worth showing.
