@@ -26,6 +26,12 @@ func (p *proxyProcess) newGrantKeeper() *grants.Keeper {
 
 func (p *sessionParts) offeredGrants() []api.GrantNeed { return p.fleet.Get().OfferedGrants() }
 
+// usesDashboard is identity.Config.IsAdmin. Givers and takers get the link, but no other right of an administrator.
+func (p *sessionParts) usesDashboard(s session.Session, source netip.AddrPort) bool {
+	give, take := p.authorizer.GrantRights(s, source)
+	return len(give)+len(take) > 0 || p.isAdmin(s, source)
+}
+
 // reviewGrants is session.TableConfig.OnGrant.
 func (p *sessionParts) reviewGrants(holder session.Identity) {
 	if p.authorizer != nil { // before that, nothing is open

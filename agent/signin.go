@@ -92,7 +92,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		TunnelEnd: p.explainTunnelEnd, CatalogWithClosed: p.fleet.catalogWithClosed,
 		Endorsements: p.fleet.succession.Endorsements, GrantsOf: p.table.GrantsOf,
 		MaxAuthAge: func() time.Duration { return p.config.Load().Sessions.MaxAuthAge },
-		SignSSH:    p.sshAccounts.signerFor(""), SignSSHAs: p.sshAccounts.signerFor, Touch: p.touch, IsAdmin: p.isAdmin})
+		SignSSH:    p.sshAccounts.signerFor(""), SignSSHAs: p.sshAccounts.signerFor, Touch: p.touch, IsAdmin: p.usesDashboard})
 	return nil
 }
 

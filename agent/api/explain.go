@@ -78,6 +78,7 @@ type SessionAccess struct {
 	Why    string `json:"why,omitempty"`    // for people; empty if it is allowed
 
 	Accounts []AccountAccess `json:"accounts,omitempty"` // those that the session may use
+	Grants   []Grant         `json:"grants,omitempty"`   // those that it needs for that
 	// Limits has the times at which the connection would end, the earliest first. It is empty after a refusal.
 	Limits     []AccessLimit `json:"limits,omitempty"`
 	Conditions []Condition   `json:"conditions,omitempty"`

@@ -98,18 +98,19 @@ type GrantNeed struct {
 
 // Hint says how to get the grant. It ends with a command.
 func (n GrantNeed) Hint() string {
-	lead := "ask an operator of " + n.Node + " to run on that node"
-	flags := []string{"--reason", "TEXT"}
-	if n.Agent != "" {
-		lead = "run this if you may take the grant, or send it to somebody who may give it"
-		flags = append(flags, "--agent", n.Agent)
+	command := "curfew grant " + shell.Quote(n.Who) + " " + shell.Quote(n.Name) + " --reason TEXT"
+	afterFlags := ""
+	if strings.HasPrefix(n.Who, "-") { // some providers make such subjects
+		command = "curfew grant --reason TEXT"
+		afterFlags = " " + shell.Args(n.Who, n.Name)
 	}
 
-	arguments := append([]string{n.Who, n.Name}, flags...)
-	if strings.HasPrefix(n.Who, "-") {
-		arguments = append(flags, "--", n.Who, n.Name)
+	lead := "ask an operator of " + n.Node + " to run on that node"
+	if n.Agent != "" {
+		lead = "run this if you may take the grant, or send it to somebody who may give it"
+		command += " --agent " + shell.Quote(n.Agent)
 	}
-	return lead + ": curfew grant " + shell.Args(arguments...)
+	return lead + ": " + command + afterFlags
 }
 
 // GrantNeeds returns the entries of NeedsGrants.

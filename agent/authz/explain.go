@@ -245,5 +245,5 @@ func Why(err error) string {
 	for _, code := range []session.Reason{session.ReasonOf(err), session.ReasonDenied} {
 		text = strings.Replace(text, string(code)+": ", "", 1)
 	}
-	return shorten(text)
+	return shorten(strings.Replace(text, "until you have the grant", "until the person has the grant", 1))
 }

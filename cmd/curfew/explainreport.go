@@ -30,6 +30,7 @@ var (
 	limitWords = map[string]string{
 		api.LimitSession: "the session's deadline", api.LimitService: "the service's limit",
 		api.LimitRule: "a rule about the time", api.LimitEngine: "the policy engine's end",
+		api.LimitGrant: "the end of a grant",
 	}
 	sourceWords = map[string]string{
 		api.SourceGiven: "as given", api.SourceConnection: "assumed: the address of the session's newest connection",
@@ -113,6 +114,9 @@ func describeAccess(a *api.SessionAccess) string {
 			account.Name += ", until " + describeLimit(*account.Limit)
 		}
 		field("account:", account.Name)
+	}
+	for _, g := range a.Grants {
+		field("grant:", fmt.Sprintf("%s (%s), from %s: %s", g.Name, g.ID, g.By, g.Reason))
 	}
 	for _, note := range a.Notes {
 		field("note:", note)

@@ -59,7 +59,8 @@ function rows(accesses, period) {
 
     return element("tr", {},
       element("td", {}, label(a) + suffix(a), element("small", {}, a.source)),
-      element("td", {}, a.service, element("small", {}, `${a.account ? `as ${a.account} ` : ""}on ${a.node}`)),
+      element("td", {}, a.service, element("small", {}, `${a.account ? `as ${a.account} ` : ""}on ${a.node}`),
+        a.grants && element("small", {}, `by the grant ${a.grants.join(", ")}`)),
       element("td", {}, timeOf(a.from), element("small", { className: "warn" }, start)),
       element("td", {}, a.to ? timeOf(a.to) : "–"),
       element("td", { className: levels[a.ended] ?? "" }, endings[a.ended] ?? words(a.ended),

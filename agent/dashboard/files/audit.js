@@ -36,6 +36,8 @@ function subjects(r) {
 }
 
 function what(r) {
+  if (r.grant) return [r.action, isolate(r.reason), isolate(r.message)].filter(Boolean).join(": ");
+
   const processes = summary(r.processes);
   if (!r.kill) {
     const unchecked = r.processes?.error && `not checked: ${isolate(r.processes.error)}`;

@@ -1,6 +1,7 @@
 // The ways in which the users of a kill may still have access.
 
 import { isolate } from "./bidi.js";
+import { stillHeld } from "./grants.js";
 
 /**
  * @typedef {object} KillResult
@@ -9,6 +10,7 @@ import { isolate } from "./bidi.js";
  * @property {{subject?: string, users?: unknown[]}} [lock]
  * @property {{name: string}[]} [spared]
  * @property {string[]} [near]
+ * @property {import("./grants.js").Grant[]} [grants]
  */
 
 /** @type {Record<string, string>} */
@@ -31,6 +33,11 @@ export function caveats(result) {
     list.push(`${created}, which goes on; to end it: curfew kill ${s.id.slice(0, 10)}`);
   }
   for (const s of result.spared ?? []) list.push(`${isolate(s.name)} has had that name too, and was spared.`);
+
+  const grants = result.grants ?? [];
+  list.push(...grants.slice(0, 3).map(stillHeld));
+  if (grants.length > 3) list.push("More grants stay in force: see Grants.");
+
   if (result.lock?.subject && !result.lock.users?.length) {
     const near = (result.near ?? []).map((name) => isolate(name)).join(", ");
     list.push(`No known user has this name.${near ? ` Did you mean: ${near}?` : ""}`);

@@ -41,6 +41,8 @@ const describe = {
   "not-over": (e) => ["bad", `Access of ${label(e) || "a user"} may not be over: ${isolate(e.detail)}`],
   "lock": (e) => ["bad", `${isolate(e.by)} made ${e.detail}`],
   "unlock": (e) => ["warn", `${isolate(e.by)} lifted ${e.detail}`],
+  "grant": (e) => ["warn", `${isolate(e.by)} gave ${who(e)} a grant`, e.detail],
+  "revoke": (e) => ["warn", `${isolate(e.by)} revoked a grant of ${who(e)}`, e.detail],
   "lost": (e) => ["warn", `${count(e.lost)} events were too many for this page`],
 };
 

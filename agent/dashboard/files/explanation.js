@@ -32,6 +32,7 @@ import { emptyRow, moment } from "./parts.js";
  * @property {string} answer
  * @property {string} [why]
  * @property {{name: string, limit?: Limit}[]} [accounts]
+ * @property {import("./grants.js").Grant[]} [grants]
  * @property {Limit[]} [limits] the earliest first
  * @property {Condition[]} [conditions]
  * @property {string[]} [notes]
@@ -69,6 +70,7 @@ const limits = {
   session: "the session's deadline",
   service: "the service's limit",
   rule: "a rule about the time",
+  grant: "the end of a grant",
   engine: "the policy engine's end",
 };
 
@@ -133,6 +135,7 @@ function describeAccess(a, nodes) {
     ["Answer", [a.answer, isolate(a.why)].filter(Boolean).join(": ")],
     ...(a.limits ?? []).map((limit, i) => [i === 0 ? "Until" : "Later", describeLimit(limit)]),
     ...(a.accounts ?? []).map(({ name, limit }) => ["Account", limit ? `${name}, until ${describeLimit(limit)}` : name]),
+    ...(a.grants ?? []).map((g) => ["Grant", `${g.name} (${g.id}), from ${isolate(g.by)}: ${isolate(g.reason)}`]),
     ["Subject", a.issuer && `${isolate(a.subject)} at ${a.issuer}`],
     ["Session", a.session?.slice(0, 8)],
     ["Source", source ?? "not known; enter one above"],

@@ -11,6 +11,7 @@ import { offerDrill } from "./drill.js";
 import { followEvents } from "./events.js";
 import { openExplanation } from "./explain.js";
 import { countConnections, loadFigures } from "./figures.js";
+import { loadGrants, offerGrants } from "./grants.js";
 import { showEnforcing } from "./health.js";
 import { loadLocks } from "./locks.js";
 import { loadNodes } from "./nodes.js";
@@ -25,6 +26,7 @@ const nodesInterval = 30000; // ms between two updates of the nodes in other vie
 
 let roles = [];
 let view = "sessions";
+let onlyGrants = false; // the person may give or take grants, and lacks the role view
 let last = 0;
 let nodesLast = -nodesInterval;
 let members; // undefined until they are known
@@ -37,6 +39,7 @@ const mayKill = () => roles.includes("kill") || roles.includes("kill-all");
 const views = {
   sessions: () => loadSessions(mayKill()),
   locks: () => loadLocks(mayKill()),
+  grants: loadGrants,
   connections: () => loadConnections(mayKill()),
   services: loadServices,
   connectors: loadConnectors,
@@ -89,7 +92,7 @@ async function update() {
   }
   try {
     if (!document.hidden && !document.querySelector("dialog[open]")) { // the focus returns to a button of the list
-      await Promise.all([updateHealth(), countConnections(), views[view]()]);
+      await Promise.all(onlyGrants ? [loadGrants()] : [updateHealth(), countConnections(), views[view]()]);
       if (failed) notify("");
       failed = false;
     }
@@ -113,13 +116,14 @@ function signedOut(error) {
 // changed updates soon, but not after each event if there are many.
 function changed(event) {
   if (["node", "kill"].includes(event.type) || event.reason === "provider-revoked") nodesLast = -nodesInterval;
-  if (["kill", "lock", "unlock"].includes(event.type) && view === "audit") auditSearch.refresh();
+  if (["kill", "lock", "unlock", "grant", "revoke"].includes(event.type) && view === "audit") auditSearch.refresh();
   schedule(Math.max(minimum - (performance.now() - last), soon));
 }
 
 function showView() {
   const [name, query] = location.hash.slice(1).split("?");
   view = name in views ? name : "sessions";
+  if (onlyGrants) view = "grants";
   for (const section of document.querySelectorAll(".view")) section.hidden = section.id !== `view-${view}`;
   for (const link of document.querySelectorAll("nav a")) {
     if (link.hash === `#${view}`) link.setAttribute("aria-current", "page");
@@ -148,6 +152,8 @@ async function start() {
   roles = me.roles || []; // without a role, the first update says why
   byID("me").textContent = roles.length ? `${isolate(me.name)} · may ${roles.join(", ")}` : isolate(me.name);
   if (mayKill()) offerDrill(update);
+  onlyGrants = offerGrants(me) && !roles.includes("view");
+  document.body.classList.toggle("only-grants", onlyGrants);
   addEventListener("hashchange", showView);
   document.addEventListener("visibilitychange", () => !document.hidden && update());
   byID("filter").addEventListener("input", () => schedule(soon));
@@ -161,7 +167,7 @@ async function start() {
   });
   setInterval(countDown, 1000);
   showView();
-  followEvents(changed);
+  if (!onlyGrants) followEvents(changed);
 }
 
 start().catch(signedOut);

@@ -64,6 +64,7 @@ func (in *inquiry) judge(id session.ID) (_ api.SessionAccess, found bool) {
 	}
 	if refusal == nil {
 		a.Accounts = d.Accounts
+		a.Grants = d.Grants
 	}
 	if d.AssumedSource && (a.Answer == api.AccessAllowed || in.query.Subject != "") {
 		a.Notes = append(a.Notes, fmt.Sprintf("assumed for the policy engine: the address %s or %s",

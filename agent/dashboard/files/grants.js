@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// The grants in force: the list, and the dialogs that give and revoke one.
+
+import { get, post } from "./api.js";
+import { isolate } from "./bidi.js";
+import { confirmThen } from "./confirm.js";
+import { duration, element, notify, plural } from "./dom.js";
+import { confirmByEnter } from "./enter.js";
+import { emptyRow, field, moment, part } from "./parts.js";
+import { statements } from "./statements.js";
+import { explain } from "./verdict.js";
+
+/** @typedef {{issuer: string, subject: string, email?: string, email_unverified?: boolean}} Person */
+/** @typedef {{roles?: string[], user?: Person, may_give?: string[], may_take?: string[]}} Caller */
+
+/**
+ * @typedef {object} Grant
+ * @property {string} id
+ * @property {string} name
+ * @property {Person} user
+ * @property {string} by
+ * @property {string} reason
+ * @property {string} created
+ * @property {string} until
+ * @property {number} left_seconds
+ */
+
+/** @type {Caller} */
+let me = {};
+
+/** The IDs of the grants in the list. A button that is replaced while it is pressed would lose the click. */
+let listed = "none yet";
+
+const dialog = /** @type {HTMLDialogElement} */ (part("grant"));
+
+/** safeName returns a name that the person cannot have chosen. */
+const safeName = (/** @type {Person} */ user) => (!user.email_unverified && user.email) || user.subject;
+
+const holderOf = (/** @type {Grant} */ g) => isolate(safeName(g.user));
+
+/** stillHeld describes a grant that an order has left in force. */
+export const stillHeld = (/** @type {Grant} */ g) =>
+  `${holderOf(g)} keeps the grant ${g.name} from ${isolate(g.by)} until ${moment(g.until)}.`;
+
+/**
+ * offerGrants shows the button for new grants, if the caller may give or take any.
+ * @param {Caller} caller
+ * @returns {boolean} whether the caller may
+ */
+export function offerGrants(caller) {
+  me = caller;
+  const names = [...new Set([...(me.may_give ?? []), ...(me.may_take ?? [])])].sort();
+  part("grant-name").replaceChildren(...names.map((name) => element("option", {}, name)));
+  part("grant-open").hidden = names.length === 0;
+
+  if (!me.may_give && me.user) field("grant-who").defaultValue = safeName(me.user);
+  return names.length > 0;
+}
+
+/** loadGrants fetches and shows the grants. */
+export async function loadGrants() {
+  /** @type {Grant[]} */
+  const grants = await get("grants");
+
+  const ids = grants.map((g) => g.id).join();
+  if (ids !== listed) part("grants").replaceChildren(...(ids ? grants.map(row) : [emptyRow(5, "No grant to show.")]));
+  listed = ids;
+
+  part("grants").querySelectorAll(".grant-left").forEach((left, i) => {
+    left.textContent = `in ${duration(grants[i].left_seconds)}`;
+  });
+}
+
+/** @param {Grant} g */
+function mayRevoke(g) {
+  const isOwn = me.user?.issuer === g.user.issuer && me.user?.subject === g.user.subject;
+  return isOwn || me.may_give?.includes(g.name) || me.roles?.some((role) => ["kill", "kill-all"].includes(role));
+}
+
+/**
+ * @param {Grant} g
+ * @returns {HTMLElement}
+ */
+function row(g) {
+  const title = `Revoke ${g.name} of ${holderOf(g)}`;
+  const button = element("button", { type: "button", className: "end", ariaLabel: title }, "Revoke");
+  button.onclick = () => {
+    part("revoke-title").textContent = `${title}?`;
+    confirmThen("revoke", "Not revoked", () => revoke(g), loadGrants);
+  };
+
+  /** @type {(column: string, text: string | Node, detail: string) => HTMLElement} */
+  const cell = (column, text, detail) => {
+    const td = element("td", {}, text, element("small", {}, detail));
+    td.dataset.title = column;
+    return td;
+  };
+  return element("tr", {},
+    element("td", {}, holderOf(g)),
+    cell("Grant", g.name, g.id),
+    cell("Why", isolate(g.reason), `${isolate(g.by)} · ${moment(g.created)}`),
+    cell("Ends", element("span", { className: "grant-left" }), moment(g.until)),
+    element("td", { className: "number action" }, mayRevoke(g) ? button : ""));
+}
+
+/**
+ * @param {Grant} g
+ * @returns {Promise<{text: string, bad: boolean}>}
+ */
+async function revoke(g) {
+  const answer = await post("grants/revoke", { id: g.id, reason: field("revoke-reason").value });
+
+  /** @type {{destroyed: number, gone: number}[]} */
+  const nodes = answer.result.nodes ?? [answer.result];
+  let ended = plural(nodes.reduce((sum, n) => sum + n.destroyed + n.gone, 0), "connection");
+  if (answer.requests) ended += ` and ${plural(answer.requests, "web request")}`;
+
+  const trouble = [explain(answer.result.verdict), ...(answer.remaining ?? []).map(stillHeld)].filter(Boolean);
+  const sentences = [`Revoked ${g.name} of ${holderOf(g)}: ${ended} ended${statements(answer.result).suffix}.`, ...trouble];
+  if (answer.ssh_services) sentences.push(`What the person has started through ${answer.ssh_services.join(", ")} goes on.`);
+  return { text: sentences.join(" "), bad: trouble.length > 0 };
+}
+
+async function give() {
+  const answer = await post("grants", {
+    who: field("grant-who").value.trim(),
+    name: field("grant-name").value,
+    for_seconds: Number(field("grant-for").value) * Number(field("grant-unit").value),
+    reason: field("grant-reason").value,
+  });
+
+  const trouble = [];
+  if (!answer.services) trouble.push("No rule reads it, so it opens nothing.");
+  if (answer.unconfirmed_nodes) trouble.push(`It may not work yet on ${answer.unconfirmed_nodes.join(", ")}.`);
+
+  const g = answer.grant;
+  notify([`${holderOf(g)} has the grant ${g.name} until ${moment(g.until)}.`, ...trouble].join(" "), trouble.length > 0);
+}
+
+part("grant-open").addEventListener("click", () => {
+  dialog.querySelector("form")?.reset();
+  part("grant-error").textContent = "";
+  dialog.showModal();
+});
+
+// After a mistake, the dialog stays open with all that was typed.
+dialog.addEventListener("submit", async (event) => {
+  event.preventDefault();
+  field("grant-confirm").disabled = true;
+  try {
+    await give();
+    dialog.close();
+  } catch (error) {
+    part("grant-error").textContent = /** @type {Error} */ (error).message;
+  }
+
+  field("grant-confirm").disabled = false;
+  await loadGrants().catch(() => {}); // the next update says why
+});
+
+confirmByEnter("grant");
+confirmByEnter("revoke");
