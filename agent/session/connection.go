@@ -80,6 +80,9 @@ type Connection struct {
 	// Accounts has the server's account that the connection uses, or for SSH all that it could use at its start. It is
 	// empty if the user logs in with a credential of their own.
 	Accounts []string
+	// Grants names the grants that have allowed the connection, each as in "prod (5x2xxwjfp2ba)". It is set before the
+	// connection is recorded as opened, and never changes.
+	Grants []string
 	// Tunnel is zero unless the client is the program curfew.
 	Tunnel TunnelID
 

@@ -40,6 +40,7 @@ func newStandIn(r *relay, m *connection) *standIn {
 	v.ID, v.Service, v.Source, v.Client, v.Upstream = m.ID, m.Service, m.Source, m.Client, m.Upstream
 	v.Opened, v.Deadline, v.Since, v.Passive, v.Relay = m.Opened.Local(), m.Deadline, m.Since, m.Passive, c
 	v.Accounts = m.Accounts
+	v.Grants = m.Grants
 	v.Tunnel = m.Tunnel
 	v.Database = m.Database || r.owner.cfg.Proxy().IsDatabase(m.Service)
 	if v.Activity.Both = m.Both; m.Cancels { // the others are browsers, whose payload says nothing
