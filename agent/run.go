@@ -69,7 +69,7 @@ func (p *proxyProcess) run() error {
 		release := p.handover.HoldRequests()
 		t.start(func(ctx context.Context) error { p.cluster.AwaitMembers(ctx); release(); return nil })
 	}
-	t.stopReporting = t.start(p.trail.Run, p.terminator.Run,
+	t.stopReporting = t.start(p.trail.Run, p.trailMark().Run, p.terminator.Run,
 		func(ctx context.Context) error { return p.audit.KeepSums(ctx, p.initial.State, p.old != nil) })
 	t.stopTable = t.start(p.table.Run)
 	t.stopStore = t.start(p.store.Run)

@@ -7,11 +7,13 @@ package agent
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/internal/search"
@@ -28,7 +30,7 @@ func (p *proxyProcess) setUpAudit() (err error) {
 		return err
 	}
 	p.audit = audit.New(audit.Config{Node: p.initial.Name, Trail: p.trail, Log: p.log,
-		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed,
+		Metrics: p.metrics, Publish: p.events.Publish, UserOf: p.userOf, UserNamed: p.userNamed, HasRoom: p.trail.HasRoom,
 		Used:    func(user *session.Identity, service string) { p.orders.NoteUse(user, service) },
 		Resolve: func(who session.Match) (_, _ []session.Identity) { return p.table.Resolve(who) }})
 	p.trail.AtEnd(p.audit.Flush)
@@ -42,7 +44,17 @@ func (p *proxyProcess) setUpAudit() (err error) {
 		c := p.config.Load().Audit
 		return c.Keep, int64(c.MaxSize) << 20
 	})
+
+	if p.old == nil && p.trailMark().IsAhead() {
+		const what = "the audit trail is from a backup, or was removed: its later records are missing"
+		p.log.Warn(what, "dir", p.initial.Audit.Dir, "hint", "see docs/guides/backup.md")
+		p.audit.ConfigurationChanged(api.Caller{Name: session.ByRestore}, what)
+	}
 	return nil
+}
+
+func (p *proxyProcess) trailMark() trail.Mark {
+	return trail.Mark{Path: filepath.Join(p.initial.State, "audit.mark"), Dir: p.initial.Audit.Dir}
 }
 
 // userOf returns the user of a session that has ended a moment ago.
@@ -62,6 +74,7 @@ func (p *sessionParts) userNamed(name string) (user session.Identity) {
 func (p *proxyProcess) setUpSearch() {
 	view := &control.TableView{Table: p.table, Clock: p.clock}
 	p.auditSearch = search.New(search.Config{Fanout: p.fanout, Dir: p.initial.Audit.Dir, Pending: p.audit.Pending,
+		HasUnrecordedGap: p.trail.HasUnrecordedGap, Resolve: p.table.Resolve,
 		Connections: view.Connections, Services: func() []api.ServiceInfo { return p.fleet.Get().Services() }})
 }
 

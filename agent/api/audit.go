@@ -131,6 +131,11 @@ type AuditRecord struct {
 	Groups *[]string `json:"groups,omitempty"`
 	// GroupsLeftOut counts the groups that did not fit into the record.
 	GroupsLeftOut int `json:"groups_left_out,omitempty"`
+
+	// Grants names the grants that have allowed a connection, each as in `prod (5x2xxwjfp2ba)`.
+	//
+	// It is a pointer, so that records can be compared.
+	Grants *[]string `json:"grants,omitempty"`
 }
 
 // AuditedProcesses describes ended processes. In the record of an order, they are those of all nodes; otherwise those
@@ -154,6 +159,10 @@ type AuditedRepeats struct {
 	Closed            int    `json:"closed,omitempty"`
 	BytesFromClient   uint64 `json:"bytes_from_client,omitempty"`
 	BytesFromUpstream uint64 `json:"bytes_from_upstream,omitempty"`
+	// Unbroken means that a connection was open all the time, so the sum hides no pause.
+	Unbroken bool `json:"unbroken,omitempty"`
+	// NoRoom means that connections were summed up because the trail was short of room.
+	NoRoom bool `json:"no_room,omitempty"`
 }
 
 // MaxAuditRecords is the maximum number of records in an answer.
@@ -185,10 +194,10 @@ func (q *AuditQuery) Matches(r *AuditRecord) bool {
 		return false
 	case !strings.Contains(strings.ToLower(r.By), strings.ToLower(q.By)):
 		return false
-	case q.Person != "" && !q.inName(r.By) && !r.hasUser(q.isPerson):
+	case q.Person != "" && !q.inName(r.By) && !r.HasUser(q.isPerson):
 		return false
 	}
-	return (q.Subject == "" || r.hasUser(q.isSubject)) && (q.Session == "" || r.hasSession(q.Session))
+	return (q.Subject == "" || r.HasUser(q.isSubject)) && (q.Session == "" || r.hasSession(q.Session))
 }
 
 // AuditResult has the selected records of all nodes, oldest first.

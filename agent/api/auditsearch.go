@@ -36,6 +36,10 @@ const (
 	NoticeUnknownService = "unknown-service" // no node has the service, or has a record of it
 	NoticeInterrupted    = "interrupted"     // a node has forgotten the search between two pages
 	NoticeIndexing       = "node-indexing"   // a node has started, and has not read its whole trail yet
+	NoticeUnknownPerson  = "unknown-person"  // no node knows a user with the name
+	NoticeNamesake       = "namesake"        // the name has also belonged to a user whom it does not mean now
+	NoticeRestored       = "restored"        // a restore from a backup may have lost records
+	NoticeSummed         = "summed"          // a trail has only sums of some connections, without their pauses
 )
 
 // SearchNotice is something that a search cannot know.
@@ -67,8 +71,8 @@ const (
 	AccessEndUnknown = "unknown" // the trail has no record of the end
 )
 
-// AuditedAccess is a time in which one session had connections to a service: at one node, from one address, and
-// under one account. It goes on if a new sign-in takes over the connections.
+// AuditedAccess is a time in which one session had connections to a service: at one node, from one address, under
+// one account, and by the same grants. It goes on if a new sign-in takes over the connections.
 type AuditedAccess struct {
 	Node     string     `json:"node"`
 	Subject  string     `json:"subject"`
@@ -88,7 +92,7 @@ type AuditedAccess struct {
 	To    time.Time `json:"to,omitzero"`
 	Ended string    `json:"ended"`
 	// For AccessEndUnknown, the end lies between LastSeen and EndedBy. EndedBy is zero if no record limits it. Otherwise
-	// Limit says what happened then: "crash", or the reason for the end of the session.
+	// Limit says what happened then: "crash", "restore", or the reason for the end of the session.
 	LastSeen time.Time `json:"last_seen,omitzero"`
 	EndedBy  time.Time `json:"ended_by,omitzero"`
 	Limit    string    `json:"limited_by,omitempty"`
@@ -96,6 +100,11 @@ type AuditedAccess struct {
 	Connections int `json:"connections"`
 	// Summed means that some connections have no records of their own, so the access can have had pauses.
 	Summed bool `json:"summed,omitempty"`
+
+	// Grants names the grants that have allowed the connections.
+	//
+	// It is a pointer, so that accesses can be compared.
+	Grants *[]string `json:"grants,omitempty"`
 }
 
 // User returns the names of the user. Records of older agents have only the subject.

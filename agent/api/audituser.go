@@ -35,8 +35,8 @@ func (r *AuditRecord) Listed() []AuditedSession {
 	return nil
 }
 
-// hasUser reports whether a record is about a user for whom match is true.
-func (r *AuditRecord) hasUser(match func(session.Identity) bool) bool {
+// HasUser reports whether a record is about a user for whom match is true.
+func (r *AuditRecord) HasUser(match func(session.Identity) bool) bool {
 	if match(r.User()) || slices.ContainsFunc(r.Listed(), func(s AuditedSession) bool { return match(s.User()) }) {
 		return true
 	}

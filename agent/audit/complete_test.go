@@ -41,7 +41,7 @@ func TestCrashKeepsSumsAndLeavesAGap(t *testing.T) {
 			go r.KeepSums(ctx, dir, false)
 			synctest.Wait()
 			for range connections {
-				r.addRepeated(api.AuditRecord{Action: api.AuditConnection, Subject: "alice"}, occurrence{})
+				r.addRepeated(api.AuditRecord{Action: api.AuditConnection, Subject: "alice"}, occurrence{noRoom: true})
 			}
 			time.Sleep(time.Minute)
 			return r

@@ -78,27 +78,32 @@ func (r *Recorder) userOf(id session.ID) names {
 // The zero value is ready. It is safe for concurrent use.
 type connectionUsers struct {
 	mu    sync.Mutex
-	users map[*session.Connection]unique.Handle[names]
+	users map[*session.Connection]connectionUser
 }
 
-func (u *connectionUsers) remember(c *session.Connection, user names) {
-	shared := unique.Make(user)
+type connectionUser struct {
+	names    unique.Handle[names]
+	openedIn *series // see occurrence
+}
+
+func (u *connectionUsers) remember(c *session.Connection, user names, openedIn *series) {
+	shared := connectionUser{unique.Make(user), openedIn}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.users == nil {
-		u.users = map[*session.Connection]unique.Handle[names]{}
+		u.users = map[*session.Connection]connectionUser{}
 	}
 	u.users[c] = shared
 }
 
 // take returns the user of a connection, and forgets the connection.
-func (u *connectionUsers) take(c *session.Connection) (user names, known bool) {
+func (u *connectionUsers) take(c *session.Connection) (user names, openedIn *series, known bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	shared, known := u.users[c]
 	if !known {
-		return names{}, false
+		return names{}, nil, false
 	}
 	delete(u.users, c)
-	return shared.Value(), true
+	return shared.names.Value(), shared.openedIn, true
 }

@@ -47,6 +47,8 @@ type Config struct {
 	Used func(user *session.Identity, service string)
 	// SubjectOf is used if UserOf is nil.
 	SubjectOf func(session.ID) string
+	// HasRoom is trail.Client.HasRoom. If it is nil, the trail always has room.
+	HasRoom func(issuer, subject string) bool
 }
 
 // Recorder records events in the audit trail, in the log, in the metrics and for followers. Its methods are safe for concurrent use. Only
@@ -222,19 +224,26 @@ func (r *Recorder) Relayed(opened proxy.Relayed) {
 	r.Metrics.ConnectionOpened(c.Service)
 	r.upstreams.failed.Delete(servicename.Key(c.Service))
 	user := namesOf(&opened.Session.Identity)
-	r.users.remember(c, user)
 	if r.Used != nil {
 		r.Used(&opened.Session.Identity, c.Service)
 	}
 	record := user.record(api.AuditRecord{Action: api.AuditConnection, Session: c.Session(), Service: c.Service,
 		Source: c.Source, Decision: opened.Decision, Account: accountsOf(c), UpstreamConnection: opened.UpstreamID})
-	if opened.UpstreamID != 0 { // only this record leads from the server's log to the person
-		r.add(record)
-	} else {
-		r.addRepeated(record, occurrence{})
-	}
+	openedIn := r.addOfConnection(c, record, occurrence{})
+	r.users.remember(c, user, openedIn)
 	r.Publish(user.event(api.Event{Type: api.EventConnectionOpened, Session: c.Session(), Service: c.Service, Source: c.Source,
 		Decision: opened.Decision}))
+}
+
+// addOfConnection adds the record of an opening or a close, and returns its series.
+func (r *Recorder) addOfConnection(c *session.Connection, record api.AuditRecord, o occurrence) *series {
+	if len(c.Grants) > 0 {
+		record.Grants = new(c.Grants)
+	}
+
+	o.passive = c.Passive
+	o.noRoom = r.HasRoom != nil && !r.HasRoom(record.Issuer, record.Subject)
+	return r.repeats.add(r.dated(record), o)
 }
 
 func accountsOf(c *session.Connection) string { return strings.Join(c.Accounts, ",") }
@@ -242,7 +251,7 @@ func accountsOf(c *session.Connection) string { return strings.Join(c.Accounts, 
 // Adopted counts a connection that an earlier process has recorded, and whose end this one will record.
 func (r *Recorder) Adopted(c *session.Connection) {
 	r.Metrics.ConnectionOpened(c.Service)
-	r.users.remember(c, r.userOf(c.Session()))
+	r.users.remember(c, r.userOf(c.Session()), nil)
 }
 
 // WithDecision adds the ID of a decision to the attributes of a log line, unless it is empty. The log of the policy engine has the same
@@ -267,14 +276,14 @@ func (r *Recorder) ConnectionClosed(c *session.Connection, reason session.Reason
 	}
 	r.Log.Info("connection closed", attrs...)
 	r.Metrics.ConnectionClosed(c.Service, reason, up, down)
-	user, known := r.users.take(c)
+	user, openedIn, known := r.users.take(c)
 	if !known { // it was closed before it was relayed
 		user = r.userOf(c.Session())
 	}
 	cause, variant := policyCause(c, reason)
-	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditClose, Session: c.Session(), Service: c.Service, Source: c.Source,
-		Reason: string(reason), Message: cause, Account: accountsOf(c)}),
-		occurrence{variant: variant, fromClient: up, fromUpstream: down})
+	record := user.record(api.AuditRecord{Action: api.AuditClose, Session: c.Session(), Service: c.Service,
+		Source: c.Source, Reason: string(reason), Message: cause, Account: accountsOf(c)})
+	r.addOfConnection(c, record, occurrence{variant: variant, fromClient: up, fromUpstream: down, openedIn: openedIn})
 	r.Publish(user.event(api.Event{Type: api.EventConnectionClosed, Session: c.Session(), Service: c.Service,
 		Source: c.Source, Reason: reason}))
 }

@@ -103,17 +103,15 @@ func (r *rig) end() {
 func TestRepeatedConnectionsAreSummedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig()
-		r.connect(100, "db", "10.0.0.1:1", session.ReasonClientClosed)
-		r.mustHaveWritten(t, "connection close")
+		r.connect(listedAccesses+99, "db", "10.0.0.1:1", session.ReasonClientClosed)
+		r.mustHaveWritten(t, strings.TrimSpace(strings.Repeat("connection close ", listedAccesses)))
 		if sums := r.Pending(&api.AuditQuery{Subject: "erin"}); len(sums) != 1 || sums[0].Repeats.Count != 99 {
 			t.Errorf("a search finds %+v", sums)
 		}
 		r.connect(1, "wiki", "10.0.0.1:2", session.ReasonClientClosed)
 		r.connect(1, "db", "10.6.6.6:1", session.ReasonClientClosed) // a thief elsewhere is no repeat
 		r.connect(1, "db", "10.0.0.1:3", session.ReasonDrain)
-		r.mustHaveWritten(t, "connection close connection close close")
-		time.Sleep(connectionInterval + checkInterval)
-		r.mustHaveWritten(t, "connection*100/99/990")
+		r.mustHaveWritten(t, "connection close connection close connection*100/99/990 close")
 		r.connect(2, "db", "10.0.0.1:4", session.ReasonClientClosed)
 		r.Flush()
 		r.connect(3, "db", "10.0.0.1:4", session.ReasonClientClosed)

@@ -33,7 +33,7 @@ type seriesKey struct {
 	action, reason, variant      string
 	session                      session.ID
 	issuer, subject, by, service string
-	account                      string
+	account, grants              string
 	source                       netip.Addr
 }
 
@@ -41,6 +41,11 @@ type seriesKey struct {
 type occurrence struct {
 	variant                  string // records with different variants are not repeats; must be one of a few constants
 	fromClient, fromUpstream uint64 // the bytes of a closed connection
+
+	// These are for connections and closes.
+	openedIn *series // what add has returned for the opening of a closed connection; nil if another process got that
+	passive  bool    // a browser has opened the connection
+	noRoom   bool    // the trail is short of room
 }
 
 func keyOf(r *api.AuditRecord, variant string) (key seriesKey, stranger bool) {
@@ -53,21 +58,15 @@ func keyOf(r *api.AuditRecord, variant string) (key seriesKey, stranger bool) {
 	if variant == variantRequest {
 		key.source = netip.Addr{}
 	}
-	if reason := session.Reason(r.Reason); r.Action == api.AuditClose &&
-		(reason == session.ReasonClientClosed || reason == session.ReasonUpstreamClosed) {
-		key.action, key.reason = api.AuditConnection, "" // one sum has the connections and their ordinary ends
+	if r.Grants != nil {
+		key.grants = strings.Join(*r.Grants, "\n")
+	}
+	if r.Action == api.AuditClose { // one series has the connections and their ends
+		key.action = api.AuditConnection
+		key.reason = ""
+		key.variant = ""
 	}
 	return key, false
-}
-
-// series is a run of records with the same key.
-type series struct {
-	key    seriesKey
-	until  time.Time        // the end of the interval
-	active bool             // something happened in this interval
-	listed int              // records of key.action that were written as they came
-	closed bool             // the same for the first close among connections
-	sum    *api.AuditRecord // of this interval, or nil
 }
 
 // repeats sums up connections and refusals, so that their number does not decide the size of the trail. It is safe for
@@ -82,19 +81,28 @@ type repeats struct {
 	timer     *time.Timer // runs while there are series
 }
 
-// add writes a record if it is among the first of its series. Otherwise the record becomes part of a sum.
-func (p *repeats) add(r api.AuditRecord, o occurrence) {
+// add writes a record, or makes it part of a sum. It returns the record's series, or nil if there are too many.
+func (p *repeats) add(r api.AuditRecord, o occurrence) *series {
+	var earlier []api.AuditRecord
+	listed := true
+
 	p.mu.Lock()
 	s := p.seriesLocked(&r, o.variant)
-	summed := s != nil && s.add(&r, o)
-	p.mu.Unlock()
-	if summed {
-		return
+	if s != nil {
+		earlier, listed = s.add(&r, o)
 	}
+	p.mu.Unlock()
+
+	if !listed {
+		return s
+	}
+
 	if r.Action == api.AuditClose {
 		r.Message = strings.TrimSuffix(payload(o.fromClient, o.fromUpstream)+"; "+r.Message, "; ")
 	}
+	p.writeAll(earlier)
 	p.write(r)
+	return s
 }
 
 func payload(fromClient, fromUpstream uint64) string {
@@ -118,69 +126,25 @@ func (p *repeats) seriesLocked(r *api.AuditRecord, variant string) *series {
 	return s
 }
 
-func (s *series) interval() time.Duration {
-	if s.key.action == api.AuditRefusal {
-		return refusalInterval
-	}
-	return connectionInterval
-}
-
-// add reports whether it has added a record to the sum.
-func (s *series) add(r *api.AuditRecord, o occurrence) (summed bool) {
-	s.active = true
-	own := r.Action == s.key.action
-	switch {
-	case own && (s.listed == 0 || r.Action == api.AuditRefusal && s.listed < listedRefusals):
-		s.listed++
-		return false
-	case !own && !s.closed:
-		s.closed = true
-		return false
-	case s.sum == nil:
-		s.sum = &api.AuditRecord{Repeats: api.AuditedRepeats{Since: r.Time}}
-	}
-	n := s.sum.Repeats
-	if own {
-		n.Count++
-	}
-	if r.Action == api.AuditClose {
-		n.Closed++
-		n.BytesFromClient, n.BytesFromUpstream = n.BytesFromClient+o.fromClient, n.BytesFromUpstream+o.fromUpstream
-	}
-	*s.sum = *r
-	s.sum.Action, s.sum.Reason, s.sum.Repeats = s.key.action, s.key.reason, n
-	return true
-}
-
-// appendSum appends the record of the sum, if there is one. Its message is for programs that do not know Repeats, too.
-func (s *series) appendSum(list []api.AuditRecord) []api.AuditRecord {
-	if s.sum == nil {
-		return list
-	}
-	r, n := *s.sum, s.sum.Repeats
-	message := fmt.Sprintf("%d more in %v", n.Count, r.Time.Sub(n.Since).Round(time.Second))
-	if n.Closed > 0 {
-		message += fmt.Sprintf("; %d closed, %s", n.Closed, payload(n.BytesFromClient, n.BytesFromUpstream))
-	} else if r.Message != "" {
-		message += "; the last: " + r.Message
-	}
-	r.Message = message
-	return append(list, r)
-}
-
-// check writes the sums of the intervals that are over, and forgets the series that have ended.
+// check writes the sums that are due, and forgets the series that have ended.
 func (p *repeats) check() {
 	var sums []api.AuditRecord
 	now := time.Now()
 	p.mu.Lock()
 	for id, list := range p.bySession {
 		p.bySession[id] = slices.DeleteFunc(list, func(s *series) bool {
+			if s.presence.hasCalmedDown(now) {
+				sums = s.takeSums(sums)
+			}
 			if now.Before(s.until) {
 				return false
 			}
+
 			ended := !s.active
-			sums = s.appendSum(sums)
-			if s.sum, s.active, s.until = nil, false, now.Add(s.interval()); ended {
+			sums = s.takeSums(sums)
+			s.active = false
+			s.until = now.Add(s.interval())
+			if ended {
 				delete(p.series, s.key)
 			}
 			return ended
@@ -203,7 +167,7 @@ func (p *repeats) endSession(id session.ID) {
 	var sums []api.AuditRecord
 	p.mu.Lock()
 	for _, s := range p.bySession[id] {
-		sums = s.appendSum(sums)
+		sums = s.takeSums(sums)
 		delete(p.series, s.key)
 	}
 	delete(p.bySession, id)
@@ -216,7 +180,7 @@ func (p *repeats) flush() {
 	var sums []api.AuditRecord
 	p.mu.Lock()
 	for _, s := range p.series {
-		sums, s.sum = s.appendSum(sums), nil
+		sums = s.takeSums(sums)
 	}
 	p.mu.Unlock()
 	p.writeAll(sums)
@@ -227,11 +191,9 @@ func (p *repeats) pending(q *api.AuditQuery) (sums []api.AuditRecord) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, s := range p.series {
-		if s.sum != nil && q.Matches(s.sum) {
-			sums = s.appendSum(sums)
-		}
+		sums = s.appendSums(sums)
 	}
-	return sums
+	return slices.DeleteFunc(sums, func(sum api.AuditRecord) bool { return !q.Matches(&sum) })
 }
 
 func (p *repeats) writeAll(sums []api.AuditRecord) {

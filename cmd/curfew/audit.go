@@ -31,8 +31,8 @@ func (a *app) newAuditCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "audit",
 		Short: "Search the audit trail: who did what, when and why",
-		Long: `Search the audit trail of all nodes, oldest record first. Repeated connections and
-refusals are summed up.
+		Long: `Search the audit trail of all nodes, oldest record first. Floods of connections and
+repeated refusals are summed up.
 
 ` + periodHelp + `
 --action is one of:
@@ -143,7 +143,7 @@ func auditedWho(r *api.AuditRecord, people auditedPeople) string {
 }
 
 func auditedWhat(r *api.AuditRecord) string {
-	parts := []string{auditedAccount(r), r.Reason, r.Message, auditedGroups(r)}
+	parts := []string{auditedAccount(r), auditedGrants(r.Grants), r.Reason, r.Message, auditedGroups(r)}
 	if k := r.Kill; k != nil {
 		t := k.Totals()
 		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(max(k.Ended, len(k.Sessions)), "session"),
@@ -203,6 +203,14 @@ func auditedAccount(r *api.AuditRecord) string {
 		return "as " + r.Account
 	}
 	return ""
+}
+
+// auditedGrants names the grants that have allowed a connection, or returns "" for nil.
+func auditedGrants(grants *[]string) string {
+	if grants == nil {
+		return ""
+	}
+	return "by grant " + strings.Join(*grants, ", ")
 }
 
 func nonEmpty(texts []string) (list []string) {

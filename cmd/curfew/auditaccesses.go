@@ -82,7 +82,7 @@ func (a *app) searchAccesses(ctx context.Context, q api.AuditSearch, asCSV bool)
 		view.csv = true
 		view.row = accessCSVRow
 		view.header = []string{"person", "service", "account", "node", "from", "to", "ended", "connections", "note",
-			"subject", "issuer", "email", "source", "session"}
+			"subject", "issuer", "email", "source", "session", "grants"}
 	}
 	return runSearch(ctx, a, q, view)
 }
@@ -92,7 +92,9 @@ func accessRow(x *api.AuditedAccess, people auditedPeople) []string {
 	if note := accessNote(x, time.DateTime); note != "" {
 		ended += " (" + note + ")"
 	}
-	return []string{people.label(x.User()), x.Service, x.Account, x.Node, localTime(x.From, time.DateTime),
+
+	service := strings.TrimSpace(x.Service + " " + auditedGrants(x.Grants))
+	return []string{people.label(x.User()), service, x.Account, x.Node, localTime(x.From, time.DateTime),
 		localTime(x.To, time.DateTime), strconv.Itoa(x.Connections), ended}
 }
 
@@ -102,11 +104,16 @@ func accessCSVRow(x *api.AuditedAccess, _ auditedPeople) []string {
 		source = x.Source.String()
 	}
 
+	grants := ""
+	if x.Grants != nil {
+		grants = strings.Join(*x.Grants, ", ")
+	}
+
 	cell := spreadsheetText
 	return []string{cell(x.User().Label()), cell(x.Service), cell(x.Account), cell(x.Node),
 		localTime(x.From, time.RFC3339), localTime(x.To, time.RFC3339), cell(x.Ended), strconv.Itoa(x.Connections),
 		cell(accessNote(x, time.RFC3339)), cell(x.Subject), cell(x.Issuer), cell(x.Email), cell(source),
-		cell(x.Session.String())}
+		cell(x.Session.String()), cell(grants)}
 }
 
 // accessNote says what the trail does not know about an access.

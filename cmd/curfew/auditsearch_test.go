@@ -127,3 +127,21 @@ func TestMisspeltNameGetsAHint(t *testing.T) {
 		}
 	}
 }
+
+func TestRowsNameTheirGrants(t *testing.T) {
+	const both = "prod (a), logs (b)"
+	grants := &[]string{"prod (a)", "logs (b)"}
+	granted := &api.AuditedAccess{Service: "db", Grants: grants}
+	csvRow := accessCSVRow(granted, nil)
+
+	for want, got := range map[string]string{
+		"db":                       accessRow(&api.AuditedAccess{Service: "db"}, nil)[1],
+		"db by grant " + both:      accessRow(granted, nil)[1],
+		both:                       csvRow[len(csvRow)-1],
+		"as app: by grant " + both: auditedWhat(&api.AuditRecord{Account: "app", Grants: grants}),
+	} {
+		if got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

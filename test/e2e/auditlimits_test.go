@@ -46,10 +46,10 @@ func TestSumsSurviveARestart(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
 	_, alice := r.CreateSession(t, "alice", time.Hour)
-	for range 5 {
+	for range 130 { // more than get records of their own
 		mustConnect(t, r.addr, alice).Close()
 	}
-	sum := func() error { return r.prints(t, " 4 more in ", "audit", "--subject", "alice") }
+	sum := func() error { return r.prints(t, " more in ", "audit", "--subject", "alice") }
 	harness.Eventually(t, "the sum", sum)
 	r.Stop(t)
 	r.Run(t)

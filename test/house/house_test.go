@@ -95,7 +95,7 @@ var ours = map[string][]string{
 
 	"agent/internal/auditline": {"agent/api"},
 	"agent/internal/search": {"agent/internal/fanout", "agent/internal/roster", "internal/listing", "agent/api", "agent/session", "agent/internal/spelling",
-		"agent/audit/trail", "agent/internal/auditline"}, // it reads their files
+		"internal/shell", "agent/audit/trail", "agent/internal/auditline"}, // it reads their files
 
 	"agent": {"internal/statements", // the only package that knows all parts
 		"agent/internal/succession", "internal/keyhome",

@@ -124,3 +124,9 @@ func (u *usage) add(c class, n int64, l limits) bool {
 	u.Bytes[c] += n
 	return true
 }
+
+// isHalfUsed reports whether the bucket of a class is at least half full at a time.
+func (u *usage) isHalfUsed(c class, now time.Time, l limits) bool {
+	u.leak(now, l)
+	return float64(u.Bytes[c]) >= burst*budgets[c].share*float64(l.maxSize)/2
+}

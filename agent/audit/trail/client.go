@@ -224,6 +224,14 @@ func (c *Client) addGap() {
 	}
 }
 
+// HasUnrecordedGap reports whether records were lost since the last record about a gap.
+func (c *Client) HasUnrecordedGap() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	return c.missing > c.noted
+}
+
 // noticeRoom forgets the error of a full disk once the disk has room. The next record would show that, too, but a
 // quiet node may get none for hours.
 func (c *Client) noticeRoom() {

@@ -25,6 +25,7 @@ type shares struct {
 	byUser map[account]*usage
 	dir    string
 	size   int64 // of the trail, lately
+	all    usage // of all users: that of the head file, and the records that are on their way
 }
 
 type account struct {
@@ -36,11 +37,34 @@ type account struct {
 // Config.Keep and Config.MaxSize of the trail in dir.
 func (c *Client) ShareOut(dir string, limits func() (keep time.Duration, maxSize int64)) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.shares = shares{limits: limits, byUser: map[account]*usage{}, dir: dir}
+	c.mu.Unlock()
+
+	c.measure()
 }
 
-// measure notes the size of the trail for the shares.
+// HasRoom reports whether the connections of a user can have records of their own. It says no long before the trail
+// refuses records, so that sums still have room.
+func (c *Client) HasRoom(issuer, subject string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	return len(c.queue) < maxQueue/4 && c.shares.hasRoom(account{issuer, subject, classConnection}, time.Now())
+}
+
+func (s *shares) hasRoom(user account, now time.Time) bool {
+	if s.limits == nil {
+		return true
+	}
+
+	keep, maxSize := s.limits()
+	if own := s.byUser[user]; own != nil && own.isHalfUsed(user.class, now, limits{keep, maxSize / 2}) {
+		return false
+	}
+	return s.size < maxSize*2/3 && !s.all.isHalfUsed(user.class, now, limits{keep, maxSize})
+}
+
+// measure notes the size of the trail and the use of its budgets for the shares.
 func (c *Client) measure() {
 	c.mu.Lock()
 	dir := c.shares.dir
@@ -52,9 +76,19 @@ func (c *Client) measure() {
 			size += info.Size()
 		}
 	}
+	written, _ := readHead(dir) // without it, only the records of this process count
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.shares.size = size
+	c.shares.learn(size, written.Used)
+}
+
+// learn takes the size of the trail, and the usage in its head file.
+func (s *shares) learn(size int64, written usage) {
+	s.size = size
+	if written.Bytes[classConnection] > s.all.Bytes[classConnection] {
+		s.all = written
+	}
 }
 
 // take accounts for a record of n bytes. An end by an order always has room. So have all sign-ins and ends while the
@@ -76,6 +110,8 @@ func (s *shares) take(r *api.AuditRecord, n int, now time.Time) error {
 	if !u.add(c, int64(n+lineOverhead), half) {
 		return fmt.Errorf("%w: %s of %q have %w", ErrFull, budgets[c].name, r.Subject, errBudget)
 	}
+
+	s.all.Bytes[c] += int64(n + lineOverhead)
 	return nil
 }
 

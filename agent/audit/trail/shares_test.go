@@ -6,6 +6,8 @@ package trail
 
 import (
 	"errors"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,5 +34,45 @@ func TestOneUserLeavesRoomForOthers(t *testing.T) {
 	now = now.Add(time.Hour)
 	if err := take("job", api.AuditSignIn, "token"); err != nil {
 		t.Errorf("after the flood: %v", err)
+	}
+}
+
+func TestRoomRunsShortLongBeforeRecordsAreLost(t *testing.T) {
+	const size = 32 << 20
+	w := open(t, Config{Dir: t.TempDir(), Keep: 365 * 24 * time.Hour, MaxSize: size})
+	defer w.Close()
+
+	start := func() *Client {
+		c := &Client{}
+		c.ShareOut(w.Dir, func() (time.Duration, int64) { return w.Keep, size })
+		return c
+	}
+	c := start()
+	record := []byte(strconv.Quote(strings.Repeat("x", 20_000)))
+	write := func(user string) {
+		entries := []entry{{class: classConnection, record: record}}
+		err := c.shares.take(&api.AuditRecord{Subject: user, Action: api.AuditConnection}, len(record), time.Now())
+		w.append(entries)
+		if err := errors.Join(err, entries[0].err); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for c.HasRoom("", "job") {
+		write("job")
+	}
+	if !c.HasRoom("", "alice") {
+		t.Error("one user has taken the room of all")
+	}
+
+	users := 0
+	for ; c.HasRoom("", "alice"); users++ {
+		write(strconv.Itoa(users))
+	}
+	if start().HasRoom("", "alice") {
+		t.Error("a restart has made room")
+	}
+	for user := range users {
+		write(strconv.Itoa(user))
 	}
 }

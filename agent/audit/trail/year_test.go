@@ -29,7 +29,7 @@ import (
 )
 
 var (
-	simulatedDays = flag.Int("days", 7, "the days that TestDefaultsHoldAYear simulates")
+	simulatedDays = flag.Int("days", 7, "the days that the tests of a year simulate")
 	busyMinutes   = flag.Int("busy", 10, "the minutes of each simulated day in which the pool and the strangers act every second")
 )
 
@@ -41,13 +41,26 @@ type office struct {
 
 	mu      sync.Mutex
 	entries []entry
+	shares  shares
+	noRoom  int // sums for lack of room
+}
+
+func (o *office) hasRoom(issuer, subject string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	return o.shares.hasRoom(account{issuer, subject, classConnection}, time.Now())
 }
 
 func (o *office) Add(r api.AuditRecord) {
 	text, _ := json.Marshal(r) // all types have a JSON form
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.entries = append(o.entries, entry{class: classOf(&r), record: text})
+	err := o.shares.take(&r, len(text), time.Now())
+	o.entries = append(o.entries, entry{class: classOf(&r), record: text, err: err})
+	if r.Repeats.NoRoom {
+		o.noRoom++
+	}
 }
 
 func (o *office) AddNow(context.Context, ...api.AuditRecord) error { return errors.ErrUnsupported }
@@ -142,15 +155,34 @@ func (o *office) minute(day, minute int) {
 
 // With the default limits, no record is lost, and each class grows slowly enough to fit into its budget for ever.
 func TestDefaultsHoldAYear(t *testing.T) {
+	if simulateYear(t, int64(agentconfig.Default().Audit.MaxSize)<<20, 0.5) == 0 {
+		t.Error("no sum says that room was short")
+	}
+}
+
+// This is the size that docs/reference/audit.md advises for 8,000 accesses on each working day.
+func TestAdvisedSizeHoldsAnExactYear(t *testing.T) {
+	if sums := simulateYear(t, 4000<<20, 0); sums > 0 {
+		t.Errorf("%d sums for lack of room", sums)
+	}
+}
+
+// simulateYear returns the number of sums for lack of room. Used is the part of the connections' bucket that earlier
+// weeks have filled.
+func simulateYear(t *testing.T, maxSize int64, used float64) (noRoom int) {
 	kit.SkipIfShort(t, "is slow")
 	defaults := agentconfig.Default().Audit
 	counters := metrics.New("test", metrics.Sources{})
 	synctest.Test(t, func(t *testing.T) {
-		w := open(t, Config{Dir: t.TempDir(), Keep: defaults.Keep, MaxSize: int64(defaults.MaxSize) << 20})
+		w := open(t, Config{Dir: t.TempDir(), Keep: defaults.Keep, MaxSize: maxSize})
 		defer w.Close()
-		o := &office{}
+		w.state.Used.At = time.Now()
+		w.state.Used.Bytes[classConnection] = int64(used * burst * budgets[classConnection].share * float64(maxSize))
+
+		o := &office{shares: shares{byUser: map[account]*usage{}, all: w.state.Used,
+			limits: func() (time.Duration, int64) { return defaults.Keep, maxSize }}}
 		o.Recorder = audit.New(audit.Config{Node: "gateway-1", Trail: o, Log: slog.New(slog.DiscardHandler), Metrics: counters,
-			Publish: func(api.Event) {}})
+			Publish: func(api.Event) {}, HasRoom: o.hasRoom})
 		var size [classes]float64
 		for hour := range 24 * *simulatedDays {
 			for minute := range 60 {
@@ -166,6 +198,11 @@ func TestDefaultsHoldAYear(t *testing.T) {
 			if err := w.tidy(); err != nil {
 				t.Fatal(err)
 			}
+
+			o.mu.Lock()
+			o.shares.learn(w.older+w.size, w.state.Used)
+			noRoom = o.noRoom
+			o.mu.Unlock()
 		}
 		years := float64(*simulatedDays) / 365
 		for c, b := range budgets {
@@ -179,4 +216,5 @@ func TestDefaultsHoldAYear(t *testing.T) {
 			t.Error("the trail gets full")
 		}
 	})
+	return noRoom
 }

@@ -96,13 +96,19 @@ func readValue(name, text string, r *api.AuditRecord) (rest string, ok bool) {
 		r.Repeats = repeats
 		return text[end:], err == nil
 	case name == "groups":
-		var groups []string
-		end := strings.IndexByte(text, ']') + 1
-		err := json.Unmarshal([]byte(text[:end]), &groups)
-		r.Groups = &groups
-		return text[end:], err == nil
+		r.Groups = new([]string)
+		return readList(text, r.Groups)
+	case name == "grants":
+		r.Grants = new([]string)
+		return readList(text, r.Grants)
 	}
 	return "", false
+}
+
+func readList(text string, list *[]string) (rest string, ok bool) {
+	end := strings.IndexByte(text, ']') + 1
+	err := json.Unmarshal([]byte(text[:end]), list)
+	return text[end:], err == nil
 }
 
 func setText(name, value string, r *api.AuditRecord) bool {

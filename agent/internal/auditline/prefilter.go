@@ -12,8 +12,10 @@ import (
 )
 
 // Prefilter returns a function that reports whether a line can have all texts of a query. That is much faster than
-// decoding the line.
-func Prefilter(q *api.AuditQuery) func(line []byte) bool {
+// decoding the line. A line that has one of the subjects needs none of the query's names.
+func Prefilter(q *api.AuditQuery, subjects ...string) func(line []byte) bool {
+	const maxSubjects = 16 // with more, decoding is faster
+
 	texts := [][]byte{escaped(q.Action), escaped(q.Service), escaped(q.Session)}
 	var names [][]byte // in lower case
 	for _, name := range []string{q.Subject, q.Person, q.By} {
@@ -21,11 +23,25 @@ func Prefilter(q *api.AuditQuery) func(line []byte) bool {
 			names = append(names, lower)
 		}
 	}
+
+	var subjectTexts [][]byte
+	if len(subjects) > maxSubjects {
+		names = nil
+	} else {
+		for _, subject := range subjects {
+			subjectTexts = append(subjectTexts, escaped(subject))
+		}
+	}
+
 	var lower []byte
 	return func(line []byte) bool {
 		if all := containsAll(line, texts); !all || len(names) == 0 {
 			return all
 		}
+		if slices.ContainsFunc(subjectTexts, func(subject []byte) bool { return bytes.Contains(line, subject) }) {
+			return true
+		}
+
 		var ascii bool
 		lower, ascii = appendLower(lower[:0], line)
 		return !ascii || containsAll(lower, names) // the case of other letters is left to the query

@@ -6,6 +6,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/auditline"
@@ -17,7 +18,7 @@ var accessFinder = finder[api.AuditedAccess]{kind: kindAccesses, find: findAcces
 // accessSize is about the length of an access as JSON, without its names.
 const accessSize = 400
 
-func findAccesses(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *page[api.AuditedAccess]) {
+func findAccesses(ctx context.Context, snap *snapshot, q *filter, p *page[api.AuditedAccess]) {
 	list := accessList{snap, q, p}
 	list.addUnsettled()
 
@@ -35,7 +36,7 @@ func findAccesses(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *pa
 		}
 		for _, histories := range settled {
 			for _, h := range histories {
-				list.add(h, false)
+				list.add(h, 0)
 			}
 		}
 	}
@@ -65,7 +66,7 @@ func (x *index) replay(ctx context.Context, f *file) (tracker, error) {
 // accessList adds the accesses that a search selects to a page.
 type accessList struct {
 	snap *snapshot
-	q    *api.AuditSearch
+	q    *filter
 	page *page[api.AuditedAccess]
 }
 
@@ -85,9 +86,9 @@ func (l accessList) addUnsettled() {
 		line++
 	}
 
-	isLive := map[liveKey]bool{}
+	live := map[liveKey]int{}
 	for _, c := range l.snap.live {
-		isLive[liveKey{c.Session, c.Service, c.Source.Addr()}] = true
+		live[liveKey{c.Session, c.Service, c.Source.Addr()}]++
 	}
 
 	isRecorded := map[liveKey]bool{}
@@ -95,7 +96,7 @@ func (l accessList) addUnsettled() {
 		for _, h := range histories {
 			key := liveKey{id, h.service, h.source}
 			isRecorded[key] = isRecorded[key] || h.isOpen()
-			l.add(h, h.isOpen() && isLive[key])
+			l.add(h, live[key])
 		}
 	}
 
@@ -109,7 +110,7 @@ func (l accessList) addUnsettled() {
 	}
 	for _, histories := range unrecorded {
 		for _, h := range histories {
-			l.add(h, true)
+			l.add(h, h.latest().open)
 		}
 	}
 }
@@ -119,27 +120,44 @@ func recordOf(c api.ConnectionInfo) *api.AuditRecord {
 		Service: c.Service, Source: c.Source, Issuer: c.Issuer, Subject: c.Subject, UserName: c.User}
 }
 
-// add adds the accesses of a history. If it is live, its latest access still lasts.
-func (l accessList) add(h *history, isLive bool) {
-	filter := api.AuditQuery{Subject: l.q.Subject, Person: l.q.Person, Service: l.q.Service, OwnService: l.q.OwnService}
+// add adds the accesses of a history. Live counts the connections that its latest access can still have.
+func (l accessList) add(h *history, live int) {
 	user := &h.user
-	if !filter.Matches(&api.AuditRecord{Service: h.service, Issuer: user.Issuer, Subject: user.Subject,
-		UserName: user.UserName, UPN: user.UPN, Email: user.Email}) {
+	sample := api.AuditRecord{Time: l.q.Since, Node: l.q.Node, Service: h.service, Issuer: user.Issuer,
+		Subject: user.Subject, UserName: user.UserName, UPN: user.UPN, Email: user.Email}
+	if !l.q.selects(&sample) {
 		return
 	}
 
 	names := user.Issuer + user.Subject + user.UserName + user.UPN + user.Email + h.service + h.account
+	size := accessSize + len(names) + len(strings.Join(h.grants, `","`))
 	for i, a := range h.accesses {
-		lasts := isLive && i == len(h.accesses)-1
-		reach := a.reach()
+		lasts := live > 0 && h.isOpen() && i == len(h.accesses)-1
+		longest := a
 		if lasts || (a.open > 0 && a.endedBy.IsZero()) {
-			reach.include(l.snap.taken)
+			longest.include(l.snap.taken)
 		}
 
-		if reach.overlaps(l.q) {
+		addsUp := a.open == 0 || (lasts && a.open == live)
+		l.noteDoubts(&longest, addsUp)
+		if longest.reach().overlaps(l.q) {
 			at := position{a.first, l.snap.node, a.line}
-			l.page.add(result[api.AuditedAccess]{at, h.describe(a, l.snap.node, lasts), accessSize + len(names)})
+			l.page.add(result[api.AuditedAccess]{at, h.describe(a, l.snap.node, lasts), size})
 		}
+	}
+}
+
+// noteDoubts notes what the trail does not know about an access in the period.
+func (l accessList) noteDoubts(a *access, addsUp bool) {
+	d := &l.page.doubts
+	for _, sum := range a.sums {
+		d.noRoom = d.noRoom || (sum.noRoom && sum.overlaps(l.q))
+		d.inSum = d.inSum || sum.surrounds(l.q)
+	}
+
+	if !addsUp && a.doubt(l.snap.gaps).overlaps(l.q) {
+		_, gapsInPeriod := joinOverlapping(l.snap.gaps, l.q) // these have a notice of their own
+		d.afterGap = gapsInPeriod == 0
 	}
 }
 
@@ -147,7 +165,10 @@ func (h *history) describe(a access, node string, lasts bool) api.AuditedAccess 
 	d := api.AuditedAccess{Node: node, Issuer: h.user.Issuer, Subject: h.user.Subject, UserName: h.user.UserName,
 		UPN: h.user.UPN, Email: h.user.Email, Session: a.session, Service: h.service, Account: h.account,
 		Source: h.source, From: a.first, FromUnknown: a.open < 0, Connections: a.opened - min(a.open, 0),
-		Summed: a.summed}
+		Summed: len(a.sums) > 0}
+	if len(h.grants) > 0 {
+		d.Grants = new(h.grants)
+	}
 
 	switch {
 	case lasts:

@@ -9,9 +9,11 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -45,6 +47,7 @@ type office struct {
 	recorder *audit.Recorder
 	sessions map[string]session.Session
 	uses     []*use
+	isShort  bool // of room
 
 	mu sync.Mutex // guards the node's file against the recorder's timer
 }
@@ -72,7 +75,7 @@ func (o *office) start(tookOver bool) {
 		o.recorder.Flush()
 	}
 	o.recorder = audit.New(audit.Config{Trail: o, Log: slog.New(slog.DiscardHandler), Metrics: o.counters,
-		Publish: func(api.Event) {}})
+		Publish: func(api.Event) {}, HasRoom: func(_, _ string) bool { return !o.isShort }})
 	o.node.pending = o.recorder.Pending
 
 	if !tookOver {
@@ -178,6 +181,12 @@ func TestAccessesAgreeWithTheRealConnections(t *testing.T) {
 					time.Sleep(time.Duration(1 + random.Int64N(int64(longest))))
 					synctest.Wait()
 					o.act(random, seed%2 == 0)
+					if seed%3 > 0 && random.IntN(30) == 0 {
+						o.isShort = !o.isShort
+					}
+					if seed%3 == 2 && random.IntN(150) == 0 {
+						o.flood(random)
+					}
 				}
 				for _, u := range o.open("") {
 					o.node.live = append(o.node.live, api.ConnectionInfo{Session: u.conn.Session(), Subject: u.subject,
@@ -186,6 +195,10 @@ func TestAccessesAgreeWithTheRealConnections(t *testing.T) {
 
 				all := c.nodes[0].allAccesses(period(time.Time{}, time.Time{}, 1+random.IntN(50)))
 				judge(t, all, o.uses)
+				for range 20 {
+					near := o.uses[random.IntN(len(o.uses))].opened
+					o.judgeMoment(t, near.Add(time.Duration(random.Int64N(int64(time.Hour)))>>random.IntN(16)), seed%6 == 3)
+				}
 				for range 10 {
 					since := began.Add(time.Duration(random.Int64N(int64(time.Since(began)))))
 					q := period(since, since.Add(6*time.Hour), 5)
@@ -198,6 +211,45 @@ func TestAccessesAgreeWithTheRealConnections(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// flood opens and closes more connections than a person does.
+func (o *office) flood(random *rand.Rand) {
+	reasons := []session.Reason{session.ReasonClientClosed, "service-idle"}
+	for range 400 {
+		time.Sleep(time.Millisecond)
+		if open := o.open("user0"); len(open) > 0 && random.IntN(5) > 0 {
+			o.close(open[0], reasons[random.IntN(2)])
+		} else {
+			o.connect("user0", "db")
+		}
+	}
+}
+
+// judgeMoment checks that a search names exactly the users of a moment, or warns. After ordinary use, it must not warn.
+func (o *office) judgeMoment(t *testing.T, at time.Time, isOrdinary bool) {
+	if at.After(time.Now()) {
+		return
+	}
+	page, err := o.node.cluster.nodes[0].Accesses(t.Context(), period(at, at.Add(1), 100))
+	must(t, err)
+	if len(page.Notices) > 0 && !isOrdinary {
+		return
+	}
+
+	got := map[string]bool{}
+	for _, a := range page.Accesses {
+		got[a.Subject+" "+a.Service] = true
+	}
+	want := map[string]bool{}
+	for _, u := range o.uses {
+		if !u.opened.After(at) && (u.closed.IsZero() || !u.closed.Before(at)) {
+			want[u.subject+" "+u.service] = true
+		}
+	}
+	if !maps.Equal(got, want) || len(page.Notices) > 0 {
+		t.Errorf("at %v: %v, want %v; %s", at, got, want, describe(page.Notices))
 	}
 }
 
@@ -316,5 +368,62 @@ func TestAccessesAfterFilesHaveExpired(t *testing.T) {
 	}
 	if n.indexer.latest.files[0] != kept {
 		t.Error("the whole trail was read again")
+	}
+}
+
+func TestAccessesWarnWhereTheyAreNotExact(t *testing.T) {
+	hour := func(n int) time.Time { return monday.Add(time.Duration(n) * time.Hour) }
+	at := func(n int, action string) api.AuditRecord {
+		return api.AuditRecord{Time: hour(n), Action: action, Subject: "alice", Session: session.ID{1}, Service: "db"}
+	}
+	sum := func(since int, n api.AuditedRepeats) []api.AuditRecord {
+		r := at(12, api.AuditConnection)
+		r.Repeats = n
+		r.Repeats.Since = hour(since)
+		return []api.AuditRecord{r}
+	}
+
+	for name, tc := range map[string]struct {
+		records []api.AuditRecord
+		want    string // about the time from 10:00 to 11:00
+	}{
+		"within a sum":  {sum(9, api.AuditedRepeats{Count: 2, Closed: 2}), "a pause for all of this period"},
+		"a sum begins":  {sum(10, api.AuditedRepeats{Count: 2, Closed: 2}), ""},
+		"unbroken sum":  {sum(9, api.AuditedRepeats{Count: 2, Closed: 2, Unbroken: true}), ""},
+		"no room":       {sum(10, api.AuditedRepeats{Count: 2, Closed: 2, NoRoom: true}), "raise audit.max_size_mb"},
+		"no room later": {sum(11, api.AuditedRepeats{Count: 2, Closed: 2, NoRoom: true}), ""},
+		"lost opening":  {[]api.AuditRecord{at(3, api.AuditGap), at(12, api.AuditClose)}, "an earlier gap"},
+		"lost close":    {[]api.AuditRecord{at(1, api.AuditConnection), at(3, api.AuditGap)}, "an earlier gap"},
+		"nothing lost":  {[]api.AuditRecord{at(1, api.AuditConnection), at(3, api.AuditGap), at(12, api.AuditClose)}, ""},
+	} {
+		n := newCluster(t, 1, 1<<20).nodes[0]
+		n.write(at(0, api.AuditSignIn))
+		n.write(tc.records...)
+
+		for range 2 { // before and after the access is settled
+			page, err := n.Accesses(t.Context(), period(hour(10), hour(11), 10))
+			must(t, err)
+			if got := describe(page.Notices); !strings.Contains(got, tc.want) || (tc.want == "" && got != "") {
+				t.Errorf("%s: %q, want %q", name, got, tc.want)
+			}
+			n.write(at(100, api.AuditSignIn))
+		}
+	}
+}
+
+func TestEachGrantHasAccessesOfItsOwn(t *testing.T) {
+	n := newCluster(t, 1, 1<<20).nodes[0]
+	for _, action := range []string{api.AuditConnection, api.AuditClose} {
+		for _, grants := range []*[]string{nil, {"prod (a)"}, {"prod (a)"}, {"prod (a)", "logs (b)"}} {
+			n.write(api.AuditRecord{Time: monday, Action: action, Subject: "alice", Service: "db", Grants: grants})
+		}
+	}
+
+	var got []string
+	for _, a := range n.allAccesses(period(monday, time.Time{}, 10)) {
+		got = append(got, fmt.Sprint(a.Connections, a.Grants))
+	}
+	if want := []string{"1 <nil>", "2 &[prod (a)]", "1 &[prod (a) logs (b)]"}; !slices.Equal(got, want) {
+		t.Errorf("accesses: %q, want %q", got, want)
 	}
 }

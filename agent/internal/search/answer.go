@@ -12,7 +12,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // resultKind says what a question asks for.
@@ -28,7 +27,7 @@ const (
 type finder[T any] struct {
 	kind resultKind
 	// find adds the results of one node to a page. It goes on after a file that it cannot read.
-	find func(context.Context, *snapshot, *api.AuditSearch, *page[T])
+	find func(context.Context, *snapshot, *filter, *page[T])
 	// olderQueries returns the queries whose records find needs from a node of an earlier release.
 	olderQueries func(api.AuditQuery) []api.AuditQuery
 }
@@ -53,8 +52,7 @@ type answer[T any] struct {
 	Results []result[T]        `json:"results"` // the newest first
 	More    bool               `json:"more,omitempty"`
 	Notices []api.SearchNotice `json:"notices,omitempty"`
-	// Services has the names in the node's trail that are equal or similar to the service of the query.
-	Services []string `json:"services,omitempty"`
+	coverage
 }
 
 // askForPage returns the question for results of a type.
@@ -96,7 +94,7 @@ func (s *Searcher) answerPage(ctx context.Context, _ roster.ID, q question) (ans
 
 // untyped lets one handler return both kinds of results.
 func untyped[T any](a answer[T], err error) (answer[any], error) {
-	converted := answer[any]{More: a.More, Notices: a.Notices, Services: a.Services}
+	converted := answer[any]{More: a.More, Notices: a.Notices, coverage: a.coverage}
 	for _, r := range a.Results {
 		converted.Results = append(converted.Results, result[any]{At: r.At, Value: r.Value, Size: r.Size})
 	}
@@ -118,26 +116,30 @@ func answerHere[T any](ctx context.Context, s *Searcher, q *question, f finder[T
 	}
 	s.snapshots.put(q.Search, snap)
 
-	a, err := answerFrom(ctx, snap, q, f, maxSize)
-	a.Notices = append(a.Notices, snap.notices(&q.Query)...)
+	resolved := s.filterFor(&q.Query, snap.index.people)
+	a, err := answerFrom(ctx, snap, resolved, f, newPage[T](q, maxSize))
+
+	a.Notices = append(a.Notices, namesakeNotices(resolved)...)
+	if snap.index.isOutline {
+		a.Notices = append(a.Notices, indexingNotice(snap.node, kindRecords))
+	} else {
+		a.Notices = append(a.Notices, snap.lossNotices(resolved)...)
+	}
 	if !isKept && !q.isFirstPage() {
 		a.Notices = append(a.Notices, interruptedNotice(snap.node))
 	}
-	if q.Query.Service != "" {
-		a.Services = nearNames(servicename.Plain(q.Query.Service), snap.index.services)
-	}
+	a.coverage = snap.coverage(resolved)
 	return a, err
 }
 
-func answerFrom[T any](ctx context.Context, snap *snapshot, q *question, f finder[T], maxSize int) (answer[T], error) {
-	p := newPage[T](q, maxSize)
-	f.find(ctx, snap, &q.Query, p)
+func answerFrom[T any](ctx context.Context, snap *snapshot, q *filter, f finder[T], p *page[T]) (answer[T], error) {
+	f.find(ctx, snap, q, p)
 	if err := ctx.Err(); err != nil {
 		return answer[T]{}, fmt.Errorf("search the audit trail: %w", err)
 	}
 
 	p.trim()
-	a := answer[T]{Results: p.results, More: p.more}
+	a := answer[T]{Results: p.results, More: p.more, Notices: p.doubts.notices(snap.node)}
 	if p.unreadable != nil {
 		a.Notices = append(a.Notices, unreadableNotice(snap.node, p.unreadable))
 	}

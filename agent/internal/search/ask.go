@@ -37,7 +37,8 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 	members := s.members.Named(search.Node)
 	others := slices.DeleteFunc(slices.Clone(members), func(m roster.Member) bool { return m.ID == s.self.ID })
 
-	m := &merger[T]{page: newPage[T](q, maxPageSize), services: map[string]bool{}}
+	resolved := s.filterFor(&q.Query, nil)
+	m := &merger[T]{page: newPage[T](q, maxPageSize)}
 	var asking sync.WaitGroup
 	var errHere error
 	if len(others) < len(members) {
@@ -47,7 +48,7 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 			m.add(a)
 		})
 	}
-	heard, err := askOthers(ctx, s, others, q, f, m)
+	heard, err := askOthers(ctx, s, others, q, resolved, f, m)
 	asking.Wait()
 	if err := errors.Join(errHere, err); err != nil {
 		return nil, api.SearchStatus{}, err
@@ -66,9 +67,8 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 	}
 	s.noteMissingMembers(&status, heard.missing)
 	s.noteRemovedNodes(&status, q)
-	knowsAllServices := !slices.ContainsFunc(status.Notices, isIndexing)
-	if search.Service != "" && q.isFirstPage() && len(m.page.results) == 0 && knowsAllServices {
-		s.noteUnknownService(&status, search.Service, m.services)
+	if q.isFirstPage() && len(m.page.results) == 0 {
+		s.explainEmpty(&status, resolved, m.covered)
 	}
 
 	slices.SortStableFunc(status.Notices, func(a, b api.SearchNotice) int { return strings.Compare(a.Node, b.Node) })
@@ -113,12 +113,16 @@ type attendance struct {
 }
 
 // askOthers gives the answers of some members to m.
-func askOthers[T any](ctx context.Context, s *Searcher, members []roster.Member, q *question, f finder[T],
-	m *merger[T]) (heard attendance, _ error) {
+func askOthers[T any](ctx context.Context, s *Searcher, members []roster.Member, q *question, resolved *filter,
+	f finder[T], m *merger[T]) (heard attendance, _ error) {
 	var tooOld []roster.Member
 	for r := range askForPage[T]().Ask(ctx, s.cfg.Fanout, members, *q) {
 		switch {
 		case r.Err == nil:
+			comparesTexts := r.Answer.Begins.IsZero() && !slices.ContainsFunc(r.Answer.Notices, isIndexing)
+			if comparesTexts && resolved.dependsOnNames() {
+				r.Answer.Notices = append(r.Answer.Notices, unresolvedNotice(r.Member.Name))
+			}
 			m.add(r.Answer)
 			heard.current = append(heard.current, r.Member)
 		case r.TooOld():
@@ -136,7 +140,7 @@ func askOthers[T any](ctx context.Context, s *Searcher, members []roster.Member,
 			continue
 		}
 
-		a, err := answerFrom(ctx, node.snapshot, q, f, maxPageSize)
+		a, err := answerFrom(ctx, node.snapshot, resolved, f, newPage[T](q, maxPageSize))
 		if err != nil {
 			return heard, err
 		}
@@ -147,10 +151,10 @@ func askOthers[T any](ctx context.Context, s *Searcher, members []roster.Member,
 
 // merger makes one page from the answers of all nodes. It is safe to call add concurrently.
 type merger[T any] struct {
-	mu       sync.Mutex
-	page     *page[T]
-	notices  []api.SearchNotice
-	services map[string]bool
+	mu      sync.Mutex
+	page    *page[T]
+	notices []api.SearchNotice
+	covered []coverage
 }
 
 // add takes the answer of a member.
@@ -165,8 +169,10 @@ func (m *merger[T]) add(a answer[T]) {
 		m.page.add(r)
 	}
 
-	m.notices = append(m.notices, a.Notices...)
-	for _, name := range a.Services {
-		m.services[name] = true
+	m.covered = append(m.covered, a.coverage)
+	for _, n := range a.Notices {
+		if n.Node != "" || !slices.Contains(m.notices, n) {
+			m.notices = append(m.notices, n)
+		}
 	}
 }

@@ -19,19 +19,24 @@ import (
 
 var benchDays = flag.Int("days", 365, "the days in the trails of BenchmarkDayOfAYear")
 
-// writeOffice writes the trails of 500 people. Each day, each signs in, and uses two services at one node.
+// writeOffice writes the trails of 500 people. Each working day, each signs in, and uses two services at one node
+// every hour.
 func (c *testCluster) writeOffice(days int) {
 	for day := range days {
+		if day%7 >= 5 {
+			continue
+		}
+
 		records := make([][]api.AuditRecord, len(c.nodes))
 		for person := range 500 {
 			name := fmt.Sprintf("first.last%03d", person)
 			r := api.AuditRecord{Issuer: "https://login.example.com", Subject: fmt.Sprintf("00u1a2b3c4d5e6f7g%03d", person),
 				UserName: name, Email: name + "@example.com", Session: session.NewID(),
 				Source: netip.MustParseAddrPort("10.20.130.140:40000")}
-			at := func(hour int) time.Time {
-				return monday.AddDate(0, 0, day).Add(time.Duration(hour)*time.Hour + time.Duration(person)*time.Second)
+			at := func(hour float64) time.Time {
+				return monday.AddDate(0, 0, day).Add(time.Duration(hour*60)*time.Minute + time.Duration(person)*time.Second)
 			}
-			add := func(node, hour int, action, reason string) {
+			add := func(node int, hour float64, action, reason string) {
 				r.Time = at(hour)
 				r.Action = action
 				r.Reason = reason
@@ -44,12 +49,9 @@ func (c *testCluster) writeOffice(days int) {
 				add(node, 18, api.AuditEnd, "absolute-timeout")
 			}
 			for _, r.Service = range []string{"db", "wiki"} {
-				r.Repeats = api.AuditedRepeats{}
-				add(home, 9, api.AuditConnection, "")
-				add(home, 10, api.AuditClose, "client-closed")
-				for _, hour := range []int{13, 17} {
-					r.Repeats = api.AuditedRepeats{Since: at(hour - 2), Count: 3, Closed: 3, BytesFromUpstream: 1 << 20}
+				for hour := 9.0; hour < 17; hour++ {
 					add(home, hour, api.AuditConnection, "")
+					add(home, hour+0.5, api.AuditClose, "client-closed")
 				}
 			}
 		}
@@ -91,7 +93,7 @@ func liveHeap() float64 {
 func BenchmarkDayOfAYear(b *testing.B) {
 	c := newCluster(b, 3, 1<<20)
 	c.writeOffice(*benchDays)
-	day := monday.AddDate(0, 0, *benchDays/2)
+	day := monday.AddDate(0, 0, *benchDays/14*7+1) // a Tuesday
 	q := period(day, day.AddDate(0, 0, 1), 2000)
 
 	size := c.readAll(b) // fills the page cache
@@ -124,6 +126,11 @@ func BenchmarkDayOfAYear(b *testing.B) {
 	run("accesses", func(*testing.B) int {
 		q := q
 		q.Service = "db"
+		return len(c.nodes[0].allAccesses(q))
+	})
+	run("person", func(*testing.B) int {
+		q := q
+		q.Subject = "first.last007"
 		return len(c.nodes[0].allAccesses(q))
 	})
 	for _, node := range []string{"", "gw2"} {

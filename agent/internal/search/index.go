@@ -3,6 +3,7 @@
 package search
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,9 +25,9 @@ import (
 
 // Limits of an index.
 const (
-	maxGapsPerFile = 64   // further ones are merged
-	maxServices    = 4096 // names
-	maxNewFiles    = 16   // that searches of records wait for
+	maxGapsPerFile = 64    // further ones are merged
+	maxServices    = 16384 // names
+	maxNewFiles    = 16    // that searches of records wait for
 )
 
 // index says which files a search must read. It has about a hundredth of their size, and never changes.
@@ -34,13 +35,15 @@ type index struct {
 	files     []*file
 	expired   uint32 // files that were before them. It is the number of files[0].
 	unsettled tracker
-	services  map[string]bool // that had connections, by their plain names
+	services  map[string]bool // that had connections, by their names with and without the host
+	people    *people         // nil without files
 	sums      map[sumID]bool  // in the last file
 	isOutline bool            // only the last file was read: see outline
 
-	lastLine uint64
-	lastTime time.Time // of the last record
-	lastUse  time.Time // of the last record of a connection or a close
+	lastLine   uint64
+	lastTime   time.Time // of the last record
+	lastUse    time.Time // of the last record of a connection or a close
+	lastNoRoom time.Time // of the last sum for lack of room
 }
 
 // file describes a file of the trail.
@@ -52,6 +55,7 @@ type file struct {
 	isUnread bool
 	err      error  // why the index lacks some or all of its lines
 	gaps     []span // in which records were lost
+	restores []span // in which records were lost if the trail is from a backup
 
 	// The histories that were settled at the end of this file. Their lines can be in earlier files, too.
 	lines []linesOfFile
@@ -189,6 +193,9 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 	next.sums = map[sumID]bool{}
 	next.services = map[string]bool{}
 	maps.Copy(next.services, x.services)
+	if next.people == nil {
+		next.people = &people{byID: map[personID]*person{}}
+	}
 
 	damaged := false // a line since the last record
 	err := f.eachLine(ctx, func(offset uint32, text []byte) {
@@ -199,7 +206,7 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 		}
 
 		if damaged || (next.lastLine != 0 && l.N != next.lastLine+1) {
-			f.addGap(next.lastTime, l.Record.Time)
+			f.gaps = addLoss(f.gaps, spanOfTimes(next.lastTime, l.Record.Time))
 		}
 		damaged = false
 		next.add(&l, place{x.expired + uint32(len(x.files)), offset})
@@ -214,9 +221,9 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 	}
 
 	if damaged {
-		f.addGap(next.lastTime, f.modified)
+		f.gaps = addLoss(f.gaps, spanOfTimes(next.lastTime, f.modified))
 	}
-	f.keep(next.unsettled.settle(next.lastTime))
+	f.keep(next.unsettled.settle(next.lastTime), next.gaps())
 	return &next, nil
 }
 
@@ -228,20 +235,28 @@ func (x *index) add(l *auditline.Line, at place) {
 	x.lastTime = r.Time
 	f.records.include(r.Time)
 	x.unsettled.add(r, l.N, at)
+	x.people.note(r)
 
 	if !r.Repeats.Since.IsZero() {
 		x.sums[idOf(r)] = true
 		f.records.include(r.Repeats.Since)
 	}
 
-	switch r.Action {
-	case api.AuditGap:
-		// An agent writes such a record at most once an hour, but not while its disk is full.
-		f.addGap(x.lastUse, r.Time.Add(-time.Hour), r.Time)
-	case api.AuditConnection, api.AuditClose:
+	if r.Repeats.NoRoom {
+		x.lastNoRoom = r.Time
+	}
+
+	switch {
+	case r.Action == api.AuditGap:
+		f.gaps = addLoss(f.gaps, x.gapUntil(r.Time))
+	case isRestore(r):
+		f.restores = addLoss(f.restores, x.lossByRestore(r.Time))
+	case r.Action == api.AuditConnection, r.Action == api.AuditClose:
 		x.lastUse = r.Time
-		if name := servicename.Plain(r.Service); !x.services[name] && len(x.services) < maxServices {
-			x.services[strings.Clone(name)] = true
+		if !x.services[r.Service] && len(x.services) < maxServices {
+			name := strings.Clone(r.Service)
+			x.services[name] = true
+			x.services[servicename.Plain(name)] = true
 		}
 	}
 }
@@ -251,21 +266,8 @@ func (x *index) hasExpired() bool {
 	return len(x.files) > 0 && filepath.Base(x.files[0].path) != "audit-000000000001.jsonl"
 }
 
-// addGap notes that records between some times were lost. It ignores zero times.
-func (f *file) addGap(times ...time.Time) {
-	if len(f.gaps) < maxGapsPerFile {
-		f.gaps = append(f.gaps, span{})
-	}
-
-	for _, t := range times {
-		if !t.IsZero() {
-			f.gaps[len(f.gaps)-1].include(t)
-		}
-	}
-}
-
 // keep notes where the records of settled histories are, and which times they cover.
-func (f *file) keep(settled []*history) {
+func (f *file) keep(settled []*history, gaps []span) {
 	offsets := map[uint32][]uint32{}
 	for _, h := range settled {
 		for _, at := range h.lines {
@@ -274,6 +276,9 @@ func (f *file) keep(settled []*history) {
 		for _, a := range h.accesses {
 			f.reach.include(a.first)
 			f.reach.include(a.reach().last)
+			if a.open < 0 {
+				f.reach.include(cmp.Or(a.doubt(gaps).first, a.first))
+			}
 		}
 	}
 

@@ -3,65 +3,66 @@
 package search
 
 import (
-	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
-	"github.com/curfew-proxy/curfew/agent/internal/spelling"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // formatTime writes a time for a notice. The node does not know the zone of the reader.
 func formatTime(t time.Time) string { return t.UTC().Format(time.DateTime + " MST") }
 
-// notices says what the trail of this node lacks in the period of a search.
-func (snap *snapshot) notices(q *api.AuditSearch) (list []api.SearchNotice) {
-	if snap.index.isOutline {
-		return []api.SearchNotice{indexingNotice(snap.node, kindRecords)}
-	}
+// doubts says why the results of a node are not exact.
+type doubts struct {
+	noRoom   bool // some are summed up, because the trail was short of room
+	inSum    bool // the period lies within a sum, so it may lie in a pause
+	afterGap bool // a gap has taken the beginning or the end of an access that may overlap the period
+}
 
-	var held, lost span
-	gaps := 0
-	for _, f := range snap.index.files {
-		if held.first.IsZero() {
-			held = f.records
-		}
-		for _, gap := range f.gaps {
-			if gap.overlaps(q) {
-				gaps++
-				lost.include(gap.first)
-				lost.include(gap.last)
-			}
-		}
-	}
-
-	begins := cmp.Or(held.first, snap.taken)
-	endsEarlier := !q.Until.IsZero() && !q.Until.After(begins)
+func (d doubts) notices(node string) (list []api.SearchNotice) {
 	switch {
-	case snap.index.hasExpired() && q.Since.Before(begins):
-		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
-			Text: fmt.Sprintf("%s no longer has its records from before %s", snap.node, formatTime(begins)),
-			Hint: "audit.keep says how long records stay; look in your syslog server or backups"})
-	case endsEarlier:
-		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
-			Text: fmt.Sprintf("the trail of %s begins after this period, at %s", snap.node, formatTime(begins))})
+	case d.noRoom:
+		list = append(list, api.SearchNotice{Kind: api.NoticeSummed, Node: node,
+			Text: "the trail of " + node + " was short of room, so it has only sums of some connections in this period",
+			Hint: "the agent's log has each connection; for exact records from now on, raise audit.max_size_mb"})
+	case d.inSum:
+		list = append(list, api.SearchNotice{Kind: api.NoticeSummed, Node: node,
+			Text: "the trail of " + node + " has only sums of some connections, so a listed user may have had " +
+				"a pause for all of this period",
+			Hint: "the agent's log has each connection"})
 	}
 
-	if gaps > 0 {
-		what := "a gap"
-		if gaps > 1 {
-			what = fmt.Sprint(gaps, " gaps")
-		}
-		list = append(list, api.SearchNotice{Kind: api.NoticeGap, Node: snap.node,
-			Text: fmt.Sprintf("the trail of %s has %s between %s and %s, so records may be missing",
-				snap.node, what, formatTime(lost.first), formatTime(lost.last)),
-			Hint: "look for records with the action \"gap\"; if there is none, run `curfew audit verify` on that node"})
+	if d.afterGap {
+		list = append(list, api.SearchNotice{Kind: api.NoticeGap, Node: node,
+			Text: "an earlier gap in the trail of " + node + " hides whether a user was connected in this period",
+			Hint: "the agent's log has each connection"})
 	}
 	return list
+}
+
+// namesakeNotices names some of the users whose records a search leaves out, although they have had its name.
+func namesakeNotices(q *filter) (list []api.SearchNotice) {
+	const most = 3
+
+	subjects := slices.Sorted(maps.Keys(q.namesakes))
+	for _, subject := range subjects[:min(len(subjects), most)] {
+		list = append(list, api.SearchNotice{Kind: api.NoticeNamesake,
+			Text: fmt.Sprintf("another user has had the name %.128q, too, and is left out", q.Subject),
+			Hint: "to find that user, give --subject " + shell.Quote(subject)})
+	}
+	return list
+}
+
+// unresolvedNotice is about a node that compares names only as texts.
+func unresolvedNotice(node string) api.SearchNotice {
+	return api.SearchNotice{Kind: api.NoticeOutdated, Node: node,
+		Text: node + " runs an earlier release, which does not find a renamed user under other names",
+		Hint: "upgrade that node, or search for the user's subject"}
 }
 
 func indexingNotice(node string, kind resultKind) api.SearchNotice {
@@ -118,48 +119,4 @@ func (s *Searcher) removedNotice(removed roster.Removed) api.SearchNotice {
 	}
 	return api.SearchNotice{Kind: api.NoticeRemoved, Node: removed.Name, Text: text,
 		Hint: "look in audit.dir on that host, or in your syslog server"}
-}
-
-// noteUnknownService adds a notice unless a member has a service, or it is among the recorded names. It changes these.
-func (s *Searcher) noteUnknownService(status *api.SearchStatus, service string, recorded map[string]bool) {
-	for _, info := range s.cfg.Services() {
-		recorded[servicename.Plain(info.Name)] = true
-	}
-	name := servicename.Plain(service)
-	if recorded[name] {
-		return
-	}
-
-	hint := "list the services with: curfew services"
-	if near := nearNames(name, recorded); len(near) > 0 {
-		hint = "did you mean: " + strings.Join(near, ", ")
-	}
-	status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeUnknownService, Hint: hint,
-		Text: fmt.Sprintf("no node has a service %.128q, and the searched trails have no connection to it", name)})
-}
-
-// nearNames returns the names that somebody can have meant, the most similar first.
-func nearNames(typed string, names map[string]bool) (near []string) {
-	const (
-		maxNames    = 5
-		maxDistance = 2
-		maxLength   = 256 // more than any service has
-	)
-
-	if len(typed) > maxLength {
-		return nil
-	}
-
-	typed = strings.ToLower(typed)
-	distance := map[string]int{}
-	for name := range names {
-		distance[name] = spelling.Distance(typed, name)
-		isPart := strings.Contains(name, typed) || strings.Contains(typed, name)
-		if name != "" && (distance[name] <= maxDistance || isPart) {
-			near = append(near, name)
-		}
-	}
-
-	slices.SortFunc(near, func(a, b string) int { return cmp.Or(distance[a]-distance[b], strings.Compare(a, b)) })
-	return near[:min(len(near), maxNames)]
 }

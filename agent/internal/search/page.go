@@ -67,6 +67,7 @@ type page[T any] struct {
 	oldest  position // valid if more is true
 
 	unreadable error // about one of the files that may have more results
+	doubts     doubts
 }
 
 // wants reports whether a result at a position can belong to the page.
@@ -134,13 +135,31 @@ func (s *span) include(t time.Time) {
 	}
 }
 
+// spanOfTimes returns the shortest span that has some times. It ignores zero times.
+func spanOfTimes(times ...time.Time) (s span) {
+	for _, t := range times {
+		if !t.IsZero() {
+			s.include(t)
+		}
+	}
+	return s
+}
+
+// join returns the shortest span that has two others.
+func (s span) join(other span) span { return spanOfTimes(s.first, s.last, other.first, other.last) }
+
 // spanOf returns the time of a record. A sum covers the time from its first event to its last.
 func spanOf(r *api.AuditRecord) span {
 	return span{cmp.Or(r.Repeats.Since, r.Time), r.Time}
 }
 
 // overlaps reports whether the span has a time in the period of a search.
-func (s span) overlaps(q *api.AuditSearch) bool {
+func (s span) overlaps(q *filter) bool {
 	beginsLater := !q.Until.IsZero() && !s.first.Before(q.Until)
 	return !s.first.IsZero() && !beginsLater && !s.last.Before(q.Since)
+}
+
+// surrounds reports whether the period of a search lies between the ends of the span, and has neither of them.
+func (s span) surrounds(q *filter) bool {
+	return s.first.Before(q.Since) && !q.Until.IsZero() && !s.last.Before(q.Until)
 }

@@ -15,12 +15,13 @@ import (
 var recordFinder = finder[api.AuditRecord]{kind: kindRecords, find: findRecords,
 	olderQueries: func(q api.AuditQuery) []api.AuditQuery { return []api.AuditQuery{q} }}
 
-func findRecords(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *page[api.AuditRecord]) {
+func findRecords(ctx context.Context, snap *snapshot, q *filter, p *page[api.AuditRecord]) {
 	for i, r := range snap.unwritten {
 		at := position{r.Time, snap.node, firstUnwritten + uint64(i)}
-		if spanOf(&r).overlaps(q) && p.wants(at) && q.Matches(&r) {
+		if spanOf(&r).overlaps(q) && p.wants(at) && q.selects(&r) {
 			text, _ := json.Marshal(r) // all types have a JSON form
 			p.add(result[api.AuditRecord]{at, r, len(text)})
+			p.doubts.noRoom = p.doubts.noRoom || r.Repeats.NoRoom
 		}
 	}
 
@@ -36,14 +37,14 @@ func findRecords(ctx context.Context, snap *snapshot, q *api.AuditSearch, p *pag
 }
 
 // findRecordsIn first finds the lines that can match. It decodes them from the newest on, until the page is full.
-func findRecordsIn(ctx context.Context, f *file, node string, q *api.AuditSearch, p *page[api.AuditRecord]) error {
+func findRecordsIn(ctx context.Context, f *file, node string, q *filter, p *page[api.AuditRecord]) error {
 	type candidate struct {
 		at     position
 		offset uint32
 	}
 
 	var candidates []candidate
-	canMatch := auditline.Prefilter(&q.AuditQuery)
+	canMatch := q.prefilter()
 	err := f.eachLine(ctx, func(offset uint32, text []byte) {
 		n, t, ok := auditline.Time(text)
 		at := position{t, node, n}
@@ -69,8 +70,9 @@ func findRecordsIn(ctx context.Context, f *file, node string, q *api.AuditSearch
 	return f.linesAt(ctx, offsets, func(text []byte) bool {
 		l, ok := auditline.Skim(text)
 		at := position{l.Record.Time, node, l.N}
-		if ok && spanOf(&l.Record).overlaps(q) && q.Matches(&l.Record) {
+		if ok && spanOf(&l.Record).overlaps(q) && q.selects(&l.Record) {
 			p.add(result[api.AuditRecord]{at, l.Record, len(text)})
+			p.doubts.noRoom = p.doubts.noRoom || l.Record.Repeats.NoRoom
 		}
 		return !ok || p.wants(at)
 	})

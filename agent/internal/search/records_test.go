@@ -131,7 +131,40 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 		"expired": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(1) },
 			"before-trail: gw2 no longer has its records from before 2026-03-03 12:00"},
 		"before the installation": {func(_ *testCluster, q *api.AuditSearch) { *q = period(time.Time{}, monday, 10) },
-			"before-trail: the trail of gw1 begins after this period"},
+			"before-trail: the trail begins at 2026-03-02 12:00"},
+		"nothing since before the installation": {func(_ *testCluster, q *api.AuditSearch) {
+			q.Since = monday
+			q.Service = "ssh"
+		}, "before-trail: the trail begins at 2026-03-02 12:00"},
+		"restore": {func(c *testCluster, q *api.AuditSearch) {
+			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditPolicy, By: "restore"})
+			*q = period(monday.AddDate(0, 0, 6), monday.AddDate(0, 0, 7), 10)
+		}, "restored: gw2 was restored at 2026-03-11 00:00:00 UTC, so its records from 2026-03-06 12:00"},
+		"restore of a later backup": {func(c *testCluster, _ *api.AuditSearch) {
+			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditPolicy, By: "restore"})
+		}, ""},
+		"gap without a record yet": {func(c *testCluster, q *api.AuditSearch) {
+			c.nodes[1].isLosing = true
+			q.Until = time.Time{}
+		}, "gap: the trail of gw2"},
+		"unknown user":           {func(_ *testCluster, q *api.AuditSearch) { q.Subject = "zoe" }, "unknown-person"},
+		"unknown part of a name": {func(_ *testCluster, q *api.AuditSearch) { q.Person = "zo" }, "unknown-person"},
+		"user whom only another trail knows": {func(c *testCluster, q *api.AuditSearch) {
+			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditSignIn, Subject: "zoe"})
+			q.Subject = "zoe"
+		}, ""},
+		"misspelt host": {func(c *testCluster, q *api.AuditSearch) {
+			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditClose, Service: "ssh.web17"})
+			q.Service = "ssh.web71"
+		}, "did you mean: ssh.web17"},
+		"former host": {func(c *testCluster, q *api.AuditSearch) {
+			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditClose, Service: "ssh.web17"})
+			q.Service = "ssh.web17"
+		}, ""},
+		"service of another node": {func(_ *testCluster, q *api.AuditSearch) {
+			q.Service = "ssh"
+			q.Node = "gw1"
+		}, `unknown-service: gw1 has no service "ssh"`},
 		"deleted file": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(2) },
 			"gap: the trail of gw2 has a gap between 2026-03-02 12:00:00 UTC and 2026-03-04 12:00"},
 		"deleted file of another day": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(4) }, ""},

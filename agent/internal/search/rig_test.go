@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
@@ -31,6 +32,7 @@ type testNode struct {
 	file      *os.File
 	pending   func(*api.AuditQuery) []api.AuditRecord
 	live      []api.ConnectionInfo
+	isLosing  bool
 	id        roster.ID
 	cluster   *testCluster
 }
@@ -38,8 +40,14 @@ type testNode struct {
 // testCluster connects nodes without a network.
 type testCluster struct {
 	fanouttest.Cluster
-	nodes   []*testNode
-	removed []pki.Removal
+	nodes    []*testNode
+	removed  []pki.Removal
+	signedIn []session.Identity
+}
+
+func (c *testCluster) resolve(who session.Match) []session.Identity {
+	isOther := func(user session.Identity) bool { return !user.HasName(who.Name) && user.Subject != who.Subject }
+	return slices.DeleteFunc(slices.Clone(c.signedIn), isOther)
 }
 
 func newCluster(tb testing.TB, nodes, maxAnswer int) *testCluster {
@@ -52,9 +60,13 @@ func newCluster(tb testing.TB, nodes, maxAnswer int) *testCluster {
 		tb.Cleanup(func() { _ = n.file.Close() })
 
 		n.Searcher = New(Config{Fanout: c.Add(n.id, n.name), Dir: n.dir,
-			Pending:     func(q *api.AuditQuery) []api.AuditRecord { return n.pending(q) },
-			Connections: func() []api.ConnectionInfo { return slices.Clone(n.live) },
-			Services:    func() []api.ServiceInfo { return []api.ServiceInfo{{Name: "db"}, {Name: "ssh.gw2"}} },
+			Pending:          func(q *api.AuditQuery) []api.AuditRecord { return n.pending(q) },
+			Connections:      func() []api.ConnectionInfo { return slices.Clone(n.live) },
+			Resolve:          func(who session.Match) (_, _ []session.Identity) { return c.resolve(who), nil },
+			HasUnrecordedGap: func() bool { return n.isLosing },
+			Services: func() []api.ServiceInfo {
+				return []api.ServiceInfo{{Name: "db"}, {Name: "ssh.gw2", Nodes: []string{"gw2"}}}
+			},
 		})
 		n.answerSize = maxAnswer * 3 / 4
 		n.indexer.refresh(tb.Context())

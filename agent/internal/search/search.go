@@ -15,7 +15,9 @@
 //	outline.go    stands in for the index until that is ready
 //	records.go    finds records
 //	accesses.go   finds accesses; tracker.go makes them from records
-//	notices.go    says what a search cannot know
+//	people.go     the names that users have had
+//	filter.go     says whom a name means, and which records a search selects
+//	notices.go    says what a search cannot know; losses.go about lost records, and empty.go about an empty answer
 package search
 
 import (
@@ -27,6 +29,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // refreshInterval is how often Run looks for new files.
@@ -42,6 +45,10 @@ type Config struct {
 	Connections func() []api.ConnectionInfo
 	// Services returns the services that the members have now.
 	Services func() []api.ServiceInfo
+	// Resolve is session.Table.Resolve.
+	Resolve func(session.Match) (list, spared []session.Identity)
+	// HasUnrecordedGap is trail.Client.HasUnrecordedGap.
+	HasUnrecordedGap func() bool
 }
 
 // Searcher searches the trails. It is safe for concurrent use.

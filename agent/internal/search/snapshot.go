@@ -22,6 +22,17 @@ type snapshot struct {
 	// unwritten has the sums that wait. For a node of an earlier release, it has all records that it has sent.
 	unwritten []api.AuditRecord
 	live      []api.ConnectionInfo
+	gaps      []span // those of the index, and one that has no record yet
+}
+
+// begins returns the time of the oldest record.
+func (snap *snapshot) begins() time.Time {
+	for _, f := range snap.index.files {
+		if !f.records.first.IsZero() {
+			return f.records.first
+		}
+	}
+	return snap.taken
 }
 
 // indexWait is how long a search of accesses waits for the index. Other nodes wait ten seconds for the answer.
@@ -60,6 +71,11 @@ func (s *Searcher) takeSnapshot(ctx context.Context, kind resultKind) (*snapshot
 	snap.index, err = load(ctx)
 	if err != nil {
 		return nil, err
+	}
+
+	snap.gaps = snap.index.gaps()
+	if s.cfg.HasUnrecordedGap() {
+		snap.gaps = append(snap.gaps, snap.index.gapUntil(snap.taken))
 	}
 
 	wasWritten := func(sum api.AuditRecord) bool { return snap.index.sums[idOf(&sum)] }

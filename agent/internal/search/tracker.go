@@ -18,8 +18,9 @@ const (
 	sumDelay = 5 * time.Hour
 	// crashMessage begins the message of the gap record after a crash. Only this text tells it from other gaps.
 	crashMessage = "the agent has not stopped in order"
-	// limitCrash is a value of api.AuditedAccess.Limit.
-	limitCrash = "crash"
+	// limitCrash and limitRestore are values of api.AuditedAccess.Limit.
+	limitCrash   = "crash"
+	limitRestore = "restore"
 )
 
 // place is where a line is: the number that the index has given to its file, and its offset in bytes.
@@ -31,11 +32,12 @@ type place struct{ file, offset uint32 }
 // A tracker holds the histories that later records can still change, by the session that has their connections now.
 type tracker map[session.ID][]*history
 
-// history has the accesses of a session to one service, from one address and under one account.
+// history has the accesses of a session to one service, from one address, under one account and by the same grants.
 type history struct {
 	user             session.Identity // only the names
 	service, account string
 	source           netip.Addr
+	grants           []string
 	accesses         []access // never empty, the latest last
 	lines            []place  // of all records that have changed it
 }
@@ -43,17 +45,23 @@ type history struct {
 // access is a time with connections.
 type access struct {
 	span
-	line         uint64     // of its first record
-	session      session.ID // in which it began
-	opened, open int        // connections; open is negative if the trail lacks an opening
-	summed       bool
-	closed       time.Time // of the last close
-	reason       string    // of the last close
+	line         uint64      // of its first record
+	session      session.ID  // in which it began
+	opened, open int         // connections; open is negative if the trail lacks an opening
+	sums         []pausedSum // clones share it, so never change it in place
+	closed       time.Time   // of the last close
+	reason       string      // of the last close
 
 	// An access with open connections cannot have outlasted its session, or a crash.
 	endedBy time.Time
 	limit   string
 	crashed bool // later records belong to other accesses
+}
+
+// pausedSum is a sum that can hide pauses. The user was connected at both of its ends.
+type pausedSum struct {
+	span
+	noRoom bool
 }
 
 // add takes the next record. Line is its number.
@@ -69,7 +77,9 @@ func (t tracker) add(r *api.AuditRecord, line uint64, at place) {
 			t.endSession(s.ID, r, at)
 		}
 	case isCrash(r):
-		t.crash(r.Time, at)
+		t.crash(r.Time, limitCrash, at)
+	case isRestore(r):
+		t.crash(r.Time, limitRestore, at)
 	}
 }
 
@@ -77,15 +87,22 @@ func isCrash(r *api.AuditRecord) bool {
 	return r.Action == api.AuditGap && strings.HasPrefix(r.Message, crashMessage)
 }
 
+func isRestore(r *api.AuditRecord) bool {
+	return r.Action == api.AuditPolicy && r.By == session.ByRestore
+}
+
 // accessOf returns what one record of a connection or a close says.
 func accessOf(r *api.AuditRecord, line uint64) access {
-	a := access{line: line, session: r.Session, summed: !r.Repeats.Since.IsZero()}
+	a := access{line: line, session: r.Session}
 	a.include(r.Time)
 
 	closes := 0
 	switch {
-	case a.summed:
+	case !r.Repeats.Since.IsZero():
 		a.include(r.Repeats.Since)
+		if !r.Repeats.Unbroken {
+			a.sums = []pausedSum{{a.span, r.Repeats.NoRoom}}
+		}
 		closes = r.Repeats.Closed
 		if r.Action == api.AuditConnection {
 			a.opened = r.Repeats.Count
@@ -105,9 +122,15 @@ func accessOf(r *api.AuditRecord, line uint64) access {
 }
 
 func (t tracker) historyOf(r *api.AuditRecord) *history {
-	h := t.find(r.Session, r.Subject, r.Service, r.Account, r.Source.Addr())
+	var grants []string
+	if r.Grants != nil {
+		grants = *r.Grants
+	}
+
+	h := t.find(r.Session, r.Subject, r.Service, r.Account, r.Source.Addr(), grants)
 	if h == nil {
-		h = &history{service: strings.Clone(r.Service), account: strings.Clone(r.Account), source: r.Source.Addr()}
+		h = &history{service: strings.Clone(r.Service), account: strings.Clone(r.Account), source: r.Source.Addr(),
+			grants: grants}
 		t[r.Session] = append(t[r.Session], h)
 	}
 
@@ -118,10 +141,11 @@ func (t tracker) historyOf(r *api.AuditRecord) *history {
 	return h
 }
 
-func (t tracker) find(id session.ID, subject, service, account string, source netip.Addr) *history {
+func (t tracker) find(id session.ID, subject, service, account string, source netip.Addr, grants []string) *history {
 	for _, h := range t[id] {
 		isOtherUser := subject != "" && h.user.Subject != "" && subject != h.user.Subject
-		if !isOtherUser && h.service == service && h.account == account && h.source == source {
+		isSameWay := h.account == account && h.source == source && slices.Equal(h.grants, grants)
+		if !isOtherUser && h.service == service && isSameWay {
 			return h
 		}
 	}
@@ -153,7 +177,7 @@ func merge(a, next access) access {
 	a.include(next.last)
 	a.opened += next.opened
 	a.open += next.open
-	a.summed = a.summed || next.summed
+	a.sums = append(slices.Clip(a.sums), next.sums...)
 
 	if !next.closed.IsZero() && !next.closed.Before(a.closed) {
 		a.closed = next.closed
@@ -190,7 +214,7 @@ func (a *access) limitTo(end time.Time, why string) {
 
 // move gives a history to the session that has taken over its connections. That session can have records already.
 func (t tracker) move(h *history, from, to session.ID) {
-	if other := t.find(to, h.user.Subject, h.service, h.account, h.source); other != nil {
+	if other := t.find(to, h.user.Subject, h.service, h.account, h.source, h.grants); other != nil {
 		t.remove(to, other)
 		for _, a := range other.accesses {
 			h.add(a)
@@ -209,12 +233,12 @@ func (t tracker) remove(id session.ID, h *history) {
 	}
 }
 
-// crash takes the record that an agent writes at its start after a crash. No connection has outlasted that.
-func (t tracker) crash(restart time.Time, at place) {
+// crash takes the record that an agent writes at its start after a crash or a restore. No connection has outlasted that.
+func (t tracker) crash(restart time.Time, why string, at place) {
 	for _, histories := range t {
 		for _, h := range histories {
 			if h.isOpen() {
-				h.latest().limitTo(restart, limitCrash)
+				h.latest().limitTo(restart, why)
 				h.latest().crashed = true
 				h.lines = append(h.lines, at)
 			}
