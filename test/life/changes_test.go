@@ -9,6 +9,7 @@ type change struct {
 	do   func(*site)
 
 	cuts          bool // the manual says that open connections can end
+	warns         bool // the manual says that a search can warn of the time until then
 	beforeUpgrade bool // it may also happen while the site still runs the last release
 }
 
@@ -32,22 +33,23 @@ var changes = []change{
 
 	{name: "rename-host", do: (*site).renameHost, cuts: true},
 	{name: "readdress", do: (*site).readdressHost, cuts: true},
-	{name: "rebuild", when: hasMember, do: (*site).rebuildMember, cuts: true},
-	{name: "lose-member", when: hasMember, do: (*site).loseMember, cuts: true},
-	{name: "retire", when: hasMember, do: (*site).retireMember, cuts: true},
+	{name: "rebuild", when: hasMember, do: (*site).rebuildMember, cuts: true, warns: true},
+	{name: "lose-member", when: hasMember, do: (*site).loseMember, cuts: true, warns: true},
+	{name: "retire", when: hasMember, do: (*site).retireMember, cuts: true, warns: true},
 
 	{name: "secret", do: (*site).rotateSecret, beforeUpgrade: true},
 	{name: "rename-person", do: (*site).renamePeople},
 	{name: "backup", when: not(hasBackup), do: (*site).backUp, cuts: true, beforeUpgrade: true},
-	{name: "restore", when: hasBackup, do: (*site).restore, cuts: true},
-	{name: "upgrade", when: isOutdated, do: (*site).upgrade, beforeUpgrade: true},
+	{name: "restore", when: hasBackup, do: (*site).restore, cuts: true, warns: true},
+	{name: "restore-trail", when: hasBackup, do: (*site).restoreTrail, cuts: true, warns: true},
+	{name: "upgrade", when: isOutdated, do: (*site).upgrade, warns: true, beforeUpgrade: true},
 	{name: "sign-in", do: (*site).signInAgain},
 	laptopReturns,
 
-	{name: "pause", do: (*site).pauseHost, cuts: true},
+	{name: "pause", do: (*site).pauseHost, cuts: true, warns: true},
 	{name: "short-of-cpu", when: hasMember, do: (*site).starveMember},
 	{name: "full-disk", do: (*site).fillDisk},
-	{name: "power-cut", do: (*site).cutPower, cuts: true},
+	{name: "power-cut", do: (*site).cutPower, cuts: true, warns: true},
 }
 
 func hasCertificate(s *site) bool     { return s.issuer != nil }
@@ -90,6 +92,7 @@ func (s *site) play(c change) {
 	s.results.addChange(c.name)
 
 	s.mayHaveCut = c.cuts
+	s.mayWarn = c.warns
 	c.do(s)
 	s.judge()
 }

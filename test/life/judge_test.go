@@ -27,10 +27,16 @@ const (
 func (s *site) judge() {
 	s.followHints()
 
+	began := time.Now()
+	if s.mayWarn {
+		s.book.troubledUntil = began.Add(time.Second) // the time of a removal is in whole seconds
+	}
+
 	for _, u := range s.users {
 		if !s.mayHaveCut {
 			s.judgeHeld(u, "the change cuts no connection")
 		}
+		u.leave()
 		s.judgeAccess(u)
 	}
 
@@ -44,6 +50,7 @@ func (s *site) judge() {
 	s.judgeRefusal()
 	s.replaceVisitor()
 	s.judgeKilled()
+	s.judgeTrail(began)
 	s.traveller.shutDown()
 	s.followHints()
 }
@@ -111,6 +118,7 @@ func (s *site) connectVisitor() {
 	s.check(err)
 	u.stolenKey = key
 
+	u.noteVisit("ssh")
 	for _, n := range s.nodes {
 		s.await("a session opens all nodes", func() error { return s.useKey(n, key) })
 	}

@@ -4,7 +4,8 @@
 // a seeded series of changes. Each is made with the manual's commands, and with what the programs print.
 //
 // After each change, good users must reach the same servers in the same ways, killed users must stay out, reports must
-// agree with what the servers see, and hints must help. The package runs the programs, and calls none of their code.
+// agree with what the servers see, hints must help, and the audit trail must say who was connected when.
+// The package runs the programs, and calls none of their code.
 package life
 
 import (

@@ -41,6 +41,7 @@ type site struct {
 	history []string // names of the changes so far
 	broken  []string // promises
 	results *tally
+	book    visitorsBook
 
 	dir      string
 	net      *network.Network
@@ -71,6 +72,7 @@ type site struct {
 	visitor    *user // signs in before a change, and is killed after it
 	killed     []*user
 	locked     *user
+	mayWarn    bool // the present change may leave the trail inexact
 	mayHaveCut bool // the present change may end open connections
 }
 

@@ -40,7 +40,7 @@ func (s *site) backUp() {
 	s.backup = gw.dir + "/curfew-state.tar"
 
 	gw.stop()
-	gw.must("tar -C /var/lib/curfew -cf " + s.backup + " state")
+	gw.must("tar -C /var/lib/curfew -cf " + s.backup + " state audit")
 	gw.start()
 }
 
@@ -48,7 +48,7 @@ func (s *site) backUp() {
 func (s *site) restore() {
 	gw := s.first()
 	gw.stop()
-	gw.must("rm -rf /var/lib/curfew/state && tar -C /var/lib/curfew -xpf " + s.backup)
+	gw.must("rm -rf /var/lib/curfew/state && tar -C /var/lib/curfew -xpf " + s.backup + " state")
 	gw.must("touch /var/lib/curfew/state/restored")
 	gw.start()
 	s.backup = ""
@@ -56,6 +56,15 @@ func (s *site) restore() {
 	for _, u := range append(slices.Clone(s.users), s.visitor) {
 		u.told = "curfew login"
 	}
+}
+
+// restoreTrail loses the disk of the audit trail, and takes the trail from the backup.
+func (s *site) restoreTrail() {
+	gw := s.first()
+	gw.stop()
+	gw.must("rm -rf /var/lib/curfew/audit && tar -C /var/lib/curfew -xpf " + s.backup + " audit")
+	gw.start()
+	s.backup = ""
 }
 
 // upgrade follows docs/guides/upgrade.md, on one host after the other.

@@ -226,12 +226,13 @@ func (u *user) insist(promise string, step func() error) {
 // openByPort logs in through the saved port of a service.
 func (u *user) openByPort(service string) (*connection, error) {
 	label := fmt.Sprintf("%s to %s at %s", u.name, service, u.ports[service])
+	visit := u.noteVisit(service)
 	conn, err := u.laptop.net.Dial("", u.ports[service], harness.Timeout)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", label, err)
 	}
 
-	c, err := u.site.logIn(conn, service, label)
+	c, err := u.site.logIn(conn, visit, label)
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, u.laptop.run("tail -n 5 "+u.home+"/.config/curfew/up.log").text())
 	}
@@ -241,6 +242,7 @@ func (u *user) openByPort(service string) (*connection, error) {
 // openByCommand logs in through curfew connect, as ssh does with a ProxyCommand.
 func (u *user) openByCommand(service string) (*connection, error) {
 	s := u.site
+	visit := u.noteVisit(service)
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	s.check(err)
 	near := os.NewFile(uintptr(pair[0]), "near")
@@ -259,7 +261,7 @@ func (u *user) openByCommand(service string) (*connection, error) {
 		defer time.AfterFunc(time.Second, func() { _ = cmd.Process.Kill() }).Stop()
 		_ = cmd.Wait() // only the server's answers count
 	})
-	c, err := s.logIn(commandConn{conn, end}, service, u.name+" to "+service+" by curfew connect")
+	c, err := s.logIn(commandConn{conn, end}, visit, u.name+" to "+service+" by curfew connect")
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, &printed)
 	}
@@ -277,10 +279,10 @@ func (c commandConn) Close() error {
 	return c.Conn.Close()
 }
 
-// logIn logs in at the server of a service. It closes conn after an error.
-func (s *site) logIn(conn net.Conn, service, label string) (*connection, error) {
+// logIn logs in at the server of a visit. It closes conn after an error.
+func (s *site) logIn(conn net.Conn, v *visit, label string) (*connection, error) {
 	s.check(conn.SetDeadline(time.Now().Add(*patience / 2)))
-	c, err := s.services[service].open(conn)
+	c, err := s.services[v.service].open(conn)
 	if err != nil {
 		_ = conn.Close()
 		return nil, fmt.Errorf("%s: %w", label, err)
@@ -288,6 +290,7 @@ func (s *site) logIn(conn net.Conn, service, label string) (*connection, error) 
 
 	_ = conn.SetDeadline(time.Time{}) // fails only if the connection has ended, which its next use shows
 	c.label = label
+	v.follow(c)
 	return c, nil
 }
 

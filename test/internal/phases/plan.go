@@ -88,7 +88,7 @@ var plan = []row{
 	{longTools, "gossip", "TestFifty"},
 	{longTools, "agent/session", "TestMergeLaws"},
 	{longTools, "agent/store", "TestDamagedFile"},
-	{longTools, "agent/audit/trail", "TestDefaultsHoldAYear"},
+	{longTools, "agent/audit/trail", "TestDefaultsHoldAYear|TestAdvisedSizeHoldsAnExactYear"},
 	{longTools, "test/internal/harness", "TestBuildNPMPackagesOfLongTests"},
 
 	{loads, "test/upgrade", "Test.*UpgradesUnderLoad"},
