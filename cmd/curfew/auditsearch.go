@@ -96,13 +96,14 @@ func runSearch[T any](ctx context.Context, a *app, q api.AuditSearch, view searc
 		return err
 	}
 
+	err = a.reportNotices(status)
 	if !view.people.has(q.Subject) { // a kill with the same misspelt name can be all that was found
 		a.suggestNames(ctx, q.Subject)
 	}
 	if pages.count == 0 && q.Session != "" {
 		fmt.Fprintln(a.err, "hint: --session takes the ID of a session; for a user, give --subject", text.Clean(q.Session))
 	}
-	return a.reportNotices(status)
+	return err
 }
 
 // fetchPages asks for pages until it has the limit of q, or all results. It returns the status of the whole search.

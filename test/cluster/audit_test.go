@@ -58,6 +58,7 @@ func TestWhoWasOnAService(t *testing.T) {
 	says(0, `\r\n'=1\+1,.*,`+there.Name+`,.*,killed,1,`, "accesses", "--csv")
 	says(0, `^TIME .*\n(.* connection .*\n){2}$`, "--action", "connection", "--node", there.Name, "--limit", "0")
 	says(0, `no node has a service "nothing"`, "accesses", "--service", "nothing")
+	says(0, `warning: .* no user "alcie"\n.*\nhint: did you mean: alice`, "accesses", "--subject", "alcie", "--csv")
 
 	there.Stop(t)
 	says(1, `no answer from `+there.Name, "accesses")
