@@ -66,6 +66,10 @@ func keyOf(r *api.AuditRecord, variant string) (key seriesKey, stranger bool) {
 		key.reason = ""
 		key.variant = ""
 	}
+	if key.action == api.AuditConnection && !key.session.IsZero() { // not each close has the user
+		key.issuer = ""
+		key.subject = ""
+	}
 	return key, false
 }
 

@@ -62,7 +62,7 @@ type searchView[T any] struct {
 
 // pageSize returns a search with the limit of one page.
 func pageSize(q api.AuditSearch) api.AuditSearch {
-	const most = 2000
+	const most = 6000
 
 	if q.Limit == 0 || q.Limit > most {
 		q.Limit = most

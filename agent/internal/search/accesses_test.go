@@ -27,7 +27,7 @@ import (
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
-var seeds = flag.Int("seeds", 12, "the histories that TestAccessesAgreeWithTheRealConnections plays")
+var seeds = flag.Int("seeds", 21, "the histories that TestAccessesAgreeWithTheRealConnections plays")
 
 var laptop = netip.MustParseAddrPort("192.0.2.7:40000")
 
