@@ -170,6 +170,7 @@ func (p *proxyProcess) setUpTerminator() {
 		Closed: p.observer().ConnectionClosed, Ended: p.observer().SessionEnded, StatementsCut: p.audit.StatementsCut,
 		KilledLocally: p.killedLocally, Statements: p.newStatementList(), Claim: p.logins.Claim,
 		GateOpen: p.participant.GateOpen, Cutting: p.noteCut,
+		GrantsBehind: func(c *session.Connection) []string { return p.authorizer.GrantsBehind(c) },
 	}
 	if p.kernel != nil {
 		c.Destroy = func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error) {

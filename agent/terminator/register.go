@@ -25,6 +25,9 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 		return nil, err
 	}
 	t.setLimits(c)
+	if t.GrantsBehind != nil {
+		c.Grants = t.GrantsBehind(c)
+	}
 	number, _, err := t.Table.Attach(c)
 	if err != nil {
 		return nil, err

@@ -75,6 +75,8 @@ type Config struct {
 	// Watch lets policy call SetDeadline before the sockets of a connection are tagged. An error refuses the connection.
 	// It may be nil.
 	Watch func(*session.Connection) error
+	// GrantsBehind returns session.Connection.Grants for a new connection. It may be nil.
+	GrantsBehind func(*session.Connection) []string
 	// Claim is called when both sockets are tagged, and before the upstream gets a byte of the client. An error refuses
 	// the connection. It may be nil.
 	Claim func(c *session.Connection, upstream *net.TCPConn) error

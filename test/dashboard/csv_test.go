@@ -54,9 +54,6 @@ func (o *office) testCSVEqualsThatOfTheCommand(t *testing.T) {
 
 	got := o.download(t, "accesses.csv")
 	want := o.first.MustCurfew(t, "audit", "accesses", "--service", "orders-db", "--csv").Stdout
-	if !strings.Contains(want, ",grants\r\n") {
-		got = regexp.MustCompile(",(grants)?\r\n").ReplaceAllString(got, "\r\n")
-	}
 	if got != want || !strings.Contains(got, `"'=HYPERLINK(`) {
 		t.Errorf("the dashboard saves\n%s\nbut the command prints\n%s", got, want)
 	}

@@ -108,7 +108,7 @@ func openDashboard(t testing.TB, agent *harness.Agent) *sso.Tab {
 		chromedp.SendKeys(chromedp.CSS("input[name=password]"), "any"),
 		chromedp.Click(chromedp.CSS("button[type=submit]")),
 		chromedp.Click(chromedp.CSS("form:not(:has(input[name=login])) button[type=submit]")), // the question of consent
-		chromedp.WaitVisible(chromedp.CSS("#sessions tr")))
+		chromedp.WaitVisible(chromedp.CSS("#sessions tr, #grants tr")))
 	return b
 }
 

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package dashboard
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+func TestDashboardGivesAndRevokesGrants(t *testing.T) {
+	service := fmt.Sprintf("  - {name: orders-db, upstream: %q, allow: '\"prod\" in grants'}\n", peers.StartEcho(t))
+	agent := sso.Deploy(t, service, "", `grants: [{name: prod, max: 4h, give: '"security" in identity.groups'}]
+admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
+`).Agent
+	const holder = "<img src=x>"
+	_, credentials := agent.CreateSession(t, holder, 8*time.Hour)
+
+	// Carol has no role, so she sees only the grants.
+	o := &office{Tab: openDashboard(t, agent)}
+	o.Shows(t, "#grants", "No grant")
+	o.Do(t, chromedp.Click(chromedp.CSS("#grant-open")))
+	o.submit(t, "grant-who", holder, "grant-for", "5", "grant-reason", "INC-42")
+	o.Shows(t, "#grant-error", "between 1s and 4h")
+	o.Size(t, 390, 700)
+	o.Screenshot(t, "phone-grant", "light")
+
+	o.submit(t, "grant-for", "2")
+	o.Shows(t, "#grants", holder, "INC-42", "carol@example.com", "in 1 h 59 m")
+	o.look(t, "giver")
+
+	c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	echo := func() error {
+		_, _ = c.Write([]byte("x")) // the read fails, too
+		_, err := c.Read(make([]byte, 1))
+		return err
+	}
+	if err := echo(); err != nil {
+		t.Fatal(err)
+	}
+
+	// She gets the role view.
+	text, err := os.ReadFile(agent.ConfigPath())
+	text = bytes.Replace(text, []byte(`== "nobody"`), []byte(`== "carol"`), 1)
+	if err := errors.Join(err, os.WriteFile(agent.ConfigPath(), text, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	agent.MustCurfew(t, "reload")
+	o.Do(t, chromedp.Reload(), chromedp.WaitVisible(chromedp.CSS("#sessions tr")))
+	o.open(t, "accesses")
+	o.Shows(t, "#accesses", "by the grant prod")
+	o.open(t, "explain")
+	o.submit(t, "explain-service", "orders-db", "explain-subject", holder)
+	o.Shows(t, "#explanation", "the end of a grant", "INC-42")
+
+	o.open(t, "grants")
+	o.Shows(t, "#grants", "INC-42")
+	o.look(t, "grants")
+	o.Do(t, chromedp.Click(chromedp.CSS("#grants button")), chromedp.SendKeys(chromedp.CSS("#revoke-reason"), "done"+kb.Enter))
+	o.Shows(t, "#notice", "1 connection ended")
+	o.Shows(t, "#grants", "No grant")
+	if echo() == nil {
+		t.Error("the connection goes on")
+	}
+
+	o.open(t, "audit")
+	o.submit(t, "audit-action", "revoke")
+	o.Shows(t, "#audit", "done", "1 connection ended, verified")
+}
