@@ -66,6 +66,7 @@ func BenchmarkRulesAboutTime(b *testing.B) {
 
 	b.ReportMetric(c.atRest(withoutTime, ""), "%core-without-time")
 	b.ReportMetric(c.atRest(withTime, ""), "%core-with-time")
+	c.measureGrants()
 	c.compareNewConnections()
 	c.measureEngine()
 	c.endAll()
@@ -74,7 +75,7 @@ func BenchmarkRulesAboutTime(b *testing.B) {
 
 func (c *crowd) config(allow, more string) harness.Config {
 	const line = "  - {name: %s, upstream: %q, allow: '%s'%s}\n"
-	return harness.Config{Services: fmt.Sprintf(line, "held", c.echo, allow, more) +
+	return harness.Config{Extra: "grants: [{name: prod, max: 1h}]", Services: fmt.Sprintf(line, "held", c.echo, allow, more) +
 		fmt.Sprintf(line, "plain", c.echo, withoutTime, "") + fmt.Sprintf(line, "timed", c.echo, withTime, "")}
 }
 
@@ -163,6 +164,18 @@ func (c *crowd) compareNewConnections() {
 	for kind, list := range ratios {
 		slices.Sort(list)
 		c.b.ReportMetric(list[len(list)/2], "x-cpu/"+kind+"-connection")
+	}
+}
+
+func (c *crowd) measureGrants() {
+	for i := range people {
+		_, err := c.Control.Grant(c.b.Context(), api.GrantRequest{Who: fmt.Sprint("user", i), Name: "prod", Reason: "test"})
+		must(c.b, err)
+	}
+	c.b.ReportMetric(c.atRest(withoutTime+" && "+withGrant, ""), "%core-with-grants")
+
+	if status, err := c.Control.Status(c.b.Context()); status.Connections != len(c.held) {
+		c.b.Fatalf("%d connections are left (%v)", status.Connections, err)
 	}
 }
 

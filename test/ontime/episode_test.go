@@ -18,6 +18,8 @@ type site interface {
 	connect(user string, host, service int) stream
 	reload(settings)
 	setEngine(engine)
+	give(user string, host int, length time.Duration) (id string)
+	revoke(id string, host int)
 
 	setNetwork(host int, connected bool)
 	stop(host int, orderly bool)

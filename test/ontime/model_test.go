@@ -84,15 +84,17 @@ const (
 	idleGrace = time.Second
 )
 
-// The services. Each has a rule and a limit, and onCall also has the engine. Steps leave plain as it is.
+// The services. Each has a rule and a limit, and onCall also has the engine. Steps leave plain and granted
+// as they are.
 const (
 	plain = iota
 	timed
 	onCall
+	granted
 	services
 )
 
-var serviceNames = [services]string{"plain", "timed", "on-call"}
+var serviceNames = [services]string{"plain", "timed", "on-call", "granted"}
 
 // settings is the configuration of all hosts.
 type settings struct {
@@ -101,7 +103,13 @@ type settings struct {
 	limits         [services]time.Duration // 0: none
 }
 
-func firstSettings(s scale) settings { return settings{absolute: 120 * s.unit, idle: 20 * s.unit} }
+func firstSettings(s scale) settings {
+	first := settings{absolute: 120 * s.unit, idle: 20 * s.unit}
+	if *program == "" { // earlier releases have no grants
+		first.rules[granted].kind = byGrant
+	}
+	return first
+}
 
 type ruleKind int
 
@@ -110,7 +118,8 @@ const (
 	untilATime
 	exceptAWhile
 	youngSessions
-	ruleKinds
+	ruleKinds // that steps choose
+	byGrant
 )
 
 type rule struct {
@@ -124,6 +133,8 @@ type rule struct {
 func (r rule) String() string {
 	stamp := func(t time.Time) string { return fmt.Sprintf("timestamp(%q)", t.UTC().Format(time.RFC3339Nano)) }
 	switch r.kind {
+	case byGrant:
+		return withGrant
 	case untilATime:
 		return "now < " + stamp(r.from)
 	case exceptAWhile:
@@ -162,6 +173,8 @@ type user struct {
 	// heard is the last activity elsewhere that the host in trouble knows for certain.
 	heard time.Time
 	over  moment // as far as no step can change it
+
+	grants []*grant
 }
 
 type connection struct {
@@ -186,6 +199,8 @@ type model struct {
 	settings
 	engine  engine
 	trouble *trouble // nil if all hosts are well
+
+	lastReturn time.Time // of a host
 }
 
 func (m *model) inTrouble(host int) bool { return m.trouble != nil && m.trouble.host == host }
@@ -260,6 +275,8 @@ func (m *model) endByRule(c *connection) moment {
 	applies := r.since.notBefore(c.opened)
 
 	switch r.kind {
+	case byGrant:
+		return at(never).or("grant", m.endByGrants(c))
 	case untilATime:
 		return at(r.from).notBefore(applies)
 	case youngSessions:

@@ -3,7 +3,8 @@
 //go:build linux
 
 // Package ontime holds a cluster against a model of when each connection must end. It plays work, pauses, extensions,
-// reloads, an engine's answers and the troubles of hosts. No connection may outlast its moment, and none may end sooner.
+// reloads, grants, an engine's answers and the troubles of hosts. No connection may outlast its moment, and none may end
+// sooner.
 //
 // The same steps run in simulated time (simsite_test.go) and with real agents (realsite_test.go). The other files test
 // single ends with real programs.
@@ -75,6 +76,8 @@ var story = []step{
 	{action: connect, service: timed, user: 2, host: 1},
 	{action: connect, service: onCall, host: 1},
 	{action: connect, service: plain, user: 1, host: 1},
+	{action: give, amount: 12}, {action: connect, service: granted, host: 1},
+	{action: give, amount: 60, host: 2}, {action: revoke},
 	{action: wait, amount: 3},
 	{action: cutOff, host: 2},
 	{action: reloadRule, service: timed, how: int(untilATime), amount: 9},

@@ -94,13 +94,14 @@ sessions: {absolute_timeout: %s, idle_timeout: %s}
 machines: [{name: jobs, issuer: '%s', audience: gateway, subjects: ['*'], jwks_file: %s}]
 `, s.Net.Addr(host), set.absolute, set.idle, tokenIssuer, s.keyFile)}
 
-	for i, name := range serviceNames {
+	for _, i := range []int{plain, timed, granted, onCall} {
 		c.Services += fmt.Sprintf("  - name: %s\n    upstream: %s\n    allow: '%s'\n    absolute_timeout: %s\n",
-			name, clockServer, set.rules[i], set.limits[i])
+			serviceNames[i], clockServer, set.rules[i], set.limits[i])
 	}
 	c.Services += fmt.Sprintf("    opa:\n      url: http://%s/v1/data/allow\n      cache: %s\n      timeout: %s\n",
 		engineAddr, inRealTime.every, inRealTime.timeout)
-	if *program == "" { // earlier releases lack the key
+	if *program == "" { // earlier releases lack the keys
+		c.Extra += "grants: [{name: prod, max: 1h}]\n"
 		c.Services += fmt.Sprintf("      revalidate: {every: %s, grace: %s}\n", inRealTime.every, inRealTime.grace)
 	}
 	return c

@@ -116,6 +116,7 @@ func (p *process) openTable() {
 		OnChange:   func(r session.Record) { p.engine.Changed(r) },
 		OnValidate: func(r session.Record) { p.engine.Validated(r) },
 		OnSuspend:  func(s session.Suspension) { p.terminator.Suspend(s) },
+		OnGrant:    func(holder session.Identity) { p.authorizer.ReviewGrants(p.ctx, holder) },
 		OnEnd: func(e session.Ending) {
 			p.terminator.End(e)
 			p.engine.Ended(e)

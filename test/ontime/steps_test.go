@@ -27,6 +27,8 @@ const (
 	bringBack   action = "bring back"
 	reboot      action = "reboot"
 	upgrade     action = "upgrade"
+	give        action = "give a grant"
+	revoke      action = "revoke"
 )
 
 // step is an action with all choices that any action can need.
@@ -42,7 +44,7 @@ var actions = map[action]func(*episode, step) bool{
 	connect: (*episode).connect, work: (*episode).work, pause: (*episode).pause, wait: (*episode).wait,
 	extend: (*episode).extend, reloadRule: (*episode).reloadRule, reloadLimit: (*episode).reloadLimit,
 	answer: (*episode).answer, cutOff: (*episode).cutOff, stop: (*episode).stop, bringBack: (*episode).bringBack,
-	reboot: (*episode).reboot, upgrade: (*episode).upgrade,
+	reboot: (*episode).reboot, upgrade: (*episode).upgrade, give: (*episode).give, revoke: (*episode).revoke,
 }
 
 func randomSteps(seed uint64, n int) (steps []step) {
@@ -53,9 +55,9 @@ func randomSteps(seed uint64, n int) (steps []step) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range n {
 		steps = append(steps, step{action: choices[r.IntN(len(choices))], user: r.IntN(3), host: r.IntN(hosts),
-			service: r.IntN(services), how: r.IntN(24), amount: time.Duration(1 + r.IntN(1+r.IntN(30)))})
+			service: r.IntN(granted), how: r.IntN(24), amount: time.Duration(1 + r.IntN(1+r.IntN(30)))})
 	}
-	return steps
+	return withGrantSteps(seed, steps)
 }
 
 func (e *episode) wait(s step) bool {
@@ -283,5 +285,6 @@ func (e *episode) bringBack(step) bool {
 		e.site.awaitCluster()
 	})
 	e.trouble = nil
+	e.lastReturn = time.Now()
 	return true
 }

@@ -44,7 +44,7 @@ func (e *episode) check() error {
 			return err
 		}
 	}
-	e.hangUp(func(r route) bool { return r.login.ended })
+	e.hangUp(func(r route) bool { return !r.allowed() })
 	if err := e.checkCopies(); err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (e *episode) awaitCutoffs() {
 // checkLogin opens new connections, and keeps one for each route. A login whose state has not changed uses one node.
 func (e *episode) checkLogin(l *login) error {
 	for _, n := range e.Nodes {
-		for _, service := range []string{"open", "vault"} {
+		for _, service := range []string{"open", "vault", "prod"} {
 			r := route{l, n, service}
 			if r.allowed() == (e.held[r] != nil) && n != pick(e.Nodes, len(e.played)) {
 				continue
@@ -84,7 +84,10 @@ func (e *episode) checkLogin(l *login) error {
 	return nil
 }
 
-func (r route) allowed() bool { return !r.login.ended && (r.service == "open" || r.login.strong) }
+func (r route) allowed() bool {
+	byService := map[string]bool{"open": true, "vault": r.login.strong, "prod": len(r.login.person.grants) > 0}
+	return !r.login.ended && byService[r.service]
+}
 
 // judge compares the result of a connection with the model. A connection that hangs is wrong in any case.
 func (e *episode) judge(r route, what string, err error) error {

@@ -106,7 +106,12 @@ func (b *browser) open(n *harness.Node, link string, v *visitor) ([]byte, error)
 	return nil, errors.New("the sign-in does not end")
 }
 
-func application(service string) string { return "https://" + service + ".curfew.test:8443" }
+func application(service string) string {
+	if service == "prod" {
+		return application("open") + "/prod"
+	}
+	return "https://" + service + ".curfew.test:8443"
+}
 
 func (b *browser) enter(n *harness.Node, why purpose, v *visitor) error {
 	const path = "/.curfew/sign-in?to=/"

@@ -40,6 +40,8 @@ var actions = map[string]struct {
 	"kill local": {4, (*episode).killLocally},
 	"lock":       {3, (*episode).lockByCommand},
 	"unlock":     {8, (*episode).unlock},
+	"grant":      {8, (*episode).grant},
+	"revoke":     {5, (*episode).revoke},
 	"deactivate": {3, (*episode).deactivate},
 	"webhook":    {2, (*episode).webhook},
 	"log out":    {1, (*episode).logOutAtProvider},

@@ -21,6 +21,7 @@ type person struct {
 	needsProof   bool     // an authentication or a token from before the episode no longer counts
 	everRenamed  bool
 	deactivation *lock
+	grants       []string // the IDs of those in force
 }
 
 // login is a session with all its extensions.

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,7 +50,8 @@ func (e *episode) choose(s step, groups bool) target {
 // command runs curfew kill, and checks its exit code, its report and its record.
 func (e *episode) command(s step, who selection, args ...string) (api.KillResult, error) {
 	n, began := e.at(s, "kill %s", strings.Join(args, " ")), time.Now()
-	ended := idsOf(e.kill(who))
+	logins := e.kill(who)
+	ended := idsOf(logins)
 	if e.cut {
 		args = append(args, "--wait", "200ms")
 	}
@@ -68,6 +70,9 @@ func (e *episode) command(s step, who selection, args ...string) (api.KillResult
 		return report, nil
 	}
 	if err := sameIDs("the report", report.Sessions, ended); err != nil {
+		return report, err
+	}
+	if err := checkKeptGrants(report, logins); err != nil && !slices.Contains(args, "--local") {
 		return report, err
 	}
 	return report, eventually(func() error { return e.checkKillRecord(began, ended) })

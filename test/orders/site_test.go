@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/coder/websocket"
@@ -28,11 +29,14 @@ const (
 	bearerToken = "0123456789abcdef0123456789abcdef"
 )
 
-// The service "open" admits every session, and "vault" those with a second factor.
+// The service "open" admits every session, and "vault" those with a second factor. If the program has grants, one opens
+// "prod", which is a path for browsers.
 const services = `
   - {name: open, upstream: "` + echoServer + `", allow: 'true'}
   - {name: vault, upstream: "` + echoServer + `", allow: 'true', require: {acr: [mfa]}}
-  - {name: web-open, protocol: http, host: open.curfew.test, upstream: "` + webServer + `", allow: 'true'}
+  - {name: web-open, protocol: http, host: open.curfew.test, upstream: "` + webServer + `",
+     allow: 'request.path != "/prod" || false'}
+  - {name: prod, upstream: "` + echoServer + `", allow: 'false'}
   - {name: web-vault, protocol: http, host: vault.curfew.test, upstream: "` + webServer + `", allow: 'true',
      require: {acr: [mfa]}}
 `
@@ -63,6 +67,10 @@ func startSite(t *testing.T, nodes int) *site {
 		s.startServers(host)
 		c := harness.Config{Gateway: gateway, Host: host, Services: services, Program: *program,
 			Extra: fmt.Sprintf(settings, s.provider.URL, dir)}
+		if hasGrants() {
+			c.Services = strings.ReplaceAll(services, "false", `"prod" in grants`)
+			c.Extra += "grants: [{name: prod, max: 1h}]\n"
+		}
 		if nodes > 1 {
 			c.Extra += fmt.Sprintf("cluster: {listen: '%s:7946'}", s.Net.Addr(i))
 		}
