@@ -88,6 +88,8 @@ func sharedPart(p authz.Policy) authz.Policy {
 	p.Web = nil
 	p.Engines = nil
 	p.Admins = nil
+	p.Givers = nil
+	p.Takers = nil
 	return p
 }
 
