@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -67,6 +68,12 @@ func TestTrailHasEachChangeWhenItTakesEffect(t *testing.T) {
 	a.Stop(t)
 	a.Run(t)
 	check()
+
+	a.Configure(t, config(true, 30))
+	expect(t, reload(t, a), 0)
+	must(t, syscall.Kill(a.ProxyPID(t), syscall.SIGKILL)) // the next proxy process applies the key
+	a.WaitReady(t)
+	check("start sessions.connections 20>30")
 
 	a.Stop(t)
 	must(t, os.WriteFile(filepath.Join(a.State(), "restored"), nil, 0o644))
