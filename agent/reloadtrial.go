@@ -7,6 +7,7 @@ package agent
 import (
 	"context"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -66,6 +67,10 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 	trial := api.ReloadTrial{Changed: note.Changed, NeedsRestart: note.NeedsRestart, Advice: note.Advice}
 	for _, warning := range p.fleet.succession.Try(p.certs.wouldShow(next)) {
 		trial.Warnings = append(trial.Warnings, warning.String()+"; "+warning.Hint)
+	}
+	if slices.Contains(note.Changed, "providers") {
+		trial.Warnings = append(trial.Warnings, "what the changed providers do to sign-ins and groups is not checked; "+
+			"after the reload, try it with: curfew doctor --sign-in")
 	}
 
 	change := p.cutsConfig(next)

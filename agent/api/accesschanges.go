@@ -15,6 +15,8 @@ type AccessChanges struct {
 type AccessChange struct {
 	Service string `json:"service"`
 	Account string `json:"account,omitempty"`
+	// Right takes the place of both for the sections `admins` and `grants`, as in `role kill`, `give prod` or `take prod`.
+	Right string `json:"right,omitempty"`
 	// Before and After are `allowed`, `refused`, or `unknown` if it depends on the address or the request. The best of
 	// a person's sessions counts. If both are `unknown`, the service's rules have changed, and the effect is not known.
 	Before string           `json:"before"`

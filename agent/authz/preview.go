@@ -4,6 +4,7 @@ package authz
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
@@ -43,6 +44,26 @@ func (t *Trial) Access(s session.Session, source netip.Addr) (answers map[string
 		answers[""] = api.AccessAllowed
 		for _, account := range d.Accounts {
 			answers[account.Name] = api.AccessAllowed
+		}
+	}
+	return answers, true
+}
+
+// Rights is like Trial.Access, for the values of api.AccessChange.Right.
+func (a *Authorizer) Rights(s session.Session, source netip.Addr) (answers map[string]string, decided bool) {
+	in := a.adminInput(&s, netip.AddrPortFrom(source, 0))
+	in.anySource = !source.IsValid()
+	all := a.admins.Load()
+
+	answers = map[string]string{}
+	for kind, rules := range map[string][]adminRule{"role": all.roles, "give": all.give, "take": all.take} {
+		for _, name := range rolesOf(rules, in) {
+			answers[kind+" "+name] = api.AccessUnknown
+		}
+
+		certain := slices.DeleteFunc(slices.Clone(rules), func(r adminRule) bool { return r.program.undecided(in) })
+		for _, name := range rolesOf(certain, in) {
+			answers[kind+" "+name] = api.AccessAllowed
 		}
 	}
 	return answers, true

@@ -32,6 +32,9 @@ func (a *app) printAccessChanges(c *api.AccessChanges) error {
 	fmt.Fprintf(a.out, "%s, of %s:\n", title, text.Count(c.SignedIn, "signed-in user"))
 	t := newTable(a.out, "SERVICE", "ACCOUNT", "CHANGE", "USERS")
 	for _, change := range c.List {
+		if change.Right != "" {
+			change.Service = "(" + change.Right + ")"
+		}
 		t.row(change.Service, change.Account, describeChange(&change), namePeople(&change))
 	}
 	if err := t.flush(); err != nil {

@@ -50,6 +50,14 @@ func CompareAccess(ctx context.Context, c Config, old authz.Policy, connectors [
 	affectsAll := len(c.Orphans) > 0 || !reflect.DeepEqual(sharedPart(old), sharedPart(c.Policy))
 
 	result := &api.AccessChanges{SignedIn: len(people)}
+	if !reflect.DeepEqual(rightsPart(old), rightsPart(c.Policy)) {
+		var complete bool
+		result.List, complete = compareRights(ctx, people, c.Authorizer, next)
+		if !complete {
+			result.Unchecked = append(result.Unchecked, "(rights)")
+		}
+	}
+
 	named := 0
 	for _, service := range servicesOf(old, c.Policy, connectors) {
 		rulesDiffer := !reflect.DeepEqual(partFor(service, old), partFor(service, c.Policy))
@@ -57,8 +65,8 @@ func CompareAccess(ctx context.Context, c Config, old authz.Policy, connectors [
 			continue
 		}
 
-		changes, complete := compareService(ctx, people,
-			c.Authorizer.Trial(ctx, service, nil, now), next.Trial(ctx, service, nil, now))
+		changes, complete := comparePeople(ctx, people,
+			c.Authorizer.Trial(ctx, service, nil, now).Access, next.Trial(ctx, service, nil, now).Access)
 		if !complete {
 			result.Unchecked = append(result.Unchecked, service)
 		}
@@ -71,7 +79,7 @@ func CompareAccess(ctx context.Context, c Config, old authz.Policy, connectors [
 
 			switch {
 			case change.Before == change.After && !rulesDiffer:
-			case len(result.List) == maxListed:
+			case len(result.List) >= maxListed:
 				result.Omitted++
 			default:
 				result.List = append(result.List, change)
@@ -151,8 +159,11 @@ func (c *Config) signedIn() []*person {
 	})
 }
 
-// compareService groups the people whose answers differ or may differ. Complete is false if ctx has ended that early.
-func compareService(ctx context.Context, people []*person, old, next *authz.Trial) (_ []api.AccessChange, complete bool) {
+// accessFunc is authz.Trial.Access or authz.Authorizer.Rights.
+type accessFunc func(session.Session, netip.Addr) (answers map[string]string, decided bool)
+
+// comparePeople groups the people whose answers differ or may differ. Complete is false if ctx has ended that early.
+func comparePeople(ctx context.Context, people []*person, old, next accessFunc) (_ []api.AccessChange, complete bool) {
 	answers := make([]struct{ before, after map[string]string }, len(people))
 	var group errgroup.Group
 	group.SetLimit(peopleAtOnce)
@@ -200,11 +211,11 @@ func compareService(ctx context.Context, people []*person, old, next *authz.Tria
 	}), complete
 }
 
-// bestAccess is authz.Trial.Access for all sessions of a person. It returns nil if ctx is done first.
-func bestAccess(ctx context.Context, trial *authz.Trial, sessions []*session.Entry) map[string]string {
+// bestAccess asks about all sessions of a person. It returns nil if ctx is done first.
+func bestAccess(ctx context.Context, access accessFunc, sessions []*session.Entry) map[string]string {
 	best := map[string]string{}
 	for _, e := range sessions {
-		answers, decided := trial.Access(e.Session, sourceOf(e))
+		answers, decided := access(e.Session, sourceOf(e))
 		if !decided || ctx.Err() != nil {
 			return nil
 		}

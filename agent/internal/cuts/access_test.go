@@ -19,6 +19,10 @@ type rules = map[string]authz.Rule
 
 // compareRules signs in each user with a group of the session's number: "0", "1" and so on.
 func compareRules(ctx context.Context, t *testing.T, old, next rules, users ...string) *api.AccessChanges {
+	return comparePolicies(ctx, t, authz.Policy{Rules: old}, authz.Policy{Rules: next}, users...)
+}
+
+func comparePolicies(ctx context.Context, t *testing.T, old, next authz.Policy, users ...string) *api.AccessChanges {
 	table, err := session.NewTable(session.TableConfig{Clock: stillClock{}})
 	must(t, err)
 	for i, name := range users {
@@ -29,12 +33,11 @@ func compareRules(ctx context.Context, t *testing.T, old, next rules, users ...s
 
 	a := authz.NewAuthorizer(authz.AuthorizerConfig{Table: table, Clock: stillClock{}, Log: slog.New(slog.DiscardHandler),
 		Labels: func(name string) (map[string]string, bool) { return map[string]string{"host": name}, true }})
-	use, err := a.Prepare(authz.Policy{Rules: old})
+	use, err := a.Prepare(old)
 	must(t, err)
 	use()
 
-	changes, err := CompareAccess(ctx, Config{Table: table, Authorizer: a, Policy: authz.Policy{Rules: next}},
-		authz.Policy{Rules: old}, []string{"web1", "web2"})
+	changes, err := CompareAccess(ctx, Config{Table: table, Authorizer: a, Policy: next}, old, []string{"web1", "web2"})
 	must(t, err)
 	return changes
 }
@@ -93,5 +96,24 @@ func TestComparisonSaysWhatItLeavesOut(t *testing.T) {
 	cancel()
 	if got := compareRules(late, t, one, nil, "alice"); !slices.Equal(got.Unchecked, []string{"db"}) {
 		t.Errorf("without time: %+v", got)
+	}
+}
+
+func TestCompareRights(t *testing.T) {
+	const isAlice = `"0" in identity.groups`
+	policy := func(admin, give, take string) authz.Policy {
+		return authz.Policy{Admins: []authz.AdminRule{{Allow: admin, Roles: []string{"kill"}}},
+			Givers: []authz.AdminRule{{Allow: give, Roles: []string{"prod"}}},
+			Takers: []authz.AdminRule{{Allow: take, Roles: []string{"prod"}}}}
+	}
+	next := policy(isAlice+` && source == "10.0.0.1"`, `"O" in identity.groups`, "true")
+
+	var got []string
+	for _, c := range comparePolicies(t.Context(), t, policy(isAlice, isAlice, isAlice), next, "alice", "bob").List {
+		got = append(got, fmt.Sprintf("%s: %s %s", c.Right, c.People[0].User, c.After))
+	}
+	want := []string{"give prod: alice refused", "role kill: alice unknown", "take prod: bob allowed"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
