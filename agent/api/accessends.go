@@ -17,6 +17,8 @@ type AccessEnd struct {
 	// Extendable means that the rule would hold for longer after an extension of the session. Such an end
 	// stays in the list when it has passed, with no time left.
 	Extendable bool `json:"extendable,omitempty"`
+	// Grant is the name of the grant that ends then, if any.
+	Grant string `json:"grant,omitempty"`
 	// AllConnections means that the end of Account can also end the connections with other accounts. That is so for SSH,
 	// if the user may have had a certificate for Account.
 	AllConnections bool `json:"all_connections,omitempty"`

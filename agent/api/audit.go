@@ -4,6 +4,7 @@ package api
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -102,6 +103,10 @@ type AuditRecord struct {
 	Lock *AuditedLock `json:"lock,omitempty"`
 	// Grant is the grant that was given or revoked. It is nil for other actions.
 	Grant *Grant `json:"grant,omitempty"`
+	// Services has up to 100 whose rules read that grant.
+	//
+	// It is a pointer, so that records can be compared.
+	Services *[]string `json:"services,omitempty"`
 	// Verdict says whether an order has taken access away. It has up to three problems of each kind, without their
 	// hints.
 	//
@@ -198,7 +203,7 @@ type AuditQuery struct {
 func (q *AuditQuery) Matches(r *AuditRecord) bool {
 	switch {
 	case r.Time.Before(q.Since), q.Action != "" && r.Action != q.Action,
-		q.Service != "" && !servicename.Matches(r.Service, q.Service):
+		q.Service != "" && !r.isAbout(q.Service):
 		return false
 	case !isNode(r.Node, q.Node), q.OwnService && servicename.Host(r.Service) != "":
 		return false
@@ -208,6 +213,17 @@ func (q *AuditQuery) Matches(r *AuditRecord) bool {
 		return false
 	}
 	return (q.Subject == "" || r.HasUser(q.isSubject)) && (q.Session == "" || r.hasSession(q.Session))
+}
+
+// isAbout reports whether a record concerns a service. Settings and grants concern it at each of its connectors.
+func (r *AuditRecord) isAbout(service string) bool {
+	switch plain := servicename.Plain(service); {
+	case r.Services != nil:
+		return slices.Contains(*r.Services, plain)
+	case r.Action == AuditPolicy:
+		return r.Service == plain
+	}
+	return servicename.Matches(r.Service, service)
 }
 
 // AuditResult has the selected records of all nodes, oldest first.

@@ -53,6 +53,8 @@ type GrantRequest struct {
 type GrantResult struct {
 	Grant    Grant    `json:"grant"`
 	Services []string `json:"services,omitempty"` // of all nodes, whose rules read it
+	// Longer has the person's other grants of the same name that end later.
+	Longer []Grant `json:"longer,omitempty"`
 	// Unconfirmed names the running nodes that have not stored it yet.
 	Unconfirmed []string `json:"unconfirmed_nodes,omitempty"`
 }
@@ -72,8 +74,9 @@ type RevokeResult struct {
 	// Requests counts the web requests that have ended while their connections go on.
 	Requests int `json:"requests,omitempty"`
 	// Remaining has the person's other grants of the same name. They stay in force.
-	Remaining []Grant `json:"remaining,omitempty"`
-	// SSHServices has those whose rules read the grant. What the person has started there goes on.
+	Remaining []Grant  `json:"remaining,omitempty"`
+	Services  []string `json:"services,omitempty"` // as in GrantResult
+	// SSHServices has those among them that give a shell. What the person has started there goes on.
 	SSHServices []string `json:"ssh_services,omitempty"`
 }
 

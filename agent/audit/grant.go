@@ -11,11 +11,15 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
+// maxServicesOfGrant limits api.AuditRecord.Services.
+const maxServicesOfGrant = 100
+
 // Granted records a grant. It returns when the record is on the disk, with an error if it is not.
-func (r *Recorder) Granted(g api.Grant, by api.Caller) error {
+func (r *Recorder) Granted(res api.GrantResult, by api.Caller) error {
+	g := res.Grant
 	record := api.AuditRecord{Action: api.AuditGrant, Reason: g.Reason, Grant: &g,
 		Message: fmt.Sprintf("%s (%s) until %s", g.Name, g.ID, g.Until.Format(time.RFC3339))}
-	if err := r.writeGrantRecord(record, by); err != nil {
+	if err := r.writeGrantRecord(record, res.Services, by); err != nil {
 		return err // then nobody gets it
 	}
 
@@ -34,10 +38,13 @@ func (r *Recorder) Revoked(res api.RevokeResult, by api.Caller, reason string) e
 	}
 
 	r.announceGrant(api.EventRevoke, record, by)
-	return r.writeGrantRecord(record, by)
+	return r.writeGrantRecord(record, res.Services, by)
 }
 
-func (r *Recorder) writeGrantRecord(record api.AuditRecord, by api.Caller) error {
+func (r *Recorder) writeGrantRecord(record api.AuditRecord, services []string, by api.Caller) error {
+	if len(services) > 0 {
+		record.Services = new(services[:min(len(services), maxServicesOfGrant)])
+	}
 	record.By = by.Name
 	record.Source = by.Source
 	return r.addNow([]api.AuditRecord{r.dated(namesOf(&record.Grant.User).record(record))})

@@ -227,8 +227,7 @@ func limitsOf(p *Program, in Input, answer opa.Result) (list []api.AccessLimit) 
 
 	if end := p.AllowsUntil(in, horizon); !end.IsZero() {
 		limit := api.AccessLimit{At: end.UTC(), By: api.LimitRule}
-		endsThen := func(g session.TimedGrant) bool { return end.Sub(g.Until).Abs() <= precision }
-		if slices.ContainsFunc(in.inForce(), endsThen) {
+		if in.GrantEndingAt(end) != "" {
 			limit.By = api.LimitGrant
 		}
 		list = append(list, limit)

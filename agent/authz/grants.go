@@ -5,6 +5,7 @@ package authz
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"cel.dev/cel-go/common/ast"
 
@@ -93,6 +94,19 @@ func grantUseOf(expr string) *grantUse {
 // ReadsGrant reports whether the result of a policy can depend on a grant.
 func (p *Program) ReadsGrant(name string) bool {
 	return p.grants.all || slices.Contains(p.grants.names, name)
+}
+
+// NamedGrants returns the names from GrantsIn. Do not modify them.
+func (p *Program) NamedGrants() []string { return p.grants.names }
+
+// GrantEndingAt returns the name of the grant whose end is a result of AllowsUntil, or "".
+func (in Input) GrantEndingAt(end time.Time) string {
+	for _, g := range in.inForce() {
+		if end.Sub(g.Until).Abs() <= precision {
+			return g.Name
+		}
+	}
+	return ""
 }
 
 // withGrants returns the same rules for one person, whose grants they need not look up.

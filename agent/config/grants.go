@@ -47,8 +47,8 @@ func (d *document) checkGrants(c *Config, hooks Hooks) {
 		d.checkAdminRule(key+".take", g.Take, hooks)
 	}
 
-	// In a cluster, one node can give what the rules of another read. The command "curfew grant" warns then.
-	if hooks.GrantsIn != nil && !c.Cluster.Enabled() {
+	// A member without the section leaves it to others. Its status has the warning then.
+	if hooks.GrantsIn != nil && (len(c.Grants) > 0 || !c.Cluster.Enabled()) {
 		d.warnOfUnmatchedGrants(c, hooks)
 	}
 }
@@ -97,10 +97,13 @@ func (d *document) warnOfUnmatchedGrants(c *Config, hooks Hooks) {
 			if meant := suggest(name, declared); meant != "" {
 				hint = fmt.Sprintf("did you mean %q?", meant)
 			}
-			d.warnOf(key, fmt.Sprintf("nobody can get the grant %.64q", name), hint)
+			d.warnOf(key, fmt.Sprintf("nobody can get the grant %.64q at this node", name), hint)
 		}
 	}
 	eachServiceRule(c, check)
+	if c.Cluster.Enabled() {
+		return // the rules of other members can read the rest; otherwise "curfew grant" warns
+	}
 
 	for i, name := range declared {
 		if grantName().MatchString(name) && !slices.Contains(read, name) {

@@ -66,11 +66,11 @@ func GroupEnds(ends []api.AccessEnd) (groups []api.AccessEnd) {
 	var names [][]string
 	for _, end := range ends {
 		i := slices.IndexFunc(groups, func(g api.AccessEnd) bool {
-			return g.At.Unix() == end.At.Unix() && g.Extendable == end.Extendable
+			return g.At.Unix() == end.At.Unix() && g.Extendable == end.Extendable && g.Grant == end.Grant
 		})
 		if i < 0 {
 			i = len(groups)
-			groups = append(groups, api.AccessEnd{At: end.At, Left: end.Left, Extendable: end.Extendable})
+			groups = append(groups, api.AccessEnd{At: end.At, Left: end.Left, Extendable: end.Extendable, Grant: end.Grant})
 			names = append(names, nil)
 		}
 		names[i] = append(names[i], nameOfEnd(end))
@@ -161,6 +161,9 @@ func accessWarning(end api.AccessEnd) string {
 	warning := "your access to " + end.Service + " ends in " + roughly(end.Left.Duration()) + " with its connections"
 	if end.Extendable {
 		return warning + "; `curfew extend` renews it, and nothing is cut"
+	}
+	if end.Grant != "" {
+		return warning + "; if you get the grant " + text.Clean(end.Grant) + " again before that, nothing is cut"
 	}
 	return warning + ", because policy allows it only until then"
 }

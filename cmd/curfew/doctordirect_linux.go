@@ -44,7 +44,7 @@ func (a *app) findDirect(ctx context.Context, services []api.ServiceInfo, own []
 				f.Detail = "not checked: " + err.Error()
 			} else if len(clients) > 0 {
 				f.Detail = describeClients(clients, cluster.Nodes)
-				f.Hint = "no kill ends these, unless a member relays them; see docs/guides/cluster.md"
+				f.Hint = `no kill ends a direct connection; see "Close the way around Curfew" in docs/guides/cluster.md`
 			}
 
 			list[i] = f

@@ -67,6 +67,7 @@ func (a *app) printGranted(res api.GrantResult) error {
 	if len(res.Services) == 0 {
 		a.warnf("no rule reads this grant, so it opens nothing; the rule of a service needs: %q in grants", g.Name)
 	}
+	a.warnOfGrants(res.Longer)
 	if len(res.Unconfirmed) > 0 {
 		a.warnf("not stored on %s, so the grant may not work there yet", listing.FirstFew(res.Unconfirmed, ", "))
 	}
@@ -139,7 +140,7 @@ func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
 	}
 }
 
-// warnOfGrants names grants that stay in force after an order.
+// warnOfGrants names grants that a command has left in force.
 func (a *app) warnOfGrants(list []api.Grant) {
 	for _, g := range list[:min(len(list), maxListed)] {
 		a.warnf("%s keeps the grant %s from %s, which %s; %s", holderOf(g), g.Name, g.By, endOfGrant(g),

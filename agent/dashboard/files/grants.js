@@ -130,7 +130,7 @@ async function give() {
     reason: field("grant-reason").value,
   });
 
-  const trouble = [];
+  const trouble = (answer.longer ?? []).map(stillHeld);
   if (!answer.services) trouble.push("No rule reads it, so it opens nothing.");
   if (answer.unconfirmed_nodes) trouble.push(`It may not work yet on ${answer.unconfirmed_nodes.join(", ")}.`);
 

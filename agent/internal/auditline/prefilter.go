@@ -16,7 +16,8 @@ import (
 func Prefilter(q *api.AuditQuery, subjects ...string) func(line []byte) bool {
 	const maxSubjects = 16 // with more, decoding is faster
 
-	texts := [][]byte{escaped(q.Action), escaped(q.Service), escaped(q.Session)}
+	service, _ := api.SplitService(q.Service) // the records of settings and grants name no connector
+	texts := [][]byte{escaped(q.Action), escaped(service), escaped(q.Session)}
 	var names [][]byte // in lower case
 	for _, name := range []string{q.Subject, q.Person, q.By} {
 		if lower, ascii := appendLower(nil, escaped(name)); ascii && name != "" {

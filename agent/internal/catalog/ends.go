@@ -178,7 +178,7 @@ func (s *endSearch) endsBefore(at time.Time, other api.AccessEnd) bool {
 	return !at.IsZero() && at.Before(cmp.Or(other.At, s.query.Limit))
 }
 
-// endOfRule returns At and Extendable. At is zero if the rule holds up to the limit.
+// endOfRule returns At, Extendable and Grant. At is zero if the rule holds up to the limit.
 func (s *endSearch) endOfRule(rule ruleKey, in authz.Input) api.AccessEnd {
 	key := endKeyOf(rule, in)
 	end, known := s.known[key]
@@ -189,6 +189,7 @@ func (s *endSearch) endOfRule(rule ruleKey, in authz.Input) api.AccessEnd {
 
 	end.At = program.AllowsUntil(in, s.query.Limit)
 	end.Extendable = !end.At.IsZero() && program.AllowsExtended(in, end.At)
+	end.Grant = in.GrantEndingAt(end.At)
 	s.known[key] = end
 	return end
 }

@@ -3,12 +3,15 @@
 package catalog
 
 import (
+	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 // Grant is a name that a member gives.
@@ -42,6 +45,45 @@ func (c *Catalog) OfferedGrants() (list []api.GrantNeed) {
 	add(func(_ *Member, g Grant) bool { return !g.OnlyRoot })
 	add(func(*Member, Grant) bool { return true })
 	return list
+}
+
+// UnknownGrants reports the rules which read a grant that no member gives.
+func (c *Catalog) UnknownGrants() (list []api.Problem) {
+	offered := map[string]bool{}
+	for _, need := range c.OfferedGrants() {
+		offered[need.Name] = true
+	}
+
+	readers := map[string][]string{} // by grant
+	for _, m := range c.members {
+		for _, s := range slices.Concat(m.Services, m.ForConnectors) {
+			for _, name := range c.grantsNamedBy(&s) {
+				if !offered[name] && !slices.Contains(readers[name], s.Name) {
+					readers[name] = append(readers[name], s.Name)
+				}
+			}
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(readers))[:min(len(readers), maxDrift)] {
+		list = append(list, api.Problem{About: "grants",
+			Text: fmt.Sprintf("nobody can get %.64q, which the rules of %s read", name, listing.FirstFew(readers[name], ", ")),
+			Hint: "correct the name, or add it to the section grants of the nodes where people sign in"})
+	}
+	return list
+}
+
+func (c *Catalog) grantsNamedBy(s *Service) (names []string) {
+	if !s.mayRead("grants") {
+		return nil
+	}
+
+	if program, accounts, known := c.rules.programsOf(s); known {
+		for _, p := range append(accounts, program) {
+			names = append(names, p.NamedGrants()...)
+		}
+	}
+	return names
 }
 
 // ReadersOf returns the names of the services whose rules read a grant, as configurations have them. SSH has those

@@ -41,6 +41,16 @@ func TestCatalogSaysWhichGrantOpensWhat(t *testing.T) {
 	if got := list(prod); got != "box false [] []\ndb false [reader owner] []\n" {
 		t.Errorf("with the grant:\n%s", got)
 	}
+	if got := c.UnknownGrants(); len(got) != 1 || got[0].Text != `nobody can get "prdo", which the rules of typo read` {
+		t.Errorf("unknown: %v", got)
+	}
+
+	prod.Until = now.Add(time.Minute)
+	ends, _ := c.Ends(EndsQuery{Session: alice, Grants: authz.HeldGrants{prod}, Now: now, Limit: now.Add(time.Hour),
+		Engine: func(session.Session, string) time.Time { return time.Time{} }})
+	if len(ends) != 2 || ends[0].Grant != "prod" || ends[1].Grant != "prod" {
+		t.Errorf("ends: %+v", ends)
+	}
 	if got := fmt.Sprint(c.ReadersOf("prod")); got != "[box db payroll] [box]" {
 		t.Errorf("read by %s", got)
 	}

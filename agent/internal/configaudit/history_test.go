@@ -55,7 +55,7 @@ func TestOnlyChangesAreRecorded(t *testing.T) {
 		"enforcement: kernel → userspace":           func(c *config.Config) { c.Enforcement = "userspace" },
 		"sessions.idle_timeout: 1h0m0s → (none)":    func(c *config.Config) { c.Sessions.IdleTimeout = 0 },
 		"sessions.reauthenticate: (none) → (empty)": func(c *config.Config) { c.Sessions.Reauthenticate = &[]string{} },
-		`admins[0].roles: ["view"] → ["kill"]`:      func(c *config.Config) { c.Admins[0].Roles[0] = "kill" },
+		`admins[0]: view for a → kill for a`:        func(c *config.Config) { c.Admins[0].Roles[0] = "kill" },
 
 		"db accounts[owner].allow: c → (none); accounts[owner].name: owner → (none)": func(c *config.Config) {
 			c.Services[0].Accounts = nil

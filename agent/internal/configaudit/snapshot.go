@@ -78,6 +78,11 @@ func isSection(t reflect.Type) bool {
 // addEntry adds an entry of a list. It goes by its name if it has one, so that a new entry changes no other.
 func (s snapshot) addEntry(list, service string, index int, entry reflect.Value) {
 	id := strconv.Itoa(index)
+	if admin, isAdmin := entry.Interface().(config.Admin); isAdmin { // neither of its keys says much without the other
+		s.addValue(list+"["+id+"]", service, reflect.ValueOf(strings.Join(admin.Roles, ", ")+" for "+admin.Allow))
+		return
+	}
+
 	if own, isService := entry.Interface().(config.Service); isService {
 		id = own.Key()
 		service = own.Name

@@ -58,15 +58,15 @@ func (k *Keeper) Give(ctx context.Context, req api.GrantRequest, by api.Caller) 
 	g := session.TimedGrant{ID: session.NewID().String()[:idLength], Name: req.Name, User: holder,
 		Given: session.End{Reason: granted, By: by.Name, Message: req.Reason, At: now}, Until: now.Add(length)}
 
-	res := api.GrantResult{Grant: api.DescribeGrant(g, now)}
-	if err := k.cfg.Recorder.Granted(res.Grant, by); err != nil {
+	res := api.GrantResult{Grant: api.DescribeGrant(g, now), Longer: k.namesakesAt(&g, g.Until)}
+	res.Services, _ = k.cfg.ReadersOf(g.Name)
+	if err := k.cfg.Recorder.Granted(res, by); err != nil {
 		return api.GrantResult{}, &api.Error{Code: api.CodeUnavailable, Cause: err,
 			Message: "nothing was given, because the audit trail cannot be written: " + err.Error(),
 			Hint:    "try again, or at another node; an operator sees the cause with `curfew status` on this one"}
 	}
 
 	res.Unconfirmed = k.cfg.Orders.SpreadGrant(ctx, g.Cutoff(k.cfg.Table.Origin(), began, by.User))
-	res.Services, _ = k.cfg.ReadersOf(g.Name)
 	return res, nil
 }
 
@@ -96,12 +96,7 @@ func (k *Keeper) find(name string, by api.Caller) (config.Grant, error) {
 			"send the command to somebody who may give it; "+hint)
 	}
 
-	for _, elsewhere := range k.cfg.Offered() {
-		if elsewhere.Name == name {
-			hint = "give it at the node " + elsewhere.Node + ", or add it to the section grants of this one"
-		}
-	}
-	return config.Grant{}, &api.Error{Code: api.CodeNotFound, Hint: hint,
+	return config.Grant{}, &api.Error{Code: api.CodeNotFound, Hint: cmp.Or(k.otherNode(name), hint),
 		Message: fmt.Sprintf("this node has no grant called %.64q", name)}
 }
 

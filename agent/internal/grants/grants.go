@@ -7,10 +7,12 @@
 package grants
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
@@ -43,7 +45,7 @@ type Orders interface {
 
 // Recorder is an audit.Recorder.
 type Recorder interface {
-	Granted(api.Grant, api.Caller) error
+	Granted(api.GrantResult, api.Caller) error
 	RoleMissing(by api.Caller, role, request string)
 }
 
@@ -92,7 +94,7 @@ func (k *Keeper) Revoke(ctx context.Context, req api.RevokeRequest, by api.Calle
 	if !mayRevoke(by, &g) {
 		k.cfg.Recorder.RoleMissing(by, api.AdminKill, "revoking the grant "+g.ID)
 		return api.RevokeResult{}, &api.Error{Code: api.CodeForbidden, Message: "you may not revoke this grant",
-			Hint: "ask its holder, somebody who may give it, or an administrator with the role kill"}
+			Hint: cmp.Or(k.otherNode(g.Name), "ask its holder, somebody who may give it, or somebody with the role kill")}
 	}
 	if g.Revoked != nil { // no limit holds up the first revocation
 		if err := k.limits.countCommand(by, k.cfg.Clock.Boot()); err != nil {
@@ -103,10 +105,34 @@ func (k *Keeper) Revoke(ctx context.Context, req api.RevokeRequest, by api.Calle
 	services, ssh := k.cfg.ReadersOf(g.Name)
 	res := k.cfg.Orders.Revoke(ctx, g, services, req, by)
 	res.SSHServices = ssh
-
-	others := api.GrantsInForce(k.cfg.Table.GrantsOf(&g.User), k.cfg.Clock.Wall())
-	res.Remaining = slices.DeleteFunc(others, func(other api.Grant) bool { return other.Name != g.Name })
+	res.Remaining = k.namesakesAt(&g, k.cfg.Clock.Wall())
 	return res, nil
+}
+
+// namesakesAt returns the holder's other grants of the same name that hold at a time.
+func (k *Keeper) namesakesAt(g *session.TimedGrant, at time.Time) []api.Grant {
+	others := slices.DeleteFunc(k.cfg.Table.GrantsOf(&g.User), func(other session.TimedGrant) bool {
+		return other.ID == g.ID || other.Name != g.Name || !other.HoldsAt(at)
+	})
+	return api.GrantsInForce(others, k.cfg.Clock.Wall())
+}
+
+// otherNode returns a hint if only another node declares a grant, and else "".
+func (k *Keeper) otherNode(name string) string {
+	if slices.ContainsFunc(k.cfg.Declared(), func(g config.Grant) bool { return g.Name == name }) {
+		return ""
+	}
+
+	for _, need := range k.cfg.Offered() {
+		if need.Name != name {
+			continue
+		}
+		if need.Agent != "" {
+			need.Node += " (--agent " + need.Agent + ")"
+		}
+		return "repeat this at the node " + need.Node + ", or add " + name + " to the section grants of this one"
+	}
+	return ""
 }
 
 // unknownID lists the grants that a caller may have meant: by a person's name, a grant's name, or a mistyped ID.

@@ -32,8 +32,8 @@ func (r *rig) Boot() session.Instant   { return session.Instant(time.Hour + r.pa
 func (r *rig) Coarse() session.Instant { return r.Boot() }
 func (r *rig) Wall() time.Time         { return time.Unix(2e9, 0).Add(r.passed + r.wallBy) }
 
-func (r *rig) Granted(api.Grant, api.Caller) error    { return r.diskErr }
-func (r *rig) RoleMissing(api.Caller, string, string) { r.refusals++ }
+func (r *rig) Granted(api.GrantResult, api.Caller) error { return r.diskErr }
+func (r *rig) RoleMissing(api.Caller, string, string)    { r.refusals++ }
 func (r *rig) Near(name string) []string {
 	return map[string][]string{"alcie@example.com": {"alice"}}[name]
 }
@@ -150,6 +150,16 @@ func TestWhoMayGiveWhatToWhom(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) || strings.HasPrefix(got, api.CodeForbidden) != (r.refusals == 1) {
 			t.Errorf("%+v: %s; %d refusals are recorded", c, got, r.refusals)
+		}
+	}
+}
+
+func TestShorterGrantNamesTheLongerOne(t *testing.T) {
+	r := newRig(t)
+	for i, length := range []time.Duration{time.Hour, 3 * time.Hour, 2 * time.Hour} {
+		req := api.GrantRequest{Who: "id-alice", Name: "prod", For: api.Seconds(length)}
+		if res, err := r.Give(t.Context(), req, r.callers["bob"]); err != nil || len(res.Longer) != i/2 {
+			t.Errorf("for %v: %v, %v", length, res.Longer, err)
 		}
 	}
 }

@@ -65,6 +65,7 @@ func (x *Executor) Revoke(ctx context.Context, g session.TimedGrant, services []
 	r.Order = Order{Kind: Revocation, By: by, Request: api.KillRequest{Timeout: req.Timeout},
 		End: session.End{Reason: session.ReasonGrantRevoked, By: by.Name, Message: req.Reason, At: x.Clock.Wall()}}
 	r.revokeResult.Grant = api.DescribeGrant(g, r.End.At)
+	r.revokeResult.Services = services
 
 	r.spread(ctx, g.Revocation(x.Table.Origin(), r.began, r.End))
 
@@ -110,11 +111,14 @@ func (r *run) addRevokedCuts(all answers) {
 func (r *run) wordForRevocation(verdict *api.Verdict) {
 	repeat := "curfew revoke " + shell.Quote(r.revokeResult.Grant.ID)
 	for i, p := range verdict.Problems {
-		switch p.Kind {
-		case api.ProblemNodeSilent:
+		isStopped := slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool { return n.ID == p.NodeID && n.Stopped })
+		switch {
+		case p.Kind == api.ProblemNodeSilent && isStopped:
+			p.Hint = strings.Replace(p.Hint, "the kill or removal", "the revocation", 1)
+		case p.Kind == api.ProblemNodeSilent:
 			p.Hint = "a node ends the grant as soon as it answers, and at its time in any case; " +
 				"to end it now, run on that node: " + repeat
-		case api.ProblemConnectionLeft:
+		case p.Kind == api.ProblemConnectionLeft:
 			p.Hint = "it passes no data; to end the person's sessions: curfew kill --subject " +
 				shell.Quote(r.revoked.Holder.Subject)
 		default:

@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
 // maxPageSize limits a page, in bytes of JSON.
@@ -67,8 +68,12 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 	}
 	s.noteMissingMembers(&status, heard.missing)
 	s.noteRemovedNodes(&status, q)
-	if q.isFirstPage() && len(m.page.results) == 0 {
+	switch {
+	case !q.isFirstPage():
+	case len(m.page.results) == 0:
 		s.explainEmpty(&status, resolved, m.covered)
+	case servicename.Host(resolved.Service) != "" && len(heard.older) == 0: // settings and grants fit a mistyped host, too
+		s.noteUnknownService(&status, resolved, m.covered)
 	}
 
 	slices.SortStableFunc(status.Notices, func(a, b api.SearchNotice) int { return strings.Compare(a.Node, b.Node) })

@@ -94,7 +94,7 @@ func BenchmarkDayOfAYear(b *testing.B) {
 	c := newCluster(b, 3, 1<<20)
 	c.writeOffice(*benchDays)
 	day := monday.AddDate(0, 0, *benchDays/14*7+1) // a Tuesday
-	q := period(day, day.AddDate(0, 0, 1), 6000) // the page of curfew audit
+	q := period(day, day.AddDate(0, 0, 1), 6000)   // the page of curfew audit
 
 	size := c.readAll(b) // fills the page cache
 	began := time.Now()

@@ -157,6 +157,11 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditClose, Service: "ssh.web17"})
 			q.Service = "ssh.web71"
 		}, "did you mean: ssh.web17"},
+		"misspelt host of a changed service": {func(c *testCluster, q *api.AuditSearch) {
+			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditPolicy, Service: "ssh"})
+			q.Service = "ssh.web71"
+			q.Until = time.Time{}
+		}, "unknown-service"},
 		"former host": {func(c *testCluster, q *api.AuditSearch) {
 			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditClose, Service: "ssh.web17"})
 			q.Service = "ssh.web17"
