@@ -26,6 +26,10 @@ func (p *proxyProcess) newGrantKeeper() *grants.Keeper {
 
 func (p *sessionParts) offeredGrants() []api.GrantNeed { return p.fleet.Get().OfferedGrants() }
 
+func (p *sessionParts) mayReadGrant(node, service, grant string) bool {
+	return p.fleet.Get().MayReadGrant(node, service, grant)
+}
+
 // usesDashboard is identity.Config.IsAdmin. Givers and takers get the link, but no other right of an administrator.
 func (p *sessionParts) usesDashboard(s session.Session, source netip.AddrPort) bool {
 	give, take := p.authorizer.GrantRights(s, source)

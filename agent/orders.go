@@ -23,7 +23,7 @@ func (p *proxyProcess) setUpOrders() {
 	c := order.Config{
 		Table: p.table, Clock: p.clock, Terminator: p.terminator, Describe: view.Connection,
 		Recorder: p.audit, RecordRemoval: p.audit.Removed, Count: p.metrics.Order,
-		RecordRevocation: p.audit.Revoked, ReviewGrants: p.reviewGrants,
+		RecordRevocation: p.audit.Revoked, ReviewGrants: p.reviewGrants, MayReadGrant: p.mayReadGrant,
 
 		Fanout: p.fanout, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
 		OfStopped:       p.cluster.ByID().Leftovers,

@@ -65,6 +65,20 @@ func (c *Catalog) ReadersOf(grant string) (all, ssh []string) {
 	return slices.Compact(all), slices.Compact(ssh)
 }
 
+// MayReadGrant reports whether the rules of a node's service read a grant. It is true for a service that the catalog
+// lacks, such as one of a removed node.
+func (c *Catalog) MayReadGrant(node, service, grant string) bool {
+	var found []Service
+	for _, m := range c.members {
+		if m.Name == node {
+			found = slices.Concat(found, m.Services, m.ForConnectors)
+		}
+	}
+
+	found = slices.DeleteFunc(found, func(s Service) bool { return s.Name != service })
+	return len(found) == 0 || slices.ContainsFunc(found, func(s Service) bool { return c.readsGrant(&s, grant) })
+}
+
 func (c *Catalog) readsGrant(s *Service, grant string) bool {
 	if !s.mayRead("grants") {
 		return false

@@ -45,3 +45,17 @@ func TestCatalogSaysWhichGrantOpensWhat(t *testing.T) {
 		t.Errorf("read by %s", got)
 	}
 }
+
+func TestOnlyAKnownServiceIsSaidToReadNoGrant(t *testing.T) {
+	c := newCatalog([]Member{
+		member("live", offered("db", "postgres", "127.0.0.1:5432", `"prod" in grants`, true)),
+		member("staging", offered("db", "postgres", "127.0.0.1:5432", "true", true)),
+		member("shortened"),
+	}, nil)
+
+	for node, want := range map[string]bool{"live": true, "staging": false, "shortened": true, "removed": true} {
+		if got := c.MayReadGrant(node, "db", "prod"); got != want {
+			t.Errorf("db at %s: %t", node, got)
+		}
+	}
+}

@@ -37,7 +37,7 @@ type Config struct {
 // Orders is an order.Executor.
 type Orders interface {
 	SpreadGrant(context.Context, session.Cutoff) (unconfirmed []string)
-	Revoke(context.Context, session.TimedGrant, []string, api.RevokeRequest, api.Caller) api.RevokeResult
+	Revoke(context.Context, session.TimedGrant, api.RevokeRequest, api.Caller) api.RevokeResult
 	Near(name string) []string
 }
 
@@ -100,9 +100,8 @@ func (k *Keeper) Revoke(ctx context.Context, req api.RevokeRequest, by api.Calle
 		}
 	}
 
-	services, ssh := k.cfg.ReadersOf(g.Name)
-	res := k.cfg.Orders.Revoke(ctx, g, services, req, by)
-	res.SSHServices = ssh
+	res := k.cfg.Orders.Revoke(ctx, g, req, by)
+	_, res.SSHServices = k.cfg.ReadersOf(g.Name)
 
 	others := api.GrantsInForce(k.cfg.Table.GrantsOf(&g.User), k.cfg.Clock.Wall())
 	res.Remaining = slices.DeleteFunc(others, func(other api.Grant) bool { return other.Name != g.Name })

@@ -45,8 +45,7 @@ func (r *rig) SpreadGrant(_ context.Context, w session.Cutoff) []string {
 	return nil
 }
 
-func (r *rig) Revoke(ctx context.Context, g session.TimedGrant, _ []string, _ api.RevokeRequest,
-	_ api.Caller) api.RevokeResult {
+func (r *rig) Revoke(ctx context.Context, g session.TimedGrant, _ api.RevokeRequest, _ api.Caller) api.RevokeResult {
 	r.SpreadGrant(ctx, g.Revocation(session.Origin{}, r.Boot(), session.End{Reason: "revoked", At: r.Wall()}))
 	return api.RevokeResult{}
 }

@@ -72,7 +72,8 @@ type Config struct {
 	Reauthenticate func() []string
 	// RecordRemoval is needed for a Removal.
 	RecordRemoval func(by api.Caller, change string, verdict api.Verdict)
-	// ReviewGrants and RecordRevocation are needed for a Revocation.
+	// MayReadGrant, ReviewGrants and RecordRevocation are needed for a Revocation.
+	MayReadGrant     func(node, service, grant string) bool
 	ReviewGrants     func(holder session.Identity)
 	RecordRevocation func(res api.RevokeResult, by api.Caller, reason string) error
 	// Count counts an order with a verdict.

@@ -7,7 +7,6 @@ package order
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -27,13 +26,17 @@ var askAboutRevocation = fanout.Question[question, answer]{Topic: "revocation", 
 
 // revocation is the part of a question that is about a revoked grant.
 type revocation struct {
-	Holder   session.Identity `json:"holder"`
-	Services []string         `json:"services,omitempty"` // whose rules read the grant, without the names of hosts
+	Holder session.Identity `json:"holder"`
+	Name   string           `json:"name"`
 }
 
-// selects is the statementFilter of a revocation.
-func (v *revocation) selects(owner *session.Session, s api.RunningStatement) bool {
-	return personOf(&owner.Identity) == personOf(&v.Holder) && slices.Contains(v.Services, servicename.Plain(s.Service))
+// statementsUnder selects the holder's statements at the services that may have needed a revoked grant. Each node
+// decides that itself, because the catalogs of the others can lack its services.
+func (x *Executor) statementsUnder(v *revocation) statementFilter {
+	return func(owner *session.Session, s api.RunningStatement) bool {
+		isHolder := personOf(&owner.Identity) == personOf(&v.Holder)
+		return isHolder && x.MayReadGrant(x.self.Name, servicename.Plain(s.Service), v.Name)
+	}
 }
 
 // SpreadGrant puts the cutoff of a grant in force. It returns the running nodes that have not stored it.
@@ -58,10 +61,10 @@ func (r *run) nodesOrSelf() []api.KilledNode {
 	return r.result.Nodes
 }
 
-// Revoke ends a grant on all nodes, and proves the end of what needed it. Services has those whose rules read it.
-func (x *Executor) Revoke(ctx context.Context, g session.TimedGrant, services []string, req api.RevokeRequest,
+// Revoke ends a grant on all nodes, and proves the end of what needed it.
+func (x *Executor) Revoke(ctx context.Context, g session.TimedGrant, req api.RevokeRequest,
 	by api.Caller) api.RevokeResult {
-	r := &run{Executor: x, began: x.Clock.Boot(), revoked: &revocation{Holder: g.User, Services: services}}
+	r := &run{Executor: x, began: x.Clock.Boot(), revoked: &revocation{Holder: g.User, Name: g.Name}}
 	r.Order = Order{Kind: Revocation, By: by, Request: api.KillRequest{Timeout: req.Timeout},
 		End: session.End{Reason: session.ReasonGrantRevoked, By: by.Name, Message: req.Reason, At: x.Clock.Wall()}}
 	r.revokeResult.Grant = api.DescribeGrant(g, r.End.At)

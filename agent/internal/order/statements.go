@@ -25,7 +25,7 @@ func personOf(i *session.Identity) person { return person{i.Issuer, i.Subject} }
 // the people whose sessions it has ended or names, and those whose own session it selects.
 func (x *Executor) statementsOf(q question) statementFilter {
 	if q.Revoked != nil {
-		return q.Revoked.selects
+		return x.statementsUnder(q.Revoked)
 	}
 	if id := q.Request.Connection; id != 0 {
 		return func(_ *session.Session, s api.RunningStatement) bool { return s.Connection == id }
