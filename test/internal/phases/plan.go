@@ -72,6 +72,7 @@ var plan = []row{
 	{agents, "test/upgrade", rest},
 	{agents, "test/dashboard", rest},
 	{agents, "test/fleet", rest},
+	{agents, "test/grants", rest},
 	{agents, "test/tunnels", rest},
 	{agents, "test/saml", rest},
 	{agents, "bpf", rest},

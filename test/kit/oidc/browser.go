@@ -37,6 +37,9 @@ type Browser struct {
 // Visited returns the number of requests to a host:port.
 func (b *Browser) Visited(host string) int { return b.visited[host] }
 
+// Client returns the browser's HTTP client, which has its cookies and follows no redirect.
+func (b *Browser) Client() *http.Client { return b.client }
+
 // On makes the browser connect with dial, for example from another host.
 func (b *Browser) On(dial func(address string) (net.Conn, error)) {
 	b.client.Transport.(*http.Transport).DialContext = func(_ context.Context, _, address string) (net.Conn, error) { return dial(address) }

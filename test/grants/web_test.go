@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package grants
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/coder/websocket"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+// startWiki starts an application with a stream and a websocket that never end.
+func startWiki(t *testing.T) (address string) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/", func(http.ResponseWriter, *http.Request) {})
+	mux.HandleFunc("/admin/stream", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	})
+	mux.HandleFunc("/admin/socket", func(w http.ResponseWriter, r *http.Request) {
+		if ws, err := websocket.Accept(w, r, nil); err == nil {
+			<-ws.CloseRead(r.Context()).Done()
+		}
+	})
+
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+func (o *office) testRuleAboutPaths(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
+	defer cancel()
+
+	site := "https://" + strings.Replace(o.host.Gateway, "127.0.0.1", "wiki.curfew.test", 1)
+	o.alice.Browser.On(func(to string) (net.Conn, error) {
+		return net.Dial("tcp", strings.Replace(to, "wiki.curfew.test", "127.0.0.1", 1))
+	})
+	visit := func(path string, status int) string {
+		t.Helper()
+		page, err := o.alice.Browser.Walk(ctx, site+path, nil)
+		if err != nil || page.Status != status {
+			t.Fatalf("%s: %+v, %v", path, page, err)
+		}
+		return page.Body
+	}
+	visit("/.curfew/sign-in", http.StatusOK)
+	mustContain(t, visit("/admin/", http.StatusForbidden), o.hint())
+
+	id := o.give(t)
+	client := o.alice.Browser.Client()
+	stream, err := client.Get(site + "/admin/stream")
+	check(t, err)
+	defer stream.Body.Close()
+	socket, _, err := websocket.Dial(ctx, site+"/admin/socket", &websocket.DialOptions{HTTPClient: client})
+	check(t, err)
+	defer socket.CloseNow()
+
+	mustContain(t, revoke(t, o.gateway, id), "1 connection and 1 web request ended")
+	if _, _, err := socket.Read(ctx); err == nil || !strings.Contains(err.Error(), "revoked") {
+		t.Errorf("the websocket: %v", err)
+	}
+	if _, err := io.ReadAll(stream.Body); os.IsTimeout(err) {
+		t.Error("the stream goes on")
+	}
+	visit("/admin/", http.StatusForbidden)
+	visit("/", http.StatusOK)
+}

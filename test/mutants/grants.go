@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// grantMutants has the promises about access for a time.
+var grantMutants = []mutant{
+	{"grants: a second start revives those of a backup", "agent/grants.go",
+		"p.store.DeleteCutoffs(dropped)", "nil", []string{"./test/grants", "-run", "RestoreVoids"}},
+	{"grants: a revocation cancels statements at other services", "agent/grants.go",
+		"p.fleet.Get().MayReadGrant(node, service, grant)", "true",
+		[]string{"./test/grants", "-run", "Office/Statement"}},
+	{"grants: the end does not reach the kernel", "agent/grants.go",
+		"p.terminator.SetDeadline(c, end)", "c.SetEnd(end)", []string{"./test/grants", "-run", "KernelEnds"}},
+	{"grants: a giver can give to himself", "agent/internal/grants/holder.go",
+		"return belongsTo(&s, by.User)", "return false", []string{"./agent/internal/grants"}},
+}
