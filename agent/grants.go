@@ -20,11 +20,19 @@ func (p *proxyProcess) newGrantKeeper() *grants.Keeper {
 	return grants.New(grants.Config{Table: p.table, Clock: p.clock, Orders: p.orders, Recorder: p.audit,
 		Waiting: p.cluster.Waiting, Offered: p.offeredGrants,
 		Declared:  func() []config.Grant { return p.config.Load().Grants },
-		ReadersOf: func(grant string) (_, _ []string) { return p.fleet.Get().ReadersOf(grant) },
+		ReadersOf: p.readersOfGrant,
 	})
 }
 
 func (p *sessionParts) offeredGrants() []api.GrantNeed { return p.fleet.Get().OfferedGrants() }
+
+func (p *sessionParts) readersOfGrant(name string) (all, ssh []string) {
+	return p.fleet.Get().ReadersOf(name)
+}
+
+func (p *sessionParts) mayReadGrant(node, service, grant string) bool {
+	return p.fleet.Get().MayReadGrant(node, service, grant)
+}
 
 // usesDashboard is identity.Config.IsAdmin. Givers and takers get the link, but no other right of an administrator.
 func (p *sessionParts) usesDashboard(s session.Session, source netip.AddrPort) bool {

@@ -39,7 +39,7 @@ type Config struct {
 // Orders is an order.Executor.
 type Orders interface {
 	SpreadGrant(context.Context, session.Cutoff) (unconfirmed []string)
-	Revoke(context.Context, session.TimedGrant, []string, api.RevokeRequest, api.Caller) api.RevokeResult
+	Revoke(context.Context, session.TimedGrant, api.RevokeRequest, api.Caller) api.RevokeResult
 	Near(name string) []string
 }
 
@@ -102,9 +102,7 @@ func (k *Keeper) Revoke(ctx context.Context, req api.RevokeRequest, by api.Calle
 		}
 	}
 
-	services, ssh := k.cfg.ReadersOf(g.Name)
-	res := k.cfg.Orders.Revoke(ctx, g, services, req, by)
-	res.SSHServices = ssh
+	res := k.cfg.Orders.Revoke(ctx, g, req, by)
 	res.Remaining = k.namesakesAt(&g, k.cfg.Clock.Wall())
 	return res, nil
 }

@@ -72,7 +72,9 @@ type Config struct {
 	Reauthenticate func() []string
 	// RecordRemoval is needed for a Removal.
 	RecordRemoval func(by api.Caller, change string, verdict api.Verdict)
-	// ReviewGrants and RecordRevocation are needed for a Revocation.
+	// A Revocation needs these four. The first two are methods of catalog.Catalog.
+	ReadersOf        func(grant string) (all, ssh []string)
+	MayReadGrant     func(node, service, grant string) bool
 	ReviewGrants     func(holder session.Identity)
 	RecordRevocation func(res api.RevokeResult, by api.Caller, reason string) error
 	// Count counts an order with a verdict.
