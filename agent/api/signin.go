@@ -180,6 +180,8 @@ type Service struct {
 	//
 	// It is a pointer, so that services can be compared. See GrantNeeds.
 	NeedsGrants *[]GrantNeed `json:"needs_grants,omitempty"`
+	// UsualAccount is set if the user has one account without grants, and more with them.
+	UsualAccount string `json:"usual_account,omitempty"`
 	// Passthrough means that only the program's own TLS protects the way from the agent to the server.
 	Passthrough bool `json:"passthrough,omitempty"`
 }

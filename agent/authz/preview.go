@@ -68,3 +68,16 @@ func (a *Authorizer) Rights(s session.Session, source netip.Addr) (answers map[s
 	}
 	return answers, true
 }
+
+// RulesOfRights returns the expressions behind each key of Authorizer.Rights.
+func (p Policy) RulesOfRights() map[string][]string {
+	byRight := map[string][]string{}
+	for kind, rules := range map[string][]AdminRule{"role": p.Admins, "give": p.Givers, "take": p.Takers} {
+		for _, r := range rules {
+			for _, name := range r.Roles {
+				byRight[kind+" "+name] = append(byRight[kind+" "+name], r.Allow)
+			}
+		}
+	}
+	return byRight
+}

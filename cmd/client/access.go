@@ -149,6 +149,9 @@ func (a *Access) SetSSHHost(name string) {
 // Account returns the account that commands name, or "". It is the first one whose name no program can take for an
 // option, a token or another line. It can contain spaces.
 func (a *Access) Account() string {
+	if accountName().MatchString(a.UsualAccount) {
+		return a.UsualAccount
+	}
 	if i := slices.IndexFunc(a.AccountNames(), accountName().MatchString); i >= 0 {
 		return a.AccountNames()[i]
 	}

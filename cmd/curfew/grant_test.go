@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/internal/endtext"
 )
 
@@ -69,5 +70,13 @@ func TestCommandForAGrantSurvivesTheShell(t *testing.T) {
 		if err != nil || !slices.Equal(flags.Args(), []string{who, "prod"}) || *agent != need.Agent {
 			t.Errorf("%s: %q, %v", hint, flags.Args(), err)
 		}
+	}
+}
+
+func TestGrantDoesNotChangeTheUserForSSH(t *testing.T) {
+	agent := &client.Agent{Store: client.OpenStore(t.TempDir(), client.Address{})}
+	box := client.Access{Service: api.Service{Accounts: &[]string{"root", "deploy"}, UsualAccount: "deploy"}}
+	if got := newSSHLogin("curfew", agent, "box", box).User; got != "deploy" {
+		t.Errorf("ssh logs in as %q", got)
 	}
 }

@@ -40,7 +40,7 @@ func newSSHLogin(program string, agent *client.Agent, host string, services ...c
 	var users []string
 	for _, s := range services {
 		switch {
-		case len(s.AccountNames()) == 1:
+		case len(s.AccountNames()) == 1, s.UsualAccount != "": // these settings outlast a grant
 			users = append(users, s.Account())
 		case s.Accounts != nil:
 			users = append(users, "")

@@ -55,14 +55,23 @@ func (s *closedSearch) describer(e entry, describeOpen describeFunc) describeFun
 	}
 }
 
-// withGrants adds the grants for further accounts to the replicas that are open.
+// withGrants says what grants mean for the accounts of the replicas that are open.
 func (s *closedSearch) withGrants(describeOpen describeFunc) describeFunc {
+	without := s.user
+	without.Grants = nil
+	describeUsual := s.catalog.rules.describer(without)
+
 	return func(r replica) (api.Service, bool) {
 		service, open := describeOpen(r)
-		if open && len(r.AccountRules) > len(service.AccountNames()) && r.mayRead("grants") {
-			if needs := s.openingOf(r).grants; len(needs) > 0 {
-				service.NeedsGrants = &needs
-			}
+		if !open || len(r.AccountRules) < 2 || !r.mayRead("grants") {
+			return service, open
+		}
+
+		if needs := s.openingOf(r).grants; len(needs) > 0 {
+			service.NeedsGrants = &needs
+		}
+		if usual, _ := describeUsual(r); len(usual.AccountNames()) == 1 && len(service.AccountNames()) > 1 {
+			service.UsualAccount = usual.AccountNames()[0]
 		}
 		return service, open
 	}

@@ -41,6 +41,9 @@ func TestCatalogSaysWhichGrantOpensWhat(t *testing.T) {
 	if got := list(prod); got != "box false [] []\ndb false [reader owner] []\n" {
 		t.Errorf("with the grant:\n%s", got)
 	}
+	if got := c.WithClosed(alice, netip.Addr{}, now, prod).Services[1].UsualAccount; got != "reader" {
+		t.Errorf("the usual account is %q", got)
+	}
 	if got := c.UnknownGrants(); len(got) != 1 || got[0].Text != `nobody can get "prdo", which the rules of typo read` {
 		t.Errorf("unknown: %v", got)
 	}

@@ -49,13 +49,10 @@ func CompareAccess(ctx context.Context, c Config, old authz.Policy, connectors [
 	now := c.Authorizer.Clock.Wall()
 	affectsAll := len(c.Orphans) > 0 || !reflect.DeepEqual(sharedPart(old), sharedPart(c.Policy))
 
-	result := &api.AccessChanges{SignedIn: len(people)}
-	if !reflect.DeepEqual(rightsPart(old), rightsPart(c.Policy)) {
-		var complete bool
-		result.List, complete = compareRights(ctx, people, c.Authorizer, next)
-		if !complete {
-			result.Unchecked = append(result.Unchecked, "(rights)")
-		}
+	rights, complete := c.compareRights(ctx, people, old, next)
+	result := &api.AccessChanges{SignedIn: len(people), List: rights}
+	if !complete {
+		result.Unchecked = []string{"(rights)"}
 	}
 
 	named := 0

@@ -102,7 +102,8 @@ func TestComparisonSaysWhatItLeavesOut(t *testing.T) {
 func TestCompareRights(t *testing.T) {
 	const isAlice = `"0" in identity.groups`
 	policy := func(admin, give, take string) authz.Policy {
-		return authz.Policy{Admins: []authz.AdminRule{{Allow: admin, Roles: []string{"kill"}}},
+		unchanged := authz.AdminRule{Allow: `source == "10.0.0.2"`, Roles: []string{"view"}}
+		return authz.Policy{Admins: []authz.AdminRule{unchanged, {Allow: admin, Roles: []string{"kill"}}},
 			Givers: []authz.AdminRule{{Allow: give, Roles: []string{"prod"}}},
 			Takers: []authz.AdminRule{{Allow: take, Roles: []string{"prod"}}}}
 	}

@@ -155,7 +155,7 @@ func (l accessList) noteDoubts(a *access, addsUp bool) {
 		d.inSum = d.inSum || sum.surrounds(l.q)
 	}
 
-	if !addsUp && a.doubt(l.snap.gaps).overlaps(l.q) {
+	if !addsUp && a.doubt(l.snap.gaps, l.snap.index.crashes).overlaps(l.q) {
 		_, gapsInPeriod := joinOverlapping(l.snap.gaps, l.q) // these have a notice of their own
 		d.afterGap = gapsInPeriod == 0
 	}

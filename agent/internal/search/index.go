@@ -25,7 +25,8 @@ import (
 
 // Limits of an index.
 const (
-	maxGapsPerFile = 64    // further ones are merged
+	maxGapsPerFile = 64 // further ones are merged
+	maxCrashes     = 256
 	maxServices    = 16384 // names
 	maxNewFiles    = 16    // that searches of records wait for
 )
@@ -41,9 +42,10 @@ type index struct {
 	isOutline bool            // only the last file was read: see outline
 
 	lastLine   uint64
-	lastTime   time.Time // of the last record
-	lastUse    time.Time // of the last record of a connection or a close
-	lastNoRoom time.Time // of the last sum for lack of room
+	lastTime   time.Time   // of the last record
+	lastUse    time.Time   // of the last record of a connection or a close
+	lastNoRoom time.Time   // of the last sum for lack of room
+	crashes    []time.Time // the last maxCrashes; later indexes share it, so never change it in place
 }
 
 // file describes a file of the trail.
@@ -223,7 +225,7 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 	if damaged {
 		f.gaps = addLoss(f.gaps, spanOfTimes(next.lastTime, f.modified))
 	}
-	f.keep(next.unsettled.settle(next.lastTime), next.gaps())
+	f.keep(next.unsettled.settle(next.lastTime), next.gaps(), next.crashes)
 	return &next, nil
 }
 
@@ -242,6 +244,10 @@ func (x *index) add(l *auditline.Line, at place) {
 		f.records.include(r.Repeats.Since)
 	}
 
+	if isCrash(r) {
+		x.crashes = append(slices.Clip(x.crashes), r.Time)
+		x.crashes = x.crashes[max(len(x.crashes)-maxCrashes, 0):]
+	}
 	if r.Repeats.NoRoom {
 		x.lastNoRoom = r.Time
 	}
@@ -267,7 +273,7 @@ func (x *index) hasExpired() bool {
 }
 
 // keep notes where the records of settled histories are, and which times they cover.
-func (f *file) keep(settled []*history, gaps []span) {
+func (f *file) keep(settled []*history, gaps []span, crashes []time.Time) {
 	offsets := map[uint32][]uint32{}
 	for _, h := range settled {
 		for _, at := range h.lines {
@@ -277,7 +283,7 @@ func (f *file) keep(settled []*history, gaps []span) {
 			f.reach.include(a.first)
 			f.reach.include(a.reach().last)
 			if a.open < 0 {
-				f.reach.include(cmp.Or(a.doubt(gaps).first, a.first))
+				f.reach.include(cmp.Or(a.doubt(gaps, crashes).first, a.first))
 			}
 		}
 	}

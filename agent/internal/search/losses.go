@@ -48,19 +48,30 @@ func (x *index) gaps() (list []span) {
 
 // doubt is for an access whose openings and closes do not add up. If a gap explains that, it returns the time in which
 // nobody knows whether the user was connected. That time outlasts the gap.
-func (a *access) doubt(gaps []span) (unknown span) {
+func (a *access) doubt(gaps []span, crashes []time.Time) (unknown span) {
+	// Older gaps count only if there is no later one. Otherwise two gaps would put all months between them in doubt.
+	const recent = 30 * 24 * time.Hour
+
+	var lastCrash time.Time // the access cannot be older
+	for _, at := range crashes {
+		if at.Before(a.first) {
+			lastCrash = at
+		}
+	}
+
 	reach := a.reach()
+	var lastGap span
 	for _, gap := range gaps {
 		isItsCrash := a.crashed && gap.last.Equal(a.endedBy)
 		switch {
-		case isItsCrash, gap.first.After(reach.last):
-		case gap.last.After(a.first):
+		case isItsCrash, gap.first.After(reach.last), !gap.last.After(lastCrash):
+		case gap.last.After(a.first), a.open < 0 && a.first.Sub(gap.last) < recent:
 			unknown = unknown.join(span{gap.first, reach.last})
-		case a.open < 0: // the last gap before the access counts
-			unknown = span{gap.first, reach.last}
+		case a.open < 0:
+			lastGap = span{gap.first, reach.last}
 		}
 	}
-	return unknown
+	return cmp.Or(unknown, lastGap)
 }
 
 // lossNotices says which records the trail of this node has lost in the period of a search.
@@ -69,6 +80,9 @@ func (snap *snapshot) lossNotices(q *filter) (list []api.SearchNotice) {
 		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
 			Text: fmt.Sprintf("%s no longer has its records from before %s", snap.node, formatTime(snap.begins())),
 			Hint: "audit.keep says how long records stay; look in your syslog server or backups"})
+	} else if q.Node != "" && !q.Until.IsZero() && !q.Until.After(snap.begins()) { // older nodes lack explainEmpty
+		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
+			Text: fmt.Sprintf("the trail of %s begins after this period, at %s", snap.node, formatTime(snap.begins()))})
 	}
 
 	if lost, count := joinOverlapping(snap.gaps, q); count > 0 {
