@@ -16,7 +16,7 @@ import (
 type class uint8
 
 const (
-	classSession    class = iota // sign-ins, and ends of sessions and of their processes
+	classSession    class = iota // sign-ins, grants, and ends of sessions and of their processes
 	classAdmin                   // what administrators do, and gaps
 	classConnection              // connections and their ends
 	classRefusal                 // of known users
@@ -58,6 +58,10 @@ func classOf(r *api.AuditRecord) class {
 		return classSession
 	case api.AuditOrder:
 		if session.Reason(r.Reason) == session.ReasonLogout { // any user can cause these
+			return classSession
+		}
+	case api.AuditGrant, api.AuditRevoke:
+		if byRoot := r.By != "" && !r.Source.IsValid(); !byRoot { // givers and takers are no administrators
 			return classSession
 		}
 	case api.AuditConnection, api.AuditClose, api.AuditKeepActive, api.AuditStatement:

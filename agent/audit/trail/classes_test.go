@@ -5,6 +5,7 @@
 package trail
 
 import (
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -25,5 +26,13 @@ func TestUsersCannotFillTheClassOfAdministrators(t *testing.T) {
 func TestTheVerdictOnASecurityEventHasRoomOnAFullDisk(t *testing.T) {
 	if c := classOf(&api.AuditRecord{Action: api.AuditOrder, Reason: "provider-revoked"}); c != classAdmin {
 		t.Errorf("it counts among %s", budgets[c].name)
+	}
+}
+
+func TestOnlyRootsGrantHasRoomOnAFullDisk(t *testing.T) {
+	for source, want := range map[netip.AddrPort]class{{}: classAdmin, netip.MustParseAddrPort("10.0.0.1:1"): classSession} {
+		if c := classOf(&api.AuditRecord{Action: api.AuditGrant, By: "root@control", Source: source}); c != want {
+			t.Errorf("from %v, it counts among %s", source, budgets[c].name)
+		}
 	}
 }
