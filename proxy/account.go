@@ -69,6 +69,20 @@ func (c *conn) granted() (names []string) {
 	return names
 }
 
+// usualAccounts leaves out those that a grant has added, so that a grant does not change what a saved command does.
+func (c *conn) usualAccounts() (names []string) {
+	for _, g := range c.grants {
+		if !g.Timed {
+			names = append(names, g.Account)
+		}
+	}
+
+	if len(names) == 0 {
+		return c.granted()
+	}
+	return names
+}
+
 // accountsInUse returns the value of session.Connection.Accounts. An SSH client chooses its account unseen.
 func (c *conn) accountsInUse() []string {
 	if c.account != "" {
@@ -86,8 +100,8 @@ func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 	}
 	mine := c.granted()
 	i := slices.Index(mine, asked)
-	if asked == "" || len(mine) == 1 && !slices.Contains(c.service.accountNames, asked) {
-		i = 0
+	if usual := c.usualAccounts(); asked == "" || len(usual) == 1 && !slices.Contains(c.service.accountNames, asked) {
+		i = slices.Index(mine, usual[0])
 	}
 	if i < 0 {
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{

@@ -95,10 +95,16 @@ func (a *Authorizer) grants(s session.Session, service string, source netip.Addr
 		}
 		_ = group.Wait() // no function returns an error
 	}
+
+	usual := accounts
+	if rules := a.rules.Load(); rules.clockUseOf(service).readsGrants {
+		usual = rules.withGrants(nil).accounts(s, service, source)
+	}
+
 	var grants []session.Grant
 	for i, name := range accounts {
 		if refusals[i] == nil {
-			grants = append(grants, session.Grant{Account: name, Decision: decisions[i]})
+			grants = append(grants, session.Grant{Account: name, Decision: decisions[i], Timed: !slices.Contains(usual, name)})
 		}
 	}
 	if grants == nil {

@@ -11,6 +11,8 @@ import (
 type Grant struct {
 	Account  string
 	Decision string // its ID in the log of a policy engine; may be empty
+	// Timed means that the session has the account only because of a TimedGrant.
+	Timed bool
 }
 
 // ErrAccountLost says that a connection uses, or could use, an account that policy no longer gives to its session.

@@ -7,6 +7,7 @@ package grants
 import (
 	"crypto/tls"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -76,4 +77,13 @@ func (o *office) send(t *testing.T, service, statement string) *net.TCPConn {
 
 func (o *office) testDatabaseAccount(t *testing.T) {
 	mustContain(t, finalOutput(t, o.psql(t, "shop", "owner", "SELECT 1")), "FATAL", o.hint())
+
+	// Any other name still means her usual account. This server has no TLS for the login that follows.
+	before := finalOutput(t, o.psql(t, "shop", "alice", "SELECT 1"))
+	id := o.give(t)
+	during := finalOutput(t, o.psql(t, "shop", "alice", "SELECT 1"))
+	revoke(t, o.gateway, id)
+	if strings.Contains(before+during, "you may not use") {
+		t.Errorf("without the grant: %s\nwith it: %s", before, during)
+	}
 }
