@@ -92,9 +92,10 @@ func TestGuideOnALostNode(t *testing.T) {
 
 func TestGuideForTheSecurityOfficer(t *testing.T) {
 	t.Parallel()
-	hosts := harness.NewNetwork(t, len(guideHosts))
-	upstream := hosts.Addr(1) + ":9100"
-	listener, err := hosts.Hosts[1].Listen(upstream)
+	server := len(guideHosts) // a further host
+	hosts := harness.NewNetwork(t, server+1)
+	upstream := hosts.Addr(server) + ":9100"
+	listener, err := hosts.Hosts[server].Listen(upstream)
 	if err != nil {
 		t.Fatal(err)
 	}

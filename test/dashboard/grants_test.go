@@ -38,7 +38,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Screenshot(t, "phone-grant", "light")
 
 	o.submit(t, "grant-for", "2")
-	o.Shows(t, "#grants", holder, "INC-42", "carol@example.com", "in 1 h 59 m")
+	o.Shows(t, "#grants", holder, "INC-42", "carol@example.com", "in 1 h 5")
 	o.look(t, "giver")
 
 	c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))

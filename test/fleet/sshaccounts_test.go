@@ -90,7 +90,7 @@ func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
 	for account, cuts := range map[string]bool{"unused": false, "before": true, "after": true} {
 		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
 		must(t, os.WriteFile(relay.ConfigPath(), []byte(without), 0o600))
-		if r := relay.MustCurfew(t, "reload", "--dry-run"); strings.Contains(r.Stdout, "alice") != cuts {
+		if r := relay.MustCurfew(t, "reload", "--dry-run"); strings.Contains(r.Stdout, "would cut: 1 connection") != cuts {
 			t.Errorf("the end of the account %q should cut: %t\n%s", account, cuts, r.Stdout)
 		}
 	}
