@@ -156,7 +156,10 @@ func (e *estate) followGuide(t *testing.T) {
 	e.expect(t, rootID, "nft -f /etc/curfew-addresses/rules.nft", 0) // as at boot
 	e.expectNoWarning(t)
 
-	trail := e.site.MustCurfew(t, "audit", "-o", "json").Stdout
+	var trail string // the record of the configuration names the service in any case
+	for _, action := range []string{"connection", "close", "refusal"} {
+		trail += e.site.MustCurfew(t, "audit", "--action", action, "-o", "json").Stdout
+	}
 	if strings.Contains(trail, "mongo1") || e.aliceUp.Output() != log {
 		t.Errorf("the tests of the rules have left traces:\n%s\n%s", trail, e.aliceUp.Output())
 	}
