@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -25,6 +26,7 @@ type Webhook struct {
 
 type webhook struct {
 	Webhook
+	origin  string // the URL without the parts that can hold a token, for messages
 	client  *http.Client
 	refused int       // the size of the last batch that was too large, in bytes
 	until   time.Time // when that size is tried again
@@ -35,10 +37,23 @@ func newWebhook(c Webhook) (*webhook, error) {
 	if err != nil {
 		return nil, fmt.Errorf("webhook for audit records: %w", err)
 	}
-	return &webhook{Webhook: c, client: client}, nil
+
+	address, err := url.Parse(c.URL)
+	if err != nil {
+		return nil, fmt.Errorf("URL of the webhook for audit records: %w", withoutURL(err))
+	}
+	return &webhook{Webhook: c, origin: address.Scheme + "://" + address.Host, client: client}, nil
 }
 
-func (w *webhook) String() string { return w.URL }
+func (w *webhook) String() string { return w.origin }
+
+// withoutURL returns the cause of an error that quotes a URL.
+func withoutURL(err error) error {
+	if quoting, ok := errors.AsType[*url.Error](err); ok {
+		return quoting.Err
+	}
+	return err
+}
 
 func (w *webhook) close() { w.client.CloseIdleConnections() }
 
@@ -82,7 +97,7 @@ func (w *webhook) post(ctx context.Context, body []byte) error {
 	}
 	resp, err := w.client.Do(req)
 	if err != nil {
-		return err
+		return withoutURL(err)
 	}
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 4096)) // so that the connection can be used again

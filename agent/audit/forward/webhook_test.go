@@ -11,7 +11,18 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
+
+func TestProblemHidesATokenInTheURL(t *testing.T) {
+	f := run(t, Config{Webhook: Webhook{URL: "https://127.0.0.1:1/collect/s3cret"}})
+	f.Add(api.AuditRecord{})
+	kit.Eventually(t, "a problem", func() bool { return f.Health() != nil })
+
+	if text := f.Health().Error(); strings.Contains(text, "s3cret") || !strings.Contains(text, "https://127.0.0.1:1 ") {
+		t.Error(text)
+	}
+}
 
 func TestStatus413StopsNothing(t *testing.T) {
 	got := make(chan string, 10)
