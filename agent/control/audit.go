@@ -38,11 +38,15 @@ func (s *Server) auditQueryOf(r *http.Request, limit int,
 			"choose one of: "+strings.Join(api.AuditActions(), ", "))
 	}
 	var err error
+	node := r.FormValue("node")
 	namesHost := servicename.Host(q.Service) != ""
-	if q.Service, q.Node, err = place(q.Service, r.FormValue("node")); err != nil {
+	if q.Service, q.Node, err = place(q.Service, node); err != nil {
 		return q, err
 	}
 	q.OwnService = namesHost && servicename.Host(q.Service) == "" // the host is a node, whatever it serves today
+	if q.OwnService && node == "" && (q.Action == api.AuditGrant || q.Action == api.AuditRevoke) {
+		q.Node = "" // the record is at the node that took the command
+	}
 	if q.Since, err = parseTime("since", r.FormValue("since")); err != nil {
 		return q, err
 	}

@@ -50,6 +50,18 @@ func TestNoRacingConnectionSurvives(t *testing.T) {
 	}
 }
 
+func TestServiceOfANodeFindsGrantsFromOtherNodes(t *testing.T) {
+	t.Parallel()
+	p := startPair(t, 0)
+	alice := p.newHolder(t, "alice")
+	revoke(t, p.front.Agent, alice.grant)
+
+	for _, action := range []string{"grant", "revoke"} {
+		found := p.back.MustCurfew(t, "audit", "--action", action, "--service", "echo."+p.back.Name)
+		mustContain(t, found.Stdout, alice.grant)
+	}
+}
+
 // connectDuring opens connections at both nodes until they refuse, and calls end meanwhile.
 func (p *pair) connectDuring(t *testing.T, h holder, end func()) <-chan net.Conn {
 	const dialers, attempts = 4, 50
