@@ -107,6 +107,8 @@ type AuditRecord struct {
 	//
 	// It is a pointer, so that records can be compared.
 	Services *[]string `json:"services,omitempty"`
+	// ByAdmin says that the role kill has given or revoked that grant. It chooses the share of the trail.
+	ByAdmin bool `json:"-"`
 	// Verdict says whether an order has taken access away. It has up to three problems of each kind, without their
 	// hints.
 	//

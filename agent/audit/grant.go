@@ -5,6 +5,8 @@
 package audit
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,9 +19,17 @@ const maxServicesOfGrant = 100
 // Granted records a grant. It returns when the record is on the disk, with an error if it is not.
 func (r *Recorder) Granted(res api.GrantResult, by api.Caller) error {
 	g := res.Grant
-	record := api.AuditRecord{Action: api.AuditGrant, Reason: g.Reason, Grant: &g,
-		Message: fmt.Sprintf("%s (%s) until %s", g.Name, g.ID, g.Until.Format(time.RFC3339))}
-	if err := r.writeGrantRecord(record, res.Services, by); err != nil {
+	record := r.grantRecord(api.AuditGrant, g, res.Services, by)
+	record.Reason = g.Reason
+	record.Message = fmt.Sprintf("%s (%s) until %s", g.Name, g.ID, g.Until.Format(time.RFC3339))
+
+	err := r.addNow([]api.AuditRecord{record})
+	if errors.Is(err, context.DeadlineExceeded) { // the record can still reach the disk
+		correction := r.grantRecord(api.AuditRevoke, g, res.Services, by)
+		correction.Message = fmt.Sprintf("%s (%s) was not given, because the audit trail was too slow", g.Name, g.ID)
+		r.write(correction)
+	}
+	if err != nil {
 		return err // then nobody gets it
 	}
 
@@ -31,23 +41,25 @@ func (r *Recorder) Granted(res api.GrantResult, by api.Caller) error {
 func (r *Recorder) Revoked(res api.RevokeResult, by api.Caller, reason string) error {
 	g := res.Grant
 	verdict := brief(*res.Result.Verdict)
-	record := api.AuditRecord{Action: api.AuditRevoke, Reason: reason, Grant: &g, Verdict: verdict,
-		Message: fmt.Sprintf("%s (%s): %s, %s", g.Name, g.ID, res.Ended(), res.Result.Totals().Describe(*verdict))}
+
+	record := r.grantRecord(api.AuditRevoke, g, res.Services, by)
+	record.Reason = reason
+	record.Verdict = verdict
+	record.Message = fmt.Sprintf("%s (%s): %s, %s", g.Name, g.ID, res.Ended(), res.Result.Totals().Describe(*verdict))
 	if statements := res.Result.Statements(); statements.Cancelled+statements.MayRun > 0 {
 		record.Message += "; " + statements.String()
 	}
 
 	r.announceGrant(api.EventRevoke, record, by)
-	return r.writeGrantRecord(record, res.Services, by)
+	return r.addNow([]api.AuditRecord{record})
 }
 
-func (r *Recorder) writeGrantRecord(record api.AuditRecord, services []string, by api.Caller) error {
+func (r *Recorder) grantRecord(action string, g api.Grant, services []string, by api.Caller) api.AuditRecord {
+	record := api.AuditRecord{Action: action, Grant: &g, By: by.Name, Source: by.Source, ByAdmin: by.May(api.AdminKill)}
 	if len(services) > 0 {
 		record.Services = new(services[:min(len(services), maxServicesOfGrant)])
 	}
-	record.By = by.Name
-	record.Source = by.Source
-	return r.addNow([]api.AuditRecord{r.dated(namesOf(&record.Grant.User).record(record))})
+	return r.dated(namesOf(&g.User).record(record))
 }
 
 func (r *Recorder) announceGrant(event string, record api.AuditRecord, by api.Caller) {

@@ -61,7 +61,7 @@ func classOf(r *api.AuditRecord) class {
 			return classSession
 		}
 	case api.AuditGrant, api.AuditRevoke:
-		if byRoot := r.By != "" && !r.Source.IsValid(); !byRoot { // givers and takers are no administrators
+		if !r.ByAdmin { // givers and takers are no administrators
 			return classSession
 		}
 	case api.AuditConnection, api.AuditClose, api.AuditKeepActive, api.AuditStatement:

@@ -5,7 +5,6 @@
 package trail
 
 import (
-	"net/netip"
 	"slices"
 	"testing"
 
@@ -29,10 +28,12 @@ func TestTheVerdictOnASecurityEventHasRoomOnAFullDisk(t *testing.T) {
 	}
 }
 
-func TestOnlyRootsGrantHasRoomOnAFullDisk(t *testing.T) {
-	for source, want := range map[netip.AddrPort]class{{}: classAdmin, netip.MustParseAddrPort("10.0.0.1:1"): classSession} {
-		if c := classOf(&api.AuditRecord{Action: api.AuditGrant, By: "root@control", Source: source}); c != want {
-			t.Errorf("from %v, it counts among %s", source, budgets[c].name)
+func TestOnlyAdministratorsGrantsHaveRoomOnAFullDisk(t *testing.T) {
+	for byAdmin, want := range map[bool]class{true: classAdmin, false: classSession} {
+		for _, action := range []string{api.AuditGrant, api.AuditRevoke} {
+			if c := classOf(&api.AuditRecord{Action: action, ByAdmin: byAdmin}); c != want {
+				t.Errorf("%s, by an administrator: %t, counts among %s", action, byAdmin, budgets[c].name)
+			}
 		}
 	}
 }

@@ -101,14 +101,20 @@ func (s *shares) take(r *api.AuditRecord, n int, now time.Time) error {
 	if s.limits == nil || r.Subject == "" || c == classAdmin || ordered {
 		return nil
 	}
+
+	payer := account{r.Issuer, r.Subject, c}
+	if r.Grant != nil { // a giver must not use up the share of the holder
+		payer = account{subject: r.By, class: c}
+	}
+
 	keep, maxSize := s.limits()
-	half, u := limits{keep, maxSize / 2}, s.of(account{r.Issuer, r.Subject, c})
+	half, u := limits{keep, maxSize / 2}, s.of(payer)
 	if budgets[c].essential && s.size < maxSize/4 {
 		return nil
 	}
 	u.leak(now, half)
 	if !u.add(c, int64(n+lineOverhead), half) {
-		return fmt.Errorf("%w: %s of %q have %w", ErrFull, budgets[c].name, r.Subject, errBudget)
+		return fmt.Errorf("%w: %s of %q have %w", ErrFull, budgets[c].name, payer.subject, errBudget)
 	}
 
 	s.all.Bytes[c] += int64(n + lineOverhead)

@@ -37,6 +37,24 @@ func TestOneUserLeavesRoomForOthers(t *testing.T) {
 	}
 }
 
+func TestGiverLeavesRoomForTheHolder(t *testing.T) {
+	const size = 32 << 20
+	s := shares{limits: func() (time.Duration, int64) { return 24 * time.Hour, size }, byUser: map[account]*usage{}}
+	now := time.Now()
+
+	grant := &api.AuditRecord{Action: api.AuditGrant, Subject: "alice", By: "bob", Grant: &api.Grant{}}
+	for s.size < size && s.take(grant, 1000, now) == nil {
+		s.size += 1000
+	}
+	if s.size >= size {
+		t.Error("one giver has filled the trail")
+	}
+
+	if err := s.take(&api.AuditRecord{Action: api.AuditSignIn, Subject: "alice"}, 1000, now); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestRoomRunsShortLongBeforeRecordsAreLost(t *testing.T) {
 	const size = 32 << 20
 	w := open(t, Config{Dir: t.TempDir(), Keep: 365 * 24 * time.Hour, MaxSize: size})
