@@ -83,6 +83,15 @@ func (c *conn) usualAccounts() (names []string) {
 	return names
 }
 
+// accountMeantBy returns the account that a client wants with a user name. The user may lack it.
+func (c *conn) accountMeantBy(asked string) string {
+	usual := c.usualAccounts()
+	if asked == "" || (len(usual) == 1 && !slices.Contains(c.service.accountNames, asked)) {
+		return usual[0]
+	}
+	return asked
+}
+
 // accountsInUse returns the value of session.Connection.Accounts. An SSH client chooses its account unseen.
 func (c *conn) accountsInUse() []string {
 	if c.account != "" {
@@ -99,10 +108,7 @@ func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 			Hint:    "Stop curfew on this computer, upgrade it if it is older than the agent, and start it again."})
 	}
 	mine := c.granted()
-	i := slices.Index(mine, asked)
-	if usual := c.usualAccounts(); asked == "" || len(usual) == 1 && !slices.Contains(c.service.accountNames, asked) {
-		i = slices.Index(mine, usual[0])
-	}
+	i := slices.Index(mine, c.accountMeantBy(asked))
 	if i < 0 {
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
 			Message: fmt.Sprintf("you may not use %s as %.64q", c.service.Name, asked),

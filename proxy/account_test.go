@@ -5,6 +5,8 @@ package proxy
 import (
 	"sync/atomic"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // A connection keeps its service for a week. Its cancel needs the last password, also if a reload removes the account.
@@ -23,5 +25,17 @@ func TestCancelHasTheLastPassword(t *testing.T) {
 	}
 	if user, _ := old.killAccount(); user != "killer" {
 		t.Errorf("without cancel_as in the new settings, statements of all users are stopped as %q", user)
+	}
+}
+
+func TestOnlyItsNameChoosesTheAccountOfAGrant(t *testing.T) {
+	var c conn
+	c.service = &service{accountNames: []string{"owner", "reader"}}
+	c.grants = []session.Grant{{Account: "owner", Timed: true}, {Account: "reader"}}
+
+	for asked, want := range map[string]string{"": "reader", "alice": "reader", "owner": "owner"} {
+		if got := c.accountMeantBy(asked); got != want {
+			t.Errorf("%q means %q", asked, got)
+		}
 	}
 }

@@ -57,10 +57,6 @@ func (s *closedSearch) describer(e entry, describeOpen describeFunc) describeFun
 
 // withGrants says what grants mean for the accounts of the replicas that are open.
 func (s *closedSearch) withGrants(describeOpen describeFunc) describeFunc {
-	without := s.user
-	without.Grants = nil
-	describeUsual := s.catalog.rules.describer(without)
-
 	return func(r replica) (api.Service, bool) {
 		service, open := describeOpen(r)
 		if !open || len(r.AccountRules) < 2 || !r.mayRead("grants") {
@@ -70,11 +66,35 @@ func (s *closedSearch) withGrants(describeOpen describeFunc) describeFunc {
 		if needs := s.openingOf(r).grants; len(needs) > 0 {
 			service.NeedsGrants = &needs
 		}
-		if usual, _ := describeUsual(r); len(usual.AccountNames()) == 1 && len(service.AccountNames()) > 1 {
-			service.UsualAccount = usual.AccountNames()[0]
+
+		usual, added := s.splitAccounts(r, service.AccountNames())
+		service.Accounts = new(slices.Concat(usual, added)) // commands name the first one
+		if len(usual) == 1 && len(added) > 0 {
+			service.UsualAccount = usual[0]
 		}
 		return service, open
 	}
+}
+
+// splitAccounts tells the user's usual accounts from those that a grant has added. As in the proxy, only the account's
+// own rule counts.
+func (s *closedSearch) splitAccounts(r replica, accounts []string) (usual, added []string) {
+	if len(*s.user.Grants) == 0 {
+		return accounts, nil
+	}
+
+	without := r.input(s.user)
+	without.Grants = nil
+	for _, rule := range r.AccountRules {
+		switch {
+		case !slices.Contains(accounts, rule.Name):
+		case s.catalog.rules.allow(ruleKey{allow: rule.Allow}, without):
+			usual = append(usual, rule.Name)
+		default:
+			added = append(added, rule.Name)
+		}
+	}
+	return usual, added
 }
 
 // describe is for a replica that refuses the user now.

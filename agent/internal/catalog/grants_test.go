@@ -59,6 +59,28 @@ func TestCatalogSaysWhichGrantOpensWhat(t *testing.T) {
 	}
 }
 
+func TestGrantKeepsTheUsualAccountsInFront(t *testing.T) {
+	const needsGrant = `"prod" in grants`
+	now := time.Now()
+	prod := session.TimedGrant{Name: "prod", Until: now.Add(time.Hour)}
+
+	for _, tc := range []struct{ service, writer, want string }{
+		{"true", "true", "[reader writer owner]"},
+		{"true", "false", "[reader owner]reader"},
+		{needsGrant, "false", "[reader owner]reader"},
+	} {
+		db := offered("db", "postgres", "10.0.0.5:5432", tc.service, false)
+		db.AccountRules = []authz.AccountRule{{Name: "owner", Allow: needsGrant}, {Name: "reader", Allow: "true"},
+			{Name: "writer", Allow: tc.writer}}
+		c := newCatalog([]Member{member("host", db)}, nil)
+
+		listed := c.WithClosed(session.Session{}, netip.Addr{}, now, prod).Services[0]
+		if got := fmt.Sprint(listed.AccountNames(), listed.UsualAccount); got != tc.want {
+			t.Errorf("%+v: %s", tc, got)
+		}
+	}
+}
+
 func TestOnlyAKnownServiceIsSaidToReadNoGrant(t *testing.T) {
 	c := newCatalog([]Member{
 		member("live", offered("db", "postgres", "127.0.0.1:5432", `"prod" in grants`, true)),
