@@ -87,11 +87,11 @@ func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
 
 	config, err := os.ReadFile(relay.ConfigPath())
 	must(t, err)
-	for account, cuts := range map[string]bool{"unused": false, "before": true, "after": true} {
+	for account, cuts := range map[string]string{"unused": "nothing", "before": "1 conn", "after": "1 conn"} {
 		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
 		must(t, os.WriteFile(relay.ConfigPath(), []byte(without), 0o600))
-		if r := relay.MustCurfew(t, "reload", "--dry-run"); strings.Contains(r.Stdout, "would cut: 1 connection") != cuts {
-			t.Errorf("the end of the account %q should cut: %t\n%s", account, cuts, r.Stdout)
+		if r := relay.MustCurfew(t, "reload", "--dry-run"); !strings.Contains(r.Stdout, "would cut: "+cuts) {
+			t.Errorf("the end of the account %q should cut: %s\n%s", account, cuts, r.Stdout)
 		}
 	}
 }

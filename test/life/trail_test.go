@@ -134,10 +134,12 @@ func (s *site) judgeMoment(n *node, at time.Time, only *user) {
 		return err
 	})
 
-	if len(list.Notices) > 0 {
+	for _, notice := range list.Notices {
 		// The record of a gap can come an hour after the disk was full.
-		hasCause := at.Before(s.book.troubledUntil) || slices.Contains(s.history, "full-disk")
+		hasCause := at.Before(s.book.troubledUntil) || (notice.Kind == "gap" && slices.Contains(s.history, "full-disk"))
 		s.expect("ordinary use gives no warning", unless(hasCause, "%s", list.printed))
+	}
+	if len(list.Notices) > 0 {
 		return
 	}
 

@@ -132,6 +132,10 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 			"before-trail: gw2 no longer has its records from before 2026-03-03 12:00"},
 		"before the installation": {func(_ *testCluster, q *api.AuditSearch) { *q = period(time.Time{}, monday, 10) },
 			"before-trail: the trail begins at 2026-03-02 12:00"},
+		"before the installation of a node": {func(_ *testCluster, q *api.AuditSearch) {
+			*q = period(time.Time{}, monday, 10)
+			q.Node = "gw2"
+		}, "before-trail: the trail of gw2 begins after this period"},
 		"nothing since before the installation": {func(_ *testCluster, q *api.AuditSearch) {
 			q.Since = monday
 			q.Service = "ssh"
