@@ -37,7 +37,7 @@ const (
 	NoticeInterrupted    = "interrupted"     // a node has forgotten the search between two pages
 	NoticeIndexing       = "node-indexing"   // a node has started, and has not read its whole trail yet
 	NoticeUnknownPerson  = "unknown-person"  // no node knows a user with the name
-	NoticeNamesake       = "namesake"        // the name has also belonged to a user whom it does not mean now
+	NoticeNamesake       = "namesake"        // another user has had the same name, and is left out
 	NoticeRestored       = "restored"        // a restore from a backup may have lost records
 	NoticeSummed         = "summed"          // a trail has only sums of some connections, without their pauses
 )
