@@ -55,7 +55,7 @@ func (s *closedSearch) describer(e entry, describeOpen describeFunc) describeFun
 	}
 }
 
-// withGrants says what grants mean for the accounts of the replicas that are open.
+// withGrants adds the grants that would give further accounts of the replicas that are open.
 func (s *closedSearch) withGrants(describeOpen describeFunc) describeFunc {
 	return func(r replica) (api.Service, bool) {
 		service, open := describeOpen(r)
@@ -66,35 +66,8 @@ func (s *closedSearch) withGrants(describeOpen describeFunc) describeFunc {
 		if needs := s.openingOf(r).grants; len(needs) > 0 {
 			service.NeedsGrants = &needs
 		}
-
-		usual, added := s.splitAccounts(r, service.AccountNames())
-		service.Accounts = new(slices.Concat(usual, added)) // commands name the first one
-		if len(usual) == 1 && len(added) > 0 {
-			service.UsualAccount = usual[0]
-		}
 		return service, open
 	}
-}
-
-// splitAccounts tells the user's usual accounts from those that a grant has added. As in the proxy, only the account's
-// own rule counts.
-func (s *closedSearch) splitAccounts(r replica, accounts []string) (usual, added []string) {
-	if len(*s.user.Grants) == 0 {
-		return accounts, nil
-	}
-
-	without := r.input(s.user)
-	without.Grants = nil
-	for _, rule := range r.AccountRules {
-		switch {
-		case !slices.Contains(accounts, rule.Name):
-		case s.catalog.rules.allow(ruleKey{allow: rule.Allow}, without):
-			usual = append(usual, rule.Name)
-		default:
-			added = append(added, rule.Name)
-		}
-	}
-	return usual, added
 }
 
 // describe is for a replica that refuses the user now.
@@ -102,13 +75,13 @@ func (s *closedSearch) describe(r replica) (_ api.Service, closed bool) {
 	found := s.openingOf(r)
 
 	service := r.Service.Service
+	if len(r.AccountRules) > 0 {
+		service = s.catalog.rules.withAccounts(r.Service, found.accounts, r.input(s.user))
+	}
 	service.Host = r.host()
 	service.Closed = true
 	if found.at.After(s.user.Now) {
 		service.Opens = found.at
-	}
-	if len(r.AccountRules) > 0 {
-		service.Accounts = &found.accounts
 	}
 	if len(found.grants) > 0 {
 		service.NeedsGrants = &found.grants

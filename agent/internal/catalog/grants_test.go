@@ -72,11 +72,20 @@ func TestGrantKeepsTheUsualAccountsInFront(t *testing.T) {
 		db := offered("db", "postgres", "10.0.0.5:5432", tc.service, false)
 		db.AccountRules = []authz.AccountRule{{Name: "owner", Allow: needsGrant}, {Name: "reader", Allow: "true"},
 			{Name: "writer", Allow: tc.writer}}
-		c := newCatalog([]Member{member("host", db)}, nil)
+		host := member("host", db)
+		host.Grants = []Grant{{Name: "prod"}}
+		c := newCatalog([]Member{host}, nil)
 
-		listed := c.WithClosed(session.Session{}, netip.Addr{}, now, prod).Services[0]
-		if got := fmt.Sprint(listed.AccountNames(), listed.UsualAccount); got != tc.want {
-			t.Errorf("%+v: %s", tc, got)
+		listed := append(c.For(session.Session{}, netip.Addr{}, now, prod).Services,
+			c.WithClosed(session.Session{}, netip.Addr{}, now, prod).Services[0])
+		if tc.service == needsGrant {
+			listed = append(listed, c.WithClosed(session.Session{}, netip.Addr{}, now).Services[0])
+		}
+
+		for i, s := range listed {
+			if got := fmt.Sprint(s.AccountNames(), s.UsualAccount); got != tc.want {
+				t.Errorf("%+v, list %d: %s", tc, i, got)
+			}
 		}
 	}
 }

@@ -99,9 +99,8 @@ func (r rules) describe(s *Service, in authz.Input) (_ api.Service, listed bool)
 	if !r.allow(keyOf(s), in) {
 		return api.Service{}, false
 	}
-	forUser := s.Service
 	if len(s.AccountRules) == 0 {
-		return forUser, true
+		return s.Service, true
 	}
 	var names []string
 	for _, a := range s.AccountRules {
@@ -109,8 +108,31 @@ func (r rules) describe(s *Service, in authz.Input) (_ api.Service, listed bool)
 			names = append(names, a.Name)
 		}
 	}
-	forUser.Accounts = &names
-	return forUser, names != nil
+	return r.withAccounts(s, names, in), names != nil
+}
+
+// withAccounts returns a service with some of its accounts. Commands name the first one, so those that the user has
+// only by a grant come last. As in the proxy, only the account's own rule counts for that.
+func (r rules) withAccounts(s *Service, names []string, in authz.Input) api.Service {
+	in.Grants = nil
+
+	var usual, byGrant []string
+	for _, a := range s.AccountRules {
+		switch {
+		case !slices.Contains(names, a.Name):
+		case strings.Contains(a.Allow, "grants") && !r.allow(ruleKey{allow: a.Allow}, in):
+			byGrant = append(byGrant, a.Name)
+		default:
+			usual = append(usual, a.Name)
+		}
+	}
+
+	forUser := s.Service
+	forUser.Accounts = new(slices.Concat(usual, byGrant))
+	if len(usual) == 1 && len(byGrant) > 0 {
+		forUser.UsualAccount = usual[0]
+	}
+	return forUser
 }
 
 func (r rules) allow(key ruleKey, in authz.Input) bool {
