@@ -134,7 +134,7 @@ bench-cluster: setup
 # Makes the pictures in the documents anew. dist/pictures has screenshots of all views.
 pictures: setup build
 	mkdir -p dist/pictures
-	$(GO) test ./test/dashboard -run 'TestAdministrators|SecurityOfficer' -count=1 -pictures $(CURDIR)/dist/pictures
+	$(GO) test ./test/dashboard -run 'TestAdministrators|SecurityOfficer|Grants' -count=1 -pictures $(CURDIR)/dist/pictures
 	for picture in docs/images/*.png; do cp dist/pictures/$${picture##*/} $$picture; done
 
 mutants: setup

@@ -63,8 +63,10 @@ const (
 	AuditKeep  = "keep"
 	AuditDrill = "drill" // an administrator has tested that kills and deadlines work
 	// AuditGrant means that somebody got access for a time. The end of that time has no record of its own.
-	AuditGrant  = "grant"
-	AuditRevoke = "revoke" // a grant was ended before its time; `verdict` has the result
+	AuditGrant = "grant"
+	// AuditRevoke means that a grant was ended before its time; `verdict` has the result. Without that field, the grant
+	// was never given, because its record came too late.
+	AuditRevoke = "revoke"
 )
 
 // AuditActions lists all actions.
