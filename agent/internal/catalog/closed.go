@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -76,7 +77,9 @@ func (s *closedSearch) describe(r replica) (_ api.Service, closed bool) {
 
 	service := r.Service.Service
 	if len(r.AccountRules) > 0 {
-		service = s.catalog.rules.withAccounts(r.Service, found.accounts, r.input(s.user))
+		whenOpen := r.input(s.user)
+		whenOpen.Now = cmp.Or(found.at, s.user.Now)
+		service = s.catalog.rules.withAccounts(r.Service, found.accounts, whenOpen)
 	}
 	service.Host = r.host()
 	service.Closed = true

@@ -90,6 +90,22 @@ func TestGrantKeepsTheUsualAccountsInFront(t *testing.T) {
 	}
 }
 
+func TestUsualAccountIsTheSameAtNight(t *testing.T) {
+	const byDay = `now.getHours("UTC") >= 9 && now.getHours("UTC") < 17`
+
+	box := offered("box", "ssh", "10.0.0.6:22", "true", false)
+	box.AccountRules = []authz.AccountRule{{Name: "root", Allow: `"prod" in grants`},
+		{Name: "deploy", Allow: byDay + ` || "prod" in grants`}}
+	host := member("host", box)
+	host.Grants = []Grant{{Name: "prod"}}
+
+	night := time.Date(2026, 3, 2, 22, 0, 0, 0, time.UTC)
+	listed := newCatalog([]Member{host}, nil).WithClosed(session.Session{}, netip.Addr{}, night).Services[0]
+	if !listed.Closed || listed.UsualAccount != "deploy" {
+		t.Errorf("closed: %t, accounts: %v, usual: %q", listed.Closed, listed.AccountNames(), listed.UsualAccount)
+	}
+}
+
 func TestOnlyAKnownServiceIsSaidToReadNoGrant(t *testing.T) {
 	c := newCatalog([]Member{
 		member("live", offered("db", "postgres", "127.0.0.1:5432", `"prod" in grants`, true)),
