@@ -6,13 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
-	"github.com/cilium/ebpf/rlimit"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Config configures Load. Only Instance is required.
@@ -27,11 +26,11 @@ type Config struct {
 	Unpinned bool
 }
 
-var instanceName = regexp.MustCompile(`^[a-z0-9_-]+$`) // with a length, it would delay the start of every command
+var instanceName = lazy.Regexp(`^[a-z0-9_-]+$`)
 
 // Validate returns an error if c is invalid.
 func (c *Config) Validate() error {
-	if len(c.Instance) > 64 || !instanceName.MatchString(c.Instance) {
+	if len(c.Instance) > 64 || !instanceName().MatchString(c.Instance) {
 		return fmt.Errorf("instance %q: want 1 to 64 characters of a-z, 0-9, '-', '_'", c.Instance)
 	}
 	return nil
@@ -57,10 +56,6 @@ type Objects struct {
 func Load(cfg Config) (_ *Objects, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
-	}
-	// Kernels before 5.11 charge maps to RLIMIT_MEMLOCK.
-	if err := rlimit.RemoveMemlock(); err != nil {
-		return nil, hint("raise the memlock limit", err)
 	}
 	o := &Objects{}
 	defer func() {

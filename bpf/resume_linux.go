@@ -10,7 +10,6 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
-	"github.com/cilium/ebpf/rlimit"
 
 	"github.com/curfew-proxy/curfew/internal/bpffs"
 )
@@ -53,7 +52,7 @@ func Resume(cfg Config, lock *os.File) (*Objects, error) {
 
 // loadWithPinnedMaps returns the directory of the pins.
 func (o *Objects) loadWithPinnedMaps(cfg Config) (path string, err error) {
-	if err := errors.Join(cfg.Validate(), rlimit.RemoveMemlock()); err != nil {
+	if err := cfg.Validate(); err != nil {
 		return "", err
 	}
 	root, err := bpffs.Find()

@@ -4,15 +4,16 @@ package api
 
 import (
 	"fmt"
-	"regexp"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // versioned finds the version of the API at the beginning of a path.
-var versioned = regexp.MustCompile(`^/v([0-9]{1,9})/`)
+var versioned = lazy.Regexp(`^/v([0-9]{1,9})/`)
 
 // CheckVersion returns the answer to a request for another version of the API than /v1/, or nil.
 func CheckVersion(path string) *Error {
-	m := versioned.FindStringSubmatch(path)
+	m := versioned().FindStringSubmatch(path)
 	if m == nil || m[1] == "1" {
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"net/netip"
-	"regexp"
 	"strings"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"cel.dev/cel-go/common/types"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Program is the compiled policy of a service. It is safe for concurrent use.
@@ -80,7 +80,7 @@ func (p *Program) Allow(in Input) (bool, error) {
 }
 
 // aboutSignIn matches an expression that may read what differs between the sign-ins of one person.
-var aboutSignIn = regexp.MustCompile(`\b(session|acr|amr|auth_time)\b`)
+var aboutSignIn = lazy.Regexp(`\b(session|acr|amr|auth_time)\b`)
 
 // MayAllow reports whether the policy could allow the user at some time, from some address, after some sign-in.
 func (p *Program) MayAllow(in Input) bool {
@@ -88,7 +88,7 @@ func (p *Program) MayAllow(in Input) bool {
 	in.anyTime = true
 	in.anyGrants = true
 	allowed, _ := p.Allow(in) // false after an error
-	return allowed || aboutSignIn.MatchString(p.text)
+	return allowed || aboutSignIn().MatchString(p.text)
 }
 
 func (p *Program) allow(in Input, user session.Identity) (bool, error) {

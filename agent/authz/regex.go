@@ -3,7 +3,6 @@
 package authz
 
 import (
-	"regexp"
 	"regexp/syntax"
 	"strings"
 	"unicode"
@@ -13,6 +12,8 @@ import (
 	"cel.dev/cel-go/common/overloads"
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/interpreter"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // The costs of the two parts of a regular expression that are slow to parse.
@@ -24,7 +25,7 @@ const (
 // lastFolded is about the last character that has another case.
 const lastFolded = 0x1f000
 
-var ignoresCase = regexp.MustCompile(`\(\?[msU]*i`)
+var ignoresCase = lazy.Regexp(`\(\?[msU]*i`)
 
 // widthOfRanges returns at least the number of characters in the ranges of a pattern that go beyond ASCII.
 func widthOfRanges(text string) (width int) {
@@ -54,7 +55,7 @@ func (b *budget) compileRegex(call interpreter.InterpretableCall, text string) (
 	const advice = "regular expressions are too large; use fewer counts such as {100}, and fewer Unicode classes"
 	node := call.Args()[1].ID()
 	steps := stepsOfUnicodeClass * strings.Count(strings.ToLower(text), `\p`)
-	if ignoresCase.MatchString(text) {
+	if ignoresCase().MatchString(text) {
 		steps += widthOfRanges(text) / foldedPerStep
 	}
 	if !b.spend(node, int64(steps), advice) {

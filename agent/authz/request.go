@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // The variables of a request.
@@ -74,9 +74,9 @@ func (r *Request) method() (string, error) {
 var (
 	// structuralEscape matches an escape of a slash, or of a letter, a digit or one of "-._". Clients need not encode
 	// those, and applications differ in whether they decode them before they choose a route.
-	structuralEscape = regexp.MustCompile(`(?i)%(2[d-f]|3[0-9]|[46][1-9a-f]|[57][0-9a]|5f)`)
+	structuralEscape = lazy.Regexp(`(?i)%(2[d-f]|3[0-9]|[46][1-9a-f]|[57][0-9a]|5f)`)
 	// secondEscape matches what an application would decode a second time.
-	secondEscape = regexp.MustCompile(`(?i)%u?[0-9a-f]{2}`)
+	secondEscape = lazy.Regexp(`(?i)%u?[0-9a-f]{2}`)
 )
 
 // separators end a path or a segment for some servers. The last five become a slash or dots when they are normalized.
@@ -90,9 +90,9 @@ func (r *Request) path() (string, error) {
 	switch {
 	case err != nil || !utf8.ValidString(path) || !strings.HasPrefix(path, "/"):
 		has = "a wrong encoding"
-	case escaped && structuralEscape.MatchString(r.Path):
+	case escaped && structuralEscape().MatchString(r.Path):
 		has = "an encoded slash, dot, letter or digit"
-	case escaped && secondEscape.MatchString(path):
+	case escaped && secondEscape().MatchString(path):
 		has = "two layers of encoding"
 	case strings.ContainsAny(path, separators) || strings.ContainsFunc(path, unicode.IsControl):
 		has = "a backslash, a semicolon, or another separator"

@@ -4,7 +4,6 @@ package authz
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
 
@@ -14,6 +13,8 @@ import (
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/common/types/ref"
 	"cel.dev/cel-go/interpreter"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // calendarFields has the functions of CEL that take a time zone. Some count from zero, unlike Go.
@@ -58,7 +59,7 @@ func loadZoneOnce(step interpreter.InterpretableV2) (interpreter.InterpretableV2
 }
 
 // zoneOffset matches the offsets that CEL takes in place of a zone's name.
-var zoneOffset = regexp.MustCompile(`^[+-]?([01]?\d|2[0-3]):[0-5]?\d$`)
+var zoneOffset = lazy.Regexp(`^[+-]?([01]?\d|2[0-3]):[0-5]?\d$`)
 
 // UnknownTimeZones returns the time zones in an expression that do not exist. Such an expression compiles, but fails
 // whenever it needs the zone.
@@ -78,7 +79,7 @@ func UnknownTimeZones(expr string) (names []string) {
 			return
 		}
 		name, constant := call.Args()[0].AsLiteral().(types.String)
-		if !constant || zoneOffset.MatchString(string(name)) {
+		if !constant || zoneOffset().MatchString(string(name)) {
 			return
 		}
 		if _, err := time.LoadLocation(string(name)); err != nil {

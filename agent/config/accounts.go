@@ -9,11 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 
 	"github.com/curfew-proxy/curfew/internal/authority"
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 	"github.com/curfew-proxy/curfew/internal/loopback"
 )
 
@@ -78,13 +78,13 @@ func (d *document) firstProblem() error {
 }
 
 // accountName has only characters that mean nothing in a shell, in a certificate's subject, or within quotes in SQL.
-var accountName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.@-]*$`)
+var accountName = lazy.Regexp(`^[A-Za-z0-9_][A-Za-z0-9_.@-]*$`)
 
 // checkAccounts checks the keys of a service that are about accounts.
 func (d *document) checkAccounts(key string, s *Service, hooks Hooks) {
 	for i, a := range s.Accounts {
 		key := fmt.Sprintf("%s.accounts[%d]", key, i)
-		if a.Name != "" && (!accountName.MatchString(a.Name) || len(a.Name) > MaxAccountName) {
+		if a.Name != "" && (!accountName().MatchString(a.Name) || len(a.Name) > MaxAccountName) {
 			d.wrong(key+".name", fmt.Sprintf("%q cannot be the name of an account", a.Name),
 				fmt.Sprintf("use up to %d letters, digits and _ . @ -", MaxAccountName))
 		}

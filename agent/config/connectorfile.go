@@ -8,11 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/internal/spelling"
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Connector is the content of a connector's own file.
@@ -52,11 +52,11 @@ func LoadConnector(path string) (c Connector, err error) {
 }
 
 // wrappedToken matches the key join with a token that a mail program has broken into lines, which is no valid YAML.
-var wrappedToken = regexp.MustCompile(`(?m)^join:[ \t\n]+curfew-[\w.-]*(?:[ \t]*\n[ \t\n]*[.-]*\w[\w.-]*(?:[ \t]+#.*|[ \t]*$))*`)
+var wrappedToken = lazy.Regexp(`(?m)^join:[ \t\n]+curfew-[\w.-]*(?:[ \t]*\n[ \t\n]*[.-]*\w[\w.-]*(?:[ \t]+#.*|[ \t]*$))*`)
 
 // unwrapToken puts the token on one line. All other lines keep their numbers.
 func unwrapToken(text string) string {
-	return wrappedToken.ReplaceAllStringFunc(lineBreaks.Replace(text), func(wrapped string) string {
+	return wrappedToken().ReplaceAllStringFunc(lineBreaks.Replace(text), func(wrapped string) string {
 		pieces, _, _ := strings.Cut(strings.TrimPrefix(wrapped, "join:"), "#")
 		token := strings.Join(strings.Fields(pieces), "")
 		return "join: " + token + strings.Repeat("\n", strings.Count(wrapped, "\n"))
@@ -64,7 +64,7 @@ func unwrapToken(text string) string {
 }
 
 // topKey matches a line that begins with a key.
-var topKey = regexp.MustCompile(`(?m)^["']?([a-z_]+)["']?[ \t]*:`)
+var topKey = lazy.Regexp(`(?m)^["']?([a-z_]+)["']?[ \t]*:`)
 
 // IsConnectorFile reports whether a file is meant for a connector, and not for an agent. The file need not be valid.
 func IsConnectorFile(path string) bool {
@@ -73,7 +73,7 @@ func IsConnectorFile(path string) bool {
 
 	ofAgent := fieldsOf(reflect.TypeFor[Config]())
 	looksLikeOne := filepath.Base(path) == "connector.yaml"
-	for _, match := range topKey.FindAllStringSubmatch(strings.Join(d.lines, "\n"), -1) {
+	for _, match := range topKey().FindAllStringSubmatch(strings.Join(d.lines, "\n"), -1) {
 		key := match[1]
 		if _, known := ofAgent[key]; known && key != "name" {
 			return false

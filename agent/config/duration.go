@@ -6,17 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // durationPart matches one number with its unit.
-var durationPart = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^([0-9.]+) *(\pL+) *`)
-})
+var durationPart = lazy.Regexp(`^([0-9.]+) *(\pL+) *`)
 
 // units has the units of durations. M is not one: it could mean minutes or months.
 var units = func() map[string]time.Duration {

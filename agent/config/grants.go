@@ -4,10 +4,10 @@ package config
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
-	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Grant declares a name that people can get for a time. Rules find it in the variable "grants".
@@ -25,7 +25,7 @@ const (
 	longestGrant = 30 * 24 * time.Hour
 )
 
-var grantName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,62}$`) })
+var grantName = lazy.Regexp(`^[a-z0-9][a-z0-9._-]{0,62}$`)
 
 func (d *document) checkGrants(c *Config, hooks Hooks) {
 	if len(c.Grants) > maxGrants {

@@ -4,10 +4,11 @@ package config
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Machine is an issuer of tokens, with which machines sign in.
@@ -39,7 +40,7 @@ type Machine struct {
 const maxTokenAge = 24 * time.Hour
 
 // signature matches the names of algorithms that sign with a private key (RFC 7518, section 3.1; RFC 8037).
-var signature = regexp.MustCompile(`^(RS|PS|ES)(256|384|512)$|^EdDSA$`)
+var signature = lazy.Regexp(`^(RS|PS|ES)(256|384|512)$|^EdDSA$`)
 
 func (d *document) checkMachines(c *Config, hooks Hooks) {
 	providers := map[[2]string]string{} // names by issuer and client ID
@@ -100,7 +101,7 @@ func (d *document) checkMachineRules(key string, m *Machine) {
 
 func (d *document) checkAlgorithms(key string, algorithms []string) {
 	for i, alg := range algorithms {
-		if !signature.MatchString(alg) {
+		if !signature().MatchString(alg) {
 			d.wrong(fmt.Sprintf("%s.algorithms[%d]", key, i), fmt.Sprintf("%q is not an algorithm for signatures with a private key", alg), "for example RS256, ES256 or EdDSA")
 		}
 	}

@@ -4,8 +4,9 @@ package config
 
 import (
 	"fmt"
-	"regexp"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Signal is a transmitter of security events: OpenID Shared Signals.
@@ -64,7 +65,7 @@ const (
 )
 
 // bearerToken is the grammar of RFC 6750, section 2.1.
-var bearerToken = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
+var bearerToken = lazy.Regexp(`^[A-Za-z0-9._~+/-]+=*$`)
 
 func (d *document) checkSignals(c *Config) {
 	known := map[string]bool{}
@@ -150,7 +151,7 @@ func (d *document) checkTokens(key, path string, tokens [][]byte, minLength int)
 	for _, t := range tokens {
 		if len(t) < minLength {
 			d.wrong(key, fmt.Sprintf("a token in %s has %d characters", path, len(t)), fmt.Sprintf("at least %d, at random: openssl rand -hex 32", minLength))
-		} else if !bearerToken.Match(t) {
+		} else if !bearerToken().Match(t) {
 			d.wrong(key, fmt.Sprintf("%s has text that is not a bearer token", path), "one a line, of letters, digits and . _ ~ + / - =")
 		}
 	}

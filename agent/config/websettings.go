@@ -7,10 +7,10 @@ import (
 	"maps"
 	"math"
 	"net"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // HeaderEncodingPercent is the value of Service.HeaderEncoding that keeps identity headers in ASCII.
@@ -78,16 +78,11 @@ func (d *document) checkUpstreamHost(key, host string) {
 // headerContents are the values of Service.Headers.
 var headerContents = []string{"subject", "issuer", "email", "name", "groups", "session", "token", "remove", "keep"}
 
-// These are compiled at their first use, so that they do not delay the start of every command.
 var (
-	headerName = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,99}$`)
-	})
+	headerName = lazy.Regexp(`^[A-Za-z0-9][A-Za-z0-9_-]{0,99}$`)
 	// reservedHeader matches the headers that HTTP needs, or that Curfew sets itself.
-	reservedHeader = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^(host|connection|upgrade|te|trailer|transfer-encoding|keep-alive|expect|` +
-			`cookie|origin|forwarded|proxy-connection|x-forwarded-(for|host|proto)|(content|sec|x-curfew)-.*)$`)
-	})
+	reservedHeader = lazy.Regexp(`^(host|connection|upgrade|te|trailer|transfer-encoding|keep-alive|expect|` +
+		`cookie|origin|forwarded|proxy-connection|x-forwarded-(for|host|proto)|(content|sec|x-curfew)-.*)$`)
 )
 
 func (d *document) checkHeaders(key string, s *Service) {

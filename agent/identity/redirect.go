@@ -6,8 +6,8 @@ import (
 	"errors"
 	"net/netip"
 	"net/url"
-	"regexp"
-	"sync"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // redirect is where the browser takes the result of a sign-in: the loopback address of the client, or a page of this agent.
@@ -21,13 +21,8 @@ var (
 	errRedirect    = errors.New("redirect: want http://127.0.0.1:PORT/PATH or http://[::1]:PORT/PATH (RFC 8252, section 7.3)")
 	errClientState = errors.New("state: want 8 to 128 characters of A-Z, a-z, 0-9, - and _")
 
-	// These are slow to compile, and would delay the start of every command.
-	redirectPath = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^/[A-Za-z0-9_-]{0,64}$`)
-	})
-	clientState = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^[A-Za-z0-9_-]{8,128}$`)
-	})
+	redirectPath = lazy.Regexp(`^/[A-Za-z0-9_-]{0,64}$`)
+	clientState  = lazy.Regexp(`^[A-Za-z0-9_-]{8,128}$`)
 )
 
 // parseRedirect accepts only loopback IP addresses. So the one-time code goes to the machine of the browser, and an attacker who sends a

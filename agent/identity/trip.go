@@ -6,13 +6,13 @@ import (
 	"cmp"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Site is a web application, as far as sign-ins need to know it.
@@ -144,7 +144,7 @@ func (t trip) next(here string) string {
 const maxReturnPath = 16<<10 + len("/.")
 
 // pagePath begins with one slash: //example.com and /\example.com are other hosts for browsers.
-var pagePath = regexp.MustCompile(`^/([A-Za-z0-9_.~%!$&'()*+,;=:@?-][!-~]*)?$`)
+var pagePath = lazy.Regexp(`^/([A-Za-z0-9_.~%!$&'()*+,;=:@?-][!-~]*)?$`)
 
 // pageOf returns a link with which a browser requests the same path and query again. RequestURI would encode them anew.
 func pageOf(u *url.URL) string {
@@ -152,7 +152,7 @@ func pageOf(u *url.URL) string {
 	if strings.ContainsFunc(link, func(c rune) bool { return c > '~' || c == '\\' || c == '#' }) {
 		link = u.EscapedPath() // a link cannot have these, and browsers do not send them
 	}
-	if !pagePath.MatchString(link) {
+	if !pagePath().MatchString(link) {
 		link = "/." + link // browsers remove this, and then take //x for a path
 	}
 	if u.RawQuery != "" || u.ForceQuery {
@@ -164,7 +164,7 @@ func pageOf(u *url.URL) string {
 // returnPath returns a path of this host, with its query. Anything else becomes the first page.
 func returnPath(path string) string {
 	beforeQuery, _, _ := strings.Cut(path, "?")
-	if len(path) > maxReturnPath || !pagePath.MatchString(path) ||
+	if len(path) > maxReturnPath || !pagePath().MatchString(path) ||
 		strings.Contains(beforeQuery, `\`) || strings.Contains(path, "#") {
 		return "/"
 	}

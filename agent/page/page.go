@@ -12,8 +12,9 @@ import (
 	"html/template"
 	"net/http"
 	"net/url"
-	"regexp"
 	"sync"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 var (
@@ -27,7 +28,7 @@ var (
 	})
 	basePolicy = "default-src 'none'; style-src " + hashSource(style) + "; base-uri 'none'"
 	policy     = basePolicy + "; frame-ancestors 'none'; form-action 'none'"
-	command    = regexp.MustCompile("`([^`]*)`")
+	command    = lazy.Regexp("`([^`]*)`")
 )
 
 // Write answers a request with a page. Message and hint are sentences without a full stop, with commands in backquotes. The hint may be
@@ -93,5 +94,5 @@ func render(w http.ResponseWriter, status int, content map[string]any) {
 
 // markCommands escapes a sentence, and puts its commands into code elements.
 func markCommands(s string) template.HTML {
-	return template.HTML(command.ReplaceAllString(template.HTMLEscapeString(s), "<code>$1</code>"))
+	return template.HTML(command().ReplaceAllString(template.HTMLEscapeString(s), "<code>$1</code>"))
 }

@@ -63,7 +63,7 @@ func (j *journal) load() error {
 			break
 		}
 		// Skip a slot that was not written completely.
-		if binary.BigEndian.Uint32(buf[len(id):]) == crc32.Checksum(id[:], castagnoli) {
+		if binary.BigEndian.Uint32(buf[len(id):]) == crc32.Checksum(id[:], castagnoli()) {
 			j.used = append(j.used, id)
 		}
 	}
@@ -77,7 +77,7 @@ func (j *journal) add(id session.ID) error {
 	if len(j.used) == journalSlots {
 		return errors.New("the journal of ended sessions is full: make room on the disk")
 	}
-	slot := binary.BigEndian.AppendUint32(slices.Clone(id[:]), crc32.Checksum(id[:], castagnoli))
+	slot := binary.BigEndian.AppendUint32(slices.Clone(id[:]), crc32.Checksum(id[:], castagnoli()))
 	_, err := j.file.WriteAt(slot, int64(len(j.used)*slotSize))
 	if err == nil {
 		err = syscall.Fdatasync(int(j.file.Fd()))

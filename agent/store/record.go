@@ -13,6 +13,7 @@ import (
 	"math"
 	"runtime"
 	"slices"
+	"sync"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -31,7 +32,7 @@ type record struct {
 	LastActiveWall time.Time `json:"last_active"`
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var castagnoli = sync.OnceValue(func() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) })
 
 // encodeEntry returns an entry of the file: a CRC-32C of 4 bytes, and JSON.
 func encodeEntry(v any) []byte {
@@ -39,11 +40,11 @@ func encodeEntry(v any) []byte {
 	if err != nil {
 		panic("encode a session or cutoff: " + err.Error()) // nothing in them can fail to encode
 	}
-	return append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(body, castagnoli)), body...)
+	return append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(body, castagnoli())), body...)
 }
 
 func decodeEntry(b []byte, v any) error {
-	if len(b) < 4 || crc32.Checksum(b[4:], castagnoli) != binary.BigEndian.Uint32(b) {
+	if len(b) < 4 || crc32.Checksum(b[4:], castagnoli()) != binary.BigEndian.Uint32(b) {
 		return fmt.Errorf("%w: the checksum of an entry does not match", ErrCorrupt)
 	}
 	if err := json.Unmarshal(b[4:], v); err != nil {

@@ -67,7 +67,7 @@ func TestFreshIsKept(t *testing.T) {
 	plain := session.Cutoff{Issuer: "https://idp", Subject: "alice", Before: 9, End: session.End{Reason: session.ReasonKilled, At: clock.wall}}
 	old := []byte(`{"Issuer":"https://idp","Subject":"bob","SID":"","Origin":{"Node":"","Boot":0},"Before":9,"Keep":0,"End":{"reason":"killed","at":"2026-01-02T03:04:05Z"}}`)
 	err := s.db.Update(func(tx *bbolt.Tx) error {
-		return tx.Bucket(bucketCutoffs).Put([]byte("https://idp\x00bob\x00\x000000000000000000"), append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(old, castagnoli)), old...))
+		return tx.Bucket(bucketCutoffs).Put([]byte("https://idp\x00bob\x00\x000000000000000000"), append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(old, castagnoli())), old...))
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func FuzzDecodeCutoff(f *testing.F) {
 	f.Add([]byte{})
 	f.Add([]byte("\x00\x00\x00\x00{}"))
 	fresh := []byte(`{"Issuer":"https://idp","Subject":"alice","Before":9,"Fresh":2000000000,"End":{"reason":"killed"}}`)
-	f.Add(append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(fresh, castagnoli)), fresh...))
+	f.Add(append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(fresh, castagnoli())), fresh...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_ = decodeEntry(b, &storedCutoff{}) // it must not panic
 	})

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // File names in the state directory.
@@ -49,7 +49,7 @@ var (
 
 const format = "curfew-sessions-2"
 
-var anyFormat = regexp.MustCompile(`^curfew-sessions-[0-9]+$`)
+var anyFormat = lazy.Regexp(`^curfew-sessions-[0-9]+$`)
 
 const (
 	flushInterval = time.Second          // between writes of SaveSoon and DeleteSoon
@@ -161,7 +161,7 @@ func (s *Store) prepare() error {
 			return nil
 		case fresh:
 			return meta.Put(keyFormat, []byte(format))
-		case !anyFormat.MatchString(have):
+		case !anyFormat().MatchString(have):
 			return fmt.Errorf("%w: it has format %q", ErrCorrupt, have)
 		default:
 			return fmt.Errorf("%w: it has format %q, not %q: use the version that wrote it", ErrFormat, have, format)

@@ -10,12 +10,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
@@ -53,17 +52,15 @@ type keyPaths struct {
 }
 
 var (
-	serviceName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9_.-]+)?$`)
-	accountName = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+ -]*$`)
-	})
-	hostAndPort = regexp.MustCompile(`^([A-Za-z0-9.:\[][A-Za-z0-9.:_\[\]-]*)?$`)
+	serviceName = lazy.Regexp(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9_.-]+)?$`)
+	accountName = lazy.Regexp(`^[\pL\pN_][\pL\pN_.@+ -]*$`)
+	hostAndPort = lazy.Regexp(`^([A-Za-z0-9.:\[][A-Za-z0-9.:_\[\]-]*)?$`)
 )
 
 // checkService refuses a service with names that no agent has. They are in commands for a shell and in ~/.ssh/config, where other characters
 // could start programs.
 func (a *Agent) checkService(s api.Service) error {
-	if serviceName.MatchString(s.Name) && hostAndPort.MatchString(s.Host) && hostAndPort.MatchString(s.Address) {
+	if serviceName().MatchString(s.Name) && hostAndPort().MatchString(s.Host) && hostAndPort().MatchString(s.Address) {
 		return nil
 	}
 	return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("%s has a service with a forbidden name: %q at %q", a.Address, s.Name, s.Host+s.Address),

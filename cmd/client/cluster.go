@@ -83,7 +83,7 @@ func (s *Store) saveCluster(v, last *clusterView) error {
 
 // addressOf returns the zero Address for an invalid text.
 func addressOf(text string) Address {
-	if !hostAndPort.MatchString(text) { // it can be part of a command for a shell
+	if !hostAndPort().MatchString(text) { // it can be part of a command for a shell
 		return Address{}
 	}
 	a, _ := ParseAddress(text)

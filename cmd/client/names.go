@@ -173,7 +173,7 @@ func (v *clusterView) services(named Address) []api.Service {
 		for _, node := range s.Nodes {
 			replica := s.Service
 			replica.Name = api.ServiceAt(s.Name, node)
-			if serviceName.MatchString(replica.Name) { // see checkService
+			if serviceName().MatchString(replica.Name) { // see checkService
 				list = append(list, replica)
 			}
 		}

@@ -50,7 +50,7 @@ func (s *Store) SSHKeyPath(host string) string {
 
 // SSHAccounts returns the user's accounts at a host, as last stored by SSHCertificate or SetSSHAccounts.
 func (s *Store) SSHAccounts(host string) []string {
-	if !serviceName.MatchString(host) {
+	if !serviceName().MatchString(host) {
 		return nil
 	}
 
@@ -61,7 +61,7 @@ func (s *Store) SSHAccounts(host string) []string {
 
 // SetSSHAccounts stores the user's accounts at a host.
 func (s *Store) SetSSHAccounts(host string, accounts []string) error {
-	if !serviceName.MatchString(host) {
+	if !serviceName().MatchString(host) {
 		return fmt.Errorf("%q is not the name of a service", host)
 	}
 	if slices.Equal(accounts, s.SSHAccounts(host)) {
@@ -110,7 +110,7 @@ func (a *Agent) SSHCertificateAs(ctx context.Context, service, host, account str
 }
 
 func (t *Tunnel) sshCertificate(ctx context.Context, host, account string) (cert api.SSHCertificate, err error) {
-	if !serviceName.MatchString(host) {
+	if !serviceName().MatchString(host) {
 		return cert, fmt.Errorf("%q is not the name of a service", host)
 	}
 	path := api.PathSSHCertificate

@@ -8,9 +8,10 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // sshNamesFile maps the names in the output of `curfew ssh-config` to their agents.
@@ -79,14 +80,14 @@ func SSHTarget(home string, agent Address, host string) (Address, string) {
 	return target, service
 }
 
-var earlierSSHBlock = regexp.MustCompile(`(?m)^Host (\S+)\s+ProxyCommand \S+ connect --agent ["']?([^\s"']+)`)
+var earlierSSHBlock = lazy.Regexp(`(?m)^Host (\S+)\s+ProxyCommand \S+ connect --agent ["']?([^\s"']+)`)
 
 // earlierSSHNames returns the names in ~/.ssh/config that come from a release without sshNamesFile.
 func earlierSSHNames() map[string]Address {
 	owners := map[string]Address{}
 	home, _ := os.UserHomeDir()
 	config, _ := os.ReadFile(filepath.Join(home, ".ssh", "config")) // without the file, there are none
-	for _, block := range slices.Backward(earlierSSHBlock.FindAllStringSubmatch(string(config), -1)) {
+	for _, block := range slices.Backward(earlierSSHBlock().FindAllStringSubmatch(string(config), -1)) {
 		if agent, err := ParseAddress(block[2]); err == nil {
 			owners[block[1]] = agent
 		}

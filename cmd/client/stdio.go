@@ -145,7 +145,7 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 	case <-asked:
 	case <-arrived:
 		// After a sign-in the bytes go again, which is harmless in SSH.
-		if serviceName.MatchString(cfg.Service) && (cfg.Login == nil || sshrefusal.IsClient(p.first)) {
+		if serviceName().MatchString(cfg.Service) && (cfg.Login == nil || sshrefusal.IsClient(p.first)) {
 			p.taken, _ = conn.Write(p.first) // the next write gets the same error
 		}
 		<-asked

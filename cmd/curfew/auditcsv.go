@@ -5,10 +5,9 @@ package main
 import (
 	"encoding/csv"
 	"io"
-	"regexp"
-	"sync"
 
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // byteOrderMark tells Excel that a file is in UTF-8.
@@ -34,17 +33,15 @@ func printPagesAsCSV[T any](w io.Writer, view searchView[T], pages *pageStack[T]
 
 var (
 	// A spreadsheet can take these for a formula, a number, a truth value or a date.
-	notPlainText = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`(?i)^\PL|^(true|false) *$|` +
-			`^(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-/., ]*\d[-/., \d]*$`)
-	})
+	notPlainText = lazy.Regexp(`(?i)^\PL|^(true|false) *$|` +
+		`^(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-/., ]*\d[-/., \d]*$`)
 	// In many countries, a spreadsheet begins a new cell after a semicolon.
-	formulaAfterSemicolon = regexp.MustCompile(`;([ "]*[-=+@])`)
+	formulaAfterSemicolon = lazy.Regexp(`;([ "]*[-=+@])`)
 )
 
 // spreadsheetText returns a cell that a spreadsheet shows as text. It has no line break, and is safe for terminals.
 func spreadsheetText(s string) string {
-	s = formulaAfterSemicolon.ReplaceAllString(text.Clean(s), ";'$1")
+	s = formulaAfterSemicolon().ReplaceAllString(text.Clean(s), ";'$1")
 	if notPlainText().MatchString(s) {
 		return "'" + s
 	}

@@ -4,16 +4,15 @@ package main
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // completionTimeout limits how long the shell waits for an agent.
@@ -23,9 +22,7 @@ const completionTimeout = 2 * time.Second
 const maxCompletedSessions = 1000
 
 // plainName matches the names that are offered. Users choose some of them, and shells evaluate what they complete.
-var plainName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+:/=-]*$`)
-})
+var plainName = lazy.Regexp(`^[\pL\pN_][\pL\pN_.@+:/=-]*$`)
 
 // nameSource returns the candidates for a word. They need not begin with it.
 type nameSource func(ctx context.Context, c *cobra.Command, word string) ([]string, error)

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 	"github.com/curfew-proxy/curfew/internal/listing"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
@@ -131,7 +131,7 @@ func (f explainFlags) query(service string, now time.Time) (q api.ExplainQuery, 
 }
 
 // timeOfDay matches a time without a date.
-var timeOfDay = regexp.MustCompile(`^\s*\d\d?:`)
+var timeOfDay = lazy.Regexp(`^\s*\d\d?:`)
 
 // parseAt takes the forms of --since, but a plain duration counts forward, and a time of day is the next such time.
 func parseAt(text string, now time.Time) (time.Time, error) {
@@ -140,7 +140,7 @@ func parseAt(text string, now time.Time) (time.Time, error) {
 	}
 
 	at, err := timeflag.Since(text, now)
-	for err == nil && timeOfDay.MatchString(text) && at.Before(now.Add(-time.Minute)) { // the present minute counts
+	for err == nil && timeOfDay().MatchString(text) && at.Before(now.Add(-time.Minute)) { // the present minute counts
 		at = at.AddDate(0, 0, 1)
 	}
 	return at, err

@@ -5,16 +5,16 @@ package main
 import (
 	"cmp"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/internal/lazy"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // suggestion matches a command in a hint. It stands in backticks, or between a colon and a semicolon or the end.
 // The words "there" or "on ..." beside it say that it is for another host.
-var suggestion = regexp.MustCompile("(there with|on that node)?(: |`)" +
+var suggestion = lazy.Regexp("(there with|on that node)?(: |`)" +
 	`(curfew (?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^;\n"'` + "`])+)(` there|` on |`)?")
 
 // aim makes the commands in a hint reach the same agent as the running command. Agents cannot do that for their own
@@ -23,8 +23,8 @@ func (a *app) aim(hint string) string {
 	if inPod() {
 		hint = strings.ReplaceAll(hint, "journalctl -u curfew", "kubectl logs POD")
 	}
-	return suggestion.ReplaceAllStringFunc(hint, func(match string) string {
-		parts := suggestion.FindStringSubmatch(match)
+	return suggestion().ReplaceAllStringFunc(hint, func(match string) string {
+		parts := suggestion().FindStringSubmatch(match)
 		elsewhere, before, command, after := parts[1], parts[2], parts[3], parts[4]
 		if a.running == nil || elsewhere != "" || len(after) > 1 {
 			return match

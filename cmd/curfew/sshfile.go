@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/internal/sshinclude"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 	"github.com/curfew-proxy/curfew/internal/listing"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
@@ -36,7 +36,7 @@ const sshFileHeader = sshFileMark + ` Each sign-in replaces this file.
 // sshFileFooter ends the last block for programs that read an included file as a part of the user's. OpenSSH needs none.
 const sshFileFooter = "\nHost *\n"
 
-var sshFileProgram = regexp.MustCompile(`(?m)^# Program: (".*")`)
+var sshFileProgram = lazy.Regexp(`(?m)^# Program: (".*")`)
 
 // sshRefreshTimeout limits the time that the file adds to a sign-in.
 const sshRefreshTimeout = 5 * time.Second
@@ -73,7 +73,7 @@ func (f sshFile) installed() bool { return strings.HasPrefix(f.content, sshFileM
 
 // program returns the path of the program that the file runs, or "".
 func (f sshFile) program() string {
-	line := sshFileProgram.FindStringSubmatch(f.content)
+	line := sshFileProgram().FindStringSubmatch(f.content)
 	if line == nil {
 		return ""
 	}

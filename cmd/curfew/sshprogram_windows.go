@@ -4,19 +4,20 @@ package main
 
 import (
 	"path/filepath"
-	"regexp"
 
 	"golang.org/x/sys/windows"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // plainPath matches the paths that need no quotes in cmd.exe, and none in the shell of Git for Windows.
-var plainPath = regexp.MustCompile(`^[\pL\pN_:/.~+@-]+$`)
+var plainPath = lazy.Regexp(`^[\pL\pN_:/.~+@-]+$`)
 
 // sshProgram returns a path as the first word of a ProxyCommand or of Match exec, or "" if that is impossible. Match
 // exec can have no quotes that cmd.exe knows, so a directory with spaces gets its short name, such as PROGRA~1.
 func sshProgram(path string) string {
 	for _, candidate := range []string{path, shortPath(path)} {
-		if word := filepath.ToSlash(candidate); plainPath.MatchString(word) {
+		if word := filepath.ToSlash(candidate); plainPath().MatchString(word) {
 			return word
 		}
 	}

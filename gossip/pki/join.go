@@ -15,10 +15,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 const (
@@ -52,12 +53,12 @@ func (t Token) Text() string {
 }
 
 // anyToken finds the version of a token.
-var anyToken = regexp.MustCompile(`^curfew-join-([1-9][0-9]{0,8})\.`)
+var anyToken = lazy.Regexp(`^curfew-join-([1-9][0-9]{0,8})\.`)
 
 // ParseToken decodes the result of Text.
 func ParseToken(text string) (t Token, err error) {
 	encoded, ok := strings.CutPrefix(strings.Join(strings.Fields(text), ""), tokenPrefix) // a mail program can wrap it
-	if m := anyToken.FindStringSubmatch(encoded); !ok && m != nil {
+	if m := anyToken().FindStringSubmatch(encoded); !ok && m != nil {
 		return Token{}, fmt.Errorf("the token has version %s, from a newer Curfew: upgrade this node", m[1])
 	}
 	if strings.HasPrefix(encoded, "curfew-connector-") {

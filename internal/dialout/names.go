@@ -5,21 +5,17 @@ package dialout
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 const maxLabels = 16
 
 var (
-	namePattern = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
-	})
-	labelPattern = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$`)
-	})
+	namePattern  = lazy.Regexp(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+	labelPattern = lazy.Regexp(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$`)
 )
 
 // CheckName returns an error unless a connector can have a name. It becomes a part of host names.

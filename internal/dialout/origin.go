@@ -4,8 +4,8 @@ package dialout
 
 import (
 	"net/netip"
-	"regexp"
-	"sync"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Origin tells operators where a connection of a connector comes from. No decision may depend on it. An offer has
@@ -15,9 +15,7 @@ type Origin struct {
 	Address netip.Addr `json:"ip,omitzero"` // as the member sees it
 }
 
-var validVersion = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[0-9A-Za-z.+~_()-]{1,64}$`)
-})
+var validVersion = lazy.Regexp(`^[0-9A-Za-z.+~_()-]{1,64}$`)
 
 // Clean returns o without a version that is too long or has odd characters, and with the plain form of its address.
 func (o Origin) Clean() Origin {

@@ -9,10 +9,10 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"strconv"
 	"strings"
-	"sync"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // MaxPerService limits the entries of one service.
@@ -36,12 +36,10 @@ func (a Address) IP() (ip netip.Addr, ok bool) {
 }
 
 var (
-	hostName = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^([A-Za-z0-9_][A-Za-z0-9_-]{0,62}\.)*[A-Za-z0-9_][A-Za-z0-9_-]{0,62}$`)
-	})
+	hostName = lazy.Regexp(`^([A-Za-z0-9_][A-Za-z0-9_-]{0,62}\.)*[A-Za-z0-9_][A-Za-z0-9_-]{0,62}$`)
 	// Resolvers take names such as 127.1 and 0x7f000001 for addresses.
-	endsInNumber = regexp.MustCompile(`(^|\.)([0-9]+|0x[0-9a-f]*)$`)
-	localName    = regexp.MustCompile(`(^|\.)localhost$|^localhost[46]?(\.localdomain[46]?)?$|^ip6-(localhost|loopback)$`)
+	endsInNumber = lazy.Regexp(`(^|\.)([0-9]+|0x[0-9a-f]*)$`)
+	localName    = lazy.Regexp(`(^|\.)localhost$|^localhost[46]?(\.localdomain[46]?)?$|^ip6-(localhost|loopback)$`)
 )
 
 // Parse reads host:port. Its errors do not repeat the text.
@@ -73,9 +71,9 @@ func checkHost(host string) error {
 		return errors.New("wildcards and ranges are not allowed")
 	case len(host) > maxName || !hostName().MatchString(host):
 		return errors.New("a name has only letters, digits, hyphens and underscores, with dots between them")
-	case endsInNumber.MatchString(lower):
+	case endsInNumber().MatchString(lower):
 		return errors.New("the host is neither a name nor a complete IPv4 address")
-	case localName.MatchString(lower):
+	case localName().MatchString(lower):
 		return errors.New("the name means the user's own computer")
 	}
 	return nil

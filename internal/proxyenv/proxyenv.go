@@ -6,26 +6,27 @@ package proxyenv
 import (
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // unreachable replaces a misread proxy. Requests then still fail, and do not bypass the proxy.
 const unreachable = "http://percent-encode-the-proxy-password.invalid"
 
-var scheme = regexp.MustCompile(`^(?i:https?|socks5h?)://`)
+var scheme = lazy.Regexp(`^(?i:https?|socks5h?)://`)
 
 // Misread reports whether the credentials in a proxy's URL have a character that ends the host part of a URL. A parser
 // then takes a part of them for the host and port, and these get into errors and DNS queries.
 func Misread(value string) bool {
-	value = scheme.ReplaceAllString(value, "")
+	value = scheme().ReplaceAllString(value, "")
 	end := strings.LastIndex(value, "@")
 	return end >= 0 && strings.ContainsAny(value[:end], "/?#")
 }
 
 // malformed reports whether a parser refuses the credentials in a proxy's URL, such as for a bare % or a space.
 func malformed(value string) bool {
-	value = scheme.ReplaceAllString(value, "")
+	value = scheme().ReplaceAllString(value, "")
 	credentials := value[:strings.LastIndex(value, "@")+1]
 	_, err := url.Parse("http://" + credentials + "host")
 	return err != nil

@@ -5,17 +5,18 @@ package shell
 
 import (
 	"fmt"
-	"regexp"
 	"runtime"
 	"strings"
 	"unicode"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
-var plain = regexp.MustCompile(`^[\w%+,./:@-][\w%+,./:=@-]*$`)
+var plain = lazy.Regexp(`^[\w%+,./:@-][\w%+,./:=@-]*$`)
 
 // Quote returns s as one word for a shell. It uses double quotes, which also work in the shells of Windows.
 func Quote(s string) string {
-	if plain.MatchString(s) {
+	if plain().MatchString(s) {
 		return s
 	}
 	var b strings.Builder

@@ -11,9 +11,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Guide is the page with the remedy.
@@ -37,11 +38,11 @@ func IsRefusal(first []byte) bool {
 		bytes.HasPrefix(first, []byte("Exceeded MaxStartups")) // before 9.8
 }
 
-var openSSHGreeting = regexp.MustCompile(`^SSH-[\d.]+-OpenSSH_(?:for_Windows_)?(\d{1,4})\.(\d{1,4})`)
+var openSSHGreeting = lazy.Regexp(`^SSH-[\d.]+-OpenSSH_(?:for_Windows_)?(\d{1,4})\.(\d{1,4})`)
 
 // HasPenalties reports whether a greeting is that of a release with penalties.
 func HasPenalties(greeting string) bool {
-	version := openSSHGreeting.FindStringSubmatch(greeting)
+	version := openSSHGreeting().FindStringSubmatch(greeting)
 	if version == nil {
 		return false
 	}

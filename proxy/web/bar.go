@@ -5,9 +5,10 @@ package web
 import (
 	"mime"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 const (
@@ -52,9 +53,9 @@ func prepareForBar(r *http.Request) barRequest {
 }
 
 // gzipAccepted matches gzip in Accept-Encoding, unless its weight is zero.
-var gzipAccepted = regexp.MustCompile(`(?i)(^|,)\s*gzip\s*($|,|;\s*q=(1|0\.0*[1-9]))`)
+var gzipAccepted = lazy.Regexp(`(?i)(^|,)\s*gzip\s*($|,|;\s*q=(1|0\.0*[1-9]))`)
 
-func acceptsGzip(lines []string) bool { return slices.ContainsFunc(lines, gzipAccepted.MatchString) }
+func acceptsGzip(lines []string) bool { return slices.ContainsFunc(lines, gzipAccepted().MatchString) }
 
 // editResponse adds the script to a page. It does not wait for the body.
 func (b barRequest) editResponse(r *http.Response) {
@@ -115,14 +116,14 @@ func markEdited(h http.Header) {
 func scriptTag(h http.Header) string {
 	policies := slices.Concat(h.Values("Content-Security-Policy"), h.Values("Content-Security-Policy-Report-Only"))
 	for policy := range strings.SplitSeq(strings.Join(policies, ","), ",") {
-		if m := nonceSource.FindStringSubmatch(scriptSources(policy)); m != nil {
+		if m := nonceSource().FindStringSubmatch(scriptSources(policy)); m != nil {
 			return `<script src="` + barPath + `" nonce="` + m[1] + `"></script>`
 		}
 	}
 	return `<script src="` + barPath + `"></script>`
 }
 
-var nonceSource = regexp.MustCompile(`'(?i:nonce)-([A-Za-z0-9+/_-]+={0,2})'`)
+var nonceSource = lazy.Regexp(`'(?i:nonce)-([A-Za-z0-9+/_-]+={0,2})'`)
 
 // scriptSources returns the directive of a Content-Security-Policy that applies to script elements.
 func scriptSources(policy string) string {

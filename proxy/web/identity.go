@@ -5,13 +5,13 @@ package web
 import (
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 const (
@@ -106,12 +106,12 @@ func needsPercent(text string, i int, c rune) bool {
 }
 
 // percentEscape matches text that begins with a percent-encoded byte.
-var percentEscape = regexp.MustCompile(`^%[0-9A-Fa-f]{2}`)
+var percentEscape = lazy.Regexp(`^%[0-9A-Fa-f]{2}`)
 
 // misleadsInGroup selects commas, control characters, a space of any kind at either end, and a percent sign that looks
 // like an escape.
 func misleadsInGroup(name string, i int, c rune) bool {
 	atEnd := i == 0 || i+utf8.RuneLen(c) == len(name)
 	trimmed := atEnd && (unicode.IsSpace(c) || c == '\uFEFF') // JavaScript also trims the byte order mark
-	return c == ',' || unicode.IsControl(c) || trimmed || c == '%' && percentEscape.MatchString(name[i:])
+	return c == ',' || unicode.IsControl(c) || trimmed || c == '%' && percentEscape().MatchString(name[i:])
 }

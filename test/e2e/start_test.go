@@ -14,10 +14,10 @@ import (
 )
 
 // The start of the command is most of the time of a kill. A regular expression such as \pL{1,300} can double it.
-// Compile such ones at their first use, with sync.OnceValue.
+// Use lazy.Regexp or sync.OnceValue.
 func TestNoPackageDoesMuchAtTheStart(t *testing.T) {
 	t.Parallel()
-	const mostOwnBytes = 64 << 10
+	const mostOwnBytes = 16 << 10
 	const mostLibraryBytes = 512 << 10
 
 	cmd := exec.Command(harness.Binary(t), "version")
@@ -28,9 +28,15 @@ func TestNoPackageDoesMuchAtTheStart(t *testing.T) {
 	if err != nil || len(packages) == 0 {
 		t.Fatalf("%v: %s", err, trace)
 	}
+	if strings.Contains(string(trace), "/ebpf/rlimit ") {
+		t.Error("ebpf/rlimit probes the kernel at each start, and only kernels before 5.11 need it")
+	}
+
 	for _, p := range packages {
 		mostBytes := mostLibraryBytes
-		if name := string(p[1]); name == "main" || strings.Contains(name, "/curfew/") {
+		name := string(p[1])
+		isGenerated := strings.HasSuffix(name, "/replication/wire")
+		if name == "main" || strings.Contains(name, "/curfew/") && !isGenerated {
 			mostBytes = mostOwnBytes
 		}
 

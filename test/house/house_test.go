@@ -19,8 +19,8 @@ import (
 
 const module = "github.com/curfew-proxy/curfew/"
 
-// everywhere is the one package that all others may import.
-const everywhere = "internal/servicename"
+// everywhere has the packages that all others may import.
+var everywhere = []string{"internal/servicename", "internal/lazy"}
 
 // ours lists the packages of this module that each package may import. Imports point down: cmd, agent, its parts, session. If a part imports
 // another part, a comment gives the reason. Test helpers below test/ may import everything.
@@ -53,6 +53,7 @@ var ours = map[string][]string{
 
 	"cmd/internal/addresses": {"agent/api", "agent/atomicfile", "internal/knownas", "internal/listing", "internal/shell"},
 	"internal/knownas":       {},
+	"internal/lazy":          {},
 
 	"internal/keyhome": {"agent/atomicfile"},
 	"cmd/internal/connector": {"internal/keyhome", "internal/shell", "agent/api", "agent/atomicfile", "cmd/internal/dialer", "gossip/pki", "internal/dialout",
@@ -255,7 +256,7 @@ var ours = map[string][]string{
 	"internal/loopback": {},
 	"internal/shell":    {},
 
-	everywhere:             {},
+	"internal/servicename": {},
 	"internal/statements":  {"agent/atomicfile", "agent/session", "agent/api"},
 	"internal/tunnelhello": {},
 	"internal/endorsement": {"agent/api"},
@@ -418,7 +419,7 @@ func breaks(name, path string) string {
 		if slices.Contains(asRoot, name) && slices.ContainsFunc(facingStrangers, within) {
 			return "code that runs as root may not import code that faces strangers"
 		}
-		if slices.Contains(ours[name], other) || other == everywhere {
+		if slices.Contains(ours[name], other) || slices.Contains(everywhere, other) {
 			return ""
 		}
 		if len(ours[name]) == 0 {

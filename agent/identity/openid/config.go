@@ -7,13 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
 	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // SignInTimeout limits how long a user may take to sign in at a provider, with passwords and second factors.
@@ -85,9 +84,7 @@ func (r Revalidation) Timeout() time.Duration {
 	return r.Every + r.Grace
 }
 
-var validName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,31}$`)
-})
+var validName = lazy.Regexp(`^[a-z0-9][a-z0-9-]{0,31}$`)
 
 // CheckName returns an error if name cannot be the name of a provider or of an issuer of machine tokens.
 func CheckName(name string) error {

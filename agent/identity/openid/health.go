@@ -7,9 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Errors of Refresh. Any other error is an outage: it says nothing about the user or the client.
@@ -29,10 +30,10 @@ const (
 )
 
 // aboutToken matches the description of an error that says that a refresh token is no longer valid.
-var aboutToken = regexp.MustCompile(`(?i)refresh token (is |has |was )?(been )?(invalid|expired|revoked)`)
+var aboutToken = lazy.Regexp(`(?i)refresh token (is |has |was )?(been )?(invalid|expired|revoked)`)
 
 // aboutClient matches one that blames the client's credentials.
-var aboutClient = regexp.MustCompile(`(?i)\bclient (credentials|authentication|secret)\b`)
+var aboutClient = lazy.Regexp(`(?i)\bclient (credentials|authentication|secret)\b`)
 
 // classify wraps the error of a user's refresh in the one of the three errors that applies, if any does.
 func (p *Provider) classify(s *state, err error, subject string) error {
@@ -43,7 +44,7 @@ func (p *Provider) classify(s *state, err error, subject string) error {
 	var kind error
 	switch answer.code {
 	case "invalid_grant", "interaction_required", "login_required", "consent_required":
-		if kind = ErrGrantRevoked; aboutClient.MatchString(answer.description) {
+		if kind = ErrGrantRevoked; aboutClient().MatchString(answer.description) {
 			kind = ErrClientRefused
 		}
 	case errInvalidClient, "unauthorized_client", "unsupported_grant_type", "invalid_scope":
@@ -51,7 +52,7 @@ func (p *Provider) classify(s *state, err error, subject string) error {
 	case errInvalidRequest, ErrDenied:
 		kind = ErrRequestRefused
 		bare := s.profile.BareRefusal && answer.description == "" && answer.code == errInvalidRequest
-		if !answer.outage() && aboutToken.MatchString(answer.description) || bare && p.health.blame(subject) {
+		if !answer.outage() && aboutToken().MatchString(answer.description) || bare && p.health.blame(subject) {
 			kind = ErrGrantRevoked
 		}
 	default:

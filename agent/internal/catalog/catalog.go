@@ -65,7 +65,7 @@ func newCatalog(members []Member, earlier rules) *Catalog {
 	for _, reachable := range []bool{true, false} {
 		for _, m := range members {
 			c.byID[m.ID] = &m
-			if m.Reachable == reachable && m.Offer != nil && hostName.MatchString(m.Name) {
+			if m.Reachable == reachable && m.Offer != nil && hostName().MatchString(m.Name) {
 				c.add(&m)
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Offer is what a member publishes about itself, in JSON. All members store it, so fields may only be added.
@@ -107,8 +107,8 @@ func (o Offer) Encode(size int) (data []byte, omitted int) {
 
 // Names from other members end up in links, and in the SSH configuration of users.
 var (
-	label    = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`)
-	hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._-]*$`)
+	label    = lazy.Regexp(`^[a-z0-9][a-z0-9-]*$`)
+	hostName = lazy.Regexp(`^[A-Za-z0-9_][A-Za-z0-9._-]*$`)
 )
 
 // decode returns the offer of another member without its invalid services, or nil if there is no valid offer.
@@ -130,10 +130,10 @@ func decode(data []byte) *Offer {
 
 func (s *Service) valid() bool {
 	notHTTPS := func(origin string) bool { return !strings.HasPrefix(origin, "https://") }
-	if s.Host != "" && (!hostName.MatchString(s.Host) || len(s.Ports) == 0) {
+	if s.Host != "" && (!hostName().MatchString(s.Host) || len(s.Ports) == 0) {
 		return false
 	}
-	return label.MatchString(s.Name) && !slices.ContainsFunc(s.TrustedOrigins, notHTTPS)
+	return label().MatchString(s.Name) && !slices.ContainsFunc(s.TrustedOrigins, notHTTPS)
 }
 
 func isAddress(hostPort string) bool {
@@ -142,7 +142,7 @@ func isAddress(hostPort string) bool {
 		return false
 	}
 	_, err = strconv.ParseUint(port, 10, 16)
-	return err == nil && (hostName.MatchString(host) || net.ParseIP(host) != nil)
+	return err == nil && (hostName().MatchString(host) || net.ParseIP(host) != nil)
 }
 
 // signsIn reports whether people or machines get their sessions at the member.

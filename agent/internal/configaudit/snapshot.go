@@ -6,12 +6,12 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"reflect"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // partSize is the length at which a value is divided, in bytes. Cutting it would hide a change at its end.
@@ -132,9 +132,9 @@ func format(v reflect.Value, filter func(string) string) string {
 
 var (
 	// urlParts matches the scheme, the login, the host, the path and the rest of a URL.
-	urlParts = regexp.MustCompile(`(?s)^(\w+://)([^/?#]*@)?([^/?#]*)([^?#]*)(.*)$`)
+	urlParts = lazy.Regexp(`(?s)^(\w+://)([^/?#]*@)?([^/?#]*)([^?#]*)(.*)$`)
 	// publicPath matches the keys in whose URLs the path names an identity or a policy. Other paths can hold a token.
-	publicPath = regexp.MustCompile(`(issuers?|audiences?|subjects|acr|amr|opa\.url)$|\.attributes\.|_claim$`)
+	publicPath = lazy.Regexp(`(issuers?|audiences?|subjects|acr|amr|opa\.url)$|\.attributes\.|_claim$`)
 )
 
 // withoutSecrets hides the parts of a value that can be secret.
@@ -143,7 +143,7 @@ func withoutSecrets(key, value string) string {
 		return hidden
 	}
 
-	parts := urlParts.FindStringSubmatch(value)
+	parts := urlParts().FindStringSubmatch(value)
 	if parts == nil {
 		return value
 	}
@@ -152,7 +152,7 @@ func withoutSecrets(key, value string) string {
 	if login != "" {
 		login = hidden + "@"
 	}
-	if host != "" && len(path) > 1 && !publicPath.MatchString(key) {
+	if host != "" && len(path) > 1 && !publicPath().MatchString(key) {
 		path = "/" + hidden
 	}
 	if rest != "" {

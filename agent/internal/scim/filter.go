@@ -5,7 +5,6 @@ package scim
 import (
 	"encoding/json"
 	"errors"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	grammar "github.com/scim2/filter-parser/v2"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // The library parses filters and paths: RFC 7644, sections 3.4.2.2 and 3.5.2. It does not decode the escapes of
@@ -27,9 +27,9 @@ const (
 )
 
 var (
-	quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	quoted = lazy.Regexp(`"(?:[^"\\]|\\.)*"`)
 	// afterBrackets is emails[type eq "work"].value eq "a". The grammar lacks this form, but clients send it.
-	afterBrackets = regexp.MustCompile(`\[([\w.]+ \w+ [\w"]+)\]\.(\w+ (?:(?i:pr)\b|\w+ [\w"]+))`)
+	afterBrackets = lazy.Regexp(`\[([\w.]+ \w+ [\w"]+)\]\.(\w+ (?:(?i:pr)\b|\w+ [\w"]+))`)
 )
 
 // filter is a parsed filter. The zero filter matches everything.
@@ -43,7 +43,7 @@ func skeleton(text string) (_ string, texts []string, err error) {
 	if len(text) > maxFilter {
 		return "", nil, errors.New("it is too long")
 	}
-	text = quoted.ReplaceAllStringFunc(text, func(literal string) string {
+	text = quoted().ReplaceAllStringFunc(text, func(literal string) string {
 		var s string
 		if json.Unmarshal([]byte(literal), &s) != nil {
 			err = errors.New("a string is not valid JSON")
@@ -68,7 +68,7 @@ func parseFilter(text string) (f filter, err error) {
 	if text == "" {
 		return f, nil
 	}
-	if f.root, err = grammar.ParseFilter([]byte(afterBrackets.ReplaceAllString(text, "[$1 and $2]"))); err != nil {
+	if f.root, err = grammar.ParseFilter([]byte(afterBrackets().ReplaceAllString(text, "[$1 and $2]"))); err != nil {
 		return f, badRequest("invalidFilter", "the filter does not follow RFC 7644, section 3.4.2.2")
 	}
 	return f, nil

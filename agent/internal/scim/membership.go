@@ -7,12 +7,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/internal/directory"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // To check a session again can end it: without a refresh token, nobody can ask the provider. So a removal from a group
@@ -44,7 +44,7 @@ func (n groupNames) include(group string) bool {
 	})
 }
 
-var uuid = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
+var uuid = lazy.Regexp(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
 
 // mattersHere reports whether this node's policy, or a lock, can depend on a group.
 func (s *Service) mattersHere(n groupNames) bool {
@@ -58,7 +58,7 @@ func (s *Service) mattersHere(n groupNames) bool {
 		}
 	}
 	return slices.ContainsFunc(used, func(g string) bool {
-		return n.include(g) || n.Unidentified && uuid.MatchString(g)
+		return n.include(g) || n.Unidentified && uuid().MatchString(g)
 	})
 }
 

@@ -5,12 +5,13 @@ package textfile
 
 import (
 	"bytes"
-	"regexp"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/encoding/unicode/utf32"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // mark is the byte order mark.
@@ -18,7 +19,7 @@ const mark = "\ufeff"
 
 // strayMarks matches the marks at the start of a line or of a PEM block. A file that was joined from several has one
 // before each part, and a file that was converted can begin with two.
-var strayMarks = regexp.MustCompile("(?m)^" + mark + "+|" + mark + "+(-----BEGIN )")
+var strayMarks = lazy.Regexp("(?m)^" + mark + "+|" + mark + "+(-----BEGIN )")
 
 // wide lists the encodings other than UTF-8. They decode a mark like any other character.
 var wide = []encoding.Encoding{
@@ -43,7 +44,7 @@ func Decode(content []byte) []byte {
 		return content
 	}
 	if bytes.Contains(content, []byte(mark)) {
-		content = strayMarks.ReplaceAll(content, []byte("$1"))
+		content = strayMarks().ReplaceAll(content, []byte("$1"))
 	}
 	return content
 }

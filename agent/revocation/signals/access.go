@@ -71,7 +71,7 @@ func (a *accessTokens) get(ctx context.Context) (*oauth2.Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	if token.Type() != "Bearer" || !bearerToken.MatchString(token.AccessToken) {
+	if token.Type() != "Bearer" || !bearerToken().MatchString(token.AccessToken) {
 		return nil, errors.New("the answer has no bearer token")
 	}
 	a.current.Store(token)

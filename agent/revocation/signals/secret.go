@@ -6,12 +6,13 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"net/http"
-	"regexp"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // bearerToken is the grammar of RFC 6750, section 2.1.
-var bearerToken = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
+var bearerToken = lazy.Regexp(`^[A-Za-z0-9._~+/-]+=*$`)
 
 // secrets are hashes of the bearer tokens that a client may use. A client has two while it changes from one to the other.
 type secrets [][sha256.Size]byte

@@ -7,11 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
-	"regexp"
 	"slices"
-	"sync"
 
 	"github.com/curfew-proxy/curfew/internal/knownas"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 const (
@@ -61,10 +60,8 @@ func ReadPlan(r io.Reader) (Plan, error) {
 }
 
 var (
-	agentAddress = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^[\pL\pN_.:%\[\]-]+$`)
-	})
-	serviceName = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]*$`)
+	agentAddress = lazy.Regexp(`^[\pL\pN_.:%\[\]-]+$`)
+	serviceName  = lazy.Regexp(`^[a-z0-9][a-z0-9_.-]*$`)
 )
 
 func (p Plan) check() error {
@@ -112,7 +109,7 @@ func (r Redirect) check() error {
 }
 
 func checkService(name string) error {
-	if len(name) > maxName || !serviceName.MatchString(name) {
+	if len(name) > maxName || !serviceName().MatchString(name) {
 		return fmt.Errorf("%.80q is not the name of a service", name)
 	}
 	return nil

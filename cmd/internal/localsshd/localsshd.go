@@ -13,8 +13,9 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
-	"regexp"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Spares reports whether the settings of the sshd at an address exempt a source from penalties, or turn those off.
@@ -34,7 +35,7 @@ func Spares(ctx context.Context, at netip.AddrPort, source netip.Addr) (bool, er
 	return settings["persourcepenalties"] == "no" || isListed(source, settings["persourcepenaltyexemptlist"]), nil
 }
 
-var ofRoot = regexp.MustCompile(`(?m)^Uid:\s+0\s+0\s`)
+var ofRoot = lazy.Regexp(`(?m)^Uid:\s+0\s+0\s`)
 
 // programOf returns the program of a process, if that is an sshd which root has started on this host. We run it as
 // root, so it must not be that of a user or a container.
@@ -45,7 +46,7 @@ func programOf(process string) (program string, trusted bool) {
 	}
 
 	status, _ := os.ReadFile(process + "/status")
-	return program, ofRoot.Match(status) && isSameFile(process+"/exe", program) && isSameFile(process+"/root", "/")
+	return program, ofRoot().Match(status) && isSameFile(process+"/exe", program) && isSameFile(process+"/root", "/")
 }
 
 func isSameFile(a, b string) bool {

@@ -7,13 +7,12 @@ package proclist
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // maxNamed limits the PIDs, programs or services in one line.
@@ -150,7 +149,7 @@ func Shared(p api.Process) string {
 	return longID().ReplaceAllString(p.Scope, "$1")
 }
 
-var longID = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`([0-9a-f]{12})[0-9a-f]+\.scope$`) })
+var longID = lazy.Regexp(`([0-9a-f]{12})[0-9a-f]+\.scope$`)
 
 // kind is what the processes of a group have in common.
 type kind struct {

@@ -8,12 +8,12 @@ package serversetup
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
@@ -91,7 +91,7 @@ type Options struct {
 }
 
 // plainPath needs no quotes in any of the servers' files.
-var plainPath = regexp.MustCompile(`^[A-Za-z0-9_.@+/-]+$`)
+var plainPath = lazy.Regexp(`^[A-Za-z0-9_.@+/-]+$`)
 
 // For returns the setup for a service with an authority that package config has checked.
 func For(s *config.Service, o Options) (Setup, error) {
@@ -104,7 +104,7 @@ func For(s *config.Service, o Options) (Setup, error) {
 	}
 
 	path := cmp.Or(o.Path, fmt.Sprintf(server.path, servicename.Plain(s.Name)))
-	if !plainPath.MatchString(path) {
+	if !plainPath().MatchString(path) {
 		return Setup{}, fmt.Errorf("%q cannot stand in a server's settings: use letters, digits and _ . @ + / -", path)
 	}
 	reserved := func(a config.Account) bool { return a.Name == session.CancelUser }

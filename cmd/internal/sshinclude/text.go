@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Dir is the directory of the included files, in ~/.ssh. Their names end with Suffix.
@@ -31,7 +33,7 @@ const (
 
 const byteOrderMark = "\ufeff"
 
-var ownLines = regexp.MustCompile(`(?m)^(` + regexp.QuoteMeta(addedComment) + `|` + regexp.QuoteMeta(createdComment) +
+var ownLines = lazy.Regexp(`(?m)^(` + regexp.QuoteMeta(addedComment) + `|` + regexp.QuoteMeta(createdComment) +
 	`)\r?\n(` + regexp.QuoteMeta(Line) + `(\r?\n|\z))?`)
 
 // setting is a line with a keyword.
@@ -42,19 +44,19 @@ type setting struct {
 }
 
 var (
-	settingLine  = regexp.MustCompile(`^\s*(\w+)[\s=]+(.*)`)
-	settingValue = regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`)
+	settingLine  = lazy.Regexp(`^\s*(\w+)[\s=]+(.*)`)
+	settingValue = lazy.Regexp(`"[^"]*"|'[^']*'|\S+`)
 )
 
 // settings returns the lines of a file that ssh reads.
 func settings(content string) (list []setting) {
 	for i, line := range strings.Split(strings.TrimPrefix(content, byteOrderMark), "\n") {
-		parts := settingLine.FindStringSubmatch(line)
+		parts := settingLine().FindStringSubmatch(line)
 		if parts == nil {
 			continue
 		}
 		s := setting{number: i + 1, keyword: strings.ToLower(parts[1])}
-		for _, value := range settingValue.FindAllString(parts[2], -1) {
+		for _, value := range settingValue().FindAllString(parts[2], -1) {
 			if strings.HasPrefix(value, "#") {
 				break
 			}
@@ -104,7 +106,7 @@ func withInclude(content string, exists bool) string {
 // withoutInclude returns a file without the lines that withInclude has added.
 func withoutInclude(content string) string {
 	mark, rest := cutMark(content)
-	return mark + ownLines.ReplaceAllString(rest, "")
+	return mark + ownLines().ReplaceAllString(rest, "")
 }
 
 func cutMark(content string) (mark, rest string) {

@@ -5,12 +5,13 @@ package sshterminal
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
-var terminalName = regexp.MustCompile(`^/dev/(pts/|tty[A-Za-z]*)\d+$`)
+var terminalName = lazy.Regexp(`^/dev/(pts/|tty[A-Za-z]*)\d+$`)
 
 // ofMaster returns the terminals that the master in the background has open. Each ssh hands its own to the master for
 // as long as it uses the connection. Known is false on a system without Linux's /proc.
@@ -33,7 +34,7 @@ func ofMaster(parent int) (paths []string, known bool) {
 		}
 	}
 
-	paths = slices.DeleteFunc(paths, func(path string) bool { return !terminalName.MatchString(path) })
+	paths = slices.DeleteFunc(paths, func(path string) bool { return !terminalName().MatchString(path) })
 	slices.Sort(paths)
 	return slices.Compact(paths), true
 }

@@ -5,9 +5,10 @@ package mysql
 import (
 	"bytes"
 	"encoding/binary"
-	"regexp"
 	"slices"
 	"strconv"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Aliases has the connection IDs that clients of one user were told instead of the server's.
@@ -18,7 +19,7 @@ type Aliases interface {
 }
 
 // killStatement matches what clients send for Ctrl-C and for a query timeout.
-var killStatement = regexp.MustCompile(`(?i)^kill\s+(?:(?:query|connection|/\*!\d+ query \*/)\s+)?(\d{1,10})[\s;]*$`)
+var killStatement = lazy.Regexp(`(?i)^kill\s+(?:(?:query|connection|/\*!\d+ query \*/)\s+)?(\d{1,10})[\s;]*$`)
 
 // translateKill returns a client's KILL with the server's ID in place of an alias. For other commands it returns nil.
 func (t *tracker) translateKill(body []byte) []byte {
@@ -31,7 +32,7 @@ func (t *tracker) translateKill(body []byte) []byte {
 	if body[0] != comQuery || len(text) < 4 || !bytes.EqualFold(text[:4], []byte("kill")) {
 		return nil
 	}
-	match := killStatement.FindSubmatchIndex(text)
+	match := killStatement().FindSubmatchIndex(text)
 	if match == nil {
 		return nil
 	}

@@ -6,10 +6,11 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // bindingPrefix begins the names of the cookies that bind sign-ins to a browser. Tabs that open together have no such
@@ -19,10 +20,10 @@ const bindingPrefix = "__Host-curfew-browser-"
 // bindingAge is how long a tab can wait for the sign-in of another.
 const bindingAge = time.Hour
 
-var secretPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{43}$`)
+var secretPattern = lazy.Regexp(`^[A-Za-z0-9_-]{43}$`)
 
 // IsSecret reports whether text has the form of 256 random bits.
-func IsSecret(text string) bool { return secretPattern.MatchString(text) }
+func IsSecret(text string) bool { return secretPattern().MatchString(text) }
 
 // Bindings returns the secrets in the binding cookies of a request, sorted.
 func Bindings(r *http.Request) (secrets []string) {

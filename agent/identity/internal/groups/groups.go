@@ -9,9 +9,10 @@ package groups
 import (
 	"crypto/sha256"
 	"fmt"
-	"regexp"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 const (
@@ -26,7 +27,7 @@ const (
 )
 
 // digestMark matches what shorten puts in the middle of a name.
-var digestMark = regexp.MustCompile(`\[sha256:[0-9a-f]{64}\]`)
+var digestMark = lazy.Regexp(`\[sha256:[0-9a-f]{64}\]`)
 
 // Clean returns the groups of a session, in the provider's order. It does not modify names. It leaves out the empty
 // name, which some providers send for a user without groups. It shortens a name that other nodes would refuse: one
@@ -41,7 +42,7 @@ func Clean(names []string) ([]string, error) {
 		if name == "" {
 			continue
 		}
-		if len(name) > MaxName || !utf8.ValidString(name) || digestMark.MatchString(name) {
+		if len(name) > MaxName || !utf8.ValidString(name) || digestMark().MatchString(name) {
 			name = shorten(name)
 		}
 		groups, total = append(groups, name), total+len(name)
