@@ -394,7 +394,13 @@ func (f *flow) shut(reset bool) {
 	}
 	f.mu.Unlock()
 	f.loop.remove(f)
-	go f.finish() // the callbacks must not delay other flows
+
+	// The callbacks must not delay other flows. They cost more than a goodbye, for which thousands of clients may wait.
+	if f.afterGoodbye != nil && !cancelling {
+		f.loop.goAfterCalls(f.finish)
+	} else {
+		go f.finish()
+	}
 }
 
 // interrupt resets both sockets. The loop then ends the flow. It does not block, and any goroutine may call it.

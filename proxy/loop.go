@@ -87,6 +87,18 @@ func (l *loop) addChore(f *flow, fn func()) {
 	}
 }
 
+// goAfterCalls runs fn on a goroutine of its own. If many calls wait, they come first.
+func (l *loop) goAfterCalls(fn func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if len(l.calls) < maxCalls {
+		go fn()
+		return
+	}
+	l.chores = append(l.chores, func() { go fn() }) // the calls have woken the loop
+}
+
 // takeChoresLocked removes and returns at most n chores.
 func (l *loop) takeChoresLocked(n int) []func() {
 	due := l.chores

@@ -101,7 +101,7 @@ func (t *Terminator) checkCancels(ctx context.Context, j *job) {
 		}
 		owned = append(owned, ownedSocket{c.conn.Upstream, c.conn, session.UpstreamLeg})
 	}
-	t.destroyAll(ctx, j, owned)
+	t.destroy(ctx, destruction{job: j, sockets: owned})
 
 	for _, e := range left { // a relay lists them itself, unless it is late, silent or of an earlier release
 		t.Statements.Add(e, j.began)

@@ -14,9 +14,13 @@ import (
 // Cut ends one connection, cancels its running statements, and tells the client why. Its session goes on. Cut shuts
 // the gate first, and waits neither for the database nor for the client.
 func (t *Terminator) Cut(ctx context.Context, c *session.Connection, why error) {
-	if j := t.shutConnection(c, why); j != nil {
-		t.carryOut(context.WithoutCancel(ctx), j)
+	j := t.shutConnection(c, why)
+	if j == nil {
+		return
 	}
+
+	t.destroy(context.WithoutCancel(ctx), destruction{job: j, sockets: t.begin(j)})
+	t.awaitClients(j)
 }
 
 // CutAndProve is Cut, and waits for the same proof as Wait. The outcome's Ending has only the session and c.

@@ -5,7 +5,6 @@
 package terminator
 
 import (
-	"context"
 	"errors"
 	"net"
 	"sync"
@@ -102,7 +101,7 @@ func (t *Terminator) cutAtDeadline(c *session.Connection) *time.Timer {
 
 	return time.AfterFunc(deadline.Sub(t.Clock.Boot()), func() {
 		if end := c.End(); end.At == deadline && c.Cause() == "" {
-			t.Cut(context.Background(), c, end.Why)
+			t.StartCut(c, end.Why)
 		}
 	})
 }

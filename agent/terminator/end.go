@@ -7,7 +7,6 @@ package terminator
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -170,33 +169,39 @@ const goodbyeTimeout = time.Second
 
 // carryOut does the next step of a job.
 func (t *Terminator) carryOut(ctx context.Context, j *job) {
-	out := &j.outcome
 	if !j.begun {
-		j.begun = true
-		out.Verified = true
-		if t.Destroy != nil && !t.gateIsOpen() {
-			out.addLayer(LayerGate)
-		}
-		j.waiting.Store(1)              // the job must not resume during this step
-		sockets := upstreamsOf(j.Conns) // before the relays close some
-		relays := relaysOf(j.why, j.Conns...)
-		upstreams := t.cancelStatements(j, relays, sockets)
-		t.destroyAll(ctx, j, append(t.tellClients(j, relays, j.why), upstreams...))
-		if len(j.clients)+len(j.cancels) > 0 {
-			time.AfterFunc(max(goodbyeTimeout, session.CancelTimeout), func() { t.resume(j) })
-			t.countDown(j)
-			return
-		}
-	} else {
-		t.checkCancels(ctx, j)
-		t.checkClients(ctx, j)
+		t.destroyThen(ctx, j, t.begin(j), func() { t.awaitClients(j) })
+		return
 	}
-	out.Took = t.Clock.Boot().Sub(j.began)
-	if j.timeout && out.allGone() && !t.gateIsOpen() {
-		// This process was stopped at the deadline. The gate was shut without it, and the sweep destroyed the sockets.
-		out.Swept, out.Late, out.Took, out.Layers = true, 0, 0, []string{LayerGate, LayerSweep}
+
+	t.checkCancels(ctx, j)
+	t.checkClients(ctx, j)
+}
+
+// begin cancels statements and tells clients. It returns the sockets to destroy at once.
+func (t *Terminator) begin(j *job) []ownedSocket {
+	j.begun = true
+	j.outcome.Verified = true
+	if t.Destroy != nil && !t.gateIsOpen() {
+		j.outcome.addLayer(LayerGate)
 	}
-	t.finish(j)
+
+	j.waiting.Store(1)              // the job must not resume before awaitClients
+	sockets := upstreamsOf(j.Conns) // before the relays close some
+	relays := relaysOf(j.why, j.Conns...)
+	upstreams := t.cancelStatements(j, relays, sockets)
+	return append(t.tellClients(j, relays, j.why), upstreams...)
+}
+
+// awaitClients lets a job resume when its clients have closed and its cancels are done. It does not block.
+func (t *Terminator) awaitClients(j *job) {
+	if len(j.clients)+len(j.cancels) == 0 {
+		t.finish(j)
+		return
+	}
+
+	time.AfterFunc(max(goodbyeTimeout, session.CancelTimeout), func() { t.resume(j) })
+	t.countDown(j)
 }
 
 func (t *Terminator) gateIsOpen() bool { return t.GateOpen != nil && t.GateOpen() }
@@ -204,6 +209,14 @@ func (t *Terminator) gateIsOpen() bool { return t.GateOpen != nil && t.GateOpen(
 // finish reports the outcome of a job.
 func (t *Terminator) finish(j *job) {
 	defer close(j.done)
+
+	out := &j.outcome
+	out.Took = t.Clock.Boot().Sub(j.began)
+	if j.timeout && out.allGone() && !t.gateIsOpen() {
+		// This process was stopped at the deadline. The gate was shut without it, and the sweep destroyed the sockets.
+		out.Swept, out.Late, out.Took, out.Layers = true, 0, 0, []string{LayerGate, LayerSweep}
+	}
+
 	t.mu.Lock()
 	delete(t.unfinished, j)
 	t.mu.Unlock()
@@ -248,18 +261,21 @@ func (t *Terminator) countDown(j *job) {
 	}
 }
 
-// checkClients destroys the sockets of the clients that have not closed.
+// checkClients destroys the sockets of the clients that have not closed, and then finishes the job.
 func (t *Terminator) checkClients(ctx context.Context, j *job) {
 	owned := make([]ownedSocket, len(j.clients))
 	for i, c := range j.clients {
 		owned[i] = clientSocketOf(c.Connection)
 	}
-	t.destroyAll(ctx, j, owned)
-	for _, c := range j.clients {
-		if (c.told.Load() || c.Interrupted()) && j.outcome.Connections[c.Connection] == api.OutcomeGone {
-			j.outcome.Connections[c.Connection] = api.OutcomeDestroyed
+
+	t.destroyThen(ctx, j, owned, func() {
+		for _, c := range j.clients {
+			if (c.told.Load() || c.Interrupted()) && j.outcome.Connections[c.Connection] == api.OutcomeGone {
+				j.outcome.Connections[c.Connection] = api.OutcomeDestroyed
+			}
 		}
-	}
+		t.finish(j)
+	})
 }
 
 // resume queues a job for the second time.
@@ -282,46 +298,4 @@ func (t *Terminator) forget(number uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.pending, number)
-}
-
-// destroyAll destroys sockets of a job and verifies that. The gate is shut, so no socket is tagged meanwhile.
-func (t *Terminator) destroyAll(ctx context.Context, j *job, owned []ownedSocket) {
-	if t.Destroy == nil {
-		j.abort(owned)
-		return
-	}
-	owned = slices.DeleteFunc(owned, func(s ownedSocket) bool { return s.Cookie == 0 }) // refused before this socket was tagged
-	if len(owned) == 0 {
-		return
-	}
-	out := &j.outcome
-	sockets := make([]session.Socket, len(owned))
-	for i := range owned {
-		sockets[i] = owned[i].Socket
-	}
-	outcomes, err := t.Destroy(ctx, j.Number, sockets)
-	if err != nil {
-		out.Err = errors.Join(out.Err, err)
-		j.abort(owned) // the sweep destroys the rest
-		return
-	}
-	out.addLayer(LayerDestroy)
-	out.Verified = out.Verified && complete(outcomes)
-	out.add(owned, outcomes)
-}
-
-// abort resets connections from user space, except those whose clients are being told. Nothing verifies that.
-func (j *job) abort(owned []ownedSocket) {
-	out := &j.outcome
-	out.Verified = false
-	out.addLayer(LayerUserspace)
-	if out.Connections == nil {
-		out.Connections = make(map[*session.Connection]string, len(j.Conns))
-	}
-	for _, s := range owned {
-		if s.leg == session.ClientLeg {
-			s.owner.Relay.Abort()
-			out.Connections[s.owner] = outcomeAborted
-		}
-	}
 }

@@ -5,7 +5,6 @@
 package terminator
 
 import (
-	"context"
 	"sync"
 	"time"
 
@@ -37,7 +36,7 @@ func (t *Terminator) cutWhenIdle(c *session.Connection, age time.Duration) (stop
 		last := max(c.Activity.Latest(now, timeout), c.Since)
 		left := timeout - now.Sub(last) - t.Table.Missed(last)
 		if left <= 0 {
-			t.Cut(context.Background(), c, session.Refuse(session.ReasonServiceIdle, nil))
+			t.StartCut(c, session.Refuse(session.ReasonServiceIdle, nil))
 		}
 		return left
 	})

@@ -5,8 +5,6 @@
 package terminator
 
 import (
-	"context"
-
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -17,6 +15,6 @@ func (t *Terminator) Suspend(s session.Suspension) {
 	}
 
 	for _, c := range s.Conns {
-		go t.Cut(context.Background(), c, s.Err) // the table must not wait; like a timer's cut, it ends after a fixed time
+		go t.StartCut(c, s.Err) // the table must not wait
 	}
 }

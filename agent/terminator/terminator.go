@@ -11,7 +11,8 @@
 //	upstreams.go  registers the further upstream sockets of browsers
 //	end.go        ends sessions
 //	cut.go        ends single connections
-//	deadline.go   keeps their own deadlines
+//	destroy.go    has the sockets of both destroyed
+//	deadline.go   keeps the deadlines of connections
 //	idle.go       ends connections that are idle for longer than their service allows
 //	cancel.go     cancels the running statements of connections
 //	statements.go finds the statements that may still run, for an order
@@ -101,6 +102,7 @@ type Terminator struct {
 	timers     deadlineTimers
 	idleTimers idleTimers
 	localKills localKills
+	cuts       cutQueue
 	endingAll  atomic.Int32 // calls of ShutAll that are not done: no connection is admitted
 
 	wake chan struct{} // has room for one: a job is queued
