@@ -49,7 +49,7 @@ func (p *proxyProcess) setUpOrders() {
 		},
 	}
 	if p.cluster != nil {
-		c.Raise = p.cluster.Raise
+		c.Raise = p.cluster.Enforce
 	}
 	p.orders = order.New(c)
 }

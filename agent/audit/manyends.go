@@ -3,7 +3,6 @@
 package audit
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -12,32 +11,40 @@ import (
 )
 
 // groupWait is how long the end of a session waits for others that share its record.
-const groupWait = 100 * time.Millisecond
+const groupWait = 10 * time.Millisecond
+
+// groupSize is how many sessions share a line of the log.
+const groupSize = 10 * maxPerRecord
 
 // endGroups collects the ends of large orders: see session.Ending.OneOfMany. The zero value is ready.
 type endGroups struct {
+	flushing sync.Mutex // so that Recorder.Flush waits for the flush of a timer
+
 	mu    sync.Mutex
-	byEnd map[session.End][]api.AuditedSession // nil unless a flush is due
+	byEnd map[session.End][][]api.AuditedSession // nil unless a flush is due
 }
 
-// add adds a session. It returns the sessions of its end when they are enough for a record.
-func (g *endGroups) add(end session.End, s api.AuditedSession, flush func()) (full []api.AuditedSession) {
+// add adds a session. Flush runs on another goroutine, beside the further ends.
+func (g *endGroups) add(end session.End, s api.AuditedSession, flush func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.byEnd == nil {
-		g.byEnd = map[session.End][]api.AuditedSession{}
+		g.byEnd = map[session.End][][]api.AuditedSession{}
 		time.AfterFunc(groupWait, flush)
 	}
-	list := g.byEnd[end]
-	list = append(slices.Grow(list, maxPerRecord-len(list)), s)
-	if len(list) == maxPerRecord {
-		full, list = list, nil
+
+	// One long list would be copied again and again as it grows.
+	parts := g.byEnd[end]
+	if len(parts) == 0 || len(parts[len(parts)-1]) == groupSize {
+		parts = append(parts, make([]api.AuditedSession, 0, groupSize))
+		g.byEnd[end] = parts
 	}
-	g.byEnd[end] = list
-	return full
+
+	last := &parts[len(parts)-1]
+	*last = append(*last, s)
 }
 
-func (g *endGroups) take() (all map[session.End][]api.AuditedSession) {
+func (g *endGroups) take() (all map[session.End][][]api.AuditedSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	all, g.byEnd = g.byEnd, nil
@@ -51,20 +58,27 @@ func (r *Recorder) endedAmongMany(s *session.Session) {
 	r.repeats.endSession(s.ID)
 	r.Publish(user.event(api.Event{Type: api.EventSessionEnded, Session: s.ID, Reason: end.Reason, By: end.By,
 		Detail: end.Message}))
-	r.addEnds(end, r.ends.add(end, user.session(s.ID), r.flushEnds))
+	r.ends.add(end, user.session(s.ID), r.flushEnds)
 }
 
 func (r *Recorder) flushEnds() {
-	for end, list := range r.ends.take() {
-		r.addEnds(end, list)
+	r.ends.flushing.Lock()
+	defer r.ends.flushing.Unlock()
+
+	for end, parts := range r.ends.take() {
+		for _, list := range parts {
+			r.addEnds(end, list)
+		}
 	}
 }
 
 func (r *Recorder) addEnds(end session.End, list []api.AuditedSession) {
+	r.Log.Info("sessions ended", "count", len(list), "reason", end.Reason, "by", end.By)
+
+	record := r.dated(api.AuditRecord{Action: api.AuditEnd, By: end.By, Reason: string(end.Reason), Message: end.Message})
+	free := roomBeside(&record)
 	for len(list) > 0 {
-		record := r.dated(api.AuditRecord{Action: api.AuditEnd, By: end.By, Reason: string(end.Reason), Message: end.Message})
-		record.Sessions = new(fill(&room{bytes: roomBeside(&record), empty: true}, &list))
-		r.Log.Info("sessions ended", "count", len(record.Listed()), "reason", end.Reason, "by", end.By)
+		record.Sessions = new(fill(&room{bytes: free, empty: true}, &list))
 		r.write(record)
 	}
 }

@@ -339,3 +339,9 @@ func (n *Node) Raise(w session.Cutoff) ([]session.Ending, error) {
 	w.Origin = cmp.Or(w.Origin, n.Origin())
 	return n.engine.Raise(w)
 }
+
+// Enforce is Raise for a caller that needs no list of the sessions.
+func (n *Node) Enforce(w session.Cutoff) error {
+	w.Origin = cmp.Or(w.Origin, n.Origin())
+	return n.engine.RaiseInParts(w, func([]session.Ending) {})
+}

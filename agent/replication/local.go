@@ -80,28 +80,32 @@ func (e *Engine) gossip(key string, it item) {
 
 // Raise ends the sessions that a cutoff applies to, on every node. It returns the sessions that ended here, also with an error,
 // which means that the cutoff is not stored.
-func (e *Engine) Raise(w session.Cutoff) ([]session.Ending, error) {
+func (e *Engine) Raise(w session.Cutoff) (endings []session.Ending, err error) {
+	err = e.RaiseInParts(w, func(part []session.Ending) { endings = append(endings, part...) })
+	return endings, err
+}
+
+// RaiseInParts is Raise without the list: see session.Table.RaiseInParts.
+func (e *Engine) RaiseInParts(w session.Cutoff, use func([]session.Ending)) error {
 	if w.End.At.IsZero() { // must be the same on all nodes
 		w.End.At = e.cfg.Clock.Wall()
 	}
 	it, err := encodeCutoff(&w)
 	if err != nil {
-		return nil, fmt.Errorf("raise cutoff: %w", err)
+		return fmt.Errorf("raise cutoff: %w", err)
 	}
 	defer e.raising.begin(&w.End)()
-	_, endings, err := e.cfg.Table.RaiseAndTell(w, func() {
+	_, err = e.cfg.Table.RaiseInParts(w, func() {
 		e.tell(outboxKey{kind: wire.Item_CUTOFF, name: cutoffName(&w)}, it, 0, nil)
 		e.gossip(cutoffName(&w), it)
-	})
-	return endings, err
+	}, use)
+	return err
 }
 
 // raise applies the cutoff of another node.
 func (e *Engine) raise(w session.Cutoff) (news bool, err error) {
 	defer e.raising.begin(&w.End)()
-	news, endings, err := e.cfg.Table.Raise(w)
-	e.recent.add(endings, e.cfg.Clock.Boot())
-	return news, err
+	return e.cfg.Table.RaiseInParts(w, func() {}, func(part []session.Ending) { e.recent.add(part, e.cfg.Clock.Boot()) })
 }
 
 func cutoffName(w *session.Cutoff) string {

@@ -4,7 +4,9 @@ package replication
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -85,4 +87,10 @@ func inOrder(after session.ID, ids []session.ID) bool {
 	return true
 }
 
-func compareIDs(a, b session.ID) int { return bytes.Compare(a[:], b[:]) }
+// compareIDs is bytes.Compare, but faster: a large kill sorts its IDs on each node.
+func compareIDs(a, b session.ID) int {
+	if order := cmp.Compare(binary.BigEndian.Uint64(a[:]), binary.BigEndian.Uint64(b[:])); order != 0 {
+		return order
+	}
+	return bytes.Compare(a[:], b[:])
+}

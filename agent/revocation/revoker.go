@@ -68,7 +68,10 @@ func (r *Revoker) orders() *order.Executor {
 
 	c := order.Config{Table: r.Table, Clock: r.Clock, Retention: r.Retention}
 	if r.Cluster != nil {
-		c.Raise = r.Cluster.Raise
+		c.Raise = func(w session.Cutoff) error {
+			_, err := r.Cluster.Raise(w)
+			return err
+		}
 	}
 	return order.New(c)
 }

@@ -84,51 +84,83 @@ func (t *Table) endMatching(end End, among func() iter.Seq[*entry], match func(*
 	return t.endEach(nil, end, len(list), func(i int) *entry { return list[i] })
 }
 
-// endEach ends those of n entries that live. It calls at with the lock held, and OnEnd for each session before it
-// ends the next. It appends to endings.
+// endEach ends those of n entries that live, with their extensions if the end covers those. It calls at with the lock
+// held. It appends to endings.
 func (t *Table) endEach(endings []Ending, end End, n int, at func(i int) *entry) []Ending {
 	if end.At.IsZero() {
 		end.At = t.cfg.Clock.Wall()
 	}
-	for i := range n {
-		ending, lived := t.endOne(end, func() *entry {
-			e := at(i)
-			if e != nil && end.coversExtensions() {
-				return t.latestLocked(e)
-			}
-			return e
-		})
-		if !lived {
-			continue
+
+	latest := func(i int) *entry {
+		e := at(i)
+		if e != nil && end.coversExtensions() {
+			return t.latestLocked(e)
 		}
-		endings = append(slices.Grow(endings, n-i), ending) // growing step by step would copy each large element often
+		return e
 	}
+
+	room := len(endings) + n // growing step by step would copy each large element often
+	t.endInGroups(&end, n, latest, func(group []Ending) {
+		endings = append(slices.Grow(endings, room-len(endings)), group...)
+	})
 	return endings
 }
 
-// endOne ends the entry that find returns with the lock held, if there is one and it lives. It calls OnEnd.
-func (t *Table) endOne(end End, find func() *entry) (_ Ending, lived bool) {
-	t.mu.Lock()
-	e := find()
-	if e == nil || e.ended != nil || t.byID[e.id] != e {
+// endsAtOnce is how many sessions without connections end under one lock.
+const endsAtOnce = 64
+
+// endInGroups ends those of n entries that live. It calls at with the lock held. For each group it calls OnEnd and then
+// use, which must not keep the list. A session with connections closes its group, so its gate shuts at once.
+func (t *Table) endInGroups(end *End, n int, at func(i int) *entry, use func([]Ending)) {
+	group := make([]Ending, 0, min(n, endsAtOnce))
+
+	for i := 0; i < n; {
+		group = group[:0]
+
+		t.mu.Lock()
+		now := t.cfg.Clock.Boot()
+		for last := min(n, i+endsAtOnce); i < last; {
+			e := at(i)
+			i++
+			if e == nil || e.ended != nil || t.byID[e.id] != e {
+				continue
+			}
+
+			t.markIfIdleLocked(e, now)
+			group = append(group, t.endAtLocked(e, end, now))
+			e.unsaved = true
+			if len(e.conns) > 0 {
+				break
+			}
+		}
 		t.mu.Unlock()
-		return Ending{}, false
+
+		for _, ending := range group {
+			t.ended(ending)
+		}
+		if len(group) > 0 {
+			use(group)
+		}
 	}
-	t.markIfIdleLocked(e)
-	ending := t.endLocked(e, end)
-	e.unsaved = true
-	t.mu.Unlock()
-	t.ended(ending)
-	return ending, true
 }
 
 // Settle reports sessions that EndNow or EndInUse has ended to other nodes, and returns when the ends are on the
 // disk.
 func (t *Table) Settle(endings []Ending) error {
-	ids := make([]ID, len(endings))
+	return t.settleIDs(appendIDs(nil, endings))
+}
+
+func appendIDs(ids []ID, endings []Ending) []ID {
+	ids = slices.Grow(ids, len(endings))
 	for i := range endings {
-		ids[i] = endings[i].Session.ID
-		t.changed(ids[i]) // before the disk: the end is right even if this node forgets it
+		ids = append(ids, endings[i].Session.ID)
+	}
+	return ids
+}
+
+func (t *Table) settleIDs(ids []ID) error {
+	for _, id := range ids {
+		t.changed(id) // before the disk: the end is right even if this node forgets it
 	}
 	return t.saveEnds(ids)
 }
@@ -143,9 +175,8 @@ func (t *Table) MergeEnd(ids []ID, end End) (known int, err error) {
 			unused = append(unused, e)
 		}
 	})
-	for _, e := range append(inUse, unused...) {
-		t.endOne(end, func() *entry { return e })
-	}
+	live := append(inUse, unused...)
+	t.endInGroups(&end, len(live), func(i int) *entry { return live[i] }, func([]Ending) {})
 	var endedOtherwise []Record
 	t.eachOf(ids, func(e *entry) {
 		if !e.summed {

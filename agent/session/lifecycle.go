@@ -228,12 +228,22 @@ func (t *Table) checkEndedLocked(e *entry, now Instant) func() {
 
 // endLocked marks an entry as ended. The caller must release the lock, call t.ended and save the session.
 func (t *Table) endLocked(e *entry, end End) Ending {
-	t.changeLocked(e, func() { e.ended = &end })
+	return t.endAtLocked(e, &end, t.cfg.Clock.Boot())
+}
+
+// endAtLocked is endLocked for sessions that share their end, and one reading of the clock.
+func (t *Table) endAtLocked(e *entry, end *End, now Instant) Ending {
+	t.changeLocked(e, func() { e.ended = end })
 	t.countLocked(e, -1)
 	delete(t.awaiting, e.id)
-	oneOfMany := t.orders.note(e, t.cfg.Clock.Boot()) && len(e.conns) == 0
+	oneOfMany := t.orders.note(e, now) && len(e.conns) == 0
 	t.noteEndLocked(e, oneOfMany)
-	t.rescheduleLocked(e, t.endedCheckLocked(e))
+
+	// The check that was planned for the live session comes early enough, and plans the next one.
+	keepsCheck := oneOfMany && e.summed && e.index >= 0 && e.check <= e.until
+	if !keepsCheck {
+		t.rescheduleLocked(e, t.endedCheckLocked(e))
+	}
 	return Ending{Session: t.sessionLocked(e), Number: e.number, Conns: e.connections(), OneOfMany: oneOfMany}
 }
 

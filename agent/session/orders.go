@@ -41,6 +41,7 @@ type order struct {
 	key     orderKey
 	began   Instant
 	ended   []Ended
+	saved   int // how many of the first are known to be on the disk
 	pending int // calls of OnEnd that have not returned
 }
 
@@ -101,10 +102,19 @@ func (t *Table) EndedBy(end End) ([]Ended, error) {
 		t.endReturned.Wait()
 	}
 	list := o.ended
+	unchecked := list[o.saved:]
 	t.mu.Unlock()
-	ids := make([]ID, len(list))
-	for i := range list {
-		ids[i] = list[i].ID
+
+	ids := make([]ID, len(unchecked))
+	for i := range unchecked {
+		ids[i] = unchecked[i].ID
 	}
-	return slices.Clip(list), errors.Join(err, t.saveEnds(ids))
+
+	saveErr := t.saveEnds(ids)
+	if saveErr == nil {
+		t.mu.Lock()
+		o.saved = max(o.saved, len(list))
+		t.mu.Unlock()
+	}
+	return slices.Clip(list), errors.Join(err, saveErr)
 }

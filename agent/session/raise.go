@@ -5,6 +5,7 @@ package session
 import (
 	"errors"
 	"iter"
+	"slices"
 )
 
 // Raise ends every session that the cutoff applies to, and will end matching sessions that this node learns of later.
@@ -18,46 +19,70 @@ func (t *Table) Raise(w Cutoff) (news bool, endings []Ending, err error) {
 // RaiseAndTell is Raise, and calls tell as soon as the sessions with live connections have ended. So
 // the caller can tell other nodes before the remaining sessions end and before the disk has answered.
 func (t *Table) RaiseAndTell(w Cutoff, tell func()) (news bool, endings []Ending, err error) {
+	news, err = t.RaiseInParts(w, tell, func(part []Ending) { endings = append(endings, part...) })
+	return news, endings, err
+}
+
+// RaiseInParts is RaiseAndTell without the list, which takes 50 MB for 100,000 sessions. It gives the ended sessions to
+// use, which must not keep its argument.
+func (t *Table) RaiseInParts(w Cutoff, tell func(), use func([]Ending)) (news bool, err error) {
 	decoded := decodeCutoff(w)
 	if err := decoded.check(); err != nil {
-		return false, nil, err
+		return false, err
 	}
 	defer t.forgetCutoffs()
 	t.mu.Lock()
 	if is[markRule](decoded) || is[namesRule](decoded) { // there can be many, and the node that made one can make it again
 		news = t.keepLocked(decoded)
 		t.mu.Unlock()
-		return news, nil, nil
+		return news, nil
 	}
 	stored, news := t.putCutoffLocked(decoded)
 	if stored == nil {
 		t.mu.Unlock()
-		return false, nil, nil
+		return false, nil
 	}
 	raised := *stored
 	t.mu.Unlock()
 	if !raised.unsaved {
-		return false, nil, nil
+		return false, nil
 	}
 	// Without news, an earlier call has failed or has not returned, or the table has pinned the same cutoff.
-	endings = t.apply(&raised, tell)
-	err = t.Settle(endings)
-	return news, endings, errors.Join(err, t.saveCutoff(stored, raised.Cutoff))
+	var ended []ID
+	t.apply(&raised, tell, func(part []Ending) {
+		ended = appendIDs(ended, part)
+		use(part)
+	})
+	err = t.settleIDs(ended)
+	return news, errors.Join(err, t.saveCutoff(stored, raised.Cutoff))
 }
 
-// apply ends the sessions of a cutoff, and calls tell after those with connections. The caller must settle them.
-func (t *Table) apply(w *storedCutoff, tell func()) []Ending {
+// apply ends the sessions of a cutoff, and calls tell after those with connections. The caller must settle those that
+// use gets.
+func (t *Table) apply(w *storedCutoff, tell func(), use func([]Ending)) {
 	if w.scope().grants {
 		tell()
 		t.grantsChanged(Identity{Issuer: w.to.issuer, Subject: w.to.subject})
-		return nil
+		return
 	}
 
 	ends := func(e *entry) bool { return t.endsLocked(w, e) }
 	inUse := t.endInUse(w.End, w.to, ends)
 	tell()
 	if !w.to.namesPeople() {
-		return t.endByID(inUse, t.scan(w), w.End)
+		use(inUse)
+
+		end := w.End
+		if end.At.IsZero() { // all parts belong to one order
+			end.At = t.cfg.Clock.Wall()
+		}
+
+		var part []Ending
+		for ids := range slices.Chunk(t.scan(w), partSize) {
+			part = t.endByID(part[:0], ids, end)
+			use(part)
+		}
+		return
 	}
 	endings := append(inUse, t.endMatching(w.End, func() iter.Seq[*entry] { return t.candidatesLocked(w.to) }, ends)...)
 	for i := range endings {
@@ -65,7 +90,7 @@ func (t *Table) apply(w *storedCutoff, tell func()) []Ending {
 		t.pinLocked(w, &endings[i].Session.Identity)
 		t.mu.Unlock()
 	}
-	return append(endings, t.applyBacklog()...)
+	use(append(endings, t.applyBacklog()...))
 }
 
 // endsLocked reports whether a cutoff ends a session.

@@ -148,7 +148,7 @@ func (t *Table) Overdue(id ID, limit time.Duration, end End) error {
 	}
 
 	if t.informedLocked(t.cfg.Clock.Boot()) {
-		t.markIfIdleLocked(e)
+		t.markIfIdleLocked(e, t.cfg.Clock.Boot())
 		ending := t.endLocked(e, end)
 		e.unsaved = true
 		t.mu.Unlock()
@@ -200,15 +200,12 @@ func (t *Table) confirmedWithinLocked(e *entry, limit time.Duration) bool {
 
 // markIfIdleLocked makes the mark of a timeout that has passed, for a session that now ends for another reason.
 // Otherwise anybody at the idle computer could end the suspended session, and then sign in without a password.
-func (t *Table) markIfIdleLocked(e *entry) {
-	if t.isSteppedOverLocked(e, t.cfg.Clock.Boot()) {
+func (t *Table) markIfIdleLocked(e *entry, now Instant) {
+	if t.isSteppedOverLocked(e, now) {
 		t.markLocked(e, &End{Reason: ReasonAbsolute, At: t.beforeStepsLocked(e)})
 	}
-	if e.idle == 0 {
-		return
-	}
 
-	if now := t.cfg.Clock.Boot(); now >= e.endsAt(0) {
+	if e.idle != 0 && now >= e.endsAt(0) {
 		end := t.timeoutEndLocked(e, now)
 		t.markLocked(e, &end)
 	}

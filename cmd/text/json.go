@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"unicode"
 )
 
@@ -18,6 +19,10 @@ func NewJSONEncoder(w io.Writer) *json.Encoder { return json.NewEncoder(jsonWrit
 type jsonWriter struct{ w io.Writer }
 
 func (j jsonWriter) Write(p []byte) (int, error) {
+	if !slices.ContainsFunc(p, func(b byte) bool { return b > '~' }) {
+		return j.w.Write(p)
+	}
+
 	var out bytes.Buffer
 	for _, r := range string(p) {
 		if r > '~' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {

@@ -222,7 +222,14 @@ func (w *Writer) put(entries []entry) {
 // lines returns the lines of the entries without an error, and the head after them. It sets the error of entries that
 // are over their budget.
 func (w *Writer) lines(entries []entry) ([]byte, head) {
+	const aroundRecord = 128 // bytes of a line, at most
+	size := 0
+	for i := range entries {
+		size += len(entries[i].record) + aroundRecord
+	}
+
 	var text bytes.Buffer
+	text.Grow(size)
 	next, l := w.state, *w.limits.Load()
 	next.Used.leak(time.Now(), l)
 	for i := range entries {

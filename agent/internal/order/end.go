@@ -204,17 +204,23 @@ const raisedAtOnce = 256
 
 // raise puts cutoffs in force on all nodes. It raises them side by side, so that no connection waits for the disk.
 func (x *Executor) raise(list ...session.Cutoff) error {
+	if len(list) == 1 { // a goroutine may have to wait for a processor
+		return x.raiseOne(list[0])
+	}
+
 	var raising errgroup.Group
 	raising.SetLimit(raisedAtOnce)
 	for _, w := range list {
-		raising.Go(func() (err error) {
-			if x.Raise != nil {
-				_, err = x.Raise(w)
-			} else {
-				_, _, err = x.Table.Raise(w)
-			}
-			return err
-		})
+		raising.Go(func() error { return x.raiseOne(w) })
 	}
 	return raising.Wait()
+}
+
+func (x *Executor) raiseOne(w session.Cutoff) error {
+	if x.Raise != nil {
+		return x.Raise(w)
+	}
+
+	_, err := x.Table.RaiseInParts(w, func() {}, func([]session.Ending) {})
+	return err
 }

@@ -34,7 +34,7 @@ type Config struct {
 	Table *session.Table
 	Clock session.Clock
 	// Raise puts a cutoff in force on all nodes. It is nil on a node without a cluster.
-	Raise func(session.Cutoff) ([]session.Ending, error)
+	Raise func(session.Cutoff) error
 	// Retention returns a time that is longer than the lifetime of a session that is being created now.
 	Retention func() time.Duration
 

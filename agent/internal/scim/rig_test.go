@@ -120,12 +120,12 @@ func (n *node) Answer(request []byte) ([]byte, error) {
 	return n.answer(n.t.Context(), "other", request)
 }
 
-func (n *node) raiseAll(w session.Cutoff) ([]session.Ending, error) {
+func (n *node) raiseAll(w session.Cutoff) error {
 	if n.other != nil && !n.losesLocks {
 		_, _, _ = n.other.table.Raise(w) // the same error follows
 	}
 	_, _, err := n.table.Raise(w)
-	return nil, err
+	return err
 }
 
 func (n *node) FindSessions(context.Context, api.KillRequest, session.End, int) ([]session.ID, []string) {
