@@ -56,6 +56,7 @@ func (a agent) start(ctx context.Context, s setup, t *target) error {
 	if err != nil {
 		return err
 	}
+	t.ending = endingOfCurfew(s, p)
 	operator := control.NewClient(filepath.Join(s.dir, "run", "control.sock"))
 	if err := p.waitFor(ctx, func() error { return checkReady(ctx, operator) }); err != nil {
 		return err

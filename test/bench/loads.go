@@ -15,9 +15,8 @@ type load struct {
 	protocol  string   // of the agent's service
 	tunnel    bool     // see setup
 	connector bool     // see setup
+	ends      bool     // see setup
 	metrics   []metric
-	// thisBuild leaves out the build of -beside, which may be older than the feature.
-	thisBuild bool
 	// upstream starts the server behind the subject, and notes its address in the setup.
 	upstream func(context.Context, *setup) (stop func(), err error)
 	take     func(*trial) error
@@ -28,7 +27,7 @@ func (l load) String() string { return l.name }
 // subjectsAmong returns the subjects that take the load.
 func (l load) subjectsAmong(all []subject) []subject {
 	return slices.DeleteFunc(slices.Clone(all), func(s subject) bool {
-		return !s.ours && !slices.Contains(l.peers, s.name) || l.thisBuild && s.name == otherBuild
+		return !s.ours && !slices.Contains(l.peers, s.name)
 	})
 }
 
@@ -43,13 +42,15 @@ Without peers, it is to the other build.`
 
 var proxies = []string{haproxy, nginx}
 
-var loads = []load{
+var loads = append(endLoads(), relayLoads...)
+
+var relayLoads = []load{
 	{name: "idle", about: "connections that have had one request, on a new process",
 		peers: proxies, protocol: "tcp", upstream: startEcho, take: takeIdle,
 		metrics: []metric{{name: idleName, goal: 0.3}}},
 	{name: "new", about: "connections with one request each",
 		peers: proxies, protocol: "tcp", upstream: startEcho, take: takeNew,
-		metrics: []metric{{name: newName, goal: 0.8}}},
+		metrics: []metric{{name: newName, goal: 0.8}, {name: newRateName, more: true, goal: 1}}},
 	{name: "new-pq", about: "the same with X25519MLKEM768, the agent's default; the peers' figures are for X25519",
 		protocol: "tcp", upstream: startEcho, take: takeNewPostQuantum,
 		metrics: []metric{{name: postQuantumName, peersRow: newName}}},
@@ -59,21 +60,22 @@ var loads = []load{
 		peers: proxies, protocol: "tcp", upstream: startEcho, take: takeRequests, metrics: requestMetrics(requestConns)},
 	{name: "redis", about: "redis-benchmark --tls, GET on 32 connections; the agent has protocol: redis",
 		peers: proxies, protocol: "redis", upstream: startRedis, take: takeRedis, metrics: redisMetrics},
-	{name: "postgres", about: "pgbench with 8 clients; the agent terminates TLS and has protocol: postgres.\n" +
-		"The peers can only pass TLS on, so PostgreSQL does that work for them (with P-256), outside their CPU time",
-		peers: proxies, protocol: "postgres", upstream: startPostgres, take: takePostgres, metrics: pgbenchMetrics()},
+	{name: "postgres", about: "pgbench with 8 clients; CPU time of the proxy and the server together.\n" +
+		"The agent and PgBouncer (without pooling) terminate TLS. For the others, PostgreSQL does (with P-256)",
+		peers: []string{haproxy, nginx, pgbouncer}, protocol: "postgres", upstream: startPostgres,
+		take: takePostgres, metrics: pgbenchMetrics()},
 	{name: "accounts", about: "pgbench -S -C with 8 clients: a certificate account, and the client's own SCRAM login.\n" +
 		"Both go through one agent with upstream_tls. The server has the settings of curfew authority show",
-		protocol: "postgres", thisBuild: true, upstream: startPostgresWithAccount, take: takeAccounts,
+		protocol: "postgres", upstream: startPostgresWithAccount, take: takeAccounts,
 		metrics: accountMetrics},
 	{name: "tunnel", about: "curfew up and the agent, beside ssh -L and sshd with AES-128-GCM; CPU time of both ends",
 		peers: []string{ssh}, protocol: "tcp", tunnel: true, upstream: startEcho,
 		take: takeTunnel("tunnel: "), metrics: tunnelMetrics("tunnel: ", 0)},
 	{name: "connector", about: "the agent and a connector, beside sshd and ssh -R. Only the agent's clients use TLS",
-		peers: []string{ssh}, protocol: "tcp", connector: true, thisBuild: true, upstream: startEcho,
+		peers: []string{ssh}, protocol: "tcp", connector: true, upstream: startEcho,
 		take: takeTunnel("connector: "), metrics: tunnelMetrics("connector: ", 1)},
 	{name: "whole-way", about: "curfew up, the agent and a connector, beside ssh -L, sshd and ssh -R",
-		peers: []string{ssh}, protocol: "tcp", tunnel: true, connector: true, thisBuild: true, upstream: startEcho,
+		peers: []string{ssh}, protocol: "tcp", tunnel: true, connector: true, upstream: startEcho,
 		take: takeTunnel("whole way: "), metrics: tunnelMetrics("whole way: ", 1)},
 	{name: "rest", about: "a single agent with one session and no connections",
 		protocol: "tcp", upstream: startEcho, take: takeRest,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command bench compares the proxy with HAProxy, nginx and ssh -L in one run, on loopback. The agent runs as it does for
+// Command bench compares the proxy with its peers in one run, on loopback. The agent runs as it does for
 // users: with a provider, the audit trail and the log. Each load starts each subject anew. The subjects take turns in
 // every round, so other work on the machine affects all of them. It needs root.
 //
@@ -44,7 +44,7 @@ func parseFlags() (o options) {
 	flag.IntVar(&o.rounds, "rounds", 5, "rounds to take the median of")
 	flag.StringVar(&o.loads, "loads", "", "loads to run, separated by commas: "+strings.Join(namesOf(loads), ", ")+
 		"; default: all but web")
-	flag.StringVar(&o.only, "only", "", "subjects to run, separated by commas: curfew, no gate, haproxy, nginx, ssh"+
+	flag.StringVar(&o.only, "only", "", "subjects to run, separated by commas: "+strings.Join(namesOf(allSubjects("")), ", ")+
 		"; default: all but no gate")
 	flag.StringVar(&o.program, "program", "", "the build of curfew to measure; default: build this tree")
 	flag.StringVar(&o.beside, "beside", "", "another build of curfew, to be measured beside this one")

@@ -111,6 +111,7 @@ func startPostgresWith(ctx context.Context, s *setup, args ...string) (stop func
 		server.stop()
 		return nil, fmt.Errorf("%w%s", err, server.logTail())
 	}
+	s.database = server
 	return server.stop, nil
 }
 

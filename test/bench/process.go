@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -69,6 +70,23 @@ func (p *process) exited() bool {
 	default:
 		return false
 	}
+}
+
+// familyCPU returns the CPU time of the process and its descendants, also of those that have exited, in steps of 10 ms.
+func (p *process) familyCPU() (sum time.Duration) {
+	for _, pid := range family(p.cmd.Process.Pid) {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		if err != nil {
+			continue // it has exited, and its parent has its time
+		}
+
+		afterName := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+		for _, field := range afterName[11:15] { // utime, stime, cutime and cstime
+			ticks, _ := strconv.Atoi(field)
+			sum += time.Duration(ticks) * 10 * time.Millisecond
+		}
+	}
+	return sum
 }
 
 // logTail returns the last lines of the output, to be appended to an error.

@@ -10,6 +10,7 @@ import (
 
 const (
 	newName         = "CPU us/new connection"
+	newRateName     = "new connections/s"
 	postQuantumName = "CPU us/new connection, post-quantum"
 	downName        = "CPU s/GB down"
 	upName          = "CPU s/GB up"
@@ -32,6 +33,9 @@ func newConnections(t *trial, name string, exchange tls.CurveID) error {
 	}
 	took, err := t.costOfConnections(func() error { return c.connections(t.sizes.opened) })
 	t.values[name] = perUnit(took.cpu, t.sizes.opened)
+	if name == newName {
+		t.values[newRateName] = float64(t.sizes.opened) / took.wall.Seconds()
+	}
 	return err
 }
 

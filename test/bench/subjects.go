@@ -25,13 +25,15 @@ func (s subject) String() string { return s.name }
 
 // Names of subjects.
 const (
-	curfew  = "curfew"
-	noGate  = "no gate" // the agent with enforcement in user space; the difference is the cost of the gate
-	haproxy = "haproxy"
-	nginx   = "nginx"
-	ssh     = "ssh"
+	curfew    = "curfew"
+	noGate    = "no gate" // the agent with enforcement in user space; the difference is the cost of the gate
+	haproxy   = "haproxy"
+	nginx     = "nginx"
+	ssh       = "ssh"
+	pgbouncer = "pgbouncer"
 
-	otherBuild = "other build" // of -beside
+	smallHAProxy = "haproxy 16k" // with smallBuffers
+	otherBuild   = "other build" // of -beside
 )
 
 // allSubjects returns all subjects. beside is another build of curfew, or empty.
@@ -39,9 +41,11 @@ func allSubjects(beside string) []subject {
 	all := []subject{
 		{name: curfew, start: agent{enforcement: config.EnforceKernel}.start, ours: true},
 		{name: noGate, start: agent{enforcement: config.EnforceUserspace}.start, ours: true},
-		{name: haproxy, start: startHAProxy},
+		{name: haproxy, start: haproxyTuning("").start},
+		{name: smallHAProxy, start: haproxyTuning(smallBuffers).start},
 		{name: nginx, start: startNginx},
 		{name: ssh, start: startSSH},
+		{name: pgbouncer, start: startPgBouncer},
 	}
 	if beside == "" {
 		return all
@@ -54,7 +58,13 @@ func allSubjects(beside string) []subject {
 // protocol, so they pass it on to the server.
 func peersTerminateTLS(protocol string) bool { return protocol != "postgres" }
 
-func startHAProxy(ctx context.Context, s setup, t *target) error {
+// smallBuffers leave HAProxy little to send after an end. They also limit a connection to about 32 kB a round trip.
+const smallBuffers = "tune.sndbuf.client 16384\ntune.sndbuf.server 16384"
+
+// haproxyTuning is global settings for the loads that end a connection.
+type haproxyTuning string
+
+func (tuning haproxyTuning) start(ctx context.Context, s setup, t *target) error {
 	addr, err := freeAddr()
 	if err != nil {
 		return err
@@ -64,13 +74,23 @@ func startHAProxy(ctx context.Context, s setup, t *target) error {
 		tls = fmt.Sprintf("ssl crt %s ca-file %s verify required ssl-min-ver TLSv1.3 no-tls-tickets "+
 			"ciphersuites TLS_AES_128_GCM_SHA256", s.pki.serverBoth, s.pki.caFile)
 	}
+
+	var global, defaults string
+	socket := filepath.Join(s.dir, "haproxy.sock")
+	if s.ends {
+		global = "stats socket " + socket + " level admin\n" + string(tuning)
+		defaults = "option nolinger"
+	}
+
 	config := fmt.Sprintf(`
 global
+	%s
 	nbthread 2
 	maxconn 9500
 	tune.ssl.cachesize 0
 	log stdout format rfc3164 local0
 defaults
+	%s
 	mode tcp
 	log global
 	option tcplog
@@ -82,12 +102,17 @@ frontend in
 	default_backend out
 backend out
 	server upstream %s
-`, addr, tls, s.upstream)
+`, global, defaults, addr, tls, s.upstream)
 	file := filepath.Join(s.dir, "haproxy.cfg")
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		return err
 	}
-	return t.listen(ctx, s.dir, addr, exec.Command("/usr/sbin/haproxy", "-db", "-f", file))
+	if err := t.listen(ctx, s.dir, addr, exec.Command("/usr/sbin/haproxy", "-db", "-f", file)); err != nil {
+		return err
+	}
+
+	t.ending = endingOfHAProxy(socket, t.processes[0])
+	return nil
 }
 
 func startNginx(ctx context.Context, s setup, t *target) error {

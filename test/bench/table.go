@@ -53,7 +53,11 @@ func (r results) ratios(subjects []subject, m metric) (ratios []float64) {
 // divide returns the ratio of each round that both lists have.
 func divide(ours, theirs []float64) (ratios []float64) {
 	for round := range min(len(ours), len(theirs)) {
-		ratios = append(ratios, ours[round]/theirs[round])
+		if ours[round] == theirs[round] { // both can be zero
+			ratios = append(ratios, 1)
+		} else {
+			ratios = append(ratios, ours[round]/theirs[round])
+		}
 	}
 	return ratios
 }

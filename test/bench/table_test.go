@@ -62,7 +62,7 @@ func TestTablesNeedNotHaveAllSubjects(t *testing.T) {
 
 func TestPick(t *testing.T) {
 	for list, want := range map[string][]string{
-		"":              {curfew, haproxy, nginx, ssh},
+		"":              {curfew, haproxy, smallHAProxy, nginx, ssh, pgbouncer},
 		"nginx,no gate": {noGate, nginx},
 		"ngnix":         nil,
 	} {

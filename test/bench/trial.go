@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -23,10 +24,14 @@ type setup struct {
 	protocol  string // of the service
 	tunnel    bool   // clients connect to a local port, without TLS
 	connector bool   // the host of the upstream dials out
+	ends      bool   // the connection will be ended, and peers have their best settings for that
 	upstream  string
 	auth      string // the server that nginx asks about web requests
 	// accountAddr is the address of a second service, which has an account. Both then have upstream_tls.
 	accountAddr string
+
+	accept   func() (net.Conn, error) // returns the upstream's end of a connection, with ends
+	database *process                 // its CPU time counts as the subject's
 }
 
 // trial is one load on one subject, in one round.
@@ -86,12 +91,14 @@ func measure(ctx context.Context, o options, l load, subject subject, s setup, i
 	}
 	defer os.RemoveAll(s.dir)
 	s.protocol, s.tunnel, s.connector = l.protocol, l.tunnel, l.connector
+	s.ends = l.ends
 	stopUpstream, err := l.upstream(ctx, &s)
 	if err != nil {
 		return fmt.Errorf("start the upstream: %w", err)
 	}
 	defer stopUpstream()
-	t := &trial{setup: s, target: new(target), ctx: ctx, sizes: o.sizes, values: make(map[string]float64)}
+	t := &trial{setup: s, target: &target{alsoCounts: s.database}, ctx: ctx, sizes: o.sizes,
+		values: make(map[string]float64)}
 	defer t.stop()
 	if err := subject.start(ctx, s, t.target); err != nil {
 		return fmt.Errorf("start: %w%s", err, t.logs())

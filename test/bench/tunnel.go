@@ -53,10 +53,11 @@ func startSSH(ctx context.Context, s setup, t *target) error {
 		return err
 	}
 	t.addr, t.plain = s.upstream, true
+	t.ending = ending{server: t.processes[0]}
 	if s.connector {
 		err = forward(ctx, s, server, "-R", remote, t)
 	}
-	if s.tunnel && err == nil {
+	if (s.tunnel || s.ends) && err == nil {
 		err = forward(ctx, s, server, "-L", local, t)
 	}
 	return err

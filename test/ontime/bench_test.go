@@ -41,21 +41,22 @@ const (
 // crowd is an agent with many people. Its services "plain" and "timed" have fixed rules, and those of "held" change.
 type crowd struct {
 	*harness.Agent
-	b    *testing.B
-	echo string
-	held []net.Conn
-	keys []tls.Certificate
+	b     *testing.B
+	echo  string
+	extra string
+	held  []net.Conn
+	keys  []tls.Certificate
 }
 
-// BenchmarkRulesAboutTime measures both processes of an agent with 9,000 open connections of 1,000 people.
-func BenchmarkRulesAboutTime(b *testing.B) {
+// newCrowd starts an agent with 9,000 open connections of 1,000 people. Extra is further configuration.
+func newCrowd(b *testing.B, extra string) *crowd {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(b, err)
 	peers.Serve(b, l, func(c net.Conn) { // peers.Echo would need two more descriptors for each connection
 		_, _ = io.CopyN(struct{ io.Writer }{c}, c, 2)
 	})
 
-	c := &crowd{b: b, echo: l.Addr().String()}
+	c := &crowd{b: b, echo: l.Addr().String(), extra: extra}
 	c.Agent = harness.Start(b, c.config(withoutTime, ""))
 	for i := range people {
 		c.signIn(fmt.Sprint("user", i))
@@ -64,18 +65,28 @@ func BenchmarkRulesAboutTime(b *testing.B) {
 		}
 	}
 
+	b.Cleanup(func() {
+		for _, conn := range c.held {
+			conn.Close()
+		}
+	})
+	b.ReportMetric(0, "ns/op")
+	return c
+}
+
+// BenchmarkRulesAboutTime measures the CPU time of both processes.
+func BenchmarkRulesAboutTime(b *testing.B) {
+	c := newCrowd(b, "")
+
 	b.ReportMetric(c.atRest(withoutTime, ""), "%core-without-time")
 	b.ReportMetric(c.atRest(withTime, ""), "%core-with-time")
-	c.measureGrants()
 	c.compareNewConnections()
 	c.measureEngine()
-	c.endAll()
-	b.ReportMetric(0, "ns/op")
 }
 
 func (c *crowd) config(allow, more string) harness.Config {
 	const line = "  - {name: %s, upstream: %q, allow: '%s'%s}\n"
-	return harness.Config{Extra: "grants: [{name: prod, max: 1h}]", Services: fmt.Sprintf(line, "held", c.echo, allow, more) +
+	return harness.Config{Extra: c.extra, Services: fmt.Sprintf(line, "held", c.echo, allow, more) +
 		fmt.Sprintf(line, "plain", c.echo, withoutTime, "") + fmt.Sprintf(line, "timed", c.echo, withTime, "")}
 }
 
@@ -167,7 +178,9 @@ func (c *crowd) compareNewConnections() {
 	}
 }
 
-func (c *crowd) measureGrants() {
+func BenchmarkRulesWithGrants(b *testing.B) {
+	c := newCrowd(b, "grants: [{name: prod, max: 1h}]")
+
 	for i := range people {
 		_, err := c.Control.Grant(c.b.Context(), api.GrantRequest{Who: fmt.Sprint("user", i), Name: "prod", Reason: "test"})
 		must(c.b, err)
@@ -204,19 +217,38 @@ func (c *crowd) measureEngine() {
 	c.b.ReportMetric(float64(most), "most-questions/s")
 }
 
-// endAll measures how long after a rule's end the last client has seen that.
-func (c *crowd) endAll() {
+// BenchmarkClosingTime measures how long after a rule's end the last client has seen that.
+func BenchmarkClosingTime(b *testing.B) {
+	c := newCrowd(b, "")
+
 	end := time.Now().Add(5 * time.Second)
 	c.Configure(c.b, c.config(until(end), ""))
 	c.MustCurfew(c.b, "reload")
+	c.awaitEnds(end)
+}
 
+// BenchmarkKillOfACrowd is BenchmarkClosingTime for a kill.
+func BenchmarkKillOfACrowd(b *testing.B) {
+	c := newCrowd(b, "")
+
+	killed := make(chan error, 1)
+	began := time.Now()
+	go func() {
+		_, err := c.Control.Kill(b.Context(), api.KillRequest{All: true})
+		killed <- err
+	}()
+
+	c.awaitEnds(began)
+	must(b, <-killed)
+}
+
+func (c *crowd) awaitEnds(end time.Time) {
 	told := 0
 	for _, conn := range c.held {
 		must(c.b, conn.SetDeadline(end.Add(harness.Timeout)))
-		if _, err := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(err), "access denied") {
+		if _, err := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(err), "remote error: tls") {
 			told++
 		}
-		defer conn.Close()
 	}
 	c.b.ReportMetric(time.Since(end).Seconds(), "s-to-last-end")
 	c.b.ReportMetric(float64(told), "clients-told")

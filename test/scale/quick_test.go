@@ -77,6 +77,10 @@ func BenchmarkGroupKill(b *testing.B) {
 	}
 	r.out.add(fmt.Sprintf("kill %d sessions by group until verified, s: median (range)", groupSize()), "%s", spread(seconds))
 	r.out.add("meanwhile: CPU s of a node", "%s", spread(cpu))
+
+	b.ReportMetric(0, "ns/op") // not useful
+	b.ReportMetric(slices.Sorted(slices.Values(seconds))[len(seconds)/2], "s")
+	b.ReportMetric(slices.Sorted(slices.Values(cpu))[len(cpu)/2], "CPU-s/node")
 }
 
 // startRig starts a cluster with an OpenID provider. With zero nodes it starts one agent without a cluster.

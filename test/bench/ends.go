@@ -1,0 +1,202 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+// In the loads "end-...", an operator ends a connection with an endless transfer. All figures count from the moment
+// before the operator's command, at the reader's socket.
+
+const (
+	slowRate = 1e6 // bytes a second
+	// fillTime lets the buffers grow and fill before the end.
+	fillTime = 500 * time.Millisecond
+
+	arrivedName  = ": kB that arrive"
+	lastByteName = ": ms to the last byte"
+	readName     = ": kB that the program reads"
+)
+
+// scene is a transfer that is ended.
+type scene struct {
+	name, about string
+	slow        bool // the reader takes slowRate
+	upload      bool // the reader is the server
+	stopped     bool // the proxy hangs
+}
+
+func endLoads() (list []load) {
+	for _, s := range []scene{
+		{name: "end-slow", about: "a client reads 1 MB/s", slow: true},
+		{name: "end-fast", about: "a client reads as fast as it can"},
+		{name: "end-upload", about: "a server reads 1 MB/s", slow: true, upload: true},
+	} {
+		list = append(list, s.load("Curfew's API, HAProxy's socket, or SIGKILL for the connection's sshd"))
+
+		s.name += "-stopped"
+		s.stopped = true
+		list = append(list, s.load("SIGSTOP for the proxy comes first. Then curfew kill --local, or SIGKILL for a peer"))
+	}
+	return list
+}
+
+func (s scene) load(how string) load {
+	return load{name: s.name, about: s.about + ", until the connection is ended.\n" + how,
+		peers: []string{haproxy, smallHAProxy, ssh}, protocol: "tcp", ends: true, upstream: startHandOver, take: s.take,
+		metrics: []metric{{name: s.name + arrivedName}, {name: s.name + lastByteName, goal: 1}, {name: s.name + readName}}}
+}
+
+// startHandOver starts an upstream that leaves a client's connection to the trial.
+func startHandOver(_ context.Context, s *setup) (stop func(), err error) {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		return nil, err
+	}
+
+	s.upstream = l.Addr().String()
+	s.accept = func() (net.Conn, error) {
+		deadline := time.Now().Add(time.Minute)
+		_ = l.SetDeadline(deadline) // fails on a closed socket only
+
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return nil, err
+			}
+
+			_ = conn.SetDeadline(deadline)
+			if _, err := conn.Read(make([]byte, 1)); err == nil {
+				return conn, nil
+			}
+			conn.Close() // it has only tried whether the subject listens
+		}
+	}
+	return func() { l.Close() }, nil
+}
+
+func (s scene) take(t *trial) error {
+	var working sync.WaitGroup
+	defer working.Wait()
+
+	flow, err := connectTransfer(t, s.upload)
+	defer flow.close()
+	if err != nil {
+		return err
+	}
+
+	var lastByte time.Time
+	readErr := make(chan error, 1)
+	working.Go(func() { _ = sendBytes(flow.writer, math.MaxInt64) }) // until the end
+	working.Go(func() {
+		var err error
+		lastByte, err = flow.readAll(s.slow)
+		readErr <- err
+	})
+
+	// A slow reader's kernel takes data in bursts. The end must not always come at the same point between two.
+	if err := pause(t.ctx, fillTime+rand.N(fillTime/2)); err != nil {
+		return err
+	}
+	end, err := t.ending.prepare(t.ctx, s.stopped)
+	if err != nil {
+		return err
+	}
+
+	before := flow.socket.progress()
+	began := time.Now()
+	if err := end(); err != nil {
+		return err
+	}
+	if before.over || before.read == 0 {
+		return errors.New("the transfer did not run at the end")
+	}
+
+	if err := <-readErr; err != nil {
+		return err
+	}
+	after := flow.socket.progress()
+
+	t.values[s.name+arrivedName] = float64(after.arrived-before.arrived) / 1e3
+	t.values[s.name+lastByteName] = max(0, lastByte.Sub(began).Seconds()*1e3)
+	t.values[s.name+readName] = float64(after.read-before.read) / 1e3
+	return nil
+}
+
+// transfer is both ends of a connection through a subject.
+type transfer struct {
+	writer io.Writer
+	reader io.Reader
+	socket *stampedConn // below reader
+	open   []net.Conn
+}
+
+func (f *transfer) close() { closeAll(f.open) }
+
+// connectTransfer returns a transfer that the caller must close, also after an error.
+func connectTransfer(t *trial, upload bool) (*transfer, error) {
+	f := new(transfer)
+	watch := func(conn net.Conn, err error) (*stampedConn, error) {
+		if err != nil {
+			return nil, err
+		}
+		f.open = append(f.open, conn)
+		return newStampedConn(conn.(*net.TCPConn))
+	}
+
+	socket, err := watch(net.Dial("tcp", t.addr))
+	if err != nil {
+		return f, err
+	}
+	var client net.Conn = socket
+	if !t.plain {
+		client = tls.Client(socket, t.pki.clientConfig())
+	}
+
+	_ = client.SetDeadline(time.Now().Add(time.Minute)) // fails on a closed socket only
+	if _, err := client.Write([]byte{0}); err != nil {
+		return f, err
+	}
+	server, err := watch(t.accept())
+	if err != nil {
+		return f, err
+	}
+
+	if upload {
+		return &transfer{writer: client, reader: server, socket: server, open: f.open}, nil
+	}
+	return &transfer{writer: server, reader: client, socket: socket, open: f.open}, nil
+}
+
+// readAll reads to the end, and returns when the last payload arrived. A slow reader hurries once no more can arrive.
+func (f *transfer) readAll(slow bool) (last time.Time, err error) {
+	piece := make([]byte, 16<<10)
+	for due := time.Now(); ; {
+		n, err := f.reader.Read(piece)
+		if n > 0 {
+			last = f.socket.lastArrival
+		}
+
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			return last, fmt.Errorf("the connection does not end: %w", err)
+		} else if err != nil {
+			return last, nil
+		}
+
+		if slow && !f.socket.progress().over {
+			due = due.Add(time.Duration(n) * time.Second / slowRate)
+			time.Sleep(time.Until(due))
+		}
+	}
+}

@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package kills
+
+import (
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+// BenchmarkStart measures the start of the program, for which each kill and each ssh waits.
+func BenchmarkStart(b *testing.B) {
+	program := harness.Binary(b)
+
+	var took []time.Duration
+	for range 51 {
+		began := time.Now()
+		if err := exec.Command(program, "version").Run(); err != nil {
+			b.Fatal(err)
+		}
+		took = append(took, time.Since(began))
+	}
+
+	b.ReportMetric(0, "ns/op") // not useful
+	b.ReportMetric(medianMS(took), "ms")
+}
