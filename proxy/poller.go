@@ -20,6 +20,9 @@ const (
 	tickInterval = time.Millisecond
 	// busyAfter is how many events without a pause of tickInterval make a poller busy. The change itself costs CPU time.
 	busyAfter = 64
+	// relieveAfter is how long a resting poller works without a pause before it calls relieve. A fast stream needs
+	// tens of milliseconds for busyAfter events.
+	relieveAfter = 100 * time.Microsecond
 	// tickSlot is in the events of poller.ticker.
 	tickSlot = -2
 )
@@ -42,6 +45,9 @@ type poller struct {
 	// peers is the number of pollers of the proxy. They are busy only if Go has more processors than that.
 	peers int
 
+	slept      bool      // in the present wait
+	awakeSince time.Time // zero after relieve
+
 	busy   bool
 	streak int // events since the last pause, or while busy since the last tick
 	buffer [128]unix.EpollEvent
@@ -51,7 +57,11 @@ type poller struct {
 
 func newPoller(peers int) (*poller, error) {
 	p := &poller{fd: -1, ticker: -1, peers: peers}
-	p.check = func(uintptr) bool { return p.poll(0) }
+	p.check = func(uintptr) bool {
+		ready := p.poll(0)
+		p.slept = p.slept || !ready
+		return ready
+	}
 	if err := p.open(); err != nil {
 		p.close()
 		return nil, fmt.Errorf("epoll: %w", err)
@@ -87,18 +97,35 @@ func (p *poller) wait() []unix.EpollEvent {
 			return p.events
 		}
 	}
+
 	began := time.Now()
+	p.slept = false
 	_ = p.raw.Read(p.check) // fails only after close
-	if p.streak += len(p.events); time.Since(began) >= tickInterval {
+	now := time.Now()
+
+	p.streak += len(p.events)
+	if now.Sub(began) >= tickInterval {
 		p.streak = 0
 	}
-	if p.streak >= busyAfter {
+
+	switch {
+	case p.streak >= busyAfter:
+		// The system calls of setBusy wake the monitor, which interrupts long-running goroutines.
 		p.setBusy(runtime.GOMAXPROCS(0) > p.peers)
-		// This goroutine may have taken the thread that waited for all other sockets and for timers. Gosched starts
-		// another one. The system calls of setBusy have woken the monitor, which interrupts long-running goroutines.
-		runtime.Gosched()
+		p.relieve()
+	case p.slept:
+		p.awakeSince = now
+	case !p.awakeSince.IsZero() && now.Sub(p.awakeSince) >= relieveAfter:
+		p.relieve()
 	}
 	return p.events
+}
+
+// relieve starts another thread. This goroutine may have taken the one that waited for timers and for all other
+// sockets, and a kill would then go unnoticed.
+func (p *poller) relieve() {
+	p.awakeSince = time.Time{}
+	runtime.Gosched()
 }
 
 // waitBusy waits for events or a tick.
