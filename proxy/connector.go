@@ -80,6 +80,7 @@ func (h *handshake) serveConnector(conn *tls.Conn, in *recordConn) error {
 	if err := errors.Join(err, c.client.SetKeepAliveConfig(spareProbes)); err != nil {
 		return err
 	}
+	l.spare, _ = l.leg.(*tls13Leg)
 	keep, err := c.proxy.cfg.Connectors.Accept(l, leaf, c.source)
 	if isClose(err) { // it has reached this node at another address first
 		return errCheck
@@ -124,6 +125,7 @@ func (p *Proxy) dialConnector(ctx context.Context, s *service, route ConnectorRo
 	}
 	l := conn.(*link)
 	l.route = &route
+	l.spare = nil
 	return l, nil
 }
 

@@ -33,7 +33,7 @@ var suites = map[uint16]*suite{
 type trafficKeys struct {
 	suite  *suite
 	secret []byte
-	aead   cipher.AEAD
+	aead   cipher.AEAD // nil until it is needed: see cipher
 	iv     [12]byte
 	next   [12]byte // see nonce
 	seq    uint64
@@ -50,6 +50,17 @@ func newTrafficKeys(s *suite, secret []byte) (trafficKeys, error) {
 
 // derive sets key, IV and sequence number from the secret (section 7.3).
 func (k *trafficKeys) derive() {
+	k.aead = nil
+	copy(k.iv[:], k.expand("iv", len(k.iv)))
+	k.seq = 0
+}
+
+// cipher returns the expanded key. It takes 768 bytes, so a connection that waits for long may drop it.
+func (k *trafficKeys) cipher() cipher.AEAD {
+	if k.aead != nil {
+		return k.aead
+	}
+
 	block, err := aes.NewCipher(k.expand("key", k.suite.keyLen))
 	if err == nil {
 		k.aead, err = cipher.NewGCM(block)
@@ -57,8 +68,7 @@ func (k *trafficKeys) derive() {
 	if err != nil {
 		panic(err) // depends only on the length of the key
 	}
-	copy(k.iv[:], k.expand("iv", len(k.iv)))
-	k.seq = 0
+	return k.aead
 }
 
 // update goes to the next generation of keys (section 7.2).
@@ -94,7 +104,7 @@ func (k *trafficKeys) nonce() []byte {
 // open decrypts a whole record in place and returns its inner plaintext.
 func (k *trafficKeys) open(record []byte) ([]byte, error) {
 	body := record[recordHeader:]
-	return k.aead.Open(body[:0], k.nonce(), body, record[:recordHeader])
+	return k.cipher().Open(body[:0], k.nonce(), body, record[:recordHeader])
 }
 
 // seal encrypts a span in place. It writes the header of the record before the span, and the type and tag behind it.
@@ -104,7 +114,7 @@ func (k *trafficKeys) seal(mem []byte, s span, typ byte) {
 	record[0], record[1], record[2], record[3], record[4] = typeApplication, 3, 3, byte(n>>8), byte(n)
 	body := record[recordHeader:]
 	body[s.n] = typ
-	k.aead.Seal(body[:0], k.nonce(), body[:s.n+1], record[:recordHeader])
+	k.cipher().Seal(body[:0], k.nonce(), body[:s.n+1], record[:recordHeader])
 }
 
 // secrets gets the traffic secrets of one handshake from the key log of crypto/tls, which has no other way to export them. It does not log

@@ -23,6 +23,7 @@ type link struct {
 	upstream *Upstream       // nil for a link to a client
 	alpn     []string        // the protocols that StartTLS offers to the upstream; nil: those of Upstream.TLS
 	route    *ConnectorRoute // nil unless a connector reaches the upstream
+	spare    *tls13Leg       // the leg, while a connector's link waits for a dial; it keeps no ciphers
 
 	certificate func() *tls.Certificate // see Present; may be nil
 	presented   bool                    // the upstream has got that certificate
@@ -70,11 +71,20 @@ func (l *link) Read(p []byte) (int, error) {
 	if len(l.unread) == 0 {
 		l.unread = nil // the link may now wait for long
 	}
+	if l.spare != nil {
+		l.spare.in.aead = nil
+	}
 	return n, err
 }
 
 func (l *link) Write(p []byte) (int, error) {
 	err := writeBytes(l.leg, p)
+	if l.spare != nil {
+		l.spare.mu.Lock()
+		l.spare.out.aead = nil
+		l.spare.mu.Unlock()
+	}
+
 	if err == nil {
 		return len(p), nil
 	}
