@@ -90,6 +90,12 @@ func bench(ctx context.Context, o options) error {
 	if err != nil {
 		return fmt.Errorf("-only: %w", err)
 	}
+
+	// A host's settings can make pgbench offer P-384, which costs six times as much as OpenSSL's own choice.
+	if err := os.Setenv("OPENSSL_CONF", os.DevNull); err != nil {
+		return err
+	}
+
 	all, err := run(ctx, o, loads, subjects)
 	if err != nil {
 		return err
