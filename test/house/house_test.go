@@ -60,10 +60,12 @@ var ours = map[string][]string{
 		"internal/tcpstate", "internal/filler"},
 	"cmd/internal/sshinclude": {"agent/atomicfile"},
 
-	"cmd/internal/dialer": {"agent/api", "internal/proxyenv"},
-	"internal/proxyenv":   {},
-	"internal/dialout":    {"gossip/pki"},
-	"agent/internal/hub": {"internal/shell", "agent/api", "agent/atomicfile", "agent/session", "gossip/pki", "internal/dialout",
+	"cmd/internal/dialer":     {"agent/api", "internal/proxyenv"},
+	"internal/proxyenv":       {},
+	"internal/dialout":        {"gossip/pki"},
+	"agent/internal/readable": {"internal/tcpstate"},
+	"agent/internal/hub": {"agent/internal/readable",
+		"internal/shell", "agent/api", "agent/atomicfile", "agent/session", "gossip/pki", "internal/dialout",
 		"agent/internal/order", "agent/internal/catalog", "proxy"}, // it publishes to the first, and dials for the second
 
 	"cmd/internal/demo": {
@@ -195,7 +197,8 @@ var ours = map[string][]string{
 	"agent/internal/directory": {"agent/session", "agent/internal/fanout", "agent/internal/roster"},
 	"agent/rundir":             {"agent/session", "agent/api", "agent/atomicfile", "agent/hostclock"},
 	"agent/store":              {"agent/session"},
-	"agent/terminator": {"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf", // kill --local finds the agent by its run directory
+	"agent/terminator": {"agent/memory", // for thousands of cuts
+		"internal/statements", "agent/session", "agent/api", "agent/atomicfile", "agent/rundir", "bpf", // kill --local finds the agent by its run directory
 		"internal/recheck", "internal/tcpstate", "agent/hostclock", "internal/logins", "internal/procmark", "internal/reaper"},
 
 	// kills choose by expressions, and wait for the proof

@@ -15,13 +15,13 @@ import (
 
 // endsSessions matches the full names of the methods that end sessions, or decide whether all nodes have an end.
 var endsSessions = regexp.MustCompile(`/agent/(` +
-	`session\.Table\)\.(End|EndAll|EndNow|EndInUse|EndExtensions|Raise)|` +
-	`(cluster\.Node|revocation\.Cluster)\)\.(Raise|RaiseKill|Confirming|CoverExtensions)|` +
+	`session\.Table\)\.(End|EndAll|EndNow|EndInUse|EndExtensions|Raise|RaiseAndTell|RaiseInParts)|` +
+	`(cluster\.Node|revocation\.Cluster)\)\.(Raise|Enforce|RaiseKill|Confirming|CoverExtensions)|` +
 	`(identity/registry\.Registry|identity\.Sessions)\)\.End)$`)
 
 // mayEndSessions has the files below agent/ that use such a method, and why.
 var mayEndSessions = map[string]string{
-	"orders.go Raise":                "passes it to package order",
+	"orders.go Enforce":              "passes it to package order",
 	"revocation/revoker.go Raise":    "passes it to package order",
 	"identity/identity.go End":       "passes it to order.Adapter, for other programs",
 	"identity/browsersession.go End": "a sign-in replaces a session",

@@ -31,6 +31,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/internal/readable"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
@@ -65,6 +66,8 @@ type Config struct {
 
 // Hub is safe for concurrent use.
 type Hub struct {
+	readers readable.Watcher // of the spares
+
 	cfg     Config
 	news    atomic.Int64  // counts the changes and removals of members, which connectors must hear of
 	asking  chan struct{} // has an element for each request to an authority
@@ -100,6 +103,11 @@ func (h *Hub) Run(ctx context.Context) error {
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	probing.Go(func() { h.probe(ctx) })
+	probing.Go(func() {
+		if err := h.readers.Run(ctx); err != nil {
+			h.cfg.Log.Warn("spare connections will take more memory", "error", err)
+		}
+	})
 
 	defer h.sweep()
 	before, told := h.cfg.Catalog(), h.news.Load()

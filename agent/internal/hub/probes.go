@@ -129,7 +129,7 @@ func sendAll(list []*spare, action dialout.Action) {
 	}
 }
 
-// noteAnswer makes a spare usable again. It returns false if no answer was due.
+// noteAnswer makes a spare usable, and watches it again. It returns false if no answer was due.
 func (h *Hub) noteAnswer(host *host, s *spare) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -140,6 +140,7 @@ func (h *Hub) noteAnswer(host *host, s *spare) bool {
 
 	s.probes.sent = time.Time{}
 	s.probes.answered = time.Now()
+	h.watch(host, s) // before a dial can claim it
 	h.serveWaiterLocked(host, s)
 	return true
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/internal/readable"
 	"github.com/curfew-proxy/curfew/internal/dialout"
 )
 
@@ -33,19 +34,26 @@ type Spare struct {
 	Instance string // see InstanceOf
 }
 
-// spare is a Spare with a goroutine that notices its end.
+// spare is a Spare with a reader that notices its end.
 type spare struct {
 	net.Conn
 	process
 	expires time.Time  // with the connector's certificate
 	news    int64      // Hub.news before its Welcome
-	read    chan error // gets the result of that goroutine
+	read    chan error // gets the result of that reader
 	origin  dialout.Origin
 
 	lost   chan struct{} // closed if it ends while it waits
 	probes probes        // Hub.mu guards it
 
-	outbox outbox
+	outbox  outbox
+	readers *readable.Watcher
+}
+
+// Close also ends the spare's reader.
+func (s *spare) Close() error {
+	defer s.readers.Wake(s.Conn)
+	return s.Conn.Close()
 }
 
 // waiter is a dial that needs a spare.
@@ -79,6 +87,7 @@ func (h *Hub) checkRoomLocked(c dialout.Claims) error {
 func (h *Hub) keep(c dialout.Claims, s *spare, source netip.AddrPort) {
 	s.read = make(chan error, 1)
 	s.lost = make(chan struct{})
+	s.readers = &h.readers
 	h.mu.Lock()
 	isOutdated := h.isRetired() || s.news != h.news.Load()
 	if isOutdated || h.checkRoomLocked(c) != nil || slices.ContainsFunc(h.hosts[c.Name].spares, s.isRival) {
@@ -92,7 +101,7 @@ func (h *Hub) keep(c dialout.Claims, s *spare, source netip.AddrPort) {
 		host.AwaySince = time.Time{}
 		h.changedLocked()
 	}
-	go h.watch(host, s) // on a new stack: that of the handshake is large
+	h.watch(host, s)
 	host.spares = append(host.spares, s)
 	host.noteFirstExpiry()
 	h.spares++
@@ -124,10 +133,13 @@ func (h *Hub) giveLocked(host *host, s *spare, w *waiter) {
 
 // watch drops a spare when the connector closes it, or sends anything but the answer to a probe.
 func (h *Hub) watch(host *host, s *spare) {
-	answer := make([]byte, 1)
-	_, err := s.Read(answer)
-	for err == nil && h.noteAnswer(host, s) {
-		_, err = s.Read(answer)
+	h.readers.Go(s.Conn, func() { h.readAnswer(host, s) })
+}
+
+func (h *Hub) readAnswer(host *host, s *spare) {
+	_, err := s.Read(make([]byte, 1))
+	if err == nil && h.noteAnswer(host, s) {
+		return
 	}
 
 	if !errors.Is(err, os.ErrDeadlineExceeded) { // that comes from claim
@@ -152,6 +164,7 @@ func (h *Hub) drop(host *host, which func(*spare) bool) {
 func (s *spare) claim() bool {
 	s.closeOutbox()
 	_ = s.SetReadDeadline(time.Unix(1, 0)) // after an error the read fails, too
+	s.readers.Wake(s.Conn)
 	if errors.Is(<-s.read, os.ErrDeadlineExceeded) && s.SetReadDeadline(time.Time{}) == nil {
 		return true
 	}
