@@ -104,6 +104,20 @@ func TestEachEndOfALargeOrderCanBeFound(t *testing.T) {
 	})
 }
 
+func TestTheEndsOfAKillComeBeforeItsRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig()
+		s := erin
+		s.Ended = &session.End{Reason: session.ReasonKilled}
+		r.SessionEnded(terminator.Outcome{Ending: session.Ending{Session: s, OneOfMany: true}})
+
+		err := r.Killed(api.KillRequest{All: true}, api.KillResult{}, api.Caller{}, nil)
+		if err != nil || len(r.records) != 2 || r.records[0].Action != api.AuditEnd {
+			t.Errorf("%+v, %v", r.records, err)
+		}
+	})
+}
+
 func TestANameFindsASessionWithoutNames(t *testing.T) {
 	r := newRig()
 	r.Resolve = func(session.Match) (_, _ []session.Identity) { return []session.Identity{erin.Identity}, nil }

@@ -27,7 +27,9 @@ func (r *Recorder) Killed(req api.KillRequest, res api.KillResult, by api.Caller
 		res.Failure = err.Error()
 	}
 	totals := res.Totals()
-	unrecorded := r.addNow(r.killRecords(req, res, totals, by, err))
+	records := r.killRecords(req, res, totals, by, err)
+	r.flushEnds() // a search after the answer must find them
+	unrecorded := r.addNow(records)
 	r.announceKill(req, res, totals, by, err)
 	return unrecorded
 }

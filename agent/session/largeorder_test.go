@@ -16,11 +16,12 @@ type listStore struct {
 	Store
 	listed, whole int
 	err           error
+	saveErr       error
 }
 
 func (s *listStore) Save(list ...Session) error {
 	s.whole += len(list)
-	return nil
+	return s.saveErr
 }
 
 func (s *listStore) SaveEnds(ids []ID, _ End) error {
@@ -90,6 +91,43 @@ func TestLargeOrderMarksEverybody(t *testing.T) {
 		time.Sleep(time.Minute)
 		if marks := len(h.Cutoffs()); marks != len(ids) {
 			t.Errorf("%d marks", marks)
+		}
+	})
+}
+
+func TestLargeOrderIsNotTakenAsStoredAfterAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(listStore)
+		h := newHarness(t, func(c *TableConfig) { store.Store, c.Store = c.Store, store })
+		ids, _ := h.signInMany(t)
+		end := End{Reason: ReasonKilled, At: time.Now()}
+		h.EndNow(ids, end)
+
+		for _, disk := range []error{syscall.ENOSPC, syscall.ENOSPC, nil} {
+			store.err = disk
+			store.saveErr = disk
+			store.listed = 0
+			if _, err := h.EndedBy(end); !errors.Is(err, disk) || store.listed != len(ids) {
+				t.Errorf("%d ends were written: %v; want %v", store.listed, err, disk)
+			}
+		}
+	})
+}
+
+func TestLargeOrderIsForgottenInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		ids, _ := h.signInMany(t)
+		_, endings, err := h.Raise(Cutoff{Before: OriginTime(h.cfg.Clock.Boot()), End: End{Reason: ReasonKilled}})
+		if err != nil || len(endings) != len(ids) {
+			t.Fatalf("%d of %d have ended: %v", len(endings), len(ids), err)
+		}
+
+		time.Sleep(48 * time.Hour)
+		for _, id := range ids {
+			if _, err := h.ByID(id); !errors.Is(err, ErrNotFound) {
+				t.Fatalf("the table still has a session: %v", err)
+			}
 		}
 	})
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// maxBatch is how many cuts share one request to the privileged process. A kill waits behind one such request at most,
-// which takes about a millisecond.
+// maxBatch is how many cuts share one request to the privileged process. A kill can wait behind such a request, which
+// takes a few milliseconds.
 const maxBatch = 128
 
 // destruction is some sockets of a job, and the job's next step.
