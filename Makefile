@@ -18,7 +18,8 @@
 # make kubernetes   the commands of the Kubernetes guide, on a real cluster in virtual machines (micromamba, half an hour)
 # make wine         the Windows program under Wine, against a real agent (minutes)
 # make pictures     the pictures in the documents
-# make bench        speed beside HAProxy, nginx, ssh -L and ss -K, as ratios in one run (over an hour)
+# make beside       also builds an earlier commit for the benchmarks, in bin/beside (BESIDE=COMMIT chooses it)
+# make bench        speed beside that commit, HAProxy, nginx, PgBouncer, ssh -L and ss -K, as ratios in one run (two hours)
 # make bench-cluster  five agents with 100,000 sessions, thirty hosts, and 1,000 connectors (minutes)
 # make bench-vm     what the marks of SSH logins add to fork and exec, and the end of 1,000 processes, in virtual machines (minutes)
 
@@ -31,7 +32,7 @@ LDFLAGS := -X main.version=$(VERSION)
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell GO='$(GO)' bash -c '. test/scripts/goenv.sh && echo "$$GOFLAGS"')
 
-.PHONY: all build packages image demo setup quick test test-long test-race soak pictures mutants vm kubernetes wine bench bench-cluster bench-vm check generate clean
+.PHONY: all build packages image demo setup quick test test-long test-race soak pictures mutants vm kubernetes wine beside bench bench-cluster bench-vm check generate clean
 
 all: build
 
@@ -69,20 +70,35 @@ generate:
 check:
 	test/scripts/check.sh
 
-bench: build
+# The commit that benchmarks measure beside this tree.
+BESIDE ?= 3a7f41c9
+beside: build
+	rm -rf bin/beside
+	mkdir -p bin/beside/_source
+	git archive $(BESIDE) | tar -x -C bin/beside/_source
+	$(GO) build -C bin/beside/_source -buildvcs=false -ldflags "-X main.version=$(BESIDE)" -o .. ./cmd/curfew
+	rm -rf bin/beside/_source
+
+COMPARE = $(GO) run ./test/internal/beside -build $(BIN)
+bench: beside
 	test/scripts/setup.sh bench
+	$(GO) run ./test/bench -beside bin/beside/curfew
+	$(GO) run ./test/bench -beside bin/beside/curfew -loads end-fast -rounds 51
+	$(GO) run ./test/bench -beside bin/beside/curfew -web
+	$(COMPARE) -turns 11 ./test/kills Start
+	$(COMPARE) ./test/ontime 'ClosingTime|Crowd'
+	$(COMPARE) -turns 5 ./test/kills KillAll
+	$(COMPARE) ./test/scale GroupKill
+	$(COMPARE) -turns 1 ./test/kills 'LastByte|KillOne|ManyClients'
+	$(COMPARE) -turns 1 ./test/dashboard Dashboard
+	$(COMPARE) -turns 1 ./test/signin Logout -benchtime 10x
+	$(COMPARE) -turns 1 ./test/scale Rest
+	$(COMPARE) -turns 1 ./test/upgrade Upgrade
+	$(COMPARE) -turns 1 ./test/ontime RulesAboutTime
+	$(COMPARE) -turns 1 ./test/tunnels 'Stdio|ManyServices' -benchtime 5x
+	$(GO) test ./test/ontime -run '^$$' -bench RulesWithGrants -benchtime 1x
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
 	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m
-	$(GO) test ./test/kills -run '^$$' -bench 'LastByte|KillOne' -benchtime 1x -timeout 20m
-	$(GO) test ./test/kills -run '^$$' -bench KillAll -benchtime 5x
-	$(GO) test ./test/dashboard -run '^$$' -bench Dashboard -benchtime 1x -timeout 20m
-	$(GO) test ./test/signin -run '^$$' -bench Logout -benchtime 10x
-	$(GO) test ./test/scale -run '^$$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 20m
-	$(GO) test ./test/upgrade -run '^$$' -bench Upgrade -benchtime 1x -timeout 20m
-	$(GO) test ./test/ontime -run '^$$' -bench Rules -benchtime 1x -timeout 20m
-	$(GO) test ./test/tunnels -run '^$$' -bench 'Stdio|ManyServices' -benchtime 5x
-	$(GO) run ./test/bench
-	$(GO) run ./test/bench -web
 
 KERNELS ?= 6.1 6.12
 vm:
@@ -126,10 +142,10 @@ soak: build
 	$(GO) test ./test/soak -run TestBadWeek -seed $(SEED) -duration 1h -pause 40ms -v -count=1 -timeout 80m \
 		-artifacts -outputdir $(CURDIR)/dist
 
-bench-cluster: setup
+bench-cluster: setup beside
 	$(GO) test ./test/scale -run '^$$' -bench Cluster -benchtime 1x -timeout 30m -v
 	$(GO) test ./test/fleet -run '^$$' -bench Fleet -benchtime 1x
-	$(GO) test ./test/connectors -run '^$$' -bench . -benchtime 1x -timeout 20m
+	$(COMPARE) -turns 1 ./test/connectors .
 
 # Makes the pictures in the documents anew. dist/pictures has screenshots of all views.
 pictures: setup build

@@ -25,8 +25,9 @@ type ending struct {
 // stopTime lets all threads of a process stop.
 const stopTime = 10 * time.Millisecond
 
-// prepare stops the relaying process if asked to, and returns the operator's command. The caller must call it.
-func (e ending) prepare(ctx context.Context, stop bool) (end func() error, err error) {
+// prepare stops the relaying process if asked to, and returns the operator's command. The caller must call resume
+// when the connection is over.
+func (e ending) prepare(ctx context.Context, stop bool) (end func() error, resume func(), err error) {
 	pids := family(e.server.cmd.Process.Pid)
 	relay := pids[len(pids)-1]
 
@@ -34,18 +35,15 @@ func (e ending) prepare(ctx context.Context, stop bool) (end func() error, err e
 	if stop {
 		command = e.whenStopped
 		if err := syscall.Kill(relay, syscall.SIGSTOP); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		_ = pause(ctx, stopTime) // the process must go on after an interrupt, too
 	}
 
 	if command == nil {
-		return func() error { return syscall.Kill(relay, syscall.SIGKILL) }, nil
+		return func() error { return syscall.Kill(relay, syscall.SIGKILL) }, func() {}, nil
 	}
-	return func() error {
-		defer syscall.Kill(relay, syscall.SIGCONT)
-		return command()
-	}, nil
+	return command, func() { _ = syscall.Kill(relay, syscall.SIGCONT) }, nil
 }
 
 func endingOfCurfew(s setup, agent *process) ending {

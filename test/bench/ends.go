@@ -17,7 +17,8 @@ import (
 )
 
 // In the loads "end-...", an operator ends a connection with an endless transfer. All figures count from the moment
-// before the operator's command, at the reader's socket.
+// before the operator's command, at the reader's socket. With ssh, that is behind the tunnel's local port, so a download's
+// figures include what had reached the user's computer before.
 
 const (
 	slowRate = 1e6 // bytes a second
@@ -53,9 +54,14 @@ func endLoads() (list []load) {
 }
 
 func (s scene) load(how string) load {
+	lastByte := metric{name: s.name + lastByteName}
+	if !s.slow && !s.stopped {
+		lastByte.goal = 1
+	}
+
 	return load{name: s.name, about: s.about + ", until the connection is ended.\n" + how,
 		peers: []string{haproxy, smallHAProxy, ssh}, protocol: "tcp", ends: true, upstream: startHandOver, take: s.take,
-		metrics: []metric{{name: s.name + arrivedName}, {name: s.name + lastByteName, goal: 1}, {name: s.name + readName}}}
+		metrics: []metric{{name: s.name + arrivedName}, lastByte, {name: s.name + readName}}}
 }
 
 // startHandOver starts an upstream that leaves a client's connection to the trial.
@@ -109,10 +115,11 @@ func (s scene) take(t *trial) error {
 	if err := pause(t.ctx, fillTime+rand.N(fillTime/2)); err != nil {
 		return err
 	}
-	end, err := t.ending.prepare(t.ctx, s.stopped)
+	end, resume, err := t.ending.prepare(t.ctx, s.stopped)
 	if err != nil {
 		return err
 	}
+	defer resume()
 
 	before := flow.socket.progress()
 	began := time.Now()

@@ -60,7 +60,7 @@ var relayLoads = []load{
 		peers: proxies, protocol: "tcp", upstream: startEcho, take: takeRequests, metrics: requestMetrics(requestConns)},
 	{name: "redis", about: "redis-benchmark --tls, GET on 32 connections; the agent has protocol: redis",
 		peers: proxies, protocol: "redis", upstream: startRedis, take: takeRedis, metrics: redisMetrics},
-	{name: "postgres", about: "pgbench with 8 clients; CPU time of the proxy and the server together.\n" +
+	{name: "postgres", about: "pgbench with 8 clients; only the CPU time with the server compares like work.\n" +
 		"The agent and PgBouncer (without pooling) terminate TLS. For the others, PostgreSQL does (with P-256)",
 		peers: []string{haproxy, nginx, pgbouncer}, protocol: "postgres", upstream: startPostgres,
 		take: takePostgres, metrics: pgbenchMetrics()},

@@ -134,11 +134,13 @@ var pgbenchRuns = []struct {
 const (
 	pgbenchRateName = "transactions/s"
 	pgbenchCPUName  = "CPU us/transaction"
+	pgbenchBothName = "CPU us/transaction, with the server"
 )
 
 func pgbenchMetrics() (list []metric) {
 	for _, run := range pgbenchRuns {
-		list = append(list, metric{name: run.name + pgbenchRateName, more: true}, metric{name: run.name + pgbenchCPUName})
+		list = append(list, metric{name: run.name + pgbenchRateName, more: true}, metric{name: run.name + pgbenchCPUName},
+			metric{name: run.name + pgbenchBothName})
 	}
 	return list
 }
@@ -152,7 +154,7 @@ func takePostgres(t *trial) error {
 	return nil
 }
 
-// takePgbench fills the two rows that begin with name. login has further parts of the connection string.
+// takePgbench fills the rows that begin with name. login has further parts of the connection string.
 func (t *trial) takePgbench(name, addr, login string, reconnects bool) error {
 	p, err := findPostgres(t.runDir)
 	if err != nil {
@@ -166,6 +168,7 @@ func (t *trial) takePgbench(name, addr, login string, reconnects bool) error {
 		args, costOf = append(args, "-C"), t.costOfConnections
 	}
 	var report string
+	serverBefore := t.database.familyCPU()
 	took, err := costOf(func() (err error) {
 		report, err = p.pgbench(t.ctx, to, args...)
 		return err
@@ -178,6 +181,7 @@ func (t *trial) takePgbench(name, addr, login string, reconnects bool) error {
 		return err
 	}
 	t.values[name+pgbenchRateName], t.values[name+pgbenchCPUName] = rate, perUnit(took.cpu, count)
+	t.values[name+pgbenchBothName] = perUnit(took.cpu+t.database.familyCPU()-serverBefore, count)
 	return nil
 }
 

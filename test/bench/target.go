@@ -19,14 +19,13 @@ import (
 
 // target is a running subject. Its CPU time and memory are those of all its processes and their descendants.
 type target struct {
-	addr       string        // where clients connect
-	plain      bool          // they do so without TLS
-	cookie     string        // of a browser that has signed in
-	defers     time.Duration // how long it may put off the work for a connection
-	ending     ending
-	alsoCounts *process // a server whose CPU time is added, or nil
-	processes  []*process
-	cleanups   []func() // run in reverse order
+	addr      string        // where clients connect
+	plain     bool          // they do so without TLS
+	cookie    string        // of a browser that has signed in
+	defers    time.Duration // how long it may put off the work for a connection
+	ending    ending
+	processes []*process
+	cleanups  []func() // run in reverse order
 }
 
 // launch starts a process of the target.
@@ -90,10 +89,6 @@ func family(pid int) []int {
 func (t *target) cpu() (time.Duration, error) {
 	const cpuclockSched = 2 // clock of a whole process; see clock_getcpuclockid(3)
 	var sum time.Duration
-	if t.alsoCounts != nil {
-		sum = t.alsoCounts.familyCPU()
-	}
-
 	for _, pid := range t.pids() {
 		var ts unix.Timespec
 		if err := unix.ClockGettime(int32(^pid<<3|cpuclockSched), &ts); err != nil {

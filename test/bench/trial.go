@@ -31,7 +31,7 @@ type setup struct {
 	accountAddr string
 
 	accept   func() (net.Conn, error) // returns the upstream's end of a connection, with ends
-	database *process                 // its CPU time counts as the subject's
+	database *process                 // PostgreSQL
 }
 
 // trial is one load on one subject, in one round.
@@ -97,8 +97,7 @@ func measure(ctx context.Context, o options, l load, subject subject, s setup, i
 		return fmt.Errorf("start the upstream: %w", err)
 	}
 	defer stopUpstream()
-	t := &trial{setup: s, target: &target{alsoCounts: s.database}, ctx: ctx, sizes: o.sizes,
-		values: make(map[string]float64)}
+	t := &trial{setup: s, target: new(target), ctx: ctx, sizes: o.sizes, values: make(map[string]float64)}
 	defer t.stop()
 	if err := subject.start(ctx, s, t.target); err != nil {
 		return fmt.Errorf("start: %w%s", err, t.logs())

@@ -224,7 +224,7 @@ func BenchmarkClosingTime(b *testing.B) {
 	end := time.Now().Add(5 * time.Second)
 	c.Configure(c.b, c.config(until(end), ""))
 	c.MustCurfew(c.b, "reload")
-	c.awaitEnds(end)
+	c.awaitEnds(end, "access denied")
 }
 
 // BenchmarkKillOfACrowd is BenchmarkClosingTime for a kill.
@@ -238,15 +238,15 @@ func BenchmarkKillOfACrowd(b *testing.B) {
 		killed <- err
 	}()
 
-	c.awaitEnds(began)
+	c.awaitEnds(began, "revoked certificate")
 	must(b, <-killed)
 }
 
-func (c *crowd) awaitEnds(end time.Time) {
+func (c *crowd) awaitEnds(end time.Time, alert string) {
 	told := 0
 	for _, conn := range c.held {
 		must(c.b, conn.SetDeadline(end.Add(harness.Timeout)))
-		if _, err := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(err), "remote error: tls") {
+		if _, err := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(err), alert) {
 			told++
 		}
 	}

@@ -79,8 +79,8 @@ func BenchmarkGroupKill(b *testing.B) {
 	r.out.add("meanwhile: CPU s of a node", "%s", spread(cpu))
 
 	b.ReportMetric(0, "ns/op") // not useful
-	b.ReportMetric(slices.Sorted(slices.Values(seconds))[len(seconds)/2], "s")
-	b.ReportMetric(slices.Sorted(slices.Values(cpu))[len(cpu)/2], "CPU-s/node")
+	b.ReportMetric(median(seconds), "s")
+	b.ReportMetric(median(cpu), "CPU-s/node")
 }
 
 // startRig starts a cluster with an OpenID provider. With zero nodes it starts one agent without a cluster.
@@ -174,6 +174,7 @@ func measureShares(when string, single, cluster *rig) {
 	for i, who := range []string{"a single agent", fmt.Sprintf("one of %d nodes", len(cluster.Nodes))} {
 		s := shares[i]
 		cluster.out.add(who+", "+when, "%s; %.2f + %.2f", spread(s.both), median(s.enforcer), median(s.proxy))
+		cluster.b.ReportMetric(median(s.both), "%core/"+strings.ReplaceAll(who+","+when, " ", "-"))
 	}
 }
 
