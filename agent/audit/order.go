@@ -22,7 +22,6 @@ func (r *Recorder) Ordered(req api.KillRequest, res api.KillResult, by api.Calle
 		user = r.userOf(res.Sessions[0])
 	}
 
-	r.flushEnds()
 	for _, record := range r.killRecords(req, res, res.Totals(), by, nil) {
 		if end.Reason == session.ReasonLogout {
 			record = user.record(record) // so that it counts against the user's share of the trail
