@@ -28,7 +28,7 @@ func (r *Recorder) Killed(req api.KillRequest, res api.KillResult, by api.Caller
 	}
 	totals := res.Totals()
 	records := r.killRecords(req, res, totals, by, err)
-	r.flushEnds() // a search after the answer must find them
+	r.flushEnds() // so that they are on their way to the disk before the answer
 	unrecorded := r.addNow(records)
 	r.announceKill(req, res, totals, by, err)
 	return unrecorded

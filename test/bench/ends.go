@@ -55,7 +55,7 @@ func endLoads() (list []load) {
 
 func (s scene) load(how string) load {
 	lastByte := metric{name: s.name + lastByteName}
-	if !s.slow && !s.stopped {
+	if !s.slow && !s.stopped { // the other ratios can have a zero on both sides
 		lastByte.goal = 1
 	}
 

@@ -131,7 +131,8 @@ func (h *Hub) giveLocked(host *host, s *spare, w *waiter) {
 	host.expected = time.Now().Add(afterUse)
 }
 
-// watch drops a spare when the connector closes it, or sends anything but the answer to a probe.
+// watch drops a spare when the connector closes it, or sends anything but the answer to a probe. Bytes that come
+// together with an answer are noticed only when a dial claims the spare.
 func (h *Hub) watch(host *host, s *spare) {
 	h.readers.Go(s.Conn, func() { h.readAnswer(host, s) })
 }

@@ -123,6 +123,8 @@ func compare(w io.Writer, ours, theirs *build) {
 			fmt.Fprintln(table, "\t")
 		case slices.Min(other) <= 0:
 			fmt.Fprintf(table, "%.4g\t\n", median(other))
+		case len(other) == 1:
+			fmt.Fprintf(table, "%.4g\t%.2f\n", other[0], mine[0]/other[0])
 		default:
 			ratios := make([]float64, len(mine))
 			for turn := range mine {
