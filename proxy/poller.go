@@ -21,8 +21,9 @@ const (
 	// busyAfter is how many events without a pause of tickInterval make a poller busy. The change itself costs CPU time.
 	busyAfter = 64
 	// relieveAfter is how long a resting poller works without a pause before it calls relieve. A fast stream needs
-	// tens of milliseconds for busyAfter events.
-	relieveAfter = 100 * time.Microsecond
+	// tens of milliseconds for busyAfter events. A download comes in shorter bursts, and would be 5 % slower if each
+	// of them started a thread.
+	relieveAfter = 4 * time.Millisecond
 	// tickSlot is in the events of poller.ticker.
 	tickSlot = -2
 )
