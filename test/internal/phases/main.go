@@ -72,6 +72,9 @@ func runTests(p phase, root, logPath string, command []string) error {
 	if slices.Contains(onOneProcessor, dir) {
 		flags = append(flags, "-test.cpu=1")
 	}
+	if atOnce := mostlyWaiting[dir]; atOnce > 0 && p == agents {
+		flags = append(flags, fmt.Sprint("-test.parallel=", atOnce))
+	}
 
 	log, err := os.OpenFile(logPath, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {

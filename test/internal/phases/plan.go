@@ -56,8 +56,10 @@ var plan = []row{
 	{unit, "agent/replication", rest},
 	{unit, "cmd/client", rest},
 	{unit, "cmd/curfew", rest},
+	{unit, "agent/gateway", rest},
 	{unit, "gossip/mesh", rest},
 	{unit, "gossip", rest},
+	{unit, "gossip/pki", rest},
 	{unit, "test/kit", rest},
 
 	{agents, "test/cluster", rest},
@@ -74,8 +76,13 @@ var plan = []row{
 	{agents, "test/fleet", rest},
 	{agents, "test/grants", rest},
 	{agents, "test/tunnels", rest},
-	{agents, "test/saml", rest},
+	{agents, "test/certificates", rest},
+	{agents, "test/catalog", rest},
 	{agents, "bpf", rest},
+	{agents, "test/demo", rest},
+	{agents, "test/explain", rest},
+	{agents, "test/saml", rest},
+	{agents, "test/balancer", rest},
 	{agents, "test/compat", "Test(Stored.*|EachReleaseHasASample)"},
 	{agents, "proxy", "TestIdleMemory"}, // the race detector would spoil the measurement
 
@@ -118,6 +125,12 @@ var plan = []row{
 // onOneProcessor has the unit tests that simulate whole clusters. Go's race detector can crash if two threads fire
 // timers of one synctest bubble at the same moment (go.dev/issue/78156). It still finds races on one processor.
 var onOneProcessor = []string{"gossip", "agent/replication", "agent/cluster"}
+
+// mostlyWaiting has the suites of make test that use less than half a processor, and how many tests each runs at a time.
+var mostlyWaiting = map[string]int{
+	"test/connectors": 7, "test/upgrade": 7, "test/fleet": 6, "test/certificates": 8, "test/grants": 6,
+	"test/hostile": 4, "bpf": 4,
+}
 
 // flagsFor returns the flags that make the test program of a package run the tests of a phase, and whether it has any.
 func flagsFor(p phase, dir string) (flags []string, hasTests bool) {
