@@ -53,10 +53,13 @@ func run(ctx context.Context, only string) error {
 		tried++
 		began := time.Now()
 		verdict, err := m.try(ctx, root, dir)
-		if err != nil {
-			return fmt.Errorf("%s: %w", m.name, err)
-		}
-		if verdict == "" {
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err != nil:
+			survived++
+			verdict = "SURVIVED: " + err.Error()
+		case verdict == "":
 			survived++
 			verdict = "SURVIVED: " + strings.Join(m.test, " ")
 		}
