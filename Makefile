@@ -152,6 +152,7 @@ pictures: setup build
 	mkdir -p dist/pictures
 	$(GO) test ./test/dashboard -run 'TestAdministrators|SecurityOfficer|Grants' -count=1 -pictures $(CURDIR)/dist/pictures
 	for picture in docs/images/*.png; do cp dist/pictures/$${picture##*/} $$picture; done
+	$(GO) test ./test/house -run Chart -count=1 -update
 
 mutants: setup
 	$(GO) run ./test/mutants

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write the generated parts of docs/reference/api.md and audit.md")
+var update = flag.Bool("update", false, "write the generated parts of docs/reference/api.md and audit.md, and the chart")
 
 // generatedPart matches a part of a page that comes from the code. The rest of the page is written by hand. The first
 // line says what the part has: see generator.part.
