@@ -64,7 +64,7 @@ unit_tests() {
 			phase unit "unit tests under the race detector" -race -p 3
 	else
 		under=$as_root \
-			phase unit "unit tests" -p 4
+			phase unit "unit tests" -p 5
 	fi
 }
 

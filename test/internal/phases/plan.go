@@ -76,12 +76,12 @@ var plan = []row{
 	{agents, "test/fleet", rest},
 	{agents, "test/grants", rest},
 	{agents, "test/tunnels", rest},
+	{agents, "test/saml", rest},
 	{agents, "test/certificates", rest},
 	{agents, "test/catalog", rest},
 	{agents, "bpf", rest},
 	{agents, "test/demo", rest},
 	{agents, "test/explain", rest},
-	{agents, "test/saml", rest},
 	{agents, "test/balancer", rest},
 	{agents, "test/compat", "Test(Stored.*|EachReleaseHasASample)"},
 	{agents, "proxy", "TestIdleMemory"}, // the race detector would spoil the measurement
@@ -118,6 +118,7 @@ var plan = []row{
 	{longAgents, "test/verdict", rest},
 	{longAgents, "test/cluster", "Test(KillsWhenTheReserve.*|KillPassesOverASilentStrictNode|MinorityRestarts)"},
 	{longAgents, "test/requests", rest},
+	{longAgents, "test/explain", "TestExplainAndDryRunAgreeWithRealConnections"},
 	{longAgents, "test/opa", rest},
 	{longAgents, "test/certificates", "TestCertbotRecipe"},
 }
