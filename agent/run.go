@@ -7,6 +7,7 @@ package agent
 import (
 	"context"
 	"log/slog"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -137,6 +138,19 @@ func (p *proxyProcess) drain(ctx context.Context) error {
 	if err := p.proxy.WindDown(ctx); err != nil {
 		p.log.Warn("connections cut at the end of draining", "error", err)
 	}
+	p.awaitOrders()
 	p.terminator.Statements.Close()
 	return p.enforcer.Goodbye()
+}
+
+// ordersTimeout limits awaitOrders. A kill can wait five seconds for a silent node.
+const ordersTimeout = 6 * time.Second
+
+// awaitOrders waits for the records of the orders and ends that are under way. They may have cut the last connection.
+func (p *proxyProcess) awaitOrders() {
+	ctx, cancel := context.WithTimeout(p.tasks.ctx, ordersTimeout)
+	defer cancel()
+
+	p.orders.Settle(ctx)
+	p.awaitEnds(ctx)
 }

@@ -14,6 +14,8 @@ var shortCuts = []mutant{
 		"canWait = canWait && !budgets[entries[i].class].essential", "", inGroupedSync},
 	{"sync: a record is answered before it is on the disk", "agent/audit/trail/server.go",
 		"\ts.w.sync()\n", "", inGroupedSync},
+	{"a stop does not wait for a kill", "agent/run.go",
+		"p.awaitOrders()\n", "", []string{"./test/e2e", "-run", "TestKillThatEndsADrain"}},
 	{"sync: the window never ends", "agent/audit/trail/server.go",
 		"s.due = time.After(s.w.window)", "", inGroupedSync},
 	{"sync: a crashed agent's lines stay unsynced", "agent/audit/trail/writer.go",

@@ -93,6 +93,7 @@ type Executor struct {
 	used     usedServices
 
 	revokedCuts sync.Map // has a *revokedCut for each connection or request
+	underWay    sync.Map // has a channel for each order: see Settle
 }
 
 // New returns an Executor, and registers its handlers.
@@ -126,6 +127,8 @@ type run struct {
 	proofErr error // something may be left
 	storeErr error // a restart may undo the order
 
+	done func() // only for finishLater
+
 	// Only for a Revocation.
 	revoked      *revocation
 	revokeResult api.RevokeResult
@@ -133,6 +136,8 @@ type run struct {
 
 // Do carries out an order on every node. It shuts the gates of this node before it waits for anything.
 func (x *Executor) Do(ctx context.Context, o Order) Result {
+	defer x.begin()()
+
 	r := &run{Executor: x, Order: o, began: x.Clock.Boot()}
 	r.By.Name = cmp.Or(r.By.Name, r.End.By)
 	if r.End.At.IsZero() {

@@ -65,6 +65,8 @@ func (r *run) nodesOrSelf() []api.KilledNode {
 // Revoke ends a grant on all nodes, and proves the end of what needed it.
 func (x *Executor) Revoke(ctx context.Context, g session.TimedGrant, req api.RevokeRequest,
 	by api.Caller) api.RevokeResult {
+	defer x.begin()()
+
 	r := &run{Executor: x, began: x.Clock.Boot(), revoked: &revocation{Holder: g.User, Name: g.Name}}
 	r.Order = Order{Kind: Revocation, By: by, Request: api.KillRequest{Timeout: req.Timeout},
 		End: session.End{Reason: session.ReasonGrantRevoked, By: by.Name, Message: req.Reason, At: x.Clock.Wall()}}

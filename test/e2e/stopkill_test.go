@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+)
+
+// An operator shortens a stop with a kill. The agent then has no connection left, but must still finish the kill.
+func TestKillThatEndsADrainIsRecorded(t *testing.T) {
+	t.Parallel()
+	const sessions = 20
+
+	r := newRig(t, "limits: {drain_timeout: 10m}")
+	for i := range sessions {
+		_, creds := r.CreateSession(t, fmt.Sprint("user", i), time.Hour)
+		mustConnect(t, r.addr, creds)
+	}
+
+	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
+	harness.Eventually(t, "the drain", func() error {
+		if !strings.Contains(r.Log(), "draining") {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+
+	r.MustCurfew(t, "kill", "--all")
+	r.WaitExit(t)
+	r.Run(t)
+
+	for _, action := range []string{api.AuditKill, api.AuditEnd, api.AuditClose} {
+		var found api.AuditResult
+		out := r.MustCurfew(t, "audit", "--action", action, "-o", "json")
+		if err := json.Unmarshal([]byte(out.Stdout), &found); err != nil {
+			t.Fatal(err)
+		}
+
+		recorded := 0
+		for _, record := range found.Records {
+			if record.Kill != nil {
+				recorded += len(record.Kill.Sessions)
+			} else {
+				recorded++
+			}
+		}
+		if recorded != sessions {
+			t.Errorf("%s: the trail has %d of %d sessions", action, recorded, sessions)
+		}
+	}
+}
