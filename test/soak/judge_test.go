@@ -136,14 +136,25 @@ type usage struct {
 	memoryKiB   int // resident and anonymous
 }
 
-// sessionKiB is the memory that an ended session may keep: the table has it until its deadline, and its cutoffs for 30
-// days. That is about 4 KiB of live heap, and the collector adds its share.
-const sessionKiB = 10
+// The memory that a process may gain.
+const (
+	// garbageKiB is what package memory allows a proxy process, and room for partly used pages.
+	garbageKiB = 12 << 10
+	// sessionKiB is what an ended session may keep in a proxy process: the table has it until its deadline, and its
+	// cutoffs for 30 days. With the trail's index, that is about 5 KiB of live heap, and the collector adds its share.
+	sessionKiB = 10
+	// privilegedKiB is for the garbage of the privileged process, which keeps nothing of a session.
+	privilegedKiB = 8 << 10
+)
 
 // limit returns the most that a process may hold after a number of sessions. A round has dozens of connections for
-// each node, so a leak of one descriptor or goroutine for each exceeds it at once. Memory has room for garbage.
+// each node, so a leak of one descriptor or goroutine for each exceeds it at once.
 func (u usage) limit(sessions int) usage {
-	return usage{u.descriptors + 6, u.goroutines + 12, u.memoryKiB + u.memoryKiB/2 + 12<<10 + sessions*sessionKiB}
+	gain := garbageKiB + sessions*sessionKiB
+	if u.goroutines == 0 {
+		gain = privilegedKiB
+	}
+	return usage{u.descriptors + 6, u.goroutines + 12, u.memoryKiB + gain}
 }
 
 // judgeLevel compares a process with the first quiet point.

@@ -117,7 +117,7 @@ func TestJudgeOfTheTrail(t *testing.T) {
 func TestJudgeOfLevels(t *testing.T) {
 	first := usage{30, 60, 20_000}
 	for later, want := range map[usage]int{
-		{32, 65, 30_000}: 0, {40, 60, 20_000}: 1, {30, 80, 20_000}: 1, {30, 60, 50_000}: 1,
+		{32, 65, 30_000}: 0, {40, 60, 20_000}: 1, {30, 80, 20_000}: 1, {30, 60, 33_000}: 1,
 	} {
 		if got := newHistory(1).judgeLevel("a process", first, later, 1); len(got) != want {
 			t.Errorf("%+v: got %+v", later, got)

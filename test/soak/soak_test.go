@@ -44,6 +44,7 @@ func TestBadWeek(t *testing.T) {
 		t.Logf("seed %d: round %d has passed at %v; the elder holds %+v and %+v", seed, w.schedule.rounds, now(),
 			w.lastUsage[elder+" proxy"], w.lastUsage[elder+" enforcer"])
 	}
+	w.rec.with(func(h *history) { t.Logf("%d sessions in all", len(h.ends)) })
 	w.checkTrail(0) // a later fault could have destroyed an earlier record
 }
 
