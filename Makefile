@@ -73,6 +73,7 @@ check:
 # The commit that benchmarks measure beside this tree.
 BESIDE ?= 3a7f41c9
 beside: build
+	git rev-parse --verify '$(BESIDE)^{commit}' # needs a clone with its history
 	rm -rf bin/beside
 	mkdir -p bin/beside/_source
 	git archive $(BESIDE) | tar -x -C bin/beside/_source

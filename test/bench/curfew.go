@@ -140,7 +140,10 @@ func startProvider(ctx context.Context, addr, gateway string, t *target) (string
 func checkReady(ctx context.Context, operator *control.Client) error {
 	status, err := operator.Status(ctx)
 	// The agent sends only its own certificate, as the peers do, and reports that it lacks the root.
-	problems := slices.DeleteFunc(status.Problems, func(p api.Problem) bool { return p.About == "certificate" })
+	// The subject "no gate" reports that it has none.
+	problems := slices.DeleteFunc(status.Problems, func(p api.Problem) bool {
+		return p.About == "certificate" || p.About == "enforcement" && status.Enforcement != api.EnforcesInKernel
+	})
 	if err == nil && (!status.Ready || len(problems) > 0) {
 		err = fmt.Errorf("problems: %v", problems)
 	}

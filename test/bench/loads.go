@@ -37,8 +37,7 @@ HAProxy and nginx log one line for each TCP connection to a file. CPU time and m
 Unless noted: TLS 1.3 with X25519 and client certificates, and a plain upstream. Nobody resumes TLS sessions.
 The peers check an authority's signature on the client's certificate; the agent looks its key up and evaluates a policy.
 Values are medians of the rounds.
-A ratio is the median of each round's ratio to the better peer, with the lowest and the highest in brackets.
-Without peers, it is to the other build.`
+A ratio is the median of each round's ratio to the better peer, with the lowest and the highest in brackets.`
 
 var proxies = []string{haproxy, nginx}
 

@@ -14,6 +14,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -82,6 +83,10 @@ func main() {
 }
 
 func bench(ctx context.Context, o options) error {
+	if o.rounds < 1 {
+		return fmt.Errorf("-rounds: got %d, want at least 1", o.rounds)
+	}
+
 	loads, err := pick(loads, o.loads, "web")
 	if err != nil {
 		return fmt.Errorf("-loads: %w", err)
@@ -100,6 +105,10 @@ func bench(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
+	if len(all) == 0 {
+		return errors.New("none of these loads is for these subjects: change -loads or -only")
+	}
+
 	if o.json {
 		return json.NewEncoder(os.Stdout).Encode(all)
 	}

@@ -77,16 +77,16 @@ func printTables(w io.Writer, loads []load, subjects []subject, r results) {
 		}
 		fmt.Fprintf(w, "\n%s: %s.\n", l.name, l.about)
 		tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-		fmt.Fprintf(tw, "\t%s\t\tgoal\n", strings.Join(namesOf(columns), "\t"))
+		fmt.Fprintf(tw, "\t%s\t\tgoal\t\n", strings.Join(namesOf(columns), "\t"))
 		for _, m := range l.metrics {
-			fmt.Fprintln(tw, strings.Join(r.row(columns, m), "\t"))
+			fmt.Fprintln(tw, strings.Join(append(r.row(columns, m), r.toOtherBuild(m)), "\t"))
 		}
 		tw.Flush()
 	}
 }
 
 // row returns the cells of a row: the name, the median of each subject, the ratio with its spread, and the goal. A goal
-// for the value itself has the spread of the value. Without peers, the ratio is to the other build.
+// for the value itself has the spread of the value.
 func (r results) row(subjects []subject, m metric) []string {
 	cells := []string{m.name}
 	for _, s := range subjects {
@@ -98,10 +98,16 @@ func (r results) row(subjects []subject, m metric) []string {
 	if ratios := r.ratios(subjects, m); ratios != nil {
 		return append(cells, describeRatios(ratios), verdict(median(ratios), m.goal, m.more))
 	}
-	if ratios := divide(r[curfew][m.name], r[otherBuild][m.name]); ratios != nil { // the goals are about peers
-		return append(cells, describeRatios(ratios), "")
-	}
 	return append(cells, "", "")
+}
+
+// toOtherBuild returns the last cell of a row. It is empty without another build.
+func (r results) toOtherBuild(m metric) string {
+	ratios := divide(r[curfew][m.name], r[otherBuild][m.name])
+	if ratios == nil {
+		return ""
+	}
+	return describeRatios(ratios) + " to the other build"
 }
 
 func describeRatios(v []float64) string { return fmt.Sprintf("ratio %.2f %s", median(v), spread(v)) }

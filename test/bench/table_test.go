@@ -32,11 +32,10 @@ func TestRowComparesEachRoundWithTheBetterPeer(t *testing.T) {
 	}
 }
 
-func TestRowWithoutPeersComparesTheBuilds(t *testing.T) {
-	subjects := []subject{{name: curfew, ours: true}, {name: otherBuild, ours: true}}
-	r := results{curfew: {"x": {10, 30, 16}}, otherBuild: {"x": {20, 40, 20}}}
-	got := strings.Join(r.row(subjects, metric{name: "x", goal: 0.7}), "|")
-	if want := "x|16|20|ratio 0.75 (0.50 to 0.80)|"; got != want {
+func TestBuildsAreComparedBesidePeers(t *testing.T) {
+	r := results{curfew: {"x": {10, 30, 16}}, otherBuild: {"x": {20, 40, 20}}, nginx: {"x": {1, 1, 1}}}
+	got := r.toOtherBuild(metric{name: "x"})
+	if want := "ratio 0.75 (0.50 to 0.80) to the other build"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
