@@ -218,3 +218,25 @@ func TestActivityAtAnotherNodeMovesTheEnd(t *testing.T) {
 		}
 	})
 }
+
+func TestLateNewsOfOlderActivityDoesNotMoveTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		s := h.create(t, 1, time.Hour, 10*time.Minute)
+		r, _ := h.RecordOf(s.Key)
+
+		time.Sleep(time.Second)
+		r.Active = OriginTime(h.clock.Boot())
+
+		time.Sleep(time.Second)
+		h.Touch(s.ID, h.clock.Boot())
+		before, _ := h.ByID(s.ID)
+
+		if _, err := h.Merge([]Record{r}); err != nil {
+			t.Fatal(err)
+		}
+		if after, err := h.ByID(s.ID); err != nil || after.IdleUntil != before.IdleUntil {
+			t.Errorf("the idle deadline has moved from %v to %v: %v", before.IdleUntil, after.IdleUntil, err)
+		}
+	})
+}

@@ -241,7 +241,8 @@ func TestReloadDuringConnect(t *testing.T) {
 		result <- err
 	}()
 	<-asked
-	agent.Configure(t, harness.Config{Services: strings.Replace(services, "'true'", "'false'", 1)})
+	withoutEngine := service("echo", addr, e.addr, "") // with one, a second check would also refuse the connection
+	agent.Configure(t, harness.Config{Services: strings.Replace(withoutEngine, "'true'", "'false'", 1)})
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
 	harness.Eventually(t, "the reload", func() error {
 		if !strings.Contains(agent.Log(), "configuration reloaded") {

@@ -58,7 +58,7 @@ func run(ctx context.Context, only string) error {
 			return ctx.Err()
 		case err != nil:
 			survived++
-			verdict = "SURVIVED: " + err.Error()
+			verdict = "NOT TESTED: " + err.Error()
 		case verdict == "":
 			survived++
 			verdict = "SURVIVED: " + strings.Join(m.test, " ")
@@ -70,7 +70,7 @@ func run(ctx context.Context, only string) error {
 	case tried == 0:
 		return fmt.Errorf("-only %s: no such mutant", only)
 	case survived > 0:
-		return errors.New("some tests did not notice their mutant")
+		return errors.New("some tests did not run, or did not notice their mutant")
 	}
 	return nil
 }

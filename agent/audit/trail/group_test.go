@@ -37,9 +37,10 @@ func servedWithin(t *testing.T, dir string, window time.Duration) *Client {
 }
 
 // awaitLines waits until the files have a number of lines, and the head counts some of them as on the disk.
+// It gives up before the server tidies up, which also syncs.
 func awaitLines(t *testing.T, dir string, written, synced uint64) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tidyInterval / 2); ; time.Sleep(time.Millisecond) {
 		r, err := Verify(dir)
 		last, _ := Last(dir)
 		if err == nil && r.Last == written && last == synced {
