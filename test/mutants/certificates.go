@@ -22,7 +22,7 @@ var certificateMutants = []mutant{
 		"\tfirst := *c.initial\n\tfirst.Renewal = nil\n\treturn useNow(c.prepare(&first))\n",
 		[]string{"./test/certificates", "-run", "OutlastsACrash"}},
 	{"certificates: tunnels get that of the service's name", "agent/servercert/choice.go",
-		"if !tunnelhello.IsTunnel(hello) {", "if true {", inServerCert},
+		"if !tunnelhello.IsTunnel(hello) {", "if !tunnelhello.IsTunnel(hello) || true {", inServerCert},
 	{"certificates: ca.pem has the authorities of all", "agent/servercert/authorities.go",
 		"range s.current.Load().defaults", "range s.current.Load().all", inServerCert},
 	{"certificates: a stored authority vouches for any host", "cmd/client/renewedkey.go",
