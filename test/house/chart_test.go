@@ -75,7 +75,7 @@ func cellsOf(line string) []string {
 const chartFrame = `<svg xmlns="http://www.w3.org/2000/svg" width="460" height="%[1]d" viewBox="0 0 460 %[1]d"
  font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#424a53">
 <rect width="460" height="%[1]d" rx="6" fill="#f6f8fa"/>
-<text x="12" y="26" font-size="16" font-weight="bold">What still arrives after the command</text>
+<text x="12" y="26" font-size="16" font-weight="bold">What still arrives after the order (medians)</text>
 %[2]s</svg>
 `
 
