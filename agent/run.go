@@ -134,23 +134,31 @@ func (p *proxyProcess) drain(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}()
+
+	lastOrders, giveUp := context.WithCancel(p.tasks.ctx)
+	defer giveUp()
+	context.AfterFunc(ctx, func() { time.AfterFunc(lastOrdersTime, giveUp) })
+
 	p.handover.AwaitOldProcesses(ctx)
 	if err := p.proxy.WindDown(ctx); err != nil {
 		p.log.Warn("connections cut at the end of draining", "error", err)
 	}
-	p.awaitOrders()
+	p.awaitOrders(lastOrders)
 	p.terminator.Statements.Close()
 	return p.enforcer.Goodbye()
 }
 
-// ordersTimeout limits awaitOrders. A kill can wait five seconds for a silent node.
-const ordersTimeout = 6 * time.Second
+// lastOrdersTime is how long orders may outlast the drain. They share it with the last cancels of statements, so that
+// the stop stays within the privileged process's margin.
+const lastOrdersTime = 4 * time.Second
 
 // awaitOrders waits for the records of the orders and ends that are under way. They may have cut the last connection.
-func (p *proxyProcess) awaitOrders() {
-	ctx, cancel := context.WithTimeout(p.tasks.ctx, ordersTimeout)
-	defer cancel()
-
-	p.orders.Settle(ctx)
+func (p *proxyProcess) awaitOrders(ctx context.Context) {
+	if err := p.terminator.ApplyLocalKills(); err != nil {
+		p.log.Warn("local kills are left to the next start", "error", err)
+	}
+	if p.orders.Settle(ctx) != nil {
+		p.log.Warn("orders are unfinished at the end of draining: the audit trail may lack them")
+	}
 	p.awaitEnds(ctx)
 }

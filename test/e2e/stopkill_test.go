@@ -5,7 +5,6 @@ package e2e
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,11 +17,16 @@ import (
 // An operator shortens a stop with a kill. The agent then has no connection left, but must still finish the kill.
 func TestKillThatEndsADrainIsRecorded(t *testing.T) {
 	t.Parallel()
+	t.Run("through the agent", func(t *testing.T) { killDuringDrain(t, false) })
+	t.Run("local", func(t *testing.T) { killDuringDrain(t, true) })
+}
+
+func killDuringDrain(t *testing.T, local bool) {
 	const sessions = 20
 
 	r := newRig(t, "limits: {drain_timeout: 10m}")
-	for i := range sessions {
-		_, creds := r.CreateSession(t, fmt.Sprint("user", i), time.Hour)
+	for range sessions {
+		_, creds := r.CreateSession(t, "alice", time.Hour)
 		mustConnect(t, r.addr, creds)
 	}
 
@@ -34,7 +38,11 @@ func TestKillThatEndsADrainIsRecorded(t *testing.T) {
 		return nil
 	})
 
-	r.MustCurfew(t, "kill", "--all")
+	command := []string{"kill", "--subject", "alice"}
+	if local {
+		command = append(command, "--local", "--run", r.Dir+"/run")
+	}
+	r.MustCurfew(t, command...)
 	r.WaitExit(t)
 	r.Run(t)
 

@@ -135,3 +135,10 @@ func TestMessageHasSeedTimeConnectionAndEvents(t *testing.T) {
 		}
 	}
 }
+
+func TestSessionsExcuseNoGrowthOfThePrivilegedProcess(t *testing.T) {
+	first := usage{descriptors: 44, memoryKiB: 13_000}
+	if limit := first.limit(10_000); limit.memoryKiB > 22_000 {
+		t.Errorf("got the limit %+v", limit)
+	}
+}

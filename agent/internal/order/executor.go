@@ -91,9 +91,9 @@ type Executor struct {
 	self     roster.Member
 	unproven chan *run // see Run
 	used     usedServices
+	underWay underWay
 
 	revokedCuts sync.Map // has a *revokedCut for each connection or request
-	underWay    sync.Map // has a channel for each order: see Settle
 }
 
 // New returns an Executor, and registers its handlers.
@@ -104,7 +104,12 @@ func New(c Config) *Executor {
 	x := &Executor{Config: c, self: c.Fanout.Members.Self(), unproven: make(chan *run, maxUnproven),
 		used: usedServices{since: time.Now()}}
 
-	handle := func(ctx context.Context, _ roster.ID, q question) (answer, error) { return x.answer(ctx, q), nil }
+	handle := func(ctx context.Context, _ roster.ID, q question) (answer, error) {
+		x.underWay.begin()
+		defer x.underWay.done()
+
+		return x.answer(ctx, q), nil
+	}
 	askAboutOrder.Handle(c.Fanout, handle)
 	askAboutRevocation.Handle(c.Fanout, handle)
 	askToClear.Handle(c.Fanout, x.clearHere)
@@ -127,8 +132,6 @@ type run struct {
 	proofErr error // something may be left
 	storeErr error // a restart may undo the order
 
-	done func() // only for finishLater
-
 	// Only for a Revocation.
 	revoked      *revocation
 	revokeResult api.RevokeResult
@@ -136,7 +139,8 @@ type run struct {
 
 // Do carries out an order on every node. It shuts the gates of this node before it waits for anything.
 func (x *Executor) Do(ctx context.Context, o Order) Result {
-	defer x.begin()()
+	x.underWay.begin()
+	defer x.underWay.done()
 
 	r := &run{Executor: x, Order: o, began: x.Clock.Boot()}
 	r.By.Name = cmp.Or(r.By.Name, r.End.By)

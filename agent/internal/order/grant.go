@@ -65,7 +65,8 @@ func (r *run) nodesOrSelf() []api.KilledNode {
 // Revoke ends a grant on all nodes, and proves the end of what needed it.
 func (x *Executor) Revoke(ctx context.Context, g session.TimedGrant, req api.RevokeRequest,
 	by api.Caller) api.RevokeResult {
-	defer x.begin()()
+	x.underWay.begin()
+	defer x.underWay.done()
 
 	r := &run{Executor: x, began: x.Clock.Boot(), revoked: &revocation{Holder: g.User, Name: g.Name}}
 	r.Order = Order{Kind: Revocation, By: by, Request: api.KillRequest{Timeout: req.Timeout},

@@ -22,14 +22,14 @@ const lastProofsTime = 250 * time.Millisecond
 
 // finishLater leaves the proof to Run. If too many orders wait, it records at once what this node alone can prove.
 func (r *run) finishLater(ctx context.Context) {
-	r.done = r.begin()
+	r.underWay.begin()
 
 	select {
 	case r.unproven <- r:
 	default:
 		r.Request.NoWait = true
 		r.finish(ctx)
-		r.done()
+		r.underWay.done()
 	}
 }
 
@@ -45,7 +45,7 @@ func (x *Executor) Run(ctx context.Context) error {
 				select {
 				case r := <-x.unproven:
 					r.finish(proving)
-					r.done()
+					r.underWay.done()
 				case <-ctx.Done():
 				}
 			}

@@ -4,31 +4,52 @@
 
 package order
 
-import "context"
+import (
+	"context"
+	"sync"
+)
 
-// begin notes that an order is under way, until done is called.
-func (x *Executor) begin() (done func()) {
-	finished := make(chan struct{})
-	x.underWay.Store(finished, nil)
+// underWay counts the orders that are not yet recorded, and the open questions of other nodes. The zero value is ready.
+type underWay struct {
+	mu    sync.Mutex
+	count int
+	none  chan struct{} // closed when count returns to zero
+}
 
-	return func() {
-		x.underWay.Delete(finished)
-		close(finished)
+func (u *underWay) begin() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	if u.count == 0 {
+		u.none = make(chan struct{})
+	}
+	u.count++
+}
+
+func (u *underWay) done() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	u.count--
+	if u.count == 0 {
+		close(u.none)
 	}
 }
 
-// Settle waits until all orders are proven and recorded, or ctx is done.
-func (x *Executor) Settle(ctx context.Context) {
-	for waited := true; waited; {
-		waited = false
+// Settle waits until all orders are proven and recorded. It returns an error if ctx is done before that.
+func (x *Executor) Settle(ctx context.Context) error {
+	x.underWay.mu.Lock()
+	count := x.underWay.count
+	none := x.underWay.none
+	x.underWay.mu.Unlock()
+	if count == 0 {
+		return nil
+	}
 
-		for finished := range x.underWay.Range {
-			select {
-			case <-finished.(chan struct{}):
-				waited = true
-			case <-ctx.Done():
-				return
-			}
-		}
+	select {
+	case <-none:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
