@@ -216,6 +216,46 @@ func TestAScriptWhoseClientHasGone(t *testing.T) {
 	m.killLeaves("alice", 1)
 }
 
+// The member listens for the answer to a statement that outlasts its cancel. A proxy's FIN is not the server's.
+func TestAProxyClosesWhileAnAnswerIsAwaited(t *testing.T) {
+	t.Parallel()
+	const (
+		startup = "\x00\x00\x00\x10\x00\x03\x00\x00user\x00a\x00\x00"
+		welcome = "R\x00\x00\x00\x08\x00\x00\x00\x00" + "K\x00\x00\x00\x0c\x00\x00\x00\x01key." + "Z\x00\x00\x00\x05I"
+		query   = "Q\x00\x00\x00\x09slow\x00"
+	)
+
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	var begun atomic.Bool
+	peers.Serve(t, l, func(server net.Conn) {
+		request := make([]byte, 1000)
+		if n, _ := server.Read(request); !strings.Contains(string(request[:n]), "user") {
+			return // it ignores a cancel request
+		}
+		_, _ = io.WriteString(server, welcome)
+
+		_, _ = server.Read(request)
+		begun.Store(true)
+		<-t.Context().Done()
+	})
+
+	m := newSite(t, service("db", l.Addr().String(), "protocol: postgres"))
+	m.connect("a", m.behindAProxy(l.Addr().String()))
+	conn, err := m.dial(m.alice, "db.a")
+	must(t, err)
+
+	_, _ = io.WriteString(conn, startup)
+	_, err = io.ReadFull(conn, make([]byte, len(welcome)))
+	must(t, err)
+	_, _ = io.WriteString(conn, query)
+	kit.Eventually(t, "the statement begins", begun.Load)
+
+	conn.NetConn().Close()
+	m.waitUnlisted("alice")
+	m.killLeaves("alice", 1)
+}
+
 // There are more statements than a connector ever has spares. Their cancels have only seconds, so the test runs alone.
 func TestAMemberThatStopsCancelsStatements(t *testing.T) {
 	const statements = 40
