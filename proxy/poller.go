@@ -20,10 +20,6 @@ const (
 	tickInterval = time.Millisecond
 	// busyAfter is how many events without a pause of tickInterval make a poller busy. The change itself costs CPU time.
 	busyAfter = 64
-	// relieveAfter is how long a resting poller works without a pause before it calls relieve. A fast stream needs
-	// tens of milliseconds for busyAfter events. A download comes in shorter bursts, and would be 5 % slower if each
-	// of them started a thread.
-	relieveAfter = 4 * time.Millisecond
 	// tickSlot is in the events of poller.ticker.
 	tickSlot = -2
 )
@@ -46,9 +42,6 @@ type poller struct {
 	// peers is the number of pollers of the proxy. They are busy only if Go has more processors than that.
 	peers int
 
-	slept      bool      // in the present wait
-	awakeSince time.Time // zero after relieve
-
 	busy   bool
 	streak int // events since the last pause, or while busy since the last tick
 	buffer [128]unix.EpollEvent
@@ -58,11 +51,7 @@ type poller struct {
 
 func newPoller(peers int) (*poller, error) {
 	p := &poller{fd: -1, ticker: -1, peers: peers}
-	p.check = func(uintptr) bool {
-		ready := p.poll(0)
-		p.slept = p.slept || !ready
-		return ready
-	}
+	p.check = func(uintptr) bool { return p.poll(0) }
 	if err := p.open(); err != nil {
 		p.close()
 		return nil, fmt.Errorf("epoll: %w", err)
@@ -98,35 +87,18 @@ func (p *poller) wait() []unix.EpollEvent {
 			return p.events
 		}
 	}
-
 	began := time.Now()
-	p.slept = false
 	_ = p.raw.Read(p.check) // fails only after close
-	now := time.Now()
-
-	p.streak += len(p.events)
-	if now.Sub(began) >= tickInterval {
+	if p.streak += len(p.events); time.Since(began) >= tickInterval {
 		p.streak = 0
 	}
-
-	switch {
-	case p.streak >= busyAfter:
-		// The system calls of setBusy wake the monitor, which interrupts long-running goroutines.
+	if p.streak >= busyAfter {
 		p.setBusy(runtime.GOMAXPROCS(0) > p.peers)
-		p.relieve()
-	case p.slept:
-		p.awakeSince = now
-	case !p.awakeSince.IsZero() && now.Sub(p.awakeSince) >= relieveAfter:
-		p.relieve()
+		// This goroutine may have taken the thread that waited for all other sockets and for timers. Gosched starts
+		// another one. The system calls of setBusy have woken the monitor, which interrupts long-running goroutines.
+		runtime.Gosched()
 	}
 	return p.events
-}
-
-// relieve starts another thread. This goroutine may have taken the one that waited for timers and for all other
-// sockets, and a kill would then go unnoticed.
-func (p *poller) relieve() {
-	p.awakeSince = time.Time{}
-	runtime.Gosched()
 }
 
 // waitBusy waits for events or a tick.
