@@ -77,7 +77,8 @@ beside: build
 	rm -rf bin/beside
 	mkdir -p bin/beside/_source
 	git archive $(BESIDE) | tar -x -C bin/beside/_source
-	$(GO) build -C bin/beside/_source -buildvcs=false -ldflags "-X main.version=$(BESIDE)" -o .. ./cmd/curfew
+	$(GO) build -C bin/beside/_source -buildvcs=false -ldflags "-X main.version=$(BESIDE)" -o .. \
+		./cmd/curfew ./cmd/curfew-demo
 	rm -rf bin/beside/_source
 
 COMPARE = $(GO) run ./test/internal/beside -build $(BIN)
