@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -161,14 +162,23 @@ func (p *prompt) expect(line, want string) {
 	kit.Eventually(p.t, line+" shows "+want, func() bool { return strings.Contains(output(), want) })
 }
 
-// retry is expect for redis-cli, which may first report the end of its old connection.
+// redisError matches the whole line of a lost connection, or of an error reply.
+var redisError = regexp.MustCompile(`(Error:|\(error\)) .*\n`)
+
+// retry is expect for redis-cli, which may still have its old connection. It then reports the end of that connection,
+// or gets the old refusal again: a refused connection stays open for a moment, and answers each command.
 func (p *prompt) retry(line, want string) {
 	p.t.Helper()
 	output := p.enter(line)
 	kit.Eventually(p.t, line+" shows "+want, func() bool {
-		if strings.Contains(output(), "Error: ") {
+		shown := output()
+		if strings.Contains(shown, want) {
+			return true
+		}
+
+		if redisError.MatchString(shown) {
 			output = p.enter(line)
 		}
-		return strings.Contains(output(), want)
+		return false
 	})
 }
