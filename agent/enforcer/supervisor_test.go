@@ -79,7 +79,7 @@ func TestDrainTimeoutOfTheSettingsWins(t *testing.T) {
 	settings := testSettings("")
 	settings.DrainTimeout = 300 * time.Millisecond
 	r := newRig(t, func(c *Config) {
-		c.DrainTimeout = 90 * time.Second // longer than the test waits
+		c.DrainTimeout = 30 * time.Second // longer than the test waits, but not than its clean-up does
 		c.Load = func() (Settings, error) { return settings, nil }
 	})
 
