@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,11 +15,18 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // limit is the maximum time for the test of one mutant.
 const limit = 10 * time.Minute
+
+// atOnce is how many mutants are tried at a time. Many tests notice theirs only after a minute of waiting. With more
+// than the three suites that make test runs at a time, a test could fail from the load alone.
+const atOnce = 3
 
 func main() {
 	only := flag.String("only", "", "a regular expression: the mutants to try, by name")
@@ -40,39 +48,52 @@ func run(ctx context.Context, only string) error {
 	if err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp("", "mutants")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	tried, survived := 0, 0
+
+	var tried, survived atomic.Int32
+	var running errgroup.Group
+	running.SetLimit(atOnce)
 	for _, m := range mutants {
-		if !chosen.MatchString(m.name) {
+		if !chosen.MatchString(m.name) || ctx.Err() != nil {
 			continue
 		}
-		tried++
-		began := time.Now()
-		verdict, err := m.try(ctx, root, dir)
-		switch {
-		case ctx.Err() != nil:
+
+		tried.Add(1)
+		running.Go(func() error {
+			if !m.report(ctx, root) {
+				survived.Add(1)
+			}
 			return ctx.Err()
-		case err != nil:
-			survived++
-			verdict = "NOT TESTED: " + err.Error()
-		case verdict == "":
-			survived++
-			verdict = "SURVIVED: " + strings.Join(m.test, " ")
-		}
-		fmt.Printf("%-62s %5.0f s  %s\n", m.name, time.Since(began).Seconds(), verdict)
+		})
 	}
-	fmt.Printf("%d mutants, %d survived\n", tried, survived)
+	if err := cmp.Or(running.Wait(), ctx.Err()); err != nil {
+		return err
+	}
+
+	fmt.Printf("%d mutants, %d survived\n", tried.Load(), survived.Load())
 	switch {
-	case tried == 0:
+	case tried.Load() == 0:
 		return fmt.Errorf("-only %s: no such mutant", only)
-	case survived > 0:
+	case survived.Load() > 0:
 		return errors.New("some tests did not run, or did not notice their mutant")
 	}
 	return nil
+}
+
+// report tries a mutant, and prints the result.
+func (m *mutant) report(ctx context.Context, root string) (noticed bool) {
+	began := time.Now()
+	verdict, err := m.try(ctx, root)
+	switch {
+	case err != nil:
+		verdict = "NOT TESTED: " + err.Error()
+	case verdict == "":
+		verdict = "SURVIVED: " + strings.Join(m.test, " ")
+	default:
+		noticed = true
+	}
+
+	fmt.Printf("%-62s %5.0f s  %s\n", m.name, time.Since(began).Seconds(), verdict)
+	return noticed
 }
 
 func moduleRoot(ctx context.Context) (string, error) {
@@ -85,7 +106,13 @@ func moduleRoot(ctx context.Context) (string, error) {
 
 // try runs the test of a mutant. It returns the name of the failed test, or "" if the mutant survived. A mutant that does not compile is an
 // error.
-func (m *mutant) try(ctx context.Context, root, dir string) (noticed string, err error) {
+func (m *mutant) try(ctx context.Context, root string) (noticed string, err error) {
+	dir, err := os.MkdirTemp("", "mutant")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(dir)
+
 	overlay, err := m.overlay(root, dir)
 	if err != nil {
 		return "", err
