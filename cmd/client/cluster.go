@@ -149,9 +149,9 @@ func (v *clusterView) addresses(nodes []api.CatalogNode, preferred ...Address) [
 		wanted[n.Name] = true
 	}
 	for _, n := range nodes[:min(len(nodes), maxAddresses)] { // the catalog has the reachable ones first
-		candidates = append(candidates, addressOf(n.Address))
+		candidates = append(candidates, v.index().parsed[n.Address])
 		if !v.balanced(n, wanted) {
-			candidates = append(candidates, addressOf(n.Direct))
+			candidates = append(candidates, v.index().parsed[n.Direct])
 		}
 	}
 	var ready, others []Address
@@ -174,7 +174,7 @@ func (v *clusterView) addresses(nodes []api.CatalogNode, preferred ...Address) [
 func (v *clusterView) sharedAddresses(s api.CatalogService) (list []Address) {
 	mistakes := func(n api.CatalogNode) bool { return !slices.Contains(s.Nodes, n.Name) && v.plainNames(n.Name)[s.Name] }
 	for _, n := range v.nodesOf(s) {
-		a := addressOf(n.Address)
+		a := v.index().parsed[n.Address]
 		if a.IsZero() || slices.Contains(list, a) {
 			continue
 		}
@@ -188,7 +188,7 @@ func (v *clusterView) sharedAddresses(s api.CatalogService) (list []Address) {
 // balanced reports whether a node shares its address only with wanted nodes that have the same services. That is a
 // load balancer, which the client must not bypass.
 func (v *clusterView) balanced(node api.CatalogNode, wanted map[string]bool) bool {
-	group, own := v.nodesAt(addressOf(node.Address)), v.plainNames(node.Name)
+	group, own := v.nodesAt(v.index().parsed[node.Address]), v.plainNames(node.Name)
 	differs := func(other api.CatalogNode) bool {
 		return !wanted[other.Name] || !maps.Equal(own, v.plainNames(other.Name))
 	}

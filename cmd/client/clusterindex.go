@@ -16,6 +16,7 @@ type clusterIndex struct {
 	byDirect   map[string][]api.CatalogNode // by that address in lower case
 	byAddress  map[string][]api.CatalogNode // likewise
 	plainNames map[string]map[string]bool   // by node
+	parsed     map[string]Address           // the nodes' addresses, by their text
 }
 
 // index builds the index at its first call. Nodes and Services must not change afterwards.
@@ -30,6 +31,7 @@ func (v *clusterView) index() *clusterIndex {
 		byDirect:   map[string][]api.CatalogNode{},
 		byAddress:  map[string][]api.CatalogNode{},
 		plainNames: map[string]map[string]bool{},
+		parsed:     map[string]Address{},
 	}
 	for i, n := range v.Nodes {
 		direct := strings.ToLower(n.Direct)
@@ -37,6 +39,8 @@ func (v *clusterView) index() *clusterIndex {
 		x.nodes[n.Name] = append(x.nodes[n.Name], i)
 		x.byDirect[direct] = append(x.byDirect[direct], n)
 		x.byAddress[address] = append(x.byAddress[address], n)
+		x.parsed[n.Direct] = addressOf(n.Direct)
+		x.parsed[n.Address] = addressOf(n.Address)
 	}
 
 	for i, s := range v.Services {
