@@ -24,8 +24,8 @@ import (
 // limit is the maximum time for the test of one mutant.
 const limit = 10 * time.Minute
 
-// atOnce is how many mutants are tried at a time. Many tests notice theirs only after a minute of waiting. With more
-// than the three suites that make test runs at a time, a test could fail from the load alone.
+// atOnce is how many mutants are tried at a time, because many tests notice theirs only after a minute of waiting.
+// The load could also fail a test. So each result shows the test's last message, and -only tries a mutant alone.
 const atOnce = 3
 
 func main() {
@@ -104,8 +104,8 @@ func moduleRoot(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// try runs the test of a mutant. It returns the name of the failed test, or "" if the mutant survived. A mutant that does not compile is an
-// error.
+// try runs the test of a mutant. It says how the test has failed, or returns "" if the mutant survived. A mutant that
+// does not compile is an error.
 func (m *mutant) try(ctx context.Context, root string) (noticed string, err error) {
 	dir, err := os.MkdirTemp("", "mutant")
 	if err != nil {
@@ -135,10 +135,7 @@ func (m *mutant) try(ctx context.Context, root string) (noticed string, err erro
 	case !errors.As(err, &exit):
 		return "", err
 	}
-	if failed := regexp.MustCompile(`(?m)^\s*--- FAIL: (\S+)`).FindAllSubmatch(out, -1); len(failed) > 0 {
-		return "noticed by " + string(failed[len(failed)-1][1]), nil
-	}
-	return "", fmt.Errorf("its test did not run:\n%s", out)
+	return describeFailure(string(out))
 }
 
 // overlay writes the changed file and the overlay file for the go command.
