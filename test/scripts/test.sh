@@ -117,5 +117,5 @@ printf '== done (after %d s); the JSON output is in %s\n' "$SECONDS" "${results#
 printf '\nCPU seconds of the tests, with their agents, servers and clients:\n'
 print_cpu_times
 print_left_out "$results"/*.json
-[ "$part" != main ] || printf '\n"make test-long" runs the rest: oracles, loads, old releases and more clients.\n'
+[ "$part" != main ] || printf '\n"make test-long" runs the rest: oracles, loads, old releases, more clients and more scenarios.\n'
 [ ${#failed[@]} = 0 ] || { printf 'failed: %s\n' "${failed[@]}" >&2; exit 1; }

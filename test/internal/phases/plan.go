@@ -72,16 +72,16 @@ var plan = []row{
 	{agents, "test/web", rest},
 	{agents, "test/connectors", rest},
 	{agents, "test/upgrade", rest},
-	{agents, "test/dashboard", rest},
+	{agents, "test/dashboard", "Test(Administrators|DashboardInAnEmergency)"},
 	{agents, "test/fleet", rest},
-	{agents, "test/grants", rest},
+	{agents, "test/grants", "Test(Office|KernelEndsAGrantWithoutTheAgent)"},
 	{agents, "test/tunnels", rest},
 	{agents, "test/saml", rest},
 	{agents, "test/certificates", rest},
 	{agents, "test/catalog", rest},
 	{agents, "bpf", rest},
 	{agents, "test/demo", rest},
-	{agents, "test/explain", rest},
+	{agents, "test/explain", "Test(QuestionsOfAnOfficer|TypoInARule|WaysAroundCurfew)"},
 	{agents, "test/balancer", rest},
 	{agents, "test/compat", "Test(Stored.*|EachReleaseHasASample)"},
 	{agents, "proxy", "TestIdleMemory"}, // the race detector would spoil the measurement
@@ -107,8 +107,10 @@ var plan = []row{
 	{longAgents, "test/tunnels", "Test(SameAsADirectConnection|ConnectionsOutliveAPause|IdleWithRealPrograms)"},
 	{longAgents, "test/tunnels", "TestSilentTunnelEndsBehindANewNAT"},
 	{longAgents, "test/tunnels", "TestRealAddresses"},
+	{longAgents, "test/tunnels", "Test(FailedSSHLoginsLockNobodyOut|UsersLearnWhyAConnectionHasEnded)"},
 	{longAgents, "test/tunnels", "TestQuietTunnelsOutliveAMiddleboxsIdleTimeout"}, // these two need an old release
 	{longAgents, "test/connectors", "TestQuietConnectionsAndSparesOutliveAMiddleboxsIdleTimeout"},
+	{longAgents, "test/connectors", "Test(AMemberThatStopsCancelsStatements|.*PowerCut.*Middlebox.*)"},
 	{longAgents, "test/ontime", rest},
 	{longAgents, "test/soak", rest},
 	{longAgents, "test/signin", "Test(ProvidersWithTheirDefaults|GlewlwydSignsInAgain|StolenLaptop|TokensAreWiped|Outage)"},
@@ -117,8 +119,12 @@ var plan = []row{
 	{longAgents, "test/orders", rest},
 	{longAgents, "test/verdict", rest},
 	{longAgents, "test/cluster", "Test(KillsWhenTheReserve.*|KillPassesOverASilentStrictNode|MinorityRestarts)"},
+	{longAgents, "test/cluster", "Test(GuideOnALostNode|SecretReplacesEachNode|SecretFormsOnlyOneCluster)"},
+	{longAgents, "test/cluster", "Test(ClockStepOutlivesRestartsAndUpgrades|SurvivorOutlivesItsProxyProcess)"},
+	{longAgents, "test/dashboard", rest},
 	{longAgents, "test/requests", rest},
-	{longAgents, "test/explain", "TestExplainAndDryRunAgreeWithRealConnections"},
+	{longAgents, "test/explain", rest},
+	{longAgents, "test/grants", rest},
 	{longAgents, "test/opa", rest},
 	{longAgents, "test/certificates", "TestCertbotRecipe"},
 }
@@ -129,7 +135,7 @@ var onOneProcessor = []string{"gossip", "agent/replication", "agent/cluster"}
 
 // mostlyWaiting has the suites of make test that use less than half a processor, and how many tests each runs at a time.
 var mostlyWaiting = map[string]int{
-	"test/connectors": 7, "test/upgrade": 7, "test/fleet": 6, "test/certificates": 8, "test/grants": 6,
+	"test/connectors": 7, "test/upgrade": 7, "test/fleet": 6, "test/certificates": 8,
 	"test/hostile": 4, "bpf": 4,
 }
 
