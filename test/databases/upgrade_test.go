@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -24,13 +26,27 @@ func testKillAfterAnUpgrade(t *testing.T, f *fixture) {
 			c, release := a.newClient(t, cell{ownPort, s}), f.blockWrites(t)
 			p := c.beginWrite(t)
 			a.MustCurfew(t, "upgrade", "--run", run)
-			if err := os.WriteFile(file, []byte(peers.Canceller.Password), 0o600); err != nil {
+
+			// Another file, because the agent would notice a change of the first one by itself.
+			config, err := os.ReadFile(a.ConfigPath())
+			if err != nil {
 				t.Fatal(err)
 			}
+			changed := strings.ReplaceAll(string(config), file, peers.Canceller.PasswordFile(t))
+			if err := os.WriteFile(a.ConfigPath(), []byte(changed), 0o600); err != nil {
+				t.Fatal(err)
+			}
+
 			a.MustCurfew(t, reader, "--run", run)
 			if kill, res := a.KillJSON(t, c.session); res.Code != 0 || kill.StatementsCancelled != 1 {
 				t.Fatalf("kill: %+v", res)
 			}
+
+			// The new process repeats a cancel that has failed, so the kill's result is not enough.
+			kit.Eventually(t, "the first cancel, by the old process, has worked", func() bool {
+				return strings.Contains(a.Log(), `msg="statements cancelled"`)
+			})
+
 			release(0)
 			p.finish(t)
 		})
