@@ -53,7 +53,6 @@ want() { # GROUP
 		command -v google-chrome >/dev/null || packages+=([chromium]=chromium)
 		environments+=(
 			[mysql/bin/mysqld]="mysql-server=8.4 mysql-client=8.4"
-			[openssh/bin/sshd]="openssh=10" # penalties came with 9.8
 			[redis/bin/redis-server]="redis-server=8.8"
 			[valkey/bin/valkey-server]="valkey-server=9.1" # its package conflicts with that of Redis
 		)
@@ -80,7 +79,10 @@ want() { # GROUP
 			# Without dbconfig-sqlite3, the package of Glewlwyd would look for a database server on this machine.
 			[glewlwyd]=glewlwyd [sqlite3]=sqlite3 [/usr/share/doc/dbconfig-sqlite3/copyright]=dbconfig-sqlite3
 		)
-		environments+=([tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34")
+		environments+=(
+			[tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34"
+			[openssh/bin/sshd]="openssh=10" # penalties came with 9.8
+		)
 		;;
 	soak)
 		want long
