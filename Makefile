@@ -4,7 +4,7 @@
 # make demo         the main job on this machine, in under a minute (the kernel's part needs root)
 # make quick        format, vet and the tests that need no server
 # make test         unit tests, and real agents with each kind of server (as root on Debian, it installs those)
-# make test-long    all other tests: the matrix of clients, oracles, loads, simulations and old releases
+# make test-long    all other tests: further scenarios, the matrix of clients, oracles, loads, simulations and old releases
 # make setup        installs what both need (root); with DRY_RUN=1 it only says what
 # make test-race    the unit tests under the race detector; "make test RACE=1" runs them so, too
 # make check        linters, generated files and module files (root, to install the tools)
@@ -13,7 +13,7 @@
 # make packages     packages for Debian and Red Hat, and archives for users, in dist/ (VERSION=1.2.3 sets the version)
 # make image        the packages, and a container image as an OCI archive, in dist/ (needs podman)
 # make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (three hours)
-# make mutants      removes one promise at a time from the code: a test must notice (over an hour)
+# make mutants      removes one promise at a time from the code: a test must notice (half an hour)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12, and on arm64 (over an hour)
 # make kubernetes   the commands of the Kubernetes guide, on a real cluster in virtual machines (micromamba, half an hour)
 # make wine         the Windows program under Wine, against a real agent (minutes)

@@ -3,7 +3,7 @@
 // Mutants shows that the tests find faults. It removes one promise at a time from the code and runs the test that must notice. If a mutant
 // survives, the test is wrong.
 //
-//	go run ./test/mutants              # all: about ten minutes
+//	go run ./test/mutants              # all
 //	go run ./test/mutants -only merge  # mutants with a matching name
 //
 // It does not change the source tree: the go command reads the changed file from a temporary directory (go help build, -overlay).
