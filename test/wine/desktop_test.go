@@ -88,6 +88,7 @@ func (d *desktop) addProcessPrng(t *testing.T) {
 // build compiles a package into a Windows program, with a subcommand of go.
 func (d *desktop) build(t *testing.T, target, source string, subcommand ...string) {
 	t.Helper()
+	kit.WatchProduct(t)
 	build := exec.Command("go", append(subcommand, "-trimpath", "-ldflags=-s", "-o", d.path(target), source)...)
 	build.Env, build.Stderr = append(os.Environ(), "GOOS=windows", "CGO_ENABLED=0"), t.Output()
 	if err := kit.Outside(build.Run); err != nil {

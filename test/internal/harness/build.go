@@ -46,6 +46,8 @@ func Demo(t testing.TB) string { return program(t, "curfew-demo") }
 
 func program(t testing.TB, name string) string {
 	t.Helper()
+	kit.WatchProduct(t)
+
 	dir, err := build()
 	if err != nil {
 		t.Fatal(err)
