@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
@@ -73,18 +75,18 @@ type batch struct {
 	gate     bpf.GateStats // statistics before the batch
 }
 
-// setUpTime returns the time for a batch to create its sessions and connections. A busy machine needs half of it.
-func (b *batch) setUpTime() time.Duration {
-	rounds := len(b.endings) * len(transports) * len(families)
-	return time.Second + time.Duration(rounds)*125*time.Millisecond
-}
+const (
+	// fillBuffers is how long traffic flows at least, before the agent enters its state.
+	fillBuffers = 500 * time.Millisecond
+	// leadTime is the least time from the creation of a session to its end. Only its own connection is made in that time.
+	leadTime = 4 * time.Second
+)
 
 // run returns the results of a batch and the number of packets that the gate dropped during it.
 func (f *fixture) run(s state, seed uint64, with ...ending) ([]result, uint64) {
 	f.t.Helper()
 	b := &batch{fixture: f, state: s, endings: with, rand: rand.New(rand.NewPCG(seed, 0)), gate: f.gateStats()}
 	b.early = s == stopped && b.rand.IntN(3) == 0
-	b.at = now().Add(b.setUpTime())
 	b.begin()
 	b.enter()
 	b.kills()
@@ -110,12 +112,52 @@ func (b *batch) begin() {
 		}
 	}
 	b.rand.Shuffle(len(b.rounds), func(i, j int) { b.rounds[i], b.rounds[j] = b.rounds[j], b.rounds[i] })
+	b.proxy = b.agent.ProxyPID(b.t)
+
+	var toKill, timed []*round
 	for _, r := range b.rounds {
-		if err := r.create(b.fixture, b.rand, b.at); err != nil {
-			b.t.Fatalf("round %d (%v): %v", r.number, r.class, err)
+		r.rand = rand.New(rand.NewPCG(b.rand.Uint64(), 0))
+		if r.ending == explicit {
+			toKill = append(toKill, r)
+		} else {
+			timed = append(timed, r)
 		}
 	}
-	b.proxy = b.agent.ProxyPID(b.t)
+	b.sideBySide(toKill, func(r *round) error { return r.open(b.fixture, time.Hour, 0) })
+
+	// A session gets its deadline when it is created. So these come last, and none waits for another or for traffic.
+	b.at = now().Add(fillBuffers)
+	if len(timed) > 0 {
+		b.at = now().Add(leadTime + fillBuffers)
+	}
+	for _, r := range b.rounds {
+		r.plan(b.at)
+	}
+	b.sideBySide(timed, func(r *round) error { return r.open(b.fixture, r.ttl(), r.idleTimeout) })
+
+	for _, r := range b.rounds {
+		r.traffic(r.rand, b.at, r.idleTimeout)
+		r.client.start()
+		r.upstream.start()
+	}
+}
+
+// sideBySide takes a step for all rounds at once, and ends the test if one fails.
+func (b *batch) sideBySide(rounds []*round, step func(*round) error) {
+	b.t.Helper()
+
+	var steps errgroup.Group
+	for _, r := range rounds {
+		steps.Go(func() error {
+			if err := step(r); err != nil {
+				return fmt.Errorf("round %d (%v): %w", r.number, r.class, err)
+			}
+			return nil
+		})
+	}
+	if err := steps.Wait(); err != nil {
+		b.t.Fatal(err)
+	}
 }
 
 // enter changes the state of the agent.

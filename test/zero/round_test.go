@@ -71,6 +71,9 @@ type round struct {
 	id     session.ID
 	due    session.Instant // planned time of the end
 
+	rand        *rand.Rand
+	idleTimeout time.Duration // or 0
+
 	client, upstream *end
 	flows            [2]flow
 
@@ -80,29 +83,33 @@ type round struct {
 	counts   bool            // the agent was in the planned state at the end
 }
 
-// plan chooses the time of the end and the matching timeouts. The end is often shortly after the agent stops.
-func (r *round) plan(rnd *rand.Rand, at session.Instant) (ttl, idleTimeout time.Duration) {
-	after := time.Duration(rnd.Int64N(int64(1300 * time.Millisecond)))
-	if rnd.IntN(4) == 0 {
+// plan chooses the time of the end and the idle timeout. The end is often shortly after the agent stops.
+func (r *round) plan(at session.Instant) {
+	after := time.Duration(r.rand.Int64N(int64(1300 * time.Millisecond)))
+	if r.rand.IntN(4) == 0 {
 		after = 5*time.Millisecond + after/50
 	}
 	r.due = at.Add(after)
-	switch r.ending {
-	case absolute:
-		return r.due.Sub(now()), 0
-	case idle:
-		return time.Hour, 800*time.Millisecond + time.Duration(rnd.Int64N(int64(400*time.Millisecond)))
+
+	if r.ending == idle {
+		r.idleTimeout = leadTime
 	}
-	return time.Hour, 0
 }
 
-// create creates the session and its connection.
-func (r *round) create(f *fixture, rnd *rand.Rand, at session.Instant) error {
-	ttl, idleTimeout := r.plan(rnd, at)
+// ttl returns the length of a session that begins now.
+func (r *round) ttl() time.Duration {
+	if r.ending == absolute {
+		return r.due.Sub(now())
+	}
+	return time.Hour
+}
+
+// open creates the session and its connection, whose ends neither send nor read yet.
+func (r *round) open(f *fixture, ttl, idleTimeout time.Duration) error {
 	if err := r.createSession(f, ttl, idleTimeout); err != nil {
 		return err
 	}
-	return r.connect(f, rnd, at, idleTimeout)
+	return r.meet(f, r.rand)
 }
 
 func (r *round) createSession(f *fixture, ttl, idleTimeout time.Duration) error {
@@ -124,17 +131,6 @@ func (r *round) createSession(f *fixture, ttl, idleTimeout time.Duration) error 
 	r.id = made.Session.ID
 	r.roots = x509.NewCertPool()
 	r.roots.AppendCertsFromPEM([]byte(made.CA))
-	return nil
-}
-
-// connect connects both ends and starts their traffic.
-func (r *round) connect(f *fixture, rnd *rand.Rand, stop session.Instant, idleTimeout time.Duration) error {
-	if err := r.meet(f, rnd); err != nil {
-		return err
-	}
-	r.traffic(rnd, stop, idleTimeout)
-	r.client.start()
-	r.upstream.start()
 	return nil
 }
 

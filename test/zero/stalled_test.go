@@ -99,10 +99,8 @@ func (f *fixture) open(tr transport, ttl, idleTimeout time.Duration) *round {
 	r := &round{class: class{transport: tr, family: 4}, number: f.rounds, from: clientAddr(4, int(f.rounds))}
 	f.rounds++
 
-	if err := r.createSession(f, ttl, idleTimeout); err != nil {
-		f.t.Fatal(err)
-	}
-	if err := r.meet(f, rand.New(rand.NewPCG(r.number, 0))); err != nil {
+	r.rand = rand.New(rand.NewPCG(r.number, 0))
+	if err := r.open(f, ttl, idleTimeout); err != nil {
 		f.t.Fatal(err)
 	}
 	f.t.Cleanup(r.client.stop)
