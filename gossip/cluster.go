@@ -32,7 +32,6 @@ const (
 	probeTimeout     = 500 * time.Millisecond
 	deadGossip       = 10 * time.Minute // how long dead members still get gossip
 	reclaimTime      = 5 * time.Second  // until a dead member may come back at another address
-	packetSize       = 1150             // fits into a QUIC datagram
 	handoffDepth     = 8192
 )
 

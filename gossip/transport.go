@@ -48,6 +48,14 @@ type head struct {
 
 const headLeaving = 0x80
 
+const (
+	maxHead = 1 + 16 + 2 // with an IPv6 address
+	// memberlistExcess is what memberlist leaves out of its own count: a checksum, and the length of the first message.
+	memberlistExcess = 5 + 2
+	// packetSize makes the largest packet of memberlist fit into one datagram.
+	packetSize = mesh.MaxDatagram - maxHead - memberlistExcess
+)
+
 // appendHead appends one byte with a flag and the length of the address, and the address.
 func appendHead(b []byte, h head) []byte {
 	addr, _ := h.addr.MarshalBinary() // never fails

@@ -84,7 +84,7 @@ func DialJoin(ctx context.Context, addr string, verify func(chain []*x509.Certif
 		}
 	}()
 	conf := newTLS(protocolJoin, func(state tls.ConnectionState) error { return verify(state.PeerCertificates) })
-	conn, err := quic.Dial(ctx, socket, at, conf, &quic.Config{HandshakeIdleTimeout: handshakeTimeout, MaxIdleTimeout: idleTimeout})
+	conn, err := quic.Dial(ctx, socket, at, conf, baseConfig())
 	if err != nil {
 		return nil, dialError(err)
 	}

@@ -15,6 +15,8 @@ import (
 const (
 	// MaxPacket is the largest size of a packet's data, in bytes.
 	MaxPacket = 64 << 10
+	// MaxDatagram is the largest size of data that travels as one datagram. A larger packet takes a stream.
+	MaxDatagram = udpPayload - 38 // quic-go reserves 37 bytes, and the kind takes one
 
 	maxLarge     = 16 // large packets that a link sends at the same time
 	largeTimeout = 5 * time.Second

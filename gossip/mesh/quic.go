@@ -31,6 +31,9 @@ const (
 	idleTimeout      = 10 * time.Second
 
 	maxIncomingStreams = 64 // of each kind, of one link
+
+	// udpPayload is the least that QUIC allows. With the headers of UDP and IPv6, it fits into an MTU of 1280 bytes.
+	udpPayload = 1200
 )
 
 var errEndedAtOnce = errors.New("ended at once")
@@ -104,17 +107,26 @@ func (m *Mesh) settle(a *attempt, event string) {
 	}
 }
 
-func (m *Mesh) quicConfig() *quic.Config {
+// baseConfig has what links and joins share. Their packets never grow, because quic-go does not shrink them when the
+// route moves into a tunnel. Keep-alives would then hold up a link that loses all large messages.
+func baseConfig() *quic.Config {
 	return &quic.Config{
-		Versions:              []quic.Version{quic.Version1},
-		HandshakeIdleTimeout:  handshakeTimeout,
-		MaxIdleTimeout:        idleTimeout,
-		KeepAlivePeriod:       3 * time.Second,
-		EnableDatagrams:       true,
-		MaxIncomingStreams:    maxIncomingStreams,
-		MaxIncomingUniStreams: maxIncomingStreams,
-		Tracer:                traceDrops(m.count),
+		Versions:                []quic.Version{quic.Version1},
+		HandshakeIdleTimeout:    handshakeTimeout,
+		MaxIdleTimeout:          idleTimeout,
+		InitialPacketSize:       udpPayload,
+		DisablePathMTUDiscovery: true,
 	}
+}
+
+func (m *Mesh) quicConfig() *quic.Config {
+	c := baseConfig()
+	c.KeepAlivePeriod = 3 * time.Second
+	c.EnableDatagrams = true
+	c.MaxIncomingStreams = maxIncomingStreams
+	c.MaxIncomingUniStreams = maxIncomingStreams
+	c.Tracer = traceDrops(m.count)
+	return c
 }
 
 // serverTLS requires a certificate of members, and none of nodes that want to join.

@@ -85,7 +85,7 @@ func NewNetwork(hosts int) (_ *Network, err error) {
 			return nil, err
 		}
 		err = n.Switch.Do(func() error { return netlink.LinkSetMaster(n.Port(i), lan) })
-		if err = errors.Join(err, h.Address(port(i)+"1", n.Addr(i))); err != nil {
+		if err = errors.Join(err, h.Address(n.Device(i), n.Addr(i))); err != nil {
 			return nil, err
 		}
 	}
@@ -94,6 +94,9 @@ func NewNetwork(hosts int) (_ *Network, err error) {
 
 // Port returns the interface of the switch that leads to host i.
 func (n *Network) Port(i int) netlink.Link { return device(port(i) + "0") }
+
+// Device returns the name of the interface of host i.
+func (n *Network) Device(i int) string { return port(i) + "1" }
 
 func port(i int) string { return fmt.Sprintf("host%d-", i) }
 

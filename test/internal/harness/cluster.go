@@ -50,6 +50,7 @@ type ClusterConfig struct {
 	Args     []string                          // additional arguments of every agent
 	Wrapper  func(node int) (wrapper []string) // returns the wrapper of an agent; see Config
 	Programs []string                          // path of curfew for each node; nil: Binary
+	IPv6     bool                              // the nodes talk to each other in IPv6
 }
 
 // StartCluster starts a cluster and waits until every node sees all others. The end of the test stops it.
@@ -90,9 +91,19 @@ func (r *Cluster) start(t testing.TB, i int, c ClusterConfig, args []string) *No
 		t.Fatal(err)
 	}
 	peers.Serve(t, upstream, peers.Echo)
+
+	gossipAddr := addr
+	if c.IPv6 {
+		ip := fmt.Sprintf("fd87::%d", i+1)
+		if err := host.Address(r.Net.Device(i), ip); err != nil {
+			t.Fatal(err)
+		}
+		gossipAddr = "[" + ip + "]"
+	}
+
 	agent := Config{
 		Gateway: fmt.Sprintf("%s:%d", addr, GatewayPort), URL: c.URL, Host: host, Args: args,
-		Extra: fmt.Sprintf("cluster: {listen: \"%s:%d\"%s}\n%s", addr, gossipPort, c.Cluster, c.Extra),
+		Extra: fmt.Sprintf("cluster: {listen: \"%s:%d\"%s}\n%s", gossipAddr, gossipPort, c.Cluster, c.Extra),
 		Services: fmt.Sprintf("  - {name: echo, listen: [\"%s:%d\"], upstream: \"%s:%d\", allow: '%s'%s}\n",
 			addr, ServicePort, addr, upstreamPort, cmp.Or(c.Allow, "true"), c.Service) + c.Services,
 	}

@@ -81,6 +81,24 @@ func lose(h *network.Host, percent int) error {
 	})
 }
 
+// Narrow makes the switch drop larger packets in silence, as a tunnel behind a firewall does. The hosts keep their MTU.
+func Narrow(n *network.Network, mtu int) error {
+	var errs []error
+	for i, h := range n.Hosts {
+		errs = append(errs, h.Do(sendSinglePackets), n.Switch.Do(func() error { return netlink.LinkSetMTU(n.Port(i), mtu) }))
+	}
+	return errors.Join(errs...)
+}
+
+// sendSinglePackets turns segmentation offload off, because a batch of packets passes a bridge at any MTU.
+func sendSinglePackets() error {
+	links, err := netlink.LinkList()
+	for _, link := range links {
+		err = errors.Join(err, netlink.LinkSetGSOMaxSegs(link, 1))
+	}
+	return err
+}
+
 // Shape limits the sending rate of an interface. Its queue holds up to 20 MB.
 func Shape(h *network.Host, dev string, mbitPerSecond int) error {
 	return h.Do(func() error {
