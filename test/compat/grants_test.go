@@ -25,8 +25,8 @@ func TestOlderMemberPassesGrantsOn(t *testing.T) {
 		server := c.Nodes[2]
 		old.Args = nil
 		server.Args = nil
-		requireGrant(t, giver)
-		requireGrant(t, server)
+		requireGrant(t, giver.Agent)
+		requireGrant(t, server.Agent)
 
 		give := func(who string) (id string, files harness.Credentials) {
 			_, files = giver.CreateSession(t, who, time.Hour)
@@ -54,7 +54,7 @@ func TestOlderMemberPassesGrantsOn(t *testing.T) {
 }
 
 // requireGrant makes the service echo of a node need the grant prod.
-func requireGrant(t *testing.T, n *harness.Node) {
+func requireGrant(t *testing.T, n *harness.Agent) {
 	config := must(os.ReadFile(n.ConfigPath()))(t)
 	config = bytes.Replace(config, []byte("allow: 'true'"), []byte(`allow: '"prod" in grants'`), 1)
 	check(t, os.WriteFile(n.ConfigPath(), append(config, "grants: [{name: prod, max: 1h}]\n"...), 0o600))

@@ -29,6 +29,7 @@ var releases = []release{
 	"23860a13ab32e1e8a9078173d3eb6ccae8381ec3",
 	"8a8cc5f2a5486a427028428f3b227e190f9886fb",
 	"3a7f41c9e7deb085ebccf10293b6f8a12a5b0625",
+	"1a1e66c23711a213f218d88d7d5e2f9dec1bd5fc",
 }
 
 var (
@@ -40,6 +41,8 @@ var (
 	secondAndThird, sinceFourth = releases[1:3], releases[3:]
 	// sinceFifth have lists of statements, deadlines of connections, drills and real addresses. onlyFourth lacks them.
 	onlyFourth, sinceFifth = releases[3:4], releases[4:]
+	// sinceSixth have grants, endorsements, kept names, clocks and the recorded configuration.
+	sinceSixth = releases[5:]
 )
 
 const (
@@ -60,19 +63,12 @@ func (r release) String() string { return string(r[:7]) }
 // each runs a test for each release, side by side.
 func each(t *testing.T, list []release, test func(*testing.T, release)) {
 	t.Parallel()
-	watchTree(t)
+	kit.WatchProduct(t)
 	for _, r := range list {
 		t.Run(r.String(), func(t *testing.T) {
 			t.Parallel()
 			test(t, r)
 		})
-	}
-}
-
-// watchTree makes the cache of go test notice a change of the product. It tracks only what the test itself opens.
-func watchTree(t *testing.T) {
-	for _, dir := range []string{"agent", "bpf", "cmd", "gossip", "internal", "proxy"} {
-		check(t, filepath.WalkDir(filepath.Join(tree, dir), func(_ string, _ os.DirEntry, err error) error { return err }))
 	}
 }
 

@@ -89,6 +89,9 @@ func (r release) record(t *testing.T) {
 		dirs["evidence"] = r.recordEvidence(t)
 		dirs["addresses"] = r.recordAddresses(t)
 	}
+	if slices.Contains(sinceSixth, r) {
+		dirs["endorsed"] = r.recordEndorsed(t)
+	}
 	for _, s := range []*site{single, authority, member, removed} {
 		s.Stop(t)
 	}

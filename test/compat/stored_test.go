@@ -203,10 +203,14 @@ func TestStoredAuditTrail(t *testing.T) {
 	})
 }
 
+func openClient(t *testing.T, home string) *client.Agent {
+	return must(client.Connect(t.Context(), client.Config{Home: home, Agent: must(client.CurrentAgent(home))(t)}))(t)
+}
+
 func TestStoredClientDirectory(t *testing.T) {
 	each(t, releases, func(t *testing.T, r release) {
 		home := filepath.Join(r.sample(t), "client")
-		agent := must(client.Connect(t.Context(), client.Config{Home: home, Agent: must(client.CurrentAgent(home))(t)}))(t)
+		agent := openClient(t, home)
 		must(agent.Store.LoadKey())(t)
 		keeps(t, "agent", readJSON(t, agent.Store.Path("agent.json")),
 			asJSON(t, map[string]any{"address": agent.Address, "trust": agent.Trust}))
