@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/verifier"
 )
 
 // Errors of this package. Match them with errors.Is.
@@ -28,11 +29,11 @@ var Capabilities = []int{unix.CAP_BPF, unix.CAP_PERFMON, unix.CAP_NET_ADMIN}
 
 // hint wraps err with the operation. If the cause is known, it adds advice.
 func hint(op string, err error) error {
-	switch {
+	switch refusal := verifier.Explain(err); {
 	case err == nil:
 		return nil
-	case isLockedDown(err):
-		return fmt.Errorf("%s: %w (hint: %s)", op, err, hintLockdown)
+	case refusal != nil:
+		return fmt.Errorf("%s: %w (hint: %s)", op, refusal, refusal.Hint)
 	case errors.Is(err, unix.EPERM) || errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("%s: %w (hint: run as root, or with CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN)", op, err)
 	case errors.Is(err, unix.EROFS):
@@ -48,22 +49,4 @@ func hint(op string, err error) error {
 func kernelHasBTF() bool {
 	_, err := os.Stat("/sys/kernel/btf/vmlinux")
 	return err == nil
-}
-
-const hintLockdown = "the kernel's lockdown=confidentiality forbids these programs: boot with lockdown=integrity"
-
-// lockdownFile lists the modes of the kernel's lockdown, with the present one in brackets. Tests replace it.
-var lockdownFile = "/sys/kernel/security/lockdown"
-
-// isLockedDown reports whether the kernel has refused a program because it may not read the kernel's memory.
-func isLockedDown(err error) bool {
-	if _, refused := errors.AsType[*ebpf.VerifierError](err); !refused {
-		return false
-	}
-
-	modes, unreadable := os.ReadFile(lockdownFile)
-	if unreadable != nil { // as in most containers
-		return strings.Contains(err.Error(), "bpf_probe_read")
-	}
-	return strings.Contains(string(modes), "[confidentiality]")
 }

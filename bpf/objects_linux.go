@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/verifier"
 )
 
 // Config configures Load. Only Instance is required.
@@ -177,7 +178,12 @@ func (o *Objects) AttachGate(dir string) error {
 }
 
 // SweepError returns nil if sweeps use bpf_sock_destroy (kernel 6.5). Otherwise it returns why they cannot.
-func (o *Objects) SweepError() error { return o.sweepErr }
+func (o *Objects) SweepError() error {
+	if refusal := verifier.Explain(o.sweepErr); refusal != nil {
+		return refusal
+	}
+	return o.sweepErr
+}
 
 // DeleteSessions deletes all sessions from the kernel, so that the gate drops all payload of tagged sockets. Call it when
 // the gated cgroup has no process.

@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/bpffs"
 	"github.com/curfew-proxy/curfew/internal/fuse"
+	"github.com/curfew-proxy/curfew/internal/verifier"
 )
 
 // ProbeItem is a feature of the host that Curfew uses.
@@ -53,13 +54,13 @@ func Probe() (items []ProbeItem) {
 }
 
 func newProbeItem(name, detail string, err error, hintMissing string) ProbeItem {
-	switch {
+	switch refusal, isRefused := errors.AsType[*verifier.Refusal](err); {
 	case err == nil:
 		return ProbeItem{Name: name, OK: true, Detail: detail}
 	case isSlow(err):
 		return ProbeItem{Name: name, Detail: "not tested in time", Hint: hintSlow}
-	case isLockedDown(err):
-		return ProbeItem{Name: name, Detail: "the kernel refuses the programs", Hint: hintLockdown}
+	case isRefused:
+		return ProbeItem{Name: name, Detail: refusal.Error(), Hint: refusal.Hint}
 	}
 	return ProbeItem{Name: name, Detail: err.Error(), Hint: hintMissing}
 }

@@ -162,7 +162,7 @@ func (s *Supervisor) setUp() (err error) {
 		return err
 	}
 	if err := s.objects.SweepError(); err != nil {
-		s.log.Warn("the kernel has no bpf_sock_destroy: sweeps list sockets and destroy them by netlink", "error", err)
+		s.log.Warn("bpf_sock_destroy cannot be used: sweeps list sockets and destroy them by netlink", "error", err)
 	}
 	if s.cgroup, err = bpf.CreateCgroup(s.cfg.BPF.Instance); err != nil {
 		return err

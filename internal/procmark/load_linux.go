@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/internal/bpffs"
+	"github.com/curfew-proxy/curfew/internal/verifier"
 )
 
 // pinRoot has a directory for each instance. It is apart from the gate's pins, which each start of an agent removes.
@@ -252,7 +253,10 @@ func checkHost() error {
 func explain(operation string, err error) error {
 	hint := "this needs Linux 5.19 or newer with CONFIG_BPF_EVENTS and CONFIG_FTRACE_SYSCALLS, " +
 		"and no lockdown=confidentiality"
-	switch {
+	switch refusal := verifier.Explain(err); {
+	case refusal != nil:
+		err = refusal
+		hint = refusal.Hint
 	case errors.Is(err, ebpf.ErrMapIncompatible):
 		hint = "another release of Curfew has pinned them; to give up all marks, remove /sys/fs/bpf/" + pinRoot
 	case errors.Is(err, unix.EPERM):

@@ -84,7 +84,8 @@ var ours = map[string][]string{
 
 	"internal/bpffs":       {},
 	"internal/childsocket": {},
-	"internal/procmark":    {"agent/api", "agent/session", "internal/bpffs"},
+	"internal/procmark":    {"agent/api", "agent/session", "internal/bpffs", "internal/verifier"},
+	"internal/verifier":    {},
 	"internal/reaper":      {"agent/session", "bpf", "internal/procmark", "internal/sshpenalty"},
 	"internal/logins":      {"agent/api", "agent/session", "internal/procmark", "internal/reaper", "internal/shell"},
 
@@ -244,7 +245,7 @@ var ours = map[string][]string{
 		"agent/internal/textfile", "agent/identity/internal/groups", "agent/identity/internal/navigate",
 	},
 
-	"bpf": {"agent/session", "internal/bpffs", "internal/fuse"},
+	"bpf": {"agent/session", "internal/bpffs", "internal/fuse", "internal/verifier"},
 	"proxy": {"internal/tunnelhello", "internal/statements", "internal/endtext",
 		"agent/session", "agent/quota", "proxy/web", "proxy/internal/proxyheader",
 		"internal/sshpenalty",
@@ -318,7 +319,7 @@ var (
 
 // libraries lists the packages that may import a library, by the start of its path.
 var libraries = map[string][]string{
-	"github.com/cilium/ebpf":            {"bpf", "internal/bpffs", "internal/procmark"},
+	"github.com/cilium/ebpf":            {"bpf", "internal/bpffs", "internal/procmark", "internal/verifier"},
 	"github.com/vishvananda/":           {"bpf", "internal/reaper", "internal/network", "cmd/internal/addresses"},
 	"github.com/hashicorp/memberlist":   {"gossip"},
 	"github.com/quic-go/":               {"gossip/mesh"},

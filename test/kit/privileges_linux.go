@@ -13,7 +13,6 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
-	"github.com/cilium/ebpf/features"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -155,9 +154,20 @@ func tryIPv6() error {
 
 // tryBPF loads a program with the newest helper that the agent requires. It attaches nothing.
 func tryBPF() error {
-	if err := features.HaveProgramHelper(ebpf.CGroupSockopt, asm.FnSetRetval); err != nil {
+	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{
+		Type: ebpf.CGroupSockopt, AttachType: ebpf.AttachCGroupSetsockopt, License: "GPL",
+		Instructions: asm.Instructions{
+			asm.Mov.Imm(asm.R1, 0), // features.HaveProgramHelper sets no argument, which Linux 7.2 refuses
+			asm.FnSetRetval.Call(),
+			asm.Mov.Imm(asm.R0, 1),
+			asm.Return(),
+		},
+	})
+	if err != nil {
 		return errnoOf(err)
 	}
+	defer program.Close()
+
 	if _, err := os.Stat("/sys/kernel/btf/vmlinux"); err != nil {
 		return err
 	}
