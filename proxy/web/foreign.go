@@ -48,11 +48,19 @@ func (a *Application) removeForeign(h http.Header) {
 	}
 }
 
-func (a *Application) isForeign(name string) bool {
+// contentOf returns the entry of Headers for a header of a client.
+func (a *Application) contentOf(name string) (content string, found bool) {
 	for own, content := range a.Headers {
 		if sameHeader(name, own) {
-			return content != "keep"
+			return content, true
 		}
+	}
+	return "", false
+}
+
+func (a *Application) isForeign(name string) bool {
+	if content, found := a.contentOf(name); found {
+		return content != "keep"
 	}
 	plain := make([]byte, 0, 64)
 	for i := range len(name) {

@@ -79,6 +79,9 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 	if err := app.checkOrigin(r); err != nil && !c.tunnel() {
 		return nil, text(http.StatusForbidden, err.Error())
 	}
+	if err := app.checkImpersonation(r.Header); err != nil {
+		return nil, text(http.StatusForbidden, err.Error())
+	}
 	// The second look-up finds a session that has taken over since the first.
 	for range 2 {
 		user, err := s.Sessions(*key)

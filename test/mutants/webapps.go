@@ -17,6 +17,8 @@ var webSettings = []mutant{
 		"p.checked[service] = false", "_ = service", inRequestRules},
 	{"a client can send a service's own identity header", "proxy/web/foreign.go",
 		`return content != "keep"`, `return content == ""`, inWebSettings},
+	{"a user adds a group of Kubernetes", "proxy/web/impersonation.go",
+		"if !a.impersonates() {", "if true {", []string{"./proxy", "-run", "Impersonation"}},
 	{"groups are left out silently", "proxy/web/identity.go", "if len(omitted) > 0 {", "if false {", inWebSettings},
 	{"a token keeps old groups", "proxy/web/forward.go",
 		"slices.Equal(last.groups, s.Identity.Groups)", "slices.Equal(last.groups, last.groups)", inWebSettings},
