@@ -20,6 +20,7 @@ cp dist/*.deb "$work/root/newer/"
 CLIENTS='' packaging/build.sh --image amd64
 test/scripts/versions.sh
 cp dist/*.deb dist/*.oci.tar packaging/kubernetes/curfew.yaml docs/guides/first-kill.md "$work/root/"
+cp --parents go.mod docs/guides/cluster.md "$work/root/" # for kit.ManualBlocks
 
 go test -c -vet=off -ldflags=-s -o "$work/root/vm.test" ./test/vm
 go test -c -vet=off -ldflags=-s -tags vm -o "$work/root/bpf.test" ./bpf

@@ -30,7 +30,7 @@ esac
 cd "$(dirname "$0")/../.."
 boot_timeout=600 # seconds; 30 are enough on an idle machine
 packages=podman,crun,containernetworking-plugins,netavark,aardvark-dns,iptables,uidmap,busybox-static
-packages+=,sudo,tmux,libpam-systemd,dbus-user-session,sshfs,dropbear-bin
+packages+=,sudo,tmux,libpam-systemd,dbus-user-session,sshfs,dropbear-bin,nftables
 work=$(mktemp -d)
 . test/vm/image.sh
 qemu=
