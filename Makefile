@@ -14,6 +14,7 @@
 # make image        the packages, and a container image as an OCI archive, in dist/ (needs podman)
 # make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (three hours)
 # make mutants      removes one promise at a time from the code: a test must notice (half an hour)
+# make kernels      the BPF programs, a deadline and a kill on each kernel series of Debian (minutes; SERIES=6.12 chooses)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12, and on arm64 (over an hour)
 # make kubernetes   the commands of the Kubernetes guide, on a real cluster in virtual machines (micromamba, half an hour)
 # make wine         the Windows program under Wine, against a real agent (minutes)
@@ -32,7 +33,7 @@ LDFLAGS := -X main.version=$(VERSION)
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell GO='$(GO)' bash -c '. test/scripts/goenv.sh && echo "$$GOFLAGS"')
 
-.PHONY: all build packages image demo setup quick test test-long test-race soak pictures mutants vm kubernetes wine beside bench bench-cluster bench-vm check generate clean
+.PHONY: all build packages image demo setup quick test test-long test-race soak pictures mutants kernels vm kubernetes wine beside bench bench-cluster bench-vm check generate clean
 
 all: build
 
@@ -101,6 +102,9 @@ bench: beside
 	$(GO) test ./test/ontime -run '^$$' -bench RulesWithGrants -benchtime 1x
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
 	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m
+
+kernels:
+	test/vm/kernels.sh $(SERIES)
 
 KERNELS ?= 6.1 6.12
 vm:

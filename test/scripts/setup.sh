@@ -16,7 +16,8 @@
 #	generate    linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
 #	bench       main, nginx for comparison, and the load generators of PostgreSQL and Redis
 #	packages    tools that check packages for other systems
-#	vm          tools for virtual machines and the container image
+#	kernels     tools that boot a bare kernel
+#	vm          also the other tools for virtual machines and the container image
 #	vm-arm64    tools for the arm64 machine
 #	kubernetes  main, vm, and Kubernetes and Helm
 #	wine        main, and Wine for the Windows program
@@ -105,10 +106,17 @@ want() { # GROUP
 		)
 		;;
 	packages) packages+=([qemu-aarch64-static]=qemu-user-static [rpm]=rpm [jq]=jq [bsdtar]=libarchive-tools) ;;
-	vm)
+	kernels)
 		packages+=(
-			[qemu-system-x86_64]=qemu-system-x86 [debootstrap]=debootstrap [busybox]=busybox-static [cpio]=cpio
-			[depmod]=kmod [mke2fs]=e2fsprogs [xz]=xz-utils [podman]=podman [ssh]=openssh-client [python3]=python3-minimal
+			[qemu-system-x86_64]=qemu-system-x86 [cpio]=cpio [xz]=xz-utils
+			[/usr/share/doc/busybox-static/copyright]=busybox-static # the package busybox needs libraries
+		)
+		;;
+	vm)
+		want kernels
+		packages+=(
+			[debootstrap]=debootstrap [depmod]=kmod [mke2fs]=e2fsprogs [podman]=podman
+			[ssh]=openssh-client [python3]=python3-minimal
 			[rpm]=rpm [jq]=jq [bsdtar]=libarchive-tools # for versions.sh
 		)
 		;;

@@ -11,6 +11,12 @@ package() {
 	apt-cache search --names-only "^linux-image-${1//./\\.}\\.[0-9].*-cloud-amd64$" | cut -d' ' -f1 | sort -V | tail -n 1
 }
 
+# debian_mirror prints the address from which this machine gets Debian's packages.
+debian_mirror() {
+	# shellcheck disable=SC2016 # a variable of apt
+	apt-get indextargets --format '$(SITE)' 'Created-By: Packages' 'Origin: Debian' | grep -v security | sed -n 1p
+}
+
 # build_initrd writes an initrd with busybox and the modules for the disk, in the order of loading.
 build_initrd() { # MODULES FILE
 	local root=$work/initrd module n=10
@@ -42,8 +48,7 @@ build_initrd() { # MODULES FILE
 # build_image creates a folder with the kernel, its initrd, the root disk and the ssh key.
 build_image() { # PACKAGE FOLDER SUITE INCLUDE
 	local new=$work/image root=$work/root suite=$3 mirror modules
-	# shellcheck disable=SC2016 # a variable of apt
-	mirror=$(apt-get indextargets --format '$(SITE)' 'Created-By: Packages' 'Origin: Debian' | grep -v security | head -n 1)
+	mirror=$(debian_mirror)
 	echo "vm: building an image with $1 (a few minutes, once)"
 	mkdir -p "$new" "$root"
 	unshare --mount debootstrap --variant=minbase \
