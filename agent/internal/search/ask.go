@@ -46,7 +46,7 @@ func askAll[T any](ctx context.Context, s *Searcher, search api.AuditSearch, f f
 		asking.Go(func() {
 			var a answer[T]
 			a, errHere = answerHere(ctx, s, q, f, maxPageSize)
-			m.add(a)
+			m.add(s.self.Name, a)
 		})
 	}
 	heard, err := askOthers(ctx, s, others, q, resolved, f, m)
@@ -128,7 +128,7 @@ func askOthers[T any](ctx context.Context, s *Searcher, members []roster.Member,
 			if comparesTexts && resolved.dependsOnNames() {
 				r.Answer.Notices = append(r.Answer.Notices, unresolvedNotice(r.Member.Name))
 			}
-			m.add(r.Answer)
+			m.add(r.Member.Name, r.Answer)
 			heard.current = append(heard.current, r.Member)
 		case r.TooOld():
 			tooOld = append(tooOld, r.Member)
@@ -149,7 +149,7 @@ func askOthers[T any](ctx context.Context, s *Searcher, members []roster.Member,
 		if err != nil {
 			return heard, err
 		}
-		m.add(a)
+		m.add(member.Name, a)
 	}
 	return heard, nil
 }
@@ -163,7 +163,7 @@ type merger[T any] struct {
 }
 
 // add takes the answer of a member.
-func (m *merger[T]) add(a answer[T]) {
+func (m *merger[T]) add(node string, a answer[T]) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -174,6 +174,7 @@ func (m *merger[T]) add(a answer[T]) {
 		m.page.add(r)
 	}
 
+	a.node = node
 	m.covered = append(m.covered, a.coverage)
 	for _, n := range a.Notices {
 		if n.Node != "" || !slices.Contains(m.notices, n) {

@@ -21,6 +21,8 @@ type coverage struct {
 	// KnowsNames says that the node knows a user for each name in the query.
 	KnowsNames bool      `json:"knows_names,omitempty"`
 	Begins     time.Time `json:"begins,omitzero"` // the time of the node's oldest record
+
+	node string // its name; the asking node fills it in
 }
 
 func (snap *snapshot) coverage(q *filter) coverage {
@@ -52,20 +54,22 @@ func (s *Searcher) explainEmpty(status *api.SearchStatus, q *filter, nodes []cov
 	}
 
 	isSaid := slices.ContainsFunc(status.Notices, func(n api.SearchNotice) bool { return n.Kind == api.NoticeBeforeTrail })
-	if begins := oldestRecord(nodes, q.Service); q.Since.Before(begins) && !isSaid {
-		status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeBeforeTrail,
-			Text: "the trail begins at " + formatTime(begins) + ", and says nothing about the time before"})
+	if first := oldestTrail(nodes, q.Service); q.Since.Before(first.Begins) && !isSaid {
+		status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: first.node,
+			Text: "the trail begins at " + formatTime(first.Begins) + ", and says nothing about the time before"})
 	}
 }
 
-// oldestRecord returns when the first of some trails begins, or zero if a node does not say that. If some of them have
+// oldestTrail returns the node whose trail begins first, or one that does not say when. If some of the trails have
 // connections to a service, only those count.
-func oldestRecord(nodes []coverage, service string) time.Time {
+func oldestTrail(nodes []coverage, service string) coverage {
 	lacksService := func(c coverage) bool { return !slices.Contains(c.Services, service) }
 	if serving := slices.DeleteFunc(slices.Clone(nodes), lacksService); len(serving) > 0 {
 		nodes = serving
 	}
-	return slices.MinFunc(nodes, func(a, b coverage) int { return a.Begins.Compare(b.Begins) }).Begins
+	return slices.MinFunc(nodes, func(a, b coverage) int {
+		return cmp.Or(a.Begins.Compare(b.Begins), strings.Compare(a.node, b.node))
+	})
 }
 
 // noteUnknownService adds a notice unless a searched node has the service of a search, or a record of it.

@@ -214,6 +214,20 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 	}
 }
 
+func TestEmptySearchNamesTheOldestTrail(t *testing.T) {
+	c := newCluster(t, 2, 1<<20)
+	c.nodes[0].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditSignIn})
+	c.nodes[1].writeDays(5)
+
+	for _, n := range c.nodes {
+		found, err := n.Records(t.Context(), period(time.Time{}, monday, 10))
+		must(t, err)
+		if got := found.Notices; len(got) != 1 || got[0].Kind != api.NoticeBeforeTrail || got[0].Node != "gw2" {
+			t.Errorf("notices: %+v", got)
+		}
+	}
+}
+
 func describe(notices []api.SearchNotice) (text string) {
 	for _, n := range notices {
 		if n.Incomplete {
