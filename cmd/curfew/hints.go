@@ -17,6 +17,9 @@ import (
 var suggestion = lazy.Regexp("(there with|on that node)?(: |`)" +
 	`(curfew (?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^;\n"'` + "`])+)(` there|` on |`)?")
 
+// beforeDashes matches a command up to the first "--" that is not in quotes.
+var beforeDashes = lazy.Regexp(`^((?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^"'\\])*?) -- `)
+
 // aim makes the commands in a hint reach the same agent as the running command. Agents cannot do that for their own
 // hints, because they do not know how the user has named them.
 func (a *app) aim(hint string) string {
@@ -29,9 +32,10 @@ func (a *app) aim(hint string) string {
 		if a.running == nil || elsewhere != "" || len(after) > 1 {
 			return match
 		}
-		end := strings.Index(command, " -- ")
-		if end < 0 || strings.ContainsAny(command[:end], `"'`) {
-			end = len(command)
+
+		end := len(command)
+		if found := beforeDashes().FindStringSubmatch(command); found != nil {
+			end = len(found[1])
 		}
 		return before + command[:end] + a.targetFor(strings.Fields(command)[1:]) + command[end:] + after
 	})

@@ -189,6 +189,7 @@ func TestHintsKeepTheirAgent(t *testing.T) {
 		{"kill --socket /s", "see: curfew nodes[ --socket /s]; or `curfew doctor[ --socket /s]` now"},
 		{"kill --socket /s", `run: curfew lock --subject "a -- \"; b: curfew nodes" --reason x[ --socket /s]`},
 		{"nodes --agent h", "run: curfew cluster remove[ --agent h] -- -x"},
+		{"grant --agent h", `run: curfew revoke --issuer "a -- b"[ --agent h] -- -x prod`},
 		{"kill --agent h", "run on that node: curfew unlock x; run `curfew connections` there"},
 		{"kill --agent h", "run: curfew kill --local --all"},
 		{"up --agent h", "move it with: curfew up --port db=auto --agent h"},
