@@ -3,6 +3,7 @@
 package api
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -57,23 +58,44 @@ type GrantResult struct {
 	Longer []Grant `json:"longer,omitempty"`
 	// Unconfirmed names the running nodes that have not stored it yet.
 	Unconfirmed []string `json:"unconfirmed_nodes,omitempty"`
+	// Revoke is the request that ends this grant and the person's others of the same name.
+	//
+	// Agents of earlier releases leave it empty. They revoke only by ID.
+	Revoke RevokeRequest `json:"revoke,omitzero"`
 }
 
-// RevokeRequest ends a grant before its time. It can be repeated until that time.
+// RevokeRequest ends grants before their time: one by `id`, or all that a person has of one name by `who` and `name`.
+// It can be repeated until that time.
 type RevokeRequest struct {
-	ID      string  `json:"id"`
+	ID      string  `json:"id,omitempty"`
+	Who     string  `json:"who,omitempty"`    // the holder's subject, user name or email address
+	Issuer  string  `json:"issuer,omitempty"` // as in GrantRequest
+	Name    string  `json:"name,omitempty"`
 	Reason  string  `json:"reason,omitempty"`
 	Timeout Seconds `json:"timeout_seconds,omitzero"` // as in KillRequest
 }
 
+// Command returns the command that revokes the same grants, quoted for a shell.
+func (r RevokeRequest) Command() string {
+	switch {
+	case r.ID != "":
+		return "curfew revoke " + shell.Quote(r.ID)
+	case r.Issuer != "":
+		return "curfew revoke --issuer " + shell.Quote(r.Issuer) + " " + shell.Args(r.Who, r.Name)
+	}
+	return "curfew revoke " + shell.Args(r.Who, r.Name)
+}
+
 // RevokeResult describes what a revocation has ended.
 type RevokeResult struct {
-	Grant Grant `json:"grant"`
+	Grant Grant `json:"grant"` // the newest, if there were several
+	// Older has the other grants that a request with `who` has ended.
+	Older []Grant `json:"older,omitempty"`
 	// Result has the connections, the statements, the nodes and the verdict. No session ends.
 	Result KillResult `json:"result"`
 	// Requests counts the web requests that have ended while their connections go on.
 	Requests int `json:"requests,omitempty"`
-	// Remaining has the person's other grants of the same name. They stay in force.
+	// Remaining has the person's other grants of the same name. They stay in force, so access goes on.
 	Remaining []Grant  `json:"remaining,omitempty"`
 	Services  []string `json:"services,omitempty"` // as in GrantResult
 	// SSHServices has those among them that give a shell. What the person has started there goes on.
@@ -88,6 +110,14 @@ func (r RevokeResult) Ended() string {
 		text += " and " + count(r.Requests, "web request")
 	}
 	return text + " ended"
+}
+
+// LastRemaining returns the entry of Remaining that ends last.
+func (r RevokeResult) LastRemaining() (_ Grant, found bool) {
+	if len(r.Remaining) == 0 {
+		return Grant{}, false
+	}
+	return slices.MaxFunc(r.Remaining, func(a, b Grant) int { return a.Until.Compare(b.Until) }), true
 }
 
 // GrantNeed names a grant with which the rules would allow a user, and says where to get it.

@@ -8,6 +8,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -37,21 +39,40 @@ func (r *Recorder) Granted(res api.GrantResult, by api.Caller) error {
 	return nil
 }
 
-// Revoked is Granted for a revocation.
+// Revoked is Granted for a revocation. Each grant gets a record, with the result of the whole order.
 func (r *Recorder) Revoked(res api.RevokeResult, by api.Caller, reason string) error {
-	g := res.Grant
+	grants := append(slices.Clone(res.Older), res.Grant)
 	verdict := brief(*res.Result.Verdict)
 
-	record := r.grantRecord(api.AuditRevoke, g, res.Services, by)
-	record.Reason = reason
-	record.Verdict = verdict
-	record.Message = fmt.Sprintf("%s (%s): %s, %s", g.Name, g.ID, res.Ended(), res.Result.Totals().Describe(*verdict))
+	message := fmt.Sprintf("%s: %s, %s", nameWithIDs(grants), res.Ended(), res.Result.Totals().Describe(*verdict))
 	if statements := res.Result.Statements(); statements.Cancelled+statements.MayRun > 0 {
-		record.Message += "; " + statements.String()
+		message += "; " + statements.String()
+	}
+	if last, found := res.LastRemaining(); found {
+		message += fmt.Sprintf("; but access goes on until %s, by %s",
+			last.Until.Format(time.RFC3339), nameWithIDs(res.Remaining))
 	}
 
-	r.announceGrant(api.EventRevoke, record, by)
-	return r.addNow([]api.AuditRecord{record})
+	var records []api.AuditRecord
+	for _, g := range grants {
+		record := r.grantRecord(api.AuditRevoke, g, res.Services, by)
+		record.Reason = reason
+		record.Verdict = verdict
+		record.Message = message
+		records = append(records, record)
+	}
+
+	r.announceGrant(api.EventRevoke, records[0], by)
+	return r.addNow(records)
+}
+
+// nameWithIDs describes one or more grants of the same name.
+func nameWithIDs(grants []api.Grant) string {
+	var ids []string
+	for _, g := range grants {
+		ids = append(ids, g.ID)
+	}
+	return fmt.Sprintf("%s (%s)", grants[0].Name, strings.Join(ids, ", "))
 }
 
 func (r *Recorder) grantRecord(action string, g api.Grant, services []string, by api.Caller) api.AuditRecord {

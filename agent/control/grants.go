@@ -55,13 +55,17 @@ func (s *Server) revoke(r *http.Request) (any, error) {
 	if err := readJSON(r, &req); err != nil {
 		return nil, err
 	}
-	if err := checkName(req.ID); err != nil {
+	if err := cmp.Or(checkName(req.ID), checkName(req.Who), checkName(req.Issuer), checkName(req.Name)); err != nil {
 		return nil, err
 	}
 
 	switch {
-	case req.ID == "":
-		return nil, badRequest("a revocation needs the ID of a grant", "list them with: curfew grants")
+	case req.ID == "" && (req.Who == "" || req.Name == ""):
+		return nil, badRequest("a revocation needs the ID of a grant, or a person and a grant's name",
+			"list them with: curfew grants")
+	case req.ID != "" && cmp.Or(req.Who, req.Issuer, req.Name) != "":
+		return nil, badRequest("the ID of a grant cannot be combined with a person, an issuer or a name",
+			"give only the ID to revoke one grant, or leave it out to revoke all of that name")
 	case len(req.Reason) > maxReason:
 		return nil, errLongReason
 	case s.cfg.Grants == nil:
@@ -80,7 +84,7 @@ func (c *Client) Grant(ctx context.Context, req api.GrantRequest) (res api.Grant
 	return res, c.post(ctx, "/v1/grants", req, &res)
 }
 
-// Revoke ends a grant. The verdict in the result says whether that has worked everywhere.
+// Revoke ends grants. The verdict in the result says whether that has worked everywhere.
 func (c *Client) Revoke(ctx context.Context, req api.RevokeRequest) (res api.RevokeResult, err error) {
 	return res, c.post(ctx, "/v1/grants/revoke", req, &res)
 }

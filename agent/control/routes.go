@@ -64,8 +64,9 @@ func (s *Server) routeTable() map[string]route {
 		// Gives a grant, if its rule `give` or `take` allows the caller. Takes [api.GrantRequest], returns
 		// [api.GrantResult].
 		"POST /v1/grants": {"", answer(s.grant)},
-		// Revokes a grant, for its holder, its givers and the role `kill`. Takes [api.RevokeRequest], returns
-		// [api.RevokeResult]. The status is 200 also if something may be left, so test `result.verdict.over`.
+		// Revokes grants, for their holder, their givers and the role `kill`. Takes [api.RevokeRequest], returns
+		// [api.RevokeResult]. The status is 200 also if something may be left, so test `result.verdict.over`. After
+		// a request with `id`, that is only about this grant: `remaining` says whether access goes on.
 		"POST /v1/grants/revoke": {"", answer(s.revoke)},
 		// Lists up to five names that resemble the parameter `near`, or none if a known user has that name.
 		"GET /v1/names": {api.AdminView, answer(s.names)},

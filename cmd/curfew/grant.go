@@ -79,7 +79,9 @@ func (a *app) printGranted(res api.GrantResult) error {
 	if len(res.Services) > 0 {
 		fmt.Fprintln(a.out, "rules that read it:", text.Clean(listing.FirstFew(res.Services, ", ")))
 	}
-	_, err := fmt.Fprintln(a.out, text.Clean(a.aim("to end it earlier: curfew revoke "+shell.Quote(g.ID))))
+
+	revoke := cmp.Or(res.Revoke, api.RevokeRequest{ID: g.ID}) // an older agent takes only that
+	_, err := fmt.Fprintln(a.out, text.Clean(a.aim("to end it earlier: "+revoke.Command())))
 	return err
 }
 

@@ -5,6 +5,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,29 +19,44 @@ func (a *app) newRevokeCmd() *cobra.Command {
 	var req api.RevokeRequest
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use:   "revoke GRANT",
+		Use:   "revoke (PERSON NAME | ID)",
 		Short: "End a grant, and the connections that need it",
-		Long: `End a grant by its ID, on all nodes. The connections that need it end, and their
-statements are cancelled. The person's sessions, other connections and processes go on.
+		Long: `End all grants of one name that a person has, on all nodes. PERSON is a subject, user name
+or email address. With an ID, only that grant ends: after an extension, access goes on.
+
+The connections that need the grants end, and their statements are cancelled. The
+person's sessions, other connections and processes go on.
 The holder may revoke a grant, and so may those who may give it or have the role kill.
 
 The exit code is one of:
-  0  every node that can serve has ended the grant, and nothing is left
+  0  every node that can serve has ended the named grants, and nothing of them is left
   1  this node knows no such grant, or its time is over
   3  something may be left; a node did not answer; or the agent was not reached or has
      refused the command. You can repeat it.`,
-		Example: `  curfew revoke 5x2xxwjfp2ba --reason done`,
+		Example: `  curfew revoke alice@example.com prod --reason done
+  curfew revoke 5x2xxwjfp2ba --reason "ticket closed"`,
 		RunE: func(c *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return usage("name the ID of one grant, as curfew grants lists it")
+			switch {
+			case len(args) == 2:
+				req.Who = args[0]
+				req.Name = args[1]
+			case len(args) != 1:
+				return usage("name a person and a grant, in this order; or the ID of one grant")
+			case req.Issuer != "":
+				return usage("--issuer needs a person and a grant's name")
+			default:
+				req.ID = args[0]
 			}
 			if err := checkPositive(c, map[string]time.Duration{"wait": wait}); err != nil {
 				return err
 			}
 
-			req.ID = args[0]
 			req.Timeout = api.Seconds(wait)
 			res, err := a.client().Revoke(c.Context(), req)
+			if err != nil && strings.Contains(err.Error(), `unknown field "who"`) {
+				return hint(errors.New("nothing was revoked, because the agent is too old to revoke by person"),
+					"revoke each of the person's grants by its ID; list them with: curfew grants")
+			}
 			if err != nil {
 				return err
 			}
@@ -52,6 +68,7 @@ The exit code is one of:
 	}
 
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "the reason, for the user and the audit trail")
+	cmd.Flags().StringVar(&req.Issuer, "issuer", "", "the person's provider, if several have somebody with that name")
 	cmd.Flags().DurationVar(&wait, "wait", 0, waitHelp)
 	return cmd
 }
@@ -65,7 +82,16 @@ func (a *app) printRevoked(res api.RevokeResult) error {
 	}
 
 	g := res.Grant
-	fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("revoked %s of %s: %s; the sessions go on", g.Name, holderOf(g), res.Ended())))
+	what := g.Name + " of " + holderOf(g)
+	if len(res.Older) > 0 {
+		what += fmt.Sprintf(" (%d grants)", len(res.Older)+1)
+	}
+	fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("revoked %s: %s; the sessions go on", what, res.Ended())))
+	if last, found := res.LastRemaining(); found {
+		fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("but access goes on: %s has another grant %s, which %s",
+			holderOf(g), g.Name, endOfGrant(last))))
+	}
+
 	a.printStatements(res.Result, false)
 	if len(res.SSHServices) > 0 {
 		fmt.Fprintf(a.out, "processes: not ended; what the person has started through %s goes on\n",

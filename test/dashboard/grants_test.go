@@ -69,11 +69,30 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.submit(t, "explain-service", "orders-db", "explain-subject", holder)
 	o.Shows(t, "#explanation", "the end of a grant", "INC-42")
 
+	for _, reason := range []string{"longer", "still longer"} {
+		agent.MustCurfew(t, "grant", holder, "prod", "--for", "3h", "--reason", reason)
+	}
 	o.open(t, "grants")
-	o.Shows(t, "#grants", "INC-42")
+	o.Shows(t, "#grants", "INC-42", "still longer")
 	o.look(t, "grants")
-	o.Do(t, chromedp.Click(chromedp.CSS("#grants button")), chromedp.SendKeys(chromedp.CSS("#revoke-reason"), "done"+kb.Enter))
-	o.Shows(t, "#notice", "1 connection ended")
+
+	revokeFirst := chromedp.Click(chromedp.CSS("#grants tr:first-child button"))
+	confirm := chromedp.SendKeys(chromedp.CSS("#revoke-reason"), "done"+kb.Enter)
+	o.Do(t, revokeFirst)
+	o.Shows(t, "#revoke-every", "all 3 of")
+	o.Size(t, 390, 700)
+	o.Screenshot(t, "phone-revoke", "light")
+	o.Size(t, 1320, 960)
+
+	o.Do(t, chromedp.Click(chromedp.CSS("#revoke-all")), confirm)
+	o.Shows(t, "#notice", "0 connections ended", "access goes on")
+	o.Shows(t, "#grants tr:first-child", "longer")
+	if err := echo(); err != nil {
+		t.Fatal(err)
+	}
+
+	o.Do(t, revokeFirst, confirm)
+	o.Shows(t, "#notice", "(2 grants): 1 connection ended")
 	o.Shows(t, "#grants", "No grant")
 	if echo() == nil {
 		t.Error("the connection goes on")

@@ -25,21 +25,57 @@ func (o *office) testCommandInARefusal(t *testing.T) {
 	mustContain(t, refusal, "closed until you have the grant prod", o.hint())
 	_, printed, _ := strings.Cut(refusal, ": curfew ")
 	given := o.carol.Curfew(t, strings.Fields(printed)...)
-	undo := regexp.MustCompile(`revoke (\w+).*`).FindStringSubmatch(given.Stdout)
-	if given.Code != 0 || undo == nil {
+	undo := regexp.MustCompile(`revoke .*`).FindString(given.Stdout)
+	if given.Code != 0 || undo == "" {
 		t.Fatalf("curfew %s: %+v", printed, given)
 	}
 
-	id := undo[1]
+	id := decode[[]api.Grant](t, o.gateway.MustCurfew(t, "grants", "-o", "json"))[0].ID
 	awaitGrant(t, o.host, id)
 	c := sso.Dial(t, port)
 	check(t, echo(c))
 	mustContain(t, o.alice.Curfew(t, "status").Stdout, "your grant prod ("+id+")")
 	sso.WaitForText(t, id, func() harness.Result { return o.host.Curfew(t, "audit", "accesses") })
 
-	revoked := o.carol.Curfew(t, append(strings.Fields(undo[0]), "--wait", harness.Timeout.String())...)
+	revoked := o.carol.Curfew(t, append(strings.Fields(undo), "--wait", harness.Timeout.String())...)
 	mustContain(t, revoked.Stdout, "1 connection ended")
 	mustBeCut(t, c)
+}
+
+func (o *office) testRevokeAfterAnExtension(t *testing.T) {
+	ticket := o.give(t)
+	first := o.give(t)
+	tunnel := prints(t, o.start(t, "ping", "curfew", "connect", "--stdio", "echo"), "ping")
+	records := func() []api.AuditRecord {
+		return decode[api.AuditResult](t,
+			o.gateway.MustCurfew(t, "audit", "--action", "revoke", "--limit", "2", "-o", "json")).Records
+	}
+
+	mustContain(t, revoke(t, o.gateway, ticket), "0 connections ended", "access goes on", "curfew revoke "+first)
+	byID := records()
+	record := byID[len(byID)-1]
+	mustContain(t, record.Message, "access goes on", first)
+	if !record.Verdict.Over {
+		t.Errorf("the verdict on the one grant is %v", record.Verdict)
+	}
+
+	for _, wrong := range []api.RevokeRequest{{Who: "alice"}, {Name: "prod"}, {ID: first, Who: "alice", Name: "prod"}} {
+		if _, err := o.gateway.Control.Revoke(t.Context(), wrong); err == nil {
+			t.Errorf("%+v is accepted", wrong)
+		}
+	}
+
+	extended := o.carol.Curfew(t, "grant", "alice", "prod", "--reason", "x", "--agent", o.gateway.Gateway)
+	_, printed, _ := strings.Cut(extended.Stdout, ": curfew ")
+	r := o.carol.Curfew(t, append(strings.Fields(printed), "--wait", harness.Timeout.String())...)
+	if r.Code != 0 || !strings.Contains(r.Stdout, "(2 grants): 1 connection ended") || r.Stderr != "" {
+		t.Fatalf("curfew %s: %+v", printed, r)
+	}
+	mustContain(t, finalOutput(t, tunnel), "your grant for echo was revoked")
+
+	if got := records(); got[0].Grant.ID != first || got[1].Grant.Reason != "x" {
+		t.Errorf("each grant needs a record: %+v", got)
+	}
 }
 
 func (o *office) testWrongCommands(t *testing.T) {

@@ -48,6 +48,7 @@ func TestOffice(t *testing.T) {
 	o := startOffice(t)
 
 	t.Run("CommandInARefusalOpensARunningPort", o.testCommandInARefusal)
+	t.Run("RevokeAfterAnExtension", o.testRevokeAfterAnExtension)
 	t.Run("WrongCommandGivesNothing", o.testWrongCommands)
 	t.Run("TunnelSaysWhy", o.testTunnelSaysWhy)
 	t.Run("OnlyTheGrantsStatementIsCancelled", o.testStatements)

@@ -11,6 +11,10 @@ var grantMutants = []mutant{
 		[]string{"./test/grants", "-run", "Office/Statement"}},
 	{"grants: the end does not reach the kernel", "agent/grants.go",
 		"p.terminator.SetDeadline(c, end)", "c.SetEnd(end)", []string{"./test/grants", "-run", "KernelEnds"}},
+	{"grants: a revocation by person leaves the extension", "agent/internal/grants/revoke.go",
+		"found = held", "found = held[:1]", []string{"./agent/internal/grants", "-run", "RevokeByPerson"}},
+	{"grants: an extension at another member is overlooked", "agent/internal/order/ask.go",
+		"a.Held = x.stillHeld(q.Revoked)", "", []string{"./agent/internal/order", "-run", "HearsOfAnExtension"}},
 	{"grants: a giver can give to himself", "agent/internal/grants/holder.go",
 		"return belongsTo(&s, by.User)", "return false", []string{"./agent/internal/grants"}},
 }

@@ -39,6 +39,9 @@ const safeName = (/** @type {Person} */ user) => (!user.email_unverified && user
 
 const holderOf = (/** @type {Grant} */ g) => isolate(safeName(g.user));
 
+/** @type {(a: Person | undefined, b: Person) => boolean} */
+const samePerson = (a, b) => a?.issuer === b.issuer && a?.subject === b.subject;
+
 /** stillHeld describes a grant that an order has left in force. */
 export const stillHeld = (/** @type {Grant} */ g) =>
   `${holderOf(g)} keeps the grant ${g.name} from ${isolate(g.by)} until ${moment(g.until)}.`;
@@ -64,7 +67,9 @@ export async function loadGrants() {
   const grants = await get("grants");
 
   const ids = grants.map((g) => g.id).join();
-  if (ids !== listed) part("grants").replaceChildren(...(ids ? grants.map(row) : [emptyRow(5, "No grant to show.")]));
+  if (ids !== listed) {
+    part("grants").replaceChildren(...(ids ? grants.map((g) => row(g, grants)) : [emptyRow(5, "No grant to show.")]));
+  }
   listed = ids;
 
   part("grants").querySelectorAll(".grant-left").forEach((left, i) => {
@@ -74,18 +79,24 @@ export async function loadGrants() {
 
 /** @param {Grant} g */
 function mayRevoke(g) {
-  const isOwn = me.user?.issuer === g.user.issuer && me.user?.subject === g.user.subject;
+  const isOwn = samePerson(me.user, g.user);
   return isOwn || me.may_give?.includes(g.name) || me.roles?.some((role) => ["kill", "kill-all"].includes(role));
 }
 
 /**
  * @param {Grant} g
+ * @param {Grant[]} all
  * @returns {HTMLElement}
  */
-function row(g) {
+function row(g, all) {
   const title = `Revoke ${g.name} of ${holderOf(g)}`;
   const button = element("button", { type: "button", className: "end", ariaLabel: title }, "Revoke");
   button.onclick = () => {
+    const held = all.filter((other) => other.name === g.name && samePerson(other.user, g.user)).length;
+    part("revoke-every").hidden = held === 1;
+    part("revoke-all-text").textContent = `Revoke all ${held} of this person's ${g.name} grants, or access goes on.`;
+    field("revoke-all").defaultChecked = held > 1;
+
     part("revoke-title").textContent = `${title}?`;
     confirmThen("revoke", "Not revoked", () => revoke(g), loadGrants);
   };
@@ -109,15 +120,21 @@ function row(g) {
  * @returns {Promise<{text: string, bad: boolean}>}
  */
 async function revoke(g) {
-  const answer = await post("grants/revoke", { id: g.id, reason: field("revoke-reason").value });
+  const byName = { who: g.user.subject, issuer: g.user.issuer, name: g.name };
+  const which = field("revoke-all").checked ? byName : { id: g.id };
+  const answer = await post("grants/revoke", { ...which, reason: field("revoke-reason").value });
 
   /** @type {{destroyed: number, gone: number}[]} */
   const nodes = answer.result.nodes ?? [answer.result];
   let ended = plural(nodes.reduce((sum, n) => sum + n.destroyed + n.gone, 0), "connection");
   if (answer.requests) ended += ` and ${plural(answer.requests, "web request")}`;
 
-  const trouble = [explain(answer.result.verdict), ...(answer.remaining ?? []).map(stillHeld)].filter(Boolean);
-  const sentences = [`Revoked ${g.name} of ${holderOf(g)}: ${ended} ended${statements(answer.result).suffix}.`, ...trouble];
+  const trouble = [explain(answer.result.verdict)].filter(Boolean);
+  if (answer.remaining) trouble.push("But access goes on:", ...answer.remaining.map(stillHeld));
+
+  let what = `${g.name} of ${holderOf(g)}`;
+  if (answer.older) what += ` (${answer.older.length + 1} grants)`;
+  const sentences = [`Revoked ${what}: ${ended} ended${statements(answer.result).suffix}.`, ...trouble];
   if (answer.ssh_services) sentences.push(`What the person has started through ${answer.ssh_services.join(", ")} goes on.`);
   return { text: sentences.join(" "), bad: trouble.length > 0 };
 }

@@ -59,6 +59,7 @@ func (k *Keeper) Give(ctx context.Context, req api.GrantRequest, by api.Caller) 
 		Given: session.End{Reason: granted, By: by.Name, Message: req.Reason, At: now}, Until: now.Add(length)}
 
 	res := api.GrantResult{Grant: api.DescribeGrant(g, now), Longer: k.namesakesAt(&g, g.Until)}
+	res.Revoke = k.revocationFor(&holder, g.Name)
 	res.Services, _ = k.cfg.ReadersOf(g.Name)
 	if err := k.cfg.Recorder.Granted(res, by); err != nil {
 		return api.GrantResult{}, &api.Error{Code: api.CodeUnavailable, Cause: err,

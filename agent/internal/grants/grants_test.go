@@ -45,8 +45,11 @@ func (r *rig) SpreadGrant(_ context.Context, w session.Cutoff) []string {
 	return nil
 }
 
-func (r *rig) Revoke(ctx context.Context, g session.TimedGrant, _ api.RevokeRequest, _ api.Caller) api.RevokeResult {
-	r.SpreadGrant(ctx, g.Revocation(session.Origin{}, r.Boot(), session.End{Reason: "revoked", At: r.Wall()}))
+func (r *rig) Revoke(ctx context.Context, all []session.TimedGrant, _ api.RevokeRequest,
+	_ api.Caller) api.RevokeResult {
+	for _, g := range all {
+		r.SpreadGrant(ctx, g.Revocation(session.Origin{}, r.Boot(), session.End{Reason: "revoked", At: r.Wall()}))
+	}
 	return api.RevokeResult{}
 }
 
@@ -77,7 +80,7 @@ func newRig(t *testing.T) *rig {
 }
 
 func (r *rig) signIn(user session.Identity, creator *session.Identity) *session.Identity {
-	s := session.Session{Key: sha256.Sum256([]byte(user.Issuer + user.Subject)), Identity: user}
+	s := session.Session{Key: sha256.Sum256([]byte(user.Issuer + user.Subject + user.Email)), Identity: user}
 	s.Creator = creator
 	if _, err := r.table.Create(s, 90*24*time.Hour); err != nil {
 		r.t.Fatal(err)
@@ -183,12 +186,12 @@ func TestWhoMaySeeAndRevoke(t *testing.T) {
 			t.Errorf("%s sees %v, and: %s", by, r.List(r.callers[by]), textOf(err))
 		}
 
-		res, err := r.revoke(by, first.ID)
+		_, err = r.revoke(by, first.ID)
 		if (err == nil) != mayRevoke || (r.inForce() == 1) != mayRevoke || (r.refusals == 0) != mayRevoke {
 			t.Errorf("%s: %v; %d are in force, %d refusals recorded", by, err, r.inForce(), r.refusals)
 		}
-		if mayRevoke && (len(res.Remaining) != 1 || res.Remaining[0].ID != second.ID) {
-			t.Errorf("%s is told that %v remain", by, res.Remaining)
+		if left := r.List(r.callers["root"]); mayRevoke && left[0].ID != second.ID {
+			t.Errorf("%s leaves %v", by, left)
 		}
 	}
 }

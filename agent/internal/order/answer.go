@@ -29,6 +29,8 @@ type answer struct {
 	Cut *api.KillResult `json:"cut,omitempty"`
 	// Requests counts the web requests that have ended for Revoked.
 	Requests int `json:"requests,omitempty"`
+	// Held has the grants that are still in force for Revoked. Earlier releases do not send it.
+	Held []api.Grant `json:"held,omitempty"`
 	// Removed has the statements that removed nodes have left, as far as this node knows them.
 	Removed removedAnswers `json:"removed,omitempty"`
 

@@ -93,6 +93,7 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 	}
 	if q.Revoked != nil {
 		a.Cut, a.Requests = x.proveRevocation(ctx, q.Revoked.Holder)
+		a.Held = x.stillHeld(q.Revoked)
 		if q.began == 0 { // as for a kill, other nodes list only their first connections
 			a.Connections = firstConnections(a.Cut.Connections)
 			a.Cut.Connections = nil

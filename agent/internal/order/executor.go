@@ -134,6 +134,7 @@ type run struct {
 
 	// Only for a Revocation.
 	revoked      *revocation
+	revokeAgain  api.RevokeRequest // names the same grants at any node
 	revokeResult api.RevokeResult
 }
 

@@ -7,6 +7,7 @@ package order
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -62,27 +63,73 @@ func (r *run) nodesOrSelf() []api.KilledNode {
 	return r.result.Nodes
 }
 
-// Revoke ends a grant on all nodes, and proves the end of what needed it.
-func (x *Executor) Revoke(ctx context.Context, g session.TimedGrant, req api.RevokeRequest,
+// errGrantLeft fails the revocation of all grants of a name.
+var errGrantLeft = errors.New("another grant of this name was given meanwhile, or had not reached this node")
+
+// Revoke ends grants on all nodes, and proves the end of what needed them. There must be at least one, and all must
+// have the same holder and name. The last one becomes the Grant of the result.
+func (x *Executor) Revoke(ctx context.Context, grants []session.TimedGrant, req api.RevokeRequest,
 	by api.Caller) api.RevokeResult {
 	x.underWay.begin()
 	defer x.underWay.done()
 
-	r := &run{Executor: x, began: x.Clock.Boot(), revoked: &revocation{Holder: g.User, Name: g.Name}}
+	last := grants[len(grants)-1]
+	r := &run{Executor: x, began: x.Clock.Boot(), revoked: &revocation{Holder: last.User, Name: last.Name}}
 	r.Order = Order{Kind: Revocation, By: by, Request: api.KillRequest{Timeout: req.Timeout},
 		End: session.End{Reason: session.ReasonGrantRevoked, By: by.Name, Message: req.Reason, At: x.Clock.Wall()}}
-	r.revokeResult.Grant = api.DescribeGrant(g, r.End.At)
-	r.revokeResult.Services, r.revokeResult.SSHServices = x.ReadersOf(g.Name)
+	r.revokeResult.Grant = api.DescribeGrant(last, r.End.At)
+	r.revokeResult.Older = api.GrantsInForce(grants[:len(grants)-1], r.End.At)
+	r.revokeResult.Services, r.revokeResult.SSHServices = x.ReadersOf(last.Name)
 
-	r.spread(ctx, g.Revocation(x.Table.Origin(), r.began, r.End))
+	byName := req.ID == ""
+	r.revokeAgain = api.RevokeRequest{ID: last.ID}
+	if byName {
+		r.revokeAgain = api.RevokeRequest{Who: last.User.Subject, Issuer: last.User.Issuer, Name: last.Name}
+	}
+
+	var cutoffs []session.Cutoff
+	for _, g := range grants {
+		cutoffs = append(cutoffs, g.Revocation(x.Table.Origin(), r.began, r.End))
+	}
+	r.spread(ctx, cutoffs...)
 
 	all := answers{}
 	r.stopStatements(ctx, all)
 	r.addRevokedCuts(all)
+	r.addRemaining(all, grants)
 	r.addAnswers(all)
 
-	r.revokeResult.Result = r.conclude(nil).KillResult
+	var failure error
+	if byName && len(r.revokeResult.Remaining) > 0 {
+		failure = errGrantLeft
+	}
+	r.revokeResult.Result = r.conclude(failure).KillResult
 	return r.revokeResult
+}
+
+// stillHeld returns the holder's grants of the revoked name that are in force on this node.
+func (x *Executor) stillHeld(v *revocation) []api.Grant {
+	held := api.GrantsInForce(x.Table.GrantsOf(&v.Holder), x.Clock.Wall())
+	return slices.DeleteFunc(held, func(g api.Grant) bool { return g.Name != v.Name })
+}
+
+// addRemaining adds the grants beside the revoked ones that keep the access open on any node.
+func (r *run) addRemaining(all answers, revoked []session.TimedGrant) {
+	held := r.stillHeld(r.revoked) // first, because it goes by this node's clock
+	for _, a := range all.sorted() {
+		held = append(held, a.Held...)
+	}
+
+	seen := map[string]bool{}
+	for _, g := range revoked {
+		seen[g.ID] = true
+	}
+	for _, g := range held {
+		if !seen[g.ID] {
+			r.revokeResult.Remaining = append(r.revokeResult.Remaining, g)
+		}
+		seen[g.ID] = true
+	}
 }
 
 // addRevokedCuts adds the connections and requests that each node has ended.
@@ -116,7 +163,7 @@ func (r *run) addRevokedCuts(all answers) {
 
 // wordForRevocation replaces the hints that are only true for a kill.
 func (r *run) wordForRevocation(verdict *api.Verdict) {
-	repeat := "curfew revoke " + shell.Quote(r.revokeResult.Grant.ID)
+	repeat := r.revokeAgain.Command()
 	for i, p := range verdict.Problems {
 		isStopped := slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool { return n.ID == p.NodeID && n.Stopped })
 		switch {
@@ -125,6 +172,8 @@ func (r *run) wordForRevocation(verdict *api.Verdict) {
 		case p.Kind == api.ProblemNodeSilent:
 			p.Hint = "a node ends the grant as soon as it answers, and at its time in any case; " +
 				"to end it now, run on that node: " + repeat
+		case p.Text == errGrantLeft.Error():
+			p.Hint = "repeat the revocation: " + repeat
 		case p.Kind == api.ProblemConnectionLeft:
 			p.Hint = "it passes no data; to end the person's sessions: curfew kill --subject " +
 				shell.Quote(r.revoked.Holder.Subject)
