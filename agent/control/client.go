@@ -54,6 +54,13 @@ func NewRemoteClient(host string, transport http.RoundTripper) *Client {
 	return &Client{socket: host, base: base.String(), remote: true, http: &http.Client{Transport: transport}}
 }
 
+// Me returns the caller with the roles at this agent. It gives up soon, so it also shows whether the agent answers.
+func (c *Client) Me(ctx context.Context) (me api.Caller, err error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	return me, c.roundTrip(ctx, http.MethodGet, "/v1/me", nil, &me)
+}
+
 // Status returns the status of the agent.
 func (c *Client) Status(ctx context.Context) (st api.Status, err error) {
 	return st, c.get(ctx, "/v1/status", nil, &st)
@@ -226,9 +233,7 @@ func (c *Client) get(ctx context.Context, path string, q url.Values, into any) e
 // post sends a request that may take long. It first checks that the agent answers. Otherwise an operator would wait for an agent that
 // hangs, instead of using kill --local.
 func (c *Client) post(ctx context.Context, path string, body, into any) error {
-	probe, cancelProbe := context.WithTimeout(ctx, probeTimeout)
-	defer cancelProbe()
-	if err := c.roundTrip(probe, http.MethodGet, "/v1/me", nil, &api.Caller{}); err != nil {
+	if _, err := c.Me(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)

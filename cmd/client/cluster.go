@@ -149,10 +149,7 @@ func (v *clusterView) addresses(nodes []api.CatalogNode, preferred ...Address) [
 		wanted[n.Name] = true
 	}
 	for _, n := range nodes[:min(len(nodes), maxAddresses)] { // the catalog has the reachable ones first
-		candidates = append(candidates, v.index().parsed[n.Address])
-		if !v.balanced(n, wanted) {
-			candidates = append(candidates, v.index().parsed[n.Direct])
-		}
+		candidates = append(candidates, v.addressesOf(n, wanted)...)
 	}
 	var ready, others []Address
 	for i, a := range candidates {
@@ -167,6 +164,14 @@ func (v *clusterView) addresses(nodes []api.CatalogNode, preferred ...Address) [
 	}
 	all := append(ready, others...)
 	return all[:min(len(all), maxAddresses)]
+}
+
+// addressesOf returns the addresses at which a client may try one of the wanted nodes. They can be zero.
+func (v *clusterView) addressesOf(n api.CatalogNode, wanted map[string]bool) []Address {
+	if v.balanced(n, wanted) {
+		return []Address{v.index().parsed[n.Address]}
+	}
+	return []Address{v.index().parsed[n.Address], v.index().parsed[n.Direct]}
 }
 
 // sharedAddresses returns the addresses of a service's nodes at which other nodes can answer, too, but only with a

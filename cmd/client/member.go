@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"net/http"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -95,3 +96,28 @@ func (a *Agent) knowsKey(ctx context.Context) bool {
 
 // InCluster reports whether the agent was in a cluster when it last listed the user's services.
 func (a *Agent) InCluster() bool { return a.Store.loadCluster().Cluster != "" }
+
+// OtherMembers returns a copy of a for each other address in the last catalog, which Named then returns. The nodes at
+// which people sign in come first. No address leads around a load balancer.
+func (a *Agent) OtherMembers() (list []*Agent) {
+	v := a.Store.loadCluster()
+	everyNode := map[string]bool{}
+	for _, n := range v.Nodes {
+		everyNode[n.Name] = true
+	}
+
+	var addresses []Address
+	gateways := v.nodesWhere(func(n api.CatalogNode) bool { return len(n.Providers) > 0 })
+	for _, n := range slices.Concat(gateways, v.Nodes) {
+		addresses = append(addresses, v.addressesOf(n, everyNode)...)
+	}
+
+	for i, address := range addresses {
+		if !address.IsZero() && address != a.Named() && slices.Index(addresses, address) == i {
+			member := a.clone(a.cert)
+			member.member = address
+			list = append(list, member)
+		}
+	}
+	return list
+}

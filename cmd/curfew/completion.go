@@ -85,7 +85,7 @@ func completeFirst(source nameSource) cobra.CompletionFunc {
 func (a *app) fromAgent(ask func(ctx context.Context, agent *control.Client, word string) ([]string, error)) nameSource {
 	return func(ctx context.Context, _ *cobra.Command, word string) ([]string, error) {
 		if a.agent != "" {
-			if err := a.connectRemote(ctx); err != nil {
+			if err := a.connectRemote(ctx, nil); err != nil {
 				return nil, err
 			}
 		}

@@ -4,7 +4,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -113,7 +112,7 @@ func (a *app) guard(cmd *cobra.Command) {
 			}
 			a.started = true
 			if a.agent != "" {
-				if err := a.connectRemote(c.Context()); err != nil {
+				if err := a.connectRemote(c.Context(), a.standInFor(c, args)); err != nil {
 					return err
 				}
 			}
@@ -147,18 +146,4 @@ func (a *app) client() *control.Client {
 		return a.remote
 	}
 	return control.NewClient(a.socket)
-}
-
-// connectRemote makes client return one for the agent of --agent, with the session of the user.
-func (a *app) connectRemote(ctx context.Context) error {
-	agent, err := a.userAgent(ctx, a.agent)
-	if err != nil {
-		return err
-	}
-	signedIn, err := agent.SignedIn()
-	if err != nil {
-		return err
-	}
-	a.remote = control.NewRemoteClient(signedIn.Named().String(), signedIn.Transport())
-	return nil
 }

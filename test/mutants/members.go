@@ -32,5 +32,13 @@ func memberMutants() (list []mutant) {
 	merged("kill", "./agent/internal/order", "-run", "TestKillHearsEachMember")
 	merged("drill", "./agent/internal/drill", "-run", "TestDrillHasARow")
 	merged("audit", "./agent/internal/search", "-run", "TestAMemberDoesNotAnswerForItsNamesake")
-	return list
+	return append(list, standInMutants...)
+}
+
+// standInMutants has the promises about the member that takes a command in place of the named one.
+var standInMutants = []mutant{
+	{"members: one that refuses the administrator stands in", "cmd/curfew/remote.go",
+		"!fits(me)", "!fits(me) && false", []string{"./cmd/curfew", "-run", "WhenAKillFailsOver"}},
+	{"members: a drain goes to another node", "cmd/curfew/remote.go",
+		`case "lock",`, `case "drain", "lock",`, []string{"./cmd/curfew", "-run", "AboutTheClusterFailOver"}},
 }

@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
+)
+
+// fakeMember is a gateway with the operators' API.
+type fakeMember struct {
+	*httptest.Server
+	address  string
+	requests atomic.Int32 // other than for /v1/me
+}
+
+func startMember(t *testing.T, me, others http.HandlerFunc) *fakeMember {
+	m := new(fakeMember)
+	mux := http.NewServeMux()
+	mux.Handle(api.PathAdmin+"v1/me", me)
+	mux.HandleFunc(api.PathAdmin, func(w http.ResponseWriter, r *http.Request) {
+		m.requests.Add(1)
+		others(w, r)
+	})
+
+	m.Server = httptest.NewUnstartedServer(mux)
+	m.TLS = &tls.Config{Certificates: []tls.Certificate{selfsigned.Certificate(t, "127.0.0.1")}}
+	m.StartTLS()
+	t.Cleanup(m.Close)
+	m.address = m.Listener.Addr().String()
+	return m
+}
+
+func replies(status int, body any) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		_ = json.NewEncoder(w).Encode(body) // the client may be gone
+	}
+}
+
+var (
+	grantsAllRights = replies(http.StatusOK, api.Caller{Roles: api.AdminRoles(), MayGive: []string{"prod"}})
+	grantsNoRights  = replies(http.StatusOK, api.Caller{})
+	failsWithHint   = replies(http.StatusForbidden, api.Error{Message: "no", Hint: "see: curfew nodes"})
+)
+
+// signInAtFirst stores a session and a catalog. It returns a function that runs a command at the first member.
+func signInAtFirst(t *testing.T, members ...*fakeMember) func(command string) (code int, output string) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	catalog := api.Catalog{Cluster: "c"}
+	for i, m := range members {
+		catalog.Nodes = append(catalog.Nodes,
+			api.CatalogNode{Name: fmt.Sprint("n", i), Address: m.address, Fingerprint: api.FingerprintOf(m.Certificate())})
+	}
+
+	home, _ := client.Home()
+	address, _ := client.ParseAddress(members[0].address)
+	cfg := client.Config{Home: home, Agent: address, Fingerprint: &catalog.Nodes[0].Fingerprint}
+	agent, err := client.Connect(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	key, _ := client.NewKey()
+	text, _ := json.Marshal(catalog)
+	err = os.WriteFile(agent.Store.Path("cluster.json"), text, 0o600)
+	if err := errors.Join(err, agent.Store.SaveLogin(key, api.Session{})); err != nil {
+		t.Fatal(err)
+	}
+
+	return func(command string) (int, string) {
+		var output strings.Builder
+		code := run(append(strings.Fields(command), "--agent", members[0].address), &output, &output)
+		return code, output.String()
+	}
+}
+
+func TestOnlyCommandsAboutTheClusterFailOver(t *testing.T) {
+	var members []*fakeMember
+	for range 20 { // more than a user's connection tries
+		members = append(members, startMember(t, grantsNoRights, failsWithHint))
+	}
+	last := startMember(t, grantsAllRights, failsWithHint)
+	curfew := signInAtFirst(t, append(members, last)...)
+	members[0].Close()
+
+	for _, command := range []string{"kill --subject x", "kill --all", "lock --subject x --reason y", "unlock x", "locks",
+		"grant x prod --reason y", "revoke x", "revoke x prod", "grants", "sessions", "sessions list", "sessions show abcd",
+		"connections", "connections -o json --all-nodes", "processes", "services", "connectors", "explain db", "audit",
+		"audit accesses", "top --once", "drill", "clear-statement 1 --reason y", "cluster remove x"} {
+		_, output := curfew(command)
+		if last.requests.Swap(0) == 0 || !strings.Contains(output, "using the member at "+last.address) {
+			t.Errorf("%s does not fail over: %s", command, output)
+		}
+	}
+
+	for _, command := range []string{"drain", "events", "nodes", "connections -o json", "cluster init", "cluster token",
+		"cluster reset --yes", "sessions create --subject x --out " + t.TempDir(), "grant x other --reason y"} {
+		if code, output := curfew(command); last.requests.Swap(0) > 0 || code != exitError {
+			t.Errorf("%s exits with %d: %s", command, code, output)
+		}
+	}
+}
+
+func TestWhenAKillFailsOver(t *testing.T) {
+	hangs := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+	crashes := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	notReady := replies(http.StatusServiceUnavailable, api.Error{Code: api.CodeUnavailable, Message: "not ready"})
+	ended := replies(http.StatusUnauthorized, api.Error{Code: api.CodeUnauthenticated, Message: "killed"})
+	onlyView := replies(http.StatusOK, api.Caller{Roles: []string{api.AdminView}})
+
+	for name, c := range map[string]struct {
+		me, kill         http.HandlerFunc // of the named member
+		atNamed, atOther int32
+	}{
+		"hangs":                   {hangs, hangs, 0, 1},
+		"is not ready":            {notReady, notReady, 0, 1},
+		"refuses the session":     {ended, ended, 0, 0},
+		"gives her no role":       {grantsNoRights, failsWithHint, 1, 0},
+		"crashes during the kill": {grantsAllRights, crashes, 1, 0},
+		"fails during the kill":   {grantsAllRights, notReady, 1, 0},
+	} {
+		named := startMember(t, c.me, c.kill)
+		other := startMember(t, grantsAllRights, failsWithHint)
+		curfew := signInAtFirst(t, named, startMember(t, hangs, hangs), startMember(t, onlyView, crashes), other)
+
+		code, output := curfew("kill --subject x")
+		if code != exitLeft || named.requests.Load() != c.atNamed || other.requests.Load() != c.atOther {
+			t.Errorf("the named member %s: exit code %d, %d kills there and %d at the other: %s",
+				name, code, named.requests.Load(), other.requests.Load(), output)
+		}
+		if c.atOther > 0 && !strings.Contains(output, "curfew nodes --agent "+other.address) {
+			t.Errorf("the hint does not lead to the member that answers: %s", output)
+		}
+	}
+}
+
+func TestFailoverDoesNotHideAChangedKey(t *testing.T) {
+	named := startMember(t, grantsAllRights, failsWithHint)
+	curfew := signInAtFirst(t, named, startMember(t, grantsAllRights, failsWithHint))
+
+	home, _ := client.Home()
+	address, _ := client.ParseAddress(named.address)
+	text, _ := json.Marshal(map[string]any{"address": address, "trust": client.Trust{Pin: &api.Fingerprint{1}}})
+	if err := os.WriteFile(client.OpenStore(home, address).Path("agent.json"), text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, output := curfew("kill --subject x"); !strings.Contains(output, "HAS CHANGED") {
+		t.Error(output)
+	}
+}
+
+func TestAgentThatRevokesOnlyByID(t *testing.T) {
+	older := startMember(t, grantsAllRights, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/grants") {
+			_, _ = io.WriteString(w, `{"grant": {"id": "g1"}}`)
+			return
+		}
+
+		decoder := json.NewDecoder(r.Body)
+		decoder.DisallowUnknownFields()
+		err := decoder.Decode(new(struct{ ID string }))
+		replies(http.StatusBadRequest, api.Error{Code: api.CodeBadRequest, Message: fmt.Sprint(err)})(w, r)
+	})
+	curfew := signInAtFirst(t, older)
+
+	if _, output := curfew("grant alice prod --reason x"); !strings.Contains(output, "curfew revoke g1 ") {
+		t.Errorf("grant prints: %s", output)
+	}
+	if code, output := curfew("revoke alice prod --issuer sso"); code != exitLeft || !strings.Contains(output, "too old") {
+		t.Errorf("revoke exits with %d: %s", code, output)
+	}
+}
