@@ -35,6 +35,7 @@
 //	  splice.go                           in the kernel, if both legs are plain and the protocol is not followed
 //	  leg.go, pumps.go, socket.go         two goroutines, for all other legs
 //	reset.go, tcpinfo.go                  peers that reset their connections, or are out of reach
+//	bareend.go                            lets a database see that its client has gone
 //	fillers.go, keptlegs.go               keep quiet legs open at balancers and proxies
 //	crash.go                              resets the sockets if this process dies
 //	lostreset.go                          repeats a reset that the gate has dropped

@@ -201,7 +201,7 @@ func (f *flow) decrypt(i int, c *chunk, n int) error {
 	e := &f.ends[i]
 	used, err := e.tls.open(c, n)
 	e.tls.keep(c.mem[used:n])
-	if err == io.EOF {
+	if err == io.EOF || f.answersBareEnd(i, err) {
 		f.ways[i].ended = true
 	} else if err != nil {
 		c.free()
@@ -268,7 +268,7 @@ func (f *flow) send(i int, c *chunk) error {
 	switch {
 	case dst.tls == nil:
 		w.rest = c.gather()
-	case w.ended && !w.cut:
+	case w.ended && !w.cut && (i == upstreamEnd || !f.chooseBareEnd()):
 		w.rest = dst.tls.seal(c, dst.tls.closing)
 	default:
 		w.rest = dst.tls.seal(c, nil)

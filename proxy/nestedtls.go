@@ -15,7 +15,7 @@ type nestedLeg struct {
 	stdLeg
 	under    *legConn
 	upstream bool
-	notified bool // the upstream has sent close_notify
+	notified bool // the peer has sent close_notify
 }
 
 func (l *nestedLeg) read() (*chunk, error) {
@@ -30,6 +30,7 @@ func (l *nestedLeg) read() (*chunk, error) {
 	switch {
 	case err != io.EOF:
 	case !l.upstream:
+		l.notified = l.notified || !l.under.ended.Load()
 		readEnd()
 	case l.under.ended.Load() && !l.notified:
 		err = errTruncated

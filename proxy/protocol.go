@@ -33,6 +33,8 @@ type protocol struct {
 	tryAccount func(*service, wire.Trial) error
 	// stop returns the function that stops the statements of a connection that has gone. It may be nil.
 	stop func(*service) stopFunc
+	// peeksBelowTLS means that close_notify hides the end of a stream from a busy server. See bareend.go.
+	peeksBelowTLS bool
 	// browsers means that package web relays the connections.
 	browsers bool
 }
@@ -46,7 +48,7 @@ var protocols = map[string]*protocol{
 		tryAccount: func(_ *service, t wire.Trial) error { return postgres.Try(t) },
 		stop:       func(*service) stopFunc { return postgres.Stop }},
 	ProtocolMySQL: {handlers: mysqlHandlers, tryAccount: func(s *service, t wire.Trial) error { return s.mysql.Try(t) },
-		stop: func(s *service) stopFunc { return s.mysql.Stop }},
+		stop: func(s *service) stopFunc { return s.mysql.Stop }, peeksBelowTLS: true},
 	ProtocolRedis: {handlers: forAnyService(func(*conn) wire.Handler { return redis.Handler{} }),
 		tryAccount: func(_ *service, t wire.Trial) error { return redis.Try(t) },
 		stop:       func(*service) stopFunc { return redis.Stop }},

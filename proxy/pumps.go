@@ -49,8 +49,8 @@ func (p *trackedPumps) down() error {
 
 func (p *trackedPumps) relayChunk(i int, src leg) error {
 	c, err := src.read()
-	if err == io.EOF {
-		return err
+	if err == io.EOF || p.answersBareEnd(i, err) {
+		return io.EOF
 	}
 	if err != nil {
 		return &legError{src, err}

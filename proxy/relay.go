@@ -24,6 +24,7 @@ type relay struct {
 	afterGoodbye           *afterGoodbye  // the client is told why the connection ends; or nil
 	delivery               *delivery      // of the rest, after both streams have ended; or nil
 	clientEnded            atomic.Bool    // the client's stream has ended or is broken; used by pumps only
+	bareEnd                atomic.Bool    // see bareend.go
 	resetLost              atomic.Bool    // see lostreset.go
 	written                [2]atomic.Bool // by end: the relay has written all that it has for that end
 	note                   [2]func(int)   // by end: gets the size of each read
@@ -93,7 +94,11 @@ func (r *relay) passEnd(src, dst leg, err error) {
 	switch {
 	case err == io.EOF:
 		r.setCause(&cause{reason: r.closedBy(src)})
-		err = errorAt(dst, dst.closeWrite())
+		if src == r.clientLeg && r.chooseBareEnd() {
+			err = errorAt(dst, dst.truncate())
+		} else {
+			err = errorAt(dst, dst.closeWrite())
+		}
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		r.setCause(&cause{r.closedBy(src), err})
 		if !r.talk.hasStatements() { // otherwise the reset below cancels them

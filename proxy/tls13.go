@@ -21,6 +21,7 @@ const (
 	alertUnexpectedMessage = 10
 	alertBadRecordMAC      = 20
 	alertRecordOverflow    = 22
+	alertDecodeError       = 50
 	alertUserCanceled      = 90
 
 	messageNewSessionTicket = 4
