@@ -41,6 +41,15 @@ func (v *conversation) awaitable(cancelFailed bool) bool {
 	return traceable && t.Awaitable(cancelFailed)
 }
 
+// sendsBeforeCommit is wire.EarlySender.SendsBeforeCommit.
+func (v *conversation) sendsBeforeCommit() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	t, ok := v.tracker.(wire.EarlySender)
+	return ok && t.SendsBeforeCommit()
+}
+
 // closeLocked notes the end of the server's stream.
 func (v *conversation) closeLocked() {
 	// With passthrough, a client's last message gets no answer. A longer silence can be a statement, and a server does

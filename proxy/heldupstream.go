@@ -83,6 +83,11 @@ func (h *heldUpstream) listen() {
 	}
 
 	for total := int64(0); !h.over && total < maxDiscarded; {
+		// To read on would help a statement to commit that a reset can stop.
+		if talk.sendsBeforeCommit() || (total > maxOverheard && !talk.awaitable(true)) || h.relay.isResetDue() {
+			return
+		}
+
 		c, err := from.read()
 		if err != nil {
 			if isAlert(err) {
@@ -102,14 +107,6 @@ func (h *heldUpstream) listen() {
 		_ = talk.filter(upstreamEnd, c) // it only keeps the bytes
 		c.free()
 		h.over, _ = talk.overhear()
-
-		// To read on would help a statement to commit that a reset can stop.
-		if total > maxOverheard && !talk.awaitable(true) {
-			return
-		}
-		if isClosed(h.relay.cancellation.done) && !h.relay.isWorthListening() {
-			return
-		}
 	}
 }
 

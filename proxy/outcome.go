@@ -14,7 +14,7 @@ import (
 // The statements of a relay that has ended have one of three outcomes: over (nil), statements.ErrNotVisible, or
 // "may run" (any other error). Without a login, only their connection can show more than the last. So the proxy lists
 // them after a second, ends its own stream, and goes on listening while the server holds the connection.
-// wire.Traceable.Awaitable has the exceptions.
+// It does so only where wire.Traceable.Awaitable allows it.
 
 const (
 	// watchInterval is well below the time for which the kernel spares a held socket.
@@ -88,6 +88,9 @@ func (r *relay) isWorthListening() bool {
 	return r.cancellation.listens && r.talk.awaitable(isClosed(r.cancellation.tried))
 }
 
+// isResetDue reports whether listening has turned out to be unsafe after the report.
+func (r *relay) isResetDue() bool { return isClosed(r.cancellation.done) && !r.isWorthListening() }
+
 func (x *cancelWork) awaitCancel() {
 	select {
 	case <-x.tried:
@@ -109,7 +112,7 @@ func (r *relay) awaitServer(ctx context.Context) bool {
 
 		select {
 		case <-tried:
-			if x.err == nil {
+			if x.err == nil || r.isResetDue() {
 				return true
 			}
 			tried = nil

@@ -3,52 +3,109 @@
 package mysql
 
 import (
+	"bytes"
 	"math"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
-// Awaitable implements wire.Traceable. The statements within one query go on after a reset, too. A cancel
-// that is only slow has a login, and so needs no answer.
+// Awaitable implements wire.Traceable. A cancel that is only slow has a login, and so needs no answer.
 func (t *tracker) Awaitable(bool) bool {
 	uploadIsComplete := t.response.hasUpload && !t.response.upload // its rest can wait in a connector
 	if t.lost || t.count != 1 || uploadIsComplete {
 		return false
 	}
-
-	kind := t.queue[t.head].kind
-	sendsBeforeCommit := kind == storedProgram || (t.response.hasRows && kind != selection) // as with RETURNING
-	return !sendsBeforeCommit
+	return t.queue[t.head].kind != doubtful && !t.SendsBeforeCommit()
 }
 
-// queryKind is a guess from the first word of a query. It decides only whether to wait, and never an outcome.
+// SendsBeforeCommit implements wire.EarlySender.
+func (t *tracker) SendsBeforeCommit() bool {
+	return !t.lost && t.count > 0 && t.response.hasRows && t.queue[t.head].kind != selection
+}
+
+// queryKind says what a reset could do to a query. It decides only whether to wait, and never an outcome.
 type queryKind uint8
 
 const (
-	otherQuery queryKind = iota
-	selection
-	storedProgram
+	doubtful  queryKind = iota // it may send something and commit later, so a reset may stop it
+	selection                  // one statement that reads
+	silent                     // one statement that answers only after its commit
 )
 
+// The first words of queries that are not doubtful. SET is missing because of MariaDB's SET STATEMENT ... FOR CALL.
+var (
+	selectionWords = []string{"select", "with", "(", "table", "values", "show"}
+	silentWords    = []string{"insert", "update", "delete", "replace", "load", "do", "commit", "rollback", "lock",
+		"create", "alter", "drop", "rename", "truncate"}
+)
+
+// maxPrepared limits the prepared statements whose kind a connection remembers. The others are doubtful.
+const maxPrepared = 1024
+
+// maxScanned keeps the scan from slowing a restore. A longer query is doubtful.
+const maxScanned = 64 << 10
+
+// kindOf judges a command by its start. If it has text, scanText sees the rest.
 func (t *tracker) kindOf(body []byte) queryKind {
 	switch body[0] {
 	case comQuery:
-		return kindOfText(t.queryText(body))
-	case comStmtExecute: // only the last prepared statement is known; MariaDB has an ID for that
-		id := uint32((&fields{rest: body[1:]}).fixed(4))
-		if id == t.response.statement || id == math.MaxUint32 {
-			return t.preparedKind
+		if t.response.capabilities.has(clientQueryAttributes) && !bytes.HasPrefix(body[1:], noAttributes) {
+			return doubtful // the text begins somewhere behind the attributes
 		}
+		return kindOfText(t.queryText(body))
+	case comStmtPrepare:
+		return kindOfText(body[1:])
+	case comStmtExecute, comStmtBulkExecute, comStmtFetch:
+		if id := statementID(body); id != lastPrepared {
+			return t.preparedKinds[id]
+		}
+		return t.preparedKind
 	}
-	return otherQuery
+	return doubtful
 }
 
+// lastPrepared is MariaDB's ID for the last prepared statement.
+const lastPrepared = math.MaxUint32
+
+func statementID(body []byte) uint32 { return uint32((&fields{rest: body[1:]}).fixed(4)) }
+
 func kindOfText(sql []byte) queryKind {
+	begins := func(word string) bool { return wire.BeginsWith(sql, word) }
 	switch {
-	case wire.BeginsWith(sql, "select"), wire.BeginsWith(sql, "with"), wire.BeginsWith(sql, "("):
+	case slices.ContainsFunc(selectionWords, begins):
 		return selection
-	case wire.BeginsWith(sql, "call"), wire.BeginsWith(sql, "begin not atomic"):
-		return storedProgram
+	case slices.ContainsFunc(silentWords, begins):
+		return silent
 	}
-	return otherQuery
+	return doubtful
+}
+
+// notePrepared remembers the kind of a statement that the server has prepared.
+func (t *tracker) notePrepared(id uint32, kind queryKind) {
+	if kind == doubtful || len(t.preparedKinds) == maxPrepared {
+		delete(t.preparedKinds, id)
+		return
+	}
+
+	if t.preparedKinds == nil {
+		t.preparedKinds = map[uint32]queryKind{}
+	}
+	t.preparedKinds[id] = kind
+}
+
+// scanText takes the next bytes of the client's last command.
+func (t *tracker) scanText(p []byte) {
+	if !t.text.active || t.count == 0 {
+		return
+	}
+
+	c := &t.queue[(t.head+t.count-1)%maxPipeline]
+	if c.kind != doubtful && (t.clientBody > maxScanned || t.text.raisesDoubt(p, c.kind)) {
+		c.kind = doubtful
+	}
+	if c.code == comStmtPrepare {
+		t.preparedKind = c.kind
+	}
+	t.text.active = t.clientLeft > 0
 }

@@ -86,13 +86,14 @@ type response struct {
 	hasUpload    bool   // or has sent one
 	hasRows      bool   // a result set has begun
 	left         uint64 // packets of definitions to come
-	statement    uint32 // the ID of the last prepared statement
+	statement    uint32 // the ID of the statement that it has prepared, or 0
 }
 
 func (r *response) begin(c command) {
 	r.expects, r.cursor, r.outParams = responseTo(c.code), c.cursor, false
 	r.hasUpload = false
 	r.hasRows = false
+	r.statement = 0
 }
 
 // packet takes the start of the next packet, whose body has size bytes.

@@ -4,7 +4,6 @@ package mysql
 
 import (
 	"bytes"
-	"math"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
@@ -35,10 +34,12 @@ type tracker struct {
 	lost    bool // the packets are not what the protocol says, so a statement may run at any time
 
 	clientLeft   int // bytes of the client's present packet to come
+	clientBody   int // the size of its body
 	clientUse    wire.Use
 	clientNext   sequence // the number of its next packet, unless that begins a command
 	clientGoesOn bool     // its next packet continues this one
 	clientAsks   bool     // its command has a response
+	text         textScan
 
 	start        [headerSize + responseAhead]byte // of the server's present packet
 	have         int                              // bytes of that packet so far
@@ -49,9 +50,10 @@ type tracker struct {
 	working     int      // commands in queue that are not keep-alives
 	response    response // to queue[head]
 
-	keepAlive    uint32    // the ID of the last prepared keep-alive
-	preparedUse  wire.Use  // of the last COM_STMT_PREPARE
-	preparedKind queryKind // likewise
+	keepAlive     uint32               // the ID of the last prepared keep-alive
+	preparedUse   wire.Use             // of the last COM_STMT_PREPARE
+	preparedKind  queryKind            // likewise
+	preparedKinds map[uint32]queryKind // by ID
 
 	userChange
 	relogin *relogin // nil without an account
@@ -114,12 +116,15 @@ func (t *tracker) continueCommand(p []byte) wire.Step {
 
 func (t *tracker) beginPacket(p []byte, use wire.Use) {
 	t.clientLeft, t.clientGoesOn, t.clientUse = headerSize+bodySize(p), bodySize(p) == maxBody, use
+	t.clientBody = bodySize(p)
 	t.clientNext = sequence(p[3] + 1)
 }
 
 func (t *tracker) passClient(p []byte) wire.Step {
 	n := min(len(p), t.clientLeft)
+	header := max(t.clientLeft-t.clientBody, 0)
 	t.clientLeft -= n
+	t.scanText(p[header:n])
 	return wire.Step{Pass: n, Use: t.clientUse}
 }
 
@@ -170,9 +175,9 @@ func (t *tracker) isKeepAlive(body []byte) bool {
 		return wire.IsKeepAlive(t.queryText(body))
 	case comStmtPrepare:
 		return wire.IsKeepAlive(body[1:])
-	case comStmtExecute: // MariaDB has an ID for the last prepared statement
-		id := uint32((&fields{rest: body[1:]}).fixed(4))
-		return id == t.keepAlive || id == math.MaxUint32 && t.preparedUse == wire.KeepAlive
+	case comStmtExecute:
+		id := statementID(body)
+		return id == t.keepAlive || id == lastPrepared && t.preparedUse == wire.KeepAlive
 	}
 	return false
 }
@@ -188,12 +193,16 @@ func (t *tracker) queryText(body []byte) []byte {
 // push adds a command to the queue, if it has a response.
 func (t *tracker) push(body []byte, use wire.Use) {
 	code := body[0]
+	t.text = textScan{active: code == comQuery || code == comStmtPrepare}
+	if code == comStmtClose {
+		delete(t.preparedKinds, statementID(body))
+	}
+
 	if t.clientAsks = responseTo(code) != nothing; !t.clientAsks {
 		return
 	}
 	if code == comStmtPrepare {
 		t.preparedUse = use
-		t.preparedKind = kindOfText(body[1:])
 	}
 	if use == wire.Work {
 		t.working++
@@ -206,7 +215,12 @@ func (t *tracker) push(body []byte, use wire.Use) {
 
 // pop removes the command whose response is complete.
 func (t *tracker) pop() {
-	if c := t.queue[t.head]; c.use == wire.Work {
+	c := t.queue[t.head]
+	if c.code == comStmtPrepare && t.response.statement != 0 {
+		t.notePrepared(t.response.statement, c.kind)
+	}
+
+	if c.use == wire.Work {
 		t.working--
 	} else if c.code == comStmtPrepare {
 		t.keepAlive = t.response.statement

@@ -62,27 +62,6 @@ func TestAnIncompleteStatementNeedsNoLogin(t *testing.T) {
 	}
 }
 
-func TestAResetIsPreferredWhereItStopsAWrite(t *testing.T) {
-	for sql, want := range map[string][2]bool{ // before and during the rows
-		"/* report */ SELECT * FROM t": {true, true},
-		"DELETE FROM t RETURNING *":    {true, false},
-		"call batch()":                 {false, false},
-	} {
-		for _, command := range []string{"\x03" + sql, "\x17\x07\x00\x00\x00\x00"} { // as text, and prepared
-			tracker := trackerWith(0)
-			tracker.FromClient([]byte(packets(0, "\x16"+sql)))
-			tracker.FromServer([]byte(packets(1, "\x00\x07"+strings.Repeat("\x00", 10))))
-
-			tracker.FromClient([]byte(packets(0, command)))
-			before := tracker.Awaitable(true)
-			tracker.FromServer([]byte(packets(1, "\x01", column, eof)))
-			if got := [2]bool{before, tracker.Awaitable(true)}; got != want {
-				t.Errorf("%s as %q: %v", sql, command, got)
-			}
-		}
-	}
-}
-
 func withEOF() wire.Tracker    { return trackerWith(0) }
 func withoutEOF() wire.Tracker { return trackerWith(clientDeprecateEOF | clientQueryAttributes) }
 

@@ -118,10 +118,11 @@ func (t *tracker) EndsWithStream() bool {
 	return t.exited || (len(t.failure) > 0 && !fromPooler)
 }
 
-// Awaitable implements wire.Traceable.
+// Awaitable implements wire.Traceable. Code that catches cancels can send a notice at any time.
 func (t *tracker) Awaitable(cancelFailed bool) bool {
 	sendsNotices := t.header[0] == 'N' && t.notices > 1 // a server that crashes sends one
-	return !t.lost && !(cancelFailed && sendsNotices)
+	inDoubt := t.stubborn.Load() || (cancelFailed && sendsNotices)
+	return !t.lost && !inDoubt
 }
 
 func hasLogin(b wire.Backend) bool { return b.Login || b.User != "" }
@@ -146,6 +147,7 @@ func afterRefusal(b wire.Backend, err error) error {
 type cancellation struct {
 	backend    wire.Backend
 	completed  *atomic.Bool // of the tracker
+	stubborn   *atomic.Bool // likewise
 	lost       bool
 	incomplete bool // the only statement waits for more from the client, so it cannot commit
 	lastSent   bool // no statement was complete before the client's last bytes
@@ -154,7 +156,8 @@ type cancellation struct {
 }
 
 func (t *tracker) cancellation(n int) *cancellation {
-	c := &cancellation{completed: &t.completed, lost: t.lost, lastSent: !t.trailing, owesAnswer: t.barrier != 0}
+	c := &cancellation{completed: &t.completed, stubborn: &t.stubborn,
+		lost: t.lost, lastSent: !t.trailing, owesAnswer: t.barrier != 0}
 	c.backend, _ = t.Backend()
 	c.incomplete = t.copy == copyIn || n == 1 && t.clientLeft > 0 && t.inStatement
 	return c
@@ -244,6 +247,8 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 			return nil
 		}
 	}
+
+	c.stubborn.Store(true)
 	return errNotShown
 }
 

@@ -45,8 +45,16 @@ type Traceable interface {
 	EndsWithStream() bool
 	// Awaitable reports whether to keep the connection for the server's answer. Otherwise it is reset, because to stop a
 	// statement counts more than to see its end. A reset drops requests that the server has not begun, and fails a
-	// statement that sends something before it commits. CancelFailed is false while the cancel is under way.
+	// statement that sends something before it commits. So in doubt, the answer is no. CancelFailed is false while the
+	// cancel is under way.
 	Awaitable(cancelFailed bool) bool
+}
+
+// EarlySender is a Tracker for a protocol without cancel requests, where a failed write may be all that stops a
+// statement.
+type EarlySender interface {
+	// SendsBeforeCommit reports whether the server has begun to send rows, and may commit after them.
+	SendsBeforeCommit() bool
 }
 
 var (
