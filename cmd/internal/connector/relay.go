@@ -95,10 +95,13 @@ func (r *relay) sessionEnded() {
 	server := tcpstate.Of(r.server)
 	waiting := tcpstate.Of(r.member).Unread + int(r.unwritten.Load()) + server.Unacknowledged
 
+	// No last message can follow a complete stream, and a statement could commit during the wait for one.
+	onlyAnswerIsDue := r.request.Database && r.open.Load() == 1 && !r.answered.Load()
+
 	switch {
 	case !r.request.AwaitsClose && r.answered.Load() && resetFollowedFIN(tcpstate.Socket(r.member)):
 		// The connection was complete, and the member's kernel has forgotten it before a slow server has read all.
-	case waiting >= tcpstate.Backlog, server.PeerFull:
+	case waiting >= tcpstate.Backlog, server.PeerFull, onlyAnswerIsDue:
 		r.close()
 	default:
 		time.AfterFunc(lastMessageTime, r.close) // toServer is usually faster
