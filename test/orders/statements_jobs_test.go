@@ -60,6 +60,8 @@ type job struct {
 	service *databaseService
 	node    int
 	tunnel  bool // as with "curfew up"; otherwise, the client uses the service's own port
+	ownTLS  bool // inside the tunnel
+	direct  bool // without Curfew
 
 	socket *net.TCPConn
 	stream net.Conn // the tunnel, or the socket
@@ -92,17 +94,17 @@ func (r *round) begin(l *laptop, v *databaseService) {
 }
 
 func (r *round) beginWork(l *laptop, v *databaseService, w work) {
-	j := &job{
-		work:     w,
-		label:    fmt.Sprint(l.subject, "-", len(r.jobs)),
-		laptop:   l,
-		service:  v,
-		node:     r.random.IntN(len(r.Nodes)),
-		tunnel:   r.oneIn(2) || v.far,
-		answered: make(chan struct{}),
-	}
+	r.start(&job{work: w, laptop: l, service: v, node: r.random.IntN(len(r.Nodes)), tunnel: r.oneIn(2) || v.far})
+}
+
+func (r *round) start(j *job) {
+	v := j.service
+	j.label = fmt.Sprint(j.laptop.subject, "-", len(r.jobs))
+	j.answered = make(chan struct{})
 	r.jobs = append(r.jobs, j)
-	r.tell("%s begins %s: %s at %s, node %d, tunnel %t", l.name, j.label, j.name, v.name, j.node, j.tunnel)
+
+	r.tell("%s begins %s: %s at %s, node %d, tunnel %t, TLS in it %t",
+		j.laptop.name, j.label, j.name, v.name, j.node, j.tunnel, j.ownTLS)
 	r.counts["work: "+j.name]++
 	r.counts["service: "+v.name]++
 
@@ -171,6 +173,9 @@ func (r *round) connect(j *job) error {
 		secure.NextProtos = []string{"curfew", "curfew-accounts"}
 		j.stream = tls.Client(conn, secure)
 		secure = nil
+	}
+	if j.ownTLS || j.direct {
+		secure = &tls.Config{InsecureSkipVerify: true}
 	}
 
 	as := peers.Alice

@@ -40,6 +40,7 @@ type databaseService struct {
 	cancelAs  string         // the file of the password, or ""
 	pooled    bool
 	balanced  bool
+	slow      bool
 	far       bool      // behind the connector
 	listen    [2]string // at each node, unless the service is far
 }
@@ -111,7 +112,7 @@ func startDatabaseSite(t *testing.T) *databaseSite {
 	}
 	s.waitJoined()
 
-	s.connector = &harness.Connector{Token: s.Nodes[0].ConnectorToken(t, connectorName)}
+	s.connector = &harness.Connector{Token: s.Nodes[0].ConnectorToken(t, connectorName), Program: *connectorProgram}
 	for _, v := range s.services {
 		if v.far && v.authority != "" {
 			s.connector.Allow = append(s.connector.Allow, v.upstream.Addr)
@@ -172,7 +173,7 @@ func (s *databaseSite) startDatabases() {
 func (s *databaseSite) addDetours(name string, to *databaseService) {
 	slow := to.upstream
 	slow.Addr = peers.SlowLine(s.t, slow.Addr, 80*time.Millisecond)
-	s.add(databaseService{name: name + "-slow", database: to.database, upstream: slow})
+	s.add(databaseService{name: name + "-slow", slow: true, database: to.database, upstream: slow})
 
 	s.add(databaseService{name: name + "-balancer", balanced: true, database: to.database,
 		upstream: peers.Database{Addr: peers.Balancer(s.t, to.upstream.Addr)}})

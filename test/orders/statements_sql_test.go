@@ -84,10 +84,10 @@ var postgres = &dialect{
 		{name: "insert and commit", before: []string{"BEGIN"}, blocked: []string{postgresInsert + "; COMMIT"}},
 		{name: "procedure", blocked: []string{"CALL arrive('LABEL')"}},
 		{name: "pipeline", stubborn: true, blocked: []string{postgresInsert, postgresInsert}},
-		{name: "block", stubborn: true, blocked: []string{
+		{name: "block", stubborn: true, resets: true, blocked: []string{
 			"DO $$ BEGIN " + postgresInsert + "; EXCEPTION WHEN query_canceled THEN " + postgresInsert + "; END $$"}},
-		{name: "loop", stubborn: true, blocked: []string{postgresLoop}},
-		{name: "loop with own settings", stubborn: true, blocked: []string{
+		{name: "loop", stubborn: true, resets: true, blocked: []string{postgresLoop}},
+		{name: "loop with own settings", stubborn: true, resets: true, blocked: []string{
 			"SET LOCAL client_connection_check_interval = 0; SET LOCAL application_name = report; " + postgresLoop}},
 		{name: "insert that watches its client", before: []string{"SET client_connection_check_interval = 100"},
 			blocked: []string{postgresInsert}},
@@ -109,6 +109,9 @@ var mariadb = &dialect{
 	schema: []string{
 		"GRANT ALL ON shop.* TO writer",
 		"CREATE PROCEDURE arrive(who text) INSERT INTO arrivals SELECT who FROM gate LOCK IN SHARE MODE",
+		"CREATE PROCEDURE report(who text, steps int) BEGIN START TRANSACTION; CALL arrive(who); SELECT row_count(); " +
+			"FOR step IN 1 .. steps DO SELECT sleep(0.02); END FOR; COMMIT; END",
+		"CREATE FUNCTION receipt(who text) RETURNS text BEGIN CALL arrive(who); RETURN repeat('x', 40000); END",
 		"CREATE TABLE inbox (label text)",
 		"CREATE TRIGGER forward AFTER INSERT ON inbox FOR EACH ROW CALL arrive(NEW.label)",
 	},
@@ -116,7 +119,8 @@ var mariadb = &dialect{
 		idleConnection,
 		openTransaction,
 		{name: "insert", blocked: []string{mariadbInsert}},
-		{name: "insert and commit", before: []string{"BEGIN"}, blocked: []string{mariadbInsert + "; COMMIT"}},
+		{name: "insert and commit", resets: true, before: []string{"BEGIN"},
+			blocked: []string{mariadbInsert + "; COMMIT"}},
 		{name: "procedure", resets: true, blocked: []string{"CALL arrive('LABEL')"}},
 		{name: "trigger", blocked: []string{"INSERT INTO inbox VALUES ('LABEL')"}},
 		{name: "block", resets: true, blocked: []string{
@@ -126,7 +130,7 @@ var mariadb = &dialect{
 		{name: "upload", transfer: true, blocked: []string{"LOAD DATA LOCAL INFILE 'Reader::rows' INTO TABLE arrivals"}},
 	},
 	thread:  "SELECT connection_id()",
-	waiting: mariadbList + " AND info LIKE 'INSERT%FROM gate%'",
+	waiting: mariadbList + " AND (info LIKE 'INSERT%FROM gate%' OR state LIKE '%metadata lock')",
 	busy:    mariadbList + " AND command <> 'Sleep'",
 	kill:    "KILL THREAD",
 	limit:   "ALTER USER writer WITH MAX_USER_CONNECTIONS -1",
