@@ -40,6 +40,7 @@ var checks = []struct {
 	{"JDBCQueryTimeout", "postgres mysql", testJDBCQueryTimeout},
 	{"Kill", "", inEachCell(testKill)},
 	{"KillWithoutCancelAs", "mysql", testKillWithoutCancelAs},
+	{"KillBehindABalancer", "mysql", testKillBehindABalancer},
 	{"KillBehindAPooler", "mysql", testKillBehindAPooler},
 	{"CancelAs", "postgres", testCancelAsAtPostgres},
 	{"CaughtCancel", "postgres", testCaughtCancel},

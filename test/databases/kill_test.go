@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 const (
@@ -83,6 +84,15 @@ func testKillWithoutCancelAs(t *testing.T, f *fixture) {
 	if res.Code != exitLeft || !strings.Contains(res.Stdout, "cancel_as") {
 		t.Errorf("kill: %+v", res)
 	}
+}
+
+// testKillBehindABalancer has an upstream whose close only answers the agent's own.
+func testKillBehindABalancer(t *testing.T, f *fixture) {
+	s := noCancelAsService
+	s.upstream = peers.Balancer(t, f.db.Addr)
+
+	a := f.startAgent(t, harness.Config{}, s)
+	killDuringWrite(t, a.newClient(t, cell{ownPort, s}), a)
 }
 
 func testKillInUserSpace(t *testing.T, f *fixture) {

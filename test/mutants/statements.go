@@ -45,6 +45,8 @@ var statementMutants = []mutant{
 		"talk.sendsBeforeCommit() || ", "", inPackage("./test/orders", "Abandoned/progress")},
 	{"statements: code that catches cancels is awaited", "proxy/internal/postgres/cancel.go",
 		"c.stubborn.Store(true)", "", inPackage("./test/orders", "Abandoned/notice")},
+	{"statements: a balancer's echo counts as its own close", "proxy/heldupstream.go",
+		" && !h.isEcho()", "", inPackage("./test/databases", "/mariadb$/KillBehindABalancer")},
 	{"statements: a connector delays the reset", "cmd/internal/connector/relay.go",
 		"onlyAnswerIsDue := ", "onlyAnswerIsDue := false && ", inPackage("./test/orders", "Abandoned/resetsThenKilled")},
 }
