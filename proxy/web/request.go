@@ -79,9 +79,6 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 	if err := app.checkOrigin(r); err != nil && !c.tunnel() {
 		return nil, text(http.StatusForbidden, err.Error())
 	}
-	if err := app.checkImpersonation(r.Header); err != nil {
-		return nil, text(http.StatusForbidden, err.Error())
-	}
 	// The second look-up finds a session that has taken over since the first.
 	for range 2 {
 		user, err := s.Sessions(*key)
@@ -89,6 +86,9 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 			return nil, closing(signIn(err)) // the connection may belong to the session that has ended
 		}
 		if err = c.authorize(user); err == nil {
+			if err := app.checkImpersonation(r.Header, &user); err != nil {
+				return nil, text(http.StatusForbidden, err.Error())
+			}
 			return &signedIn{session: &user, app: app, tokens: &c.tokens, left: c.gateway.Left(user)}, nil
 		} else if !errors.Is(err, ErrOtherSession) {
 			return nil, closing(func(w http.ResponseWriter, r *http.Request) { s.Pages.Refuse(w, r, err) })
