@@ -34,15 +34,13 @@ func (a *app) standInFor(c *cobra.Command, args []string) standIn {
 	withRole := func(role string) standIn {
 		return func(me api.Caller) bool { return me.May(role) }
 	}
-	orGrant := func(role string) standIn {
-		return func(me api.Caller) bool {
-			names := slices.Concat(me.MayGive, me.MayTake)
-			if len(args) == 2 { // a person and a grant
-				return me.May(role) || slices.Contains(names, args[1])
-			}
-			return me.May(role) || len(names) > 0
-		}
+
+	var person, grant string // for grant and revoke
+	if len(args) == 2 {
+		person = args[0]
+		grant = args[1]
 	}
+	isOwn := func(me api.Caller) bool { return person != "" && me.User != nil && me.User.HasName(person) }
 
 	switch _, name, _ := strings.Cut(c.CommandPath(), " "); name {
 	case "kill":
@@ -55,7 +53,7 @@ func (a *app) standInFor(c *cobra.Command, args []string) standIn {
 	case "cluster remove", "cluster promote", "cluster confirm-stopped", "cluster withdraw":
 		return withRole(api.AdminCluster)
 	case "sessions", "sessions list", "sessions show", "locks", "processes", "services", "connectors", "explain",
-		"audit", "audit accesses", "top":
+		"audit", "audit accesses", "top", "grants": // without the role, a member would list only some grants
 		return withRole(api.AdminView)
 	case "connections":
 		_, host := api.SplitService(a.given("service"))
@@ -64,11 +62,14 @@ func (a *app) standInFor(c *cobra.Command, args []string) standIn {
 			return withRole(api.AdminView)
 		}
 	case "grant":
-		return orGrant("") // no role gives grants
+		return func(me api.Caller) bool {
+			return slices.Contains(me.MayGive, grant) || (isOwn(me) && slices.Contains(me.MayTake, grant))
+		}
 	case "revoke":
-		return orGrant(api.AdminKill)
-	case "grants":
-		return orGrant(api.AdminView)
+		return func(me api.Caller) bool {
+			mayBeGiver := slices.Contains(me.MayGive, grant) || (grant == "" && len(me.MayGive) > 0) // an ID has no name
+			return me.May(api.AdminKill) || mayBeGiver || isOwn(me)
+		}
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
@@ -111,6 +112,23 @@ func TestOnlyCommandsAboutTheClusterFailOver(t *testing.T) {
 		"cluster reset --yes", "sessions create --subject x --out " + t.TempDir(), "grant x other --reason y"} {
 		if code, output := curfew(command); last.requests.Swap(0) > 0 || code != exitError {
 			t.Errorf("%s exits with %d: %s", command, code, output)
+		}
+	}
+}
+
+func TestMemberWithoutAdminsStandsInOnlyForOwnGrants(t *testing.T) {
+	onlyTakes := replies(http.StatusOK, api.Caller{User: &session.Identity{Subject: "sam"}, MayTake: []string{"prod"}})
+	named := startMember(t, grantsAllRights, failsWithHint)
+	other := startMember(t, onlyTakes, failsWithHint)
+	curfew := signInAtFirst(t, named, other)
+	named.Close()
+
+	for command, want := range map[string]int32{
+		"grants": 0, "revoke alice prod": 0, "grant alice prod --reason x": 0,
+		"revoke sam staging": 1, "grant sam prod --reason x": 1,
+	} {
+		if _, output := curfew(command); other.requests.Swap(0) != want {
+			t.Errorf("%s: want %d requests: %s", command, want, output)
 		}
 	}
 }

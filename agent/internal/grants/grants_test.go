@@ -182,7 +182,8 @@ func TestWhoMaySeeAndRevoke(t *testing.T) {
 
 		_, err := r.revoke(by, "alice@example.com")
 		maySee := by != "carol"
-		if (len(r.List(r.callers[by])) == 2) != maySee || strings.Contains(textOf(err), first.ID) != maySee {
+		isSuggested := strings.Count(textOf(err), "`curfew revoke alice@example.com prod`") == 1
+		if (len(r.List(r.callers[by])) == 2) != maySee || isSuggested != maySee {
 			t.Errorf("%s sees %v, and: %s", by, r.List(r.callers[by]), textOf(err))
 		}
 

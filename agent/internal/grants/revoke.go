@@ -57,10 +57,10 @@ func mayRevokeForOthers(by api.Caller, name string) bool {
 	return by.May(api.AdminKill) || slices.Contains(by.MayGive, name)
 }
 
-// forbidRevoking records that a caller may not revoke a grant, and returns the error. Which is for the record.
+// forbidRevoking records that a caller may not revoke a grant, and returns the error. Which describes the grant.
 func (k *Keeper) forbidRevoking(by api.Caller, name, which string) error {
 	k.cfg.Recorder.RoleMissing(by, api.AdminKill, "revoking the grant "+which)
-	return &api.Error{Code: api.CodeForbidden, Message: "you may not revoke this grant",
+	return &api.Error{Code: api.CodeForbidden, Message: "you may not revoke the grant " + which,
 		Hint: cmp.Or(k.otherNode(name), "ask its holder, somebody who may give it, or somebody with the role kill")}
 }
 
@@ -83,7 +83,7 @@ func (k *Keeper) byHolder(req api.RevokeRequest, by api.Caller) ([]session.Timed
 	meant, former := k.peopleCalled(req.Who, req.Issuer)
 	if !mayRevokeForOthers(by, req.Name) { // such a caller learns nothing about the grants of others
 		if !includes(meant, by.User) {
-			return nil, k.forbidRevoking(by, req.Name, "of another person")
+			return nil, k.forbidRevoking(by, req.Name, fmt.Sprintf("%.64q of %.128q", req.Name, req.Who))
 		}
 		meant = []session.Identity{*by.User}
 		former = nil
@@ -102,6 +102,10 @@ func (k *Keeper) byHolder(req api.RevokeRequest, by api.Caller) ([]session.Timed
 	}
 
 	switch {
+	case len(found) == 0 && req.Issuer != "":
+		return nil, &api.Error{Code: api.CodeNotFound,
+			Message: fmt.Sprintf("this node knows no grant %.64q of %.128q at %.128q", req.Name, req.Who, req.Issuer),
+			Hint:    "the issuer is the provider's URL; find it and both names with: curfew grants -o json"}
 	case len(found) == 0:
 		return nil, &api.Error{Code: api.CodeNotFound,
 			Message: fmt.Sprintf("this node knows no grant %.64q of %.128q", req.Name, req.Who),
@@ -150,7 +154,13 @@ func unknownID(typed string, visible []api.Grant) error {
 	var meant []string
 	for _, g := range visible {
 		isNearID := strings.HasPrefix(g.ID, typed) || spelling.Distance(g.ID, typed) <= 2
-		if isNearID || g.Name == typed || g.User.HasName(typed) {
+		switch {
+		case g.Name == typed || g.User.HasName(typed):
+			all := api.RevokeRequest{Who: safeName(&g.User), Name: g.Name}
+			if command := "`" + all.Command() + "`"; !slices.Contains(meant, command) {
+				meant = append(meant, command)
+			}
+		case isNearID:
 			meant = append(meant, fmt.Sprintf("%s (%s for %s)", g.ID, g.Name, g.User.Label()))
 		}
 	}

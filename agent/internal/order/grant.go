@@ -169,6 +169,9 @@ func (r *run) wordForRevocation(verdict *api.Verdict) {
 		switch {
 		case p.Kind == api.ProblemNodeSilent && isStopped:
 			p.Hint = strings.Replace(p.Hint, "the kill or removal", "the revocation", 1)
+		case p.Kind == api.ProblemNodeSilent && r.revokeAgain.ID == "":
+			p.Hint = "the node may have further grants, so repeat this command when it answers; " +
+				"to end them now, run on that node: " + repeat
 		case p.Kind == api.ProblemNodeSilent:
 			p.Hint = "a node ends the grant as soon as it answers, and at its time in any case; " +
 				"to end it now, run on that node: " + repeat
