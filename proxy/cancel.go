@@ -195,10 +195,7 @@ func (r *relay) firstCancel(ctx, patient context.Context, cancel wire.Cancel) (c
 	if patient.Err() == nil {
 		x.server.CloseWrite()
 	}
-	timeout := lastChance
-	if !r.talk.isPassthrough() { // where no answer can be read
-		timeout = max(timeout, answerTimeout-r.proxy.cfg.Clock.Boot().Sub(x.began))
-	}
+	timeout := r.talk.answerTime(r.proxy.cfg.Clock.Boot().Sub(x.began), patient.Err() != nil)
 	if x.server.Ended(timeout) {
 		return 0, nil
 	}

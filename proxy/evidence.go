@@ -41,6 +41,22 @@ func (v *conversation) awaitable(cancelFailed bool) bool {
 	return traceable && t.Awaitable(cancelFailed)
 }
 
+// answerTime returns for how long to wait for the server's answer after a cancel has failed. The cancel has taken
+// the time spent. ByAgent is false if the client has left.
+func (v *conversation) answerTime(spent time.Duration, byAgent bool) time.Duration {
+	if v.isPassthrough() { // no answer can be read
+		return lastChance
+	}
+
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	if t, ok := v.tracker.(wire.EarlySender); ok && byAgent && t.MaySendBeforeCommit() {
+		return 0 // it could commit during the wait
+	}
+	return max(lastChance, answerTimeout-spent)
+}
+
 // sendsBeforeCommit is wire.EarlySender.SendsBeforeCommit.
 func (v *conversation) sendsBeforeCommit() bool {
 	v.mu.Lock()

@@ -169,3 +169,23 @@ func TestAFailedSocketEndsNoStatement(t *testing.T) {
 		}
 	}
 }
+
+// earlySender is a tracker with one running statement.
+type earlySender struct {
+	wire.Tracker
+	doubtful bool
+}
+
+func (s earlySender) MaySendBeforeCommit() bool { return s.doubtful }
+func (earlySender) SendsBeforeCommit() bool     { return false }
+
+func TestAKillDoesNotWaitForADoubtfulStatement(t *testing.T) {
+	for _, tc := range []struct{ doubtful, byAgent, waits bool }{
+		{true, true, false}, {true, false, true}, {false, true, true},
+	} {
+		talk := &conversation{tracker: earlySender{doubtful: tc.doubtful}}
+		if wait := talk.answerTime(0, tc.byAgent); (wait > 0) != tc.waits {
+			t.Errorf("%+v: %v", tc, wait)
+		}
+	}
+}

@@ -41,7 +41,7 @@ func (a *Application) checkImpersonatedUser(s *session.Session) error {
 	for name, content := range a.Headers {
 		if sameHeader(name, impersonationPrefix+"user") && isFact(content) && sent.Get(name) == "" {
 			return fmt.Errorf("curfew: this service knows users by their %s, and your session has no usable one: "+
-				"ask the operator, or verify your email address at the provider", content)
+				"have it set and verified at your identity provider", content)
 		}
 	}
 	return nil

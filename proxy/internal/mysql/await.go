@@ -19,6 +19,11 @@ func (t *tracker) Awaitable(bool) bool {
 	return t.queue[t.head].kind != doubtful && !t.SendsBeforeCommit()
 }
 
+// MaySendBeforeCommit implements wire.EarlySender.
+func (t *tracker) MaySendBeforeCommit() bool {
+	return !t.lost && t.count > 0 && t.queue[t.head].kind == doubtful
+}
+
 // SendsBeforeCommit implements wire.EarlySender.
 func (t *tracker) SendsBeforeCommit() bool {
 	return !t.lost && t.count > 0 && t.response.hasRows && t.queue[t.head].kind != selection
@@ -33,11 +38,11 @@ const (
 	silent                     // one statement that answers only after its commit
 )
 
-// The first words of queries that are not doubtful. SET is missing because of MariaDB's SET STATEMENT ... FOR CALL.
+// The first words of queries that are not doubtful. textScan finds their other forms, such as a block.
 var (
-	selectionWords = []string{"select", "with", "(", "table", "values", "show"}
+	selectionWords = []string{"select", "with", "(", "table", "values", "show", "explain", "desc"}
 	silentWords    = []string{"insert", "update", "delete", "replace", "load", "do", "commit", "rollback", "lock",
-		"create", "alter", "drop", "rename", "truncate"}
+		"create", "alter", "drop", "rename", "truncate", "begin", "start", "savepoint", "release", "unlock", "set", "use"}
 )
 
 // maxPrepared limits the prepared statements whose kind a connection remembers. The others are doubtful.
@@ -61,6 +66,8 @@ func (t *tracker) kindOf(body []byte) queryKind {
 			return t.preparedKinds[id]
 		}
 		return t.preparedKind
+	case comPing, comInitDB, comStmtReset, comResetConnection:
+		return silent
 	}
 	return doubtful
 }
@@ -92,6 +99,14 @@ func (t *tracker) notePrepared(id uint32, kind queryKind) {
 		t.preparedKinds = map[uint32]queryKind{}
 	}
 	t.preparedKinds[id] = kind
+}
+
+// beginText prepares scanText for a command with this start.
+func (t *tracker) beginText(body []byte) {
+	t.text = textScan{active: body[0] == comQuery || body[0] == comStmtPrepare}
+	if t.text.active {
+		t.text.skip = len(body) - len(wire.SkipComments(body[1:])) // it takes noAttributes for blanks
+	}
 }
 
 // scanText takes the next bytes of the client's last command.

@@ -27,6 +27,9 @@ func TestAResetIsPreferredWhereItStopsAWrite(t *testing.T) {
 		"SELECT /*!40001 SQL_NO_CACHE */ * FROM t;":   {true, true},
 		"SELECT COUNT(*), (1) FROM t WHERE a IN (2)":  {true, true},
 		"INSERT INTO t (returning_user) VALUES (f())": {true, false},
+		"/* report (daily); */ SELECT year(d) FROM t": {true, true},
+		"SET autocommit = 1":                          {true, false},
+		"BEGIN":                                       {true, false},
 		"DROP TABLE t" + long + ";\n":                 {true, false},
 		"DO 1" + long[:';'-5]:                         {true, false}, // its header has a semicolon
 
@@ -34,6 +37,8 @@ func TestAResetIsPreferredWhereItStopsAWrite(t *testing.T) {
 		"SELECT archive(id) FROM t":                     {},
 		"SELECT `archive` (id) FROM t":                  {},
 		"SELECT shop.round(id) FROM t":                  {},
+		"BEGIN NOT ATOMIC CALL p(); END":                {},
+		"SELECT archive/* x */(id)":                     {},
 		"call batch()":                                  {},
 		"SET @n=1; CALL p()":                            {},
 		"SELECT 2" + long + "; CALL p()":                {},
@@ -57,6 +62,10 @@ func TestAResetIsPreferredWhereItStopsAWrite(t *testing.T) {
 			for _, size := range []int{1, 1000} {
 				tracker := trackerWith(0)
 				before := awaitableAfter(tracker, size, sent...)
+				if tracker.MaySendBeforeCommit() == want[0] {
+					t.Errorf("%q, %s: it may send before its commit: %t", sql, form, want[0])
+				}
+
 				during := awaitableAfter(tracker, size, answer("\x01", column, eof))
 				if got := [2]bool{before, during}; got != want {
 					t.Errorf("%q, %s, in pieces of %d: %v", sql, form, size, got)

@@ -2,30 +2,28 @@
 
 package mysql
 
-import "slices"
-
-// beforeParenthesis has the usual keywords and built-in functions. Any other word before a parenthesis can be a stored
-// function that writes. Its SELECT sends rows first, and commits afterwards.
-var beforeParenthesis = []string{
-	"", "all", "and", "as", "by", "distinct", "else", "exists", "from", "having", "in", "index", "join", "not", "on",
-	"or", "over", "select", "then", "union", "using", "values", "when", "where",
-	"avg", "benchmark", "cast", "coalesce", "concat", "count", "date", "get_lock", "group_concat", "if", "ifnull",
-	"length", "lower", "max", "md5", "min", "now", "rand", "repeat", "round", "sleep", "substring", "sum", "upper",
-}
-
-// textScan looks for a second statement, for RETURNING and for stored functions, in text that comes in pieces. It also
-// finds them in strings and comments, because where those end depends on the session's SQL mode and character set.
+// textScan looks for a second statement, RETURNING, MariaDB's SET STATEMENT ... FOR, and stored functions, in text that
+// comes in pieces. It also finds them in strings and inner comments, because where those end depends on the session's
+// SQL mode and character set.
 type textScan struct {
-	active    bool     // the client's next bytes are text
-	semicolon bool     // one has come
+	active    bool // the client's next bytes are text
+	skip      int  // bytes to come before the first word
+	semicolon bool // one has come
+	last      byte
 	inWord    bool     // the last byte belongs to word
-	word      [16]byte // the start of the last word, in lower case
+	word      [24]byte // the start of the last word, in lower case
 	size      int      // of that start; 0 after punctuation
 }
 
 // raisesDoubt takes the next piece of a query that has a kind so far.
 func (s *textScan) raisesDoubt(p []byte, kind queryKind) bool {
-	for _, c := range p {
+	skipped := min(s.skip, len(p))
+	s.skip -= skipped
+
+	for _, c := range p[skipped:] {
+		previous := s.last
+		s.last = c
+
 		if s.semicolon && c > ' ' && c != ';' {
 			return true
 		}
@@ -35,8 +33,8 @@ func (s *textScan) raisesDoubt(p []byte, kind queryKind) bool {
 		}
 
 		word := s.word[:s.size]
-		mayCall := c == '(' && kind == selection && !slices.Contains(beforeParenthesis, string(word))
-		if mayCall || string(word) == "returning" {
+		mayCall := c == '(' && kind == selection && len(word) > 0 && !beforeParenthesis[string(word)]
+		if mayCall || string(word) == "returning" || (kind == silent && string(word) == "statement") {
 			return true
 		}
 
@@ -44,6 +42,9 @@ func (s *textScan) raisesDoubt(p []byte, kind queryKind) bool {
 		s.semicolon = s.semicolon || c == ';'
 		if c > ' ' && c != '`' && c != '"' { // a name can have quotes
 			s.size = 0
+		}
+		if c == '/' && previous == '*' { // a comment can stand between a name and its parenthesis
+			s.size = copy(s.word[:], "*/")
 		}
 	}
 	return false

@@ -193,7 +193,7 @@ func (t *tracker) queryText(body []byte) []byte {
 // push adds a command to the queue, if it has a response.
 func (t *tracker) push(body []byte, use wire.Use) {
 	code := body[0]
-	t.text = textScan{active: code == comQuery || code == comStmtPrepare}
+	t.beginText(body)
 	if code == comStmtClose {
 		delete(t.preparedKinds, statementID(body))
 	}

@@ -12,7 +12,7 @@ var keepAlives = [][]byte{[]byte("select 1"), []byte("select 1 from dual"), []by
 
 // IsKeepAlive reports whether SQL text only tests the connection: it is empty, a comment, or one of keepAlives.
 func IsKeepAlive(sql []byte) bool {
-	sql = skipComments(sql)
+	sql = SkipComments(sql)
 	for len(sql) > 0 && isBlank(sql[len(sql)-1]) {
 		sql = sql[:len(sql)-1]
 	}
@@ -26,12 +26,12 @@ func IsKeepAlive(sql []byte) bool {
 
 // BeginsWith reports whether SQL text begins with a keyword, in any case.
 func BeginsWith(sql []byte, keyword string) bool {
-	sql = skipComments(sql)
+	sql = SkipComments(sql)
 	return len(sql) >= len(keyword) && bytes.EqualFold(sql[:len(keyword)], []byte(keyword))
 }
 
-// skipComments removes blanks and comments from the start of sql. MySQL executes /*! and /*M! comments, so they stay.
-func skipComments(sql []byte) []byte {
+// SkipComments removes blanks and comments from the start of sql. MySQL executes /*! and /*M! comments, so they stay.
+func SkipComments(sql []byte) []byte {
 	begins := func(prefix string) bool { return bytes.HasPrefix(sql, []byte(prefix)) }
 	for len(sql) > 0 {
 		switch {
