@@ -98,7 +98,7 @@ func (r *round) settle(b *batch) {
 		r.goodbye = max(r.deadline, b.leaving)
 	}
 	if b.state == killed && r.deadline > b.entering {
-		r.since = b.entering // the process may be gone before the sender of the signal runs again
+		r.since = min(r.since, b.entering) // the process may be gone before the sender of the signal runs again
 	}
 }
 
