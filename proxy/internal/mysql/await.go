@@ -21,7 +21,12 @@ func (t *tracker) Awaitable(bool) bool {
 
 // MaySendBeforeCommit implements wire.EarlySender.
 func (t *tracker) MaySendBeforeCommit() bool {
-	return !t.lost && t.count > 0 && t.queue[t.head].kind == doubtful
+	for i := range t.count {
+		if t.queue[(t.head+i)%maxPipeline].kind == doubtful {
+			return true
+		}
+	}
+	return t.lost
 }
 
 // SendsBeforeCommit implements wire.EarlySender.
@@ -106,6 +111,7 @@ func (t *tracker) beginText(body []byte) {
 	t.text = textScan{active: body[0] == comQuery || body[0] == comStmtPrepare}
 	if t.text.active {
 		t.text.skip = len(body) - len(wire.SkipComments(body[1:])) // it takes noAttributes for blanks
+		t.text.isSet = wire.BeginsWith(body[t.text.skip:], "set")
 	}
 }
 

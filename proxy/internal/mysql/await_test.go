@@ -29,6 +29,7 @@ func TestAResetIsPreferredWhereItStopsAWrite(t *testing.T) {
 		"INSERT INTO t (returning_user) VALUES (f())": {true, false},
 		"/* report (daily); */ SELECT year(d) FROM t": {true, true},
 		"SET autocommit = 1":                          {true, false},
+		"UPDATE statement SET paid = 1":               {true, false},
 		"BEGIN":                                       {true, false},
 		"DROP TABLE t" + long + ";\n":                 {true, false},
 		"DO 1" + long[:';'-5]:                         {true, false}, // its header has a semicolon
@@ -88,5 +89,13 @@ func TestAResetIsPreferredInDoubt(t *testing.T) {
 		if awaitableAfter(trackerWith(clientQueryAttributes), 1<<20, sent...) {
 			t.Errorf("%s is awaited", name)
 		}
+	}
+}
+
+func TestAProcedureLaterInAPipelineIsDoubtful(t *testing.T) {
+	tracker := trackerWith(0)
+	awaitableAfter(tracker, 1000, ask("\x03delete from t"), ask("\x03call p()"))
+	if !tracker.MaySendBeforeCommit() {
+		t.Error("a kill would wait for its answer")
 	}
 }

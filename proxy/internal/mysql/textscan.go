@@ -8,6 +8,7 @@ package mysql
 type textScan struct {
 	active    bool // the client's next bytes are text
 	skip      int  // bytes to come before the first word
+	isSet     bool // the first word is SET
 	semicolon bool // one has come
 	last      byte
 	inWord    bool     // the last byte belongs to word
@@ -34,7 +35,7 @@ func (s *textScan) raisesDoubt(p []byte, kind queryKind) bool {
 
 		word := s.word[:s.size]
 		mayCall := c == '(' && kind == selection && len(word) > 0 && !beforeParenthesis[string(word)]
-		if mayCall || string(word) == "returning" || (kind == silent && string(word) == "statement") {
+		if mayCall || string(word) == "returning" || (s.isSet && string(word) == "statement") {
 			return true
 		}
 

@@ -53,7 +53,7 @@ type Traceable interface {
 // EarlySender is a Tracker for a protocol without cancel requests, where a failed write may be all that stops a
 // statement.
 type EarlySender interface {
-	// MaySendBeforeCommit reports whether the running statement, by its text, may send something and commit later.
+	// MaySendBeforeCommit reports whether an unanswered statement, by its text, may send something and commit later.
 	MaySendBeforeCommit() bool
 	// SendsBeforeCommit reports whether the server has begun to send rows, and may commit after them.
 	SendsBeforeCommit() bool
