@@ -2,11 +2,14 @@
 
 package mysql
 
-import "strings"
+import (
+	"strings"
+	"sync"
+)
 
 // beforeParenthesis has the usual keywords, types and built-in functions. Any other word before a parenthesis can be a
 // stored function that writes. Its SELECT sends rows first, and commits afterwards.
-var beforeParenthesis = setOf(
+var beforeParenthesis = lazySet(
 	// Keywords and types.
 	"against all and any as between binary by case char columns datetime decimal distinct div else except exists from",
 	"having in index intersect interval join key lateral like match not on or over partition row select some then",
@@ -38,10 +41,13 @@ var beforeParenthesis = setOf(
 	"release_lock row_count schema sleep user uuid uuid_to_bin version",
 )
 
-func setOf(lines ...string) map[string]bool {
-	set := map[string]bool{}
-	for word := range strings.FieldsSeq(strings.Join(lines, " ")) {
-		set[word] = true
-	}
-	return set
+// lazySet keeps the work out of the program's start.
+func lazySet(lines ...string) func() map[string]bool {
+	return sync.OnceValue(func() map[string]bool {
+		set := map[string]bool{}
+		for word := range strings.FieldsSeq(strings.Join(lines, " ")) {
+			set[word] = true
+		}
+		return set
+	})
 }

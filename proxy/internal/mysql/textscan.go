@@ -34,7 +34,7 @@ func (s *textScan) raisesDoubt(p []byte, kind queryKind) bool {
 		}
 
 		word := s.word[:s.size]
-		mayCall := c == '(' && kind == selection && len(word) > 0 && !beforeParenthesis[string(word)]
+		mayCall := c == '(' && kind == selection && len(word) > 0 && !beforeParenthesis()[string(word)]
 		if mayCall || string(word) == "returning" || (s.isSet && string(word) == "statement") {
 			return true
 		}
