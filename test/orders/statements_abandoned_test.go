@@ -107,7 +107,7 @@ func (r *round) compareAbandoned(a abandonment, d departure) {
 		r.must(j.depart(d))
 	}
 	if d.hasKill() {
-		r.front.Curfew(r.t, "kill", "--subject", l.subject)
+		r.killAndAwaitCancels(l.subject)
 	}
 	if a.givenUp {
 		r.awaitGivenUp()
@@ -129,6 +129,17 @@ func (r *round) compareAbandoned(a abandonment, d departure) {
 			r.t.Errorf("%s: the row has arrived: %t; directly: %t", r.story[i+1], arrived, direct)
 		}
 	}
+}
+
+// killAndAwaitCancels waits until no cancel is under way. On a busy machine, one can outlast the kill's report.
+func (r *round) killAndAwaitCancels(subject string) {
+	r.must(eventually(func() error {
+		report := r.front.Curfew(r.t, "kill", "--subject", subject, "-o", "json").Stdout
+		if strings.Contains(report, "not confirmed the cancel in time") {
+			return fmt.Errorf("a cancel is under way: %s", report)
+		}
+		return nil
+	}))
 }
 
 // waysIn returns jobs without work. The first has the direct connection.

@@ -246,9 +246,9 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 			c.answered = true
 			return nil
 		}
-	}
 
-	c.stubborn.Store(true)
+		c.stubborn.Store(true) // already now, because the last round can end after the kill's report
+	}
 	return errNotShown
 }
 

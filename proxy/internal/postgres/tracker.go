@@ -31,7 +31,7 @@ type tracker struct {
 
 	// completed says that the last statement has succeeded. A cancel reads it on another goroutine.
 	completed atomic.Bool
-	// stubborn says that the statement has outlasted its cancel requests. The cancel sets it.
+	// stubborn says that the statement has outlasted a cancel request. The cancel sets it.
 	stubborn atomic.Bool
 
 	clientLeft  int      // bytes of the client's present message to come
