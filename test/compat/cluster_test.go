@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -60,7 +61,9 @@ func TestClusterOfOldAndNewNodes(t *testing.T) {
 					killEverywhere(t, c, c.Nodes[(i+1)%len(c.Nodes)], user, killed)
 				}
 				_, live := c.Nodes[0].CreateSession(t, subject, time.Hour)
-				mustRefuseMaintenance(t, c)
+				if !slices.Contains(sinceSixth, r) {
+					mustRefuseMaintenance(t, c)
+				}
 				for _, n := range c.Nodes {
 					n.Args = nil // without a token, only the stored identity lets it in
 					restart(t, n.Agent, now)
