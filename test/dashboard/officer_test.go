@@ -230,7 +230,7 @@ func (o *office) testExplanation(t *testing.T) {
 	o.look(t, "services")
 	o.Holds(t, `document.querySelector("#services td:has(code)").offsetWidth > 500`)
 
-	o.Do(t, chromedp.Click(chromedp.CSS("a[aria-label='Who may connect: customer-warehouse']")))
+	o.PressInRow(t, "Who may connect: customer-warehouse")
 	o.Shows(t, "#explanation", "alice", "reader, owner", markupName, "the session's deadline", "refuses 2 other users")
 	o.look(t, "people")
 
@@ -253,7 +253,7 @@ func (o *office) testExplanation(t *testing.T) {
 func (o *office) testAccesses(t *testing.T) {
 	o.first.MustCurfew(t, "kill", "--subject", "bob")
 	o.open(t, "services")
-	o.Do(t, chromedp.Click(chromedp.CSS("a[aria-label='Accesses: orders-db']")))
+	o.PressInRow(t, "Accesses: orders-db")
 	o.Shows(t, "#accesses-shown", "3 accesses")
 	o.Shows(t, "#accesses tr:first-child", markupName, "on "+o.second.Name, "still lasts")
 	o.Shows(t, "#accesses tr:last-child", "bob", "killed")

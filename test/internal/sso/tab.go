@@ -51,8 +51,8 @@ func LaunchChromium(t testing.TB, spki string) *Tab {
 	return b
 }
 
-// PressInRow finds and presses a button in one step, because an update of the page may replace its row. A mouse
-// must be able to reach the button.
+// PressInRow finds and presses a button or link in one step, because an update of the page may replace its row.
+// A mouse must be able to reach it.
 func (b *Tab) PressInRow(t *testing.T, label string) {
 	t.Helper()
 	const press = `(button => {
@@ -63,7 +63,7 @@ func (b *Tab) PressInRow(t *testing.T, label string) {
 		button.click();
 		return true;
 	})(document.querySelector(%q))`
-	b.Holds(t, fmt.Sprintf(press, "button[aria-label='"+label+"']"))
+	b.Holds(t, fmt.Sprintf(press, ":is(button, a)[aria-label='"+label+"']"))
 }
 
 // Shows waits for texts in an element. It finds and reads the element in one step, like PressInRow.
