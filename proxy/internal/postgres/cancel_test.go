@@ -3,9 +3,12 @@
 package postgres
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 	"github.com/curfew-proxy/curfew/proxy/internal/wiretest"
@@ -16,6 +19,31 @@ func TestAPoolerGetsNoCancelInTheMiddleOfACopy(t *testing.T) {
 	c := cancellation{backend: wire.Backend{Pooled: true, Key: make([]byte, minKey)}, incomplete: true}
 	if stopped, err := c.stop(t.Context(), nil); stopped != 1 || err != nil {
 		t.Errorf("%d stopped: %v", stopped, err)
+	}
+}
+
+// stubbornServer takes cancel requests, and goes on with its statement.
+type stubbornServer struct {
+	wire.Server
+	onDial func()
+}
+
+func (s stubbornServer) Dial(context.Context) (wire.Conn, error) {
+	s.onDial()
+	return &wiretest.Conn{}, nil
+}
+
+func (stubbornServer) Ended(time.Duration) bool { return false }
+
+// A kill can report between two requests, and must then reset the connection.
+func TestOneIgnoredCancelEndsTheListening(t *testing.T) {
+	tracker := new(tracker)
+	c := cancellation{backend: wire.Backend{Key: make([]byte, minKey)}, stubborn: &tracker.stubborn, owesAnswer: true}
+
+	var awaitable []bool
+	server := stubbornServer{onDial: func() { awaitable = append(awaitable, tracker.Awaitable(false)) }}
+	if err := c.request(t.Context(), server, 2); err != errNotShown || !slices.Equal(awaitable, []bool{true, false}) {
+		t.Errorf("awaitable before each request: %v; %v", awaitable, err)
 	}
 }
 
