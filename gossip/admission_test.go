@@ -10,9 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/test/kit"
-	"github.com/hashicorp/memberlist"
 )
 
 // Two members that cannot reach each other stay members, because all others reach both.
@@ -155,6 +156,7 @@ func TestPhantom(t *testing.T) {
 
 // Fifty nodes that start at the same time soon know each other.
 func TestFifty(t *testing.T) {
+	kit.Long(t)
 	kit.SkipIfShort(t, "is slow")
 	for _, loss := range []float64{0, 0.2} {
 		synctest.Test(t, func(t *testing.T) {

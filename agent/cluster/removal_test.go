@@ -171,6 +171,7 @@ func (r *rig) wait(what string, ok func() bool) time.Duration {
 // Regression test: removals reached no node of a large cluster, because the message with them was
 // too long.
 func TestRemovalReachesAllOfALargeCluster(t *testing.T) {
+	kit.Long(t)
 	kit.SkipIfShort(t, "is slow")
 	synctest.Test(t, func(t *testing.T) {
 		const nodes, removed = 63, 3

@@ -8,6 +8,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // randomRecord returns one of a few sessions with one of a few values in each field, so that
@@ -42,6 +44,7 @@ func randomRecord(r *rand.Rand, id byte) Record {
 func same(a, b Record) bool { return reflect.DeepEqual(a, b) }
 
 func TestMergeLaws(t *testing.T) {
+	kit.Long(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 50_000 {
 		a, b, c := randomRecord(r, 1), randomRecord(r, 1), randomRecord(r, 1)

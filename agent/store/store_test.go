@@ -174,6 +174,7 @@ func TestDelete(t *testing.T) {
 
 // A file with any damaged byte is refused, or its sessions are unchanged. It never crashes the process.
 func TestDamagedFile(t *testing.T) {
+	kit.Long(t)
 	kit.SkipIfShort(t, "is slow")
 	dir, clock := stateDir(t), newClock()
 	s := open(t, dir, "a", clock)

@@ -69,6 +69,7 @@ func (p *pebble) certbot(t *testing.T, line string) {
 
 // The users of the trial know the agent by its IP address, which the certificate does not have.
 func TestCertbotRecipe(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	p := startPebble(t)
 	config := selfMade(t)

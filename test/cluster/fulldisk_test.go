@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func stateAt(k api.KillResult, n *node) string {
@@ -21,6 +22,7 @@ func stateAt(k api.KillResult, n *node) string {
 }
 
 func TestKillsWhenTheReserveOfAFullDiskIsUsedUp(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 2})
 	good, full := r.nodes[0], r.nodes[1]

@@ -73,6 +73,7 @@ func TestGuidesOnAddingAndMaintainingHosts(t *testing.T) {
 }
 
 func TestGuideOnALostNode(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
 	r.nodes[1].Kill(t)

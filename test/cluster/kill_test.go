@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 var rounds = flag.Int("rounds", 5, "kills with and without packet loss in TestKillEverywhere")
@@ -209,6 +210,7 @@ func TestAllNodesRestart(t *testing.T) {
 
 // Three of nine nodes miss a kill, and restart. They accept nobody until they reach the others, which know of the kill.
 func TestMinorityRestarts(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 9})
 	_, revoked := r.nodes[0].CreateSession(t, "alice", time.Hour)

@@ -13,9 +13,11 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestSurvivorOutlivesItsProxyProcess(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 2})
 	survivor := r.nodes[0]
@@ -33,6 +35,7 @@ func TestSurvivorOutlivesItsProxyProcess(t *testing.T) {
 
 // To a node without peers, a pause of its host is a step of the wall clock.
 func TestClockStepOutlivesRestartsAndUpgrades(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	offset := filepath.Join(t.TempDir(), "offset")
 	setClock := func(d time.Duration) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // secretRig has three nodes with one secret.
@@ -117,6 +118,7 @@ func (n *node) waitsAfter(t *testing.T, others int) {
 
 // New nodes begin no cluster while a node is missing that may serve, or have orders.
 func TestSecretFormsOnlyOneCluster(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	r := newSecretRig(t)
 	for _, n := range r.nodes {
@@ -184,6 +186,7 @@ func TestSecretLeavesLostWitnessesToTheOperator(t *testing.T) {
 }
 
 func TestSecretReplacesEachNode(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	r := newSecretRig(t)
 	r.form(t, r.nodes...)

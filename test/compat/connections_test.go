@@ -13,9 +13,11 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestConnectionsNameOlderNodes(t *testing.T) {
+	kit.Long(t)
 	each(t, onlySecond, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		res, err := c.Nodes[0].Control.ClusterConnections(t.Context(), control.ConnectionFilter{}, control.Filter{})
@@ -27,6 +29,7 @@ func TestConnectionsNameOlderNodes(t *testing.T) {
 
 // An older node ignores the node in a kill, and must not take the other selectors for all of it.
 func TestKillByNodeSparesTheUsersOfOlderNodes(t *testing.T) {
+	kit.Long(t)
 	each(t, secondAndThird, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		now, old := c.Nodes[0], c.Nodes[1]
@@ -43,6 +46,7 @@ func TestKillByNodeSparesTheUsersOfOlderNodes(t *testing.T) {
 
 // At a load balancer, a tunnel for one node can arrive at any other.
 func TestOlderNodeRefusesATunnelToAnotherNode(t *testing.T) {
+	kit.Long(t)
 	each(t, sinceSecond, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		_, files := c.Nodes[0].CreateSession(t, subject, time.Hour)

@@ -19,6 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endorsement"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -62,6 +64,7 @@ func (r release) startEndorsed(t *testing.T, program string) *endorsedSite {
 }
 
 func TestUpgradeInPlaceWithGrantsAndAnEndorsedCertificate(t *testing.T) {
+	kit.Long(t)
 	each(t, sinceSixth, func(t *testing.T, r release) {
 		program, replace := installed(t, r.program(t))
 		s := r.startEndorsed(t, program)
@@ -76,7 +79,7 @@ func TestUpgradeInPlaceWithGrantsAndAnEndorsedCertificate(t *testing.T) {
 		replace(harness.Binary(t))
 		s.MustCurfew(t, "upgrade")
 
-		check(t, echo(s.standing))
+		check(t, probe.Echo(s.standing))
 		keeps(t, "grants", grants, asJSON(t, must(s.Control.Grants(t.Context()))(t)), "until", "left_seconds")
 		for name, before := range notes {
 			keeps(t, name, before, readJSON(t, s.State(), name))
@@ -94,7 +97,7 @@ func TestUpgradeInPlaceWithGrantsAndAnEndorsedCertificate(t *testing.T) {
 		}
 
 		s.MustCurfew(t, "revoke", s.grant.ID)
-		mustBeCut(t, s.standing)
+		probe.MustBeCut(t, s.standing)
 	})
 }
 

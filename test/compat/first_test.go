@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestStateAtTheOldDefaultPlace(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	varLib := t.TempDir()
 	check(t, os.Chmod(varLib, 0o755))
@@ -39,6 +41,7 @@ func TestStateAtTheOldDefaultPlace(t *testing.T) {
 
 // A release has replaced the first certificate, and left its files. Users know the new one by now.
 func TestFirstCertificateDoesNotComeBack(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	s := startSite(t, harness.Config{Program: first.program(t)})
 	restart(t, s.Agent, releases[1].program(t))
@@ -49,6 +52,7 @@ func TestFirstCertificateDoesNotComeBack(t *testing.T) {
 
 // The stored sample needs no git history.
 func TestFirstCertificateStaysUntilItIsDeleted(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	s := startSite(t, harness.Config{URL: "https://renamed.localhost:8443"})
 	s.Stop(t)

@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestOldNodeTakesOddGroups(t *testing.T) {
+	kit.Long(t)
 	each(t, sinceSecond, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		odd := []string{"Sales\u00a0EMEA", "営業\u3000一課", "a\tb", strings.Repeat("x", 2048)}

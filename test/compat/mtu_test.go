@@ -11,10 +11,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // The smallest packets of the sixth release take 1328 bytes in IPv6.
 func TestOlderMemberOnItsNarrowestPath(t *testing.T) {
+	kit.Long(t)
 	each(t, sinceSixth[:1], func(t *testing.T, r release) {
 		lan := harness.NewNetwork(t, 2)
 		check(t, netfault.Narrow(lan, 1328))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -50,6 +51,7 @@ func (d *desk) refuses(t *testing.T, path, message string, commands ...[]string)
 }
 
 func TestNewerFormatsAreRefusedUntouched(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	s := startSite(t, harness.Config{})
 	d, _ := s.use(t, releases[len(releases)-1])
@@ -81,6 +83,7 @@ func TestNewerFormatsAreRefusedUntouched(t *testing.T) {
 }
 
 func TestNewerAPIIsRefused(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	s := startSite(t, harness.Config{})
 	for _, path := range []string{"/v2/session", "/admin/v2/sessions"} {
@@ -92,11 +95,13 @@ func TestNewerAPIIsRefused(t *testing.T) {
 }
 
 func TestNewerJoinTokenIsRefused(t *testing.T) {
+	kit.Long(t)
 	_, err := pki.ParseToken("curfew-join-2.e30")
 	check(t, contains(fmt.Sprint(err), "version 2, from a newer Curfew"))
 }
 
 func TestNewerMessagesOfUpAreRefused(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	d := newDesk(t, harness.Binary(t), startSite(t, harness.Config{}))
 	d.login(t)

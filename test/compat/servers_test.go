@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -36,6 +37,7 @@ func hears(t *testing.T, conn net.Conn, want string) {
 }
 
 func TestUserOfStagingNeverReachesProduction(t *testing.T) {
+	kit.Long(t)
 	each(t, sinceFourth, func(t *testing.T, r release) {
 		now := harness.Binary(t)
 		atStaging := greeter(t, "staging")
@@ -89,6 +91,7 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 
 // Production is upgraded first, so the user's own gateway cannot tell her about the servers.
 func TestUpgradeNamesServicesWithDifferentUpstreams(t *testing.T) {
+	kit.Long(t)
 	each(t, sinceThird, func(t *testing.T, r release) {
 		program, replace := installed(t, r.program(t))
 		staging := startSite(t, harness.Config{Program: program, Extra: harness.OwnCluster(t),
@@ -118,6 +121,7 @@ func reconfigure(t *testing.T, node *harness.Agent, from, to string) {
 }
 
 func TestTunnelStaysWithStagingWhenAReplicaChanges(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	now := harness.Binary(t)
 	atStaging := greeter(t, "staging")
@@ -147,6 +151,7 @@ func TestTunnelStaysWithStagingWhenAReplicaChanges(t *testing.T) {
 }
 
 func TestUserChoosesWhenStagingGetsOrLosesItsService(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	now := harness.Binary(t)
 	staging := startSite(t, harness.Config{Extra: harness.OwnCluster(t),

@@ -11,9 +11,11 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestDrillNamesOlderNodes(t *testing.T) {
+	kit.Long(t)
 	each(t, onlyFourth, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		now, old := c.Nodes[0], c.Nodes[1]
@@ -36,6 +38,7 @@ func TestDrillNamesOlderNodes(t *testing.T) {
 
 // Older nodes answer the question about sessions with single connections.
 func TestSessionsCountTheConnectionsOfOlderNodes(t *testing.T) {
+	kit.Long(t)
 	each(t, onlyFourth, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		now, old := c.Nodes[0], c.Nodes[1]
@@ -55,6 +58,7 @@ func TestSessionsCountTheConnectionsOfOlderNodes(t *testing.T) {
 }
 
 func TestDrillAcrossReleases(t *testing.T) {
+	kit.Long(t)
 	each(t, sinceFifth, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		for _, leader := range c.Nodes {

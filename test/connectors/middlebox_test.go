@@ -77,6 +77,7 @@ func fetch(url string) string {
 }
 
 func TestConnectorsReturnAfterAPowerCutThatAMiddleboxHides(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	s := newRemoteSite(t, time.Hour)
 
@@ -95,6 +96,7 @@ func TestConnectorsReturnAfterAPowerCutThatAMiddleboxHides(t *testing.T) {
 }
 
 func TestAConnectorsPowerCutShowsThroughAMiddlebox(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	s := newRemoteSite(t, time.Hour)
 	away := func() int {

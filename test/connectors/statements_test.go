@@ -258,6 +258,7 @@ func TestAProxyClosesWhileAnAnswerIsAwaited(t *testing.T) {
 
 // There are more statements than a connector ever has spares. Their cancels have only seconds, so the test runs alone.
 func TestAMemberThatStopsCancelsStatements(t *testing.T) {
+	kit.Long(t)
 	const statements = 40
 	db := newSleepers(t)
 	m := newSite(t, service("db", db.Addr, "protocol: postgres"))

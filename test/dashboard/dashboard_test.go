@@ -49,7 +49,7 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 	for _, who := range []struct {
 		name, refused string // what the answer to a kill says; empty: it is carried out
 	}{{"erin", "may not administer"}, {"dave", "needs the role kill"}, {"carol", ""}} {
-		u := &sso.User{Agent: agent, Home: t.TempDir(), Name: who.name}
+		u := sso.NewUser(t, agent, who.name)
 		if r := u.Login(t); r.Code != 0 {
 			t.Fatalf("%s signs in: %+v", who.name, r)
 		}
@@ -89,7 +89,7 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 // openDashboard opens the dashboard in a browser, as carol.
 func openDashboard(t testing.TB, agent *harness.Agent) *sso.Tab {
 	t.Helper()
-	u := &sso.User{Agent: agent, Home: t.TempDir(), Name: "carol"}
+	u := sso.NewUser(t, agent, "carol")
 	if r := u.Login(t); r.Code != 0 { // stores the agent's certificate
 		t.Fatalf("login: %+v", r)
 	}
@@ -250,9 +250,9 @@ func terminalPicture(t *testing.T, b *sso.Tab, agent *harness.Agent, conns []net
 		defer c.Close()
 		sending.Go(func() { keepBusy(c, make([]byte, 16<<10>>i)) })
 	}
-	t.Setenv("CLICOLOR_FORCE", "1") // the output is no terminal
-	t.Setenv("TERM", "xterm-256color")
-	r := agent.MustCurfew(t, "top", "--once", "--interval", "500ms")
+	terminal := agent.Operator()
+	terminal.Env = append(terminal.Env, "CLICOLOR_FORCE=1", "TERM=xterm-256color") // the output is no terminal
+	r := terminal.MustCurfew(t, "top", "--once", "--interval", "500ms")
 	if !strings.Contains(r.Stdout, "erin") || !strings.Contains(r.Stdout, "orders-db 2") {
 		t.Errorf("top: %s", r.Stdout)
 	}

@@ -17,10 +17,12 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 func TestDashboardGivesAndRevokesGrants(t *testing.T) {
+	kit.Long(t)
 	service := fmt.Sprintf("  - {name: orders-db, upstream: %q, allow: '\"prod\" in grants'}\n", peers.StartEcho(t))
 	agent := sso.Deploy(t, service, "", `grants: [{name: prod, max: 4h, give: '"security" in identity.groups'}]
 admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]

@@ -11,10 +11,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // An administrator who keeps working is not idle. The polling of the dashboard is.
 func TestOnlyActionsKeepAnAdministratorSignedIn(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	const idle = 6 * time.Second
 	d := sso.Deploy(t, sso.WebService("wiki", "127.0.0.1:9", ""), "",

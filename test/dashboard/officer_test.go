@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -36,6 +37,7 @@ type office struct {
 
 // TestDashboardForASecurityOfficer asks an officer's questions about a cluster whose second node lacks the kernel.
 func TestDashboardForASecurityOfficer(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	o := &office{echo: peers.StartEcho(t)}
 	shared := fmt.Sprintf("  - {name: orders-db, upstream: %q, replica_group: orders, allow: '%s'}\n", o.echo, longRule)

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -96,14 +97,18 @@ var accountChecks = []struct {
 func TestAccounts(t *testing.T) {
 	t.Parallel()
 	java := &javaClasses{source: "programs/WhoAmI.java", dir: t.TempDir()}
-	t.Run("older-redis", testOlderRedis)
+	if kit.Selects(true) {
+		t.Run("older-redis", testOlderRedis)
+	}
 	for _, s := range accountServers {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			f := newAccountFixture(t, s)
 			f.java = java
 			for _, c := range accountChecks {
-				if c.servers == "" || slices.Contains(strings.Fields(c.servers), s.name) {
+				applies := c.servers == "" || slices.Contains(strings.Fields(c.servers), s.name)
+				isLong := c.name != "PersonIsNamed" && c.name != "KillCancels"
+				if applies && kit.Selects(isLong) {
 					t.Run(c.name, func(t *testing.T) { c.run(t, f) })
 				}
 			}

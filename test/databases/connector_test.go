@@ -113,6 +113,7 @@ func testPassthroughAtAConnector(t *testing.T, f *fixture) {
 
 // A second connector leads to the same server, as that of a thief can.
 func TestCertificateForOneConnectorOpensNoOther(t *testing.T) {
+	kit.Long(t)
 	for _, s := range accountServers {
 		if s.name != "postgres" && s.name != "mariadb" && s.name != "valkey" {
 			continue

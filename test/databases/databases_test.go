@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -73,7 +74,9 @@ func TestDatabases(t *testing.T) {
 			f := newFixture(t, s)
 			f.java = java
 			for _, c := range checks {
-				if c.protocols == "" || strings.Contains(c.protocols, s.protocol) {
+				applies := c.protocols == "" || strings.Contains(c.protocols, s.protocol)
+				isLong := c.name != "SameAnswers" && c.name != "Kill"
+				if applies && kit.Selects(isLong) {
 					t.Run(c.name, func(t *testing.T) { c.run(t, f) })
 				}
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/demoprovider"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -96,6 +97,7 @@ func testIdle(t *testing.T, f *fixture) {
 }
 
 func TestIdleSSH(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	sshd := peers.OpenSSH(t)
 	f := &fixture{server: server{dialect: &dialect{protocol: "ssh"}}, db: peers.Database{Addr: sshd.Addr}}

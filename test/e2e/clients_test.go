@@ -29,14 +29,13 @@ import (
 
 // user is an sso.User with a thief, who copies the files of each sign-in.
 type user struct {
-	sso.User
+	*sso.User
 	roots string // file of more authorities that the browser trusts, or empty
 }
 
 func newUser(t *testing.T, agent *harness.Agent, name string) *user {
-	home := t.TempDir()
-	u := &user{User: sso.User{Agent: agent, Home: home, Name: name,
-		Env: []string{"HOME=" + home, "CURFEW_AGENT=" + agent.Gateway}}}
+	u := &user{User: sso.NewUser(t, agent, name)}
+	u.Env = []string{"CURFEW_AGENT=" + agent.Gateway}
 	u.Visit = u.browse
 	return u
 }

@@ -105,6 +105,7 @@ func TestWaysAroundCurfew(t *testing.T) {
 }
 
 func TestConnectionsThroughCurfewAreNotDirect(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	kit.Need(t, kit.Mounts)
 	hosts := harness.NewNetwork(t, 1)

@@ -15,9 +15,11 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestTrailHasEachChangeWhenItTakesEffect(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	config := func(allow bool, connections int) harness.Config {
 		return harness.Config{Services: fmt.Sprintf("  - {name: db, upstream: '127.0.0.1:1', allow: %t}", allow),

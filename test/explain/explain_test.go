@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -77,6 +78,7 @@ func TestQuestionsOfAnOfficer(t *testing.T) {
 }
 
 func TestEachNodeAnswersForItself(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Allow: `node.name in identity.groups`,
 		Service: ", partition: strict"})
@@ -104,6 +106,7 @@ func TestEachNodeAnswersForItself(t *testing.T) {
 }
 
 func TestServiceOfAConnector(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	upstream := peers.StartEcho(t)
 	a := harness.Start(t, harness.Config{Extra: harness.OwnCluster(t), Services: fmt.Sprintf(
@@ -120,6 +123,7 @@ func TestServiceOfAConnector(t *testing.T) {
 }
 
 func TestAddressFromAnotherNode(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Allow: `!ip(source).isLoopback()`})
 	here, there := c.Nodes[0], c.Nodes[1]
@@ -141,6 +145,7 @@ func TestAddressFromAnotherNode(t *testing.T) {
 }
 
 func TestEngineWithoutAnAddress(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	e := startEngine(t)
 	a := harness.Start(t, harness.Config{Services: fmt.Sprintf(

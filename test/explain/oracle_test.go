@@ -20,13 +20,11 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-var (
-	seed   = flag.Uint64("seed", 1, "of the oracle")
-	rounds = flag.Int("rounds", 12, "reloads of the oracle")
-)
+var rounds = flag.Int("rounds", 12, "reloads of the oracle")
 
 var (
 	people   = []string{"alice", "bob", "carol", "dave"}
@@ -52,8 +50,9 @@ type world struct {
 }
 
 func TestExplainAndDryRunAgreeWithRealConnections(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
-	w := &world{t: t, random: rand.New(rand.NewPCG(*seed, 0)), engine: startEngine(t), upstream: peers.StartEcho(t),
+	w := &world{t: t, random: rand.New(rand.NewPCG(harness.Seed(), 0)), engine: startEngine(t), upstream: peers.StartEcho(t),
 		authority: filepath.Join(t.TempDir(), "authority"), config: map[string]string{},
 		sessions: map[string]harness.Credentials{}, open: map[string]link{}, seen: map[string]int{}}
 
@@ -74,7 +73,7 @@ func TestExplainAndDryRunAgreeWithRealConnections(t *testing.T) {
 			w.compareConnections(service)
 		}
 		if t.Failed() {
-			t.Fatalf("seed %d, round %d, with the services:\n%s", *seed, round, w.yaml())
+			t.Fatalf("seed %d, round %d, with the services:\n%s", harness.Seed(), round, w.yaml())
 		}
 	}
 

@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -90,8 +89,8 @@ func (f *fleet) settle(t testing.TB) {
 func (f *fleet) signIn(t testing.TB, at *harness.Node, more []byte) {
 	t.Helper()
 	f.settle(t)
-	f.alice = &sso.User{Agent: at.Agent, Host: f.Net.Switch, Home: t.TempDir(), Name: "alice",
-		Env: []string{"PATH=" + filepath.Dir(at.Program) + ":" + os.Getenv("PATH")}}
+	f.alice = sso.NewUser(t, at.Agent, "alice")
+	f.alice.Host = f.Net.Switch
 	roots := x509.NewCertPool()
 	f.browser = oidc.NewBrowser("alice", roots)
 	f.browser.On(f.dial)

@@ -7,7 +7,6 @@ package grants
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -83,8 +82,7 @@ func startOffice(t *testing.T) *office {
 }
 
 func (o *office) signIn(t *testing.T, name string) *sso.User {
-	u := &sso.User{Agent: o.gateway, Home: t.TempDir(), Name: name,
-		Env: []string{"PATH=" + filepath.Dir(o.gateway.Program) + ":" + os.Getenv("PATH")}}
+	u := sso.NewUser(t, o.gateway, name)
 	u.MustLogin(t)
 	return u
 }

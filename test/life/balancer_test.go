@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -53,7 +54,7 @@ func (s *site) addBalancerByName() {
 }
 
 func (s *site) addBalancer(byName bool) {
-	s.balancer = &balancer{machine: s.newMachine("balancer", product(s.t)), byName: byName}
+	s.balancer = &balancer{machine: s.newMachine("balancer", harness.Program(s.t)), byName: byName}
 	for _, n := range s.gateways() {
 		n.configureBalancer()
 		n.apply()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -35,7 +36,7 @@ type node struct {
 }
 
 func (s *site) newNode(name string) *node {
-	program := product(s.t)
+	program := harness.Program(s.t)
 	if s.outdated {
 		program = release(s.t, lastRelease)
 	}

@@ -25,11 +25,8 @@ import (
 )
 
 var (
-	seed     = flag.Uint64("seed", 1, "of the first site; each further one has the next")
-	duration = flag.Duration("duration", 0, "how long sites live through random changes; 0: play -changes")
 	series   = flag.String("changes", shortRun, "names of changes, with commas; a space begins another site")
 	patience = flag.Duration("patience", 2*harness.Timeout, "how long a site may take to recover")
-	program  = flag.String("program", "", "the path of another curfew, or the commit of a release")
 )
 
 const shortRun = "certificate,balancer-by-name,join,rename-host,power-cut"
@@ -45,9 +42,9 @@ func TestLife(t *testing.T) {
 	results := &tally{played: map[string]int{}, faults: map[string]string{}}
 	t.Cleanup(func() { t.Log(results) })
 
-	if *duration == 0 {
+	if harness.Duration() == 0 {
 		for i, names := range strings.Fields(*series) {
-			siteSeed := *seed + uint64(i)
+			siteSeed := harness.Seed() + uint64(i)
 			t.Run(fmt.Sprint("seed ", siteSeed), func(t *testing.T) {
 				t.Parallel()
 				playSeries(t, results, siteSeed, strings.Split(names, ","))
@@ -56,8 +53,8 @@ func TestLife(t *testing.T) {
 		return
 	}
 
-	until := time.Now().Add(*duration)
-	for next, skipped := *seed, false; time.Now().Before(until) && !skipped; next++ {
+	until := time.Now().Add(harness.Duration())
+	for next, skipped := harness.Seed(), false; time.Now().Before(until) && !skipped; next++ {
 		t.Run(fmt.Sprint("seed ", next), func(t *testing.T) {
 			defer func() { skipped = t.Skipped() }()
 			playRandom(t, results, next, until)
@@ -94,19 +91,6 @@ func playRandom(t *testing.T, results *tally, seed uint64, until time.Time) {
 }
 
 func pick[T any](random *rand.Rand, list []T) T { return list[random.IntN(len(list))] }
-
-// product returns the path of the program that is judged.
-func product(t *testing.T) string {
-	switch {
-	case *program == "":
-		return harness.Binary(t)
-	case strings.Contains(*program, "/"):
-		return *program
-	case strings.HasPrefix(lastRelease, *program):
-		return release(t, lastRelease)
-	}
-	return release(t, *program)
-}
 
 func release(t *testing.T, commit string) string {
 	return filepath.Join(released.Source(t, commit), "curfew")

@@ -5,6 +5,8 @@ package life
 import (
 	"slices"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // rotateSecret replaces the client's secret at the provider. The operator updates the nodes only after a node has
@@ -71,7 +73,7 @@ func (s *site) restoreTrail() {
 func (s *site) upgrade() {
 	s.outdated = false
 	for _, n := range s.nodes {
-		n.install(product(s.t))
+		n.install(harness.Program(s.t))
 		n.must("curfew upgrade")
 		s.judgeAccess(s.visitor)
 	}
@@ -80,7 +82,7 @@ func (s *site) upgrade() {
 	}
 
 	if hasConnector(s) {
-		s.connector.install(product(s.t))
+		s.connector.install(harness.Program(s.t))
 		s.connector.restart()
 		s.mayHaveCut = true
 	}

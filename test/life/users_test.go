@@ -54,15 +54,15 @@ func (s *site) newUser(name string, laptop *machine) *user {
 }
 
 func (s *site) addUsers() {
-	alice := s.newUser("alice", s.newMachine("laptop-a", product(s.t)))
+	alice := s.newUser("alice", s.newMachine("laptop-a", harness.Program(s.t)))
 	if s.seed%3 == 0 { // she then keeps a pin, as with a private authority
 		alice.laptop.write(trustFile, "", 0o644)
 	}
 	bob := s.newUser("bob", s.newMachine("laptop-b", release(s.t, lastRelease)))
 	bob.hasOldClient = true
-	s.traveller = s.newUser("carol", s.newMachine("laptop-c", product(s.t)))
+	s.traveller = s.newUser("carol", s.newMachine("laptop-c", harness.Program(s.t)))
 
-	s.guests = s.newMachine("guests", product(s.t))
+	s.guests = s.newMachine("guests", harness.Program(s.t))
 	s.locked = s.newUser("mallory", s.guests)
 	if err := retry(func() error { return s.locked.signIn(s.loginCommand()) }); err != nil {
 		s.expect("the login that setup prints works", err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 const withGrant = `"prod" in grants`
@@ -52,7 +53,7 @@ func (m *model) endByGrants(c *connection) moment {
 
 func (e *episode) give(s step) bool {
 	u := e.users[s.user]
-	if !e.surelyLive(u) || e.trouble != nil || len(u.grants) == 20 || *program != "" { // earlier releases have no grants
+	if !e.surelyLive(u) || e.trouble != nil || len(u.grants) == 20 || !harness.TestsThisTree() { // earlier releases have no grants
 		return false
 	}
 

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // The model shares no code with the product. It has what the manual promises.
@@ -105,7 +107,7 @@ type settings struct {
 
 func firstSettings(s scale) settings {
 	first := settings{absolute: 120 * s.unit, idle: 20 * s.unit}
-	if *program == "" { // earlier releases have no grants
+	if harness.TestsThisTree() { // earlier releases have no grants
 		first.rules[granted].kind = byGrant
 	}
 	return first

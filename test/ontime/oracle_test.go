@@ -11,7 +11,6 @@
 package ontime
 
 import (
-	"flag"
 	"fmt"
 	"slices"
 	"testing"
@@ -21,22 +20,16 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
-var (
-	seed     = flag.Uint64("seed", 1, "of the first episode; each further one has the next")
-	duration = flag.Duration("duration", 0, "how long new episodes begin; 0: only a few")
-	program  = flag.String("program", "", "the path of another curfew, such as an earlier release")
-)
-
 func TestMain(m *testing.M) { harness.Main(m) }
 
 // eachSeed runs some episodes, and more while -duration lasts.
 func eachSeed(t *testing.T, least uint64, episode func(t *testing.T, seed uint64) tally) {
 	var all tally
-	next := *seed
-	for began := time.Now(); !t.Failed() && (next < *seed+least || time.Since(began) < *duration); next++ {
+	next := harness.Seed()
+	for began := time.Now(); !t.Failed() && (next < harness.Seed()+least || time.Since(began) < harness.Duration()); next++ {
 		t.Run(fmt.Sprint("seed ", next), func(t *testing.T) { all.add(episode(t, next)) })
 	}
-	t.Logf("%d episodes; steps: %v; ends: %v", next-*seed, all.steps, all.ends)
+	t.Logf("%d episodes; steps: %v; ends: %v", next-harness.Seed(), all.steps, all.ends)
 }
 
 func simulate(t *testing.T, steps []step, seed uint64) (result tally) {
@@ -54,12 +47,12 @@ func TestRealAgents(t *testing.T) {
 	t.Parallel()
 	times := inRealTime
 	steps := story
-	if *program != "" { // it gets no opa.revalidate, so it has a minute for an engine's new answer
+	if !harness.TestsThisTree() { // it gets no opa.revalidate, so it has a minute for an engine's new answer
 		times.every = time.Minute
 		times.grace = time.Hour
 		steps = slices.Insert(slices.Clone(story), len(story)-2, step{action: wait, amount: 45})
 	}
-	if *duration == 0 {
+	if harness.Duration() == 0 {
 		play(t, startRealSite(t), times, steps)
 		return
 	}

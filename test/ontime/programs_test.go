@@ -43,7 +43,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 			server.Addr, server.CA, allow, peers.Alice.PasswordFile(t), more)
 	}
 	d := sso.Deploy(t, service(until(time.Now().Add(9*time.Minute)), ""), "", "sessions: {max_auth_age: 1h}")
-	alice := &sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "alice"}
+	alice := sso.NewUser(t, d.Agent, "alice")
 	alice.MustLogin(t)
 	if left := time.Until(d.OnlySession(t).Deadline); left > time.Hour {
 		t.Errorf("the session lasts for %v, which is beyond max_auth_age", left)

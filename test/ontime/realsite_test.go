@@ -88,7 +88,7 @@ func sendTheTime(c net.Conn) {
 }
 
 func (s *realSite) config(host int, set settings) harness.Config {
-	c := harness.Config{Gateway: gateway, Host: s.Net.Hosts[host], Program: *program, Extra: fmt.Sprintf(`
+	c := harness.Config{Gateway: gateway, Host: s.Net.Hosts[host], Extra: fmt.Sprintf(`
 cluster: {listen: '%s:7946'}
 sessions: {absolute_timeout: %s, idle_timeout: %s}
 machines: [{name: jobs, issuer: '%s', audience: gateway, subjects: ['*'], jwks_file: %s}]
@@ -100,7 +100,7 @@ machines: [{name: jobs, issuer: '%s', audience: gateway, subjects: ['*'], jwks_f
 	}
 	c.Services += fmt.Sprintf("    opa:\n      url: http://%s/v1/data/allow\n      cache: %s\n      timeout: %s\n",
 		engineAddr, inRealTime.every, inRealTime.timeout)
-	if *program == "" { // earlier releases lack the keys
+	if harness.TestsThisTree() { // earlier releases lack the keys
 		c.Extra += "grants: [{name: prod, max: 1h}]\n"
 		c.Services += fmt.Sprintf("      revalidate: {every: %s, grace: %s}\n", inRealTime.every, inRealTime.grace)
 	}

@@ -10,10 +10,11 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // hasGrants is false for another program, which can be an earlier release.
-func hasGrants() bool { return *program == "" }
+func hasGrants() bool { return harness.TestsThisTree() }
 
 // grant must work exactly if the person is signed in.
 func (e *episode) grant(s step) error {

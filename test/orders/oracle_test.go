@@ -7,6 +7,7 @@
 package orders
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"strings"
@@ -17,11 +18,8 @@ import (
 )
 
 var (
-	seed     = flag.Uint64("seed", 1, "of the first episode; each further one has the next")
-	duration = flag.Duration("duration", 30*time.Second, "how long new episodes begin; without it, TestStatements plays ten")
 	shorten  = flag.Duration("shorten", 2*time.Minute, "how long to look for fewer steps that fail")
 	patience = flag.Duration("patience", harness.Timeout, "how long news may take to reach all nodes and the trail")
-	program  = flag.String("program", "", "the path of another curfew, such as an earlier release")
 )
 
 const (
@@ -37,8 +35,8 @@ func TestThreeAgents(t *testing.T) { testOrders(t, 3) }
 
 func testOrders(t *testing.T, nodes int) {
 	t.Parallel()
-	next, until, played := *seed, time.Now().Add(*duration), map[string]int{}
-	more := func() bool { return next == *seed || time.Now().Before(until) }
+	next, until, played := harness.Seed(), time.Now().Add(cmp.Or(harness.Duration(), 30*time.Second)), map[string]int{}
+	more := func() bool { return next == harness.Seed() || time.Now().Before(until) }
 	for more() && !t.Failed() {
 		t.Run(fmt.Sprint("from seed ", next), func(t *testing.T) {
 			for s := startSite(t, nodes); s.episodes <= episodesAtSite && more(); next++ {
@@ -54,7 +52,7 @@ func testOrders(t *testing.T, nodes int) {
 			}
 		})
 	}
-	t.Logf("%d episodes: %v", next-*seed, played)
+	t.Logf("%d episodes: %v", next-harness.Seed(), played)
 }
 
 // The random episodes of a short run may lack these steps.

@@ -65,7 +65,7 @@ func startSite(t *testing.T, nodes int) *site {
 	s.must(os.WriteFile(filepath.Join(dir, "token"), []byte(bearerToken), 0o600))
 	for i, host := range s.Net.Hosts {
 		s.startServers(host)
-		c := harness.Config{Gateway: gateway, Host: host, Services: services, Program: *program,
+		c := harness.Config{Gateway: gateway, Host: host, Services: services,
 			Extra: fmt.Sprintf(settings, s.provider.URL, dir)}
 		if hasGrants() {
 			c.Services = strings.ReplaceAll(services, "false", `"prod" in grants`)

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 var connectorProgram = flag.String("connector-program", "", "the path of another curfew for the connector")
@@ -82,7 +84,7 @@ func TestAbandonedStatements(t *testing.T) {
 				s.t = scene
 				defer func() { s.t = t }()
 
-				r := &round{databaseSite: s, random: rand.New(rand.NewPCG(*seed, 0)), front: s.Nodes[0],
+				r := &round{databaseSite: s, random: rand.New(rand.NewPCG(harness.Seed(), 0)), front: s.Nodes[0],
 					homes: filepath.Join(s.dir, "homes")}
 				r.compareAbandoned(a, d)
 			})

@@ -99,7 +99,6 @@ func startDatabaseSite(t *testing.T) *databaseSite {
 	s.startDatabases()
 
 	for i := range s.configs {
-		s.configs[i].Program = *program
 		s.configs[i].Extra = fmt.Sprintf(databaseSettings, machineIssuer, s.dir) + harness.OwnCluster(t)
 		config := s.configWith(i, "true")
 		if i > 0 {
@@ -180,7 +179,7 @@ func (s *databaseSite) addDetours(name string, to *databaseService) {
 }
 
 func (s *databaseSite) add(v databaseService) *databaseService {
-	if *program != "" && v.cancelAs != "" && v.dialect == postgres { // earlier releases refuse that
+	if !harness.TestsThisTree() && v.cancelAs != "" && v.dialect == postgres { // earlier releases refuse that
 		v.cancelAs = ""
 	}
 	for i := range v.listen {

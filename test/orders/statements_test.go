@@ -4,7 +4,6 @@ package orders
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -37,9 +36,8 @@ func TestStatements(t *testing.T) {
 	t.Parallel()
 	s := startDatabaseSite(t)
 
-	timed := false
-	flag.Visit(func(f *flag.Flag) { timed = timed || f.Name == "duration" })
-	until := time.Now().Add(*duration)
+	timed := harness.Duration() > 0
+	until := time.Now().Add(harness.Duration())
 	more := func(played uint64) bool {
 		if timed {
 			return played == 0 || time.Now().Before(until)
@@ -53,7 +51,7 @@ func TestStatements(t *testing.T) {
 		}
 	}()
 	for played := uint64(0); more(played) && s.counts[countFailed] < maxFailedRounds; played++ {
-		s.playRound(*seed+played, (*round).setScene)
+		s.playRound(harness.Seed()+played, (*round).setScene)
 	}
 	if !timed {
 		s.playEverydayScenes()

@@ -26,11 +26,8 @@ import (
 )
 
 var (
-	seed     = flag.Uint64("seed", 1, "of the first script; each further one has the next")
 	scripts  = flag.Uint64("scripts", 600, "how many to play, without -duration")
-	duration = flag.Duration("duration", 0, "how long new scripts begin")
 	patience = flag.Duration("patience", harness.Timeout, "after this time, a request hangs")
-	program  = flag.String("program", "", "the path of another curfew, such as an earlier release")
 )
 
 const (
@@ -50,7 +47,7 @@ type site struct {
 
 func TestRequestsArriveAsWithoutCurfew(t *testing.T) {
 	app := startApplication(t)
-	agent := harness.Start(t, harness.Config{Program: *program, Extra: harness.SlowHandshakes,
+	agent := harness.Start(t, harness.Config{Extra: harness.SlowHandshakes,
 		Services: fmt.Sprintf("  - {name: app, protocol: http, host: %s, upstream: %q, allow: 'true'}\n", host, app.addr)})
 	compare(t, app, agent, *scripts)
 }
@@ -68,7 +65,7 @@ func TestRequestsArriveThroughAConnector(t *testing.T) {
 
 // compare plays scripts directly and through an agent.
 func compare(t *testing.T, app *application, agent *harness.Agent, scripts uint64) {
-	_, keys := agent.CreateSession(t, "alice", *duration+time.Hour)
+	_, keys := agent.CreateSession(t, "alice", harness.Duration()+time.Hour)
 	at := site{app, agent.Gateway, map[string]*tls.Config{}}
 	for _, way := range []string{"http/1.1", "h2"} {
 		at.ways[way] = keys.TLS(t, host, way)
@@ -77,8 +74,8 @@ func compare(t *testing.T, app *application, agent *harness.Agent, scripts uint6
 	var failures atomic.Int32
 	players.SetLimit(atOnce)
 	n, start := uint64(0), time.Now()
-	for ; failures.Load() < maxFailures && (time.Since(start) < *duration || *duration == 0 && n < scripts); n++ {
-		s := newScript(*seed + n)
+	for ; failures.Load() < maxFailures && (time.Since(start) < harness.Duration() || harness.Duration() == 0 && n < scripts); n++ {
+		s := newScript(harness.Seed() + n)
 		players.Go(func() error {
 			want := at.play(s, direct)
 			for way := range at.ways {

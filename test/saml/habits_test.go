@@ -42,7 +42,7 @@ func TestSAMLProviderWithOnlyPOST(t *testing.T) {
 	p, gateway, yaml := startPostOnly(t)
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
-	alice := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	alice := sso.NewUser(t, agent, "alice")
 	alice.MustLogin(t)
 	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
 		t.Fatal(err)
@@ -78,7 +78,7 @@ func TestOddGroupsInACluster(t *testing.T) {
 		Allow: `sets.contains(identity.groups, ["Sales\u00a0EMEA", "営業\u3000一課", "` + long + `"])` +
 			` && !("ops" in identity.groups)`})
 	first, second := c.Nodes[0], c.Nodes[1]
-	alice := &sso.User{Agent: first.Agent, Host: first.Host, Home: t.TempDir(), Name: "alice"}
+	alice := sso.NewUser(t, first.Agent, "alice")
 	var s api.Session
 	if r := alice.Login(t, "-o", "json"); json.Unmarshal([]byte(r.Stdout), &s) != nil {
 		t.Fatalf("login: %+v", r)

@@ -87,7 +87,7 @@ func TestSAMLProvider(t *testing.T) {
 	p, yaml := startSAML(t, gateway, nil, func(a *simplesaml.Agent) { a.Encrypt, a.PostLogout = true, true })
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, upstream: %q, allow: '\"staff\" in identity.groups'}\n", peers.Postgres(t))})
-	alice := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	alice := sso.NewUser(t, agent, "alice")
 	alice.MustLogin(t)
 	hers, began := alice.Psql(t), time.Now()
 	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
@@ -122,7 +122,7 @@ func TestSAMLSingleSignOn(t *testing.T) {
 	p, yaml := startSAML(t, gateway, nil, nil)
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, upstream: %q, allow: 'true'}\n", peers.Postgres(t))})
-	laptop, container := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}, &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	laptop, container := sso.NewUser(t, agent, "alice"), sso.NewUser(t, agent, "alice")
 	laptop.MustLogin(t) // the first contact makes the browser
 	browser := laptop.Browser
 	laptop.KeepBrowser()
@@ -156,7 +156,7 @@ func TestSAMLProviderInACluster(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Net: network, URL: "https://" + second, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, listen: ['0.0.0.0:5432'], upstream: %q, allow: 'true'}\n", db)})
 	first := c.Nodes[0]
-	alice := &sso.User{Agent: first.Agent, Host: first.Host, Home: t.TempDir(), Name: "alice"}
+	alice := sso.NewUser(t, first.Agent, "alice")
 	alice.MustLogin(t)
 	if alice.Browser.Visited(second) == 0 || alice.Browser.Visited(first.Gateway) != 0 {
 		t.Errorf("the browser visited the second node %d times, the first %d times", alice.Browser.Visited(second), alice.Browser.Visited(first.Gateway))
@@ -192,7 +192,7 @@ func TestSAMLInChromium(t *testing.T) {
 func testSAMLInChromium(t *testing.T, gateway, yaml string) {
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml + staffAreAdmins,
 		Services: fmt.Sprintf("  - {name: notes, protocol: http, host: notes.curfew.test, upstream: %q, allow: '\"dba\" in identity.groups'}\n", sso.StartNotes(t).Addr)})
-	u := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	u := sso.NewUser(t, agent, "alice")
 	u.MustLogin(t) // stores the agent's certificate
 	b := sso.LaunchChromium(t, u.SPKI(t))
 	_, port, _ := net.SplitHostPort(gateway)

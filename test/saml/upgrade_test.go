@@ -20,8 +20,8 @@ func TestSAMLSignInSurvivesUpgrades(t *testing.T) {
 	_, yaml := startSAML(t, gateway, nil, func(*simplesaml.Agent) {})
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
-	alice, upgrades := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}, 0
-	(&sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}).MustLogin(t) // the provider has been reached
+	alice, upgrades := sso.NewUser(t, agent, "alice"), 0
+	sso.NewUser(t, agent, "alice").MustLogin(t) // the provider has been reached
 	alice.UpgradeAtEachStep(&upgrades)
 	if r := alice.Login(t); r.Code != 0 || upgrades < 4 {
 		t.Fatalf("after %d upgrades: %+v", upgrades, r)

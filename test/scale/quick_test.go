@@ -24,8 +24,8 @@ import (
 )
 
 var (
-	rounds  = flag.Int("rounds", 5, "rounds of BenchmarkRest and BenchmarkGroupKill")
-	program = flag.String("program", "", "paths of curfew for these two, with commas; nodes take them in turn")
+	rounds = flag.Int("rounds", 5, "rounds of BenchmarkRest and BenchmarkGroupKill")
+	mix    = flag.String("mix", "", "paths of curfew for these two, with commas; nodes take them in turn")
 )
 
 const (
@@ -94,7 +94,7 @@ func startRig(b *testing.B, nodes int, args []string) *rig {
 	r := &rig{b: b, ctx: ctx, out: &table{began: time.Now()}}
 	hosts := harness.NewNetwork(b, max(nodes, 1))
 	extra := fmt.Sprintf("sessions: {max: %d}\n%s", 2**sessions, serveProvider(b, hosts))
-	programs := slices.Repeat(strings.Split(*program, ","), max(nodes, 1))
+	programs := slices.Repeat(strings.Split(*mix, ","), max(nodes, 1))
 	if nodes == 0 {
 		r.Cluster = startSingle(b, hosts, harness.Config{Extra: extra, Args: args, Program: programs[0]})
 		return r

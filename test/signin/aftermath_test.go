@@ -23,7 +23,7 @@ func TestKillNamesCreatedSessions(t *testing.T) {
 	t.Parallel()
 	agent := sso.Deploy(t, "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n", "",
 		"admins: [{allow: 'true', roles: [sessions]}]\n").Agent
-	carol := &sso.User{Agent: agent, Home: t.TempDir(), Name: "carol"}
+	carol := sso.NewUser(t, agent, "carol")
 	carol.MustLogin(t)
 	if r := carol.Curfew(t, "sessions", "create", "--agent", agent.Gateway, "--subject", "backup",
 		"--out", filepath.Join(carol.Home, "backup")); r.Code != 0 {
@@ -50,7 +50,7 @@ func TestKillNamesCreatedSessions(t *testing.T) {
 func TestARestoreAsksForThePassword(t *testing.T) {
 	t.Parallel()
 	agent := sso.Deploy(t, "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n", "", "").Agent
-	alice := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	alice := sso.NewUser(t, agent, "alice")
 	alice.MustLogin(t)
 	alice.KeepBrowser()
 	restore(t, agent)
@@ -65,7 +65,7 @@ func TestARestoreAsksForThePassword(t *testing.T) {
 func TestLateRevocationSparesASignInUnderWay(t *testing.T) {
 	t.Parallel()
 	agent := sso.Deploy(t, "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n", "", "").Agent
-	alice := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	alice := sso.NewUser(t, agent, "alice")
 	alice.MustLogin(t)
 	restore(t, agent)
 	steps := 0 // send the password, get the consent page, send the consent

@@ -23,7 +23,7 @@ func TestEveryNodeKnowsWhoEndedASession(t *testing.T) {
 	if _, err := sso.Ask(t, c.Nodes[1], c.creds); err != nil {
 		t.Fatal(err)
 	}
-	carol := &sso.User{Agent: c.Nodes[0].Agent, Host: c.Nodes[0].Host, Name: "carol"}
+	carol := sso.NewUser(t, c.Nodes[0].Agent, "carol")
 	carol.WithoutRoot(t)
 	carol.MustLogin(t)
 	if r := carol.Curfew(t, "kill", "--agent", c.Nodes[0].Gateway, "--subject", "alice", "--reason", "laptop stolen"); r.Code != 0 {

@@ -24,7 +24,7 @@ func TestSignInInChromium(t *testing.T) {
 	t.Parallel()
 	agent := sso.Deploy(t, fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)), "", "").Agent
 	t.Run("a user who signs in", func(t *testing.T) {
-		u := &sso.User{Agent: agent, Home: t.TempDir()}
+		u := sso.NewUser(t, agent, "")
 		u.Visit = func(t testing.TB, link string) {
 			tab := sso.LaunchChromium(t, u.SPKI(t))
 			tab.Do(t, chromedp.Navigate(link),
@@ -45,7 +45,7 @@ func TestSignInInChromium(t *testing.T) {
 		}
 	})
 	t.Run("a user who declines", func(t *testing.T) {
-		u := &sso.User{Agent: agent, Home: t.TempDir()}
+		u := sso.NewUser(t, agent, "")
 		u.Visit = func(t testing.TB, link string) {
 			tab := sso.LaunchChromium(t, u.SPKI(t))
 			tab.Do(t, chromedp.Navigate(link), chromedp.Click(chromedp.CSS("a[href$='/abort']")))

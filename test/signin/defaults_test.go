@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/lemonldap"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -65,7 +66,7 @@ func must(t testing.TB, err error) {
 func setUp(t *testing.T, gateway string, p realProvider, every time.Duration) *harness.Agent {
 	t.Helper()
 	dir, upstream := t.TempDir(), peers.Postgres(t)
-	operator := &sso.User{Home: dir}
+	operator := harness.NewLaptop(t)
 	r := operator.Curfew(t, "setup", "--config", filepath.Join(dir, "curfew.yaml"), "--url", "https://"+gateway,
 		"--issuer", p.issuer, "--client-id", "curfew", "--client-secret-file", sso.SecretFile(t, "s3cret"), "--dry-run",
 		"--service", "name=db,protocol=postgres,upstream="+upstream, "--allow", `"dba" in identity.groups`)
@@ -143,6 +144,7 @@ func waitRevalidations(t *testing.T, a *harness.Agent, n int) {
 // Real providers with their defaults, and the configuration of curfew setup: groups arrive, the sessions of one person
 // do not end each other, and the provider's word ends access.
 func TestProvidersWithTheirDefaults(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T, string) realProvider{
 		"LemonLDAP": startLemonLDAP, "oidc-provider": startOIDCProvider,
@@ -152,8 +154,8 @@ func TestProvidersWithTheirDefaults(t *testing.T) {
 			gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 			p := start(t, "https://"+gateway+"/callback/sso")
 			a := setUp(t, gateway, p, time.Second)
-			alice := keepCookies(t, (&sso.User{Agent: a, Home: t.TempDir(), Name: "alice"}))
-			bob := keepCookies(t, (&sso.User{Agent: a, Home: t.TempDir(), Name: "bob"}))
+			alice := keepCookies(t, sso.NewUser(t, a, "alice"))
+			bob := keepCookies(t, sso.NewUser(t, a, "bob"))
 			alice.MustLogin(t)
 			asksAgain := time.After(p.ignoresPrompt)
 			hers := alice.Psql(t)
@@ -171,7 +173,8 @@ func TestProvidersWithTheirDefaults(t *testing.T) {
 			survives("extend")
 			hers.MustRun(t)
 
-			laptop := &sso.User{Agent: a, Home: t.TempDir(), Name: "alice", Visit: alice.Visit}
+			laptop := sso.NewUser(t, a, "alice")
+			laptop.Visit = alice.Visit
 			laptop.MustLogin(t)
 			if r := laptop.Curfew(t, "logout"); r.Code != 0 || !strings.Contains(r.Stdout, "another session of yours") {
 				t.Errorf("logout: %+v", r)

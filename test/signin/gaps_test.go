@@ -33,7 +33,7 @@ func deployWith(t *testing.T, change func(*oidc.Options), provider, extra string
 	d.Config = harness.Config{Gateway: gateway, Extra: sso.ProviderYAML(t, d.Provider.Issuer, provider, extra),
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))}
 	d.Agent = harness.Start(t, d.Config)
-	return d, keepCookies(t, (&sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "alice"}))
+	return d, keepCookies(t, sso.NewUser(t, d.Agent, "alice"))
 }
 
 // A client that may not have offline_access still signs in. The operator learns that nothing can revoke the sessions.
@@ -59,7 +59,7 @@ func TestRefusedScope(t *testing.T) {
 	}
 
 	d.Reconfigure(t, "client_id:", "require_refresh_token: true, client_id:")
-	bob := &sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "bob"}
+	bob := sso.NewUser(t, d.Agent, "bob")
 	if r := bob.Login(t); r.Code == 0 {
 		t.Errorf("a sign-in without a refresh token: %+v", r)
 	}
@@ -115,7 +115,7 @@ func TestRevalidationAfterAReboot(t *testing.T) {
 	t.Parallel()
 	d, alice := deployWith(t, func(*oidc.Options) {}, ", revalidate: {every: 1s, grace: 1h}", "")
 	alice.MustLogin(t)
-	bob := keepCookies(t, (&sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "bob"}))
+	bob := keepCookies(t, sso.NewUser(t, d.Agent, "bob"))
 	bob.MustLogin(t)
 	d.Agent.Stop(t)
 	must(t, os.RemoveAll(filepath.Join(d.Agent.Dir, "run")))

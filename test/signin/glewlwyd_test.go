@@ -12,12 +12,14 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/glewlwyd"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // Glewlwyd refuses max_age=0, but only after the password, and its auth_time is 0. With the standard profile it stands
 // for such a provider that the agent does not know.
 func TestGlewlwydSignsInAgain(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		setting   string
@@ -34,7 +36,8 @@ func TestGlewlwydSignsInAgain(t *testing.T) {
 				Extra: fmt.Sprintf("providers:\n  - {name: sso, issuer: %q, client_id: curfew, client_secret_file: %q, "+
 					"revalidate: {every: 1s}%s}\n", p.Issuer, sso.SecretFile(t, "s3cret"), c.setting)})
 			browser := p.NewBrowser("alice", a.Roots(t))
-			alice := &sso.User{Agent: a, Home: t.TempDir(), Name: "alice", Visit: browser.Visit}
+			alice := sso.NewUser(t, a, "alice")
+			alice.Visit = browser.Visit
 
 			alice.MustLogin(t)
 			waitRevalidations(t, a, 1)

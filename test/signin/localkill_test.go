@@ -19,7 +19,7 @@ import (
 func TestLocalKillByAddress(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", "")
-	u := &sso.User{Agent: s.Agent, Home: t.TempDir(), Name: "carol"}
+	u := sso.NewUser(t, s.Agent, "carol")
 	u.MustLogin(t)
 	carol, bob := u.Psql(t), s.bob.Psql(t)
 	proxy := s.Agent.ProxyPID(t)

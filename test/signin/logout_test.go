@@ -25,7 +25,7 @@ type site struct {
 func newSite(t testing.TB, allow, more string) *site {
 	t.Helper()
 	s := &site{Deployment: sso.Deploy(t, fmt.Sprintf("  - {name: db, protocol: postgres, upstream: %q, allow: %q}\n", peers.Postgres(t), allow), more, "")}
-	s.alice, s.bob = &sso.User{Agent: s.Agent, Home: t.TempDir(), Name: "alice"}, &sso.User{Agent: s.Agent, Home: t.TempDir(), Name: "bob"}
+	s.alice, s.bob = sso.NewUser(t, s.Agent, "alice"), sso.NewUser(t, s.Agent, "bob")
 	s.alice.MustLogin(t)
 	s.bob.MustLogin(t)
 	return s

@@ -106,6 +106,7 @@ func TestClaimsThatChange(t *testing.T) {
 
 // Sessions survive an outage of the provider until the grace period ends.
 func TestOutage(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	s := newSite(t, "true", ", revalidate: {every: 1s, grace: 15s}")
 	hers := s.alice.Psql(t)

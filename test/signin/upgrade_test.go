@@ -16,7 +16,7 @@ func TestSignInAndTokensSurviveUpgrades(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", ", revalidate: {every: 1s}")
 	hers, upgrades := s.alice.Psql(t), 0
-	carol := &sso.User{Agent: s.Agent, Home: t.TempDir(), Name: "carol"}
+	carol := sso.NewUser(t, s.Agent, "carol")
 	carol.UpgradeAtEachStep(&upgrades)
 	if r := carol.Login(t); r.Code != 0 || upgrades < 3 {
 		t.Fatalf("after %d upgrades: %+v", upgrades, r)

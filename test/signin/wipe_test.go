@@ -19,11 +19,13 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Tokens are only in the memory of the proxy process, and only while their session lives. After any kind of end they are in no process and
 // no file, and the provider has revoked them.
 func TestTokensAreWiped(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	s := newSite(t, "true", ", revalidate: {every: 1s}")
 	find := func() (places []string) {

@@ -24,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
@@ -63,7 +64,7 @@ type host struct {
 func inFleet(t *testing.T, hosts int, test func(*fleet)) {
 	kit.SkipIfShort(t, "is slow")
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, dir: t.TempDir(), net: memnet.New(memnet.Config{Seed: *seed, Latency: time.Millisecond})}
+		f := &fleet{t: t, dir: t.TempDir(), net: memnet.New(memnet.Config{Seed: harness.Seed(), Latency: time.Millisecond})}
 		defer func() {
 			for _, h := range f.hosts {
 				h.crash()

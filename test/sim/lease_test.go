@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 // longSilence is more than a strict host needs to be passed over.
@@ -107,7 +108,7 @@ func TestLeaseEndsWhenTheOthersStop(t *testing.T) {
 // A minority is cut off for long. Its hosts restart and reload, and a new host joins it, before they meet the others.
 func TestLeasesAtRandom(t *testing.T) {
 	inFleet(t, 5, func(f *fleet) {
-		rng := rand.New(rand.NewPCG(*seed, 7))
+		rng := rand.New(rand.NewPCG(harness.Seed(), 7))
 		var final []session.ID
 		for round := range 3 {
 			f.setStrict(true, f.hosts...)

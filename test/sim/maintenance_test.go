@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -39,12 +40,12 @@ func (w *world) checkFinal() {
 func TestStopsAndRestores(t *testing.T) {
 	kit.SkipIfShort(t, "is slow")
 	for s := range uint64(4) {
-		t.Run(fmt.Sprint("seed ", *seed+s), func(t *testing.T) {
+		t.Run(fmt.Sprint("seed ", harness.Seed()+s), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, run{nodes: 3, seed: *seed + s, tick: 50 * time.Millisecond})
+				w := newWorld(t, run{nodes: 3, seed: harness.Seed() + s, tick: 50 * time.Millisecond})
 				defer w.stop()
 				w.startAll()
-				m := &maintenance{world: w, rng: rand.New(rand.NewPCG(*seed+s, 5)), backups: map[*node]*store{},
+				m := &maintenance{world: w, rng: rand.New(rand.NewPCG(harness.Seed()+s, 5)), backups: map[*node]*store{},
 					locks: map[string]session.Lock{}}
 				for step := 0; step < 400 && !t.Failed(); step++ {
 					m.step(w.nodes[m.rng.IntN(len(w.nodes))])

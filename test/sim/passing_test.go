@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 func (f *fleet) signIn(h *host) session.ID {
@@ -152,7 +153,7 @@ func TestPassedHostsComeUpAgain(t *testing.T) {
 // Operators stop, start, add and remove hosts and replace the authority, while hosts crash and the network splits.
 func TestPassingAtRandom(t *testing.T) {
 	inFleet(t, 4, func(f *fleet) {
-		rng := rand.New(rand.NewPCG(*seed, 6))
+		rng := rand.New(rand.NewPCG(harness.Seed(), 6))
 		var final []session.ID
 		passed := 0
 		for round := range 6 {

@@ -9,11 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 var (
-	seed  = flag.Uint64("seed", 1, "of the first run; the same seed gives the same events")
 	seeds = flag.Uint64("seeds", 1, "runs of TestFive for each rate of loss")
 	many  = flag.Int("nodes", 50, "nodes of TestMany; from 1,000 on without network faults and restarts")
 )
@@ -39,8 +39,8 @@ func TestFive(t *testing.T) {
 	kit.SkipIfShort(t, "is slow")
 	for _, loss := range []float64{0, 0.1, 0.3} {
 		for s := range *seeds {
-			t.Run(fmt.Sprintf("loss %.1f, seed %d", loss, *seed+s), func(t *testing.T) {
-				simulate(t, run{nodes: 5, loss: loss, seed: *seed + s, chaos: 4 * time.Minute, every: 500 * time.Millisecond, tick: 50 * time.Millisecond, after: 10 * time.Second})
+			t.Run(fmt.Sprintf("loss %.1f, seed %d", loss, harness.Seed()+s), func(t *testing.T) {
+				simulate(t, run{nodes: 5, loss: loss, seed: harness.Seed() + s, chaos: 4 * time.Minute, every: 500 * time.Millisecond, tick: 50 * time.Millisecond, after: 10 * time.Second})
 			})
 		}
 	}
@@ -48,7 +48,7 @@ func TestFive(t *testing.T) {
 
 func TestMany(t *testing.T) {
 	kit.SkipIfShort(t, "is slow")
-	r := run{nodes: *many, loss: 0.1, seed: *seed, chaos: time.Minute, every: 500 * time.Millisecond, tick: 100 * time.Millisecond, after: 10 * time.Second}
+	r := run{nodes: *many, loss: 0.1, seed: harness.Seed(), chaos: time.Minute, every: 500 * time.Millisecond, tick: 100 * time.Millisecond, after: 10 * time.Second}
 	if r.nodes > 100 { // each simulated second takes longer than a real one
 		r.chaos, r.tick, r.after = 40*time.Second, 200*time.Millisecond, 5*time.Second
 	}

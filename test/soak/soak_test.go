@@ -3,9 +3,9 @@
 package soak
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -13,21 +13,13 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
-var (
-	seedFlag     = flag.Uint64("seed", 1, "the seed of the schedule; 0: a random one")
-	durationFlag = flag.Duration("duration", time.Minute, "how long to go on, in whole rounds and at least one")
-	pauseFlag    = flag.Duration("pause", 100*time.Millisecond, "between two frames of a connection")
-)
+var pauseFlag = flag.Duration("pause", 100*time.Millisecond, "between two frames of a connection")
 
 // liveUsers is the least number of people who are connected when a step begins.
 const liveUsers = 5
 
 func TestBadWeek(t *testing.T) {
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	w := newWorld(t, seed)
+	w := newWorld(t, harness.Seed())
 	defer w.finish()
 	t.Cleanup(w.traffic.clients.Wait) // the context of the test has ended by then
 	w.startNodes()
@@ -35,13 +27,13 @@ func TestBadWeek(t *testing.T) {
 	w.play([]step{{actions: w.schedule.moves([]string{kill, reload})}}) // so that the levels include what starts late
 
 	began := time.Now()
-	for last := time.Duration(0); last == 0 || time.Since(began)+last/2 < *durationFlag; {
+	for last := time.Duration(0); last == 0 || time.Since(began)+last/2 < cmp.Or(harness.Duration(), time.Minute); {
 		roundBegan := time.Now()
 		w.play(w.schedule.nextRound())
 		last = time.Since(roundBegan)
 		w.count("rounds")
 		elder := nodeName(w.schedule.elder)
-		t.Logf("seed %d: round %d has passed at %v; the elder holds %+v and %+v", seed, w.schedule.rounds, now(),
+		t.Logf("seed %d: round %d has passed at %v; the elder holds %+v and %+v", harness.Seed(), w.schedule.rounds, now(),
 			w.lastUsage[elder+" proxy"], w.lastUsage[elder+" enforcer"])
 	}
 	w.rec.with(func(h *history) { t.Logf("%d sessions in all", len(h.ends)) })

@@ -22,11 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-var (
-	firstSeed = flag.Uint64("seed", 1, "the seed of the first script")
-	duration  = flag.Duration("duration", 0, "how long the oracle goes on after its first scripts")
-	onlyLanes = flag.String("lanes", "", "play only in the lanes whose names have this text, such as connector")
-)
+var onlyLanes = flag.String("lanes", "", "play only in the lanes whose names have this text, such as connector")
 
 // firstScripts is how many scripts each lane plays in any case. That takes about half a minute.
 const firstScripts = 10
@@ -50,7 +46,7 @@ func newLanes(t *testing.T) (lanes []*lane) {
 	serverTLS, trust := upstreamTLS(t)
 	var services string
 	all := slices.Sorted(maps.Keys(ways))
-	if *program == "" { // earlier releases have none
+	if harness.TestsThisTree() { // earlier releases have none
 		all = append(all, connectorWays...)
 	}
 	for n, way := range all {
@@ -142,18 +138,19 @@ func (l *lane) compare(s script) error {
 
 // What arrives directly arrives through Curfew, and a loss never looks like a normal end.
 func TestSameAsADirectConnection(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	lanes := newLanes(t)
 	var played atomic.Int64
 	var playing sync.WaitGroup
-	until := time.Now().Add(*duration)
+	until := time.Now().Add(harness.Duration())
 	turns := make(chan struct{}, 8) // more scripts at once would starve other tests
 	for i, l := range lanes {
 		if !strings.Contains(l.name, *onlyLanes) {
 			continue
 		}
 		playing.Go(func() {
-			seed := *firstSeed + uint64(i)
+			seed := harness.Seed() + uint64(i)
 			for n := 0; n < firstScripts || time.Now().Before(until); seed += uint64(len(lanes)) {
 				s := newScript(seed)
 				if l.way == "stdio" && s.has(client, reset) {

@@ -32,6 +32,7 @@ func (s *accountServer) startWithPenalties(t *testing.T, sshd string) {
 }
 
 func TestFailedSSHLoginsLockNobodyOut(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	kit.SkipIfShort(t, "needs root, for an agent")
 	kit.Need(t, kit.Mounts, kit.Namespaces, kit.OtherUsers)

@@ -61,7 +61,7 @@ func TestGuidesOnKills(t *testing.T) {
 `, server, shop, archive, peers.Alice.PasswordFile(t)), "", "").Agent
 
 	work := func(service, label string) {
-		alice := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+		alice := sso.NewUser(t, agent, "alice")
 		alice.MustLogin(t)
 		db := openDatabase(t, service, func(c *mysql.Config) { c.TLS = alice.Credentials(t).TLS(t, "127.0.0.1") })
 		sleepAt(t, db, direct, label)

@@ -99,7 +99,7 @@ func TestEachQuestionAtEachMember(t *testing.T) {
 func (m member) start(t *testing.T) *site {
 	c := harness.ClusterConfig{Nodes: 3, Services: shop}
 	if m.release != "" {
-		c.Programs = []string{*program, filepath.Join(released.Source(t, m.release), "curfew"), *program}
+		c.Programs = []string{harness.Program(t), filepath.Join(released.Source(t, m.release), "curfew"), harness.Program(t)}
 	}
 	return startSite(t, c)
 }

@@ -27,7 +27,7 @@ import (
 func TestWebApplication(t *testing.T) {
 	app := sso.StartNotes(t)
 	agent := sso.Deploy(t, fmt.Sprintf("  - {name: notes, protocol: http, host: notes.curfew.test, identity_token: true, upstream: %q, allow: '\"dba\" in identity.groups'}\n", app.Addr), "", "").Agent
-	u := &sso.User{Agent: agent, Home: t.TempDir(), Name: "alice"}
+	u := sso.NewUser(t, agent, "alice")
 	if r := u.Login(t); r.Code != 0 { // stores the agent's certificate
 		t.Fatalf("login: %+v", r)
 	}

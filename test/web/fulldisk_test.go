@@ -38,7 +38,8 @@ func TestSignInsAtANodeWithAFullDisk(t *testing.T) {
 	c.WaitJoined(t, c.Nodes...)
 	fill()
 
-	alice := &sso.User{Agent: full.Agent, Host: good.Host, Home: t.TempDir(), Name: "alice"}
+	alice := sso.NewUser(t, full.Agent, "alice")
+	alice.Host = good.Host
 	alice.MustLogin(t)
 	if r := alice.SignIn(t, "extend", "--no-browser"); r.Code != 0 || !strings.Contains(r.Stderr, "--device") {
 		t.Errorf("an extension on a remote shell: %+v", r)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -28,6 +29,7 @@ type liveApplication struct {
 }
 
 func TestMorningWithVite(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	vite, uses := peers.StartVite(t), 0
 	testMorning(t, liveApplication{addr: vite.Addr, lifetime: 80 * time.Second,
@@ -41,6 +43,7 @@ func TestMorningWithVite(t *testing.T) {
 }
 
 func TestMorningWithJupyterLab(t *testing.T) {
+	kit.Long(t)
 	if !*jupyter {
 		t.Skip("make soak runs it")
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -70,6 +71,7 @@ func TestPageAndItsAPI(t *testing.T) {
 }
 
 func TestServiceWorkerDoesNotKeepTheUserOut(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	d := sso.Deploy(t, sso.WebService("shop", startShop(t, ""), ""), "", "")
 	b := d.Browser(t)
@@ -91,6 +93,7 @@ func TestServiceWorkerDoesNotKeepTheUserOut(t *testing.T) {
 }
 
 func TestBarSignsInBesideAServiceWorker(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	d := sso.Deploy(t, sso.WebService("shop", startShop(t, `<script src="/.curfew/bar.js"></script>`), ""), "", "")
 	b := d.Browser(t)
@@ -127,7 +130,7 @@ func TestFrontPageInChromium(t *testing.T) {
 	d := sso.Deploy(t, sso.WebService("shop", startShop(t, ""), "")+
 		fmt.Sprintf("  - {name: orders-db, protocol: postgres, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))+
 		fmt.Sprintf("  - {name: payroll, upstream: %q, allow: 'false'}\n", peers.StartEcho(t)), "", "")
-	terminal := &sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "alice"}
+	terminal := sso.NewUser(t, d.Agent, "alice")
 	if r := terminal.LoginOnceReached(t); r.Code != 0 {
 		t.Fatalf("login: %+v", r)
 	}
@@ -155,6 +158,7 @@ func TestFrontPageInChromium(t *testing.T) {
 
 // Editors often live in a frame.
 func TestKeysInAFrameAreActivity(t *testing.T) {
+	kit.Long(t)
 	t.Parallel()
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, `<!doctype html><body style="margin: 0">Editor

@@ -64,7 +64,7 @@ func TestWebSettings(t *testing.T) {
 			"     warning_bar: true, upstream_host: inside, headers: {Remote-User: name}}\n", app.Listener.Addr(), allow)
 	}
 	d := sso.Deploy(t, service("true"), "", "")
-	u := &sso.User{Agent: d.Agent, Home: t.TempDir(), Name: "bob"}
+	u := sso.NewUser(t, d.Agent, "bob")
 	if r := u.Login(t); r.Code != 0 { // stores the agent's certificate
 		t.Fatalf("login: %+v", r)
 	}

@@ -16,12 +16,11 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
-var (
-	batches = flag.Int("batches", 2, "how often 16 rounds are run in each of the 4 states of the agent")
-	seed    = flag.Uint64("seed", 1, "what the random choices are made from; 0: another one each time")
-)
+var batches = flag.Int("batches", 2, "how often 16 rounds are run in each of the 4 states of the agent")
 
 // timeout limits each wait in tests. An idle machine needs milliseconds.
 const timeout = 60 * time.Second
@@ -42,12 +41,9 @@ var parts = []struct {
 
 func TestZeroBytesAfterTheDeadline(t *testing.T) {
 	t.Parallel()
-	if *seed == 0 {
-		*seed = rand.Uint64()
-	}
-	t.Logf("repeat with: go test ./test/zero -v -count=1 -batches %d -seed %d", *batches, *seed)
+	t.Logf("repeat with: go test ./test/zero -v -count=1 -batches %d -seed %d", *batches, harness.Seed())
 	f := newFixture(t)
-	rnd := rand.New(rand.NewPCG(*seed, 0))
+	rnd := rand.New(rand.NewPCG(harness.Seed(), 0))
 	var all []result
 	dropped := map[state]uint64{}
 	planned := *batches * len(states) * len(endings) * len(transports) * len(families)

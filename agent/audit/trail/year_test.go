@@ -155,6 +155,7 @@ func (o *office) minute(day, minute int) {
 
 // With the default limits, no record is lost, and each class grows slowly enough to fit into its budget for ever.
 func TestDefaultsHoldAYear(t *testing.T) {
+	kit.Long(t)
 	if simulateYear(t, int64(agentconfig.Default().Audit.MaxSize)<<20, 0.5) == 0 {
 		t.Error("no sum says that room was short")
 	}
@@ -162,6 +163,7 @@ func TestDefaultsHoldAYear(t *testing.T) {
 
 // This is the size that docs/reference/audit.md advises for 8,000 accesses on each working day.
 func TestAdvisedSizeHoldsAnExactYear(t *testing.T) {
+	kit.Long(t)
 	if sums := simulateYear(t, 4000<<20, 0); sums > 0 {
 		t.Errorf("%d sums for lack of room", sums)
 	}

@@ -50,6 +50,7 @@ func TestBuildNPMPackages(t *testing.T) {
 }
 
 func TestBuildNPMPackagesOfLongTests(t *testing.T) {
+	kit.Long(t)
 	kit.SkipIfShort(t, "downloads npm packages")
 	kit.Need(t, kit.Kernel) // only tests with agents use them
 

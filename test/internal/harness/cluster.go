@@ -49,7 +49,7 @@ type ClusterConfig struct {
 	Services string                            // YAML for more services of every agent; see Config
 	Args     []string                          // additional arguments of every agent
 	Wrapper  func(node int) (wrapper []string) // returns the wrapper of an agent; see Config
-	Programs []string                          // path of curfew for each node; nil: Binary
+	Programs []string                          // path of curfew for each node; nil or empty: see Config
 	IPv6     bool                              // the nodes talk to each other in IPv6
 }
 

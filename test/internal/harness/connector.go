@@ -75,7 +75,7 @@ func (c *Connector) Start(t testing.TB) *Connector {
 	}
 	cmd.ExtraFiles = []*os.File{program}
 	cmd.Env = append([]string{}, c.Env...)
-	c.Process = (&Agent{host: c.Host}).start(t, cmd)
+	c.Process = startOnHost(t, c.Host, cmd)
 	return c
 }
 

@@ -5,14 +5,12 @@
 package harness
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -50,7 +48,7 @@ type Config struct {
 	Args []string
 	// Wrapper is a command that runs the agent with exec, such as env or ip netns exec.
 	Wrapper []string
-	// Program is the path of curfew; empty: Binary.
+	// Program is the path of curfew; empty: the function Program.
 	Program string
 	// DefaultState leaves the state directory out of the configuration. Wrapper must then hide the host's /var/lib.
 	DefaultState bool
@@ -94,7 +92,7 @@ func Start(t testing.TB, c Config) *Agent {
 	}
 	a.host, a.wrapper, a.Args = c.Host, c.Wrapper, c.Args
 	if a.Program = c.Program; a.Program == "" {
-		a.Program = Binary(t)
+		a.Program = Program(t)
 	}
 	a.Control = control.NewClient(a.Socket)
 	t.Cleanup(func() { a.removeLeftovers(t) })
@@ -135,20 +133,8 @@ func (a *Agent) Launch(t testing.TB) {
 	args := append(append([]string{}, a.wrapper...), a.Program, "agent", "--config", a.ConfigPath(), "--log-format", "text", "--log-level", "debug")
 	args = append(args, a.Args...)
 	cmd := exec.Command(args[0], args[1:]...)
-	a.proc = a.start(t, cmd)
+	a.proc = startOnHost(t, a.host, cmd)
 	t.Cleanup(func() { a.Stop(t) }) // runs before the cleanup that kills the process
-}
-
-// start starts cmd on the agent's host.
-func (a *Agent) start(t testing.TB, cmd *exec.Cmd) (p *peers.Process) {
-	t.Helper()
-	if a.host == nil {
-		return peers.Start(t, cmd)
-	}
-	if err := a.host.Do(func() error { p = peers.Start(t, cmd); return nil }); err != nil {
-		t.Fatal(err)
-	}
-	return p
 }
 
 // WaitReady waits until the agent is ready.
@@ -262,29 +248,21 @@ type Result struct {
 	Code           int
 }
 
+// Operator returns the shell of an operator who uses the agent's control socket, and has not signed in anywhere.
+func (a *Agent) Operator() *Laptop {
+	return &Laptop{Program: a.Program, Home: filepath.Join(a.Dir, "home"), Env: []string{"CURFEW_SOCKET=" + a.Socket}}
+}
+
 // Curfew runs a curfew command for this agent.
 func (a *Agent) Curfew(t testing.TB, args ...string) Result {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), a.Program, args...)
-	cmd.Env = append(os.Environ(), "CURFEW_SOCKET="+a.Socket)
-	var out, errOut bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errOut
-	err := cmd.Run()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		t.Fatalf("curfew %v: %v", args, err)
-	}
-	return Result{out.String(), errOut.String(), cmd.ProcessState.ExitCode()}
+	return a.Operator().Curfew(t, args...)
 }
 
 // MustCurfew runs a curfew command for this agent. The test fails if the command does.
 func (a *Agent) MustCurfew(t testing.TB, args ...string) Result {
 	t.Helper()
-	r := a.Curfew(t, args...)
-	if r.Code != 0 {
-		t.Fatalf("curfew %v: status %d\n%s%s", args, r.Code, r.Stdout, r.Stderr)
-	}
-	return r
+	return a.Operator().MustCurfew(t, args...)
 }
 
 // KillJSON runs "curfew kill" and decodes its JSON output.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -18,7 +19,7 @@ import (
 var building sync.Mutex
 
 // Source returns a directory with the files of a commit, and with its program curfew.
-func Source(t *testing.T, commit string) string {
+func Source(t testing.TB, commit string) string {
 	t.Helper()
 	kit.SkipIfShort(t, "builds a release")
 	if _, err := exec.LookPath("git"); err != nil {
@@ -38,6 +39,8 @@ func Source(t *testing.T, commit string) string {
 		}
 		return value
 	}
+
+	commit = strings.TrimSpace(must(Tool(tree, "git", "rev-parse", commit))) // a name such as HEAD is no key for a cache
 
 	building.Lock()
 	defer building.Unlock()

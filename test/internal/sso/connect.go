@@ -7,14 +7,12 @@ package sso
 import (
 	"crypto/tls"
 	"fmt"
-	"io"
 	"net"
-	"path/filepath"
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // Ask connects through a node and waits for an answer.
@@ -26,14 +24,7 @@ func Ask(t *testing.T, n *harness.Node, creds harness.Credentials) (*tls.Conn, e
 	}
 	t.Cleanup(func() { _ = tcp.Close() })
 	conn := tls.Client(tcp, creds.TLS(t, ""))
-	if err := tcp.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
-		return nil, err
-	}
-	if _, err := conn.Write([]byte("ping")); err != nil {
-		return nil, err
-	}
-	_, err = io.ReadFull(conn, make([]byte, 4))
-	return conn, err
+	return conn, probe.Exchange(conn, "ping")
 }
 
 // Dial connects until the test ends. Reads and writes have a deadline.
@@ -51,20 +42,11 @@ func Dial(t *testing.T, addr string) *net.TCPConn {
 // DialService connects to a service with the user's key, like a program without curfew connect, and sends text.
 func (u *User) DialService(t *testing.T, service, text string) (*tls.Conn, error) {
 	t.Helper()
-	dir := filepath.Dir(u.ca(t))
-	cert, err := tls.LoadX509KeyPair(filepath.Join(dir, client.CertFile), filepath.Join(dir, client.KeyFile))
+	files := u.Credentials(t)
+	cert, err := tls.LoadX509KeyPair(files.Cert, files.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := tls.Client(Dial(t, u.Agent.Gateway), &tls.Config{ServerName: service, Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true})
-	return c, Exchange(c, text)
-}
-
-// Exchange sends text and reads its echo.
-func Exchange(c *tls.Conn, text string) error {
-	if _, err := c.Write([]byte(text)); err != nil {
-		return err
-	}
-	_, err := io.ReadFull(c, make([]byte, len(text)))
-	return err
+	return c, probe.Exchange(c, text)
 }

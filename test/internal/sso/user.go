@@ -5,38 +5,34 @@
 package sso
 
 import (
-	"bufio"
-	"bytes"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/internal/network"
 	"github.com/curfew-proxy/curfew/test/internal/chromium"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 )
 
-// User has the curfew program, a home directory and a browser.
+// User has a laptop and a browser, which runs on the laptop's host.
 type User struct {
+	*harness.Laptop
 	Agent   *harness.Agent
-	Home    string
 	Name    string
-	Env     []string                        // more variables for the program
-	account *syscall.Credential             // runs the program; nil: root
 	Browser *oidc.Browser                   // browser of the last sign-in
-	Host    *network.Host                   // host of the program and the browser; nil: this one
 	Visit   func(t testing.TB, link string) // opens the link; nil: a new Browser does
+}
+
+// NewUser returns a user with a new laptop on the agent's host.
+func NewUser(t testing.TB, agent *harness.Agent, name string) *User {
+	t.Helper()
+	return &User{Laptop: agent.NewLaptop(t), Agent: agent, Name: name}
 }
 
 // StartLink matches the link that a sign-in prints.
@@ -60,13 +56,6 @@ func (u *User) SPKI(t testing.TB) string {
 	return chromium.SPKI(t, u.Agent.Gateway, u.roots(t))
 }
 
-// Credentials returns the files that a sign-in has left.
-func (u *User) Credentials(t testing.TB) harness.Credentials {
-	t.Helper()
-	store := filepath.Dir(u.ca(t))
-	return harness.Credentials{Cert: filepath.Join(store, "cert.pem"), Key: filepath.Join(store, "key.pem"), CA: filepath.Join(store, "ca.pem")}
-}
-
 // MustLogin is LoginOnceReached for a sign-in that must work.
 func (u *User) MustLogin(t testing.TB) {
 	t.Helper()
@@ -84,56 +73,6 @@ func (u *User) KeepBrowser() {
 	}
 }
 
-// Command returns a curfew command of the user.
-func (u *User) Command(t testing.TB, args ...string) *exec.Cmd {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), harness.Binary(t), args...)
-	cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+u.Home, "CURFEW_AGENT=")
-	cmd.Env = append(cmd.Env, u.Env...)
-	if u.account != nil {
-		cmd.Path, cmd.Dir, cmd.SysProcAttr = filepath.Join(u.Home, "program"), u.Home, &syscall.SysProcAttr{Credential: u.account}
-	}
-	return cmd
-}
-
-// WithoutRoot makes the user's commands run without privileges. The user gets a new home directory with a copy of the program.
-func (u *User) WithoutRoot(t testing.TB) {
-	t.Helper()
-	const id = 54321
-	home, err := os.MkdirTemp("", "curfew-home-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(home) })
-	if err := errors.Join(os.Chown(home, id, id), exec.Command("install", harness.Binary(t), filepath.Join(home, "program")).Run()); err != nil {
-		t.Fatal(err)
-	}
-	u.Home, u.account = home, &syscall.Credential{Uid: id, Gid: id}
-}
-
-// Curfew runs a curfew command of the user.
-func (u *User) Curfew(t testing.TB, args ...string) harness.Result {
-	t.Helper()
-	cmd := u.Command(t, args...)
-	var out, errOut bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errOut
-	u.Start(t, cmd)
-	_ = cmd.Wait() // the exit code has the result
-	return harness.Result{Stdout: out.String(), Stderr: errOut.String(), Code: cmd.ProcessState.ExitCode()}
-}
-
-// Start starts a command on the user's host.
-func (u *User) Start(t testing.TB, cmd *exec.Cmd) {
-	t.Helper()
-	start := cmd.Start
-	if u.Host != nil {
-		start = func() error { return u.Host.Do(cmd.Start) }
-	}
-	if err := start(); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // Login runs curfew login and opens the link that it prints.
 func (u *User) Login(t testing.TB, more ...string) harness.Result {
 	t.Helper()
@@ -144,23 +83,11 @@ func (u *User) Login(t testing.TB, more ...string) harness.Result {
 func (u *User) SignIn(t testing.TB, args ...string) harness.Result {
 	t.Helper()
 	cmd := u.Command(t, args...)
-	stderr, err := cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var out, errOut bytes.Buffer
-	cmd.Stdout = &out
-	u.Start(t, cmd)
-	for lines := bufio.NewScanner(stderr); lines.Scan(); {
-		fmt.Fprintln(&errOut, lines.Text())
-		if link := StartLink.FindString(lines.Text()); link != "" {
-			if !u.open(t, link) {
-				_ = cmd.Process.Kill() // otherwise it waits for the browser
-			}
+	return u.Watch(t, cmd, func(line string) {
+		if link := StartLink.FindString(line); link != "" && !u.open(t, link) {
+			_ = cmd.Process.Kill() // otherwise it waits for the browser
 		}
-	}
-	_ = cmd.Wait() // the exit code has the result
-	return harness.Result{Stdout: out.String(), Stderr: errOut.String(), Code: cmd.ProcessState.ExitCode()}
+	})
 }
 
 // open signs in at the page of a link. It reports whether the last page has no error.
@@ -189,23 +116,13 @@ func (u *User) open(t testing.TB, link string) bool {
 // roots returns the agent's certificate, which the user accepted at the first contact.
 func (u *User) roots(t testing.TB) *x509.CertPool {
 	t.Helper()
-	pem, err := os.ReadFile(u.ca(t))
+	pem, err := os.ReadFile(u.Credentials(t).CA)
 	if err != nil {
 		t.Fatal(err)
 	}
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(pem)
 	return pool
-}
-
-// ca returns the path of the agent's certificate in the user's store.
-func (u *User) ca(t testing.TB) string {
-	t.Helper()
-	files, err := filepath.Glob(filepath.Join(u.Home, "curfew", "*", "ca.pem"))
-	if err != nil || len(files) != 1 {
-		t.Fatalf("the agent's certificates: %v, %v", files, err)
-	}
-	return files[0]
 }
 
 // UpgradeAtEachStep makes a user's browser wait for an upgrade before each page of the agent and before the client's.

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package harness
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/released"
+)
+
+// The flags that all suites share.
+var (
+	programFlag  = flag.String("program", "", "test another curfew: its absolute path, or a commit")
+	seedFlag     = flag.Uint64("seed", 1, "of an oracle's first episode; each further one has the next; 0: a random one")
+	durationFlag = flag.Duration("duration", 0, "how long an oracle begins new episodes; 0: its usual short run")
+)
+
+// Program returns the path of the curfew under test: that of the flag -program, or else Binary.
+func Program(t testing.TB) string {
+	t.Helper()
+
+	switch {
+	case TestsThisTree():
+		return Binary(t)
+	case strings.Contains(*programFlag, "/"):
+		return *programFlag
+	}
+	return filepath.Join(released.Source(t, *programFlag), "curfew")
+}
+
+// TestsThisTree reports whether Program is built from this tree. Another one can lack features.
+func TestsThisTree() bool { return *programFlag == "" }
+
+// Seed returns the value of the flag -seed. It prints a seed that it has drawn itself.
+var Seed = sync.OnceValue(func() uint64 {
+	if *seedFlag != 0 {
+		return *seedFlag
+	}
+
+	seed := 1 + uint64(rand.Uint32())
+	fmt.Println("repeat this run with -seed", seed)
+	return seed
+})
+
+// Duration returns the value of the flag -duration, or 0.
+func Duration() time.Duration { return *durationFlag }
