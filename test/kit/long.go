@@ -4,17 +4,8 @@ package kit
 
 import (
 	"os"
+	"strings"
 	"testing"
-)
-
-// TargetVariable names the target of make that runs a test: TargetTest or TargetLong. A plain go test does not set it,
-// and runs the tests of both.
-const TargetVariable = "CURFEW_TEST_TARGET"
-
-// The values of TargetVariable.
-const (
-	TargetTest = "test"
-	TargetLong = "test-long"
 )
 
 // Long moves a test from make test to make test-long. Call it in the body of the Test function itself, where
@@ -22,8 +13,8 @@ const (
 func Long(t testing.TB) {
 	t.Helper()
 
-	if os.Getenv(TargetVariable) == TargetTest {
-		t.Fatal("make test has started a long test: call kit.Long in the Test function itself, or use kit.Selects")
+	if strings.Contains(t.Name(), "/") {
+		t.Fatal("kit.Long moves a whole Test function: for single subtests, use kit.Selects")
 	}
 }
 
@@ -31,5 +22,8 @@ func Long(t testing.TB) {
 // both targets.
 func Selects(isLong bool) bool {
 	target := os.Getenv(TargetVariable)
-	return target == "" || isLong == (target == TargetLong)
+	return target == "" || isLong == (target == "test-long")
 }
+
+// TargetVariable names the target of make that runs a test: test or test-long. A plain go test runs the tests of both.
+const TargetVariable = "CURFEW_TEST_TARGET"

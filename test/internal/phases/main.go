@@ -42,10 +42,11 @@ func run(args []string) error {
 		return nil
 
 	case hasPhase && args[0] == "list":
-		for _, dir := range packagesOf(phase(args[1]), args[2:]) {
+		dirs, err := packagesOf(phase(args[1]), args[2:])
+		for _, dir := range dirs {
 			fmt.Println("./" + dir)
 		}
-		return nil
+		return err
 
 	case hasPhase && args[0] == "exec" && len(args) > 4:
 		return runTests(phase(args[1]), args[2], args[3], args[4:])
@@ -65,10 +66,19 @@ func runTests(p phase, root, logPath string, command []string) error {
 		return err
 	}
 
-	flags, hasTests := flagsFor(p, dir)
+	m, err := readMarks(".")
+	if err != nil {
+		return err
+	}
+	selection, hasTests := flagFor(p, dir, m)
 	if !hasTests {
 		return fmt.Errorf("phases: %s has no tests in the phase %s", dir, p)
 	}
+	if err := os.Setenv(kit.TargetVariable, p.target()); err != nil {
+		return err
+	}
+
+	flags := []string{selection}
 	if slices.Contains(onOneProcessor, dir) {
 		flags = append(flags, "-test.cpu=1")
 	}

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -36,7 +35,13 @@ func read(t *testing.T, pattern string) (text string) {
 
 // After a rename, a test would move to another phase unnoticed.
 func TestPlanNamesOnlyTestsThatExist(t *testing.T) {
-	for _, r := range plan {
+	for _, dirs := range plan {
+		for _, dir := range dirs {
+			read(t, dir+"/*_test.go")
+		}
+	}
+
+	for _, r := range compilersAndLoads {
 		source := read(t, r.dir+"/*_test.go")
 		for _, name := range regexp.MustCompile(`\w+(\.\*|\()?`).FindAllString(r.tests, -1) {
 			declaration := regexp.MustCompile(`func \w*` + strings.Replace(name, "(", ".*", 1) + `\(`)
@@ -56,43 +61,73 @@ func TestScriptStartsEachPhase(t *testing.T) {
 	}
 }
 
-// The real package testing judges the flags: this test runs itself once for each phase.
+// marksIn returns the marks of a package with this source.
+func marksIn(t *testing.T, source string) (marks, error) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "a_test.go"), []byte("package suite\n"+source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return readMarks(dir)
+}
+
+// This name hides the call from readMarks.
+var selects = kit.Selects
+
+// The real package testing judges the flags: this test runs itself once for each phase, as if it had another body.
 func TestEachSubtestRunsInOnePhase(t *testing.T) {
 	const childVar = "CURFEW_TEST_PHASE"
 	if p := os.Getenv(childVar); p != "" {
-		t.Run("server", func(t *testing.T) {
-			for _, name := range []string{"Kill", "KillLater", "Idle", "Load"} {
-				t.Run(name, func(*testing.T) { fmt.Println(name, "in", p) })
-			}
-		})
+		fmt.Printf("[%s short=%v long=%v]\n", p, selects(false), selects(true))
 		return
 	}
 
-	defer func(old []row) { plan = old }(plan)
-	plan = []row{
-		{tools, "test/suite", t.Name() + "/.*/(Kill|Idle)"},
-		{loads, "test/suite", t.Name() + "/.*/Load"},
-	}
+	defer func(old []row) { compilersAndLoads = old }(compilersAndLoads)
+	compilersAndLoads = []row{{loads, "test/load", t.Name()}}
 
-	var got []string
-	for _, p := range phases {
-		flags, hasTests := flagsFor(p, "test/suite")
-		if !hasTests {
-			continue
-		}
-
-		child := exec.Command(os.Args[0], append([]string{"-test.run=" + t.Name()}, flags...)...)
-		child.Env = append(os.Environ(), childVar+"="+string(p))
-		out, err := child.CombinedOutput()
+	const short, long = " short=true long=false]", " short=false long=true]"
+	for _, c := range []struct{ dir, body, want string }{
+		{"test/suite", "/* kit.Long(t) */", "[agents" + short},
+		{"test/suite", "kit.Long(t)", "[long-agents" + long},
+		{"test/suite", "if kit.Selects(true) {}", "[agents" + short + "[long-agents" + long},
+		{"test/orders", "", "[long-agents" + long},
+		{"test/orders", "kit.Long(t)", "[long-agents" + long},
+		{"test/load", "", "[loads" + long},
+		{"proxy", "", "[unit" + short},
+		{"proxy", "kit.Long(t)", "[long-tools" + long},
+	} {
+		m, err := marksIn(t, fmt.Sprintf("func TestEach() { kit.Long(t) }; func %s() { %s }", t.Name(), c.body))
 		if err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatal(err)
 		}
-		got = append(got, regexp.MustCompile(`.* in .*`).FindAllString(string(out), -1)...)
-	}
 
-	want := []string{"Kill in tools", "Idle in tools", "KillLater in agents", "Load in loads"}
-	if !slices.Equal(got, want) {
-		t.Errorf("ran %q, want %q", got, want)
+		got := ""
+		for _, p := range phases {
+			flag, hasTests := flagFor(p, c.dir, m)
+			if !hasTests {
+				continue
+			}
+
+			child := exec.Command(os.Args[0], "-test.run="+t.Name(), flag)
+			child.Env = append(os.Environ(), childVar+"="+string(p), kit.TargetVariable+"="+p.target(),
+				"GORACE=atexit_sleep_ms=0")
+			out, err := child.CombinedOutput()
+			if err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			got += regexp.MustCompile(`\[.*\]`).FindString(string(out))
+		}
+
+		if got != c.want {
+			t.Errorf("%s, with %q: ran %s, want %s", c.dir, c.body, got, c.want)
+		}
+	}
+}
+
+// Its long subtests would run in neither target.
+func TestAMarkInAHelperIsRefused(t *testing.T) {
+	_, err := marksIn(t, "func play() { kit.Selects(true) }")
+	if err == nil || !strings.Contains(err.Error(), "a_test.go: play: only a Test function") {
+		t.Errorf("got %v", err)
 	}
 }
 

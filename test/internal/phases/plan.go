@@ -31,102 +31,64 @@ const (
 
 var phases = []phase{tools, unit, agents, longTools, loads, longAgents}
 
-// A row puts tests of a package into a phase.
+// long returns the phase for those tests of p's packages that call kit.Long.
+func (p phase) long() phase {
+	switch p {
+	case tools, unit:
+		return longTools
+	case agents:
+		return longAgents
+	}
+	return p
+}
+
+// target returns the target of make that runs a phase.
+func (p phase) target() string {
+	if p == p.long() {
+		return "test-long"
+	}
+	return "test"
+}
+
+// plan lists the packages that are not in their default phase, or that should start early because they are slow.
+// A package belongs to the first phase that lists it; a later one only says when its long tests start.
+// If you move a test into make test, also move its programs in test/scripts/setup.sh.
+var plan = map[phase][]string{
+	tools: {
+		"test/internal/harness", "test/house", "test/bench", "test/mutants", "test/scripts", "test/internal/failures",
+	},
+	unit: {
+		"proxy", "agent/replication", "cmd/client", "cmd/curfew", "agent/gateway", "gossip/mesh", "gossip", "gossip/pki",
+		"test/kit",
+	},
+	agents: {
+		"test/cluster", "test/databases", "test/signin", "test/zero", "test/hostile", "test/e2e", "test/web",
+		"test/connectors", "test/upgrade", "test/dashboard", "test/fleet", "test/grants", "test/tunnels", "test/saml",
+		"test/certificates", "test/catalog", "bpf", "test/demo", "test/explain", "test/balancer", "test/compat",
+	},
+	longTools: {"test/internal/opa", "test/sim", "test/model"},
+	longAgents: {
+		"test/databases", "test/web", "test/compat", "test/tunnels", "test/connectors", "test/ontime", "test/soak",
+		"test/signin", "test/clients", "test/life", "test/orders", "test/verdict", "test/cluster", "test/dashboard",
+		"test/requests", "test/explain", "test/grants", "test/opa",
+	},
+}
+
+// A row takes tests out of their package's phase.
 type row struct {
 	phase phase
 	dir   string
-	tests string // a pattern as for go test -run, in which names must match whole; or rest
+	tests string // a pattern that must match a whole name
 }
 
-// rest stands for all tests of a package that no other row names. So each test is in some phase.
-const rest = ""
-
-// plan has the exceptions from the default phases. The packages of a phase start in this order, so the slowest are
-// first. If you move a test into make test, also move its programs in test/scripts/setup.sh.
-var plan = []row{
-	{tools, "test/internal/harness", rest},
+// compilersAndLoads would disturb the other tests of their packages, or be disturbed.
+var compilersAndLoads = []row{
 	{tools, "test/compat", "TestListsOnlyGrow"},
 	{tools, "cmd/curfew", "Test(BuildSetsTheVersion|GoBuildAndPackagesHaveOneVersion)"},
-	{tools, "test/house", rest},
-	{tools, "test/bench", rest},
-	{tools, "test/mutants", rest},
-	{tools, "test/scripts", rest},
-
-	{unit, "proxy", rest},
-	{unit, "agent/replication", rest},
-	{unit, "cmd/client", rest},
-	{unit, "cmd/curfew", rest},
-	{unit, "agent/gateway", rest},
-	{unit, "gossip/mesh", rest},
-	{unit, "gossip", rest},
-	{unit, "gossip/pki", rest},
-	{unit, "test/kit", rest},
-
-	{agents, "test/cluster", rest},
-	{agents, "test/databases", "TestDatabases/.*/(SameAnswers|Kill)"},
-	{agents, "test/databases", "TestAccounts/.*/(PersonIsNamed|KillCancels)"},
-	{agents, "test/signin", rest},
-	{agents, "test/zero", rest},
-	{agents, "test/hostile", rest},
-	{agents, "test/e2e", rest},
-	{agents, "test/web", rest},
-	{agents, "test/connectors", rest},
-	{agents, "test/upgrade", rest},
-	{agents, "test/dashboard", "Test(Administrators|DashboardInAnEmergency)"},
-	{agents, "test/fleet", rest},
-	{agents, "test/grants", "Test(Office|KernelEndsAGrantWithoutTheAgent)"},
-	{agents, "test/tunnels", rest},
-	{agents, "test/saml", rest},
-	{agents, "test/certificates", rest},
-	{agents, "test/catalog", rest},
-	{agents, "bpf", rest},
-	{agents, "test/demo", rest},
-	{agents, "test/explain", "Test(QuestionsOfAnOfficer|TypoInARule|WaysAroundCurfew)"},
-	{agents, "test/balancer", rest},
-	{agents, "test/compat", "Test(Stored.*|EachReleaseHasASample)"},
 	{agents, "proxy", "TestIdleMemory"}, // the race detector would spoil the measurement
-
-	{longTools, "test/internal/opa", rest},
-	{longTools, "test/sim", rest},
 	{longTools, "test/compat", "Test(ListsHaveAllOfEachRelease|APIDiff)"},
 	{longTools, "test/ontime", "TestSimulation"},
-	{longTools, "test/model", rest},
-	// These are large. Smaller tests run the same code under the race detector.
-	{longTools, "agent/cluster", "TestRemovalReachesAllOfALargeCluster"},
-	{longTools, "gossip", "TestFifty"},
-	{longTools, "agent/session", "TestMergeLaws"},
-	{longTools, "agent/store", "TestDamagedFile"},
-	{longTools, "agent/audit/trail", "TestDefaultsHoldAYear|TestAdvisedSizeHoldsAnExactYear"},
-	{longTools, "test/internal/harness", "TestBuildNPMPackagesOfLongTests"},
-
 	{loads, "test/upgrade", "Test.*UpgradesUnderLoad"},
-
-	{longAgents, "test/databases", rest},
-	{longAgents, "test/web", "Test(Morning.*|KeysInAFrameAreActivity|.*ServiceWorker.*)"},
-	{longAgents, "test/compat", rest},
-	{longAgents, "test/tunnels", "Test(SameAsADirectConnection|ConnectionsOutliveAPause|IdleWithRealPrograms)"},
-	{longAgents, "test/tunnels", "TestSilentTunnelEndsBehindANewNAT"},
-	{longAgents, "test/tunnels", "TestRealAddresses"},
-	{longAgents, "test/tunnels", "Test(FailedSSHLoginsLockNobodyOut|UsersLearnWhyAConnectionHasEnded)"},
-	{longAgents, "test/tunnels", "TestQuietTunnelsOutliveAMiddleboxsIdleTimeout"}, // these two need an old release
-	{longAgents, "test/connectors", "TestQuietConnectionsAndSparesOutliveAMiddleboxsIdleTimeout"},
-	{longAgents, "test/connectors", "Test(AMemberThatStopsCancelsStatements|.*PowerCut.*Middlebox.*)"},
-	{longAgents, "test/ontime", rest},
-	{longAgents, "test/soak", rest},
-	{longAgents, "test/signin", "Test(ProvidersWithTheirDefaults|GlewlwydSignsInAgain|StolenLaptop|TokensAreWiped|Outage)"},
-	{longAgents, "test/clients", rest},
-	{longAgents, "test/life", rest},
-	{longAgents, "test/orders", rest},
-	{longAgents, "test/verdict", rest},
-	{longAgents, "test/cluster", "Test(KillsWhenTheReserve.*|KillPassesOverASilentStrictNode|MinorityRestarts)"},
-	{longAgents, "test/cluster", "Test(GuideOnALostNode|SecretReplacesEachNode|SecretFormsOnlyOneCluster)"},
-	{longAgents, "test/cluster", "Test(ClockStepOutlivesRestartsAndUpgrades|SurvivorOutlivesItsProxyProcess)"},
-	{longAgents, "test/dashboard", rest},
-	{longAgents, "test/requests", rest},
-	{longAgents, "test/explain", rest},
-	{longAgents, "test/grants", rest},
-	{longAgents, "test/opa", rest},
-	{longAgents, "test/certificates", "TestCertbotRecipe"},
 }
 
 // onOneProcessor has the unit tests that simulate whole clusters. Go's race detector can crash if two threads fire
@@ -139,48 +101,67 @@ var mostlyWaiting = map[string]int{
 	"test/hostile": 4, "bpf": 4,
 }
 
-// flagsFor returns the flags that make the test program of a package run the tests of a phase, and whether it has any.
-func flagsFor(p phase, dir string) (flags []string, hasTests bool) {
-	phaseOfRest := unit
-	if path.Dir(dir) == "test" {
-		phaseOfRest = agents
-	}
-
-	var own, others []string
-	for _, r := range plan {
-		switch {
-		case r.dir != dir:
-		case r.tests == rest:
-			phaseOfRest = r.phase
-		case r.phase == p:
-			own = append(own, r.pattern())
-		default:
-			others = append(others, r.pattern())
+// phaseOf returns the phase of those tests of a package that have no mark and no row.
+func phaseOf(dir string) phase {
+	for _, p := range phases {
+		if slices.Contains(plan[p], dir) {
+			return p
 		}
 	}
 
-	if p == phaseOfRest {
-		return []string{"-test.skip=" + strings.Join(others, "|")}, true
+	if path.Dir(dir) == "test" {
+		return agents
 	}
-	return []string{"-test.run=" + strings.Join(own, "|")}, len(own) > 0
+	return unit
 }
 
-func (r row) pattern() string { return "^" + strings.ReplaceAll(r.tests, "/", "$/^") + "$" }
+// flagFor returns the flag that makes the test program of a package run the tests of a phase, and whether it has any.
+func flagFor(p phase, dir string, m marks) (flag string, hasTests bool) {
+	usual := phaseOf(dir)
+
+	var own, others []string
+	if p == usual.long() {
+		own = slices.Concat(m.long, m.partlyLong)
+	} else {
+		others = slices.Clone(m.long)
+	}
+
+	for _, r := range compilersAndLoads {
+		switch {
+		case r.dir != dir:
+		case r.phase == p:
+			own = append(own, r.tests)
+		default:
+			others = append(others, r.tests)
+		}
+	}
+
+	if p == usual {
+		return "-test.skip=" + anyOf(others), true
+	}
+	return "-test.run=" + anyOf(own), len(own) > 0
+}
+
+func anyOf(names []string) string { return "^(" + strings.Join(names, "|") + ")$" }
 
 // packagesOf returns those of dirs that have tests in a phase, in the order in which they should start.
-func packagesOf(p phase, dirs []string) (chosen []string) {
+func packagesOf(p phase, dirs []string) (chosen []string, err error) {
 	for _, dir := range dirs {
-		if _, hasTests := flagsFor(p, dir); hasTests {
+		m, err := readMarks(dir)
+		if err != nil {
+			return nil, err
+		}
+		if _, hasTests := flagFor(p, dir, m); hasTests {
 			chosen = append(chosen, dir)
 		}
 	}
 
 	rank := func(dir string) int {
-		if i := slices.IndexFunc(plan, func(r row) bool { return r.phase == p && r.dir == dir }); i >= 0 {
+		if i := slices.Index(plan[p], dir); i >= 0 {
 			return i
 		}
-		return len(plan)
+		return len(plan[p])
 	}
 	slices.SortStableFunc(chosen, func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })
-	return chosen
+	return chosen, nil
 }
