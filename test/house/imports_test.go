@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package house
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A set of packages is a list of patterns as for the go command, in which "/..." adds the packages below.
+type set []string
+
+func (s set) has(name string) bool {
+	return slices.ContainsFunc(s, func(pattern string) bool {
+		dir, isTree := strings.CutSuffix(pattern, "...")
+		return name == pattern || (isTree && strings.HasPrefix(name+"/", dir))
+	})
+}
+
+// A rule forbids direct imports within this module.
+type rule struct {
+	reason       string
+	packages     set
+	exempt       set // of packages
+	mayNotImport set
+	mayImport    set // all the same
+}
+
+// basics has the types and tools that all layers share. They are below agent/ because their names are released.
+var basics = set{"agent/session", "agent/api", "agent/atomicfile", "agent/indexheap", "agent/quota"}
+
+var rules = []rule{{
+	reason:       "shipped code may import nothing from test/",
+	packages:     set{"..."},
+	mayNotImport: set{"test/..."},
+}, {
+	reason:       "imports point down: cmd imports agent, and agent imports its parts",
+	packages:     set{"..."},
+	exempt:       set{"cmd/..."},
+	mayNotImport: set{"cmd/...", "agent"},
+}, {
+	reason:       "imports point down: this package is below the agent's parts, so give it a function or an interface",
+	packages:     append(set{"bpf/...", "gossip/...", "internal/...", "proxy/..."}, basics...),
+	mayNotImport: set{"agent/..."},
+	mayImport:    basics,
+}, {
+	reason:       "the relay knows neither the kernel's enforcement nor the cluster: the agent connects them",
+	packages:     set{"proxy/..."},
+	mayNotImport: set{"bpf/...", "gossip/..."},
+}, {
+	reason:       "imports point down: this package is below the relay",
+	packages:     append(set{"bpf/...", "gossip/...", "internal/..."}, basics...),
+	mayNotImport: set{"proxy/..."},
+}, {
+	reason:   "parts know no Node: ask the members through agent/internal/fanout and agent/internal/roster",
+	packages: set{"..."},
+	exempt: set{"agent",
+		"agent/internal/catalog", "agent/internal/health", // they read its state
+		"agent/internal/privileged", "agent/internal/settings"}, // they pass its settings on
+	mayNotImport: set{"agent/cluster"},
+}, {
+	reason:       "protocols work on bytes, and know no session",
+	packages:     set{"proxy/internal/...", "gossip/..."},
+	mayNotImport: set{"agent/session", "agent/api", "proxy", "bpf/..."},
+}, {
+	reason: "code that runs as root may not import code that faces strangers",
+	packages: set{"agent/internal/privileged/...", "agent/enforcer/...", "bpf/...", "agent/internal/signer/...",
+		"internal/procmark/...", "internal/reaper/..."},
+	mayNotImport: set{"proxy/...", "gossip/...", "agent/identity/...", "agent/gateway/...", "agent/revocation/...",
+		"agent/control/..."},
+}, {
+	reason:       "a released part has a Config of its own, which agent/translate.go fills from the file",
+	packages:     set{"agent/..."},
+	exempt:       set{"agent", "agent/internal/..."},
+	mayNotImport: set{"agent/config"},
+}, {
+	reason:   "the users' program needs this package, but no code of the agent's relay, policy or cluster",
+	packages: set{"cmd/client/...", "cmd/top/...", "agent/config", "agent/control"},
+	mayNotImport: set{"agent", "agent/authz/...", "agent/internal/fanout", "agent/internal/roster", "bpf/...",
+		"gossip/...", "proxy/..."},
+}, {
+	reason:       "commands reach the kernel through the agent's parts",
+	packages:     set{"cmd/..."},
+	exempt:       set{"cmd/internal/demo"},
+	mayNotImport: set{"bpf/..."},
+}}
+
+// brokenRule returns why a package may not import another one of this module, or "".
+func brokenRule(name, imported string) string {
+	for _, r := range rules {
+		applies := r.packages.has(name) && !r.exempt.has(name)
+		if applies && r.mayNotImport.has(imported) && !r.mayImport.has(imported) {
+			return r.reason
+		}
+	}
+	return ""
+}
+
+// After a rename, a rule would forbid nothing.
+func TestRulesNameOnlyPackagesThatExist(t *testing.T) {
+	list := packages(t)
+
+	for _, r := range rules {
+		for _, pattern := range slices.Concat(r.packages, r.exempt, r.mayNotImport, r.mayImport) {
+			matches := func(p pkg) bool { return set{pattern}.has(strings.TrimPrefix(p.ImportPath, module)) }
+			if !slices.ContainsFunc(list, matches) {
+				t.Errorf("there is no package %s: correct the rule %q", pattern, r.reason)
+			}
+		}
+	}
+}
