@@ -52,6 +52,15 @@ step "lockfiles name no registry"
 step "alert rules"
 promtool check rules --lint-fatal packaging/alerts.yaml
 
+step "the GitHub workflow"
+PATH=/opt/curfew-test-actionlint/bin:$PATH
+if command -v actionlint >/dev/null; then
+	actionlint
+else
+	echo "NOT CHECKED: install actionlint, or micromamba for setup.sh" >&2
+	[ "${CI:-false}" = false ]
+fi
+
 step "the Helm chart"
 test/scripts/chart.sh
 

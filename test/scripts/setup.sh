@@ -96,7 +96,7 @@ want() { # GROUP
 			[clang]=clang [llvm-strip]=llvm [/usr/include/bpf/bpf_helpers.h]=libbpf-dev [protoc]=protobuf-compiler
 			[promtool]=prometheus [pyflakes3]=pyflakes3 [shellcheck]=shellcheck [javac]=default-jdk-headless [npm]=npm
 		)
-		environments+=([helm/bin/helm]="kubernetes-helm=4")
+		environments+=([helm/bin/helm]="kubernetes-helm=4" [actionlint/bin/actionlint]="actionlint=1")
 		;;
 	bench)
 		want main

@@ -1,0 +1,14 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# npm is left out: its packages are not shipped, and make check wants lockfiles that name no registry.
+version: 2
+updates:
+  - package-ecosystem: gomod
+    directories: [/, /packaging/nfpm, /test/internal/opa/server, /test/internal/tools]
+    schedule: {interval: weekly}
+    groups:
+      go: {patterns: ["*"]}
+
+  - package-ecosystem: github-actions
+    directory: /
+    schedule: {interval: monthly}

@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: Apache-2.0
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  # The committed BPF objects come from the compiler of Debian 12.
+  check:
+    runs-on: ubuntu-24.04
+    container: golang:1.26-bookworm
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make check
+
+  # These load BPF programs, so they run as root on the host.
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        targets: [demo test RACE=1, test-long]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # tests build the earlier releases
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false # root has its own
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo env "PATH=$PATH" CI=true make ${{ matrix.targets }}
