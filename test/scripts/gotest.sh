@@ -11,8 +11,8 @@ else
 	as_root=
 fi
 
-# go_test runs go test, and keeps its JSON output. It caches no result: go test does not know that a test builds the
-# agent, and would skip the test after a change there.
+# go_test runs go test, and keeps its JSON output. It caches no result: go test knows nothing of the kernel, or of the
+# servers that are installed.
 go_test() { # JSON-FILE ARGUMENT...
 	local gotestsum
 	gotestsum=$(CGO_ENABLED=0 go tool -n -modfile=test/internal/tools/go.mod gotestsum) || return
@@ -30,4 +30,10 @@ print_left_out() { # JSON-FILE...
 	if [[ $skipped == *"  cannot "* || $skipped == *"make setup"* ]]; then
 		echo 'To run all of them, run "make test test-long" as root on Debian, on a host or in a virtual machine.'
 	fi
+}
+
+# print_failures begins a new line, and prints the failed tests. COMMAND begins the command that repeats each.
+print_failures() { # JSON-FILE COMMAND
+	echo
+	CGO_ENABLED=0 go run ./test/internal/failures "$2" <"$1" || true # it says why
 }

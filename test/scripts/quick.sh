@@ -32,5 +32,5 @@ go_test "$events" -short -p 4 -exec "env $as_root" "${packages[@]}" || status=$?
 printf '\nNot part of make quick:\n'
 echo "${left_out[*]}" | fold -s -w 116 | sed 's/^/  /'
 print_left_out "$events"
-[ "$status" = 0 ] || echo "failed: see the failures above the lists" >&2
+[ "$status" = 0 ] || print_failures "$events" 'go test -short' >&2
 exit "$status"

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs tests in phases, after it has installed what they need. test/internal/phases/plan.go says which test is in
-# which phase. Any user can run it: it ends with what it has left out. The JSON output stays in bin/test.
+# Runs tests in phases, after it has installed what they need. test/internal/phases/plan.go says which package is in
+# which phase. Any user can run it: it ends with what it has left out, and with what has failed.
+# The JSON output stays in bin/test.
 #
 #	test.sh main    for make test; with RACE=1, the unit tests run under the race detector
 #	test.sh long    for make test-long; with MODELS=0, without its first phase
@@ -49,13 +50,14 @@ long_only_programs() {
 
 # phase runs the tests of a phase. The variable "under" can have a command that starts each test program.
 phase() { # NAME TITLE FLAG...
-	local list packages
+	local list packages command='go test'
+	[[ $* != *' -race'* ]] || command='CGO_ENABLED=1 go test -race'
 	printf '== %s (after %d s)\n' "$2" "$SECONDS"
 	list=$("$phases" list "$1" "${all[@]}")
 	mapfile -t packages <<<"$list"
 
 	go_test "$results/$1.json" -timeout 20m -exec "${under:-} '$phases' exec $1 '$PWD' '$results/cpu.txt'" \
-		"${@:3}" "${packages[@]}" || failed+=("$2")
+		"${@:3}" "${packages[@]}" || failed+=("$2$(print_failures "$results/$1.json" "$command")")
 }
 
 unit_tests() {
@@ -118,4 +120,4 @@ printf '\nCPU seconds of the tests, with their agents, servers and clients:\n'
 print_cpu_times
 print_left_out "$results"/*.json
 [ "$part" != main ] || printf '\n"make test-long" runs the rest: oracles, loads, old releases, more clients and more scenarios.\n'
-[ ${#failed[@]} = 0 ] || { printf 'failed: %s\n' "${failed[@]}" >&2; exit 1; }
+[ ${#failed[@]} = 0 ] || { printf '\nfailed: %s\n' "${failed[@]}" >&2; exit 1; }
