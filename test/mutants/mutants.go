@@ -30,7 +30,7 @@ var mutants = slices.Concat(verdicts,
 	basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
 	idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
 	connectorMutants, newsMutants, pauseMutants, drillMutants, grantMutants,
-	roleMutants(), memberMutants(), quorumMutants, statementMutants, processMutants)
+	roleMutants(), memberMutants(), quorumMutants, statementMutants, processMutants, removedProviderMutants)
 
 var basics = []mutant{
 	// The session table and the cluster protocol.
