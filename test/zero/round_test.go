@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // These types are the dimensions of a test case.
@@ -266,8 +267,7 @@ func (r *round) refused(f *fixture) error {
 
 // refusal returns nil for an error of the connection, and an error for our own timeout.
 func refusal(err error) error {
-	var ne net.Error
-	if errors.As(err, &ne) && ne.Timeout() {
+	if probe.StateOf(err) == probe.Hangs {
 		return fmt.Errorf("neither accepted nor refused: %w", err)
 	}
 	return nil

@@ -23,7 +23,7 @@ import (
 var batches = flag.Int("batches", 2, "how often 16 rounds are run in each of the 4 states of the agent")
 
 // timeout limits each wait in tests. An idle machine needs milliseconds.
-const timeout = 60 * time.Second
+const timeout = harness.Timeout
 
 // parts are the batches of an iteration. kill --local also removes all sessions that have ended. With a stopped proxy process kills
 // therefore need a batch of their own.
