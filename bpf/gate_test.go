@@ -33,12 +33,12 @@ func TestGateShutsAtDeadline(t *testing.T) {
 			t.Parallel()
 			r := newRig(t)
 			p, bystander := r.connect(network), r.connect(network)
-			deadline := r.open(1, 2*time.Second)
+			r.open(1, time.Hour)
 			r.tag(&p, 1, 0)
 			if !r.passes(p) {
 				t.Fatal("nothing passes before the deadline")
 			}
-			passed(deadline)
+			passed(r.endSoon(1))
 			if r.passes(p) {
 				t.Error("payload passes after the deadline")
 			}
@@ -57,12 +57,13 @@ func TestGateShutsWithOwnerStopped(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	p := r.connect("tcp4")
-	deadline := r.open(1, 2*time.Second)
+	r.open(1, time.Hour)
 	r.tag(&p, 1, 0)
 	r.proxy.do(order{Do: "pump", Conn: p.conn})
 	if _, err := io.ReadFull(p.far, make([]byte, 1<<20)); err != nil {
 		t.Fatal(err)
 	}
+	deadline := r.endSoon(1)
 	r.proxy.signal(unix.SIGSTOP)
 	passed(deadline)
 	// Data from before the deadline can still be read. The rest in the owner's full send buffer must not leave it.
@@ -106,12 +107,13 @@ func TestGateConnectionDeadlineIsStricter(t *testing.T) {
 	r := newRig(t)
 	p, other := r.connect("tcp4"), r.connect("tcp4")
 	r.open(1, time.Hour)
-	own := Now().Add(2 * time.Second)
-	r.tag(&p, 1, own)
+	r.tag(&p, 1, Now().Add(time.Hour))
 	r.tag(&other, 1, 0)
 	if !r.passes(p) {
 		t.Fatal("nothing passes before the connection's deadline")
 	}
+	own := Now().Add(300 * time.Millisecond)
+	r.proxy.do(order{Do: "movesocket", Conn: p.conn, Deadline: own})
 	passed(own)
 	if r.passes(p) {
 		t.Error("payload passes after the connection's own deadline")
@@ -148,8 +150,10 @@ func TestMoveKeepsAlive(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	p := r.connect("tcp4")
-	first := r.open(1, 2*time.Second)
+	r.open(1, time.Hour)
 	r.tag(&p, 1, 0)
+	first := Now().Add(2 * time.Second)
+	r.proxy.do(order{Do: "move", Number: 1, Deadline: first})
 	r.proxy.do(order{Do: "move", Number: 1, Deadline: first.Add(time.Hour)})
 	passed(first)
 	if !r.passes(p) {

@@ -106,10 +106,7 @@ func (r *rig) onlyTheGoodbyePasses(network string) {
 }
 
 func (r *rig) mustBeDropped(p pair, o order) {
-	kit.Eventually(r.t, "the order is carried out", func() bool { // a write can time out before it begins
-		a := r.proxy.try(o)
-		return a.Err == "" || a.Bytes > 0
-	})
+	r.proxy.do(o)
 	if err := receive(p.far, 50*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
 		r.t.Fatalf("%s of %d bytes has reached the peer: %v", o.Do, o.Bytes, err)
 	}

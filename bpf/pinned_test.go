@@ -67,9 +67,8 @@ func TestBreakGlass(t *testing.T) {
 func TestBreakGlassWhileDeadlinesPass(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	var last session.Instant
 	for number := uint64(1); number <= 100; number++ {
-		last = r.open(number, 1500*time.Millisecond+time.Duration(number)*time.Millisecond)
+		r.open(number, time.Hour)
 		p := r.connect("tcp4")
 		r.tag(&p, number, 0)
 	}
@@ -78,6 +77,12 @@ func TestBreakGlassWhileDeadlinesPass(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer glass.Close()
+
+	var last session.Instant
+	for number := uint64(1); number <= 100; number++ {
+		last = Now().Add(500*time.Millisecond + time.Duration(number)*2*time.Millisecond)
+		r.proxy.do(order{Do: "move", Number: number, Deadline: last})
+	}
 	for Now() < last {
 		if report, err := glass.End(func(PinnedSession) bool { return false }); err != nil {
 			t.Fatalf("left %+v: %v", report.Left, err)
@@ -183,10 +188,11 @@ func TestLoadRecoversFromKilledAgent(t *testing.T) {
 	}
 	r.open(1, time.Hour)
 	p := r.connect("tcp4")
-	deadline := r.open(2, 2*time.Second)
+	r.open(2, time.Hour)
 	q := r.connect("tcp4")
 	r.tag(&p, 1, 0)
 	r.tag(&q, 2, 0)
+	deadline := r.endSoon(2)
 	if err := r.objects.Close(); err != nil { // what the kernel does when the agent is killed
 		t.Fatal(err)
 	}

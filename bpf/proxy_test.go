@@ -143,14 +143,18 @@ var orders = map[string]func(*proxyState, order, *answer) error{
 			return err
 		})
 	},
-	"write": func(p *proxyState, o order, a *answer) (err error) {
-		_ = p.conns[o.Conn].SetWriteDeadline(time.Now().Add(200 * time.Millisecond)) // the write says so
-		a.Bytes, err = p.conns[o.Conn].Write(make([]byte, o.Bytes))
-		return err
+	"write": func(p *proxyState, o order, a *answer) error { // as much as fits
+		return control(p.conns[o.Conn], func(fd int) error {
+			n, err := unix.Write(fd, make([]byte, o.Bytes))
+			a.Bytes = max(n, 0)
+			return err
+		})
 	},
 	"read": func(p *proxyState, o order, a *answer) (err error) {
-		_ = p.conns[o.Conn].SetReadDeadline(time.Now().Add(200 * time.Millisecond)) // the read says so
-		a.Bytes, err = p.conns[o.Conn].Read(make([]byte, o.Bytes))
+		err = receive(p.conns[o.Conn], 200*time.Millisecond) // it also finds a byte if this process was held up
+		if err == nil {
+			a.Bytes = 1
+		}
 		return err
 	},
 	"pump": func(p *proxyState, o order, _ *answer) error { // bytes are in flight from here on

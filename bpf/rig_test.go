@@ -231,6 +231,15 @@ func (r *rig) open(number uint64, d time.Duration) session.Instant {
 	return deadline
 }
 
+// endSoon gives a session a deadline that is about to pass. Call it when the set-up is done.
+func (r *rig) endSoon(number uint64) session.Instant {
+	r.t.Helper()
+
+	deadline := Now().Add(300 * time.Millisecond)
+	r.proxy.do(order{Do: "move", Number: number, Deadline: deadline})
+	return deadline
+}
+
 func (r *rig) tag(p *pair, number uint64, deadline session.Instant) {
 	r.t.Helper()
 	p.sock = r.proxy.do(order{Do: "tag", Conn: p.conn, Number: number, Leg: session.ClientLeg, Deadline: deadline}).Socket
@@ -244,12 +253,16 @@ func (r *rig) passes(p pair) bool {
 	}
 	in := r.proxy.try(order{Do: "read", Conn: p.conn, Bytes: 1})
 	r.proxy.try(order{Do: "write", Conn: p.conn, Bytes: 1})
-	_ = p.far.SetReadDeadline(time.Now().Add(200 * time.Millisecond)) // fails on a dead socket, as the read will
-	n, _ := p.far.Read(make([]byte, 1))
-	if (in.Bytes == 1) != (n == 1) {
-		r.t.Fatalf("passes one way only: in %d, out %d", in.Bytes, n)
+
+	wait := 200 * time.Millisecond
+	if in.Bytes == 1 {
+		wait = kit.Patience
 	}
-	return n == 1
+	out := receive(p.far, wait)
+	if (in.Bytes == 1) != (out == nil) {
+		r.t.Fatalf("passes one way only: in %d bytes, out: %v", in.Bytes, out)
+	}
+	return out == nil
 }
 
 // passed waits for an instant.

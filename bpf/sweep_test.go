@@ -14,12 +14,14 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // reset reports whether the far end has been reset.
 func reset(t testing.TB, p pair) bool {
 	t.Helper()
-	_ = p.far.SetReadDeadline(time.Now().Add(time.Second)) // fails on a dead socket, as the read will
+	_ = p.far.SetReadDeadline(time.Now().Add(kit.Patience)) // fails on a dead socket, as the read will
 	_, err := io.Copy(io.Discard, p.far)
 	return errors.Is(err, unix.ECONNRESET)
 }
@@ -40,13 +42,13 @@ func TestSweepDestroysExactlyWhatEnded(t *testing.T) {
 
 			want := map[uint64]pair{}
 			verdicts := map[uint64]Verdict{}
-			deadline := r.open(2, 2*time.Second)
+			r.open(2, time.Hour)
 			for i, network := range []string{"tcp4", "tcp6", "tcp"} {
 				p := r.connect(network)
 				r.tag(&p, 2, 0)
 				want[p.sock.Cookie], verdicts[p.sock.Cookie] = p, SessionOver
 				own := r.connect(network)
-				r.tag(&own, 1, deadline)
+				r.tag(&own, 1, Now().Add(100*time.Millisecond))
 				want[own.sock.Cookie], verdicts[own.sock.Cookie] = own, ConnectionOver
 				gone := r.connect(network)
 				r.open(uint64(10+i), time.Hour)
@@ -54,7 +56,7 @@ func TestSweepDestroysExactlyWhatEnded(t *testing.T) {
 				r.proxy.do(order{Do: "end", Number: uint64(10 + i)})
 				want[gone.sock.Cookie], verdicts[gone.sock.Cookie] = gone, NoSession
 			}
-			passed(deadline)
+			passed(r.endSoon(2))
 			done, err := w.Sweep()
 			if err != nil {
 				t.Fatal(err)
