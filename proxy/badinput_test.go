@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // refusal is a bad client, and the reason with which the proxy must refuse it.
@@ -30,9 +31,9 @@ type refusal struct {
 
 // raw sends bytes and waits for the proxy to close.
 func raw(b []byte) func(*testing.T, *rig, net.Conn) {
-	return func(_ *testing.T, _ *rig, c net.Conn) {
+	return func(t *testing.T, _ *rig, c net.Conn) {
 		_, _ = c.Write(b)
-		_, _ = io.Copy(io.Discard, c)
+		_, _ = probe.ReadToEnd(t, c)
 	}
 }
 
@@ -42,8 +43,8 @@ func shake(change func(*testing.T, *rig, *tls.Config)) func(*testing.T, *rig, ne
 		config := r.tlsConfig(r.client)
 		change(t, r, config)
 		conn := tls.Client(c, config)
-		if conn.Handshake() == nil {
-			_, _ = io.Copy(io.Discard, conn)
+		if !probe.IsEnd(t, conn.Handshake()) {
+			_, _ = probe.ReadToEnd(t, conn)
 		}
 	}
 }
@@ -68,7 +69,7 @@ func cutHello(t *testing.T, _ *rig, c net.Conn) {
 	b := hello(t)
 	_, _ = c.Write(b[:len(b)/2])
 	_ = c.(*net.TCPConn).CloseWrite()
-	_, _ = io.Copy(io.Discard, c)
+	_, _ = probe.ReadToEnd(t, c)
 }
 
 // drip sends a ClientHello so slowly that it never ends.
@@ -146,11 +147,11 @@ var refusals = []refusal{
 	{"postgres: cleartext", "pg", raw([]byte("\x00\x00\x00\x10\x00\x03\x00\x00user\x00a\x00\x00")), session.ReasonNoCertificate},
 	{"postgres: cancel", "pg", raw([]byte("\x00\x00\x00\x10\x04\xd2\x16\x2e\x00\x00\x00\x01\x00\x00\x00\x02")), session.ReasonNoCertificate},
 	{"postgres: bytes behind SSLRequest", "pg", raw([]byte("\x00\x00\x00\x08\x04\xd2\x16\x2fSELECT")), session.ReasonHandshake},
-	{"postgres: GSS twice", "pg", func(_ *testing.T, _ *rig, c net.Conn) {
+	{"postgres: GSS twice", "pg", func(t *testing.T, _ *rig, c net.Conn) {
 		gss := []byte("\x00\x00\x00\x08\x04\xd2\x16\x30")
 		_, _ = c.Write(gss)
 		_, _ = io.ReadFull(c, make([]byte, 1))
-		raw(gss)(nil, nil, c)
+		raw(gss)(t, nil, c)
 	}, session.ReasonHandshake},
 }
 
@@ -176,15 +177,22 @@ var badUpstreams = map[string]func(*testing.T) string{
 	},
 }
 
-// badRig has one service, and the gateway.
-func badRig(t *testing.T, name string) *rig {
+// badRig has one service, and the gateway. A timeout is short only if the test expects its reason.
+func badRig(t *testing.T, name string, expected session.Reason) *rig {
+	timeout := func(reason session.Reason) time.Duration {
+		if reason == expected {
+			return 300 * time.Millisecond
+		}
+		return patience
+	}
+
 	return newRig(t, func(r *rig, c *Config) {
-		c.Limits.Handshake = 300 * time.Millisecond
+		c.Limits.Handshake = timeout(session.ReasonHandshakeTime)
 		c.Gateway = []string{r.addr("gateway")}
 		if name == "gateway" {
 			return
 		}
-		s := Service{Name: name, TLS12: name == "old", Upstream: Upstream{Timeout: 300 * time.Millisecond}}
+		s := Service{Name: name, TLS12: name == "old", Upstream: Upstream{Timeout: timeout(session.ReasonUpstreamTimeout)}}
 		if bad := badUpstreams[name]; bad != nil {
 			s.Upstream.Address = bad(t)
 		} else {
@@ -243,7 +251,7 @@ func TestRefusals(t *testing.T) {
 	for _, test := range refusals {
 		t.Run(test.name, func(t *testing.T) {
 			noLeaks(t)
-			r := badRig(t, test.addr)
+			r := badRig(t, test.addr, test.want)
 			c, err := net.Dial("tcp", r.addrs[test.addr])
 			if err != nil {
 				t.Fatal(err)
@@ -290,7 +298,7 @@ func TestRefusalAlerts(t *testing.T) {
 		}, 112},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			r := badRig(t, "db")
+			r := badRig(t, "db", "")
 			config := r.tlsConfig(r.client)
 			test.change(t, r, config)
 			conn, err := tls.Dial("tcp", r.addrs["db"], config)
@@ -358,7 +366,7 @@ func TestUnauthenticatedLimit(t *testing.T) {
 	// Authenticated connections do not count: more of them than the limit fit.
 	for range 5 {
 		c := r.dial("db")
-		roundTrip(t, c)
+		probe.MustWork(t, c)
 	}
 }
 
@@ -380,18 +388,7 @@ func TestStrangersCannotHoldUpHandshakes(t *testing.T) {
 	}
 	kit.Eventually(t, "all slots are in use", func() bool { return r.proxy.slots.Len() == slots })
 	for range 5 {
-		roundTrip(t, r.dial("db"))
-	}
-}
-
-func roundTrip(t testing.TB, c net.Conn) {
-	t.Helper()
-	msg := []byte("ping")
-	if _, err := c.Write(msg); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.ReadFull(c, msg); err != nil || string(msg) != "ping" {
-		t.Fatalf("%q, %v", msg, err)
+		probe.MustWork(t, r.dial("db"))
 	}
 }
 
@@ -413,5 +410,5 @@ func TestMPTCP(t *testing.T) {
 	if is, err := tcp.(*net.TCPConn).MultipathTCP(); is || err != nil {
 		t.Errorf("no fallback: %v, %v", is, err)
 	}
-	roundTrip(t, tls.Client(tcp, r.tlsConfig(r.client)))
+	probe.MustWork(t, tls.Client(tcp, r.tlsConfig(r.client)))
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/proxy/web"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // acceptUpload gives a complete answer at once, and then counts the body.
@@ -48,14 +49,14 @@ func TestAcceptedUploadThatStallsFailsAtBothEnds(t *testing.T) {
 	r, _ := webRig(t, acceptUpload("ok", received))
 	c := r.dialApplication(t)
 	resp := sendRaw(t, c, uploadStart+"Content-Length: 16000001\r\n\r\nx")
-	if _, err := io.ReadAll(resp.Body); err == nil {
+	if _, err := io.ReadAll(resp.Body); !probe.IsEnd(t, err) {
 		t.Error("the answer looks complete")
 	}
 	if got := <-received; strings.HasSuffix(got, "<nil>") {
 		t.Errorf("the application read %s", got)
 	}
 	_ = c.SetDeadline(time.Now().Add(patience))
-	if _, err := c.Write(make([]byte, 16_000_000)); err == nil {
+	if _, err := c.Write(make([]byte, 16_000_000)); !probe.IsEnd(t, err) {
 		t.Error("the rest of the upload was discarded silently")
 	}
 }
@@ -180,7 +181,7 @@ func TestInterruptedUploadFailsAtBothEnds(t *testing.T) {
 			header, half, _ := halves(200_000, true)
 			resp := sendRaw(t, c, uploadStart+header+"\r\n\r\n"+half)
 			interrupt(c, <-admitted)
-			if _, err := io.ReadAll(resp.Body); err == nil {
+			if _, err := io.ReadAll(resp.Body); !probe.IsEnd(t, err) {
 				t.Error("the answer looks complete")
 			}
 			if got := <-received; strings.HasSuffix(got, "<nil>") {

@@ -5,18 +5,17 @@ package proxy
 import (
 	"bufio"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // raw sends a request as it is on a new connection to the application, and returns the response and the connection.
@@ -132,7 +131,7 @@ func TestEvictedBrowserIsClosed(t *testing.T) {
 	c.abort(causeNoPlace)
 	c.serveBrowser(nil)
 	_ = stranger.SetDeadline(time.Now().Add(patience))
-	if _, err := stranger.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) || p.live.len() != 0 {
+	if _, err := stranger.Read(make([]byte, 1)); !probe.IsEnd(t, err) || p.live.len() != 0 {
 		t.Errorf("the stranger reads %v, %d connections are left", err, p.live.len())
 	}
 }
@@ -186,7 +185,7 @@ func TestBrowserThatEndsInARequestIsNotCounted(t *testing.T) {
 	}
 	req.Host = "app.test"
 	req.AddCookie(&http.Cookie{Name: "key", Value: "alice"})
-	if resp, err := client.Do(req); err == nil {
+	if resp, err := client.Do(req); !probe.IsEnd(t, err) {
 		t.Errorf("the request has the answer %s", text(t, resp))
 	}
 	kit.Eventually(t, "the connection is gone", func() bool { return r.proxy.live.len() == 0 })
@@ -211,7 +210,7 @@ func TestStrangersDoNotKeepBrowsersOut(t *testing.T) {
 		}
 		time.Sleep(handshakeGrace) // nobody can take a slot sooner
 	}
-	if _, err := first.ReadByte(); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if _, err := first.ReadByte(); !probe.IsEnd(t, err) {
 		t.Errorf("the first stranger keeps the slot: %v", err)
 	}
 	if got := text(t, r.as(t, client, "alice", "/", nil)); got != "200 hello" {
@@ -327,7 +326,7 @@ func TestCancelledRequestHasNoAnswer(t *testing.T) {
 	if err := c.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	if answer, _ := io.ReadAll(c); len(answer) > 0 {
+	if answer, _ := probe.ReadToEnd(t, c); len(answer) > 0 {
 		t.Errorf("the client reads %q", answer)
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // http2 opens an HTTP/2 connection to the application. The client never opens another one.
@@ -85,7 +86,7 @@ func TestBrowserStreamsShareOneRecord(t *testing.T) {
 	}
 	relay.Abort()
 	for _, in := range streams {
-		if _, err := io.ReadAll(in); err == nil {
+		if _, err := io.ReadAll(in); !probe.IsEnd(t, err) {
 			t.Error("a cut stream looks complete")
 		}
 	}
@@ -259,7 +260,7 @@ func TestCutResponseResetsAnOldBrowser(t *testing.T) {
 	})
 	c := r.dial("app")
 	fmt.Fprint(c, "GET / HTTP/1.0\r\nHost: app.test\r\nCookie: key=alice\r\n\r\n")
-	if got, err := io.ReadAll(c); err == nil {
+	if got, err := io.ReadAll(c); !probe.IsEnd(t, err) {
 		t.Errorf("%q looks complete", got)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // net/http answers these requests itself, so they take no slots. The connection ends after 10 seconds.
@@ -22,7 +23,7 @@ func TestUnreadAnswersToInvalidRequestsAreLimited(t *testing.T) {
 			EndHeaders: true, EndStream: true}) // after a failed write, no answer comes
 	}
 	answers := 0
-	for frame, err := frames.ReadFrame(); err == nil; frame, err = frames.ReadFrame() {
+	for frame, err := frames.ReadFrame(); !probe.IsEnd(t, err); frame, err = frames.ReadFrame() {
 		if frame.Header().Type == http2.FrameHeaders {
 			answers++
 		}

@@ -5,16 +5,15 @@ package proxy
 import (
 	"bufio"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const queuedUpload = 256 << 10 // more than the application's socket takes, and less than the proxy's
@@ -82,7 +81,7 @@ func TestAcceptedUploadSurvivesALateCloseNotify(t *testing.T) {
 func TestApplicationThatWritesToAnEndedConnectionIsReset(t *testing.T) {
 	_, application, _ := answerWithoutReading(t, "HTTP/1.1 204 No Content\r\n\r\n")
 
-	if _, err := application.Write(make([]byte, 64<<20)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if _, err := application.Write(make([]byte, 64<<20)); !probe.IsEnd(t, err) {
 		t.Errorf("the write has ended with %v, want a reset", err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // allEnds returns an error for each reason in the source.
@@ -113,7 +114,7 @@ func wantTold(t *testing.T, c net.Conn, why error, withText bool) {
 	if withText {
 		want = text.Message
 	}
-	if got, err := io.ReadAll(c); !strings.Contains(fmt.Sprint(string(got), err), want) {
+	if got, err := probe.ReadToEnd(t, c); !strings.Contains(fmt.Sprint(string(got), err), want) {
 		t.Errorf("%v: the client reads %q and the error %v, want %q", why, got, err, want)
 	}
 }

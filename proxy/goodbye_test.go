@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 var fired = &session.EndedError{ID: session.NewID(), End: session.End{Reason: session.ReasonKilled, Message: "fired"}}
@@ -105,7 +106,7 @@ func TestNoGoodbyeInAGap(t *testing.T) {
 	c := r.dial("db")
 	stall(t, r)
 	r.wantInterrupted()
-	if _, err := io.Copy(io.Discard, c); err == nil {
+	if _, err := io.Copy(io.Discard, c); !probe.IsEnd(t, err) {
 		t.Error("the client's stream looks complete")
 	}
 	<-failed
@@ -133,7 +134,7 @@ func TestUpstreamSeesTheCut(t *testing.T) {
 	if !r.told() {
 		t.Error("the client was not told")
 	}
-	if err := <-ends; err == nil {
+	if err := <-ends; !probe.IsEnd(t, err) {
 		t.Error("the stream looks complete")
 	}
 }

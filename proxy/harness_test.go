@@ -32,7 +32,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-const patience = 20 * time.Second // bounds waits that end at once unless something is broken
+const patience = kit.Patience // bounds waits that end at once unless something is broken
 
 // fakes stands in for the agent: sessions, policy, gate, observer and clock.
 type fakes struct {

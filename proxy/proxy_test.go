@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // echoRig has one service "db" that echoes, on its own port and on the gateway.
@@ -37,7 +38,7 @@ func echoRig(t testing.TB, change func(*rig, *Config)) *rig {
 func TestConnectionFields(t *testing.T) {
 	r := echoRig(t, func(_ *rig, c *Config) { c.Services[0].MaxDuration = time.Hour })
 	c := r.dial("db")
-	roundTrip(t, c)
+	probe.MustWork(t, c)
 	_, relayed, _ := r.events()
 	if len(relayed) != 1 {
 		t.Fatalf("relayed %+v", relayed)
@@ -50,7 +51,7 @@ func TestConnectionFields(t *testing.T) {
 	if left := got.Deadline.Sub(r.Boot()); left <= 0 || left > time.Hour {
 		t.Errorf("the service's limit is in %v", left)
 	}
-	if a := &got.Activity; a.BytesFromClient.Load() != 4 || a.BytesFromUpstream.Load() != 4 || a.Pending() {
+	if a := &got.Activity; a.BytesFromClient.Load() != 1 || a.BytesFromUpstream.Load() != 1 || a.Pending() {
 		t.Errorf("activity: %d up, %d down, pending %v", a.BytesFromClient.Load(), a.BytesFromUpstream.Load(), a.Pending())
 	}
 }
@@ -86,7 +87,7 @@ func TestGateway(t *testing.T) {
 			}
 			go func() { _, _ = io.Copy(their, their); their.Close() }()
 		}
-		roundTrip(t, conn)
+		probe.MustWork(t, conn)
 		conn.Close()
 	}
 }
@@ -97,7 +98,7 @@ func TestUpdate(t *testing.T) {
 	noLeaks(t)
 	r := echoRig(t, nil)
 	c := r.dial("db")
-	roundTrip(t, c)
+	probe.MustWork(t, c)
 	hello := upstream(t, func(c *net.TCPConn) { _, _ = c.Write([]byte("hello")) })
 	other := Service{Name: "other", Listen: []string{r.addrs["db"]}, Upstream: Upstream{Address: hello}}
 	if err := r.proxy.Update([]Service{other}); err != nil {
@@ -106,7 +107,7 @@ func TestUpdate(t *testing.T) {
 	if b, err := io.ReadAll(r.dial("db")); err != nil || string(b) != "hello" {
 		t.Fatalf("the address went to another service: %q, %v", b, err)
 	}
-	roundTrip(t, c)
+	probe.MustWork(t, c)
 
 	bad := other
 	bad.Name, bad.Listen = "bad", []string{"192.0.2.1:1"}
@@ -133,7 +134,7 @@ func TestUpdate(t *testing.T) {
 			t.Fatalf("%s: %q, %v", addr, b, err)
 		}
 	}
-	roundTrip(t, c)
+	probe.MustWork(t, c)
 	if err := r.proxy.Health(); err != nil {
 		t.Error(err)
 	}
@@ -145,7 +146,7 @@ func TestDrain(t *testing.T) {
 	noLeaks(t)
 	r := echoRig(t, nil)
 	c := r.dial("db")
-	roundTrip(t, c)
+	probe.MustWork(t, c)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := r.proxy.Drain(ctx); !errors.Is(err, context.DeadlineExceeded) {
@@ -157,7 +158,7 @@ func TestDrain(t *testing.T) {
 	if _, err := net.Dial("tcp", r.addrs["db"]); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("a new connection: %v", err)
 	}
-	roundTrip(t, c)
+	probe.MustWork(t, c)
 	c.Close()
 	if err := r.proxy.Drain(t.Context()); err != nil {
 		t.Fatal(err)
@@ -178,7 +179,7 @@ func TestRunEndsConnections(t *testing.T) {
 		if c, err = tls.Dial("tcp", r.addrs["db"], r.tlsConfig(r.client)); err != nil {
 			t.Fatal(err)
 		}
-		roundTrip(t, c)
+		probe.MustWork(t, c)
 	})
 	defer c.Close()
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
@@ -228,16 +229,14 @@ func TestDestroyed(t *testing.T) {
 			eachWay(t, func(t *testing.T, w way) {
 				r := w.rig(t, func(c halfCloser) { _, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) })
 				c := w.open(r)
-				roundTrip(t, c)
+				probe.MustWork(t, c)
 				_, relayed, _ := r.events()
 				victim := r.lastSocket(clientEnd)
 				if leg == "upstream" {
 					victim = r.lastSocket(upstreamEnd)
 				}
 				destroy(t, victim)
-				if _, err := c.Read(make([]byte, 1)); err == nil {
-					t.Error("the client goes on")
-				}
+				probe.MustEnd(t, c)
 				rel := r.wantRelease(1, session.ReasonDestroyed)
 				if !errors.Is(rel.err, syscall.ECONNABORTED) {
 					t.Errorf("the error is %v", rel.err)
@@ -261,7 +260,7 @@ func destroy(t *testing.T, c *net.TCPConn) {
 func TestServiceLimitReason(t *testing.T) {
 	kit.Need(t, kit.SocketDestroy)
 	r := echoRig(t, func(_ *rig, c *Config) { c.Services[0].MaxDuration = time.Millisecond })
-	roundTrip(t, r.dial("db"))
+	probe.MustWork(t, r.dial("db"))
 	_, relayed, _ := r.events()
 	kit.Eventually(t, "the limit", func() bool { return r.Boot() >= relayed[0].Connection.Deadline })
 	destroy(t, r.lastSocket(clientEnd))
@@ -271,11 +270,9 @@ func TestServiceLimitReason(t *testing.T) {
 func TestMaxConnections(t *testing.T) {
 	r := echoRig(t, func(_ *rig, c *Config) { c.Services[0].MaxConnections = 1 })
 	first := r.dial("db")
-	roundTrip(t, first)
+	probe.MustWork(t, first)
 	second := r.dial("db")
-	if _, err := second.Read(make([]byte, 1)); err == nil {
-		t.Fatal("one too many")
-	}
+	probe.MustEnd(t, second)
 	second.Close()
 	refused, _, _ := r.events()
 	if len(refused) != 1 || refused[0].Reason != session.ReasonTooMany || refused[0].Session == nil {
@@ -284,7 +281,7 @@ func TestMaxConnections(t *testing.T) {
 	first.Close()
 	r.wantRelease(1, session.ReasonClientClosed)
 	kit.Eventually(t, "room again", func() bool { return r.proxy.live.len() == 0 })
-	roundTrip(t, r.dial("db"))
+	probe.MustWork(t, r.dial("db"))
 }
 
 func TestPlainListener(t *testing.T) {
@@ -297,7 +294,7 @@ func TestPlainListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	roundTrip(t, c)
+	probe.MustWork(t, c)
 	if _, relayed, _ := r.events(); len(relayed) != 1 || !relayed[0].Plain || relayed[0].Session.ID != r.sess.ID {
 		t.Fatalf("%+v", relayed)
 	}
@@ -330,5 +327,5 @@ func TestOutOfDescriptors(t *testing.T) {
 		t.Fatal(err)
 	}
 	kit.Eventually(t, "healthy again", func() bool { return r.proxy.Health() == nil })
-	roundTrip(t, r.dial("db"))
+	probe.MustWork(t, r.dial("db"))
 }

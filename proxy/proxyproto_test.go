@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // parseProxyHeader parses a header as the specification describes it.
@@ -92,7 +93,7 @@ func TestProxyProtocol(t *testing.T) {
 		})}
 	})
 	c := r.dial("db")
-	roundTrip(t, c)
+	probe.MustWork(t, c)
 	s := <-got
 	if s.src.String() != c.LocalAddr().String() {
 		t.Errorf("source %s, want %s", s.src, c.LocalAddr())

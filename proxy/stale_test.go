@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // TestChangesOnTheWay changes the session or the policy while a connection is being set up. The proxy asks policy again,
@@ -40,7 +41,7 @@ func TestChangesOnTheWay(t *testing.T) {
 			r.mu.Unlock()
 			c := r.dial("db")
 			if tc.want == "" {
-				roundTrip(t, c)
+				probe.MustWork(t, c)
 			}
 			kit.Eventually(t, "it is decided", func() bool { refused, relayed, _ := r.events(); return len(refused)+len(relayed) > 0 })
 			refused, relayed, _ := r.events()

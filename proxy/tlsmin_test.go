@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/proxy/web"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // The API accepts TLS 1.2 on the shared port. Services there, and on their own ports, do so only if they say so.
@@ -37,7 +38,7 @@ func TestServicesKeepTheirMinimumTLS(t *testing.T) {
 		if err == nil {
 			c.Close()
 		}
-		if (err == nil) != tc.ok {
+		if probe.IsEnd(t, err) == tc.ok {
 			t.Errorf("%+v: %v", tc, err)
 		}
 	}

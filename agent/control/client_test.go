@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestClientSaysWhatToDo(t *testing.T) {
@@ -36,7 +37,12 @@ func TestClientSaysWhatToDo(t *testing.T) {
 		dead:                               "the agent is not running",
 		hung:                               "kill --local",
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		limit := kit.Patience
+		if socket == hung {
+			limit = 200 * time.Millisecond
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		_, err := NewClient(socket).Status(ctx)
 		cancel()
 		var e *api.Error

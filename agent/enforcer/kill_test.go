@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestKill(t *testing.T) {
@@ -31,16 +32,16 @@ func TestKill(t *testing.T) {
 				t.Fatalf("report: %d outcomes, %d destroyed, in %v", len(report.Outcomes), report.Count(bpf.Destroyed), report.Duration)
 			}
 			for _, c := range conns {
-				cut(t, c)
+				probe.MustEnd(t, c)
 			}
-			if !echoes(survivor) {
+			if probe.IsCut(t, survivor) {
 				t.Error("a connection that was not to be killed is cut")
 			}
 			// They ended just now: asking again is harmless, to the listener too.
 			if again := r.ask(order{Do: "kill", Sockets: socks[:n]}).Report; again.Count(bpf.Gone) != n {
 				t.Errorf("second kill: %v", again)
 			}
-			if !echoes(r.connect(1)[0]) {
+			if probe.IsCut(t, r.connect(1)[0]) {
 				t.Error("the listener is gone")
 			}
 		})
@@ -59,7 +60,7 @@ func TestForgedKillIsRefused(t *testing.T) {
 		if report.Count(bpf.Refused) != n || report.Outcomes[0] != bpf.Destroyed || report.Complete() {
 			t.Fatalf("outcomes %v", report.Outcomes)
 		}
-		cut(t, own)
+		probe.MustEnd(t, own)
 		for _, c := range strangers.conns {
 			if _, err := c.Write([]byte{1}); err != nil {
 				t.Errorf("a stranger's connection: %v", err)

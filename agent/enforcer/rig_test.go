@@ -7,9 +7,7 @@ package enforcer
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -182,27 +180,6 @@ func dial(t testing.TB, addr string, n int) []*net.TCPConn {
 		conns[i] = c.(*net.TCPConn)
 	}
 	return conns
-}
-
-func echoes(c *net.TCPConn) bool {
-	_ = c.SetDeadline(time.Now().Add(15 * time.Second)) // fails on a dead socket, as the write will
-	if _, err := c.Write([]byte{1}); err != nil {
-		return false
-	}
-	_, err := io.ReadFull(c, make([]byte, 1))
-	return err == nil
-}
-
-// cut waits until c is reset, and returns how long that took.
-func cut(t testing.TB, c *net.TCPConn) time.Duration {
-	t.Helper()
-	start := time.Now()
-	_ = c.SetReadDeadline(start.Add(15 * time.Second)) // fails on a dead socket, as the read will
-	_, err := io.Copy(io.Discard, c)
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatal("connection is not cut")
-	}
-	return time.Since(start)
 }
 
 func signalTo(t testing.TB, pid int, s unix.Signal) {

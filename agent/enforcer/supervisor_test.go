@@ -23,6 +23,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestProxyRunsWithoutPrivilege(t *testing.T) {
@@ -50,7 +51,7 @@ func TestStopLeavesNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	c := r.connect(1)[0]
-	if !echoes(c) {
+	if probe.IsCut(t, c) {
 		t.Fatal("no echo")
 	}
 	pid := r.ask(order{Do: "look"}).PID
@@ -59,7 +60,7 @@ func TestStopLeavesNothing(t *testing.T) {
 	if err := unix.Kill(pid, 0); !errors.Is(err, unix.ESRCH) {
 		t.Errorf("proxy process: %v", err)
 	}
-	cut(t, c)
+	probe.MustEnd(t, c)
 }
 
 func TestStubbornProxyIsKilledAfterDrainTimeout(t *testing.T) {
@@ -69,7 +70,7 @@ func TestStubbornProxyIsKilledAfterDrainTimeout(t *testing.T) {
 	r.ask(order{Do: "deaf"})
 	r.cancel()
 	r.stopped()
-	cut(t, c)
+	probe.MustEnd(t, c)
 }
 
 // A reload changes the settings, but not the Config.
@@ -100,13 +101,13 @@ func TestProxyIsRestarted(t *testing.T) {
 			c := r.connect(1)[0]
 			pid := r.ask(order{Do: "look"}).PID
 			end(r, pid)
-			cut(t, c)
+			probe.MustEnd(t, c)
 			kit.Eventually(t, "old proxy is gone", func() bool { return errors.Is(unix.Kill(pid, 0), unix.ESRCH) })
 			// Session 1 is open again in the new one: the maps were cleared.
 			if a := r.ask(order{Do: "look"}); a.PID == pid || len(a.Sockets) != 0 {
 				t.Errorf("new proxy: %+v", a)
 			}
-			if !echoes(r.connect(1)[0]) {
+			if probe.IsCut(t, r.connect(1)[0]) {
 				t.Error("the new proxy does not serve")
 			}
 		})
@@ -130,11 +131,11 @@ func TestStoppedProxyIsSwept(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	c := r.connect(1)[0]
+	pid := r.ask(order{Do: "look"}).PID
 	deadline := bpf.Now().Add(500 * time.Millisecond)
 	r.ask(order{Do: "move", Deadline: deadline})
-	pid := r.ask(order{Do: "look"}).PID
 	signalTo(t, pid, unix.SIGSTOP)
-	cut(t, c)
+	probe.MustEnd(t, c)
 	if late := bpf.Now().Sub(deadline); late < 0 || late > 5*time.Second {
 		t.Errorf("cut %v after the deadline", late)
 	}
@@ -143,14 +144,14 @@ func TestStoppedProxyIsSwept(t *testing.T) {
 
 func TestHungProxyIsReplaced(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *Config) { c.HangTimeout = 1500 * time.Millisecond })
+	r := newRig(t, func(c *Config) { c.HangTimeout = 4 * time.Second })
 	c := r.connect(1)[0]
 	pid := r.ask(order{Do: "look"}).PID
 	r.ask(order{Do: "hang"})
-	kit.Eventually(t, "silence is noticed", r.super.silent.Load)
-	cut(t, c)
+	kit.Eventually(t, "silence is noticed", func() bool { return r.super.counters.missed.Load() > 0 })
+	probe.MustEnd(t, c)
 	kit.Eventually(t, "old proxy is gone", func() bool { return errors.Is(unix.Kill(pid, 0), unix.ESRCH) })
-	if !echoes(r.connect(1)[0]) {
+	if probe.IsCut(t, r.connect(1)[0]) {
 		t.Error("the new proxy does not serve")
 	}
 	kit.Eventually(t, "silence is over", func() bool { return !r.super.silent.Load() })
@@ -165,7 +166,7 @@ func TestProxyMayRecover(t *testing.T) {
 	kit.Eventually(t, "silence is noticed", r.super.silent.Load)
 	r.ask(order{Do: "unhang"})
 	kit.Eventually(t, "silence is over", func() bool { return !r.super.silent.Load() })
-	if !echoes(c) {
+	if probe.IsCut(t, c) {
 		t.Error("its connection was cut")
 	}
 }
@@ -301,12 +302,12 @@ func TestKilledEnforcer(t *testing.T) {
 	if _, err := glass.End(func(s bpf.PinnedSession) bool { return s.Label.Subject == "alice" }); err != nil {
 		t.Fatal(err)
 	}
-	cut(t, ended)
-	cut(t, living)
+	probe.MustEnd(t, ended)
+	probe.MustEnd(t, living)
 
 	second := startEnforcer(t, r.instance, theirs)
 	kit.Eventually(t, "old proxy is gone", func() bool { return errors.Is(unix.Kill(pid, 0), unix.ESRCH) })
-	if !echoes(r.connect(1)[0]) {
+	if probe.IsCut(t, r.connect(1)[0]) {
 		t.Error("the new proxy does not serve")
 	}
 	signalTo(t, second.Process.Pid, unix.SIGHUP)
@@ -357,7 +358,7 @@ func TestSweepGivesARunningProxyTime(t *testing.T) {
 	counters := &r.super.counters
 	before := counters.sweeps.Load()
 	r.ask(order{Do: "move", Deadline: bpf.Now()})
-	cut(t, c)
+	probe.MustEnd(t, c)
 	kit.Eventually(t, "the sweep is counted", func() bool { return counters.swept.Load() > 0 })
 	if sweeps := counters.sweeps.Load() - before; sweeps < 2 && counters.missed.Load() == 0 {
 		t.Error("the first sweep after the end has destroyed the socket")

@@ -197,9 +197,7 @@ func TestLogoutUnderWayKeepsItsPlace(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	for deadline := time.Now().Add(10 * time.Second); s.listener.ordinary.Len() < slots && time.Now().Before(deadline); {
-		time.Sleep(time.Millisecond)
-	}
+	kit.Eventually(t, "strangers have all slots", func() bool { return s.listener.ordinary.Len() == slots })
 	close(finish)
 	if err := <-answer; err != nil {
 		t.Errorf("the provider's logout was cut off: %v", err)

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // get requests a path with a TLS configuration. It returns the status, and whether the server asked for a certificate.
@@ -47,7 +49,7 @@ func TestTLS12OnlyEndsSessions(t *testing.T) {
 		"CBC": {MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA,
 			tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA, tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256}},
 	} {
-		if status, _, err := get(addr, logoutPath, c); err == nil {
+		if status, _, err := get(addr, logoutPath, c); !probe.IsEnd(t, err) {
 			t.Errorf("%s: %d", name, status)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // net/http answers these requests itself, so they take no slots. The connection ends after 10 seconds.
@@ -25,7 +26,7 @@ func TestUnreadAnswersToInvalidRequestsAreLimited(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(30 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(kit.Patience))
 	_, _ = io.WriteString(c, http2.ClientPreface) // after a failed write, no answer comes
 	frames := http2.NewFramer(c, c)
 	_ = frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
@@ -35,7 +36,7 @@ func TestUnreadAnswersToInvalidRequestsAreLimited(t *testing.T) {
 			EndHeaders: true, EndStream: true})
 	}
 	answers := 0
-	for frame, err := frames.ReadFrame(); err == nil; frame, err = frames.ReadFrame() {
+	for frame, err := frames.ReadFrame(); !probe.IsEnd(t, err); frame, err = frames.ReadFrame() {
 		if frame.Header().Type == http2.FrameHeaders {
 			answers++
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const lastLine = "-ERR max number of clients reached\r\n"
@@ -53,7 +54,7 @@ func TestDatabaseClientCanFinishItsRequest(t *testing.T) {
 	if _, err := c.Write(request); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := io.ReadAll(c); string(got) != lastLine {
+	if got, err := connprobe.ReadToEnd(t, c); string(got) != lastLine {
 		t.Errorf("the program reads %q, %v", got, err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 	"github.com/curfew-proxy/curfew/test/kit"
+	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // windowsSocket follows the rules of Windows: a reset drops unread input, and all later calls report it.
@@ -52,7 +53,7 @@ func connectOutsideLinux(t *testing.T) (*net.TCPConn, *localConn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = socket.Close() })
-	_ = socket.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = socket.SetDeadline(time.Now().Add(kit.Patience))
 
 	local := newLocalConn(windowsSocket{socket.(*net.TCPConn)})
 	local.linuxRules = false
@@ -71,7 +72,7 @@ func TestUploadOutsideLinuxEndsAsTheProgramEndedIt(t *testing.T) {
 		}
 
 		got, err := io.ReadAll(local)
-		if aborted != (err != nil) || !aborted && string(got) != "upload" {
+		if aborted != connprobe.IsEnd(t, err) || !aborted && string(got) != "upload" {
 			t.Errorf("aborted: %v; the service gets %q and %v", aborted, got, err)
 		}
 	}

@@ -34,7 +34,7 @@ func echoesForOthers(t *testing.T, addr string) bool {
 		return false
 	}
 	defer c.Close()
-	return getsEcho(c)
+	return getsEcho(t, c)
 }
 
 func TestTunnelServesOnlyItsUser(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // lines is a log that may be read while it is written.
@@ -140,7 +141,7 @@ func TestTunnelPassesOnWhatWasCutShort(t *testing.T) {
 	_, _ = c.Write([]byte("half"))
 	_ = c.SetLinger(0)
 	_ = c.Close()
-	if err := <-heard; err == nil {
+	if err := <-heard; !connprobe.IsEnd(t, err) {
 		t.Error("the service takes the stream of a program that was killed for complete")
 	}
 
@@ -153,7 +154,7 @@ func TestTunnelPassesOnWhatWasCutShort(t *testing.T) {
 	a.mu.Unlock()
 	c = dial(t, addr)
 	_, _ = c.Write([]byte("x"))
-	if b, err := io.ReadAll(c); err == nil {
+	if b, err := io.ReadAll(c); !connprobe.IsEnd(t, err) {
 		t.Errorf("the program takes %q for complete", b)
 	}
 }
@@ -168,9 +169,7 @@ func TestTunnelSaysWhy(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.kill("laptop stolen")
-	if _, err := c.Read(make([]byte, 1)); err == nil {
-		t.Error("the local connection is still open")
-	}
+	connprobe.MustEnd(t, c)
 	err := <-result
 	var ended *EndedError
 	if !errors.As(err, &ended) || ended.Reason != session.ReasonKilled || !strings.Contains(err.Error(), "laptop stolen") || ended.ExitCode() != ExitEnded {

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // runningUp is a `curfew up` in this process.
@@ -65,19 +66,20 @@ func echoes(t *testing.T, addr string) bool {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return getsEcho(c)
+	return getsEcho(t, c)
 }
 
 // getsEcho sends as much as PostgreSQL's shortest request. A port that refuses would wait seconds for the rest.
-func getsEcho(c net.Conn) bool {
-	const request = "12345678"
+func getsEcho(t *testing.T, c net.Conn) bool {
+	t.Helper()
 
+	const request = "12345678"
 	_ = c.SetDeadline(time.Now().Add(kit.Patience))
 	_, _ = io.WriteString(c, request) // the read fails, too
 
 	answer := make([]byte, len(request))
 	_, err := io.ReadFull(c, answer)
-	return err == nil && string(answer) == request
+	return !connprobe.IsEnd(t, err) && string(answer) == request // a refusal can have a text
 }
 
 // A port is configured once in a program, and works again after each sign-in. In between, the user reads why it does not.
@@ -95,9 +97,7 @@ func TestUpOutlivesSessions(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.kill("laptop stolen")
-	if _, err := c.Read(make([]byte, 1)); err == nil {
-		t.Error("the connection is still open")
-	}
+	connprobe.MustEnd(t, c)
 	for range 3 { // as two connection pools
 		if echoes(t, db) || echoes(t, u.Services["cache"]) {
 			t.Error("the ports work without a session")

@@ -7,12 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // startUpOnPort starts `curfew up` in a home directory whose path is too long for a Unix socket.
@@ -56,7 +57,7 @@ func TestUpPortAnswersOnlyWithTheKey(t *testing.T) {
 		config := &tls.Config{InsecureSkipVerify: true, Certificates: certs}
 		conn := tls.Client(dial(t, fmt.Sprint("127.0.0.1:", port.Port)), config)
 		fmt.Fprintln(conn, upDescribe)
-		if answer, _ := io.ReadAll(conn); len(answer) > 0 {
+		if answer, _ := connprobe.ReadToEnd(t, conn); len(answer) > 0 {
 			t.Errorf("%s: got %s", name, answer)
 		}
 	}

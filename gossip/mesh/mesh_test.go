@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quic-go/quic-go"
+
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -62,7 +64,7 @@ func TestStream(t *testing.T) {
 	if _, err := a.Dial(t.Context(), Peer{Addr: a.LocalAddr().String()}, 7); !errors.Is(err, ErrSelf) {
 		t.Errorf("dial itself by address: %v", err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), kit.Patience)
 	defer cancel()
 	if _, err := a.Dial(ctx, Peer{Name: "c", Addr: b.LocalAddr().String()}, 7); err == nil || a.of(EventNameRefused) == 0 {
 		t.Errorf("b answered for c: %v", err)
@@ -127,7 +129,7 @@ func TestOtherClusterIsRefused(t *testing.T) {
 		t.Error("a stranger has a link")
 	}
 	// A stranger that accepts any certificate is refused by the listener.
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), kit.Patience)
 	defer cancel()
 	mute := start(t, &member{authority: newAuthority(t), own: stranger.mustOwn()})
 	_, err := mute.transport.Dial(ctx, net.UDPAddrFromAddrPort(b.LocalAddr()), insecure(mute), mute.quicConfig())
@@ -147,8 +149,8 @@ func TestDeniedWhileUp(t *testing.T) {
 	}
 	begin := time.Now()
 	ca.deny("b")
-	if _, err := io.ReadAll(conn); err == nil {
-		t.Error("the stream ended as if all was well")
+	if _, err := io.ReadAll(conn); !errors.As(err, new(*quic.ApplicationError)) {
+		t.Errorf("the stream was not cut: %v", err)
 	}
 	kit.Eventually(t, "a has no link", func() bool { return !a.Up("b") && !b.Up("a") })
 	t.Logf("out after %v", time.Since(begin))
@@ -218,7 +220,7 @@ func serveEcho(n *node) {
 }
 
 func roundTrip(from *node, to Peer) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), kit.Patience)
 	defer cancel()
 	conn, err := from.Dial(ctx, to, KindApplication)
 	if err != nil {

@@ -290,11 +290,14 @@ func TestJoin(t *testing.T) {
 	}
 	_ = conn.Close() // it was all read
 
-	if _, err := DialJoin(t.Context(), b.LocalAddr().String(), func([]*x509.Certificate) error { return errors.New("not pinned") }); err == nil {
-		t.Error("a member that is not pinned was believed")
+	notPinned := errors.New("not pinned")
+	_, err = DialJoin(t.Context(), b.LocalAddr().String(), func([]*x509.Certificate) error { return notPinned })
+	if !errors.Is(err, notPinned) {
+		t.Errorf("a member that is not pinned: %v", err)
 	}
-	if _, err := DialJoin(t.Context(), shut.LocalAddr().String(), pin); err == nil {
-		t.Error("joined at a node that admits no nodes")
+	_, err = DialJoin(t.Context(), shut.LocalAddr().String(), pin)
+	if refusal, ok := errors.AsType[*quic.TransportError](err); !ok || !refusal.Remote {
+		t.Errorf("a node that admits no nodes: %v", err)
 	}
 	if len(b.liveLinks()) != 0 {
 		t.Error("a stranger has a link")

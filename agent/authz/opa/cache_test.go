@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func mustAsk(t *testing.T, r *rig, q Question, requests int64) {
@@ -127,7 +128,7 @@ func held(t *testing.T, c Config) (r *rig, release func()) {
 // waitAsked waits until the engine has n requests.
 func (r *rig) waitAsked(t *testing.T, n int64) {
 	t.Helper()
-	for deadline := time.Now().Add(5 * time.Second); r.asked.Load() < n; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(kit.Patience); r.asked.Load() < n; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d requests, want %d", r.asked.Load(), n)
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
@@ -71,7 +72,7 @@ func startRig(t *testing.T, c Config, serve http.HandlerFunc, listen func(http.H
 	c.Service = "db"
 	c.URL = url + "/v1/data/curfew/allow"
 	if c.Timeout == 0 {
-		c.Timeout = 5 * time.Second
+		c.Timeout = kit.Patience
 	}
 	var err error
 	r.Engines, err = New([]Config{c}, "node-1", r.clock, func(service, outcome string) {

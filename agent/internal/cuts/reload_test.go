@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 type stillClock struct{}
@@ -54,7 +55,7 @@ func cutOneConnection(t *testing.T) (*Reload, weak.Pointer[session.Connection]) 
 func TestFinishedReloadKeepsOnlyItsReport(t *testing.T) {
 	r, conn := cutOneConnection(t)
 
-	for deadline := time.Now().Add(5 * time.Second); conn.Value() != nil; runtime.GC() {
+	for deadline := time.Now().Add(kit.Patience); conn.Value() != nil; runtime.GC() {
 		if time.Now().After(deadline) {
 			t.Fatal("the reload keeps the connection in memory")
 		}
