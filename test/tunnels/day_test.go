@@ -3,7 +3,6 @@
 package tunnels
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -101,20 +100,15 @@ func (d *day) sleepUntilTheSessionHasExpired() {
 }
 
 func (d *day) setTimeout(from, to string) {
-	config, err := os.ReadFile(d.site.ConfigPath())
-	must(d.t, err)
-
-	config = bytes.Replace(config, []byte("absolute_timeout: "+from), []byte("absolute_timeout: "+to), 1)
-	must(d.t, os.WriteFile(d.site.ConfigPath(), config, 0o600))
-	d.site.MustCurfew(d.t, "reload")
+	reconfigure(d.t, d.site, "absolute_timeout: "+from, "absolute_timeout: "+to)
 }
 
 // atSite runs the commands of f in the site's network, because the provider is on its loopback.
 func (l *laptop) atSite(f func()) {
 	line := l.line
-	l.line = nil
+	l.moveTo(nil)
 	f()
-	l.line = line
+	l.moveTo(line)
 }
 
 // client returns a program for the local port of a service.

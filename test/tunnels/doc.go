@@ -4,5 +4,5 @@
 // directly and through each way in:
 //
 //	go test ./test/tunnels -run Direct -seed 1000 -duration 30m -timeout 1h
-//	go test ./test/tunnels -run Direct -program OLD/curfew
+//	go test ./test/tunnels -run Direct -program COMMIT
 package tunnels

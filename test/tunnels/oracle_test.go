@@ -171,6 +171,10 @@ func TestSameAsADirectConnection(t *testing.T) {
 	}
 	playing.Wait()
 	t.Logf("%d scripts had the same result", played.Load())
+	if played.Load() == 0 {
+		t.Errorf("no script has passed, with -lanes %q", *onlyLanes)
+	}
+
 	harness.Eventually(t, "all connections to end", func() error {
 		status, err := lanes[0].site.Control.Status(t.Context())
 		if err == nil && status.Connections > 0 {

@@ -47,7 +47,7 @@ func TestSSHRecipe(t *testing.T) {
 	t.Parallel()
 	server := peers.OpenSSH(t)
 	l := newLaptop(t, newSite(t, guideService(t, "bastion", server.Addr), ""), nil)
-	must(t, os.Symlink(".", l.home+"/.ssh")) // l.ssh reads ~/config
+	must(t, os.Symlink(".", l.Home+"/.ssh")) // l.ssh reads ~/config
 	l.expect(l.command("sh", "-c", fromGuide(t, "curfew ssh-config")), 0, "")
 	l.expect(l.ssh(server, strings.TrimPrefix(fromGuide(t, "ssh "), "ssh "), "echo hello"), 0, "hello")
 }

@@ -5,6 +5,7 @@ package tunnels
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -189,7 +190,7 @@ func (p *player) play(steps []step) {
 func (p *player) note(err error) {
 	p.err = cmp.Or(p.err, err)
 	p.seen.Failed = p.err != nil
-	p.seen.Hung = p.seen.Hung || errors.Is(err, os.ErrDeadlineExceeded)
+	p.seen.Hung = p.seen.Hung || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }
 
 func (p *player) send(n int) error {

@@ -15,8 +15,8 @@ import (
 
 // ssh returns a command that uses the laptop's SSH configuration.
 func (l *laptop) ssh(server *peers.SSH, args ...string) *exec.Cmd {
-	return l.command("ssh", append([]string{"-F", l.home + "/config", "-i", server.Key, "-oIdentitiesOnly=yes",
-		"-oStrictHostKeyChecking=accept-new", "-oUserKnownHostsFile=" + l.home + "/known_hosts"}, args...)...)
+	return l.command("ssh", append([]string{"-F", l.Home + "/config", "-i", server.Key, "-oIdentitiesOnly=yes",
+		"-oStrictHostKeyChecking=accept-new", "-oUserKnownHostsFile=" + l.Home + "/known_hosts"}, args...)...)
 }
 
 // addSSHConfig does what the guide says, and returns the warnings.
@@ -45,7 +45,7 @@ func TestSSHUsersLearnWhyTheyAreRefused(t *testing.T) {
 	ports := l.up()
 	refused := func(name, why string) {
 		t.Helper()
-		l.expect(l.ssh(server, "-M", "-S", l.home+"/s", "-oControlPersist=60", name, "true"), 255, why)
+		l.expect(l.ssh(server, "-M", "-S", l.Home+"/s", "-oControlPersist=60", name, "true"), 255, why)
 		l.expect(l.ssh(server, "ssh://"+ports[name], "true"), 255, why)
 	}
 	l.expect(l.ssh(server, "box", "echo hello"), 0, "hello")
@@ -115,13 +115,13 @@ func TestSSHKeepsGatewaysApart(t *testing.T) {
 	production, staging := newSite(t, box, ""), newSite(t, box, "")
 	l := newLaptop(t, production, nil)
 	earlier := "Host box\n    ProxyCommand curfew connect --agent " + production.Gateway + " --stdio box\n"
-	must(t, errors.Join(os.Mkdir(l.home+"/.ssh", 0o700), os.WriteFile(l.home+"/.ssh/config", []byte(earlier), 0o600)))
+	must(t, errors.Join(os.Mkdir(l.Home+"/.ssh", 0o700), os.WriteFile(l.Home+"/.ssh/config", []byte(earlier), 0o600)))
 	l.login(staging)
 	l.expect(l.curfew("ssh-config"), 0, "box is taken by "+production.Gateway)
 	l.expect(l.command("sh", "-c", "curfew ssh-config --agent "+production.Gateway+" > ~/config"), 0, "")
 
 	production.MustCurfew(t, "kill", "--subject", "alice")
-	l.expect(l.ssh(server, "-M", "-S", l.home+"/s", "-oControlPersist=60", "box", "true"), 255, "login "+production.Gateway)
+	l.expect(l.ssh(server, "-M", "-S", l.Home+"/s", "-oControlPersist=60", "box", "true"), 255, "login "+production.Gateway)
 	l.expect(l.command("script", "-qec", l.ssh(server, "-n", "box", "echo", "hello").String(), "/dev/null"), 0, "hello")
 	l.expect(l.curfew("status"), 0, " at "+staging.Gateway)
 }

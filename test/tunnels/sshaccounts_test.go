@@ -73,8 +73,9 @@ func (s *accountServer) start(t *testing.T, site *harness.Agent, authorizedKeys 
 	must(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/app").Run())
 	must(t, exec.Command("ssh-keygen", "-qs", strings.TrimSuffix(authorizedKeys, ".pub"), "-I", "app", "-n", "staff,root",
 		s.dir+"/app.pub").Run())
+	elsewhere := harness.NewLaptop(t)
 	application := func(args ...string) *exec.Cmd {
-		return exec.Command("ssh", append(args, "-Fnone", "-oBatchMode=yes", "-oStrictHostKeyChecking=no",
+		return elsewhere.Exec(t, "ssh", append(args, "-Fnone", "-oBatchMode=yes", "-oStrictHostKeyChecking=no",
 			"-oUserKnownHostsFile=/dev/null", "-i", s.dir+"/app", "ssh://sync@"+s.addr)...)
 	}
 	connected := peers.Start(t, application("-NMS", s.dir+"/socket"))
@@ -116,12 +117,13 @@ func newAccountSite(t *testing.T) *accountSite {
 	site := newSite(t, s.prod.service()+s.staging.service()+service("box", s.box.Addr, "protocol: ssh"), "")
 	s.prod.start(t, site, s.box.Key+".pub")
 	s.staging.start(t, site, s.box.Key+".pub")
-	s.laptop = &laptop{t: t, site: site, home: filepath.Join(t.TempDir(), "My Files")}
-	must(t, os.Mkdir(s.home, 0o700))
+	s.laptop = newSignedOutLaptop(t, site)
+	s.Home = filepath.Join(s.Home, "My Files")
+	must(t, os.Mkdir(s.Home, 0o700))
 	s.login(site)
 	settings := "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nBatchMode yes\n"
-	must(t, os.WriteFile(s.home+"/plain", []byte(settings), 0o600))
-	must(t, os.WriteFile(s.home+"/config", []byte(settings), 0o600))
+	must(t, os.WriteFile(s.Home+"/plain", []byte(settings), 0o600))
+	must(t, os.WriteFile(s.Home+"/config", []byte(settings), 0o600))
 	s.addSSHConfig()
 	return s
 }
@@ -129,7 +131,7 @@ func newAccountSite(t *testing.T) *accountSite {
 // sh returns a command line for a shell in the laptop's home directory.
 func (s *accountSite) sh(line string) *exec.Cmd {
 	cmd := s.command("sh", "-c", line)
-	cmd.Dir = s.home
+	cmd.Dir = s.Home
 	return cmd
 }
 

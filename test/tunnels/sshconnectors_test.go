@@ -32,8 +32,8 @@ func TestSSHCertificateForOneConnectorOpensNoOther(t *testing.T) {
 	}
 	s := &accountSite{laptop: newLaptop(t, site, nil)}
 	settings := []byte("StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nBatchMode yes\n")
-	must(t, os.WriteFile(s.home+"/plain", settings, 0o600))
-	must(t, os.WriteFile(s.home+"/config", settings, 0o600))
+	must(t, os.WriteFile(s.Home+"/plain", settings, 0o600))
+	must(t, os.WriteFile(s.Home+"/config", settings, 0o600))
 	s.addSSHConfig()
 	s.expect(s.sh("ssh -F config root@ssh.web1 true && ssh -F config root@ssh.web2 echo hello"), 0, "hello")
 	const withFirst = "cp curfew/*/key.pem* curfew/*/ssh/ssh.web1-cert.pub . && ssh -F plain -oIdentitiesOnly=yes " +

@@ -26,7 +26,7 @@ func TestEachShellOfAControlMasterGetsTheWarningAndTheReason(t *testing.T) {
 		}
 	}
 	open := func(rest string) *peers.Process {
-		ssh := l.ssh(server, "-t", "-oControlMaster=auto", "-oControlPersist=60", "-S", l.home+"/s", "box")
+		ssh := l.ssh(server, "-t", "-oControlMaster=auto", "-oControlPersist=60", "-S", l.Home+"/s", "box")
 		p := l.start(l.command("script", "-qec", ssh.String()+" "+rest, "/dev/null"))
 		shows("ready", p)
 		return p
