@@ -44,7 +44,8 @@ func newRemoteSite(t *testing.T, idle time.Duration) *remoteSite {
 	peers.Serve(t, l, peers.Echo)
 
 	c := harness.Config{Services: service("echo", up), Gateway: gateway, URL: "https://" + balancer, Host: s.gatewayLine.Far,
-		Extra: harness.OwnCluster(t) + "keep_alive: 1s\nmetrics_public: true\nmetrics: " + s.metrics + "\n"}
+		Extra: harness.OwnCluster(t) + harness.SlowHandshakes +
+			"keep_alive: 1s\nmetrics_public: true\nmetrics: " + s.metrics + "\n"}
 	s.member = &member{Agent: harness.Start(t, c), t: t, config: c}
 	_, s.alice = s.CreateSession(t, "alice", time.Hour)
 
@@ -100,7 +101,11 @@ func TestAConnectorsPowerCutShowsThroughAMiddlebox(t *testing.T) {
 	t.Parallel()
 	s := newRemoteSite(t, time.Hour)
 	away := func() int {
-		return strings.Count(fetch("http://"+s.metrics+"/metrics"), "curfew_connector_away_seconds{")
+		page := fetch("http://" + s.metrics + "/metrics")
+		if !strings.HasPrefix(page, "200 ") {
+			t.Fatalf("metrics: %s", page)
+		}
+		return strings.Count(page, "curfew_connector_away_seconds{")
 	}
 	if n := away(); n != 0 {
 		t.Errorf("%d connectors are away too early", n)

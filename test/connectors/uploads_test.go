@@ -197,6 +197,7 @@ func (s *uploadSite) wantDropped(servers []slowServer) {
 	})
 
 	for _, server := range servers {
+		must(s.t, server.socket.SetDeadline(time.Now().Add(kit.Patience)))
 		if n, err := io.Copy(io.Discard, server.rest); n >= heldUpload || !errors.Is(err, syscall.ECONNRESET) {
 			s.t.Errorf("%+v: the server has read %d bytes and the error %v", server.upload, n, err)
 		}
@@ -224,8 +225,16 @@ func TestAnEndDropsWhatAConnectorHolds(t *testing.T) {
 func TestATimeoutDropsWhatAConnectorHolds(t *testing.T) {
 	t.Parallel()
 	s := newUploadSite(t, "")
-	_, bob := s.CreateSession(t, "bob", 10*time.Second)
-	s.wantDropped(s.leaveAll(bob))
+	bob, expire := s.signInToExpire("bob")
+	servers := s.leaveAll(bob)
+
+	deadline := expire()
+	for _, server := range servers {
+		if tcpstate.Of(server.socket).Closed && time.Now().Before(deadline) {
+			t.Errorf("%+v: it was dropped before the deadline", server.upload)
+		}
+	}
+	s.wantDropped(servers)
 }
 
 func TestAnEndInUserSpaceDropsWhatAConnectorHolds(t *testing.T) {
@@ -243,6 +252,7 @@ func TestAConnectorDeliversAnUploadWhoseClientHasGone(t *testing.T) {
 	s.order("upgrade")
 
 	for _, server := range servers {
+		must(t, server.socket.SetDeadline(time.Now().Add(kit.Patience)))
 		if n, err := io.CopyN(io.Discard, server.rest, heldUpload); err != nil {
 			t.Errorf("%+v: the server has read %d bytes and the error %v", server.upload, n, err)
 		}
