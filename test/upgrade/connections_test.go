@@ -22,6 +22,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // twice upgrades twice, so that the connections of the first process are handed on.
@@ -155,7 +156,7 @@ func TestLimitsCountOldConnections(t *testing.T) {
 	second, err := r.stream(n, alice, tls.VersionTLS13)
 	must(t, err)
 	defer second.Close()
-	if second.check() == nil && time.Since(began) < 20*time.Second {
+	if !probe.IsEnd(t, second.check()) && time.Since(began) < 20*time.Second {
 		t.Error("max_connections does not count the old connection")
 	}
 	if mustEnd(t, conn); time.Since(began) < 20*time.Second {

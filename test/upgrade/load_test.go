@@ -10,7 +10,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // load keeps connections busy, opens new ones, kills sessions and lets others run out. The first thing that goes wrong
@@ -30,6 +30,7 @@ type load struct {
 	*rig
 	t       testing.TB
 	ctx     context.Context
+	stopped context.Context // is done when the last check has returned
 	stop    func()
 	running sync.WaitGroup
 
@@ -40,8 +41,14 @@ type load struct {
 
 func newLoad(t testing.TB, r *rig) *load {
 	ctx, cancel := context.WithCancel(t.Context())
-	l := &load{rig: r, t: t, ctx: ctx}
-	l.stop = func() { cancel(); l.running.Wait() }
+	stopped, noteStop := context.WithCancel(context.Background())
+
+	l := &load{rig: r, t: t, ctx: ctx, stopped: stopped}
+	l.stop = func() {
+		cancel()
+		l.running.Wait()
+		noteStop()
+	}
 	t.Cleanup(l.stop)
 	return l
 }
@@ -76,7 +83,7 @@ func (l *load) hold(kind string, count int, users []*user, pause time.Duration) 
 				return err
 			}
 			if err = c.check(); err == nil {
-				l.running.Go(func() { <-l.ctx.Done(); time.AfterFunc(5*time.Second, func() { c.Close() }) })
+				context.AfterFunc(l.stopped, func() { c.Close() })
 				l.repeat(kind+" is cut", pause, func(int) error { l.checks.Add(1); return c.check() })
 			}
 			return err
@@ -134,6 +141,7 @@ func (l *load) killVictims() {
 		if round%2 == 0 { // all nodes evaluate it
 			req = api.KillRequest{Where: fmt.Sprintf("identity.subject == %q", u.name)}
 		}
+		req.Timeout = api.Seconds(harness.Timeout)
 		res, err := l.node(round/2).Control.Kill(context.Background(), req)
 		l.longestKill.Store(max(l.longestKill.Load(), int64(time.Since(began))))
 		unconfirmed := func(n api.KilledNode) bool { return n.State != api.KillAcknowledged || !n.Verified }
@@ -147,7 +155,7 @@ func (l *load) killVictims() {
 }
 
 func isOver(c client) error {
-	if err := c.check(); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := c.check(); probe.StateOf(err) != probe.Ended {
 		return fmt.Errorf("the connection has not ended: %w", err)
 	}
 	return nil
@@ -166,7 +174,7 @@ func (l *load) letVictimsExpire() {
 				return fmt.Errorf("%s: bytes pass %v after it", u.name, sent.Sub(latest))
 			}
 		}
-		if c == nil || time.Now().Before(earliest) || errors.Is(err, os.ErrDeadlineExceeded) {
+		if c == nil || time.Now().Before(earliest) || probe.StateOf(err) != probe.Ended {
 			return fmt.Errorf("%v before it: %w", time.Until(earliest), err)
 		}
 		l.deadlines.Add(1)

@@ -12,12 +12,11 @@ import (
 	"net"
 	"net/http"
 	"testing"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
-	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // Behind a load balancer, the report of a lost tunnel reaches any node.
@@ -30,12 +29,7 @@ func TestLostTunnelEndsInAnOldProcessOfAnotherNode(t *testing.T) {
 	mallory := mustUser(t, asked, "mallory")
 
 	dial := func(to *harness.Node) (net.Conn, error) { return r.net.Switch.Dial("", to.Gateway, harness.Timeout) }
-	works := func(c *tls.Conn) bool {
-		_ = c.SetDeadline(time.Now().Add(kit.Patience))
-		_, _ = c.Write([]byte("x"))
-		_, err := c.Read(make([]byte, 1))
-		return err == nil
-	}
+
 	open := func() *tls.Conn {
 		raw, err := dial(serving)
 		must(t, err)
@@ -44,9 +38,7 @@ func TestLostTunnelEndsInAnOldProcessOfAnotherNode(t *testing.T) {
 		config := alice.tls("stream", tls.VersionTLS13)
 		config.NextProtos = []string{"curfew"}
 		conn := tls.Client(raw, config)
-		if !works(conn) {
-			t.Fatal("the tunnel does not work")
-		}
+		probe.MustWork(t, conn)
 		return conn
 	}
 	report := func(by *user, conn *tls.Conn) (status int) {
@@ -67,10 +59,10 @@ func TestLostTunnelEndsInAnOldProcessOfAnotherNode(t *testing.T) {
 	good := open()
 	mustUpgrade(t, serving)
 
-	if status := report(mallory, lost); status != http.StatusOK || !works(lost) {
+	if status := report(mallory, lost); status != http.StatusOK || probe.IsCut(t, lost) {
 		t.Errorf("another user's report has status %d, or has ended the tunnel", status)
 	}
-	if status := report(alice, lost); status != http.StatusOK || works(lost) || !works(good) {
+	if status := report(alice, lost); status != http.StatusOK || !probe.IsCut(t, lost) || probe.IsCut(t, good) {
 		t.Errorf("alice's report has status %d, or has not ended just that tunnel", status)
 	}
 }

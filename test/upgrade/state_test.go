@@ -5,6 +5,7 @@
 package upgrade
 
 import (
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestStateCarriesOver(t *testing.T) {
@@ -36,8 +38,8 @@ func TestStateCarriesOver(t *testing.T) {
 	last := (<-events).Seq
 	twice(t, n)
 
-	if _, err := newUser(ctx, n, "mallory", time.Hour, 0); err == nil {
-		t.Error("the lock is lost")
+	if _, err := newUser(ctx, n, "mallory", time.Hour, 0); !strings.Contains(fmt.Sprint(err), "a lock applies") {
+		t.Errorf("the lock is lost: %v", err)
 	}
 	if s := status(t, n); s.Drain == nil || s.Sessions != 1 {
 		t.Errorf("status: %+v", s)
@@ -90,10 +92,10 @@ func TestUpgradeAppliesSettings(t *testing.T) {
 	}
 	must(t, conn.check())
 	mustUser(t, n, "bob")
-	if _, err := newUser(t.Context(), n, "carol", time.Hour, 0); err == nil {
-		t.Error("sessions.max is the old one")
+	if _, err := newUser(t.Context(), n, "carol", time.Hour, 0); !strings.Contains(fmt.Sprint(err), "too many") {
+		t.Errorf("sessions.max is the old one: %v", err)
 	}
-	if c, err := r.dial(n, streamPort); err == nil {
+	if c, err := r.dial(n, streamPort); !probe.IsEnd(t, err) {
 		t.Errorf("the old address is still open (%v)", c.Close())
 	}
 }
@@ -116,11 +118,18 @@ func TestUpgradeWithEnforcementInUserSpace(t *testing.T) {
 // An upgrade is no restart: the node neither waits for the others, nor forgets that it has lost them.
 func TestUpgradeInAPartition(t *testing.T) {
 	t.Parallel()
-	r := start(t, options{nodes: 3, cluster: ", strict_after: 1s", stream: ", partition: strict"})
+	r := start(t, options{nodes: 3, cluster: ", strict_after: 1m", stream: ", partition: strict"})
 	n := r.nodes[2]
 	alice := mustUser(t, n, "alice")
 	strict, available := r.open(t, "TLS 1.3", n, alice), r.open(t, "websocket", n, alice)
+
 	must(t, n.Host.Do(func() error { return blockUDP(true) }))
+	config, err := os.ReadFile(n.ConfigPath())
+	must(t, err)
+	config = bytes.Replace(config, []byte("strict_after: 1m"), []byte("strict_after: 1s"), 1)
+	must(t, os.WriteFile(n.ConfigPath(), config, 0o600))
+	n.MustCurfew(t, "reload")
+
 	mustEnd(t, strict)
 	mustUpgrade(t, n)
 	must(t, available.check())
@@ -129,8 +138,8 @@ func TestUpgradeInAPartition(t *testing.T) {
 	must(t, err)
 	must(t, errors.Join(isOver(refused), refused.Close()))
 
-	if _, run := r.nodes[0].KillJSON(t, "--subject", "alice"); run.Code == 0 {
-		t.Errorf("the kill is acknowledged: %+v", run)
+	if _, run := r.nodes[0].KillJSON(t, "--subject", "alice"); run.Code != 3 {
+		t.Errorf("the kill does not report the silent node: %+v", run)
 	}
 	must(t, n.Host.Do(func() error { return blockUDP(false) }))
 	mustEnd(t, available)
