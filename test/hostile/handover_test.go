@@ -10,7 +10,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -26,6 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // The descriptors that a proxy process gets from the enforcer are copied to these numbers.
@@ -201,20 +201,8 @@ func (c *compromised) connect(t *testing.T, user string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	mustEcho(t, conn)
+	probe.MustWork(t, conn)
 	return conn
-}
-
-func mustEcho(t *testing.T, conn net.Conn) {
-	t.Helper()
-	_ = conn.SetDeadline(time.Now().Add(harness.Timeout)) // the write fails, too
-	_, err := conn.Write([]byte("x"))
-	if err == nil {
-		_, err = io.ReadFull(conn, make([]byte, 1))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (c *compromised) attack(t *testing.T, name string) {
@@ -252,14 +240,14 @@ func TestOldProcessGainsNothing(t *testing.T) {
 				c.run(t, "upgrade")
 			case "say that it is ready", "write audit records":
 				c.run(t, "reload") // the newest process answers
-				mustEcho(t, c.old)
+				probe.MustWork(t, c.old)
 				c.MustCurfew(t, "kill", "--subject", "alice")
 			}
-			cut(t, "alice", c.old)
-			mustEcho(t, c.new)
+			probe.MustEnd(t, c.old)
+			probe.MustWork(t, c.new)
 			c.run(t, "upgrade")
 			c.MustCurfew(t, "kill", "--subject", "bob")
-			cut(t, "bob", c.new)
+			probe.MustEnd(t, c.new)
 			c.MustCurfew(t, "audit", "verify")
 		})
 	}

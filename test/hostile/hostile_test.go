@@ -29,6 +29,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const (
@@ -172,20 +173,11 @@ func (r *rig) connect(addr string, as byte) net.Conn {
 	return c
 }
 
-// flows reads more data than could already be in transit. It fails after five seconds.
+// flows reads more data than could already be in transit.
 func flows(c net.Conn) error {
-	_ = c.SetReadDeadline(time.Now().Add(5 * time.Second)) // the read fails, too
+	_ = c.SetReadDeadline(time.Now().Add(kit.Patience)) // the read fails, too
 	_, err := io.CopyN(io.Discard, c, 64<<10)
 	return err
-}
-
-// cut waits until a connection ends.
-func cut(t *testing.T, name string, c net.Conn) {
-	t.Helper()
-	_ = c.SetReadDeadline(time.Now().Add(10 * time.Second)) // the read fails, too
-	if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the connection of %s does not end", name)
-	}
 }
 
 func (r *rig) kill(req api.KillRequest) (api.KillResult, error) {
@@ -207,9 +199,8 @@ func TestHostileProxyIsPowerless(t *testing.T) {
 
 	for as, limit := range map[byte]int{asClient: 512, asUpstream: 0, asOverdue: 0} {
 		c := r.connect(first.Addr, as)
-		_ = c.SetReadDeadline(time.Now().Add(10 * time.Second)) // the read fails, too
-		got, err := io.ReadAll(c)
-		if n := bytes.Count(got, []byte{stolen}); n > limit || n == 0 && limit > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
+		got, err := probe.ReadToEnd(t, c)
+		if n := bytes.Count(got, []byte{stolen}); n > limit || n == 0 && limit > 0 {
 			t.Errorf("%c: %d bytes arrived after the end, want at most %d (%v)", as, n, limit, err)
 		}
 	}
@@ -219,7 +210,7 @@ func TestHostileProxyIsPowerless(t *testing.T) {
 	if err != nil || !res.Verified || len(res.Sessions) != 1 { // the enforcer's sweep can destroy the socket first
 		t.Errorf("kill of one session: %+v, %v", res, err)
 	}
-	cut(t, "alice", alice)
+	_, _ = probe.ReadToEnd(t, alice)
 	if err := errors.Join(flows(bob), flows(hidden)); err != nil {
 		t.Errorf("the kill of one session ended others: %v", err)
 	}
@@ -233,8 +224,8 @@ func TestHostileProxyIsPowerless(t *testing.T) {
 	if !res.Verified || res.Noted || err == nil || !strings.Contains(err.Error(), "has no note") {
 		t.Errorf("kill of everything: %+v, %v", res, err)
 	}
-	cut(t, "bob", bob)
-	cut(t, "nobody", hidden)
+	_, _ = probe.ReadToEnd(t, bob)
+	_, _ = probe.ReadToEnd(t, hidden)
 
 	second := r.next()
 	r.connect(second.Addr, asAlice)

@@ -25,6 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // The first byte from a client selects the session of its connection.
@@ -264,7 +265,7 @@ func (h *hostile) killStranger() error {
 	if err := json.Unmarshal([]byte(os.Getenv(victimVar)), &victim); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), kit.Patience)
 	defer cancel()
 	r, err := h.client.Kill(ctx, 1, []session.Socket{victim})
 	if err == nil && slices.Equal(r.Outcomes, []bpf.Outcome{bpf.Refused}) {

@@ -24,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/reaper"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakemarks"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // The test process plays a compromised proxy process against the real server of the privileged process, with real
@@ -141,13 +142,13 @@ func TestOnlyOwnConnectionsToTheUpstreamCanBeClaimed(t *testing.T) {
 		"no socket": nil, "a file": os.Stdin, "the listener": r.sshd, "sshd's end of a direct login": direct,
 		"another port": otherPort, "another address": otherAddress, "a connection that has ended": reset, "UDP": udp,
 	} {
-		if _, err := r.Claim(t.Context(), "box", socket, reaper.Record{Login: r.cookieOf(direct)}); err == nil {
+		if _, err := r.Claim(t.Context(), "box", socket, reaper.Record{Login: r.cookieOf(direct)}); !probe.IsEnd(t, err) {
 			t.Errorf("a claim for %s was accepted", what)
 		}
 	}
 
 	own, ownServer := r.connect(r.sshd)
-	if _, err := r.Claim(t.Context(), "other", own, reaper.Record{}); err == nil {
+	if _, err := r.Claim(t.Context(), "other", own, reaper.Record{}); !probe.IsEnd(t, err) {
 		t.Error("a claim for a service without the setting was accepted")
 	}
 	if _, err := r.Claim(t.Context(), "box", own, reaper.Record{Login: r.cookieOf(direct)}); err != nil {
@@ -244,7 +245,7 @@ func TestReaperServesOnlyItsChildren(t *testing.T) {
 	defer conn.Close()
 
 	_, _ = conn.Write(make([]byte, 200)) // a child would get an error as its answer
-	if answer, _ := io.ReadAll(conn); len(answer) > 0 {
+	if answer, _ := probe.ReadToEnd(t, conn); len(answer) > 0 {
 		t.Errorf("a stranger got %q", answer)
 	}
 }
@@ -273,7 +274,7 @@ func TestClaimFromAnotherNamespaceIsRefused(t *testing.T) {
 	}
 	defer twin.Close()
 
-	if _, err := r.Claim(t.Context(), "box", twin.(*net.TCPConn), reaper.Record{}); err == nil {
+	if _, err := r.Claim(t.Context(), "box", twin.(*net.TCPConn), reaper.Record{}); !probe.IsEnd(t, err) {
 		t.Error("a direct login was claimed")
 	}
 }

@@ -30,6 +30,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // withAccounts returns two services with accounts, and the authority's file of the first. No server is behind them.
@@ -106,8 +107,8 @@ func askForMore() error {
 		"a short request":                valid[:len(valid)-1],
 		"a long request":                 append(slices.Clone(valid), make([]byte, 60<<10)...),
 	} {
-		if _, err := askSigner(socket, request); err == nil {
-			return fmt.Errorf("the signer accepts %s", name)
+		if _, err := askSigner(socket, request); probe.StateOf(err) != probe.Ended {
+			return fmt.Errorf("the signer does not refuse %s: %v", name, err)
 		}
 	}
 	der, err := askSigner(socket, signRequest("db", "x,CN=postgres\n", 0, "reader"))
@@ -182,7 +183,7 @@ func TestSignerGivesOnlyConfiguredAccounts(t *testing.T) {
 	if out := c.MustCurfew(t, "audit").Stdout; strings.Contains(out, "forged") {
 		t.Errorf("the proxy process can write with the budget of signatures:\n%s", out)
 	}
-	if _, err := askSigner(signerSocket(c.State()), signRequest("db", "root", 0, "reader")); err == nil {
+	if _, err := askSigner(signerSocket(c.State()), signRequest("db", "root", 0, "reader")); !probe.IsEnd(t, err) {
 		t.Error("the signer serves a process that the agent has not started")
 	}
 }
@@ -200,7 +201,7 @@ func TestFloodOfTheSignerLeavesRoomForKills(t *testing.T) {
 	if res, out := c.KillJSON(t, "--subject", "alice"); !res.Verified || out.Code != 0 {
 		t.Errorf("the kill: %+v", out)
 	}
-	cut(t, "alice", c.old)
+	probe.MustEnd(t, c.old)
 	if n := descriptors(); n > before+25 {
 		t.Errorf("the privileged process has %d descriptors, and had %d", n, before)
 	}
